@@ -20,35 +20,17 @@ void buf_clear(buf_t *self)
     self->len = 0;
 }
 
-uint8_t *buf_reserve(buf_t *self, size_t len)
+void buf_grow(buf_t *self, size_t len)
 {
-    self->data = xgrow(self->data, &self->capacity, self->len + len, 1);
-    return self->data + self->len;
+    enum { FIRST_BYTES = 64 }; /* most buffers get there in several steps otherwise */
+    size_t needed = self->len + len;
+    self->data = xgrow(self->data, &self->capacity, needed > FIRST_BYTES ? needed : FIRST_BYTES, 1);
 }
 
 void buf_advance(buf_t *self, size_t len)
 {
     assert(self->len + len <= self->capacity);
     self->len += len;
-}
-
-void buf_append(buf_t *self, const void *data, size_t len)
-{
-    if (len) {
-        memcpy(buf_reserve(self, len), data, len);
-        self->len += len;
-    }
-}
-
-void buf_byte(buf_t *self, uint8_t byte)
-{
-    *buf_reserve(self, 1) = byte;
-    self->len += 1;
-}
-
-void buf_text(buf_t *self, const char *text)
-{
-    buf_append(self, text, strlen(text));
 }
 
 void buf_printf(buf_t *self, const char *format, ...)
@@ -61,6 +43,17 @@ void buf_printf(buf_t *self, const char *format, ...)
     vsnprintf((char *)buf_reserve(self, (size_t)len + 1), (size_t)len + 1, format, args);
     va_end(args);
     buf_advance(self, (size_t)len);
+}
+
+void buf_number(buf_t *self, uint64_t value)
+{
+    uint8_t text[20];
+    size_t at = sizeof text;
+    do {
+        text[--at] = (uint8_t)('0' + value % 10);
+        value /= 10;
+    } while (value);
+    buf_append(self, text + at, sizeof text - at);
 }
 
 slice_t buf_slice(const buf_t *self)

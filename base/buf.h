@@ -12,14 +12,12 @@ typedef struct {
 
 void buf_deinit(buf_t *self); /* may be called twice */
 void buf_clear(buf_t *self);  /* keeps the memory */
-/* Room for `len` more bytes at the end; returns where they go. Call buf_advance after writing. */
-uint8_t *buf_reserve(buf_t *self, size_t len);
+/* More memory, for `len` more bytes at the end. */
+void buf_grow(buf_t *self, size_t len);
 void buf_advance(buf_t *self, size_t len);
-void buf_append(buf_t *self, const void *data, size_t len);
-void buf_byte(buf_t *self, uint8_t byte);
-/* Texts, without a terminator. */
-void buf_text(buf_t *self, const char *text);
 void buf_printf(buf_t *self, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Its digits. printf takes twenty times as long. */
+void buf_number(buf_t *self, uint64_t value);
 slice_t buf_slice(const buf_t *self);
 /* The content as a string, yours; leaves an empty buffer. */
 char *buf_take_text(buf_t *self);
@@ -27,6 +25,37 @@ char *buf_take_text(buf_t *self);
 bytes_t *buf_bytes(const buf_t *self);
 /* The content without a copy, for what is large (> 0 bytes); leaves an empty buffer. */
 bytes_t *buf_take_bytes(buf_t *self);
+
+/* Most pieces are short and there is room for them: so these are inline. */
+
+/* Room for `len` more bytes at the end; returns where they go. Call buf_advance after writing. */
+static inline uint8_t *buf_reserve(buf_t *self, size_t len)
+{
+    if (self->capacity - self->len < len) {
+        buf_grow(self, len);
+    }
+    return self->data + self->len;
+}
+
+static inline void buf_append(buf_t *self, const void *data, size_t len)
+{
+    if (len) {
+        memcpy(buf_reserve(self, len), data, len);
+        self->len += len;
+    }
+}
+
+static inline void buf_byte(buf_t *self, uint8_t byte)
+{
+    *buf_reserve(self, 1) = byte;
+    self->len += 1;
+}
+
+/* Without its terminator. */
+static inline void buf_text(buf_t *self, const char *text)
+{
+    buf_append(self, text, strlen(text));
+}
 
 /* Protobuf wire format (https://protobuf.dev/programming-guides/encoding/). */
 size_t varint_size(uint64_t value);

@@ -16,6 +16,11 @@ uint64_t clock_monotonic_us(void)
     return read_us(CLOCK_MONOTONIC);
 }
 
+uint64_t clock_boot_us(void)
+{
+    return read_us(CLOCK_BOOTTIME);
+}
+
 uint64_t clock_rough_us(void)
 {
     return read_us(CLOCK_MONOTONIC_COARSE);

@@ -36,3 +36,25 @@ TEST(other_texts_are_refused)
         buf_deinit(&bytes);
     }
 }
+
+TEST(other_ways_to_write_it_are_known)
+{
+    static const struct {
+        const char *text, *bytes; /* NULL = refused */
+    } samples[] = {{"Zm9v", "foo"},        {"Zg", "f"},
+                   {"Zm8", "fo"},          {"Zg==", "f"},
+                   {"Zm8=\n", NULL},       {"Zm9v\nYmFy", "foobar"},
+                   {"Zm9v\r\nYg", NULL}, {"__79-w", "\xff\xfe\xfd\xfb"},
+                   {"_+79", NULL},         {"Z", NULL},
+                   {"Zg=", NULL},          {"", ""},
+                   {"Z m9v", NULL},        {"Zm9vY===", NULL}};
+    for (size_t i = 0; i < sizeof samples / sizeof *samples; i++) {
+        buf_t bytes = {0};
+        int rc = base64_decode_any(slice_str(samples[i].text), &bytes);
+        assert_int_equal(rc, samples[i].bytes ? 0 : -1);
+        if (samples[i].bytes) {
+            assert_true(slice_equal(buf_slice(&bytes), slice_str(samples[i].bytes)));
+        }
+        buf_deinit(&bytes);
+    }
+}
