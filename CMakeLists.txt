@@ -1,6 +1,17 @@
 # Quoral: a replicated, durable key-value store made of CZMQ actors.
 cmake_minimum_required(VERSION 3.25)
-project(quoral VERSION 0.5.0 LANGUAGES C)
+project(quoral VERSION 0.6.0 LANGUAGES C)
+
+# A project that has this one as a part (FetchContent, add_subdirectory) wants the library for its programs.
+set(client_only_default ON)
+if(PROJECT_IS_TOP_LEVEL)
+    set(client_only_default OFF)
+endif()
+option(QUORAL_CLIENT_ONLY "Build libquoral alone, which needs only libzmq and jansson" ${client_only_default})
+if(QUORAL_CLIENT_ONLY)
+    add_subdirectory(client/native)
+    return()
+endif()
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_EXTENSIONS ON)
@@ -20,6 +31,7 @@ include(cmake/dependencies.cmake)
 include(cmake/warnings.cmake)
 include(cmake/targets.cmake)
 include(cmake/planted.cmake)
+include(cmake/man.cmake)
 
 enable_testing()
 add_subdirectory(base)

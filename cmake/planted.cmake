@@ -35,3 +35,18 @@ function(planted_header patch name into)
     string(REGEX REPLACE "^${name}: " "" value "${lines}")
     set(${into} "${value}" PARENT_SCOPE)
 endfunction()
+
+# planted_program(PATCH PREFIX SOURCE LIBRARY…): PREFIX_NAME is this program with the patched files in front of its
+# libraries. The caller gets its name as `program`, and as `rule` what must be printed when the mistake is found.
+function(planted_program patch prefix source)
+    get_filename_component(name ${patch} NAME_WE)
+    planted_header(${patch} Rule rule)
+    if(NOT rule)
+        message(FATAL_ERROR "${patch} must say 'Rule: REGEX'")
+    endif()
+    planted_sources(${patch} ${CMAKE_CURRENT_BINARY_DIR}/${name} patched)
+    add_executable(${prefix}_${name} ${patched} ${source})
+    target_link_libraries(${prefix}_${name} PRIVATE ${ARGN})
+    set(program ${prefix}_${name} PARENT_SCOPE)
+    set(rule "${rule}" PARENT_SCOPE)
+endfunction()

@@ -1,6 +1,6 @@
 # Generated code goes to the build tree, is compiled without our warnings and never to git.
 set(generated ${PROJECT_BINARY_DIR}/generated)
-set(protos etcd/kv etcd/rpc etcd/auth etcd/raft_internal etcd/health etcd/lock etcd/election membership native peer)
+set(protos etcd/kv etcd/rpc etcd/auth etcd/auth_names etcd/raft_internal etcd/health etcd/lock etcd/election membership native peer)
 set(proto_sources "")
 foreach(proto ${protos})
     add_custom_command(
@@ -16,4 +16,4 @@ add_library(quoral_protos STATIC ${proto_sources})
 target_include_directories(quoral_protos SYSTEM PUBLIC ${generated})
 target_link_libraries(quoral_protos PUBLIC PkgConfig::PROTOBUF_C)
 
-quoral_library(messages base quoral_protos)
+quoral_library(messages base quoral_protos PkgConfig::JANSSON)

@@ -114,7 +114,10 @@ typedef enum {
     X(TOO_MANY_LOGINS,      GRPC_RESOURCE_EXHAUSTED,  "quoral: too many wrong passwords: try again in a few seconds") \
     X(TOKEN_UNSIGNED,       GRPC_UNKNOWN,             "auth: token signing attempted with verify-only key") \
     X(PASSWORD_TOO_LONG,    GRPC_UNKNOWN,             "bcrypt: password length exceeds 72 bytes") \
-    X(PASSWORD_WITH_NUL,    GRPC_INVALID_ARGUMENT,    "quoral: a password cannot contain a NUL byte")
+    X(PASSWORD_WITH_NUL,    GRPC_INVALID_ARGUMENT,    "quoral: a password cannot contain a NUL byte") \
+    X(LEASE_UNBOUND,        GRPC_FAILED_PRECONDITION, \
+      "quoral: no key is bound to this lease: only who holds one reports") \
+    X(NO_SERVICE,           GRPC_INVALID_ARGUMENT,    "quoral: this cannot be the name of a service")
 /* clang-format on */
 
 typedef enum {

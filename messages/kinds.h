@@ -54,6 +54,8 @@
     X(PEER_ENDED)        /* peer to election: the process of a member seems to have ended */ \
     X(UNSENT)            /* peer's sockets to peer, peer to replicator: forwards that were never sent */ \
     X(PUBLISHED)         /* applier to peer: members that have published themselves were up once */ \
+    X(OVERVIEW_ASK)      /* gateways to upkeep: what do these members say of themselves? */ \
+    X(OVERVIEW)          /* upkeep to gateways: that, of those who have answered */ \
     X(TRANSFER)          /* gateways to replicator: hand the leadership to this member */ \
     /* snapshots between members: docs/CONSENSUS.md, "A snapshot" */ \
     X(SNAP_READ)         /* replicator to keeper: send the store to this member */ \
@@ -77,6 +79,9 @@
     X(LEASE_APPLIED)     /* applier to lease: leases were granted or revoked */ \
     X(LEASE_ASK)         /* gateways to lease: keep one alive, how long has one, which are there? */ \
     X(LEASE_ANSWER)      /* lease to gateways: the answer */ \
+    X(REPORT)            /* gateways to lease: who holds this lease has done all that a revision asks of it */ \
+    X(REPORTS_ASK)       /* gateways to lease: have the holders of these leases reported a revision? */ \
+    X(REPORTS)           /* lease to gateways: they have, or some time is over: how far is each? */ \
     /* watches */ \
     X(WATCH_CREATE)      /* gateways to watch: a new watcher of a stream */ \
     X(WATCH_CANCEL)      /* gateways to watch: it ends */ \

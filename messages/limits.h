@@ -8,6 +8,7 @@
 #define LIMIT_RESTORE_REVISIONS      1000000 /* looked through by all members: never to change */
 #define LIMIT_TXN_OPS                128     /* default of --max-txn-ops, as etcd */
 #define LIMIT_LEASE_TTL_S            9000000000LL
+#define LIMIT_KEPT_LEASE_TTL_S       9000000 /* of leases that libquoral keeps: 104 days without a word */
 #define LIMIT_ALARMS                 1000 /* raised by people: one row of the store holds all there are */
 #define LIMIT_MESSAGE_DEPTH          32 /* nesting: protobuf-c recurses on the stack without a limit */
 #define LIMIT_MESSAGE_FIELDS         100000 /* protobuf-c spends ~50 bytes on a two-byte field */
@@ -98,6 +99,7 @@
     (1u << 20) /* of the list of keys that a repaired member had differently */
 #define LIMIT_REPAIRS                                                                              \
     64 /* of members that the store remembers: more than there ever are at a time */
+#define LIMIT_OVERVIEWS       256  /* questions for all members that wait: people ask for them */
 #define LIMIT_HASHES          64   /* HashKV requests that wait: each reads the whole store */
 #define LIMIT_HASH_SLICE_ROWS 2000 /* records hashed before other work has a turn: about 1 ms */
 
@@ -117,10 +119,16 @@
 #define LIMIT_WATCH_WAITING_BYTES (16u << 20) /* and their keys */
 #define LIMIT_LEASE_ASKS          100000 /* lease questions waiting for a leader, per gateway */
 #define LIMIT_LEASE_QUESTIONS                                                                      \
-    100000                      /* open in the lease actor, and as many passed on to the leader */
-#define LIMIT_KEEP_ALIVES 10000 /* unanswered on one stream */
-#define LIMIT_READ_ROUNDS 4     /* read indexes asked for at a time; later reads share the next */
-#define LIMIT_TURN_KEYS   4000  /* keys all ranges together read in one turn of a gateway */
+    100000                  /* open in the lease actor, and as many passed on to the leader */
+#define LIMIT_REPORTS 10000 /* told to other members at a time: 160 KB */
+#define LIMIT_REPORTS_ASKED                                                                        \
+    100 /* who wait for reports, per gateway; each holds 8 bytes for an instance */
+#define LIMIT_INSTANCES_ASKED 100000 /* of a service; more are not looked at */
+#define LIMIT_RANGES_ASKED    1000   /* that have changed: each is held against each instance */
+#define LIMIT_SERVICE_NAME    255
+#define LIMIT_KEEP_ALIVES     10000 /* unanswered on one stream */
+#define LIMIT_READ_ROUNDS     4 /* read indexes asked for at a time; later reads share the next */
+#define LIMIT_TURN_KEYS       4000 /* keys all ranges together read in one turn of a gateway */
 #define LIMIT_RANGE_SLICE_KEYS                                                                     \
     1000 /* keys a range reads before other streams get a turn (about 0.2 ms) */
 #define LIMIT_RANGE_SLICE_BYTES (1u << 20)
@@ -235,6 +243,8 @@
  * the socket is libzmq's: then it is 64 bytes a frame, and the messages have no bound but their number. */
 #define LIMIT_NATIVE_TOPIC_BYTES        4096 /* of a topic, and so of a subscription that gets positions */
 #define LIMIT_NATIVE_INLINE_BYTES       16384 /* of an event's body; a larger one is fetched */
+#define LIMIT_NATIVE_PLAIN_CHANGES      256   /* in a plain message: three frames each */
+#define LIMIT_NATIVE_COMPLAINTS         64    /* about subscriptions, in one turn */
 #define LIMIT_NATIVE_LINKS              64 /* registered subscriptions that may match one topic */
 #define LIMIT_NATIVE_REGISTRATIONS      65536       /* per node: each costs a mark per interval */
 #define LIMIT_NATIVE_REGISTRATION_BYTES (16u << 20) /* of all subscriptions that are registered */
@@ -258,6 +268,18 @@
 #define LIMIT_NATIVE_MARKS 256 /* published before other work has a turn */
 #define LIMIT_NATIVE_BEHIND_US                                                                     \
     3000000 /* a store behind its client may catch up; then another member */
+
+/* ---- services, for DNS and for who looks for targets ---- */
+#define LIMIT_DIRECTORY_BYTES (256u << 20) /* of instances in memory: 200,000 with a usual value */
+#define LIMIT_DIRECTORY_PAGE  1000         /* keys read at a time */
+#define LIMIT_DNS_UDP_BYTES   1232         /* of an answer: passes every network in one piece */
+#define LIMIT_DNS_INSTANCES   500          /* of one answer: about 1 ms of the gateway's time */
+#define LIMIT_DNS_BURST       64           /* queries answered before other work has a turn, */
+#define LIMIT_DNS_BURST_US    2000         /* or so long: those for large services take a while */
+#define LIMIT_DNS_CONNECTIONS 100          /* resolvers keep one each, if any */
+#define LIMIT_DNS_IDLE_US     10000000     /* between two queries of a connection */
+#define LIMIT_DNS_UDP_BYTES_PER_S                                                                  \
+    262144 /* to one network: 2,500 answers for a resolver, and nothing worth forging an address for */
 
 /* ---- users ---- */
 #define LIMIT_LOGINS_WAITING                                                                       \
@@ -290,11 +312,20 @@
 #define LIMIT_LOGGED_REQUEST_BYTES                                                                 \
     16384 /* of a slow request's text: keys can be as large as requests */
 
+/* ---- files that quoralctl renders ---- */
+#define LIMIT_TEMPLATE_BYTES    (1u << 20)  /* a configuration is a few KiB */
+#define LIMIT_TEMPLATE_SERVICES 64          /* in one template: each is a cache */
+#define LIMIT_RENDERED_BYTES    (64u << 20) /* 10,000 instances with 6 KiB each */
+
 /* ---- HTTP beside gRPC ---- */
 #define LIMIT_HTTP_IGNORED_BYTES                                                                   \
     65536 /* of a request's body that nobody wants: read and thrown away */
 #define LIMIT_HTTP_UNSENT_BYTES                                                                    \
     65536 /* of an answer that goes on: above, it waits for its client, and pipelined requests do, too */
+#define LIMIT_JSON_DEPTH                                                                           \
+    64 /* messages inside each other: transactions are the only ones that nest */
+#define LIMIT_JSON_VALUES                                                                          \
+    500000 /* of one request: up to 250 bytes each while it is read, from as little as two */
 #define LIMIT_HTTP_EXCHANGES 250 /* of one HTTP/2 connection at a time: browsers have 100 at most */
 #define LIMIT_HTTP1_HEAD_US                                                                        \
     10000000 /* a request's head: against clients that send it drop by drop */

@@ -119,6 +119,7 @@ static void free_events(msg_events_t *events)
     for (size_t i = 0; events->items && i < events->count; i++) {
         bytes_unref(&events->items[i].kv);
         bytes_unref(&events->items[i].prev_kv);
+        bytes_unref(&events->items[i].author);
     }
     free(events->items);
 }
@@ -129,6 +130,14 @@ static void free_watch_out(msg_watch_out_t *out)
         bytes_unref(&out->items[i].events);
     }
     free(out->items);
+}
+
+static void free_overview(msg_overview_t *overview)
+{
+    for (size_t i = 0; i < overview->count; i++) {
+        bytes_unref(&overview->items[i].text);
+    }
+    free(overview->items);
 }
 
 /* Of what has to do with other members. */
@@ -151,6 +160,8 @@ static void free_cluster_content(msg_t *self)
     case MSG_PEER: peer_msg_free(&self->u.peer.content); break;
     case MSG_UNSENT: free(self->u.unsent.ids); break;
     case MSG_PUBLISHED: bytes_unref(&self->u.published.ids); break;
+    case MSG_OVERVIEW_ASK:
+    case MSG_OVERVIEW: free_overview(&self->u.overview); break;
     case MSG_EXPORT:
     case MSG_EXPORTED: bytes_unref(&self->u.exported.bytes); break;
     case MSG_SETTLE:
@@ -188,6 +199,8 @@ static void free_content(msg_t *self)
     case MSG_RESULT: free_result(&self->u.result); break;
     case MSG_LEASE_APPLIED: free(self->u.lease_applied.items); break;
     case MSG_LEASE_ANSWER: free(self->u.lease_answer.ids); break;
+    case MSG_REPORTS_ASK: free(self->u.reports_ask.leases); break;
+    case MSG_REPORTS: free(self->u.reports.revisions); break;
     case MSG_EVENTS: free_events(&self->u.events); break;
     case MSG_WATCH_CREATE:
         bytes_unref(&self->u.watch_create.key);
@@ -268,6 +281,7 @@ uint32_t msg_cost(const msg_t *self)
     case MSG_FRAME: cost += bytes_len(self->u.frame.frame); break;
     case MSG_UNSENT: cost += self->u.unsent.count * sizeof *self->u.unsent.ids; break;
     case MSG_WATCH_OUT: cost += cost_of_watch_out(&self->u.watch_out); break;
+    case MSG_REPORTS_ASK: cost += self->u.reports_ask.count * sizeof(int64_t); break;
     case MSG_WATCH_CREATE:
         cost += bytes_len(self->u.watch_create.key) + bytes_len(self->u.watch_create.range_end);
         break;
@@ -287,7 +301,7 @@ static int print_peer(const msg_peer_t *peer, char *text, size_t size)
 }
 
 /* Of what has to do with other members. */
-/* To the applier: what is to be told. */
+/* To the applier: what is to be told; and reports. */
 static int print_wish(const msg_t *self, char *text, size_t size)
 {
     switch (self->kind) {
@@ -297,6 +311,15 @@ static int print_wish(const msg_t *self, char *text, size_t size)
     case MSG_SUBSCRIBE_EVENTS:
         return snprintf(text, size, " number=%" PRIu64 " wanted=%d",
                         self->u.subscribe_events.number, self->u.subscribe_events.is_wanted);
+    case MSG_REPORT:
+        return snprintf(text, size, " lease=%" PRIx64 " revision=%" PRId64,
+                        (uint64_t)self->u.report.lease, self->u.report.revision);
+    case MSG_REPORTS_ASK:
+        return snprintf(text, size, " leases=%zu revision=%" PRId64, self->u.reports_ask.count,
+                        self->u.reports_ask.revision);
+    case MSG_REPORTS: return snprintf(text, size, " leases=%zu", self->u.reports.count);
+    case MSG_OVERVIEW_ASK:
+    case MSG_OVERVIEW: return snprintf(text, size, " members=%zu", self->u.overview.count);
     default: text[0] = '\0'; return 0;
     }
 }

@@ -11,6 +11,7 @@
 #include "messages/errors.h"
 #include "messages/kinds.h"
 #include "messages/peer_msg.h"
+#include "messages/removal.h"
 
 typedef enum {
 #define X(kind) MSG_##kind,
@@ -192,6 +193,16 @@ typedef struct {
     int64_t compacted;
     int64_t current; /* the store's revision: header.revision */
 } msg_hash_t;
+/* What members say of themselves, as fields of quoral.MemberOverview: asked for, and the same with texts. */
+typedef struct {
+    uint64_t member;
+    bytes_t *text; /* OVERVIEW: NULL = it has not answered */
+} overview_item_t;
+typedef struct {
+    uint64_t req_id;
+    overview_item_t *items;
+    size_t count;
+} msg_overview_t;
 /* The store as etcd's file, in pieces. The first EXPORT of an id chooses what is in it: all that is applied then. Each
  * asks for a piece, until one was the last. */
 typedef struct {
@@ -250,10 +261,9 @@ typedef struct {
         expect_term; /* READ: 0 = any leader may confirm; else fails unless this term is led here */
     uint64_t index;
     api_error_t error;
-    uint64_t
-        time_ms; /* READ_AT, if the question named a term: what time it is, as for entries; 0: nobody knows */
-    bool is_free; /* READ_AT: until RECALL the asking actor may read without asking */
-} msg_read_t;     /* READ, READ_AT, READ_FAIL */
+    uint64_t time_ms; /* READ_AT: what time it is, as for entries; 0: not known */
+    bool is_free;     /* READ_AT: until RECALL the asking actor may read without asking */
+} msg_read_t;         /* READ, READ_AT, READ_FAIL */
 
 /* ---- leases ---- */
 typedef enum { LEASE_GRANTED, LEASE_REVOKED } lease_change_type_t;
@@ -288,15 +298,39 @@ typedef struct {
     size_t id_count;
 } msg_lease_answer_t;
 
+/* REPORT: docs/services.md, "Who has applied a change". */
+typedef struct {
+    int64_t lease;
+    int64_t revision;
+} msg_report_t;
+typedef struct {
+    uint64_t req_id;
+    int64_t revision;
+    int64_t *leases;
+    size_t count;
+    uint64_t
+        applied_index; /* of the view in which these leases were found: answered once lease is there */
+    uint64_t patience_us;
+    bool waits_anyway; /* it is answered when that is over, and not before */
+} msg_reports_ask_t;
+enum { REPORT_ENDED = -1 }; /* the lease is no more, and neither is its holder an instance */
+typedef struct {
+    uint64_t req_id;
+    int64_t *revisions; /* of each lease, in the order of the question; 0 = nothing yet */
+    size_t count;
+} msg_reports_t;
+
 /* ---- watches ---- */
 typedef struct {
     bool is_delete;
     int64_t revision;
     int64_t sub;
-    uint64_t time_ms; /* of the revision; 0 = not known */
-    slice_t key;      /* inside kv */
-    bytes_t *kv;      /* wire bytes of mvccpb.KeyValue (DELETE: key and mod_revision) */
-    bytes_t *prev_kv; /* or NULL */
+    uint64_t time_ms;  /* of the revision; 0 = not known */
+    removal_t removal; /* of a deletion */
+    slice_t key;       /* inside kv */
+    bytes_t *kv;       /* wire bytes of mvccpb.KeyValue (DELETE: key and mod_revision) */
+    bytes_t *prev_kv;  /* or NULL */
+    bytes_t *author;   /* as fields of quoral.Details; NULL = not known */
 } event_t;
 /* A span of whole revisions, applier -> watch. With count 0 it only moves the position. */
 typedef struct {
@@ -312,10 +346,10 @@ enum {
     WATCH_NO_DELETE = 2,
     WATCH_PREV_KV = 4,
     WATCH_NOTIFY = 8,
-    WATCH_TIMES = 16 /* for this member's own watches: events begin with WATCH_EVENT_TIME */
+    WATCH_DETAILS = 16 /* for this member's own watches: events begin with WATCH_EVENT_DETAILS */
 };
-/* A field in front of those of mvccpb.Event: the revision's time_ms, if it is known. Clients never see it. */
-enum { WATCH_EVENT_TIME = 15 };
+/* A field in front of those of mvccpb.Event: the revision's quoral.Details, if any are known. Clients never see it. */
+enum { WATCH_EVENT_DETAILS = 15 };
 typedef struct {
     uint64_t stream;
     int64_t watch_id;
@@ -387,6 +421,7 @@ typedef struct {
 /* ---- other members ---- */
 /* To peer: send to `member`; from peer: received from `member`. The content is given away: handlers may
  * take it (peer_msg_take). */
+enum { EVERY_MEMBER = 0 }; /* to peer: all but this one */
 typedef struct {
     uint64_t member;
     peer_msg_t *content;
@@ -489,6 +524,9 @@ typedef struct msg {
         msg_lease_applied_t lease_applied;
         msg_lease_ask_t lease_ask;
         msg_lease_answer_t lease_answer;
+        msg_report_t report;
+        msg_reports_ask_t reports_ask;
+        msg_reports_t reports;
         msg_events_t events;
         msg_subscribe_events_t subscribe_events;
         msg_watch_create_t watch_create;
@@ -499,9 +537,10 @@ typedef struct msg {
         msg_auth_answer_t auth_answer;
         msg_members_t members; /* MEMBERS, PEERS */
         msg_snap_mark_t snap_mark;
-        msg_snap_t snap;       /* SNAP_READ, DONE, TAKE, DROP, RECEIVED, INSTALL, INSTALLED */
-        msg_hash_t hash;       /* HASH, HASHED */
-        msg_export_t exported; /* EXPORT, EXPORTED */
+        msg_snap_t snap;         /* SNAP_READ, DONE, TAKE, DROP, RECEIVED, INSTALL, INSTALLED */
+        msg_hash_t hash;         /* HASH, HASHED */
+        msg_overview_t overview; /* OVERVIEW_ASK, OVERVIEW */
+        msg_export_t exported;   /* EXPORT, EXPORTED */
         msg_compared_t compared;
         msg_transfer_t transfer;
         msg_peer_t peer;

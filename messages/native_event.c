@@ -168,16 +168,24 @@ static native_position_t take_position(slice_t *rest)
 
 /* ---- details ---- */
 
-enum { DETAILS_TIME = 1, DETAILS_USER = 2, DETAILS_ADDRESS = 3 };
+enum {
+    DETAILS_TIME = 1,
+    DETAILS_USER = 2,
+    DETAILS_ADDRESS = 3,
+    DETAILS_REMOVAL = 4,
+    DETAILS_TTL = 5
+};
 
 /* Behind an event's links they stand in pieces that look like links of a subscription without octets, which none is: so
  * readers that take the rest of the frame for links pass over them. */
 enum { PIECE_OCTETS = 12, DETAILS_OCTETS_MAX = 240 };
 _Static_assert(2 + 1 + PIECE_OCTETS == LINK_BYTES, "a piece is as long as a link");
 
-void native_details_write(buf_t *out, uint64_t time_ms)
+void native_details_write(buf_t *out, uint64_t time_ms, removal_t removal)
 {
     buf_field_u64(out, DETAILS_TIME, time_ms);
+    buf_field_u64(out, DETAILS_REMOVAL, removal.cause);
+    buf_field_u64(out, DETAILS_TTL, (uint64_t)removal.ttl_s);
 }
 
 void native_author_write(buf_t *out, slice_t user, slice_t address)
@@ -190,15 +198,20 @@ void native_author_write(buf_t *out, slice_t user, slice_t address)
     }
 }
 
-uint64_t native_details_read(slice_t in)
+uint64_t native_details_read(slice_t in, removal_t *removal)
 {
-    uint64_t time_ms = 0;
+    uint64_t numbers[DETAILS_TTL + 1] = {0};
     wire_field_t field;
     int rc = 0;
     while ((rc = wire_next(&in, &field)) == 0) {
-        time_ms = field.number == DETAILS_TIME && field.type == 0 ? field.value : time_ms;
+        if (field.type == 0 && field.number <= DETAILS_TTL) {
+            numbers[field.number] = field.value;
+        }
     }
-    return rc == WIRE_END && time_ms <= LIMIT_TIME_MS ? time_ms : 0;
+    if (removal) {
+        *removal = removal_of(rc == WIRE_END ? numbers[DETAILS_REMOVAL] : 0, numbers[DETAILS_TTL]);
+    }
+    return rc == WIRE_END && numbers[DETAILS_TIME] <= LIMIT_TIME_MS ? numbers[DETAILS_TIME] : 0;
 }
 
 static void write_pieces(buf_t *out, slice_t details)
@@ -215,7 +228,7 @@ static void write_pieces(buf_t *out, slice_t details)
     }
 }
 
-static uint64_t read_pieces(slice_t rest)
+static uint64_t read_pieces(slice_t rest, removal_t *removal)
 {
     uint8_t details[DETAILS_OCTETS_MAX];
     size_t len = 0;
@@ -225,12 +238,13 @@ static uint64_t read_pieces(slice_t rest)
         uint64_t subscription_len = take_number(&piece, 2);
         uint64_t used = take_number(&piece, 1);
         if (subscription_len != 0 || used > PIECE_OCTETS) {
+            *removal = (removal_t){0};
             return 0;
         }
         memcpy(details + len, piece.data, (size_t)used);
         len += (size_t)used;
     }
-    return native_details_read(slice(details, len));
+    return native_details_read(slice(details, len), removal);
 }
 
 /* ---- events ---- */
@@ -253,7 +267,7 @@ void native_event_write(buf_t *out, const native_event_t *event)
     }
     if (event->time_ms) {
         buf_t details = {0};
-        native_details_write(&details, event->time_ms);
+        native_details_write(&details, event->time_ms, event->removal);
         write_pieces(out, buf_slice(&details));
         buf_deinit(&details);
     }
@@ -298,7 +312,7 @@ int native_event_read(slice_t frame, native_event_t *event)
             return NATIVE_MALFORMED;
         }
     }
-    event->time_ms = read_pieces(rest);
+    event->time_ms = read_pieces(rest, &event->removal);
     return 0;
 }
 

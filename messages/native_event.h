@@ -11,6 +11,7 @@
 
 #include "base/buf.h"
 #include "messages/limits.h"
+#include "messages/removal.h"
 
 /* Where a change stands: its revision, and its place in it. After a snapshot: (revision, NATIVE_SUB_MAX). */
 typedef struct {
@@ -21,7 +22,8 @@ typedef struct {
 
 int native_position_compare(native_position_t a, native_position_t b);
 
-enum { NATIVE_EVENTS = 'E', NATIVE_PREVIOUS = 'P', NATIVE_MARKS = 'M' }; /* spaces */
+/* Spaces. */
+enum { NATIVE_EVENTS = 'E', NATIVE_PREVIOUS = 'P', NATIVE_MARKS = 'M', NATIVE_PLAIN = 'K' };
 
 /* ---- topics and subscriptions: appended to `out` ---- */
 
@@ -50,11 +52,11 @@ int native_subscription_interval(slice_t subscription, buf_t *key, buf_t *range_
 
 /* ---- details: quoral.Details ---- */
 /* Appended to `out`; nothing when nothing is known. */
-void native_details_write(buf_t *out, uint64_t time_ms);
+void native_details_write(buf_t *out, uint64_t time_ms, removal_t removal);
 /* The same of who has changed it. */
 void native_author_write(buf_t *out, slice_t user, slice_t address);
-/* The time; 0: it is not there, or what is there cannot be read. */
-uint64_t native_details_read(slice_t in);
+/* The time; 0: it is not there, or what is there cannot be read. The same of *removal, which may be NULL. */
+uint64_t native_details_read(slice_t in, removal_t *removal);
 
 /* ---- events ---- */
 
@@ -68,8 +70,9 @@ typedef struct {
 typedef struct {
     uint64_t cluster_id;
     native_position_t position;
-    uint64_t time_ms; /* of the revision, since 1970; 0: not known */
-    bool is_omitted;  /* the body is empty: the change is to be fetched (Native/Events) */
+    uint64_t time_ms;  /* of the revision, since 1970; 0: not known */
+    removal_t removal; /* of a deletion */
+    bool is_omitted;   /* the body is empty: the change is to be fetched (Native/Events) */
     uint8_t link_count;
     native_link_t links[LIMIT_NATIVE_LINKS]; /* longest subscription first */
 } native_event_t;
@@ -106,8 +109,9 @@ int native_kv_read(slice_t in, native_kv_t *kv) __attribute__((warn_unused_resul
 typedef struct {
     bool is_delete;
     bool has_previous;
-    uint64_t time_ms; /* the reader's to fill in: it stands beside the event; 0: not known */
-    native_kv_t kv;   /* of a deletion: key and mod_revision */
+    uint64_t time_ms;  /* the reader's to fill in: it stands beside the event; 0: not known */
+    removal_t removal; /* the same */
+    native_kv_t kv;    /* of a deletion: key and mod_revision */
     native_kv_t previous;
 } native_change_t;
 int native_change_read(slice_t in, native_change_t *change) __attribute__((warn_unused_result));

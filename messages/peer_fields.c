@@ -55,6 +55,8 @@ static const field_t hash_fields[] = {
     {1, NUMBER, AT(hash.id)}, {2, SIGNED, AT(hash.revision)}, {3, SIGNED, AT(hash.compacted)},
     {4, NUMBER, AT(hash.rule)}, {5, NUMBER, AT(hash.hash)}, {6, FLAG, AT(hash.is_in_repair)},
     {7, ERROR_TEXT, AT(hash.error)}, {8, NUMBER, AT(hash.index)}};
+static const field_t reports_fields[] = {{1, BYTES, AT(reports.pairs)}};
+static const field_t overview_fields[] = {{1, BYTES, AT(overview.text)}};
 
 #define CONTENT(number, fields) {number, fields, sizeof(fields) / sizeof *(fields)}
 const content_t peer_contents[PEER_KINDS_COUNT] = {
@@ -83,7 +85,10 @@ const content_t peer_contents[PEER_KINDS_COUNT] = {
     [PEER_CLUSTER] = CONTENT(21, cluster_fields),
     [PEER_DOUBTS] = CONTENT(22, doubts_fields),
     [PEER_DOUBTS_ANSWER] = CONTENT(22, doubts_fields),
-    [PEER_HASH] = CONTENT(FRAME_CONTENT_LAST, hash_fields),
-    [PEER_HASHED] = CONTENT(FRAME_CONTENT_LAST, hash_fields),
+    [PEER_HASH] = CONTENT(23, hash_fields),
+    [PEER_HASHED] = CONTENT(23, hash_fields),
+    [PEER_REPORTS] = CONTENT(24, reports_fields),
+    [PEER_OVERVIEW_ASK] = {0},
+    [PEER_OVERVIEW] = CONTENT(FRAME_CONTENT_LAST, overview_fields),
 };
 /* clang-format on */

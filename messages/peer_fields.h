@@ -4,7 +4,7 @@
 
 #include "messages/peer_msg.h"
 
-enum { FRAME_CONTENT_LAST = 23 }; /* the highest number of a content */
+enum { FRAME_CONTENT_LAST = 25 }; /* the highest number of a content */
 
 typedef enum {
     NUMBER, /* at most LIMIT_PEER_NUMBER */

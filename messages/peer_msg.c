@@ -55,6 +55,8 @@ void peer_msg_free(peer_msg_t **self_p)
         break;
     case PEER_DOUBTS:
     case PEER_DOUBTS_ANSWER: bytes_unref(&self->u.doubts.rows); break;
+    case PEER_REPORTS: bytes_unref(&self->u.reports.pairs); break;
+    case PEER_OVERVIEW: bytes_unref(&self->u.overview.text); break;
     default: break; /* plain numbers */
     }
     free(self);
@@ -114,6 +116,8 @@ size_t peer_msg_cost(const peer_msg_t *self)
         break;
     case PEER_DOUBTS:
     case PEER_DOUBTS_ANSWER: cost += bytes_len(self->u.doubts.rows); break;
+    case PEER_REPORTS: cost += bytes_len(self->u.reports.pairs); break;
+    case PEER_OVERVIEW: cost += bytes_len(self->u.overview.text); break;
     default: break;
     }
     return cost;
@@ -191,6 +195,9 @@ static int print_fields(const peer_msg_t *self, char *text, size_t size)
     case PEER_HASHED:
         return snprintf(text, size, " question=%" PRIu64 " revision=%" PRId64 " hash=%08" PRIx64,
                         self->u.hash.id, self->u.hash.revision, self->u.hash.hash);
+    case PEER_REPORTS:
+        return snprintf(text, size, " leases=%zu",
+                        bytes_len(self->u.reports.pairs) / PEER_REPORT_BYTES);
     default: text[0] = '\0'; return 0;
     }
 }

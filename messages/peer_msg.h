@@ -37,7 +37,10 @@
     X(DOUBTS,      KEEPER,     1) /* doubts: which of these keys and leases are there? */ \
     X(DOUBTS_ANSWER, KEEPER,   1) /* doubts: what is known of each */ \
     X(HASH,        KEEPER,     2) /* hash: what is the sum of your keys at this revision? */ \
-    X(HASHED,      KEEPER,     2) /* hash: that, or why not */
+    X(HASHED,      KEEPER,     2) /* hash: that, or why not */ \
+    X(REPORTS,     LEASE,      5) /* reports: what holders of leases have said here */ \
+    X(OVERVIEW_ASK, UPKEEP,    5) /* what do you say of yourself? */ \
+    X(OVERVIEW,    UPKEEP,     5) /* overview: that */
 /* clang-format on */
 
 typedef enum {
@@ -161,6 +164,17 @@ typedef struct {
     api_error_t error; /* it has no hash at that revision */
 } peer_hash_t;
 
+/* Pairs of a lease and a revision, 8 bytes each, little-endian. They never become false, so that order does not matter;
+ * what is lost is repeated by who has reported it. */
+enum { PEER_REPORT_BYTES = 16 };
+typedef struct {
+    bytes_t *pairs;
+} peer_reports_t;
+
+typedef struct {
+    bytes_t *text; /* fields of quoral.MemberOverview */
+} peer_overview_t;
+
 typedef struct {
     peer_kind_t kind;
     uint64_t term;
@@ -183,6 +197,8 @@ typedef struct {
         peer_cluster_t cluster;
         peer_doubts_t doubts;
         peer_hash_t hash;
+        peer_reports_t reports;
+        peer_overview_t overview;
     } u;
 } peer_msg_t;
 

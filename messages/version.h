@@ -2,11 +2,11 @@
  * formats. Pure. */
 #pragma once
 
-#define QUORAL_VERSION "0.5.0"
+#define QUORAL_VERSION "0.6.0"
 
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
  * new belongs to a level and is used only once every member has it: docs/upgrading.md, which lists the levels. */
-#define FEATURE_LEVEL 4
+#define FEATURE_LEVEL 5
 
 /* What begins with a level. */
 #define LEVEL_RECORD_LOG                                                                           \
@@ -18,6 +18,7 @@
 #define LEVEL_ETCD_FILES    3 /* hashes of the store are etcd's; it may hold users and roles */
 #define LEVEL_RESTORE_KEYS  4 /* the same, whatever else has changed under their prefix */
 #define LEVEL_USERS         4 /* users and roles change, and are enforced */
+#define LEVEL_REMOVALS      5 /* the store says why a key has gone */
 
 /* What clients and tools see: they compare it with the versions of etcd. */
 #define API_VERSION         "3.7.1"

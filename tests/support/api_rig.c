@@ -94,6 +94,11 @@ void api_rig_turn(api_rig_t *self)
 
 /* ---- life ---- */
 
+static uint64_t read_clock_ms(void *context)
+{
+    return ((const api_rig_t *)context)->wall_ms;
+}
+
 static void close_kv(void *kv)
 {
     kv_t *store = kv;
@@ -155,7 +160,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .max_txn_ops = options->max_txn_ops ? options->max_txn_ops : LIMIT_TXN_OPS,
         .request_timeout_us = 7000000,
         .lease_ttl_min_s = 2,
-        .tokens = {.ttl_us = 300000000},
+        .tokens = {.ttl_us = 300000000, .clock = {.read_ms = read_clock_ms, .context = self}},
         .strict_reconfig = !options->loose_changes,
         .unix_offset_us = RIG_UNIX_S * UINT64_C(1000000),
         .seed = 1,

@@ -38,6 +38,7 @@ typedef struct {
     uint64_t users_index;            /* the same of users and roles */
     rig_call_t calls[RIG_CALLS_MAX]; /* by call id */
     uint64_t last_call;
+    uint64_t wall_ms;    /* the time of day; 0 = nobody knows */
     const char *refused; /* subscription that the publish socket refuses; NULL = none */
 } api_rig_t;
 

@@ -25,6 +25,7 @@ struct api {
     api_status_t status;
     bool hold; /* unary calls are not echoed */
     bool has_users;
+    bool is_starting; /* and does not know that */
     fake_call_t calls[FAKE_CALLS_MAX]; /* in the order of their begin */
     size_t count;
 };
@@ -70,7 +71,7 @@ static inline void fake_answer(api_t *self, uint64_t call, bytes_t *message)
 {
     const local_call_t *local = fake_find(self, call)->info.local;
     if (local) {
-        local_call_message(local, &message);
+        local_call_message(local, self, &message);
     } else {
         self->sink.message(self->sink.context, call, &message);
     }
@@ -147,7 +148,23 @@ bool api_enforces_users(const api_t *self)
     return self->has_users;
 }
 
+bool api_knows_users(const api_t *self)
+{
+    return !self->is_starting;
+}
+
 /* The token "root" is that of root. */
+api_error_t api_find_user(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us,
+                          buf_t *name)
+{
+    (void)self;
+    (void)common_name;
+    (void)now_us;
+    bool is_known = slice_equal(token, slice_str("root")) || slice_equal(token, slice_str("alice"));
+    buf_append(name, token.data, is_known ? token.len : 0); /* each token is a name */
+    return token.data && !is_known ? API_INVALID_AUTH_TOKEN : API_NONE;
+}
+
 api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us)
 {
     (void)common_name;

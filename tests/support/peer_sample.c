@@ -276,6 +276,9 @@ peer_msg_t *peer_sample(peer_kind_t kind, prng_t *prng)
                                     .is_in_repair = coin(prng),
                                     .error = coin(prng) ? API_COMPACTED : API_NONE};
         break;
+    case PEER_REPORTS: msg->u.reports.pairs = text(prng, 0); break;
+    case PEER_OVERVIEW: msg->u.overview.text = text(prng, 0); break;
+    case PEER_OVERVIEW_ASK:
     case PEER_TIMEOUT_NOW:
     case PEER_WHO: break;
     default: fill_replication(msg, prng);
@@ -304,6 +307,8 @@ typedef union {
     Quoral__PeerCluster cluster;
     Quoral__PeerDoubts doubts;
     Quoral__PeerHash hash;
+    Quoral__PeerReports reports;
+    Quoral__PeerOverview overview;
 } content_t;
 
 static ProtobufCBinaryData lend(const bytes_t *bytes)
@@ -463,6 +468,14 @@ static void lend_snapshot(Quoral__PeerFrame *frame, content_t *content, const pe
         content->hash.hash = msg->u.hash.hash;
         content->hash.in_repair = msg->u.hash.is_in_repair;
         content->hash.error = lend_error(msg->u.hash.error);
+        break;
+    case PEER_REPORTS:
+        USE(frame, content, reports, REPORTS, quoral__peer_reports__init);
+        content->reports.pairs = lend(msg->u.reports.pairs);
+        break;
+    case PEER_OVERVIEW:
+        USE(frame, content, overview, OVERVIEW, quoral__peer_overview__init);
+        content->overview.text = lend(msg->u.overview.text);
         break;
     default: lend_replication(frame, content, msg);
     }

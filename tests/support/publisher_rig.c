@@ -10,16 +10,29 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
+static bytes_t *join(const slice_t *frames, size_t count)
+{
+    buf_t out = {0};
+    for (size_t i = 0; i < count; i++) {
+        buf_text(&out, i ? "|" : "");
+        buf_append(&out, frames[i].data, frames[i].len);
+    }
+    bytes_t *joined = buf_bytes(&out);
+    buf_deinit(&out);
+    return joined;
+}
+
 static void on_publish(void *context, const slice_t *frames, size_t count)
 {
     publisher_rig_t *self = context;
-    assert_true(count == 2 || count == 3);
+    assert_true(count == 2 || count == 3 || frames[0].data[0] == NATIVE_PLAIN);
     assert_true(frames[0].len <= LIMIT_NATIVE_TOPIC_BYTES + 3);
     self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
     self->items[self->count++] = (published_t){
         .topic = bytes_new(frames[0].data, frames[0].len),
         .head = bytes_new(frames[1].data, frames[1].len),
         .body = count == 3 ? bytes_new(frames[2].data, frames[2].len) : NULL,
+        .joined = join(frames, count),
     };
 }
 
@@ -46,6 +59,7 @@ void publisher_rig_forget(publisher_rig_t *self)
         bytes_unref(&self->items[i].topic);
         bytes_unref(&self->items[i].head);
         bytes_unref(&self->items[i].body);
+        bytes_unref(&self->items[i].joined);
     }
     self->count = 0;
     self->seen = 0;
@@ -146,12 +160,14 @@ void publisher_rig_change(publisher_rig_t *self, int64_t revision, slice_t key,
 {
     buf_t kv = {0};
     buf_t event = {0};
+    native_details_write(&kv, RIG_TIME_MS(revision), (removal_t){0});
+    buf_field_bytes(&event, WATCH_EVENT_DETAILS, buf_slice(&kv));
+    buf_clear(&kv);
     buf_field_bytes(&kv, 1, key);
     buf_field_u64(&kv, 3, (uint64_t)revision);
     if (value && value->len) {
         buf_field_bytes(&kv, 5, *value);
     }
-    buf_field_u64(&event, WATCH_EVENT_TIME, RIG_TIME_MS(revision));
     buf_field_u64(&event, 1, value == NULL);
     buf_field_bytes(&event, 2, buf_slice(&kv));
     if (previous) {
@@ -170,13 +186,19 @@ void publisher_rig_put(publisher_rig_t *self, int64_t revision, slice_t key, sli
     publisher_rig_change(self, revision, key, &value, NULL);
 }
 
-void publisher_rig_deliver(publisher_rig_t *self)
+void publisher_rig_answer(publisher_t *publisher, int64_t watch_id, const buf_t *fields,
+                          uint64_t now_us)
 {
     buf_t response = {0};
-    buf_field_u64(&response, 2, (uint64_t)self->watch_id);
-    buf_append(&response, self->response.data, self->response.len);
-    publisher_response(self->publisher, buf_slice(&response), self->now_us);
+    buf_field_u64(&response, 2, (uint64_t)watch_id); /* in front: events are last */
+    buf_append(&response, fields->data, fields->len);
+    publisher_response(publisher, buf_slice(&response), now_us);
     buf_deinit(&response);
+}
+
+void publisher_rig_deliver(publisher_rig_t *self)
+{
+    publisher_rig_answer(self->publisher, self->watch_id, &self->response, self->now_us);
     buf_clear(&self->response);
 }
 

@@ -14,6 +14,7 @@
 
 typedef struct {
     bytes_t *topic, *head, *body; /* body NULL: two frames, a mark */
+    bytes_t *joined;              /* all frames, with | between them */
 } published_t;
 
 typedef struct {
@@ -41,6 +42,10 @@ Etcdserverpb__WatchRequest *publisher_rig_request(publisher_rig_t *self);
 int64_t publisher_rig_create(publisher_rig_t *self, int64_t revision);
 void publisher_rig_created(publisher_rig_t *self, int64_t watch_id, int64_t revision);
 void publisher_rig_canceled(publisher_rig_t *self, int64_t watch_id, int64_t compact_revision);
+
+/* The watcher's response with these fields, also for who has no rig. */
+void publisher_rig_answer(publisher_t *publisher, int64_t watch_id, const buf_t *fields,
+                          uint64_t now_us);
 
 /* Events, collected and then handed over in one response. */
 void publisher_rig_put(publisher_rig_t *self, int64_t revision, slice_t key, slice_t value);

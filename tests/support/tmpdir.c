@@ -44,3 +44,19 @@ void tmpdir_destroy(char **path_p)
         *path_p = NULL;
     }
 }
+
+char *tmpdir;
+
+int tmpdir_set_up(void **state)
+{
+    (void)state;
+    tmpdir = tmpdir_new();
+    return 0;
+}
+
+int tmpdir_tear_down(void **state)
+{
+    (void)state;
+    tmpdir_destroy(&tmpdir);
+    return 0;
+}

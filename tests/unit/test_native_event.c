@@ -175,6 +175,28 @@ TEST(events_are_read_as_they_were_written)
     buf_deinit(&out);
 }
 
+TEST(a_deletion_says_why)
+{
+    const removal_t removals[] = {
+        {REMOVAL_EXPIRED, 10}, {REMOVAL_EXPIRED, 9000000000}, {REMOVAL_ASKED, 0}};
+    for (size_t i = 0; i < sizeof removals / sizeof *removals; i++) {
+        native_event_t event = {
+            .position = {.revision = 9}, .time_ms = LIMIT_TIME_MS, .removal = removals[i]};
+        buf_t out = {0};
+        native_event_write(&out, &event);
+        native_event_t read;
+        assert_int_equal(native_event_read(buf_slice(&out), &read), 0);
+        assert_int_equal(read.time_ms, LIMIT_TIME_MS);
+        assert_int_equal(read.removal.cause, removals[i].cause);
+        assert_int_equal(read.removal.ttl_s, removals[i].ttl_s);
+        buf_deinit(&out);
+    }
+    removal_t read = {REMOVAL_ASKED, 1};
+    (void)native_details_read(slice("\x20\x04\x28\x01", 4), &read); /* of a later version */
+    assert_int_equal(read.cause, REMOVAL_UNKNOWN);
+    assert_int_equal(read.ttl_s, 0);
+}
+
 /* In pieces that look like links, for readers that do not count those. */
 TEST(details_stand_behind_the_links)
 {
@@ -209,10 +231,10 @@ TEST(details_stand_behind_the_links)
     }
     assert_int_equal(native_event_read(buf_slice(&out), &read), 0);
     buf_clear(&out);
-    native_details_write(&out, LIMIT_TIME_MS + 1);
-    assert_int_equal(native_details_read(buf_slice(&out)), 0);
+    native_details_write(&out, LIMIT_TIME_MS + 1, (removal_t){0});
+    assert_int_equal(native_details_read(buf_slice(&out), NULL), 0);
     buf_clear(&out);
-    native_details_write(&out, 0);
+    native_details_write(&out, 0, (removal_t){0});
     assert_int_equal(out.len, 0);
     buf_deinit(&out);
 }

@@ -116,6 +116,19 @@ TEST(what_a_process_does_not_know_is_not_sent_to_it)
     core_test_end(&test);
 }
 
+TEST(what_is_for_everybody_goes_to_those_who_know_it)
+{
+    core_test_t test = peer_rig_start("1234");
+    core_test_flush(&test);
+    say_level(&test, 2, 20, 5);
+    say_level(&test, 3, 30, 4); /* 4 is silent */
+    peer_rig_skip_all(&test);
+    peer_rig_send(&test, ACTOR_LEASE, EVERY_MEMBER, PEER_REPORTS);
+    peer_rig_skip_frame(&test, 2, PEER_REPORTS);
+    core_test_expect_nothing(&test);
+    core_test_end(&test);
+}
+
 TEST(a_process_below_the_level_in_force_is_refused)
 {
     core_test_t test = peer_rig_start("12");

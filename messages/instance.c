@@ -1,4 +1,4 @@
-#include "client/native/client_instance.h"
+#include "messages/instance.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -7,11 +7,10 @@
 #include "base/json.h"
 #include "base/xalloc.h"
 
-static const char *const state_names[] = {[CLIENT_INSTANCE_READY] = "ready",
-                                          [CLIENT_INSTANCE_UNREADY] = "unready",
-                                          [CLIENT_INSTANCE_DRAINING] = "draining"};
+static const char *const state_names[] = {
+    [INSTANCE_READY] = "ready", [INSTANCE_UNREADY] = "unready", [INSTANCE_DRAINING] = "draining"};
 
-void client_instance_write(buf_t *out, const client_instance_t *instance)
+void instance_write(buf_t *out, const instance_t *instance)
 {
     buf_text(out, "{\"address\":");
     buf_json_string(out, slice_str(instance->address));
@@ -22,22 +21,27 @@ void client_instance_write(buf_t *out, const client_instance_t *instance)
         buf_text(out, ":");
         buf_json_string(out, slice_str(instance->metadata[i].value));
     }
-    char rest[64];
-    snprintf(rest, sizeof rest, "},\"weight\":%u,\"state\":\"%s\"}", instance->weight,
+    char rest[96];
+    snprintf(rest, sizeof rest, "},\"weight\":%u,\"state\":\"%s\"", instance->weight,
              state_names[instance->state]);
     buf_text(out, rest);
+    if (instance->suspect_ms != INSTANCE_SUSPECT_MS) {
+        snprintf(rest, sizeof rest, ",\"suspect_ms\":%u", instance->suspect_ms);
+        buf_text(out, rest);
+    }
+    buf_text(out, "}");
 }
 
-static int read_state(const json_t *value, client_instance_state_t *state)
+static int read_state(const json_t *value, instance_state_t *state)
 {
-    *state = CLIENT_INSTANCE_READY;
+    *state = INSTANCE_READY;
     if (!value) {
         return 0;
     }
     const char *name = json_string_value(value);
     for (size_t i = 0; name && i < sizeof state_names / sizeof *state_names; i++) {
         if (strcmp(name, state_names[i]) == 0) {
-            *state = (client_instance_state_t)i;
+            *state = (instance_state_t)i;
             return 0;
         }
     }
@@ -52,27 +56,34 @@ static int read_weight(const json_t *value, uint32_t *weight)
     }
     json_int_t number = json_is_integer(value) ? json_integer_value(value) : -1;
     *weight = (uint32_t)number;
-    return number < 0 || number > CLIENT_INSTANCE_WEIGHT_MAX;
+    return number < 0 || number > INSTANCE_WEIGHT_MAX;
+}
+
+/* Something else there may be from before this had a meaning: it makes the value no worse. */
+static uint32_t read_suspicion(const json_t *value)
+{
+    json_int_t number = json_is_integer(value) ? json_integer_value(value) : -1;
+    return number < 0 || number > INSTANCE_SUSPECT_MS_MAX ? INSTANCE_SUSPECT_MS : (uint32_t)number;
 }
 
 /* Texts only: what else stands there is somebody's own business, and left out. */
-static void read_metadata(json_t *value, client_instance_t *instance)
+static void read_metadata(json_t *value, instance_t *instance)
 {
     const char *name = NULL;
     json_t *item = NULL;
     json_object_foreach(value, name, item)
     {
-        if (json_is_string(item) && instance->metadata_n < CLIENT_INSTANCE_METADATA_MAX) {
-            instance->metadata[instance->metadata_n++] = (client_instance_metadata_t){
+        if (json_is_string(item) && instance->metadata_n < INSTANCE_METADATA_MAX) {
+            instance->metadata[instance->metadata_n++] = (instance_metadata_t){
                 .name = xstrdup(name), .value = xstrdup(json_string_value(item))};
         }
     }
 }
 
-int client_instance_read(slice_t value, client_instance_t *instance)
+int instance_read(slice_t value, instance_t *instance)
 {
-    *instance = (client_instance_t){0};
-    if (value.len == 0 || value.len > CLIENT_INSTANCE_BYTES_MAX) {
+    *instance = (instance_t){0};
+    if (value.len == 0 || value.len > INSTANCE_BYTES_MAX) {
         return 1;
     }
     json_t *root = json_loadb((const char *)value.data, value.len, JSON_REJECT_DUPLICATES, NULL);
@@ -82,19 +93,20 @@ int client_instance_read(slice_t value, client_instance_t *instance)
     rc = rc || read_weight(json_object_get(root, "weight"), &instance->weight);
     if (!rc) {
         instance->address = xstrdup(address);
+        instance->suspect_ms = read_suspicion(json_object_get(root, "suspect_ms"));
         read_metadata(json_object_get(root, "metadata"), instance);
     }
     json_decref(root);
     return rc;
 }
 
-int client_instance_rewrite(buf_t *out, slice_t value, client_instance_state_t state)
+int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
 {
-    client_instance_t instance;
-    if (client_instance_read(value, &instance)) {
+    instance_t instance;
+    if (instance_read(value, &instance)) {
         return 1;
     }
-    client_instance_deinit(&instance);
+    instance_deinit(&instance);
     json_t *root = json_loadb((const char *)value.data, value.len, JSON_REJECT_DUPLICATES, NULL);
     char *text = json_object_set_new(root, "state", json_string(state_names[state])) == 0
                      ? json_dumps(root, JSON_COMPACT)
@@ -108,14 +120,25 @@ int client_instance_rewrite(buf_t *out, slice_t value, client_instance_state_t s
     return 0;
 }
 
-void client_instance_deinit(client_instance_t *instance)
+void instance_deinit(instance_t *instance)
 {
     free(instance->address);
     for (size_t i = 0; i < instance->metadata_n; i++) {
         free(instance->metadata[i].name);
         free(instance->metadata[i].value);
     }
-    *instance = (client_instance_t){0};
+    *instance = (instance_t){0};
+}
+
+instance_t instance_copy(const instance_t *instance)
+{
+    instance_t copy = *instance;
+    copy.address = xstrdup(instance->address);
+    for (size_t i = 0; i < copy.metadata_n; i++) {
+        copy.metadata[i].name = xstrdup(instance->metadata[i].name);
+        copy.metadata[i].value = xstrdup(instance->metadata[i].value);
+    }
+    return copy;
 }
 
 static void append_key(buf_t *out, const char *root, const char *name, const char *last)
@@ -126,22 +149,22 @@ static void append_key(buf_t *out, const char *root, const char *name, const cha
     buf_text(out, last);
 }
 
-void client_instance_prefix(buf_t *out, const char *name)
+void instance_prefix(buf_t *out, const char *name)
 {
     append_key(out, "/services/", name, "");
 }
 
-void client_instance_key(buf_t *out, const char *name, const char *instance)
+void instance_key(buf_t *out, const char *name, const char *instance)
 {
     append_key(out, "/services/", name, instance);
 }
 
-void client_instance_subscriber_key(buf_t *out, const char *name, const char *subscriber)
+void instance_subscriber_key(buf_t *out, const char *name, const char *subscriber)
 {
     append_key(out, "/subscribers/", name, subscriber);
 }
 
-bool client_instance_is_name(const char *name)
+bool instance_is_name(const char *name)
 {
     size_t len = 0;
     while (name && name[len] > ' ' && name[len] < 0x7f && name[len] != '/' && len < 256) {

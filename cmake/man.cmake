@@ -1,0 +1,23 @@
+# Pages for `man`, made from what --help is made of. The programs that print them run here, so not those for sanitizers.
+include(GNUInstallDirs)
+if(QUORAL_SANITIZE)
+    add_custom_target(man)
+else()
+    add_custom_target(man ALL)
+endif()
+
+# quoral_man(PAGE COMPONENT COMMAND…): the command prints build/…/man/PAGE. What DEPENDS names makes it again.
+function(quoral_man page component)
+    cmake_parse_arguments(arg "" "" "COMMAND;DEPENDS" ${ARGN})
+    set(output ${PROJECT_BINARY_DIR}/man/${page})
+    add_custom_command(OUTPUT ${output}
+        COMMAND ${CMAKE_COMMAND} -E make_directory ${PROJECT_BINARY_DIR}/man
+        COMMAND ${arg_COMMAND} > ${output}
+        DEPENDS ${arg_DEPENDS} VERBATIM)
+    string(REPLACE "." "_" target man_${page})
+    add_custom_target(${target} DEPENDS ${output})
+    add_dependencies(man ${target})
+    string(REGEX REPLACE ".*\\." "" section ${page})
+    # Who installs the programs may have built nothing else.
+    install(FILES ${output} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section} COMPONENT ${component} OPTIONAL)
+endfunction()

@@ -1,0 +1,550 @@
+/* Two lists in the order of the names: who is there, and who has expired so recently that it may come back as a
+ * suspect. What expires in the open revision belongs to neither until that is whole. */
+#include "messages/fleet.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/xalloc.h"
+
+enum { MS_PER_S = 1000 };
+#define TTL_MS 10000u /* of a lease whose time is not known */
+
+typedef struct {
+    shared_t *instance;
+    int64_t revision;   /* in which it expired */
+    uint64_t gone_ms;   /* when that was */
+    uint64_t forget_ms; /* the end of the TTL in which it counts */
+} entry_t;
+
+typedef struct {
+    entry_t *items;
+    size_t n;
+    size_t capacity;
+} list_t;
+
+struct fleet {
+    list_t there;
+    list_t missing;
+    list_t expired; /* in the open revision */
+    size_t ready_n;
+    size_t suspects_n;
+    uint64_t now_ms;
+    uint64_t end_ms; /* of the first suspicion; UINT64_MAX: there is none */
+    fleet_change_t *changes;
+    size_t first_change;
+    size_t changes_n;
+    size_t changes_capacity;
+};
+
+/* ---- instances ---- */
+
+static void free_instance(void *object)
+{
+    fleet_instance_t *instance = object;
+    instance_deinit(&instance->value);
+    free(instance->name);
+    free(instance);
+}
+
+static const fleet_instance_t *of(const entry_t *entry)
+{
+    return shared_object(entry->instance);
+}
+
+/* NULL: the value is nobody's instance. */
+static shared_t *new_instance(slice_t name, const native_kv_t *kv)
+{
+    instance_t value;
+    if (instance_read(kv->value, &value)) {
+        return NULL;
+    }
+    fleet_instance_t *instance = xcalloc(1, sizeof *instance);
+    *instance = (fleet_instance_t){.name = xstrndup(name.data, name.len),
+                                   .value = value,
+                                   .state = (fleet_state_t)value.state,
+                                   .revision = kv->mod_revision,
+                                   .create_revision = kv->create_revision};
+    return shared_new(instance, free_instance);
+}
+
+static fleet_instance_t *copy_as(const fleet_instance_t *before, fleet_state_t state)
+{
+    fleet_instance_t *instance = xmemdup(before, sizeof *before);
+    instance->name = xstrdup(before->name);
+    instance->value = instance_copy(&before->value);
+    instance->state = state;
+    return instance;
+}
+
+static shared_t *new_suspect(const entry_t *entry, uint64_t until_ms)
+{
+    fleet_instance_t *instance = copy_as(of(entry), FLEET_SUSPECT);
+    instance->revision = entry->revision;
+    instance->until_ms = until_ms;
+    return shared_new(instance, free_instance);
+}
+
+/* ---- lists ---- */
+
+/* Its place, or where it belongs. */
+static size_t place_of(const list_t *list, slice_t name, bool *found)
+{
+    size_t from = 0;
+    size_t to = list->n;
+    while (from < to) {
+        size_t middle = from + (to - from) / 2;
+        int order = slice_compare(slice_str(of(&list->items[middle])->name), name);
+        if (order == 0) {
+            *found = true;
+            return middle;
+        }
+        from = order < 0 ? middle + 1 : from;
+        to = order < 0 ? to : middle;
+    }
+    *found = false;
+    return from;
+}
+
+/* Takes the entry's reference. No other one has its name. */
+static void list_add(list_t *list, entry_t entry)
+{
+    bool found = false;
+    size_t at = place_of(list, slice_str(of(&entry)->name), &found);
+    assert(!found);
+    list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);
+    memmove(&list->items[at + 1], &list->items[at], (list->n - at) * sizeof *list->items);
+    list->items[at] = entry;
+    list->n++;
+}
+
+/* The entry is the caller's. */
+static entry_t list_take_at(list_t *list, size_t at)
+{
+    entry_t entry = list->items[at];
+    list->n--;
+    memmove(&list->items[at], &list->items[at + 1], (list->n - at) * sizeof *list->items);
+    return entry;
+}
+
+/* Without an instance: there is none of that name. */
+static entry_t list_take(list_t *list, slice_t name)
+{
+    bool found = false;
+    size_t at = place_of(list, name, &found);
+    return found ? list_take_at(list, at) : (entry_t){0};
+}
+
+static void list_deinit(list_t *list)
+{
+    for (size_t i = 0; i < list->n; i++) {
+        shared_unref(&list->items[i].instance);
+    }
+    free(list->items);
+    *list = (list_t){0};
+}
+
+/* ---- who is there ---- */
+
+static void count(fleet_t *self, const entry_t *entry, bool comes)
+{
+    size_t *counter = of(entry)->state == FLEET_READY     ? &self->ready_n
+                      : of(entry)->state == FLEET_SUSPECT ? &self->suspects_n
+                                                          : NULL;
+    if (counter) {
+        *counter = comes ? *counter + 1 : *counter - 1;
+    }
+}
+
+static void enter(fleet_t *self, entry_t entry)
+{
+    count(self, &entry, true);
+    uint64_t until_ms = of(&entry)->until_ms;
+    if (of(&entry)->state == FLEET_SUSPECT && until_ms < self->end_ms) {
+        self->end_ms = until_ms;
+    }
+    list_add(&self->there, entry);
+}
+
+static entry_t leave(fleet_t *self, slice_t name)
+{
+    entry_t entry = list_take(&self->there, name);
+    if (entry.instance) {
+        count(self, &entry, false);
+    }
+    return entry;
+}
+
+/* Takes the reference. */
+static void tell(fleet_t *self, fleet_event_t event, fleet_reason_t reason, shared_t *instance,
+                 uint64_t time_ms)
+{
+    if (self->first_change == self->changes_n) {
+        self->first_change = 0;
+        self->changes_n = 0;
+    }
+    self->changes =
+        xgrow(self->changes, &self->changes_capacity, self->changes_n + 1, sizeof *self->changes);
+    self->changes[self->changes_n++] = (fleet_change_t){
+        .event = event, .reason = reason, .time_ms = time_ms, .instance = instance};
+}
+
+/* ---- its life ---- */
+
+fleet_t *fleet_new(void)
+{
+    fleet_t *self = xcalloc(1, sizeof *self);
+    self->end_ms = UINT64_MAX;
+    return self;
+}
+
+void fleet_destroy(fleet_t **self_p)
+{
+    fleet_t *self = *self_p;
+    *self_p = NULL;
+    if (self) {
+        fleet_change_t change;
+        while (fleet_take_change(self, &change)) {
+            shared_unref(&change.instance);
+        }
+        free(self->changes);
+        list_deinit(&self->there);
+        list_deinit(&self->missing);
+        list_deinit(&self->expired);
+        free(self);
+    }
+}
+
+/* ---- what happens ---- */
+
+static void forget(list_t *list, slice_t name)
+{
+    entry_t entry = list_take(list, name);
+    shared_unref(&entry.instance);
+}
+
+void fleet_put(fleet_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms)
+{
+    entry_t before = leave(self, name);
+    if (!before.instance) {
+        before = list_take(&self->expired, name);
+    }
+    forget(&self->missing, name);
+    entry_t entry = {.instance = new_instance(name, kv)};
+    if (entry.instance) {
+        enter(self, entry);
+        tell(self, before.instance ? FLEET_CHANGED : FLEET_ADDED, FLEET_UNKNOWN,
+             shared_ref(entry.instance), time_ms);
+        shared_unref(&before.instance);
+    } else if (before.instance) {
+        tell(self, FLEET_REMOVED, FLEET_BY_HAND, before.instance, time_ms);
+    }
+}
+
+static fleet_reason_t reason_of(removal_cause_t cause, fleet_state_t state)
+{
+    switch (cause) {
+    case REMOVAL_ASKED: return FLEET_BY_HAND;
+    case REMOVAL_REVOKED: return state == FLEET_DRAINING ? FLEET_DRAINED : FLEET_LEFT;
+    case REMOVAL_EXPIRED: return FLEET_EXPIRED;
+    default: return FLEET_UNKNOWN;
+    }
+}
+
+void fleet_delete(fleet_t *self, slice_t name, int64_t revision, removal_t removal,
+                  uint64_t time_ms)
+{
+    entry_t entry = leave(self, name);
+    if (!entry.instance) {
+        return;
+    }
+    fleet_state_t state = of(&entry)->state;
+    if (state == FLEET_READY && removal.cause == REMOVAL_EXPIRED) {
+        uint64_t ttl_ms = removal.ttl_s > 0 ? (uint64_t)removal.ttl_s * MS_PER_S : TTL_MS;
+        entry.revision = revision;
+        entry.gone_ms = time_ms ? time_ms : self->now_ms;
+        entry.forget_ms = entry.gone_ms + ttl_ms;
+        list_add(&self->expired, entry);
+    } else {
+        tell(self, FLEET_REMOVED, reason_of(removal.cause, state), entry.instance, time_ms);
+    }
+}
+
+/* ---- suspicion ---- */
+
+static void give_up_suspects(fleet_t *self)
+{
+    if (self->now_ms < self->end_ms) {
+        return;
+    }
+    self->end_ms = UINT64_MAX;
+    size_t kept = 0;
+    for (size_t i = 0; i < self->there.n; i++) {
+        entry_t *entry = &self->there.items[i];
+        uint64_t until_ms = of(entry)->until_ms;
+        if (of(entry)->state == FLEET_SUSPECT && until_ms <= self->now_ms) {
+            count(self, entry, false);
+            tell(self, FLEET_REMOVED, FLEET_EXPIRED, entry->instance, until_ms);
+            continue;
+        }
+        if (of(entry)->state == FLEET_SUSPECT && until_ms < self->end_ms) {
+            self->end_ms = until_ms;
+        }
+        self->there.items[kept++] = *entry;
+    }
+    self->there.n = kept;
+}
+
+/* At the time of the revision that is judged: whoever hears of it late, or has a clock that is ahead, comes to the same
+ * result. */
+static void forget_missing(fleet_t *self, uint64_t at_ms)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < self->missing.n; i++) {
+        entry_t *entry = &self->missing.items[i];
+        if (entry->forget_ms < at_ms) {
+            shared_unref(&entry->instance);
+        } else {
+            self->missing.items[kept++] = *entry;
+        }
+    }
+    self->missing.n = kept;
+}
+
+/* Whether it is offered from now on. Takes the entry if it is. */
+static bool suspect(fleet_t *self, entry_t *entry, fleet_event_t event)
+{
+    uint64_t until_ms = entry->gone_ms + of(entry)->value.suspect_ms;
+    if (until_ms <= self->now_ms) {
+        return false;
+    }
+    entry_t suspected = {.instance = new_suspect(entry, until_ms)};
+    enter(self, suspected);
+    tell(self, event, FLEET_EXPIRED, shared_ref(suspected.instance), self->now_ms);
+    shared_unref(&entry->instance);
+    return true;
+}
+
+/* More than half are gone: those that went before come back. */
+static void recover_missing(fleet_t *self)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < self->missing.n; i++) {
+        entry_t *entry = &self->missing.items[i];
+        if (!suspect(self, entry, FLEET_ADDED)) {
+            self->missing.items[kept++] = *entry;
+        }
+    }
+    self->missing.n = kept;
+}
+
+static void judge_expired(fleet_t *self)
+{
+    size_t gone = self->missing.n + self->suspects_n + self->expired.n;
+    bool is_mass = gone > self->ready_n;
+    if (is_mass) {
+        recover_missing(self);
+    }
+    for (size_t i = 0; i < self->expired.n; i++) {
+        entry_t *entry = &self->expired.items[i];
+        if (!is_mass || !suspect(self, entry, FLEET_CHANGED)) {
+            tell(self, FLEET_REMOVED, FLEET_EXPIRED, shared_ref(entry->instance), entry->gone_ms);
+            list_add(&self->missing, *entry);
+        }
+    }
+    self->expired.n = 0;
+}
+
+void fleet_settle(fleet_t *self, uint64_t time_ms)
+{
+    self->now_ms = time_ms > self->now_ms ? time_ms : self->now_ms;
+    give_up_suspects(self);
+    if (self->expired.n) {
+        forget_missing(self, self->expired.items[0].gone_ms);
+        judge_expired(self);
+    }
+}
+
+uint64_t fleet_deadline_ms(const fleet_t *self)
+{
+    return self->end_ms;
+}
+
+/* ---- the past ---- */
+
+/* Of a key only its first revision and its last value are known. One that drains was ready before, as a rule; so who
+ * was not ready at last counts as ready from the one revision to the other. */
+typedef struct {
+    int64_t revision;
+    const fleet_past_t *removed; /* NULL: it has come, or changed */
+    shared_t *instance;          /* then; its owner is the list of steps */
+} step_t;
+
+typedef struct {
+    step_t *items;
+    size_t n;
+} steps_t;
+
+/* What goes in a revision goes before what comes in it. */
+static int by_revision(const void *a, const void *b)
+{
+    const step_t *x = a;
+    const step_t *y = b;
+    return x->revision != y->revision ? (x->revision < y->revision ? -1 : 1)
+                                      : (y->removed != NULL) - (x->removed != NULL);
+}
+
+/* Takes the reference. */
+static void add_life(steps_t *steps, shared_t *instance)
+{
+    const fleet_instance_t *last = shared_object(instance);
+    bool has_changed = last->state != FLEET_READY && last->create_revision < last->revision;
+    if (has_changed) {
+        steps->items[steps->n++] =
+            (step_t){.revision = last->create_revision,
+                     .instance = shared_new(copy_as(last, FLEET_READY), free_instance)};
+    }
+    steps->items[steps->n++] = (step_t){
+        .revision = has_changed ? last->revision : last->create_revision, .instance = instance};
+}
+
+/* The steps that lead to the list as it is. */
+static steps_t steps_to(const fleet_t *self, const fleet_past_t *items, size_t n, int64_t revision)
+{
+    enum { OF_EACH = 3 };
+    steps_t steps = {.items = xcalloc(OF_EACH * (self->there.n + n) + 1, sizeof *steps.items)};
+    for (size_t i = 0; i < self->there.n; i++) {
+        if (of(&self->there.items[i])->state != FLEET_SUSPECT) {
+            add_life(&steps, shared_ref(self->there.items[i].instance));
+        }
+    }
+    for (size_t i = 0; i < n; i++) {
+        shared_t *instance =
+            items[i].revision <= revision ? new_instance(items[i].name, &items[i].kv) : NULL;
+        if (instance) {
+            add_life(&steps, instance);
+            steps.items[steps.n++] = (step_t){.revision = items[i].revision, .removed = &items[i]};
+        }
+    }
+    qsort(steps.items, steps.n, sizeof *steps.items, by_revision);
+    return steps;
+}
+
+/* Takes the step's reference. */
+static void take_step(fleet_t *self, const step_t *step)
+{
+    if (step->removed) {
+        const fleet_past_t *item = step->removed;
+        fleet_delete(self, item->name, item->revision, item->removal, item->time_ms);
+    } else {
+        slice_t name = slice_str(((fleet_instance_t *)shared_object(step->instance))->name);
+        entry_t before = leave(self, name);
+        shared_unref(&before.instance);
+        forget(&self->missing, name);
+        forget(&self->expired, name);
+        enter(self, (entry_t){.instance = step->instance});
+    }
+}
+
+static bool is_there(const fleet_t *self, const entry_t *entry)
+{
+    bool found = false;
+    (void)place_of(&self->there, slice_str(of(entry)->name), &found);
+    return found;
+}
+
+/* What the past has that this fleet does not know. */
+static void take_over(fleet_t *self, const fleet_t *past)
+{
+    for (size_t i = 0; i < past->there.n; i++) {
+        const entry_t *entry = &past->there.items[i];
+        if (of(entry)->state == FLEET_SUSPECT && !is_there(self, entry)) {
+            forget(&self->missing, slice_str(of(entry)->name));
+            enter(self, (entry_t){.instance = shared_ref(entry->instance)});
+            tell(self, FLEET_ADDED, FLEET_EXPIRED, shared_ref(entry->instance), past->now_ms);
+        }
+    }
+    for (size_t i = 0; i < past->missing.n; i++) {
+        entry_t entry = past->missing.items[i];
+        if (!is_there(self, &entry)) {
+            forget(&self->missing, slice_str(of(&entry)->name));
+            entry.instance = shared_ref(entry.instance);
+            list_add(&self->missing, entry);
+        }
+    }
+}
+
+void fleet_recall(fleet_t *self, const fleet_past_t *items, size_t n, int64_t revision,
+                  uint64_t now_ms)
+{
+    steps_t steps = steps_to(self, items, n, revision);
+    fleet_t *past = fleet_new();
+    for (size_t i = 0; i < steps.n; i++) {
+        const step_t *step = &steps.items[i];
+        take_step(past, step);
+        if (i + 1 == steps.n || step[1].revision != step->revision) {
+            fleet_settle(past, step->removed ? step->removed->time_ms : 0);
+        }
+    }
+    free(steps.items);
+    fleet_settle(past, now_ms);
+    take_over(self, past);
+    fleet_destroy(&past);
+    fleet_settle(self, now_ms);
+}
+
+/* ---- what comes out ---- */
+
+bool fleet_take_change(fleet_t *self, fleet_change_t *change)
+{
+    if (self->first_change == self->changes_n) {
+        return false;
+    }
+    *change = self->changes[self->first_change++];
+    return true;
+}
+
+size_t fleet_size(const fleet_t *self)
+{
+    return self->there.n;
+}
+
+const fleet_instance_t *fleet_at(const fleet_t *self, size_t i)
+{
+    return of(&self->there.items[i]);
+}
+
+shared_t *fleet_ref(const fleet_t *self, size_t i)
+{
+    return shared_ref(self->there.items[i].instance);
+}
+
+size_t fleet_suspects(const fleet_t *self)
+{
+    return self->suspects_n;
+}
+
+const fleet_instance_t *fleet_next_missing(const fleet_t *self, size_t *at_p)
+{
+    while (*at_p < self->missing.n) {
+        const entry_t *entry = &self->missing.items[(*at_p)++];
+        if (entry->forget_ms >= self->now_ms &&
+            entry->gone_ms + of(entry)->value.suspect_ms > self->now_ms) {
+            return of(entry);
+        }
+    }
+    return NULL;
+}
+
+const char *fleet_state_name(fleet_state_t state)
+{
+    static const char *const names[] = {"ready", "unready", "draining", "suspect"};
+    return names[state];
+}
+
+const char *fleet_reason_name(fleet_reason_t reason)
+{
+    static const char *const names[] = {"", "left", "drained", "expired", "removed by hand"};
+    return names[reason];
+}

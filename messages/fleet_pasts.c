@@ -1,0 +1,35 @@
+#include "messages/fleet_pasts.h"
+
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+
+void fleet_pasts_add(fleet_pasts_t *self, const fleet_past_t *past)
+{
+    self->items = xgrow(self->items, &self->capacity, self->n + 1, sizeof *self->items);
+    fleet_past_t *item = &self->items[self->n++];
+    *item = *past;
+    item->kv.key = slice(NULL, 0);
+    buf_append(&self->texts, past->name.data, past->name.len);
+    buf_append(&self->texts, past->kv.value.data, past->kv.value.len);
+}
+
+/* The texts lie one behind the other, and have moved while they grew. */
+fleet_past_t *fleet_pasts_items(fleet_pasts_t *self)
+{
+    const uint8_t *at = self->texts.data;
+    for (size_t i = 0; i < self->n; i++) {
+        fleet_past_t *item = &self->items[i];
+        item->name.data = at;
+        item->kv.value.data = at + item->name.len;
+        at = item->kv.value.data + item->kv.value.len;
+    }
+    return self->items;
+}
+
+void fleet_pasts_deinit(fleet_pasts_t *self)
+{
+    free(self->items);
+    buf_deinit(&self->texts);
+    *self = (fleet_pasts_t){0};
+}

@@ -1,0 +1,455 @@
+/* fleet: who is there, who is suspect, and that a plain model and whoever comes later say the same. */
+#include "messages/fleet.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/prng.h"
+#include "tests/support/test.h"
+
+enum { TTL_S = 10, TTL_MS = 10000, WAIT_MS = INSTANCE_SUSPECT_MS };
+
+/* What a fleet is told, as the store would: revisions and times go on. */
+typedef struct {
+    fleet_t *fleet;
+    int64_t revision;
+    uint64_t now_ms;
+    char told[4096];
+} rig_t;
+
+static int begin(void **state)
+{
+    rig_t *rig = calloc(1, sizeof *rig);
+    rig->fleet = fleet_new();
+    rig->revision = 1;
+    rig->now_ms = 1000000;
+    *state = rig;
+    return 0;
+}
+
+static int end(void **state)
+{
+    rig_t *rig = *state;
+    fleet_destroy(&rig->fleet);
+    free(rig);
+    return 0;
+}
+
+FIXTURE(begin, end)
+
+static void put(rig_t *rig, const char *name, const char *more)
+{
+    char value[128];
+    snprintf(value, sizeof value, "{\"address\":\"%s\"%s}", name, more);
+    rig->revision++;
+    native_kv_t kv = {
+        .value = slice_str(value), .create_revision = rig->revision, .mod_revision = rig->revision};
+    fleet_put(rig->fleet, slice_str(name), &kv, rig->now_ms);
+    fleet_settle(rig->fleet, rig->now_ms);
+}
+
+static void end_lease(rig_t *rig, const char *name, removal_cause_t cause)
+{
+    fleet_delete(rig->fleet, slice_str(name), ++rig->revision, (removal_t){cause, TTL_S},
+                 rig->now_ms);
+    fleet_settle(rig->fleet, rig->now_ms);
+}
+
+static void expire(rig_t *rig, const char *name)
+{
+    end_lease(rig, name, REMOVAL_EXPIRED);
+}
+
+static void pass(rig_t *rig, uint64_t ms)
+{
+    rig->now_ms += ms;
+    fleet_settle(rig->fleet, rig->now_ms);
+}
+
+/* "added a ready, removed b ready expired": everything since it was asked last. */
+static const char *told(rig_t *rig)
+{
+    static const char *const events[] = {"added", "changed", "removed"};
+    size_t len = 0;
+    fleet_change_t change;
+    rig->told[0] = '\0';
+    while (fleet_take_change(rig->fleet, &change)) {
+        const fleet_instance_t *instance = shared_object(change.instance);
+        const char *reason = fleet_reason_name(change.reason);
+        len += (size_t)snprintf(rig->told + len, sizeof rig->told - len, "%s%s %s %s%s%s",
+                                len ? ", " : "", events[change.event], instance->name,
+                                fleet_state_name(instance->state), reason[0] ? " " : "", reason);
+        assert_true(len < sizeof rig->told);
+        shared_unref(&change.instance);
+    }
+    return rig->told;
+}
+
+/* "a ready, b suspect" */
+static const char *list(rig_t *rig)
+{
+    size_t len = 0;
+    rig->told[0] = '\0';
+    for (size_t i = 0; i < fleet_size(rig->fleet); i++) {
+        const fleet_instance_t *instance = fleet_at(rig->fleet, i);
+        len += (size_t)snprintf(rig->told + len, sizeof rig->told - len, "%s%s %s", i ? ", " : "",
+                                instance->name, fleet_state_name(instance->state));
+        assert_true(len < sizeof rig->told);
+    }
+    return rig->told;
+}
+
+static void put_all(rig_t *rig, const char *names)
+{
+    for (; *names; names++) {
+        put(rig, (char[]){*names, '\0'}, "");
+    }
+    (void)told(rig);
+}
+
+TEST(instances_come_change_and_go)
+{
+    rig_t *rig = *state;
+    put(rig, "b", "");
+    put(rig, "a", ",\"state\":\"unready\"");
+    put(rig, "a", "");
+    put(rig, "b", ",\"state\":\"draining\"");
+    assert_string_equal(list(rig), "a ready, b draining");
+    end_lease(rig, "b", REMOVAL_REVOKED);
+    end_lease(rig, "a", REMOVAL_REVOKED);
+    put(rig, "a", "");
+    end_lease(rig, "a", REMOVAL_ASKED);
+    put(rig, "a", "");
+    put(rig, "a", ",\"weight\":-1");
+    put(rig, "a", "");
+    end_lease(rig, "a", REMOVAL_UNKNOWN);
+    end_lease(rig, "a", REMOVAL_ASKED); /* it is not there */
+    assert_string_equal(
+        told(rig),
+        "added b ready, added a unready, changed a ready, changed b draining, removed b draining "
+        "drained, removed a ready left, added a ready, removed a ready removed by hand, added a "
+        "ready, removed a ready removed by hand, added a ready, removed a ready");
+    assert_int_equal(fleet_size(rig->fleet), 0);
+}
+
+TEST(a_few_that_expire_are_gone)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abcd");
+    expire(rig, "a");
+    expire(rig, "b");
+    assert_string_equal(told(rig), "removed a ready expired, removed b ready expired");
+    assert_int_equal(fleet_deadline_ms(rig->fleet), UINT64_MAX);
+}
+
+TEST(when_most_expire_all_of_them_stay_as_suspects)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abcd");
+    expire(rig, "a");
+    pass(rig, TTL_MS / 2);
+    expire(rig, "b");
+    (void)told(rig);
+    pass(rig, TTL_MS / 2);
+    expire(rig, "c");
+    assert_string_equal(told(rig), "added a suspect expired, added b suspect expired, changed c "
+                                   "suspect expired");
+    expire(rig, "d");
+    assert_string_equal(told(rig), "changed d suspect expired");
+    assert_int_equal(fleet_suspects(rig->fleet), 4);
+    pass(rig, WAIT_MS - TTL_MS - 1);
+    assert_string_equal(told(rig), "");
+    assert_int_equal(fleet_deadline_ms(rig->fleet), rig->now_ms + 1);
+    pass(rig, 1);
+    assert_string_equal(told(rig), "removed a suspect expired");
+    pass(rig, TTL_MS);
+    assert_string_equal(
+        told(rig),
+        "removed b suspect expired, removed c suspect expired, removed d suspect expired");
+    assert_int_equal(fleet_deadline_ms(rig->fleet), UINT64_MAX);
+}
+
+TEST(more_than_one_ttl_apart_is_not_at_once)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abcd");
+    expire(rig, "a");
+    pass(rig, TTL_MS + 1);
+    expire(rig, "b");
+    expire(rig, "c"); /* two are gone, one is there: more than half of those */
+    assert_string_equal(told(rig), "removed a ready expired, removed b ready expired, added b "
+                                   "suspect expired, changed c suspect expired");
+}
+
+/* A member that was cut off hears of everything at once. */
+TEST(what_comes_late_is_judged_by_its_own_time)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abcd");
+    uint64_t late_ms = rig->now_ms + WAIT_MS / 2;
+    for (const char *name = "abc"; *name; name++) {
+        rig->now_ms += TTL_MS / 4;
+        fleet_delete(rig->fleet, slice(name, 1), ++rig->revision,
+                     (removal_t){REMOVAL_EXPIRED, TTL_S}, rig->now_ms);
+        fleet_settle(rig->fleet, late_ms);
+    }
+    assert_string_equal(list(rig), "a suspect, b suspect, c suspect, d ready");
+}
+
+TEST(keys_of_one_lease_are_judged_together)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abc");
+    fleet_delete(rig->fleet, slice_str("a"), 9, (removal_t){REMOVAL_EXPIRED, TTL_S}, rig->now_ms);
+    fleet_delete(rig->fleet, slice_str("b"), 9, (removal_t){REMOVAL_EXPIRED, TTL_S}, rig->now_ms);
+    fleet_settle(rig->fleet, rig->now_ms);
+    assert_string_equal(told(rig), "changed a suspect expired, changed b suspect expired");
+    assert_int_equal(fleet_at(rig->fleet, 0)->revision, 9);
+}
+
+TEST(the_only_instance_is_most_of_them_and_one_of_two_is_not)
+{
+    rig_t *rig = *state;
+    put_all(rig, "ab");
+    expire(rig, "a");
+    assert_string_equal(told(rig), "removed a ready expired");
+    pass(rig, TTL_MS + 1);
+    expire(rig, "b");
+    assert_string_equal(told(rig), "changed b suspect expired");
+}
+
+TEST(who_registers_again_is_ready_at_once)
+{
+    rig_t *rig = *state;
+    put_all(rig, "ab");
+    expire(rig, "a");
+    expire(rig, "b");
+    (void)told(rig);
+    put(rig, "a", "");
+    assert_string_equal(told(rig), "changed a ready");
+    assert_string_equal(list(rig), "a ready, b suspect");
+    pass(rig, WAIT_MS);
+    assert_string_equal(told(rig), "removed b suspect expired");
+}
+
+TEST(a_second_wave_has_its_own_time)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abcde");
+    expire(rig, "a");
+    expire(rig, "b");
+    expire(rig, "c");
+    (void)told(rig);
+    pass(rig, WAIT_MS / 2);
+    expire(rig, "d"); /* one of two that are there, and most are gone */
+    assert_string_equal(told(rig), "changed d suspect expired");
+    pass(rig, WAIT_MS / 2);
+    assert_string_equal(list(rig), "d suspect, e ready");
+}
+
+TEST(restarts_one_after_the_other_make_nobody_suspect)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abcd");
+    for (int i = 0; i < 8; i++) {
+        char name[] = {(char)('a' + i % 4), '\0'};
+        expire(rig, name);
+        pass(rig, 100);
+        put(rig, name, "");
+        pass(rig, 100);
+    }
+    assert_null(strstr(told(rig), "suspect"));
+}
+
+TEST(who_drains_is_not_ready_or_has_left_is_never_suspect)
+{
+    rig_t *rig = *state;
+    put_all(rig, "ab");
+    put(rig, "c", ",\"state\":\"draining\"");
+    put(rig, "d", ",\"state\":\"unready\"");
+    put(rig, "e", ",\"suspect_ms\":0");
+    put(rig, "f", "");
+    (void)told(rig);
+    end_lease(rig, "f", REMOVAL_REVOKED);
+    for (const char *name = "abcde"; *name; name++) {
+        expire(rig, (char[]){*name, '\0'});
+    }
+    assert_string_equal(list(rig), "a suspect, b suspect");
+    assert_string_equal(
+        told(rig),
+        "removed f ready left, removed a ready expired, added a suspect expired, changed "
+        "b suspect expired, removed c draining expired, removed d unready expired, removed "
+        "e ready expired");
+}
+
+/* ---- any story ---- */
+
+enum { NAMES = 8, STEPS = 300, PAST_MAX = STEPS };
+
+typedef struct {
+    bool is_there, is_draining, is_suspect, is_missing;
+    int64_t came, changed;
+    uint64_t gone_ms;
+} model_t;
+
+typedef struct {
+    rig_t *rig;
+    model_t names[NAMES];
+    fleet_past_t past[PAST_MAX];
+    size_t past_n;
+} story_t;
+
+static const char *const names[NAMES] = {"a", "b", "c", "d", "e", "f", "g", "h"};
+static const char *const values[] = {
+    "{\"address\":\"x\",\"suspect_ms\":25000}",
+    "{\"address\":\"x\",\"suspect_ms\":25000,\"state\":\"draining\"}"};
+enum { STORY_SUSPECT_MS = 25000 };
+
+static void model_time(story_t *self)
+{
+    for (size_t i = 0; i < NAMES; i++) {
+        model_t *one = &self->names[i];
+        one->is_suspect = one->is_suspect && one->gone_ms + STORY_SUSPECT_MS > self->rig->now_ms;
+        one->is_missing = one->is_missing && one->gone_ms + TTL_MS >= self->rig->now_ms;
+    }
+}
+
+static void model_remove(story_t *self, model_t *one, removal_cause_t cause)
+{
+    one->is_there = false;
+    one->gone_ms = self->rig->now_ms;
+    one->is_missing = cause == REMOVAL_EXPIRED && !one->is_draining;
+    size_t there = 0;
+    size_t gone = 0;
+    for (size_t i = 0; i < NAMES; i++) {
+        there += self->names[i].is_there && !self->names[i].is_draining;
+        gone += self->names[i].is_missing || self->names[i].is_suspect;
+    }
+    for (size_t i = 0; i < NAMES && one->is_missing && gone > there; i++) {
+        model_t *other = &self->names[i];
+        if (other != one) {
+            other->is_suspect = other->is_suspect || other->is_missing;
+            other->is_missing = false;
+        }
+    }
+    if (one->is_missing && gone > there) {
+        one->is_suspect = true;
+        one->is_missing = false;
+    }
+}
+
+static native_kv_t kv_of(const model_t *one)
+{
+    return (native_kv_t){.value = slice_str(values[one->is_draining]),
+                         .create_revision = one->came,
+                         .mod_revision = one->changed};
+}
+
+static void step(story_t *self, prng_t *prng)
+{
+    rig_t *rig = self->rig;
+    size_t i = prng_below(prng, NAMES);
+    model_t *one = &self->names[i];
+    rig->now_ms += prng_below(prng, 4) ? prng_below(prng, 1000) : prng_below(prng, 20000);
+    rig->revision++;
+    model_time(self);
+    if (one->is_there && (one->is_draining || prng_below(prng, 4))) {
+        removal_cause_t cause = prng_below(prng, 5) ? REMOVAL_EXPIRED : REMOVAL_REVOKED;
+        removal_t removal = {cause, TTL_S};
+        self->past[self->past_n++] = (fleet_past_t){.name = slice_str(names[i]),
+                                                    .kv = kv_of(one),
+                                                    .revision = rig->revision,
+                                                    .removal = removal,
+                                                    .time_ms = rig->now_ms};
+        fleet_delete(rig->fleet, slice_str(names[i]), rig->revision, removal, rig->now_ms);
+        model_remove(self, one, cause);
+    } else {
+        *one = (model_t){.is_there = true,
+                         .is_draining = one->is_there,
+                         .came = one->is_there ? one->came : rig->revision,
+                         .changed = rig->revision};
+        native_kv_t kv = kv_of(one);
+        fleet_put(rig->fleet, slice_str(names[i]), &kv, rig->now_ms);
+    }
+    fleet_settle(rig->fleet, rig->now_ms);
+}
+
+static void check_model(story_t *self)
+{
+    char expected[256] = "";
+    for (size_t i = 0; i < NAMES; i++) {
+        const model_t *one = &self->names[i];
+        if (one->is_there || one->is_suspect) {
+            size_t len = strlen(expected);
+            snprintf(expected + len, sizeof expected - len, "%s%s %s", len ? ", " : "", names[i],
+                     one->is_suspect    ? "suspect"
+                     : one->is_draining ? "draining"
+                                        : "ready");
+        }
+    }
+    assert_string_equal(list(self->rig), expected);
+}
+
+/* Who starts now: the keys of this revision, and what has been removed before, in any order. */
+static void check_newcomer(story_t *self, prng_t *prng)
+{
+    rig_t other = *self->rig;
+    other.fleet = fleet_new();
+    for (size_t i = 0; i < NAMES; i++) {
+        native_kv_t kv = kv_of(&self->names[i]);
+        if (self->names[i].is_there) {
+            fleet_put(other.fleet, slice_str(names[i]), &kv, 0);
+        }
+    }
+    fleet_settle(other.fleet, 0);
+    for (size_t i = self->past_n; i > 1; i--) {
+        size_t j = prng_below(prng, i);
+        fleet_past_t item = self->past[i - 1];
+        self->past[i - 1] = self->past[j];
+        self->past[j] = item;
+    }
+    fleet_recall(other.fleet, self->past, self->past_n, other.revision, other.now_ms);
+    char mine[256];
+    snprintf(mine, sizeof mine, "%s", list(self->rig));
+    assert_string_equal(list(&other), mine);
+    fleet_destroy(&other.fleet);
+}
+
+/* What was told, put together, is the list. */
+static void check_told(story_t *self, bool there[NAMES])
+{
+    fleet_change_t change;
+    while (fleet_take_change(self->rig->fleet, &change)) {
+        const fleet_instance_t *instance = shared_object(change.instance);
+        size_t i = (size_t)(instance->name[0] - 'a');
+        assert_int_equal(there[i], change.event != FLEET_ADDED);
+        there[i] = change.event != FLEET_REMOVED;
+        shared_unref(&change.instance);
+    }
+    for (size_t i = 0; i < NAMES; i++) {
+        assert_int_equal(there[i], self->names[i].is_there || self->names[i].is_suspect);
+    }
+}
+
+TEST(a_model_and_whoever_comes_later_agree)
+{
+    size_t suspects = 0;
+    for (uint64_t seed = 1; seed <= 30; seed++) {
+        prng_t prng = {.state = seed};
+        void *fresh = NULL;
+        begin(&fresh);
+        story_t story = {.rig = fresh};
+        bool there[NAMES] = {false};
+        for (int i = 0; i < STEPS; i++) {
+            step(&story, &prng);
+            check_model(&story);
+            check_newcomer(&story, &prng);
+            check_told(&story, there);
+            suspects += fleet_suspects(story.rig->fleet) > 0;
+        }
+        end(&fresh);
+    }
+    assert_true(suspects > 1000 && suspects < 8000); /* both happen often */
+}

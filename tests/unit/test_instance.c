@@ -1,0 +1,114 @@
+/* instance: what instances look like, and what they may be called. */
+#include "messages/instance.h"
+
+#include "base/xalloc.h"
+#include "tests/support/test.h"
+
+TEST(instances_are_read_as_they_were_written)
+{
+    instance_t instance = {
+        .address = xstrdup("tcp://h:1 \"\n"),
+        .weight = 7,
+        .suspect_ms = 5000,
+        .state = INSTANCE_DRAINING,
+        .metadata_n = 2,
+        .metadata = {{xstrdup("zone"), xstrdup("\xc3\xa4")}, {xstrdup(""), xstrdup("")}}};
+    buf_t text = {0};
+    instance_write(&text, &instance);
+    instance_t read;
+    assert_int_equal(instance_read(buf_slice(&text), &read), 0);
+    assert_string_equal(read.address, instance.address);
+    assert_int_equal(read.weight, 7);
+    assert_int_equal(read.state, INSTANCE_DRAINING);
+    assert_int_equal(read.metadata_n, 2);
+    assert_string_equal(read.metadata[0].value, "\xc3\xa4");
+    buf_deinit(&text);
+    assert_int_equal(read.suspect_ms, 5000);
+    instance_t copy = instance_copy(&read);
+    instance_deinit(&read);
+    assert_string_equal(copy.address, instance.address);
+    assert_string_equal(copy.metadata[0].name, "zone");
+    instance_deinit(&copy);
+    instance_deinit(&instance);
+}
+
+TEST(the_usual_suspicion_is_not_written)
+{
+    instance_t instance = {.address = xstrdup("a"), .suspect_ms = INSTANCE_SUSPECT_MS};
+    buf_t text = {0};
+    instance_write(&text, &instance);
+    buf_byte(&text, '\0');
+    assert_string_equal((char *)text.data,
+                        "{\"address\":\"a\",\"metadata\":{},\"weight\":0,\"state\":\"ready\"}");
+    buf_deinit(&text);
+    instance_deinit(&instance);
+    /* Whatever else stands there was allowed before it meant anything. */
+    static const char *const values[] = {
+        "{\"address\":\"a\"}", "{\"address\":\"a\",\"suspect_ms\":\"x\"}",
+        "{\"address\":\"a\",\"suspect_ms\":-1}", "{\"address\":\"a\",\"suspect_ms\":86400001}"};
+    for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
+        assert_int_equal(instance_read(slice_str(values[i]), &instance), 0);
+        assert_int_equal(instance.suspect_ms, INSTANCE_SUSPECT_MS);
+        instance_deinit(&instance);
+    }
+}
+
+TEST(what_is_no_instance_is_refused)
+{
+    static const struct {
+        const char *value;
+        bool is_one;
+    } cases[] = {
+        {"{\"address\":\"a\"}", true},
+        {"{\"address\":\"a\",\"later\":[1,{}],\"metadata\":{\"x\":1}}", true},
+        {"{\"address\":\"a\",\"metadata\":7}", true},
+        {"{\"address\":\"a\",\"weight\":1000000}", true},
+        {"", false},
+        {"a", false},
+        {"[]", false},
+        {"{}", false},
+        {"{\"address\":\"\"}", false},
+        {"{\"address\":7}", false},
+        {"{\"address\":\"a\"} x", false},
+        {"{\"address\":\"a\",\"address\":\"b\"}", false},
+        {"{\"address\":\"a\",\"weight\":-1}", false},
+        {"{\"address\":\"a\",\"weight\":1000001}", false},
+        {"{\"address\":\"a\",\"weight\":\"1\"}", false},
+        {"{\"address\":\"a\",\"state\":\"dead\"}", false},
+        {"{\"address\":\"a\",\"state\":null}", false},
+        {"{\"address\":\"\xff\"}", false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        instance_t read;
+        assert_int_equal(instance_read(slice_str(cases[i].value), &read) == 0, cases[i].is_one);
+        instance_deinit(&read);
+    }
+}
+
+TEST(another_state_leaves_the_rest_as_it_is)
+{
+    buf_t out = {0};
+    const char *value = "{\"later\":[1,{\"x\":null}],\"address\":\"a\"}";
+    assert_int_equal(instance_rewrite(&out, slice_str(value), INSTANCE_DRAINING), 0);
+    buf_byte(&out, '\0');
+    assert_string_equal((char *)out.data,
+                        "{\"later\":[1,{\"x\":null}],\"address\":\"a\",\"state\":\"draining\"}");
+    assert_int_equal(instance_rewrite(&out, slice_str("{}"), INSTANCE_DRAINING), 1);
+    buf_deinit(&out);
+}
+
+TEST(names_are_printable_and_without_slashes)
+{
+    char longest[257];
+    memset(longest, 'x', 256);
+    longest[256] = '\0';
+    assert_false(instance_is_name(longest));
+    longest[255] = '\0';
+    assert_true(instance_is_name(longest));
+    assert_true(instance_is_name("a.b-C_1"));
+    static const char *const others[] = {"", "a/b", "a b", "\xc3\xa4", "a\n"};
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        assert_false(instance_is_name(others[i]));
+    }
+    assert_false(instance_is_name(NULL));
+}
