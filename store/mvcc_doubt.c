@@ -106,11 +106,10 @@ static bool in_column(const kv_iter_t *iter)
 
 int mvcc_doubt_count(const kv_reader_t *reader, uint64_t *keys, bool *has_leases)
 {
-    uint8_t column = COLUMN_DOUBT;
-    kv_iter_t *iter = kv_iter_new(reader);
+    kv_iter_t *iter = mvcc_column_iter(reader, COLUMN_DOUBT);
     *keys = 0;
     *has_leases = false;
-    for (iter->ops->seek(iter, slice(&column, 1)); in_column(iter); iter->ops->next(iter)) {
+    for (; in_column(iter); iter->ops->next(iter)) {
         if (mvcc_in_column(mvcc_after_prefix(iter->ops->key(iter)), COLUMN_LEASE)) {
             *has_leases = true; /* they come behind the keys */
             break;

@@ -173,6 +173,7 @@ static int deliver(scan_t *self, mvcc_position_t at, const mvcc_log_row_t *row)
         .sub = at.sub,
         .time_ms = row->time_ms,
         .author = row->author,
+        .removal = row->removal,
         .key = row->key,
         .kv = row->has_kv ? row->kv : buf_slice(&self->kv),
         .prev_kv = buf_slice(&self->prev_kv),
@@ -285,5 +286,80 @@ int mvcc_events_from(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_pl
     if (rc >= 0) {
         *from = (mvcc_place_t){.revision = next.main, .sub = next.sub};
     }
+    return rc;
+}
+
+/* ---- deletions alone: each has left a tombstone in history ---- */
+
+static int deliver_tombstone(scan_t *self, mvcc_position_t at)
+{
+    mvcc_log_row_t row;
+    int rc = mvcc_log_row_get(self->reader, at, &row);
+    return rc ? (rc == KV_ABSENT ? 0 : rc) : deliver(self, at, &row);
+}
+
+/* From the iterator's place on. `key` is scratch. */
+static int scan_tombstones(scan_t *self, kv_iter_t *iter, const scan_bounds_t *bounds, int64_t from,
+                           buf_t *key, buf_t *place)
+{
+    for (size_t rows = 0; iter->ops->valid(iter); rows++) {
+        slice_t stored = iter->ops->key(iter);
+        mvcc_position_t at;
+        if (!mvcc_in_column(stored, COLUMN_HISTORY)) {
+            break;
+        }
+        int rc = mvcc_history_parse(stored, key, &at);
+        if (rc || !wanted(self, buf_slice(key))) {
+            buf_clear(place);
+            return rc;
+        }
+        buf_clear(place);
+        buf_append(place, stored.data, stored.len);
+        if (rows == bounds->max_rows) {
+            return 0;
+        }
+        if (at.main < from) { /* and so are all that follow of this key */
+            mvcc_key_history_behind(&self->stored, buf_slice(key));
+            iter->ops->seek(iter, buf_slice(&self->stored));
+            continue;
+        }
+        bool is_tombstone = iter->ops->value(iter).len == 0;
+        rc = is_tombstone && at.main <= bounds->to ? deliver_tombstone(self, at) : 0;
+        if (rc) {
+            return rc;
+        }
+        iter->ops->next(iter);
+    }
+    buf_clear(place);
+    return mvcc_iter_error(iter);
+}
+
+int mvcc_removals(const kv_reader_t *reader, const mvcc_head_t *head,
+                  const mvcc_interval_t *interval, int64_t from, int64_t to, size_t max_rows,
+                  mvcc_event_fn fn, void *context, buf_t *place)
+{
+    scan_t self = {
+        .reader = reader,
+        .head = head,
+        .intervals = interval,
+        .interval_count = 1,
+        .want_prev = true,
+        .fn = fn,
+        .context = context,
+    };
+    buf_t key = {0};
+    if (place->len == 0) {
+        mvcc_key_history_first(place, interval->key);
+    }
+    int64_t kept = head->compacted + 1;
+    scan_bounds_t bounds = {.to = to, .max_rows = max_rows};
+    kv_iter_t *iter = kv_iter_new(reader);
+    iter->ops->seek(iter, buf_slice(place));
+    int rc = scan_tombstones(&self, iter, &bounds, from > kept ? from : kept, &key, place);
+    kv_iter_destroy(&iter);
+    buf_deinit(&key);
+    buf_deinit(&self.stored);
+    buf_deinit(&self.kv);
+    buf_deinit(&self.prev_kv);
     return rc;
 }

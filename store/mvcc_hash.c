@@ -234,13 +234,6 @@ int mvcc_hasher_step(mvcc_hasher_t *self, size_t rows)
     }
 }
 
-static kv_iter_t *iter_at(const kv_reader_t *reader, uint8_t column)
-{
-    kv_iter_t *iter = kv_iter_new(reader);
-    iter->ops->seek(iter, slice(&column, 1));
-    return iter;
-}
-
 static int hasher_new(mvcc_hasher_t **self_p, const kv_reader_t *reader, const mvcc_head_t *head,
                       int64_t revision, bool is_etcds)
 {
@@ -258,8 +251,8 @@ static int hasher_new(mvcc_hasher_t **self_p, const kv_reader_t *reader, const m
     if (is_etcds) {
         self->etcd = mvcc_sum_new(reader, head, revision, LIMIT_UNLOGGED_BYTES);
     } else {
-        self->latest = iter_at(reader, COLUMN_LATEST);
-        self->history = iter_at(reader, COLUMN_HISTORY);
+        self->latest = mvcc_column_iter(reader, COLUMN_LATEST);
+        self->history = mvcc_column_iter(reader, COLUMN_HISTORY);
     }
     *self_p = self;
     return 0;

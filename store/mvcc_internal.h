@@ -55,6 +55,13 @@ static inline bool mvcc_in_column(slice_t stored, int column)
 {
     return stored.len > 0 && stored.data[0] == column;
 }
+/* At the column's first row, if it has any. */
+static inline kv_iter_t *mvcc_column_iter(const kv_reader_t *reader, uint8_t column)
+{
+    kv_iter_t *iter = kv_iter_new(reader);
+    iter->ops->seek(iter, slice(&column, 1));
+    return iter;
+}
 static inline slice_t mvcc_after_prefix(slice_t stored)
 {
     return slice(stored.data + 1, stored.len - 1);
@@ -87,8 +94,9 @@ typedef struct {
     bool in_history;  /* the superseded record has a row in history */
     uint64_t time_ms; /* of the revision, since 1970; 0: none is known */
     mvcc_author_t author;
-    slice_t kv;   /* mvccpb.KeyValue; of a deletion: key and mod_revision */
-    slice_t wire; /* the same without the key */
+    removal_t removal; /* of a deletion, from feature level 5 on */
+    slice_t kv;        /* mvccpb.KeyValue; of a deletion: key and mod_revision */
+    slice_t wire;      /* the same without the key */
 } mvcc_log_row_t;
 /* Without a KeyValue, as below feature level 2. */
 void mvcc_log_row_write(buf_t *out, const mvcc_log_row_t *row);

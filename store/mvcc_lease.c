@@ -76,7 +76,7 @@ static void go_behind(const attached_t *attached, buf_t *from)
     }
 }
 
-int mvcc_lease_revoke(mvcc_t *self, int64_t id)
+static int end_lease(mvcc_t *self, int64_t id, removal_cause_t cause)
 {
     assert(self->in_entry);
     int64_t ttl_s = 0;
@@ -84,6 +84,7 @@ int mvcc_lease_revoke(mvcc_t *self, int64_t id)
     if (rc) {
         return rc == KV_ABSENT ? API_LEASE_NOT_FOUND : rc;
     }
+    self->removal = (removal_t){.cause = cause, .ttl_s = cause == REMOVAL_EXPIRED ? ttl_s : 0};
     attached_t attached = {0};
     buf_t from = {0};
     rc = MVCC_MORE_WORK;
@@ -106,6 +107,16 @@ int mvcc_lease_revoke(mvcc_t *self, int64_t id)
         self->leases -= self->knows_leases;
     }
     return rc;
+}
+
+int mvcc_lease_revoke(mvcc_t *self, int64_t id)
+{
+    return end_lease(self, id, REMOVAL_REVOKED);
+}
+
+int mvcc_lease_expire(mvcc_t *self, int64_t id)
+{
+    return end_lease(self, id, REMOVAL_EXPIRED);
 }
 
 void mvcc_know_leases(mvcc_t *self, uint64_t count)

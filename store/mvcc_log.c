@@ -15,7 +15,7 @@ enum {
     ROW_IN_HISTORY = 8,
     ROW_FLAGS = ROW_DELETE | ROW_SUPERSEDED | ROW_HAS_KV | ROW_IN_HISTORY,
 };
-enum { DETAIL_TIME = 1, DETAIL_USER = 2, DETAIL_ADDRESS = 3 };
+enum { DETAIL_TIME = 1, DETAIL_USER = 2, DETAIL_ADDRESS = 3, DETAIL_CAUSE = 4, DETAIL_TTL = 5 };
 enum { FIELD_KEY = 1, FIELD_MOD_REVISION = 3 };
 
 /* ---- writing ---- */
@@ -52,14 +52,22 @@ static void write_text(buf_t *out, uint32_t field, slice_t text)
     }
 }
 
+/* Nothing when it is 0. */
+static size_t write_number(uint8_t *out, uint32_t field, uint64_t number)
+{
+    if (number == 0) {
+        return 0;
+    }
+    *out = (uint8_t)(field << 3);
+    return 1 + varint_write(out + 1, number);
+}
+
 static void write_details(buf_t *out, const mvcc_log_row_t *row)
 {
-    uint8_t details[1 + VARINT_MAX];
-    size_t len = 0;
-    if (row->time_ms) {
-        details[len++] = DETAIL_TIME << 3;
-        len += varint_write(details + len, row->time_ms);
-    }
+    uint8_t details[3 * (1 + VARINT_MAX)];
+    size_t len = write_number(details, DETAIL_TIME, row->time_ms);
+    len += write_number(details + len, DETAIL_CAUSE, row->removal.cause);
+    len += write_number(details + len, DETAIL_TTL, (uint64_t)row->removal.ttl_s);
     buf_varint(out, len + text_size(row->author.user) + text_size(row->author.address));
     buf_append(out, details, len);
     write_text(out, DETAIL_USER, row->author.user);
@@ -105,15 +113,20 @@ static int take_details(slice_t *rest, mvcc_log_row_t *row)
     slice_t details = slice(rest->data, (size_t)len);
     *rest = slice(rest->data + len, rest->len - (size_t)len);
     wire_field_t field;
+    uint64_t cause = 0;
+    uint64_t ttl_s = 0;
     int rc = 0;
     while (details.len > 0 && (rc = wire_next(&details, &field)) == 0) {
         switch (field.number) {
         case DETAIL_TIME: row->time_ms = field.value; break;
         case DETAIL_USER: row->author.user = field.data; break;
         case DETAIL_ADDRESS: row->author.address = field.data; break;
+        case DETAIL_CAUSE: cause = field.value; break;
+        case DETAIL_TTL: ttl_s = field.value; break;
         default: break; /* from a later version */
         }
     }
+    row->removal = removal_of(cause, ttl_s);
     return rc ? KV_ECORRUPT : 0;
 }
 

@@ -2,6 +2,7 @@
  * Long work is cut into slices by the caller's budget, so that no reader starves another. */
 #pragma once
 
+#include "messages/removal.h"
 #include "store/mvcc.h"
 
 /* head from this very reader. Fresh stores answer {0, 0, 1, -1}. */
@@ -75,6 +76,7 @@ typedef struct {
     int64_t sub;
     uint64_t time_ms; /* of the revision, since 1970; 0: not known */
     mvcc_author_t author;
+    removal_t removal; /* of a deletion */
     slice_t key;
     slice_t kv; /* wire bytes of the event's mvccpb.KeyValue (DELETE: key and mod_revision only) */
     slice_t prev_kv; /* wire bytes of the KeyValue before; empty if none or compacted */
@@ -100,6 +102,15 @@ typedef struct {
 int mvcc_events_from(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_place_t *from,
                      int64_t to, const mvcc_interval_t *interval, bool want_prev, size_t max_rows,
                      mvcc_event_fn fn, void *context) __attribute__((warn_unused_result));
+
+/* The deletions among them alone, with from <= revision <= to, and without a walk through what else has changed: key by
+ * key, the newest of a key first. Those that are compacted, or from below feature level 2, are left out. Looks at about
+ * `max_rows` rows, or stops in front of the event for which `fn` returns 1 (which is returned). `place` is empty at
+ * first, says where to go on, and is empty when all is done. */
+int mvcc_removals(const kv_reader_t *reader, const mvcc_head_t *head,
+                  const mvcc_interval_t *interval, int64_t from, int64_t to, size_t max_rows,
+                  mvcc_event_fn fn, void *context, buf_t *place)
+    __attribute__((warn_unused_result));
 
 /* ---- leases as data ---- */
 int mvcc_lease_ttl(const kv_reader_t *reader, int64_t id, int64_t *ttl_s)

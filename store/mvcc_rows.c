@@ -49,13 +49,6 @@ void mvcc_rows_destroy(mvcc_rows_t **self_p)
     }
 }
 
-static kv_iter_t *iter_at(const kv_reader_t *reader, uint8_t column)
-{
-    kv_iter_t *iter = kv_iter_new(reader);
-    iter->ops->seek(iter, slice(&column, 1));
-    return iter;
-}
-
 static int begin(mvcc_rows_t *self)
 {
     int rc = mvcc_compaction_passed(self->reader, &self->passed);
@@ -63,7 +56,7 @@ static int begin(mvcc_rows_t *self)
         return rc;
     }
     self->is_complete = self->passed.main == 0;
-    self->log = iter_at(self->reader, COLUMN_LOG);
+    self->log = mvcc_column_iter(self->reader, COLUMN_LOG);
     self->is_begun = true;
     return 0;
 }
@@ -126,8 +119,8 @@ static int seek_unlogged(mvcc_rows_t *self, size_t *rows_left)
 {
     if (!self->latest) {
         mvcc_lowest_begin(self->unlogged, self->sought);
-        self->latest = iter_at(self->reader, COLUMN_LATEST);
-        self->history = iter_at(self->reader, COLUMN_HISTORY);
+        self->latest = mvcc_column_iter(self->reader, COLUMN_LATEST);
+        self->history = mvcc_column_iter(self->reader, COLUMN_HISTORY);
     }
     int rc = seek_column(self, self->latest, COLUMN_LATEST, rows_left, seek_in_latest);
     rc = rc ? rc : seek_column(self, self->history, COLUMN_HISTORY, rows_left, seek_in_history);

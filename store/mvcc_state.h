@@ -21,7 +21,9 @@ struct mvcc {
     bool in_entry;
     uint64_t index, term, time_ms;
     mvcc_author_t author;
-    int64_t next_sub; /* > 0: something has changed */
+    bytes_t *author_fields; /* the same for changes; NULL: nobody, or not needed yet */
+    removal_t removal;      /* why keys go in it */
+    int64_t next_sub;       /* > 0: something has changed */
     /* The open span. */
     bool is_unwatched; /* nobody wants the changes */
     mvcc_change_t *changes;

@@ -11,6 +11,7 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/errors.h"
+#include "messages/native_event.h"
 #include "messages/version.h"
 #include "store/mvcc_state.h"
 
@@ -55,6 +56,7 @@ static void drop_changes(mvcc_t *self)
     for (size_t i = 0; i < self->change_count; i++) {
         bytes_unref(&self->changes[i].kv);
         bytes_unref(&self->changes[i].prev_kv);
+        bytes_unref(&self->changes[i].author);
     }
     self->change_count = 0;
     self->change_bytes = 0;
@@ -69,6 +71,7 @@ void mvcc_destroy(mvcc_t **self_p)
     }
     drop_changes(self);
     free(self->changes);
+    bytes_unref(&self->author_fields);
     mvcc_blocks_deinit(&self->blocks);
     kv_batch_destroy(&self->batch);
     overlay_destroy(&self->overlay);
@@ -105,6 +108,9 @@ void mvcc_entry_begin(mvcc_t *self, uint64_t index, uint64_t term, uint64_t time
     self->term = term;
     self->time_ms = time_ms;
     self->author = (mvcc_author_t){0};
+    bytes_unref(&self->author_fields);
+    /* What has no time is from elsewhere, and nobody knows more of it. */
+    self->removal = (removal_t){.cause = time_ms ? REMOVAL_ASKED : REMOVAL_UNKNOWN};
     self->next_sub = 0;
 }
 
@@ -162,6 +168,18 @@ static bytes_t *before_entry(const mvcc_t *self, const mvcc_log_row_t *row, int6
     return bytes_ref(prev_kv);
 }
 
+static bytes_t *author_fields(mvcc_t *self)
+{
+    const mvcc_author_t *author = &self->author;
+    if (!self->author_fields && (author->user.len || author->address.len)) {
+        buf_t fields = {0};
+        native_author_write(&fields, author->user, author->address);
+        self->author_fields = buf_bytes(&fields);
+        buf_deinit(&fields);
+    }
+    return bytes_ref(self->author_fields);
+}
+
 static void note_change(mvcc_t *self, const mvcc_log_row_t *row, mvcc_position_t at, slice_t wire,
                         const mvcc_record_t *old)
 {
@@ -178,7 +196,9 @@ static void note_change(mvcc_t *self, const mvcc_log_row_t *row, mvcc_position_t
         .revision = at.main,
         .sub = at.sub,
         .time_ms = row->time_ms,
+        .removal = row->removal,
         .key_len = row->key.len,
+        .author = author_fields(self),
     };
     change->kv = mvcc_kv_bytes(row->key, wire, &change->key_offset);
     self->change_bytes += sizeof *change + bytes_len(change->kv);
@@ -228,6 +248,9 @@ static void record_change(mvcc_t *self, slice_t key, bool is_delete, const mvcc_
     if (keeps_records_in_log(self)) {
         row->time_ms = self->time_ms;
         row->author = self->author;
+        if (is_delete && self->head.level >= LEVEL_REMOVALS) {
+            row->removal = self->removal;
+        }
         mvcc_log_row_write_record(&self->value, row, record);
         overlay_append(self->overlay, buf_slice(&self->key), buf_slice(&self->value));
     } else {

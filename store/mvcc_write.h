@@ -51,6 +51,8 @@ int mvcc_delete_range(mvcc_t *self, const mvcc_interval_t *interval, int64_t *de
 int mvcc_lease_grant(mvcc_t *self, int64_t id, int64_t ttl_s) __attribute__((warn_unused_result));
 /* Removes the lease and deletes its keys, sorted, in one revision. API_LEASE_NOT_FOUND. */
 int mvcc_lease_revoke(mvcc_t *self, int64_t id) __attribute__((warn_unused_result));
+/* The same because its time is over, which its keys' deletions say. */
+int mvcc_lease_expire(mvcc_t *self, int64_t id) __attribute__((warn_unused_result));
 /* How many there are, from now on counted here: they count as use of the store. Between entries. */
 void mvcc_know_leases(mvcc_t *self, uint64_t count);
 /* Logical compaction: from now on reads below `revision` fail. API_COMPACTED, API_FUTURE_REVISION. */
@@ -67,10 +69,12 @@ typedef struct {
     int64_t revision;
     int64_t sub;
     uint64_t time_ms;  /* of the revision; 0: not known */
+    removal_t removal; /* of a deletion */
     bytes_t *kv;       /* wire bytes of mvccpb.KeyValue */
     size_t key_offset; /* where the key's bytes start in kv */
     size_t key_len;
     bytes_t *prev_kv; /* or NULL */
+    bytes_t *author;  /* as fields of quoral.Details; NULL: not known */
 } mvcc_change_t;
 /* They are collected unless this says that nobody wants them. Between spans. */
 void mvcc_collect_changes(mvcc_t *self, bool yes);

@@ -213,6 +213,7 @@ static void changes_deinit(changes_t *self)
     for (size_t i = 0; i < self->count; i++) {
         bytes_unref(&self->items[i].kv);
         bytes_unref(&self->items[i].prev_kv);
+        bytes_unref(&self->items[i].author);
     }
     free(self->items);
     *self = (changes_t){0};
@@ -232,9 +233,11 @@ static void send_events(const applier_t *self, changes_t *changes, outbox_t *out
             .revision = change->revision,
             .sub = change->sub,
             .time_ms = change->time_ms,
+            .removal = change->removal,
             .key = slice(kv + change->key_offset, change->key_len),
             .kv = bytes_take(&change->kv),
             .prev_kv = bytes_take(&change->prev_kv),
+            .author = bytes_take(&change->author),
         };
     }
     msg->u.events.count = count;

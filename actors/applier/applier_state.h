@@ -64,6 +64,29 @@ typedef struct {
     size_t token_count, token_capacity;
 } users_t;
 
+/* ---- expiries.c: instances of services whose leases expire ---- */
+enum {
+    EXPIRY_NAME_BYTES = 256,
+    EXPIRIES_MAX =
+        16, /* services in which instances expire at the same time; more are counted less exactly */
+};
+
+/* A service in which some have expired. */
+typedef struct {
+    char name[EXPIRY_NAME_BYTES];
+    uint64_t until_ms; /* for one TTL from the first of them on */
+    uint64_t before;   /* instances that there were then */
+    uint64_t gone;
+    uint64_t look_at; /* how many have to be gone for another look at who is left */
+    bool is_told;     /* that they are most of it */
+} expiry_t;
+
+/* What a lease that expires takes away. */
+typedef struct {
+    char name[EXPIRY_NAME_BYTES]; /* of the service */
+    uint64_t count;
+} expired_t;
+
 struct applier {
     applier_cfg_t cfg;
     metrics_t *metrics;
@@ -77,6 +100,7 @@ struct applier {
     uint64_t members_index; /* of the last entry that changed them in this run */
     uint64_t
         level_told; /* to peer and replicator: the feature level; that in force is mvcc_current's */
+    expiry_t expiries[EXPIRIES_MAX];
     uint64_t latest_ms;   /* as the store has it: store/time_bound.h */
     alarm_types_t alarms; /* in force, the open span included */
     users_t users;
@@ -130,7 +154,10 @@ int apply_delete_range(applier_t *self, slice_t request, answer_t *answer);
 int apply_compaction(applier_t *self, slice_t request, answer_t *answer);
 int apply_txn(applier_t *self, slice_t request, answer_t *answer);
 int apply_lease_grant(applier_t *self, slice_t request, answer_t *answer);
-int apply_lease_revoke(applier_t *self, slice_t request, answer_t *answer);
+int apply_lease_revoke(applier_t *self, slice_t request, answer_t *answer, outbox_t *out);
+/* Before the lease ends, and behind that. 0 or < 0. */
+int expiries_look(applier_t *self, int64_t lease, expired_t *expired);
+int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, outbox_t *out);
 /* The lease actor hears of it with the next span. */
 void apply_note_lease(applier_t *self, lease_change_type_t type, int64_t id, int64_t ttl_s);
 int apply_alarm(applier_t *self, slice_t request, answer_t *answer, outbox_t *out);

@@ -31,7 +31,7 @@ static int apply_operation(applier_t *self, const envelope_t *envelope, answer_t
     case OP_TXN: return apply_txn(self, envelope->request, answer);
     case OP_COMPACTION: return apply_compaction(self, envelope->request, answer);
     case OP_LEASE_GRANT: return apply_lease_grant(self, envelope->request, answer);
-    case OP_LEASE_REVOKE: return apply_lease_revoke(self, envelope->request, answer);
+    case OP_LEASE_REVOKE: return apply_lease_revoke(self, envelope->request, answer, out);
     case OP_ALARM: return apply_alarm(self, envelope->request, answer, out);
     case OP_CLUSTER_VERSION_SET: return apply_cluster_version(self, envelope->request);
     case OP_MEMBER_ATTR_SET: return apply_member_attributes(self, envelope->request);

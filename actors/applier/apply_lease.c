@@ -44,7 +44,21 @@ int apply_lease_grant(applier_t *self, slice_t request, answer_t *answer)
     return 0;
 }
 
-int apply_lease_revoke(applier_t *self, slice_t request, answer_t *answer)
+static int expire(applier_t *self, int64_t id, outbox_t *out)
+{
+    expired_t expired;
+    int64_t ttl_s = 0;
+    int rc = mvcc_lease_ttl(mvcc_reader(self->mvcc), id, &ttl_s);
+    if (rc == 0) {
+        rc = expiries_look(self, id, &expired);
+        rc = rc ? rc : mvcc_lease_expire(self->mvcc, id);
+        rc = rc ? rc : expiries_count(self, &expired, ttl_s, out);
+    }
+    return rc == KV_ABSENT ? API_LEASE_NOT_FOUND : rc;
+}
+
+/* What no client has asked for the leader has: the lease's time is over. */
+int apply_lease_revoke(applier_t *self, slice_t request, answer_t *answer, outbox_t *out)
 {
     op_numbers_t op;
     if (op_numbers_decode(request, &op)) {
@@ -52,7 +66,10 @@ int apply_lease_revoke(applier_t *self, slice_t request, answer_t *answer)
     }
     int64_t before = mvcc_entry_changes(self->mvcc);
     int rc = self->users.state.is_enabled ? users_check_lease(self, op.first) : 0;
-    rc = rc ? rc : mvcc_lease_revoke(self->mvcc, op.first);
+    if (rc == 0) {
+        rc = self->users.is_own ? expire(self, op.first, out)
+                                : mvcc_lease_revoke(self->mvcc, op.first);
+    }
     if (rc) {
         answer->error = rc > 0 ? (api_error_t)rc : API_NONE;
         return rc < 0 ? rc : 0;

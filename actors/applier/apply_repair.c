@@ -63,6 +63,7 @@ bool repair_keeps_back(applier_t *self, outbox_t *out)
 
 void repair_ended(applier_t *self)
 {
+    metrics_add(self->metrics, METRIC_REPAIRS, self->is_in_repair);
     self->is_in_repair = false;
     self->is_repair_told = false;
     self->is_compared_first = false;

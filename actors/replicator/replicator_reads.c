@@ -35,9 +35,7 @@ static void answer_read(replicator_t *self, const waiting_read_t *read, uint64_t
     }
     msg_t *msg = msg_new(error ? MSG_READ_FAIL : MSG_READ_AT);
     msg->u.read = (msg_read_t){.read_id = read->read_id, .index = index, .error = error};
-    if (!error && read->wants_time) {
-        msg->u.read.time_ms = replicator_clock_ms(self);
-    }
+    msg->u.read.time_ms = error ? 0 : replicator_clock_ms(self);
     self->read_told = index > self->read_told ? index : self->read_told;
     msg->u.read.is_free = !error && replicator_lets_read(self, read->from);
     outbox_put(out, read->from, &msg);
@@ -77,8 +75,7 @@ void replicator_on_read(replicator_t *self, const msg_t *msg, outbox_t *out)
     uint64_t expect_term = msg->u.read.expect_term;
     waiting_read_t read = {.read_id = msg->u.read.read_id,
                            .from = msg->from,
-                           .round = 1 + (self->lead ? self->round : self->asked_id),
-                           .wants_time = expect_term != 0};
+                           .round = 1 + (self->lead ? self->round : self->asked_id)};
     if (expect_term && expect_term != self->lead) {
         answer_read(self, &read, 0, API_NOT_LEADER, out);
     } else if (self->lead == 0 && self->leader == 0) {

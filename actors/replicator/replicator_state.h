@@ -114,7 +114,6 @@ typedef struct {
     uint64_t
         round; /* leader: confirmed by this one or a later one; follower: answered by this READ_FWD
                       * or a later one */
-    bool wants_time; /* it named the term that is led */
 } waiting_read_t;
 
 struct replicator {
@@ -245,7 +244,7 @@ void replicator_cut(replicator_t *self, uint64_t from);
 uint64_t replicator_epoch_of(const replicator_t *self, uint64_t clock_ms);
 /* The leader's heartbeat says what time it is; 0: it does not. */
 void replicator_hear_time(replicator_t *self, uint64_t clock_ms);
-/* Leader: what time it is, by the members' clocks; 0: nobody knows. */
+/* What time it is: by the members' clocks at the leader, as that has said at the others; 0: not known. */
 uint64_t replicator_clock_ms(replicator_t *self);
 /* An entry with this time is in the log, or in the store. */
 void replicator_note_time(replicator_t *self, uint64_t time_ms);

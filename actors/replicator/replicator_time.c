@@ -27,11 +27,18 @@ void replicator_hear_time(replicator_t *self, uint64_t clock_ms)
     self->epoch_ms = clock_ms ? replicator_epoch_of(self, clock_ms) : self->epoch_ms;
 }
 
-uint64_t replicator_clock_ms(replicator_t *self)
+static void ask_clocks(replicator_t *self)
 {
     uint64_t own_ms = replicator_epoch_of(self, wall_clock_ms(&self->cfg.clock));
     uint64_t agreed_ms = replicator_quorum_epoch(self, own_ms);
     self->epoch_ms = agreed_ms ? agreed_ms : self->epoch_ms;
+}
+
+uint64_t replicator_clock_ms(replicator_t *self)
+{
+    if (self->lead) {
+        ask_clocks(self);
+    }
     uint64_t now_ms = self->epoch_ms ? self->epoch_ms + local_ms(self) : 0;
     return now_ms < LIMIT_TIME_MS ? now_ms : LIMIT_TIME_MS;
 }
@@ -41,9 +48,16 @@ void replicator_note_time(replicator_t *self, uint64_t time_ms)
     self->latest_ms = time_ms > self->latest_ms ? time_ms : self->latest_ms;
 }
 
+/* Any time in the log proves that their feature level is in force, also to a process that has just started and has not
+ * heard so from its applier. */
+static bool has_times(const replicator_t *self)
+{
+    return self->level >= LEVEL_REVISION_TIME || self->latest_ms > 0;
+}
+
 uint64_t replicator_next_time(replicator_t *self)
 {
-    if (self->level < LEVEL_REVISION_TIME) {
+    if (!has_times(self)) {
         return 0;
     }
     uint64_t now_ms = replicator_clock_ms(self);
@@ -54,6 +68,6 @@ uint64_t replicator_next_time(replicator_t *self)
  * time of the log. */
 bool replicator_awaits_time(replicator_t *self)
 {
-    return self->level >= LEVEL_REVISION_TIME && self->commit < self->lead_first &&
-           replicator_clock_ms(self) == 0 && wall_clock_ms(&self->cfg.clock) != 0;
+    return has_times(self) && self->commit < self->lead_first && replicator_clock_ms(self) == 0 &&
+           wall_clock_ms(&self->cfg.clock) != 0;
 }

@@ -24,22 +24,6 @@
 
 enum { SMALL_BUFFER = 64 << 10, VALUE_BYTES = 200, KEYS = 2000 };
 
-static char *dir;
-
-static int make_dir(void **state)
-{
-    (void)state;
-    dir = tmpdir_new();
-    return 0;
-}
-
-static int remove_dir(void **state)
-{
-    (void)state;
-    tmpdir_destroy(&dir);
-    return 0;
-}
-
 static int try_open(kv_t **kv_p, const char *path, char **text)
 {
     kv_leveldb_cfg_t cfg = {
@@ -143,17 +127,17 @@ static int walk(kv_t *kv, uint32_t count)
 
 /* ---- what survives ---- */
 
-FIXTURE(make_dir, remove_dir)
+FIXTURE(tmpdir_set_up, tmpdir_tear_down)
 
 TEST(only_what_was_flushed_survives)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     put_numbers(kv, 0, 50, 5);
     assert_int_equal(kv_flush(kv), 0);
     put_numbers(kv, 50, 60, 5);
     kv_close(&kv);
 
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     tally_t tally = get_all(kv, 60);
     assert_int_equal(tally.right, 50);
     assert_int_equal(tally.absent, 10);
@@ -163,11 +147,11 @@ TEST(only_what_was_flushed_survives)
 
 TEST(a_fresh_store_flushes_and_comes_back_empty)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     assert_int_equal(kv_flush(kv), 0);
     assert_true(kv_size_bytes(kv) > 0);
     kv_close(&kv);
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     assert_int_equal(walk(kv, 0), 0);
     kv_close(&kv);
 }
@@ -176,11 +160,11 @@ TEST(a_fresh_store_flushes_and_comes_back_empty)
 TEST(what_survives_is_a_prefix_of_batches)
 {
     enum { PER_BATCH = 7 };
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     put_numbers(kv, 0, KEYS, PER_BATCH);
     kv_close(&kv);
 
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     tally_t tally = get_all(kv, KEYS);
     assert_int_equal(tally.broken, 0);
     assert_in_range(tally.right, KEYS / 2, KEYS - 1);
@@ -191,7 +175,7 @@ TEST(what_survives_is_a_prefix_of_batches)
 
 TEST(deletions_and_overwrites_survive_like_puts)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     put_numbers(kv, 0, 3, 1);
     assert_int_equal(kv_flush(kv), 0);
     char key[20];
@@ -203,7 +187,7 @@ TEST(deletions_and_overwrites_survive_like_puts)
     assert_int_equal(kv_flush(kv), 0);
     kv_close(&kv);
 
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     kv_value_t value = {0};
     assert_int_equal(kv_get(kv_latest(kv), key_of(1, key), &value), KV_ABSENT);
     assert_int_equal(kv_get(kv_latest(kv), key_of(2, key), &value), 0);
@@ -280,7 +264,7 @@ TEST(appended_rows_survive_with_their_batch)
     prng_t prng = {.state = 1};
     uint32_t last = 0;
     for (int start = 0; start < STARTS; start++) {
-        kv_t *kv = must_open(dir);
+        kv_t *kv = must_open(tmpdir);
         uint32_t found = last_number(kv);
         assert_in_range(found, last, last + BATCHES);
         expect_rows(kv, found);
@@ -295,7 +279,7 @@ TEST(appended_rows_survive_with_their_batch)
         kv_close(&kv);
     }
     assert_true(last > 5 * ROWS);
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     assert_true(kv_size_bytes(kv) < 3 * ROWS * VALUE_BYTES + (1 << 20)); /* room comes back */
     kv_close(&kv);
 }
@@ -313,7 +297,7 @@ static int count_files(const char *suffix)
     char **names = NULL;
     size_t count = 0;
     int found = 0;
-    assert_int_equal(io_list(io_posix(), dir, &names, &count), 0);
+    assert_int_equal(io_list(io_posix(), tmpdir, &names, &count), 0);
     for (size_t i = 0; i < count; i++) {
         found += has_suffix(names[i], suffix);
     }
@@ -328,7 +312,7 @@ TEST(a_write_without_a_batch_begins_a_memory_table)
     leveldb_options_t *options = leveldb_options_create();
     leveldb_writeoptions_t *write_options = leveldb_writeoptions_create();
     leveldb_options_set_create_if_missing(options, 1);
-    leveldb_t *db = leveldb_open(options, dir, &text);
+    leveldb_t *db = leveldb_open(options, tmpdir, &text);
     assert_non_null(db);
     leveldb_put(db, write_options, "key", 3, "value", 5, &text);
     leveldb_write(db, write_options, NULL, &text);
@@ -346,7 +330,7 @@ TEST(a_write_without_a_batch_begins_a_memory_table)
 TEST(small_rows_begin_memory_tables_too)
 {
     enum { TABLE_ROWS = SMALL_BUFFER / 32 };
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     kv_batch_t *batch = kv_batch_new(kv);
     for (uint32_t number = 1; number <= 4 * TABLE_ROWS; number++) {
         char key[20];
@@ -380,7 +364,7 @@ static void give_descriptors(struct rlimit all)
 
 TEST(without_descriptors_a_flush_is_put_off)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     put_numbers(kv, 0, 50, 5);
     struct rlimit all = take_descriptors();
     int rc = kv_flush(kv);
@@ -389,7 +373,7 @@ TEST(without_descriptors_a_flush_is_put_off)
     put_numbers(kv, 50, 60, 5);
     assert_int_equal(kv_flush(kv), 0);
     kv_close(&kv);
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     assert_int_equal(walk(kv, 60), 0);
     kv_close(&kv);
 }
@@ -408,7 +392,7 @@ TEST(without_a_descriptor_for_the_directory_a_flush_is_put_off)
     io_ops_t ops = *io_posix()->ops;
     ops.sync_dir = sync_dir_if_possible;
     io_t io = {.ops = &ops};
-    kv_leveldb_cfg_t cfg = {.path = dir, .io = &io};
+    kv_leveldb_cfg_t cfg = {.path = tmpdir, .io = &io};
     kv_t *kv = NULL;
     char *text = NULL;
     assert_int_equal(kv_leveldb_open(&kv, &cfg, &text), 0);
@@ -419,7 +403,7 @@ TEST(without_a_descriptor_for_the_directory_a_flush_is_put_off)
     lacks_descriptors = false;
     assert_int_equal(kv_flush(kv), 0);
     kv_close(&kv);
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     assert_int_equal(last_number(kv), 60);
     expect_rows(kv, 60);
     kv_close(&kv);
@@ -427,15 +411,15 @@ TEST(without_a_descriptor_for_the_directory_a_flush_is_put_off)
 
 static void remove_logs(void)
 {
-    char *command = xasprintf("rm -f %s/*.log", dir); /* LevelDB may be removing one */
-    assert_int_equal(system(command), 0);             /* NOLINT(cert-env33-c): our own directory */
+    char *command = xasprintf("rm -f %s/*.log", tmpdir); /* LevelDB may be removing one */
+    assert_int_equal(system(command), 0); /* NOLINT(cert-env33-c): our own directory */
     free(command);
 }
 
 /* Somebody tidies up files by that name. A log that is gone says then nothing about what is flushed. */
 TEST(a_log_that_somebody_removes_proves_nothing)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     put_numbers(kv, 0, 50, 5);
     remove_logs();
     assert_int_equal(kv_flush(kv), 0);
@@ -446,7 +430,7 @@ TEST(a_log_that_somebody_removes_proves_nothing)
     give_descriptors(all);
     assert_int_equal(rc, KV_LATER);
     kv_close(&kv);
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     assert_int_equal(walk(kv, 50), 0);
     kv_close(&kv);
 }
@@ -460,7 +444,7 @@ static void *write_many(void *kv)
 /* With the small buffer the writer begins a log every 300 keys. */
 TEST(flushes_are_done_beside_a_writer)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     pthread_t writer;
     assert_int_equal(pthread_create(&writer, NULL, write_many, kv), 0);
     for (int i = 0; i < 30; i++) {
@@ -469,7 +453,7 @@ TEST(flushes_are_done_beside_a_writer)
     assert_int_equal(pthread_join(writer, NULL), 0);
     assert_int_equal(kv_flush(kv), 0);
     kv_close(&kv);
-    kv = must_open(dir);
+    kv = must_open(tmpdir);
     assert_int_equal(walk(kv, 10 * KEYS), 0);
     kv_close(&kv);
 }
@@ -538,10 +522,10 @@ static char *find_file(const char *prefix, const char *suffix)
     char **names = NULL;
     size_t count = 0;
     char *found = NULL;
-    assert_int_equal(io_list(io_posix(), dir, &names, &count), 0);
+    assert_int_equal(io_list(io_posix(), tmpdir, &names, &count), 0);
     for (size_t i = 0; i < count && !found; i++) {
         if (strncmp(names[i], prefix, strlen(prefix)) == 0 && has_suffix(names[i], suffix)) {
-            found = xasprintf("%s/%s", dir, names[i]);
+            found = xasprintf("%s/%s", tmpdir, names[i]);
         }
     }
     io_names_free(&names, count);
@@ -569,7 +553,7 @@ static void flip(const char *path, off_t at)
 
 static void make_flushed(void)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     put_numbers(kv, 0, KEYS, 100);
     assert_int_equal(kv_flush(kv), 0);
     kv_close(&kv);
@@ -598,10 +582,10 @@ static int noticed(void)
 {
     kv_t *kv = NULL;
     char *text = NULL;
-    int error = try_open(&kv, dir, &text);
+    int error = try_open(&kv, tmpdir, &text);
     if (error != 0) {
         assert_null(kv);
-        assert_non_null(strstr(text, dir));
+        assert_non_null(strstr(text, tmpdir));
         free(text);
         return error;
     }
@@ -612,7 +596,7 @@ static int noticed(void)
     assert_true(error != 0 || tally.broken == 0);
     assert_int_equal(step_through(kv), error);
     if (error != 0) { /* says where, and what to do */
-        assert_non_null(strstr(kv_error(kv), dir));
+        assert_non_null(strstr(kv_error(kv), tmpdir));
         assert_non_null(strstr(kv_error(kv), DAMAGE_REMEDY));
     }
     kv_close(&kv);
@@ -665,11 +649,11 @@ TEST(a_damaged_manifest_is_noticed)
 TEST(tables_without_current_are_refused_and_kept)
 {
     make_flushed();
-    char *current = xasprintf("%s/CURRENT", dir);
+    char *current = xasprintf("%s/CURRENT", tmpdir);
     assert_int_equal(unlink(current), 0);
     kv_t *kv = NULL;
     char *text = NULL;
-    assert_int_equal(try_open(&kv, dir, &text), KV_ECORRUPT);
+    assert_int_equal(try_open(&kv, tmpdir, &text), KV_ECORRUPT);
     assert_null(kv);
     assert_non_null(strstr(text, "CURRENT"));
     free(text);
@@ -679,14 +663,14 @@ TEST(tables_without_current_are_refused_and_kept)
 
 TEST(a_missing_file_of_appended_rows_is_noticed)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     append_numbers(kv, 1, ROWS);
     assert_int_equal(kv_flush(kv), 0);
     kv_close(&kv);
     char *file = find_file("records-", "");
     assert_int_equal(unlink(file), 0);
     char *text = NULL;
-    assert_int_equal(try_open(&kv, dir, &text), KV_ECORRUPT);
+    assert_int_equal(try_open(&kv, tmpdir, &text), KV_ECORRUPT);
     assert_non_null(strstr(text, DAMAGE_REMEDY));
     free(text);
     free(file);
@@ -696,10 +680,10 @@ static void each_table(void (*act)(const char *path))
 {
     char **names = NULL;
     size_t count = 0;
-    assert_int_equal(io_list(io_posix(), dir, &names, &count), 0);
+    assert_int_equal(io_list(io_posix(), tmpdir, &names, &count), 0);
     for (size_t i = 0; i < count; i++) {
         if (has_suffix(names[i], ".ldb")) {
-            char *path = xasprintf("%s/%s", dir, names[i]);
+            char *path = xasprintf("%s/%s", tmpdir, names[i]);
             act(path);
             free(path);
         }
@@ -723,11 +707,11 @@ TEST(a_table_that_goes_missing_is_no_missing_key)
 {
     make_flushed();
     char *kept = tmpdir_new();
-    char *copy = xasprintf("cp %s/* %s", dir, kept);
-    char *back = xasprintf("cp %s/* %s", kept, dir);
+    char *copy = xasprintf("cp %s/* %s", tmpdir, kept);
+    char *back = xasprintf("cp %s/* %s", kept, tmpdir);
     assert_int_equal(system(copy), 0);
     for (int round = 0; round < 20; round++) {
-        kv_t *kv = must_open(dir);
+        kv_t *kv = must_open(tmpdir);
         each_table(remove_file);
         for (uint32_t number = 0; number < KEYS; number += 50) {
             char name[20];
@@ -750,7 +734,7 @@ TEST(damage_met_by_compaction_is_reported)
     make_flushed();
     make_flushed(); /* above the first: on a level that compaction soon gets to */
     each_table(damage);
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     int error = 0;
     for (int round = 0; round < 20 && error == 0; round++) {
         kv_batch_t *batch = kv_batch_new(kv);
@@ -774,8 +758,8 @@ TEST(damage_met_by_compaction_is_reported)
 
 TEST(a_directory_that_cannot_be_made_or_read_is_an_error)
 {
-    char *deep = xasprintf("%s/no/such", dir);
-    char *file = xasprintf("%s/file", dir);
+    char *deep = xasprintf("%s/no/such", tmpdir);
+    char *file = xasprintf("%s/file", tmpdir);
     FILE *made = fopen(file, "w");
     assert_non_null(made);
     assert_int_equal(fclose(made), 0);
@@ -794,11 +778,11 @@ TEST(a_directory_that_cannot_be_made_or_read_is_an_error)
 
 TEST(a_store_is_opened_once_at_a_time)
 {
-    kv_t *kv = must_open(dir);
+    kv_t *kv = must_open(tmpdir);
     put_numbers(kv, 0, 10, 1);
     kv_t *second = NULL;
     char *text = NULL;
-    assert_true(try_open(&second, dir, &text) < 0);
+    assert_true(try_open(&second, tmpdir, &text) < 0);
     assert_null(second);
     free(text);
     kv_close(&kv);

@@ -14,27 +14,11 @@
 
 enum { VALUE_BYTES = 1000, WAIT_MS = 60000, MB = 1 << 20 };
 
-static char *dir;
-
-static int make_dir(void **state)
-{
-    (void)state;
-    dir = tmpdir_new();
-    return 0;
-}
-
-static int remove_dir(void **state)
-{
-    (void)state;
-    tmpdir_destroy(&dir);
-    return 0;
-}
-
-FIXTURE(make_dir, remove_dir)
+FIXTURE(tmpdir_set_up, tmpdir_tear_down)
 
 static kv_t *open_kv(void)
 {
-    kv_leveldb_cfg_t cfg = {.path = dir};
+    kv_leveldb_cfg_t cfg = {.path = tmpdir};
     kv_t *kv = NULL;
     char *error = NULL;
     assert_int_equal(kv_leveldb_open(&kv, &cfg, &error), 0);

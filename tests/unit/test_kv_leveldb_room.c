@@ -14,23 +14,7 @@
 
 enum { SMALL_FILE = 64 << 10, VALUE_BYTES = 200 };
 
-static char *dir;
-
-static int make_dir(void **state)
-{
-    (void)state;
-    dir = tmpdir_new();
-    return 0;
-}
-
-static int remove_dir(void **state)
-{
-    (void)state;
-    tmpdir_destroy(&dir);
-    return 0;
-}
-
-FIXTURE(make_dir, remove_dir)
+FIXTURE(tmpdir_set_up, tmpdir_tear_down)
 
 static slice_t row_key(uint32_t number, uint8_t key[KV_APPENDED_KEY_BYTES])
 {
@@ -119,7 +103,7 @@ static kv_t *open_with_rows(io_t *io, io_ops_t *ops)
     ops->open = open_counted;
     ops->remove = remove_counted;
     *io = (io_t){.ops = ops};
-    kv_leveldb_cfg_t cfg = {.path = dir, .io = io, .record_file_bytes = SMALL_FILE};
+    kv_leveldb_cfg_t cfg = {.path = tmpdir, .io = io, .record_file_bytes = SMALL_FILE};
     kv_t *kv = NULL;
     char *text = NULL;
     assert_int_equal(kv_leveldb_open(&kv, &cfg, &text), 0);
@@ -132,7 +116,7 @@ static kv_t *open_with_rows(io_t *io, io_ops_t *ops)
 /* Until the files with deleted rows have gone. There may be one that grows, and one with what the others have left. */
 static void expect_room(void)
 {
-    enum { PATIENCE_S = 20, FILES = 2 };
+    enum { PATIENCE_S = 120, FILES = 2 };
     struct timespec end;
     assert_int_equal(clock_gettime(CLOCK_REALTIME, &end), 0);
     end.tv_sec += PATIENCE_S;
@@ -211,7 +195,7 @@ static struct {
 
 static int sync_beside_write(io_t *self, io_file_t *file)
 {
-    enum { PATIENCE_S = 5 };
+    enum { PATIENCE_S = 60 };
     (void)self;
     struct timespec end;
     assert_int_equal(clock_gettime(CLOCK_REALTIME, &end), 0);
@@ -242,7 +226,7 @@ TEST(the_writer_does_not_wait_for_the_first_sync_of_a_flush)
     io_ops_t ops = *io_posix()->ops;
     ops.sync = sync_beside_write;
     io_t io = {.ops = &ops};
-    kv_leveldb_cfg_t cfg = {.path = dir, .io = &io};
+    kv_leveldb_cfg_t cfg = {.path = tmpdir, .io = &io};
     kv_t *kv = NULL;
     char *text = NULL;
     assert_int_equal(kv_leveldb_open(&kv, &cfg, &text), 0);

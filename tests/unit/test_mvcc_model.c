@@ -5,6 +5,7 @@
  * rises at some time in most runs, and with it the layout of what is written. */
 #include <stdlib.h>
 
+#include "base/crc32c.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "messages/errors.h"
@@ -64,7 +65,8 @@ typedef struct {
     uint64_t in_span;
     size_t compact_rows; /* per step after each span; 0 = never */
     bool restarts;
-    prng_t prng; /* for what must not matter */
+    int64_t raised; /* revision after which the level has risen; 0: it has not */
+    prng_t prng;    /* for what must not matter */
 } subject_t;
 
 static void open_mvcc(subject_t *self)
@@ -172,6 +174,7 @@ static void raise_level(subject_t *subject, uint64_t index)
 {
     mvcc_entry_begin(subject->mvcc, index, 7, 0);
     mvcc_raise_level(subject->mvcc, LEVEL_RECORD_LOG);
+    subject->raised = mvcc_current(subject->mvcc)->revision;
     end_entry(subject);
 }
 
@@ -342,6 +345,62 @@ static void ask_events_from_a_place(subject_t *subject, const mvcc_model_t *mode
     buf_deinit(&actual);
 }
 
+/* In any order: the numbers of events and a sum over them. */
+typedef struct {
+    uint64_t count, sum;
+    bool stops;
+} heap_of_events_t;
+
+static int note_removal(void *context, const mvcc_event_t *event)
+{
+    heap_of_events_t *heap = context;
+    heap->stops = !heap->stops;
+    if (heap->stops) {
+        return 1;
+    }
+    buf_t bytes = {0};
+    mvcc_model_event_bytes(&bytes, event);
+    heap->count++;
+    heap->sum += crc32c(0, bytes.data, bytes.len);
+    buf_deinit(&bytes);
+    return 0;
+}
+
+static int note_event_if_removal(void *context, const mvcc_event_t *event)
+{
+    heap_of_events_t *heap = context;
+    heap->stops = event->is_delete;
+    return event->is_delete ? note_removal(context, event) : 0;
+}
+
+static void ask_removals(subject_t *subject, prng_t *prng)
+{
+    const mvcc_head_t *head = mvcc_current(subject->mvcc);
+    int64_t oldest = head->compacted > subject->raised ? head->compacted : subject->raised;
+    int64_t from = oldest + 1 + (int64_t)prng_below(prng, 20);
+    mvcc_interval_t interval = any_interval(prng);
+    if (subject->raised == 0) {
+        return;
+    }
+    heap_of_events_t expected = {0};
+    heap_of_events_t actual = {0};
+    for (int64_t next = from; next <= head->revision;) {
+        assert_int_equal(mvcc_events(mvcc_reader(subject->mvcc), head, next, head->revision,
+                                     &interval, 1, true, 1000, note_event_if_removal, &expected,
+                                     &next),
+                         0);
+    }
+    buf_t place = {0};
+    do {
+        int rc = mvcc_removals(mvcc_reader(subject->mvcc), head, &interval, from, head->revision,
+                               1 + prng_below(prng, 3), note_removal, &actual, &place);
+        assert_int_equal(rc, actual.stops && rc ? 1 : 0);
+    } while (place.len);
+    buf_deinit(&place);
+    assert_int_equal(actual.count, expected.count);
+    assert_int_equal(actual.sum, expected.sum);
+}
+
 static int note_key(void *context, slice_t key)
 {
     buf_field_bytes(context, 5, key);
@@ -376,6 +435,7 @@ static void ask(subject_t *subject, const mvcc_model_t *model, prng_t *prng)
     for (int i = 0; i < QUESTIONS / 10; i++) {
         ask_events(subject, model, prng);
         ask_events_from_a_place(subject, model, prng);
+        ask_removals(subject, prng);
         ask_lease(subject, model, prng);
     }
 }

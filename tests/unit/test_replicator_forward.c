@@ -534,6 +534,25 @@ TEST(a_follower_asks_for_all_reads_of_a_burst_at_once)
     repl_destroy(&repl);
 }
 
+/* This member's clock may be wrong. */
+TEST(a_read_is_told_what_time_it_is_for_the_leader)
+{
+    enum { NOON_MS = 43200000, LATER_US = 5000 };
+    repl_t *repl = follower();
+    peer_msg_t *content = peer_msg_new(PEER_HEARTBEAT, 2);
+    content->u.heartbeat.clock_ms = NOON_MS;
+    repl_hear(repl, 2, &content);
+    repl->clock_ms = 1;
+    repl_advance(repl, LATER_US);
+    repl_read(repl, 5);
+    repl_flush(repl);
+    hear_answer(repl, expect_question(repl), 17, API_NONE);
+    msg_t *msg = repl_expect(repl, ACTOR_GRPC_GATEWAY, MSG_READ_AT);
+    assert_int_equal(msg->u.read.time_ms, NOON_MS + LATER_US / 1000);
+    msg_free(&msg);
+    repl_destroy(&repl);
+}
+
 TEST(an_answer_does_not_serve_reads_that_came_after_its_question)
 {
     repl_t *repl = follower();

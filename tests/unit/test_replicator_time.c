@@ -139,6 +139,26 @@ TEST(a_restart_does_not_go_back)
     }
 }
 
+/* It may lead before the applier has told it of the feature level. */
+TEST(who_has_just_started_gives_times_as_those_before)
+{
+    bytes_t *configuration = repl_configuration(TERMS(1), NULL);
+    entries_t entries = repl_entries(TERMS(1));
+    replicator_cfg_t cfg = {.term = 1,
+                            .commit = 1,
+                            .applied = 1,
+                            .configuration = configuration,
+                            .entries = &entries,
+                            .latest_ms = NOON_MS};
+    repl_t *rig = repl_new_with(&cfg);
+    rig->clock_ms = NOON_MS + 1;
+    repl_lead(rig, 2);
+    assert_int_equal(propose(rig), NOON_MS + 1);
+    repl_destroy(&rig);
+    entries_deinit(&entries);
+    bytes_unref(&configuration);
+}
+
 /* ---- clocks that differ ---- */
 
 TEST(one_wrong_clock_of_three_has_no_say)

@@ -1,0 +1,156 @@
+/* Instances of services that expire, for the metrics: how many, and whether most of a service have at once. Nothing is
+ * kept or looked at but when a lease with such a key expires.
+ *
+ * It is the rule of messages/fleet.h without the instances' values: from a service's first expiry on, for the time to
+ * live of that lease, the keys that have gone are held against those that are there. Who is back is there. */
+#include <inttypes.h>
+
+#include "actors/applier/applier_state.h"
+#include "base/json.h"
+#include "base/wire.h"
+#include "messages/instance.h"
+
+#define ROOT "/services/"
+
+enum { MS_PER_S = 1000 };
+
+/* The service that the key is an instance of. False: of none. */
+static bool read_service(slice_t key, char name[EXPIRY_NAME_BYTES])
+{
+    size_t root = strlen(ROOT);
+    const uint8_t *slash = memchr(key.data + root, '/', key.len - root);
+    size_t len = slash ? (size_t)(slash - key.data) - root : EXPIRY_NAME_BYTES;
+    if (len >= EXPIRY_NAME_BYTES) {
+        return false;
+    }
+    memcpy(name, key.data + root, len);
+    name[len] = '\0';
+    return strlen(name) == len && instance_is_name(name);
+}
+
+/* How many keys the service has now. 0 or < 0. */
+static int count_keys(applier_t *self, const char *name, uint64_t *count)
+{
+    enum { COUNT = 4 };
+    buf_t key = {0};
+    buf_t end = {0};
+    buf_t out = {0};
+    buf_text(&key, ROOT);
+    buf_text(&key, name);
+    buf_append(&end, key.data, key.len);
+    buf_byte(&key, '/');
+    buf_byte(&end, '/' + 1);
+    mvcc_head_t head = *mvcc_current(self->mvcc);
+    head.revision = mvcc_entry_revision(self->mvcc);
+    mvcc_range_t range = {.interval = {.key = buf_slice(&key), .range_end = buf_slice(&end)},
+                          .count_only = true};
+    int rc = mvcc_range(mvcc_reader(self->mvcc), &head, &range, &out);
+    slice_t rest = buf_slice(&out);
+    wire_field_t field;
+    *count = 0;
+    while (rc == 0 && wire_next(&rest, &field) == 0) {
+        *count = field.number == COUNT ? field.value : *count;
+    }
+    buf_deinit(&key);
+    buf_deinit(&end);
+    buf_deinit(&out);
+    return rc;
+}
+
+/* Its own window, or that which began first. */
+static expiry_t *window_of(applier_t *self, const char *name)
+{
+    expiry_t *oldest = &self->expiries[0];
+    for (size_t i = 0; i < EXPIRIES_MAX; i++) {
+        expiry_t *window = &self->expiries[i];
+        if (strcmp(window->name, name) == 0) {
+            return window;
+        }
+        oldest = window->until_ms < oldest->until_ms ? window : oldest;
+    }
+    *oldest = (expiry_t){0};
+    memcpy(oldest->name, name, strlen(name) + 1);
+    return oldest;
+}
+
+enum { BEHIND_SERVICES = 1 };
+
+static int note_key(void *context, slice_t key)
+{
+    expired_t *expired = context;
+    char name[EXPIRY_NAME_BYTES];
+    if (!slice_starts_with(key, slice_str(ROOT))) {
+        return BEHIND_SERVICES;
+    }
+    if (read_service(key, name)) {
+        if (expired->count == 0) {
+            memcpy(expired->name, name, sizeof name);
+        }
+        expired->count += strcmp(expired->name, name) == 0;
+    }
+    return 0;
+}
+
+int expiries_look(applier_t *self, int64_t lease, expired_t *expired)
+{
+    *expired = (expired_t){0};
+    int rc = mvcc_lease_keys(mvcc_reader(self->mvcc), lease, slice_str(ROOT), note_key, expired);
+    return rc < 0 ? rc : 0;
+}
+
+static void tell(const char *name, uint64_t missing, uint64_t left, outbox_t *out)
+{
+    buf_t text = {0};
+    buf_json_string(&text, slice_str(name));
+    buf_byte(&text, 0);
+    outbox_log(out, LEVEL_WARN, "most instances of a service have expired at once",
+               "\"service\":%s,\"expired\":%" PRIu64 ",\"left\":%" PRIu64, (const char *)text.data,
+               missing, left);
+    buf_deinit(&text);
+}
+
+/* Counting takes longer than deleting. So for a large service it waits until those that have gone since can be most of
+ * it, or are twice as many: others may have left by themselves meanwhile. */
+static uint64_t next_look(uint64_t gone, uint64_t left)
+{
+    enum { FEW = 64 };
+    if (left <= gone + FEW) {
+        return gone;
+    }
+    uint64_t most = gone + (left - gone) / 2;
+    return most < 2 * gone ? most : 2 * gone;
+}
+
+int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, outbox_t *out)
+{
+    if (expired->count == 0 || self->restore.phase != RESTORE_SERVING) {
+        return 0;
+    }
+    metrics_add(self->metrics, METRIC_INSTANCES_EXPIRED, expired->count);
+    uint64_t now_ms = self->latest_ms;
+    expiry_t *window = window_of(self, expired->name);
+    bool is_new = now_ms > window->until_ms;
+    window->gone = expired->count + (is_new ? 0 : window->gone);
+    if (!is_new && (window->is_told || window->gone < window->look_at)) {
+        return 0;
+    }
+    uint64_t left = 0;
+    int rc = count_keys(self, expired->name, &left);
+    if (rc) {
+        return rc;
+    }
+    if (is_new) {
+        window->until_ms = now_ms + (uint64_t)ttl_s * MS_PER_S;
+        window->before = left + expired->count;
+        window->is_told = false;
+    }
+    window->look_at = next_look(window->gone, left);
+    uint64_t missing = window->before > left ? window->before - left : 0;
+    missing = missing < window->gone ? missing : window->gone;
+    if (missing > left) {
+        window->is_told = true;
+        metrics_add(self->metrics, METRIC_SERVICES_EXPIRED, 1);
+        tell(window->name, missing, left, out);
+    }
+    return 0;
+}

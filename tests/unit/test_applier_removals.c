@@ -1,0 +1,225 @@
+/* Why a key has gone, as the store says it of each deletion: from its feature level on, and the same on all members. */
+#include <stdio.h>
+
+#include "messages/operations.h"
+#include "messages/version.h"
+#include "tests/support/applier_rig.h"
+#include "tests/support/peer_sample.h"
+#include "tests/support/test.h"
+
+enum { OWN = 0, TTL_S = 60, TTL_MS = 60000 }; /* OWN: the cluster itself has proposed it */
+
+static uint64_t now_ms = 5;
+
+static void apply(applier_rig_t *rig)
+{
+    entries_t *entries = &rig->batch->u.committed.entries;
+    entries->items[entries->count - 1].time_ms = now_ms;
+    rig_send(rig);
+    rig_drain(rig);
+}
+
+static void raise_level(applier_rig_t *rig, uint64_t level)
+{
+    bytes_t *payload = peer_sample_raise(level);
+    rig_add_entry(rig, ENTRY_NORMAL, bytes_slice(payload));
+    bytes_unref(&payload);
+    apply(rig);
+}
+
+static void lease(applier_rig_t *rig, uint64_t origin, uint32_t op)
+{
+    uint8_t request[] = {0x08, op == RIG_LEASE_GRANT ? TTL_S : 7, 0x10, 7};
+    rig_add_request_of(rig, origin, op, slice(request, op == RIG_LEASE_GRANT ? 4 : 2));
+    apply(rig);
+}
+
+static void put(applier_rig_t *rig, const char *key)
+{
+    Etcdserverpb__PutRequest request = put_request(key, "1");
+    request.lease = 7;
+    rig_add_request(rig, RIG_PUT, &request.base);
+    apply(rig);
+}
+
+typedef struct {
+    char text[256];
+    size_t len;
+} story_t;
+
+static int tell(void *context, const mvcc_event_t *event)
+{
+    story_t *story = context;
+    story->len += (size_t)snprintf(story->text + story->len, sizeof story->text - story->len,
+                                   "%.*s%d/%d ", (int)event->key.len, event->key.data,
+                                   (int)event->removal.cause, (int)event->removal.ttl_s);
+    return 0;
+}
+
+static void check(applier_rig_t *rig, const char *expected)
+{
+    mvcc_head_t head;
+    story_t story = {.text = ""};
+    int64_t next = 0;
+    assert_int_equal(mvcc_head(kv_latest(rig_kv(rig)), &head), 0);
+    assert_int_equal(mvcc_events(kv_latest(rig_kv(rig)), &head, 0, head.revision, NULL, 0, false,
+                                 1000, tell, &story, &next),
+                     0);
+    assert_string_equal(story.text, expected);
+}
+
+static void remove_in_each_way(applier_rig_t *rig)
+{
+    lease(rig, RIG_ORIGIN, RIG_LEASE_GRANT);
+    put(rig, "a");
+    Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    request.key = pb_text("a");
+    rig_add_request(rig, RIG_DELETE_RANGE, &request.base);
+    apply(rig);
+    put(rig, "b");
+    lease(rig, RIG_ORIGIN, RIG_LEASE_REVOKE);
+    lease(rig, RIG_ORIGIN, RIG_LEASE_GRANT);
+    put(rig, "c");
+    lease(rig, OWN, RIG_LEASE_REVOKE);
+}
+
+TEST(a_deletion_says_why)
+{
+    applier_rig_t *rig = rig_new(1000);
+    raise_level(rig, LEVEL_REMOVALS);
+    remove_in_each_way(rig);
+    check(rig, "a0/0 a1/0 b0/0 b2/0 c0/0 c3/60 ");
+    rig_destroy(&rig);
+}
+
+TEST(below_its_level_nothing_is_said)
+{
+    applier_rig_t *rig = rig_new(1000);
+    raise_level(rig, LEVEL_REMOVALS - 1);
+    remove_in_each_way(rig);
+    check(rig, "a0/0 a0/0 b0/0 b0/0 c0/0 c0/0 ");
+    rig_destroy(&rig);
+}
+
+/* ---- instances of services ---- */
+
+/* An id as a varint of two octets. */
+#define ID(id) (uint8_t)((id) | 0x80), (uint8_t)((id) >> 7)
+
+static void register_one(applier_rig_t *rig, unsigned id, const char *key)
+{
+    uint8_t grant[] = {0x08, TTL_S, 0x10, ID(id)};
+    rig_add_request_of(rig, RIG_ORIGIN, RIG_LEASE_GRANT, slice(grant, sizeof grant));
+    apply(rig);
+    Etcdserverpb__PutRequest request = put_request(key, "1");
+    request.lease = id;
+    rig_add_request(rig, RIG_PUT, &request.base);
+    apply(rig);
+}
+
+static void expire(applier_rig_t *rig, unsigned id)
+{
+    uint8_t revoke[] = {0x08, ID(id)};
+    rig_add_request_of(rig, OWN, RIG_LEASE_REVOKE, slice(revoke, sizeof revoke));
+    apply(rig);
+}
+
+static void expect_expired(const applier_rig_t *rig, uint64_t instances, uint64_t services)
+{
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_INSTANCES_EXPIRED), instances);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_SERVICES_EXPIRED), services);
+}
+
+TEST(a_service_that_loses_most_of_its_instances_is_counted_once)
+{
+    applier_rig_t *rig = rig_new(1000);
+    static const char *const keys[] = {"/services/s/a", "/services/s/b", "/services/s/c",
+                                       "/services/s/d", "/services/t/a", "/other/s/a",
+                                       "/services/s"};
+    for (unsigned i = 0; i < 7; i++) {
+        register_one(rig, i + 1, keys[i]);
+    }
+    expire(rig, 6);
+    expire(rig, 7);
+    expect_expired(rig, 0, 0);
+    expire(rig, 1);
+    register_one(rig, 1, keys[0]); /* is back: as if nothing had happened */
+    expire(rig, 1);
+    expire(rig, 2);
+    expect_expired(rig, 3, 0);
+    expire(rig, 3);
+    expect_expired(rig, 4, 1);
+    expire(rig, 4);
+    expect_expired(rig, 5, 1);
+    rig_destroy(&rig);
+}
+
+TEST(those_that_expire_far_apart_are_not_most_of_a_service)
+{
+    applier_rig_t *rig = rig_new(1000);
+    for (uint8_t i = 1; i <= 4; i++) {
+        register_one(rig, i,
+                     (char[]){'/', 's', 'e', 'r', 'v', 'i', 'c', 'e', 's', '/', 's', '/',
+                              (char)('a' + i), '\0'});
+    }
+    for (uint8_t i = 1; i <= 2; i++) {
+        expire(rig, i);
+        now_ms += TTL_MS + 1;
+    }
+    expire(rig, 3);
+    expect_expired(rig, 3, 0);
+    rig_destroy(&rig);
+}
+
+/* Counting who is left takes time: it is not done for each of them. */
+TEST(a_large_service_is_counted_when_more_than_half_have_gone)
+{
+    enum { INSTANCES = 250, HALF = INSTANCES / 2 };
+    applier_rig_t *rig = rig_new(1000);
+    char key[32];
+    for (unsigned i = 1; i <= INSTANCES; i++) {
+        snprintf(key, sizeof key, "/services/s/%u", i);
+        register_one(rig, i, key);
+    }
+    for (unsigned i = 1; i <= HALF; i++) {
+        expire(rig, i);
+    }
+    expect_expired(rig, HALF, 0);
+    expire(rig, HALF + 1);
+    expect_expired(rig, HALF + 1, 1);
+    for (unsigned i = HALF + 2; i <= INSTANCES; i++) {
+        expire(rig, i);
+    }
+    expect_expired(rig, INSTANCES, 1);
+    rig_destroy(&rig);
+}
+
+static void deregister(applier_rig_t *rig, const char *key)
+{
+    Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    request.key = pb_text(key);
+    rig_add_request(rig, RIG_DELETE_RANGE, &request.base);
+    apply(rig);
+}
+
+/* Fewer are most of it then. */
+TEST(a_large_service_is_counted_again_though_others_leave_by_themselves)
+{
+    enum { INSTANCES = 200, LEFT = 50, EXPIRED = 40 };
+    applier_rig_t *rig = rig_new(1000);
+    char key[32];
+    for (unsigned i = 1; i <= INSTANCES; i++) {
+        snprintf(key, sizeof key, "/services/s/%u", i);
+        register_one(rig, i, key);
+    }
+    expire(rig, 1);
+    for (unsigned i = LEFT + 1; i <= INSTANCES; i++) {
+        snprintf(key, sizeof key, "/services/s/%u", i);
+        deregister(rig, key);
+    }
+    for (unsigned i = 2; i <= EXPIRED; i++) {
+        expire(rig, i);
+    }
+    expect_expired(rig, EXPIRED, 1);
+    rig_destroy(&rig);
+}
