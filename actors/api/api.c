@@ -159,8 +159,7 @@ void api_send(api_t *self, call_t *call, bytes_t **message_p)
     size_t len = bytes_len(message);
     call->unsent_bytes += len;
     if (call->local) {
-        local_call_message(call->local, &message);
-        api_call_sent(self, call->id, len); /* nothing of it is under way */
+        local_call_message(call->local, self, &message);
         return;
     }
     rpc_metrics_add(&self->rpc.sent[call->method]);
@@ -457,8 +456,10 @@ static void on_message(api_t *self, msg_t *msg)
     case MSG_READ_FAIL: api_on_read_fail(self, &msg->u.read); break;
     case MSG_RECALL: api_on_recall(self); break;
     case MSG_LEASE_ANSWER: api_on_lease_answer(self, &msg->u.lease_answer); break;
+    case MSG_REPORTS: api_on_reports(self, &msg->u.reports); break;
     case MSG_WATCH_OUT: api_on_watch_out(self, &msg->u.watch_out); break;
     case MSG_HASHED: api_on_hashed(self, &msg->u.hash); break;
+    case MSG_OVERVIEW: api_on_overview(self, &msg->u.overview); break;
     case MSG_EXPORTED: api_on_exported(self, &msg->u.exported); break;
     case MSG_PEER_STATUS: api_on_peer_status(self, &msg->u.peer_status); break;
     case MSG_TOKENS: tokens_change(self->users.tokens, &msg->u.tokens, self->now_us); break;
@@ -541,8 +542,7 @@ static uint64_t deadline(const void *state)
     const call_t *first = call_heap_first(&self->heap);
     uint64_t due_us = first ? first->due_us : DEADLINE_NONE;
     due_us = earlier(due_us, self->leaderless_due_us);
-    due_us = earlier(due_us, api_again_deadline(self));
-    due_us = earlier(due_us, api_lease_deadline(self));
+    due_us = earlier(due_us, earlier(api_again_deadline(self), api_lease_deadline(self)));
     due_us = earlier(due_us, api_publish_deadline(self));
     due_us = earlier(due_us, api_composites_deadline(self));
     due_us = earlier(due_us, api_defragment_deadline(self));

@@ -88,6 +88,7 @@ uint64_t api_local_id(api_t *self);
 
 /* What gateways show outside gRPC. */
 typedef struct {
+    uint64_t cluster_id;
     bool
         serving; /* the store is restored and a leader is known: "ready to serve client requests" */
     uint64_t leader; /* 0 = none */
@@ -103,10 +104,15 @@ api_status_t api_status(const api_t *self);
 
 /* Does it count who makes a call? */
 bool api_enforces_users(const api_t *self);
+/* Does it know that yet? While a member starts or joins there may be users that it has not heard of. */
+bool api_knows_users(const api_t *self);
 /* A token is still of use to its client, which says so in another way than by a call. */
 void api_keep_token(api_t *self, slice_t token, uint64_t now_us);
 /* API_NONE, or why an HTTP client with this token (as api_call_t has it) may not see the pages that only root may. */
 api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us);
+/* Appends the name of the user that such a client is; nothing if it is nobody, or users are not enforced. */
+api_error_t api_find_user(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us,
+                          buf_t *name);
 
 /* Metrics that are read from the store: its quota, and the alarms in force. */
 void api_space_metrics(api_t *self, buf_t *out);

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "actors/api/api_auth.h"
+#include "actors/api/api_cluster.h"
 #include "actors/api/api_lease.h"
 #include "actors/api/api_watch.h"
 #include "base/xalloc.h"
@@ -100,12 +101,27 @@ bool api_enforces_users(const api_t *self)
     return self->users.rights != NULL;
 }
 
+/* A member writes its client URLs into the log once it has a leader. So if they are in its store, everything from
+ * before is there, too. Its name is no proof: a new log begins with the names of --initial-cluster.
+ *
+ * A member that comes back knows, even without a leader, what it knew before. Those that read from its store then are
+ * checked by the same. */
+bool api_knows_users(const api_t *self)
+{
+    const Quoral__Configuration *members = self->members.applied;
+    const Quoral__ConfigurationMember *me =
+        members ? members_find(members, self->cfg.member_id) : NULL;
+    return self->users.rights || (self->store && me && me->n_client_urls > 0);
+}
+
 void api_keep_token(api_t *self, slice_t token, uint64_t now_us)
 {
     (void)tokens_find(self->users.tokens, token, now_us);
 }
 
-api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us)
+/* An HTTP client, whose request is no call. With `name` it is asked who it is, else whether it may do everything. */
+static api_error_t look_at(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us,
+                           buf_t *name)
 {
     call_t call = {.caller = token.data || common_name ? caller_new(token, common_name) : NULL};
     api_error_t error = API_NONE;
@@ -114,10 +130,25 @@ api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_nam
         const rights_t *rights = rights_of(self->users.rights);
         principal_t who;
         error = api_identify(self, &call, rights, &who);
-        error = error ? error : rights_check_root(rights, &who);
+        if (!error && name) {
+            buf_append(name, who.user.data, who.user.len);
+        } else if (!error) {
+            error = rights_check_root(rights, &who);
+        }
     }
     caller_unref(&call.caller);
     return error;
+}
+
+api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us)
+{
+    return look_at(self, token, common_name, now_us, NULL);
+}
+
+api_error_t api_find_user(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us,
+                          buf_t *name)
+{
+    return look_at(self, token, common_name, now_us, name);
 }
 
 /* ---- when a request comes ---- */
@@ -273,6 +304,7 @@ static int check_read(const api_t *self, const call_t *call, const rights_t *rig
     case METHOD_RANGE_STREAM:
     case METHOD_NATIVE_SNAPSHOT:
     case METHOD_NATIVE_EVENTS:
+    case METHOD_NATIVE_APPLIED:
         return (int)rights_check(
             rights, who, ACCESS_READ,
             &(mvcc_interval_t){.key = call->range.key, .range_end = call->range.range_end});
@@ -281,6 +313,8 @@ static int check_read(const api_t *self, const call_t *call, const rights_t *rig
         return call->lease.keys
                    ? rights_check_lease(rights, who, ACCESS_READ, reader, call->lease.id)
                    : (int)rights_check_known(rights, who);
+    case METHOD_NATIVE_REPORT:
+        return rights_check_lease(rights, who, ACCESS_WRITE, reader, call->lease.id);
     case METHOD_LEASE_LEASES: return check_leases(self, call, rights, who);
     case METHOD_AUTH_USER_GET:
     case METHOD_AUTH_ROLE_GET: return (int)api_auth_may_get(call, rights, who);

@@ -87,9 +87,10 @@ void api_on_auth_read(api_t *self, call_t *call, request_t *request)
 api_error_t api_auth_may_get(const call_t *call, const rights_t *rights, const principal_t *who)
 {
     slice_t name = call->range.key;
+    /* As in etcd, a client that is nobody may ask for the user without a name, who is never there. */
     bool is_own = call->method == METHOD_AUTH_USER_GET ? slice_equal(name, who->user)
                                                        : rights_has_role(rights, who->user, name);
-    return who->user.len && is_own ? API_NONE : rights_check_root(rights, who);
+    return is_own ? API_NONE : rights_check_root(rights, who);
 }
 
 static void begin_answer(const api_t *self, buf_t *out)

@@ -42,6 +42,11 @@ void api_on_hashed(api_t *self, const msg_hash_t *hash);
 /* End of a turn. */
 void api_flush_maintenance(api_t *self);
 
+/* ---- api_overview.c ---- */
+/* Asks what the members say of themselves. There is room for it. */
+void api_ask_overview(api_t *self, const call_t *call);
+void api_on_overview(api_t *self, msg_overview_t *overview);
+
 /* ---- api_publish.c ---- */
 /* Something may have changed that publication depends upon. */
 void api_publish_check(api_t *self);

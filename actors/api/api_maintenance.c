@@ -27,10 +27,15 @@ void api_flush_maintenance(api_t *self)
     call_t *call = NULL;
     while ((call = call_list_take(&self->maintenance_next))) {
         bool is_transfer = call->method == METHOD_MOVE_LEADER;
-        if (!outbox_room(self->out, is_transfer ? ACTOR_REPLICATOR : ACTOR_KEEPER)) {
+        bool is_overview = call->method == METHOD_NATIVE_OVERVIEW;
+        if (!outbox_room(self->out, is_transfer   ? ACTOR_REPLICATOR
+                                    : is_overview ? ACTOR_UPKEEP
+                                                  : ACTOR_KEEPER)) {
             api_fail(self, call, API_TOO_MANY_REQUESTS);
         } else if (is_transfer) {
             ask_for_transfer(self, call);
+        } else if (is_overview) {
+            api_ask_overview(self, call);
         } else {
             ask_for_hash(self, call);
         }
@@ -41,6 +46,12 @@ static void ask(api_t *self, call_t *call)
 {
     api_request_id(self, call);
     call_list_add(&self->maintenance_next, call);
+}
+
+void api_on_native_overview(api_t *self, call_t *call, request_t *request)
+{
+    call->member_id = request->number ? self->cfg.member_id : 0;
+    ask(self, call);
 }
 
 /* ---- leadership ---- */

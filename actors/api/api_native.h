@@ -23,3 +23,10 @@ void api_native_interval(call_t *call, slice_t subscription);
 bool api_native_waits(api_t *self, call_t *call);
 /* The store has got further: some may go on. */
 void api_native_wake(api_t *self);
+
+/* ---- api_reports.c ---- */
+void api_report_read(api_t *self, call_t *call);
+void api_applied_read(api_t *self, call_t *call);
+size_t api_applied_slice(api_t *self, call_t *call);
+void api_applied_destroy(api_t *self, call_t *call);
+void api_on_reports(api_t *self, const msg_reports_t *reports);

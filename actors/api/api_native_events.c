@@ -18,6 +18,9 @@ struct events_job {
     uint64_t since_ms; /* the first place is that of this time; 0 = it is known */
     int64_t to;        /* last revision that is told; -1 = not known yet: what the store has then */
     bool want_previous;
+    uint64_t removed_ms; /* deletions of so long alone; 0 = everything */
+    uint64_t time_ms;    /* for them: what time it is */
+    buf_t place;         /* for them: where to go on */
     size_t page_bytes;
     buf_t out; /* events of the next page */
     size_t charged;
@@ -31,6 +34,7 @@ void api_native_events_destroy(api_t *self, call_t *call)
     }
     api_charge(self, job->charged, 0);
     buf_deinit(&job->out);
+    buf_deinit(&job->place);
     free(job);
 }
 
@@ -49,7 +53,7 @@ static void append_position(buf_t *out, uint32_t field, native_position_t positi
 static void append_details(buf_t *out, uint32_t field, const mvcc_event_t *event)
 {
     buf_t content = {0};
-    native_details_write(&content, event->time_ms);
+    native_details_write(&content, event->time_ms, event->removal);
     native_author_write(&content, event->author.user, event->author.address);
     if (content.len) {
         buf_field_bytes(out, field, buf_slice(&content));
@@ -90,7 +94,7 @@ static int on_event(void *context, const mvcc_event_t *event)
 
 static void send_page(api_t *self, call_t *call, bool more)
 {
-    enum { MORE = 3, COMPLETE = 4 };
+    enum { MORE = 3, COMPLETE = 4, TIME = 5 };
     events_job_t *job = call->events_job;
     buf_t *out = &job->out;
     header_append(&self->header, out, self->view->head.revision, self->role.term);
@@ -99,6 +103,7 @@ static void send_page(api_t *self, call_t *call, bool more)
     } else {
         append_position(out, COMPLETE,
                         (native_position_t){.revision = job->to, .sub = NATIVE_SUB_MAX});
+        buf_field_u64(out, TIME, job->time_ms);
     }
     bytes_t *message = buf_bytes(out);
     buf_clear(out);
@@ -135,6 +140,21 @@ static void end_page(api_t *self, call_t *call, bool is_full)
     }
 }
 
+/* The next rows; all that there are: the place is behind the last revision. */
+static int read_rows(const view_t *view, events_job_t *job, const mvcc_interval_t *keys)
+{
+    if (!job->removed_ms) {
+        return mvcc_events_from(view->reader, &view->head, &job->next, job->to, keys,
+                                job->want_previous, LIMIT_CATCHUP_EVENTS, on_event, job);
+    }
+    int rc = mvcc_removals(view->reader, &view->head, keys, job->next.revision, job->to,
+                           LIMIT_CATCHUP_EVENTS, on_event, job, &job->place);
+    if (rc == 0 && job->place.len == 0) {
+        job->next.revision = job->to + 1;
+    }
+    return rc;
+}
+
 size_t api_native_events_slice(api_t *self, call_t *call)
 {
     events_job_t *job = call->events_job;
@@ -144,8 +164,7 @@ size_t api_native_events_slice(api_t *self, call_t *call)
     }
     if (rc == 0) {
         mvcc_interval_t interval = {.key = call->range.key, .range_end = call->range.range_end};
-        rc = mvcc_events_from(self->view->reader, &self->view->head, &job->next, job->to, &interval,
-                              job->want_previous, LIMIT_CATCHUP_EVENTS, on_event, job);
+        rc = read_rows(self->view, job, &interval);
     }
     if (rc < 0) {
         api_broken(self, rc);
@@ -177,6 +196,11 @@ void api_native_events_read(api_t *self, call_t *call)
     events_job_t *job = call->events_job;
     if (api_native_waits(self, call)) {
         return;
+    }
+    if (job->removed_ms && !job->time_ms) {
+        uint64_t known_ms = cluster_time_at(&self->time, self->now_us);
+        job->time_ms = known_ms ? known_ms : wall_clock_ms(&self->cfg.tokens.clock);
+        job->since_ms = job->time_ms > job->removed_ms ? job->time_ms - job->removed_ms : 1;
     }
     int rc = job->since_ms ? find_time(self->view, job) : 0;
     if (rc) {
@@ -221,6 +245,7 @@ void api_on_native_events(api_t *self, call_t *call, request_t *request)
     call->events_job = job;
     job->next = behind(events->after);
     job->since_ms = events->since_ms;
+    job->removed_ms = events->removed_ms;
     job->to = events->has_through ? to : -1;
     job->want_previous = events->subscription.data[0] == NATIVE_PREVIOUS;
     job->page_bytes = self->cfg.max_request_bytes;

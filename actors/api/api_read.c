@@ -105,6 +105,7 @@ static void ask_read_index(api_t *self)
 
 void api_on_read_at(api_t *self, const msg_read_t *read)
 {
+    cluster_time_hear(&self->time, read->time_ms, self->now_us);
     if (read->is_free && !self->reads_freely) {
         self->reads_freely = true;
         self->freely_from = read->index;

@@ -14,7 +14,8 @@ static bool is_served(method_t method)
     case METHOD_HEALTH_CHECK:
     case METHOD_HEALTH_LIST:
     case METHOD_HEALTH_WATCH:
-    case METHOD_NATIVE_MEMBER: return true;
+    case METHOD_NATIVE_MEMBER:
+    case METHOD_NATIVE_OVERVIEW: return true;
     default: return false;
     }
 }

@@ -17,6 +17,7 @@
  *   api_maintenance.c  moving the leadership, hashes; api_downgrade.c
  *   api_defragment.c Defragment
  *   api_snapshot.c   Snapshot
+ *   api_overview.c   what all members say of themselves
  *   api_status.c     Status and health; api_publish.c: the member's own
  *   api_repair.c     while the store is not to be read
  *   api_access.c     who makes a call, and may that be?
@@ -39,6 +40,7 @@
 #include "actors/api/view.h"
 #include "base/moment.h"
 #include "base/prng.h"
+#include "messages/cluster_time.h"
 #include "messages/limits.h"
 #include "messages/operations.h"
 #include "store/rights.h"
@@ -206,6 +208,8 @@ struct api {
     call_list_t watch_consumed; /* streams with consumed bytes to report */
     size_t watcher_count;
     lease_asks_t lease_asks;
+    size_t reports_asked; /* questions of api_reports.c that the lease actor has not answered */
+    cluster_time_t time;
     members_t members;
     publish_t publish;
     call_list_t maintenance_next; /* leave at the end of the turn */

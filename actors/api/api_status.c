@@ -221,6 +221,7 @@ void api_flush_health(api_t *self)
 api_status_t api_status(const api_t *self)
 {
     return (api_status_t){
+        .cluster_id = self->cfg.cluster_id,
         .serving =
             self->store && !self->is_in_repair && self->role.leader != 0 && self->publish.published,
         .leader = self->role.leader,

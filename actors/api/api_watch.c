@@ -334,7 +334,7 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
         .range_end =
             create->range_end.len ? bytes_new(create->range_end.data, create->range_end.len) : NULL,
         .start_revision = create->start_revision,
-        .flags = flags_of(create) | (call->local ? WATCH_TIMES : 0u)};
+        .flags = flags_of(create) | (call->local ? WATCH_DETAILS : 0u)};
     watcher->key = bytes_ref(msg->u.watch_create.key);
     watcher->range_end = bytes_ref(msg->u.watch_create.range_end);
     queue_request(self, &msg);

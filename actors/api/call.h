@@ -24,6 +24,7 @@ typedef struct lease_reply lease_reply_t;
 typedef struct composite composite_t;
 typedef struct api_export api_export_t;
 typedef struct password_job password_job_t;
+typedef struct applied_job applied_job_t;
 
 struct call {
     uint64_t id; /* the framing's */
@@ -67,6 +68,7 @@ struct call {
         composite_t *composite;
         api_export_t *snapshot;
         password_job_t *password_job;
+        applied_job_t *applied_job;
     };
 };
 

@@ -300,6 +300,27 @@ int decode_snapshot(slice_t in, request_t *out)
     return DECODE(in, fields, &out->snapshot);
 }
 
+int decode_report(slice_t in, request_t *out)
+{
+    static const field_t fields[] = {
+        [1] = FIELD(INT64, report_request_t, lease),
+        [2] = FIELD(INT64, report_request_t, revision),
+    };
+    out->report = (report_request_t){0};
+    return DECODE(in, fields, &out->report);
+}
+
+int decode_applied(slice_t in, request_t *out)
+{
+    static const field_t fields[] = {
+        [1] = FIELD(BYTES, applied_request_t, service),
+        [2] = FIELD(INT64, applied_request_t, revision),
+        [4] = FIELD(INT64, applied_request_t, wait_ms),
+    };
+    out->applied = (applied_request_t){0};
+    return DECODE(in, fields, &out->applied);
+}
+
 /* Pieces of the same position are merged. */
 static int decode_position(slice_t in, native_position_t *out)
 {
@@ -323,6 +344,7 @@ int decode_events(slice_t in, request_t *out)
         [1] = FIELD(BYTES, events_request_t, subscription),
         [4] = FIELD(INT64, events_request_t, cluster_id),
         [5] = FIELD(INT64, events_request_t, since_ms),
+        [6] = FIELD(INT64, events_request_t, removed_ms),
     };
     events_request_t *events = &out->events;
     *events = (events_request_t){0};

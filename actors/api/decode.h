@@ -74,7 +74,18 @@ typedef struct {
     bool has_through;
     uint64_t cluster_id;
     uint64_t since_ms;
+    uint64_t removed_ms;
 } events_request_t; /* Native/Events */
+
+typedef struct {
+    int64_t lease, revision;
+} report_request_t; /* Native/Report */
+
+typedef struct {
+    slice_t service;
+    int64_t revision;
+    uint64_t wait_ms; /* below 2^32 */
+} applied_request_t;  /* Native/Applied, without the ranges that have changed */
 
 typedef struct {
     slice_t name; /* Unlock: the key */
@@ -132,6 +143,8 @@ typedef struct {
         watch_request_t watch;
         snapshot_request_t snapshot;
         events_request_t events;
+        report_request_t report;
+        applied_request_t applied;
         member_request_t member;
         bool is_linearizable; /* MemberList */
         uint64_t number;      /* MemberRemove, MemberPromote, MoveLeader, HashKV */

@@ -5,7 +5,8 @@
 void local_call_begin(local_call_t *self, api_t *api, method_t method, uint64_t now_us)
 {
     assert(!self->id);
-    api_call_t info = {.method = method, .deadline_us = DEADLINE_NONE, .local = self};
+    api_call_t info = {
+        .method = method, .deadline_us = DEADLINE_NONE, .flags = self->flags, .local = self};
     self->id = api_local_id(api);
     api_call_begin(api, self->id, &info, now_us);
 }
@@ -33,12 +34,18 @@ void local_call_cancel(local_call_t *self, api_t *api)
     }
 }
 
-void local_call_message(const local_call_t *self, bytes_t **message_p)
+void local_call_message(const local_call_t *self, api_t *api, bytes_t **message_p)
 {
+    size_t len = bytes_len(*message_p);
+    if (self->take) {
+        self->take(self->context, message_p);
+        return;
+    }
     if (self->message) {
         self->message(self->context, bytes_slice(*message_p));
     }
     bytes_unref(message_p);
+    api_call_sent(api, self->id, len); /* nothing of it is under way */
 }
 
 void local_call_finish(local_call_t *self, grpc_code_t code, const char *text)

@@ -12,10 +12,14 @@ struct local_call {
     void *context;
     /* One response message. NULL = what it says does not matter. */
     void (*message)(void *context, slice_t message);
+    /* Instead, for who passes them on to a slow reader: takes the reference. Messages count as unsent until
+     * api_call_sent says otherwise, so that the call goes on only as fast as they are read. */
+    void (*take)(void *context, bytes_t **message_p);
     void (*finish)(void *context, grpc_code_t code, const char *text);
     uint64_t id; /* for api_call_message and its like; 0 = no call is open */
     bool is_own; /* the member's own, which may do everything. Else it may do what `caller` may */
     caller_t *caller; /* borrowed; NULL = nobody in particular */
+    unsigned flags;   /* CALL_… */
 };
 
 void local_call_begin(local_call_t *self, api_t *api, method_t method, uint64_t now_us);
@@ -26,5 +30,5 @@ void local_call_ask(local_call_t *self, api_t *api, method_t method, bytes_t **r
 void local_call_cancel(local_call_t *self, api_t *api);
 
 /* ---- for api ---- */
-void local_call_message(const local_call_t *self, bytes_t **message_p);
+void local_call_message(const local_call_t *self, api_t *api, bytes_t **message_p);
 void local_call_finish(local_call_t *self, grpc_code_t code, const char *text);

@@ -118,6 +118,11 @@ typedef enum {
       .read = api_native_events_read, .slice = api_native_events_slice, .sent = api_native_events_sent, \
       .destroy = api_native_events_destroy) \
     X(NATIVE_RESTORE, "quoral.Native", "Restore", RPC_UNARY, NEEDS_RIGHTS, decode_restore, api_on_restore, .read = api_write_read) \
+    X(NATIVE_REPORT, "quoral.Native", "Report", RPC_UNARY, NEEDS_RIGHTS, decode_report, api_on_report, .read = api_report_read) \
+    X(NATIVE_APPLIED, "quoral.Native", "Applied", RPC_UNARY, NEEDS_RIGHTS, decode_applied, api_on_applied_ask, \
+      .read = api_applied_read, .slice = api_applied_slice, .destroy = api_applied_destroy) \
+    X(NATIVE_OVERVIEW, "quoral.Native", "Overview", RPC_UNARY, NEEDS_USER, decode_number, api_on_native_overview, \
+      .for_learners = true) \
     X(NATIVE_MEMBER, "quoral.Native", "Member", RPC_UNARY, NEEDS_USER, decode_empty, api_on_native_member, .for_learners = true)
 /* clang-format on */
 

@@ -2,17 +2,8 @@
 
 #include <stdlib.h>
 
-#include "base/buf.h"
+#include "actors/runtime/log_who.h"
 #include "base/json.h"
-
-enum { NAME_LOGGED_BYTES = 128 };
-
-static void add_field(buf_t *fields, const char *name, slice_t value)
-{
-    buf_printf(fields, "%s\"%s\":", fields->len ? "," : "", name);
-    buf_json_string(
-        fields, slice(value.data, value.len < NAME_LOGGED_BYTES ? value.len : NAME_LOGGED_BYTES));
-}
 
 void refusals_note(refusals_t *self, const refusal_t *refusal, uint64_t now_us)
 {
@@ -22,12 +13,9 @@ void refusals_note(refusals_t *self, const refusal_t *refusal, uint64_t now_us)
         return;
     }
     buf_t fields = {0};
-    add_field(&fields, "user", refusal->user);
-    if (refusal->address.len) {
-        add_field(&fields, "remote", refusal->address);
-    }
-    add_field(&fields, "method", slice_str(refusal->method));
-    add_field(&fields, "error", slice_str(refusal->error));
+    log_who(&fields, refusal->user, refusal->address);
+    buf_printf(&fields, ",\"method\":\"%s\",\"error\":", refusal->method);
+    buf_json_string(&fields, slice_str(refusal->error));
     if (held_back) {
         buf_printf(&fields, ",\"others-not-logged\":%llu", (unsigned long long)held_back);
     }

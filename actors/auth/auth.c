@@ -8,12 +8,10 @@
 #include "actors/auth/attempts.h"
 #include "actors/auth/known.h"
 #include "actors/auth/password.h"
-#include "base/json.h"
+#include "actors/runtime/log_who.h"
 #include "base/secret.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
-
-enum { NAME_LOGGED_BYTES = 128 };
 
 struct auth {
     auth_cfg_t cfg;
@@ -168,15 +166,8 @@ static slice_t hash_of(auth_t *self, const msg_auth_ask_t *ask)
 /* As many lines as there are passwords looked at, which attempts bound. */
 static void log_failure(const msg_auth_ask_t *ask, outbox_t *out)
 {
-    slice_t user = bytes_slice(ask->user);
     buf_t fields = {0};
-    buf_text(&fields, "\"user\":");
-    buf_json_string(&fields,
-                    slice(user.data, user.len < NAME_LOGGED_BYTES ? user.len : NAME_LOGGED_BYTES));
-    if (ask->address) {
-        buf_text(&fields, ",\"remote\":");
-        buf_json_string(&fields, bytes_slice(ask->address));
-    }
+    log_who(&fields, bytes_slice(ask->user), bytes_slice(ask->address));
     char *text = buf_take_text(&fields);
     outbox_log(out, LEVEL_WARN, "authentication failed: no such user, or another password", "%s",
                text);

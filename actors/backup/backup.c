@@ -80,6 +80,12 @@ static void leave(backup_t *self)
     self->state = WAITING;
 }
 
+static uint64_t soon_us(const backup_t *self)
+{
+    uint64_t again_us = (uint64_t)AGAIN_S * SECOND_US;
+    return again_us < self->cfg.interval_us ? again_us : self->cfg.interval_us;
+}
+
 /* `rc`: of the file system; 0 = the text says all. */
 static void fail(backup_t *self, const char *what, int rc, uint64_t now_us, outbox_t *out)
 {
@@ -95,8 +101,7 @@ static void fail(backup_t *self, const char *what, int rc, uint64_t now_us, outb
                (const char *)fields.data);
     free(text);
     buf_deinit(&fields);
-    uint64_t again_us = (uint64_t)AGAIN_S * SECOND_US;
-    self->due_us = now_us + (again_us < self->cfg.interval_us ? again_us : self->cfg.interval_us);
+    self->due_us = now_us + soon_us(self);
     metrics_set(self->metrics, METRIC_BACKUP_RESULT, METRIC_FAILED);
 }
 
@@ -173,6 +178,11 @@ static void begin(backup_t *self, uint64_t now_us, outbox_t *out)
     }
     if (differs) {
         fail(self, "this member's store differs from what most members have", 0, now_us, out);
+        return;
+    }
+    if (head.revision == 1) { /* no key has ever been there */
+        leave(self);
+        self->due_us = now_us + soon_us(self);
         return;
     }
     self->revision = head.revision;

@@ -159,10 +159,12 @@ static void adopt(const curve_t *self, curve_domain_id_t id, allowed_keys_t *key
         allowed_keys_deinit(keys);
         return;
     }
-    metrics_set(self->cfg.metrics, domain_infos[id].keys, keys->count);
-    metrics_add(self->cfg.metrics, domain_infos[id].revoked, lost);
-    say_keys(self, domain, keys->count, lost);
+    size_t count = keys->count;
     replace_keys(domain, share(keys), lost > 0);
+    /* After that: what they tell is in force. */
+    metrics_set(self->cfg.metrics, domain_infos[id].keys, count);
+    metrics_add(self->cfg.metrics, domain_infos[id].revoked, lost);
+    say_keys(self, domain, count, lost);
 }
 
 /* A directory that cannot be read says nothing of who is allowed: what it said before holds. */
@@ -324,7 +326,7 @@ static void look_at_all(const curve_t *self)
 static void thread_main(zsock_t *pipe, void *argument)
 {
     curve_t *self = argument;
-    uint64_t look_due_us = clock_monotonic_us() + LOOK_MS * 1000;
+    uint64_t look_due_us = clock_monotonic_us() + LOOK_MS * UINT64_C(1000);
     zsock_signal(pipe, 0);
     for (;;) {
         zmq_pollitem_t items[] = {{.socket = zsock_resolve(pipe), .events = ZMQ_POLLIN},
@@ -335,7 +337,7 @@ static void thread_main(zsock_t *pipe, void *argument)
         }
         if (clock_monotonic_us() >= look_due_us) {
             look_at_all(self);
-            look_due_us = clock_monotonic_us() + LOOK_MS * 1000;
+            look_due_us = clock_monotonic_us() + LOOK_MS * UINT64_C(1000);
         }
         answer_all(self);
     }

@@ -45,6 +45,7 @@ static void lease_destroy(void **self_p)
         questions_deinit(&self->applying);
         questions_deinit(&self->waiting);
         free(self->forwards);
+        lease_reports_deinit(self);
         free(self);
     }
 }
@@ -344,12 +345,14 @@ static void on_applied(lease_t *self, uint64_t index, uint64_t now_us, outbox_t 
     lease_release_applied(self, now_us, out);
 }
 
-static void handle(lease_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out)
+static void handle(lease_t *self, msg_t *msg, uint64_t now_us, outbox_t *out)
 {
     switch (msg->kind) {
     case MSG_LEASE_APPLIED: on_lease_applied(self, &msg->u.lease_applied, now_us, out); break;
     case MSG_ROLE: on_role(self, &msg->u.role, now_us, out); break;
     case MSG_LEASE_ASK: lease_on_ask(self, msg, now_us, out); break;
+    case MSG_REPORT: lease_on_report(self, &msg->u.report); break;
+    case MSG_REPORTS_ASK: lease_on_reports_ask(self, msg, now_us); break;
     case MSG_PEER: lease_on_peer(self, &msg->u.peer, out); break;
     case MSG_READ_AT: lease_on_read_at(self, &msg->u.read, now_us, out); break;
     case MSG_READ_FAIL: lease_on_read_fail(self, &msg->u.read, out); break;
@@ -378,6 +381,7 @@ static void lease_step(void *context, const step_in_t *in, outbox_t *out)
         expire(self, in->now_us, out);
         lease_mind_forwards(self, in->now_us, out);
         lease_ask_read(self, looks_again(self, in->now_us), out);
+        lease_mind_reports(self, in->now_us, out);
         lease_await(self, out);
     }
     self->last_step_us = in->now_us;
@@ -386,7 +390,7 @@ static void lease_step(void *context, const step_in_t *in, outbox_t *out)
 static uint64_t lease_deadline(const void *context)
 {
     const lease_t *self = context;
-    uint64_t due_us = lease_forward_deadline(self);
+    uint64_t due_us = earlier(lease_forward_deadline(self), lease_reports_deadline(self));
     if (!minds_pauses(self)) {
         return due_us;
     }

@@ -166,6 +166,7 @@ void lease_on_peer(lease_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     switch (peer->content->kind) {
     case PEER_LEASE_FWD: on_forward(self, peer->member, peer->content, out); break;
+    case PEER_REPORTS: lease_on_peer_reports(self, peer->content); break;
     case PEER_LEASE_REPLY: on_reply(self, peer->member, &peer->content->u.lease_answer, out); break;
     default: break; /* not for us */
     }

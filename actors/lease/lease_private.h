@@ -34,6 +34,20 @@ typedef struct {
     uint64_t sent_us, due_us;
 } forward_t;
 
+/* A question for reports. */
+typedef struct {
+    actor_id_t from;
+    msg_reports_ask_t asked; /* leases: ours */
+    size_t settled;          /* so many of its leases need no further look */
+    uint64_t due_us;
+} reports_wait_t;
+typedef struct {
+    int64_t *untold; /* leases whose reports the other members have not heard */
+    size_t untold_count, untold_capacity;
+    reports_wait_t *waits; /* bounded by their askers: LIMIT_REPORTS_ASKED */
+    size_t wait_count, wait_capacity;
+} reports_t;
+
 struct lease {
     lease_cfg_t cfg;
     metrics_t *metrics;
@@ -58,6 +72,8 @@ struct lease {
     size_t forward_head, forward_count, forward_capacity;
     uint64_t first_forward;
     uint64_t next_forward_us; /* when to look at them */
+
+    reports_t reports;
 };
 
 /* ---- lease.c ---- */
@@ -97,3 +113,14 @@ void lease_on_peer(lease_t *self, const msg_peer_t *peer, outbox_t *out);
 /* The answer to another member's question. */
 void lease_reply(lease_t *self, const question_t *question, const msg_lease_answer_t *answer,
                  outbox_t *out);
+
+/* ---- lease_reports.c ---- */
+void lease_on_report(lease_t *self, const msg_report_t *report);
+void lease_on_peer_reports(lease_t *self, const peer_msg_t *content);
+void lease_on_reports_ask(lease_t *self, msg_t *msg, uint64_t now_us);
+/* End of burst: tells the other members, answers who waits. */
+void lease_mind_reports(lease_t *self, uint64_t now_us, outbox_t *out);
+/* What has to be applied before somebody can be answered; 0 = nothing. */
+uint64_t lease_reports_index(const lease_t *self);
+uint64_t lease_reports_deadline(const lease_t *self);
+void lease_reports_deinit(lease_t *self);

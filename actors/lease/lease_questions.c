@@ -144,16 +144,17 @@ void lease_on_read_fail(lease_t *self, const msg_read_t *read, outbox_t *out)
     take_confirming(self, read, NULL, no_leader ? API_NO_LEADER : API_LEADER_CHANGED, out);
 }
 
-/* Of those that wait the first one goes first, whatever it waits for. */
+/* Of those that wait the first one goes first, whatever it waits for; then who waits for reports. */
 void lease_await(lease_t *self, outbox_t *out)
 {
-    if (self->is_awaiting || self->applying.count == 0 ||
-        self->applying.items[0].index <= self->applied_index) {
+    uint64_t index = self->applying.count ? self->applying.items[0].index : 0;
+    index = index > self->applied_index ? index : lease_reports_index(self);
+    if (self->is_awaiting || index == 0) {
         return;
     }
     self->is_awaiting = true;
     msg_t *msg = msg_new(MSG_NOTIFY_APPLIED_AT);
-    msg->u.notify_applied_at.index = self->applying.items[0].index;
+    msg->u.notify_applied_at.index = index;
     outbox_put(out, ACTOR_APPLIER, &msg);
 }
 

@@ -15,6 +15,8 @@ typedef struct {
     bool expiring;    /* a revoke has been proposed */
     bool unlisted;    /* a list of all leases is coming in, and this one has not been in it yet */
     size_t heap_slot; /* kept by the table */
+    int64_t reported; /* by its holder: lease_reports.c */
+    bool is_untold;   /* the other members have not heard that */
 } lease_entry_t;
 
 typedef struct {

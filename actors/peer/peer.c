@@ -292,9 +292,24 @@ static void on_unsent(peer_t *self, const msg_unsent_t *unsent)
     }
 }
 
+/* Who is silent, or does not know such a message, has to hear it later. */
+static void send_to_all(peer_t *self, const peer_msg_t *content, outbox_t *out)
+{
+    for (size_t i = 0; i < self->links.count; i++) {
+        peer_link_t *link = &self->links.items[i];
+        if (link->is_member && link->is_active && may_hear(self, link, content)) {
+            peer_send(self, link, content, out);
+        }
+    }
+}
+
 /* From election, replicator, lease or keeper. */
 static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbox_t *out)
 {
+    if (peer->member == EVERY_MEMBER) {
+        send_to_all(self, peer->content, out);
+        return;
+    }
     peer_link_t *link = links_find(&self->links, peer->member);
     if (!link || !may_hear(self, link, peer->content) ||
         is_held_back(self, link, peer->content, now_us)) {

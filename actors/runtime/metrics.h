@@ -46,6 +46,7 @@
     X(KEYS,                GAUGE,   "etcd_debugging_mvcc_keys_total", "", "Total number of keys.") \
     X(DOUBTFUL_KEYS,       GAUGE,   "quoral_doubtful_keys", "", "Keys that may have been deleted once and come back: docs/data_directory.md.") \
     X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member's store differs from what most members have, and is being replaced: docs/recovery.md.") \
+    X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "How often this member has replaced a store that differed from what most members have, since the start.") \
     X(BACKUP_LAST,         GAUGE,   "quoral_backup_last_seconds", "", "When the newest backup that this member has made by itself was begun, in seconds since 1970. 0: there is none.") \
     X(BACKUP_BYTES,        GAUGE,   "quoral_backup_bytes", "", "Size of the last backup since the start.") \
     X(BACKUP_RESULT,       RESULT,  "quoral_backup_result", "", "1 if the last attempt at a backup since the start was successful, 0 if not.") \
@@ -64,6 +65,8 @@
     X(LEASES_REVOKED,      COUNTER, "etcd_debugging_lease_revoked_total", "", "The total number of revoked leases.") \
     X(LEASES_RENEWED,      COUNTER, "etcd_debugging_lease_renewed_total", "", "The number of renewed leases seen by the leader.") \
     X(LEASES_EXPIRED,      COUNTER, "etcd_debugging_server_lease_expired_total", "", "The total number of expired leases.") \
+    X(INSTANCES_EXPIRED,   COUNTER, "quoral_service_instances_expired_total", "", "Instances of services whose lease has expired.") \
+    X(SERVICES_EXPIRED,    COUNTER, "quoral_service_mass_expiries_total", "", "How often more than half of a service have expired within one TTL: docs/services.md.") \
     X(CLIENT_SENT,         COUNTER, "etcd_network_client_grpc_sent_bytes_total", "", "The total number of bytes sent to grpc clients.") \
     X(CLIENT_RECEIVED,     COUNTER, "etcd_network_client_grpc_received_bytes_total", "", "The total number of bytes received from grpc clients.") \
     X(WATCH_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"watch\",Type=\"receive\"", "Streams ended because of a message that could not be received.") \
@@ -86,6 +89,10 @@
     X(PEER_CONNECTIONS_REFUSED, COUNTER, "quoral_peer_connections_refused_total", "", "Connections to the peer port that were closed at once: no descriptors for them.") \
     X(PEER_TLS_ACCEPTED,   COUNTER, "quoral_peer_tls_handshakes_total", "result=\"accepted\"", "TLS handshakes of members that have connected.") \
     X(PEER_TLS_REFUSED,    COUNTER, "quoral_peer_tls_handshakes_total", "result=\"refused\"", "TLS handshakes of members that have connected.") \
+    X(CERTIFICATE_CLIENT,  GAUGE,   "quoral_certificate_expires_seconds", "domain=\"client\"", "When the server's certificate runs out, in seconds since 1970. 0: it has none.") \
+    X(CERTIFICATE_PEER,    GAUGE,   "quoral_certificate_expires_seconds", "domain=\"peer\"", "When the server's certificate runs out, in seconds since 1970. 0: it has none.") \
+    X(CERTIFICATE_CLIENT_DUE, GAUGE, "quoral_certificate_renewal_due", "domain=\"client\"", "1 in the last fifth of the certificate's time, 14 days at most: there should be another one.") \
+    X(CERTIFICATE_PEER_DUE, GAUGE,  "quoral_certificate_renewal_due", "domain=\"peer\"", "1 in the last fifth of the certificate's time, 14 days at most: there should be another one.") \
     X(PEER_HANDSHAKES_FAILED, COUNTER, "quoral_peer_handshakes_failed_total", "", "Connections between members that came to nothing because one side has no CURVE, or another key.") \
     X(NATIVE_HANDSHAKES_FAILED, COUNTER, "quoral_native_handshakes_failed_total", "", "Connections of native clients that came to nothing because one side has no CURVE, or another key.") \
     X(CURVE_PEER_ALLOWED,  COUNTER, "quoral_curve_connections_total", "domain=\"peer\",result=\"allowed\"", "Connections whose CURVE key was asked for.") \
@@ -113,6 +120,14 @@
     X(NATIVE_REPAIRS,      COUNTER, "quoral_native_gap_repairs_total", "", "Gaps of subscribers that were filled from history.") \
     X(NATIVE_REPAIRS_COMPACTED, COUNTER, "quoral_native_gap_repairs_compacted_total", "", "Gaps that could not be: the history is compacted.") \
     X(NATIVE_BEHIND,       COUNTER, "quoral_native_behind_total", "", "Snapshots and repairs that this store was behind of for too long.") \
+    X(DIRECTORY_SERVICES,  GAUGE,   "quoral_directory_services", "", "Services that this member knows for DNS and /v3/targets; 0 while nobody asks.") \
+    X(DIRECTORY_LEFT_OUT,  GAUGE,   "quoral_directory_left_out", "", "Instances left out there, since there are too many.") \
+    X(DNS_NOERROR,         COUNTER, "quoral_dns_answers_total", "code=\"noerror\"", "Answers over DNS.") \
+    X(DNS_NXDOMAIN,        COUNTER, "quoral_dns_answers_total", "code=\"nxdomain\"", "Answers over DNS.") \
+    X(DNS_REFUSED,         COUNTER, "quoral_dns_answers_total", "code=\"refused\"", "Answers over DNS.") \
+    X(DNS_SERVFAIL,        COUNTER, "quoral_dns_answers_total", "code=\"servfail\"", "Answers over DNS.") \
+    X(DNS_MALFORMED,       COUNTER, "quoral_dns_answers_total", "code=\"malformed\"", "Answers over DNS.") \
+    X(DNS_TRUNCATED,       COUNTER, "quoral_dns_truncated_total", "", "Answers over UDP that were incomplete: clients ask again by TCP.") \
     X(LEVEL_KNOWN,         GAUGE,   "quoral_feature_level", "of=\"process\"", "What this version knows, and what the cluster has agreed to use.") \
     X(LEVEL_IN_FORCE,      GAUGE,   "quoral_feature_level", "of=\"cluster\"", "What this version knows, and what the cluster has agreed to use.") \
     X(HEALTH_SUCCESS,      COUNTER, "etcd_server_health_success", "", "The total number of successful health checks") \

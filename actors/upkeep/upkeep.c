@@ -21,6 +21,7 @@ upkeep_t *upkeep_new(const upkeep_cfg_t *cfg, metrics_t *metrics)
     upkeep_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->metrics = metrics;
+    self->overview.figures.blocks = cfg->all_metrics;
     return self;
 }
 
@@ -30,6 +31,7 @@ static void upkeep_destroy(void **self_p)
     *self_p = NULL;
     if (self) {
         upkeep_room_deinit(self);
+        upkeep_overview_deinit(&self->overview);
         shared_unref(&self->store);
         free(self);
     }
@@ -116,6 +118,7 @@ static void begin(upkeep_t *self, uint64_t now_us)
 static void on_role(upkeep_t *self, const msg_role_t *role, uint64_t now_us)
 {
     uint64_t term = role->role == ROLE_LEADER ? role->term : 0;
+    self->overview.role = *role;
     if (term != self->term) {
         self->term = term;
         begin(self, now_us);
@@ -142,6 +145,7 @@ static void upkeep_step(void *context, const step_in_t *in, outbox_t *out)
     upkeep_t *self = context;
     if (!in->msg) {
         step_policies(self, NULL, in->now_us, out);
+        upkeep_overview_step(self, in->now_us, out);
         return;
     }
     switch (in->msg->kind) {
@@ -152,6 +156,10 @@ static void upkeep_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_OUTCOME_UNKNOWN:
     case MSG_READ_AT:
     case MSG_READ_FAIL: step_policies(self, in->msg, in->now_us, out); break;
+    case MSG_OVERVIEW_ASK:
+        upkeep_on_overview_ask(self, in->msg->from, &in->msg->u.overview, in->now_us, out);
+        break;
+    case MSG_PEER: upkeep_on_peer(self, &in->msg->u.peer, in->now_us, out); break;
     case MSG_CREDIT: break; /* booked by the runner; the end of the burst goes on */
     case MSG_STOP: outbox_stopped(out); break;
     default: assert(!"a message that the wiring table does not send to upkeep");
@@ -161,7 +169,7 @@ static void upkeep_step(void *context, const step_in_t *in, outbox_t *out)
 static uint64_t upkeep_deadline(const void *context)
 {
     const upkeep_t *self = context;
-    uint64_t due_us = DEADLINE_NONE;
+    uint64_t due_us = upkeep_overview_deadline(self);
     for (size_t i = 0; self->store && i < POLICIES; i++) {
         due_us = earlier(due_us, policies[i]->deadline(self));
     }

@@ -1,7 +1,9 @@
 /* upkeep: the routine that an operator should not have to do. Pure.
  * One instance per node, owned by one thread. Each routine is a policy in a file of its own (upkeep_private.h has how
  * to add one). A policy looks at the store by itself, on its own timer, so that nobody is woken for nothing; what it
- * wants done it proposes to the log, in the term that this member leads, and sees in the store what came of it. */
+ * wants done it proposes to the log, in the term that this member leads, and sees in the store what came of it.
+ *
+ * It also tells people how their members are (overview.h). */
 #pragma once
 
 #include "actors/runtime/metrics.h"
@@ -20,6 +22,10 @@ typedef struct {
     uint64_t member_id;
     room_cfg_t room;
     uint64_t room_calm_us;
+    /* What the member tells of itself (overview.h). */
+    const metrics_t *all_metrics; /* of all actors; NULL = it has no figures */
+    bool makes_backups;
+    uint64_t unix_offset_us; /* what makes wall-clock time of a step's time */
 } upkeep_cfg_t;
 
 upkeep_t *upkeep_new(const upkeep_cfg_t *cfg, metrics_t *metrics);

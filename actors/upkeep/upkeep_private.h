@@ -4,6 +4,7 @@
  * the table of upkeep.c. */
 #pragma once
 
+#include "actors/upkeep/overview.h"
 #include "actors/upkeep/upkeep.h"
 #include "store/mvcc_read.h"
 #include "store/mvcc_weight.h"
@@ -66,6 +67,7 @@ struct upkeep {
     compaction_t compaction;
     comparing_t comparing;
     room_alarm_t room;
+    overview_t overview;
 };
 
 /* Each is called with the whole state. */
@@ -106,3 +108,16 @@ void upkeep_on_compared(upkeep_t *self, const msg_compared_t *compared, uint64_t
                         outbox_t *out);
 extern const policy_t upkeep_room;
 void upkeep_room_deinit(upkeep_t *self);
+
+/* ---- overview.c ---- */
+void upkeep_overview_deinit(overview_t *self);
+void upkeep_on_overview_ask(upkeep_t *self, actor_id_t from, msg_overview_t *asked, uint64_t now_us,
+                            outbox_t *out);
+/* Of another member: its question, or its answer. */
+void upkeep_on_peer(upkeep_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out);
+/* The end of a burst: answers whom it can. */
+void upkeep_overview_step(upkeep_t *self, uint64_t now_us, outbox_t *out);
+uint64_t upkeep_overview_deadline(const upkeep_t *self);
+
+/* ---- overview_own.c ---- */
+bytes_t *upkeep_own_overview(const upkeep_t *self, uint64_t now_us);

@@ -1,5 +1,7 @@
 #include "actors/watch/watch_event.h"
 
+#include "messages/native_event.h"
+
 enum {
     FIELD_EVENTS = 11, /* WatchResponse.events */
     FIELD_TYPE = 1,    /* mvccpb.Event */
@@ -12,14 +14,29 @@ static size_t record_size(slice_t record)
     return record.len ? 1 + varint_size(record.len) + record.len : 0;
 }
 
+static size_t number_size(uint64_t number)
+{
+    return number ? 1 + varint_size(number) : 0;
+}
+
+static size_t details_size(const watch_event_t *event)
+{
+    return number_size(event->time_ms) + number_size(event->removal.cause) +
+           number_size((uint64_t)event->removal.ttl_s) + event->author.len;
+}
+
 void watch_event_encode(buf_t *out, const watch_event_t *event, unsigned flags)
 {
     slice_t prev_kv = flags & WATCH_PREV_KV ? event->prev_kv : slice(NULL, 0);
-    uint64_t time_ms = flags & WATCH_TIMES ? event->time_ms : 0;
-    size_t size = (time_ms ? 1 + varint_size(time_ms) : 0) + (event->is_delete ? 2 : 0) +
+    size_t details = flags & WATCH_DETAILS ? details_size(event) : 0;
+    size_t size = (details ? 1 + varint_size(details) + details : 0) + (event->is_delete ? 2 : 0) +
                   record_size(event->kv) + record_size(prev_kv);
     buf_field_header(out, FIELD_EVENTS, size);
-    buf_field_u64(out, WATCH_EVENT_TIME, time_ms);
+    if (details) {
+        buf_field_header(out, WATCH_EVENT_DETAILS, details);
+        native_details_write(out, event->time_ms, event->removal);
+        buf_append(out, event->author.data, event->author.len);
+    }
     buf_field_u64(out, FIELD_TYPE, event->is_delete);
     buf_field_bytes(out, FIELD_KV, event->kv);
     if (prev_kv.len) {
@@ -29,11 +46,18 @@ void watch_event_encode(buf_t *out, const watch_event_t *event, unsigned flags)
 
 void watch_event_encode_history(buf_t *out, const mvcc_event_t *event, unsigned flags)
 {
+    buf_t author = {0};
+    if (flags & WATCH_DETAILS) {
+        native_author_write(&author, event->author.user, event->author.address);
+    }
     watch_event_t encoded = {.is_delete = event->is_delete,
                              .time_ms = event->time_ms,
+                             .author = buf_slice(&author),
+                             .removal = event->removal,
                              .kv = event->kv,
                              .prev_kv = event->prev_kv};
     watch_event_encode(out, &encoded, flags);
+    buf_deinit(&author);
 }
 
 bool watch_event_is_filtered(unsigned flags, bool is_delete)
@@ -61,6 +85,8 @@ static void on_match(void *context, watch_group_t *group)
     group->pending_count++;
     watch_event_t encoded = {.is_delete = event->is_delete,
                              .time_ms = event->time_ms,
+                             .author = bytes_slice(event->author),
+                             .removal = event->removal,
                              .kv = bytes_slice(event->kv),
                              .prev_kv = bytes_slice(event->prev_kv)};
     watch_event_encode(&group->pending, &encoded, group->flags);

@@ -9,6 +9,8 @@
 typedef struct {
     bool is_delete;
     uint64_t time_ms; /* 0 = not known */
+    slice_t author;   /* fields of quoral.Details; may be empty */
+    removal_t removal;
     slice_t kv;
     slice_t prev_kv; /* may be empty */
 } watch_event_t;

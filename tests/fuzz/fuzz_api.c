@@ -13,6 +13,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "store/mvcc_write.h"
+#include "tests/fuzz/input.h"
 
 #include <etcd/rpc.pb-c.h>
 #include <membership.pb-c.h>
@@ -57,17 +58,6 @@ static void on_finish(void *context, uint64_t call, grpc_code_t code, const char
         }
     }
     abort(); /* finished twice, or never begun */
-}
-
-static uint8_t byte(world_t *world)
-{
-    if (world->input.len == 0) {
-        return 0;
-    }
-    uint8_t value = world->input.data[0];
-    world->input.data++;
-    world->input.len--;
-    return value;
 }
 
 static void close_store(void *kv)
@@ -223,7 +213,7 @@ static bytes_t *apply(world_t *world, const proposal_t *proposal)
         Etcdserverpb__TxnRequest *txn =
             etcdserverpb__txn_request__unpack(NULL, envelope.request.len, envelope.request.data);
         assert(txn);
-        answer = answer_txn(txn, byte(world) & 1);
+        answer = answer_txn(txn, input_byte(&world->input) & 1);
         etcdserverpb__txn_request__free_unpacked(txn, NULL);
     }
     mvcc_entry_end(world->mvcc);
@@ -249,7 +239,7 @@ static void refuse(world_t *world, const msg_propose_t *propose, uint8_t how)
 
 static void on_propose(world_t *world, const msg_propose_t *propose)
 {
-    uint8_t how = byte(world);
+    uint8_t how = input_byte(&world->input);
     if (how > 200) {
         refuse(world, propose, how);
         return;
@@ -269,7 +259,7 @@ static void on_propose(world_t *world, const msg_propose_t *propose)
 
 static void on_lease_ask(world_t *world, const msg_lease_ask_t *ask)
 {
-    uint8_t how = byte(world);
+    uint8_t how = input_byte(&world->input);
     msg_t *msg = msg_new(MSG_LEASE_ANSWER);
     msg->u.lease_answer = (msg_lease_answer_t){.req_id = ask->req_id,
                                                .op = ask->op,
@@ -298,7 +288,7 @@ static void watch_item(world_t *world, watch_item_type_t type, uint64_t stream, 
 static void on_watch_create(world_t *world, const msg_watch_create_t *create)
 {
     watch_item(world, WATCH_ITEM_CREATED, create->stream, create->watch_id);
-    uint8_t how = byte(world);
+    uint8_t how = input_byte(&world->input);
     if (how & 1) {
         watch_item(world, WATCH_ITEM_EVENTS, create->stream, create->watch_id);
     }
@@ -309,7 +299,7 @@ static void on_watch_create(world_t *world, const msg_watch_create_t *create)
 
 static void on_read(world_t *world, const msg_read_t *read)
 {
-    uint8_t how = byte(world);
+    uint8_t how = input_byte(&world->input);
     msg_t *msg = msg_new(how > 240 ? MSG_READ_FAIL : MSG_READ_AT);
     msg->u.read.read_id = read->read_id;
     msg->u.read.index = world->index;
@@ -322,7 +312,7 @@ static void set_role(world_t *world, uint8_t how);
 static void on_transfer(world_t *world, const msg_transfer_t *transfer)
 {
     static const api_error_t errors[] = {API_NOT_LEADER, API_TIMEOUT, API_TOO_MANY_REQUESTS};
-    uint8_t how = byte(world);
+    uint8_t how = input_byte(&world->input);
     if (how % 4 == 3) {
         set_role(world, how);
         return;
@@ -337,7 +327,7 @@ static void on_transfer(world_t *world, const msg_transfer_t *transfer)
 
 static void on_hash(world_t *world, const msg_hash_t *hash)
 {
-    uint8_t how = byte(world);
+    uint8_t how = input_byte(&world->input);
     msg_t *msg = msg_new(MSG_HASHED);
     msg->u.hash = (msg_hash_t){.req_id = hash->req_id,
                                .error = how > 200 ? API_COMPACTED : API_NONE,
@@ -345,6 +335,18 @@ static void on_hash(world_t *world, const msg_hash_t *hash)
                                .compacted = -1,
                                .current = mvcc_current(world->mvcc)->revision};
     deliver(world, ACTOR_KEEPER, &msg);
+}
+
+static void on_reports_ask(world_t *world, const msg_reports_ask_t *ask)
+{
+    msg_t *msg = msg_new(MSG_REPORTS);
+    msg->u.reports = (msg_reports_t){.req_id = ask->req_id,
+                                     .revisions = xcalloc(ask->count, sizeof(int64_t)),
+                                     .count = ask->count};
+    for (size_t i = 0; i < ask->count; i++) {
+        msg->u.reports.revisions[i] = (int64_t)input_byte(&world->input) + REPORT_ENDED;
+    }
+    deliver(world, ACTOR_LEASE, &msg);
 }
 
 static void others(world_t *world)
@@ -362,6 +364,7 @@ static void others(world_t *world)
         case MSG_TRANSFER: on_transfer(world, &msg->u.transfer); break;
         case MSG_HASH: on_hash(world, &msg->u.hash); break;
         case MSG_LEASE_ASK: on_lease_ask(world, &msg->u.lease_ask); break;
+        case MSG_REPORTS_ASK: on_reports_ask(world, &msg->u.reports_ask); break;
         case MSG_WATCH_CREATE: on_watch_create(world, &msg->u.watch_create); break;
         case MSG_WATCH_CANCEL:
             watch_item(world, WATCH_ITEM_CANCELED, msg->u.watch_stream.stream,
@@ -388,10 +391,10 @@ static void begin(world_t *world, size_t slot)
     if (world->open[slot]) {
         return;
     }
-    uint8_t flags = byte(world);
-    api_call_t info = {.method = (method_t)(byte(world) % METHOD_COUNT),
-                       .deadline_us =
-                           flags & 2 ? world->now_us + byte(world) * 1000u : DEADLINE_NONE,
+    uint8_t flags = input_byte(&world->input);
+    api_call_t info = {.method = (method_t)(input_byte(&world->input) % METHOD_COUNT),
+                       .deadline_us = flags & 2 ? world->now_us + input_byte(&world->input) * 1000u
+                                                : DEADLINE_NONE,
                        .flags = flags & 1};
     world->open[slot] = ++world->last_call;
     api_call_begin(world->api, world->last_call, &info, world->now_us);
@@ -399,7 +402,7 @@ static void begin(world_t *world, size_t slot)
 
 static void message(world_t *world, size_t slot)
 {
-    size_t len = byte(world);
+    size_t len = input_byte(&world->input);
     if (len > 250) { /* sometimes a long one */
         len = len * 20;
     }
@@ -452,14 +455,14 @@ static void run_step(world_t *world, uint8_t what)
     case 3: message(world, slot); break;
     case 4: api_call_half_close(world->api, world->open[slot], world->now_us); break;
     case 5: cancel(world, slot); break;
-    case 6: api_call_sent(world->api, world->open[slot], byte(world) * 16u); break;
-    case 7: set_role(world, byte(world)); break;
+    case 6: api_call_sent(world->api, world->open[slot], input_byte(&world->input) * 16u); break;
+    case 7: set_role(world, input_byte(&world->input)); break;
     case 8: restore(world); break;
-    case 9: world->now_us += byte(world) * 100000u; break;
+    case 9: world->now_us += input_byte(&world->input) * 100000u; break;
     case 10: others(world); break;
     case 11: watch_item(world, WATCH_ITEM_PROGRESS, world->open[slot], -1); break;
     case 12: send_applied(world); break;
-    case 13: reach(world, byte(world)); break;
+    case 13: reach(world, input_byte(&world->input)); break;
     default: end_of_turn(world); break;
     }
 }
@@ -469,7 +472,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     world_t *world = xcalloc(1, sizeof *world);
     init(world, data, size);
     for (int steps = 0; steps < STEPS_MAX && world->input.len; steps++) {
-        run_step(world, byte(world));
+        run_step(world, input_byte(&world->input));
     }
     end_of_turn(world);
     others(world);

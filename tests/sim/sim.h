@@ -13,6 +13,7 @@
  *   sim_admin.c     the operator: membership, leadership
  *   sim_nemesis.c   when which fault strikes, and the healing at the end
  *   sim_damage.c    a store that changes behind its member's back
+ *   sim_instances.c instances of a service, and who has applied what
  *   sim_upkeep.c    hours without anybody who looks after the cluster
  *
  * Everything random comes from sim->prng, everything timed from sim->now_us: equal seeds give equal runs,
@@ -36,6 +37,7 @@ typedef struct nemesis nemesis_t;
 typedef struct watches watches_t;
 typedef struct admin admin_t;
 typedef struct consensus consensus_t;
+typedef struct instances instances_t;
 
 #define SIM_BEGAN_MS UINT64_C(1700000000000) /* the time of day when a run begins */
 
@@ -72,15 +74,16 @@ typedef struct {
 
 /* ---- events ---- */
 typedef enum {
-    EVENT_DELIVER, /* p: msg_t, a: receiver */
-    EVENT_BURST,   /* a: actor */
-    EVENT_TIMER,   /* a: actor */
-    EVENT_DISK,    /* the write in flight is done */
-    EVENT_FRAME,   /* p: bytes_t, a: sender's slot */
-    EVENT_CLOSED,  /* a: slot of the member whose connection is */
-    EVENT_UNSENT,  /* a: id of a forward that its socket has refused */
-    EVENT_CLIENT,  /* a: client, or its call */
-    EVENT_WATCHER, /* a: watcher */
+    EVENT_DELIVER,  /* p: msg_t, a: receiver */
+    EVENT_BURST,    /* a: actor */
+    EVENT_TIMER,    /* a: actor */
+    EVENT_DISK,     /* the write in flight is done */
+    EVENT_FRAME,    /* p: bytes_t, a: sender's slot */
+    EVENT_CLOSED,   /* a: slot of the member whose connection is */
+    EVENT_UNSENT,   /* a: id of a forward that its socket has refused */
+    EVENT_CLIENT,   /* a: client, or its call */
+    EVENT_WATCHER,  /* a: watcher */
+    EVENT_INSTANCE, /* a: its wake-up */
     EVENT_ADMIN,
     EVENT_DAMAGE,
     EVENT_FAULT /* the nemesis acts */
@@ -228,6 +231,8 @@ typedef struct {
 } change_t;
 /* Changes in (revision, sub) order. */
 const change_t *reference_changes(const reference_t *self, size_t *count);
+/* The last revision up to this one in which a client's key has changed. */
+int64_t reference_changed(const reference_t *self, int64_t revision);
 /* First change with this revision or a later one. */
 size_t reference_find(const reference_t *self, int64_t revision);
 /* The key's change in force at a revision; NULL = it did not exist. */
@@ -286,6 +291,21 @@ void watches_on_end(watches_t *self, member_t *member, uint64_t call, grpc_code_
 void watches_member_gone(watches_t *self, const member_t *member);
 bool watches_caught_up(const watches_t *self);
 
+/* ---- instances of a service: only if they are wished for, else NULL ---- */
+instances_t *instances_new(sim_t *sim);
+void instances_destroy(instances_t **self_p);
+void instances_act(instances_t *self, uint64_t tick);
+/* Is the call one of theirs? */
+bool instances_own(uint64_t call);
+void instances_on_message(instances_t *self, uint64_t call, slice_t message);
+void instances_on_end(instances_t *self, uint64_t call, grpc_code_t code, const char *text);
+void instances_member_gone(instances_t *self, const member_t *member);
+/* One of their keys has changed, committed for the first time. */
+void instances_on_change(instances_t *self, const event_t *event);
+/* Somebody was told so after all faults were over. */
+bool instances_have_applied_all(const sim_t *sim);
+void instances_stop(instances_t *self); /* all of them end */
+
 /* ---- damage ---- */
 void damage_init(sim_t *sim);
 void damage_act(sim_t *sim);
@@ -342,7 +362,8 @@ void nemesis_heal(nemesis_t *self);
     X(DISK_STALLS) X(DISK_FAILURES) X(DISK_FULL) X(FLUSHES_PUT_OFF) X(CLOCK_DRIFTS) X(TRANSFERS) \
     X(UPGRADES) X(SET_BACK) X(LEVELS_RISEN) \
     X(MEMBER_CHANGES) X(SNAPSHOTS) X(COMPACTIONS) X(AUTO_COMPACTIONS) X(EVENTS_WANTED) X(LEASES_EXPIRED) \
-    X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM)
+    X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) \
+    X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED)
 /* clang-format on */
 typedef enum {
 #define X(name) COUNT_##name,
@@ -376,6 +397,7 @@ struct sim {
     watches_t *watches;
     admin_t *admin;
     nemesis_t *nemesis;
+    instances_t *instances;
     uint64_t cluster_id;
     uint64_t leader_of_term[262144]; /* election safety */
     uint64_t trace_hash;
@@ -394,6 +416,7 @@ typedef struct {
     sim_finding_t *finding; /* NULL, or where a failure is told before the process ends, silently */
     uint64_t history_ms;    /* 0 = history ends by hand alone */
     bool is_unattended;
+    bool has_instances;
 } sim_wishes_t;
 
 sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes);
@@ -423,6 +446,7 @@ typedef struct {
     const char *name,
         *rule; /* rule: extended regular expression, to be found in what the failure says */
     uint64_t first, seeds, steps, seconds;
+    bool has_instances;
     bool all; /* goes on after the first finding: how often is it found? */
 } bug_hunt_t;
 

@@ -650,6 +650,10 @@ static op_t *op_of(clients_t *self, uint64_t call)
 void clients_on_message(clients_t *self, member_t *member, uint64_t call, slice_t message)
 {
     op_t *op = op_of(self, call);
+    if (instances_own(call)) {
+        instances_on_message(self->sim->instances, call, message);
+        return;
+    }
     if (!op) {
         watches_on_message(self->sim->watches, member, call, message);
         return;
@@ -704,6 +708,10 @@ void clients_on_end(clients_t *self, member_t *member, uint64_t call, grpc_code_
                     const char *why)
 {
     op_t *op = op_of(self, call);
+    if (instances_own(call)) {
+        instances_on_end(self->sim->instances, call, code, why);
+        return;
+    }
     if (!op && (call & 0xff) == 0xff) {
         admin_on_end(self->sim->admin, call, code, why);
         return;
@@ -745,6 +753,7 @@ void clients_member_gone(clients_t *self, const member_t *member)
         }
     }
     watches_member_gone(self->sim->watches, member);
+    instances_member_gone(self->sim->instances, member);
     admin_member_gone(self->sim->admin, member);
 }
 

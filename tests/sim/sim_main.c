@@ -2,6 +2,7 @@
  *        sim --seed SEED [--trace]                                  one, with its trace on demand
  *        --members N, --without-snapshots                           whatever the seed says
  *        --history MS                                               automatic compaction keeps so much
+ *        --instances                                                of a service, that follow what clients write
  *        --unattended                                               as sim_upkeep.c says; for long runs
  *        sim --bug NAME --rule REGEX [--seeds N] …                  NAME is planted: a seed must break the rule
  *        … --all                                                    and how many do?
@@ -57,6 +58,10 @@ static arguments_t parse(int argc, char **argv)
         }
         if (strcmp(argv[i], "--unattended") == 0) {
             arguments.wishes.is_unattended = true;
+            continue;
+        }
+        if (strcmp(argv[i], "--instances") == 0) {
+            arguments.wishes.has_instances = true;
             continue;
         }
         if (strcmp(argv[i], "--all") == 0) {
@@ -156,6 +161,9 @@ static bool is_excused(const sim_wishes_t *wishes, size_t count)
     case COUNT_AUTO_COMPACTIONS: return wishes->history_ms == 0 && !wishes->is_unattended;
     case COUNT_WITHOUT_ROOM: return !wishes->is_unattended;
     case COUNT_COMPACTIONS: return wishes->is_unattended;
+    case COUNT_PROMISES:
+    case COUNT_INSTANCES_PAUSED:
+    case COUNT_INSTANCES_CRASHED: return !wishes->has_instances;
     default: return false;
     }
 }
@@ -188,6 +196,7 @@ int main(int argc, char **argv)
                                           .seeds = arguments.seeds,
                                           .steps = arguments.steps,
                                           .seconds = arguments.seconds,
+                                          .has_instances = arguments.wishes.has_instances,
                                           .all = arguments.all});
     }
     for (uint64_t seed = arguments.first; seed < arguments.first + arguments.seeds; seed++) {

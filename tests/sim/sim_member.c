@@ -696,7 +696,8 @@ static void end_write(member_t *self)
         return;
     }
     msg_free(&self->writing);
-    done->u.disk_done.micros = sim->now_us - self->writing_since_us; /* not what this machine took */
+    done->u.disk_done.micros =
+        sim->now_us - self->writing_since_us; /* not what this machine took */
     member_step(self, ACTOR_WAL_WRITER, done);
     msg_free(&done);
     if (self->up) {

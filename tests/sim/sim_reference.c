@@ -90,8 +90,13 @@ void reference_destroy(reference_t **self_p)
 
 /* ---- what the reference's applier says ---- */
 
+enum { OTHER_KEY = 255 /* of an instance */ };
+
 uint8_t sim_key_number(slice_t key)
 {
+    if (key.data[0] == '/') {
+        return OTHER_KEY;
+    }
     assert(key.len == 2 && key.data[0] == 'k');
     return (uint8_t)(key.data[1] - '0');
 }
@@ -142,6 +147,10 @@ static void note_change(reference_t *self, const event_t *event)
                        .at_us = self->sim->now_us,
                        .time_ms = event->time_ms};
     mvccpb__key_value__free_unpacked(record, NULL);
+    if (change.key == OTHER_KEY) {
+        change.value = 0;
+        instances_on_change(self->sim->instances, event);
+    }
     if (!change.is_delete && change.value && reference_value(self, change.value)) {
         sim_fail(self->sim, "the value v%" PRIu64 " was written twice", change.value);
     }
@@ -252,7 +261,7 @@ static void apply(reference_t *self, const entry_t *entry)
 
 /* ---- members against it ---- */
 
-/* Times begin with their feature level, and never go back. */
+/* Times begin with their feature level, never end, and never go back. */
 static void check_new_time(reference_t *self, const entry_t *entry)
 {
     if (entry->time_ms && reference_level(self) < LEVEL_REVISION_TIME) {
@@ -262,6 +271,10 @@ static void check_new_time(reference_t *self, const entry_t *entry)
     if (entry->time_ms && entry->time_ms < self->latest_ms) {
         sim_fail(self->sim, "the time of entry %" PRIu64 " goes back from %" PRIu64 " to %" PRIu64,
                  entry->index, self->latest_ms, entry->time_ms);
+    }
+    if (!entry->time_ms && self->latest_ms && bytes_len(entry->payload) > 0) {
+        sim_fail(self->sim, "entry %" PRIu64 " has no time, though those before it have one",
+                 entry->index);
     }
     self->latest_ms = entry->time_ms ? entry->time_ms : self->latest_ms;
 }
@@ -370,6 +383,15 @@ const change_t *reference_changes(const reference_t *self, size_t *count)
 {
     *count = self->change_count;
     return self->changes;
+}
+
+int64_t reference_changed(const reference_t *self, int64_t revision)
+{
+    size_t at = reference_find(self, revision + 1);
+    while (at > 0 && self->changes[at - 1].key == OTHER_KEY) {
+        at--;
+    }
+    return at ? self->changes[at - 1].revision : 1;
 }
 
 size_t reference_find(const reference_t *self, int64_t revision)

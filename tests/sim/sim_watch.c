@@ -138,7 +138,7 @@ void watches_jump(watches_t *self, member_t *member)
 
 static bool sees(const watcher_t *watcher, const change_t *change)
 {
-    return watcher->all || watcher->key == change->key;
+    return watcher->all ? change->key < SIM_KEYS : watcher->key == change->key;
 }
 
 /* The created answer of a watch from now says from where on it will be told. */

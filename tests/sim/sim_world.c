@@ -159,7 +159,8 @@ static void free_event(occurrence_t *event)
 static bool for_member(const occurrence_t *event)
 {
     return event->kind != EVENT_CLIENT && event->kind != EVENT_WATCHER &&
-           event->kind != EVENT_DAMAGE && event->kind != EVENT_ADMIN && event->kind != EVENT_FAULT;
+           event->kind != EVENT_INSTANCE && event->kind != EVENT_DAMAGE &&
+           event->kind != EVENT_ADMIN && event->kind != EVENT_FAULT;
 }
 
 static void dispatch(sim_t *self, occurrence_t *event)
@@ -170,6 +171,10 @@ static void dispatch(sim_t *self, occurrence_t *event)
     }
     if (event->kind == EVENT_WATCHER) {
         watches_act(self->watches, event->a);
+        return;
+    }
+    if (event->kind == EVENT_INSTANCE) {
+        instances_act(self->instances, event->a);
         return;
     }
     if (event->kind == EVENT_ADMIN) {
@@ -320,6 +325,7 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
         member_start(&self->members[i]);
     }
     bytes_unref(&configuration);
+    self->instances = wishes->has_instances ? instances_new(self) : NULL;
     return self;
 }
 
@@ -327,6 +333,7 @@ void sim_destroy(sim_t **self_p)
 {
     sim_t *self = *self_p;
     *self_p = NULL;
+    instances_destroy(&self->instances);
     for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
         member_destroy(&self->members[i]);
     }
@@ -455,6 +462,9 @@ void sim_finish(sim_t *self)
            "all members are of this version, and the feature level does not rise");
     demand(self, damage_is_over, 120 * 1000000ull, "a member that differs is not repaired");
     demand(self, caught_up, 60 * 1000000ull, "requests or watchers are left behind");
+    demand(self, instances_have_applied_all, 60 * 1000000ull,
+           "nobody is told that all instances have applied what there is");
+    instances_stop(self->instances);
     demand(self, leases_ended, LEASES_END_US, "leases do not end");
     demand(self, upkeep_is_done, 60 * 1000000ull, "old history stays");
     demand(self, same_index, 60 * 1000000ull, "members do not catch up");

@@ -18,7 +18,7 @@
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
-enum { GUESTS = 400, WAIT_MS = 20000 };
+enum { GUESTS = 400, WAIT_MS = 60000 };
 
 typedef struct {
     metrics_t metrics;

@@ -182,7 +182,8 @@ static void write_request(buf_t *out, method_t method, bool is_nested)
         break;
     case METHOD_LEASE_GRANT:
     case METHOD_LEASE_REVOKE:
-    case METHOD_LEASE_KEEP_ALIVE: buf_field_u64(out, 1, LEASE); break;
+    case METHOD_LEASE_KEEP_ALIVE:
+    case METHOD_NATIVE_REPORT: buf_field_u64(out, 1, LEASE); break;
     case METHOD_LEASE_TIME_TO_LIVE:
         buf_field_u64(out, 1, LEASE);
         buf_field_u64(out, 2, true);
@@ -211,6 +212,7 @@ static void write_request(buf_t *out, method_t method, bool is_nested)
         text(&inner, 1, "a/x");
         nest(out, 3, &inner);
         break;
+    case METHOD_NATIVE_APPLIED: text(out, 1, "service"); break;
     case METHOD_AUTH_USER_GET: text(out, 1, "reader"); break;
     case METHOD_AUTH_ROLE_GET: text(out, 1, "reads"); break;
     case METHOD_PUT:
@@ -302,6 +304,9 @@ static const struct {
     {METHOD_NATIVE_SNAPSHOT,    {NU, OK, PD, OK, TK, PD}},
     {METHOD_NATIVE_EVENTS,      {NU, OK, PD, OK, TK, PD}},
     {METHOD_NATIVE_RESTORE,     {NU, PD, PD, OK, TK, PD}},
+    {METHOD_NATIVE_REPORT,      {NU, PD, OK, OK, TK, PD}},
+    {METHOD_NATIVE_APPLIED,     {NU, PD, PD, OK, TK, PD}},
+    {METHOD_NATIVE_OVERVIEW,    {NU, OK, OK, OK, TK, OK}},
     {METHOD_NATIVE_MEMBER,      {NU, OK, OK, OK, TK, OK}},
 };
 /* clang-format on */
@@ -621,8 +626,10 @@ TEST(nobody_slips_in_while_the_store_is_not_open)
         api_rig_turn(rig);
         api_rig_expect_open(rig, calls[i]);
     }
+    assert_false(api_knows_users(rig->api));
     api_rig_restored(rig);
     api_rig_turn(rig);
+    assert_true(api_knows_users(rig->api));
     for (size_t i = 0; i < CALLS; i++) {
         api_rig_expect_error(rig, calls[i], NU);
     }

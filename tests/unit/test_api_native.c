@@ -355,6 +355,48 @@ TEST(events_come_with_the_time_of_their_revision)
     api_rig_free_message(page);
 }
 
+/* Key by key, with what they were. */
+TEST(deletions_alone_are_found_by_their_age)
+{
+    api_rig_t *rig = *state;
+    mvcc_entry_begin(rig->mvcc, ++rig->index, RIG_TERM, 0);
+    mvcc_raise_level(rig->mvcc, LEVEL_RECORD_LOG);
+    mvcc_entry_end(rig->mvcc);
+    assert_int_equal(mvcc_commit(rig->mvcc), 0);
+    api_rig_applied(rig);
+    write_history(rig);
+    Quoral__EventsRequest request = QUORAL__EVENTS_REQUEST__INIT;
+    request.subscription = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t) "Pa", .len = 2};
+    request.removed_ms = 1000;
+    uint64_t call = api_rig_unary(rig, METHOD_NATIVE_EVENTS, &request);
+    api_rig_serve(rig);
+    Quoral__EventsResponse *page = api_rig_next(rig, call, EVENTS_TYPE);
+    assert_int_equal(page->n_events, 1);
+    assert_int_equal(page->events[0]->position->revision, 5);
+    assert_int_equal(page->events[0]->event->prev_kv->value.data[0], '3');
+    assert_int_equal(page->complete->revision, 6);
+    api_rig_free_message(page);
+}
+
+/* This member's clock may be wrong. */
+TEST(who_asks_for_deletions_is_told_the_time_of_the_cluster)
+{
+    enum { NOON_MS = 43200000 };
+    api_rig_t *rig = *state;
+    msg_t *msg = msg_new(MSG_READ_AT);
+    msg->u.read.time_ms = NOON_MS;
+    core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
+    rig->wall_ms = 1;
+    Quoral__EventsRequest request = QUORAL__EVENTS_REQUEST__INIT;
+    request.subscription = (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t) "P", .len = 1};
+    request.removed_ms = 1000;
+    uint64_t call = api_rig_unary(rig, METHOD_NATIVE_EVENTS, &request);
+    api_rig_serve(rig);
+    Quoral__EventsResponse *page = api_rig_next(rig, call, EVENTS_TYPE);
+    assert_int_equal(page->time_ms, NOON_MS);
+    api_rig_free_message(page);
+}
+
 TEST(positions_that_no_store_has_do_no_harm)
 {
     api_rig_t *rig = *state;

@@ -223,6 +223,7 @@ TEST(a_member_makes_itself_known_before_it_serves)
     api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = true});
     api_rig_ready(rig);
     assert_false(api_status(rig->api).serving);
+    assert_false(api_knows_users(rig->api)); /* who joins has not read everything */
     Etcdserverpb__InternalRaftRequest *entry = NULL;
     proposal_t proposal = expect_own_proposal(rig, &entry);
     assert_non_null(entry->cluster_member_attr_set);
@@ -251,6 +252,7 @@ TEST(a_member_makes_itself_known_before_it_serves)
     result(rig, proposal.req_id);
     api_rig_turn(rig);
     assert_true(api_status(rig->api).serving);
+    assert_true(api_knows_users(rig->api));
 
     /* The leader sets the cluster's version as well. */
     proposal = expect_own_proposal(rig, &entry);
@@ -262,6 +264,46 @@ TEST(a_member_makes_itself_known_before_it_serves)
     api_rig_turn(rig);
     core_test_expect_nothing(&rig->core);
     assert_int_equal(api_ops.deadline(rig->api), DEADLINE_NONE);
+    api_rig_free(&rig);
+}
+
+/* Whoever looks at /debug then wants to know why there is none. */
+TEST(a_member_that_comes_back_knows_its_users_without_a_leader)
+{
+    api_rig_t *rig = api_rig_new(NULL);
+    api_rig_turn(rig);
+    assert_false(api_knows_users(rig->api));
+    api_rig_restored(rig);
+    api_rig_turn(rig);
+    assert_true(api_knows_users(rig->api));
+    assert_false(api_status(rig->api).serving);
+    api_rig_free(&rig);
+
+    rig = api_rig_new(
+        &(rig_options_t){.unpublished = true}); /* it was to join, and never came to it */
+    api_rig_restored(rig);
+    api_rig_turn(rig);
+    assert_false(api_knows_users(rig->api));
+    api_rig_free(&rig);
+}
+
+/* Its log begins with the names of --initial-cluster. The others may have made users long ago. */
+TEST(a_first_member_that_starts_late_does_not_know_the_users)
+{
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = true});
+    Quoral__ConfigurationMember member = QUORAL__CONFIGURATION_MEMBER__INIT;
+    Quoral__ConfigurationMember *members[] = {&member};
+    Quoral__Configuration configuration = QUORAL__CONFIGURATION__INIT;
+    member.id = RIG_MEMBER_ID;
+    member.name = (char *)(uintptr_t) "m1";
+    configuration.n_members = 1;
+    configuration.members = members;
+    uint8_t packed[128];
+    size_t len = quoral__configuration__pack(&configuration, packed);
+    api_rig_restored(rig);
+    set_meta(rig, "members", slice(packed, len));
+    api_rig_turn(rig);
+    assert_false(api_knows_users(rig->api));
     api_rig_free(&rig);
 }
 

@@ -59,18 +59,13 @@ static void start(rig_t *self)
     restored(self);
 }
 
-static int setup(void **state)
+static void put_keys(kv_t *kv, int count)
 {
-    rig_t *self = xcalloc(1, sizeof *self);
     mvcc_t *mvcc = NULL;
     char *error = NULL;
-    kv_t *kv = kv_memory_new();
     bool existed = false;
-    self->disk = fault_io_new(1);
-    self->left = UINT64_MAX;
-    assert_int_equal(io_make_dir(fault_io(self->disk), "d"), 0);
     assert_int_equal(mvcc_new(&mvcc, kv, &error), 0);
-    for (int i = 0; i < KEYS; i++) {
+    for (int i = 0; i < count; i++) {
         char key[20];
         size_t len = (size_t)snprintf(key, sizeof key, "%d", i);
         mvcc_entry_begin(mvcc, (uint64_t)i + 1, 1, 0);
@@ -80,6 +75,16 @@ static int setup(void **state)
     }
     assert_int_equal(mvcc_commit(mvcc), 0);
     mvcc_destroy(&mvcc);
+}
+
+static int setup(void **state)
+{
+    rig_t *self = xcalloc(1, sizeof *self);
+    kv_t *kv = kv_memory_new();
+    self->disk = fault_io_new(1);
+    self->left = UINT64_MAX;
+    assert_int_equal(io_make_dir(fault_io(self->disk), "d"), 0);
+    put_keys(kv, KEYS);
     self->store = shared_new(kv, close_store);
     start(self);
     *state = self;
@@ -137,6 +142,26 @@ TEST(old_backups_go_when_a_new_one_is_complete)
         run(self);
     }
     expect_files(self, "abc-20270115T100000Z.db abc-20270115T110000Z.db ");
+}
+
+/* Or the first day of a cluster would have none but an empty one. */
+TEST(the_first_backup_comes_soon_after_the_first_key)
+{
+    rig_t *self = *state;
+    kv_t *kv = kv_memory_new();
+    put_keys(kv, 0);
+    core_test_end(&self->test);
+    shared_unref(&self->store);
+    self->store = shared_new(kv, close_store);
+    start(self);
+    run(self);
+    expect_files(self, "");
+    assert_int_equal(self->test.ops->deadline(self->test.core), HOUR_US / 12);
+    put_keys(kv, 1);
+    self->test.now_us += HOUR_US / 12;
+    run(self);
+    expect_files(self, "abc-20270115T080500Z.db ");
+    assert_int_equal(self->test.ops->deadline(self->test.core), HOUR_US / 12 + HOUR_US);
 }
 
 static void add_file(rig_t *self, const char *path)

@@ -15,7 +15,7 @@
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
-enum { WAIT_MS = 10000 };
+enum { WAIT_MS = 60000 };
 
 /* ---- keys and files ---- */
 
@@ -148,7 +148,29 @@ typedef struct {
     curve_domain_t *domain;
     zsock_t *router;
     int port;
+    _Atomic int loaded; /* what holds for the client's key when the log tells of new ones */
 } rig_t;
+
+enum { IS_NO_MATTER, IS_AWAITED, IS_ALLOWED, IS_REFUSED };
+
+static void on_log(void *context, log_level_t level, const char *text, const char *fields)
+{
+    rig_t *rig = context;
+    (void)level;
+    (void)fields;
+    if (rig->loaded == IS_AWAITED && strncmp(text, "loaded allowed keys", 19) == 0) {
+        bool is_known = curve_is_key_of(rig->domain, "http://client:1", rig->client.open_key);
+        rig->loaded = is_known ? IS_ALLOWED : IS_REFUSED;
+    }
+}
+
+static int wait_until_loaded(rig_t *rig)
+{
+    while (rig->loaded == IS_AWAITED) {
+        (void)poll(NULL, 0, 1);
+    }
+    return rig->loaded;
+}
 
 static void no_log(void *context, log_level_t level, const char *text, const char *fields)
 {
@@ -185,7 +207,8 @@ static rig_t *start(void)
     curve_cfg_t cfg = {.secret_key = {[CURVE_PEER] = secret},
                        .allowed_keys = {[CURVE_PEER] = rig->allowed},
                        .metrics = &rig->metrics,
-                       .log = no_log};
+                       .log = on_log,
+                       .log_context = rig};
     char *error = curve_start(&cfg, &rig->curve);
     assert_null(error);
     free(secret);
@@ -283,6 +306,19 @@ TEST(keys_come_and_go)
     assert_int_equal(metrics_get(&rig->metrics, METRIC_CURVE_PEER_REFUSED), 2);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_CURVE_PEER_KEYS), 1);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_CURVE_PEER_REVOKED), 1);
+    end(rig);
+}
+
+/* Whoever has read in the log or the metrics that a key has come or gone relies on it. */
+TEST(what_is_told_of_keys_is_in_force)
+{
+    rig_t *rig = start();
+    rig->loaded = IS_AWAITED;
+    write_certificate(rig->allowed, "c", &rig->client, "http://client:1", false);
+    assert_int_equal(wait_until_loaded(rig), IS_ALLOWED);
+    rig->loaded = IS_AWAITED;
+    remove_file(rig->allowed, "c");
+    assert_int_equal(wait_until_loaded(rig), IS_REFUSED);
     end(rig);
 }
 

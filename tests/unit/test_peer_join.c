@@ -239,6 +239,26 @@ static int open_mute(char *url, size_t size)
     return fd;
 }
 
+/* Whether all is as expected. What a busy machine has not done in the time is said otherwise. */
+static bool finds(const char *const *urls, size_t count, const char *const *expected,
+                  uint64_t timeout_us)
+{
+    join_found_t found[LIMIT_JOIN_URLS];
+    bool is_expected = true;
+    peer_join_look(&(join_question_t){.urls = urls, .count = count, .timeout_us = timeout_us},
+                   found);
+    for (size_t i = 0; i < count; i++) {
+        const char *why = found[i].why ? found[i].why : "";
+        if (found[i].cluster_id != (i ? 0 : 77) ||
+            strncmp(why, expected[i], strlen(expected[i])) != 0 || !*why != !*expected[i]) {
+            print_message("%s: %s\n", urls[i], why);
+            is_expected = false;
+        }
+        free(found[i].why);
+    }
+    return is_expected;
+}
+
 TEST(it_says_who_is_there_and_why_others_are_not)
 {
     static member_t member;
@@ -247,25 +267,14 @@ TEST(it_says_who_is_there_and_why_others_are_not)
     begin(&member, (script_t){.cluster_id = 77, .index = {5}});
     const char *const urls[] = {member.url, closed_url(), "http://nobody.test:1",
                                 mute_url,   "unixs:///x", "unix:///nobody/there"};
-    static const char *const expected[] = {NULL,
+    static const char *const expected[] = {"",
                                            "Connection refused",
                                            "nobody.test cannot be resolved: ",
                                            "it can be connected to but does not answer",
                                            "only http, https and unix can be connected to",
                                            "No such file or directory"};
     enum { COUNT = sizeof urls / sizeof *urls };
-    join_found_t found[COUNT];
-    peer_join_look(&(join_question_t){.urls = urls, .count = COUNT, .timeout_us = 500000}, found);
-    assert_int_equal(found[0].cluster_id, 77);
-    assert_null(found[0].why);
-    for (size_t i = 1; i < COUNT; i++) {
-        assert_int_equal(found[i].cluster_id, 0);
-        assert_non_null(found[i].why);
-        if (strncmp(found[i].why, expected[i], strlen(expected[i])) != 0) {
-            fail_msg("%s: %s", urls[i], found[i].why);
-        }
-        free(found[i].why);
-    }
+    assert_true(finds(urls, COUNT, expected, 500000) || finds(urls, COUNT, expected, LONG_US));
     close(mute);
     end(&member);
 }

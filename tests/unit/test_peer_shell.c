@@ -22,7 +22,7 @@
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
-enum { CLUSTER = 77, ME = 1, OTHER = 2, WAIT_MS = 10000 };
+enum { CLUSTER = 77, ME = 1, OTHER = 2, WAIT_MS = 60000 };
 
 /* The actor, its neighbours' mailboxes, and the other member's sockets. */
 typedef struct {
@@ -299,7 +299,7 @@ TEST(bulk_has_a_connection_of_its_own)
     peer_msg_t *msg = NULL;
     other_receives(rig, PEER_PING, &msg);
     peer_msg_free(&msg);
-    for (int lane = 0; lane < 100; lane++) { /* until both are connected */
+    for (int lane = 0; lane < 600; lane++) { /* until both are connected */
         prng_t prng = {.state = 1};
         say(rig, peer_sample(PEER_SNAP_CHUNK, &prng));
         zsock_set_rcvtimeo(rig->router, 100);

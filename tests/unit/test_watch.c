@@ -8,6 +8,7 @@
 #include "etcd/rpc.pb-c.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
+#include "messages/native_event.h"
 #include "store/snapshot_stream.h"
 #include "store/mvcc_write.h"
 #include "tests/support/core_test.h"
@@ -77,6 +78,7 @@ static msg_t *events_of(rig_t *rig)
             .key = slice(kv.data + changes[i].key_offset, changes[i].key_len),
             .kv = changes[i].kv,
             .prev_kv = changes[i].prev_kv,
+            .author = changes[i].author,
         };
     }
     free(changes);
@@ -87,7 +89,8 @@ static msg_t *put_untold(rig_t *rig, const char *key, const char *value)
 {
     mvcc_put_t put = {.key = slice_str(key), .value = slice_str(value)};
     bool existed = false;
-    mvcc_entry_begin(rig->mvcc, ++rig->index, 1, 0);
+    mvcc_entry_begin(rig->mvcc, ++rig->index, 1, 7);
+    mvcc_entry_of(rig->mvcc, &(mvcc_author_t){.user = slice_str("ann")});
     assert_int_equal(mvcc_put(rig->mvcc, &put, NULL, &existed), 0);
     mvcc_entry_end(rig->mvcc);
     return events_of(rig);
@@ -245,11 +248,11 @@ TEST(an_acknowledged_put_is_never_delivered_by_a_watch_from_now)
 }
 
 /* Clients of etcd's API get what etcd sends. */
-TEST(times_are_for_this_members_own_watches)
+TEST(details_are_for_this_members_own_watches)
 {
     rig_t rig = start();
     watch(&rig, 1, 0, "a", NULL, 0, 1, 0);
-    watch(&rig, 2, 0, "a", NULL, 0, 1, WATCH_TIMES);
+    watch(&rig, 2, 0, "a", NULL, 0, 1, WATCH_DETAILS);
     expect(&rig, "1/0 created@1; 2/0 created@1");
     put(&rig, "a", "1");
     msg_t *msg = core_test_expect(&rig.core, ACTOR_GRPC_GATEWAY, MSG_WATCH_OUT);
@@ -261,8 +264,11 @@ TEST(times_are_for_this_members_own_watches)
         wire_field_t first;
         assert_int_equal(wire_next(&rest, &event), 0);
         assert_int_equal(wire_next(&event.data, &first), 0);
-        bool has_time = first.number == WATCH_EVENT_TIME && first.value == 7;
-        assert_int_equal(has_time, item->stream == 2);
+        assert_int_equal(first.number == WATCH_EVENT_DETAILS, item->stream == 2);
+        if (item->stream == 2) {
+            assert_int_equal(native_details_read(first.data, NULL), 7);
+            assert_non_null(memmem(first.data.data, first.data.len, "ann", 3));
+        }
         char text[64] = "";
         describe_events(item, text, sizeof text);
         assert_string_equal(text, "put a=1@2");

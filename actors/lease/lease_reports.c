@@ -1,0 +1,200 @@
+/* Who has applied a change: the holder of a lease, an instance of a service, reports the revision up to which it has
+ * done all that the keys it follows ask of it (docs/services.md).
+ *
+ * A report never becomes false, so it does not matter who leads, nor in which order reports come: each member tells the
+ * others what it has heard, and any of them answers. None is written to the log. What is lost, holders report again
+ * with each renewal. They end with their lease. */
+#include <assert.h>
+#include <stdlib.h>
+
+#include "actors/lease/lease_private.h"
+#include "base/buf.h"
+#include "base/moment.h"
+#include "base/xalloc.h"
+#include "messages/limits.h"
+
+/* ---- reports ---- */
+
+static lease_entry_t *note(lease_t *self, int64_t lease, int64_t revision)
+{
+    lease_entry_t *entry = lease_table_find(&self->table, lease);
+    if (entry && entry->reported < revision) {
+        entry->reported = revision;
+    }
+    return entry;
+}
+
+/* A lease that is not known yet, or not any more: it will be reported again, or need not be. */
+void lease_on_report(lease_t *self, const msg_report_t *report)
+{
+    lease_entry_t *entry = note(self, report->lease, report->revision);
+    if (entry && !entry->is_untold) {
+        reports_t *reports = &self->reports;
+        entry->is_untold = true;
+        reports->untold = xgrow(reports->untold, &reports->untold_capacity,
+                                reports->untold_count + 1, sizeof *reports->untold);
+        reports->untold[reports->untold_count++] = report->lease;
+    }
+}
+
+static void put_number(uint8_t *at, uint64_t number)
+{
+    for (size_t i = 0; i < 8; i++) {
+        at[i] = (uint8_t)(number >> (8 * i));
+    }
+}
+
+static int64_t number_at(const uint8_t *at)
+{
+    uint64_t number = 0;
+    for (size_t i = 0; i < 8; i++) {
+        number |= (uint64_t)at[i] << (8 * i);
+    }
+    return (int64_t)number;
+}
+
+/* The last ones first; a lease that has ended meanwhile is left out. */
+static bytes_t *take_untold(lease_t *self)
+{
+    reports_t *reports = &self->reports;
+    buf_t pairs = {0};
+    while (reports->untold_count && pairs.len < LIMIT_REPORTS * PEER_REPORT_BYTES) {
+        lease_entry_t *entry =
+            lease_table_find(&self->table, reports->untold[--reports->untold_count]);
+        if (entry && entry->is_untold) {
+            uint8_t pair[PEER_REPORT_BYTES];
+            entry->is_untold = false;
+            put_number(pair, (uint64_t)entry->id);
+            put_number(pair + 8, (uint64_t)entry->reported);
+            buf_append(&pairs, pair, sizeof pair);
+        }
+    }
+    bytes_t *bytes = pairs.len ? buf_bytes(&pairs) : NULL;
+    buf_deinit(&pairs);
+    return bytes;
+}
+
+static void tell(lease_t *self, outbox_t *out)
+{
+    while (self->reports.untold_count && outbox_room(out, ACTOR_PEER)) {
+        bytes_t *pairs = take_untold(self);
+        if (pairs) {
+            peer_msg_t *content = peer_msg_new(PEER_REPORTS, 0);
+            content->u.reports.pairs = pairs;
+            msg_t *msg = msg_new(MSG_PEER);
+            msg->u.peer = (msg_peer_t){.member = EVERY_MEMBER, .content = content};
+            outbox_put(out, ACTOR_PEER, &msg);
+        }
+    }
+}
+
+void lease_on_peer_reports(lease_t *self, const peer_msg_t *content)
+{
+    slice_t pairs = bytes_slice(content->u.reports.pairs);
+    for (size_t at = 0; at + PEER_REPORT_BYTES <= pairs.len; at += PEER_REPORT_BYTES) {
+        note(self, number_at(pairs.data + at), number_at(pairs.data + at + 8));
+    }
+}
+
+/* ---- who waits for them ---- */
+
+static void answer(lease_t *self, const reports_wait_t *wait, outbox_t *out)
+{
+    msg_t *msg = msg_new(MSG_REPORTS);
+    msg_reports_t *reports = &msg->u.reports;
+    *reports = (msg_reports_t){.req_id = wait->asked.req_id,
+                               .revisions = xcalloc(wait->asked.count, sizeof(int64_t)),
+                               .count = wait->asked.count};
+    for (size_t i = 0; i < wait->asked.count; i++) {
+        const lease_entry_t *entry = lease_table_find(&self->table, wait->asked.leases[i]);
+        reports->revisions[i] = entry ? entry->reported : REPORT_ENDED;
+    }
+    outbox_put(out, wait->from, &msg);
+}
+
+void lease_on_reports_ask(lease_t *self, msg_t *msg, uint64_t now_us)
+{
+    reports_t *reports = &self->reports;
+    msg_reports_ask_t *ask = &msg->u.reports_ask;
+    reports->waits = xgrow(reports->waits, &reports->wait_capacity, reports->wait_count + 1,
+                           sizeof *reports->waits);
+    reports->waits[reports->wait_count++] =
+        (reports_wait_t){.from = msg->from, .asked = *ask, .due_us = now_us + ask->patience_us};
+    ask->leases = NULL;
+}
+
+/* Looks on from the first lease that has not come so far: what has, stays so. */
+static bool is_complete(const lease_t *self, reports_wait_t *wait)
+{
+    if (wait->asked.waits_anyway) {
+        return false;
+    }
+    while (wait->settled < wait->asked.count) {
+        const lease_entry_t *entry =
+            lease_table_find(&self->table, wait->asked.leases[wait->settled]);
+        if (entry && entry->reported < wait->asked.revision) {
+            return false;
+        }
+        wait->settled++;
+    }
+    return true;
+}
+
+/* Before what the asker has seen has come in here too, a lease that is not known may only be new. */
+static bool may_answer(const lease_t *self, const reports_wait_t *wait)
+{
+    return !self->listing && wait->asked.applied_index <= self->applied_index;
+}
+
+static void answer_waits(lease_t *self, uint64_t now_us, outbox_t *out)
+{
+    reports_t *reports = &self->reports;
+    size_t kept = 0;
+    for (size_t i = 0; i < reports->wait_count; i++) {
+        reports_wait_t *wait = &reports->waits[i];
+        if (may_answer(self, wait) && (now_us >= wait->due_us || is_complete(self, wait))) {
+            answer(self, wait, out);
+            free(wait->asked.leases);
+        } else {
+            reports->waits[kept++] = *wait;
+        }
+    }
+    reports->wait_count = kept;
+}
+
+void lease_mind_reports(lease_t *self, uint64_t now_us, outbox_t *out)
+{
+    tell(self, out);
+    answer_waits(self, now_us, out);
+}
+
+uint64_t lease_reports_index(const lease_t *self)
+{
+    uint64_t index = 0;
+    for (size_t i = 0; i < self->reports.wait_count; i++) {
+        uint64_t wanted = self->reports.waits[i].asked.applied_index;
+        if (wanted > self->applied_index && (index == 0 || wanted < index)) {
+            index = wanted;
+        }
+    }
+    return index;
+}
+
+uint64_t lease_reports_deadline(const lease_t *self)
+{
+    uint64_t due_us = DEADLINE_NONE;
+    for (size_t i = 0; i < self->reports.wait_count; i++) {
+        const reports_wait_t *wait = &self->reports.waits[i];
+        due_us = may_answer(self, wait) ? earlier(due_us, wait->due_us) : due_us;
+    }
+    return due_us;
+}
+
+void lease_reports_deinit(lease_t *self)
+{
+    for (size_t i = 0; i < self->reports.wait_count; i++) {
+        free(self->reports.waits[i].asked.leases);
+    }
+    free(self->reports.waits);
+    free(self->reports.untold);
+}

@@ -1,0 +1,175 @@
+#include "actors/upkeep/figures.h"
+
+#include "actors/runtime/step.h"
+#include "messages/msg.h"
+
+enum { FIRST_BUCKET_US = 1000 }; /* of all histograms that are read here; each is twice the last */
+
+/* ---- reading ---- */
+
+static void add_timing(timing_t *self, const metrics_t *block, histogram_t id)
+{
+    const histogram_data_t *data = &block->histograms[id];
+    for (size_t i = 0; i < FIGURES_BUCKETS; i++) {
+        size_t bucket = i + 1 < FIGURES_BUCKETS ? i : HISTOGRAM_BUCKETS_MAX; /* "above" */
+        self->buckets[i] += atomic_load_explicit(&data->buckets[bucket], memory_order_relaxed);
+    }
+    self->sum_us += atomic_load_explicit(&data->sum, memory_order_relaxed);
+}
+
+static uint64_t count_of(const timing_t *self)
+{
+    uint64_t count = 0;
+    for (size_t i = 0; i < FIGURES_BUCKETS; i++) {
+        count += self->buckets[i];
+    }
+    return count;
+}
+
+/* Requests as clients make them: those that this member's gateways have answered. */
+static figures_t read_all(const metrics_t *blocks, uint64_t now_us)
+{
+    static const histogram_t reads[] = {HISTOGRAM_REQUEST_RANGE, HISTOGRAM_REQUEST_READONLY_TXN};
+    static const histogram_t writes[] = {HISTOGRAM_REQUEST_PUT, HISTOGRAM_REQUEST_DELETE_RANGE,
+                                         HISTOGRAM_REQUEST_TXN};
+    figures_t all = {.ended_us = now_us ? now_us : 1}; /* 0: never */
+    timing_t failed = {0};
+    for (size_t i = 0; i < ACTOR_COUNT; i++) {
+        const metrics_t *block = &blocks[i];
+        for (size_t k = 0; k < sizeof reads / sizeof *reads; k++) {
+            add_timing(&all.reads, block, reads[k]);
+            add_timing(&failed, block, (histogram_t)(reads[k] + 1)); /* the failures follow */
+        }
+        for (size_t k = 0; k < sizeof writes / sizeof *writes; k++) {
+            add_timing(&all.writes, block, writes[k]);
+            add_timing(&failed, block, (histogram_t)(writes[k] + 1));
+        }
+        add_timing(&all.syncs, block, HISTOGRAM_WAL_FSYNC);
+        all.leader_changes += metrics_get(block, METRIC_LEADER_CHANGES);
+    }
+    all.failed = count_of(&failed);
+    return all;
+}
+
+static timing_t timing_minus(const timing_t *a, const timing_t *b)
+{
+    timing_t result = {.sum_us = a->sum_us - b->sum_us};
+    for (size_t i = 0; i < FIGURES_BUCKETS; i++) {
+        result.buckets[i] = a->buckets[i] - b->buckets[i];
+    }
+    return result;
+}
+
+static figures_t since(const figures_log_t *self, uint64_t now_us)
+{
+    const figures_t *before = &self->before;
+    figures_t now = read_all(self->blocks, now_us);
+    return (figures_t){.began_us = before->ended_us,
+                       .ended_us = now_us,
+                       .reads = timing_minus(&now.reads, &before->reads),
+                       .writes = timing_minus(&now.writes, &before->writes),
+                       .syncs = timing_minus(&now.syncs, &before->syncs),
+                       .failed = now.failed - before->failed,
+                       .leader_changes = now.leader_changes - before->leader_changes};
+}
+
+/* ---- steps ---- */
+
+void figures_log_step(figures_log_t *self, uint64_t now_us)
+{
+    if (now_us < figures_log_deadline(self)) {
+        return;
+    }
+    if (self->has_begun) {
+        self->steps[(self->first + self->count) % FIGURES_STEPS] = since(self, now_us);
+        bool is_full = self->count == FIGURES_STEPS;
+        self->first = (self->first + is_full) % FIGURES_STEPS;
+        self->count += !is_full;
+    }
+    self->before = read_all(self->blocks, now_us);
+    self->has_begun = true;
+}
+
+uint64_t figures_log_deadline(const figures_log_t *self)
+{
+    if (!self->blocks) {
+        return DEADLINE_NONE;
+    }
+    return self->has_begun ? self->before.ended_us + FIGURES_STEP_US : 0;
+}
+
+/* ---- telling ---- */
+
+uint64_t timing_quantile_us(const timing_t *self, double quantile)
+{
+    double rank = quantile * (double)count_of(self);
+    uint64_t upper = FIRST_BUCKET_US;
+    uint64_t lower = 0;
+    for (size_t i = 0; i + 1 < FIGURES_BUCKETS; i++) {
+        double inside = (double)self->buckets[i];
+        if (inside > 0 && rank <= inside) {
+            return lower + (uint64_t)((double)(upper - lower) * rank / inside);
+        }
+        rank -= inside;
+        lower = upper;
+        upper *= 2;
+    }
+    return count_of(self) ? lower : 0;
+}
+
+static void write_timing(const timing_t *self, uint32_t field, buf_t *out)
+{
+    uint64_t count = count_of(self);
+    buf_field_u64(out, field, count);
+    buf_field_u64(out, field + 1, count ? self->sum_us / count : 0);
+    buf_field_u64(out, field + 2, timing_quantile_us(self, 0.99));
+}
+
+static void write_figures(const figures_t *self, uint32_t field, uint64_t unix_offset_us,
+                          buf_t *out)
+{
+    enum { BEGAN = 1, DURATION = 2, READS = 3, WRITES = 6, FAILED = 9, SYNCS = 10, CHANGES = 13 };
+    buf_t text = {0};
+    buf_field_u64(&text, BEGAN, (self->began_us + unix_offset_us) / 1000);
+    buf_field_u64(&text, DURATION, (self->ended_us - self->began_us) / 1000);
+    write_timing(&self->reads, READS, &text);
+    write_timing(&self->writes, WRITES, &text);
+    buf_field_u64(&text, FAILED, self->failed);
+    write_timing(&self->syncs, SYNCS, &text);
+    buf_field_u64(&text, CHANGES, self->leader_changes);
+    buf_field_bytes(out, field, buf_slice(&text));
+    buf_deinit(&text);
+}
+
+static void add(timing_t *self, const timing_t *other)
+{
+    for (size_t i = 0; i < FIGURES_BUCKETS; i++) {
+        self->buckets[i] += other->buckets[i];
+    }
+    self->sum_us += other->sum_us;
+}
+
+void figures_log_write(const figures_log_t *self, uint64_t now_us, uint64_t unix_offset_us,
+                       buf_t *out)
+{
+    enum { FIGURES = 27, RECENT = 28, RECENT_STEPS = 6 };
+    if (!self->blocks || !self->has_begun) {
+        return;
+    }
+    figures_t present = since(self, now_us);
+    figures_t recent = present;
+    for (size_t i = 0; i < self->count; i++) {
+        const figures_t *step = &self->steps[(self->first + i) % FIGURES_STEPS];
+        write_figures(step, FIGURES, unix_offset_us, out);
+        if (i + RECENT_STEPS >= self->count) {
+            recent.began_us = step->began_us < recent.began_us ? step->began_us : recent.began_us;
+            add(&recent.reads, &step->reads);
+            add(&recent.writes, &step->writes);
+            add(&recent.syncs, &step->syncs);
+            recent.failed += step->failed;
+            recent.leader_changes += step->leader_changes;
+        }
+    }
+    write_figures(&present, FIGURES, unix_offset_us, out);
+    write_figures(&recent, RECENT, unix_offset_us, out);
+}

@@ -1,0 +1,157 @@
+#include "actors/upkeep/overview.h"
+
+#include <stdlib.h>
+
+#include "actors/upkeep/upkeep_private.h"
+#include "base/moment.h"
+#include "base/xalloc.h"
+
+enum { FRESH_US = 1000000, PATIENCE_US = 2000000 };
+
+void upkeep_overview_deinit(overview_t *self)
+{
+    for (size_t i = 0; i < self->peer_count; i++) {
+        bytes_unref(&self->peers[i].text);
+    }
+    for (size_t i = 0; i < self->question_count; i++) {
+        free(self->questions[i].asked.items);
+    }
+    free(self->questions);
+}
+
+/* ---- other members ---- */
+
+/* Its place is that of the member heard longest ago when there is no other. */
+static overview_peer_t *peer_of(overview_t *self, uint64_t member)
+{
+    overview_peer_t *oldest = &self->peers[0];
+    for (size_t i = 0; i < self->peer_count; i++) {
+        overview_peer_t *peer = &self->peers[i];
+        if (peer->member == member) {
+            return peer;
+        }
+        oldest = peer->asked_us < oldest->asked_us ? peer : oldest;
+    }
+    if (self->peer_count < LIMIT_MEMBERS) {
+        oldest = &self->peers[self->peer_count++];
+    }
+    bytes_unref(&oldest->text);
+    *oldest = (overview_peer_t){.member = member};
+    return oldest;
+}
+
+static void say(uint64_t member, peer_kind_t kind, bytes_t *text, outbox_t *out)
+{
+    if (!outbox_room(out, ACTOR_PEER)) {
+        bytes_unref(&text);
+        return;
+    }
+    msg_t *msg = msg_new(MSG_PEER);
+    msg->u.peer = (msg_peer_t){.member = member, .content = peer_msg_new(kind, 0)};
+    msg->u.peer.content->u.overview.text = text;
+    outbox_put(out, ACTOR_PEER, &msg);
+}
+
+static void ask(overview_peer_t *peer, uint64_t now_us, outbox_t *out)
+{
+    bool is_under_way = peer->asked_us && now_us - peer->asked_us < FRESH_US;
+    if (!is_under_way) {
+        peer->asked_us = now_us;
+        say(peer->member, PEER_OVERVIEW_ASK, NULL, out);
+    }
+}
+
+void upkeep_on_peer(upkeep_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out)
+{
+    if (peer->content->kind == PEER_OVERVIEW_ASK) {
+        say(peer->member, PEER_OVERVIEW, upkeep_own_overview(self, now_us), out);
+        return;
+    }
+    overview_peer_t *from = peer_of(&self->overview, peer->member);
+    bytes_unref(&from->text);
+    from->text = bytes_take(&peer->content->u.overview.text);
+    from->answered_us = now_us;
+}
+
+/* ---- questions ---- */
+
+static bool is_fresh(const overview_peer_t *peer, const overview_question_t *question)
+{
+    return peer->answered_us && peer->answered_us + FRESH_US >= question->since_us;
+}
+
+static bool is_complete(upkeep_t *self, const overview_question_t *question)
+{
+    for (size_t i = 0; i < question->asked.count; i++) {
+        uint64_t member = question->asked.items[i].member;
+        if (member != self->cfg.member_id &&
+            !is_fresh(peer_of(&self->overview, member), question)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void answer(upkeep_t *self, overview_question_t *question, uint64_t now_us, outbox_t *out)
+{
+    for (size_t i = 0; i < question->asked.count; i++) {
+        overview_item_t *item = &question->asked.items[i];
+        const overview_peer_t *peer =
+            item->member == self->cfg.member_id ? NULL : peer_of(&self->overview, item->member);
+        if (!peer) {
+            item->text = upkeep_own_overview(self, now_us);
+        } else if (is_fresh(peer, question)) {
+            item->text = bytes_ref(peer->text);
+        }
+    }
+    msg_t *msg = msg_new(MSG_OVERVIEW);
+    msg->u.overview = question->asked;
+    outbox_put(out, question->from, &msg);
+}
+
+void upkeep_on_overview_ask(upkeep_t *self, actor_id_t from, msg_overview_t *asked, uint64_t now_us,
+                            outbox_t *out)
+{
+    overview_t *overview = &self->overview;
+    overview_question_t question = {.from = from, .since_us = now_us, .asked = *asked};
+    *asked = (msg_overview_t){0};
+    if (overview->question_count == LIMIT_OVERVIEWS) { /* nobody else is waited for */
+        answer(self, &question, now_us, out);
+        return;
+    }
+    for (size_t i = 0; i < question.asked.count; i++) {
+        uint64_t member = question.asked.items[i].member;
+        overview_peer_t *peer = member == self->cfg.member_id ? NULL : peer_of(overview, member);
+        if (peer && !is_fresh(peer, &question)) {
+            ask(peer, now_us, out);
+        }
+    }
+    overview->questions = xgrow(overview->questions, &overview->question_capacity,
+                                overview->question_count + 1, sizeof *overview->questions);
+    overview->questions[overview->question_count++] = question;
+}
+
+void upkeep_overview_step(upkeep_t *self, uint64_t now_us, outbox_t *out)
+{
+    overview_t *overview = &self->overview;
+    size_t left = 0;
+    overview->began_us = overview->began_us ? overview->began_us : now_us;
+    figures_log_step(&overview->figures, now_us);
+    for (size_t i = 0; i < overview->question_count; i++) {
+        overview_question_t *question = &overview->questions[i];
+        if (now_us >= question->since_us + PATIENCE_US || is_complete(self, question)) {
+            answer(self, question, now_us, out);
+        } else {
+            overview->questions[left++] = *question;
+        }
+    }
+    overview->question_count = left;
+}
+
+uint64_t upkeep_overview_deadline(const upkeep_t *self)
+{
+    const overview_t *overview = &self->overview;
+    uint64_t due_us = figures_log_deadline(&overview->figures);
+    return overview->question_count ? earlier(due_us, overview->questions[0].since_us + PATIENCE_US)
+                                    : due_us;
+}
