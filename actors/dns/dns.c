@@ -1,0 +1,450 @@
+#include "actors/dns/dns.h"
+
+#include <assert.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "actors/dns/dns_names.h"
+#include "actors/dns/dns_reply.h"
+#include "base/prng.h"
+#include "base/xalloc.h"
+#include "messages/limits.h"
+
+enum { PRIORITY_SUSPECT = 1, WEIGHT_MAX = 65535, TEXT_BYTES_MAX = 255 };
+
+struct dns {
+    dns_cfg_t cfg;
+    ldns_rdf *zone;
+    prng_t random;
+};
+
+/* One answer under construction. */
+typedef struct {
+    dns_t *dns;
+    const directory_t *directory;
+    const ldns_rdf *owner; /* as it was asked for */
+    ldns_rr_type type;
+    dns_name_t name;
+    dns_reply_t *reply;
+} answer_t;
+
+/* An instance that is offered. */
+typedef struct {
+    const fleet_instance_t *instance;
+    address_t address;
+    double rank; /* smaller ones come first */
+} offer_t;
+
+bool dns_zone_is_valid(const char *text)
+{
+    ldns_rdf *zone = dns_zone_read(text);
+    ldns_rdf_deep_free(zone);
+    return zone != NULL;
+}
+
+dns_t *dns_new(const dns_cfg_t *cfg)
+{
+    dns_t *self = xcalloc(1, sizeof *self);
+    self->cfg = *cfg;
+    self->zone = dns_zone_read(cfg->zone);
+    self->random = (prng_t){.state = cfg->seed};
+    assert(self->zone);
+    return self;
+}
+
+void dns_destroy(dns_t **self_p)
+{
+    dns_t *self = *self_p;
+    *self_p = NULL;
+    if (self) {
+        ldns_rdf_deep_free(self->zone);
+        free(self);
+    }
+}
+
+/* ---- who is offered ---- */
+
+/* In this order each place falls to an instance with the chance that its weight gives it among those behind it
+ * (Efraimidis and Spirakis). */
+static double draw_rank(dns_t *self, const fleet_instance_t *instance)
+{
+    enum { MANTISSA_SHIFT = 11 };
+    double chance = ((double)(prng_next(&self->random) >> MANTISSA_SHIFT) + 1) * 0x1p-53;
+    return -log(chance) / instance->value.weight;
+}
+
+static int by_rank(const void *a, const void *b)
+{
+    const offer_t *x = a;
+    const offer_t *y = b;
+    bool is_suspect = x->instance->state == FLEET_SUSPECT;
+    if (is_suspect != (y->instance->state == FLEET_SUSPECT)) {
+        return is_suspect ? 1 : -1;
+    }
+    return x->rank < y->rank ? -1 : x->rank > y->rank;
+}
+
+/* Ready ones first, then suspects. */
+static offer_t *collect(answer_t *self, size_t *count)
+{
+    const fleet_t *fleet = self->name.service->fleet;
+    offer_t *offers = xcalloc(fleet_size(fleet), sizeof *offers);
+    *count = 0;
+    for (size_t i = 0; i < fleet_size(fleet); i++) {
+        const fleet_instance_t *instance = fleet_at(fleet, i);
+        bool is_offered = instance->state == FLEET_READY || instance->state == FLEET_SUSPECT;
+        if (is_offered && instance->value.weight > 0) {
+            offers[(*count)++] = (offer_t){.instance = instance,
+                                           .address = address_read(instance->value.address),
+                                           .rank = draw_rank(self->dns, instance)};
+        }
+    }
+    qsort(offers, *count, sizeof *offers, by_rank);
+    return offers;
+}
+
+/* ---- records ---- */
+
+static bool add(answer_t *self, ldns_pkt_section section, ldns_rr *record)
+{
+    return dns_reply_add(self->reply, section, &record);
+}
+
+static size_t ip_bytes(const address_t *address)
+{
+    return address->kind == ADDRESS_IPV4 ? 4 : sizeof address->ip;
+}
+
+static bool is_ip(const address_t *address)
+{
+    return address->kind == ADDRESS_IPV4 || address->kind == ADDRESS_IPV6;
+}
+
+static ldns_rr *address_record(const answer_t *self, const ldns_rdf *owner,
+                               const address_t *address)
+{
+    bool is_v4 = address->kind == ADDRESS_IPV4;
+    ldns_rr *record =
+        dns_record(owner, is_v4 ? LDNS_RR_TYPE_A : LDNS_RR_TYPE_AAAA, self->dns->cfg.ttl_s);
+    dns_push(record, is_v4 ? LDNS_RDF_TYPE_A : LDNS_RDF_TYPE_AAAA, address->ip, ip_bytes(address));
+    return record;
+}
+
+static ldns_rdf *host_name(const address_t *address)
+{
+    char text[DNS_NAME_BYTES_MAX + 1];
+    snprintf(text, sizeof text, "%.*s", (int)address->host.len, (const char *)address->host.data);
+    return ldns_dname_new_frm_str(text);
+}
+
+/* A service's alias is one of several, and holds for other types as well: so nobody may keep it. */
+static void add_alias(answer_t *self, const address_t *address, uint32_t ttl_s)
+{
+    ldns_rdf *target = host_name(address);
+    if (target) {
+        ldns_rr *record = dns_record(self->owner, LDNS_RR_TYPE_CNAME, ttl_s);
+        dns_push(record, LDNS_RDF_TYPE_DNAME, ldns_rdf_data(target), ldns_rdf_size(target));
+        add(self, LDNS_SECTION_ANSWER, record);
+        ldns_rdf_deep_free(target);
+    }
+}
+
+static bool is_wanted(const answer_t *self, const offer_t *offer)
+{
+    return offer->address.kind == (self->type == LDNS_RR_TYPE_A ? ADDRESS_IPV4 : ADDRESS_IPV6);
+}
+
+/* Two instances of one machine have one address. */
+static bool is_repeated(const answer_t *self, const offer_t *offers, size_t at)
+{
+    for (size_t i = 0; i < at; i++) {
+        if (is_wanted(self, &offers[i]) && memcmp(offers[i].address.ip, offers[at].address.ip,
+                                                  ip_bytes(&offers[at].address)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Suspects only if nobody is ready. */
+static void add_addresses(answer_t *self, const offer_t *offers, size_t count)
+{
+    const offer_t *alias = NULL;
+    bool has_ip = false;
+    for (size_t i = 0; i < count; i++) {
+        if (offers[i].instance->state != offers[0].instance->state) {
+            break;
+        }
+        has_ip |= is_ip(&offers[i].address);
+        alias = !alias && offers[i].address.kind == ADDRESS_NAME ? &offers[i] : alias;
+        if (is_wanted(self, &offers[i]) && !is_repeated(self, offers, i) &&
+            !add(self, LDNS_SECTION_ANSWER,
+                 address_record(self, self->owner, &offers[i].address))) {
+            return;
+        }
+    }
+    if (alias && !has_ip) {
+        add_alias(self, &alias->address, 0);
+    }
+}
+
+/* ---- SRV ---- */
+
+static uint32_t heaviest(const offer_t *offers, size_t count)
+{
+    uint32_t weight = 0;
+    for (size_t i = 0; i < count; i++) {
+        uint32_t own = offers[i].instance->value.weight;
+        weight = own > weight ? own : weight;
+    }
+    return weight;
+}
+
+/* The records have 16 bits for it: if one needs more, all are scaled. */
+static uint32_t scale(uint32_t weight, uint32_t max)
+{
+    uint32_t scaled = max > WEIGHT_MAX ? (uint32_t)((uint64_t)weight * WEIGHT_MAX / max) : weight;
+    return scaled ? scaled : 1;
+}
+
+static ldns_rdf *target_of(const answer_t *self, const offer_t *offer)
+{
+    return offer->address.kind == ADDRESS_NAME
+               ? host_name(&offer->address)
+               : dns_name_of(self->directory, &self->name, offer->instance, &offer->address);
+}
+
+static ldns_rr *srv_record(const answer_t *self, const offer_t *offer, const ldns_rdf *target,
+                           uint32_t heaviest_weight)
+{
+    ldns_rr *record = dns_record(self->owner, LDNS_RR_TYPE_SRV, self->dns->cfg.ttl_s);
+    dns_push_number(record, offer->instance->state == FLEET_SUSPECT ? PRIORITY_SUSPECT : 0, 2);
+    dns_push_number(record, scale(offer->instance->value.weight, heaviest_weight), 2);
+    dns_push_number(record, offer->address.port, 2);
+    dns_push(record, LDNS_RDF_TYPE_DNAME, ldns_rdf_data(target), ldns_rdf_size(target));
+    return record;
+}
+
+/* Who names no port cannot be told of here. The targets' addresses follow as far as there is room. */
+static void add_srv(answer_t *self, const offer_t *offers, size_t count)
+{
+    uint32_t weight = heaviest(offers, count);
+    ldns_rdf **targets = xcalloc(count + 1, sizeof *targets);
+    bool has_room = true;
+    for (size_t i = 0; i < count && has_room; i++) {
+        bool is_told = offers[i].address.port && offers[i].address.kind != ADDRESS_NOWHERE;
+        targets[i] = is_told ? target_of(self, &offers[i]) : NULL;
+        if (targets[i]) {
+            has_room =
+                add(self, LDNS_SECTION_ANSWER, srv_record(self, &offers[i], targets[i], weight));
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (targets[i] && has_room && is_ip(&offers[i].address)) {
+            has_room = add(self, LDNS_SECTION_ADDITIONAL,
+                           address_record(self, targets[i], &offers[i].address));
+        }
+        ldns_rdf_deep_free(targets[i]);
+    }
+    free(targets);
+}
+
+/* ---- TXT ---- */
+
+static void push_text(ldns_rr *record, const char *name, const char *value)
+{
+    uint8_t bytes[TEXT_BYTES_MAX + 2];
+    int len = snprintf((char *)bytes + 1, sizeof bytes - 1, "%s=%s", name, value);
+    if (len <= TEXT_BYTES_MAX) { /* a part would be another value */
+        bytes[0] = (uint8_t)len;
+        dns_push(record, LDNS_RDF_TYPE_STR, bytes, (size_t)len + 1);
+    }
+}
+
+/* Its name and address first, so that each instance has a record of its own. */
+static bool add_text(answer_t *self, const fleet_instance_t *instance)
+{
+    ldns_rr *record = dns_record(self->owner, LDNS_RR_TYPE_TXT, self->dns->cfg.ttl_s);
+    push_text(record, "instance", instance->name);
+    push_text(record, "address", instance->value.address);
+    for (size_t i = 0; i < instance->value.metadata_n; i++) {
+        push_text(record, instance->value.metadata[i].name, instance->value.metadata[i].value);
+    }
+    if (ldns_rr_rd_count(record) == 0) {
+        dns_push(record, LDNS_RDF_TYPE_STR, "", 1);
+    }
+    return add(self, LDNS_SECTION_ANSWER, record);
+}
+
+static void add_texts(answer_t *self, const offer_t *offers, size_t count)
+{
+    for (size_t i = 0; i < count && offers[i].instance->state == offers[0].instance->state; i++) {
+        if (!add_text(self, offers[i].instance)) {
+            return;
+        }
+    }
+}
+
+/* ---- by name and type ---- */
+
+static void add_service(answer_t *self)
+{
+    size_t count = 0;
+    offer_t *offers = collect(self, &count);
+    count = count < LIMIT_DNS_INSTANCES ? count : LIMIT_DNS_INSTANCES;
+    if (self->type == LDNS_RR_TYPE_SRV) {
+        add_srv(self, offers, count);
+    } else if (self->name.is_only_srv) {
+        /* has nothing else */
+    } else if (self->type == LDNS_RR_TYPE_TXT) {
+        add_texts(self, offers, count);
+    } else if (self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) {
+        add_addresses(self, offers, count);
+    }
+    free(offers);
+}
+
+static void add_instance(answer_t *self)
+{
+    const fleet_instance_t *instance = self->name.instance;
+    offer_t offer = {.instance = instance, .address = address_read(instance->value.address)};
+    if (offer.address.kind == ADDRESS_NAME) {
+        add_alias(self, &offer.address, self->dns->cfg.ttl_s);
+    } else if (self->type == LDNS_RR_TYPE_TXT) {
+        add_text(self, instance);
+    } else if (self->type == LDNS_RR_TYPE_SRV) {
+        add_srv(self, &offer, 1);
+    } else if ((self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) &&
+               is_wanted(self, &offer)) {
+        add(self, LDNS_SECTION_ANSWER, address_record(self, self->owner, &offer.address));
+    }
+}
+
+/* Its last number is how long others may remember that there is nothing. */
+static void add_authority(answer_t *self, ldns_pkt_section section)
+{
+    enum { SERIAL = 1, REFRESH = 3600, RETRY = 600, EXPIRE = 86400 };
+    const dns_t *dns = self->dns;
+    ldns_rr *record = dns_record(dns->zone, LDNS_RR_TYPE_SOA, dns->cfg.ttl_s);
+    const uint32_t numbers[] = {SERIAL, REFRESH, RETRY, EXPIRE, dns->cfg.ttl_s};
+    for (int i = 0; i < 2; i++) { /* its server, and who answers for it */
+        dns_push(record, LDNS_RDF_TYPE_DNAME, ldns_rdf_data(dns->zone), ldns_rdf_size(dns->zone));
+    }
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+        dns_push_number(record, numbers[i], 4);
+    }
+    add(self, section, record);
+}
+
+/* RFC 8482: who asks for everything gets a hint that this is not answered. */
+static void add_hint(answer_t *self)
+{
+    static const char text[] = "\x07"
+                               "RFC8482";
+    ldns_rr *record = dns_record(self->owner, LDNS_RR_TYPE_HINFO, self->dns->cfg.ttl_s);
+    dns_push(record, LDNS_RDF_TYPE_STR, text, sizeof text - 1);
+    dns_push(record, LDNS_RDF_TYPE_STR, "", 1);
+    add(self, LDNS_SECTION_ANSWER, record);
+}
+
+static int add_answers(answer_t *self)
+{
+    self->name = dns_name_find(self->directory, self->dns->zone, self->owner);
+    switch (self->name.kind) {
+    case DNS_FOREIGN: return LDNS_RCODE_REFUSED;
+    case DNS_MISSING: add_authority(self, LDNS_SECTION_AUTHORITY); return LDNS_RCODE_NXDOMAIN;
+    case DNS_BETWEEN: break;
+    case DNS_APEX:
+        if (self->type == LDNS_RR_TYPE_SOA) {
+            add_authority(self, LDNS_SECTION_ANSWER);
+        }
+        break;
+    case DNS_SERVICE:
+    case DNS_INSTANCE:
+        if (self->type == LDNS_RR_TYPE_ANY) {
+            add_hint(self);
+        } else if (self->name.kind == DNS_SERVICE) {
+            add_service(self);
+        } else {
+            add_instance(self);
+        }
+        break;
+    }
+    if (self->reply->counts[1] == 0 && !self->reply->is_truncated) {
+        add_authority(self, LDNS_SECTION_AUTHORITY);
+    }
+    return LDNS_RCODE_NOERROR;
+}
+
+/* ---- messages ---- */
+
+static bool is_transfer(const ldns_rr *question)
+{
+    ldns_rr_type type = ldns_rr_get_type(question);
+    return type == LDNS_RR_TYPE_AXFR || type == LDNS_RR_TYPE_IXFR;
+}
+
+static int answer_question(dns_t *self, const dns_ask_t *ask, const dns_query_t *query,
+                           dns_reply_t *reply)
+{
+    if (query->rcode) {
+        return query->rcode;
+    }
+    if (ask->is_refused || ldns_rr_get_class(query->question) != LDNS_RR_CLASS_IN ||
+        is_transfer(query->question)) {
+        return LDNS_RCODE_REFUSED;
+    }
+    if (!ask->directory) {
+        return LDNS_RCODE_SERVFAIL; /* resolvers ask another member */
+    }
+    if (ask->is_short) {
+        reply->is_truncated = true;
+        return LDNS_RCODE_NOERROR;
+    }
+    answer_t answer = {.dns = self,
+                       .directory = ask->directory,
+                       .owner = ldns_rr_owner(query->question),
+                       .type = ldns_rr_get_type(query->question),
+                       .reply = reply};
+    return add_answers(&answer);
+}
+
+static void count(const dns_t *self, int rcode, bool is_truncated)
+{
+    metric_t metric = rcode == LDNS_RCODE_NOERROR    ? METRIC_DNS_NOERROR
+                      : rcode == LDNS_RCODE_NXDOMAIN ? METRIC_DNS_NXDOMAIN
+                      : rcode == LDNS_RCODE_REFUSED  ? METRIC_DNS_REFUSED
+                      : rcode == LDNS_RCODE_SERVFAIL ? METRIC_DNS_SERVFAIL
+                                                     : METRIC_DNS_MALFORMED;
+    metrics_add(self->cfg.metrics, metric, 1);
+    metrics_add(self->cfg.metrics, METRIC_DNS_TRUNCATED, is_truncated);
+}
+
+static size_t room_for(const dns_ask_t *ask, const dns_query_t *query)
+{
+    if (ask->transport == DNS_TCP) {
+        return LDNS_MAX_PACKETLEN;
+    }
+    size_t room =
+        query->edns_bytes < LIMIT_DNS_UDP_BYTES ? query->edns_bytes : (size_t)LIMIT_DNS_UDP_BYTES;
+    return room > DNS_PLAIN_BYTES ? room : (size_t)DNS_PLAIN_BYTES;
+}
+
+void dns_answer(dns_t *self, const dns_ask_t *ask, buf_t *out)
+{
+    dns_query_t query;
+    dns_reply_t reply;
+    if (!dns_query_read(ask->message, &query)) {
+        return;
+    }
+    dns_reply_begin(&reply, &query, room_for(ask, &query));
+    int rcode = answer_question(self, ask, &query, &reply);
+    /* By TCP there is no better way to ask: those that fit are told, by chance as always. */
+    bool is_truncated = reply.is_truncated && ask->transport == DNS_UDP;
+    slice_t message = dns_reply_end(&reply, &query, rcode, is_truncated);
+    buf_append(out, message.data, message.len);
+    count(self, rcode, is_truncated);
+    dns_reply_deinit(&reply);
+    dns_query_deinit(&query);
+}
