@@ -138,15 +138,22 @@ static void sink_finish(void *context, uint64_t call, grpc_code_t code, const ch
     }
 }
 
+void calls_address(const calls_t *self, const conn_t *conn, buf_t *out)
+{
+    if (self->address) {
+        char text[CLIENT_ADDRESS_BYTES];
+        self->address(conn, text);
+        buf_text(out, text);
+    }
+}
+
 static void sink_address(void *context, uint64_t call, buf_t *out)
 {
     const calls_t *self = context;
     int32_t stream = 0;
     const conn_t *conn = calls_find(self, call, &stream);
-    if (conn && self->address) {
-        char text[CLIENT_ADDRESS_BYTES];
-        self->address(conn, text);
-        buf_text(out, text);
+    if (conn) {
+        calls_address(self, conn, out);
     }
 }
 
@@ -162,9 +169,22 @@ api_sink_t calls_sink(calls_t *self)
         .context = self, .message = sink_message, .finish = sink_finish, .address = sink_address};
 }
 
+void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, answered_t *call,
+                       uint64_t asked_us, uint64_t now_us)
+{
+    const slow_calls_t *slow = &env->slow;
+    if (slow->rough_us && slow->rough_us() + SLOW_CALLS_LAG_US < asked_us + slow->from_us) {
+        return;
+    }
+    call->took_us = metrics_elapsed_us(asked_us, metrics_clock_us(env->metrics, now_us));
+    if (call->took_us >= slow->from_us) {
+        slow->tell(slow->context, conn, call);
+    }
+}
+
 void calls_mark_dirty(calls_t *self, conn_t *conn)
 {
-    if (conn->dirty) {
+    if (conn->dirty || conn->is_inner) {
         return;
     }
     conn->dirty = true;

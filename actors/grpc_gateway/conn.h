@@ -4,6 +4,7 @@
 
 #include "actors/api/api.h"
 #include "actors/api/slow_calls.h"
+#include "actors/directory/directory_feed.h"
 #include "actors/grpc_gateway/pool.h"
 #include "actors/http/exchange.h"
 #include "base/buf.h"
@@ -45,7 +46,9 @@ struct conn {
     const conn_ops_t *ops;
     conn_t *dirty_next, *dirty_prev; /* calls: waits for its output() */
     bool dirty;
-    void *owner; /* the shell's: whose socket this is */
+    bool is_secure; /* it speaks TLS */
+    bool is_inner;  /* a part of another one, which says what there is to say: it is never dirty */
+    void *owner;    /* the shell's: whose socket this is */
     const bytes_t
         *common_name; /* of the client's certificate, if that says who it is; the shell's */
 };
@@ -55,11 +58,16 @@ typedef struct {
     api_t *api;
     calls_t *calls;
     metrics_t *metrics;
+    directory_feed_t *services;
     size_t max_message_bytes;        /* --max-request-bytes + 512 KiB */
     uint32_t max_concurrent_streams; /* announced in SETTINGS */
     uint64_t keepalive_min_us, keepalive_interval_us, keepalive_timeout_us; /* --grpc-keepalive-* */
     slow_calls_t slow; /* its client: the conn_t */
 } conn_env_t;
+
+/* A unary call has been answered that was asked at asked_us: fills in how long it took. */
+void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, answered_t *call,
+                       uint64_t asked_us, uint64_t now_us);
 
 calls_t *calls_new(void);
 void calls_destroy(calls_t **self_p);
@@ -72,6 +80,8 @@ size_t calls_count(const calls_t *self);
 /* Who knows where the client of a connection is. */
 void calls_set_address(calls_t *self,
                        void (*address)(const void *conn, char text[CLIENT_ADDRESS_BYTES]));
+/* Appends where it is; nothing if nobody knows. */
+void calls_address(const calls_t *self, const conn_t *conn, buf_t *out);
 /* Leads the api's answers to their connections and marks those dirty. Answers to calls that are
  * gone are dropped. */
 api_sink_t calls_sink(calls_t *self);

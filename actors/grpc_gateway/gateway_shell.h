@@ -6,6 +6,8 @@
  * to say once. Owned by the gateway actor's thread from gateway_loop on. */
 #pragma once
 
+#include "actors/directory/directory_feed.h"
+#include "actors/dns/dns_sockets_shell.h"
 #include "actors/grpc_gateway/conn.h"
 #include "actors/grpc_gateway/gateway_tls_shell.h"
 #include "actors/grpc_gateway/pages.h"
@@ -19,6 +21,7 @@ typedef enum {
     DOOR_GRPC,    /* gRPC alone: HTTP has a port of its own */
     DOOR_HTTP,    /* that port */
     DOOR_METRICS, /* metrics and health alone */
+    DOOR_HEALTH,  /* health alone */
     DOOR_COUNT
 } door_t;
 
@@ -36,6 +39,8 @@ typedef struct {
     gateway_tls_cfg_t tls;
     size_t connections_max; /* at most LIMIT_CONNECTIONS */
     bool names_users;       /* a certificate says which user its client is */
+    directory_feed_cfg_t services;
+    bool dns_without_login; /* DNS answers everybody while users are enforced, too */
     /* Told once, on the gateway's thread, when clients are served; or NULL. */
     void (*on_serving)(void *context);
     void *serving_context;
@@ -44,6 +49,8 @@ typedef struct {
 gateway_t *gateway_new(const gateway_cfg_t *cfg);
 /* Takes the socket. Before the actor starts. */
 void gateway_add_listener(gateway_t *self, door_t door, lock_t lock, int fd);
+/* Takes DNS, with its sockets. Before the actor starts. */
+void gateway_add_dns(gateway_t *self, dns_sockets_t **dns_p);
 /* Where the client of a connection is: "127.0.0.1:41636", or "@" behind a socket file. */
 void gateway_client_address(const void *conn, char text[CLIENT_ADDRESS_BYTES]);
 /* For runtime_cfg_t: .loop, with the gateway as .loop_context. At its end every connection is closed. */

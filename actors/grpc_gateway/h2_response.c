@@ -185,22 +185,12 @@ static void finish(h2_conn_t *conn, h2_stream_t *stream, const char *http_status
 /* The answer to a unary call still is in the queue, as a whole. */
 static void tell_if_slow(const h2_conn_t *conn, h2_stream_t *stream)
 {
-    const slow_calls_t *slow = &conn->env->slow;
-    if (slow->rough_us && slow->rough_us() + SLOW_CALLS_LAG_US < stream->asked_us + slow->from_us) {
-        bytes_unref(&stream->asked);
-        return;
-    }
-    uint64_t now_us = metrics_clock_us(conn->env->metrics, conn->now_us);
-    uint64_t took_us = metrics_elapsed_us(stream->asked_us, now_us);
-    if (took_us >= slow->from_us) {
-        const answered_t call = {.method = stream->method,
-                                 .took_us = took_us,
-                                 .request = bytes_slice(stream->asked),
-                                 .response = stream->queue_count
-                                                 ? bytes_slice(stream->queue[stream->queue_first])
-                                                 : slice(NULL, 0)};
-        slow->tell(slow->context, &conn->conn, &call);
-    }
+    answered_t call = {.method = stream->method,
+                       .request = bytes_slice(stream->asked),
+                       .response = stream->queue_count
+                                       ? bytes_slice(stream->queue[stream->queue_first])
+                                       : slice(NULL, 0)};
+    conn_tell_if_slow(conn->env, &conn->conn, &call, stream->asked_us, conn->now_us);
     bytes_unref(&stream->asked);
 }
 

@@ -29,22 +29,31 @@ static bool can_go_on(const http1_conn_t *self)
     return self->keep_alive && !self->draining && !self->awaits_continue && !is_long;
 }
 
-static void write_head(http1_conn_t *self)
+void http1_write_fields(buf_t *out, const http_fields_t *fields)
 {
-    exchange_t *x = &self->exchange;
-    buf_t *out = byte_queue_end(&self->out);
     slice_t name;
     slice_t value;
-    bool is_whole = exchange_seal(x) || exchange_is_head_alone(x);
-    self->chunked = !is_whole && self->minor;
-    self->keep_alive = can_go_on(self) && (is_whole || self->chunked);
-    buf_printf(out, "HTTP/1.1 %d %s\r\n", x->status, http_status_text(x->status));
-    for (size_t at = 0; http_fields_next(&x->answer, &at, &name, &value);) {
+    for (size_t at = 0; http_fields_next(fields, &at, &name, &value);) {
         buf_append(out, name.data, name.len);
         buf_text(out, ": ");
         buf_append(out, value.data, value.len);
         buf_text(out, "\r\n");
     }
+}
+
+static void write_head(http1_conn_t *self)
+{
+    exchange_t *x = &self->exchange;
+    buf_t *out = byte_queue_end(&self->out);
+    bool is_whole = exchange_seal(x) || exchange_is_head_alone(x);
+    self->chunked = !is_whole && self->minor;
+    self->keep_alive = can_go_on(self) && (is_whole || self->chunked);
+    if (x->status == 200) { /* which needs no printf */
+        buf_text(out, "HTTP/1.1 200 OK\r\n");
+    } else {
+        buf_printf(out, "HTTP/1.1 %d %s\r\n", x->status, http_status_text(x->status));
+    }
+    http1_write_fields(out, &x->answer);
     if (self->chunked) {
         buf_text(out, "Transfer-Encoding: chunked\r\n");
     }
@@ -55,6 +64,18 @@ static void write_head(http1_conn_t *self)
     }
     buf_text(out, "\r\n");
     self->head_sent = true;
+}
+
+static void write_chunks(buf_t *out, slice_t text, bool by_line)
+{
+    while (text.len > 0) {
+        const uint8_t *end = by_line ? memchr(text.data, '\n', text.len) : NULL;
+        slice_t piece = slice(text.data, end ? (size_t)(end - text.data) + 1 : text.len);
+        buf_printf(out, "%zx\r\n", piece.len);
+        buf_append(out, piece.data, piece.len);
+        buf_text(out, "\r\n");
+        text = slice_skip(text, piece.len);
+    }
 }
 
 static void write_answer(http1_conn_t *self)
@@ -68,12 +89,12 @@ static void write_answer(http1_conn_t *self)
     }
     slice_t piece = byte_queue_slice(&x->out);
     buf_t *out = byte_queue_end(&self->out);
-    if (piece.len > 0 && self->chunked) {
-        buf_printf(out, "%zx\r\n", piece.len);
-    }
-    buf_append(out, piece.data, piece.len);
-    if (piece.len > 0 && self->chunked) {
-        buf_text(out, "\r\n");
+    if (self->is_socket) {
+        http1_write_frames(self, piece);
+    } else if (self->chunked) {
+        write_chunks(out, piece, x->chunks_lines);
+    } else {
+        buf_append(out, piece.data, piece.len);
     }
     if (x->ended && self->chunked) {
         buf_text(out, "0\r\n\r\n");
@@ -224,7 +245,8 @@ static bool http1_finished(const conn_t *conn)
 static bool awaits_body(const http1_conn_t *self)
 {
     const exchange_t *x = &self->exchange;
-    return self->body.kind != BODY_NONE && (!self->busy || (exchange_wants_body(x) && !x->status));
+    return self->body.kind != BODY_NONE && !self->is_socket &&
+           (!self->busy || (exchange_wants_body(x) && !x->status));
 }
 
 static void http1_end_input(conn_t *conn)
@@ -232,8 +254,13 @@ static void http1_end_input(conn_t *conn)
     http1_conn_t *self = self_of(conn);
     self->input_ended = true;
     self->is_sending = false;
-    if (awaits_body(self)) {
+    if (self->is_socket && self->busy) {
+        http1_leave_socket(self);
+    } else if (self->body.kind != BODY_NONE &&
+               (!self->busy || exchange_wants_body(&self->exchange))) {
         http1_fail(self, 400, "400 Bad Request");
+    } else if (self->busy) {
+        exchange_leave(&self->exchange);
     }
 }
 
@@ -302,6 +329,7 @@ static void http1_destroy(conn_t **self_p)
     exchange_deinit(&self->exchange);
     http1_recharge(self);
     calls_clear_dirty(self->env->calls, &self->conn);
+    websocket_reader_deinit(&self->body.frames);
     byte_queue_deinit(&self->in);
     byte_queue_deinit(&self->out);
     free(self);

@@ -12,10 +12,12 @@ static bool has_whole_head(http1_conn_t *self)
     slice_t in = byte_queue_slice(&self->in);
     size_t i = self->in_scanned > 2 ? self->in_scanned - 2 : 0;
     self->in_scanned = in.len;
-    for (; i < in.len; i++) {
-        bool crlf = i + 2 < in.len && in.data[i + 1] == '\r' && in.data[i + 2] == '\n';
-        bool lf = i + 1 < in.len && in.data[i + 1] == '\n';
-        if (in.data[i] == '\n' && (crlf || lf)) {
+    const uint8_t *end = NULL; /* of a line */
+    while (i < in.len && (end = memchr(in.data + i, '\n', in.len - i))) {
+        i = (size_t)(end - in.data) + 1;
+        bool crlf = i + 1 < in.len && in.data[i] == '\r' && in.data[i + 1] == '\n';
+        bool lf = i < in.len && in.data[i] == '\n';
+        if (crlf || lf) {
             return true;
         }
     }
@@ -41,7 +43,15 @@ static void on_request(http1_conn_t *self, const http1_request_t *request)
                                 .due_us = self->now_us + LIMIT_REQUEST_US};
     self->awaits_continue = request->expect_continue && self->body.kind != BODY_NONE;
     self->exchange.client_name = self->conn.common_name;
+    self->exchange.owner = self->conn.owner;
+    self->exchange.is_secure = self->conn.is_secure;
+    self->exchange.is_socket = request->minor && self->body.kind == BODY_NONE &&
+                               slice_equal(request->method, slice_str("GET")) &&
+                               websocket_is_wanted(&self->exchange.fields);
     exchange_request(&self->exchange, request->method, request->target, request->body_bytes);
+    if (self->exchange.is_socket && self->exchange.route) {
+        http1_open_socket(self);
+    }
     if (self->body.kind == BODY_NONE) {
         exchange_feed_end(&self->exchange);
     }
@@ -124,7 +134,7 @@ static void note_progress(http1_conn_t *self, size_t bytes)
     }
 }
 
-static void feed(http1_conn_t *self, slice_t piece)
+void http1_feed(http1_conn_t *self, slice_t piece)
 {
     note_progress(self, piece.len);
     if (!self->busy || !exchange_wants_body(&self->exchange)) {
@@ -163,14 +173,15 @@ void http1_read_body(http1_conn_t *self)
 {
     slice_t in = byte_queue_slice(&self->in);
     size_t before = in.len;
-    while (self->body.kind != BODY_NONE && !self->closing) {
+    http1_read_frames(self, &in);
+    while (self->body.kind != BODY_NONE && self->body.kind != BODY_FRAMES && !self->closing) {
         slice_t piece = {0};
         http1_chunks_result_t result = next_piece(&self->body, &in, &piece);
         if (result == CHUNKS_MORE) {
             break;
         }
         switch (result) {
-        case CHUNKS_DATA: feed(self, piece); break;
+        case CHUNKS_DATA: http1_feed(self, piece); break;
         case CHUNKS_END: end_body(self); break;
         default:
             metrics_add(self->env->metrics, METRIC_PROTOCOL_ERRORS, 1);

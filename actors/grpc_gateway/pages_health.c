@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "actors/api/local_calls.h"
+#include "actors/api/local_requests.h"
 #include "actors/grpc_gateway/pages.h"
 #include "base/json.h"
 #include "base/xalloc.h"
@@ -84,19 +85,6 @@ static check_id_t find_check(probe_kind_t kind, slice_t name)
     return CHECK_COUNT;
 }
 
-/* A range over one key, of which only the existence would come back. */
-static bytes_t *range_request(bool serializable)
-{
-    buf_t text = {0};
-    buf_field_bytes(&text, 1, slice("", 1)); /* key: one zero byte */
-    buf_field_u64(&text, 3, 1);              /* limit */
-    buf_field_u64(&text, 7, serializable);
-    buf_field_u64(&text, 8, 1); /* keys_only */
-    bytes_t *request = buf_bytes(&text);
-    buf_deinit(&text);
-    return request;
-}
-
 static void on_read_end(void *context, grpc_code_t code, const char *text)
 {
     check_t *check = context;
@@ -110,7 +98,11 @@ static void begin_read(exchange_t *x, check_id_t id)
 {
     probe_t *self = x->state;
     check_t *check = &self->checks[id];
-    bytes_t *request = range_request(id == CHECK_SERIALIZABLE_READ);
+    bytes_t *request =
+        local_range_request(&(local_range_t){.key = slice("", 1),
+                                             .limit = 1,
+                                             .is_serializable = id == CHECK_SERIALIZABLE_READ,
+                                             .keys_only = true});
     check->exchange = x;
     check->read = (local_call_t){.context = check, .finish = on_read_end, .is_own = true};
     local_call_ask(&check->read, self->env->api, METHOD_RANGE, &request, x->now_us);

@@ -1,1 +1,1 @@
-quoral_library(http runtime PkgConfig::ZLIB)
+quoral_library(http runtime PkgConfig::ZLIB PkgConfig::LIBMD)

@@ -16,12 +16,20 @@ void exchange_init(exchange_t *x, const http_site_t *site, void (*on_wake)(excha
     *x = (exchange_t){.site = site, .on_wake = on_wake, .due_us = DEADLINE_NONE};
 }
 
+/* What it has under way ends: nobody may add to an answer that has ended. */
+static void leave_route(exchange_t *x)
+{
+    const http_route_t *route = x->route;
+    x->route = NULL;
+    if (route && route->forget) {
+        route->forget(x);
+    }
+}
+
 void exchange_close(exchange_t *x)
 {
     enum { KEPT_BYTES = 4096 }; /* of each buffer */
-    if (x->route && x->route->forget) {
-        x->route->forget(x);
-    }
+    leave_route(x);
     buf_t *bufs[] = {&x->path,        &x->line,     &x->fields.text,
                      &x->answer.text, &x->body.buf, &x->out.buf};
     byte_queue_clear(&x->body);
@@ -71,7 +79,7 @@ static uint32_t method_bit(slice_t method)
 static bool fits(const http_route_t *route, slice_t path)
 {
     slice_t root = slice_str(route->path);
-    bool has_more = root.data[root.len - 1] == '/';
+    bool has_more = root.len > 1 && root.data[root.len - 1] == '/';
     return has_more ? slice_starts_with(path, root) : slice_equal(path, root);
 }
 
@@ -106,11 +114,13 @@ void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t bo
     x->method = slice(x->line.data, method.len);
     x->is_head = slice_equal(x->method, slice_str("HEAD"));
     bool is_right = http_target(slice(x->line.data + method.len, target.len), &x->path, &x->query);
+    const http_route_t *route = is_right ? find_route(x) : NULL;
+    x->is_socket = x->is_socket && route && route->takes_sockets;
+    x->method = x->is_socket ? slice_str("POST") : x->method; /* so that it may do what that may */
     x->site->enter(x);
     if (x->status) {
         return;
     }
-    const http_route_t *route = is_right ? find_route(x) : NULL;
     if (!is_right) {
         exchange_say(x, 400, "400 Bad Request");
     } else if (!route) {
@@ -135,6 +145,7 @@ void exchange_refuse(exchange_t *x, int status, const char *text)
 
 void exchange_fail(exchange_t *x, int status, const char *text)
 {
+    leave_route(x);
     if (x->status) {
         exchange_break(x);
     } else {
@@ -204,6 +215,11 @@ void exchange_pack(exchange_t *x)
     x->packs = true;
 }
 
+void exchange_chunk_lines(exchange_t *x)
+{
+    x->chunks_lines = true;
+}
+
 void exchange_begin(exchange_t *x, int status, const char *type)
 {
     assert(!x->status);
@@ -211,11 +227,16 @@ void exchange_begin(exchange_t *x, int status, const char *type)
     x->type = type;
 }
 
-void exchange_write(exchange_t *x, slice_t piece)
+buf_t *exchange_out(exchange_t *x)
 {
     assert(x->status);
     assert(!x->ended);
-    byte_queue_append(&x->out, piece.data, piece.len);
+    return byte_queue_end(&x->out);
+}
+
+void exchange_write(exchange_t *x, slice_t piece)
+{
+    buf_append(exchange_out(x), piece.data, piece.len);
 }
 
 void exchange_end(exchange_t *x)
@@ -272,6 +293,13 @@ void exchange_sent(exchange_t *x, size_t before)
 
 /* ---- its head ---- */
 
+/* printf would be a tenth of what an answer costs. */
+static void set_digits(char *text, int value)
+{
+    text[0] = (char)('0' + value / 10 % 10);
+    text[1] = (char)('0' + value % 10);
+}
+
 /* Mon, 02 Jan 2006 15:04:05 GMT */
 static void add_date(exchange_t *x)
 {
@@ -280,18 +308,23 @@ static void add_date(exchange_t *x)
                                          "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     time_t seconds = (time_t)x->site->unix_seconds(x->site->clock);
     struct tm at = {0};
-    buf_t text = {0};
+    char text[] = "Mon, 02 Jan 2006 15:04:05 GMT";
     (void)gmtime_r(&seconds, &at);
-    buf_printf(&text, "%s, %02d %s %04d %02d:%02d:%02d GMT", days[at.tm_wday], at.tm_mday,
-               months[at.tm_mon], at.tm_year + 1900, at.tm_hour, at.tm_min, at.tm_sec);
-    http_fields_add(&x->answer, slice_str("Date"), buf_slice(&text));
-    buf_deinit(&text);
+    memcpy(text, days[at.tm_wday], 3);
+    memcpy(text + 8, months[at.tm_mon], 3);
+    set_digits(text + 5, at.tm_mday);
+    set_digits(text + 12, (at.tm_year + 1900) / 100);
+    set_digits(text + 14, at.tm_year);
+    set_digits(text + 17, at.tm_hour);
+    set_digits(text + 20, at.tm_min);
+    set_digits(text + 23, at.tm_sec);
+    http_fields_add(&x->answer, slice_str("Date"), slice_str(text));
 }
 
 static void add_length(exchange_t *x)
 {
     buf_t text = {0};
-    buf_printf(&text, "%zu", byte_queue_len(&x->out));
+    buf_number(&text, byte_queue_len(&x->out));
     http_fields_add(&x->answer, slice_str("Content-Length"), buf_slice(&text));
     buf_deinit(&text);
 }
@@ -351,6 +384,12 @@ void exchange_wake(exchange_t *x)
 void exchange_wait(exchange_t *x, uint64_t at_us)
 {
     x->due_us = at_us;
+}
+
+void exchange_leave(exchange_t *x)
+{
+    x->is_left = true;
+    exchange_wake(x);
 }
 
 void exchange_drain(exchange_t *x)

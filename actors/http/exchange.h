@@ -16,12 +16,14 @@ enum { HTTP_GET = 1, HTTP_HEAD = 2, HTTP_POST = 4, HTTP_PUT = 8, HTTP_DELETE = 1
 #define HTTP_ANY UINT32_MAX /* also what has no name here */
 
 typedef struct {
-    const char *path; /* with '/' at its end: everything below it as well */
+    const char *path; /* with '/' at its end: everything below it as well; "/" is one page */
     uint32_t methods; /* others get 405 */
     uint64_t
         body_max; /* 413 above it, or when so much has come and is not taken; 0 = a body is ignored */
     void (*step)(exchange_t *x);
     void (*forget)(exchange_t *x); /* gives back x->state. NULL = there is none */
+    bool
+        takes_sockets; /* a WebSocket is a POST: its messages are the body, those back the answer's lines */
 } http_route_t;
 
 /* What is served behind a listening socket. */
@@ -44,9 +46,15 @@ struct exchange {
     slice_t query;        /* for http_query_next */
     http_fields_t fields; /* of the request; ":authority" is "host" */
     uint64_t now_us;
-    const bytes_t *client_name; /* of its certificate, with --client-cert-auth; else NULL */
-    bool is_draining;           /* the process ends: so do answers that have no end by themselves */
-    void *state;                /* the route's */
+    /* Of its certificate, with --client-cert-auth; else NULL. Not for requests of foreign pages. */
+    const bytes_t *client_name;
+    bool is_secure;   /* it has come by TLS */
+    bool is_socket;   /* see takes_sockets. The body has no end by itself */
+    bool is_foreign;  /* another server's page has sent it: cookies do not count (http_access.h) */
+    void *owner;      /* of its connection: the shell's, who knows where the client is */
+    bool is_left;     /* its client sends nothing any more: it may still read, but mostly is gone */
+    bool is_draining; /* the process ends: so do answers that have no end by themselves */
+    void *state;      /* the route's */
 
     /* What follows is for exchange.c and for connections (exchange_carrier.h). */
     buf_t line; /* method and target, as they came */
@@ -57,7 +65,7 @@ struct exchange {
     http_fields_t answer;
     byte_queue_t out;
     size_t carried_bytes; /* of the answer: with the connection, not with the socket */
-    bool packs, ended, broken, woken, is_head;
+    bool packs, chunks_lines, ended, broken, woken, is_head;
     uint64_t due_us;
     void (*on_wake)(exchange_t *x);
 };
@@ -80,10 +88,14 @@ void exchange_field(exchange_t *x, const char *name, const char *value);
 /* It may be sent compressed, if it ends in the step in which it begins. Not for answers that have secrets beside what a
  * stranger may choose: their length would tell of them. */
 void exchange_pack(exchange_t *x);
+/* Over HTTP/1.1 each line leaves as a chunk of its own: there are clients that take a chunk for a message. */
+void exchange_chunk_lines(exchange_t *x);
 /* type: a constant, or NULL = no content. */
 void exchange_begin(exchange_t *x, int status, const char *type);
 /* The next piece. More than exchange_room() is taken, too, but costs memory until the client reads it. */
 void exchange_write(exchange_t *x, slice_t piece);
+/* The same for the writers in buf.h, which put their bytes at the end. Valid until anything else happens. */
+buf_t *exchange_out(exchange_t *x);
 void exchange_end(exchange_t *x);
 /* It cannot be completed, and the client shall see that. */
 void exchange_break(exchange_t *x);

@@ -17,6 +17,8 @@ void exchange_feed(exchange_t *x, slice_t piece);
 void exchange_feed_end(exchange_t *x);
 /* Calls step() if there is a reason. True = it has. */
 bool exchange_go_on(exchange_t *x, uint64_t now_us);
+/* The client has ended its side of the connection, with a whole request. */
+void exchange_leave(exchange_t *x);
 /* The process ends. */
 void exchange_drain(exchange_t *x);
 /* Some of the answer has left. before: what exchange_unsent() was. */

@@ -33,3 +33,25 @@ bool gzip_text(buf_t *out, slice_t text)
     free(room);
     return done;
 }
+
+bool gunzip_text(buf_t *out, slice_t packed)
+{
+    enum { PIECE_BYTES = 16384 };
+    z_stream stream = {0};
+    if (packed.len > UINT32_MAX || inflateInit2(&stream, MAX_WBITS + GZIP_HEADER) != Z_OK) {
+        return false;
+    }
+    uint8_t *room = xmalloc(PIECE_BYTES);
+    stream.next_in = (z_const Bytef *)(uintptr_t)packed.data;
+    stream.avail_in = (uInt)packed.len;
+    int result = Z_OK;
+    while (result == Z_OK) {
+        stream.next_out = room;
+        stream.avail_out = PIECE_BYTES;
+        result = inflate(&stream, Z_NO_FLUSH);
+        buf_append(out, room, PIECE_BYTES - stream.avail_out);
+    }
+    (void)inflateEnd(&stream);
+    free(room);
+    return result == Z_STREAM_END;
+}

@@ -5,3 +5,5 @@
 
 /* Appends. False = not done, and `out` is as it was: send it uncompressed. */
 bool gzip_text(buf_t *out, slice_t text);
+/* Appends what was compressed. For files of this program, which are small. False = it is no gzip, or not whole. */
+bool gunzip_text(buf_t *out, slice_t packed);

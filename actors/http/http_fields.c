@@ -45,8 +45,9 @@ bool http_fields_next(const http_fields_t *self, size_t *at, slice_t *name, slic
 bool http_fields_find(const http_fields_t *self, size_t *at, const char *name, slice_t *value)
 {
     slice_t found;
+    const size_t len = strlen(name);
     while (http_fields_next(self, at, &found, value)) {
-        if (http_is_word(found, name)) {
+        if (found.len == len && http_is_word(found, name)) {
             return true;
         }
     }

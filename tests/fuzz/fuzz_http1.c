@@ -43,6 +43,17 @@ static const char *const words[] = {
     "\n",
     "5;a=",
     "OPTIONS * HTTP/1.1\r\nHost: x\r\n",
+    "GET /v3/events?prefix=a&rev=5 HTTP/1.1\r\nHost: x\r\n",
+    "Last-Event-ID: 7\r\n",
+    "POST /console/session HTTP/1.1\r\nHost: x\r\n",
+    "Cookie: a=b; quoral-0=alice;;quoral-0=;\r\n",
+    "Origin: http://x\r\n",
+    ("GET /v3/watch HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
+     "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"),
+    "\x81\x82zzzz\x01\x07", /* {} */
+    "\x01\x81zzzz\x01",
+    "\x80\x81zzzz\x07",
+    "\x88\x82zzzz",
 };
 
 typedef struct {
@@ -164,8 +175,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     slice_t in = buf_slice(&text);
     buf_t said = run(in, data[0], (size_t)data[1] + 1);
-    /* Whether a client is asked for its body, and what is under way at the end, depend on time. */
-    if (in.len > 0 && !(data[0] & (HOLDS | HAS_ROUTES)) && !memmem(in.data, in.len, "100-", 4)) {
+    /* Whether a client is asked for its body, what is under way at the end, and what a WebSocket says before it is
+     * closed, depend on time. */
+    if (in.len > 0 && !(data[0] & (HOLDS | HAS_ROUTES)) && !memmem(in.data, in.len, "100-", 4) &&
+        !memmem(in.data, in.len, "websocket", 9)) {
         buf_t again = run(in, data[0] | WRITES, in.len + 1);
         assert(slice_equal(buf_slice(&said), buf_slice(&again)));
         buf_deinit(&again);

@@ -1,19 +1,23 @@
 #!/usr/bin/python3
 """Random changes of users and roles, and what these users then may do, on the reference etcd and the server under test.
 
-    auth_differential.py --server build/release/quorald [--seed 1 --ops 1500]
+    auth_differential.py --server build/release/quorald [--seed 1 --ops 1500] [--json]
 
 All answers are compared: errors, lists of users and roles, permissions, keys, revisions. With even seeds tokens are
-signed.
+signed. With --json the server under test is asked through its JSON gateway.
 """
 
+import http.client
+import json
 import random
 import shutil
 import sys
 import time
 
 import grpc
+from google.protobuf import json_format
 
+import json_paths
 import support
 from diff_canon import rpc
 
@@ -55,6 +59,29 @@ class Side:
     def stop(self):
         self.calls.close()
         self.server.stop()
+
+
+class JsonSide(Side):
+    """The same calls through the JSON gateway."""
+
+    CODES = {code.value[0]: code.name for code in grpc.StatusCode}
+    PATHS = {found[0]: (path, found[1], found[2]) for path, found in json_paths.PATHS.items()}
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.connection = http.client.HTTPConnection(self.server.host, self.server.client_port, timeout=30)
+
+    def call(self, method, request, user=None, token=None):
+        token = token or self.tokens.get(user)
+        path, kind, answer = self.PATHS["etcdserverpb." + method]
+        text = json_format.MessageToJson(kind.FromString(request.SerializeToString()))
+        self.connection.request("POST", "/v3/" + path, text, {"Authorization": "Bearer " + token} if token else {})
+        response = self.connection.getresponse()
+        body = response.read()
+        if response.status != 200:
+            error = json.loads(body)
+            return self.CODES[error["code"]], error["message"], None
+        return "OK", "", json_format.Parse(body, answer()).SerializeToString()
 
 
 class Test:
@@ -232,6 +259,7 @@ def main():
     parser = support.arguments(__doc__.splitlines()[0])
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--ops", type=int, default=1500)
+    parser.add_argument("--json", action="store_true")
     options = support.parse(parser)
     _, etcd, _ = support.reference()
     directory = support.scratch("auth", in_memory=True)
@@ -244,7 +272,7 @@ def main():
     begin = time.monotonic()
     try:
         sides.append(Side(etcd, directory, "reference", flags))
-        sides.append(Side(options.server, directory, "server", flags))
+        sides.append((JsonSide if options.json else Side)(options.server, directory, "server", flags))
         test = Test(sides, options.seed)
         test.run(options.ops)
     finally:

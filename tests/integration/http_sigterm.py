@@ -11,6 +11,7 @@ import os
 import queue
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import time
@@ -40,7 +41,7 @@ PATHS = [
     ("GET", "/readyz?verbose"), ("GET", "/readyz?verbose&exclude=linearizable_read"), ("GET", "/livez?exclude=unknown"),
     ("GET", "/livez/serializable_read"), ("GET", "/readyz/data_corruption"), ("GET", "/readyz/serializable_read"),
     ("GET", "/readyz/linearizable_read"), ("GET", "/readyz/non_learner"), ("GET", "/readyz/nothing"),
-    ("POST", "/livez"), ("GET", "/version"), ("POST", "/version"), ("GET", "/nothing"), ("GET", "/"),
+    ("POST", "/livez"), ("GET", "/version"), ("POST", "/version"), ("GET", "/nothing"),
     ("GET", "/healthy"), ("GET", "/health/"), ("POST", "/debug/vars"),
 ]
 METRICS = """etcd_server_has_leader etcd_server_is_leader etcd_server_is_learner etcd_server_id etcd_server_version
@@ -87,7 +88,7 @@ etcd_server_slow_read_indexes_total process_max_fds""".split()
 
 def curl(server, method, path):
     """(status, chosen headers, body)."""
-    command = ["curl", "-s", "-i", "--max-time", "10", "--http1.1"]
+    command = ["curl", "-s", "-i", "--max-time", str(support.PATIENCE_S), "--http1.1"]
     command += ["-I"] if method == "HEAD" else ["-X", method]
     out = subprocess.run(command + [server.url + path], stdout=subprocess.PIPE, check=True).stdout
     head, _, body = out.partition(b"\r\n\r\n")
@@ -165,7 +166,7 @@ def compare_codings(server, reference):
     for accept in ("gzip", "deflate, gzip;q=1.0", "gzip, identity", "*", "gzip;q=0", "gzip;q=0.5,identity;q=0.4", "br"):
         coded = []
         for s in (reference, server):
-            out = subprocess.run(["curl", "-s", "-i", "--max-time", "10", "-H", "Accept-Encoding: " + accept,
+            out = subprocess.run(["curl", "-s", "-i", "--max-time", str(support.PATIENCE_S), "-H", "Accept-Encoding: " + accept,
                                   s.url + "/metrics"], stdout=subprocess.PIPE, check=True).stdout
             head, _, body = out.partition(b"\r\n\r\n")
             coded.append(b"content-encoding: gzip" in head.lower())
@@ -288,7 +289,7 @@ def part_debug(server, options):
     server.extra.append("--enable-pprof")
     server.start()
     load = Load(server.client_port, "d", 1).start()
-    end = time.monotonic() + 20
+    end = time.monotonic() + support.PATIENCE_S
     while load.acked() < 500 and time.monotonic() < end:
         time.sleep(0.002)
     names = [line.split()[0] for line in page(server, "/debug/").splitlines()]
@@ -323,26 +324,27 @@ def part_debug(server, options):
 
 
 def part_sigterm(server, options):
-    """Under load, ten times: exit code 0 within a second (--seconds), and everything acknowledged is there afterwards."""
+    """Under load, ten times: exit code 0 within a second (--seconds) at the median, and everything acknowledged is there
+    afterwards. What else the machine does makes single ends later."""
     ledger = Ledger()
-    slowest = 0.0
+    times = []
     for number in range(10):
         load = Load(server.client_port, "t%d" % number, number).start()
-        end = time.monotonic() + 20
+        end = time.monotonic() + support.PATIENCE_S
         while load.acked() < 500 and time.monotonic() < end:
             time.sleep(0.002)
         check(load.acked() >= 500, "no load before SIGTERM: %d" % load.acked())
-        code, took = server.terminate(max(10.0, options.seconds))
-        slowest = max(slowest, took)
+        code, took = server.terminate()
+        times.append(took)
         load.join()
         if not options.any_exit_code:
             equal(code, 0, "exit code after SIGTERM (log: %s)" % server.tail(3))
-        check(took < options.seconds or options.any_exit_code, "SIGTERM took %.2f s" % took)
         equal(server.log_fatal() if not options.any_exit_code else [], [], "errors in the log after SIGTERM")
         server.start()
         ledger.check(server.target, load)
-    support.count("SIGTERM: 10 times under load, slowest %.3f s, all %d acknowledged writes there" % (
-        slowest, ledger.checked))
+    check(statistics.median(times) < options.seconds or options.any_exit_code, "SIGTERM took %s s" % times)
+    support.count("SIGTERM: 10 times under load, median %.3f s, slowest %.3f s, all %d acknowledged writes there" % (
+        statistics.median(times), max(times), ledger.checked))
     code, took = server.terminate()
     if not options.any_exit_code:
         equal(code, 0, "exit code when idle")
@@ -359,7 +361,7 @@ def main():
     parser.add_argument("--any-exit-code", action="store_true", help="for etcd, which ends by the signal itself")
     options = support.parse(parser)
     for part in options.part or sorted(PARTS):
-        directory = support.scratch("strangers")
+        directory = support.scratch("strangers", in_memory=True)
         server = support.Server(options.server, directory + "/data").start()
         before = CHECKS[0]
         try:

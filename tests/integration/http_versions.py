@@ -40,7 +40,8 @@ def curl(server, version, arguments):
     arguments = [a.replace("BODY", server.data_dir + "/../body") for a in arguments]
     if not version.startswith("http/1.1"):  # others have no such field
         arguments = [a for a in arguments if a not in ("-H", "Transfer-Encoding: chunked")]
-    command = ["curl", "-sS", "-i", "--max-time", "10", "-H", "Expect:"] + VERSIONS[version] + arguments[:-1]
+    command = ["curl", "-sS", "-i", "--max-time", str(support.PATIENCE_S), "-H", "Expect:"]
+    command += VERSIONS[version] + arguments[:-1]
     url = "%s://%s%s" % (scheme, server.target, arguments[-1])
     out = subprocess.run(command + [url], stdout=subprocess.PIPE, check=True).stdout
     head, _, body = out.partition(b"\r\n\r\n")
@@ -62,7 +63,7 @@ def compare_versions(server):
 
 def keep_connection(server):
     """Python's client: one connection for many requests, with bodies of both kinds."""
-    connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=10)
+    connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=support.PATIENCE_S)
     connection.connect()
     port = connection.sock.getsockname()[1]
     for i in range(30):
@@ -76,7 +77,7 @@ def keep_connection(server):
 
 def pipeline(server):
     """Answers in order, also when they take different times; the last one ends the connection."""
-    with socket.create_connection(("127.0.0.1", server.client_port), timeout=10) as connection:
+    with socket.create_connection(("127.0.0.1", server.client_port), timeout=support.PATIENCE_S) as connection:
         paths = ["/health", "/nothing", "/readyz", "/version"] * 5
         connection.sendall(b"".join(b"GET %s HTTP/1.1\r\nHost: x\r\n\r\n" % path.encode() for path in paths) +
                            b"GET /livez HTTP/1.0\r\n\r\n")

@@ -553,12 +553,13 @@ typedef struct {
     bool has_ended;
 } lines_t;
 
-static void on_message(void *context, slice_t message)
+static void on_message(void *context, bytes_t **message_p)
 {
     exchange_t *x = context;
     lines_t *self = x->state;
-    self->unacked_bytes += message.len;
-    exchange_write(x, message);
+    self->unacked_bytes += bytes_len(*message_p);
+    exchange_write(x, bytes_slice(*message_p));
+    bytes_unref(message_p);
     exchange_write(x, slice_str("\n"));
     exchange_wake(x);
 }
@@ -579,7 +580,7 @@ static void lines(exchange_t *x)
     if (!self) {
         self = x->state = xcalloc(1, sizeof *self);
         self->api = pages->env->api;
-        self->call = (local_call_t){.context = x, .message = on_message, .finish = on_finish};
+        self->call = (local_call_t){.context = x, .take = on_message, .finish = on_finish};
         exchange_begin(x, 200, "application/json");
         local_call_begin(&self->call, self->api, METHOD_WATCH, x->now_us);
     }

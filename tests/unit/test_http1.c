@@ -62,7 +62,7 @@ static int set_up(void **state)
     rig_t *rig = xcalloc(1, sizeof *rig);
     rig->env = (conn_env_t){.api = &rig->api, .calls = calls_new(), .metrics = &rig->metrics};
     rig->api.sink = calls_sink(rig->env.calls);
-    rig->texts = (http_pages_t){.metrics_text = metrics_text_fake};
+    rig->texts = (http_pages_t){.metrics_text = metrics_text_fake, .console = CONSOLE_OFF};
     rig->now_us = 1000;
     connect_to(rig, PAGES_ALL);
     rig->api.status = (api_status_t){.serving = true, .leader = 7};
@@ -165,7 +165,7 @@ TEST(test_pages)
         {"/health/", NOT_FOUND},
         {"/", NOT_FOUND},
         {"/debug/", NOT_FOUND},
-        {"/v3/kv/range", NOT_FOUND},
+        {"/v2/keys", NOT_FOUND},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         assert_string_equal(get(rig, cases[i].target), cases[i].answer);
@@ -212,6 +212,20 @@ TEST(test_debug_pages_are_for_root)
     static const char as_other[] =
         "GET /debug/actors HTTP/1.1\r\nHost: x\r\nAuthorization: else\r\n\r\n";
     assert_non_null(strstr(feed(rig, as_other), "401 Unauthorized"));
+}
+
+/* It may have users that it has not read yet. */
+TEST(test_debug_pages_are_closed_at_the_start)
+{
+    rig_t *rig = *state;
+    rig->texts.debug_text = debug_text_fake;
+    rig->texts.vars_text = vars_text_fake;
+    connect_to(rig, PAGES_ALL);
+    rig->api.is_starting = true;
+    assert_non_null(strstr(get(rig, "/debug/actors"), "503 Service Unavailable"));
+    assert_non_null(strstr(get(rig, "/debug/vars"), "503 Service Unavailable"));
+    rig->api.is_starting = false;
+    assert_non_null(strstr(get(rig, "/debug/vars"), "200 OK"));
 }
 
 /* Of --listen-metrics-urls: nothing for browsers of other origins. */

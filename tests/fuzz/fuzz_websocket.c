@@ -1,0 +1,53 @@
+/* Any bytes as the frames of a WebSocket's client: however they are cut, the same comes out of them. */
+#include <assert.h>
+#include <stdint.h>
+
+#include "actors/http/websocket.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+/* Everything that was said, with a letter for each event but parts of messages. */
+static void read_all(slice_t input, size_t piece, buf_t *said)
+{
+    websocket_reader_t reader = {0};
+    buf_t left = {0};
+    websocket_event_t event = WEBSOCKET_MORE;
+    for (size_t at = 0; at < input.len && event == WEBSOCKET_MORE; at += piece) {
+        buf_append(&left, input.data + at, input.len - at < piece ? input.len - at : piece);
+        slice_t in = buf_slice(&left);
+        slice_t text = {0};
+        while ((event = websocket_read(&reader, &in, &text)) != WEBSOCKET_MORE) {
+            if (event != WEBSOCKET_TEXT) {
+                buf_byte(said, (uint8_t)('0' + event));
+            }
+            if (event == WEBSOCKET_WRONG || event == WEBSOCKET_CLOSE) {
+                break;
+            }
+            if (event != WEBSOCKET_END) {
+                buf_append(said, text.data, text.len);
+            }
+        }
+        if (in.len > 0) {
+            memmove(left.data, in.data, in.len);
+        }
+        left.len = in.len;
+    }
+    websocket_reader_deinit(&reader);
+    buf_deinit(&left);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
+{
+    buf_t whole = {0};
+    buf_t cut = {0};
+    if (len < 2) {
+        return 0;
+    }
+    slice_t input = slice(data + 1, len - 1);
+    read_all(input, input.len, &whole);
+    read_all(input, (size_t)data[0] % 16 + 1, &cut);
+    assert(slice_equal(buf_slice(&whole), buf_slice(&cut)));
+    buf_deinit(&whole);
+    buf_deinit(&cut);
+    return 0;
+}

@@ -1,0 +1,419 @@
+/* The JSON gateway between a connection and the request core, which fake_api.h plays. */
+#include <etcd/rpc.pb-c.h>
+#include <stdio.h>
+
+#include "messages/limits.h"
+#include "tests/support/fake_api.h"
+#include "tests/support/http_routes.h"
+#include "tests/support/test.h"
+
+typedef struct {
+    api_t api;
+    metrics_t metrics;
+    conn_env_t env;
+    pages_t pages;
+    conn_t *conn;
+    buf_t text; /* everything that came */
+} rig_t;
+
+static void no_metrics(void *context, buf_t *out)
+{
+    (void)context;
+    (void)out;
+}
+
+static rig_t *rig_new(const char *cors)
+{
+    rig_t *rig = xcalloc(1, sizeof *rig);
+    http_pages_t texts = {.metrics_text = no_metrics, .access = {.origins = cors}};
+    rig->env = (conn_env_t){.api = &rig->api,
+                            .calls = calls_new(),
+                            .metrics = &rig->metrics,
+                            .max_message_bytes = 10000};
+    rig->api.sink = calls_sink(rig->env.calls);
+    rig->api.hold = true;
+    pages_init(&rig->pages, PAGES_ALL, &rig->env, &texts);
+    rig->conn = http1_conn_new(&rig->env, &rig->pages.site, 1);
+    return rig;
+}
+
+static void rig_destroy(rig_t *rig)
+{
+    rig->conn->ops->destroy(&rig->conn);
+    assert_int_equal(fake_forgotten_calls(&rig->api), 0);
+    assert_int_equal(calls_count(rig->env.calls), 0);
+    fake_clear(&rig->api);
+    calls_destroy(&rig->env.calls);
+    buf_deinit(&rig->text);
+    free(rig);
+}
+
+static void feed(rig_t *rig, const char *text)
+{
+    assert_int_equal(rig->conn->ops->input(rig->conn, slice_str(text), 1), 0);
+}
+
+/* Takes at most so many pieces of what there is to write. */
+static void collect(rig_t *rig, int pieces)
+{
+    const conn_ops_t *ops = rig->conn->ops;
+    slice_t out = ops->output(rig->conn, 1);
+    for (int i = 0; i < pieces && out.len > 0; i++) {
+        buf_append(&rig->text, out.data, out.len);
+        ops->written(rig->conn, out.len);
+        out = ops->output(rig->conn, 1);
+    }
+}
+
+static void ask(rig_t *rig, const char *path, const char *fields, const char *body)
+{
+    char text[2000];
+    snprintf(text, sizeof text, "POST %s HTTP/1.1\r\nHost: h\r\n%sContent-Length: %zu\r\n\r\n%s",
+             path, fields, strlen(body), body);
+    buf_clear(&rig->text);
+    feed(rig, text);
+    collect(rig, 100);
+}
+
+static void assert_said(rig_t *rig, const char *begin, const char *end)
+{
+    collect(rig, 100);
+    slice_t text = buf_slice(&rig->text);
+    slice_t tail = slice_str(end);
+    assert_true(slice_starts_with(text, slice_str(begin)));
+    assert_true(text.len >= tail.len);
+    assert_true(slice_equal(slice_skip(text, text.len - tail.len), tail));
+}
+
+TEST(a_call_is_one_like_any_other)
+{
+    rig_t *rig = rig_new(NULL);
+    ask(rig, "/v3/kv/range",
+        "Authorization: Bearer t.1\r\nGrpc-Metadata-hasleader: true\r\nGrpc-Timeout: 1S\r\n",
+        "{\"key\":\"Zm9v\"}");
+    const fake_call_t *call = &rig->api.calls[0];
+    assert_int_equal(rig->text.len, 0);
+    assert_int_equal(call->info.method, METHOD_RANGE);
+    assert_int_equal(call->info.flags, CALL_REQUIRE_LEADER);
+    assert_int_equal(call->info.deadline_us, 1000001);
+    assert_null(call->info.local);
+    assert_true(slice_equal(call->info.token, slice_str("t.1")));
+    assert_true(call->half_closed);
+    assert_true(slice_equal(bytes_slice(call->last), slice_str("\x0a\x03"
+                                                               "foo")));
+    fake_message(&rig->api, call->id, "\x20\x07", 2);
+    fake_finish(&rig->api, call->id, GRPC_OK, "");
+    assert_said(rig, "HTTP/1.1 200 OK\r\n", "\r\n\r\n{\"count\":\"7\"}");
+    rig_destroy(rig);
+}
+
+TEST(errors_have_a_status)
+{
+    static const struct {
+        grpc_code_t code;
+        const char *status;
+    } cases[] = {
+        {GRPC_INVALID_ARGUMENT, "HTTP/1.1 400 "},  {GRPC_UNAUTHENTICATED, "HTTP/1.1 401 "},
+        {GRPC_PERMISSION_DENIED, "HTTP/1.1 403 "}, {GRPC_NOT_FOUND, "HTTP/1.1 404 "},
+        {GRPC_CANCELLED, "HTTP/1.1 499 "},         {GRPC_UNKNOWN, "HTTP/1.1 500 "},
+        {GRPC_UNAVAILABLE, "HTTP/1.1 503 "},       {GRPC_DEADLINE_EXCEEDED, "HTTP/1.1 504 "}};
+    rig_t *rig = rig_new(NULL);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char end[100];
+        ask(rig, "/v3/kv/put", "", "");
+        fake_finish(&rig->api, rig->api.calls[i].id, cases[i].code, "why\n\"");
+        snprintf(end, sizeof end, "{\"code\":%d,\"message\":\"why\\n\\\"\"}", (int)cases[i].code);
+        assert_said(rig, cases[i].status, end);
+    }
+    rig_destroy(rig);
+}
+
+TEST(a_request_can_be_too_large)
+{
+    rig_t *rig = rig_new(NULL);
+    buf_t body = {0};
+    buf_text(&body,
+             "POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: 14012\r\n\r\n{\"value\":\"");
+    for (int i = 0; i < 14000; i++) {
+        buf_byte(&body, 'A');
+    }
+    buf_text(&body, "\"}");
+    char *text = buf_take_text(&body);
+    feed(rig, text);
+    assert_said(rig, "HTTP/1.1 429 ",
+                "grpc: received message larger than max (10503 vs. 10000)\"}");
+    free(text);
+    assert_int_equal(rig->api.count, 0);
+    rig_destroy(rig);
+}
+
+/* Of a watch, with one event of a long key. */
+static void send_event(rig_t *rig, size_t key_bytes)
+{
+    buf_t kv = {0};
+    buf_t event = {0};
+    buf_t message = {0};
+    char *key = xcalloc(1, key_bytes);
+    buf_field_bytes(&kv, 1, slice(key, key_bytes));
+    buf_field_bytes(&event, 2, buf_slice(&kv));
+    buf_field_bytes(&message, 11, buf_slice(&event));
+    fake_message(&rig->api, rig->api.calls[0].id, message.data, message.len);
+    free(key);
+    buf_deinit(&kv);
+    buf_deinit(&event);
+    buf_deinit(&message);
+}
+
+TEST(a_stream_takes_requests_as_they_come)
+{
+    rig_t *rig = rig_new(NULL);
+    feed(rig, "POST /v3/watch HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n");
+    feed(rig, "17\r\n{\"create_request\":{}} {\r\n");
+    assert_int_equal(rig->api.calls[0].messages, 1);
+    send_event(rig, 3);
+    assert_said(rig, "HTTP/1.1 200 OK\r\n",
+                "{\"result\":{\"events\":[{\"kv\":{\"key\":\"AAAA\"}}]}}\n\r\n");
+    feed(rig, "16\r\n\"progress_request\":{}}\r\n");
+    assert_int_equal(rig->api.calls[0].messages, 2);
+    assert_false(rig->api.calls[0].half_closed);
+    feed(rig, "0\r\n\r\n");
+    assert_true(rig->api.calls[0].half_closed);
+    fake_finish(&rig->api, rig->api.calls[0].id, GRPC_UNAVAILABLE, "gone");
+    assert_said(rig, "HTTP/1.1 200 OK\r\n",
+                "{\"error\":{\"code\":14,\"message\":\"gone\"}}\n\r\n0\r\n\r\n");
+    rig_destroy(rig);
+}
+
+/* etcd3gw reads chunks, not lines. */
+TEST(each_message_is_a_chunk)
+{
+    rig_t *rig = rig_new(NULL);
+    ask(rig, "/v3/watch", "", "{\"create_request\":{}}");
+    send_event(rig, 3);
+    send_event(rig, 3);
+    assert_said(rig, "HTTP/1.1 200 OK\r\n",
+                "\r\n\r\n2e\r\n{\"result\":{\"events\":[{\"kv\":{\"key\":\"AAAA\"}}]}}\n\r\n"
+                "2e\r\n{\"result\":{\"events\":[{\"kv\":{\"key\":\"AAAA\"}}]}}\n\r\n");
+    rig_destroy(rig);
+}
+
+/* The core goes on with a stream when its client has taken what there was. */
+TEST(a_slow_client_holds_its_stream_back)
+{
+    rig_t *rig = rig_new(NULL);
+    ask(rig, "/v3/watch", "", "{\"create_request\":{}}");
+    send_event(rig, LIMIT_HTTP_UNSENT_BYTES);
+    collect(rig, 0);
+    assert_int_equal(rig->api.calls[0].sent_bytes, 0);
+    collect(rig, 100);
+    assert_true(rig->api.calls[0].sent_bytes > LIMIT_HTTP_UNSENT_BYTES);
+    rig_destroy(rig);
+    /* and whoever goes has cancelled: rig_destroy has looked */
+}
+
+/* An answer may be as large as the store: as JSON there is never more of it than the client is about to read. */
+TEST(a_large_answer_is_written_as_its_client_reads)
+{
+    enum { KEYS = 1000, KEY_BYTES = 999 };
+    rig_t *rig = rig_new(NULL);
+    buf_t answer = {0};
+    for (int i = 0; i < KEYS; i++) {
+        buf_field_header(&answer, 2, KEY_BYTES + 3); /* kvs */
+        buf_field_header(&answer, 1, KEY_BYTES);     /* key */
+        memset(buf_reserve(&answer, KEY_BYTES), 'k', KEY_BYTES);
+        buf_advance(&answer, KEY_BYTES);
+    }
+    ask(rig, "/v3/kv/range", "", "{}");
+    fake_message(&rig->api, rig->api.calls[0].id, answer.data, answer.len);
+    fake_finish(&rig->api, rig->api.calls[0].id, GRPC_OK, "");
+    size_t pieces = 0;
+    const conn_ops_t *ops = rig->conn->ops;
+    for (slice_t out; (out = ops->output(rig->conn, 1)).len > 0; pieces++) {
+        assert_true(out.len < LIMIT_HTTP_UNSENT_BYTES + 2 * KEY_BYTES);
+        buf_append(&rig->text, out.data, out.len);
+        ops->written(rig->conn, out.len);
+    }
+    assert_true(pieces > KEYS * KEY_BYTES / LIMIT_HTTP_UNSENT_BYTES);
+    assert_true(rig->text.len > KEYS * KEY_BYTES / 3 * 4);
+    assert_said(rig, "HTTP/1.1 200 OK\r\n", "a2tr\"}]}\r\n0\r\n\r\n");
+    ask(rig, "/v3/kv/range", "", "{}"); /* the connection goes on */
+    fake_finish(&rig->api, rig->api.calls[1].id, GRPC_UNKNOWN, "");
+    assert_said(rig, "HTTP/1.1 500 ", "}");
+    buf_deinit(&answer);
+    rig_destroy(rig);
+}
+
+/* It has an answer that is not written yet. */
+TEST(who_goes_within_a_large_answer_leaves_nothing)
+{
+    rig_t *rig = rig_new(NULL);
+    buf_t answer = {0};
+    for (int i = 0; i < LIMIT_HTTP_UNSENT_BYTES; i++) {
+        buf_field_bytes(&answer, 2, slice("", 0));
+    }
+    ask(rig, "/v3/kv/range", "", "{}");
+    fake_message(&rig->api, rig->api.calls[0].id, answer.data, answer.len);
+    fake_finish(&rig->api, rig->api.calls[0].id, GRPC_OK, "");
+    collect(rig, 1);
+    assert_true(rig->text.len > 0);
+    buf_deinit(&answer);
+    rig_destroy(rig);
+}
+
+TEST(requests_that_make_no_sense_end_a_stream)
+{
+    rig_t *rig = rig_new(NULL);
+    ask(rig, "/v3/watch", "", "{\"create_request\":{}} {\"create_request\":7}");
+    assert_said(rig, "HTTP/1.1 400 ", "unexpected token 7\"}}\n");
+    assert_true(rig->api.calls[0].cancelled);
+    rig_destroy(rig);
+}
+
+/* Its request is not whole, which is said; the call's answer is under way at this moment. */
+TEST(a_client_may_go_before_a_stream_has_begun)
+{
+    rig_t *rig = rig_new(NULL);
+    feed(rig, "POST /v3/watch HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n");
+    feed(rig, "15\r\n{\"create_request\":{}}\r\n");
+    assert_int_equal(rig->api.calls[0].messages, 1);
+    rig->conn->ops->end_input(rig->conn);
+    assert_true(rig->api.calls[0].cancelled);
+    send_event(rig, 3);
+    assert_said(rig, "HTTP/1.1 400 ", "400 Bad Request\n");
+    rig_destroy(rig);
+}
+
+TEST(who_has_gone_is_not_waited_for)
+{
+    static const char *const paths[] = {"/v3/watch", "/v3/lock/lock", "/v3/election/campaign"};
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        rig_t *rig = rig_new(NULL);
+        ask(rig, paths[i], "", "{}");
+        rig->conn->ops->end_input(rig->conn);
+        collect(rig, 100);
+        assert_true(rig->api.calls[0].cancelled);
+        assert_true(rig->conn->ops->finished(rig->conn));
+        rig_destroy(rig);
+    }
+    rig_t *rig = rig_new(NULL);
+    ask(rig, "/v3/kv/range", "", "{}");
+    rig->conn->ops->end_input(rig->conn);
+    collect(rig, 100);
+    fake_message(&rig->api, rig->api.calls[0].id, "\x20\x07", 2);
+    fake_finish(&rig->api, rig->api.calls[0].id, GRPC_OK, "");
+    assert_said(rig, "HTTP/1.1 200 OK\r\n", "{\"count\":\"7\"}"); /* it may still read */
+    rig_destroy(rig);
+}
+
+/* jansson takes a zero byte for the end of the text. */
+TEST(a_zero_byte_is_refused_at_once)
+{
+    static const char text[] =
+        "POST /v3/watch HTTP/1.1\r\nHost: h\r\nContent-Length: 99\r\n\r\n{\"a\":\0}";
+    rig_t *rig = rig_new(NULL);
+    assert_int_equal(rig->conn->ops->input(rig->conn, slice(text, sizeof text - 1), 1), 0);
+    assert_said(rig, "HTTP/1.1 400 ", "unexpected EOF\"}}\n");
+    rig_destroy(rig);
+}
+
+#define SOCKET                                                                                     \
+    "Host: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"        \
+    "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
+
+/* A message of a client, with a mask of nothing. */
+static void say(rig_t *rig, const char *text)
+{
+    buf_t frame = {0};
+    buf_byte(&frame, 0x81);
+    buf_byte(&frame, (uint8_t)(0x80 | strlen(text)));
+    buf_append(&frame, "\0\0\0\0", 4);
+    buf_text(&frame, text);
+    assert_int_equal(rig->conn->ops->input(rig->conn, buf_slice(&frame), 1), 0);
+    buf_deinit(&frame);
+}
+
+TEST(a_websocket_is_a_stream_of_messages)
+{
+    rig_t *rig = rig_new(NULL);
+    feed(rig, "GET /v3/watch HTTP/1.1\r\nSec-WebSocket-Protocol: Bearer, t.1\r\n" SOCKET "\r\n");
+    assert_said(rig, "HTTP/1.1 101 ", "Protocol: Bearer\r\n\r\n");
+    say(rig, "{\"create_request\":{}}");
+    say(rig, "{\"progress_request\":{}}");
+    const fake_call_t *call = &rig->api.calls[0];
+    assert_int_equal(call->messages, 2);
+    assert_true(slice_equal(call->info.token, slice_str("t.1")));
+    send_event(rig, 3);
+    assert_said(rig, "HTTP/1.1 101 ",
+                "\x81\x2d{\"result\":{\"events\":[{\"kv\":{\"key\":\"AAAA\"}}]}}");
+    assert_int_equal(rig->conn->ops->deadline(rig->conn), DEADLINE_NONE);
+    rig->conn->ops->end_input(rig->conn);
+    collect(rig, 100);
+    assert_true(call->cancelled);
+    assert_true(rig->conn->ops->finished(rig->conn));
+    rig_destroy(rig);
+}
+
+TEST(a_websocket_is_closed_by_either_side)
+{
+    rig_t *rig = rig_new(NULL);
+    feed(rig, "GET /v3/watch HTTP/1.1\r\n" SOCKET "\r\n");
+    say(rig, "{\"create_request\":{}}");
+    assert_int_equal(rig->conn->ops->input(rig->conn, slice("\x88\x80\0\0\0\0", 6), 1), 0);
+    collect(rig, 100);
+    assert_memory_equal(rig->text.data + rig->text.len - 2, "\x88\0", 2);
+    assert_true(rig->api.calls[0].cancelled);
+    assert_true(rig->conn->ops->finished(rig->conn));
+    rig_destroy(rig);
+
+    rig = rig_new(NULL);
+    feed(rig, "GET /v3/kv/range HTTP/1.1\r\n" SOCKET "\r\n");
+    say(rig, "{\"key\":");
+    assert_int_equal(rig->api.count, 0);
+    say(rig, "\"Zm9v\"}");
+    fake_message(&rig->api, rig->api.calls[0].id, "\x20\x07", 2);
+    fake_finish(&rig->api, rig->api.calls[0].id, GRPC_OK, "");
+    collect(rig, 100);
+    static const char end[] = "\x81\x0d{\"count\":\"7\"}\x88";
+    assert_memory_equal(rig->text.data + rig->text.len - sizeof end, end, sizeof end);
+    rig_destroy(rig);
+}
+
+/* What a page may not do with a POST, it may not do with a WebSocket, which is a GET. */
+TEST(websockets_open_nothing_that_is_closed)
+{
+    static const char *const requests[][2] = {
+        {"GET /v3/watch HTTP/1.1\r\nOrigin: http://other.example\r\n" SOCKET "\r\n",
+         "HTTP/1.1 403 "},
+        {"GET /v3/kv/put HTTP/1.1\r\nOrigin: http://h\r\n" SOCKET "\r\n", "HTTP/1.1 403 "},
+        {"GET /version HTTP/1.1\r\n" SOCKET "\r\n", "HTTP/1.1 200 "},
+        {"GET /v3/watch HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+         "HTTP/1.1 400 "}};
+    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+        rig_t *rig = rig_new(NULL);
+        rig->pages.texts.console = CONSOLE_READ;
+        feed(rig, requests[i][0]);
+        assert_said(rig, requests[i][1], "");
+        rig_destroy(rig);
+    }
+}
+
+/* A browser adds certificates by itself, whoever has made the page. */
+TEST(certificates_count_only_for_our_own_pages)
+{
+    bytes_t *name = bytes_new("ada", 3);
+    rig_t *rig = rig_new("*");
+    rig->conn->common_name = name;
+    ask(rig, "/v3/kv/put", "Origin: https://other.example\r\n", "{}");
+    assert_null(rig->api.calls[0].info.common_name);
+    fake_finish(&rig->api, rig->api.calls[0].id, GRPC_UNKNOWN, "");
+    collect(rig, 100);
+    ask(rig, "/v3/kv/put", "", "{}");
+    assert_ptr_equal(rig->api.calls[1].info.common_name, name);
+    rig_destroy(rig);
+    rig = rig_new(NULL);
+    ask(rig, "/v3/kv/put", "Origin: https://other.example\r\n", "{}");
+    assert_int_equal(rig->api.count, 0);
+    assert_said(rig, "HTTP/1.1 403 ", "\n");
+    rig_destroy(rig);
+    bytes_unref(&name);
+}
