@@ -1,0 +1,12 @@
+# The console's files become part of the program: each compressed, with its type and a tag for its contents.
+file(GLOB site CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/site/*)
+set(jsdiff /usr/share/nodejs/diff/lib/index.mjs) # Debian's node-diff
+set(files ${CMAKE_CURRENT_BINARY_DIR}/files.c)
+add_custom_command(
+    OUTPUT ${files}
+    COMMAND ${CMAKE_COMMAND} -DSITE=${CMAKE_CURRENT_SOURCE_DIR}/site -DJSDIFF=${jsdiff} -DOUT=${files}
+        -P ${CMAKE_CURRENT_SOURCE_DIR}/embed.cmake
+    DEPENDS ${site} ${jsdiff} ${CMAKE_CURRENT_SOURCE_DIR}/embed.cmake
+    VERBATIM)
+add_library(console STATIC ${files})
+target_link_libraries(console PUBLIC quoral_flags)

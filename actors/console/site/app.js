@@ -1,0 +1,204 @@
+/* app: which page is shown, its head, and the log-in. A page is an object:
+ *
+ *   id             in the address (#/id/…) and in texts.js
+ *   every          milliseconds between two refresh(); 0 = it has none
+ *   isOffered()    optional: may this person see it?
+ *   enter(path), leave()   optional; path: the rest of the address
+ *   view(redraw)   what h() describes */
+
+import {isSlow, link} from './api.js';
+import * as access from './access.js';
+import * as cluster from './cluster.js';
+import {keepFocus} from './focus.js';
+import * as keys from './keys.js';
+import * as live from './live.js';
+import * as services from './services.js';
+import {overview, refresh, verdict} from './overview.js';
+import * as session from './session.js';
+import {language, setLanguage, t} from './texts.js';
+import {button, clock, failure, mark, notice, said, waiting} from './ui.js';
+import {draw, h} from './view.js';
+
+const pages = [cluster, keys, live, services, access].map((module) => module.page);
+const STATE_MS = 5000; /* how often the head looks at the cluster when the page does not */
+const HIDDEN_MS = 60000; /* a page that nobody looks at only stays logged in */
+const {may} = session;
+
+const state = {page: null, error: null, timer: 0, form: {name: '', password: '', error: null, isBusy: false}};
+
+let isDue = false;
+function redraw() {
+    if (!isDue) {
+        isDue = true;
+        requestAnimationFrame(() => {
+            isDue = false;
+            document.documentElement.lang = language();
+            document.title = t(state.page ? state.page.id : 'cluster') + ' – Quoral';
+            draw(document.getElementById('app'), view());
+            keepFocus();
+        });
+    }
+}
+
+/* ---- the way ---- */
+
+function isLockedOut() {
+    return may.users && !may.user;
+}
+
+function go() {
+    const [, id, rest] = location.hash.match(/^#\/([a-z]*)\/?(.*)$/s) || [];
+    const next = pages.find((page) => page.id === id) || pages[0];
+    const path = location.hash.length > 3 + next.id.length ? rest : '';
+    const isSame = next === state.page;
+    if (!isSame && state.page) {
+        state.page.leave?.();
+    }
+    state.page = next;
+    if (may.known && !isLockedOut()) {
+        next.enter?.(path, redraw);
+        if (!isSame) {
+            scrollTo(0, 0);
+            tick();
+        }
+    }
+    redraw();
+}
+
+/* One round at a time: a slow member is not asked again before it has answered. */
+async function tick() {
+    clearTimeout(state.timer);
+    const page = state.page;
+    const isFirst = !may.known;
+    if (isFirst) {
+        await session.refresh().then(go, (error) => {
+            state.error = error;
+        });
+    } else if (document.hidden) {
+        await session.stay();
+    } else if (!isLockedOut()) {
+        await Promise.all([page.refresh?.(redraw), page.id === 'cluster' ? null : refresh()]);
+    }
+    redraw();
+    if (page === state.page) {
+        clearTimeout(state.timer);
+        state.timer = setTimeout(tick, !may.known ? 1000 : isFirst ? 0 : document.hidden ? HIDDEN_MS
+            : page.every || STATE_MS);
+    }
+}
+
+/* ---- logging in ---- */
+
+async function logIn(event) {
+    event.preventDefault();
+    const form = state.form;
+    Object.assign(form, {isBusy: true, error: null});
+    redraw();
+    try {
+        await session.logIn(form.name, form.password);
+        may.ended = false;
+        state.page = null;
+        go();
+    } catch (error) {
+        form.error = error;
+    }
+    Object.assign(form, {isBusy: false, password: ''});
+    redraw();
+}
+
+async function logOut() {
+    state.page?.leave?.();
+    await session.logOut().catch(() => {});
+    state.page = null;
+    go();
+}
+
+function logInForm() {
+    const form = state.form;
+    const field = (id, more) => h('label', null, t(id), h('input', {...more, value: form[id], oninput: (event) => {
+        form[id] = event.currentTarget.value;
+    }}));
+    return h('form', {class: 'login', onsubmit: logIn}, h('h1', null, t('log-in')),
+        may.ended ? h('p', {role: 'status'}, t('log-in-ended')) : '',
+        field('name', {name: 'username', autocomplete: 'username', spellcheck: 'false', autocapitalize: 'off',
+            required: true, onmount: (node) => node.focus()}),
+        field('password', {name: 'password', type: 'password', autocomplete: 'current-password'}),
+        form.error ? failure(form.error) : '',
+        h('button', {type: 'submit', class: 'main', disabled: form.isBusy}, t('log-in')));
+}
+
+/* ---- the head ---- */
+
+function clusterState() {
+    if (link.lostSince) {
+        return mark('bad', t('no-answer-since', clock(link.lostSince)));
+    }
+    if (!overview.members || isSlow()) {
+        return isSlow() ? mark('half', t('slow')) : '';
+    }
+    const now = verdict();
+    return h('a', {href: '#/cluster'}, mark(now.kind, now.title));
+}
+
+function skipLink() {
+    return h('a', {class: 'skip', href: '#main', onclick: (event) => {
+        event.preventDefault(); /* the address says which page it is */
+        document.getElementById('main').focus();
+    }}, t('skip'));
+}
+
+function person() {
+    const [other, itsName] = language() === 'zh' ? ['en', 'English'] : ['zh', '中文'];
+    const isReadOnly = may.known && may.mode !== 'write' && !may.users;
+    const change = () => {
+        setLanguage(other);
+        redraw();
+    };
+    return h('div', {class: 'person'},
+        isReadOnly ? h('span', {class: 'mode', title: t('read-only-why')}, t('read-only')) : '',
+        may.user ? h('span', null, said(may.user)) : '',
+        may.user && may.byCookie ? button(t('log-out'), logOut) : '',
+        button(itsName, change, {lang: other}));
+}
+
+function head() {
+    const link = (page) => h('a', {href: '#/' + page.id, 'aria-current': page === state.page ? 'page' : null},
+        t(page.id));
+    return h('header', {class: 'top'}, skipLink(), h('a', {class: 'brand', href: '#/cluster'}, 'Quoral'),
+        h('div', {class: 'health', role: 'status'}, isLockedOut() ? '' : clusterState()), person(),
+        isLockedOut() ? '' : h('nav', {class: 'pages', 'aria-label': t('pages')},
+            pages.filter((page) => !page.isOffered || page.isOffered()).map(link)));
+}
+
+/* The member that this page came from is gone, or alone; others have the same console. */
+function lost() {
+    if (!link.lostSince) {
+        return link.hasLeader || state.page.id === 'cluster' ? '' : notice('lost', t('no-leader'), t('old-says'));
+    }
+    const others = (overview.members || []).filter((each) => each.id !== overview.asked && !each.missing);
+    return notice('lost', t('lost'), t('lost-says'),
+        others.length ? h('p', null, t('others'), ' ', cluster.consoles(others)) : '');
+}
+
+function body() {
+    const {page} = state;
+    if (!may.known) {
+        return state.error ? failure(state.error) : waiting();
+    }
+    if (isLockedOut()) {
+        return logInForm();
+    }
+    return [lost(),
+        h('div', {class: 'page ' + page.id + (link.lostSince ? ' stale' : ''), key: page.id}, page.view(redraw))];
+}
+
+function view() {
+    return [head(), h('main', {id: 'main', tabIndex: -1}, body())];
+}
+
+link.tell = redraw;
+session.watchEnd(redraw);
+addEventListener('hashchange', go);
+document.addEventListener('visibilitychange', () => document.hidden || tick());
+go();
+tick();

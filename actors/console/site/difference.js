@@ -1,0 +1,75 @@
+/* difference: what makes one value another. The comparison is jsdiff's, which comes from Debian's node-diff. */
+
+import {hex, toText} from './bytes.js';
+import {indented, isJson} from './json.js';
+import {t} from './texts.js';
+import {textLines} from './ui.js';
+import {h} from './view.js';
+
+const CONTEXT_LINES = 2;
+const COMPARED_BYTES = 256 * 1024;
+const COMPARED_LINES = 20; /* word by word */
+
+let jsdiff = null;
+
+/** Before the first difference(); most visits need none. */
+export async function prepare() {
+    // @ts-ignore: embed.cmake brings it
+    jsdiff = jsdiff || await import('./diff.js');
+}
+
+/* JSON with an entry a line, other text as it is, and what is no text as bytes in hexadecimal. */
+function comparable(...values) {
+    const texts = values.map(toText);
+    if (texts.includes(null)) {
+        return values.map((bytes) => hex(bytes).replace(/(.{48})/g, '$1\n'));
+    }
+    return texts.every((text) => text === '' || isJson(text)) ? texts.map(indented) : texts;
+}
+
+const withoutEnd = (lines) => lines.replace(/\n$/, '');
+
+/* Lines that stay, far from those that change, are left out. */
+function folded(text, isFirst, isLast) {
+    const all = withoutEnd(text).split('\n');
+    const after = isFirst ? 0 : CONTEXT_LINES;
+    const before = isLast ? 0 : CONTEXT_LINES;
+    return all.length <= before + after + 1 ? all.join('\n')
+        : [...all.slice(0, after), '⋯', ...all.slice(all.length - before)].join('\n');
+}
+
+/* As many lines as before: each beside what it was, with its words. */
+function changed(before, after) {
+    const pairs = withoutEnd(before).split('\n').map((line, i) =>
+        jsdiff.diffWordsWithSpace(line, withoutEnd(after).split('\n')[i]));
+    const show = (part) => (part.added || part.removed ? h('mark', null, textLines(part.value))
+        : textLines(part.value));
+    const side = (other) => pairs.map((parts, i) => [i ? '\n' : '', parts.filter((part) => !part[other]).map(show)]);
+    return [h('del', null, side('added')), h('ins', null, side('removed'))];
+}
+
+/* Does one part take the place of the other, line by line? */
+function replaces(next, part) {
+    return Boolean(part && next && part.removed && next.added && part.count === next.count
+        && part.count <= COMPARED_LINES);
+}
+
+export function difference(before, after) {
+    if (before === after) {
+        return h('p', {class: 'hint'}, t('same-value'));
+    }
+    if (before.length + after.length > COMPARED_BYTES) {
+        return h('p', {class: 'hint'}, t('too-long'));
+    }
+    const parts = jsdiff.diffLines(...comparable(before, after));
+    return h('pre', {class: 'diff', tabIndex: 0}, parts.map((part, i) => {
+        if (replaces(parts[i + 1], part)) {
+            return changed(part.value, parts[i + 1].value);
+        }
+        if (replaces(part, parts[i - 1])) {
+            return ''; /* it has been shown */
+        }
+        return part.added || part.removed ? h(part.added ? 'ins' : 'del', null, textLines(withoutEnd(part.value)))
+            : h('span', null, textLines(folded(part.value, i === 0, i === parts.length - 1)));
+    }));
+}

@@ -1,0 +1,189 @@
+/* history: what a key, or all keys below a folder, have gone through, and the way back. */
+
+import {get, history, isPassing, put, remove, undoRevision} from './api.js';
+import {plain} from './bytes.js';
+import {difference, prepare} from './difference.js';
+import {contains} from './follow.js';
+import {mayChange} from './session.js';
+import {t} from './texts.js';
+import {button, choice, failure, keyLink, mark, moment, notice, number, said, waiting} from './ui.js';
+import {h} from './view.js';
+
+const HOUR_MS = 3600e3;
+const SPANS = {hour: HOUR_MS, day: 24 * HOUR_MS, all: 0};
+const ROWS_AT_ONCE = 30;
+
+const state = {
+    key: null, isFolder: false, span: 'hour',
+    found: null, error: null, stop: null,
+    shown: ROWS_AT_ONCE,
+    filter: '',
+    isBusy: false, failed: null, /* the last change */
+    redraw: () => {},
+    restored: () => {},
+};
+
+/** restored: called when it has changed something itself. */
+export function open(key, isFolder, redraw, restored) {
+    Object.assign(state, {key, isFolder, span: isFolder ? 'hour' : 'all', filter: '', redraw, restored});
+    reload();
+}
+
+export function close() {
+    state.stop?.abort();
+    state.key = null;
+}
+
+/* The value before counts as well: who looks for what is gone finds who has taken it. */
+function fits(change) {
+    const value = change.row.value + (change.before ? ' ' + change.before.value : '');
+    return contains({...change, value}, state.filter);
+}
+
+export function retry() {
+    if (state.key !== null && isPassing(state.error)) {
+        reload();
+    }
+}
+
+export async function reload() {
+    state.stop?.abort();
+    const stop = new AbortController();
+    Object.assign(state, {stop, found: null, error: null, failed: null, shown: ROWS_AT_ONCE});
+    const span = SPANS[state.span];
+    try {
+        await prepare();
+        const since = span ? Date.now() - span : 1;
+        const found = await history(state.key, !state.isFolder, since, state.filter ? fits : null, stop.signal);
+        state.found = stop.signal.aborted ? state.found : found;
+    } catch (error) {
+        state.error = stop.signal.aborted ? state.error : error;
+    }
+    state.redraw();
+}
+
+/* ---- the way back ---- */
+
+/* change: returns what somebody else has written meanwhile, if so; then nothing has happened. */
+async function act(change) {
+    Object.assign(state, {isBusy: true, failed: null});
+    state.redraw();
+    try {
+        if (await change()) {
+            state.failed = {code: 9, message: t('changed-meanwhile')};
+        } else {
+            state.restored();
+            await reload();
+        }
+    } catch (error) {
+        state.failed = error;
+    }
+    state.isBusy = false;
+    state.redraw();
+}
+
+/* A key gets this value; null: it is removed. */
+const restore = (key, row) => () => act(async () => {
+    const {row: current} = await get(key);
+    return row ? put(key, row.value, current) : current && remove(key, current);
+});
+
+const isNew = (change) => !change.isDelete && change.row.version === 1;
+
+function ways(change, isNewest) {
+    if (!mayChange(change.key)) {
+        return '';
+    }
+    const disabled = state.isBusy;
+    const which = ': ' + plain(change.key) + ', ' + t('rev', number(change.revision));
+    if (isNewest) {
+        const title = t(change.before ? 'undo-says' : 'undo-new');
+        return change.before || isNew(change) ? button(t('undo'), restore(change.key, change.before),
+            {disabled, title, 'aria-label': t('undo') + which}) : '';
+    }
+    return change.isDelete ? '' : button(t('put-back'), restore(change.key, change.row),
+        {disabled, title: t('put-back-says'), 'aria-label': t('put-back') + which});
+}
+
+/* ---- the list ---- */
+
+function entry(change, isNewest) {
+    const kind = change.isDelete ? mark('bad', t('removal-' + change.removal) || t('deleted'))
+        : isNew(change) ? mark('good', t('created')) : mark('half', t('changed'));
+    const isUnknown = !change.before && !isNew(change);
+    const [before, after] = [change.before ? change.before.value : '', change.isDelete ? '' : change.row.value];
+    const isEmpty = !before && !after && (isNew(change) || change.isDelete);
+    return h('li', {key: change.revision + '.' + change.sub},
+        h('header', null, moment(change.time), kind,
+            change.user || change.address ? h('span', {class: 'who'}, said(change.user || change.address)) : '',
+            state.isFolder ? keyLink(change.key) : '', h('small', null, t('rev', number(change.revision))),
+            h('span', {class: 'buttons'}, ways(change, isNewest))),
+        isUnknown ? h('p', {class: 'hint'}, t('compacted'))
+            : isEmpty ? h('p', {class: 'hint'}, t('empty-value')) : difference(before, after));
+}
+
+/* One revision that has changed several keys is undone as a whole, too. */
+function together(changes) {
+    const {revision} = changes[0];
+    const undo = () => act(() => undoRevision(state.key, revision));
+    return h('li', {class: 'together', key: revision}, h('header', null,
+        h('b', null, t('together', changes.length, number(revision))),
+        changes.every((each) => mayChange(each.key))
+            ? h('span', {class: 'buttons'}, button(t('undo-all'), undo, {disabled: state.isBusy})) : ''));
+}
+
+function list() {
+    const shown = state.found.changes.slice(0, state.shown);
+    const known = new Set();
+    const revisions = new Map();
+    for (const change of state.found.changes) {
+        revisions.set(change.revision, [...(revisions.get(change.revision) || []), change]);
+    }
+    return h('ol', null, shown.map((change) => {
+        const same = revisions.get(change.revision);
+        const isNewest = !known.has(change.key);
+        known.add(change.key);
+        return [same.length > 1 && same[0] === change ? together(same) : '', entry(change, isNewest)];
+    }));
+}
+
+function rest() {
+    const {changes, isCut} = state.found;
+    const more = () => {
+        state.shown += ROWS_AT_ONCE;
+        state.redraw();
+    };
+    return changes.length > state.shown ? button(t('more'), more)
+        : isCut ? h('p', {class: 'hint'}, t('skipped')) : '';
+}
+
+function body() {
+    if (state.error) {
+        return failure(state.error);
+    }
+    if (!state.found) {
+        return waiting();
+    }
+    return [state.failed ? failure(state.failed) : '',
+        state.found.changes.length ? [list(), rest()] : notice('empty', t('nothing-changed'))];
+}
+
+export function view() {
+    const spans = Object.keys(SPANS).map((id) => [id, t('span-' + id)]);
+    const choose = (id) => {
+        state.span = id;
+        reload();
+        state.redraw();
+    };
+    const filter = (event) => {
+        state.filter = event.currentTarget.value;
+        reload();
+        state.redraw();
+    };
+    return h('section', {class: 'history'},
+        h('header', {class: 'bar'}, h('h2', null, t(state.isFolder ? 'changes-below' : 'history')),
+            h('input', {type: 'search', value: state.filter, onchange: filter, placeholder: t('filter'),
+                'aria-label': t('filter'), spellcheck: 'false', autocapitalize: 'off', autocomplete: 'off'}),
+            choice(t('how-far'), spans, state.span, choose)),
+        body());
+}

@@ -1,0 +1,203 @@
+/* key: one key with its value, or one folder; and below it what it has gone through. */
+
+import {get, isPassing, remove} from './api.js';
+import {dump, toPath, toText} from './bytes.js';
+import * as editor from './editor.js';
+import * as past from './history.js';
+import {indented, isJson} from './json.js';
+import {mayChange} from './session.js';
+import {t} from './texts.js';
+import {button, choice, cut, facts, failure, lines, name, notice, number, size, textLines, waiting} from './ui.js';
+import {h} from './view.js';
+
+const SHOWN_BYTES = 64 * 1024;
+
+const state = {
+    key: null, isFolder: false,
+    row: null, isLoading: false, error: null,
+    shows: '',      /* text, json, bytes */
+    showsAll: false,
+    edit: null,     /* of editor.js */
+    asks: false,    /* whether to delete it */
+    done: '',
+    redraw: () => {},
+    changed: () => {}, /* for the tree */
+};
+
+/** key: null = none. changed: called when keys have come or gone. */
+export function open(key, redraw, changed) {
+    if (key === state.key && !state.error) {
+        return;
+    }
+    Object.assign(state, {key, isFolder: key !== null && key.endsWith('/'), row: null, error: null, shows: '',
+        showsAll: false, edit: null, asks: false, done: '', redraw, changed});
+    if (key !== null) {
+        load();
+        past.open(key, state.isFolder, redraw, load);
+    }
+}
+
+/** What did not come is read again. */
+export function retry() {
+    if (state.key !== null && isPassing(state.error)) {
+        load();
+    }
+    past.retry();
+}
+
+export function close() {
+    state.key = null;
+    past.close();
+}
+
+async function load() {
+    const {key} = state;
+    state.isLoading = true;
+    try {
+        const {row} = await get(key);
+        if (key === state.key) {
+            Object.assign(state, {row, error: null, shows: state.shows || bestView(row)});
+        }
+    } catch (error) {
+        state.error = error;
+    }
+    state.isLoading = false;
+    state.redraw();
+}
+
+function reload(done) {
+    Object.assign(state, {edit: null, asks: false, done});
+    load();
+    past.reload();
+}
+
+/* ---- how a value looks ---- */
+
+function isJsonValue(value) {
+    const text = value.length > SHOWN_BYTES ? null : toText(value);
+    return text !== null && isJson(text);
+}
+
+function bestView(row) {
+    return !row ? '' : isJsonValue(row.value) ? 'json'
+        : toText(cut(row.value, SHOWN_BYTES)) === null ? 'bytes' : 'text';
+}
+
+function dumped(bytes) {
+    return h('pre', {class: 'hex', tabIndex: 0}, dump(bytes).map(([at, codes, text]) =>
+        h('span', null, h('i', null, at), '  ' + codes.padEnd(49) + ' ' + text + '\n')));
+}
+
+function value({value: all}) {
+    const bytes = state.showsAll ? all : cut(all, SHOWN_BYTES);
+    const rest = all.length - bytes.length;
+    const showAll = () => {
+        state.showsAll = true;
+        state.redraw();
+    };
+    if (all === '') {
+        return h('p', {class: 'hint'}, t('empty-value'));
+    }
+    const isJsonShown = state.shows === 'json' && isJsonValue(all);
+    return [state.shows === 'bytes' ? dumped(bytes)
+        : h('pre', {class: 'text', tabIndex: 0}, isJsonShown ? textLines(indented(toText(all))) : lines(bytes)),
+    rest ? button(t('show-rest', size(rest)), showAll) : ''];
+}
+
+/* ---- changing it ---- */
+
+function edit() {
+    const {key, row, redraw} = state;
+    if (!row) {
+        return; /* another key has just been chosen */
+    }
+    state.edit = editor.newEditor({key, row, redraw, ondone: () => reload(t('saved')), oncancel: () => reload('')});
+    state.redraw();
+}
+
+/** A new key, whose name begins with this. */
+export function create(prefix, redraw) {
+    const end = () => {
+        state.edit = null;
+        redraw();
+    };
+    state.edit = editor.newEditor({key: null, row: null, prefix, redraw, oncancel: end, ondone: (key) => {
+        end();
+        state.changed();
+        location.hash = '#/keys/' + toPath(key);
+    }});
+    redraw();
+}
+
+export function isNew() {
+    return Boolean(state.edit) && state.edit.key === null;
+}
+
+async function erase() {
+    if (!state.row) {
+        return;
+    }
+    try {
+        const other = await remove(state.key, state.row);
+        reload(t(other ? 'changed-meanwhile' : 'deleted'));
+        state.changed();
+    } catch (error) {
+        state.error = error;
+        state.redraw();
+    }
+}
+
+function actions() {
+    const ask = (asks) => () => {
+        state.asks = asks;
+        state.redraw();
+    };
+    if (!mayChange(state.key)) {
+        return '';
+    }
+    return state.asks
+        ? h('div', {class: 'buttons ask', role: 'alertdialog', 'aria-label': t('delete-sure')},
+            h('span', null, t('delete-sure')),
+            button(t('delete'), erase, {class: 'danger', onmount: (node) => node.focus()}),
+            button(t('cancel'), ask(false)))
+        : h('div', {class: 'buttons'}, button(t('edit'), edit), button(t('delete'), ask(true)));
+}
+
+/* ---- the right side of the page ---- */
+
+function factsOf(row) {
+    const lease = BigInt.asUintN(64, BigInt(row.lease)).toString(16);
+    return facts([[t('revision'), number(row.revision)], [t('version'), number(row.version)],
+        [t('size'), size(row.value.length)],
+        ...(row.lease === '0' ? [] : [[t('lease'), h('a', {href: '#/access'}, lease)]])]);
+}
+
+function body() {
+    const {row} = state;
+    if (state.error) {
+        return failure(state.error);
+    }
+    if (!row) {
+        return state.isLoading ? waiting() : state.isFolder ? ''
+            : notice('empty', t('no-such-key'), t('see-history'));
+    }
+    if (state.edit) {
+        return [factsOf(row), editor.view(state.edit)];
+    }
+    const views = [['text', t('text')], ['json', 'JSON'], ['bytes', t('bytes')]]
+        .filter(([id]) => id !== 'json' || isJsonValue(row.value));
+    const show = (id) => {
+        state.shows = id;
+        state.redraw();
+    };
+    const bar = h('div', {class: 'bar'}, choice(t('show-as'), views, state.shows, show), actions());
+    return [factsOf(row), bar, value(row)];
+}
+
+export function view() {
+    if (isNew()) {
+        return [h('h1', null, t('new-key')), editor.view(state.edit)];
+    }
+    return [h('h1', {class: 'path'}, name(state.key)), h('p', {class: 'done', role: 'status'}, state.done), body(),
+        past.view()];
+}

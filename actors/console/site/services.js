@@ -1,0 +1,206 @@
+/* services: who offers what, how long its lease still holds, and who has come or gone (docs/services.md). */
+
+import {call, get, history, put, range} from './api.js';
+import {fromText, plain, prefixEnd, toText} from './bytes.js';
+import {follow} from './follow.js';
+import {mayChange, mayRead} from './session.js';
+import {t} from './texts.js';
+import {button, failure, keyLink, mark, moment, name, notice, said, seconds, table, waiting} from './ui.js';
+import {h} from './view.js';
+
+const ROOT = '/services/';
+const NEWS = 30;
+const LATELY_MS = 3600e3;
+const LEASES_AT_ONCE = 200;
+const INSTANCES_AT_ONCE = 1000;
+
+const state = {found: new Map(), has: false, link: 'wait', news: [], leases: new Map(), end: null,
+    error: null, busy: '', redraw: () => {}};
+
+/** What a key says of an instance; null: it is none. */
+export function instanceOf(key, value) {
+    const parts = key.slice(ROOT.length).split('/');
+    try {
+        const said = JSON.parse(toText(value));
+        return parts.length === 2 && parts[0] && parts[1] && typeof said.address === 'string'
+            ? {service: parts[0], instance: parts[1], address: said.address, weight: said.weight ?? 1,
+                state: said.state || 'ready',
+                reason: typeof said.reason === 'string' ? said.reason : '', metadata: said.metadata
+                    || {}, said} : null;
+    } catch {
+        return null;
+    }
+}
+
+/* What a change means for an instance; null: nothing that one would tell. */
+function newsOf(change, before, now) {
+    const what = !before && now ? 'came' : before && !now ? 'went' : before && now
+        && before.state !== now.state ? 'is-' + now.state : '';
+    return what && {...change, what, id: change.revision + change.key};
+}
+
+function take(change, isState) {
+    const before = state.found.get(change.key);
+    const now = change.isDelete ? null : instanceOf(change.key, change.value);
+    if (now) {
+        state.found.set(change.key, {...now, key: change.key, lease: change.lease});
+    } else {
+        state.found.delete(change.key);
+    }
+    const news = !isState && newsOf(change, before, now);
+    state.news = news ? [news, ...state.news].slice(0, NEWS) : state.news;
+}
+
+/* What has happened before one looked. History says why somebody has gone, too. */
+async function lately(redraw) {
+    const {changes} = await history(ROOT, false, Date.now() - LATELY_MS);
+    const news = changes.map((each) => newsOf(each, each.before && instanceOf(each.key, each.before.value),
+        each.isDelete ? null : instanceOf(each.key, each.row.value))).filter(Boolean);
+    const known = new Set(news.map((each) => each.id));
+    state.news = [...state.news.filter((each) => !known.has(each.id)), ...news].slice(0, NEWS);
+    redraw();
+}
+
+/* Without a leader there are no events. What the member itself has is still worth a look. */
+async function lookOnce(redraw) {
+    const {rows} = await range(ROOT, prefixEnd(ROOT), {limit: INSTANCES_AT_ONCE});
+    if (!state.has) {
+        rows.forEach((row) => take({...row, isDelete: false}, true));
+        state.has = true;
+        redraw();
+    }
+}
+
+async function leases() {
+    const held = new Set([...state.found.values()].map((each) => each.lease));
+    const wanted = [...held].filter((id) => id !== '0').slice(0, LEASES_AT_ONCE);
+    /* Without an answer, what was known of it stays. */
+    const ask = (ID) => call('/v3/lease/timetolive', {ID}).then((each) =>
+        ({left: Number(each.TTL || 0), of: Number(each.grantedTTL || 0)}), () => state.leases.get(ID));
+    const times = await Promise.all(wanted.map(ask));
+    state.leases = new Map(wanted.map((id, i) => [id, times[i]]));
+}
+
+async function drain(instance, redraw) {
+    state.busy = instance.key;
+    state.error = null;
+    redraw();
+    try {
+        const {row} = await get(instance.key);
+        const now = row && instanceOf(row.key, row.value);
+        const draining = now && fromText(JSON.stringify({...now.said, state: 'draining'}));
+        const other = now && await put(row.key, draining, row);
+        state.error = other || !now ? {code: 9, message: t('changed-meanwhile')} : null;
+    } catch (error) {
+        state.error = error;
+    }
+    state.busy = '';
+    redraw();
+}
+
+const MARKS = {ready: 'good', unready: 'off', draining: 'half', suspect: 'warn'};
+
+function stateOf(instance) {
+    const known = t('is-' + instance.state);
+    return [mark(MARKS[instance.state] || 'warn', known || said(instance.state)),
+        instance.reason ? h('small', null, said(instance.reason)) : ''];
+}
+
+function left(instance) {
+    const lease = state.leases.get(instance.lease);
+    return instance.lease === '0' ? h('span', {class: 'none'}, t('no-lease')) : !lease ? '…'
+        : [seconds(Math.max(0, lease.left)), h('span', {class: 'of'}, ' / ' + seconds(lease.of))];
+}
+
+function row(instance, redraw) {
+    const canDrain = instance.state !== 'draining' && mayChange(instance.key);
+    return {key: instance.key, cells: [
+        keyLink(instance.key, instance.instance),
+        stateOf(instance),
+        said(instance.address),
+        String(instance.weight),
+        left(instance),
+        canDrain ? button(t('drain'), () => drain(instance, redraw),
+            {disabled: state.busy === instance.key, title: t('drain-says'),
+                'aria-label': t('drain') + ': ' + plain(instance.instance)}) : '',
+    ]};
+}
+
+function service(id, instances, redraw) {
+    const ready = instances.filter((each) => each.state === 'ready' && each.weight !== 0).length;
+    const heads = [{text: t('instance')}, {text: t('state')}, {text: t('address')}, {text: t('weight'), class: 'num'},
+        {text: t('lease-left'), class: 'num'}, {text: '', class: 'act'}];
+    return h('section', {key: id},
+        h('h2', null, name(id),
+            h('small', null, ready ? t('ready-of', ready, instances.length) : mark('warn', t('none-ready')))),
+        table(id, heads, instances.map((each) => row(each, redraw))));
+}
+
+function newsRow(news) {
+    return h('li', {key: news.id}, moment(news.time), h('span', null, t(news.what) || said(news.what)),
+        keyLink(news.key), h('span', {class: 'who'}, t('removal-' + news.removal) || said(news.user)));
+}
+
+function news() {
+    return h('section', null, h('h2', null, t('lately')),
+        state.news.length ? h('ol', {class: 'events'}, state.news.map(newsRow))
+            : h('p', {class: 'hint'}, t('none-since')));
+}
+
+function list(redraw) {
+    if (state.link === 'refused') {
+        return notice('error', t('not-allowed'));
+    }
+    if (!state.found.size) {
+        const example = 'quoralctl service run --name resize --addr tcp://w1:5555 -- sleep infinity';
+        return state.has ? notice('empty', t('no-services'), h('code', null, example)) : waiting();
+    }
+    const services = new Map();
+    for (const each of [...state.found.values()].sort((a, b) => (a.key < b.key ? -1 : 1))) {
+        services.set(each.service, [...(services.get(each.service) || []), each]);
+    }
+    return [state.error ? failure(state.error) : '', [...services].map(([id, all]) => service(id, all, redraw))];
+}
+
+export const page = {
+    id: 'services',
+    isOffered: () => mayRead(ROOT),
+    every: 2000,
+    refresh: leases,
+    enter(path, redraw) {
+        state.redraw = redraw;
+        state.news = [];
+        lately(redraw).catch(() => {}); /* it is not what one comes for */
+        state.end = follow(ROOT, {
+            onevent(changes, isState, begins) {
+                if (begins) {
+                    state.found.clear();
+                }
+                const first = !state.has;
+                state.has = true;
+                changes.forEach((change) => take(change, isState));
+                if (changes.some((change) => change.isDelete)) {
+                    lately(redraw).catch(() => {});
+                }
+                if (first) {
+                    leases().then(redraw, () => {});
+                }
+                redraw();
+            },
+            onlink(is) {
+                state.link = is;
+                if (is === 'lost' && !state.has) {
+                    lookOnce(redraw).catch(() => {});
+                }
+                redraw();
+            },
+        });
+    },
+    leave() {
+        state.end?.();
+        state.has = false;
+    },
+    view(redraw) {
+        return [h('h1', {class: 'unseen'}, t('services')), list(redraw), state.has ? news() : ''];
+    },
+};
