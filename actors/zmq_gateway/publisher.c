@@ -9,6 +9,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/api/local_requests.h"
+#include "actors/zmq_gateway/plain.h"
 #include "actors/zmq_gateway/registrations.h"
 #include "base/moment.h"
 #include "base/wire.h"
@@ -23,9 +25,12 @@ typedef enum { WATCHER_NONE, WATCHER_CREATING, WATCHER_LIVE } watcher_state_t;
 typedef struct {
     slice_t body;      /* inside the response */
     size_t plain_size; /* of it: without the previous value, which is last */
-    slice_t key;
+    slice_t key, value;
     uint32_t sub;
-    registration_t *events, *previous; /* the longest registrations in each space, or NULL */
+    bool is_delete;
+    removal_t removal;
+    registration_t *events, *previous,
+        *plain; /* the longest registrations in each space, or NULL */
 } wanted_t;
 
 struct publisher {
@@ -51,6 +56,7 @@ struct publisher {
     wanted_t *wanted;
     size_t wanted_count, wanted_capacity;
     buf_t topic, header;
+    plain_t plain;
 };
 
 publisher_t *publisher_new(const publisher_cfg_t *cfg, const publisher_sink_t *sink,
@@ -73,6 +79,7 @@ void publisher_destroy(publisher_t **self_p)
         return;
     }
     registrations_deinit(&self->registrations);
+    plain_deinit(&self->plain);
     free(self->wanted);
     buf_deinit(&self->topic);
     buf_deinit(&self->header);
@@ -107,19 +114,41 @@ static void count_registrations(publisher_t *self)
     metrics_set(self->metrics, METRIC_NATIVE_REGISTRATIONS, self->registrations.count);
 }
 
-static void subscribe(publisher_t *self, slice_t subscription, uint64_t now_us)
+static bool is_plain(slice_t subscription)
+{
+    return subscription.len && subscription.data[0] == NATIVE_PLAIN;
+}
+
+/* What is registered for it: of a plain one the part before the star. Empty = it is none. */
+static slice_t registered(slice_t subscription)
 {
     native_subscription_t read;
-    registration_t *item = registrations_find(&self->registrations, subscription);
+    bool is_valid = is_plain(subscription) ? !plain_refuses(subscription)
+                                           : !native_subscription_read(subscription, &read, NULL);
+    return slice(subscription.data, is_valid ? subscription.len - is_plain(subscription) : 0);
+}
+
+static void refuse(publisher_t *self, slice_t subscription)
+{
+    metrics_add(self->metrics, METRIC_NATIVE_REGISTRATIONS_REFUSED, 1);
+    if (is_plain(subscription)) {
+        const char *reason = plain_refuses(subscription);
+        plain_complain(&self->plain, subscription,
+                       reason ? reason : "too many subscriptions are registered");
+    }
+}
+
+static void subscribe(publisher_t *self, slice_t subscription, uint64_t now_us)
+{
+    slice_t text = registered(subscription);
+    registration_t *item = registrations_find(&self->registrations, text);
     if (item) {
         registrations_stay(&self->registrations, item);
         return;
     }
-    if (native_subscription_read(subscription, &read, NULL) == 0) {
-        item = registrations_add(&self->registrations, subscription, now_us);
-    }
+    item = text.len ? registrations_add(&self->registrations, text, now_us) : NULL;
     if (!item) {
-        metrics_add(self->metrics, METRIC_NATIVE_REGISTRATIONS_REFUSED, 1);
+        refuse(self, subscription);
         return;
     }
     metrics_add(self->metrics, METRIC_NATIVE_REGISTERED, 1);
@@ -141,7 +170,7 @@ void publisher_subscription(publisher_t *self, slice_t message, uint64_t now_us)
     if (message.data[0] == SUBSCRIBE) {
         subscribe(self, subscription, now_us);
     } else if (message.data[0] == UNSUBSCRIBE) {
-        registration_t *item = registrations_find(&self->registrations, subscription);
+        registration_t *item = registrations_find(&self->registrations, registered(subscription));
         if (item) {
             registrations_linger(&self->registrations, item, now_us + self->cfg.linger_us);
         }
@@ -178,42 +207,24 @@ void publisher_call_began(publisher_t *self)
     self->call_is_open = true;
 }
 
-static bytes_t *request(uint32_t field, const buf_t *content)
-{
-    buf_t out = {0};
-    buf_field_bytes(&out, field, buf_slice(content));
-    bytes_t *bytes = buf_bytes(&out);
-    buf_deinit(&out);
-    return bytes;
-}
-
 /* Everything, from behind the position on if there is one, else from now. */
 static bytes_t *create_watcher(publisher_t *self)
 {
-    enum { CREATE = 1, KEY = 1, RANGE_END = 2, START_REVISION = 3, PREV_KV = 6, WATCH_ID = 7 };
     self->watcher = WATCHER_CREATING;
     self->with_previous = self->registrations.previous_count > 0;
     self->watch_id++;
-    buf_t create = {0};
-    buf_field_bytes(&create, KEY, slice("\0", 1));
-    buf_field_bytes(&create, RANGE_END, slice("\0", 1));
-    buf_field_u64(&create, START_REVISION, self->has_position ? (uint64_t)self->position + 1 : 0);
-    buf_field_u64(&create, PREV_KV, self->with_previous);
-    buf_field_u64(&create, WATCH_ID, (uint64_t)self->watch_id);
-    bytes_t *bytes = request(CREATE, &create);
-    buf_deinit(&create);
-    return bytes;
+    return local_watch_request(
+        &(local_watch_t){.key = slice("\0", 1),
+                         .range_end = slice("\0", 1),
+                         .start_revision = self->has_position ? self->position + 1 : 0,
+                         .watch_id = self->watch_id,
+                         .with_previous = self->with_previous});
 }
 
 static bytes_t *cancel_watcher(publisher_t *self)
 {
-    enum { CANCEL = 2, WATCH_ID = 1 };
     self->watcher = WATCHER_NONE;
-    buf_t cancel = {0};
-    buf_field_u64(&cancel, WATCH_ID, (uint64_t)self->watch_id);
-    bytes_t *bytes = request(CANCEL, &cancel);
-    buf_deinit(&cancel);
-    return bytes;
+    return local_watch_cancel_request(self->watch_id);
 }
 
 bytes_t *publisher_next_request(publisher_t *self, uint64_t now_us)
@@ -260,6 +271,7 @@ static void publish(publisher_t *self, const wanted_t *wanted, registration_t *l
     native_event_t event = {.cluster_id = self->cfg.cluster_id,
                             .position = {.revision = self->revision, .sub = wanted->sub},
                             .time_ms = self->time_ms,
+                            .removal = wanted->removal,
                             .is_omitted = body.len > LIMIT_NATIVE_INLINE_BYTES};
     for (registration_t *item = longest; item; item = item->parent) {
         event.links[event.link_count++] =
@@ -307,10 +319,16 @@ static void end_revision(publisher_t *self, uint64_t now_us)
         if (is_large) {
             skip(self, wanted->sub, wanted->events, now_us);
             skip(self, wanted->sub, wanted->previous, now_us);
+            skip(self, wanted->sub, wanted->plain, now_us);
         } else {
             publish_wanted(self, wanted);
+            plain_change_t change = {wanted->key, wanted->value, wanted->is_delete};
+            plain_add(&self->plain, wanted->plain, change);
         }
     }
+    size_t sent =
+        plain_publish(&self->plain, self->revision, &self->registrations, now_us, &self->sink);
+    metrics_add(self->metrics, METRIC_NATIVE_PUBLISHED, sent);
     if (is_large) {
         metrics_add(self->metrics, METRIC_NATIVE_SKIPPED, self->wanted_count);
         free(self->wanted);
@@ -334,10 +352,11 @@ static registration_t *match(publisher_t *self, uint8_t space, uint32_t sub)
     return longest;
 }
 
-/* Key, revision and the size without a previous value, from what our own watch actor has encoded. */
-static native_kv_t read_event(slice_t event, size_t *plain_size)
+/* Key, value, revision, whether it is deleted and the size without a previous value, from what our own watch actor has
+ * encoded. */
+static native_kv_t read_event(slice_t event, bool *is_delete, size_t *plain_size)
 {
-    enum { KV = 2, PREV_KV = 3 };
+    enum { TYPE = 1, KV = 2, PREV_KV = 3 };
     native_kv_t kv = {0};
     slice_t rest = event;
     wire_field_t field;
@@ -346,6 +365,8 @@ static native_kv_t read_event(slice_t event, size_t *plain_size)
         if (field.number == KV) {
             int rc = native_kv_read(field.data, &kv);
             assert(rc == 0);
+        } else if (field.number == TYPE) {
+            *is_delete = field.value;
         } else if (field.number == PREV_KV) {
             *plain_size = event.len - before.len;
         }
@@ -354,23 +375,25 @@ static native_kv_t read_event(slice_t event, size_t *plain_size)
     return kv;
 }
 
-/* Takes it off the event, which goes out as clients know it. */
-static uint64_t take_time(slice_t *event)
+/* Takes the details off the event, which goes out as clients know it. Returns its time. */
+static uint64_t take_details(slice_t *event, removal_t *removal)
 {
     slice_t rest = *event;
     wire_field_t field;
-    if (wire_next(&rest, &field) || field.number != WATCH_EVENT_TIME) {
+    *removal = (removal_t){0};
+    if (wire_next(&rest, &field) || field.number != WATCH_EVENT_DETAILS) {
         return 0;
     }
     *event = rest;
-    return field.value;
+    return native_details_read(field.data, removal);
 }
 
 static void take_event(publisher_t *self, slice_t event, uint64_t now_us)
 {
-    uint64_t time_ms = take_time(&event);
-    wanted_t wanted = {.body = event};
-    native_kv_t kv = read_event(event, &wanted.plain_size);
+    removal_t removal;
+    uint64_t time_ms = take_details(&event, &removal);
+    wanted_t wanted = {.body = event, .removal = removal};
+    native_kv_t kv = read_event(event, &wanted.is_delete, &wanted.plain_size);
     if (kv.mod_revision != self->revision) {
         end_revision(self, now_us);
         assert(kv.mod_revision > self->position);
@@ -379,17 +402,23 @@ static void take_event(publisher_t *self, slice_t event, uint64_t now_us)
         self->next_sub = 0;
     }
     wanted.key = kv.key;
+    wanted.value = kv.value;
     wanted.sub = self->next_sub++;
     buf_clear(&self->topic);
     native_topic(&self->topic, NATIVE_EVENTS, kv.key);
     const registrations_t *all = &self->registrations;
-    if (all->count > all->previous_count) {
+    if (all->count > all->previous_count + all->plain_count) {
         wanted.events = match(self, NATIVE_EVENTS, wanted.sub);
     }
     if (all->previous_count) {
         wanted.previous = match(self, NATIVE_PREVIOUS, wanted.sub);
     }
-    if (wanted.events || wanted.previous) {
+    if (all->plain_count) {
+        buf_clear(&self->topic);
+        plain_write_key(&self->topic, kv.key);
+        wanted.plain = registrations_match(all, buf_slice(&self->topic));
+    }
+    if (wanted.events || wanted.previous || wanted.plain) {
         self->wanted = xgrow(self->wanted, &self->wanted_capacity, self->wanted_count + 1,
                              sizeof *self->wanted);
         self->wanted[self->wanted_count++] = wanted;
@@ -398,70 +427,24 @@ static void take_event(publisher_t *self, slice_t event, uint64_t now_us)
 
 /* ---- responses ---- */
 
-/* Fields of WatchResponse. */
-enum {
-    RESPONSE_HEADER = 1,
-    RESPONSE_WATCH_ID = 2,
-    RESPONSE_CREATED = 3,
-    RESPONSE_CANCELED = 4,
-    RESPONSE_COMPACT_REVISION = 5,
-    RESPONSE_EVENTS = 11,
-    HEADER_REVISION = 3
-};
-enum { INVALID_WATCH_ID = -1 }; /* of a watcher that was refused */
-
-typedef struct {
-    int64_t watch_id, revision, compact_revision;
-    bool created, canceled;
-} watch_response_t;
-
-static int64_t header_revision(slice_t header)
+static void take_events(publisher_t *self, slice_t events, uint64_t now_us)
 {
-    wire_field_t field;
-    int64_t revision = 0;
-    while (wire_next(&header, &field) == 0) {
-        revision = field.number == HEADER_REVISION ? (int64_t)field.value : revision;
-    }
-    return revision;
-}
-
-static watch_response_t read_response(slice_t in)
-{
-    watch_response_t out = {0};
-    wire_field_t field;
-    while (wire_next(&in, &field) == 0) {
-        switch (field.number) {
-        case RESPONSE_HEADER: out.revision = header_revision(field.data); break;
-        case RESPONSE_WATCH_ID: out.watch_id = (int64_t)field.value; break;
-        case RESPONSE_CREATED: out.created = field.value; break;
-        case RESPONSE_CANCELED: out.canceled = field.value; break;
-        case RESPONSE_COMPACT_REVISION: out.compact_revision = (int64_t)field.value; break;
-        default: break;
-        }
-    }
-    return out;
-}
-
-static void take_events(publisher_t *self, slice_t in, uint64_t now_us)
-{
-    wire_field_t field;
-    while (wire_next(&in, &field) == 0) {
-        if (field.number == RESPONSE_EVENTS) {
-            take_event(self, field.data, now_us);
-        }
+    wire_field_t event;
+    while (wire_next(&events, &event) == 0) {
+        take_event(self, event.data, now_us);
     }
     end_revision(self, now_us);
 }
 
-static void on_created(publisher_t *self, const watch_response_t *response, uint64_t now_us)
+static void on_created(publisher_t *self, const local_watch_said_t *said, uint64_t now_us)
 {
     self->watcher = WATCHER_LIVE;
     if (self->has_position) {
         return; /* it goes on from there */
     }
     self->has_position = true;
-    self->position = response->revision;
-    self->revision = response->revision;
+    self->position = said->revision;
+    self->revision = said->revision;
     for (size_t i = 0; i < self->registrations.count; i++) {
         registration_t *item = self->registrations.items[i];
         place(self, item);
@@ -474,10 +457,10 @@ static void on_created(publisher_t *self, const watch_response_t *response, uint
 }
 
 /* The next one begins now if what comes next is compacted: every subscriber finds a hole. */
-static void on_canceled(publisher_t *self, const watch_response_t *response, uint64_t now_us)
+static void on_canceled(publisher_t *self, const local_watch_said_t *said, uint64_t now_us)
 {
     self->watcher = WATCHER_NONE;
-    if (response->compact_revision > 0) {
+    if (said->compact_revision > 0) {
         self->has_position = false;
     } else {
         self->retry_us = now_us + RETRY_US;
@@ -486,18 +469,17 @@ static void on_canceled(publisher_t *self, const watch_response_t *response, uin
 
 void publisher_response(publisher_t *self, slice_t in, uint64_t now_us)
 {
-    watch_response_t response = read_response(in);
-    bool is_refused = response.watch_id == INVALID_WATCH_ID && response.canceled;
-    bool is_ours = response.watch_id == self->watch_id || is_refused;
+    local_watch_said_t said = local_watch_read(in);
+    bool is_ours = said.watch_id == self->watch_id || said.is_refused;
     if (self->watcher == WATCHER_NONE || !is_ours) {
         return;
     }
-    if (response.canceled) {
-        on_canceled(self, &response, now_us);
-    } else if (response.created) {
-        on_created(self, &response, now_us);
+    if (said.is_canceled) {
+        on_canceled(self, &said, now_us);
+    } else if (said.is_created) {
+        on_created(self, &said, now_us);
     } else {
-        take_events(self, in, now_us);
+        take_events(self, said.events, now_us);
     }
 }
 
@@ -507,6 +489,11 @@ void publisher_response(publisher_t *self, slice_t in, uint64_t now_us)
 static void publish_mark(publisher_t *self, registration_t *item)
 {
     assert(item->is_placed);
+    metrics_add(self->metrics, METRIC_NATIVE_MARKS, 1);
+    if (is_plain(bytes_slice(item->subscription))) {
+        plain_mark(&self->plain, item, self->position, &self->sink);
+        return;
+    }
     native_mark_t mark = {.cluster_id = item->is_void ? 0 : self->cfg.cluster_id,
                           .revision = self->position,
                           .last = item->last,
@@ -517,11 +504,14 @@ static void publish_mark(publisher_t *self, registration_t *item)
     buf_clear(&self->header);
     native_mark_write(&self->header, &mark);
     send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
-    metrics_add(self->metrics, METRIC_NATIVE_MARKS, 1);
 }
 
 static void publish_closed(publisher_t *self, const registration_t *item)
 {
+    if (is_plain(bytes_slice(item->subscription))) {
+        plain_closed(&self->plain, item, &self->sink);
+        return;
+    }
     buf_clear(&self->topic);
     native_mark_topic(&self->topic, bytes_slice(item->subscription));
     buf_clear(&self->header);
@@ -529,9 +519,16 @@ static void publish_closed(publisher_t *self, const registration_t *item)
     send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
 }
 
+/* Plain marks cannot say that the member knows no leader. So there are none then, and their readers see that. */
+static bool is_silent(const publisher_t *self, const registration_t *item)
+{
+    return self->is_leaderless && !self->is_closed && is_plain(bytes_slice(item->subscription));
+}
+
 void publisher_turn(publisher_t *self, uint64_t now_us)
 {
     registrations_t *all = &self->registrations;
+    plain_publish_complaints(&self->plain, all, &self->sink);
     while (all->lingering.first && all->lingering.first->removed_us <= now_us) {
         registrations_remove(all, all->lingering.first);
         count_registrations(self);
@@ -542,12 +539,14 @@ void publisher_turn(publisher_t *self, uint64_t now_us)
         if (!item || item->mark_due_us > now_us) {
             return;
         }
+        bool is_told = !is_silent(self, item);
         if (self->is_closed) {
             publish_closed(self, item);
-        } else {
+        } else if (is_told) {
             publish_mark(self, item);
         }
-        if (item->is_void && !self->is_closed) { /* the next one is of this cluster again */
+        if (item->is_void && is_told &&
+            !self->is_closed) { /* the next one is of this cluster again */
             item->is_void = false;
         } else {
             registrations_mark_later(all, item, now_us + self->cfg.progress_us);

@@ -182,9 +182,12 @@ bool registrations_has_room(const registrations_t *self, slice_t subscription)
     return fits(self, count, bytes, subscription.len) && is_shallow(self, subscription);
 }
 
-static bool is_previous(const registration_t *item)
+/* One more or less in its space. */
+static void count_space(registrations_t *self, const registration_t *item, size_t change)
 {
-    return text_of(item).data[0] == NATIVE_PREVIOUS;
+    uint8_t space = text_of(item).data[0];
+    self->previous_count += space == NATIVE_PREVIOUS ? change : 0;
+    self->plain_count += space == NATIVE_PLAIN ? change : 0;
 }
 
 registration_t *registrations_add(registrations_t *self, slice_t subscription, uint64_t now_us)
@@ -214,7 +217,7 @@ registration_t *registrations_add(registrations_t *self, slice_t subscription, u
     self->items[at] = item;
     self->count++;
     self->bytes += subscription.len;
-    self->previous_count += is_previous(item);
+    count_space(self, item, 1);
     item->mark_due_us = now_us;
     prepend_to_marks(self, item);
     return item;
@@ -235,7 +238,7 @@ void registrations_remove(registrations_t *self, registration_t *item)
     registrations_stay(self, item);
     leave_marks(self, item);
     self->bytes -= bytes_len(item->subscription);
-    self->previous_count -= is_previous(item);
+    count_space(self, item, (size_t)-1);
     self->count--;
     memmove(self->items + at, self->items + at + 1, (self->count - at) * sizeof(registration_t *));
     free_item(item);

@@ -149,14 +149,28 @@ void session_release(sessions_t *self, session_t *session)
     }
 }
 
-void session_drop_window(sessions_t *self, session_t *session)
+static void drop_answers(sessions_t *self, session_t *session)
 {
     session_out_t *out = NULL;
-    self->outstanding_total -= session_outstanding(session);
     while ((out = fifo_front(&session->replies))) {
         bytes_unref(&out->body);
         fifo_pop(&session->replies);
     }
+    self->outstanding_total -= session->reply_octets;
+    session->reply_octets = 0;
+}
+
+void session_take_all(sessions_t *self, session_t *session)
+{
+    drop_answers(self, session);
+    (void)session_acknowledge(self, session, session->sent);
+    session_release(self, session);
+}
+
+void session_drop_window(sessions_t *self, session_t *session)
+{
+    drop_answers(self, session);
+    self->outstanding_total -= session_outstanding(session);
     while (session->waiting.count) {
         session_request_t request = take_waiting(self, session);
         bytes_unref(&request.body);
@@ -164,7 +178,6 @@ void session_drop_window(sessions_t *self, session_t *session)
     while (session->on_the_way.count) {
         fifo_pop(&session->on_the_way);
     }
-    session->reply_octets = 0;
     session->sent = 0;
     session->acknowledged = 0;
 }

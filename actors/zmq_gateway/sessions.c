@@ -169,6 +169,7 @@ void sessions_left(sessions_t *self, slice_t route)
             end(self, session);
         } else {
             forget_route(self, session);
+            session_take_all(self, session);
         }
     }
 }

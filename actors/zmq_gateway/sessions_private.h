@@ -152,5 +152,7 @@ bool session_take_answer(sessions_t *self, session_t *session, session_out_t *ou
 bool session_wait(sessions_t *self, session_t *session, const session_request_t *request);
 /* Lets requests that wait go on as far as there is room. */
 void session_release(sessions_t *self, session_t *session);
+/* Its client is gone: nobody takes answers, and no request has to wait for that. */
+void session_take_all(sessions_t *self, session_t *session);
 /* Forgets everything on its way and everything that waits. */
 void session_drop_window(sessions_t *self, session_t *session);

@@ -7,6 +7,8 @@
 
 #include "actors/zmq_gateway/publisher.h"
 #include "messages/limits.h"
+#include "tests/support/publisher_rig.h"
+#include "tests/fuzz/input.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -21,25 +23,6 @@ typedef struct {
     int64_t watch_id;
     native_position_t last; /* event published in the E space */
 } world_t;
-
-static uint8_t byte(world_t *world)
-{
-    if (world->input.len == 0) {
-        return 0;
-    }
-    uint8_t value = world->input.data[0];
-    world->input = slice(world->input.data + 1, world->input.len - 1);
-    return value;
-}
-
-static slice_t bytes(world_t *world, size_t max)
-{
-    size_t len = byte(world) % (max + 1);
-    len = len < world->input.len ? len : world->input.len;
-    slice_t taken = slice(world->input.data, len);
-    world->input = slice(world->input.data + len, world->input.len - len);
-    return taken;
-}
 
 static void check_event(world_t *world, const slice_t *frames)
 {
@@ -68,6 +51,9 @@ static void on_publish(void *context, const slice_t *frames, size_t count)
 {
     world_t *world = context;
     assert(frames[0].len <= TOPIC_MAX);
+    if (frames[0].len && frames[0].data[0] == NATIVE_PLAIN) {
+        return; /* fuzz_plain follows those */
+    }
     if (count == 3) {
         check_event(world, frames);
         return;
@@ -84,12 +70,12 @@ static void subscribe(world_t *world, uint8_t first)
 {
     buf_t message = {0};
     buf_byte(&message, first);
-    static const uint8_t spaces[] = {NATIVE_EVENTS, NATIVE_PREVIOUS, NATIVE_EVENTS};
-    uint8_t space = byte(world) % 4;
-    if (space < 3) { /* else whatever comes */
+    static const uint8_t spaces[] = {NATIVE_EVENTS, NATIVE_PREVIOUS, NATIVE_EVENTS, NATIVE_PLAIN};
+    uint8_t space = input_byte(&world->input) % 5;
+    if (space < 4) { /* else whatever comes */
         buf_byte(&message, spaces[space]);
     }
-    slice_t rest = bytes(world, space == 2 ? 2 : 40); /* short ones match more */
+    slice_t rest = input_bytes(&world->input, space == 2 ? 2 : 40); /* short ones match more */
     buf_append(&message, rest.data, rest.len);
     publisher_subscription(world->publisher, buf_slice(&message), world->now_us);
     slice_t text = slice(message.data + 1, message.len - 1);
@@ -100,10 +86,9 @@ static void subscribe(world_t *world, uint8_t first)
     buf_deinit(&message);
 }
 
-static void respond(world_t *world, buf_t *response)
+static void respond(world_t *world, const buf_t *fields)
 {
-    buf_field_u64(response, 2, (uint64_t)world->watch_id);
-    publisher_response(world->publisher, buf_slice(response), world->now_us);
+    publisher_rig_answer(world->publisher, world->watch_id, fields, world->now_us);
 }
 
 /* The watch call: its requests are answered at once. */
@@ -133,10 +118,10 @@ static void run_call(world_t *world)
 static void write_revision(world_t *world)
 {
     buf_t response = {0};
-    size_t count = 1 + byte(world) % 4;
+    size_t count = 1 + input_byte(&world->input) % 4;
     world->revision++;
     for (size_t i = 0; i < count; i++) {
-        slice_t key = bytes(world, 30);
+        slice_t key = input_bytes(&world->input, 30);
         buf_t kv = {0};
         buf_t event = {0};
         buf_field_bytes(&kv, 1, key.len ? key : slice("a", 1));
@@ -152,7 +137,7 @@ static void write_revision(world_t *world)
 
 static void run_step(world_t *world)
 {
-    uint8_t what = byte(world);
+    uint8_t what = input_byte(&world->input);
     switch (what % 8) {
     case 0:
     case 1:

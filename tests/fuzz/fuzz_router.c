@@ -7,6 +7,8 @@
 
 #include "actors/zmq_gateway/router.h"
 #include "messages/native_frame.h"
+#include "tests/fuzz/input.h"
+#include "tests/support/zmtp_peer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -27,25 +29,6 @@ typedef struct {
     slice_t input;
     uint64_t now_us;
 } world_t;
-
-static uint8_t byte(world_t *world)
-{
-    if (world->input.len == 0) {
-        return 0;
-    }
-    uint8_t value = world->input.data[0];
-    world->input = slice_skip(world->input, 1);
-    return value;
-}
-
-static slice_t bytes(world_t *world, size_t max)
-{
-    size_t len = byte(world) % (max + 1);
-    len = len < world->input.len ? len : world->input.len;
-    slice_t taken = slice(world->input.data, len);
-    world->input = slice_skip(world->input, len);
-    return taken;
-}
 
 static void on_message(void *context, const zmtp_client_t *client, slice_t route,
                        const slice_t *frames, size_t count)
@@ -117,7 +100,7 @@ static void dial(world_t *world, peer_t *peer, bool says_hello)
     peer->client = zmtp_server_add(world->server, peer, world->now_us);
     if (says_hello) {
         static const uint8_t named[] = "\4\47\5READY\13Socket-Type\0\0\0\3REQ\10Identity\0\0\0\1";
-        uint8_t name = byte(world) % 3;
+        uint8_t name = input_byte(&world->input) % 3;
         input(world, peer, zmtp_greeting());
         input(world, peer, slice(named, sizeof named - 1));
         input(world, peer, slice(&name, 1));
@@ -128,8 +111,8 @@ static void dial(world_t *world, peer_t *peer, bool says_hello)
 static void say(world_t *world, peer_t *peer, uint8_t flags)
 {
     buf_t out = {0};
-    zmtp_write_frame(&out, flags, bytes(world, 20));
-    size_t cut = byte(world) % (out.len + 1);
+    zmtp_write_frame(&out, flags, input_bytes(&world->input, 20));
+    size_t cut = input_byte(&world->input) % (out.len + 1);
     input(world, peer, slice(out.data, cut));
     input(world, peer, slice(out.data + cut, out.len - cut));
     buf_deinit(&out);
@@ -138,37 +121,30 @@ static void say(world_t *world, peer_t *peer, uint8_t flags)
 static void answer(world_t *world)
 {
     uint8_t filled[BODY_MAX];
-    size_t len = (size_t)byte(world) * byte(world) % BODY_MAX;
-    memset(filled, byte(world), len);
-    bytes_t *body = byte(world) % 4 ? bytes_new(filled, len) : NULL;
+    size_t len = (size_t)input_byte(&world->input) * input_byte(&world->input) % BODY_MAX;
+    memset(filled, input_byte(&world->input), len);
+    bytes_t *body = input_byte(&world->input) % 4 ? bytes_new(filled, len) : NULL;
     (void)router_send(world->core, slice(world->route, world->route_len), slice_str("aaaa"), body);
     bytes_unref(&body);
 }
 
 static void send(world_t *world)
 {
-    slice_t parts[ZMTP_PARTS_MAX];
-    size_t room = (size_t)byte(world) * byte(world);
+    size_t room = (size_t)input_byte(&world->input) * input_byte(&world->input);
     zmtp_client_t *next = zmtp_server_next(world->server);
     if (!next) {
         return;
     }
     peer_t *peer = next->connection;
-    size_t sent = 0;
-    size_t count = zmtp_server_output(world->server, next, parts);
-    assert(peer->client == next && count > 0);
-    for (size_t i = 0; i < count; i++) {
-        size_t taken = parts[i].len < room - sent ? parts[i].len : room - sent;
-        buf_append(&peer->got, parts[i].data, taken);
-        sent += taken;
-    }
+    assert(peer->client == next);
+    size_t sent = zmtp_peer_take(world->server, next, room, &peer->got);
     zmtp_server_sent(world->server, next, sent, sent == room);
     check_sent(peer);
 }
 
 static void pass_time(world_t *world)
 {
-    world->now_us += (uint64_t)byte(world) * 100000;
+    world->now_us += (uint64_t)input_byte(&world->input) * 100000;
     zmtp_client_t *gone = NULL;
     while ((gone = zmtp_server_turn(world->server, world->now_us))) {
         hang_up(world, gone->connection);
@@ -178,8 +154,8 @@ static void pass_time(world_t *world)
 
 static void act(world_t *world)
 {
-    uint8_t what = byte(world);
-    peer_t *peer = &world->peers[byte(world) % PEERS];
+    uint8_t what = input_byte(&world->input);
+    peer_t *peer = &world->peers[input_byte(&world->input) % PEERS];
     switch (what % 16) {
     case 0: dial(world, peer, true); break;
     case 1:
@@ -200,7 +176,7 @@ static void act(world_t *world)
     case 12: pass_time(world); break;
     case 13: hang_up(world, peer); break;
     case 14: dial(world, peer, false); break;
-    default: input(world, peer, bytes(world, 40)); break;
+    default: input(world, peer, input_bytes(&world->input, 40)); break;
     }
 }
 

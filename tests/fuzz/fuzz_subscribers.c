@@ -7,6 +7,8 @@
 
 #include "actors/zmq_gateway/subscribers.h"
 #include "net/zmtp.h"
+#include "tests/fuzz/input.h"
+#include "tests/support/zmtp_peer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -26,25 +28,6 @@ typedef struct {
     slice_t input;
     uint64_t now_us;
 } world_t;
-
-static uint8_t byte(world_t *world)
-{
-    if (world->input.len == 0) {
-        return 0;
-    }
-    uint8_t value = world->input.data[0];
-    world->input = slice(world->input.data + 1, world->input.len - 1);
-    return value;
-}
-
-static slice_t bytes(world_t *world, size_t max)
-{
-    size_t len = byte(world) % (max + 1);
-    len = len < world->input.len ? len : world->input.len;
-    slice_t taken = slice(world->input.data, len);
-    world->input = slice(world->input.data + len, world->input.len - len);
-    return taken;
-}
 
 static void on_subscription(void *context, slice_t message)
 {
@@ -109,7 +92,7 @@ static void input(world_t *world, peer_t *peer, slice_t in)
 static void subscribe(world_t *world, peer_t *peer, const char *command)
 {
     buf_t out = {0};
-    zmtp_write_command(&out, command, bytes(world, 3));
+    zmtp_write_command(&out, command, input_bytes(&world->input, 3));
     input(world, peer, buf_slice(&out));
     buf_deinit(&out);
 }
@@ -117,15 +100,14 @@ static void subscribe(world_t *world, peer_t *peer, const char *command)
 static void publish(world_t *world)
 {
     slice_t frames[2];
-    frames[0] = bytes(world, 4);
-    frames[1] = bytes(world, 60);
+    frames[0] = input_bytes(&world->input, 4);
+    frames[1] = input_bytes(&world->input, 60);
     subscribers_publish(world->core, frames, 2);
 }
 
 static void send(world_t *world)
 {
-    slice_t parts[ZMTP_PARTS_MAX];
-    size_t room = byte(world);
+    size_t room = input_byte(&world->input);
     zmtp_client_t *next = zmtp_server_next(world->server);
     assert((next != NULL) >= zmtp_server_pending(world->server));
     if (!next) {
@@ -133,20 +115,14 @@ static void send(world_t *world)
     }
     peer_t *peer = next->connection;
     assert(peer->client == next);
-    size_t sent = 0;
-    size_t count = zmtp_server_output(world->server, next, parts);
-    for (size_t i = 0; i < count; i++) {
-        size_t taken = parts[i].len < room - sent ? parts[i].len : room - sent;
-        buf_append(&peer->got, parts[i].data, taken);
-        sent += taken;
-    }
+    size_t sent = zmtp_peer_take(world->server, next, room, &peer->got);
     zmtp_server_sent(world->server, next, sent, sent == room);
     check_sent(peer);
 }
 
 static void pass_time(world_t *world)
 {
-    world->now_us += (uint64_t)byte(world) * 100000;
+    world->now_us += (uint64_t)input_byte(&world->input) * 100000;
     zmtp_client_t *gone = NULL;
     while ((gone = zmtp_server_turn(world->server, world->now_us))) {
         hang_up(world, gone->connection);
@@ -156,8 +132,8 @@ static void pass_time(world_t *world)
 
 static void act(world_t *world)
 {
-    uint8_t what = byte(world);
-    peer_t *peer = &world->peers[byte(world) % PEERS];
+    uint8_t what = input_byte(&world->input);
+    peer_t *peer = &world->peers[input_byte(&world->input) % PEERS];
     switch (what % 16) {
     case 0: dial(world, peer, true); break;
     case 1:
@@ -176,7 +152,7 @@ static void act(world_t *world)
     case 9: pass_time(world); break;
     case 10: hang_up(world, peer); break;
     case 12: dial(world, peer, false); break;
-    default: input(world, peer, bytes(world, 40)); break;
+    default: input(world, peer, input_bytes(&world->input, 40)); break;
     }
 }
 

@@ -30,7 +30,7 @@ static native_event_t expect_event(publisher_rig_t *rig, slice_t topic, int64_t 
     assert_non_null(message->body);
     assert_int_equal(event.time_ms, RIG_TIME_MS(revision));
     slice_t body = bytes_slice(message->body);
-    assert_true(body.len == 0 || body.data[0] != WATCH_EVENT_TIME << 3); /* not twice */
+    assert_true(body.len == 0 || body.data[0] != (WATCH_EVENT_DETAILS << 3 | 2)); /* not twice */
     return event;
 }
 

@@ -812,6 +812,50 @@ TEST(a_connection_that_ends_takes_along_what_only_waits)
     assert_int_equal(metric(rig, METRIC_NATIVE_LOST), 2);
 }
 
+TEST(what_has_waited_for_a_client_that_leaves_is_done)
+{
+    rig_t *rig = rig_of(state);
+    greet(rig, "a");
+    char body[WINDOW + 1];
+    memset(body, 'x', sizeof body);
+    body[WINDOW] = '\0';
+    put(rig, "a", 1, body);
+    hear_done(rig, "a", 1, body);
+    put(rig, "a", 2, "second");
+    put(rig, "a", 3, "third");
+    assert_int_equal(rig->api->count, 1);
+    sessions_left(rig->sessions, slice_str("a"));
+    assert_int_equal(rig->api->count, 3);
+    native_output_t out;
+    assert_true(sessions_output(rig->sessions, &out));
+    bytes_unref(&out.body);
+    sessions_undelivered(rig->sessions);
+    sessions_tick(rig->sessions, rig->now_us);
+    assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 0);
+}
+
+/* More than a window of answers: one is on its way, one waits for its turn. */
+TEST(what_has_waited_behind_answers_that_nobody_takes_is_done)
+{
+    rig_t *rig = rig_of(state);
+    greet(rig, "a");
+    char body[WINDOW + 1];
+    memset(body, 'x', sizeof body);
+    body[WINDOW] = '\0';
+    rig->api->hold = true;
+    put(rig, "a", 1, body);
+    put(rig, "a", 2, body);
+    for (size_t i = 0; i < 2; i++) {
+        fake_message(rig->api, rig->api->calls[i].id, body, WINDOW);
+        fake_finish(rig->api, rig->api->calls[i].id, GRPC_OK, "");
+    }
+    hear_done(rig, "a", 1, body);
+    put(rig, "a", 3, "third");
+    assert_int_equal(rig->api->count, 2);
+    sessions_left(rig->sessions, slice_str("a"));
+    assert_int_equal(rig->api->count, 3);
+}
+
 /* Routes are names that clients may choose. */
 TEST(who_takes_the_route_of_another_client_inherits_nothing)
 {

@@ -7,6 +7,7 @@
 #include "base/xalloc.h"
 #include "messages/native_frame.h"
 #include "tests/support/test.h"
+#include "tests/support/zmtp_peer.h"
 
 enum {
     FRAME_MAX = 10000,
@@ -24,15 +25,6 @@ typedef struct {
         heard; /* messages as "route:frame=frame,", more frames than there may be as their number */
     uint64_t now_us;
 } rig_t;
-
-/* The other end of a connection. */
-typedef struct {
-    zmtp_client_t *client;
-    buf_t got;      /* not looked at yet */
-    size_t room;    /* what its socket takes; SIZE_MAX = anything */
-    size_t at_once; /* and at a time */
-    size_t greeting;
-} peer_t;
 
 static void on_message(void *context, const zmtp_client_t *client, slice_t route,
                        const slice_t *frames, size_t count)
@@ -91,47 +83,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-/* What peers' sockets take now. */
-static void run(rig_t *rig)
-{
-    zmtp_client_t *next = NULL;
-    while ((next = zmtp_server_next(rig->server))) {
-        slice_t parts[ZMTP_PARTS_MAX];
-        peer_t *peer = next->connection;
-        size_t count = zmtp_server_output(rig->server, next, parts);
-        size_t sent = 0;
-        for (size_t i = 0; i < count; i++) {
-            size_t left = peer->at_once - sent < peer->room ? peer->at_once - sent : peer->room;
-            size_t taken = parts[i].len < left ? parts[i].len : left;
-            assert_true(parts[i].len > 0);
-            buf_append(&peer->got, parts[i].data, taken);
-            sent += taken;
-            peer->room -= peer->room == SIZE_MAX ? 0 : taken;
-        }
-        assert_true(count > 0);
-        zmtp_server_sent(rig->server, next, sent, peer->room == 0);
-    }
-}
-
-static peer_t *dial(rig_t *rig)
-{
-    peer_t *peer = xcalloc(1, sizeof *peer);
-    peer->room = SIZE_MAX;
-    peer->at_once = SIZE_MAX;
-    peer->greeting = ZMTP_GREETING_BYTES;
-    peer->client = zmtp_server_add(rig->server, peer, rig->now_us);
-    return peer;
-}
-
-static void hang_up(rig_t *rig, peer_t **peer_p)
-{
-    zmtp_server_remove(rig->server, &(*peer_p)->client);
-    buf_deinit(&(*peer_p)->got);
-    free(*peer_p);
-    *peer_p = NULL;
-}
-
-static zmtp_state_t say(rig_t *rig, peer_t *peer, const buf_t *bytes)
+static zmtp_state_t say(rig_t *rig, zmtp_peer_t *peer, const buf_t *bytes)
 {
     return zmtp_server_input(rig->server, peer->client, buf_slice(bytes), rig->now_us);
 }
@@ -151,18 +103,18 @@ static void write_hello(buf_t *out, const char *type, const char *name)
     buf_deinit(&ready);
 }
 
-static peer_t *connect_as(rig_t *rig, const char *name)
+static zmtp_peer_t *connect_as(rig_t *rig, const char *name)
 {
     buf_t out = {0};
-    peer_t *peer = dial(rig);
+    zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
     write_hello(&out, "DEALER", name);
     assert_int_equal(say(rig, peer, &out), ZMTP_FINE);
     buf_deinit(&out);
-    run(rig);
+    zmtp_peers_run(rig->server);
     return peer;
 }
 
-static void say_text(rig_t *rig, peer_t *peer, const char *text)
+static void say_text(rig_t *rig, zmtp_peer_t *peer, const char *text)
 {
     buf_t out = {0};
     zmtp_write_frame(&out, 0, slice_str(text));
@@ -171,7 +123,7 @@ static void say_text(rig_t *rig, peer_t *peer, const char *text)
 }
 
 /* All messages that came, as "frame=frame,"; commands as "!name,"; long frames as their size. */
-static void expect_got(peer_t *peer, const char *expected)
+static void expect_got(zmtp_peer_t *peer, const char *expected)
 {
     buf_t text = {0};
     zmtp_frame_t frame;
@@ -235,14 +187,14 @@ TEST(messages_come_whole_however_they_are_cut)
     }
     zmtp_write_frame(&all, 0, slice(large, sizeof large));
     for (size_t size = 1; size <= all.len; size += size < 100 ? 1 : 89) {
-        peer_t *peer = dial(rig);
+        zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
         for (size_t at = 0; at < all.len; at += size) {
             slice_t piece = slice(all.data + at, size < all.len - at ? size : all.len - at);
             assert_int_equal(zmtp_server_input(rig->server, peer->client, piece, rig->now_us),
                              ZMTP_FINE);
         }
         assert_int_equal(peer->client->input.len, 0);
-        hang_up(rig, &peer);
+        zmtp_peer_hang_up(rig->server, &peer);
         assert_int_equal(rig->heard.len, sizeof expected - 1 + sizeof large + 1 + 4);
         assert_memory_equal(rig->heard.data, expected, sizeof expected - 1);
         buf_clear(&rig->heard);
@@ -255,12 +207,12 @@ TEST(who_may_come)
     static const char *const types[] = {"DEALER", "REQ", "ROUTER", "SUB", "PULL", "dealer"};
     rig_t *rig = *state;
     for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
-        peer_t *peer = dial(rig);
+        zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
         buf_t out = {0};
         write_hello(&out, types[i], "");
         assert_int_equal(say(rig, peer, &out), i < 3 ? ZMTP_FINE : ZMTP_BROKEN);
         buf_deinit(&out);
-        hang_up(rig, &peer);
+        zmtp_peer_hang_up(rig->server, &peer);
     }
 }
 
@@ -268,12 +220,12 @@ TEST(too_large_a_frame_is_the_end)
 {
     static uint8_t large[FRAME_MAX + 1];
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, "me");
+    zmtp_peer_t *peer = connect_as(rig, "me");
     buf_t out = {0};
     zmtp_write_head(&out, 0, sizeof large);
     assert_int_equal(say(rig, peer, &out), ZMTP_BROKEN); /* its head is enough */
     buf_deinit(&out);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 TEST(what_is_not_there_as_a_whole_is_bounded_for_all)
@@ -282,18 +234,18 @@ TEST(what_is_not_there_as_a_whole_is_bounded_for_all)
     rig_t *rig = *state;
     buf_t out = {0};
     zmtp_write_frame(&out, 0, slice(large, sizeof large));
-    peer_t *one = connect_as(rig, "one");
-    peer_t *other = connect_as(rig, "other");
+    zmtp_peer_t *one = connect_as(rig, "one");
+    zmtp_peer_t *other = connect_as(rig, "other");
     out.len--;
     assert_int_equal(say(rig, one, &out), ZMTP_FINE);
     assert_int_equal(say(rig, other, &out), ZMTP_BROKEN);
-    hang_up(rig, &other);
+    zmtp_peer_hang_up(rig->server, &other);
     other = connect_as(rig, "other"); /* the room is there again */
     out.len /= 3;
     assert_int_equal(say(rig, other, &out), ZMTP_FINE);
     buf_deinit(&out);
-    hang_up(rig, &one);
-    hang_up(rig, &other);
+    zmtp_peer_hang_up(rig->server, &one);
+    zmtp_peer_hang_up(rig->server, &other);
 }
 
 /* ---- names ---- */
@@ -301,33 +253,33 @@ TEST(what_is_not_there_as_a_whole_is_bounded_for_all)
 TEST(a_name_belongs_to_one_connection)
 {
     rig_t *rig = *state;
-    peer_t *first = connect_as(rig, "me");
-    peer_t *second = connect_as(rig, "me");
+    zmtp_peer_t *first = connect_as(rig, "me");
+    zmtp_peer_t *second = connect_as(rig, "me");
     say_text(rig, second, "unheard");
     say_text(rig, first, "1");
     expect_heard(rig, "me:1,");
     assert_true(answer(rig, "me", "to the first", 0));
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(second, "!READY,");
     expect_got(first, "!READY,to the first,");
-    hang_up(rig, &first);
+    zmtp_peer_hang_up(rig->server, &first);
     assert_false(answer(rig, "me", "to nobody", 0));
     say_text(rig, second, "2");
     expect_heard(rig, "-me,me:2,");
     assert_true(answer(rig, "me", "to the second", 0));
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(second, "to the second,");
-    hang_up(rig, &second);
+    zmtp_peer_hang_up(rig->server, &second);
     expect_heard(rig, "-me,");
 }
 
 TEST(who_has_no_name_gets_one_that_is_free)
 {
     rig_t *rig = *state;
-    peer_t *peers[3];
+    zmtp_peer_t *peers[3];
     static const uint8_t taken[] = "\6\0\0\0\0\0\1";
     peers[0] = connect_as(rig, "");
-    peers[1] = dial(rig);
+    peers[1] = zmtp_peer_dial(rig->server, rig->now_us);
     buf_t out = {0};
     /* ZMTP 2.0: a name of the kind that others are given. */
     buf_append(&out, "\xff\0\0\0\0\0\0\0\1\x7f\1\5\0\5\0\0\0\0\1", 19);
@@ -339,7 +291,7 @@ TEST(who_has_no_name_gets_one_that_is_free)
         assert_memory_equal(rig->heard.data, taken + 1, 4);
         assert_int_equal(rig->heard.data[4], i);
         buf_clear(&rig->heard);
-        hang_up(rig, &peers[i]);
+        zmtp_peer_hang_up(rig->server, &peers[i]);
         buf_clear(&rig->heard);
     }
     buf_deinit(&out);
@@ -351,23 +303,23 @@ TEST(zmtp_2_is_spoken)
     static const uint8_t expected[] = "\xff\0\0\0\0\0\0\0\1\x7f\3\6\0\0";
     rig_t *rig = *state;
     for (size_t size = 1; size < sizeof hello; size++) {
-        peer_t *peer = dial(rig);
+        zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
         for (size_t at = 0; at < sizeof hello - 1; at += size) {
             size_t left = sizeof hello - 1 - at;
             slice_t piece = slice(hello + at, size < left ? size : left);
             assert_int_equal(zmtp_server_input(rig->server, peer->client, piece, rig->now_us),
                              ZMTP_FINE);
         }
-        run(rig);
+        zmtp_peers_run(rig->server);
         assert_int_equal(peer->got.len, sizeof expected - 1);
         assert_memory_equal(peer->got.data, expected, sizeof expected - 1);
         buf_clear(&peer->got);
         peer->greeting = 0;
         say_text(rig, peer, "1");
         assert_true(answer(rig, "me", "head", 3));
-        run(rig);
+        zmtp_peers_run(rig->server);
         expect_got(peer, "head=xxx,");
-        hang_up(rig, &peer);
+        zmtp_peer_hang_up(rig->server, &peer);
         expect_heard(rig, "me:1,-me,");
     }
 }
@@ -378,7 +330,7 @@ TEST(answers_leave_in_order_whatever_a_socket_takes)
 {
     rig_t *rig = *state;
     for (size_t at_once = 1; at_once < 9000; at_once += at_once < 80 ? 1 : 977) {
-        peer_t *peer = connect_as(rig, "me");
+        zmtp_peer_t *peer = connect_as(rig, "me");
         peer->at_once = at_once;
         assert_true(answer(rig, "me", "1", 0));
         assert_true(answer(rig, "me", "2", 3));
@@ -388,10 +340,10 @@ TEST(answers_leave_in_order_whatever_a_socket_takes)
         zmtp_write_ping(&ping, 0);
         assert_int_equal(say(rig, peer, &ping), ZMTP_FINE);
         assert_true(answer(rig, "me", "5", 100));
-        run(rig);
+        zmtp_peers_run(rig->server);
         expect_got(peer, "!READY,1,2=xxx,3=2900,4=2901,!PONG,5=100,");
         buf_deinit(&ping);
-        hang_up(rig, &peer);
+        zmtp_peer_hang_up(rig->server, &peer);
     }
     buf_clear(&rig->heard);
 }
@@ -400,7 +352,7 @@ TEST(answers_leave_in_order_whatever_a_socket_takes)
 TEST(a_client_that_is_never_up_to_date_costs_no_more)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, "me");
+    zmtp_peer_t *peer = connect_as(rig, "me");
     size_t got = 0;
     peer->at_once = 1500;
     for (unsigned i = 0; i < 2000; i++) {
@@ -418,51 +370,51 @@ TEST(a_client_that_is_never_up_to_date_costs_no_more)
     }
     assert_true(got > 2000000);
     assert_true(peer->client->own.capacity < 300000);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
     buf_clear(&rig->heard);
 }
 
 TEST(what_waits_for_a_client_is_bounded)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, "me");
+    zmtp_peer_t *peer = connect_as(rig, "me");
     unsigned sent = 0;
     peer->room = 0;
     while (answer(rig, "me", "a", 100)) {
         sent++;
-        run(rig);
+        zmtp_peers_run(rig->server);
     }
     assert_true(sent >= WAITING_MAX / 110 && sent <= WAITING_MAX / 100 + 1);
     peer->room = SIZE_MAX;
     zmtp_server_writable(rig->server, peer->client);
-    run(rig);
+    zmtp_peers_run(rig->server);
     assert_true(answer(rig, "me", "a", 100));
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
     buf_clear(&rig->heard);
 }
 
 TEST(what_waits_for_all_is_bounded_and_keeps_nobody_out)
 {
     rig_t *rig = *state;
-    peer_t *slow = connect_as(rig, "slow");
-    peer_t *quick = connect_as(rig, "quick");
+    zmtp_peer_t *slow = connect_as(rig, "slow");
+    zmtp_peer_t *quick = connect_as(rig, "quick");
     slow->room = 0;
     assert_true(answer(rig, "slow", "a", WAITING_TOTAL_MAX + 1)); /* one may be of any size */
-    run(rig);
+    zmtp_peers_run(rig->server);
     assert_false(answer(rig, "slow", "a", 3000));
     assert_true(answer(rig, "slow", "a", 0));
     assert_true(answer(rig, "quick", "a", 3000));
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(quick, "!READY,a=3000,");
-    hang_up(rig, &slow);
+    zmtp_peer_hang_up(rig->server, &slow);
     assert_true(answer(rig, "quick", "a", 3000));
-    hang_up(rig, &quick);
+    zmtp_peer_hang_up(rig->server, &quick);
     buf_clear(&rig->heard);
 }
 
 /* ---- time ---- */
 
-static void send_ping(rig_t *rig, peer_t *peer, uint16_t ttl_ds)
+static void send_ping(rig_t *rig, zmtp_peer_t *peer, uint16_t ttl_ds)
 {
     buf_t out = {0};
     zmtp_write_ping(&out, ttl_ds);
@@ -473,31 +425,31 @@ static void send_ping(rig_t *rig, peer_t *peer, uint16_t ttl_ds)
 TEST(the_silent_are_asked_and_then_gone_in_the_time_that_they_have_stated)
 {
     rig_t *rig = *state;
-    peer_t *mute = dial(rig);
-    peer_t *silent = connect_as(rig, "a");
-    peer_t *hasty = connect_as(rig, "b");
+    zmtp_peer_t *mute = zmtp_peer_dial(rig->server, rig->now_us);
+    zmtp_peer_t *silent = connect_as(rig, "a");
+    zmtp_peer_t *hasty = connect_as(rig, "b");
     send_ping(rig, hasty, 20);
     rig->now_us += HEARTBEAT_US;
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), mute->client);
-    hang_up(rig, &mute);
+    zmtp_peer_hang_up(rig->server, &mute);
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), hasty->client);
-    hang_up(rig, &hasty);
+    zmtp_peer_hang_up(rig->server, &hasty);
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    run(rig);
+    zmtp_peers_run(rig->server);
     assert_memory_equal(silent->got.data + silent->got.len - 7, "\4PING\0\0", 7); /* as libzmq's */
     expect_got(silent, "!READY,!PING,");
     rig->now_us += HEARTBEAT_US;
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
     rig->now_us += HEARTBEAT_US;
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), silent->client);
-    hang_up(rig, &silent);
+    zmtp_peer_hang_up(rig->server, &silent);
     buf_clear(&rig->heard);
 }
 
 TEST(nobody_is_gone_because_the_server_was_held_up)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, "a");
+    zmtp_peer_t *peer = connect_as(rig, "a");
     rig->now_us += 4 * SILENCE_US;
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
     for (unsigned i = 0; i < SILENCE_US / HEARTBEAT_US; i++) {
@@ -508,6 +460,6 @@ TEST(nobody_is_gone_because_the_server_was_held_up)
             break;
         }
     }
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
     buf_clear(&rig->heard);
 }

@@ -7,6 +7,7 @@
 #include "base/xalloc.h"
 #include "net/zmtp.h"
 #include "tests/support/test.h"
+#include "tests/support/zmtp_peer.h"
 
 enum {
     QUEUE = 8,
@@ -26,15 +27,6 @@ typedef struct {
     buf_t told; /* of subscriptions: "+text," and "-text," */
     uint64_t now_us;
 } rig_t;
-
-/* The other end of a connection. */
-typedef struct {
-    zmtp_client_t *client;
-    buf_t got;      /* not looked at yet */
-    size_t room;    /* what its socket takes; SIZE_MAX = anything */
-    size_t at_once; /* and at a time */
-    bool has_greeted;
-} peer_t;
 
 static void on_subscription(void *context, slice_t message)
 {
@@ -80,35 +72,12 @@ static int tear_down(void **state)
     return 0;
 }
 
-/* What peers' sockets take now. */
-static void run(rig_t *rig)
-{
-    zmtp_client_t *next = NULL;
-    while ((next = zmtp_server_next(rig->server))) {
-        slice_t parts[ZMTP_PARTS_MAX];
-        peer_t *peer = next->connection;
-        size_t count = zmtp_server_output(rig->server, next, parts);
-        size_t wanted = 0;
-        size_t sent = 0;
-        for (size_t i = 0; i < count; i++) {
-            size_t left = peer->at_once - sent < peer->room ? peer->at_once - sent : peer->room;
-            size_t taken = parts[i].len < left ? parts[i].len : left;
-            buf_append(&peer->got, parts[i].data, taken);
-            wanted += parts[i].len;
-            sent += taken;
-            peer->room -= peer->room == SIZE_MAX ? 0 : taken;
-        }
-        assert_true(wanted > 0);
-        zmtp_server_sent(rig->server, next, sent, peer->room == 0);
-    }
-}
-
-static zmtp_state_t say(rig_t *rig, peer_t *peer, const buf_t *bytes)
+static zmtp_state_t say(rig_t *rig, zmtp_peer_t *peer, const buf_t *bytes)
 {
     return zmtp_server_input(rig->server, peer->client, buf_slice(bytes), rig->now_us);
 }
 
-static void say_command(rig_t *rig, peer_t *peer, const char *name, slice_t content)
+static void say_command(rig_t *rig, zmtp_peer_t *peer, const char *name, slice_t content)
 {
     buf_t out = {0};
     zmtp_write_command(&out, name, content);
@@ -116,41 +85,24 @@ static void say_command(rig_t *rig, peer_t *peer, const char *name, slice_t cont
     buf_deinit(&out);
 }
 
-static peer_t *dial(rig_t *rig)
+static zmtp_peer_t *connect_as(rig_t *rig, uint8_t minor)
 {
-    peer_t *peer = xcalloc(1, sizeof *peer);
-    peer->room = SIZE_MAX;
-    peer->at_once = SIZE_MAX;
-    peer->client = zmtp_server_add(rig->server, peer, rig->now_us);
-    return peer;
-}
-
-static peer_t *connect_as(rig_t *rig, uint8_t minor)
-{
-    peer_t *peer = dial(rig);
+    zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
     buf_t out = {0};
     buf_append(&out, zmtp_greeting().data, ZMTP_GREETING_BYTES);
     out.data[11] = minor;
     zmtp_write_ready(&out, "SUB");
     assert_int_equal(say(rig, peer, &out), ZMTP_FINE);
     buf_deinit(&out);
-    run(rig);
+    zmtp_peers_run(rig->server);
     return peer;
 }
 
-static peer_t *subscribed(rig_t *rig, const char *text)
+static zmtp_peer_t *subscribed(rig_t *rig, const char *text)
 {
-    peer_t *peer = connect_as(rig, 1);
+    zmtp_peer_t *peer = connect_as(rig, 1);
     say_command(rig, peer, "SUBSCRIBE", slice_str(text));
     return peer;
-}
-
-static void hang_up(rig_t *rig, peer_t **peer_p)
-{
-    zmtp_server_remove(rig->server, &(*peer_p)->client);
-    buf_deinit(&(*peer_p)->got);
-    free(*peer_p);
-    *peer_p = NULL;
 }
 
 static void publish(rig_t *rig, const char *topic, slice_t body)
@@ -167,16 +119,16 @@ static void publish_number(rig_t *rig, const char *topic, unsigned number)
 }
 
 /* The next frame that came; false = none, or not all of it. */
-static bool next_frame(peer_t *peer, buf_t *body, uint8_t *flags)
+static bool next_frame(zmtp_peer_t *peer, buf_t *body, uint8_t *flags)
 {
     zmtp_frame_t frame;
     uint8_t minor = 0;
-    if (!peer->has_greeted && zmtp_read_greeting(buf_slice(&peer->got), &minor) == 0) {
-        peer->has_greeted = true;
+    if (peer->greeting && zmtp_read_greeting(buf_slice(&peer->got), &minor) == 0) {
+        peer->greeting = 0;
         peer->got.len -= ZMTP_GREETING_BYTES;
         memmove(peer->got.data, peer->got.data + ZMTP_GREETING_BYTES, peer->got.len);
     }
-    if (!peer->has_greeted || zmtp_read_frame(buf_slice(&peer->got), 100000, &frame) != 0) {
+    if (peer->greeting || zmtp_read_frame(buf_slice(&peer->got), 100000, &frame) != 0) {
         return false;
     }
     buf_clear(body);
@@ -188,7 +140,7 @@ static bool next_frame(peer_t *peer, buf_t *body, uint8_t *flags)
 }
 
 /* All messages that came, as "topic=body,"; commands as "!name,". */
-static void expect_got(peer_t *peer, const char *expected)
+static void expect_got(zmtp_peer_t *peer, const char *expected)
 {
     buf_t text = {0};
     buf_t body = {0};
@@ -222,18 +174,18 @@ FIXTURE(set_up, tear_down)
 TEST(who_subscribes_gets_what_begins_so)
 {
     rig_t *rig = *state;
-    peer_t *a = subscribed(rig, "a");
-    peer_t *all = subscribed(rig, "");
+    zmtp_peer_t *a = subscribed(rig, "a");
+    zmtp_peer_t *all = subscribed(rig, "");
     publish(rig, "a", slice_str("1"));
     publish(rig, "b", slice_str("2"));
     publish(rig, "ab", slice_str("3"));
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(a, "!READY,a=1,ab=3,");
     expect_got(all, "!READY,a=1,b=2,ab=3,");
     expect_told(rig, "+a,+,");
     assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_SUBSCRIBERS), 2);
-    hang_up(rig, &a);
-    hang_up(rig, &all);
+    zmtp_peer_hang_up(rig->server, &a);
+    zmtp_peer_hang_up(rig->server, &all);
     expect_told(rig, "-a,-,");
     assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_SUBSCRIBERS), 0);
 }
@@ -241,20 +193,20 @@ TEST(who_subscribes_gets_what_begins_so)
 TEST(several_subscriptions_get_a_message_once)
 {
     rig_t *rig = *state;
-    peer_t *peer = subscribed(rig, "a");
+    zmtp_peer_t *peer = subscribed(rig, "a");
     say_command(rig, peer, "SUBSCRIBE", slice_str("ab"));
     say_command(rig, peer, "SUBSCRIBE", slice_str(""));
     publish(rig, "abc", slice_str("1"));
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(peer, "!READY,abc=1,");
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 TEST(the_owner_hears_of_every_subscription_and_of_the_last_that_goes)
 {
     rig_t *rig = *state;
-    peer_t *one = subscribed(rig, "a");
-    peer_t *other = subscribed(rig, "a");
+    zmtp_peer_t *one = subscribed(rig, "a");
+    zmtp_peer_t *other = subscribed(rig, "a");
     say_command(rig, other, "SUBSCRIBE", slice_str("a"));
     expect_told(rig, "+a,+a,+a,");
     say_command(rig, other, "CANCEL", slice_str("a"));
@@ -262,18 +214,18 @@ TEST(the_owner_hears_of_every_subscription_and_of_the_last_that_goes)
     say_command(rig, other, "CANCEL", slice_str("never"));
     expect_told(rig, "");
     publish(rig, "a", slice_str("1"));
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(other, "!READY,");
-    hang_up(rig, &one);
+    zmtp_peer_hang_up(rig->server, &one);
     expect_told(rig, "-a,");
-    hang_up(rig, &other);
+    zmtp_peer_hang_up(rig->server, &other);
     expect_told(rig, "");
 }
 
 TEST(before_3_1_subscriptions_are_messages)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, 0);
+    zmtp_peer_t *peer = connect_as(rig, 0);
     static const uint8_t bytes[] = {
         0, 2, 1, 'a', 0, 2, 1, 'b', 0,   2, 0, 'b',      /* +a, +b, -b */
         1, 2, 1, 'c', 1, 2, 1, 'd', 0,   2, 1, 'e',      /* frames of one message: none */
@@ -284,19 +236,19 @@ TEST(before_3_1_subscriptions_are_messages)
     assert_int_equal(say(rig, peer, &out), ZMTP_FINE);
     expect_told(rig, "+a,+b,-b,+g,");
     buf_deinit(&out);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 TEST(too_long_a_subscription_is_told_of_and_matches_nothing)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, 1);
+    zmtp_peer_t *peer = connect_as(rig, 1);
     static uint8_t text[LIMIT_NATIVE_TOPIC_BYTES + 4];
     say_command(rig, peer, "SUBSCRIBE", slice(text, sizeof text));
     assert_int_equal(rig->told.len, sizeof text + 2);
     buf_clear(&rig->told);
     say_command(rig, peer, "CANCEL", slice(text, sizeof text));
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
     expect_told(rig, "");
 }
 
@@ -312,17 +264,17 @@ TEST(what_comes_in_pieces_is_understood)
     zmtp_write_command(&all, "PING", slice("\0\1context", 9));
     zmtp_write_command(&all, "SUBSCRIBE", slice_str("b"));
     for (size_t size = 1; size <= all.len; size++) {
-        peer_t *peer = dial(rig);
+        zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
         for (size_t at = 0; at < all.len; at += size) {
             size_t len = size < all.len - at ? size : all.len - at;
             assert_int_equal(zmtp_server_input(rig->server, peer->client, slice(all.data + at, len),
                                                rig->now_us),
                              ZMTP_FINE);
         }
-        run(rig);
+        zmtp_peers_run(rig->server);
         expect_told(rig, "+a,+b,");
         expect_got(peer, "!READY,!PONG,");
-        hang_up(rig, &peer);
+        zmtp_peer_hang_up(rig->server, &peer);
         expect_told(rig, "-b,-a,");
     }
     buf_deinit(&all);
@@ -332,15 +284,15 @@ TEST(what_is_taken_in_pieces_comes_whole)
 {
     rig_t *rig = *state;
     for (size_t at_once = 1; at_once < 40; at_once++) {
-        peer_t *peer = subscribed(rig, "a");
+        zmtp_peer_t *peer = subscribed(rig, "a");
         peer->at_once = at_once;
         for (unsigned i = 0; i < QUEUE; i++) {
             publish_number(rig, "a", i);
         }
         say_command(rig, peer, "PING", slice("\0\1", 2));
-        run(rig);
+        zmtp_peers_run(rig->server);
         expect_got(peer, "!READY,!PONG,a=0,a=1,a=2,a=3,a=4,a=5,a=6,a=7,");
-        hang_up(rig, &peer);
+        zmtp_peer_hang_up(rig->server, &peer);
         buf_clear(&rig->told);
     }
 }
@@ -348,17 +300,17 @@ TEST(what_is_taken_in_pieces_comes_whole)
 TEST(a_command_waits_for_the_end_of_a_message)
 {
     rig_t *rig = *state;
-    peer_t *peer = subscribed(rig, "a");
+    zmtp_peer_t *peer = subscribed(rig, "a");
     peer->room = 3;
     publish(rig, "a", slice_str("1"));
     publish(rig, "a", slice_str("2"));
-    run(rig);
+    zmtp_peers_run(rig->server);
     say_command(rig, peer, "PING", slice("\0\1", 2));
     peer->room = SIZE_MAX;
     zmtp_server_writable(rig->server, peer->client);
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(peer, "!READY,a=1,!PONG,a=2,");
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 /* ---- who is slow ---- */
@@ -366,44 +318,44 @@ TEST(a_command_waits_for_the_end_of_a_message)
 TEST(who_takes_nothing_loses_what_is_beyond_its_queue)
 {
     rig_t *rig = *state;
-    peer_t *slow = subscribed(rig, "a");
-    peer_t *quick = subscribed(rig, "a");
+    zmtp_peer_t *slow = subscribed(rig, "a");
+    zmtp_peer_t *quick = subscribed(rig, "a");
     slow->room = 4;
     for (unsigned i = 0; i < 12; i++) {
         publish_number(rig, "a", i);
-        run(rig);
+        zmtp_peers_run(rig->server);
     }
     expect_got(quick, "!READY,a=0,a=1,a=2,a=3,a=4,a=5,a=6,a=7,a=8,a=9,a=10,a=11,");
     assert_int_equal(dropped(rig), 3); /* one is half sent, eight wait */
     slow->room = SIZE_MAX;
     zmtp_server_writable(rig->server, slow->client);
-    run(rig);
+    zmtp_peers_run(rig->server);
     publish_number(rig, "a", 12);
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(slow, "!READY,a=0,a=1,a=2,a=3,a=4,a=5,a=6,a=7,a=8,a=12,");
-    hang_up(rig, &slow);
-    hang_up(rig, &quick);
+    zmtp_peer_hang_up(rig->server, &slow);
+    zmtp_peer_hang_up(rig->server, &quick);
 }
 
 /* Four of these fit. What has begun is held by who has begun it. */
 TEST(queues_are_bounded_for_all_of_them)
 {
     rig_t *rig = *state;
-    peer_t *slow[QUEUED / QUEUE + 1];
+    zmtp_peer_t *slow[QUEUED / QUEUE + 1];
     for (size_t i = 0; i <= QUEUED / QUEUE; i++) {
         slow[i] = subscribed(rig, "a");
         slow[i]->room = 0;
     }
-    peer_t *quick = subscribed(rig, "a");
+    zmtp_peer_t *quick = subscribed(rig, "a");
     for (unsigned i = 0; i < QUEUE; i++) {
         publish_number(rig, "a", i);
-        run(rig);
+        zmtp_peers_run(rig->server);
     }
     /* Six wait for each of four, not eight; who reads gets everything. */
     assert_int_equal(dropped(rig), QUEUE);
     expect_got(quick, "!READY,a=0,a=1,a=2,a=3,a=4,a=5,a=6,a=7,");
     for (size_t i = 0; i <= QUEUED / QUEUE; i++) {
-        hang_up(rig, &slow[i]);
+        zmtp_peer_hang_up(rig->server, &slow[i]);
     }
     /* And the room is there again. */
     quick->room = 0;
@@ -411,7 +363,7 @@ TEST(queues_are_bounded_for_all_of_them)
         publish_number(rig, "a", i);
     }
     assert_int_equal(dropped(rig), QUEUE);
-    hang_up(rig, &quick);
+    zmtp_peer_hang_up(rig->server, &quick);
 }
 
 TEST(what_waits_for_slow_ones_is_bounded_for_all_of_them)
@@ -419,7 +371,7 @@ TEST(what_waits_for_slow_ones_is_bounded_for_all_of_them)
     enum { SLOW = 3, ROUNDS = 4, ROOM = 5, WHOLE = 3 + 9 + 1000, LAST = 3 + 2 + 4 };
     rig_t *rig = *state;
     static uint8_t body[1000];
-    peer_t *slow[SLOW];
+    zmtp_peer_t *slow[SLOW];
     for (size_t i = 0; i < SLOW; i++) {
         slow[i] = subscribed(rig, i == 0 ? "b" : "a");
         slow[i]->room = ROOM;
@@ -427,7 +379,7 @@ TEST(what_waits_for_slow_ones_is_bounded_for_all_of_them)
     for (unsigned i = 0; i < ROUNDS; i++) {
         publish(rig, "b", slice(body, sizeof body));
         publish(rig, "a", slice(body, sizeof body));
-        run(rig);
+        zmtp_peers_run(rig->server);
     }
     publish(rig, "a", slice_str("last"));
     publish(rig, "b", slice_str("last"));
@@ -436,24 +388,24 @@ TEST(what_waits_for_slow_ones_is_bounded_for_all_of_them)
         slow[i]->room = SIZE_MAX;
         zmtp_server_writable(rig->server, slow[i]->client);
     }
-    run(rig);
+    zmtp_peers_run(rig->server);
     assert_int_equal(dropped(rig), SLOW); /* the second of each */
     for (size_t i = 0; i < SLOW; i++) {
         assert_int_equal(slow[i]->got.len, WHOLE - ROOM + 2 * WHOLE + LAST);
-        hang_up(rig, &slow[i]);
+        zmtp_peer_hang_up(rig->server, &slow[i]);
     }
 }
 
 TEST(who_hangs_up_leaves_nothing_waiting)
 {
     rig_t *rig = *state;
-    peer_t *peer = subscribed(rig, "a");
+    zmtp_peer_t *peer = subscribed(rig, "a");
     peer->room = 3;
     for (unsigned i = 0; i < 5; i++) {
         publish_number(rig, "a", i);
     }
-    run(rig);
-    hang_up(rig, &peer); /* the sanitizer sees what is left */
+    zmtp_peers_run(rig->server);
+    zmtp_peer_hang_up(rig->server, &peer); /* the sanitizer sees what is left */
     assert_false(zmtp_server_pending(rig->server));
 }
 
@@ -461,9 +413,9 @@ TEST(who_hangs_up_leaves_nothing_waiting)
 
 static void expect_end(rig_t *rig, const buf_t *bytes, zmtp_state_t state)
 {
-    peer_t *peer = dial(rig);
+    zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
     assert_int_equal(say(rig, peer, bytes), state);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 TEST(what_is_no_subscriber_is_the_end)
@@ -497,22 +449,22 @@ TEST(what_is_no_subscriber_is_the_end)
 TEST(a_mechanism_is_heard_before_ours_is_told)
 {
     rig_t *rig = *state;
-    peer_t *peer = dial(rig);
+    zmtp_peer_t *peer = zmtp_peer_dial(rig->server, rig->now_us);
     buf_t out = {0};
-    run(rig);
+    zmtp_peers_run(rig->server);
     assert_int_equal(peer->got.len, ZMTP_VERSION_BYTES);
     buf_append(&out, zmtp_greeting().data, ZMTP_VERSION_BYTES);
     assert_int_equal(say(rig, peer, &out), ZMTP_FINE);
-    run(rig);
+    zmtp_peers_run(rig->server);
     assert_int_equal(peer->got.len, ZMTP_GREETING_BYTES);
     buf_deinit(&out);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 TEST(more_subscriptions_than_there_is_room_for_are_the_end)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, 1);
+    zmtp_peer_t *peer = connect_as(rig, 1);
     for (unsigned i = 0; i < 100; i++) {
         uint8_t text = (uint8_t)i;
         say_command(rig, peer, "SUBSCRIBE", slice(&text, 1));
@@ -521,22 +473,22 @@ TEST(more_subscriptions_than_there_is_room_for_are_the_end)
     zmtp_write_command(&out, "SUBSCRIBE", slice_str("one more"));
     assert_int_equal(say(rig, peer, &out), ZMTP_BROKEN);
     buf_deinit(&out);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 TEST(silence_is_asked_about_and_then_the_end)
 {
     rig_t *rig = *state;
-    peer_t *half = dial(rig); /* never says a word */
-    peer_t *silent = connect_as(rig, 1);
-    peer_t *old = connect_as(rig, 0);
-    peer_t *lively = connect_as(rig, 1);
+    zmtp_peer_t *half = zmtp_peer_dial(rig->server, rig->now_us); /* never says a word */
+    zmtp_peer_t *silent = connect_as(rig, 1);
+    zmtp_peer_t *old = connect_as(rig, 0);
+    zmtp_peer_t *lively = connect_as(rig, 1);
     assert_int_equal(zmtp_server_deadline(rig->server), rig->now_us + HEARTBEAT_US);
     rig->now_us += HEARTBEAT_US;
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), half->client);
-    hang_up(rig, &half);
+    zmtp_peer_hang_up(rig->server, &half);
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    run(rig);
+    zmtp_peers_run(rig->server);
     expect_got(silent, "!READY,!PING,");
     expect_got(old, "!READY,");
     expect_got(lively, "!READY,!PING,");
@@ -545,10 +497,10 @@ TEST(silence_is_asked_about_and_then_the_end)
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
     rig->now_us += HEARTBEAT_US;
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), silent->client);
-    hang_up(rig, &silent);
+    zmtp_peer_hang_up(rig->server, &silent);
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    hang_up(rig, &lively);
-    hang_up(rig, &old);
+    zmtp_peer_hang_up(rig->server, &lively);
+    zmtp_peer_hang_up(rig->server, &old);
     assert_true(zmtp_server_deadline(rig->server) == DEADLINE_NONE);
 }
 
@@ -556,7 +508,7 @@ TEST(silence_is_asked_about_and_then_the_end)
 TEST(who_has_a_time_to_live_hears_of_us_within_it)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, 1);
+    zmtp_peer_t *peer = connect_as(rig, 1);
     buf_t body = {0};
     uint8_t flags = 0;
     uint64_t gone_us = UINT64_MAX;
@@ -568,7 +520,7 @@ TEST(who_has_a_time_to_live_hears_of_us_within_it)
             say_command(rig, peer, "SUBSCRIBE", slice_str("a"));
         }
         assert_null(zmtp_server_turn(rig->server, rig->now_us));
-        run(rig);
+        zmtp_peers_run(rig->server);
         while (next_frame(peer, &body, &flags)) {
             gone_us = UINT64_MAX;
             if (body.len >= 7 && memcmp(body.data, "\4PING", 5) == 0) {
@@ -580,21 +532,21 @@ TEST(who_has_a_time_to_live_hears_of_us_within_it)
     assert_true(gone_us != UINT64_MAX);
     assert_true(pings <= 400 / 4 / 2 + 2); /* not more than a silent one gets */
     buf_deinit(&body);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
 
 TEST(who_pings_without_reading_gets_few_answers)
 {
     rig_t *rig = *state;
-    peer_t *peer = connect_as(rig, 1);
+    zmtp_peer_t *peer = connect_as(rig, 1);
     peer->room = 0;
     for (int i = 0; i < 1000; i++) {
         say_command(rig, peer, "PING", slice("\0\1sixteen octets..", 18));
-        run(rig);
+        zmtp_peers_run(rig->server);
     }
     peer->room = SIZE_MAX;
     zmtp_server_writable(rig->server, peer->client);
-    run(rig);
+    zmtp_peers_run(rig->server);
     assert_true(peer->got.len < 500);
-    hang_up(rig, &peer);
+    zmtp_peer_hang_up(rig->server, &peer);
 }
