@@ -274,6 +274,30 @@ bool tls_context_is_expired(const tls_context_t *self, int64_t unix_s)
     return own && X509_cmp_time(X509_get0_notAfter(own), &now) < 0;
 }
 
+static int64_t unix_of(const ASN1_TIME *time)
+{
+    struct tm parts;
+    return ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : 0;
+}
+
+bool tls_term_read(slice_t pem, int64_t *from_s, int64_t *until_s)
+{
+    BIO *bio = reader(pem);
+    size_t count = 0;
+    for (X509 *one = PEM_read_bio_X509(bio, NULL, no_password, NULL); one;
+         one = PEM_read_bio_X509(bio, NULL, no_password, NULL)) {
+        int64_t begin_s = unix_of(X509_get0_notBefore(one));
+        int64_t end_s = unix_of(X509_get0_notAfter(one));
+        *from_s = count && *from_s > begin_s ? *from_s : begin_s;
+        *until_s = count && *until_s < end_s ? *until_s : end_s;
+        count++;
+        X509_free(one);
+    }
+    BIO_free(bio);
+    ERR_clear_error();
+    return count > 0;
+}
+
 tls_context_t *tls_context_ref(tls_context_t *self)
 {
     atomic_fetch_add_explicit(&self->refs, 1, memory_order_relaxed);

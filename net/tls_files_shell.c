@@ -224,6 +224,16 @@ tls_context_t *tls_files_follow(tls_files_t *self, bool is_first, const char *of
     return self->context;
 }
 
+bool tls_files_term(const char *path, int64_t *from_s, int64_t *until_s)
+{
+    buf_t bytes = {0};
+    char *error = read_file(path, &bytes);
+    bool is_read = !error && tls_term_read(buf_slice(&bytes), from_s, until_s);
+    free(error);
+    wipe(&bytes); /* the key may be in the same file */
+    return is_read;
+}
+
 /* ---- life ---- */
 
 static char *path_of(const char *path)

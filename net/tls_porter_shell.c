@@ -4,7 +4,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -15,6 +14,7 @@
 
 #include "base/clock_shell.h"
 #include "base/moment.h"
+#include "base/thread_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -453,17 +453,11 @@ static tls_porter_t *new_porter(bool is_urgent)
     self->epoll = epoll_create1(EPOLL_CLOEXEC);
     self->lobby = epoll_create1(EPOLL_CLOEXEC);
     self->now_us = clock_monotonic_us();
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before); /* they are for main */
     if (epoll_ctl(self->epoll, EPOLL_CTL_ADD, self->lobby, &readable) < 0 ||
-        epoll_ctl(self->lobby, EPOLL_CTL_ADD, self->arrivals.fd, &readable) < 0 ||
-        pthread_create(&self->thread, NULL, run, self) != 0) {
+        epoll_ctl(self->lobby, EPOLL_CTL_ADD, self->arrivals.fd, &readable) < 0) {
         abort(); /* as good as no memory */
     }
-    pthread_setname_np(self->thread, "handshakes");
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    self->thread = thread_start("handshakes", run, self);
     return self;
 }
 

@@ -1,13 +1,13 @@
 #include "net/tls_relay_shell.h"
 
 #include <assert.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
 #include "base/clock_shell.h"
+#include "base/thread_shell.h"
 #include "base/xalloc.h"
 #include "net/passage_shell.h"
 #include "net/tls_relay_private.h"
@@ -62,8 +62,6 @@ tls_relay_t *tls_relay_new(const tls_relay_cfg_t *cfg)
 /* With the lock. */
 static void start(tls_relay_t *self)
 {
-    sigset_t all;
-    sigset_t before;
     self->has_thread = true;
     self->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     self->epoll = epoll_create1(EPOLL_CLOEXEC);
@@ -73,13 +71,7 @@ static void start(tls_relay_t *self)
     }
     self->acceptor = acceptor(self->epoll);
     self->now_us = clock_monotonic_us();
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before); /* they are for main */
-    if (pthread_create(&self->thread, NULL, tls_relay_loop, self) != 0) {
-        abort();
-    }
-    pthread_setname_np(self->thread, "peer-tls");
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    self->thread = thread_start("peer-tls", tls_relay_loop, self);
 }
 
 /* With the lock, which it gives back. */

@@ -1,7 +1,7 @@
-quoral_library(server api applier auth election keeper lease peer replicator upkeep backup wal_writer watch zmq_gateway PkgConfig::YAML
+quoral_library(server api http applier auth dns election keeper lease peer replicator upkeep backup wal_writer watch zmq_gateway PkgConfig::YAML
     PkgConfig::JANSSON)
 target_link_libraries(server_shell PUBLIC
-    curve_shell grpc_gateway_shell net_shell peer_shell runtime_shell wal_writer_shell zmq_gateway_shell)
+    curve_shell dns_shell grpc_gateway_shell net_shell peer_shell runtime_shell wal_writer_shell zmq_gateway_shell)
 
 # What --version prints; a build outside git says so.
 find_package(Git QUIET)
@@ -19,3 +19,7 @@ add_executable(quorald main.c)
 target_link_libraries(quorald PRIVATE server_shell)
 set_target_properties(quorald PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 install(TARGETS quorald RUNTIME COMPONENT programs)
+
+add_executable(quorald_man man/main.c)
+target_link_libraries(quorald_man PRIVATE server)
+quoral_man(quorald.8 programs COMMAND quorald_man DEPENDS quorald_man)

@@ -237,7 +237,10 @@ static upkeep_t *new_upkeep(const cores_cfg_t *cfg)
                            .compact_hash_check_us = cfg->options->compact_hash_check_us,
                            .member_id = cfg->log->identity.member_id,
                            .room = room_cfg(cfg),
-                           .room_calm_us = ROOM_CALM_US};
+                           .room_calm_us = ROOM_CALM_US,
+                           .all_metrics = cfg->metrics,
+                           .makes_backups = cfg->options->backup_dir != NULL,
+                           .unix_offset_us = cfg->unix_offset_us};
     return upkeep_new(&upkeep, &cfg->metrics[ACTOR_UPKEEP]);
 }
 

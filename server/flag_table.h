@@ -44,7 +44,7 @@
     X(KEEPALIVE_TIMEOUT, "grpc-keepalive-timeout", DURATION, "20s", ON, MEMBER, true, "", "Wait before closing a connection that does not answer a ping (0 to disable).") \
     X(REUSE_PORT, "socket-reuse-port", BOOL, "false", ON, MEMBER, false, "", "Set SO_REUSEPORT on listeners.") \
     X(REUSE_ADDRESS, "socket-reuse-address", BOOL, "false", INERT, MEMBER, false, "listeners always set SO_REUSEADDR", "Set SO_REUSEADDR on listeners.") \
-    X(GATEWAY, "enable-grpc-gateway", BOOL, "true", RULE, MEMBER, true, "the JSON gateway", "Enable the JSON gateway; it is not there yet, so only false may be given.") \
+    X(GATEWAY, "enable-grpc-gateway", BOOL, "true", ON, MEMBER, true, "", "Serve all calls as JSON below \"/v3/\" on the client URLs.") \
     X(RAFT_READ, "raft-read-timeout", DURATION, "5s", INERT, MEMBER, false, "peers speak ZeroMQ, which has no such timeout", "Read timeout of peer connections.") \
     X(RAFT_WRITE, "raft-write-timeout", DURATION, "5s", INERT, MEMBER, false, "peers speak ZeroMQ, which has no such timeout", "Write timeout of peer connections.") \
     X(FEATURE_GATES, "feature-gates", GATES, "", RULE, MEMBER, true, "", "Feature gates, as A=true,B=false; CompactHashCheck and InitialCorruptCheck can be set, others only to their defaults.") \
@@ -104,14 +104,15 @@
     X(CIPHER_SUITES, "cipher-suites", STRINGS, "", RULE, SECURITY, true, "", "List of TLS cipher suites.") \
     X(TLS_MIN, "tls-min-version", STRING, "TLS1.2", RULE, SECURITY, true, "", "Minimum TLS version: TLS1.2, TLS1.3.") \
     X(TLS_MAX, "tls-max-version", STRING, "", RULE, SECURITY, true, "", "Maximum TLS version: TLS1.2, TLS1.3.") \
-    X(CORS, "cors", STRING, "*", LATER, SECURITY, true, "restricting origins", "Origins allowed for cross-origin requests (* means all).") \
-    X(HOST_WHITELIST, "host-whitelist", STRINGS, "*", LATER, SECURITY, true, "restricting host names", "Host names accepted in HTTP requests (* means all).") \
+    X(CORS, "cors", STRING, "", RULE, SECURITY, true, "", "List of origins whose pages may send requests, besides this server's own (* means all).") \
+    X(HOST_WHITELIST, "host-whitelist", STRINGS, "*", ON, SECURITY, true, "", "List of host names accepted in HTTP requests without TLS (* means all).") \
     \
     X(AUTH_TOKEN, "auth-token", STRING, "simple", RULE, AUTH, true, "", "What users who have logged in show: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=5m.") \
     X(BCRYPT_COST, "bcrypt-cost", UINT, "10", RULE, AUTH, true, "", "Cost of hashing passwords, 4 to 31: one more takes twice as long.") \
     X(AUTH_TTL, "auth-token-ttl", UINT, "300", RULE, AUTH, true, "", "Life of a simple token after its last use, in seconds.") \
     \
     X(PPROF, "enable-pprof", BOOL, "false", ON, MONITORING, true, "", "Serve live diagnostics below \"/debug/\" on the client URLs.") \
+    X(CONSOLE, "console", CHOICE, "true", ON, MONITORING, true, "true,write,false", "The console at / of the client URLs: true is read-only until a user logs in, write lets everybody write who may, false is no console.") \
     X(METRICS, "metrics", STRING, "basic", RULE, MONITORING, true, "", "Level of detail of metrics: basic, or extensive with the handling time of RPCs.") \
     X(LISTEN_METRICS, "listen-metrics-urls", URLS, "", RULE, MONITORING, true, "", "List of URLs to listen on for metrics and health alone.") \
     \
@@ -136,6 +137,10 @@
     X(WATCH_PROGRESS, "watch-progress-notify-interval", DURATION, "10m", ON, FEATURES, true, "", "Time between progress notifications of idle watches, at least 100ms.") \
     X(WARN_APPLY, "warning-apply-duration", DURATION, "100ms", ON, FEATURES, true, "", "Time above which applying is logged and counted as slow.") \
     X(BOOT_DEFRAG, "bootstrap-defrag-threshold-megabytes", UINT, "0", INERT, FEATURES, true, "LevelDB needs no defragmentation", "Defragment at start when this much would be freed.") \
+    X(LISTEN_DNS, "listen-dns", STRING, "", RULE, FEATURES, true, "", "List of host:port to answer DNS on, by UDP and TCP, for the services that are registered; none when empty.") \
+    X(DNS_ZONE, "dns-zone", STRING, "quoral", RULE, FEATURES, true, "", "Domain of these answers: NAME.service.ZONE.") \
+    X(DNS_TTL, "dns-ttl", DURATION, "5s", RULE, FEATURES, true, "", "How long they may be kept, in whole seconds.") \
+    X(DNS_OPEN, "dns-without-login", BOOL, "false", ON, FEATURES, true, "", "Answer DNS although users are enforced: everybody who reaches the address sees all services.") \
     X(BACKUP_DIR, "backup-dir", STRING, "", RULE, FEATURES, true, "", "An existing directory, on another disk, for snapshot files that the member makes by itself; none when empty.") \
     X(BACKUP_INTERVAL, "backup-interval", DURATION, "24h", RULE, FEATURES, true, "", "Time between two of them.") \
     X(BACKUP_KEEP, "backup-keep", UINT, "7", RULE, FEATURES, true, "", "How many of them are kept; 0: all.") \
@@ -147,5 +152,6 @@
     \
     X(CONFIG_FILE, "config-file", STRING, "", ON, PROGRAM, false, "", "Path to the configuration file; other flags and the environment are then ignored.") \
     X(VERSION, "version", BOOL, "false", ON, PROGRAM, false, "", "Print the version and exit.") \
-    X(PRINT_WIRING, "print-wiring", BOOL, "false", ON, PROGRAM, false, "", "Print who talks to whom as Graphviz and exit.")
+    X(PRINT_WIRING, "print-wiring", BOOL, "false", ON, PROGRAM, false, "", "Print who talks to whom as Graphviz and exit.") \
+    X(HEALTH, "health", BOOL, "false", ON, PROGRAM, false, "", "Say whether the member of this container is healthy, and exit.")
 /* clang-format on */

@@ -91,3 +91,9 @@ bool flag_is_default(const flag_set_t *self, flag_t flag);
 /* The help texts. */
 void flags_print_usage(buf_t *out);
 void flags_print_help(buf_t *out);
+/* The same as a page of `man`. */
+void flags_print_man(buf_t *out);
+/* What both are made of. The note is a line, or nothing when the flag does what it says. */
+const char *flag_section_title(flag_section_t section);
+void flag_print_note(buf_t *out, const flag_info_t *info);
+extern const char flags_environment_text[];

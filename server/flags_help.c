@@ -4,6 +4,10 @@
 #include "base/xalloc.h"
 #include "server/flags.h"
 
+const char flags_environment_text[] =
+    "Every flag can also be given by the environment: --data-dir as QUORAL_DATA_DIR or\n"
+    "ETCD_DATA_DIR.\n";
+
 void flags_print_usage(buf_t *out)
 {
     buf_text(
@@ -24,10 +28,13 @@ void flags_print_usage(buf_t *out)
         "    are then ignored. Durations in the file are integers: nanoseconds.\n"
         "\n"
         "  quorald --print-wiring\n"
-        "    Show the actors and who talks to whom, as Graphviz.\n");
+        "    Show the actors and who talks to whom, as Graphviz.\n"
+        "\n"
+        "  quorald --health\n"
+        "    Say whether the member of this container is healthy; else the exit code is 1.\n");
 }
 
-static const char *section_title(flag_section_t section)
+const char *flag_section_title(flag_section_t section)
 {
     switch (section) {
     case FLAG_SECTION_MEMBER: return "Member";
@@ -43,6 +50,15 @@ static const char *section_title(flag_section_t section)
     }
 }
 
+void flag_print_note(buf_t *out, const flag_info_t *info)
+{
+    if (info->support == FLAG_SUPPORT_LATER) {
+        buf_text(out, "(Not supported yet: only the default is accepted.)\n");
+    } else if (info->support == FLAG_SUPPORT_INERT) {
+        buf_printf(out, "(Accepted without effect: %s.)\n", info->detail);
+    }
+}
+
 static void print_flag(buf_t *out, const flag_info_t *info)
 {
     if (info->section == FLAG_SECTION_PROGRAM) {
@@ -51,10 +67,9 @@ static void print_flag(buf_t *out, const flag_info_t *info)
         buf_printf(out, "  --%s '%s'\n", info->name, info->initial);
     }
     buf_printf(out, "    %s\n", info->help);
-    if (info->support == FLAG_SUPPORT_LATER) {
-        buf_text(out, "    (Not supported yet: only the default is accepted.)\n");
-    } else if (info->support == FLAG_SUPPORT_INERT) {
-        buf_printf(out, "    (Accepted without effect: %s.)\n", info->detail);
+    if (info->support == FLAG_SUPPORT_LATER || info->support == FLAG_SUPPORT_INERT) {
+        buf_text(out, "    ");
+        flag_print_note(out, info);
     }
 }
 
@@ -62,7 +77,7 @@ void flags_print_help(buf_t *out)
 {
     for (unsigned section = 0; section < FLAG_SECTION_COUNT; section++) {
         buf_text(out, "\n");
-        buf_text(out, section_title((flag_section_t)section));
+        buf_text(out, flag_section_title((flag_section_t)section));
         buf_text(out, ":\n");
         for (unsigned i = 0; i < FLAG_COUNT; i++) {
             if (flag_info((flag_t)i)->section == section) {
@@ -70,8 +85,6 @@ void flags_print_help(buf_t *out)
             }
         }
     }
-    buf_text(out,
-             "\n"
-             "Every flag can also be given by the environment: --data-dir as QUORAL_DATA_DIR or\n"
-             "ETCD_DATA_DIR.\n");
+    buf_text(out, "\n");
+    buf_text(out, flags_environment_text);
 }

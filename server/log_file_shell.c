@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <semaphore.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +14,7 @@
 #include <zlib.h>
 
 #include "base/clock_shell.h"
+#include "base/thread_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -263,18 +263,10 @@ static void destroy(log_file_t *self)
 
 void log_file_start(log_file_t *self, void (*warn)(void *context, const char *text), void *context)
 {
-    sigset_t all;
-    sigset_t before;
     self->warn = warn;
     self->context = context;
     self->has_thread = true;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before); /* they are for main */
-    if (pthread_create(&self->thread, NULL, run, self) != 0) {
-        abort(); /* as good as no memory */
-    }
-    pthread_setname_np(self->thread, "log");
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    self->thread = thread_start("log", run, self);
 }
 
 char *log_file_open(const char *path, const log_rotation_t *rotation, log_file_t **self_p)

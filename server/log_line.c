@@ -67,6 +67,16 @@ static void append_visible(buf_t *out, const char *text)
     }
 }
 
+void log_words(buf_t *out, const char *text, const char *fields)
+{
+    append_visible(out, text);
+    if (*fields) {
+        buf_text(out, "\t{");
+        append_spaced(out, fields);
+        buf_byte(out, '}');
+    }
+}
+
 static void console_line(buf_t *out, log_level_t level, uint64_t unix_us, const char *caller,
                          const char *text, const char *fields)
 {
@@ -76,12 +86,7 @@ static void console_line(buf_t *out, log_level_t level, uint64_t unix_us, const 
     buf_byte(out, '\t');
     append_visible(out, short_caller(caller));
     buf_byte(out, '\t');
-    append_visible(out, text);
-    if (*fields) {
-        buf_text(out, "\t{");
-        append_spaced(out, fields);
-        buf_byte(out, '}');
-    }
+    log_words(out, text, fields);
 }
 
 static void json_line(buf_t *out, log_level_t level, uint64_t unix_us, const char *caller,

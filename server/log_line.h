@@ -19,6 +19,8 @@ typedef struct {
 const char *log_level_name(log_level_t level);
 /* 2006-01-02T15:04:05.000000Z */
 void log_time(buf_t *out, uint64_t unix_us);
+/* Appends what a line says, for people: the text and its fields. */
+void log_words(buf_t *out, const char *text, const char *fields);
 /* Appends the line with its end. `caller`: a path ending in file:line, of which the last two parts
  * are shown. `fields`: JSON members without braces, or "". */
 void log_line(buf_t *out, bool console, log_level_t level, uint64_t unix_us, const char *caller,

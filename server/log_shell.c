@@ -7,20 +7,33 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "server/log_file_shell.h"
+#include "server/notify_shell.h"
+
+enum { MARK_BYTES = 3 };
+
+/* What the journal takes for a line's priority (sd-daemon(3)). */
+static const char marks[][MARK_BYTES + 1] = {[LEVEL_DEBUG] = "<7>",
+                                             [LEVEL_INFO] = "<6>",
+                                             [LEVEL_WARN] = "<4>",
+                                             [LEVEL_ERROR] = "<3>",
+                                             [LEVEL_FATAL] = "<2>"};
 
 struct log {
     log_level_t level;
     bool console;
     int files[LIMIT_LOG_OUTPUTS];
+    bool are_journal[LIMIT_LOG_OUTPUTS];
     size_t file_count;
     log_file_t *rotating; /* one of them; NULL = none is */
     _Atomic uint64_t lost;
+    _Atomic bool has_begun;
 };
 
 static void warn(void *context, const char *text)
@@ -48,11 +61,31 @@ static char *open_output(log_t *self, const log_options_t *options, const char *
     return *fd < 0 ? xasprintf("open %s: %s", name, strerror(errno)) : NULL;
 }
 
+/* systemd.exec(5): $JOURNAL_STREAM has the device and the inode of what the journal reads. */
+static bool is_journal(int file)
+{
+    const char *stream = getenv("JOURNAL_STREAM");
+    struct stat info;
+    if (!stream || fstat(file, &info) != 0) {
+        return false;
+    }
+    char *own = xasprintf("%ju:%ju", (uintmax_t)info.st_dev, (uintmax_t)info.st_ino);
+    bool is_same = strcmp(own, stream) == 0;
+    free(own);
+    return is_same;
+}
+
+static void add_file(log_t *self, int file)
+{
+    self->are_journal[self->file_count] = is_journal(file);
+    self->files[self->file_count++] = file;
+}
+
 log_t *log_open_default(void)
 {
     log_t *self = xcalloc(1, sizeof *self);
     self->level = LEVEL_INFO;
-    self->files[self->file_count++] = STDERR_FILENO;
+    add_file(self, STDERR_FILENO);
     return self;
 }
 
@@ -68,7 +101,7 @@ char *log_open(const log_options_t *options, log_t **log_p)
             log_close(&self);
             return error;
         }
-        self->files[self->file_count++] = file;
+        add_file(self, file);
     }
     if (self->rotating) {
         log_file_start(self->rotating, warn, self);
@@ -93,6 +126,23 @@ void log_close(log_t **self_p)
         }
     }
     free(self);
+}
+
+void log_begun(log_t *self)
+{
+    atomic_store(&self->has_begun, true);
+}
+
+static void tell_manager(const log_t *self, log_level_t level, const char *text, const char *fields)
+{
+    const char *address = getenv("NOTIFY_SOCKET");
+    if (address &&
+        (level == LEVEL_FATAL || (level >= LEVEL_WARN && !atomic_load(&self->has_begun)))) {
+        buf_t words = {0};
+        log_words(&words, text, fields);
+        notify_status(address, buf_slice(&words));
+        buf_deinit(&words);
+    }
 }
 
 bool log_is_on(const log_t *self, log_level_t level)
@@ -127,11 +177,14 @@ void log_write(log_t *self, log_level_t level, const char *caller, const char *t
         return;
     }
     buf_t line = {0};
+    buf_text(&line, marks[level]);
     log_line(&line, self->console, level, clock_unix_us(), caller, text, fields);
     for (size_t i = 0; i < self->file_count; i++) {
-        write_all(self, self->files[i], line.data, line.len);
+        size_t skipped = self->are_journal[i] ? 0 : MARK_BYTES;
+        write_all(self, self->files[i], line.data + skipped, line.len - skipped);
     }
     buf_deinit(&line);
+    tell_manager(self, level, text, fields);
 }
 
 void log_writef(log_t *self, log_level_t level, const char *caller, const char *text,
@@ -156,6 +209,9 @@ bool log_is_console(const log_t *self)
 void log_write_bytes(log_t *self, const char *line, size_t len)
 {
     for (size_t i = 0; i < self->file_count; i++) {
+        if (self->are_journal[i]) {
+            write_all(self, self->files[i], (const uint8_t *)marks[LEVEL_FATAL], MARK_BYTES);
+        }
         write_all(self, self->files[i], (const uint8_t *)line, len);
     }
 }

@@ -1,6 +1,6 @@
 /* log: where log lines go. Any thread may write; a line is one write() to each output, so that lines
  * never mix. A line that an output does not take (disk full, closed pipe) is lost and counted: the
- * log must not stop the server. */
+ * log must not stop the server. systemd's journal gets the level of each line as its priority. */
 #pragma once
 
 #include "server/log_line.h"
@@ -13,6 +13,9 @@ char *log_open(const log_options_t *options, log_t **log_p) __attribute__((warn_
 log_t *log_open_default(void);
 /* Accepts NULL; nulls the pointer. No thread may write any more. */
 void log_close(log_t **self_p);
+/* The server serves. Until then the service manager is told what the last warning says, and later only what ends the
+ * process: nobody has to look for it in the log. */
+void log_begun(log_t *self);
 
 bool log_is_on(const log_t *self, log_level_t level);
 /* fields: JSON members without braces, or "". */
@@ -21,7 +24,7 @@ void log_write(log_t *self, log_level_t level, const char *caller, const char *t
 /* The same with printf for the fields: `"port":%d`. Strings in them must be JSON already. */
 void log_writef(log_t *self, log_level_t level, const char *caller, const char *text,
                 const char *fields, ...) __attribute__((format(printf, 5, 6)));
-/* For a signal's handler, which makes its line itself: neither allocates nor locks. */
+/* For a signal's handler, which makes its line itself and ends the process: neither allocates nor locks. */
 bool log_is_console(const log_t *self);
 void log_write_bytes(log_t *self, const char *line, size_t len);
 uint64_t log_lost(const log_t *self);

@@ -14,6 +14,7 @@
 #include "messages/version.h"
 #include "server/access_shell.h"
 #include "server/bus_error_shell.h"
+#include "server/health_socket_shell.h"
 #include "server/node_shell.h"
 #include "server/options_shell.h"
 
@@ -88,6 +89,7 @@ static void say_what_starts(const options_t *options, log_t *log)
         {"listen-peer-urls", &options->listen_peer},
         {"listen-native-urls", &options->listen_native},
         {"listen-publish-urls", &options->listen_publish},
+        {"listen-dns", &options->listen_dns},
     };
     buf_t fields = {0};
     add_field(&fields, "version", QUORAL_VERSION);
@@ -142,6 +144,8 @@ int main(int argc, char **argv)
     if (code < 0 && options.action == OPTIONS_PRINT_WIRING) {
         wiring_print(stdout);
         code = 0;
+    } else if (code < 0 && options.action == OPTIONS_HEALTH) {
+        code = health_socket_ask(stdout);
     } else if (code < 0) {
         code = serve(&options, log);
     }

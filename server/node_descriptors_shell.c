@@ -9,6 +9,7 @@
 
 #include "base/xalloc.h"
 #include "messages/configuration.h"
+#include "messages/limits.h"
 
 enum { RELAY = 16 }; /* what it needs itself for TLS between members, at both its threads */
 
@@ -30,7 +31,9 @@ static size_t more_listeners(const options_t *options)
     enum { USUAL = 4, EACH = 2 }; /* with CURVE a copy of each */
     size_t urls = options->listen_client.count + options->listen_peer.count +
                   options->listen_native.count + options->listen_publish.count;
-    return urls > USUAL ? EACH * (urls - USUAL) : 0;
+    size_t dns = options->listen_dns.count; /* by TCP and UDP */
+    return (urls > USUAL ? EACH * (urls - USUAL) : 0) +
+           (dns > 0 ? 2 * dns + 1 + LIMIT_DNS_CONNECTIONS : 0);
 }
 
 static char *check(void)

@@ -6,7 +6,7 @@
 
 #include "base/xalloc.h"
 
-enum { SIDES = 6 };
+enum { SIDES = 7 };
 
 typedef struct {
     const url_t *url;
@@ -43,6 +43,7 @@ node_listeners_t *node_listeners_new(const options_t *options, log_t *log)
         {.flag = FLAG_LISTEN_CLIENT, .urls = &options->listen_client},
         {.flag = FLAG_LISTEN_CLIENT_HTTP, .urls = &options->listen_client_http},
         {.flag = FLAG_LISTEN_METRICS, .urls = &options->listen_metrics},
+        {.flag = FLAG_LISTEN_DNS, .urls = &options->listen_dns},
     };
     memcpy(self->sides, sides, sizeof sides);
     self->reuse_port = options->socket_reuse_port;

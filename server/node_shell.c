@@ -22,8 +22,10 @@
 #include "server/backup_disk_shell.h"
 #include "server/cores.h"
 #include "server/disk_watch_shell.h"
+#include "server/health_socket_shell.h"
 #include "server/node_auth_shell.h"
 #include "server/node_descriptors_shell.h"
+#include "server/node_dns_shell.h"
 #include "server/node_listeners_shell.h"
 #include "server/node_log_shell.h"
 #include "server/node_native_shell.h"
@@ -55,7 +57,8 @@ struct node {
     calls_t *calls;
     tls_files_t *tls;        /* for clients; NULL = without TLS */
     tls_relay_t *peer_relay; /* for members */
-    jwt_key_t *token_key;    /* NULL = tokens are simple */
+    certificate_watch_t *certificates;
+    jwt_key_t *token_key; /* NULL = tokens are simple */
     gateway_t *gateway;
     node_pages_t pages;
     node_requests_t requests, native_requests;
@@ -251,7 +254,8 @@ static void on_serving(void *context)
 {
     node_t *self = context;
     process_forget_start();
-    char *error = notify_send(getenv("NOTIFY_SOCKET"), "READY=1");
+    log_begun(self->log);
+    char *error = notify_send(getenv("NOTIFY_SOCKET"), "READY=1\nSTATUS=");
     if (error) {
         char *text = xasprintf("cannot tell the service manager: %s", error);
         log_write(self->log, LEVEL_WARN, LOG_HERE, text, "");
@@ -267,6 +271,12 @@ static void init_pages(node_t *self, const api_t *api, const zmq_gateway_t *nati
                                                zmq_gateway_rpc_metrics(native)};
     node_pages_init(&self->pages, self->actors, self->metrics, rpc,
                     self->recovered.identity.member_id, options->enable_pprof);
+    self->pages.pages.console = options->console;
+    self->pages.pages.cluster_id = self->recovered.identity.cluster_id;
+    self->pages.pages.access = (http_access_t){.origins = options->cors,
+                                               .hosts = options->host_whitelist,
+                                               .known_hosts = options->known_hosts};
+    self->pages.pages.has_no_json = !options->json_gateway;
     self->pages.metrics.extensive = options->metrics_extensive;
     self->pages.metrics.gates = options->gates;
     self->pages.metrics.peers = &self->peer_metrics;
@@ -293,6 +303,10 @@ static gateway_t *new_gateway(node_t *self, api_t *api)
         .tls = {.files = self->tls, .log = log_for_actor, .log_context = self->log},
         .connections_max = LIMIT_CONNECTIONS,
         .names_users = options->names_users,
+        .services = {.api = api,
+                     .metrics = &self->metrics[ACTOR_GRPC_GATEWAY],
+                     .is_permanent = options->listen_dns.count > 0},
+        .dns_without_login = options->dns_without_login,
         .on_serving = on_serving,
         .serving_context = self,
     };
@@ -404,6 +418,18 @@ static char *listen_for_clients(node_t *self)
     return error;
 }
 
+static void listen_for_health(node_t *self)
+{
+    char *error = NULL;
+    int fd = health_socket_listen(&error);
+    if (fd >= 0) {
+        gateway_add_listener(self->gateway, DOOR_HEALTH, LOCK_NONE, fd);
+    } else if (error) {
+        log_write(self->log, LEVEL_WARN, LOG_HERE, error, "");
+    }
+    free(error);
+}
+
 /* A member that has data listens only now: until its store is open, clients and probes are refused at once. */
 static char *listen_for_all(node_t *self, api_t *api, zmq_gateway_t *native)
 {
@@ -418,14 +444,18 @@ static char *listen_for_all(node_t *self, api_t *api, zmq_gateway_t *native)
         error = node_native_listen(listeners, self->native_shell, native, &native_port);
         api_set_native_port(api, native_port);
     }
-    return error ? error : listen_for_clients(self);
+    error = error ? error : listen_for_clients(self);
+    listen_for_health(self);
+    return error ? error
+                 : node_dns_listen(self->options, listeners, self->gateway,
+                                   &self->metrics[ACTOR_GRPC_GATEWAY]);
 }
 
 /* ---- life ---- */
 
 static char *make_member(node_t *self)
 {
-    cores_t cores;
+    cores_t cores = {0};
     self->calls = calls_new();
     self->native_shell = new_native_shell(self);
     char *error = make_cores(self, &cores);
@@ -501,6 +531,7 @@ char *node_start(const options_t *options, log_t *log, node_t **node_p)
         return error;
     }
     start_by_stage(self);
+    self->certificates = node_tls_watch(options, log, &self->metrics[ACTOR_NONE]);
     *node_p = self;
     return NULL;
 }
@@ -528,6 +559,7 @@ void node_stop(node_t **node_p)
     if (!self) {
         return;
     }
+    certificate_watch_destroy(&self->certificates);
     stop_by_stage(self);
     gateway_destroy(&self->gateway);
     tls_files_destroy(&self->tls);

@@ -9,7 +9,7 @@
 
 #include "base/json.h"
 #include "base/xalloc.h"
-#include "net/tls_self_signed.h"
+#include "net/tls_issue.h"
 
 static void warn_of(log_t *log, const char *text, const char *path)
 {
@@ -231,4 +231,28 @@ char *node_tls_open_relay(const options_t *options, log_t *log, metrics_t *metri
     free(certificate);
     free(key);
     return error;
+}
+
+/* ---- their end ---- */
+
+/* Where find_pair has it, or who starts the server; yours. NULL: there is none. */
+static char *certificate_of(const tls_options_t *tls, const char *data_dir, const char *fixtures)
+{
+    return tls->is_auto        ? xasprintf("%s/fixtures/%s/cert.pem", data_dir, fixtures)
+           : *tls->certificate ? xstrdup(tls->certificate)
+                               : NULL;
+}
+
+certificate_watch_t *node_tls_watch(const options_t *options, log_t *log, metrics_t *metrics)
+{
+    const char *shown = options->peer_tls.client_certificate;
+    char *client = certificate_of(&options->client_tls, options->data_dir, "client");
+    char *peer = certificate_of(&options->peer_tls, options->data_dir, "peer");
+    certificate_watch_t *watch = certificate_watch_new(
+        options->client_tls.is_on ? client : NULL,
+        (const char *const[]){options->peer_tls.is_on ? peer : NULL, *shown ? shown : NULL}, log,
+        metrics);
+    free(client);
+    free(peer);
+    return watch;
 }

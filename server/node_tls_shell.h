@@ -3,6 +3,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "net/tls_relay_shell.h"
+#include "server/certificate_watch_shell.h"
 #include "server/log_shell.h"
 #include "server/options.h"
 
@@ -13,3 +14,5 @@ char *node_tls_open(const options_t *options, log_t *log, tls_files_t **files_p)
  * member has an https:// URL. Returns NULL, or why not, yours. */
 char *node_tls_open_relay(const options_t *options, log_t *log, metrics_t *metrics,
                           tls_relay_t **relay_p) __attribute__((warn_unused_result));
+/* After both. Yours; NULL = there are no certificates. */
+certificate_watch_t *node_tls_watch(const options_t *options, log_t *log, metrics_t *metrics);

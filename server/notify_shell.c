@@ -2,12 +2,16 @@
 
 #include <errno.h>
 #include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/utf8.h"
 #include "base/xalloc.h"
+
+enum { STATUS_BYTES = 1024 }; /* systemd takes 4096 at a time */
 
 char *notify_send(const char *address, const char *state)
 {
@@ -36,4 +40,21 @@ char *notify_send(const char *address, const char *state)
     }
     close(fd);
     return error;
+}
+
+void notify_status(const char *address, slice_t text)
+{
+    buf_t state = {0};
+    if (!address) {
+        return;
+    }
+    text.len = text.len < STATUS_BYTES ? text.len : STATUS_BYTES;
+    while (text.len > 0 && !utf8_is_valid(text)) { /* other texts are not shown at all */
+        text.len--;
+    }
+    buf_text(&state, "STATUS=");
+    buf_append(&state, text.data, text.len);
+    char *told = buf_take_text(&state);
+    free(notify_send(address, told));
+    free(told);
 }

@@ -43,8 +43,12 @@ void options_deinit(options_t *self)
     free(self->data_dir);
     free(self->wal_dir);
     free(self->backup_dir);
+    free(self->cors);
+    free(self->host_whitelist);
+    free(self->known_hosts);
     free(self->initial_cluster);
     free(self->initial_cluster_token);
+    free(self->dns_zone);
     free(self->peer_curve_secret_key);
     free(self->peer_curve_allowed_keys);
     free(self->native_curve_secret_key);
@@ -56,6 +60,7 @@ void options_deinit(options_t *self)
     urls_deinit(&self->listen_client);
     urls_deinit(&self->listen_client_http);
     urls_deinit(&self->listen_metrics);
+    urls_deinit(&self->listen_dns);
     urls_deinit(&self->advertise_peer);
     urls_deinit(&self->advertise_client);
     urls_deinit(&self->listen_native);
@@ -207,6 +212,10 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
     }
     if (flags->values[FLAG_PRINT_WIRING].yes) {
         self->action = OPTIONS_PRINT_WIRING;
+        return 0;
+    }
+    if (flags->values[FLAG_HEALTH].yes) {
+        self->action = OPTIONS_HEALTH;
         return 0;
     }
     code = load_values(flags, environment, read_file, self);

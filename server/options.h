@@ -5,6 +5,7 @@
  * every flag. */
 #pragma once
 
+#include "actors/console/console.h"
 #include "net/bootstrap.h"
 #include "server/flags.h"
 #include "server/log_line.h"
@@ -13,7 +14,8 @@ typedef enum {
     OPTIONS_RUN,
     OPTIONS_HELP, /* usage to stderr, flags to stdout */
     OPTIONS_VERSION,
-    OPTIONS_PRINT_WIRING
+    OPTIONS_PRINT_WIRING,
+    OPTIONS_HEALTH,
 } options_action_t;
 
 /* A log line to be written once the log is open. */
@@ -107,10 +109,19 @@ typedef struct {
     uint64_t progress_notify_us;
     uint64_t warning_apply_us, warning_unary_request_us;
 
+    urls_t listen_dns; /* texts are host:port; none = without DNS */
+    char *dns_zone;
+    uint32_t dns_ttl_s;
+    bool dns_without_login;
+
     char *peer_curve_secret_key, *peer_curve_allowed_keys; /* both NULL = without CURVE */
     char *native_curve_secret_key, *native_curve_allowed_keys;
 
+    char *cors, *host_whitelist; /* lists with commas: actors/http/http_access.h */
+    char *known_hosts;           /* of advertise_client */
+    bool json_gateway;
     bool enable_pprof;
+    console_mode_t console;
     bool metrics_extensive;
     bool unsafe_no_fsync;
     log_options_t log;

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "actors/http/http_access.h"
 #include "base/go_quote.h"
 #include "base/go_value.h"
 #include "base/xalloc.h"
@@ -181,6 +182,7 @@ static char *check_addresses(const check_t *self)
                                 &options->advertise_client);
     }
     error = error ? error : options_check_backup(self->flags, options);
+    error = error ? error : options_check_dns(self->flags, options);
     error = error ? error : options_check_auth(self->flags, options);
     return error ? error : options_check_native(self->flags, options);
 }
@@ -422,20 +424,15 @@ static char *check_corruption(const check_t *self)
 
 static char *check_special(const check_t *self)
 {
-    const flag_value_t *gateway = value_of(self, FLAG_GATEWAY);
     if (strcmp(text_of(self, FLAG_DISCOVERY_FALLBACK), "proxy") == 0) {
         return xstrdup("v2 proxy is deprecated, and --discovery-fallback can't be configured as "
                        "\"proxy\"");
     }
-    if (gateway->yes && gateway->is_set) {
-        return xstrdup(
-            "--enable-grpc-gateway: the JSON gateway is not supported yet; only false is accepted");
-    }
-    if (gateway->yes) {
-        options_note(self->options, LEVEL_WARN,
-                     "the JSON gateway below /v3/ is not available yet: use gRPC, or silence this "
-                     "by setting --enable-grpc-gateway to false",
-                     "");
+    if (!http_access_is_origins(text_of(self, FLAG_CORS))) {
+        return xasprintf(
+            "--cors must be * or a list of origins such as https://console.example, not "
+            "\"%s\"",
+            text_of(self, FLAG_CORS));
     }
     char *error = check_gates(self);
     error = error ? error : check_corruption(self);
@@ -498,6 +495,23 @@ static char *set_identity(const check_t *self)
     return NULL;
 }
 
+/* Who may call over HTTP, beside what users and certificates say. */
+static void set_access(const check_t *self)
+{
+    options_t *options = self->options;
+    const urls_t *advertised = &options->advertise_client;
+    buf_t known = {0};
+    for (size_t i = 0; i < advertised->count; i++) {
+        if (!url_is_unix(&advertised->items[i])) {
+            buf_printf(&known, "%s%s", known.len ? "," : "", advertised->items[i].host);
+        }
+    }
+    options->known_hosts = buf_take_text(&known);
+    options->cors = xstrdup(text_of(self, FLAG_CORS));
+    options->host_whitelist = xstrdup(text_of(self, FLAG_HOST_WHITELIST));
+    options->json_gateway = value_of(self, FLAG_GATEWAY)->yes;
+}
+
 static void set_switches(const check_t *self)
 {
     options_t *options = self->options;
@@ -505,6 +519,10 @@ static void set_switches(const check_t *self)
     options->strict_reconfig = value_of(self, FLAG_STRICT_RECONFIG)->yes;
     options->tick_advance = value_of(self, FLAG_TICK_ADVANCE)->yes;
     options->enable_pprof = value_of(self, FLAG_PPROF)->yes;
+    const char *console = text_of(self, FLAG_CONSOLE);
+    options->console = strcmp(console, "false") == 0   ? CONSOLE_OFF
+                       : strcmp(console, "write") == 0 ? CONSOLE_WRITE
+                                                       : CONSOLE_READ;
     options->socket_reuse_port = value_of(self, FLAG_REUSE_PORT)->yes;
     options->force_new_cluster = value_of(self, FLAG_FORCE_NEW)->yes;
     if (options->force_new_cluster) {
@@ -557,6 +575,7 @@ char *options_check(const flag_set_t *flags, options_t *options)
     if (!error) {
         set_intervals(&self);
         set_switches(&self);
+        set_access(&self);
         error = options_check_claims(options);
     }
     if (!error) {

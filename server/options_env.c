@@ -86,6 +86,12 @@ static flag_t find_flag(const char *variable)
     return flag;
 }
 
+/* Asks for something else than a server. */
+static bool is_command(flag_t flag)
+{
+    return flag == FLAG_VERSION || flag == FLAG_PRINT_WIRING || flag == FLAG_HEALTH;
+}
+
 /* What no flag explains, and what the command line hides. */
 static int check_variable(const flag_set_t *flags, const char *variable, options_t *self)
 {
@@ -100,7 +106,7 @@ static int check_variable(const flag_set_t *flags, const char *variable, options
     char *fields = options_field("environment-variable", full);
     flag_t flag = find_flag(variable);
     int code = 0;
-    if (flag == FLAG_VERSION || flag == FLAG_PRINT_WIRING) {
+    if (is_command(flag)) {
         options_note(self, LEVEL_WARN, "cannot set special environment variable", fields);
     } else if (flag == FLAG_COUNT) {
         options_note(self, LEVEL_WARN, "unrecognized environment variable", fields);
@@ -160,7 +166,7 @@ int options_parse_env(flag_set_t *flags, char *const *environment, options_t *se
     for (unsigned i = 0; i < FLAG_COUNT; i++) {
         flag_t flag = (flag_t)i;
         const char *value = "";
-        if (flag == FLAG_VERSION || flag == FLAG_PRINT_WIRING) {
+        if (is_command(flag)) {
             continue;
         }
         int code = options_env_value(flag, environment, self, &value);

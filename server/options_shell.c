@@ -8,6 +8,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
+#include "server/notify_shell.h"
 
 char *options_read_file(const char *path, buf_t *content)
 {
@@ -77,6 +78,7 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
     int code = options_parse(argc, argv, environment, options_read_file, options, &message);
     if (code == 2) {
         fputs(message, stderr);
+        notify_status(getenv("NOTIFY_SOCKET"), slice(message, strcspn(message, "\n")));
         free(message);
         return 2;
     }
@@ -86,7 +88,8 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
     switch (options->action) {
     case OPTIONS_HELP: print_help(); return 0;
     case OPTIONS_VERSION: print_version(); return 0;
-    case OPTIONS_PRINT_WIRING: return -1;
+    case OPTIONS_PRINT_WIRING:
+    case OPTIONS_HEALTH: return -1;
     case OPTIONS_RUN: break;
     }
     char *error = log_open(&options->log, log_p);

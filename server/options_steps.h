@@ -42,6 +42,10 @@ char *options_check_support(const flag_set_t *flags, options_t *self)
 char *options_check_backup(const flag_set_t *flags, options_t *self)
     __attribute__((warn_unused_result));
 
+/* DNS. NULL, or why not, yours. */
+char *options_check_dns(const flag_set_t *flags, options_t *self)
+    __attribute__((warn_unused_result));
+
 /* Tokens and passwords. NULL, or why not, yours. */
 char *options_check_auth(const flag_set_t *flags, options_t *self)
     __attribute__((warn_unused_result));

@@ -57,7 +57,7 @@ typedef struct {
     const urls_t *urls;
 } claim_t;
 
-enum { CLAIMS = 6 };
+enum { CLAIMS = 7 };
 
 /* What is asked for by name. */
 static void list_claims(const options_t *self, claim_t claims[CLAIMS])
@@ -71,6 +71,7 @@ static void list_claims(const options_t *self, claim_t claims[CLAIMS])
         (claim_t){"listen-native-urls", self->native_is_derived ? &none : &self->listen_native};
     claims[5] =
         (claim_t){"listen-publish-urls", self->publish_is_derived ? &none : &self->listen_publish};
+    claims[6] = (claim_t){"listen-dns", &self->listen_dns};
 }
 
 /* Among the first `count` claims; the flag's name, or NULL. */

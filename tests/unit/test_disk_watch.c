@@ -37,6 +37,7 @@ TEST(a_look_gives_what_was_found_last_and_waits_for_no_disk)
         sem_post(&disk.answers); /* whatever else the looks have asked */
     }
     assert_int_equal(disk_watch_look(watch).left, 5);
+    sem_post(&disk.answers); /* that one may be under way, and one more asked for */
     sem_post(&disk.answers);
     disk_watch_destroy(&watch);
     sem_destroy(&disk.asked);

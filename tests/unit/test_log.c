@@ -3,6 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include "server/log_shell.h"
@@ -16,6 +19,66 @@ static void assert_line(bool console, const char *fields, const char *expected)
     buf_byte(&out, '\0');
     assert_string_equal((const char *)out.data, expected);
     buf_deinit(&out);
+}
+
+/* systemctl status shows it. */
+TEST(the_service_manager_hears_what_stops_a_start)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    snprintf(name.sun_path, sizeof name.sun_path, "/tmp/quoral-log-%d", (int)getpid());
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0);
+    assert_int_equal(bind(fd, (const struct sockaddr *)&name, sizeof name), 0);
+    assert_int_equal(setenv("NOTIFY_SOCKET", name.sun_path, 1), 0);
+    log_t *log = log_open_default();
+    log_write(log, LEVEL_INFO, LOG_HERE, "nothing special", "");
+    log_write(log, LEVEL_WARN, LOG_HERE, "found no leader", "\"for\":\"5s\"");
+    log_begun(log);
+    log_write(log, LEVEL_WARN, LOG_HERE, "slow", "");
+    log_write(log, LEVEL_FATAL, LOG_HERE, "no\ndisk", "");
+    static const char *const told[] = {"STATUS=found no leader\t{\"for\": \"5s\"}",
+                                       "STATUS=no disk"};
+    for (size_t i = 0; i < 2; i++) {
+        char text[100] = "";
+        assert_true(recv(fd, text, sizeof text - 1, 0) > 0);
+        assert_string_equal(text, told[i]);
+    }
+    char more = 0;
+    assert_int_equal(recv(fd, &more, 1, 0), -1);
+    log_close(&log);
+    close(fd);
+    assert_int_equal(unsetenv("NOTIFY_SOCKET"), 0);
+    unlink(name.sun_path);
+}
+
+/* journalctl -p warning finds them. Files get the lines alone. */
+TEST(the_journal_is_told_the_priority)
+{
+    char path[] = "/tmp/quoral-log-XXXXXX";
+    int file = mkstemp(path);
+    int error_output = dup(STDERR_FILENO);
+    struct stat info;
+    assert_int_equal(fstat(file, &info), 0);
+    char stream[64];
+    snprintf(stream, sizeof stream, "%ju:%ju", (uintmax_t)info.st_dev, (uintmax_t)info.st_ino);
+    for (int is_journal = 0; is_journal < 2; is_journal++) {
+        assert_int_equal(setenv("JOURNAL_STREAM", is_journal ? stream : "1:2", 1), 0);
+        assert_int_equal(ftruncate(file, 0), 0);
+        assert_int_equal(lseek(file, 0, SEEK_SET), 0);
+        assert_int_equal(dup2(file, STDERR_FILENO), STDERR_FILENO);
+        log_t *log = log_open_default();
+        log_write(log, LEVEL_WARN, LOG_HERE, "slow", "");
+        log_write_bytes(log, "killed\n", 7);
+        log_close(&log);
+        assert_int_equal(dup2(error_output, STDERR_FILENO), STDERR_FILENO);
+        char text[300] = "";
+        assert_true(pread(file, text, sizeof text - 1, 0) > 0);
+        assert_int_equal(strncmp(text, is_journal ? "<4>{" : "{", is_journal ? 4 : 1), 0);
+        assert_non_null(strstr(text, is_journal ? "\n<2>killed\n" : "\nkilled\n"));
+    }
+    assert_int_equal(unsetenv("JOURNAL_STREAM"), 0);
+    close(error_output);
+    close(file);
+    unlink(path);
 }
 
 TEST(test_json)

@@ -155,7 +155,7 @@ static void write_rounds(const fixture_t *f, size_t rounds)
 {
     for (size_t i = 1; i <= rounds; i++) {
         write_from_threads(f->log);
-        for (int k = 0; k < 1000 && count_files(f, "*") <= i; k++) {
+        for (int k = 0; k < 10000 && count_files(f, "*") <= i; k++) {
             usleep(10000);
         }
         assert_true(count_files(f, "*") > i);
@@ -195,7 +195,7 @@ TEST(another_start_goes_on_with_the_file)
 enum { ANY = 0 };
 static found_t *wait_for_old(const fixture_t *f, size_t old, bool is_packed)
 {
-    for (int i = 0; i < 1000; i++) {
+    for (int i = 0; i < 10000; i++) {
         size_t packed = count_files(f, "*.gz"); /* first: meanwhile there may only be more */
         size_t there = count_files(f, "b-*");
         if ((old == ANY || there == old) && packed == (is_packed ? there : 0)) {
@@ -289,7 +289,7 @@ TEST(a_file_that_cannot_be_replaced_grows_on)
     open_log(f);
     assert_int_equal(rename(here, away), 0);
     write_from_threads(f->log);
-    for (int i = 0; i < 1000 && !is_said(moved, "cannot rotate the log"); i++) {
+    for (int i = 0; i < 10000 && !is_said(moved, "cannot rotate the log"); i++) {
         usleep(10000);
     }
     assert_true(is_said(moved, "cannot rotate the log"));

@@ -27,6 +27,39 @@ static void assert_told(const char *address)
     close(fd);
 }
 
+/* One that ends with the test. */
+static int listen_at(const char *path)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    memcpy(name.sun_path, path, strlen(path));
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0);
+    assert_int_equal(bind(fd, (const struct sockaddr *)&name, sizeof name), 0);
+    return fd;
+}
+
+TEST(a_long_status_ends_with_a_whole_character)
+{
+    char *path = xasprintf("/tmp/quoral-status-%d", (int)getpid());
+    int fd = listen_at(path);
+    char text[2000];
+    char told[2000];
+    for (size_t i = 0; i < sizeof text; i += 2) {
+        memcpy(text + i, "ü", 2);
+    }
+    notify_status(path, slice(text + 1, 3)); /* begins with half of one */
+    assert_int_equal(recv(fd, told, sizeof told, 0), 7);
+    notify_status(path, slice_str("1"));
+    assert_int_equal(recv(fd, told, sizeof told, 0), 8);
+    text[1] = 'x';
+    notify_status(path, slice(text + 1, sizeof text - 1));
+    assert_int_equal(recv(fd, told, sizeof told, 0), 7 + 1023);
+    notify_status(NULL, slice_str("nobody hears it"));
+    assert_int_equal(recv(fd, told, sizeof told, 0), -1);
+    close(fd);
+    unlink(path);
+    free(path);
+}
+
 TEST(test_sockets)
 {
     char *path = xasprintf("/tmp/quoral-notify-%d", (int)getpid());

@@ -199,6 +199,7 @@ TEST(test_actions)
         {"--version", OPTIONS_VERSION},
         {"--version --heartbeat-interval=0", OPTIONS_VERSION},
         {"--print-wiring", OPTIONS_PRINT_WIRING},
+        {"--health", OPTIONS_HEALTH},
         {"--version=false --", OPTIONS_RUN},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
@@ -384,8 +385,9 @@ static const struct {
     {"--auto-compaction-mode=revision --auto-compaction-retention=1h",
      "--auto-compaction-retention must be a number of revisions with "
      "--auto-compaction-mode=revision, not a duration"},
-    {"--enable-grpc-gateway",
-     "--enable-grpc-gateway: the JSON gateway is not supported yet; only false is accepted"},
+    {"--cors=console.example",
+     "--cors must be * or a list of origins such as https://console.example, not "
+     "\\\"console.example\\\""},
     {"--feature-gates=FastLeaseKeepAlive=false",
      "--feature-gates: moving a feature gate off its default is not supported yet"},
     {"--metrics=foo", "--metrics must be basic or extensive, not \\\"foo\\\""},
@@ -699,6 +701,17 @@ TEST(test_native_refusals)
          "--advertise-publish-urls: unexpected empty host (tcp://:1) (expected tcp://host:port or "
          "ipc://path)"},
         {"--backup-interval=1h", "--backup-interval and --backup-keep need --backup-dir"},
+        {"--dns-ttl=1s", "--dns-zone, --dns-ttl and --dns-without-login need --listen-dns"},
+        {"--listen-dns=127.0.0.1:53 --dns-zone=a..b",
+         "--dns-zone must be a domain such as quoral or quoral.example.com"},
+        {"--listen-dns=127.0.0.1:53 --dns-ttl=1500ms",
+         "--dns-ttl must be in whole seconds, at most 24h"},
+        {"--listen-dns=127.0.0.1", "--listen-dns: 127.0.0.1 is not a list of host:port"},
+        {"--listen-dns=ns.example.com:53",
+         "--listen-dns: expected IP in URL for binding (ns.example.com:53)"},
+        {"--listen-dns=127.0.0.1:2380",
+         "--listen-dns: cannot listen on 127.0.0.1:2380: address already in use by this very "
+         "member, for --listen-peer-urls"},
         {"--backup-dir=/b --backup-interval=10ms", "--backup-interval must be at least 1s"},
         {"--native-progress-interval=1ms",
          "--native-progress-interval must be between 10ms and 1h"},

@@ -177,8 +177,10 @@ TEST(test_checks_name_lines)
     static const struct {
         const char *content, *error;
     } cases[] = {
-        {"\nhost-whitelist: x", "line 2: host-whitelist: restricting host names is not supported "
-                                "yet; only the default \\\"*\\\" is accepted"},
+        {"\nmemory-mlock: true",
+         "line 2: memory-mlock: locking memory is not supported yet; only the default "
+         "\\\"false\\\" is accepted: keep the process out of swap from outside, as a systemd unit "
+         "does with MemorySwapMax=0"},
         {"Name: ''", "line 1: name must not be empty; left out, it is \\\"default\\\""},
         {"heartbeat-interval: 50\n\nelection-timeout: 80",
          "line 3, line 1: election-timeout[80ms] should be at least as 5 times as "

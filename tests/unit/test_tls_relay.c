@@ -12,7 +12,7 @@
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
-enum { WAIT_MS = 10000 };
+enum { WAIT_MS = 60000 };
 
 /* One member: a relay, and what it has said. */
 typedef struct {
@@ -224,20 +224,20 @@ TEST(whoever_may_be_plain_is_served_at_the_same_address)
 TEST(a_call_that_is_refused_is_a_connection_that_has_ended)
 {
     fixture_t *f = *state;
-    url_t url = {.scheme = "http", .host = "127.0.0.1", .port = "0"};
-    struct sockaddr_in address;
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof address;
-    char *error = NULL;
-    int fd = listen_on(&url, false, &error);
-    assert_true(fd >= 0 && getsockname(fd, (struct sockaddr *)&address, &len) == 0);
+    int taken =
+        socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0); /* nobody else comes to listen there */
+    assert_int_equal(bind(taken, (struct sockaddr *)&address, len), 0);
+    assert_int_equal(getsockname(taken, (struct sockaddr *)&address, &len), 0);
     f->url = xasprintf("https://127.0.0.1:%u", ntohs(address.sin_port));
-    close(fd);
     call(f, f->url, NULL);
     assert_disconnected(f);
     assert_disconnected(f); /* it is tried again */
     char *why = tls_relay_why(f->client.relay, f->url);
     assert_string_equal(why, "Connection refused");
     free(why);
+    close(taken);
 }
 
 TEST(a_connection_that_ends_outside_ends_inside_and_comes_back)

@@ -1,11 +1,12 @@
 /* tls_session and tls_context: two sessions whose bytes are carried from one to the other: who gets through, who does
  * not, and what is said then. */
+#include <openssl/pem.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
-#include "net/tls_self_signed.h"
+#include "net/tls_issue.h"
 #include "net/tls_session.h"
 #include "net/tls_stream_shell.h"
 #include "tests/support/certificates.h"
@@ -455,6 +456,89 @@ TEST(a_certificate_of_its_own_is_for_its_hosts)
                                 "a.example, not b.example");
     buf_deinit(&certificate);
     buf_deinit(&key);
+}
+
+/* Server and client with certificates of this authority. */
+static void meet_by(fixture_t *f, slice_t certificate, slice_t key)
+{
+    static const tls_subject_t subjects[] = {{"m1", "10.0.0.1,localhost", 1}, {"alice", "", 1}};
+    buf_t pems[4] = {0};
+    tls_authority_t *authority = NULL;
+    assert_null(tls_authority_new(certificate, key, &authority));
+    tls_authority_sign(authority, &subjects[0], &pems[0], &pems[1]);
+    tls_authority_sign(authority, &subjects[1], &pems[2], &pems[3]);
+    tls_authority_destroy(&authority);
+    f->server_cfg.certificate.bytes = buf_slice(&pems[0]);
+    f->server_cfg.key.bytes = buf_slice(&pems[1]);
+    f->server_cfg.verifies = true;
+    f->client_cfg.certificate.bytes = buf_slice(&pems[2]);
+    f->client_cfg.key.bytes = buf_slice(&pems[3]);
+    f->server_cfg.ca.bytes = f->client_cfg.ca.bytes = certificate;
+    f->host = "10.0.0.1";
+    meet(f, 1000);
+    assert_int_equal(tls_session_state(f->at_client), TLS_OPEN);
+    assert_int_equal(tls_session_state(f->at_server), TLS_OPEN);
+    for (size_t i = 0; i < 4; i++) {
+        buf_deinit(&pems[i]);
+    }
+}
+
+TEST(an_authority_signs_for_members_and_clients)
+{
+    buf_t certificate = {0};
+    buf_t key = {0};
+    tls_authority_make("ours", 2, &certificate, &key);
+    meet_by(*state, buf_slice(&certificate), buf_slice(&key));
+    buf_deinit(&certificate);
+    buf_deinit(&key);
+}
+
+/* People have made theirs by other programs. */
+TEST(the_key_of_an_authority_may_be_of_a_kind_without_digests)
+{
+    fixture_t *f = *state;
+    EVP_PKEY *pair = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+    X509 *made = X509_dup(f->ca.x509);
+    BIO *certificate = BIO_new(BIO_s_mem());
+    BIO *key = BIO_new(BIO_s_mem());
+    uint8_t *texts[2];
+    assert_int_equal(X509_set_pubkey(made, pair), 1);
+    assert_true(X509_sign(made, pair, NULL) > 0);
+    assert_int_equal(PEM_write_bio_X509(certificate, made), 1);
+    assert_int_equal(PEM_write_bio_PrivateKey(key, pair, NULL, NULL, 0, NULL, NULL), 1);
+    size_t certificate_len = (size_t)BIO_get_mem_data(certificate, &texts[0]);
+    size_t key_len = (size_t)BIO_get_mem_data(key, &texts[1]);
+    meet_by(f, slice(texts[0], certificate_len), slice(texts[1], key_len));
+    BIO_free(certificate);
+    BIO_free(key);
+    X509_free(made);
+    EVP_PKEY_free(pair);
+}
+
+TEST(an_authority_that_cannot_sign_is_refused)
+{
+    buf_t pems[4] = {0};
+    tls_authority_t *authority = NULL;
+    tls_authority_make("ours", 2, &pems[0], &pems[1]);
+    tls_self_signed("a", 1, &pems[2], &pems[3]);
+    const struct {
+        slice_t certificate, key;
+        const char *why;
+    } cases[] = {
+        {slice_str("nothing"), buf_slice(&pems[1]), "the certificate is no PEM"},
+        {buf_slice(&pems[0]), slice_str(""), "the key is no PEM, or it is encrypted"},
+        {buf_slice(&pems[0]), buf_slice(&pems[3]), "the key belongs to another certificate"},
+        {buf_slice(&pems[2]), buf_slice(&pems[3]), "the certificate is not that of an authority"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char *why = tls_authority_new(cases[i].certificate, cases[i].key, &authority);
+        assert_string_equal(why, cases[i].why);
+        assert_null(authority);
+        free(why);
+    }
+    for (size_t i = 0; i < 4; i++) {
+        buf_deinit(&pems[i]);
+    }
 }
 
 TEST(files_that_cannot_be_used_say_so)

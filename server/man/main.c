@@ -1,0 +1,14 @@
+/* Prints the page of quorald for `man`. Run while Quoral is built. */
+#include <stdio.h>
+
+#include "server/flags.h"
+
+int main(void)
+{
+    buf_t page = {0};
+    flags_print_man(&page);
+    size_t written = fwrite(page.data, 1, page.len, stdout);
+    bool is_whole = written == page.len && fflush(stdout) == 0;
+    buf_deinit(&page);
+    return is_whole ? 0 : 1;
+}
