@@ -1,0 +1,21 @@
+"""Quoral: a replicated key-value store. Calls, transactions, prefixes as dictionaries, over ZeroMQ (docs/python.md)."""
+
+from ._fleet import Event, Instance, Reason
+from ._lease import LeaseState
+from ._lock import LockState
+from ._prefix import Prefix
+from ._registration import ServiceState
+from .client import Client
+from .errors import Code, Error
+from .locks import Lock
+from .model import Change, KeyValue, Snapshot
+from .operations import (Deleted, Found, Operation, Outcome, Written, delete, delete_all, get, get_all, key, put, raw,
+                         txn)
+from .services import Discovery, Lease, Service
+
+__version__ = "0.6.0"
+__all__ = [
+    "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Found", "Instance", "KeyValue", "Lease",
+    "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Prefix", "Reason", "Service", "ServiceState",
+    "Snapshot", "Written", "delete", "delete_all", "get", "get_all", "key", "put", "raw", "txn",
+]

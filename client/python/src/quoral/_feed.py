@@ -1,0 +1,349 @@
+"""What a cache gets and asks for: publications, pages of the history, marks where a member publishes nothing. Pure."""
+
+from __future__ import annotations
+
+import math
+from typing import Callable, List, Optional, Tuple
+
+from . import _cache, _native, _wire
+from ._cache import Cache, Want
+from ._call import LEARNER_TEXT, Call
+from ._native import SUB_MAX, Change, Mark, Member, Position
+from ._session import Session
+from .errors import Code, Error
+from .model import KeyValue
+
+QUESTION = 5.0  # seconds between two pages. A member that is silent for longer is asked again, and soon another one
+AGAIN_FIRST, AGAIN_MAX = 0.05, 2.0  # before a broken link is made anew; doubles
+FAILURES_RESTLESS = 5  # of the link, in a row: another member's events may be reached
+MOVE_PAUSE = 3.0  # between two members that were left because their events did not come
+
+
+def position_field(field: int, position: Position) -> bytes:
+    return _wire.octets(field, _wire.number(1, position[0]) + _wire.number(2, position[1]))
+
+
+def events_request(subscription: bytes, after: Position, through: Optional[Position], cluster_id: int) -> bytes:
+    """quoral.EventsRequest; without `through` up to whatever the store has."""
+    end = position_field(3, through) if through else b""
+    return _wire.octets(1, subscription) + position_field(2, after) + end + _wire.number(4, cluster_id)
+
+
+class Pages:
+    """The answer to Snapshot, Events or Range, page by page."""
+
+    def __init__(self, on_kv: Optional[Callable[[KeyValue], None]] = None,
+                 on_event: Optional[Callable[[Position, Change], None]] = None):
+        self.on_kv, self.on_event = on_kv, on_event
+        self.cluster_id = self.revision = self.complete = self.time_ms = 0
+        self.is_malformed = False
+
+    def read(self, body: bytes) -> None:
+        try:
+            self._read(_wire.Message(body))
+        except _wire.Malformed:
+            self.is_malformed = True
+
+    def _read(self, page: _wire.Message) -> None:
+        for part in page.all(1):
+            header = _wire.Message(part)
+            self.cluster_id, self.revision = header.number(1), header.number(3)
+        for part in page.all(2):
+            if self.on_kv:
+                self.on_kv(_native.read_kv(part))
+            elif self.on_event:
+                item = _wire.Message(part)
+                change = _native.read_change(item.octets(2), _native.read_details(item.octets(3)))
+                self.on_event(self._position(item.octets(1)), change)
+        if self.on_event:
+            self.complete = self._position(page.octets(4))[0] if page.all(4) else 0
+            self.time_ms = page.number(5)
+
+    @staticmethod
+    def _position(part: bytes) -> Position:
+        read = _wire.Message(part)
+        if not 0 < read.number(1) <= _native.REVISION_MAX:
+            raise _wire.Malformed("a position without a revision")
+        return (read.number(1), read.number(2))
+
+
+class Marks:
+    """Marks for a cache of a member that publishes nothing, because it checks users. A watch tells when something has
+    changed, which the cache then fetches; and each time the member says that it is closed, it is asked whether that was
+    all."""
+
+    def __init__(self, cache: Cache, subscription: bytes):
+        self.cache, self.subscription = cache, subscription
+        self.cluster_id = 0
+        self.watch: Optional[Call] = None
+        self.look: Optional[Call] = None
+        self.is_due = self.has_ended = False
+        self.told = 0  # revision of the last mark
+        self.newest = self.since = 0
+        self.refusal = ""  # the server's text
+
+    def judge(self, error: Optional[Error]) -> None:
+        """How a question of the cache has ended: is it refused?"""
+        refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
+        if error is None or error.code in refusals or error.text == LEARNER_TEXT:
+            self.refusal = error.text if error else ""
+
+    def _tell(self, revision: int, last: int, now: float) -> None:
+        """Of one member, so that none goes back."""
+        if revision >= self.told:
+            self.told = revision
+            self.cache.mark(now, Mark(self.cluster_id, revision, (last, SUB_MAX)))
+
+    def _on_response(self, body: bytes, now: float) -> None:
+        """WatchResponse: canceled = 4, events = 11."""
+        try:
+            read = _wire.Message(body)
+            newest = max((_native.read_change(event).kv.mod_revision for event in read.all(11)), default=0)
+        except _wire.Malformed:
+            return
+        self.has_ended = self.has_ended or bool(read.number(4))  # why, the next look finds out
+        if newest:
+            self._tell(newest, newest, now)
+
+    def _unwatched(self, call: Call, now: float) -> None:
+        self.watch = None
+
+    def _ask_watch(self, session: Session, now: float) -> None:
+        create = _native.interval(self.cache.key, self.cache.exact)
+        self.watch = Call("etcdserverpb.Watch/Watch", _wire.octets(1, create), self._unwatched, needs_leader=True,
+                          on_message=self._on_response)
+        session.call(self.watch, now)
+
+    def _ask_look(self, session: Session, now: float) -> None:
+        self.since = self.newest = max(self.cache.revision, self.told)
+        pages = Pages(on_event=self._on_found)
+
+        def on_page(body: bytes, now: float) -> None:
+            call.deadline = now + QUESTION
+            pages.read(body)
+
+        def on_done(call: Call, now: float) -> None:
+            self.look = None
+            self.judge(call.error)
+            if not call.error and not pages.is_malformed and pages.complete:
+                self.cluster_id = pages.cluster_id
+                self._tell(pages.complete, self.newest, now)
+            elif call.code == Code.OUT_OF_RANGE:  # there was more, and it is compacted
+                self._tell(self.since + 1, self.since + 1, now)
+
+        body = events_request(self.subscription, (self.since, SUB_MAX), None, self.cluster_id)
+        self.look = call = Call("quoral.Native/Events", body, on_done, now + QUESTION, needs_leader=True,
+                                moves_deadline=True, on_message=on_page)
+        session.call(call, now)
+
+    def _on_found(self, position: Position, change: Change) -> None:
+        self.newest = position[0]
+
+    def closed(self, cluster_id: int, now: float) -> None:
+        """The member publishes nothing. Again and again while that is so."""
+        self.cluster_id, self.is_due = cluster_id, True
+        self.cache.heard = now
+
+    def opened(self) -> None:
+        self.has_ended = bool(self.watch or self.look)
+        self.is_due = False
+
+    def stop(self, session: Session, now: float) -> None:
+        for call in (self.watch, self.look):
+            if call:
+                session.cancel(call, now)
+        self.has_ended, self.is_due, self.told = False, False, 0
+
+    def step(self, session: Session, now: float) -> None:
+        if self.has_ended:
+            self.stop(session, now)
+        if self.is_due:
+            self.is_due = False
+            if not self.watch:
+                self._ask_watch(session, now)
+            if not self.look and self.cache.is_loaded:
+                self._ask_look(session, now)
+
+
+class Feed:
+    """A cache with its subscription and its questions."""
+
+    def __init__(self, cache: Cache):
+        self.cache = cache
+        self.subscription = _native.subscription(cache.key, cache.exact)
+        self.mark_topic = _native.mark_topic(self.subscription)
+        self.cluster_id = 0  # of the member it is linked to
+        self.question: Optional[Call] = None
+        self.marks = Marks(cache, self.subscription)
+
+    def link(self, member: Optional[Member], session: Session, now: float) -> None:
+        if self.question:
+            session.cancel(self.question, now)
+        self.marks.stop(session, now)
+        self.cache.unlinked()
+        if member:
+            self.cluster_id = member.cluster_id
+            self.cache.linked(now, member.cluster_id, member.progress)
+
+    def event(self, event: _native.Event, change: Optional[Change]) -> None:
+        link = event.link(len(self.subscription))
+        if link:  # else what is missing will be a hole
+            self.cache.event(event.cluster_id, event.position, link.previous, link.is_last, change)
+
+    def mark(self, frame: bytes, now: float) -> None:
+        mark = _native.read_mark(frame)
+        if _native.is_closed(frame):
+            self.marks.closed(self.cluster_id, now)
+        elif mark:
+            self.marks.opened()
+            self.cache.mark(now, mark)
+
+    def step(self, session: Session, now: float) -> None:
+        self.marks.step(session, now)
+        want = None if self.question else self.cache.want(now)
+        if want:
+            self._ask(want, session, now)
+
+    def _ask(self, want: Want, session: Session, now: float) -> None:
+        is_read = want.kind == _cache.REVISION
+        if want.kind == _cache.SNAPSHOT:
+            pages = Pages(on_kv=self.cache.snapshot_item)
+            method, body = "Snapshot", _wire.octets(1, self.subscription) + _wire.number(3, self.cluster_id)
+        elif want.kind == _cache.EVENTS:
+            pages = Pages(on_event=self.cache.history_event)
+            method, body = "Events", events_request(self.subscription, want.after, want.through, self.cluster_id)
+        else:
+            pages = Pages()
+            method, body = "", _wire.octets(1, b"\0") + _wire.number(9, 1)  # the count of a key that nobody uses
+
+        def on_page(body: bytes, now: float) -> None:
+            call.deadline = now + QUESTION
+            pages.read(body)
+
+        def on_done(call: Call, now: float) -> None:
+            self.question = None
+            self.marks.judge(call.error)
+            self.cache.counts.unanswered += call.code == Code.DEADLINE_EXCEEDED
+            if is_read and not call.error:
+                pages.read(call.answer)
+            complete = pages.complete if want.kind == _cache.EVENTS else pages.revision
+            if not call.error and not pages.is_malformed and complete:
+                self.cache.answered(now, pages.cluster_id, complete)
+            else:
+                self.cache.failed(now, call.code == Code.OUT_OF_RANGE)
+
+        call = Call("quoral.Native/" + method if method else "etcdserverpb.KV/Range", body, on_done, now + QUESTION,
+                    is_repeatable=is_read, moves_deadline=not is_read, on_message=None if is_read else on_page)
+        self.question = call
+        session.call(call, now)
+
+
+class Feeds:
+    """All caches of a client, and the one connection to a publish socket that serves them: that of the member the
+    session is with, so that what it publishes and what it answers fit together."""
+
+    def __init__(self) -> None:
+        self.feeds: List[Feed] = []
+        self.number = 0  # of the link that there should be; 0: none
+        self.url = ""
+        self.links = 0
+        self.generation = 0  # of the session it belongs to
+        self.again_at: Optional[float] = None  # it is broken, and is made anew then
+        self.failures = 0  # in a row
+        self.moved_at = -math.inf
+        self.topics: List[Tuple[bool, bytes]] = []  # to subscribe to, or not any more; the owner takes them
+
+    def _add_topics(self, feed: Feed, subscribe: bool) -> None:
+        self.topics += [(subscribe, feed.subscription), (subscribe, feed.mark_topic)]
+
+    def add(self, feed: Feed, session: Session, now: float) -> None:
+        self.feeds.append(feed)
+        if self.number and session.member:
+            self._add_topics(feed, True)
+            feed.link(session.member, session, now)
+
+    def remove(self, feed: Feed, session: Session, now: float) -> None:
+        self.feeds.remove(feed)
+        if self.number:
+            self._add_topics(feed, False)
+        feed.link(None, session, now)
+
+    # ---- what is published ----
+
+    def message(self, frames: List[bytes], now: float) -> None:
+        topic = frames[0]
+        if topic[:1] == b"M" and len(frames) >= 2:
+            self.failures = 0
+            for feed in self.feeds:
+                if topic == feed.mark_topic:
+                    feed.mark(frames[1], now)
+        elif len(frames) >= 3:
+            self._on_event(topic, frames[1], frames[2])
+
+    def _on_event(self, topic: bytes, head: bytes, body: bytes) -> None:
+        event = _native.read_event(head)
+        if event is None:
+            return
+        try:
+            change = None if event.is_omitted else _native.read_change(body, event.details)
+        except _wire.Malformed:
+            return
+        for feed in self.feeds:
+            if topic.startswith(feed.subscription):
+                feed.event(event, change)
+
+    # ---- the link ----
+
+    def _link(self, session: Session, endpoint: str, now: float) -> None:
+        member = session.member
+        self.topics.clear()
+        self.links += 1
+        self.number, self.again_at = self.links, None
+        self.url = _native.publish_url(member, endpoint) if member else ""  # without one they want another member
+        for feed in self.feeds:
+            self._add_topics(feed, True)
+            feed.link(member, session, now)
+
+    def _unlink(self, session: Session, now: float) -> None:
+        self.number, self.url, self.again_at = 0, "", None
+        self.topics.clear()
+        for feed in self.feeds:
+            feed.link(None, session, now)
+
+    def broken(self, number: int, now: float) -> None:
+        if number == self.number and self.again_at is None:
+            self.again_at = now + min(AGAIN_FIRST * 2 ** min(self.failures, 6), AGAIN_MAX)
+            self.failures += 1
+
+    def _is_restless(self, now: float) -> bool:
+        """A link that fails again and again begins anew each time, and so none of the caches finds it silent."""
+        if self.again_at is not None and self.failures >= FAILURES_RESTLESS:
+            return True
+        return any(not feed.marks.refusal and feed.cache.is_restless(now) for feed in self.feeds)
+
+    def step(self, session: Session, now: float) -> None:
+        """Follows the session, asks what the caches want, leaves members that do not serve them."""
+        member = session.member if self.feeds else None
+        is_old = self.generation != session.generation
+        is_due = self.again_at is not None and now >= self.again_at
+        if member and (not self.number or is_old or is_due):
+            self.failures = 0 if is_old else self.failures
+            self.generation = session.generation
+            self._link(session, session.link.endpoint, now)
+        elif self.number and not member:
+            self._unlink(session, now)
+        for feed in self.feeds:
+            feed.step(session, now)
+        if self.number and self._is_restless(now) and now >= self.moved_at + MOVE_PAUSE:
+            self.moved_at = now
+            session.move(now)
+            self.broken(self.number, now)  # with one endpoint: the subscriptions may have got lost on the way
+
+    def deadline(self, now: float) -> float:
+        again = math.inf if self.again_at is None else self.again_at
+        restless = self.moved_at + MOVE_PAUSE if self.number and self._is_restless(now) else math.inf
+        return min([again, restless, *(feed.cache.deadline(now) for feed in self.feeds)])
+
+    def refusal(self) -> str:
+        """What a member says to a cache that it does not serve."""
+        return next((feed.marks.refusal for feed in self.feeds if feed.marks.refusal), "")

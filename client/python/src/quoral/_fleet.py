@@ -1,0 +1,311 @@
+"""Fleet: who works for one service, by the changes of its keys (docs/services.md). Pure.
+
+A fault can end every lease within one TTL, while the programs go on working. So when more than half of the ready
+instances expire within one TTL, they stay as suspects, each for as long as it has said itself. The rule looks at
+nothing but the changes and their times, which the log has: so everybody comes to the same result.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from typing import Dict, List, Mapping, NamedTuple, Optional, Tuple
+
+from . import _instance, _native, _wire
+from ._call import Call
+from ._cache import Changes
+from ._feed import Pages, events_request
+from ._native import Change, Position
+from ._session import Session
+from .errors import Code
+from .model import KeyValue
+
+TTL_MS = 10000  # of a lease whose time is not known
+PAST_MS = 2 * _instance.SUSPECT_MS_MAX
+SOON_MS = 600000  # looked at first: services whose instances come and go all the time have many that are gone
+QUESTION, RETRY = 5.0, 1.0
+
+
+class Instance(NamedTuple):
+    """An instance of a service. `state` is ready, unready, draining or suspect: its lease has expired with those of
+    most others, so perhaps it is alive and only cut off."""
+
+    name: str
+    value: _instance.Value
+    state: str
+    revision: int  # of its last change
+    create_revision: int
+    until_ms: int = 0  # of a suspect: when it is given up
+
+    @property
+    def address(self) -> str:
+        return self.value.address
+
+    @property
+    def metadata(self) -> Mapping[str, str]:
+        return self.value.metadata
+
+    @property
+    def weight(self) -> int:
+        return self.value.weight
+
+
+class Reason(str, enum.Enum):
+    """Why an instance is removed, or suspect."""
+
+    UNKNOWN = ""
+    LEFT = "left"
+    DRAINED = "drained"
+    EXPIRED = "expired"
+    BY_HAND = "removed by hand"
+
+
+class Event(NamedTuple):
+    """`kind` is added, changed or removed; then the instance is as it was."""
+
+    kind: str
+    instance: Instance
+    reason: Reason = Reason.UNKNOWN
+    time_ms: int = 0  # 0: not known
+
+
+class Expired(NamedTuple):
+    """It may come back as a suspect, until the end of the TTL in which it counts."""
+
+    instance: Instance
+    revision: int
+    gone_ms: int
+    forget_ms: int
+
+
+class Fleet:
+    """`put` and `delete` for each change of a revision, then `settle`: `there` is that of this revision."""
+
+    def __init__(self) -> None:
+        self.there: Dict[str, Instance] = {}
+        self.missing: Dict[str, Expired] = {}
+        self.expired: Dict[str, Expired] = {}  # in the open revision
+        self.now_ms = 0
+        self.end_ms = math.inf  # of the first suspicion
+        self.events: List[Event] = []  # the owner takes them
+
+    def count(self, state: str) -> int:
+        return sum(instance.state == state for instance in self.there.values())
+
+    def _enter(self, instance: Instance) -> None:
+        self.there[instance.name] = instance
+        if instance.state == "suspect":
+            self.end_ms = min(self.end_ms, instance.until_ms)
+
+    # ---- what happens; times are those of the revisions ----
+
+    def put(self, name: str, kv: KeyValue, time_ms: int) -> None:
+        before = self.there.pop(name, None)
+        expired = self.expired.pop(name, None)
+        before = before or (expired.instance if expired else None)
+        self.missing.pop(name, None)
+        value = _instance.read(kv.value)
+        if value:
+            instance = Instance(name, value, value.state, kv.mod_revision, kv.create_revision)
+            self._enter(instance)
+            self.events.append(Event("changed" if before else "added", instance, time_ms=time_ms))
+        elif before:
+            self.events.append(Event("removed", before, Reason.BY_HAND, time_ms))
+
+    def delete(self, name: str, revision: int, cause: int, ttl_s: int, time_ms: int) -> None:
+        instance = self.there.pop(name, None)
+        if instance is None:
+            return
+        if instance.state == "ready" and cause == _native.EXPIRED:
+            gone_ms = time_ms or self.now_ms
+            self.expired[name] = Expired(instance, revision, gone_ms, gone_ms + (ttl_s * 1000 if ttl_s > 0 else TTL_MS))
+            return
+        left = Reason.DRAINED if instance.state == "draining" else Reason.LEFT
+        reason = {_native.ASKED: Reason.BY_HAND, _native.REVOKED: left,
+                  _native.EXPIRED: Reason.EXPIRED}.get(cause, Reason.UNKNOWN)
+        self.events.append(Event("removed", instance, reason, time_ms))
+
+    def settle(self, time_ms: int) -> None:
+        """The revision is whole, or nothing has happened until this time."""
+        self.now_ms = max(self.now_ms, time_ms)
+        if self.now_ms >= self.end_ms:
+            self._give_up_suspects()
+        if self.expired:
+            # At the time of the revision that is judged: whoever hears of it late comes to the same result.
+            at_ms = min(self.expired.items())[1].gone_ms
+            self.missing = {name: item for name, item in self.missing.items() if item.forget_ms >= at_ms}
+            self._judge_expired()
+
+    # ---- suspicion ----
+
+    def _give_up_suspects(self) -> None:
+        self.end_ms = math.inf
+        for name in sorted(name for name, instance in self.there.items() if instance.state == "suspect"):
+            instance = self.there[name]
+            if instance.until_ms <= self.now_ms:
+                del self.there[name]
+                self.events.append(Event("removed", instance, Reason.EXPIRED, instance.until_ms))
+            else:
+                self.end_ms = min(self.end_ms, instance.until_ms)
+
+    def _suspect(self, item: Expired, kind: str) -> bool:
+        """Whether it is offered from now on."""
+        until_ms = item.gone_ms + item.instance.value.suspect_ms
+        if until_ms <= self.now_ms:
+            return False
+        instance = item.instance._replace(state="suspect", revision=item.revision, until_ms=until_ms)
+        self._enter(instance)
+        self.events.append(Event(kind, instance, Reason.EXPIRED, self.now_ms))
+        return True
+
+    def _judge_expired(self) -> None:
+        """More than half are gone: those that went before come back."""
+        is_mass = len(self.missing) + self.count("suspect") + len(self.expired) > self.count("ready")
+        for name in sorted(self.missing) if is_mass else ():
+            if self._suspect(self.missing[name], "added"):
+                del self.missing[name]
+        for name, item in sorted(self.expired.items()):
+            if not is_mass or not self._suspect(item, "changed"):
+                self.events.append(Event("removed", item.instance, Reason.EXPIRED, item.gone_ms))
+                self.missing[name] = item
+        self.expired.clear()
+
+    # ---- the past ----
+
+    def recall(self, removed: List[Tuple[str, Position, Change]], revision: int, now_ms: int) -> None:
+        """Brings back those that are still suspect, from what was removed before the fleet was filled from a snapshot.
+        What is behind `revision` does not count, since it is still to come as a change."""
+        steps: List[Tuple[int, bool, Instance, Optional[Change]]] = []
+        for instance in self.there.values():
+            if instance.state != "suspect":
+                steps += lives(instance)
+        for name, (gone, _), change in removed:
+            value = _instance.read(change.previous.value) if change.previous and gone <= revision else None
+            if value and change.previous:
+                instance = Instance(name, value, value.state, change.previous.mod_revision,
+                                    change.previous.create_revision)
+                steps += [*lives(instance), (gone, False, instance, change)]
+        steps.sort(key=lambda step: step[:2])  # what goes in a revision goes before what comes in it
+        past = Fleet()
+        for i, (at, _, instance, gone_by) in enumerate(steps):
+            past._repeat(at, instance, gone_by)
+            if i + 1 == len(steps) or steps[i + 1][0] != at:
+                past.settle(gone_by.time_ms if gone_by else 0)
+        past.settle(now_ms)
+        self._take_over(past)
+        self.settle(now_ms)
+
+    def _repeat(self, revision: int, instance: Instance, gone_by: Optional[Change]) -> None:
+        """One step of the past."""
+        if gone_by:
+            self.delete(instance.name, revision, gone_by.cause, gone_by.ttl_s, gone_by.time_ms)
+            return
+        self.there.pop(instance.name, None)
+        self.missing.pop(instance.name, None)
+        self.expired.pop(instance.name, None)
+        self._enter(instance)
+
+    def _take_over(self, past: Fleet) -> None:
+        """What the past has that this fleet does not know."""
+        for name, instance in sorted(past.there.items()):
+            if instance.state == "suspect" and name not in self.there:
+                self.missing.pop(name, None)
+                self._enter(instance)
+                self.events.append(Event("added", instance, Reason.EXPIRED, past.now_ms))
+        self.missing.update((name, item) for name, item in past.missing.items() if name not in self.there)
+
+
+def lives(last: Instance) -> List[Tuple[int, bool, Instance, Optional[Change]]]:
+    """How it came to be so. Of a key only its first revision and its last value are known. One that drains was ready
+    before, as a rule; so who was not ready at last counts as ready from the one revision to the other."""
+    if last.state == "ready" or last.create_revision >= last.revision:
+        return [(last.create_revision, True, last, None)]
+    return [(last.create_revision, True, last._replace(state="ready"), None), (last.revision, True, last, None)]
+
+
+class FleetFeed:
+    """A fleet that follows a cache, and asks for what was removed before that had its snapshot."""
+
+    def __init__(self, prefix: bytes):
+        self.fleet, self.prefix = Fleet(), prefix
+        self.subscription = _native.subscription(prefix, previous=True)
+        self.revision = 0
+        self.time_ms, self.time_at = 0, 0.0  # the cluster's, at this moment; 0: not known
+        self.wants_past, self.retry_at = True, 0.0
+        self.past_ms = SOON_MS  # how much of it
+        self.call: Optional[Call] = None
+
+    def _time(self, now: float) -> int:
+        return self.time_ms + int((now - self.time_at) * 1000) if self.time_ms else 0
+
+    def _hear_time(self, time_ms: int, now: float) -> None:
+        """It is at least so late. What comes late itself does not turn it back."""
+        if time_ms > self._time(now):
+            self.time_ms, self.time_at = time_ms, now
+
+    def _name(self, key: bytes) -> str:
+        return key[len(self.prefix):].decode(errors="backslashreplace")
+
+    def change(self, changes: Changes, now: float) -> None:
+        """What the cache shows."""
+        self._hear_time(changes.time_ms, now)
+        for item in changes.items:
+            name = self._name(item.kv.key)
+            if item.is_delete:
+                self.fleet.delete(name, changes.revision, item.cause, item.ttl_s, changes.time_ms)
+            else:
+                self.fleet.put(name, item.kv, changes.time_ms)
+        self.fleet.settle(changes.time_ms)
+        self.revision = changes.revision
+        if changes.is_compared:
+            self.wants_past, self.past_ms = True, SOON_MS
+
+    @property
+    def is_whole(self) -> bool:
+        return not self.wants_past and not self.call
+
+    def _needs_more(self) -> bool:
+        """Suspicions may last longer than what was asked for: somebody says so, or nobody is there to say anything."""
+        longest_ms = max((instance.value.suspect_ms for instance in self.fleet.there.values()), default=0)
+        return self.past_ms < PAST_MS and (not self.fleet.count("ready") or longest_ms > SOON_MS / 2)
+
+    def _ask(self, cluster_id: int, session: Session, now: float) -> None:
+        self.wants_past = False
+        removed: List[Tuple[str, Position, Change]] = []
+
+        def on_event(position: Position, change: Change) -> None:
+            if change.is_delete and change.previous:
+                removed.append((self._name(change.kv.key), position, change))
+
+        pages = Pages(on_event=on_event)
+
+        def on_page(body: bytes, now: float) -> None:
+            call.deadline = now + QUESTION
+            pages.read(body)
+
+        def on_done(call: Call, now: float) -> None:
+            self.call = None
+            passing = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.RESOURCE_EXHAUSTED)
+            if call.code in passing:  # another attempt, or another member, may do better
+                self.wants_past, self.retry_at = True, now + RETRY
+            elif not call.error and not pages.is_malformed and pages.time_ms:
+                self._hear_time(pages.time_ms, now)
+                self.fleet.recall(removed, self.revision, self._time(now))
+                if self._needs_more():
+                    self.wants_past, self.past_ms = True, PAST_MS
+
+        body = events_request(self.subscription, (self.revision, _native.SUB_MAX), None, cluster_id)
+        self.call = call = Call("quoral.Native/Events", body + _wire.number(6, self.past_ms), on_done, now + QUESTION,
+                                moves_deadline=True, on_message=on_page)
+        session.call(call, now)
+
+    def step(self, session: Session, is_stale: bool, now: float) -> None:
+        if self.wants_past and not self.call and self.revision and session.member and now >= self.retry_at:
+            self._ask(session.member.cluster_id, session, now)
+        if not is_stale and self._time(now) >= self.fleet.end_ms:
+            self.fleet.settle(self._time(now))
+
+    def deadline(self, is_stale: bool, now: float) -> float:
+        retry_at = self.retry_at if self.wants_past and not self.call and self.retry_at > now else math.inf
+        left_ms = math.inf if is_stale else self.fleet.end_ms - self._time(now)
+        return min(retry_at, now + max(0, left_ms) / 1000)

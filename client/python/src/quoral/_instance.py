@@ -1,0 +1,103 @@
+"""Instances of services as their keys' values say them (docs/services.md, "Instances"). Pure."""
+
+from __future__ import annotations
+
+import json
+import math
+from typing import Any, Dict, List, NamedTuple, Optional, Tuple
+
+STATES = ("ready", "unready", "draining")
+BYTES_MAX, METADATA_MAX, WEIGHT_MAX = 65536, 64, 1000000
+SUSPECT_MS, SUSPECT_MS_MAX = 120000, 86400000
+
+
+class Value(NamedTuple):
+    """What an instance says of itself."""
+
+    address: str
+    metadata: Dict[str, str]
+    weight: int = 1
+    state: str = "ready"
+    suspect_ms: int = SUSPECT_MS  # how long it is still offered when it has expired with most others
+
+
+def write(value: Value, follows: Tuple[List[str], List[str]] = ([], [])) -> bytes:
+    """`follows`: prefixes and single keys."""
+    members: Dict[str, Any] = {"address": value.address, "metadata": value.metadata, "weight": value.weight,
+                               "state": value.state}
+    if value.suspect_ms != SUSPECT_MS:
+        members["suspect_ms"] = value.suspect_ms
+    members.update((name, keys) for name, keys in zip(("follows", "follows_keys"), follows) if keys)
+    return json.dumps(members, separators=(",", ":"), ensure_ascii=False).encode()
+
+
+# Whoever reads a value has to come to the same result, whatever the language: what other readers refuse is refused.
+
+def _text(text: str) -> None:
+    text.encode()  # half a surrogate pair
+    if "\0" in text:
+        raise ValueError("a text with a zero")
+
+
+def _object(pairs: List[Tuple[str, Any]]) -> Dict[str, Any]:
+    if len({name for name, _ in pairs}) != len(pairs):
+        raise ValueError("a member comes twice")
+    for name, value in pairs:
+        _text(name)
+        for item in value if isinstance(value, list) else [value]:
+            if isinstance(item, str):
+                _text(item)
+    return dict(pairs)
+
+
+def _real(text: str) -> float:
+    if math.isinf(float(text)):
+        raise ValueError("a number is too large")
+    return float(text)
+
+
+def _integer(text: str) -> int:
+    if not -2 ** 63 <= int(text) < 2 ** 63:
+        raise ValueError("a number is too large")
+    return int(text)
+
+
+def _constant(text: str) -> None:
+    raise ValueError("%s is no JSON" % text)
+
+
+def _number(value: object, most: int) -> Optional[int]:
+    return value if type(value) is int and 0 <= value <= most else None
+
+
+def read(data: bytes) -> Optional[Value]:
+    """None: that is nobody's instance."""
+    try:
+        members = json.loads(data.decode(), object_pairs_hook=_object, parse_float=_real, parse_int=_integer,
+                             parse_constant=_constant) if 0 < len(data) <= BYTES_MAX else None
+    except (ValueError, RecursionError):
+        return None
+    if not isinstance(members, dict):
+        return None
+    address, state = members.get("address"), members.get("state", "ready")
+    weight, suspect_ms = _number(members.get("weight", 1), WEIGHT_MAX), members.get("suspect_ms")
+    if not isinstance(address, str) or not address or state not in STATES or weight is None:
+        return None
+    metadata, suspect_ms = members.get("metadata"), _number(suspect_ms, SUSPECT_MS_MAX)
+    texts = [(name, text) for name, text in metadata.items() if isinstance(text, str)] if isinstance(
+        metadata, dict) else []
+    return Value(address, dict(texts[:METADATA_MAX]), weight, state,
+                 SUSPECT_MS if suspect_ms is None else suspect_ms)
+
+
+def is_name(name: str) -> bool:
+    """Whether a service or an instance may be called so."""
+    return 1 <= len(name) <= 255 and all(" " < letter < "\x7f" and letter != "/" for letter in name)
+
+
+def prefix(service: str) -> bytes:
+    return b"/services/%s/" % service.encode()
+
+
+def subscribers(service: str) -> bytes:
+    return b"/subscribers/%s/" % service.encode()

@@ -1,0 +1,231 @@
+"""What goes over the sockets, octet by octet: docs/protocol.md, sections 3 and 9."""
+
+from __future__ import annotations
+
+import struct
+from typing import List, NamedTuple, Optional, Tuple
+
+from . import _wire
+from .model import KeyValue
+
+HELLO, CALL, DATA, END, CANCEL, PING, PONG, BYE = range(1, 9)
+WELCOME, REPLY, DONE, ERROR = range(0x81, 0x85)
+FLAG_END, FLAG_REQUIRE_LEADER = 1, 2
+HELLO_FIRST, BAD_OCTETS, BAD_CALL = 9, 10, 7  # errors
+
+HEADER = struct.Struct(">2sBBB3sQIQ")
+EVENT_HEAD = struct.Struct(">BBBBIQQ")
+LINK = struct.Struct(">HBQI")
+MARK_HEAD = struct.Struct(">BBBBIQQQI")
+PIECE_OCTETS = 12
+LAYOUT, KIND_EVENT, KIND_MARK, KIND_CLOSED = 1, 1, 2, 3
+REVISION_MAX = 2 ** 63 - 1
+TIME_MS_MAX = 2 ** 53
+TTL_S_MAX = 9000000000
+
+Position = Tuple[int, int]  # revision, place in it
+SUB_MAX = 0xFFFFFFFF  # behind every change of its revision
+
+# Why a key is gone.
+UNKNOWN, ASKED, REVOKED, EXPIRED = range(4)
+
+
+class Answer(NamedTuple):
+    """A message of the server."""
+
+    command: int
+    call: int
+    argument: int
+    octets: int
+    body: bytes
+    size: int  # of all frames
+
+
+def header(command: int, call: int = 0, argument: int = 0, octets: int = 0, flags: int = 0) -> bytes:
+    return HEADER.pack(b"QL", 1, command, flags, b"\0\0\0", call, argument, octets)
+
+
+def read_answer(frames: List[bytes]) -> Optional[Answer]:
+    """None: it is no message of this version."""
+    if not 1 <= len(frames) <= 2 or len(frames[0]) != HEADER.size:
+        return None
+    magic, version, command, _, _, call, argument, octets = HEADER.unpack(frames[0])
+    if magic != b"QL" or version != 1 or command not in (PING, PONG, WELCOME, REPLY, DONE, ERROR):
+        return None
+    body = frames[1] if len(frames) == 2 else b""
+    return Answer(command, call, argument, octets, body, HEADER.size + len(body))
+
+
+# ---- topics ----
+
+def subscription(key: bytes, exact: bool = False, previous: bool = False) -> bytes:
+    """To all keys that begin so, or to this very one."""
+    return (b"P" if previous else b"E") + key.replace(b"\0", b"\0\xff") + (b"\0\1" if exact else b"")
+
+
+def mark_topic(of: bytes) -> bytes:
+    return b"M" + of + b"\0\2"
+
+
+def end_of(prefix: bytes) -> bytes:
+    """The first key behind all that begin so; \\0: there is none."""
+    kept = prefix.rstrip(b"\xff")
+    return kept[:-1] + bytes([kept[-1] + 1]) if kept else b"\0"
+
+
+def interval(key: bytes, exact: bool) -> bytes:
+    """KEY and RANGE_END, as all requests of the API have them: fields 1 and 2."""
+    if exact:
+        return _wire.octets(1, key)
+    return _wire.octets(1, key or b"\0") + _wire.octets(2, end_of(key))
+
+
+# ---- changes ----
+
+class Change(NamedTuple):
+    """One event of the history."""
+
+    kv: KeyValue  # of a deletion: the key, and its revision as mod_revision
+    is_delete: bool = False
+    previous: Optional[KeyValue] = None
+    time_ms: int = 0  # 0: not known
+    cause: int = UNKNOWN
+    ttl_s: int = 0
+
+
+class Details(NamedTuple):
+    """What is known of a revision beside its changes."""
+
+    time_ms: int = 0
+    cause: int = UNKNOWN
+    ttl_s: int = 0
+
+
+def read_kv(data: bytes) -> KeyValue:
+    """mvccpb.KeyValue"""
+    read = _wire.Message(data)
+    get = read.numbers.get
+    return KeyValue(read.octets(1), read.octets(5), get(2, 0), get(3, 0), get(4, 0), get(6, 0))
+
+
+def read_details(data: bytes) -> Details:
+    """What cannot be read is of a later version."""
+    try:
+        read = _wire.Message(data)
+    except _wire.Malformed:
+        return Details()
+    time_ms, cause, ttl_s = read.number(1), read.number(4), read.number(5)
+    if cause > EXPIRED or ttl_s > TTL_S_MAX:
+        cause = ttl_s = 0
+    return Details(time_ms if time_ms <= TIME_MS_MAX else 0, cause, ttl_s)
+
+
+def read_change(data: bytes, details: Details = Details()) -> Change:
+    """mvccpb.Event"""
+    read = _wire.Message(data)
+    previous = read_kv(read.octets(3)) if read.all(3) else None
+    return Change(read_kv(read.octets(2)), read.number(1) == 1, previous, *details)
+
+
+# ---- publications ----
+
+class Link(NamedTuple):
+    """What one subscription has to know of an event."""
+
+    previous: Position
+    is_last: bool
+
+
+class Event(NamedTuple):
+    """The second frame of an event, for a subscription of one length."""
+
+    cluster_id: int
+    position: Position
+    is_omitted: bool
+    details: Details
+    frame: bytes
+
+    def link(self, length: int) -> Optional[Link]:
+        """None: that subscription was not registered when this was published."""
+        for i in range(self.frame[3]):
+            found, flags, revision, sub = LINK.unpack_from(self.frame, EVENT_HEAD.size + i * LINK.size)
+            if found == length:
+                return Link((revision, sub), bool(flags & 1)) if revision <= REVISION_MAX else None
+        return None
+
+
+def read_event(frame: bytes) -> Optional[Event]:
+    if len(frame) < EVENT_HEAD.size:
+        return None
+    layout, kind, flags, links, sub, cluster_id, revision = EVENT_HEAD.unpack_from(frame)
+    at = EVENT_HEAD.size + links * LINK.size
+    if (layout, kind) != (LAYOUT, KIND_EVENT) or links > 64 or at > len(frame) or revision > REVISION_MAX:
+        return None
+    details = b""
+    while at + LINK.size <= len(frame) and len(details) < 240:
+        used = frame[at + 2]
+        if frame[at:at + 2] != b"\0\0" or used > PIECE_OCTETS:
+            details = b""
+            break
+        details += frame[at + 3:at + 3 + used]
+        at += LINK.size
+    return Event(cluster_id, (revision, sub), bool(flags & 1), read_details(details), frame)
+
+
+class Mark(NamedTuple):
+    """All up to `revision` is published, and the subscription's last event is `last`."""
+
+    cluster_id: int
+    revision: int
+    last: Position
+    is_leaderless: bool = False
+
+
+def is_closed(frame: bytes) -> bool:
+    return frame[:2] == bytes([LAYOUT, KIND_CLOSED])
+
+
+def read_mark(frame: bytes) -> Optional[Mark]:
+    if len(frame) < MARK_HEAD.size:
+        return None
+    layout, kind, flags, _, _, cluster_id, revision, last, sub = MARK_HEAD.unpack_from(frame)
+    if (layout, kind) != (LAYOUT, KIND_MARK) or max(revision, last) > REVISION_MAX:
+        return None
+    return Mark(cluster_id, revision, (last, sub), bool(flags & 1))
+
+
+# ---- who welcomes a client ----
+
+class Member(NamedTuple):
+    """quoral.Welcome; times in seconds."""
+
+    cluster_id: int
+    member_id: int
+    heartbeat: float
+    calls_max: int
+    window: int
+    progress: float
+    publish_url: str
+    publish_port: int
+
+
+def read_welcome(body: bytes) -> Optional[Member]:
+    try:
+        read = _wire.Message(body)
+        urls = [url.decode() for url in read.all(9) if url]
+    except ValueError:
+        return None
+    heartbeat, progress = (min(read.number(field), 3600000) / 1000 for field in (4, 8))
+    if not heartbeat or not read.number(5) or read.number(6) < 4:
+        return None
+    return Member(read.number(1), read.number(2), heartbeat, read.number(5), read.number(6), progress or heartbeat,
+                  urls[0] if urls else "", read.number(10) if read.number(10) <= 0xFFFF else 0)
+
+
+def publish_url(member: Member, endpoint: str) -> str:
+    """Where a member publishes: what it says, or its own port on the host of the endpoint. Empty: nowhere."""
+    if member.publish_url:
+        return member.publish_url.replace("http://", "tcp://", 1)
+    if not member.publish_port or not endpoint.startswith("tcp://"):
+        return ""
+    return "%s:%d" % (endpoint.rpartition(":")[0], member.publish_port)

@@ -1,0 +1,188 @@
+"""Registration: a service's instance in the store, from its first value to its farewell. Pure.
+
+While it serves, Entry keeps it registered. Draining begins with a value that says so. Subscribers that announce
+themselves below `subscribers` (keys whose values are decimal revisions) are known, and once each of them has seen the
+revision of that value, nobody has to be waited for. As long as there is no known one, the whole window is waited.
+Leaving revokes the lease, which removes the key.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from typing import List, Optional
+
+from . import _entry, _instance, _native, _wire
+from ._call import Call
+from ._entry import Entry, EntryState
+from ._follow import Follow
+from ._session import Session
+from .errors import Code
+from .model import KeyValue
+
+QUESTION = 5.0
+SUBSCRIBERS_PAUSE = 0.2  # between two looks at who has seen it
+SUBSCRIBERS_MAX = 10000  # looked at; with more, the window is waited
+SERVING, DRAINING, LEAVING = range(3)
+
+
+class ServiceState(enum.IntEnum):
+    """The life of an instance (docs/services.md)."""
+
+    WAITING = 0  # not ready yet, so not registered
+    PENDING = 1  # being registered, or again after it was lost
+    REGISTERED = 2
+    TAKEN = 3  # another process holds the same instance's key; when that lets go, it is ours again
+    DRAINING = 4
+    LEAVING = 5
+    GONE = 6
+
+
+class Registration:
+    """The owner calls `step` at `deadline` and after whatever it has told."""
+
+    def __init__(self, key: bytes, ttl: int, subscribers: bytes = b"", drain: float = 0.0):
+        self.key, self.subscribers, self.drain_window = key, subscribers, drain
+        self.entry, self.follow = Entry(ttl), Follow(ttl)
+        self.phase = SERVING
+        self.key_call: Optional[Call] = None
+        self._refusal = ""
+        self.drain_until = self.subscribers_at = 0.0
+        self.subscribers_call: Optional[Call] = None
+
+    def set(self, value: bytes) -> None:
+        """The value from now on. Ignored once it is draining."""
+        if self.phase == SERVING:
+            self.follow.set(self.entry, value)
+
+    def leave(self, now: float) -> None:
+        if self.phase != LEAVING:
+            self.phase = LEAVING
+            self.entry.remove(now)
+
+    def drain(self, value: bytes, window: float, now: float) -> None:
+        """`value` says that it is draining. After the window at the latest it leaves."""
+        if self.phase != SERVING:
+            return
+        if self.entry.state == EntryState.ABSENT:
+            self.leave(now)  # nobody has ever heard of it
+            return
+        self.phase, self.drain_until, self.subscribers_at = DRAINING, now + window, now
+        self.entry.set(value)
+
+    # ---- the key ----
+
+    def _ask_key(self, session: Session, now: float) -> None:
+        if self.phase == SERVING:
+            self.follow.mind(self.entry)
+        want = self.entry.want(now)
+        if not want:
+            return
+        replaces = want == _entry.PUT and self.phase == SERVING and self.follow.replaces
+        put = (_wire.octets(1, self.key) + _wire.octets(2, self.entry.value)
+               + _wire.number(3, self.entry.lease.id))
+        if replaces:  # if the key is as this instance has put it last
+            compare = _wire.number(2, 2) + _wire.octets(3, self.key) + _wire.number(6, self.entry.put_revision)
+            method, body = "Txn", _wire.octets(1, compare) + _wire.octets(2, _wire.octets(2, put))
+        elif want == _entry.PUT:
+            method, body = "Put", put
+        else:
+            method, body = "Range", _wire.octets(1, self.key)
+
+        def on_done(call: Call, now: float) -> None:
+            self.key_call, self._refusal = None, call.refusal
+            try:
+                read = _wire.Message(call.answer)
+                revision = _wire.Message(read.octets(1)).number(3)
+                kvs = [_native.read_kv(kv) for kv in read.all(2)] if want == _entry.LOOK else []
+            except _wire.Malformed:
+                self.entry.failed(now)
+                return
+            if call.error:
+                self.entry.failed(now, call.code == Code.NOT_FOUND)
+            elif want == _entry.LOOK:
+                self._looked(kvs, now)
+            elif replaces and not read.number(2):
+                self.entry.put_refused(now)
+            else:
+                self.entry.put_done(now, revision)
+                self.follow.put_done(self.entry)
+
+        self.key_call = Call("etcdserverpb.KV/" + method, body, on_done, now + QUESTION,
+                             is_repeatable=want == _entry.LOOK)
+        session.call(self.key_call, now)
+
+    def _looked(self, kvs: List[KeyValue], now: float) -> None:
+        if not kvs:
+            self.entry.looked(now, False)
+            return
+        kv = kvs[0]
+        value = _instance.read(kv.value)
+        # Somebody else has written, and left the key under our lease, that this instance is to drain.
+        if kv.lease and kv.lease == self.entry.put_lease and value and value.state == "draining":
+            self.drain(kv.value, self.drain_window, now)
+        self.entry.looked(now, True, kv.lease, kv.value)
+
+    # ---- subscribers ----
+
+    def _may_ask_subscribers(self) -> bool:
+        return bool(self.phase == DRAINING and not self.subscribers_call and self.subscribers
+                    and self.entry.state == EntryState.THERE)
+
+    def _ask_subscribers(self, session: Session, now: float) -> None:
+        body = _native.interval(self.subscribers, False) + _wire.number(3, SUBSCRIBERS_MAX)
+        self.subscribers_call = Call("etcdserverpb.KV/Range", body, self._on_subscribers, now + QUESTION,
+                                     is_repeatable=True)
+        session.call(self.subscribers_call, now)
+
+    def _on_subscribers(self, call: Call, now: float) -> None:
+        """Whether there are known subscribers, and all of them have seen the revision."""
+        self.subscribers_call, self.subscribers_at = None, now + SUBSCRIBERS_PAUSE
+        try:
+            seen = [_native.read_kv(kv).value for kv in _wire.Message(call.answer).all(2)]
+        except _wire.Malformed:
+            return
+        revisions = [int(text) if text.isdigit() and len(text) <= 18 else 0 for text in seen]
+        if (self.phase == DRAINING and self.entry.state == EntryState.THERE and not call.error
+                and 0 < len(revisions) < SUBSCRIBERS_MAX and min(revisions) >= self.entry.put_revision):
+            self.leave(now)
+
+    # ---- time ----
+
+    def step(self, session: Session, now: float) -> None:
+        self.entry.step(now)
+        if self.phase == DRAINING and now >= self.drain_until:
+            self.leave(now)
+        if self.entry.state != EntryState.ABSENT:
+            self.entry.lease.ask(session, now)
+        self._ask_key(session, now)
+        self.follow.report(self.entry, session, now)
+        if self._may_ask_subscribers() and now >= self.subscribers_at:
+            self._ask_subscribers(session, now)
+
+    def deadline(self, now: float) -> float:
+        drain_until = self.drain_until if self.phase == DRAINING else math.inf
+        subscribers_at = self.subscribers_at if self._may_ask_subscribers() else math.inf
+        return min(self.entry.deadline(now), self.follow.deadline(self.entry), drain_until, subscribers_at)
+
+    def drop(self, session: Session, now: float) -> None:
+        """Its owner goes."""
+        self.entry.lease.drop(session, now)
+        for call in (self.key_call, self.subscribers_call, self.follow.call):
+            if call:
+                session.cancel(call, now)
+
+    @property
+    def refusal(self) -> str:
+        """Why it is not registered: the server's text."""
+        return self._refusal or self.entry.lease.refusal
+
+    @property
+    def state(self) -> ServiceState:
+        if self.phase == DRAINING:
+            return ServiceState.DRAINING
+        if self.entry.state == EntryState.THERE:
+            return ServiceState.REGISTERED if self.follow.is_ahead else ServiceState.PENDING
+        return {EntryState.ABSENT: ServiceState.WAITING, EntryState.PUTTING: ServiceState.PENDING,
+                EntryState.TAKEN: ServiceState.TAKEN, EntryState.REMOVING: ServiceState.LEAVING,
+                EntryState.REMOVED: ServiceState.GONE}[self.entry.state]

@@ -1,0 +1,333 @@
+"""Session: the connection to one member at a time, and the calls over it. Pure: times come in, frames go out.
+
+PAUSED -> DIALLING -> UP, and back to PAUSED when the connection is of no use. What always holds: a call is in flight
+only while the session is UP, and has been handed to the current link exactly once; `received` is what the member has
+sent in this session.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from typing import Deque, List, NamedTuple, Optional, Sequence, Tuple
+
+from . import _native
+from ._call import FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, Call, Calls, may_be_done
+from .errors import Code, Error
+
+SILENT_INTERVALS = 3
+PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # after all endpoints have failed in turn; doubles
+REFUSALS_IN_A_ROW = 3  # from one member: it has no leader, another one may
+MOVE_PATIENCE = 5.0  # for writes in flight, before a member is left for another
+WAITING_MAX, WAITING_BYTES_MAX = 10000, 64 << 20
+PAUSED, DIALLING, UP, CLOSED = range(4)
+
+
+class Link(NamedTuple):
+    """The connection that there should be; number 0: none."""
+
+    number: int = 0
+    endpoint: str = ""
+
+
+class Session:
+    """The owner calls `step` at `deadline` and after whatever came in, then sends `output` until there is none."""
+
+    def __init__(self, endpoints: Sequence[str], first: int = 0, nonce: int = 0, dial_timeout: float = 1.0,
+                 heartbeat: float = 0.0):
+        self.endpoints, self.at = list(endpoints), first
+        self.dial_timeout, self.wished_heartbeat = dial_timeout, heartbeat
+        self.phase = PAUSED
+        self.until = 0.0  # PAUSED: when to dial; DIALLING: when to give up
+        self.links = 0
+        self.link = Link()
+        self.failures = 0  # endpoints in a row that gave no session, or are learners
+        self.generation = 0  # changes whenever a session begins or ends
+        self.hello = nonce
+        self.member: Optional[_native.Member] = None
+        self.heard = self.asked = 0.0
+        self.received = self.acknowledged = 0
+        self.refusals = 0  # in a row
+        self.moving_until: Optional[float] = None
+        self.is_learner = False  # the member has refused a call for that
+        self.calls = Calls()
+        self.calls_given = 0
+        self.login_body = b""
+        self.login: Optional[Call] = None  # open: nothing else is sent before it
+        self.stepped = 0.0
+        self.controls: Deque[Tuple[int, int]] = deque()
+        self.reason = ""  # why there is no connection
+        self.seen = ""  # what is known of the link that is dialled
+
+    # ---- the link ----
+
+    def _dial(self, now: float) -> None:
+        self.phase, self.until = DIALLING, now + self.dial_timeout
+        self.links += 1
+        self.link = Link(self.links, self.endpoints[self.at])
+        self.seen = ""
+        self.hello += 1
+        self.controls.clear()
+        self.controls.append((_native.HELLO, self.hello))
+
+    def _lose(self, reason: str, now: float, stay: bool = False) -> None:
+        """The link is of no use. With `stay` the same endpoint is dialled at once, since it did answer."""
+        was_up = self.phase == UP
+        self.reason = "%s: %s" % (self.link.endpoint, reason)
+        self.phase, self.until = PAUSED, now
+        self.link, self.member, self.moving_until, self.refusals = Link(), None, None, 0
+        self.controls.clear()
+        self.generation += was_up
+        self.failures = 0 if was_up and not self.is_learner else self.failures + 1
+        if not stay:
+            self.at = (self.at + 1) % len(self.endpoints)
+        rounds, rest = divmod(self.failures, len(self.endpoints))
+        if rounds and not rest:
+            self.until += min(PAUSE_FIRST * 2 ** min(rounds - 1, 5), PAUSE_MAX)
+        self._abandon_flight(now)
+
+    def _abandon_flight(self, now: float) -> None:
+        """What was sent and not answered: reads wait for the next session, of writes nobody knows."""
+        lost = []
+        for call in reversed(list(self.calls.flight.values())):
+            self.calls.remove(call)
+            if call.is_repeatable:
+                self.calls.wait(call, in_front=True)
+            else:
+                lost.append(call)
+        for call in reversed(lost):
+            self._fail(call, Code.UNAVAILABLE, "quoral: the connection was lost before the answer came", True, now)
+
+    @staticmethod
+    def _fail(call: Call, code: Code, text: str, maybe: bool, now: float) -> None:
+        """The call has left `calls`."""
+        call.error = Error(code, text, maybe)
+        call.on_done(call, now)
+
+    def broken(self, link: int, reason: str, now: float) -> None:
+        """The connection has ended, or could not be made."""
+        if link == self.link.number and self.phase in (DIALLING, UP):
+            self._lose(reason, now)
+
+    def saw(self, link: int, what: str) -> None:
+        """For the reason, if nothing comes of the link."""
+        if link == self.link.number:
+            self.seen = what
+
+    def move(self, now: float) -> None:
+        """Another member may serve better: goes there when the writes in flight have ended."""
+        if self.phase == UP and len(self.endpoints) > 1 and self.moving_until is None:
+            self.moving_until = now + MOVE_PATIENCE
+        self.refusals = 0
+
+    # ---- what comes ----
+
+    def message(self, link: int, frames: List[bytes], now: float) -> None:
+        if link != self.link.number or self.phase not in (DIALLING, UP):
+            return
+        answer = _native.read_answer(frames)
+        if answer is None:
+            self._lose("what answers does not speak this version of the native protocol", now)
+            return
+        self.heard = now
+        if self.phase == UP:
+            self._on_message(answer, now)
+        elif answer.command == _native.WELCOME and answer.call == self.hello:
+            self._welcome(answer.body, now)
+        elif answer.command == _native.ERROR:
+            self._on_error(answer, now)
+
+    def _welcome(self, body: bytes, now: float) -> None:
+        member = _native.read_welcome(body)
+        if member is None:
+            self._lose("the server's welcome cannot be read", now)
+            return
+        self.phase, self.member, self.is_learner, self.reason = UP, member, False, ""
+        self.received = self.acknowledged = 0
+        self.asked = now
+        self.generation += 1
+        self._log_in()
+
+    def _on_message(self, answer: _native.Answer, now: float) -> None:
+        if answer.command == _native.ERROR:
+            self._on_error(answer, now)
+        elif answer.octets != self.received:
+            self._lose("a message of the server got lost", now, stay=True)
+        elif answer.command == _native.PING:
+            self.controls.append((_native.PONG, 0))
+        elif answer.command in (_native.REPLY, _native.DONE):
+            self.received += answer.size
+            call = self.calls.flight.get(answer.call)
+            if call and answer.command == _native.DONE:
+                self._on_done(call, answer, now)
+            elif call and call.on_message:
+                call.on_message(answer.body, now)
+
+    def _on_done(self, call: Call, answer: _native.Answer, now: float) -> None:
+        code = Code.of(answer.argument)
+        text = answer.body.decode(errors="replace") if code else ""
+        self.calls.remove(call)
+        self.refusals = self.refusals + 1 if code == Code.UNAVAILABLE else 0
+        if code == Code.OK:
+            call.answer = answer.body
+            call.on_done(call, now)
+        elif text == LEARNER_TEXT and len(self.endpoints) > 1:
+            self.is_learner = True
+            self.calls.wait(call)  # for another member
+            self.move(now)
+        elif text in LOGIN_TEXTS and self.login_body and not call.had_login and call is not self.login:
+            call.had_login = True
+            self.calls.wait(call, in_front=True)
+            self._log_in()
+        elif code == Code.UNAVAILABLE and call.is_repeatable and now + call.pause() < call.deadline:
+            call.not_before = now + call.pause()
+            call.refusals += 1
+            self.calls.wait(call)
+        else:
+            self._fail(call, code, text, not call.is_repeatable and may_be_done(code, text), now)
+        if self.refusals >= REFUSALS_IN_A_ROW:
+            self.move(now)
+
+    def _on_error(self, answer: _native.Answer, now: float) -> None:
+        text = "the server says: " + answer.body.decode(errors="replace")
+        if answer.argument == _native.HELLO_FIRST:
+            text = "it does not know this client any more, as after a long silence"
+        call = self.calls.flight.get(answer.call)
+        if answer.argument in (_native.HELLO_FIRST, _native.BAD_OCTETS):
+            self._lose(text, now, stay=True)
+        elif self.phase == DIALLING:
+            self._lose(text, now)
+        elif call and answer.argument != _native.BAD_CALL:
+            self.calls.remove(call)
+            self._fail(call, Code.INTERNAL, "quoral: " + text, False, now)
+
+    # ---- users ----
+
+    def set_login(self, body: bytes) -> None:
+        """An AuthenticateRequest, said at the beginning of each session; empty: none."""
+        self.login_body = body
+        if self.login and self.calls.has(self.login):
+            self.calls.remove(self.login)
+            self.login = None
+            self._log_in()
+
+    def _log_in(self) -> None:
+        if self.login_body and self.login is None:
+            self.login = Call("etcdserverpb.Auth/Authenticate", self.login_body, self._logged_in, is_repeatable=True)
+            self.calls.wait(self.login, in_front=True)
+
+    def _logged_in(self, call: Call, now: float) -> None:
+        """Or not: what others then hear tells."""
+        self.login = None
+
+    # ---- calls ----
+
+    def call(self, call: Call, now: float) -> None:
+        """Its `on_done` comes once, perhaps at once."""
+        self.calls_given += 1
+        call.number = self.calls_given
+        if self.phase == CLOSED:
+            self._fail(call, Code.CANCELLED, "quoral: the client is closed", False, now)
+        elif call.yields and (len(self.calls.others) >= WAITING_MAX
+                              or self.calls.others_bytes + len(call.body) > WAITING_BYTES_MAX):
+            self._fail(call, Code.RESOURCE_EXHAUSTED, "quoral: too many calls are waiting", False, now)
+        else:
+            self.calls.wait(call)
+
+    def _take_back(self, call: Call) -> bool:
+        """Whether it was sent and may have changed something."""
+        maybe = call.id != 0 and not call.is_repeatable
+        if call.id:
+            self.controls.append((_native.CANCEL, call.id))
+        self.calls.remove(call)
+        return maybe
+
+    def cancel(self, call: Call, now: float) -> None:
+        if self.calls.has(call):
+            maybe = self._take_back(call)
+            self._fail(call, Code.CANCELLED, "quoral: given up by the program", maybe, now)
+
+    def _expire(self, call: Call, now: float) -> None:
+        maybe = self._take_back(call)
+        if self.phase == UP:
+            text = "quoral: no answer in time from " + self.link.endpoint
+        else:
+            seen = "%s: %s" % (self.link.endpoint, self.seen) if self.seen else ""
+            reason = self.reason or seen
+            text = "quoral: no member could be reached in time" + (" (%s)" % reason if reason else "")
+        self._fail(call, Code.DEADLINE_EXCEEDED, text, maybe, now)
+
+    def close(self, now: float) -> None:
+        was_up = self.phase == UP
+        self.phase, self.member = CLOSED, None
+        for call in self.calls.all():
+            self.cancel(call, now)
+        self.controls.clear()
+        if was_up:
+            self.generation += 1
+            self.controls.append((_native.BYE, 0))
+
+    # ---- time ----
+
+    def step(self, now: float) -> None:
+        self.stepped = now
+        for call in self.calls.expired(now):
+            if self.calls.has(call):
+                self._expire(call, now)
+        if self.phase == UP:
+            self._step_up(now)
+        elif self.phase == DIALLING and now >= self.until:
+            self._lose(self.seen or "no answer to hello", now)
+        if self.phase == PAUSED and now >= self.until:
+            self._dial(now)
+
+    def _step_up(self, now: float) -> None:
+        assert self.member
+        interval = self.member.heartbeat
+        if now > self.heard + SILENT_INTERVALS * interval:
+            self._lose("the server has been silent for three heartbeats", now)
+        elif self.moving_until is not None and (not self.calls.flight_writes or now >= self.moving_until):
+            self.calls.sort()
+            self._lose("it is a learner, which does not serve clients until it is promoted" if self.is_learner
+                       else "the member did not serve", now)
+        elif (now >= max(self.heard, self.asked) + interval
+              or self.received - self.acknowledged >= self.member.window // 4):
+            self.controls.append((_native.PING, 0))
+            self.asked, self.acknowledged = now, self.received
+
+    def deadline(self) -> float:
+        """When `step` has something to do by itself."""
+        calls = self.calls.deadline(self.stepped if self.phase == UP else math.inf)
+        if self.phase in (PAUSED, DIALLING):
+            return min(calls, self.until)
+        if self.phase == UP and self.member:
+            interval = self.member.heartbeat
+            moving = math.inf if self.moving_until is None else self.moving_until if self.calls.flight_writes else 0.0
+            return min(calls, max(self.heard, self.asked) + interval,
+                       self.heard + SILENT_INTERVALS * interval + 0.001, moving)
+        return calls
+
+    # ---- what is sent ----
+
+    def _header(self, command: int, call: int = 0, argument: int = 0, flags: int = 0) -> bytes:
+        self.acknowledged = 0 if command == _native.HELLO else self.received
+        return _native.header(command, call, argument, self.acknowledged, flags)
+
+    def output(self, now: float) -> Optional[List[bytes]]:
+        """The frames of the next message for the link. None: there is none."""
+        if self.controls:
+            command, number = self.controls.popleft()
+            wish = int(self.wished_heartbeat * 1000) if command == _native.HELLO else 0
+            return [self._header(command, number, wish)]
+        if self.phase != UP or self.member is None:
+            return None
+        call: Optional[Call] = self.login
+        if call is None:
+            call = self.calls.next(now, self.moving_until is not None, min(self.member.calls_max, FLIGHT_MAX))
+        elif call.id or now < call.not_before:
+            call = None
+        if call is None:
+            return None
+        self.calls.launch(call)
+        flags = _native.FLAG_END | (_native.FLAG_REQUIRE_LEADER if call.needs_leader else 0)
+        return [self._header(_native.CALL, call.id, call.timeout_ms(now), flags), call.method.encode(), call.body]

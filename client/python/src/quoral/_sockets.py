@@ -1,0 +1,203 @@
+"""The sockets of a client: what Session and Feeds want to be connected is, and what comes is given to them."""
+
+from __future__ import annotations
+
+import struct
+from typing import List, NamedTuple, Optional
+
+import zmq
+
+from ._feed import Feeds
+from ._session import Session
+
+REQUESTS_HWM = 1000  # each way; the session has its own bounds
+EVENTS_HWM = 4096  # what is above is lost and fetched later
+EVENT_BYTES_MAX = 1 << 20
+BURST = 256  # messages, before the caches are looked at
+LINGER_MS = 100  # for the farewell
+CONNECT_TIMEOUT_MS = 5000
+HEARTBEAT_MS = 1000  # of the event socket: the request socket has its own
+
+CONNECTED, DISCONNECTED = int(zmq.EVENT_CONNECTED), int(zmq.EVENT_DISCONNECTED)
+HANDSHAKE_SUCCEEDED = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
+REASONS = {
+    int(zmq.EVENT_CLOSED): "cannot connect: refused, or unreachable",
+    int(zmq.EVENT_CONNECT_RETRIED): "cannot connect: the host name does not resolve, or there are no descriptors left",
+    DISCONNECTED: "connection lost",
+    int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL): "no agreement on security, or another kind of port",
+    int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL): "no agreement on security, or another kind of port",
+    int(zmq.EVENT_HANDSHAKE_FAILED_AUTH): "the server refuses this client's key",
+}
+PROGRESS = {
+    CONNECTED: "connected, but ZeroMQ's greeting does not come: a member's client port (--listen-client-urls), another "
+               "server, or one that hangs",
+    HANDSHAKE_SUCCEEDED: "connected, but no answer to hello",
+}
+WATCHED = sum(PROGRESS) | sum(REASONS)
+
+
+class Keys(NamedTuple):
+    """CURVE: the members' public key and an own pair, in Z85."""
+
+    server: bytes
+    public: bytes
+    secret: bytes
+
+
+class End:
+    """One socket, and what happens to its connection."""
+
+    def __init__(self, context: zmq.Context[zmq.Socket[bytes]], poller: zmq.Poller, kind: int, number: int, url: str,
+                 keys: Optional[Keys]):
+        self.number, self.poller = number, poller
+        self.socket = context.socket(kind)
+        self.monitor = context.socket(zmq.PAIR)
+        self.socket.linger = LINGER_MS
+        self.socket.setsockopt(zmq.IPV6, 1)
+        self.socket.setsockopt(zmq.CONNECT_TIMEOUT, CONNECT_TIMEOUT_MS)
+        if keys:
+            self.socket.setsockopt(zmq.CURVE_SERVERKEY, keys.server)
+            self.socket.setsockopt(zmq.CURVE_PUBLICKEY, keys.public)
+            self.socket.setsockopt(zmq.CURVE_SECRETKEY, keys.secret)
+        if kind == zmq.SUB:
+            self.socket.setsockopt(zmq.MAXMSGSIZE, EVENT_BYTES_MAX)
+            self.socket.setsockopt(zmq.RCVHWM, EVENTS_HWM)
+            self.socket.setsockopt(zmq.HEARTBEAT_IVL, HEARTBEAT_MS)
+            self.socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 3 * HEARTBEAT_MS)
+        else:
+            self.socket.setsockopt(zmq.SNDHWM, REQUESTS_HWM)
+            self.socket.setsockopt(zmq.RCVHWM, REQUESTS_HWM)
+        # ZeroMQ's thread waits until events are taken, and whoever closes the socket waits for that thread: no bound.
+        address = "inproc://monitor-%d-%d" % (kind, number)
+        self.socket.monitor(address, WATCHED)
+        self.monitor.setsockopt(zmq.RCVHWM, 0)
+        self.monitor.connect(address)
+        poller.register(self.socket, zmq.POLLIN)
+        poller.register(self.monitor, zmq.POLLIN)
+        self.socket.connect(url)
+
+    def close(self) -> None:
+        self.poller.unregister(self.socket)
+        self.poller.unregister(self.monitor)
+        self.socket.disable_monitor()
+        self.socket.close()
+        self.monitor.close(linger=0)
+
+    def receive(self) -> Optional[List[bytes]]:
+        try:
+            return self.socket.recv_multipart(zmq.NOBLOCK)
+        except zmq.Again:
+            return None
+
+    def happening(self) -> int:
+        """What has happened to the connection; 0: nothing."""
+        try:
+            return int(struct.unpack_from("=H", self.monitor.recv_multipart(zmq.NOBLOCK)[0])[0])
+        except zmq.Again:
+            return 0
+
+
+class Sockets:
+    """Of one thread."""
+
+    def __init__(self, keys: Optional[Keys]):
+        self.keys = keys
+        self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        self.poller = zmq.Poller()
+        self.requests: Optional[End] = None
+        self.events: Optional[End] = None
+        self.unsent: Optional[List[bytes]] = None  # the connection takes no more
+        self.events_trouble = ""
+
+    def close(self) -> None:
+        for end in (self.requests, self.events):
+            if end:
+                end.close()
+        self.requests = self.events = None
+        self.context.term()
+
+    def _open(self, kind: int, number: int, url: str) -> Optional[End]:
+        try:
+            return End(self.context, self.poller, kind, number, url, self.keys)
+        except zmq.ZMQError:
+            return None
+
+    # ---- what the cores want ----
+
+    def follow(self, session: Session, feeds: Feeds, now: float) -> None:
+        link = session.link
+        if link.number != (self.requests.number if self.requests else 0):
+            if self.requests:
+                self.requests.close()
+            self.requests, self.unsent = None, None
+            if link.number:
+                self.requests = self._open(zmq.DEALER, link.number, link.endpoint)
+                session.saw(link.number, "no connection yet, as when the host is down or behind a firewall")
+                if self.requests is None:
+                    session.broken(link.number, "there is no such address, or there are no sockets left", now)
+        if feeds.number != (self.events.number if self.events else 0):
+            if self.events:
+                self.events.close()
+            self.events = self._open(zmq.SUB, feeds.number, feeds.url) if feeds.url else None
+            if feeds.number and not self.events:
+                feeds.broken(feeds.number, now)
+        for subscribe, topic in feeds.topics:
+            if self.events:
+                self.events.socket.setsockopt(zmq.SUBSCRIBE if subscribe else zmq.UNSUBSCRIBE, topic)
+        feeds.topics.clear()
+        self._send(session, now)
+
+    def _send(self, session: Session, now: float) -> None:
+        end = self.requests
+        while end:
+            frames = self.unsent or session.output(now)
+            if not frames:
+                break
+            try:
+                end.socket.send_multipart(frames, zmq.NOBLOCK)
+            except zmq.Again:
+                self.unsent = frames
+                self.poller.register(end.socket, zmq.POLLIN | zmq.POLLOUT)
+                break
+            if self.unsent:
+                self.unsent = None
+                self.poller.register(end.socket, zmq.POLLIN)
+
+    # ---- what comes ----
+
+    def receive(self, session: Session, feeds: Feeds, now: float) -> bool:
+        """Whether there is more."""
+        more = False
+        for end in (self.requests, self.events):
+            for i in range(BURST if end else 0):
+                frames = end.receive() if end else None
+                if not frames:
+                    break
+                if end is self.events:
+                    feeds.message(frames, now)
+                elif end:
+                    session.message(end.number, frames, now)
+                more = more or i + 1 == BURST
+        if not more:  # last: what had come before the connection broke counts
+            self._receive_happenings(session, feeds, now)
+        return more
+
+    def _receive_happenings(self, session: Session, feeds: Feeds, now: float) -> None:
+        while self.requests:
+            event = self.requests.happening()
+            if not event:
+                break
+            if event in PROGRESS:
+                session.saw(self.requests.number, PROGRESS[event])
+            elif event == DISCONNECTED and not session.member:
+                session.broken(self.requests.number, "connected, but it closes the connection: another kind of port, "
+                                                     "or no agreement on security", now)
+            else:
+                session.broken(self.requests.number, REASONS.get(event, "connection lost"), now)
+        while self.events:
+            event = self.events.happening()
+            if not event:
+                break
+            self.events_trouble = REASONS.get(event, "connected, but nothing comes")
+            if event not in PROGRESS:
+                feeds.broken(self.events.number, now)

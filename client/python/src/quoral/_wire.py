@@ -1,0 +1,85 @@
+"""Protobuf's wire format, as far as Quoral's messages need it: so the package needs neither protobuf nor protoc."""
+
+from __future__ import annotations
+
+from typing import Dict, List, Tuple
+
+VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
+FIELD_MAX = 0x1FFFFFFF
+
+
+class Malformed(ValueError):
+    """These octets are no message."""
+
+
+def varint(value: int) -> bytes:
+    value &= 0xFFFFFFFFFFFFFFFF  # negative numbers take ten octets
+    out = bytearray()
+    while value >= 0x80:
+        out.append(value & 0x7F | 0x80)
+        value >>= 7
+    out.append(value)
+    return bytes(out)
+
+
+def number(field: int, value: int) -> bytes:
+    """Nothing if it is 0, as protobuf has it."""
+    return varint(field << 3) + varint(value) if value else b""
+
+
+def octets(field: int, value: bytes) -> bytes:
+    return varint(field << 3 | BYTES) + varint(len(value)) + value
+
+
+def signed(value: int) -> int:
+    return value - (1 << 64) if value >> 63 else value
+
+
+def _read_varint(data: bytes, at: int) -> Tuple[int, int]:
+    value = shift = 0
+    for at in range(at, min(at + 10, len(data))):
+        octet = data[at]
+        value |= (octet & 0x7F) << shift
+        if octet < 0x80:
+            if value >> 64:
+                break
+            return value, at + 1
+        shift += 7
+    raise Malformed("a number has no end")
+
+
+class Message:
+    """The fields of a message: of a number the last one counts, octets may come several times."""
+
+    __slots__ = ("numbers", "parts")
+
+    def __init__(self, data: bytes):
+        self.numbers: Dict[int, int] = {}
+        self.parts: Dict[int, List[bytes]] = {}
+        at, end = 0, len(data)
+        while at < end:
+            tag, at = (data[at], at + 1) if data[at] < 0x80 else _read_varint(data, at)
+            field, kind = tag >> 3, tag & 7
+            if not 0 < field <= FIELD_MAX:
+                raise Malformed("no field has this number")
+            if kind == VARINT:
+                self.numbers[field], at = _read_varint(data, at)
+            elif kind == BYTES:
+                size, at = _read_varint(data, at)
+                self.parts.setdefault(field, []).append(data[at:at + size])
+                at += size
+            elif kind in (FIXED64, FIXED32):
+                at += 8 if kind == FIXED64 else 4
+            else:
+                raise Malformed("no field is of this kind")
+        if at != end:
+            raise Malformed("a field is cut off")
+
+    def number(self, field: int) -> int:
+        return self.numbers.get(field, 0)
+
+    def octets(self, field: int) -> bytes:
+        return self.parts[field][-1] if field in self.parts else b""
+
+    def all(self, field: int) -> List[bytes]:
+        return self.parts.get(field, [])

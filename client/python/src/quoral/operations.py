@@ -1,0 +1,217 @@
+"""What a client can ask for. An operation is carried out by `Client.run`, or as part of a transaction:
+
+    client.txn([key("stock").value == "3"], then=[put("stock", "2")], otherwise=[get("stock")])
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Callable, Generic, List, NamedTuple, Optional, Protocol, Sequence, TypeVar, Union
+
+from . import _wire
+from ._native import interval, read_kv
+from .errors import Code, Error
+from .model import KeyValue, Text, octets
+
+T = TypeVar("T")
+
+
+class HasLease(Protocol):
+    """A lease that the client holds."""
+
+    @property
+    def id(self) -> int: ...
+
+
+Lease = Union[int, HasLease]
+
+
+class Operation(Generic[T]):
+    """A request, and how its answer is read."""
+
+    def __init__(self, method: str, body: bytes, read: Callable[[bytes], T], is_read: bool = False, kind: int = 0):
+        self.method, self.body, self.read, self.is_read, self.kind = method, body, read, is_read, kind
+
+
+class Written(NamedTuple):
+    """What a put has done."""
+
+    revision: int
+    previous: Optional[KeyValue]  # with previous=True: what was there
+
+
+@dataclass(frozen=True)
+class Deleted:
+    """What a deletion has done."""
+
+    revision: int
+    count: int
+    previous: List[KeyValue]  # with previous=True: what was there
+
+
+class Found(List[KeyValue]):
+    """The key-values of a revision, in the order of their keys. `total` is how many there are, whatever the limit."""
+
+    def __init__(self, kvs: List[KeyValue], revision: int, total: int):
+        super().__init__(kvs)
+        self.revision, self.total = revision, total
+
+
+class Outcome(NamedTuple):
+    """Of a transaction: whether all conditions held, and what its operations have answered, in their order."""
+
+    succeeded: bool
+    revision: int
+    answers: List[Any]
+
+
+def _revision(read: _wire.Message) -> int:
+    return _wire.Message(read.octets(1)).number(3)
+
+
+# ---- single operations ----
+
+def put(key: Text, value: Text, lease: Lease = 0, previous: bool = False) -> Operation[Written]:
+    """Writes a key. With a lease it goes when that ends."""
+    lease_id = lease if isinstance(lease, int) else lease.id
+    body = _wire.octets(1, octets(key)) + _wire.octets(2, octets(value))
+    return Operation("etcdserverpb.KV/Put", body + _wire.number(3, lease_id) + _wire.number(4, previous), _read_put,
+                     kind=2)
+
+
+def _read_put(body: bytes) -> Written:
+    read = _wire.Message(body)
+    return Written(_revision(read), read_kv(read.octets(2)) if read.all(2) else None)
+
+
+def get(key: Text, revision: int = 0, serializable: bool = False) -> Operation[Optional[KeyValue]]:
+    """A key, or None. With `revision` as it was then; `serializable` asks the member alone, which may be behind."""
+    body = interval(octets(key), True) + _wire.number(4, revision) + _wire.number(7, serializable)
+    return Operation("etcdserverpb.KV/Range", body, _read_get, is_read=True, kind=1)
+
+
+def _read_get(body: bytes) -> Optional[KeyValue]:
+    found = _read_range(body)
+    return found[0] if found else None
+
+
+def get_all(prefix: Text, limit: int = 0, revision: int = 0, serializable: bool = False, keys_only: bool = False,
+            count_only: bool = False) -> Operation[Found]:
+    """All keys that begin so, of one revision."""
+    body = (interval(octets(prefix), False) + _wire.number(3, limit) + _wire.number(4, revision)
+            + _wire.number(7, serializable) + _wire.number(8, keys_only) + _wire.number(9, count_only))
+    return Operation("etcdserverpb.KV/Range", body, _read_range, is_read=True, kind=1)
+
+
+def _read_range(body: bytes) -> Found:
+    read = _wire.Message(body)
+    return Found([read_kv(kv) for kv in read.all(2)], _revision(read), read.number(4))
+
+
+def _delete(body: bytes, previous: bool) -> Operation[Deleted]:
+    return Operation("etcdserverpb.KV/DeleteRange", body + _wire.number(3, previous), _read_delete, kind=3)
+
+
+def delete(key: Text, previous: bool = False) -> Operation[Deleted]:
+    """Removes a key."""
+    return _delete(interval(octets(key), True), previous)
+
+
+def delete_all(prefix: Text, previous: bool = False) -> Operation[Deleted]:
+    """Removes all keys that begin so."""
+    return _delete(interval(octets(prefix), False), previous)
+
+
+def _read_delete(body: bytes) -> Deleted:
+    read = _wire.Message(body)
+    return Deleted(_revision(read), read.number(2), [read_kv(kv) for kv in read.all(3)])
+
+
+def raw(method: str, body: bytes, is_read: bool = False) -> Operation[bytes]:
+    """Any method that answers with one message, by its gRPC path without the slash in front; both are protobuf's
+    octets. With `is_read` it may be sent more than once."""
+    return Operation(method, body, lambda answer: answer, is_read=is_read)
+
+
+# ---- transactions ----
+
+class Condition:
+    """Of a transaction; made by comparing what `key` gives."""
+
+    def __init__(self, body: bytes):
+        self.body = body
+
+    def __bool__(self) -> bool:
+        raise TypeError("a condition is for the cluster to judge: give it to a transaction")
+
+
+class Subject:
+    """Something of a key that can be compared: ==, !=, < and >."""
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __init__(self, name: Text, target: int):
+        self._name, self._target = octets(name), target
+
+    def _compare(self, relation: int, other: object) -> Condition:
+        if self._target == 3 and isinstance(other, (str, bytes)):
+            operand = _wire.octets(7, octets(other))
+        elif self._target != 3 and isinstance(other, int):
+            operand = _wire.varint((4 + self._target) << 3) + _wire.varint(other)  # also when it is zero
+        else:
+            raise TypeError("%r cannot be compared with this" % (other,))
+        return Condition(_wire.number(1, relation) + _wire.number(2, self._target) + _wire.octets(3, self._name)
+                         + operand)
+
+    def __eq__(self, other: object) -> Condition:  # type: ignore[override]
+        return self._compare(0, other)
+
+    def __gt__(self, other: object) -> Condition:
+        return self._compare(1, other)
+
+    def __lt__(self, other: object) -> Condition:
+        return self._compare(2, other)
+
+    def __ne__(self, other: object) -> Condition:  # type: ignore[override]
+        return self._compare(3, other)
+
+
+class key:  # noqa: N801 - reads as a word of a condition
+    """A key in a condition: `key("a").value == "x"`, `key("b").exists`."""
+
+    def __init__(self, name: Text):
+        self.version = Subject(name, 0)  # how often it was written; 0: it does not exist
+        self.created = Subject(name, 1)  # revisions
+        self.modified = Subject(name, 2)
+        self.value = Subject(name, 3)
+        self.lease = Subject(name, 4)
+
+    @property
+    def exists(self) -> Condition:
+        return self.version > 0
+
+    @property
+    def missing(self) -> Condition:
+        return self.version == 0
+
+
+def txn(conditions: Sequence[Condition], then: Sequence[Operation[Any]] = (),
+        otherwise: Sequence[Operation[Any]] = ()) -> Operation[Outcome]:
+    """If all conditions hold, the one list of operations, else the other: in one revision, or not at all."""
+    body = b"".join(_wire.octets(1, condition.body) for condition in conditions)
+    for field, operations in ((2, then), (3, otherwise)):
+        for operation in operations:
+            if not operation.kind:
+                raise Error(Code.INVALID_ARGUMENT, "quoral: %s cannot be part of a transaction" % operation.method)
+            body += _wire.octets(field, _wire.octets(operation.kind, operation.body))
+    then, otherwise = list(then), list(otherwise)
+
+    def read(answer: bytes) -> Outcome:
+        message = _wire.Message(answer)
+        succeeded = bool(message.number(2))
+        operations = then if succeeded else otherwise
+        answers = [operation.read(_wire.Message(part).octets(operation.kind))
+                   for operation, part in zip(operations, message.all(3))]
+        return Outcome(succeeded, _revision(message), answers)
+
+    return Operation("etcdserverpb.KV/Txn", body, read, kind=4)

@@ -1,0 +1,15 @@
+# The cores of the Python client, each by itself: one program per module, run by ctest as python.<module>.
+add_executable(fleet_says fleet_says.c)
+target_link_libraries(fleet_says PRIVATE messages)
+file(GLOB python_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.py)
+foreach(source ${python_tests})
+    get_filename_component(name ${source} NAME_WE)
+    string(REPLACE "test_" "" module ${name})
+    if(QUORAL_PYTHON)
+        add_test(NAME python.${module} COMMAND ${QUORAL_PYTHON} ${source})
+        set_tests_properties(python.${module} PROPERTIES TIMEOUT 120
+            ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1;PYTHONPATH=${PROJECT_SOURCE_DIR}/client/python/src;QUORAL_PROGRAMS=${CMAKE_CURRENT_BINARY_DIR}")
+    else()
+        skipped_test(python.${module} "/usr/bin/python3 is not installed")
+    endif()
+endforeach()

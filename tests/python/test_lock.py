@@ -1,0 +1,125 @@
+"""The Python client's lock: what a program is told of it is never better than the truth, and a place that is lost is
+taken again. The same as tests/unit/test_client_lock.c."""
+
+import unittest
+
+from quoral import _wire
+from quoral._lock import LockKeeper, LockState
+from quoral.errors import Code, Error
+
+TTL, TOKEN = 10, 57
+
+
+class Session:
+    """Keeps the calls that a lock makes."""
+
+    def __init__(self):
+        self.open, self.cancelled = [], []
+
+    def call(self, call, now):
+        self.open.append(call)
+
+    def cancel(self, call, now):
+        self.open.remove(call)
+        self.cancelled.append(call.method.rpartition("/")[2])
+
+    def answer(self, method, now, body=b"", code=None):
+        """To the call of this method, which must be there."""
+        call = next(c for c in self.open if c.method.endswith("/" + method))
+        self.open.remove(call)
+        call.error, call.answer = (Error(code, "no") if code else None), body
+        call.on_done(call, now)
+
+    def methods(self):
+        return [call.method.rpartition("/")[2] for call in self.open]
+
+
+def lease(number, ttl=TTL):
+    return _wire.number(2, number) + _wire.number(3, ttl)
+
+
+def found(created):
+    return _wire.octets(2, _wire.octets(1, b"a/7") + _wire.number(2, created)) if created else b""
+
+
+class LockTest(unittest.TestCase):
+    def setUp(self):
+        self.session, self.lock = Session(), LockKeeper(b"a", b"me", TTL)
+        self.lock.step(self.session, 1)
+        self.session.answer("LeaseGrant", 1, lease(7))
+        self.lock.step(self.session, 1)
+
+    def hold(self, now=1):
+        self.assertEqual((self.lock.state(now), self.lock.token_at(now)), (LockState.WAITING, 0))
+        self.session.answer("Campaign", now, _wire.octets(2, _wire.octets(2, b"a/7") + _wire.number(3, TOKEN)))
+        self.assertEqual((self.lock.state(now), self.lock.token_at(now)), (LockState.HELD, TOKEN))
+
+    def test_a_holder_is_told_to_stop_before_its_lease_may_end(self):
+        self.hold()
+        self.assertLessEqual(self.lock.deadline(1), 9)
+        self.assertEqual(self.lock.state(8.9), LockState.HELD)
+        self.assertEqual((self.lock.state(9.1), self.lock.token_at(10.9)), (LockState.UNSURE, TOKEN))
+        self.assertEqual(self.lock.token_at(11), 0)
+        self.lock.step(self.session, 12)
+        self.session.answer("LeaseKeepAlive", 12, lease(7))
+        self.assertEqual((self.lock.state(12), self.lock.token_at(12)), (LockState.HELD, TOKEN))
+
+    def test_a_lock_whose_lease_has_ended_does_not_come_back(self):
+        self.hold()
+        self.lock.step(self.session, 12)
+        self.session.answer("LeaseKeepAlive", 12, lease(7, 0))
+        self.lock.step(self.session, 12)
+        self.assertEqual((self.lock.state(12), self.lock.token_at(12)), (LockState.LOST, 0))
+        self.session.open.clear()
+        self.lock.step(self.session, 100)
+        self.assertEqual(self.session.methods(), [])
+
+    def test_a_key_that_somebody_has_deleted_is_found_missing(self):
+        for created in (0, TOKEN + 1):
+            self.setUp()
+            self.hold()
+            self.lock.step(self.session, 5)
+            self.session.answer("Range", 5, found(TOKEN))
+            self.assertEqual(self.lock.state(5), LockState.HELD)
+            self.session.answer("LeaseKeepAlive", 5, lease(7))
+            self.lock.step(self.session, 9)
+            self.session.answer("Range", 9, found(created))
+            self.assertEqual(self.lock.state(9), LockState.LOST)
+            self.session.answer("LeaseKeepAlive", 9, lease(7))
+            self.lock.step(self.session, 9)
+            self.assertEqual(self.session.methods(), ["LeaseRevoke"])
+
+    def test_who_waits_and_loses_its_lease_stands_in_line_again(self):
+        self.lock.step(self.session, 20)
+        self.session.answer("LeaseKeepAlive", 20, lease(7, 0))
+        self.lock.step(self.session, 20)
+        self.assertEqual((self.session.cancelled, self.session.methods()), (["Campaign"], ["LeaseGrant"]))
+        self.session.answer("LeaseGrant", 20, lease(8))
+        self.lock.step(self.session, 20)
+        self.hold(20)
+
+    def test_a_claim_that_fails_is_made_again_and_the_lease_is_looked_at(self):
+        self.session.answer("Campaign", 2, code=Code.PERMISSION_DENIED)
+        self.assertEqual(self.lock.refusal, "no")
+        self.lock.step(self.session, 2)
+        self.assertEqual(self.session.methods(), ["LeaseKeepAlive"])
+        self.lock.step(self.session, 2.2)
+        self.assertEqual(self.session.methods(), ["LeaseKeepAlive", "Campaign"])
+
+    def test_without_a_lease_there_is_a_reason_as_well(self):
+        lock = LockKeeper(b"a", b"", TTL)
+        lock.step(self.session, 1)
+        self.session.answer("LeaseGrant", 1, code=Code.UNAUTHENTICATED)
+        self.assertEqual(lock.refusal, "no")
+        lock.step(self.session, 2)
+        self.session.answer("LeaseGrant", 2, lease(9))
+        self.assertEqual(lock.refusal, "")
+
+    def test_who_gives_up_waiting_ends_the_claim_and_then_the_lease(self):
+        self.lock.release(2)
+        self.lock.step(self.session, 2)
+        self.assertEqual((self.session.cancelled, self.session.methods()), (["Campaign"], ["LeaseRevoke"]))
+
+
+if __name__ == "__main__":
+    unittest.main()

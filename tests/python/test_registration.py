@@ -1,0 +1,140 @@
+"""How an instance of the Python client that follows keys becomes ready, drains and reports. The same as the last part
+of tests/unit/test_client_registration.c."""
+
+import unittest
+
+from quoral import _wire
+from quoral._registration import Registration, ServiceState
+from quoral.errors import Code, Error
+
+TTL, KEY = 10, b"/services/s/a"
+BEGINNING, VALUE = b'{"address":"a","state":"unready"}', b'{"address":"a","state":"ready"}'
+DRAINING = b'{"address":"a","state":"draining"}'
+
+
+class Store:
+    """A session whose calls are answered at once by a store with one lease and one key."""
+
+    def __init__(self):
+        self.revision, self.lease, self.leases = 1, 0, 0
+        self.value, self.key_lease, self.key_revision = b"", 0, 0
+        self.calls, self.reports = [], []
+
+    def call(self, call, now):
+        self.calls.append(call)
+
+    def cancel(self, call, now):
+        self.calls.remove(call)
+
+    def end_lease(self):
+        self.lease, self.value = 0, b""
+
+    def write(self, value, lease):
+        self.revision += 1
+        self.value, self.key_lease, self.key_revision = value, lease, self.revision
+
+    def _put(self, put):
+        lease = put.number(3)
+        if lease != self.lease:
+            raise Error(Code.NOT_FOUND, "no lease")
+        self.write(put.octets(2), lease)
+
+    def _answer(self, method, body):
+        read = _wire.Message(body)
+        if method == "LeaseGrant":
+            self.leases += 1
+            self.lease = self.leases
+            return _wire.number(2, self.lease) + _wire.number(3, TTL)
+        if method == "LeaseKeepAlive":
+            return _wire.number(2, read.number(1)) + _wire.number(3, TTL if read.number(1) == self.lease else 0)
+        if method == "LeaseRevoke":
+            self.end_lease()
+        if method == "Report":
+            self.reports.append(read.number(2))
+        if method == "Put":
+            self._put(read)
+        succeeded = False
+        if method == "Txn":
+            succeeded = _wire.Message(read.octets(1)).number(6) == self.key_revision and bool(self.value)
+            if succeeded:
+                self._put(_wire.Message(_wire.Message(read.octets(2)).octets(2)))
+        kv = _wire.octets(1, KEY) + _wire.number(3, self.key_revision) + _wire.octets(5, self.value) + _wire.number(
+            6, self.key_lease)
+        return (_wire.octets(1, _wire.number(3, self.revision)) + _wire.number(2, succeeded)
+                + (_wire.octets(2, kv) if method == "Range" and read.octets(1) == KEY and self.value else b""))
+
+    def answer(self, now):
+        calls, self.calls = self.calls, []
+        for call in calls:
+            try:
+                call.answer = self._answer(call.method.rpartition("/")[2], call.body)
+            except Error as error:
+                call.error = error
+            call.on_done(call, now)
+
+
+class FollowingTest(unittest.TestCase):
+    def setUp(self):
+        self.now, self.store = 1.0, Store()
+        self.registration = Registration(KEY, TTL)
+        self.registration.follow.beginning = BEGINNING
+        self.registration.set(VALUE)
+        self.run_for(0)
+        self.assertEqual(self.store.value, BEGINNING)
+
+    def run_for(self, seconds):
+        """Its thread would never rest if more turns were due than something has to be done."""
+        end, turns = self.now + seconds, 0
+        while True:
+            self.registration.step(self.store, self.now)
+            turns += 1
+            if self.store.calls:
+                self.store.answer(self.now)
+                continue
+            self.assertLess(turns, 100 + 20 * seconds)
+            at = max(self.now, self.registration.deadline(self.now))
+            if at > end:
+                break
+            self.now = at
+        self.now = end
+
+    def apply(self, applied, changed):
+        self.registration.follow.applied, self.registration.follow.changed = applied, changed
+        self.run_for(0)
+
+    def test_it_is_ready_when_it_has_caught_up(self):
+        self.apply(1, 1)
+        self.assertEqual((self.store.value, self.registration.state), (BEGINNING, ServiceState.PENDING))
+        self.apply(self.store.revision, 1)
+        self.assertEqual((self.store.value, self.registration.state), (VALUE, ServiceState.REGISTERED))
+
+    def test_who_becomes_ready_sees_an_order_to_drain(self):
+        self.store.write(DRAINING, self.store.lease)
+        self.registration.drain_window = 5
+        self.apply(self.store.revision, 1)
+        self.assertEqual((self.store.value, self.registration.state), (DRAINING, ServiceState.DRAINING))
+
+    def test_who_becomes_ready_does_not_put_out_another_process(self):
+        self.store.write(b"another's", 4711)
+        self.apply(self.store.revision, 1)
+        self.assertEqual((self.store.value, self.registration.state), (b"another's", ServiceState.TAKEN))
+
+    def test_who_drains_reports_until_it_has_left(self):
+        self.apply(self.store.revision, 1)
+        self.registration.drain(DRAINING, 60, self.now)
+        self.run_for(0)
+        self.store.end_lease()
+        self.run_for(TTL)
+        self.assertEqual(self.store.value, DRAINING)
+        self.apply(30, 30)
+        self.run_for(0.25)
+        self.assertEqual(self.store.reports[-1], 30)
+        self.run_for(60)
+        self.assertEqual(self.registration.state, ServiceState.GONE)
+        count = len(self.store.reports)
+        self.run_for(50)
+        self.assertEqual(len(self.store.reports), count)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,134 @@
+"""The session of the Python client: whatever happens to connections, each call has one result, and no write is sent
+twice."""
+
+import random
+import unittest
+
+from quoral import _native, _wire
+from quoral._call import Call
+from quoral._session import Session
+from quoral.errors import Code
+
+SEEDS, STEPS = 60, 300
+WELCOME = b"".join(_wire.number(field, value) for field, value in (
+    (1, 7), (2, 9), (4, 1000), (5, 64), (6, 1 << 20), (8, 1000), (10, 2382)))
+
+
+class Member:
+    """One end of a link: it forgets its session now and then, and answers late."""
+
+    def __init__(self, rng):
+        self.rng, self.sent, self.is_known, self.open = rng, 0, False, []
+
+    def answer(self, command, call=0, argument=0, *body):
+        frames = [_native.header(command, call, argument, self.sent), *body]
+        if command in (_native.REPLY, _native.DONE):
+            self.sent += sum(map(len, frames))
+        return frames
+
+    def receive(self, frames, done):
+        """A message of the client; `done` counts what was carried out. Returns what there is to say."""
+        _, _, command, _, _, call, _, _ = _native.HEADER.unpack(frames[0])
+        if command == _native.HELLO:
+            self.is_known, self.sent, self.open = True, 0, []
+            return [[_native.header(_native.WELCOME, call), WELCOME]]
+        if not self.is_known:
+            return [[_native.header(_native.ERROR, call, _native.HELLO_FIRST), b"hello first"]]
+        if command == _native.CALL:
+            is_refused = self.rng.random() < 0.1
+            done[frames[2]] = done.get(frames[2], 0) + (not is_refused)
+            self.open.append((call, frames[2], is_refused))
+        return [self.answer(_native.PONG)] if command == _native.PING else []
+
+    def say(self):
+        """Some of the answers, in any order."""
+        self.rng.shuffle(self.open)
+        said = []
+        while self.open and self.rng.random() < 0.7:
+            call, body, is_refused = self.open.pop()
+            if is_refused:
+                said.append(self.answer(_native.DONE, call, Code.UNAVAILABLE, b"etcdserver: no leader"))
+            else:
+                said.append(self.answer(_native.DONE, call, 0, b"answer to " + body))
+        return said
+
+
+class SessionTest(unittest.TestCase):
+    def story(self, seed):
+        rng, now, done, results = random.Random(seed), 100.0, {}, {}
+        session = Session(["tcp://a:1", "tcp://b:1"], nonce=5)
+        member, link, calls = Member(rng), 0, []
+
+        def on_done(call, now):
+            self.assertNotIn(call.body, results)
+            results[call.body] = call
+
+        for step in range(STEPS + 200):
+            faults = step < STEPS
+            now += rng.random() * (0.3 if faults else 1)
+            if faults and rng.random() < 0.5:
+                is_read = rng.random() < 0.5
+                calls.append(Call("a.B/C", b"%d" % len(calls), on_done, now + rng.choice((0.5, 20)),
+                                  is_repeatable=is_read, yields=rng.random() < 0.8))
+                session.call(calls[-1], now)
+            session.step(now)
+            if session.link.number != link:
+                link, member = session.link.number, Member(rng)
+            for frames in iter(lambda: session.output(now), None):
+                for answer in member.receive(frames, done):
+                    session.message(link, answer, now)
+            for answer in member.say():
+                if not faults or rng.random() > 0.02:  # else it is lost, and the next one shows that
+                    session.message(link, answer, now)
+            if faults and rng.random() < 0.05:
+                session.broken(link, "lost", now)
+            if faults and rng.random() < 0.02:
+                member.is_known = False
+            if faults and rng.random() < 0.03 and calls:
+                session.cancel(rng.choice(calls), now)
+        self.assertEqual(len(results), len(calls))
+        return calls, done
+
+    def test_what_a_learner_refuses_another_member_gets_in_the_same_order(self):
+        session, now, sent, answered = Session(["tcp://a:1", "tcp://b:1"]), 100.0, [], []
+        calls = [Call("a.B/C", b"%d" % i, lambda call, now: answered.append(call), now + 10, yields=True)
+                 for i in range(3)]
+        for call in calls:
+            session.call(call, now)
+        for _ in range(2):
+            member = Member(random.Random(1))
+            session.step(now)
+            link = session.link
+            for frames in iter(lambda: session.output(now), None):
+                if frames[0][3] == _native.HELLO:
+                    session.message(link.number, member.receive(frames, {})[0], now)
+                elif len(frames) == 3:
+                    sent.append((link.endpoint, frames[2], _native.HEADER.unpack(frames[0])[5]))
+            for endpoint, _, number in sent[-3:]:
+                answer = (Code.OK, b"") if endpoint == "tcp://b:1" else (
+                    Code.FAILED_PRECONDITION, b"etcdserver: rpc not supported for learner")
+                session.message(link.number, member.answer(_native.DONE, number, *answer), now)
+        self.assertEqual([row[:2] for row in sent], [(endpoint, b"%d" % i) for endpoint in session.endpoints
+                                                     for i in range(3)])
+        self.assertEqual([call.error for call in answered], [None] * 3)
+        self.assertEqual(answered, calls)
+
+    def test_each_call_has_one_result_and_no_write_is_sent_twice(self):
+        seen = set()
+        for seed in range(SEEDS):
+            with self.subTest(seed=seed):
+                for call in (story := self.story(seed))[0]:
+                    times = story[1].get(call.body, 0)
+                    seen.add((call.is_repeatable, call.code, min(times, 2)))
+                    if not call.is_repeatable:
+                        self.assertLessEqual(times, 1)
+                        self.assertFalse(call.error and times and not call.error.may_have_happened)
+                    if not call.error:
+                        self.assertEqual(call.answer, b"answer to " + call.body)
+        self.assertIn((True, Code.OK, 2), seen)
+        for code in (Code.OK, Code.UNAVAILABLE, Code.CANCELLED, Code.DEADLINE_EXCEEDED):
+            self.assertIn((False, code, 1), seen)
+
+
+if __name__ == "__main__":
+    unittest.main()

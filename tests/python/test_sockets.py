@@ -1,0 +1,52 @@
+"""What the Python client says of a port that is not a member's request socket."""
+
+import socket
+import threading
+import unittest
+
+import zmq
+
+import quoral
+
+
+def is_reason(expected: str, port: int) -> bool:
+    """Whether a call that finds no member there says so. A busy machine may need longer to know it than the first call
+    has."""
+    with quoral.Client("tcp://127.0.0.1:%d" % port) as client:
+        for timeout in (0.5, 5, 50):
+            try:
+                client.get("key", timeout=timeout)
+            except quoral.Error as error:
+                if expected in error.text:
+                    return True
+                print(error.text)
+    return False
+
+
+def answer_as_http(listener: socket.socket) -> None:
+    """To whatever comes; the connection stays open."""
+    peer, _ = listener.accept()
+    with peer:
+        while peer.recv(4096):
+            peer.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+
+
+class TestReasons(unittest.TestCase):
+    def test_port_of_http(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            threading.Thread(target=answer_as_http, args=(listener,), daemon=True).start()
+            self.assertTrue(is_reason("a member's client port (--listen-client-urls)", listener.getsockname()[1]))
+
+    def test_silent_member(self) -> None:
+        with zmq.Context() as context, context.socket(zmq.ROUTER) as member:
+            port = member.bind_to_random_port("tcp://127.0.0.1")
+            self.assertTrue(is_reason("connected, but no answer to hello", port))
+
+    def test_port_that_does_not_exist(self) -> None:
+        for port in (0, 67917):
+            with self.assertRaisesRegex(quoral.Error, "the port of endpoint .* is not between 1 and 65535"):
+                quoral.Client("tcp://127.0.0.1:%d" % port)
+
+
+if __name__ == "__main__":
+    unittest.main()
