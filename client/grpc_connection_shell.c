@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/clock_shell.h"
+#include "base/moment.h"
 
 #define READ_BYTES       65536
 #define WRITE_BYTES      65536
@@ -92,10 +93,8 @@ static void dial_failed(grpc_connection_t *self, const char *reason)
     self->is_refused = false;
     self->is_hopeless = false;
     self->stranger = GRPC_NO_STRANGER;
-    size_t doublings = self->failures < 6 ? self->failures : 6;
-    int64_t pause = (int64_t)BACKOFF_FIRST_MS << doublings;
-    self->failures++;
-    self->retry_at_ms = grpc_now_ms() + (pause < BACKOFF_MAX_MS ? pause : BACKOFF_MAX_MS);
+    self->retry_at_ms =
+        grpc_now_ms() + (int64_t)pause_after(self->failures++, BACKOFF_FIRST_MS, BACKOFF_MAX_MS);
     disconnect(self, reason);
 }
 

@@ -44,7 +44,7 @@ struct grpc_connection {
     grpc_dial_t dial; /* and the socket */
     int64_t dial_deadline_ms;
     int64_t retry_at_ms;
-    size_t failures; /* attempts that failed in a row */
+    unsigned failures; /* attempts that failed in a row */
     int64_t failing_since_ms;
     char trouble[GRPC_REASON_BYTES]; /* of the last one of them */
     bool is_refused;                 /* nobody listens, or it is hopeless */

@@ -39,6 +39,8 @@ typedef struct worker {
     char *name;
     char *address;
     quoral_instance_state_t state;
+    bool
+        is_suspect; /* its lease has expired with those of most others: perhaps it works all the same */
     bool is_gone;
     void *socket; /* NULL: not connected yet */
     size_t on_way;
@@ -101,7 +103,6 @@ static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t ev
 {
     static const char *const states[] = {"ready", "unready", "draining"};
     dispatcher_t *self = arg;
-    (void)discovery;
     pthread_mutex_lock(&self->lock);
     worker_t *worker = find_worker(self, instance->name);
     if (worker && (event == QUORAL_REMOVED || strcmp(worker->address, instance->address) != 0)) {
@@ -112,8 +113,10 @@ static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t ev
     if (event != QUORAL_REMOVED) {
         worker = worker ? worker : add_worker(self, instance);
         worker->state = instance->weight > 0 ? instance->state : QUORAL_UNREADY;
-        printf("%s %s at %s, %" PRIu64 " sent\n", worker->name, states[worker->state],
-               worker->address, worker->sent);
+        worker->is_suspect = instance->weight > 0 && quoral_discovery_is_suspect(discovery);
+        printf("%s %s at %s, %" PRIu64 " sent\n", worker->name,
+               worker->is_suspect ? "suspect" : states[worker->state], worker->address,
+               worker->sent);
     }
     pthread_mutex_unlock(&self->lock);
 }
@@ -187,15 +190,23 @@ static void tend_workers(dispatcher_t *self)
     }
 }
 
-/* Who is given the next task: the one with the fewest. NULL: all have enough. */
+/* The one with fewer tasks; of suspects only if nobody else has room. */
+static bool is_better(const worker_t *a, const worker_t *b)
+{
+    return a->is_suspect != b->is_suspect ? b->is_suspect
+           : a->on_way != b->on_way       ? a->on_way < b->on_way
+                                          : a->sent < b->sent;
+}
+
+/* Who is given the next task. NULL: all have enough. */
 static worker_t *choose(const dispatcher_t *self, uint64_t now)
 {
     worker_t *chosen = NULL;
     for (worker_t *worker = self->workers; worker; worker = worker->next) {
-        bool may_be = !worker->is_gone && worker->socket && worker->state == QUORAL_READY &&
+        bool is_offered = worker->state == QUORAL_READY || worker->is_suspect;
+        bool may_be = !worker->is_gone && worker->socket && is_offered &&
                       worker->on_way < ON_WAY_MAX && now >= worker->rests_until_us;
-        if (may_be && (!chosen || worker->on_way < chosen->on_way ||
-                       (worker->on_way == chosen->on_way && worker->sent < chosen->sent))) {
+        if (may_be && (!chosen || is_better(worker, chosen))) {
             chosen = worker;
         }
     }

@@ -10,6 +10,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/moment.h"
 #include "base/xalloc.h"
 #include "client/native/client_cache_queue.h"
 
@@ -208,6 +209,7 @@ void client_cache_event(client_cache_t *self, uint64_t cluster_id,
     if (!event->left_out) {
         entry.deleted = event->change->is_delete;
         entry.time_ms = event->change->time_ms;
+        entry.removal = event->change->removal;
         entry.item = item_of(&event->change->kv);
     }
     push(self, &entry);
@@ -249,6 +251,7 @@ void client_cache_history_event(client_cache_t *self, native_position_t position
                                       .position = position,
                                       .deleted = change->is_delete,
                                       .time_ms = change->time_ms,
+                                      .removal = change->removal,
                                       .item = item_of(&change->kv)};
         client_cache_queue_push(&self->repaired, &entry);
     }
@@ -272,10 +275,7 @@ void client_cache_failed(client_cache_t *self, uint64_t now_us, bool compacted)
         self->needs_snapshot = true;
         return;
     }
-    self->failures++;
-    unsigned doublings = self->failures < 7 ? self->failures - 1 : 6;
-    uint64_t pause_us = (uint64_t)RETRY_FIRST_US << doublings;
-    self->retry_us = now_us + (pause_us < RETRY_MAX_US ? pause_us : RETRY_MAX_US);
+    self->retry_us = now_us + pause_after(self->failures++, RETRY_FIRST_US, RETRY_MAX_US);
 }
 
 static void answer_revision(client_cache_t *self, uint64_t now_us, int64_t revision)
@@ -354,6 +354,7 @@ static void show_open(client_cache_t *self, client_cache_changes_t *changes)
         self->counts.events++;
         client_cache_change_t *change = client_cache_changes_add(changes);
         change->deleted = entry.deleted;
+        change->removal = entry.removal;
         change->item = entry.item;
         if (entry.deleted) {
             change->before = keymap_remove(&self->map, entry.item.key);

@@ -13,6 +13,7 @@ void client_cache_changes_clear(client_cache_changes_t *self)
     self->n = 0;
     self->revision = 0;
     self->time_ms = 0;
+    self->compared = false;
     self->reset = false;
 }
 
@@ -41,6 +42,7 @@ static bool same_item(const keymap_item_t *a, const keymap_item_t *b)
 void client_cache_changes_compare(const keymap_t *before, const keymap_t *after, int64_t revision,
                                   client_cache_changes_t *changes)
 {
+    changes->compared = true;
     keymap_place_t old_place = {0};
     keymap_place_t new_place = {0};
     const keymap_item_t *old_item = keymap_next(before, &old_place);

@@ -2,10 +2,12 @@
 #pragma once
 
 #include "client/native/keymap.h"
+#include "messages/removal.h"
 
 /* One change of the map. Owns its items; see client_cache_changes_clear. */
 typedef struct {
     bool deleted;         /* `item` has the key, and the revision of the deletion as mod_revision */
+    removal_t removal;    /* if it is deleted; unknown after a snapshot */
     keymap_item_t item;   /* the new key-value */
     keymap_item_t before; /* what the map had; without a record when it had nothing */
 } client_cache_change_t;
@@ -16,6 +18,7 @@ typedef struct {
     size_t capacity;
     int64_t revision; /* of the map with these changes */
     uint64_t time_ms; /* of that revision; 0: not known, as after a snapshot */
+    bool compared;    /* what is different from a snapshot: what happened in between is not known */
     bool reset; /* a snapshot replaced the map: of another or a restored cluster, or the first */
 } client_cache_changes_t; /* zero-initialised is empty and ready */
 

@@ -18,7 +18,8 @@ typedef struct {
     bool last;
     bool deleted;
     bool left_out;
-    uint64_t time_ms; /* event */
+    uint64_t time_ms;  /* event */
+    removal_t removal; /* event */
     keymap_item_t item;
     int64_t revision;    /* mark */
     uint64_t arrived_us; /* mark */

@@ -6,6 +6,10 @@
 
 typedef struct client_call client_call_t;
 
+/* For what the library asks by itself, or between two messages of an answer: a member that is silent for longer is
+ * asked again, and soon another one. */
+#define CLIENT_QUESTION_US 5000000u
+
 /* The owner fills the first part, gives the call to client_session_call and leaves it in place until
  * on_done; the second part belongs to the session. One request, then messages and an end, or just an end. */
 struct client_call {
@@ -31,7 +35,8 @@ struct client_call {
     /* It failed, was no read, and the server may have carried it out. */
     bool may_have_happened;
 
-    uint64_t id; /* 0: not sent, or not any more */
+    uint64_t id;     /* 0: not sent, or not any more */
+    uint64_t number; /* grows in the order in which calls were given */
     unsigned refusals;
     bool had_login; /* for its sake */
     bool is_bare;   /* its request was given away with the message, so it cannot be said again */

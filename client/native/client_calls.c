@@ -1,6 +1,7 @@
 #include "client/native/client_calls.h"
 
 #include <assert.h>
+#include <stdio.h>
 
 #include "base/moment.h"
 
@@ -31,9 +32,9 @@ static client_call_t *place(const client_calls_t *self, const client_call_t *cal
     return before;
 }
 
-void client_calls_wait(client_calls_t *self, client_call_t *call, bool in_front)
+static void insert(client_calls_t *self, client_call_t *call, client_call_t *previous)
 {
-    call->previous = place(self, call, in_front);
+    call->previous = previous;
     call->next = call->previous ? call->previous->next : self->first;
     *(call->previous ? &call->previous->next : &self->first) = call;
     *(call->next ? &call->next->previous : &self->last) = call;
@@ -41,6 +42,22 @@ void client_calls_wait(client_calls_t *self, client_call_t *call, bool in_front)
     self->waiting_bytes += call->body.len;
     self->pauses += call->not_before_us > 0;
     self->first_us = earlier(self->first_us, call->deadline_us);
+}
+
+void client_calls_wait(client_calls_t *self, client_call_t *call, bool in_front)
+{
+    insert(self, call, place(self, call, in_front));
+}
+
+void client_calls_wait_again(client_calls_t *self, client_call_t *call)
+{
+    client_call_t *before = NULL;
+    client_call_t *other = self->first;
+    while (other && (other->yields == call->yields ? other->number < call->number : call->yields)) {
+        before = other;
+        other = other->next;
+    }
+    insert(self, call, before);
 }
 
 static void stop_waiting(client_calls_t *self, client_call_t *call)
@@ -144,6 +161,12 @@ uint64_t client_calls_deadline(const client_calls_t *self, uint64_t since_us)
 
 /* ---- one call ---- */
 
+bool client_call_needs_voter(grpc_code_t code, slice_t text)
+{
+    return code == GRPC_FAILED_PRECONDITION &&
+           slice_equal(text, slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
+}
+
 bool client_call_may_be_done(grpc_code_t code, slice_t text)
 {
     switch (code) {
@@ -175,4 +198,14 @@ uint32_t client_call_timeout_ms(const client_call_t *self, uint64_t now_us)
     }
     uint64_t left_ms = self->deadline_us > now_us ? (self->deadline_us - now_us + 999) / 1000 : 1;
     return left_ms < UINT32_MAX ? (uint32_t)left_ms : UINT32_MAX;
+}
+
+void client_call_refusal(const client_call_t *call, char out[CLIENT_REFUSAL_BYTES])
+{
+    bool is_refused = call->code == GRPC_PERMISSION_DENIED || call->code == GRPC_UNAUTHENTICATED ||
+                      call->code == GRPC_INVALID_ARGUMENT ||
+                      call->code == GRPC_RESOURCE_EXHAUSTED ||
+                      client_call_needs_voter(call->code, call->text);
+    snprintf(out, CLIENT_REFUSAL_BYTES, "%.*s", is_refused ? (int)call->text.len : 0,
+             is_refused ? (const char *)call->text.data : "");
 }

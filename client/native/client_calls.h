@@ -23,6 +23,8 @@ void client_calls_init(client_calls_t *self);
 
 /* With `in_front` before all others; otherwise behind them, but before those that yield unless it does. */
 void client_calls_wait(client_calls_t *self, client_call_t *call, bool in_front);
+/* Where it would be if it had never been sent, so that others do not overtake it. */
+void client_calls_wait_again(client_calls_t *self, client_call_t *call);
 /* From the waiting ones to those in flight, of which there must be fewer than CLIENT_CALLS_FLIGHT_MAX; gives it an
  * id. */
 void client_calls_launch(client_calls_t *self, client_call_t *call);
@@ -43,8 +45,14 @@ uint64_t client_calls_deadline(const client_calls_t *self, uint64_t since_us);
 
 /* ---- one call ---- */
 
+/* A learner answers so, whatever most calls ask for: it has no vote yet, and has done nothing. */
+bool client_call_needs_voter(grpc_code_t code, slice_t text);
 /* Whether a write that ended so may be in the log. The server says by itself what was refused before. */
 bool client_call_may_be_done(grpc_code_t code, slice_t text);
+enum { CLIENT_REFUSAL_BYTES = 128 };
+/* Why the server refuses a call that has ended, such as for want of a right. "" if it does not, or if that goes by
+ * itself: a lease that has ended, a member that has no leader. */
+void client_call_refusal(const client_call_t *call, char out[CLIENT_REFUSAL_BYTES]);
 /* How long to wait before a read that was refused is said again. */
 uint64_t client_call_backoff_us(const client_call_t *self);
 /* What is left, for the server; 0: it is not told. */

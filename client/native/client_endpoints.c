@@ -9,11 +9,13 @@
 
 enum { ENDPOINT_BYTES_MAX = 256 };
 
-static int has_port(const char *address)
+/* < 0: it has no host and port. */
+static long port_of(const char *address)
 {
     const char *colon = strrchr(address, ':');
     size_t digits = colon ? strspn(colon + 1, "0123456789") : 0;
-    return colon > address && digits >= 1 && digits <= 5 && colon[1 + digits] == '\0';
+    bool has_port = colon > address && digits >= 1 && digits <= 5 && colon[1 + digits] == '\0';
+    return has_port ? strtol(colon + 1, NULL, 10) : -1;
 }
 
 /* In any case: RFC 3986, section 3.1. */
@@ -29,6 +31,7 @@ static char *parse_one(slice_t text, char **endpoint_p)
     char *scheme_end = strstr(item, "://");
     const char *rest = scheme_end ? scheme_end + 3 : item;
     size_t scheme = (size_t)(rest - item);
+    long port = port_of(rest);
     char *error = NULL;
     if (is_scheme(item, scheme, "ipc://") && rest[0]) {
         *endpoint_p = xasprintf("ipc://%s", rest);
@@ -38,8 +41,11 @@ static char *parse_one(slice_t text, char **endpoint_p)
     } else if (strpbrk(rest, " \t\r\v\f")) {
         error =
             xasprintf("endpoint \"%s\": no address has a blank; commas separate endpoints", item);
-    } else if (!has_port(rest)) {
+    } else if (port < 0) {
         error = xasprintf("endpoint \"%s\": no host and port", item);
+    } else if (port < 1 || port > UINT16_MAX) {
+        /* ZeroMQ would take its last 16 bits. */
+        error = xasprintf("endpoint \"%s\": the port is not between 1 and 65535", item);
     } else {
         *endpoint_p = xasprintf("tcp://%s", rest);
     }

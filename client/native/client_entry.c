@@ -2,10 +2,10 @@
 
 #include <assert.h>
 
+#include "base/moment.h"
+
 enum {
     LOOKS = 3, /* per TTL: who loses the key has it back within one */
-    RETRY_FIRST_US = 100000,
-    RETRY_MAX_US = 1000000,
 };
 #define US_PER_S 1000000u
 
@@ -142,12 +142,19 @@ void client_entry_failed(client_entry_t *self, uint64_t now_us, bool lease_is_go
     bool of_this_lease =
         self->asked == CLIENT_ENTRY_WANTS_PUT && self->asked_lease == self->lease.id;
     self->asked = CLIENT_ENTRY_WANTS_NOTHING;
-    uint64_t pause_us = (uint64_t)RETRY_FIRST_US << (self->failures < 4 ? self->failures : 4);
-    self->failures++;
-    self->retry_us = now_us + (pause_us < RETRY_MAX_US ? pause_us : RETRY_MAX_US);
+    self->retry_us =
+        now_us + pause_after(self->failures++, CLIENT_RETRY_FIRST_US, CLIENT_RETRY_MAX_US);
     if (lease_is_gone && of_this_lease && !is_going(self)) {
         self->lease.state = CLIENT_LEASE_LOST;
     }
+    client_entry_step(self, now_us);
+}
+
+void client_entry_put_refused(client_entry_t *self, uint64_t now_us)
+{
+    succeeded(self, now_us);
+    self->state = self->state == CLIENT_ENTRY_PUTTING ? CLIENT_ENTRY_THERE : self->state;
+    self->look_us = now_us;
     client_entry_step(self, now_us);
 }
 

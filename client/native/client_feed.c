@@ -6,9 +6,6 @@
 #include "base/xalloc.h"
 #include "client/native/client_marks.h"
 
-/* Between two pages. A member that is silent for longer is asked again, and soon another one. */
-#define QUESTION_US 5000000u
-
 struct client_feed {
     client_cache_t *cache;
     buf_t subscription;
@@ -95,6 +92,7 @@ void client_feed_event(client_feed_t *self, const native_event_t *event, slice_t
         return; /* what is missing will be a hole */
     }
     change.time_ms = event->time_ms;
+    change.removal = event->removal;
     client_cache_event_t out = {.position = event->position,
                                 .previous = link->previous,
                                 .last = link->is_last,
@@ -136,7 +134,7 @@ static void on_event(void *owner, native_position_t position, const native_chang
 static void on_message(client_call_t *call, slice_t body, uint64_t now_us)
 {
     client_feed_t *self = call->owner;
-    call->deadline_us = now_us + QUESTION_US;
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
     static const client_pages_sink_t sink = {.on_kv = on_kv, .on_event = on_event};
     client_pages_read(&self->pages, body, &sink, self);
 }
@@ -191,7 +189,7 @@ void client_feed_step(client_feed_t *self, client_session_t *session, uint64_t n
         break;
     }
     call->is_repeatable = want.kind == CLIENT_CACHE_WANTS_REVISION;
-    call->deadline_us = now_us + QUESTION_US;
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
     call->moves_deadline = !call->is_repeatable;
     call->on_message = call->is_repeatable ? NULL : on_message;
     call->on_done = on_done;

@@ -159,10 +159,8 @@ static void link_feeds(client_feeds_t *self, client_session_t *session, const ch
 void client_feeds_broken(client_feeds_t *self, uint64_t link, uint64_t now_us)
 {
     if (link == self->link.number && !self->is_broken) {
-        uint64_t pause_us = (uint64_t)AGAIN_FIRST_US << (self->failures < 6 ? self->failures : 6);
         self->is_broken = true;
-        self->again_us = now_us + (pause_us < AGAIN_MAX_US ? pause_us : AGAIN_MAX_US);
-        self->failures++;
+        self->again_us = now_us + pause_after(self->failures++, AGAIN_FIRST_US, AGAIN_MAX_US);
     }
 }
 

@@ -6,8 +6,6 @@
 
 enum {
     RENEWALS = 3, /* per TTL: two may fail */
-    RETRY_FIRST_US = 100000,
-    RETRY_MAX_US = 1000000,
 };
 #define US_PER_S 1000000u
 
@@ -101,9 +99,8 @@ void client_lease_failed(client_lease_t *self, uint64_t now_us, grpc_code_t code
         return;
     }
     self->asked = CLIENT_LEASE_WANTS_NOTHING;
-    uint64_t pause_us = (uint64_t)RETRY_FIRST_US << (self->failures < 4 ? self->failures : 4);
-    self->failures++;
-    self->retry_us = now_us + (pause_us < RETRY_MAX_US ? pause_us : RETRY_MAX_US);
+    self->retry_us =
+        now_us + pause_after(self->failures++, CLIENT_RETRY_FIRST_US, CLIENT_RETRY_MAX_US);
     if (self->releasing && self->state == CLIENT_LEASE_NONE) {
         self->state = CLIENT_LEASE_RELEASED; /* whatever was granted expires by itself */
     }

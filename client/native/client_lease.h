@@ -38,6 +38,9 @@ typedef struct {
     uint64_t give_up_us; /* of a release: it has expired by itself then */
 } client_lease_t;
 
+/* Before a question that has failed is asked again; also for what is kept by a lease. */
+enum { CLIENT_RETRY_FIRST_US = 100000, CLIENT_RETRY_MAX_US = 1000000 };
+
 void client_lease_init(client_lease_t *self, int64_t ttl_s);
 /* After CLIENT_LEASE_LOST: a new one, with another id. */
 void client_lease_restart(client_lease_t *self);

@@ -2,9 +2,6 @@
 
 #include "base/wire.h"
 
-/* A renewal that takes longer is of no use to short leases; it is said again anyway. */
-#define QUESTION_US 5000000u
-
 void client_lease_calls_init(client_lease_calls_t *self, client_lease_t *lease)
 {
     *self = (client_lease_calls_t){.lease = lease};
@@ -50,6 +47,7 @@ static void on_done(client_call_t *call, uint64_t now_us)
     client_lease_calls_t *self = call->owner;
     client_lease_want_t asked = self->asked;
     self->asked = CLIENT_LEASE_WANTS_NOTHING;
+    client_call_refusal(call, self->refusal);
     bool is_answered = call->code == GRPC_OK;
     if (is_answered && asked == CLIENT_LEASE_WANTS_GRANT) {
         is_answered = read_answer(self, call->answer) && self->ttl_s > 0;
@@ -90,7 +88,7 @@ void client_lease_calls_ask(client_lease_calls_t *self, client_lease_want_t want
         break;
     }
     call->is_repeatable = false;
-    call->deadline_us = now_us + QUESTION_US;
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
     call->on_message = on_message;
     call->on_done = on_done;
     client_session_call(session, call, now_us);

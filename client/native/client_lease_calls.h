@@ -1,6 +1,7 @@
 /* client_lease_calls: a lease's questions as calls of a session. Pure; embedded beside the lease. */
 #pragma once
 
+#include "client/native/client_calls.h"
 #include "client/native/client_lease.h"
 #include "client/native/client_session.h"
 
@@ -9,6 +10,8 @@ typedef struct {
     client_lease_want_t asked;
     int64_t id; /* of the answer */
     int64_t ttl_s;
+    char refusal
+        [CLIENT_REFUSAL_BYTES]; /* why the server does not answer what was asked last; "": it does */
     client_call_t call;
 } client_lease_calls_t;
 

@@ -3,6 +3,7 @@
 #include <assert.h>
 
 #include "base/wire.h"
+#include "client/native/client_calls.h"
 
 /* A member that is silent for longer is asked again. */
 #define LOOK_US 5000000u
@@ -10,7 +11,7 @@
 void client_marks_answered(client_marks_t *self, grpc_code_t code, slice_t text)
 {
     bool is_refused = code == GRPC_PERMISSION_DENIED || code == GRPC_UNAUTHENTICATED ||
-                      code == GRPC_INVALID_ARGUMENT;
+                      code == GRPC_INVALID_ARGUMENT || client_call_needs_voter(code, text);
     if (is_refused || code == GRPC_OK) {
         buf_clear(&self->refusal);
         buf_append(&self->refusal, text.data, is_refused ? text.len : 0);

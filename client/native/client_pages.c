@@ -33,6 +33,15 @@ void client_pages_ask_events(buf_t *out, slice_t subscription, native_position_t
     buf_field_u64(out, 4, cluster_id);
 }
 
+void client_pages_ask_removals(buf_t *out, slice_t subscription, uint64_t removed_ms,
+                               int64_t revision, uint64_t cluster_id)
+{
+    enum { REMOVED_MS = 6 };
+    native_position_t after = {.revision = revision, .sub = NATIVE_SUB_MAX};
+    client_pages_ask_events(out, subscription, after, (native_position_t){0}, cluster_id);
+    buf_field_u64(out, REMOVED_MS, removed_ms);
+}
+
 void client_pages_ask_revision(buf_t *out)
 {
     enum { KEY = 1, COUNT_ONLY = 9 };
@@ -78,6 +87,7 @@ static int read_event(slice_t rest, const client_pages_sink_t *sink, void *owner
     native_position_t position = {0};
     native_change_t change = {0};
     uint64_t time_ms = 0;
+    removal_t removal = {0};
     bool has_change = false;
     wire_field_t field;
     int rc = 0;
@@ -88,13 +98,14 @@ static int read_event(slice_t rest, const client_pages_sink_t *sink, void *owner
             rc = native_change_read(field.data, &change);
             has_change = true;
         } else if (field.type == WIRE_BYTES && field.number == DETAILS) {
-            time_ms = native_details_read(field.data);
+            time_ms = native_details_read(field.data, &removal);
         }
     }
     if (rc != WIRE_END || !has_change || position.revision == 0) {
         return WIRE_MALFORMED;
     }
     change.time_ms = time_ms;
+    change.removal = removal;
     sink->on_event(owner, position, &change);
     return 0;
 }
@@ -103,8 +114,11 @@ static int read_event(slice_t rest, const client_pages_sink_t *sink, void *owner
 static int read_field(client_pages_t *self, const wire_field_t *field,
                       const client_pages_sink_t *sink, void *owner)
 {
-    enum { HEADER = 1, ITEMS = 2, COMPLETE = 4 };
+    enum { HEADER = 1, ITEMS = 2, COMPLETE = 4, TIME = 5 };
     if (field->type != WIRE_BYTES) {
+        bool is_time = field->type == WIRE_VARINT && field->number == TIME &&
+                       field->value <= LIMIT_TIME_MS && self->kind == CLIENT_PAGES_EVENTS;
+        self->time_ms = is_time ? field->value : self->time_ms;
         return 0;
     }
     if (field->number == HEADER) {

@@ -10,6 +10,10 @@ void client_pages_ask_snapshot(buf_t *out, slice_t subscription, uint64_t cluste
 void client_pages_ask_events(buf_t *out, slice_t subscription, native_position_t after,
                              native_position_t through /* revision 0: all there are */,
                              uint64_t cluster_id);
+/* Deletions alone, of the last so many milliseconds. A member that does not know this has nothing to tell behind
+ * `revision`. */
+void client_pages_ask_removals(buf_t *out, slice_t subscription, uint64_t removed_ms,
+                               int64_t revision, uint64_t cluster_id);
 /* A RangeRequest of no key: what counts is the header of its answer. */
 void client_pages_ask_revision(buf_t *out);
 
@@ -25,6 +29,8 @@ typedef struct {
     uint64_t cluster_id;
     int64_t revision; /* of the last page's header */
     int64_t complete; /* events: the revision up to which they are all there; 0: not said yet */
+    uint64_t
+        time_ms; /* deletions: what time it is for the member, since 1970; 0: it does not say */
     bool is_malformed;
 } client_pages_t;
 

@@ -6,7 +6,11 @@
 
 #include "client/native/client_request.h"
 
-enum { REASON_BYTES = 512 };
+enum {
+    REASON_BYTES = 512,
+    OPTIONS_BYTES_MAX =
+        4096, /* no version's will be larger: a size that nobody has set is noticed */
+};
 
 static _Thread_local char reason[REASON_BYTES];
 static _Thread_local char missing[CLIENT_MISSING_KINDS][REASON_BYTES];
@@ -24,6 +28,28 @@ void *client_refuse_orphan(void)
 {
     const char *why = missing[CLIENT_MISSING_CLIENT];
     return client_refuse("there is no client%s%s", why[0] ? ": " : "", why);
+}
+
+bool client_read_options(const void *given, void *known, size_t known_size, const char *type)
+{
+    size_t size = sizeof size;
+    memset(known, 0, known_size);
+    if (!given) {
+        return true;
+    }
+    memcpy(&size, given, sizeof size);
+    if (size < sizeof size || size > OPTIONS_BYTES_MAX) {
+        return client_refuse("size is %zu, not sizeof(%s)", size, type);
+    }
+    for (size_t i = known_size; i < size; i++) {
+        if (((const uint8_t *)given)[i]) {
+            return client_refuse("%s is from a later version, and libquoral %s does not know all "
+                                 "that it says",
+                                 type, quoral_version());
+        }
+    }
+    memcpy(known, given, size < known_size ? size : known_size);
+    return true;
 }
 
 void client_refuse_nothing(void)

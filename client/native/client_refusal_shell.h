@@ -7,6 +7,10 @@
 void *client_refuse(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* For an object that cannot be made without a client: says why there is none, if this thread knows. */
 void *client_refuse_orphan(void);
+/* Options that grow at their end begin with the size that the program knows. They are copied into `known`, which has
+ * this library's size; what an earlier program does not have is 0, and so is all without any given. False: they say
+ * something that this library does not know, or nobody has set their size. */
+bool client_read_options(const void *given, void *known, size_t known_size, const char *type);
 /* An object has been made. */
 void client_refuse_nothing(void);
 

@@ -4,12 +4,12 @@
 
 #include "base/wire.h"
 #include "base/xalloc.h"
-#include "client/native/client_instance.h"
+#include "messages/instance.h"
+#include "client/native/client_follow.h"
 #include "client/native/client_lease_calls.h"
 #include "messages/native_event.h"
 
 enum { WIRE_VARINT = 0, WIRE_BYTES = 2 };
-#define QUESTION_US     5000000u
 #define SUBSCRIBERS_US  200000u /* between two looks at who has seen it */
 #define SUBSCRIBERS_MAX 10000   /* looked at; with more, the window is waited */
 
@@ -20,9 +20,12 @@ struct client_registration {
     bytes_t *subscribers;
     client_entry_t entry;
     client_lease_calls_t lease_calls;
+    client_follow_t follow;
     phase_t phase;
     client_entry_want_t key_asked;
     client_call_t key_call;
+    bool replaces; /* it is a put that replaces the last one, or does nothing */
+    char refusal[CLIENT_REFUSAL_BYTES];
     uint64_t drain_us;
     uint64_t drain_until_us;
     uint64_t subscribers_us; /* when to look at them again */
@@ -38,6 +41,7 @@ client_registration_t *client_registration_new(const client_registration_cfg_t *
     self->drain_us = cfg->drain_us;
     client_entry_init(&self->entry, cfg->ttl_s);
     client_lease_calls_init(&self->lease_calls, &self->entry.lease);
+    client_follow_init(&self->follow, cfg->ttl_s);
     self->key_call.owner = self;
     self->subscribers_call.owner = self;
     return self;
@@ -52,6 +56,7 @@ void client_registration_destroy(client_registration_t **self_p, client_session_
         return;
     }
     client_lease_calls_deinit(&self->lease_calls, session, now_us);
+    client_follow_deinit(&self->follow, session, now_us);
     if (self->key_asked != CLIENT_ENTRY_WANTS_NOTHING) {
         client_session_cancel(session, &self->key_call, now_us);
     }
@@ -69,8 +74,18 @@ void client_registration_destroy(client_registration_t **self_p, client_session_
 void client_registration_set(client_registration_t *self, slice_t value)
 {
     if (self->phase == SERVING) {
-        client_entry_set(&self->entry, value);
+        client_follow_set(&self->follow, &self->entry, value);
     }
+}
+
+void client_registration_follow(client_registration_t *self, slice_t beginning)
+{
+    client_follow_begin(&self->follow, beginning);
+}
+
+void client_registration_applied(client_registration_t *self, int64_t applied, int64_t changed)
+{
+    client_follow_applied(&self->follow, applied, changed);
 }
 
 void client_registration_leave(client_registration_t *self, uint64_t now_us)
@@ -104,7 +119,19 @@ void client_registration_doubt(client_registration_t *self, uint64_t now_us)
 
 /* ---- the key ---- */
 
-/* PutResponse, RangeResponse: header = 1, of which revision = 3. */
+/* TxnResponse: succeeded = 2. */
+static bool has_succeeded(slice_t rest)
+{
+    wire_field_t field;
+    while (wire_next(&rest, &field) == 0) {
+        if (field.type == WIRE_VARINT && field.number == 2) {
+            return field.value;
+        }
+    }
+    return false;
+}
+
+/* PutResponse, RangeResponse, TxnResponse: header = 1, of which revision = 3. */
 static int64_t header_revision(slice_t rest)
 {
     wire_field_t field;
@@ -138,12 +165,12 @@ static int next_kv(slice_t *rest, native_kv_t *kv)
 /* Somebody else has written, and left the key under our lease, that this instance is to drain. */
 static bool is_drain_order(const client_registration_t *self, const native_kv_t *kv)
 {
-    client_instance_t instance;
+    instance_t instance;
     bool is_order = kv->lease != 0 && kv->lease == self->entry.put_lease &&
-                    client_instance_read(kv->value, &instance) == 0;
+                    instance_read(kv->value, &instance) == 0;
     if (is_order) {
-        is_order = instance.state == CLIENT_INSTANCE_DRAINING;
-        client_instance_deinit(&instance);
+        is_order = instance.state == INSTANCE_DRAINING;
+        instance_deinit(&instance);
     }
     return is_order;
 }
@@ -151,12 +178,16 @@ static bool is_drain_order(const client_registration_t *self, const native_kv_t 
 static void on_key_done(client_call_t *call, uint64_t now_us)
 {
     client_registration_t *self = call->owner;
+    client_call_refusal(call, self->refusal);
     client_entry_want_t asked = self->key_asked;
     self->key_asked = CLIENT_ENTRY_WANTS_NOTHING;
     if (call->code != GRPC_OK) {
         client_entry_failed(&self->entry, now_us, call->code == GRPC_NOT_FOUND);
+    } else if (asked == CLIENT_ENTRY_WANTS_PUT && self->replaces && !has_succeeded(call->answer)) {
+        client_entry_put_refused(&self->entry, now_us);
     } else if (asked == CLIENT_ENTRY_WANTS_PUT) {
         client_entry_put_done(&self->entry, now_us, header_revision(call->answer));
+        client_follow_put_done(&self->follow, &self->entry);
     } else {
         native_kv_t kv = {0};
         slice_t rest = call->answer;
@@ -172,9 +203,38 @@ static void on_key_done(client_call_t *call, uint64_t now_us)
     }
 }
 
-static void ask_key(client_registration_t *self, client_session_t *session, uint64_t now_us)
+static void write_put(const client_registration_t *self, buf_t *out)
 {
     enum { KEY = 1, VALUE = 2, LEASE = 3 };
+    buf_field_bytes(out, KEY, bytes_slice(self->key));
+    buf_field_bytes(out, VALUE, bytes_slice(self->entry.value));
+    buf_field_u64(out, LEASE, (uint64_t)self->entry.lease.id);
+}
+
+/* If the key is as this instance has put it last: a TxnRequest. */
+static void write_replacement(const client_registration_t *self, buf_t *out)
+{
+    enum { COMPARE = 1, SUCCESS = 2, PUT = 2, TARGET = 2, MOD = 2, KEY = 3, MOD_REVISION = 6 };
+    buf_t inner = {0};
+    buf_t put = {0};
+    buf_field_u64(&inner, TARGET, MOD);
+    buf_field_bytes(&inner, KEY, bytes_slice(self->key));
+    buf_field_u64(&inner, MOD_REVISION, (uint64_t)self->entry.put_revision);
+    buf_field_bytes(out, COMPARE, buf_slice(&inner));
+    buf_clear(&inner);
+    write_put(self, &put);
+    buf_field_bytes(&inner, PUT, buf_slice(&put));
+    buf_field_bytes(out, SUCCESS, buf_slice(&inner));
+    buf_deinit(&inner);
+    buf_deinit(&put);
+}
+
+static void ask_key(client_registration_t *self, client_session_t *session, uint64_t now_us)
+{
+    enum { KEY = 1 };
+    if (self->phase == SERVING) {
+        client_follow_mind(&self->follow, &self->entry);
+    }
     client_entry_want_t want = client_entry_want(&self->entry, now_us);
     if (want == CLIENT_ENTRY_WANTS_NOTHING) {
         return;
@@ -182,15 +242,20 @@ static void ask_key(client_registration_t *self, client_session_t *session, uint
     client_call_t *call = &self->key_call;
     self->key_asked = want;
     buf_clear(&call->body);
-    buf_field_bytes(&call->body, KEY, bytes_slice(self->key));
     bool is_put = want == CLIENT_ENTRY_WANTS_PUT;
-    if (is_put) {
-        buf_field_bytes(&call->body, VALUE, bytes_slice(self->entry.value));
-        buf_field_u64(&call->body, LEASE, (uint64_t)self->entry.lease.id);
+    self->replaces = is_put && self->phase == SERVING && client_follow_replaces(&self->follow);
+    if (self->replaces) {
+        write_replacement(self, &call->body);
+    } else if (is_put) {
+        write_put(self, &call->body);
+    } else {
+        buf_field_bytes(&call->body, KEY, bytes_slice(self->key));
     }
-    call->method = is_put ? "etcdserverpb.KV/Put" : "etcdserverpb.KV/Range";
+    call->method = self->replaces ? "etcdserverpb.KV/Txn"
+                   : is_put       ? "etcdserverpb.KV/Put"
+                                  : "etcdserverpb.KV/Range";
     call->is_repeatable = !is_put;
-    call->deadline_us = now_us + QUESTION_US;
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
     call->on_done = on_key_done;
     client_session_call(session, call, now_us);
 }
@@ -250,7 +315,7 @@ static void ask_subscribers(client_registration_t *self, client_session_t *sessi
     buf_field_u64(&call->body, LIMIT, SUBSCRIBERS_MAX);
     call->method = "etcdserverpb.KV/Range";
     call->is_repeatable = true;
-    call->deadline_us = now_us + QUESTION_US;
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
     call->on_done = on_subscribers_done;
     client_session_call(session, call, now_us);
 }
@@ -273,6 +338,7 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
     client_lease_calls_ask(&self->lease_calls, client_entry_want_lease(&self->entry, now_us),
                            session, now_us);
     ask_key(self, session, now_us);
+    client_follow_report(&self->follow, &self->entry, session, now_us);
     if (may_ask_subscribers(self) && now_us >= self->subscribers_us) {
         ask_subscribers(self, session, now_us);
     }
@@ -281,6 +347,8 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
 uint64_t client_registration_deadline(const client_registration_t *self, uint64_t now_us)
 {
     uint64_t deadline_us = client_entry_deadline(&self->entry, now_us);
+    uint64_t report_us = client_follow_deadline(&self->follow, &self->entry);
+    deadline_us = report_us < deadline_us ? report_us : deadline_us;
     if (self->phase == DRAINING && self->drain_until_us < deadline_us) {
         deadline_us = self->drain_until_us;
     }
@@ -298,11 +366,18 @@ client_registration_state_t client_registration_state(const client_registration_
     switch (self->entry.state) {
     case CLIENT_ENTRY_ABSENT: return CLIENT_REGISTRATION_WAITING;
     case CLIENT_ENTRY_PUTTING: return CLIENT_REGISTRATION_PENDING;
-    case CLIENT_ENTRY_THERE: return CLIENT_REGISTRATION_PRESENT;
+    case CLIENT_ENTRY_THERE:
+        return client_follow_is_ahead(&self->follow) ? CLIENT_REGISTRATION_PRESENT
+                                                     : CLIENT_REGISTRATION_PENDING;
     case CLIENT_ENTRY_TAKEN: return CLIENT_REGISTRATION_TAKEN;
     case CLIENT_ENTRY_REMOVING: return CLIENT_REGISTRATION_LEAVING;
     default: return CLIENT_REGISTRATION_LEFT;
     }
+}
+
+const char *client_registration_refusal(const client_registration_t *self)
+{
+    return self->refusal[0] ? self->refusal : self->lease_calls.refusal;
 }
 
 int64_t client_registration_lease(const client_registration_t *self)

@@ -38,6 +38,11 @@ void client_registration_destroy(client_registration_t **self_p, client_session_
                                  uint64_t now_us);
 /* The value from now on. Ignored once it is draining. */
 void client_registration_set(client_registration_t *self, slice_t value);
+/* It follows keys, and appears with the value `beginning` each time until it has caught up (client_follow.h). Before
+ * the first value. */
+void client_registration_follow(client_registration_t *self, slice_t beginning);
+/* Nothing of what it follows is left to do up to `applied`; the last change of it was in `changed`. */
+void client_registration_applied(client_registration_t *self, int64_t applied, int64_t changed);
 /* `value` says that it is draining. After window_us at the latest it leaves. */
 void client_registration_drain(client_registration_t *self, slice_t value, uint64_t window_us,
                                uint64_t now_us);
@@ -51,6 +56,8 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
 uint64_t client_registration_deadline(const client_registration_t *self, uint64_t now_us);
 
 client_registration_state_t client_registration_state(const client_registration_t *self);
+/* Why the server does not take the key, such as for want of a right; "" if it does, or has not been asked. */
+const char *client_registration_refusal(const client_registration_t *self);
 int64_t client_registration_lease(const client_registration_t *self); /* 0: none */
 int64_t
 client_registration_revision(const client_registration_t *self); /* of the last put; 0: none */

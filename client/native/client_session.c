@@ -38,7 +38,7 @@ struct client_session {
     client_link_t link;
     uint64_t links;          /* numbers given */
     size_t endpoint;         /* of this link, or of the next */
-    size_t failures;         /* endpoints in a row that gave no session */
+    size_t failures;         /* endpoints in a row that gave no session, or are learners */
     uint64_t phase_until_us; /* PAUSED: when to dial; DIALLING: when to give up */
     uint64_t generation;
     uint64_t hello;
@@ -54,6 +54,8 @@ struct client_session {
     unsigned refusals; /* in a row */
     bool is_moving;
     uint64_t moving_until_us;
+    bool is_learner; /* the member has refused a call for that */
+    bool is_voter;   /* it has carried out a write, so it will not */
 
     client_calls_t calls;
     client_login_t login;
@@ -169,7 +171,7 @@ static void lose(client_session_t *self, const char *reason, bool stay, uint64_t
     self->refusals = 0;
     self->controls_n = 0;
     self->generation += was_up;
-    if (was_up) {
+    if (was_up && !self->is_learner) {
         self->failures = 0;
     } else {
         self->failures++;
@@ -198,7 +200,8 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
         return;
     }
     self->phase = UP;
-    self->failures = 0;
+    self->is_learner = false;
+    self->is_voter = false;
     self->member = read.member;
     self->heartbeat_us = read.heartbeat_us;
     self->window = read.window;
@@ -224,8 +227,14 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     grpc_code_t code = (grpc_code_t)message->header.argument;
     client_calls_remove(&self->calls, call);
     self->refusals = code == GRPC_UNAVAILABLE ? self->refusals + 1 : 0;
+    self->is_voter |= code == GRPC_OK && !call->is_repeatable;
     uint64_t again_us = now_us + client_call_backoff_us(call);
-    if (client_login_helps(&self->login, call, code, message->body)) {
+    if (client_call_needs_voter(code, message->body) && self->cfg.endpoints_n > 1 &&
+        !call->is_bare) {
+        self->is_learner = true;
+        client_calls_wait_again(&self->calls, call); /* for another member */
+        client_session_move(self, now_us);
+    } else if (client_login_helps(&self->login, call, code, message->body)) {
         call->had_login = true;
         client_calls_wait(&self->calls, call, true);
         client_login_begin(&self->login, &self->calls);
@@ -259,13 +268,14 @@ static void on_reply(client_session_t *self, const native_message_t *message, ui
 
 static void on_error(client_session_t *self, const native_message_t *message, uint64_t now_us)
 {
+    static const char unknown[] = "it does not know this client any more, as after a long silence";
     char reason[REASON_BYTES];
     snprintf(reason, sizeof reason, "the server says: %.*s", (int)message->body.len,
              (const char *)message->body.data);
     client_call_t *call = client_calls_find(&self->calls, message->header.call);
-    if (message->header.argument == NATIVE_HELLO_FIRST ||
-        message->header.argument == NATIVE_BAD_OCTETS) {
-        lose(self, reason, true, now_us);
+    uint64_t code = message->header.argument;
+    if (code == NATIVE_HELLO_FIRST || code == NATIVE_BAD_OCTETS) {
+        lose(self, code == NATIVE_HELLO_FIRST ? unknown : reason, true, now_us);
     } else if (self->phase == DIALLING) {
         lose(self, reason, false, now_us);
     } else if (call && message->header.argument != NATIVE_BAD_CALL) {
@@ -353,6 +363,7 @@ void client_session_move(client_session_t *self, uint64_t now_us)
 void client_session_call(client_session_t *self, client_call_t *call, uint64_t now_us)
 {
     call->id = 0;
+    call->number = self->counts.calls;
     call->refusals = 0;
     call->had_login = false;
     call->is_bare = false;
@@ -439,7 +450,10 @@ static void step_up(client_session_t *self, uint64_t now_us)
     }
     bool may_leave = self->calls.flight_writes == 0 || now_us >= self->moving_until_us;
     if (self->is_moving && may_leave) {
-        lose(self, "the member did not serve", false, now_us);
+        lose(self,
+             self->is_learner ? "it is a learner, which does not serve clients until it is promoted"
+                              : "the member did not serve",
+             false, now_us);
         return;
     }
     bool is_silent = now_us >= self->heard_us + self->heartbeat_us &&
@@ -553,7 +567,8 @@ bool client_session_output(client_session_t *self, uint64_t now_us,
 buf_t client_session_take_body(client_session_t *self)
 {
     buf_t body = {0};
-    if (self->sent && !self->sent->is_repeatable &&
+    bool stays = self->is_voter || self->cfg.endpoints_n == 1; /* no other member will get it */
+    if (self->sent && !self->sent->is_repeatable && stays &&
         self->login.call.body.len == 0) { /* it is never sent again */
         body = self->sent->body;
         self->sent->body = (buf_t){0};

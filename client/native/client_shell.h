@@ -55,6 +55,8 @@ struct quoral_client {
     client_list_t leases;
     client_list_t services;
     client_list_t discoveries;
+    client_list_t shards;
+    client_list_t locks;
     bool was_connected;
     char told[512];          /* why it is not connected, as on_log has it; "": nothing yet */
     uint64_t tell_us;        /* when another reason may be told */
@@ -80,6 +82,8 @@ void client_list_add(client_list_t *list, void *item);
 /* Takes an object out of the program's hands: afterwards no callback runs. Under the lock, which may be given
  * up meanwhile; the caller may go on using the object until it gives it up itself. */
 void client_object_retire(client_object_t *object);
+/* Whether the thread may free it: the program has let go of it, and so has the server, or nobody waits for that. */
+bool client_object_is_gone(const client_object_t *object, bool is_farewell_over);
 /* Around a callback; the lock is not held in between. */
 void client_object_enter(client_object_t *object);
 void client_object_leave(client_object_t *object);
@@ -88,11 +92,55 @@ void client_object_leave(client_object_t *object);
 quoral_cache_t *client_caches_add(quoral_client_t *client, quoral_bytes_t key,
                                   const quoral_cache_options_t *options);
 
+/* Hears of each revision as soon as the cache has it, under the lock: before anybody can ask. */
+typedef void client_cache_listener_t(void *arg, const client_cache_changes_t *changes,
+                                     uint64_t now_us);
+void client_cache_listen(quoral_cache_t *cache, client_cache_listener_t *listener, void *arg);
+/* quoral_cache_is_stale under the lock. */
+bool client_cache_is_old(const quoral_cache_t *cache, uint64_t now_us);
+
+/* What shards have to know of their service. */
+typedef struct {
+    quoral_client_t *client;
+    const char *name;
+    const char *instance;
+    int64_t ttl_s;
+} client_service_identity_t;
+
+typedef enum {
+    CLIENT_SERVICE_UNKNOWN, /* being registered, perhaps again */
+    CLIENT_SERVICE_IDLE,    /* not ready */
+    CLIENT_SERVICE_WORKING,
+    CLIENT_SERVICE_LEAVING, /* it drains, is gone, or its name is taken */
+} client_service_standing_t;
+
+client_service_identity_t client_service_identity(const quoral_service_t *service);
+/* Both under the lock. */
+client_service_standing_t client_service_standing(const quoral_service_t *service);
+uint32_t client_service_weight(const quoral_service_t *service);
+/* The service is about to be freed. Under the lock. */
+void client_shards_forget(quoral_client_t *client, const quoral_service_t *service);
+/* What the callbacks of a cache were told, and have returned from. */
+typedef struct {
+    int64_t revision; /* 0: nothing yet */
+    int64_t changed;  /* of the last change among it */
+    uint64_t changes; /* how many revisions had some */
+} client_told_t;
+bool client_owns(const quoral_client_t *self, const quoral_cache_t *cache);
+client_told_t client_cache_told(const quoral_cache_t *cache);
+slice_t client_cache_key(const quoral_cache_t *cache, bool *is_exact);
+/* The cache goes: services that follow it have come as far as they ever will. */
+void client_services_forget(quoral_client_t *self, const quoral_cache_t *cache);
+/* Its next revision is one of another history, as after a restore. */
+void client_services_reset(quoral_client_t *self, const quoral_cache_t *cache);
+
 /* One turn of the thread for the objects of each kind, under the lock: what they have to ask, what the program has to
  * be told, and the end of the dead ones. Lower *deadline_us to when the next turn is needed. */
 void client_caches_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
 void client_leases_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
 void client_services_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
 void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
+void client_shards_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
+void client_locks_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us);
 /* Whether a dead object has still something to say to the server. */
 bool client_has_farewells(const quoral_client_t *self);

@@ -19,6 +19,10 @@ struct quoral_cache {
     quoral_cache_options_t options;
     bool is_stale;    /* as it was told last */
     uint64_t time_ms; /* of the changes that were told last */
+    bytes_t *key;
+    client_told_t told;
+    client_cache_listener_t *listener;
+    void *listener_arg;
 };
 
 quoral_cache_t *client_caches_add(quoral_client_t *client, quoral_bytes_t key,
@@ -37,6 +41,7 @@ quoral_cache_t *client_caches_add(quoral_client_t *client, quoral_bytes_t key,
     self->object.client = client;
     self->options = options ? *options : (quoral_cache_options_t){0};
     self->is_stale = true;
+    self->key = bytes_new(key.data, key.len);
     client_cache_cfg_t cfg = {.key = slice_of(key),
                               .prefix = !self->options.exact,
                               .queue_max = QUEUE_MAX,
@@ -95,6 +100,9 @@ static quoral_change_t change_of(const client_cache_change_t *change,
 static void tell_changes(quoral_cache_t *self, const client_cache_changes_t *changes)
 {
     self->time_ms = changes->n ? changes->time_ms : self->time_ms;
+    if (changes->reset && self->told.revision > 0) {
+        client_services_reset(self->object.client, self);
+    }
     client_object_enter(&self->object);
     for (size_t i = 0; i < changes->n && self->options.on_change && !self->object.is_dead; i++) {
         quoral_change_t change = change_of(&changes->items[i], changes);
@@ -104,6 +112,36 @@ static void tell_changes(quoral_cache_t *self, const client_cache_changes_t *cha
         self->options.on_revision(self->options.arg, self, changes->revision);
     }
     client_object_leave(&self->object);
+    self->told.changed = changes->n || changes->reset ? changes->revision : self->told.changed;
+    self->told.changes += changes->n > 0;
+    self->told.revision = changes->revision;
+}
+
+void client_cache_listen(quoral_cache_t *self, client_cache_listener_t *listener, void *arg)
+{
+    self->listener = listener;
+    self->listener_arg = arg;
+}
+
+bool client_cache_is_old(const quoral_cache_t *self, uint64_t now_us)
+{
+    return client_cache_stale(client_feed_cache(self->feed), now_us);
+}
+
+bool client_owns(const quoral_client_t *self, const quoral_cache_t *cache)
+{
+    return cache->object.client == self;
+}
+
+client_told_t client_cache_told(const quoral_cache_t *self)
+{
+    return self->told;
+}
+
+slice_t client_cache_key(const quoral_cache_t *self, bool *is_exact)
+{
+    *is_exact = self->options.exact;
+    return bytes_slice(self->key);
 }
 
 static void tell_staleness(quoral_cache_t *self, uint64_t now_us)
@@ -125,6 +163,9 @@ static void turn(quoral_cache_t *self, uint64_t now_us)
     client_cache_changes_t changes = {0};
     while (!self->object.is_dead &&
            client_cache_advance(client_feed_cache(self->feed), now_us, &changes)) {
+        if (self->listener) {
+            self->listener(self->listener_arg, &changes, now_us);
+        }
         tell_changes(self, &changes);
         client_cache_changes_clear(&changes);
     }
@@ -145,6 +186,8 @@ void client_caches_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadli
         }
         if (cache->object.is_retired && !cache->feed) {
             list->items[i] = list->items[--list->n];
+            client_services_forget(self, cache);
+            bytes_unref(&cache->key);
             free(cache);
         } else {
             i++;

@@ -118,6 +118,12 @@ void client_object_retire(client_object_t *object)
     client_wake(object->client);
 }
 
+bool client_object_is_gone(const client_object_t *object, bool is_farewell_over)
+{
+    bool is_too_late = object->client->is_stopping && object->client->stop_us == 0;
+    return object->is_retired && (is_farewell_over || is_too_late);
+}
+
 /* ---- the thread ---- */
 
 /* Whether there is a connection, and while there is none, a new reason for that; but not each time: the endpoints may
@@ -193,6 +199,8 @@ static uint64_t turn(quoral_client_t *self, uint64_t now_us)
     client_discoveries_turn(self, now_us, &deadline_us);
     client_leases_turn(self, now_us, &deadline_us);
     client_services_turn(self, now_us, &deadline_us);
+    client_shards_turn(self, now_us, &deadline_us);
+    client_locks_turn(self, now_us, &deadline_us);
     /* What the objects did may have left questions to ask, or a member to leave. */
     client_feeds_step(&self->feeds, self->session, self->endpoints[link.endpoint], now_us);
     client_session_step(self->session, now_us);
@@ -361,7 +369,10 @@ static quoral_client_t *refuse(char **error_p, char *error)
 
 quoral_client_t *quoral_client_new(const quoral_client_options_t *options, char **error_p)
 {
-    char *error = options ? check_keys(options) : xstrdup("there are no options");
+    if (!options) {
+        return refuse(error_p, xstrdup("there are no options"));
+    }
+    char *error = check_keys(options);
     if (error) {
         return refuse(error_p, error);
     }
@@ -411,8 +422,10 @@ static const char *living_object(quoral_client_t *self)
     pthread_mutex_lock(&self->lock);
     const char *name = has_living(&self->caches)        ? "cache"
                        : has_living(&self->leases)      ? "lease"
+                       : has_living(&self->shards)      ? "set of shards"
                        : has_living(&self->services)    ? "service"
                        : has_living(&self->discoveries) ? "discovery"
+                       : has_living(&self->locks)       ? "lock"
                                                         : NULL;
     pthread_mutex_unlock(&self->lock);
     return name;
@@ -453,8 +466,11 @@ void quoral_client_destroy(quoral_client_t **self_p)
     client_discoveries_turn(self, client_now_us(), &deadline_us);
     client_leases_turn(self, client_now_us(), &deadline_us);
     client_services_turn(self, client_now_us(), &deadline_us);
+    client_shards_turn(self, client_now_us(), &deadline_us);
+    client_locks_turn(self, client_now_us(), &deadline_us);
     pthread_mutex_unlock(&self->lock);
-    client_list_t *lists[] = {&self->caches, &self->leases, &self->services, &self->discoveries};
+    client_list_t *lists[] = {&self->caches,      &self->leases, &self->services,
+                              &self->discoveries, &self->shards, &self->locks};
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
         assert(lists[i]->n == 0); /* the last turn has removed the dead */
         free(lists[i]->items);

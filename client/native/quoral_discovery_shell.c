@@ -2,65 +2,66 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "client/native/client_instance.h"
+#include "client/native/client_fleet.h"
 #include "client/native/client_shell.h"
 
-enum { ANNOUNCE_TTL_S = 10 };
+enum { ANNOUNCE_TTL_S = 10, US_PER_MS = 1000 };
 
 /* One entry of a list: what programs see, and what it lies in. */
 typedef struct {
     quoral_instance_t shown;
-    char *name;
-    client_instance_t read;
+    shared_t *instance; /* a fleet_instance_t */
 } entry_t;
 
 struct quoral_instances {
     entry_t *entries;
     size_t n;
-    size_t capacity;
     int64_t revision;
 };
 
 struct quoral_discovery {
     client_object_t object;
     quoral_cache_t *cache;
-    size_t prefix_len;
+    client_fleet_t *fleet;
+    char *name;
     quoral_discovery_options_t options;
+    fleet_change_t told; /* the last change that the program was told, without its instance */
+    bool is_told_suspect;
     client_registration_t *announcement; /* NULL: it does not announce itself */
+    bool is_by_hand;                     /* the program says what to announce */
     int64_t announced;                   /* a revision; 0: none yet */
-    bool has_drainers; /* the revision that is being told has instances that began to drain */
+    bool has_drainers;     /* the revision that is being told has instances that began to drain */
+    int64_t last_drainers; /* the last revision that had some; 0: none, or it has been announced */
 };
 
 /* ---- instances ---- */
 
-/* 0, or 1: no instance. Fills the entry, whose texts are its own. */
-static int read_entry(size_t prefix_len, const quoral_kv_t *kv, entry_t *entry)
+static const fleet_instance_t *of(const entry_t *entry)
 {
-    if (client_instance_read(slice_of(kv->value), &entry->read)) {
-        return 1;
-    }
-    entry->name = xstrndup((const char *)kv->key.data + prefix_len, kv->key.len - prefix_len);
-    entry->shown = (quoral_instance_t){.address = entry->read.address,
-                                       .metadata_n = entry->read.metadata_n,
-                                       .weight = entry->read.weight,
-                                       .state = (quoral_instance_state_t)entry->read.state,
-                                       .name = entry->name,
-                                       .revision = kv->mod_revision};
-    return 0;
+    return shared_object(entry->instance);
 }
 
-/* The entry stays where it is from now on: its metadata is shown in place. */
-static void settle_entry(entry_t *entry)
+/* Programs that know nothing of suspects see what they would not choose by themselves, either. */
+static quoral_instance_state_t state_of(const fleet_instance_t *instance)
 {
-    _Static_assert(sizeof(client_instance_metadata_t) == sizeof(quoral_metadata_t),
-                   "the same two texts");
-    entry->shown.metadata = (const quoral_metadata_t *)(const void *)entry->read.metadata;
+    return instance->state == FLEET_SUSPECT ? QUORAL_UNREADY
+                                            : (quoral_instance_state_t)instance->state;
 }
 
-static void free_entry(entry_t *entry)
+/* Takes the reference. */
+static entry_t entry_of(shared_t *instance)
 {
-    client_instance_deinit(&entry->read);
-    free(entry->name);
+    _Static_assert(sizeof(instance_metadata_t) == sizeof(quoral_metadata_t), "the same two texts");
+    const fleet_instance_t *what = shared_object(instance);
+    const void *metadata = what->value.metadata;
+    return (entry_t){.instance = instance,
+                     .shown = {.name = what->name,
+                               .address = what->value.address,
+                               .metadata = metadata,
+                               .metadata_n = what->value.metadata_n,
+                               .weight = what->value.weight,
+                               .state = state_of(what),
+                               .revision = what->revision}};
 }
 
 void quoral_instances_destroy(quoral_instances_t **self_p)
@@ -71,7 +72,7 @@ void quoral_instances_destroy(quoral_instances_t **self_p)
     quoral_instances_t *self = *self_p;
     *self_p = NULL;
     for (size_t i = 0; i < self->n; i++) {
-        free_entry(&self->entries[i]);
+        shared_unref(&self->entries[i].instance);
     }
     free(self->entries);
     free(self);
@@ -87,6 +88,11 @@ const quoral_instance_t *quoral_instances_at(const quoral_instances_t *self, siz
     return self && i < self->n ? &self->entries[i].shown : NULL;
 }
 
+bool quoral_instances_is_suspect(const quoral_instances_t *self, size_t i)
+{
+    return self && i < self->n && of(&self->entries[i])->state == FLEET_SUSPECT;
+}
+
 int64_t quoral_instances_revision(const quoral_instances_t *self)
 {
     return self ? self->revision : 0;
@@ -98,23 +104,36 @@ quoral_instances_t *quoral_discovery_instances(quoral_discovery_t *self)
         return NULL;
     }
     quoral_instances_t *list = xcalloc(1, sizeof *list);
-    quoral_result_t *result = quoral_cache_range(self->cache, quoral_str(""));
-    list->revision = quoral_result_revision(result);
-    for (size_t i = 0; i < quoral_result_size(result); i++) {
-        list->entries = xgrow(list->entries, &list->capacity, list->n + 1, sizeof *list->entries);
-        list->n +=
-            read_entry(self->prefix_len, quoral_result_kv(result, i), &list->entries[list->n]) == 0;
-    }
+    pthread_mutex_lock(&self->object.client->lock);
+    const fleet_t *fleet = client_fleet_list(self->fleet);
+    list->revision = client_fleet_revision(self->fleet);
+    list->n = fleet_size(fleet);
+    list->entries = xcalloc(list->n + 1, sizeof *list->entries);
     for (size_t i = 0; i < list->n; i++) {
-        settle_entry(&list->entries[i]);
+        list->entries[i] = entry_of(fleet_ref(fleet, i));
     }
-    quoral_result_destroy(&result);
+    pthread_mutex_unlock(&self->object.client->lock);
     return list;
 }
 
-static uint64_t weight_of(const entry_t *entry)
+static uint64_t weight_of(const entry_t *entry, fleet_state_t state)
 {
-    return entry->shown.state == QUORAL_READY ? entry->shown.weight : 0;
+    return of(entry)->state == state ? entry->shown.weight : 0;
+}
+
+/* One of those in this state, at random by weight; the size of the list: there is none. */
+static size_t choose(const quoral_instances_t *list, fleet_state_t state)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < list->n; i++) {
+        sum += weight_of(&list->entries[i], state);
+    }
+    uint64_t mark = sum > 0 ? client_random() % sum : 0;
+    size_t chosen = 0;
+    while (chosen < list->n && weight_of(&list->entries[chosen], state) <= mark) {
+        mark -= weight_of(&list->entries[chosen++], state);
+    }
+    return chosen;
 }
 
 quoral_instances_t *quoral_discovery_choose(quoral_discovery_t *self)
@@ -123,15 +142,8 @@ quoral_instances_t *quoral_discovery_choose(quoral_discovery_t *self)
         return NULL;
     }
     quoral_instances_t *list = quoral_discovery_instances(self);
-    uint64_t sum = 0;
-    for (size_t i = 0; i < list->n; i++) {
-        sum += weight_of(&list->entries[i]);
-    }
-    uint64_t mark = sum > 0 ? client_random() % sum : 0;
-    size_t chosen = 0;
-    while (chosen < list->n && weight_of(&list->entries[chosen]) <= mark) {
-        mark -= weight_of(&list->entries[chosen++]);
-    }
+    size_t chosen = choose(list, FLEET_READY);
+    chosen = chosen < list->n ? chosen : choose(list, FLEET_SUSPECT);
     size_t kept = chosen < list->n;
     if (kept) {
         entry_t entry = list->entries[chosen];
@@ -139,57 +151,81 @@ quoral_instances_t *quoral_discovery_choose(quoral_discovery_t *self)
         list->entries[0] = entry;
     }
     for (size_t i = kept; i < list->n; i++) {
-        free_entry(&list->entries[i]);
+        shared_unref(&list->entries[i].instance);
     }
     list->n = kept;
-    if (kept) {
-        settle_entry(&list->entries[0]);
-    }
     return list;
 }
 
-/* ---- what the cache tells ---- */
+/* ---- what the program is told ---- */
 
-static void on_change(void *arg, quoral_cache_t *cache, const quoral_change_t *change)
+/* The next change; its instance is the caller's. */
+static bool take_change(quoral_discovery_t *self, fleet_change_t *change)
 {
-    (void)cache;
-    quoral_discovery_t *self = arg;
-    entry_t now;
-    entry_t before;
-    bool is_there = !change->deleted && read_entry(self->prefix_len, &change->kv, &now) == 0;
-    bool was_there =
-        change->has_previous && read_entry(self->prefix_len, &change->previous, &before) == 0;
-    self->has_drainers = self->has_drainers || (is_there && now.shown.state == QUORAL_DRAINING);
-    if (self->options.on_event && (is_there || was_there)) {
-        entry_t *told = is_there ? &now : &before;
-        settle_entry(told);
-        quoral_event_t event = !is_there   ? QUORAL_REMOVED
-                               : was_there ? QUORAL_CHANGED
-                                           : QUORAL_ADDED;
-        self->options.on_event(self->options.arg, self, event, &told->shown);
-    }
+    pthread_mutex_lock(&self->object.client->lock);
+    bool is_there =
+        !self->object.is_dead && fleet_take_change(client_fleet_list(self->fleet), change);
     if (is_there) {
-        free_entry(&now);
+        self->told = *change;
+        self->told.instance = NULL;
+        const fleet_instance_t *instance = shared_object(change->instance);
+        self->is_told_suspect = instance->state == FLEET_SUSPECT;
     }
-    if (was_there) {
-        free_entry(&before);
+    pthread_mutex_unlock(&self->object.client->lock);
+    return is_there;
+}
+
+/* Without the lock. */
+static void tell_changes(quoral_discovery_t *self)
+{
+    _Static_assert((int)FLEET_ADDED == (int)QUORAL_ADDED &&
+                       (int)FLEET_REMOVED == (int)QUORAL_REMOVED &&
+                       (int)FLEET_BY_HAND == (int)QUORAL_REASON_BY_HAND,
+                   "the same numbers");
+    fleet_change_t change;
+    while (take_change(self, &change)) {
+        entry_t entry = entry_of(change.instance);
+        self->has_drainers = self->has_drainers || (change.event != FLEET_REMOVED &&
+                                                    entry.shown.state == QUORAL_DRAINING);
+        if (self->options.on_event) {
+            self->options.on_event(self->options.arg, self, (quoral_event_t)change.event,
+                                   &entry.shown);
+        }
+        shared_unref(&entry.instance);
     }
 }
 
-/* The program has been told of everything up to the revision. Those that drain are told so; nobody else has to wait. */
+static void on_advance(void *arg, const client_cache_changes_t *changes, uint64_t now_us)
+{
+    client_fleet_change(((quoral_discovery_t *)arg)->fleet, changes, now_us);
+}
+
+static void announce(quoral_discovery_t *self, int64_t revision)
+{
+    char text[24];
+    snprintf(text, sizeof text, "%lld", (long long)revision);
+    client_registration_set(self->announcement, slice_str(text));
+    self->announced = revision;
+}
+
+/* The program has been told of everything up to the revision. Those that drain are told so; nobody else has to wait.
+ * What was announced of a history that the cluster does not have any more would be a lie. */
 static void on_revision(void *arg, quoral_cache_t *cache, int64_t revision)
 {
     (void)cache;
     quoral_discovery_t *self = arg;
-    if (self->options.on_revision) {
+    tell_changes(self);
+    if (self->options.on_revision && !self->object.is_dead) {
         self->options.on_revision(self->options.arg, self, revision);
     }
     pthread_mutex_lock(&self->object.client->lock);
-    if (self->announcement && (self->has_drainers || self->announced == 0)) {
-        char text[24];
-        snprintf(text, sizeof text, "%lld", (long long)revision);
-        client_registration_set(self->announcement, slice_str(text));
-        self->announced = revision;
+    bool is_other_history = revision < self->announced;
+    self->last_drainers = self->has_drainers ? revision : self->last_drainers;
+    if (self->is_by_hand && is_other_history) {
+        announce(self, 0);
+    } else if (self->announcement && !self->is_by_hand &&
+               (self->has_drainers || is_other_history || self->announced == 0)) {
+        announce(self, revision);
     }
     self->has_drainers = false;
     pthread_mutex_unlock(&self->object.client->lock);
@@ -211,11 +247,31 @@ static client_registration_t *new_announcement(const char *name)
     char subscriber[24];
     snprintf(subscriber, sizeof subscriber, "%016llx", (unsigned long long)client_random());
     buf_t key = {0};
-    client_instance_subscriber_key(&key, name, subscriber);
+    instance_subscriber_key(&key, name, subscriber);
     client_registration_cfg_t cfg = {.key = buf_slice(&key), .ttl_s = ANNOUNCE_TTL_S};
     client_registration_t *announcement = client_registration_new(&cfg);
     buf_deinit(&key);
     return announcement;
+}
+
+void quoral_discovery_announce(quoral_discovery_t *self, int64_t revision)
+{
+    if (!self || self->options.announce || revision < 0) {
+        return;
+    }
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    bool is_first = !self->is_by_hand;
+    if (is_first) {
+        self->is_by_hand = true;
+        self->announcement = new_announcement(self->name);
+    }
+    if (is_first || self->last_drainers > 0) {
+        self->last_drainers = revision >= self->last_drainers ? 0 : self->last_drainers;
+        announce(self, revision);
+        client_wake(client);
+    }
+    pthread_mutex_unlock(&client->lock);
 }
 
 quoral_discovery_t *quoral_discovery_new(quoral_client_t *client, const char *name,
@@ -224,22 +280,24 @@ quoral_discovery_t *quoral_discovery_new(quoral_client_t *client, const char *na
     if (!client) {
         return client_refuse_orphan();
     }
-    if (!client_instance_is_name(name)) {
-        return client_refuse(CLIENT_INSTANCE_NO_NAME, "name");
+    if (!instance_is_name(name)) {
+        return client_refuse(INSTANCE_NO_NAME, "name");
     }
     quoral_discovery_t *self = xcalloc(1, sizeof *self);
     self->object.client = client;
+    self->name = xstrdup(name);
     self->options = options ? *options : (quoral_discovery_options_t){0};
     buf_t prefix = {0};
-    client_instance_prefix(&prefix, name);
-    self->prefix_len = prefix.len;
+    instance_prefix(&prefix, name);
+    self->fleet = client_fleet_new(buf_slice(&prefix));
     self->announcement = self->options.announce ? new_announcement(name) : NULL;
     quoral_cache_options_t cache_options = {
-        .on_change = on_change, .on_revision = on_revision, .on_stale = on_stale, .arg = self};
+        .on_revision = on_revision, .on_stale = on_stale, .arg = self};
     quoral_bytes_t key = {prefix.data, prefix.len};
     pthread_mutex_lock(&client->lock);
     client_list_add(&client->discoveries, self);
     self->cache = client_caches_add(client, key, &cache_options);
+    client_cache_listen(self->cache, on_advance, self);
     pthread_mutex_unlock(&client->lock);
     client_refuse_nothing();
     buf_deinit(&prefix);
@@ -254,10 +312,11 @@ void quoral_discovery_destroy(quoral_discovery_t **self_p)
     quoral_discovery_t *self = *self_p;
     *self_p = NULL;
     quoral_client_t *client = self->object.client;
+    self->object.is_dead = true;
     quoral_cache_t *cache = self->cache; /* a callback that runs may still ask for it */
     quoral_cache_destroy(&cache);
     pthread_mutex_lock(&client->lock);
-    if (self->announcement) {
+    if (self->announcement && !self->is_by_hand) {
         client_registration_leave(self->announcement, client_now_us());
     }
     client_object_retire(&self->object);
@@ -266,10 +325,30 @@ void quoral_discovery_destroy(quoral_discovery_t **self_p)
 
 static bool is_gone(const quoral_discovery_t *self)
 {
-    bool is_last = self->object.client->is_stopping && self->object.client->stop_us == 0;
-    return self->object.is_retired &&
-           (!self->announcement || is_last ||
-            client_registration_state(self->announcement) == CLIENT_REGISTRATION_LEFT);
+    return client_object_is_gone(&self->object, !self->announcement || self->is_by_hand ||
+                                                    client_registration_state(self->announcement) ==
+                                                        CLIENT_REGISTRATION_LEFT);
+}
+
+/* What changes by itself: the past is known, or a suspicion is over. */
+static void mind_fleet(quoral_discovery_t *self, uint64_t now_us, uint64_t *deadline_us)
+{
+    if (self->object.is_dead) {
+        return;
+    }
+    bool was_whole = client_fleet_is_whole(self->fleet);
+    bool is_old = client_cache_is_old(self->cache, now_us);
+    client_fleet_step(self->fleet, self->object.client->session, is_old, now_us);
+    if (was_whole != client_fleet_is_whole(self->fleet)) {
+        pthread_cond_broadcast(&self->object.client->changed);
+    }
+    client_object_enter(&self->object);
+    tell_changes(self);
+    client_object_leave(&self->object);
+    if (!self->object.is_dead) {
+        uint64_t next_us = client_fleet_deadline(self->fleet, is_old, now_us);
+        *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
+    }
 }
 
 void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
@@ -277,6 +356,7 @@ void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *d
     client_list_t *list = &self->discoveries;
     for (size_t i = 0; i < list->n;) {
         quoral_discovery_t *discovery = list->items[i];
+        mind_fleet(discovery, now_us, deadline_us);
         if (discovery->announcement) {
             client_registration_step(discovery->announcement, self->session, now_us);
             uint64_t next_us = client_registration_deadline(discovery->announcement, now_us);
@@ -285,6 +365,8 @@ void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *d
         if (is_gone(discovery)) {
             list->items[i] = list->items[--list->n];
             client_registration_destroy(&discovery->announcement, self->session, now_us);
+            client_fleet_destroy(&discovery->fleet, self->session, now_us);
+            free(discovery->name);
             free(discovery);
         } else {
             i++;
@@ -294,12 +376,24 @@ void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *d
 
 bool client_has_farewells(const quoral_client_t *self)
 {
-    return self->leases.n + self->services.n + self->discoveries.n > 0;
+    return self->leases.n + self->services.n + self->discoveries.n + self->shards.n +
+               self->locks.n >
+           0;
 }
 
 bool quoral_discovery_wait(quoral_discovery_t *self, int64_t revision, uint32_t timeout_ms)
 {
-    return self && quoral_cache_wait(self->cache, revision, timeout_ms);
+    uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
+    if (!self || !quoral_cache_wait(self->cache, revision, timeout_ms)) {
+        return false;
+    }
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    while (!client_fleet_is_whole(self->fleet) && !client_is_own_thread(client) &&
+           client_wait(client, until_us)) {
+    }
+    pthread_mutex_unlock(&client->lock);
+    return true;
 }
 
 int64_t quoral_discovery_revision(quoral_discovery_t *self)
@@ -307,9 +401,37 @@ int64_t quoral_discovery_revision(quoral_discovery_t *self)
     return self ? quoral_cache_revision(self->cache) : 0;
 }
 
+/* What was told last. */
+static fleet_change_t told(quoral_discovery_t *self)
+{
+    if (!self) {
+        return (fleet_change_t){0};
+    }
+    pthread_mutex_lock(&self->object.client->lock);
+    fleet_change_t change = self->told;
+    pthread_mutex_unlock(&self->object.client->lock);
+    return change;
+}
+
 uint64_t quoral_discovery_time_ms(quoral_discovery_t *self)
 {
-    return self ? quoral_cache_time_ms(self->cache) : 0;
+    return told(self).time_ms;
+}
+
+quoral_reason_t quoral_discovery_reason(quoral_discovery_t *self)
+{
+    return (quoral_reason_t)told(self).reason;
+}
+
+bool quoral_discovery_is_suspect(quoral_discovery_t *self)
+{
+    if (!self) {
+        return false;
+    }
+    pthread_mutex_lock(&self->object.client->lock);
+    bool is_suspect = self->is_told_suspect;
+    pthread_mutex_unlock(&self->object.client->lock);
+    return is_suspect;
 }
 
 bool quoral_discovery_is_stale(quoral_discovery_t *self)

@@ -4,8 +4,9 @@
 #include "base/xalloc.h"
 #include "client/native/client_lease_calls.h"
 #include "client/native/client_shell.h"
+#include "messages/limits.h"
 
-enum { US_PER_MS = 1000, TTL_MAX_S = 9000000 };
+enum { US_PER_MS = 1000 };
 
 struct quoral_lease {
     client_object_t object;
@@ -21,9 +22,9 @@ quoral_lease_t *quoral_lease_new(quoral_client_t *client, int64_t ttl_s,
     if (!client) {
         return client_refuse_orphan();
     }
-    if (ttl_s < 1 || ttl_s > TTL_MAX_S) {
+    if (ttl_s < 1 || ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
         return client_refuse("ttl_s is %" PRId64 ", which is not between 1 and %d", ttl_s,
-                             TTL_MAX_S);
+                             LIMIT_KEPT_LEASE_TTL_S);
     }
     quoral_lease_t *self = xcalloc(1, sizeof *self);
     self->object.client = client;
@@ -81,8 +82,7 @@ static void turn(quoral_lease_t *self, uint64_t now_us)
 
 static bool is_gone(const quoral_lease_t *self)
 {
-    bool is_last = self->object.client->is_stopping && self->object.client->stop_us == 0;
-    return self->object.is_retired && (self->lease.state == CLIENT_LEASE_RELEASED || is_last);
+    return client_object_is_gone(&self->object, self->lease.state == CLIENT_LEASE_RELEASED);
 }
 
 void client_leases_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)

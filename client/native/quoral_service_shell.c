@@ -2,25 +2,30 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "client/native/client_instance.h"
+#include "messages/instance.h"
+#include "messages/limits.h"
+#include "client/native/client_calls.h"
 #include "client/native/client_shell.h"
+#include "client/native/service_follows_shell.h"
 
 enum {
     US_PER_MS = 1000,
     TTL_S = 10,
-    TTL_MAX_S = 9000000,
     HEALTH_MS = 1000,
     DRAIN_MS = 10000,
     DESTROY_MS = 1000,
     ADDRESS_BYTES_MAX = 1023,
-    METADATA_BYTES_MAX = CLIENT_INSTANCE_BYTES_MAX / 8, /* escaped, an octet takes up to six */
+    METADATA_BYTES_MAX = INSTANCE_BYTES_MAX / 8, /* escaped, an octet takes up to six */
 };
 
 struct quoral_service {
     client_object_t object;
+    service_follows_t follows;
     client_registration_t *registration;
-    client_instance_t value; /* as registered */
+    instance_t value; /* as registered */
+    char *name;
     char *instance;
+    int64_t ttl_s;
     bool (*is_ready)(void *arg);
     void (*on_state)(void *arg, quoral_service_t *service, quoral_service_state_t state);
     void *arg;
@@ -28,6 +33,7 @@ struct quoral_service {
     uint64_t next_health_us; /* UINT64_MAX: it is not asked */
     bool has_value;
     quoral_service_state_t told;
+    char refusal[CLIENT_REFUSAL_BYTES]; /* that was told */
 };
 
 /* Whether the metadata can be registered; else the reason is said. */
@@ -36,9 +42,9 @@ static bool has_metadata(const quoral_service_options_t *options)
     if (!options->metadata && options->metadata_n > 0) {
         return client_refuse("metadata is NULL, and metadata_n is %zu", options->metadata_n);
     }
-    if (options->metadata_n > CLIENT_INSTANCE_METADATA_MAX) {
+    if (options->metadata_n > INSTANCE_METADATA_MAX) {
         return client_refuse("metadata_n is %zu, more than %d", options->metadata_n,
-                             CLIENT_INSTANCE_METADATA_MAX);
+                             INSTANCE_METADATA_MAX);
     }
     size_t bytes = 0;
     for (size_t i = 0; i < options->metadata_n; i++) {
@@ -57,11 +63,11 @@ static bool is_usable(const quoral_service_options_t *options)
     if (!options) {
         return client_refuse("there are no options");
     }
-    if (!client_instance_is_name(options->name)) {
-        return client_refuse(CLIENT_INSTANCE_NO_NAME, "name");
+    if (!instance_is_name(options->name)) {
+        return client_refuse(INSTANCE_NO_NAME, "name");
     }
-    if (options->instance && !client_instance_is_name(options->instance)) {
-        return client_refuse(CLIENT_INSTANCE_NO_NAME, "instance");
+    if (options->instance && !instance_is_name(options->instance)) {
+        return client_refuse(INSTANCE_NO_NAME, "instance");
     }
     if (!options->address || !options->address[0]) {
         return client_refuse("address is missing");
@@ -70,24 +76,37 @@ static bool is_usable(const quoral_service_options_t *options)
         return client_refuse("address has %zu octets, more than %d", strlen(options->address),
                              ADDRESS_BYTES_MAX);
     }
-    if (options->weight > CLIENT_INSTANCE_WEIGHT_MAX) {
-        return client_refuse("weight is %d, more than %d", options->weight,
-                             CLIENT_INSTANCE_WEIGHT_MAX);
+    if (options->weight > INSTANCE_WEIGHT_MAX) {
+        return client_refuse("weight is %d, more than %d", options->weight, INSTANCE_WEIGHT_MAX);
     }
-    if (options->ttl_s < 0 || options->ttl_s > TTL_MAX_S) {
+    if (options->ttl_s < 0 || options->ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
         return client_refuse("ttl_s is %" PRId64 ", which is not between 0 and %d", options->ttl_s,
-                             TTL_MAX_S);
+                             LIMIT_KEPT_LEASE_TTL_S);
     }
     return has_metadata(options);
 }
 
-static client_instance_t value_of(const quoral_service_options_t *options)
+/* False, and the reason is said: the plan cannot be carried out. */
+static bool read_plan(const quoral_service_plan_t *given, quoral_service_plan_t *plan)
 {
-    client_instance_t value = {.address = xstrdup(options->address),
-                               .metadata_n = options->metadata_n,
-                               .weight = options->weight == 0  ? 1
-                                         : options->weight < 0 ? 0
-                                                               : (uint32_t)options->weight};
+    return client_read_options(given, plan, sizeof *plan, "quoral_service_plan_t") &&
+           service_follows_are_usable(plan) &&
+           (plan->suspect_ms <= INSTANCE_SUSPECT_MS_MAX ||
+            client_refuse("suspect_ms is %" PRId64 ", more than %d", plan->suspect_ms,
+                          INSTANCE_SUSPECT_MS_MAX));
+}
+
+static instance_t value_of(const quoral_service_options_t *options,
+                           const quoral_service_plan_t *plan)
+{
+    instance_t value = {.address = xstrdup(options->address),
+                        .metadata_n = options->metadata_n,
+                        .weight = options->weight == 0  ? 1
+                                  : options->weight < 0 ? 0
+                                                        : (uint32_t)options->weight,
+                        .suspect_ms = plan->suspect_ms == 0  ? INSTANCE_SUSPECT_MS
+                                      : plan->suspect_ms < 0 ? 0
+                                                             : (uint32_t)plan->suspect_ms};
     for (size_t i = 0; i < options->metadata_n; i++) {
         value.metadata[i].name = xstrdup(options->metadata[i].name);
         value.metadata[i].value = xstrdup(options->metadata[i].value);
@@ -100,8 +119,8 @@ static client_registration_t *registration_of(const quoral_service_options_t *op
 {
     buf_t key = {0};
     buf_t subscribers = {0};
-    client_instance_key(&key, options->name, instance);
-    client_instance_subscriber_key(&subscribers, options->name, "");
+    instance_key(&key, options->name, instance);
+    instance_subscriber_key(&subscribers, options->name, "");
     client_registration_cfg_t cfg = {
         .key = buf_slice(&key),
         .subscribers = buf_slice(&subscribers),
@@ -113,8 +132,26 @@ static client_registration_t *registration_of(const quoral_service_options_t *op
     return registration;
 }
 
+static void write_value(const quoral_service_t *self, buf_t *out)
+{
+    instance_write(out, &self->value);
+    service_follows_write(&self->follows, out);
+}
+
+/* It appears as one that nobody chooses. */
+static void follow(quoral_service_t *self)
+{
+    buf_t text = {0};
+    if (self->follows.count) {
+        self->value.state = INSTANCE_UNREADY;
+        write_value(self, &text);
+        client_registration_follow(self->registration, buf_slice(&text));
+        buf_deinit(&text);
+    }
+}
+
 /* Tells the registration what is true now. */
-static void set_state(quoral_service_t *self, client_instance_state_t state)
+static void set_state(quoral_service_t *self, instance_state_t state)
 {
     if (self->has_value && self->value.state == state) {
         return;
@@ -122,7 +159,7 @@ static void set_state(quoral_service_t *self, client_instance_state_t state)
     self->has_value = true;
     self->value.state = state;
     buf_t text = {0};
-    client_instance_write(&text, &self->value);
+    write_value(self, &text);
     client_registration_set(self->registration, buf_slice(&text));
     buf_deinit(&text);
 }
@@ -130,25 +167,38 @@ static void set_state(quoral_service_t *self, client_instance_state_t state)
 quoral_service_t *quoral_service_new(quoral_client_t *client,
                                      const quoral_service_options_t *options)
 {
+    return quoral_service_new_with(client, options, NULL);
+}
+
+quoral_service_t *quoral_service_new_with(quoral_client_t *client,
+                                          const quoral_service_options_t *options,
+                                          const quoral_service_plan_t *given)
+{
     if (!client) {
         return client_refuse_orphan();
     }
-    if (!is_usable(options)) {
+    quoral_service_plan_t plan;
+    if (!is_usable(options) || !read_plan(given, &plan) ||
+        !service_follows_belong_to(&plan, client)) {
         return NULL;
     }
     quoral_service_t *self = xcalloc(1, sizeof *self);
     self->object.client = client;
     self->instance = options->instance ? xstrdup(options->instance)
                                        : xasprintf("%016llx", (unsigned long long)client_random());
+    self->name = xstrdup(options->name);
+    self->ttl_s = options->ttl_s ? options->ttl_s : TTL_S;
     self->registration = registration_of(options, self->instance);
-    self->value = value_of(options);
+    self->value = value_of(options, &plan);
+    service_follows_init(&self->follows, &plan);
+    follow(self);
     self->is_ready = options->is_ready;
     self->on_state = options->on_state;
     self->arg = options->arg;
     self->health_us = (uint64_t)(options->health_ms ? options->health_ms : HEALTH_MS) * US_PER_MS;
     self->next_health_us = self->is_ready ? 0 : UINT64_MAX;
     if (!self->is_ready) {
-        set_state(self, CLIENT_INSTANCE_READY);
+        set_state(self, INSTANCE_READY);
     }
     pthread_mutex_lock(&client->lock);
     client_list_add(&client->services, self);
@@ -165,15 +215,41 @@ void quoral_service_drain(quoral_service_t *self, uint32_t window_ms)
     }
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
-    self->value.state = CLIENT_INSTANCE_DRAINING;
+    self->value.state = INSTANCE_DRAINING;
     self->next_health_us = UINT64_MAX;
     buf_t text = {0};
-    client_instance_write(&text, &self->value);
+    write_value(self, &text);
     client_registration_drain(self->registration, buf_slice(&text), (uint64_t)window_ms * US_PER_MS,
                               client_now_us());
     buf_deinit(&text);
     client_wake(client);
     pthread_mutex_unlock(&client->lock);
+}
+
+void quoral_service_applied(quoral_service_t *self, int64_t revision)
+{
+    if (self) {
+        pthread_mutex_lock(&self->object.client->lock);
+        service_follows_say(&self->follows, revision);
+        client_wake(self->object.client);
+        pthread_mutex_unlock(&self->object.client->lock);
+    }
+}
+
+void client_services_forget(quoral_client_t *self, const quoral_cache_t *cache)
+{
+    for (size_t i = 0; i < self->services.n; i++) {
+        quoral_service_t *service = self->services.items[i];
+        service_follows_forget(&service->follows, cache);
+    }
+}
+
+void client_services_reset(quoral_client_t *self, const quoral_cache_t *cache)
+{
+    for (size_t i = 0; i < self->services.n; i++) {
+        quoral_service_t *service = self->services.items[i];
+        service_follows_reset(&service->follows, cache);
+    }
 }
 
 static quoral_service_state_t state_of(const quoral_service_t *self)
@@ -221,6 +297,7 @@ void quoral_service_destroy(quoral_service_t **self_p)
     *self_p = NULL;
     quoral_client_t *client = self->object.client;
     pthread_mutex_lock(&client->lock);
+    client_shards_forget(client, self);
     client_registration_leave(self->registration, client_now_us());
     client_wake(client);
     wait_for(self, QUORAL_SERVICE_GONE, DESTROY_MS);
@@ -255,6 +332,33 @@ uint64_t quoral_service_again(quoral_service_t *self)
     return again;
 }
 
+/* ---- for its shards ---- */
+
+client_service_identity_t client_service_identity(const quoral_service_t *service)
+{
+    return (client_service_identity_t){.client = service->object.client,
+                                       .name = service->name,
+                                       .instance = service->instance,
+                                       .ttl_s = service->ttl_s};
+}
+
+client_service_standing_t client_service_standing(const quoral_service_t *service)
+{
+    quoral_service_state_t state = state_of(service);
+    if (state >= QUORAL_SERVICE_TAKEN) {
+        return CLIENT_SERVICE_LEAVING;
+    }
+    if (!service->has_value || service->value.state != INSTANCE_READY) {
+        return CLIENT_SERVICE_IDLE;
+    }
+    return state == QUORAL_SERVICE_REGISTERED ? CLIENT_SERVICE_WORKING : CLIENT_SERVICE_UNKNOWN;
+}
+
+uint32_t client_service_weight(const quoral_service_t *service)
+{
+    return service->value.weight;
+}
+
 /* ---- the thread's part ---- */
 
 static void ask_health(quoral_service_t *self, uint64_t now_us)
@@ -270,9 +374,9 @@ static void ask_health(quoral_service_t *self, uint64_t now_us)
     }
     self->next_health_us = now_us + self->health_us;
     if (is_ready) {
-        set_state(self, CLIENT_INSTANCE_READY);
+        set_state(self, INSTANCE_READY);
     } else if (self->has_value) {
-        set_state(self, CLIENT_INSTANCE_UNREADY);
+        set_state(self, INSTANCE_UNREADY);
     }
 }
 
@@ -291,18 +395,38 @@ static void tell_state(quoral_service_t *self)
     }
 }
 
+/* Once, until there is another reason or the key is taken. */
+static void tell_refusal(quoral_service_t *self)
+{
+    quoral_client_t *client = self->object.client;
+    const char *refusal = client_registration_refusal(self->registration);
+    if (self->object.is_dead || !client->on_log || strcmp(refusal, self->refusal) == 0) {
+        return;
+    }
+    snprintf(self->refusal, sizeof self->refusal, "%s", refusal);
+    if (refusal[0]) {
+        char line[1024]; /* names have up to 255 octets */
+        snprintf(line, sizeof line, "instance %s of %s is refused: %s", self->instance, self->name,
+                 self->refusal);
+        client_object_enter(&self->object);
+        client->on_log(client->log_arg, line);
+        client_object_leave(&self->object);
+    }
+}
+
 static void free_service(quoral_service_t *self, uint64_t now_us)
 {
     client_registration_destroy(&self->registration, self->object.client->session, now_us);
-    client_instance_deinit(&self->value);
+    instance_deinit(&self->value);
+    free(self->name);
+    service_follows_deinit(&self->follows);
     free(self->instance);
     free(self);
 }
 
 static bool is_gone(const quoral_service_t *self)
 {
-    bool is_last = self->object.client->is_stopping && self->object.client->stop_us == 0;
-    return self->object.is_retired && (state_of(self) == QUORAL_SERVICE_GONE || is_last);
+    return client_object_is_gone(&self->object, state_of(self) == QUORAL_SERVICE_GONE);
 }
 
 void client_services_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
@@ -311,8 +435,11 @@ void client_services_turn(quoral_client_t *self, uint64_t now_us, uint64_t *dead
     for (size_t i = 0; i < list->n;) {
         quoral_service_t *service = list->items[i];
         ask_health(service, now_us);
+        client_told_t told = service_follows_told(&service->follows);
+        client_registration_applied(service->registration, told.revision, told.changed);
         client_registration_step(service->registration, self->session, now_us);
         tell_state(service);
+        tell_refusal(service);
         if (is_gone(service)) {
             list->items[i] = list->items[--list->n];
             free_service(service, now_us);

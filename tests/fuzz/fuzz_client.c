@@ -6,7 +6,7 @@
 
 #include "client/native/client_endpoints.h"
 #include "client/native/client_feeds.h"
-#include "client/native/client_instance.h"
+#include "messages/instance.h"
 #include "client/native/client_request.h"
 #include "client/native/client_welcome.h"
 
@@ -148,18 +148,18 @@ static void run_results(input_t *in, client_answer_t kind)
 
 static void run_texts(input_t *in)
 {
-    client_instance_t instance;
-    if (client_instance_read(slice(in->data, in->len), &instance) == 0) {
+    instance_t instance;
+    if (instance_read(slice(in->data, in->len), &instance) == 0) {
         buf_t text = {0};
-        client_instance_t again;
-        client_instance_write(&text, &instance);
-        int rc = client_instance_read(buf_slice(&text), &again);
+        instance_t again;
+        instance_write(&text, &instance);
+        int rc = instance_read(buf_slice(&text), &again);
         assert(rc == 0 && again.metadata_n <= instance.metadata_n &&
                again.weight == instance.weight);
-        client_instance_deinit(&again);
+        instance_deinit(&again);
         buf_deinit(&text);
     }
-    client_instance_deinit(&instance);
+    instance_deinit(&instance);
     client_welcome_t read;
     assert(client_welcome_read(slice(in->data, in->len), &read) <= 1);
     char *list = malloc(in->len + 1);

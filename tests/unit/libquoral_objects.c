@@ -10,6 +10,7 @@ typedef struct {
     quoral_lease_t *lease;
     quoral_service_t *service;
     quoral_discovery_t *discovery;
+    quoral_lock_t *lock;
 } objects_t;
 
 static void note_refusal(void *arg, const char *line)
@@ -39,8 +40,9 @@ TEST(a_client_stays_as_long_as_it_is_used)
         .lease = quoral_lease_new(client, 10, NULL),
         .service = quoral_service_new(
             client, &(quoral_service_options_t){.name = "name", .address = "tcp://127.0.0.1:1"}),
-        .discovery = quoral_discovery_new(client, "name", NULL)};
-    assert_true(made.cache && made.lease && made.service && made.discovery);
+        .discovery = quoral_discovery_new(client, "name", NULL),
+        .lock = quoral_lock_new(client, "name", NULL)};
+    assert_true(made.cache && made.lease && made.service && made.discovery && made.lock);
 
     try_to_destroy(&client, line, "not destroyed: a cache made from this client is still there");
     quoral_cache_destroy(&made.cache);
@@ -49,6 +51,8 @@ TEST(a_client_stays_as_long_as_it_is_used)
     quoral_lease_destroy(&made.lease);
     try_to_destroy(&client, line, "not destroyed: a service made from this client is still there");
     quoral_service_destroy(&made.service);
+    try_to_destroy(&client, line, "not destroyed: a lock made from this client is still there");
+    quoral_lock_destroy(&made.lock);
     quoral_client_destroy(&client);
     assert_null(client);
 }

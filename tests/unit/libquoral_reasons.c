@@ -60,6 +60,69 @@ TEST(each_wrong_option_of_a_service_is_named)
     quoral_client_destroy(&client);
 }
 
+/* A program of a later version may know more of it, and use it or not. */
+typedef struct {
+    quoral_service_plan_t known;
+    int64_t later;
+} later_plan_t;
+
+TEST(a_plan_may_be_larger_or_smaller_than_the_library_knows_it)
+{
+    const struct {
+        later_plan_t plan;
+        const char *error; /* "": it can be carried out */
+    } cases[] = {
+        {{.known = {.size = sizeof(quoral_service_plan_t), .suspect_ms = -1}}, ""},
+        {{.known = {.size = sizeof(size_t), .suspect_ms = INT64_MAX}}, ""},
+        {{.known = {.size = sizeof(later_plan_t)}}, ""},
+        {{.known = {.size = sizeof(later_plan_t)}, .later = 1},
+         "quoral_service_plan_t is from a later version"},
+        {{.known = {.size = 0}}, "size is 0, not sizeof(quoral_service_plan_t)"},
+        {{.known = {.size = SIZE_MAX}}, "size is 18446744073709551615, not sizeof"},
+        {{.known = {.size = sizeof(quoral_service_plan_t), .suspect_ms = 86400001}},
+         "suspect_ms is 86400001, more than 86400000"},
+    };
+    quoral_client_t *client = new_client();
+    quoral_service_options_t options = {.name = "a", .address = "x"};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        quoral_service_t *service = quoral_service_new_with(client, &options, &cases[i].plan.known);
+        assert_int_equal(service != NULL, !cases[i].error[0]);
+        if (strncmp(quoral_error(), cases[i].error, strlen(cases[i].error)) != 0) {
+            fail_msg("\"%s\" is not: %s", quoral_error(), cases[i].error);
+        }
+        quoral_service_destroy(&service);
+    }
+    quoral_client_destroy(&client);
+}
+
+TEST(options_of_locks_and_shards_may_grow_as_well)
+{
+    struct {
+        quoral_lock_options_t known;
+        int64_t later;
+    } lock = {.known = {.size = sizeof lock}, .later = 1};
+    struct {
+        quoral_shards_options_t known;
+        int64_t later;
+    } shards = {.known = {.size = sizeof shards, .count = 1}, .later = 1};
+    quoral_client_t *client = new_client();
+    quoral_service_t *service =
+        quoral_service_new(client, &(quoral_service_options_t){.name = "a", .address = "x"});
+
+    assert_null(quoral_lock_new(client, "a", &lock.known));
+    assert_non_null(strstr(quoral_error(), "quoral_lock_options_t is from a later version"));
+    assert_null(quoral_shards_new(service, &shards.known));
+    assert_non_null(strstr(quoral_error(), "quoral_shards_options_t is from a later version"));
+
+    lock.known.size = sizeof lock.known.size; /* an earlier program's */
+    lock.known.ttl_s = -1;
+    quoral_lock_t *earlier = quoral_lock_new(client, "a", &lock.known);
+    assert_non_null(earlier);
+    quoral_lock_destroy(&earlier);
+    quoral_service_destroy(&service);
+    quoral_client_destroy(&client);
+}
+
 TEST(what_needs_a_missing_object_says_why_it_is_missing)
 {
     char *error = NULL;
@@ -97,23 +160,25 @@ TEST(what_needs_a_missing_object_says_why_it_is_missing)
 typedef struct {
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    char line[512]; /* the newest */
+    const char *expected;
+    bool is_said;
 } log_t;
 
 static void on_log(void *arg, const char *line)
 {
     log_t *log = arg;
     pthread_mutex_lock(&log->lock);
-    snprintf(log->line, sizeof log->line, "%s", line);
+    log->is_said = log->is_said || strcmp(line, log->expected) == 0;
     pthread_cond_signal(&log->changed);
     pthread_mutex_unlock(&log->lock);
+    print_message("%s\n", line);
 }
 
 /* Returns when a client of this server has said this; never, if it says something else. */
 static void expect_reason(const char *endpoint, const char *const keys[3], const char *reason)
 {
-    log_t log = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, ""};
     char expected[512];
+    log_t log = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, expected, false};
     snprintf(expected, sizeof expected, "not connected: %s: %s", endpoint, reason);
     quoral_client_options_t options = {.endpoints = endpoint,
                                        .dial_timeout_ms = 500,
@@ -125,10 +190,7 @@ static void expect_reason(const char *endpoint, const char *const keys[3], const
     quoral_client_t *client = quoral_client_new(&options, NULL);
     assert_non_null(client);
     pthread_mutex_lock(&log.lock);
-    while (strcmp(log.line, expected) != 0) {
-        if (log.line[0]) {
-            print_message("%s\n", log.line);
-        }
+    while (!log.is_said) {
         pthread_cond_wait(&log.changed, &log.lock);
     }
     pthread_mutex_unlock(&log.lock);
@@ -264,7 +326,10 @@ TEST(a_client_says_that_no_events_come)
     void *context = zmq_ctx_new();
     char endpoint[64];
     void *server = new_server(context, ZMQ_ROUTER, NULL, endpoint);
-    log_t log = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, ""};
+    log_t log = {
+        PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER,
+        "no events for caches: ipc:///nonexistent/events: cannot connect: refused, or unreachable",
+        false};
     quoral_client_options_t options = {.endpoints = endpoint, .on_log = on_log, .log_arg = &log};
     quoral_client_t *client = quoral_client_new(&options, NULL);
     quoral_cache_t *cache = quoral_cache_new(client, quoral_str("a"), NULL);
@@ -275,8 +340,7 @@ TEST(a_client_says_that_no_events_come)
             welcome_clients(server);
         }
         pthread_mutex_lock(&log.lock);
-        is_said = strcmp(log.line, "no events for caches: ipc:///nonexistent/events: cannot "
-                                   "connect: refused, or unreachable") == 0;
+        is_said = log.is_said;
         pthread_mutex_unlock(&log.lock);
     }
     quoral_cache_destroy(&cache);

@@ -45,6 +45,12 @@ static bool is_refusal(const quoral_result_t *result)
         require_error(memcmp(&got, &zero, sizeof got) == 0);                                       \
     } while (0)
 
+static void on_shard(void *arg, quoral_shards_t *shards, quoral_shard_event_t event, uint32_t shard,
+                     int64_t token)
+{
+    (void)arg, (void)shards, (void)event, (void)shard, (void)token;
+}
+
 #include "null_arguments_calls.h"
 
 int main(void)

@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 """Writes null_arguments.c its calls: every function that quoral.h declares, with each of its pointers NULL in turn.
 
-    null_arguments.py client/quoral.h null_arguments_calls.h
+    null_arguments.py client/quoral.h client/quoral/*.h null_arguments_calls.h
 
 What a call has to return then is what the header says: an error of the type, or what the function's comment has after
 "Of NULL:". A declaration that cannot be read here is an error, so that no function is left out.
 """
 
+import pathlib
 import re
 import sys
 from dataclasses import dataclass
@@ -16,8 +17,11 @@ OPTIONS = {
     "quoral_client_options_t": {"endpoints": '"ipc://null_arguments.nobody"', "timeout_ms": "10"},
     "quoral_service_options_t": {"name": '"x"', "address": '"x"', "metadata": '&(quoral_metadata_t){"x", "x"}',
                                  "metadata_n": "1"},
+    "quoral_shards_options_t": {"size": "sizeof(quoral_shards_options_t)", "count": "1", "on_shard": "&on_shard"},
     "quoral_reply_t": {"queue": "some_quoral_queue_new()"},
 }
+# Those that a function can do without, and that say their size.
+SIZED = ("quoral_service_plan_t", "quoral_lock_options_t")
 DECLARATION = re.compile(r"(?:^/\*(?P<comment>(?:(?!\*/).)*)\*/\n)?^QUORAL_API\s+(?:QUORAL_MUST_USE\s+)?"
                          r"(?P<type>[^()]*?)\b(?P<name>\w+)\((?P<parameters>[^;]*)\);", re.S | re.M)
 
@@ -90,6 +94,8 @@ class Values:
             return self.known[kind]
         if maker:
             return f"some_{maker.name}()"
+        if pointed(kind) in SIZED:
+            return f"&({pointed(kind)}){{.size = sizeof({pointed(kind)})}}"
         if kind.endswith("_options_t *") or pointed(kind) in OPTIONS:
             return options(pointed(kind))
         if kind.endswith("**"):
@@ -118,7 +124,7 @@ def expected(function: Function, kind: str) -> str:
     """What null_arguments.c has to look for when an argument of this type is NULL."""
     if function.type == "void":
         return "NOTHING("
-    if kind == "char **" or (kind.endswith("_options_t *") and pointed(kind) not in OPTIONS):
+    if kind == "char **" or pointed(kind) in SIZED or (kind.endswith("_options_t *") and pointed(kind) not in OPTIONS):
         return "ANYTHING("
     if function.of_null:
         return f"THIS({function.of_null}, "
@@ -126,9 +132,9 @@ def expected(function: Function, kind: str) -> str:
 
 
 def main() -> None:
-    """Reads the header, writes the calls."""
-    with open(sys.argv[1], encoding="utf-8") as text:
-        header = text.read()
+    """Reads the headers, writes the calls."""
+    *headers, output = sys.argv[1:]
+    header = "".join(pathlib.Path(path).read_text(encoding="utf-8") for path in headers)
     functions = read_functions(header)
     values = Values(header, functions)
     lines = [f"static __attribute__((unused)) {kind}some_{maker.name}(void);" for kind, maker in values.makers.items()]
@@ -145,7 +151,7 @@ def main() -> None:
                 calls.append(f"    case {len(calls)}: {call}; break;")
     lines += ["static const char *const names[] = {", *names, "};"]
     lines += ["static void make_call(size_t number)", "{", "    switch (number) {", *calls, "    }", "}", ""]
-    with open(sys.argv[2], "w", encoding="utf-8") as out:
+    with open(output, "w", encoding="utf-8") as out:
         out.write("\n".join(lines))
 
 

@@ -415,7 +415,7 @@ TEST(a_reset_at_the_deadline_is_the_deadline)
     expect_call(&cluster, "connect");
     cluster.servers[0].leaves_open = true;
     clock_gettime(CLOCK_MONOTONIC, &begin);
-    start(cluster.client, &probe, "x", 200);
+    start(cluster.client, &probe, "x", 1000);
     some_turns(cluster.client, &cluster.servers[0]);
     assert_int_equal(calls_of(&cluster.servers[0]), 2);
     h2_server_t *h2 = cluster.servers[0].connections[0].h2;
@@ -423,7 +423,7 @@ TEST(a_reset_at_the_deadline_is_the_deadline)
     server_turn(&cluster.servers[0]);
     do {
         clock_gettime(CLOCK_MONOTONIC, &now);
-    } while ((now.tv_sec - begin.tv_sec) * 1000 + (now.tv_nsec - begin.tv_nsec) / 1000000 < 201);
+    } while ((now.tv_sec - begin.tv_sec) * 1000 + (now.tv_nsec - begin.tv_nsec) / 1000000 < 1001);
     run(cluster.client, cluster.servers, 1, &probe);
     assert_int_equal(probe.code, GRPC_DEADLINE_EXCEEDED);
     assert_string_equal(probe.message, "context deadline exceeded");

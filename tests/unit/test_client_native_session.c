@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
+#include "client/native/client_calls.h"
 #include "client/native/client_session.h"
 
 #include "base/xalloc.h"
@@ -395,6 +396,9 @@ TEST(hello_first_means_a_new_session_with_the_same_member)
     rig.sent = 0;
     say(&rig, NATIVE_ERROR, rig.got.header.call, NATIVE_HELLO_FIRST, slice_str("hello first"));
     assert_true(probe->call.may_have_happened);
+    assert_string_equal(
+        client_session_reason(rig.client),
+        "tcp://a:1: it does not know this client any more, as after a long silence");
     bring_up(&rig);
     assert_int_equal(client_session_link(rig.client).endpoint, 0);
     free_probe(&probe);
@@ -504,6 +508,79 @@ TEST(reads_that_are_refused_are_repeated_and_then_another_member_is_asked)
     assert_string_equal(read->answer, "ok");
     free_probe(&write);
     free_probe(&read);
+    end(&rig);
+}
+
+/* The next call has this body, and its answer is that of a learner. */
+static void refuse_as_learner(rig_t *rig, const char *body)
+{
+    expect(rig, NATIVE_CALL);
+    assert_true(slice_equal(rig->got.body, slice_str(body)));
+    buf_t given = client_session_take_body(rig->client);
+    assert_int_equal(given.len, 0); /* it is needed again */
+    say(rig, NATIVE_DONE, rig->got.header.call, GRPC_FAILED_PRECONDITION,
+        slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
+}
+
+TEST(what_a_learner_refuses_another_member_gets_in_the_same_order)
+{
+    rig_t rig = new_rig(2);
+    bring_up(&rig);
+    probe_t *probes[] = {call(&rig, "1", false), call(&rig, "2", true), call(&rig, "3", false)};
+    expect(&rig, NATIVE_CALL);
+    uint64_t first = rig.got.header.call;
+    refuse_as_learner(&rig, "2");
+    say(&rig, NATIVE_DONE, first, GRPC_FAILED_PRECONDITION,
+        slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
+    bring_up(&rig);
+    assert_int_equal(client_session_link(rig.client).endpoint, 1);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(probes[i]->done, 0);
+        expect(&rig, NATIVE_CALL);
+        assert_true(slice_equal(rig.got.body, buf_slice(&probes[i]->call.body)));
+        say(&rig, NATIVE_DONE, rig.got.header.call, 0, slice_str("ok"));
+        assert_string_equal(probes[i]->answer, "ok");
+        free_probe(&probes[i]);
+    }
+    end(&rig);
+}
+
+TEST(learners_alone_are_asked_with_pauses_and_named)
+{
+    rig_t rig = new_rig(2);
+    probe_t *write = call(&rig, "w", false);
+    uint64_t until_us = rig.now_us + 4000000;
+    unsigned sessions = 0;
+    for (; rig.now_us < until_us; sessions++) {
+        bring_up(&rig);
+        refuse_as_learner(&rig, "w");
+        client_session_step(rig.client, rig.now_us);
+        if (client_session_link(rig.client).number == 0) {
+            rig.now_us = client_session_deadline(rig.client);
+        }
+    }
+    assert_true(sessions < 20);
+    rig.now_us = write->call.deadline_us;
+    client_session_step(rig.client, rig.now_us);
+    assert_non_null(strstr(write->text, "it is a learner"));
+    assert_false(write->call.may_have_happened);
+    free_probe(&write);
+    end(&rig);
+}
+
+TEST(who_knows_no_other_member_hears_that_it_is_a_learner)
+{
+    rig_t rig = new_rig(1);
+    bring_up(&rig);
+    probe_t *write = call(&rig, "w", false);
+    expect(&rig, NATIVE_CALL);
+    say(&rig, NATIVE_DONE, rig.got.header.call, GRPC_FAILED_PRECONDITION,
+        slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
+    assert_string_equal(write->text, api_error_text(API_NOT_SUPPORTED_FOR_LEARNER));
+    char refusal[CLIENT_REFUSAL_BYTES];
+    client_call_refusal(&write->call, refusal);
+    assert_string_equal(refusal, api_error_text(API_NOT_SUPPORTED_FOR_LEARNER));
+    free_probe(&write);
     end(&rig);
 }
 
@@ -662,8 +739,11 @@ static void answer_one(chaos_t *c)
     c->ids[at] = c->ids[c->ids_n];
     c->is_write[at] = c->is_write[c->ids_n];
     memcpy(c->bodies[at], c->bodies[c->ids_n], sizeof c->bodies[at]);
-    uint64_t dice = prng_below(&c->prng, 10);
-    if (dice < 6) {
+    uint64_t dice = prng_below(&c->prng, 11);
+    if (dice == 10) {
+        say(&c->rig, NATIVE_DONE, id, GRPC_FAILED_PRECONDITION,
+            slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
+    } else if (dice < 6) {
         c->written[number] += is_write;
         say(&c->rig, NATIVE_DONE, id, 0, slice_str("ok"));
     } else if (dice < 8) {

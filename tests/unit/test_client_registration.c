@@ -1,10 +1,10 @@
-/* client_registration over a session: a small server at the other end keeps keys and leases, and answers what is asked.
- * client_instance: what instances look like. */
+/* client_registration over a session: a small server at the other end keeps keys and leases, and answers what is
+ * asked. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "client/native/client_instance.h"
+#include "messages/instance.h"
 #include "client/native/client_registration.h"
 #include "etcd/rpc.pb-c.h"
 #include "native.pb-c.h"
@@ -26,6 +26,10 @@ typedef struct {
     size_t subscribers_n;
     char subscribers[SUBSCRIBERS_MAX][16];
     unsigned puts;
+    int64_t key_revision; /* in which the key was put last */
+    bool is_forbidden;    /* to write the key */
+    int64_t reported;
+    unsigned reports;
 } rig_t;
 
 static void say(rig_t *rig, native_command_t command, uint64_t call, uint32_t code, slice_t body)
@@ -87,23 +91,64 @@ static void revoke(rig_t *rig, uint64_t call)
     say_message(rig, NATIVE_DONE, call, &answer.base);
 }
 
+static void store(rig_t *rig, const Etcdserverpb__PutRequest *request)
+{
+    rig->key_revision = ++rig->revision;
+    snprintf(rig->value, sizeof rig->value, "%.*s", (int)request->value.len,
+             (const char *)request->value.data);
+    rig->key_lease = request->lease;
+    rig->puts++;
+}
+
+/* If the key is at a revision, it is put. */
+static void txn(rig_t *rig, uint64_t call, slice_t body)
+{
+    Etcdserverpb__TxnRequest *request =
+        etcdserverpb__txn_request__unpack(NULL, body.len, body.data);
+    assert_int_equal(request->n_compare, 1);
+    assert_int_equal(request->compare[0]->target, ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD);
+    Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+    Etcdserverpb__TxnResponse answer = ETCDSERVERPB__TXN_RESPONSE__INIT;
+    answer.succeeded = rig->value[0] && request->compare[0]->mod_revision == rig->key_revision;
+    if (answer.succeeded) {
+        store(rig, request->success[0]->request_put);
+    }
+    header.revision = rig->revision;
+    answer.header = &header;
+    say_message(rig, NATIVE_DONE, call, &answer.base);
+    etcdserverpb__txn_request__free_unpacked(request, NULL);
+}
+
+static void report(rig_t *rig, uint64_t call, slice_t body)
+{
+    Quoral__ReportRequest *request = quoral__report_request__unpack(NULL, body.len, body.data);
+    Quoral__ReportResponse answer = QUORAL__REPORT_RESPONSE__INIT;
+    if (request->lease != rig->lease) {
+        say(rig, NATIVE_DONE, call, GRPC_FAILED_PRECONDITION, slice_str("no key"));
+    } else {
+        rig->reported = request->revision;
+        rig->reports++;
+        say_message(rig, NATIVE_DONE, call, &answer.base);
+    }
+    quoral__report_request__free_unpacked(request, NULL);
+}
+
 static void put(rig_t *rig, uint64_t call, slice_t body)
 {
     Etcdserverpb__PutRequest *request =
         etcdserverpb__put_request__unpack(NULL, body.len, body.data);
     assert_int_equal(request->key.len, strlen(KEY));
-    if (request->lease != rig->lease) {
+    if (rig->is_forbidden) {
+        say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("permission denied"));
+    } else if (request->lease != rig->lease) {
         say(rig, NATIVE_DONE, call, GRPC_NOT_FOUND,
             slice_str("etcdserver: requested lease not found"));
     } else {
         Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
         Etcdserverpb__PutResponse answer = ETCDSERVERPB__PUT_RESPONSE__INIT;
-        header.revision = ++rig->revision;
+        store(rig, request);
+        header.revision = rig->revision;
         answer.header = &header;
-        snprintf(rig->value, sizeof rig->value, "%.*s", (int)request->value.len,
-                 (const char *)request->value.data);
-        rig->key_lease = request->lease;
-        rig->puts++;
         say_message(rig, NATIVE_DONE, call, &answer.base);
     }
     etcdserverpb__put_request__free_unpacked(request, NULL);
@@ -145,6 +190,10 @@ static void serve(rig_t *rig, const native_message_t *got, slice_t body)
         revoke(rig, call);
     } else if (slice_equal(method, slice_str("etcdserverpb.KV/Put"))) {
         put(rig, call, body);
+    } else if (slice_equal(method, slice_str("etcdserverpb.KV/Txn"))) {
+        txn(rig, call, body);
+    } else if (slice_equal(method, slice_str("quoral.Native/Report"))) {
+        report(rig, call, body);
     } else if (slice_equal(method, slice_str("etcdserverpb.KV/Range"))) {
         range(rig, call, body);
     }
@@ -243,6 +292,21 @@ TEST(it_stays_registered)
     end(&rig);
 }
 
+TEST(who_is_refused_says_why_and_tries_on)
+{
+    rig_t rig = new_rig();
+    rig.is_forbidden = true;
+    client_registration_set(rig.registration, slice_str("ready"));
+    run(&rig, 20 * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PENDING);
+    assert_string_equal(client_registration_refusal(rig.registration), "permission denied");
+    rig.is_forbidden = false;
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    assert_string_equal(client_registration_refusal(rig.registration), "");
+    end(&rig);
+}
+
 TEST(who_finds_another_in_its_place_waits)
 {
     rig_t rig = registered_rig();
@@ -324,87 +388,140 @@ TEST(it_drains_when_an_operator_says_so)
     end(&rig);
 }
 
-/* ---- instances ---- */
+/* ---- who follows keys: client_follow ---- */
 
-TEST(instances_are_read_as_they_were_written)
+static rig_t following_rig(void)
 {
-    client_instance_t instance = {
-        .address = xstrdup("tcp://h:1 \"\n"),
-        .weight = 7,
-        .state = CLIENT_INSTANCE_DRAINING,
-        .metadata_n = 2,
-        .metadata = {{xstrdup("zone"), xstrdup("\xc3\xa4")}, {xstrdup(""), xstrdup("")}}};
-    buf_t text = {0};
-    client_instance_write(&text, &instance);
-    client_instance_t read;
-    assert_int_equal(client_instance_read(buf_slice(&text), &read), 0);
-    assert_string_equal(read.address, instance.address);
-    assert_int_equal(read.weight, 7);
-    assert_int_equal(read.state, CLIENT_INSTANCE_DRAINING);
-    assert_int_equal(read.metadata_n, 2);
-    assert_string_equal(read.metadata[0].value, "\xc3\xa4");
-    buf_deinit(&text);
-    client_instance_deinit(&read);
-    client_instance_deinit(&instance);
+    rig_t rig = new_rig();
+    settle(&rig);
+    client_registration_follow(rig.registration, slice_str("beginning"));
+    client_registration_set(rig.registration, slice_str("ready"));
+    client_registration_applied(rig.registration, 8, 8);
+    settle(&rig);
+    assert_string_equal(rig.value, "beginning"); /* in revision 11 */
+    return rig;
 }
 
-TEST(what_is_no_instance_is_refused)
+static void apply(rig_t *rig, int64_t revision, int64_t changed)
 {
-    static const struct {
-        const char *value;
-        bool is_one;
-    } cases[] = {
-        {"{\"address\":\"a\"}", true},
-        {"{\"address\":\"a\",\"later\":[1,{}],\"metadata\":{\"x\":1}}", true},
-        {"{\"address\":\"a\",\"metadata\":7}", true},
-        {"{\"address\":\"a\",\"weight\":1000000}", true},
-        {"", false},
-        {"a", false},
-        {"[]", false},
-        {"{}", false},
-        {"{\"address\":\"\"}", false},
-        {"{\"address\":7}", false},
-        {"{\"address\":\"a\"} x", false},
-        {"{\"address\":\"a\",\"address\":\"b\"}", false},
-        {"{\"address\":\"a\",\"weight\":-1}", false},
-        {"{\"address\":\"a\",\"weight\":1000001}", false},
-        {"{\"address\":\"a\",\"weight\":\"1\"}", false},
-        {"{\"address\":\"a\",\"state\":\"dead\"}", false},
-        {"{\"address\":\"a\",\"state\":null}", false},
-        {"{\"address\":\"\xff\"}", false},
-    };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        client_instance_t read;
-        assert_int_equal(client_instance_read(slice_str(cases[i].value), &read) == 0,
-                         cases[i].is_one);
-        client_instance_deinit(&read);
-    }
+    client_registration_applied(rig->registration, revision, changed);
+    settle(rig);
 }
 
-TEST(another_state_leaves_the_rest_as_it_is)
+TEST(who_follows_keys_is_ready_when_it_has_caught_up)
 {
-    buf_t out = {0};
-    const char *value = "{\"later\":[1,{\"x\":null}],\"address\":\"a\"}";
-    assert_int_equal(client_instance_rewrite(&out, slice_str(value), CLIENT_INSTANCE_DRAINING), 0);
-    buf_byte(&out, '\0');
-    assert_string_equal((char *)out.data,
-                        "{\"later\":[1,{\"x\":null}],\"address\":\"a\",\"state\":\"draining\"}");
-    assert_int_equal(client_instance_rewrite(&out, slice_str("{}"), CLIENT_INSTANCE_DRAINING), 1);
-    buf_deinit(&out);
+    rig_t rig = following_rig();
+    apply(&rig, 10, 8);
+    run(&rig, TTL_S * 1000000);
+    assert_string_equal(rig.value, "beginning");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PENDING);
+    assert_int_equal(rig.reports, 0);
+    apply(&rig, 11, 8);
+    assert_string_equal(rig.value, "ready");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    assert_int_equal(rig.reported, 11);
+    end(&rig);
 }
 
-TEST(names_are_printable_and_without_slashes)
+TEST(who_has_lost_its_key_begins_anew)
 {
-    char longest[257];
-    memset(longest, 'x', 256);
-    longest[256] = '\0';
-    assert_false(client_instance_is_name(longest));
-    longest[255] = '\0';
-    assert_true(client_instance_is_name(longest));
-    assert_true(client_instance_is_name("a.b-C_1"));
-    static const char *const others[] = {"", "a/b", "a b", "\xc3\xa4", "a\n"};
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
-        assert_false(client_instance_is_name(others[i]));
-    }
-    assert_false(client_instance_is_name(NULL));
+    rig_t rig = following_rig();
+    apply(&rig, 11, 8);
+    rig.revision = 20;
+    rig.value[0] = '\0'; /* deleted by hand */
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_string_equal(rig.value, "beginning"); /* in revision 21 */
+    apply(&rig, 20, 8);
+    assert_string_equal(rig.value, "beginning");
+    apply(&rig, 21, 8);
+    assert_string_equal(rig.value, "ready");
+    rig.lease = 0; /* it has expired, as after a pause, and the key with it */
+    rig.value[0] = '\0';
+    run(&rig, TTL_S * 1000000 / 3);
+    assert_string_equal(rig.value, "beginning");
+    assert_int_equal(rig.key_lease, rig.lease);
+    end(&rig);
+}
+
+/* It could be too late: the key may have been gone, and somebody has not waited for this instance. */
+TEST(a_value_replaces_only_the_one_before)
+{
+    rig_t rig = following_rig();
+    rig.value[0] = '\0';
+    rig.revision = 20;
+    apply(&rig, 11, 8);
+    assert_string_equal(rig.value, "beginning");
+    apply(&rig, 21, 8);
+    client_registration_set(rig.registration, slice_str("unready"));
+    settle(&rig);
+    assert_string_equal(rig.value, "unready");
+    end(&rig);
+}
+
+TEST(who_becomes_ready_sees_what_others_have_written_meanwhile)
+{
+    const char *order = "{\"address\":\"a\",\"state\":\"draining\"}";
+    rig_t rig = following_rig();
+    snprintf(rig.value, sizeof rig.value, "%s", order);
+    rig.key_revision = ++rig.revision;
+    apply(&rig, 12, 8);
+    assert_string_equal(rig.value, order);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    end(&rig);
+    rig = following_rig();
+    snprintf(rig.value, sizeof rig.value, "another's");
+    rig.key_lease = 4711;
+    rig.key_revision = ++rig.revision;
+    apply(&rig, 12, 8);
+    assert_string_equal(rig.value, "another's");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_TAKEN);
+    end(&rig);
+}
+
+TEST(changes_are_reported_at_once_and_the_rest_with_the_lease)
+{
+    rig_t rig = following_rig();
+    apply(&rig, 11, 8);
+    assert_int_equal(rig.reports, 1);
+    apply(&rig, 15, 8); /* others' changes */
+    run(&rig, 1000000);
+    assert_int_equal(rig.reports, 1);
+    apply(&rig, 16, 17); /* one that has not been applied */
+    run(&rig, 500000);
+    assert_int_equal(rig.reports, 1);
+    apply(&rig, 17, 17);
+    assert_int_equal(rig.reported, 17);
+    apply(&rig, 18, 18);
+    apply(&rig, 19, 19);
+    assert_int_equal(rig.reports, 2);
+    run(&rig, 250000);
+    assert_int_equal(rig.reported, 19);
+    assert_int_equal(rig.reports, 3);
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(rig.reports, 6); /* the same again: some may have been lost */
+    end(&rig);
+}
+
+/* Its thread would never rest otherwise: run() notices that. */
+TEST(who_drains_reports_until_it_has_left)
+{
+    rig_t rig = following_rig();
+    apply(&rig, 11, 8);
+    client_registration_drain(rig.registration, slice_str("draining"), 60000000, rig.now_us);
+    settle(&rig);
+    rig.lease = 0;
+    rig.value[0] = '\0';
+    run(&rig, TTL_S * 1000000);
+    assert_string_equal(rig.value, "draining");
+    apply(&rig, 30, 30);
+    run(&rig, 250000);
+    assert_int_equal(rig.reported, 30);
+    run(&rig, 60000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    unsigned reports = rig.reports;
+    uint64_t sent = rig.sent;
+    run(&rig, 50000000);
+    assert_int_equal(rig.reports, reports);
+    assert_int_equal(rig.sent, sent);
+    end(&rig);
 }

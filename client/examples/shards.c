@@ -1,0 +1,121 @@
+/* A worker that has its part of a service's shards, and writes for them in a way that only their owner can.
+ *   example_shards tcp://127.0.0.1:2381 resize tcp://10.0.0.7:5555
+ * Start several, stop them with SIGINT or in worse ways, and look at `quoralctl service shards resize`. */
+#include <inttypes.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include <quoral.h>
+
+enum { SHARDS = 64, DRAIN_MS = 5000 };
+
+/* What the callback has said last. */
+typedef struct {
+    int64_t token; /* 0: the shard is not ours */
+    bool is_ending;
+} shard_t;
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static shard_t all[SHARDS];
+static volatile sig_atomic_t is_over;
+
+static void end(int number)
+{
+    (void)number;
+    is_over = 1;
+}
+
+static void on_shard(void *arg, quoral_shards_t *shards, quoral_shard_event_t event, uint32_t shard,
+                     int64_t token)
+{
+    (void)arg;
+    (void)shards;
+    pthread_mutex_lock(&lock);
+    all[shard].token = event == QUORAL_SHARD_LOST ? 0 : token;
+    all[shard].is_ending = event == QUORAL_SHARD_RELEASE;
+    pthread_mutex_unlock(&lock);
+}
+
+static void on_error(void *arg, quoral_shards_t *shards, const char *text)
+{
+    (void)arg;
+    (void)shards;
+    fprintf(stderr, "%s\n", text);
+}
+
+/* If the shard has another owner by now, nothing is written. */
+static void work(quoral_client_t *client, quoral_shards_t *shards, uint32_t shard, int64_t token)
+{
+    char key[32];
+    snprintf(key, sizeof key, "resized/%" PRIu32, shard);
+    quoral_txn_t *txn = quoral_txn_new();
+    quoral_shards_guard(shards, txn, shard, token);
+    quoral_txn_put(txn, QUORAL_THEN, quoral_str(key), quoral_str("done"), NULL);
+    quoral_result_t *result = quoral_commit(client, txn, 0);
+    if (quoral_result_is_ok(result) && !quoral_result_succeeded(result)) {
+        printf("too late for shard %" PRIu32 "\n", shard);
+    }
+    quoral_result_destroy(&result);
+    quoral_txn_destroy(&txn);
+}
+
+/* Returns how many shards there are. */
+static unsigned work_on_all(quoral_client_t *client, quoral_shards_t *shards)
+{
+    unsigned n = 0;
+    for (uint32_t i = 0; i < SHARDS; i++) {
+        pthread_mutex_lock(&lock);
+        shard_t shard = all[i];
+        all[i].token = shard.is_ending ? 0 : shard.token;
+        pthread_mutex_unlock(&lock);
+        if (shard.token && shard.is_ending) {
+            quoral_shards_release(shards, i, shard.token); /* here nothing is being done for it */
+        } else if (shard.token) {
+            work(client, shards, i, shard.token);
+            n++;
+        }
+    }
+    return n;
+}
+
+int main(int argc, char **argv)
+{
+    if (argc != 4) {
+        fprintf(stderr, "usage: %s ENDPOINTS SERVICE ADDRESS\n", argv[0]);
+        return 2;
+    }
+    signal(SIGTERM, end);
+    signal(SIGINT, end);
+    quoral_client_t *client =
+        quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+    quoral_service_t *service = quoral_service_new(
+        client, &(quoral_service_options_t){.name = argv[2], .address = argv[3]});
+    quoral_shards_t *shards = quoral_shards_new(
+        service, &(quoral_shards_options_t){.size = sizeof(quoral_shards_options_t),
+                                            .count = SHARDS,
+                                            .on_shard = on_shard,
+                                            .on_error = on_error});
+    if (!shards) {
+        fprintf(stderr, "%s\n", quoral_error());
+        return 2;
+    }
+    unsigned before = 0;
+    while (!is_over) {
+        unsigned n = work_on_all(client, shards);
+        if (n != before) {
+            printf("%s works on %u shards\n", quoral_service_instance(service), n);
+            fflush(stdout);
+        }
+        before = n;
+        nanosleep(&(struct timespec){.tv_nsec = 200000000}, NULL);
+    }
+    quoral_service_drain(service, DRAIN_MS); /* nobody chooses it any more */
+    quoral_shards_destroy(&shards);          /* it works on none: others get them at once */
+    quoral_service_wait(service, QUORAL_SERVICE_GONE, 2 * DRAIN_MS);
+    quoral_service_destroy(&service);
+    quoral_client_destroy(&client);
+    return 0;
+}

@@ -1,0 +1,190 @@
+/* Tasks that nobody sends, because they recur: every tenant gets a report, again and again, from one worker at a time.
+ *   example_task_reports tcp://127.0.0.1:2381 reports worker-1
+ * Start several, and end them in any way. From a shell:
+ *   quoralctl service shards reports                                        who works for which tenant
+ *   quoralctl put /config/reports/period_ms 100 --applied-by reports        ends when all workers keep to it
+ *   quoralctl get --prefix /reports/                                        the number of the last report of each
+ *
+ * Tenants are shards. A worker that was stopped may go on for a moment when its shard has another owner already: what
+ * it writes then is refused, since the shard has a higher token. */
+#include <inttypes.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include <quoral.h>
+
+enum { TENANTS = 16, PERIOD_MS = 500, PERIOD_MAX_MS = 60000, DRAIN_MS = 3000, TTL_S = 5 };
+
+/* Whose the tenant is, as the callback has said it last. */
+typedef struct {
+    int64_t token; /* 0: another worker's */
+    bool is_ending;
+} claim_t;
+
+/* Its last report. */
+typedef struct {
+    int64_t token;    /* since which that is known; 0: it is not */
+    int64_t revision; /* 0: there is none */
+    uint64_t number;
+} report_t;
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static claim_t claims[TENANTS]; /* under the lock */
+static report_t reports[TENANTS];
+static atomic_int period_ms = PERIOD_MS;
+static volatile sig_atomic_t is_over;
+static unsigned written, late;
+
+static void end(int number)
+{
+    (void)number;
+    is_over = 1;
+}
+
+/* ---- what libquoral tells ---- */
+
+/* When this has returned, the worker has applied the change: quoral_service_plan_t.follows. */
+static void on_config(void *arg, quoral_cache_t *cache, const quoral_change_t *change)
+{
+    (void)arg;
+    (void)cache;
+    char text[16] = "";
+    snprintf(text, sizeof text, "%.*s", (int)change->kv.value.len,
+             change->kv.value.len ? (const char *)change->kv.value.data : "");
+    long wanted = change->deleted ? PERIOD_MS : strtol(text, NULL, 10);
+    period_ms = wanted > 0 && wanted <= PERIOD_MAX_MS ? (int)wanted : PERIOD_MS;
+    printf("a report every %d ms\n", period_ms);
+}
+
+static void on_shard(void *arg, quoral_shards_t *shards, quoral_shard_event_t event, uint32_t shard,
+                     int64_t token)
+{
+    (void)arg;
+    (void)shards;
+    pthread_mutex_lock(&lock);
+    claims[shard] = (claim_t){.token = event == QUORAL_SHARD_LOST ? 0 : token,
+                              .is_ending = event == QUORAL_SHARD_RELEASE};
+    pthread_mutex_unlock(&lock);
+}
+
+static void on_error(void *arg, quoral_shards_t *shards, const char *text)
+{
+    (void)arg;
+    (void)shards;
+    fprintf(stderr, "%s\n", text);
+}
+
+/* ---- work ---- */
+
+static void look(quoral_client_t *client, const char *key, report_t *last, int64_t token)
+{
+    quoral_result_t *found = quoral_get(client, quoral_str(key), NULL);
+    const quoral_kv_t *kv = quoral_result_kv(found, 0);
+    char text[24] = "";
+    snprintf(text, sizeof text, "%.*s", kv ? (int)kv->value.len : 0,
+             kv ? (const char *)kv->value.data : "");
+    last->revision = kv ? kv->mod_revision : 0;
+    last->number = strtoull(text, NULL, 10);
+    last->token = quoral_result_is_ok(found) ? token : 0;
+    quoral_result_destroy(&found);
+}
+
+/* The next report, unless the tenant has another worker by now. */
+static void write_report(quoral_client_t *client, quoral_shards_t *shards, uint32_t tenant,
+                         int64_t token)
+{
+    report_t *last = &reports[tenant];
+    char key[32];
+    char text[24];
+    snprintf(key, sizeof key, "/reports/%" PRIu32, tenant);
+    if (last->token != token) {
+        look(client, key, last, token);
+    }
+    snprintf(text, sizeof text, "%" PRIu64, last->number + 1);
+    quoral_txn_t *txn = quoral_txn_new();
+    quoral_shards_guard(shards, txn, tenant, token);
+    quoral_txn_if(txn, quoral_str(key), QUORAL_IF_MODIFIED, QUORAL_EQUAL, last->revision);
+    quoral_txn_put(txn, QUORAL_THEN, quoral_str(key), quoral_str(text), NULL);
+    quoral_result_t *result = quoral_commit(client, txn, 0);
+    if (quoral_result_succeeded(result)) {
+        last->number++;
+        last->revision = quoral_result_revision(result);
+        written++;
+    } else {
+        late += quoral_result_is_ok(result); /* without an answer it may be written: look again */
+        last->token = 0;
+    }
+    quoral_result_destroy(&result);
+    quoral_txn_destroy(&txn);
+}
+
+static void write_all(quoral_client_t *client, quoral_shards_t *shards)
+{
+    for (uint32_t i = 0; i < TENANTS; i++) {
+        pthread_mutex_lock(&lock);
+        claim_t claim = claims[i];
+        claims[i].token = claim.is_ending ? 0 : claim.token;
+        pthread_mutex_unlock(&lock);
+        if (claim.token && claim.is_ending) {
+            quoral_shards_release(shards, i, claim.token); /* nothing is being written for it */
+        } else if (claim.token) {
+            write_report(client, shards, i, claim.token);
+        }
+    }
+}
+
+/* Until it is ended. */
+static void work(quoral_client_t *client, quoral_shards_t *shards)
+{
+    while (!is_over) {
+        write_all(client, shards);
+        int pause_ms = period_ms;
+        nanosleep(&(struct timespec){.tv_sec = pause_ms / 1000,
+                                     .tv_nsec = (long)(pause_ms % 1000) * 1000000},
+                  NULL);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    if (argc != 4) {
+        fprintf(stderr, "usage: %s ENDPOINTS SERVICE INSTANCE\n", argv[0]);
+        return 2;
+    }
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    signal(SIGTERM, end);
+    signal(SIGINT, end);
+    quoral_client_t *client =
+        quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+    quoral_cache_t *config =
+        quoral_cache_new(client, quoral_str("/config/reports/period_ms"),
+                         &(quoral_cache_options_t){.exact = true, .on_change = on_config});
+    quoral_service_plan_t plan = {.size = sizeof plan, .follows = &config, .follows_n = 1};
+    quoral_service_t *service = quoral_service_new_with(
+        client,
+        &(quoral_service_options_t){
+            .name = argv[2], .instance = argv[3], .address = argv[3], .ttl_s = TTL_S},
+        &plan);
+    quoral_shards_t *shards = quoral_shards_new(
+        service, &(quoral_shards_options_t){.size = sizeof(quoral_shards_options_t),
+                                            .count = TENANTS,
+                                            .on_shard = on_shard,
+                                            .on_error = on_error});
+    if (!shards) {
+        fprintf(stderr, "%s\n", quoral_error());
+        return 2;
+    }
+    work(client, shards);
+    quoral_service_drain(service, DRAIN_MS); /* nobody chooses it any more */
+    quoral_shards_destroy(&shards);          /* it works for none: others get them at once */
+    quoral_service_wait(service, QUORAL_SERVICE_GONE, 2 * DRAIN_MS);
+    quoral_service_destroy(&service);
+    quoral_cache_destroy(&config);
+    quoral_client_destroy(&client);
+    printf("reports: %u written, %u too late\n", written, late);
+    return 0;
+}

@@ -1,0 +1,155 @@
+#include "client/native/client_follow.h"
+
+#define US_PER_S 1000000u
+#define GAP_US   250000u /* between two reports with news, and before a failed one is repeated */
+enum { REPORTS = 3 /* per TTL, as often as the lease is renewed, */ };
+#define PAUSE_MAX_US                                                                               \
+    10000000u /* and not less often: so long a member that was restarted knows nothing */
+
+void client_follow_init(client_follow_t *self, int64_t ttl_s)
+{
+    uint64_t pause_us = (uint64_t)ttl_s * US_PER_S / REPORTS;
+    *self = (client_follow_t){.pause_us = pause_us < PAUSE_MAX_US ? pause_us : PAUSE_MAX_US};
+    self->call.owner = self;
+}
+
+void client_follow_deinit(client_follow_t *self, client_session_t *session, uint64_t now_us)
+{
+    if (self->is_asked) {
+        client_session_cancel(session, &self->call, now_us);
+    }
+    buf_deinit(&self->call.body);
+    bytes_unref(&self->beginning);
+    bytes_unref(&self->value);
+}
+
+void client_follow_begin(client_follow_t *self, slice_t beginning)
+{
+    self->beginning = bytes_new(beginning.data, beginning.len);
+}
+
+void client_follow_applied(client_follow_t *self, int64_t applied, int64_t changed)
+{
+    self->applied = applied;
+    self->changed = changed;
+}
+
+/* ---- the value ---- */
+
+static void give(client_entry_t *entry, const bytes_t *value)
+{
+    slice_t wanted = bytes_slice(value);
+    if (!entry->value || !slice_equal(bytes_slice(entry->value), wanted)) {
+        client_entry_set(entry, wanted);
+    }
+}
+
+void client_follow_set(client_follow_t *self, client_entry_t *entry, slice_t value)
+{
+    if (!self->beginning) {
+        client_entry_set(entry, value);
+        return;
+    }
+    bytes_unref(&self->value);
+    self->value = bytes_new(value.data, value.len);
+    give(entry, self->state == CLIENT_FOLLOW_CAUGHT_UP ? self->value : self->beginning);
+}
+
+void client_follow_mind(client_follow_t *self, client_entry_t *entry)
+{
+    if (!self->value) {
+        return; /* it follows nothing, or has not begun */
+    }
+    bool is_there = entry->lease.id == self->lease && entry->again == self->again;
+    if (self->state != CLIENT_FOLLOW_ABSENT && !is_there) {
+        self->state = CLIENT_FOLLOW_ABSENT;
+    }
+    if (self->state == CLIENT_FOLLOW_APPEARED && self->applied >= self->appeared) {
+        self->state = CLIENT_FOLLOW_CAUGHT_UP;
+        self->report_us = 0;
+    }
+    give(entry, self->state == CLIENT_FOLLOW_CAUGHT_UP ? self->value : self->beginning);
+}
+
+bool client_follow_replaces(const client_follow_t *self)
+{
+    return self->state == CLIENT_FOLLOW_CAUGHT_UP;
+}
+
+bool client_follow_is_ahead(const client_follow_t *self)
+{
+    return !self->beginning || self->state == CLIENT_FOLLOW_CAUGHT_UP;
+}
+
+void client_follow_put_done(client_follow_t *self, const client_entry_t *entry)
+{
+    if (self->beginning && self->state == CLIENT_FOLLOW_ABSENT) {
+        self->state = CLIENT_FOLLOW_APPEARED;
+        self->appeared = entry->put_revision;
+        self->lease = entry->put_lease;
+        self->again = entry->again;
+        self->reported = 0;
+    } else if (self->lease != entry->put_lease) { /* it drains, and has lost the one before */
+        self->lease = entry->put_lease;
+        self->reported = 0;
+        self->report_us = 0;
+    }
+}
+
+/* ---- reports ---- */
+
+static bool has_news(const client_follow_t *self)
+{
+    return self->applied >= self->changed && self->changed > self->reported;
+}
+
+/* Only who holds the lease of its key reports. */
+static uint64_t due_us(const client_follow_t *self, const client_entry_t *entry)
+{
+    bool is_held = entry->lease.id == self->lease && entry->state != CLIENT_ENTRY_REMOVING &&
+                   entry->state != CLIENT_ENTRY_REMOVED;
+    if (self->state != CLIENT_FOLLOW_CAUGHT_UP || self->is_asked || !is_held) {
+        return UINT64_MAX;
+    }
+    return has_news(self) && self->soon_us < self->report_us ? self->soon_us : self->report_us;
+}
+
+/* What is refused, as by a member of an earlier version, is tried again no more often than a lease is renewed. */
+static void on_done(client_call_t *call, uint64_t now_us)
+{
+    client_follow_t *self = call->owner;
+    bool is_refused = call->code != GRPC_OK && call->code != GRPC_UNAVAILABLE &&
+                      call->code != GRPC_DEADLINE_EXCEEDED;
+    self->is_asked = false;
+    self->soon_us = is_refused ? self->report_us : now_us + GAP_US;
+    if (call->code != GRPC_OK) {
+        self->reported = 0;
+        self->report_us = self->soon_us;
+    }
+}
+
+void client_follow_report(client_follow_t *self, const client_entry_t *entry,
+                          client_session_t *session, uint64_t now_us)
+{
+    enum { LEASE = 1, REVISION = 2 };
+    if (now_us < due_us(self, entry)) {
+        return;
+    }
+    client_call_t *call = &self->call;
+    self->is_asked = true;
+    self->reported = self->applied;
+    self->report_us = now_us + self->pause_us;
+    buf_clear(&call->body);
+    buf_field_u64(&call->body, LEASE, (uint64_t)self->lease);
+    buf_field_u64(&call->body, REVISION, (uint64_t)self->applied);
+    call->method = "quoral.Native/Report";
+    call->is_repeatable = true;
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
+    call->on_done = on_done;
+    client_session_call(session, call, now_us);
+}
+
+uint64_t client_follow_deadline(const client_follow_t *self, const client_entry_t *entry)
+{
+    return due_us(self, entry);
+}

@@ -1,0 +1,134 @@
+#include "client/native/client_lock_calls.h"
+
+#include "base/wire.h"
+#include "client/native/client_request.h"
+#include "messages/native_event.h"
+
+enum { VARINT = 0, BYTES = 2 };
+
+void client_lock_calls_init(client_lock_calls_t *self, client_lock_t *lock, slice_t name,
+                            slice_t value)
+{
+    *self = (client_lock_calls_t){.lock = lock,
+                                  .name = bytes_new(name.data, name.len),
+                                  .value = bytes_new(value.data, value.len)};
+    self->call.owner = self;
+    client_lease_calls_init(&self->lease, &lock->lease);
+}
+
+/* ---- answers ---- */
+
+/* CampaignResponse: leader = 2, a LeaderKey with key = 2, rev = 3. */
+static bool read_claim(slice_t rest, slice_t *key, int64_t *token)
+{
+    enum { LEADER = 2, KEY = 2, REV = 3 };
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&rest, &field)) == 0) {
+        slice_t leader = field.data;
+        wire_field_t part;
+        while (field.type == BYTES && field.number == LEADER && wire_next(&leader, &part) == 0) {
+            if (part.type == BYTES && part.number == KEY) {
+                *key = part.data;
+            } else if (part.type == VARINT && part.number == REV) {
+                *token = (int64_t)part.value;
+            }
+        }
+    }
+    return rc == WIRE_END && key->len > 0 && *token > 0;
+}
+
+/* RangeResponse: kvs = 2. */
+static bool read_look(slice_t rest, int64_t *created)
+{
+    enum { KVS = 2 };
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&rest, &field)) == 0) {
+        native_kv_t kv = {0};
+        if (field.type == BYTES && field.number == KVS) {
+            if (native_kv_read(field.data, &kv)) {
+                return false;
+            }
+            *created = kv.create_revision;
+        }
+    }
+    return rc == WIRE_END;
+}
+
+static void on_done(client_call_t *call, uint64_t now_us)
+{
+    client_lock_calls_t *self = call->owner;
+    client_lock_t *lock = self->lock;
+    if (lock->asked == CLIENT_LOCK_WANTS_NOTHING) {
+        return; /* it was given up */
+    }
+    client_call_refusal(call, self->refusal);
+    slice_t key = {0};
+    int64_t revision = 0;
+    bool is_answered = call->code == GRPC_OK;
+    bool is_claim = lock->asked == CLIENT_LOCK_WANTS_CLAIM;
+    if (is_answered && is_claim && read_claim(call->answer, &key, &revision)) {
+        client_lock_claimed(lock, now_us, key, revision);
+    } else if (is_answered && !is_claim && read_look(call->answer, &revision)) {
+        client_lock_looked(lock, now_us, revision);
+    } else {
+        client_lock_failed(lock, now_us);
+    }
+}
+
+/* ---- questions ---- */
+
+static void write_claim(const client_lock_calls_t *self, buf_t *out)
+{
+    enum { NAME = 1, LEASE = 2, VALUE = 3 };
+    buf_field_bytes(out, NAME, bytes_slice(self->name));
+    buf_field_u64(out, LEASE, (uint64_t)self->lock->lease.id);
+    buf_field_bytes(out, VALUE, bytes_slice(self->value));
+}
+
+/* A claim may be said again, to another member as well: with the same lease it is the same place in the line. */
+static void ask_lock(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
+{
+    client_lock_want_t want = client_lock_want(self->lock, now_us);
+    client_call_t *call = &self->call;
+    if (want == CLIENT_LOCK_WANTS_LESS) {
+        client_session_cancel(session, call, now_us);
+        want = client_lock_want(self->lock, now_us);
+    }
+    if (want == CLIENT_LOCK_WANTS_NOTHING) {
+        return;
+    }
+    bool is_claim = want == CLIENT_LOCK_WANTS_CLAIM;
+    buf_clear(&call->body);
+    if (is_claim) {
+        write_claim(self, &call->body);
+    } else {
+        slice_t key = bytes_slice(self->lock->key);
+        client_request_get(&call->body, (quoral_bytes_t){key.data, key.len}, NULL);
+    }
+    call->method = is_claim ? "v3electionpb.Election/Campaign" : "etcdserverpb.KV/Range";
+    call->is_repeatable = true;
+    call->needs_leader = true; /* one that is cut off would never see that the lock is free */
+    call->deadline_us = is_claim ? UINT64_MAX : now_us + CLIENT_QUESTION_US;
+    call->on_done = on_done;
+    client_session_call(session, call, now_us);
+}
+
+void client_lock_calls_ask(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
+{
+    ask_lock(self, session,
+             now_us); /* first: who gives up waiting ends the claim before its lease */
+    client_lease_calls_ask(&self->lease, client_lease_want(&self->lock->lease, now_us), session,
+                           now_us);
+}
+
+void client_lock_calls_deinit(client_lock_calls_t *self, client_session_t *session, uint64_t now_us)
+{
+    self->lock->asked = CLIENT_LOCK_WANTS_NOTHING;
+    client_session_cancel(session, &self->call, now_us);
+    client_lease_calls_deinit(&self->lease, session, now_us);
+    buf_deinit(&self->call.body);
+    bytes_unref(&self->name);
+    bytes_unref(&self->value);
+}

@@ -1,0 +1,226 @@
+#include "client/native/client_shards_calls.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdlib.h>
+
+#include "base/wire.h"
+#include "base/xalloc.h"
+#include "client/native/client_request.h"
+
+/* ---- transactions ---- */
+
+typedef struct {
+    const client_shards_view_t *view;
+    const char *instance;
+    quoral_put_options_t under_lease;
+    quoral_txn_t *txn;
+    buf_t key;
+} writer_t;
+
+/* A key below the prefix; borrowed until the next one. */
+static quoral_bytes_t key_of(writer_t *self, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+static quoral_bytes_t key_of(writer_t *self, const char *format, ...)
+{
+    char rest[300];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(rest, sizeof rest, format, args);
+    va_end(args);
+    buf_clear(&self->key);
+    buf_append(&self->key, self->view->prefix.data, self->view->prefix.len);
+    buf_text(&self->key, rest);
+    return (quoral_bytes_t){self->key.data, self->key.len};
+}
+
+static quoral_bytes_t number_key(writer_t *self)
+{
+    return key_of(self, "count");
+}
+
+static quoral_bytes_t own_key(writer_t *self)
+{
+    return key_of(self, "instances/%s", self->instance);
+}
+
+static void put_number(writer_t *self)
+{
+    char number[16];
+    snprintf(number, sizeof number, "%" PRIu32, self->view->shards);
+    quoral_txn_put(self->txn, QUORAL_THEN, number_key(self), quoral_str(number), NULL);
+}
+
+static void put_own(writer_t *self, uint32_t weight)
+{
+    char text[16];
+    snprintf(text, sizeof text, "%" PRIu32, weight);
+    quoral_txn_put(self->txn, QUORAL_THEN, own_key(self), quoral_str(text), &self->under_lease);
+}
+
+/* All agree on the number of shards, or nothing happens. */
+static void if_number(writer_t *self)
+{
+    char number[16];
+    snprintf(number, sizeof number, "%" PRIu32, self->view->shards);
+    quoral_txn_if_value(self->txn, number_key(self), QUORAL_EQUAL, quoral_str(number));
+}
+
+/* No key lies from `first` up to `end`, which quoral.h has no word for. Appended to a TxnRequest. */
+static void if_none(writer_t *self, buf_t *out, const char *first, const char *end)
+{
+    enum { COMPARE = 1, TARGET = 2, KEY = 3, CREATE_REVISION = 5, RANGE_END = 64, VARINT = 0 };
+    buf_t compare = {0};
+    buf_field_u64(&compare, TARGET, QUORAL_IF_CREATED); /* result: equal, which is 0 */
+    quoral_bytes_t key = key_of(self, "%s", first);
+    buf_field_bytes(&compare, KEY, slice_of(key));
+    buf_varint(&compare, CREATE_REVISION << 3 | VARINT);
+    buf_varint(&compare, 0);
+    key = key_of(self, "%s", end);
+    buf_field_bytes(&compare, RANGE_END, slice_of(key));
+    buf_field_bytes(out, COMPARE, buf_slice(&compare));
+    buf_deinit(&compare);
+}
+
+static void claim(writer_t *self, const client_shards_want_t *want, uint64_t wall_ms)
+{
+    json_t *owner =
+        json_pack("{s:s, s:I}", "instance", self->instance, "since_ms", (json_int_t)wall_ms);
+    char *text = json_dumps(owner, JSON_COMPACT);
+    quoral_txn_if(self->txn, own_key(self), QUORAL_IF_LEASE, QUORAL_EQUAL, self->under_lease.lease);
+    for (size_t i = 0; i < want->n; i++) {
+        quoral_bytes_t key = key_of(self, "%" PRIu32, want->shards[i]);
+        quoral_txn_if(self->txn, key, QUORAL_IF_CREATED, QUORAL_EQUAL, 0);
+        quoral_txn_put(self->txn, QUORAL_THEN, key, quoral_str(text), &self->under_lease);
+    }
+    free(text);
+    json_decref(owner);
+}
+
+static void delete (writer_t *self, const client_shards_want_t *want)
+{
+    for (size_t i = 0; i < want->n; i++) {
+        quoral_bytes_t key = key_of(self, "%" PRIu32, want->shards[i]);
+        quoral_txn_if(self->txn, key, QUORAL_IF_CREATED, QUORAL_EQUAL, want->tokens[i]);
+        quoral_txn_delete(self->txn, QUORAL_THEN, key, NULL);
+    }
+}
+
+void client_shards_request(buf_t *out, const client_shards_view_t *view, const char *instance,
+                           int64_t lease, const client_shards_want_t *want, uint64_t wall_ms)
+{
+    writer_t writer = {.view = view,
+                       .instance = instance,
+                       .under_lease = {.lease = lease},
+                       .txn = quoral_txn_new()};
+    switch (want->kind) {
+    case CLIENT_SHARDS_WANTS_NUMBER:
+        quoral_txn_if(writer.txn, number_key(&writer), QUORAL_IF_MODIFIED, QUORAL_EQUAL,
+                      want->revision);
+        if_none(&writer, out, "0", ":");
+        if_none(&writer, out, "instances/", "instances0");
+        put_number(&writer);
+        put_own(&writer, want->weight);
+        break;
+    case CLIENT_SHARDS_WANTS_REPAIR:
+        quoral_txn_if(writer.txn, number_key(&writer), QUORAL_IF_MODIFIED, QUORAL_EQUAL, 0);
+        put_number(&writer);
+        break;
+    case CLIENT_SHARDS_WANTS_JOIN:
+        if_number(&writer);
+        quoral_txn_if(writer.txn, own_key(&writer), QUORAL_IF_MODIFIED, QUORAL_EQUAL,
+                      want->revision);
+        put_own(&writer, want->weight);
+        break;
+    case CLIENT_SHARDS_WANTS_CLAIM:
+        if_number(&writer);
+        claim(&writer, want, wall_ms);
+        break;
+    default: delete (&writer, want); break;
+    }
+    slice_t request = client_request_txn(writer.txn);
+    buf_append(out, request.data, request.len);
+    quoral_txn_destroy(&writer.txn);
+    buf_deinit(&writer.key);
+}
+
+/* ---- calls ---- */
+
+/* TxnResponse: header = 1 (revision = 3), succeeded = 2. */
+static bool read_answer(slice_t rest, bool *succeeded, int64_t *revision)
+{
+    enum { HEADER = 1, SUCCEEDED = 2, REVISION = 3, VARINT = 0, BYTES = 2 };
+    wire_field_t field;
+    int rc = 0;
+    while ((rc = wire_next(&rest, &field)) == 0) {
+        if (field.type == BYTES && field.number == HEADER) {
+            slice_t header = field.data;
+            wire_field_t part;
+            while (wire_next(&header, &part) == 0) {
+                *revision = part.type == VARINT && part.number == REVISION ? (int64_t)part.value
+                                                                           : *revision;
+            }
+        } else if (field.type == VARINT && field.number == SUCCEEDED) {
+            *succeeded = field.value != 0;
+        }
+    }
+    return rc == WIRE_END && *revision > 0;
+}
+
+static void on_done(client_call_t *call, uint64_t now_us)
+{
+    client_shards_calls_t *self = call->owner;
+    self->is_asked = false;
+    self->refusal[0] = '\0';
+    bool succeeded = false;
+    int64_t revision = 0;
+    if (call->code == GRPC_OK && read_answer(call->answer, &succeeded, &revision)) {
+        client_shards_answered(self->shards, now_us, succeeded, revision);
+        return;
+    }
+    if (call->code == GRPC_PERMISSION_DENIED || call->code == GRPC_INVALID_ARGUMENT) {
+        snprintf(self->refusal, sizeof self->refusal, "%.*s", (int)call->text.len,
+                 (const char *)call->text.data);
+    }
+    client_shards_failed(self->shards, now_us);
+}
+
+void client_shards_calls_init(client_shards_calls_t *self, client_shards_t *shards,
+                              const char *instance)
+{
+    *self = (client_shards_calls_t){.shards = shards, .instance = xstrdup(instance)};
+    self->call.owner = self;
+    client_lease_calls_init(&self->lease, client_shards_lease(shards));
+}
+
+void client_shards_calls_deinit(client_shards_calls_t *self, client_session_t *session,
+                                uint64_t now_us)
+{
+    client_lease_calls_deinit(&self->lease, session, now_us);
+    if (self->is_asked) {
+        client_session_cancel(session, &self->call, now_us);
+    }
+    buf_deinit(&self->call.body);
+    free(self->instance);
+}
+
+void client_shards_calls_ask(client_shards_calls_t *self, client_session_t *session,
+                             uint64_t now_us, uint64_t wall_ms)
+{
+    client_lease_t *lease = client_shards_lease(self->shards);
+    client_lease_calls_ask(&self->lease, client_lease_want(lease, now_us), session, now_us);
+    client_shards_want_t want;
+    if (!client_shards_want(self->shards, now_us, &want)) {
+        return;
+    }
+    client_call_t *call = &self->call;
+    self->is_asked = true;
+    buf_clear(&call->body);
+    client_shards_request(&call->body, client_shards_view(self->shards), self->instance, lease->id,
+                          &want, wall_ms);
+    call->method = "etcdserverpb.KV/Txn";
+    call->deadline_us = now_us + CLIENT_QUESTION_US;
+    call->on_done = on_done;
+    client_session_call(session, call, now_us);
+}

@@ -1,0 +1,194 @@
+#include "client/native/client_shards_plan.h"
+
+#include <stdlib.h>
+
+#include "base/moment.h"
+#include "base/xalloc.h"
+#include "client/native/client_spread.h"
+
+/* In units of settle_us. */
+enum {
+    PAUSE_MAX = 16, /* between two times that shards move for the sake of balance */
+    OVERDUE = 3,    /* so long free shards wait for whose share they are */
+    IGNORED = 16,   /* so long one that does not take them counts for nothing */
+};
+
+/* One entry for each member, in their order. */
+typedef struct {
+    client_spread_t *present; /* by the weights of this moment */
+    client_spread_t *settled;
+    size_t n;
+    uint32_t unowned;
+} shares_t;
+
+void client_shards_plan_init(client_shards_plan_t *self, uint64_t settle_us)
+{
+    *self = (client_shards_plan_t){.settle_us = settle_us};
+}
+
+/* Weights that have not changed for a while are settled. */
+static void settle(client_shards_plan_t *self, client_shards_view_t *view, uint64_t now_us)
+{
+    for (size_t i = 0; i < view->members_n; i++) {
+        client_shards_member_t *member = &view->members[i];
+        uint64_t settled_us = member->since_us + self->settle_us;
+        if (now_us >= settled_us) {
+            member->settled = member->weight;
+        } else {
+            self->next_us = earlier(self->next_us, settled_us);
+        }
+        if (now_us < member->ignored_until_us) {
+            self->next_us = earlier(self->next_us, member->ignored_until_us);
+        }
+    }
+}
+
+typedef struct {
+    int64_t lease;
+    size_t member;
+} holder_t;
+
+static int compare_holders(const void *a, const void *b)
+{
+    const holder_t *one = a;
+    const holder_t *other = b;
+    return one->lease < other->lease ? -1 : one->lease > other->lease;
+}
+
+/* Who has how many. Those of a lease that is no member's are nobody's until it ends. */
+static void count_held(const client_shards_view_t *view, shares_t *shares)
+{
+    holder_t *holders = xcalloc(view->members_n + 1, sizeof *holders);
+    for (size_t i = 0; i < view->members_n; i++) {
+        holders[i] = (holder_t){view->members[i].lease, i};
+    }
+    qsort(holders, view->members_n, sizeof *holders, compare_holders);
+    for (uint32_t i = 0; i < view->shards; i++) {
+        holder_t wanted = {.lease = view->owners[i].lease};
+        const holder_t *holder =
+            bsearch(&wanted, holders, view->members_n, sizeof *holders, compare_holders);
+        if (!view->owners[i].token) {
+            shares->unowned++;
+        } else if (holder) {
+            shares->present[holder->member].held++;
+            shares->settled[holder->member].held++;
+        }
+    }
+    free(holders);
+}
+
+static void spread(const client_shards_view_t *view, shares_t *shares, uint64_t now_us)
+{
+    for (size_t i = 0; i < shares->n; i++) {
+        const client_shards_member_t *member = &view->members[i];
+        bool counts = now_us >= member->ignored_until_us;
+        shares->present[i].weight = counts ? member->weight : 0;
+        shares->settled[i].weight = counts ? member->settled : 0;
+    }
+    client_spread(shares->present, shares->n, view->shards);
+    client_spread(shares->settled, shares->n, view->shards);
+}
+
+static uint32_t missing(const client_spread_t *item)
+{
+    return item->share > item->held ? item->share - item->held : 0;
+}
+
+/* Shards have been free for long, and nothing moves. That says nothing if this instance was stopped itself. */
+static bool notice_idle(client_shards_plan_t *self, client_shards_view_t *view, uint32_t unowned,
+                        uint64_t now_us)
+{
+    if (unowned == 0) {
+        return false;
+    }
+    if (now_us > self->made_us + 2 * self->settle_us) {
+        view->changed_us = now_us;
+    }
+    self->next_us = earlier(self->next_us, now_us + self->settle_us);
+    return now_us >= view->changed_us + OVERDUE * self->settle_us;
+}
+
+/* Whoever free shards are for is stopped, or has other things to do: the others share them. */
+static void ignore_idle(client_shards_plan_t *self, client_shards_view_t *view, size_t own,
+                        shares_t *shares, uint64_t now_us)
+{
+    for (size_t i = 0; i < shares->n; i++) {
+        if (i != own && missing(&shares->present[i]) > 0) {
+            view->members[i].ignored_until_us = now_us + IGNORED * self->settle_us;
+        }
+    }
+    spread(view, shares, now_us);
+}
+
+/* What is free is for those who have less than their share, in their order: if all see the same, nobody is in another's
+ * way. */
+static void choose_claims(client_shards_plan_t *self, const client_shards_view_t *view, size_t own,
+                          const shares_t *shares)
+{
+    uint32_t skipped = 0;
+    for (size_t i = 0; i < own; i++) {
+        skipped += missing(&shares->present[i]);
+    }
+    uint32_t wanted = missing(&shares->present[own]);
+    for (uint32_t i = 0; i < view->shards && self->claims_n < wanted; i++) {
+        if (view->owners[i].token) {
+            continue;
+        }
+        if (skipped > 0) {
+            skipped--;
+        } else if (self->claims_n < CLIENT_SHARDS_AT_ONCE) {
+            self->claims[self->claims_n++] = i;
+        }
+    }
+}
+
+/* Each time that balance moves shards soon after the last one, the next is later. */
+static void give_up(client_shards_plan_t *self, uint32_t surplus, bool at_once, uint64_t now_us)
+{
+    if (surplus > 0 && !at_once && now_us < self->calm_us) {
+        self->next_us = earlier(self->next_us, self->calm_us);
+        return;
+    }
+    self->surplus = surplus;
+    if (surplus > 0 && !at_once) {
+        bool is_quiet = now_us > self->calm_us + 2 * self->pause_us;
+        uint64_t longest_us = PAUSE_MAX * self->settle_us;
+        self->pause_us = is_quiet ? self->settle_us : earlier(2 * self->pause_us, longest_us);
+        self->calm_us = now_us + self->pause_us;
+    }
+}
+
+void client_shards_plan_make(client_shards_plan_t *self, client_shards_view_t *view,
+                             const client_shards_member_t *own, uint32_t owned, uint64_t now_us)
+{
+    self->next_us = UINT64_MAX;
+    self->surplus = 0;
+    self->claims_n = 0;
+    settle(self, view, now_us);
+    size_t n = view->members_n;
+    size_t place = (size_t)(own - view->members);
+    shares_t shares = {.present = xcalloc(n, sizeof *shares.present),
+                       .settled = xcalloc(n, sizeof *shares.settled),
+                       .n = n};
+    count_held(view, &shares);
+    spread(view, &shares, now_us);
+    if (notice_idle(self, view, shares.unowned, now_us)) {
+        ignore_idle(self, view, place, &shares, now_us);
+    }
+    if (own->settled > 0 && own->weight > 0) {
+        choose_claims(self, view, place, &shares);
+    }
+    uint32_t present = shares.present[place].share;
+    uint32_t limit = present > shares.settled[place].share ? present : shares.settled[place].share;
+    give_up(self, owned > limit ? owned - limit : 0, limit == 0, now_us);
+    self->made_us = now_us;
+    free(shares.present);
+    free(shares.settled);
+}
+
+void client_shards_plan_end(client_shards_plan_t *self, uint32_t owned)
+{
+    self->next_us = UINT64_MAX;
+    self->surplus = owned;
+    self->claims_n = 0;
+}

@@ -1,0 +1,201 @@
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "client/native/client_lock_calls.h"
+#include "client/native/client_shell.h"
+#include "messages/limits.h"
+
+enum { US_PER_MS = 1000, TTL_S = 10, NAME_MAX_BYTES = 2000 };
+
+struct quoral_lock {
+    client_object_t object;
+    client_lock_t lock;
+    client_lock_calls_t calls;
+    quoral_lock_options_t options;
+    quoral_lock_state_t told;
+    char refusal[CLIENT_REFUSAL_BYTES]; /* as on_log has it */
+};
+
+static bool read_options(const char *name, const quoral_lock_options_t *given,
+                         quoral_lock_options_t *options)
+{
+    size_t len = name ? strlen(name) : 0;
+    if (len < 1 || len > NAME_MAX_BYTES) {
+        return client_refuse("a lock's name has %zu octets, not 1 to %d", len, NAME_MAX_BYTES);
+    }
+    if (!client_read_options(given, options, sizeof *options, "quoral_lock_options_t")) {
+        return false;
+    }
+    if (options->ttl_s < 0 || options->ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
+        return client_refuse("ttl_s is %" PRId64 ", which is not between 1 and %d", options->ttl_s,
+                             LIMIT_KEPT_LEASE_TTL_S);
+    }
+    return !is_missing(options->value) || client_refuse("value is NULL and has a length");
+}
+
+quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,
+                               const quoral_lock_options_t *options)
+{
+    quoral_lock_options_t given = {0};
+    if (!client) {
+        return client_refuse_orphan();
+    }
+    if (!read_options(name, options, &given)) {
+        return NULL;
+    }
+    quoral_lock_t *self = xcalloc(1, sizeof *self);
+    self->object.client = client;
+    self->options = given;
+    client_lock_init(&self->lock, given.ttl_s ? given.ttl_s : TTL_S);
+    client_lock_calls_init(&self->calls, &self->lock, slice_str(name), slice_of(given.value));
+    self->options.value = (quoral_bytes_t){0}; /* it was borrowed */
+    pthread_mutex_lock(&client->lock);
+    client_list_add(&client->locks, self);
+    client_wake(client);
+    pthread_mutex_unlock(&client->lock);
+    client_refuse_nothing();
+    return self;
+}
+
+void quoral_lock_destroy(quoral_lock_t **self_p)
+{
+    if (!self_p || !*self_p) {
+        return;
+    }
+    quoral_lock_t *self = *self_p;
+    *self_p = NULL;
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    client_object_retire(&self->object);
+    client_lock_release(&self->lock, client_now_us());
+    pthread_mutex_unlock(&client->lock);
+}
+
+/* ---- the thread's part ---- */
+
+static quoral_lock_state_t state_of(const quoral_lock_t *self, uint64_t now_us)
+{
+    return (quoral_lock_state_t)client_lock_state(&self->lock, now_us);
+}
+_Static_assert((int)QUORAL_LOCK_WAITING == (int)CLIENT_LOCK_WAITING &&
+                   (int)QUORAL_LOCK_HELD == (int)CLIENT_LOCK_HELD &&
+                   (int)QUORAL_LOCK_UNSURE == (int)CLIENT_LOCK_UNSURE &&
+                   (int)QUORAL_LOCK_LOST == (int)CLIENT_LOCK_LOST,
+               "the states are the same");
+
+static void tell_state(quoral_lock_t *self, uint64_t now_us)
+{
+    quoral_lock_state_t state = state_of(self, now_us);
+    if (self->object.is_dead || state == self->told) {
+        return;
+    }
+    self->told = state;
+    pthread_cond_broadcast(&self->object.client->changed);
+    if (self->options.on_state) {
+        client_object_enter(&self->object);
+        self->options.on_state(self->options.arg, self, state);
+        client_object_leave(&self->object);
+    }
+}
+
+/* Once, until there is another reason or it is not refused any more. */
+static void tell_refusal(quoral_lock_t *self)
+{
+    quoral_client_t *client = self->object.client;
+    const char *refusal = self->calls.refusal[0] ? self->calls.refusal : self->calls.lease.refusal;
+    if (self->object.is_dead || !client->on_log || strcmp(refusal, self->refusal) == 0) {
+        return;
+    }
+    snprintf(self->refusal, sizeof self->refusal, "%s", refusal);
+    if (refusal[0]) {
+        char line[NAME_MAX_BYTES + CLIENT_REFUSAL_BYTES + 32];
+        slice_t name = bytes_slice(self->calls.name);
+        snprintf(line, sizeof line, "lock %.*s is refused: %s", (int)name.len,
+                 (const char *)name.data, self->refusal);
+        client_object_enter(&self->object);
+        client->on_log(client->log_arg, line);
+        client_object_leave(&self->object);
+    }
+}
+
+static bool is_gone(const quoral_lock_t *self)
+{
+    return client_object_is_gone(&self->object, self->lock.lease.state == CLIENT_LEASE_RELEASED);
+}
+
+void client_locks_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
+{
+    client_list_t *list = &self->locks;
+    for (size_t i = 0; i < list->n;) {
+        quoral_lock_t *lock = list->items[i];
+        client_lock_step(&lock->lock, now_us);
+        client_lock_calls_ask(&lock->calls, self->session, now_us);
+        tell_state(lock, now_us);
+        tell_refusal(lock);
+        if (is_gone(lock)) {
+            client_lock_calls_deinit(&lock->calls, self->session, now_us);
+            client_lock_deinit(&lock->lock);
+            list->items[i] = list->items[--list->n];
+            free(lock);
+        } else {
+            uint64_t next_us = client_lock_deadline(&lock->lock, now_us);
+            *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
+            i++;
+        }
+    }
+}
+
+/* ---- what programs ask ---- */
+
+bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state, uint32_t timeout_ms)
+{
+    if (!self) {
+        return false;
+    }
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    uint64_t until_us = client_now_us() + (uint64_t)timeout_ms * US_PER_MS;
+    bool may_wait = !client_is_own_thread(client);
+    while (state_of(self, client_now_us()) < state && may_wait && client_wait(client, until_us)) {
+    }
+    bool is_reached = state_of(self, client_now_us()) >= state;
+    pthread_mutex_unlock(&client->lock);
+    return is_reached;
+}
+
+quoral_lock_state_t quoral_lock_state(quoral_lock_t *self)
+{
+    if (!self) {
+        return QUORAL_LOCK_LOST;
+    }
+    pthread_mutex_lock(&self->object.client->lock);
+    quoral_lock_state_t state = state_of(self, client_now_us());
+    pthread_mutex_unlock(&self->object.client->lock);
+    return state;
+}
+
+int64_t quoral_lock_token(quoral_lock_t *self)
+{
+    if (!self) {
+        return 0;
+    }
+    pthread_mutex_lock(&self->object.client->lock);
+    int64_t token = client_lock_token(&self->lock, client_now_us());
+    pthread_mutex_unlock(&self->object.client->lock);
+    return token;
+}
+
+void quoral_lock_guard(quoral_lock_t *self, quoral_txn_t *txn)
+{
+    slice_t key = slice(NULL, 1); /* refused */
+    int64_t token = -1;           /* no key has this one: it is not held yet */
+    if (self) {
+        pthread_mutex_lock(&self->object.client->lock);
+        key = bytes_slice(self->lock.key ? self->lock.key : self->calls.name);
+        token = self->lock.key ? self->lock.token : token;
+        pthread_mutex_unlock(&self->object.client->lock);
+    }
+    quoral_txn_if(txn, (quoral_bytes_t){key.data, key.len}, QUORAL_IF_CREATED, QUORAL_EQUAL, token);
+}

@@ -1,0 +1,145 @@
+#include "client/native/service_follows_shell.h"
+
+#include <assert.h>
+
+#include "base/json.h"
+
+enum { KEYS_BYTES_MAX = 4000 };
+
+/* ---- the plan ---- */
+
+bool service_follows_are_usable(const quoral_service_plan_t *plan)
+{
+    if (plan->follows_n > SERVICE_FOLLOWS_MAX) {
+        return client_refuse("follows_n is %zu, more than %d", plan->follows_n,
+                             SERVICE_FOLLOWS_MAX);
+    }
+    if (!plan->follows && plan->follows_n > 0) {
+        return client_refuse("follows is NULL, and follows_n is %zu", plan->follows_n);
+    }
+    return plan->follows_n > 0 || !plan->applies_itself ||
+           client_refuse("applies_itself is true, and it follows nothing");
+}
+
+/* The value is JSON, which holds texts alone. */
+bool service_follows_belong_to(const quoral_service_plan_t *plan, const quoral_client_t *client)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < plan->follows_n; i++) {
+        const quoral_cache_t *cache = plan->follows[i];
+        if (!cache || !client_owns(client, cache)) {
+            return client_refuse("follows[%zu] is %s", i,
+                                 cache ? "a cache of another client" : "NULL");
+        }
+        bool is_exact = false;
+        slice_t key = client_cache_key(cache, &is_exact);
+        if (!utf8_is_valid(key) || (key.len && memchr(key.data, 0, key.len))) {
+            return client_refuse("follows[%zu] has a key that is no text", i);
+        }
+        bytes += key.len;
+    }
+    return bytes <= KEYS_BYTES_MAX ||
+           client_refuse("what it follows has %zu octets, more than %d", bytes, KEYS_BYTES_MAX);
+}
+
+/* ---- the value ---- */
+
+/* `,"follows":["/config/"]`, or nothing. */
+static void write_keys(const service_follows_t *self, const char *member, bool exact, buf_t *out)
+{
+    size_t written = 0;
+    for (size_t i = 0; i < self->count; i++) {
+        bool is_exact = false;
+        slice_t key = client_cache_key(self->caches[i], &is_exact);
+        if (is_exact == exact) {
+            buf_text(out, written++ ? "," : member);
+            buf_json_string(out, key);
+        }
+    }
+    buf_text(out, written ? "]" : "");
+}
+
+void service_follows_init(service_follows_t *self, const quoral_service_plan_t *plan)
+{
+    *self = (service_follows_t){.count = plan->follows_n, .applies_itself = plan->applies_itself};
+    for (size_t i = 0; i < self->count; i++) {
+        self->caches[i] = plan->follows[i];
+    }
+    write_keys(self, ",\"follows\":[", false, &self->members);
+    write_keys(self, ",\"follows_keys\":[", true, &self->members);
+}
+
+void service_follows_deinit(service_follows_t *self)
+{
+    buf_deinit(&self->members);
+}
+
+void service_follows_write(const service_follows_t *self, buf_t *value)
+{
+    if (self->members.len) {
+        assert(value->len && value->data[value->len - 1] == '}');
+        value->len--;
+        buf_append(value, self->members.data, self->members.len);
+        buf_text(value, "}");
+    }
+}
+
+/* ---- how far it is ---- */
+
+void service_follows_forget(service_follows_t *self, const quoral_cache_t *cache)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        if (self->caches[i] == cache) {
+            self->last[i] = client_cache_told(cache);
+            self->caches[i] = NULL;
+        }
+    }
+}
+
+static client_told_t told_by(const service_follows_t *self, size_t i)
+{
+    return self->caches[i] ? client_cache_told(self->caches[i]) : self->last[i];
+}
+
+static bool is_applied(const service_follows_t *self, size_t i)
+{
+    client_told_t told = told_by(self, i);
+    return self->said >= told.changed || self->carried[i] == told.changes + 1;
+}
+
+void service_follows_say(service_follows_t *self, int64_t revision)
+{
+    self->said = revision;
+}
+
+/* The others may go on in that history later, or have done so already. */
+void service_follows_reset(service_follows_t *self, const quoral_cache_t *cache)
+{
+    bool is_followed = false;
+    for (size_t i = 0; i < self->count; i++) {
+        is_followed |= self->caches[i] == cache;
+    }
+    if (is_followed) {
+        for (size_t i = 0; i < self->count; i++) {
+            self->carried[i] = is_applied(self, i) ? told_by(self, i).changes + 1 : 0;
+        }
+        self->said = 0;
+    }
+}
+
+/* A program that has applied the last change of these keys has applied all up to where the caches are. */
+client_told_t service_follows_told(const service_follows_t *self)
+{
+    client_told_t all = {0};
+    bool has_all = true;
+    for (size_t i = 0; i < self->count; i++) {
+        client_told_t one = told_by(self, i);
+        all.revision = i == 0 || one.revision < all.revision ? one.revision : all.revision;
+        all.changed = one.changed > all.changed ? one.changed : all.changed;
+        has_all &= is_applied(self, i);
+    }
+    if (self->applies_itself && (!has_all || self->said > all.revision)) {
+        all.revision = self->said;
+    }
+    return all;
+}

@@ -1,0 +1,101 @@
+/* client_fleet: when suspicions end, by the client's own clock and the times of revisions. What it asks a member for,
+ * tests/integration/services_suspect.py shows. */
+#include "client/native/client_fleet.h"
+
+#include <stdlib.h>
+
+#include "tests/support/test.h"
+
+enum { S_US = 1000000 };
+#define PREFIX  "/services/s/"
+#define NOON_MS 1700000000000u
+
+typedef struct {
+    client_fleet_t *fleet;
+    client_session_t *session; /* with nobody */
+    uint64_t now_us;
+} rig_t;
+
+static int begin(void **state)
+{
+    static char endpoint[] = "ipc:///nonexistent/quoral";
+    static char *const endpoints[] = {endpoint};
+    rig_t *rig = calloc(1, sizeof *rig);
+    client_session_cfg_t cfg = {.endpoints = endpoints,
+                                .endpoints_n = 1,
+                                .dial_timeout_us = S_US,
+                                .waiting_max = 1,
+                                .waiting_bytes_max = 1000};
+    rig->session = client_session_new(&cfg);
+    rig->fleet = client_fleet_new(slice_str(PREFIX));
+    rig->now_us = S_US;
+    *state = rig;
+    return 0;
+}
+
+static int end(void **state)
+{
+    rig_t *rig = *state;
+    client_fleet_destroy(&rig->fleet, rig->session, rig->now_us);
+    client_session_destroy(&rig->session);
+    free(rig);
+    return 0;
+}
+
+FIXTURE(begin, end)
+
+static void change(rig_t *rig, const char *value, int64_t revision, uint64_t time_ms)
+{
+    client_cache_changes_t changes = {.revision = revision, .time_ms = time_ms};
+    client_cache_change_t *one = client_cache_changes_add(&changes);
+    one->deleted = !value;
+    one->removal = (removal_t){.cause = value ? REMOVAL_UNKNOWN : REMOVAL_EXPIRED, .ttl_s = 1};
+    one->item = keymap_item_new(slice_str(PREFIX "a"), slice_str(value ? value : ""));
+    one->item.mod_revision = revision;
+    client_fleet_change(rig->fleet, &changes, rig->now_us);
+    client_cache_changes_deinit(&changes);
+}
+
+static size_t after(rig_t *rig, uint64_t us, bool is_stale)
+{
+    rig->now_us += us;
+    client_fleet_step(rig->fleet, rig->session, is_stale, rig->now_us);
+    return fleet_size(client_fleet_list(rig->fleet));
+}
+
+static void suspect_one(rig_t *rig)
+{
+    change(rig, "{\"address\":\"x\",\"suspect_ms\":5000}", 7, NOON_MS);
+    change(rig, NULL, 8, NOON_MS);
+    assert_int_equal(fleet_suspects(client_fleet_list(rig->fleet)), 1);
+    assert_string_equal(fleet_at(client_fleet_list(rig->fleet), 0)->name, "a");
+    assert_int_equal(client_fleet_revision(rig->fleet), 8);
+}
+
+TEST(a_suspicion_ends_by_itself)
+{
+    rig_t *rig = *state;
+    suspect_one(rig);
+    assert_int_equal(client_fleet_deadline(rig->fleet, false, rig->now_us), rig->now_us + 5 * S_US);
+    assert_int_equal(after(rig, 5 * S_US - 1000, false), 1);
+    assert_int_equal(after(rig, 1000, false), 0);
+}
+
+TEST(while_the_cache_is_stale_nobody_is_given_up)
+{
+    rig_t *rig = *state;
+    suspect_one(rig);
+    assert_int_equal(client_fleet_deadline(rig->fleet, true, rig->now_us), UINT64_MAX);
+    assert_int_equal(after(rig, 60 * S_US, true), 1);
+    assert_int_equal(client_fleet_deadline(rig->fleet, false, rig->now_us), rig->now_us);
+    assert_int_equal(after(rig, 0, false), 0);
+}
+
+TEST(what_comes_late_does_not_turn_time_back)
+{
+    rig_t *rig = *state;
+    change(rig, "{}", 6, NOON_MS + 3000);
+    suspect_one(rig);
+    assert_int_equal(after(rig, 2 * S_US - 1000, false), 1);
+    assert_int_equal(after(rig, 1000, false), 0);
+}
