@@ -1,4 +1,5 @@
-quoral_library(cli client_shell native_client_shell etcd_files PkgConfig::ZMQ PkgConfig::CRYPTO m)
+add_subdirectory(render)
+quoral_library(cli render_shell client_shell native_client_shell etcd_files PkgConfig::ZMQ PkgConfig::CRYPTO m)
 target_compile_definitions(cli PRIVATE QUORAL_VERSION="${PROJECT_VERSION}")
 
 add_executable(quoralctl main.c)

@@ -382,16 +382,16 @@ int cli_parse_consistency(cli_t *self, const flags_t *flags, bool *serializable_
 
 /* ---- the program ---- */
 
+const program_t program_quoralctl = {
+    .root = &command_root,
+    .globals = global_flags,
+    .globals_text = "Flags that every command takes. Each may also be set in the environment, as\n"
+                    "QUORALCTL_ or ETCDCTL_ and its name in capitals (ETCDCTL_WRITE_OUT=json).",
+};
+
 int cli_run(char *const *argv, size_t argc, char *const *env, FILE *in, FILE *out, FILE *err)
 {
-    static const program_t quoralctl = {
-        .root = &command_root,
-        .globals = global_flags,
-        .globals_text =
-            "Flags that every command takes. Each may also be set in the environment, as\n"
-            "QUORALCTL_ or ETCDCTL_ and its name in capitals (ETCDCTL_WRITE_OUT=json).",
-    };
-    cli_t self = {.program = &quoralctl,
+    cli_t self = {.program = &program_quoralctl,
                   .in = in,
                   .out = out,
                   .err = err,

@@ -120,3 +120,5 @@ extern const command_t command_auth;
 extern const command_t command_user;
 extern const command_t command_role;
 extern const command_t command_root;
+/* The tree, its flags and its name. */
+extern const program_t program_quoralctl;

@@ -14,3 +14,4 @@ int cluster_fetch_members(cli_t *cli, bool serializable,
 int cluster_endpoints(cli_t *cli, strings_t *list) __attribute__((warn_unused_result));
 
 extern const command_t endpoint_health; /* a file of its own */
+extern const command_t endpoint_overview;

@@ -46,10 +46,10 @@ static void print_programs(const program_t *program, const char *separator, FILE
     }
 }
 
-/* ---- bash; zsh runs the same through its bashcompinit ---- */
+/* ---- bash and zsh ---- */
 
-static void bash_leaf(FILE *out, const char *words, const command_t *command,
-                      const command_t *parent)
+static void shell_leaf(FILE *out, const char *words, const command_t *command,
+                       const command_t *parent)
 {
     fprintf(out, "        \"%s\") flags=\"", words);
     print_flag_names(command->flags, out);
@@ -59,54 +59,89 @@ static void bash_leaf(FILE *out, const char *words, const command_t *command,
     fprintf(out, "\" ;;\n");
 }
 
-static void print_bash(const program_t *program, FILE *out)
+/* What may follow the words in `found`, in terms that both shells have: `names` and `flags`. */
+static void print_shell_tables(const program_t *program, FILE *out)
 {
     const command_t *root = program->root;
-    fprintf(out,
-            "# bash completion for %s\n"
-            "_%s() {\n"
-            "    local current=\"${COMP_WORDS[COMP_CWORD]}\" words=() word flags=\"\" names=\"\"\n"
-            "    for word in \"${COMP_WORDS[@]:1:COMP_CWORD-1}\"; do\n"
-            "        case \"$word\" in -*) ;; *) words+=(\"$word\") ;; esac\n"
-            "    done\n"
-            "    case \"${words[0]}\" in\n"
-            "        \"\") names=\"",
-            root->name, root->name);
+    fprintf(out, "    case \"${found[*]:0:1}\" in\n"
+                 "        \"\") names=\"");
     print_names(root, out);
     fprintf(out, "\" ;;\n");
     for (size_t i = 0; root->children[i] != NULL; i++) {
         const command_t *command = root->children[i];
         if (command->children != NULL) {
-            fprintf(out, "        %s) [ ${#words[@]} -eq 1 ] && names=\"", command->name);
+            fprintf(out, "        %s) [ ${#found[@]} -eq 1 ] && names=\"", command->name);
             print_names(command, out);
             fprintf(out, "\" ;;\n");
         }
     }
     fprintf(out, "        completion) names=\"bash zsh fish powershell\" ;;\n"
                  "    esac\n"
-                 "    case \"${words[*]:0:2}\" in\n");
-    each_leaf(root, out, bash_leaf);
+                 "    case \"${found[*]:0:2}\" in\n");
+    each_leaf(root, out, shell_leaf);
     fprintf(out, "    esac\n"
                  "    flags=\"$flags --help");
     print_flag_names(program->globals, out);
-    fprintf(out, "\"\n"
-                 "    case \"$current\" in\n"
-                 "        -*) COMPREPLY=($(compgen -W \"$flags\" -- \"$current\")) ;;\n"
-                 "        *) COMPREPLY=($(compgen -W \"$names\" -- \"$current\")) ;;\n"
-                 "    esac\n"
-                 "}\n");
-    fprintf(out, "complete -o default -F _%s ", root->name);
+    fprintf(out, "\"\n");
+}
+
+static void print_bash(const program_t *program, FILE *out)
+{
+    const char *name = program->root->name;
+    fprintf(out,
+            "# bash completion for %s\n"
+            "_%s() {\n"
+            "    local current=\"${COMP_WORDS[COMP_CWORD]}\" found=() word flags=\"\" names=\"\"\n"
+            "    for word in \"${COMP_WORDS[@]:1:COMP_CWORD-1}\"; do\n"
+            "        case \"$word\" in -*) ;; *) found+=(\"$word\") ;; esac\n"
+            "    done\n",
+            name, name);
+    print_shell_tables(program, out);
+    fprintf(out,
+            "    case \"$current\" in\n"
+            "        -*) COMPREPLY=($(compgen -W \"$flags\" -- \"$current\")) ;;\n"
+            "        *) COMPREPLY=($(compgen -W \"$names\" -- \"$current\")) ;;\n"
+            "    esac\n"
+            "}\n"
+            "complete -o default -F _%s ",
+            name);
     print_programs(program, " ", out);
     fputc('\n', out);
 }
 
+/* In a directory of $fpath the file is the function, which has to complete when it is first called. */
 static void print_zsh(const program_t *program, FILE *out)
 {
+    const char *name = program->root->name;
     fprintf(out, "#compdef ");
     print_programs(program, " ", out);
-    fprintf(out, "\n"
-                 "autoload -U +X bashcompinit && bashcompinit\n");
-    print_bash(program, out);
+    fprintf(out,
+            "\n"
+            "# zsh completion for %s\n"
+            "_%s() {\n"
+            "    local word flags=\"\" names=\"\"\n"
+            "    local -a found\n"
+            "    for word in \"${(@)words[2,CURRENT-1]}\"; do\n"
+            "        case \"$word\" in -*) ;; *) found+=(\"$word\") ;; esac\n"
+            "    done\n",
+            name, name);
+    print_shell_tables(program, out);
+    fprintf(out,
+            "    if [[ $PREFIX == -* ]]; then\n"
+            "        compadd -- ${=flags}\n"
+            "    elif [[ -n $names ]]; then\n"
+            "        compadd -- ${=names}\n"
+            "    else\n"
+            "        _files\n"
+            "    fi\n"
+            "}\n"
+            "if [[ ${funcstack[1]} == _%s ]]; then\n"
+            "    _%s \"$@\"\n"
+            "else\n"
+            "    compdef _%s ",
+            name, name, name);
+    print_programs(program, " ", out);
+    fprintf(out, "\nfi\n");
 }
 
 /* ---- fish ---- */

@@ -167,10 +167,7 @@ static const command_t endpoint_hashkv = {
     .run = run_hashkv};
 
 static const command_t *const endpoint_commands[] = {
-    &endpoint_hashkv,
-    &endpoint_health,
-    &endpoint_status,
-    NULL,
+    &endpoint_hashkv, &endpoint_health, &endpoint_overview, &endpoint_status, NULL,
 };
 
 const command_t command_endpoint = {

@@ -5,6 +5,7 @@
 #include "base/go_quote.h"
 #include "base/go_value.h"
 #include "base/xalloc.h"
+#include "cli/applied.h"
 #include "cli/cli.h"
 #include "cli/kv_requests.h"
 
@@ -159,23 +160,40 @@ const command_t command_get = {
 
 /* ---- put ---- */
 
+/* With --applied-by people want to know that alone. */
+static int tell_put(cli_t *cli, const Etcdserverpb__PutRequest *request,
+                    const Etcdserverpb__PutResponse *answer, bool is_waited_for)
+{
+    bool is_told = !is_waited_for || request->prev_kv || cli->printer.ops != &printer_simple;
+    int code = is_told ? PRINT(&cli->printer, put, answer) : EXIT_DONE;
+    if (code == EXIT_DONE && is_waited_for) {
+        applied_t applied = {.cli = cli};
+        applied_add(&applied, request->key, (ProtobufCBinaryData){0});
+        code = applied_wait(&applied, answer->header->revision);
+    }
+    return code;
+}
+
 static int run_put(cli_t *cli, const strings_t *args)
 {
     Etcdserverpb__PutRequest *request = NULL;
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
+    bool is_waited_for = false;
     int code = kv_put_request(cli, &cli->flags, args, &request);
     if (code != 0) {
         return code;
     }
-    code = cli_connect(cli);
+    code = applied_read_value(cli, args, &request->value);
+    code = code ? code : applied_prepare(cli, &is_waited_for);
+    code = code || is_waited_for ? code : cli_connect(cli);
     if (code == 0 && cli_call(cli, cli->client, "/etcdserverpb.KV/Put", &request->base,
                               &etcdserverpb__put_response__descriptor, cli_command_timeout_ms(cli),
                               RETRY_NEVER, &answer, &error) != 0) {
         code = cli_fail(cli, EXIT_ERROR, "%s", error);
         free(error);
     } else if (code == 0) {
-        code = PRINT(&cli->printer, put, (const Etcdserverpb__PutResponse *)answer);
+        code = tell_put(cli, request, (const Etcdserverpb__PutResponse *)answer, is_waited_for);
         protobuf_c_message_free_unpacked(answer, NULL);
     }
     etcdserverpb__put_request__free_unpacked(request, NULL);
@@ -193,28 +211,44 @@ const command_t command_put = {
         "  put -- <key> <value>",
     .group = GROUP_KV,
     .flags = kv_put_flags,
+    .shared_flags = applied_flags,
     .run = run_put,
 };
 
 /* ---- del ---- */
+
+static int tell_del(cli_t *cli, const Etcdserverpb__DeleteRangeRequest *request,
+                    const Etcdserverpb__DeleteRangeResponse *answer, bool is_waited_for)
+{
+    int code = PRINT(&cli->printer, del, answer);
+    if (code == EXIT_DONE && is_waited_for) {
+        applied_t applied = {.cli = cli};
+        applied_add(&applied, request->key, request->range_end);
+        code = applied_wait(&applied, answer->header->revision);
+    }
+    return code;
+}
 
 static int run_del(cli_t *cli, const strings_t *args)
 {
     Etcdserverpb__DeleteRangeRequest *request = NULL;
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
+    bool is_waited_for = false;
     int code = kv_del_request(cli, &cli->flags, args, &request);
     if (code != 0) {
         return code;
     }
-    code = cli_connect(cli);
+    code = applied_prepare(cli, &is_waited_for);
+    code = code || is_waited_for ? code : cli_connect(cli);
     if (code == 0 && cli_call(cli, cli->client, "/etcdserverpb.KV/DeleteRange", &request->base,
                               &etcdserverpb__delete_range_response__descriptor,
                               cli_command_timeout_ms(cli), RETRY_NEVER, &answer, &error) != 0) {
         code = cli_fail(cli, EXIT_ERROR, "%s", error);
         free(error);
     } else if (code == 0) {
-        code = PRINT(&cli->printer, del, (const Etcdserverpb__DeleteRangeResponse *)answer);
+        code = tell_del(cli, request, (const Etcdserverpb__DeleteRangeResponse *)answer,
+                        is_waited_for);
         protobuf_c_message_free_unpacked(answer, NULL);
     }
     etcdserverpb__delete_range_request__free_unpacked(request, NULL);
@@ -227,6 +261,7 @@ const command_t command_del = {
     .summary = "Deletes a key or the keys of a range [key, range_end)",
     .group = GROUP_KV,
     .flags = kv_del_flags,
+    .shared_flags = applied_flags,
     .run = run_del,
 };
 

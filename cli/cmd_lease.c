@@ -176,13 +176,13 @@ static void keep_until_gone(keep_alive_t *self)
     bool done = false;
     while (!done) {
         renewer_tick(renewer);
-        int64_t now = cli_now_ms();
+        int64_t now = renewer_now_ms();
         int64_t wake = renewer_due_ms(renewer);
         if (self->once) { /* waits for as long as it takes */
             wake = renewer->waiting ? INT64_MAX : renewer->next_ms;
         }
         grpc_client_run(self->cli->client, wake == INT64_MAX ? -1 : wake > now ? wake - now : 0);
-        bool late = !self->once && cli_now_ms() >= renewer->deadline_ms;
+        bool late = !self->once && renewer_now_ms() >= renewer->deadline_ms;
         done = renewer->gone || self->failed || self->code != 0 || late ||
                (self->once && self->answered);
     }
@@ -209,7 +209,7 @@ static int run_keep_alive(cli_t *cli, const strings_t *args)
                                .on_renewed = on_renewed,
                                .on_broken = on_broken,
                                .arg = &self,
-                               .deadline_ms = cli_now_ms() + RENEWER_PATIENCE_MS};
+                               .deadline_ms = renewer_now_ms() + RENEWER_PATIENCE_MS};
     keep_until_gone(&self);
     if (!self.answered && !self.renewer.gone) {
         trouble_look_for_leader(cli, cli->client);

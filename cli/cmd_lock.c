@@ -4,46 +4,90 @@
 
 #include "base/xalloc.h"
 #include "cli/session.h"
+#include "etcd/election.pb-c.h"
 #include "etcd/lock.pb-c.h"
 
 static const flag_def_t lock_flags[] = {
     {"ttl", 0, FLAG_INT, "10", "seconds after which the lock of a client that has gone is free"},
+    {"value", 0, FLAG_STRING, "", "what `elect -l` shows of who holds it"},
+    {"stop-when-lost", 0, FLAG_BOOL, "false",
+     "end the command before somebody else can have the lock, with all that it has started"},
     {0},
 };
 
 /* As clientv3 has it when it is given none. */
 enum { DEFAULT_TTL_S = 60 };
 
-static char *text_of(ProtobufCBinaryData bytes)
+/* Why there is no answer. */
+static int fail(session_t *session, session_outcome_t outcome, session_call_t *call)
 {
-    return xstrndup(bytes.data, bytes.len);
+    int code =
+        outcome == SESSION_INTERRUPTED ? cli_fail(session->cli, EXIT_ERROR, "context canceled")
+        : outcome == SESSION_LOST ? cli_fail(session->cli, EXIT_ERROR, "mutex: session is expired")
+                                  : cli_fail(session->cli, EXIT_ERROR, "%s", call->error);
+    free(call->error);
+    return code;
 }
 
-static int run_locked(session_t *session, const V3lockpb__LockResponse *lock, const strings_t *args)
+/* ---- while it is held ---- */
+
+static int run_command(session_t *session, const strings_t *args, ProtobufCBinaryData key,
+                       int64_t revision, int64_t token)
 {
-    char *key = text_of(lock->key);
-    char *variables[] = {xasprintf("ETCD_LOCK_KEY=%s", key),
-                         xasprintf("ETCD_LOCK_REV=%lld", (long long)lock->header->revision)};
+    char *name = xstrndup(key.data, key.len);
+    char *variables[] = {xasprintf("ETCD_LOCK_KEY=%s", name),
+                         xasprintf("ETCD_LOCK_REV=%lld", (long long)revision),
+                         xasprintf("QUORAL_LOCK_TOKEN=%lld", (long long)token)};
+    size_t n = sizeof variables / sizeof *variables;
     char **argv = xcalloc(args->n, sizeof *argv);
     for (size_t i = 1; i < args->n; i++) {
         argv[i - 1] = args->items[i];
     }
-    int code = session_run(session, argv, variables, 2);
+    bool is_bound = flags_bool(&session->cli->flags, "stop-when-lost");
+    int code = is_bound ? session_run_bound(session, argv, variables, n)
+                        : session_run(session, argv, variables, n);
     if (session_is_lost(session)) {
         (void)fputs(
             "Warning: the lock was lost while the command ran: somebody else may have had it\n",
             session->cli->err);
     }
     free(argv);
-    free(variables[0]);
-    free(variables[1]);
-    free(key);
+    free(name);
+    for (size_t i = 0; i < n; i++) {
+        free(variables[i]);
+    }
     return code;
 }
 
-static int hold(session_t *session, const V3lockpb__LockResponse *lock)
+/* The fencing token is in the key. `revision` 0: that of this answer; the lock is held then, too. */
+static int run_locked(session_t *session, const strings_t *args, ProtobufCBinaryData key,
+                      int64_t revision)
 {
-    int code = session_print_key(session, lock->key, "lock lost on init");
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = key;
+    session_call_t call = {.path = "/etcdserverpb.KV/Range",
+                           .request = &request.base,
+                           .answer_type = &etcdserverpb__range_response__descriptor};
+    session_outcome_t outcome = session_ask(session, &call);
+    if (outcome != SESSION_ANSWERED) {
+        return fail(session, outcome, &call);
+    }
+    const Etcdserverpb__RangeResponse *range = (const void *)call.answer;
+    int code = range->n_kvs == 0
+                   ? fail(session, SESSION_LOST, &call)
+                   : run_command(session, args, key, revision ? revision : range->header->revision,
+                                 range->kvs[0]->create_revision);
+    protobuf_c_message_free_unpacked(call.answer, NULL);
+    return code;
+}
+
+static int hold(session_t *session, const strings_t *args, ProtobufCBinaryData key,
+                int64_t revision)
+{
+    if (args->n > 1) {
+        return run_locked(session, args, key, revision);
+    }
+    int code = session_print_key(session, key, "lock lost on init");
     while (code == EXIT_DONE && !session->is_interrupted && !session_is_lost(session)) {
         session_turn(session, -1);
     }
@@ -52,31 +96,48 @@ static int hold(session_t *session, const V3lockpb__LockResponse *lock)
                : code;
 }
 
+/* ---- waiting for it ---- */
+
+static ProtobufCBinaryData binary(const char *text)
+{
+    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
+}
+
 static int lock_and_hold(session_t *session, const strings_t *args)
 {
     V3lockpb__LockRequest request = V3LOCKPB__LOCK_REQUEST__INIT;
-    request.name = (ProtobufCBinaryData){strlen(args->items[0]), (uint8_t *)args->items[0]};
+    request.name = binary(args->items[0]);
     request.lease = session->renewer.id;
     session_call_t call = {.path = "/v3lockpb.Lock/Lock",
                            .request = &request.base,
                            .answer_type = &v3lockpb__lock_response__descriptor};
-    int code = EXIT_DONE;
-    switch (session_ask(session, &call)) {
-    case SESSION_ANSWERED: {
-        const V3lockpb__LockResponse *lock = (const void *)call.answer;
-        code = args->n > 1 ? run_locked(session, lock, args) : hold(session, lock);
-        protobuf_c_message_free_unpacked(call.answer, NULL);
-        break;
+    session_outcome_t outcome = session_ask(session, &call);
+    if (outcome != SESSION_ANSWERED) {
+        return fail(session, outcome, &call);
     }
-    case SESSION_INTERRUPTED: code = cli_fail(session->cli, EXIT_ERROR, "context canceled"); break;
-    case SESSION_LOST:
-        code = cli_fail(session->cli, EXIT_ERROR, "mutex: session is expired");
-        break;
-    case SESSION_FAILED:
-        code = cli_fail(session->cli, EXIT_ERROR, "%s", call.error);
-        free(call.error);
-        break;
+    const V3lockpb__LockResponse *lock = (const void *)call.answer;
+    int code = hold(session, args, lock->key, lock->header->revision);
+    protobuf_c_message_free_unpacked(call.answer, NULL);
+    return code;
+}
+
+/* A lock's key has no value, and an election's line is the same. */
+static int lock_with_value(session_t *session, const strings_t *args, const char *value)
+{
+    V3electionpb__CampaignRequest request = V3ELECTIONPB__CAMPAIGN_REQUEST__INIT;
+    request.name = binary(args->items[0]);
+    request.value = binary(value);
+    request.lease = session->renewer.id;
+    session_call_t call = {.path = "/v3electionpb.Election/Campaign",
+                           .request = &request.base,
+                           .answer_type = &v3electionpb__campaign_response__descriptor};
+    session_outcome_t outcome = session_ask(session, &call);
+    if (outcome != SESSION_ANSWERED) {
+        return fail(session, outcome, &call);
     }
+    int code = hold(session, args,
+                    ((const V3electionpb__CampaignResponse *)(void *)call.answer)->leader->key, 0);
+    protobuf_c_message_free_unpacked(call.answer, NULL);
     return code;
 }
 
@@ -86,11 +147,15 @@ static int run_lock(cli_t *cli, const strings_t *args)
         return cli_fail(cli, EXIT_BAD_ARGS,
                         "lock takes a lock name argument and an optional command to execute");
     }
+    if (args->n == 1 && flags_bool(&cli->flags, "stop-when-lost")) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--stop-when-lost is for a command, and there is none");
+    }
     int64_t ttl_s = flags_int(&cli->flags, "ttl");
+    const char *value = flags_string(&cli->flags, "value");
     session_t session;
     int code = session_begin(&session, cli, ttl_s > 0 ? ttl_s : DEFAULT_TTL_S);
     if (code == EXIT_DONE) {
-        code = lock_and_hold(&session, args);
+        code = value[0] ? lock_with_value(&session, args, value) : lock_and_hold(&session, args);
     }
     int end_code = session_end(&session);
     return code != EXIT_DONE ? code : end_code;
@@ -102,7 +167,7 @@ const command_t command_lock = {
     .summary = "Holds a lock with a name",
     .text =
         "Waits for the lock, prints its key, and holds it until it is interrupted. With a\n"
-        "command it holds the lock while that runs, with ETCD_LOCK_KEY and ETCD_LOCK_REV in\n"
+        "command it holds the lock while that runs, with ETCD_LOCK_KEY and QUORAL_LOCK_TOKEN in\n"
         "its environment, and ends with its exit code. Flags of the command go behind \"--\":\n\n"
         "  lock backup -- sh -c 'tar c data > backup.tar'",
     .group = GROUP_CONCURRENCY,

@@ -1,4 +1,4 @@
-/* service: instances of services under /services/<name>/<instance> (docs/libquoral.md): who is there, who comes and
+/* service: instances of services under /services/<name>/<instance> (docs/services.md): who is there, who comes and
  * goes, and what an operator does about it. What registers is in service_run.c. */
 #include "cli/service.h"
 
@@ -9,13 +9,14 @@
 
 #include "base/xalloc.h"
 #include "cli/native.h"
-#include "client/native/client_instance.h"
+#include "cli/service_shards.h"
+#include "messages/instance.h"
 
 enum { DRAIN_ATTEMPTS = 5 };
 
 int service_check_name(cli_t *cli, const char *what, const char *name)
 {
-    if (client_instance_is_name(name)) {
+    if (instance_is_name(name)) {
         return EXIT_DONE;
     }
     return cli_fail(cli, EXIT_BAD_ARGS,
@@ -107,7 +108,7 @@ static int run_list(cli_t *cli, const strings_t *args)
 static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t event,
                      const quoral_instance_t *instance)
 {
-    service_print_event(arg, event, instance, quoral_discovery_time_ms(discovery));
+    service_print_event(arg, event, instance, discovery);
 }
 
 static void on_stale(void *arg, quoral_discovery_t *discovery, bool stale)
@@ -185,8 +186,8 @@ static bool change(cli_t *cli, quoral_client_t *client, const char *key, bool dr
     bool is_over = true;
     if (!kv) {
         *code_p = cli_fail(cli, EXIT_ERROR, "there is no such instance");
-    } else if (drains && client_instance_rewrite(&value, slice(kv->value.data, kv->value.len),
-                                                 CLIENT_INSTANCE_DRAINING)) {
+    } else if (drains &&
+               instance_rewrite(&value, slice(kv->value.data, kv->value.len), INSTANCE_DRAINING)) {
         *code_p = cli_fail(cli, EXIT_ERROR, "the value of %s is not that of an instance", key);
     } else {
         if (drains) {
@@ -248,8 +249,10 @@ static const command_t command_service_run = {
             "SIGTERM or SIGINT it\n"
             "drains first: nobody chooses it any more. Then the program gets the signal. The exit "
             "code is the\n"
-            "program's. An instance that an operator drains (service drain) ends in the same way.",
+            "program's. An instance that an operator drains (service drain) ends in the same way.\n"
+            "If this command is killed, the program ends as well.",
     .flags = service_run_flags,
+    .shared_flags = service_shards_flags,
     .run = service_run,
 };
 static const command_t command_service_register = {
@@ -286,15 +289,20 @@ static const command_t command_service_watch = {
     .flags = watch_flags,
     .run = run_watch,
 };
+static const command_t command_service_applied = {
+    .name = "applied",
+    .arguments = "NAME",
+    .summary = "Shows up to which revision each instance has applied what it follows",
+    .flags = service_applied_flags,
+    .run = service_applied,
+};
 
 static const command_t *const service_commands[] = {
-    &command_service_run,
-    &command_service_register,
-    &command_service_drain,
-    &command_service_deregister,
-    &command_service_list,
-    &command_service_watch,
-    NULL,
+    &command_service_run,    &command_service_register,
+    &command_service_drain,  &command_service_deregister,
+    &command_service_list,   &command_service_watch,
+    &command_service_shards, &command_service_applied,
+    &command_service_render, NULL,
 };
 
 const command_t command_service = {

@@ -7,6 +7,7 @@
 #include "base/utf8.h"
 #include "base/xalloc.h"
 #include "cli/cli.h"
+#include "cli/applied.h"
 #include "cli/hints.h"
 #include "cli/kv_requests.h"
 #include "cli/words.h"
@@ -207,7 +208,25 @@ static int read_txn(cli_t *cli, Etcdserverpb__TxnRequest *txn)
     return code;
 }
 
-static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn)
+/* What has been written, by the one list of operations or the other. */
+static int wait_for_instances(cli_t *cli, const Etcdserverpb__TxnRequest *txn,
+                              const Etcdserverpb__TxnResponse *answer)
+{
+    applied_t applied = {.cli = cli};
+    size_t n = answer->succeeded ? txn->n_success : txn->n_failure;
+    for (size_t i = 0; i < n; i++) {
+        const Etcdserverpb__RequestOp *op = (answer->succeeded ? txn->success : txn->failure)[i];
+        if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            applied_add(&applied, op->request_put->key, (ProtobufCBinaryData){0});
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
+            applied_add(&applied, op->request_delete_range->key,
+                        op->request_delete_range->range_end);
+        }
+    }
+    return applied_wait(&applied, answer->header->revision);
+}
+
+static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn, bool is_waited_for)
 {
     ProtobufCMessage *answer = NULL;
     char *error = NULL;
@@ -221,6 +240,9 @@ static int commit(cli_t *cli, const Etcdserverpb__TxnRequest *txn)
         return code;
     }
     int code = PRINT(&cli->printer, txn, (const Etcdserverpb__TxnResponse *)answer);
+    if (code == EXIT_DONE && is_waited_for) {
+        code = wait_for_instances(cli, txn, (const Etcdserverpb__TxnResponse *)answer);
+    }
     protobuf_c_message_free_unpacked(answer, NULL);
     return code;
 }
@@ -230,7 +252,9 @@ static int run_txn(cli_t *cli, const strings_t *args)
     if (args->n != 0) {
         return cli_fail(cli, EXIT_BAD_ARGS, "txn command does not accept argument");
     }
-    int code = cli_connect(cli);
+    bool is_waited_for = false;
+    int code = applied_prepare(cli, &is_waited_for);
+    code = code || is_waited_for ? code : cli_connect(cli);
     if (code != 0) {
         return code;
     }
@@ -238,7 +262,7 @@ static int run_txn(cli_t *cli, const strings_t *args)
     etcdserverpb__txn_request__init(txn);
     code = read_txn(cli, txn);
     if (code == 0) {
-        code = commit(cli, txn);
+        code = commit(cli, txn, is_waited_for);
     }
     etcdserverpb__txn_request__free_unpacked(txn, NULL);
     return code;
@@ -258,5 +282,6 @@ const command_t command_txn = {
             "Conditions compare version, create, mod, value or lease of a key by =, !=, < or >.",
     .group = GROUP_KV,
     .flags = txn_flags,
+    .shared_flags = applied_flags,
     .run = run_txn,
 };

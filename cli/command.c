@@ -114,15 +114,20 @@ static size_t distance(const char *a, const char *b)
     return row[b_n];
 }
 
-static char *unknown_command(const command_t *root, const char *name)
+static char *unknown_command(const command_path_t *path, const char *name)
 {
     char *text = NULL;
     size_t size = 0;
     FILE *out = open_memstream(&text, &size);
-    fprintf(out, "unknown command \"%s\" for \"%s\"", name, root->name);
+    fprintf(out, "unknown command \"%s\" for \"", name);
+    for (size_t i = 0; i < path->n; i++) {
+        fprintf(out, "%s%s", i > 0 ? " " : "", path->items[i]->name);
+    }
+    fputc('"', out);
+    const command_t *const *children = command_last(path)->children;
     bool some = false;
-    for (size_t i = 0; root->children[i] != NULL; i++) {
-        const char *child = root->children[i]->name;
+    for (size_t i = 0; children[i] != NULL; i++) {
+        const char *child = children[i]->name;
         if (distance(name, child) <= 2 || strncasecmp(child, name, strlen(name)) == 0) {
             fprintf(out, "%s\t%s\n", some ? "" : "\n\nDid you mean this?\n", child);
             some = true;
@@ -148,8 +153,10 @@ int command_find(const command_t *root, const flag_def_t *globals, char *const *
         const command_t *command = command_last(path);
         const command_t *child = at < rest->n ? child_named(command, rest->items[at]) : NULL;
         if (child == NULL) {
-            if (at < rest->n && path->n == 1) {
-                *error_p = unknown_command(root, rest->items[at]);
+            /* etcdctl shows the help of its groups, and succeeds. */
+            bool is_group = command->children != NULL && command->run == NULL;
+            if (at < rest->n && (path->n == 1 || (is_group && command->is_own))) {
+                *error_p = unknown_command(path, rest->items[at]);
                 return 1;
             }
             return 0;
@@ -171,7 +178,7 @@ static int compare_defs(const void *a, const void *b)
     return strcmp((*left)->name, (*right)->name);
 }
 
-static const char *kind_name(flag_kind_t kind)
+const char *flag_kind_name(flag_kind_t kind)
 {
     switch (kind) {
     case FLAG_INT: return " int";
@@ -183,22 +190,27 @@ static const char *kind_name(flag_kind_t kind)
     return "";
 }
 
+char *flag_default_text(const flag_def_t *def)
+{
+    bool zero = def->initial[0] == 0 || strcmp(def->initial, "false") == 0 ||
+                strcmp(def->initial, "0") == 0;
+    if (def->kind == FLAG_STRING && def->initial[0] != 0) {
+        return xasprintf(" (default \"%s\")", def->initial);
+    }
+    if (def->kind == FLAG_STRINGS) {
+        return xasprintf(" (default [%s])", def->initial);
+    }
+    return zero ? xstrdup("") : xasprintf(" (default %s)", def->initial);
+}
+
 static void print_flag(const flag_def_t *def, int width, FILE *out)
 {
     char shorthand[] = {'-', def->shorthand, ',', ' ', 0};
     int used = fprintf(out, "  %s--%s%s", def->shorthand != 0 ? shorthand : "    ", def->name,
-                       kind_name(def->kind));
-    fprintf(out, "%*s%s", width - used + 3, "", def->usage);
-    bool zero = def->initial[0] == 0 || strcmp(def->initial, "false") == 0 ||
-                strcmp(def->initial, "0") == 0;
-    if (def->kind == FLAG_STRING && def->initial[0] != 0) {
-        fprintf(out, " (default \"%s\")", def->initial);
-    } else if (def->kind == FLAG_STRINGS) {
-        fprintf(out, " (default [%s])", def->initial);
-    } else if (!zero) {
-        fprintf(out, " (default %s)", def->initial);
-    }
-    fputc('\n', out);
+                       flag_kind_name(def->kind));
+    char *value = flag_default_text(def);
+    fprintf(out, "%*s%s%s\n", width - used + 3, "", def->usage, value);
+    free(value);
 }
 
 void command_print_flags(const flag_def_t *const *defs, size_t n, FILE *out)
@@ -209,7 +221,7 @@ void command_print_flags(const flag_def_t *const *defs, size_t n, FILE *out)
     qsort(sorted, n, sizeof(*sorted), compare_defs);
     int width = 0;
     for (size_t i = 0; i < n; i++) {
-        int size = (int)(8 + strlen(sorted[i]->name) + strlen(kind_name(sorted[i]->kind)));
+        int size = (int)(8 + strlen(sorted[i]->name) + strlen(flag_kind_name(sorted[i]->kind)));
         width = size > width ? size : width;
     }
     for (size_t i = 0; i < n; i++) {
@@ -237,9 +249,10 @@ static bool has_group(const command_t *command, int group)
     return false;
 }
 
-static void print_groups(const command_t *root, FILE *out)
+const char *command_group_title(command_group_t group)
 {
     static const char *const titles[] = {
+        [GROUP_NONE] = "",
         [GROUP_KV] = "Keys and values",
         [GROUP_CLUSTER] = "Cluster",
         [GROUP_CONCURRENCY] = "Coordination",
@@ -247,9 +260,14 @@ static void print_groups(const command_t *root, FILE *out)
         [GROUP_FILES] = "Files",
         [GROUP_UTILITY] = "Utilities",
     };
+    return titles[group];
+}
+
+static void print_groups(const command_t *root, FILE *out)
+{
     for (int group = GROUP_KV; group <= GROUP_UTILITY; group++) {
         if (has_group(root, group)) {
-            fprintf(out, "\n%s:\n", titles[group]);
+            fprintf(out, "\n%s:\n", command_group_title((command_group_t)group));
             print_children(root, (command_group_t)group, out);
         }
     }

@@ -45,8 +45,8 @@ typedef struct command_path {
 } command_path_t;
 
 /* Follows the names in args; what is left for flags_parse is appended to *rest.
- * 0, or 1 when the root does not know the first word: *error_p is then a fresh text. `globals` are
- * the flags of the root, needed to tell names from values. */
+ * 0, or 1 when the root, or a group that etcdctl does not have, does not know the next word: *error_p
+ * is then a fresh text. `globals` are the flags of the root, needed to tell names from values. */
 int command_find(const command_t *root, const flag_def_t *globals, char *const *args, size_t n,
                  command_path_t *path, strings_t *rest, char **error_p)
     __attribute__((warn_unused_result));
@@ -59,3 +59,8 @@ void command_print_usage(const command_path_t *path, FILE *out);
 void command_print_help(const command_path_t *path, FILE *out);
 /* One line per flag, sorted and aligned. */
 void command_print_flags(const flag_def_t *const *defs, size_t n, FILE *out);
+
+/* What help and manual pages have in common: " int" behind a flag's name, ' (default "x")' behind its text (yours). */
+const char *flag_kind_name(flag_kind_t kind);
+char *flag_default_text(const flag_def_t *def);
+const char *command_group_title(command_group_t group);

@@ -66,7 +66,8 @@ static char *start_error(const char *program, int error)
 }
 
 /* NULL, or why it has not begun. `mask` may be NULL: ours. */
-static char *spawn(char *const *argv, char *const *env, const sigset_t *mask, pid_t *pid_p)
+static char *spawn(char *const *argv, char *const *env, const sigset_t *mask, pid_t group,
+                   pid_t *pid_p)
 {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
@@ -75,7 +76,12 @@ static char *spawn(char *const *argv, char *const *env, const sigset_t *mask, pi
     posix_spawnattr_init(&attributes);
     if (mask != NULL) {
         posix_spawnattr_setsigmask(&attributes, mask);
-        posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
+    }
+    posix_spawnattr_setflags(&attributes,
+                             (short)((mask != NULL ? POSIX_SPAWN_SETSIGMASK : 0) |
+                                     (group != EXEC_OUR_GROUP ? POSIX_SPAWN_SETPGROUP : 0)));
+    if (group != EXEC_OUR_GROUP) {
+        posix_spawnattr_setpgroup(&attributes, group);
     }
     int error = posix_spawnp(pid_p, argv[0], &actions, &attributes, argv, env);
     posix_spawnattr_destroy(&attributes);
@@ -87,7 +93,7 @@ static char *spawn(char *const *argv, char *const *env, const sigset_t *mask, pi
 static char *run(char *const *argv, char *const *env)
 {
     pid_t pid = 0;
-    char *error = spawn(argv, env, NULL, &pid);
+    char *error = spawn(argv, env, NULL, EXEC_OUR_GROUP, &pid);
     if (error != NULL) {
         return error;
     }
@@ -113,7 +119,7 @@ static bool is_replaced(const char *entry, char *const *variables, size_t n)
 }
 
 char *exec_start(char *const *argv, char *const *env, char *const *variables, size_t n,
-                 const sigset_t *mask, pid_t *pid_p)
+                 const sigset_t *mask, pid_t group, pid_t *pid_p)
 {
     size_t inherited = 0;
     while (env[inherited] != NULL) {
@@ -127,7 +133,7 @@ char *exec_start(char *const *argv, char *const *env, char *const *variables, si
             all[filled++] = env[i];
         }
     }
-    char *error = spawn(argv, all, mask, pid_p);
+    char *error = spawn(argv, all, mask, group, pid_p);
     free(all);
     return error;
 }

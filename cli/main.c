@@ -1,4 +1,5 @@
 /* quoralctl: the command line tool. All of it is in cli_run, so that tests can call it. */
+#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -6,5 +7,7 @@
 
 int main(int argc, char **argv)
 {
+    /* Who ignores it, and leaves that to the programs that it starts, would keep them from hearing of their own. */
+    (void)signal(SIGCHLD, SIG_DFL);
     return cli_run(argv, (size_t)argc, environ, stdin, stdout, stderr);
 }

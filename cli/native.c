@@ -9,6 +9,7 @@
 
 #include "base/xalloc.h"
 #include "cli/environment.h"
+#include "cli/hints.h"
 #include "cli/login.h"
 #include "cli/product.h"
 #include "cli/trouble.h"
@@ -153,7 +154,7 @@ static uint32_t port_of(const Quoral__MemberResponse *member, const grpc_endpoin
 
 /* Where the member that serves this client endpoint serves native clients; NULL: it does not say, or *code_p is an exit
  * code. */
-static char *learn_endpoint(cli_t *cli, const char *endpoint, int *code_p)
+static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login, int *code_p)
 {
     grpc_endpoint_t client;
     grpc_client_t *grpc = product_connect(&cli->tls, endpoint, ASK_MS);
@@ -161,7 +162,8 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, int *code_p)
         return NULL;
     }
     *code_p = login_try(cli, grpc, ASK_MS); /* while users are enforced only they are told */
-    Quoral__MemberResponse *member = *code_p == EXIT_DONE ? product_ask(grpc, ASK_MS) : NULL;
+    Quoral__MemberResponse *member =
+        *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, wants_login) : NULL;
     grpc_client_destroy(&grpc);
     int rc = grpc_endpoint_parse(endpoint, &client);
     char *native = NULL;
@@ -190,12 +192,16 @@ static void add_new(strings_t *list, const char *endpoint)
 static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, int *code_p)
 {
     strings_t learnt = {0};
+    bool wants_login = false;
     for (size_t i = 0; i < endpoints->n && *code_p == EXIT_DONE; i++) {
-        char *native = learn_endpoint(cli, endpoints->items[i], code_p);
+        char *native = learn_endpoint(cli, endpoints->items[i], &wants_login, code_p);
         if (native) {
             add_new(&learnt, native);
         }
         free(native);
+    }
+    if (learnt.n == 0 && wants_login) {
+        hint_login(cli->err);
     }
     char *list = xstrdup("");
     for (size_t i = 0; i < learnt.n; i++) {

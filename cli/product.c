@@ -35,6 +35,12 @@ static Quoral__MemberResponse *first_version(const grpc_status_t *status)
 
 Quoral__MemberResponse *product_ask(grpc_client_t *client, int64_t timeout_ms)
 {
+    bool wants_login = false;
+    return product_ask_as(client, timeout_ms, &wants_login);
+}
+
+Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms, bool *wants_login)
+{
     Quoral__MemberRequest request = QUORAL__MEMBER_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
     grpc_status_t status = {0};
@@ -43,6 +49,7 @@ Quoral__MemberResponse *product_ask(grpc_client_t *client, int64_t timeout_ms)
         return (Quoral__MemberResponse *)answer;
     }
     Quoral__MemberResponse *member = first_version(&status);
+    *wants_login = cli_is_error(&status, API_USER_EMPTY);
     grpc_status_deinit(&status);
     return member;
 }

@@ -8,3 +8,6 @@
 grpc_client_t *product_connect(grpc_tls_t *tls, const char *endpoint, int64_t dial_timeout_ms);
 /* Asks a server. The caller frees the answer. NULL: it is none of Quoral's, or says nothing. */
 Quoral__MemberResponse *product_ask(grpc_client_t *client, int64_t timeout_ms);
+/* The same; *wants_login says that users are enforced and this is none. */
+Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms,
+                                       bool *wants_login);

@@ -1,8 +1,14 @@
 #include "cli/renewer.h"
 
+#include "base/clock_shell.h"
 #include "cli/leader.h"
 
 enum { RECONNECT_MS = 500, MS_PER_S = 1000 };
+
+int64_t renewer_now_ms(void)
+{
+    return (int64_t)(clock_boot_us() / 1000);
+}
 
 static void on_message(void *arg, const uint8_t *message, size_t size)
 {
@@ -12,10 +18,10 @@ static void on_message(void *arg, const uint8_t *message, size_t size)
     if (answer != NULL && answer->id == self->id) {
         self->waiting = false;
         self->gone = answer->ttl <= 0;
-        int64_t now = cli_now_ms();
+        int64_t now = renewer_now_ms();
         if (!self->gone) {
             self->next_ms = now + answer->ttl * MS_PER_S / 3;
-            self->deadline_ms = now + answer->ttl * MS_PER_S;
+            self->deadline_ms = self->sent_ms + answer->ttl * MS_PER_S;
         }
         if (!self->gone && self->on_renewed != NULL) {
             self->on_renewed(self->arg, answer);
@@ -29,7 +35,7 @@ static void on_done(void *arg, const grpc_status_t *status)
     renewer_t *self = arg;
     self->stream = NULL;
     self->waiting = false;
-    self->next_ms = cli_now_ms() + RECONNECT_MS;
+    self->next_ms = renewer_now_ms() + RECONNECT_MS;
     if (self->on_broken != NULL) {
         self->on_broken(self->arg, status);
     }
@@ -37,7 +43,7 @@ static void on_done(void *arg, const grpc_status_t *status)
 
 void renewer_tick(renewer_t *self)
 {
-    if (self->waiting || self->gone || cli_now_ms() < self->next_ms) {
+    if (self->waiting || self->gone || renewer_now_ms() < self->next_ms) {
         return;
     }
     if (self->stream == NULL) {
@@ -53,6 +59,7 @@ void renewer_tick(renewer_t *self)
     Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     request.id = self->id;
     grpc_stream_send_message(self->stream, &request.base);
+    self->sent_ms = renewer_now_ms();
     self->waiting = true;
 }
 

@@ -17,14 +17,17 @@ typedef struct renewer {
     bool waiting;          /* for an answer */
     bool gone;             /* the lease has expired or was revoked */
     int64_t next_ms;       /* when to send, or to open the stream again */
+    int64_t sent_ms;       /* the request that is being answered */
     int64_t deadline_ms;   /* without an answer until then the lease counts as expired */
 } renewer_t;
 
+/* For all times above. */
+int64_t renewer_now_ms(void);
 /* So long the first answer may take. */
 #define RENEWER_PATIENCE_MS 5000
 
 /* Sends a request when it is time. To be called after each turn of the client. */
 void renewer_tick(renewer_t *self);
-/* When the next tick is due, and no later than deadline_ms; of cli_now_ms. */
+/* When the next tick is due, and no later than deadline_ms; of renewer_now_ms. */
 int64_t renewer_due_ms(const renewer_t *self);
 void renewer_stop(renewer_t *self);

@@ -13,11 +13,19 @@ int service_check_format(cli_t *cli) __attribute__((warn_unused_result));
 void service_warn_of_format(const cli_t *cli);
 void service_print_names(cli_t *cli, const strings_t *names);
 void service_print_instances(cli_t *cli, const quoral_instances_t *all);
-/* time_ms: when it was, 0 = not known. */
+/* What on_event is being told. */
 void service_print_event(cli_t *cli, quoral_event_t event, const quoral_instance_t *instance,
-                         uint64_t time_ms);
+                         quoral_discovery_t *discovery);
 void service_print_freshness(cli_t *cli, bool stale, int64_t revision);
 
+/* `service shards`, in cmd_service_shards.c. */
+extern const command_t command_service_shards;
+
+/* `service applied` */
+int service_applied(cli_t *cli, const strings_t *args);
+extern const flag_def_t service_applied_flags[];
 /* `service run` and `service register`, the same without a program. */
 int service_run(cli_t *cli, const strings_t *args);
 extern const flag_def_t service_run_flags[];
+
+extern const command_t command_service_render;

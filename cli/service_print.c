@@ -4,6 +4,7 @@
 
 #include "cli/json.h"
 #include "cli/service.h"
+#include "messages/fleet.h"
 
 static bool is_json(const cli_t *cli)
 {
@@ -25,10 +26,19 @@ void service_warn_of_format(const cli_t *cli)
     }
 }
 
-static const char *state_name(quoral_instance_state_t state)
+/* An instance, and what is said of it beside what it says itself. */
+typedef struct {
+    const quoral_instance_t *instance;
+    const char *event;  /* "": none, it is in a list */
+    const char *reason; /* of the event; "": it has none */
+    uint64_t time_ms;   /* 0: not known */
+    bool is_suspect;
+} news_t;
+
+static const char *state_of(const news_t *news)
 {
-    static const char *const names[] = {"ready", "unready", "draining"};
-    return names[state];
+    return fleet_state_name(news->is_suspect ? FLEET_SUSPECT
+                                             : (fleet_state_t)news->instance->state);
 }
 
 static void end_line(cli_t *cli)
@@ -56,30 +66,35 @@ void service_print_names(cli_t *cli, const strings_t *names)
     }
 }
 
-static void put_instance(json_out_t *json, const char *event, const quoral_instance_t *instance,
-                         uint64_t time_ms)
+static void put_instance(json_out_t *json, const news_t *news)
 {
+    const quoral_instance_t *instance = news->instance;
     json_out_open(json, NULL, '{');
-    json_out_string_some(json, "event", event);
+    json_out_string_some(json, "event", news->event);
     json_out_string(json, "instance", instance->name);
     json_out_string(json, "address", instance->address);
-    json_out_string(json, "state", state_name(instance->state));
+    json_out_string(json, "state", state_of(news));
     json_out_uint(json, "weight", instance->weight);
     json_out_open(json, "metadata", '{');
     for (size_t i = 0; i < instance->metadata_n; i++) {
         json_out_string(json, instance->metadata[i].name, instance->metadata[i].value);
     }
     json_out_close(json, '}');
-    json_out_uint_some(json, "time_ms", time_ms);
+    json_out_string_some(json, "reason", news->reason);
+    json_out_uint_some(json, "time_ms", news->time_ms);
     json_out_close(json, '}');
 }
 
-static void print_line(cli_t *cli, const char *event, const quoral_instance_t *instance)
+static void print_line(cli_t *cli, const news_t *news)
 {
-    fprintf(cli->out, "%s%s%s %s %s weight=%u", event, event[0] ? " " : "", instance->name,
-            instance->address, state_name(instance->state), instance->weight);
+    const quoral_instance_t *instance = news->instance;
+    fprintf(cli->out, "%s%s%s %s %s weight=%u", news->event, news->event[0] ? " " : "",
+            instance->name, instance->address, state_of(news), instance->weight);
     for (size_t i = 0; i < instance->metadata_n; i++) {
         fprintf(cli->out, " %s=%s", instance->metadata[i].name, instance->metadata[i].value);
+    }
+    if (news->reason[0]) {
+        fprintf(cli->out, " (%s)", news->reason);
     }
     end_line(cli);
 }
@@ -91,10 +106,14 @@ void service_print_instances(cli_t *cli, const quoral_instances_t *all)
         json_out_open(&json, NULL, '[');
     }
     for (size_t i = 0; i < quoral_instances_size(all); i++) {
+        news_t news = {.instance = quoral_instances_at(all, i),
+                       .event = "",
+                       .reason = "",
+                       .is_suspect = quoral_instances_is_suspect(all, i)};
         if (is_json(cli)) {
-            put_instance(&json, "", quoral_instances_at(all, i), 0);
+            put_instance(&json, &news);
         } else {
-            print_line(cli, "", quoral_instances_at(all, i));
+            print_line(cli, &news);
         }
     }
     if (is_json(cli)) {
@@ -104,15 +123,20 @@ void service_print_instances(cli_t *cli, const quoral_instances_t *all)
 }
 
 void service_print_event(cli_t *cli, quoral_event_t event, const quoral_instance_t *instance,
-                         uint64_t time_ms)
+                         quoral_discovery_t *discovery)
 {
     static const char *const names[] = {"added", "changed", "removed"};
+    news_t news = {.instance = instance,
+                   .event = names[event],
+                   .reason = fleet_reason_name((fleet_reason_t)quoral_discovery_reason(discovery)),
+                   .time_ms = quoral_discovery_time_ms(discovery),
+                   .is_suspect = quoral_discovery_is_suspect(discovery)};
     json_out_t json = {.out = cli->out};
     if (is_json(cli)) {
-        put_instance(&json, names[event], instance, time_ms);
+        put_instance(&json, &news);
         end_line(cli);
     } else {
-        print_line(cli, names[event], instance);
+        print_line(cli, &news);
     }
 }
 

@@ -15,14 +15,18 @@
 #include "base/xalloc.h"
 #include "cli/native.h"
 #include "cli/service.h"
+#include "messages/instance.h"
+#include "messages/limits.h"
+#include "cli/service_follow.h"
+#include "cli/service_health.h"
+#include "cli/service_process.h"
+#include "cli/service_shards.h"
 
 enum {
     MS_PER_S = 1000,
     NS_PER_MS = 1000000,
-    SIGNALLED = 128,
-    NOT_FOUND = 127,
-    WEIGHT_MAX = 1000000,
-    TTL_MAX_S = 9000000,
+    GRACE_SHARE = 3, /* of the TTL: who outlives its runner has ended before its lease does */
+    GRACE_MAX_MS = 10000,
 };
 
 const flag_def_t service_run_flags[] = {
@@ -35,10 +39,19 @@ const flag_def_t service_run_flags[] = {
      "seconds after which an instance is gone that does not say anything"},
     {"health", 0, FLAG_STRING, "",
      "command for the shell; registered and chosen while it ends with 0"},
-    {"health-interval", 0, FLAG_DURATION, "1s",
-     "between two health checks; one that takes longer has failed"},
+    {"health-interval", 0, FLAG_DURATION, "1s", "from one health check to the next"},
+    {"health-timeout", 0, FLAG_DURATION, "5s",
+     "a health check that takes longer has failed; if only --health-interval is given, that is the "
+     "limit"},
+    {"health-retries", 0, FLAG_INT, "1",
+     "so many health checks have to fail in a row before the instance is unready"},
     {"drain", 0, FLAG_DURATION, "10s",
      "how long to drain unless all subscribers that announce themselves know"},
+    {"suspect-for", 0, FLAG_DURATION, "2m",
+     "how long it is still offered when it expires together with most others; 0: not at all"},
+    {"follow", 0, FLAG_STRINGS, "",
+     "prefixes of keys that the program works by; it writes the revision that it has applied, as a "
+     "line, into the file $QUORAL_APPLIED"},
     {0},
 };
 
@@ -46,54 +59,22 @@ typedef struct {
     cli_t *cli;
     quoral_client_t *client;
     quoral_service_t *service;
+    service_follow_t follow;
     atomic_bool is_healthy;
     atomic_int state;
     pid_t program; /* 0: there is none, or not any more */
     int exit_code;
-    pid_t health;         /* a check that runs */
-    bool is_health_late;  /* it has been ended for that */
-    bool is_health_wrong; /* the last one has failed, and that has been said */
-    int64_t health_ms;
-    int64_t health_due_ms;
+    service_health_t health;
+    bool is_health_wrong; /* and that has been said */
     int64_t drain_ms;
-    int end_signal; /* to be passed on; 0: nobody has said so */
-    bool is_told;   /* the program has got it */
+    int64_t suspect_ms;
+    int end_signal;           /* to be passed on; 0: nobody has said so */
+    bool is_told;             /* the program has got it */
+    service_shards_t *shards; /* NULL: it wants none */
     sigset_t old_mask;
 } runner_t;
 
 /* ---- processes ---- */
-
-/* The child's part: what the parent blocks is its own business. */
-static void exec_child(const runner_t *self, char *const *argv)
-{
-    sigprocmask(SIG_SETMASK, &self->old_mask, NULL);
-    execvp(argv[0], argv);
-    fprintf(stderr, "%s: %s\n", argv[0], strerror(errno));
-    _exit(NOT_FOUND);
-}
-
-/* -1: errno says why. A program is a group of its own only if `own_group`, so that a check can be ended with its
- * children. */
-static pid_t start(const runner_t *self, char *const *argv, bool own_group)
-{
-    fflush(NULL);
-    pid_t pid = fork();
-    if (pid == 0) {
-        if (own_group) {
-            (void)setpgid(0, 0);
-        }
-        exec_child(self, argv);
-    }
-    if (pid > 0 && own_group) {
-        (void)setpgid(pid, pid);
-    }
-    return pid;
-}
-
-static int code_of(int status)
-{
-    return WIFEXITED(status) ? WEXITSTATUS(status) : SIGNALLED + WTERMSIG(status);
-}
 
 /* Said once when checks begin to fail, and once when that is over: until then nobody chooses this instance. One that
  * drains has other reasons for that. */
@@ -111,53 +92,20 @@ static void set_health(runner_t *self, const char *trouble)
     self->is_healthy = !trouble;
 }
 
-static void end_health(runner_t *self, int status)
-{
-    char trouble[GO_DURATION_BYTES + 32];
-    if (self->is_health_late) {
-        char interval[GO_DURATION_BYTES];
-        go_format_duration(self->health_ms * NS_PER_MS, interval);
-        snprintf(trouble, sizeof trouble, "no end within %s", interval);
-    } else {
-        snprintf(trouble, sizeof trouble, "exit status %d", code_of(status));
-    }
-    set_health(self, self->is_health_late || code_of(status) != 0 ? trouble : NULL);
-}
-
 static void reap(runner_t *self)
 {
     int status = 0;
     if (self->program > 0 && waitpid(self->program, &status, WNOHANG) == self->program) {
         self->program = 0;
-        self->exit_code = code_of(status);
-    }
-    if (self->health > 0 && waitpid(self->health, &status, WNOHANG) == self->health) {
-        self->health = 0;
-        end_health(self, status);
+        self->exit_code = service_process_code(status);
     }
 }
 
-/* Starts the next check, or ends one that takes too long. */
 static void check_health(runner_t *self, int64_t now_ms)
 {
-    const char *command = flags_string(&self->cli->flags, "health");
-    if (!command[0] || now_ms < self->health_due_ms) {
-        return;
-    }
-    self->health_due_ms = now_ms + self->health_ms;
-    if (self->health > 0) {
-        self->is_health_late = true;
-        kill(-self->health, SIGKILL);
-        return;
-    }
-    self->is_health_late = false;
-    char shell[] = "/bin/sh";
-    char option[] = "-c";
-    char *argv[] = {shell, option, (char *)(uintptr_t)command, NULL};
-    self->health = start(self, argv, true);
-    if (self->health < 0) {
-        self->health = 0;
-        set_health(self, strerror(errno));
+    service_health_news_t news = service_health_turn(&self->health, &self->old_mask, now_ms);
+    if (news != SERVICE_HEALTH_NOTHING) {
+        set_health(self, news == SERVICE_HEALTH_BAD ? self->health.trouble : NULL);
     }
 }
 
@@ -211,7 +159,11 @@ static int make_service(runner_t *self)
                                             self->drain_ms > 0 ? (uint32_t)self->drain_ms : 1,
                                         .on_state = on_state,
                                         .arg = self};
-    self->service = quoral_service_new(self->client, &options);
+    quoral_service_plan_t plan = {.size = sizeof plan,
+                                  /* 0 would be the library's default */
+                                  .suspect_ms = self->suspect_ms > 0 ? self->suspect_ms : -1};
+    service_follow_plan(&self->follow, &plan);
+    self->service = quoral_service_new_with(self->client, &options, &plan);
     free(metadata);
     return self->service ? EXIT_DONE : cli_fail(self->cli, EXIT_BAD_ARGS, "%s", quoral_error());
 }
@@ -233,10 +185,11 @@ static void on_signal(runner_t *self, int number)
     }
 }
 
-/* When nobody chooses it any more, the program may end. */
+/* When nobody chooses it any more, and it has finished with its shards, the program may end. */
 static void pass_on(runner_t *self)
 {
-    if (self->state == QUORAL_SERVICE_GONE && self->program > 0 && !self->is_told) {
+    bool is_free = !self->shards || service_shards_are_gone(self->shards);
+    if (self->state == QUORAL_SERVICE_GONE && is_free && self->program > 0 && !self->is_told) {
         self->is_told = true;
         kill(self->program, self->end_signal ? self->end_signal : SIGTERM);
     }
@@ -252,29 +205,59 @@ static void loop(runner_t *self, const sigset_t *signals, bool has_program)
     while (!is_over(self, has_program)) {
         int64_t now_ms = cli_now_ms();
         check_health(self, now_ms);
-        int64_t wait_ms = self->health_due_ms - now_ms;
-        wait_ms = wait_ms < 1 || wait_ms > MS_PER_S ? MS_PER_S : wait_ms;
+        int64_t wait_ms = service_health_wait_ms(&self->health, now_ms);
+        wait_ms = wait_ms > MS_PER_S ? MS_PER_S : wait_ms;
+        wait_ms = self->shards ? service_shards_wait_ms(self->shards, wait_ms) : wait_ms;
         struct timespec wait = {.tv_sec = (time_t)(wait_ms / MS_PER_S),
                                 .tv_nsec = (long)(wait_ms % MS_PER_S * NS_PER_MS)};
         int number = sigtimedwait(signals, NULL, &wait);
         on_signal(self, number);
+        service_follow_read(&self->follow, self->cli, self->service);
         reap(self);
+        if (self->shards) {
+            service_shards_turn(self->shards, self->program);
+        }
         pass_on(self);
     }
 }
 
+/* Until there is something to follow. False: somebody has ended it before. */
+static bool wait_for_keys(const runner_t *self, const sigset_t *signals)
+{
+    const struct timespec wait = {.tv_nsec = 50L * NS_PER_MS};
+    while (!service_follow_is_loaded(&self->follow)) {
+        int number = sigtimedwait(signals, NULL, &wait);
+        if (number == SIGTERM || number == SIGINT) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static int run_all(runner_t *self, const strings_t *args, const sigset_t *signals)
 {
-    int code = make_service(self);
+    int code = service_follow_begin(&self->follow, self->cli, self->client);
+    if (code != EXIT_DONE || !wait_for_keys(self, signals)) {
+        return code;
+    }
+    code = make_service(self);
+    if (code == EXIT_DONE && self->shards) {
+        code = service_shards_join(self->shards, self->service);
+    }
     if (code != EXIT_DONE) {
+        service_shards_destroy(&self->shards);
+        quoral_service_destroy(&self->service);
         return code;
     }
     if (args->n > 0) {
         char **argv = calloc(args->n + 1, sizeof *argv);
         memcpy(argv, args->items, args->n * sizeof *argv);
-        self->program = start(self, argv, false);
+        int64_t grace_ms = flags_int(&self->cli->flags, "ttl") * MS_PER_S / GRACE_SHARE;
+        self->program = service_process_program(argv, &self->old_mask,
+                                                grace_ms < GRACE_MAX_MS ? grace_ms : GRACE_MAX_MS);
         free(argv);
         if (self->program < 0) {
+            service_shards_destroy(&self->shards);
             quoral_service_destroy(&self->service);
             return cli_fail(self->cli, EXIT_ERROR, "cannot start %s: %s", args->items[0],
                             strerror(errno));
@@ -282,30 +265,32 @@ static int run_all(runner_t *self, const strings_t *args, const sigset_t *signal
     }
     self->is_healthy = !flags_string(&self->cli->flags, "health")[0];
     loop(self, signals, args->n > 0);
-    if (self->health > 0) {
-        kill(-self->health, SIGKILL);
-        (void)waitpid(self->health, NULL, 0);
-    }
+    service_health_end(&self->health);
+    service_shards_destroy(&self->shards);
     quoral_service_destroy(&self->service);
     return self->exit_code;
 }
 
 /* ---- what was typed ---- */
 
-static int check_numbers(cli_t *cli, int64_t health_ms, int64_t drain_ms)
+static int check_suspicion(cli_t *cli, int64_t suspect_ms)
+{
+    return suspect_ms >= 0 && suspect_ms <= INSTANCE_SUSPECT_MS_MAX
+               ? EXIT_DONE
+               : cli_fail(cli, EXIT_BAD_ARGS, "--suspect-for is 0 to 24h");
+}
+
+static int check_numbers(cli_t *cli, int64_t drain_ms)
 {
     int64_t weight = flags_int(&cli->flags, "weight");
     int64_t ttl_s = flags_int(&cli->flags, "ttl");
-    if (weight < 0 || weight > WEIGHT_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--weight is 0 to %d, not %" PRId64, WEIGHT_MAX,
-                        weight);
+    if (weight < 0 || weight > INSTANCE_WEIGHT_MAX) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--weight is 0 to %d, not %" PRId64,
+                        INSTANCE_WEIGHT_MAX, weight);
     }
-    if (ttl_s < 1 || ttl_s > TTL_MAX_S) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--ttl is 1 to %d seconds, not %" PRId64, TTL_MAX_S,
-                        ttl_s);
-    }
-    if (health_ms < 1) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--health-interval is at least 1ms");
+    if (ttl_s < 1 || ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--ttl is 1 to %d seconds, not %" PRId64,
+                        LIMIT_KEPT_LEASE_TTL_S, ttl_s);
     }
     if (drain_ms < 0 || drain_ms > INT32_MAX) {
         return cli_fail(cli, EXIT_BAD_ARGS, "--drain is 0 to 24 days");
@@ -345,15 +330,20 @@ static int check_texts(cli_t *cli)
 int service_run(cli_t *cli, const strings_t *args)
 {
     runner_t self = {.cli = cli,
-                     .health_ms = flags_duration_ns(&cli->flags, "health-interval") / NS_PER_MS,
-                     .drain_ms = flags_duration_ns(&cli->flags, "drain") / NS_PER_MS};
+                     .drain_ms = flags_duration_ns(&cli->flags, "drain") / NS_PER_MS,
+                     .suspect_ms = flags_duration_ns(&cli->flags, "suspect-for") / NS_PER_MS};
     bool is_run = strcmp(cli->command, "run") == 0;
     if (is_run == (args->n == 0)) {
         return cli_fail(cli, EXIT_BAD_ARGS, "service %s command needs %s", cli->command,
                         is_run ? "a program" : "no arguments");
     }
+    if (!is_run && flags_changed(&cli->flags, "follow")) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--follow is for service run: here is no program");
+    }
     int code = check_texts(cli);
-    code = code == EXIT_DONE ? check_numbers(cli, self.health_ms, self.drain_ms) : code;
+    code = code == EXIT_DONE ? check_numbers(cli, self.drain_ms) : code;
+    code = code == EXIT_DONE ? service_health_init(&self.health, cli) : code;
+    code = code == EXIT_DONE ? check_suspicion(cli, self.suspect_ms) : code;
     if (code != EXIT_DONE) {
         return code;
     }
@@ -362,11 +352,15 @@ int service_run(cli_t *cli, const strings_t *args)
     sigaddset(&signals, SIGTERM);
     sigaddset(&signals, SIGINT);
     sigaddset(&signals, SIGCHLD);
+    sigaddset(&signals, SIGIO);                       /* the program has written something */
     sigprocmask(SIG_BLOCK, &signals, &self.old_mask); /* before there is a thread */
-    self.client = native_connect(cli, NATIVE_TELLS, &code);
+    code = service_shards_new(cli, &self.shards);
+    self.client = code == EXIT_DONE ? native_connect(cli, NATIVE_TELLS, &code) : NULL;
     if (self.client) {
         code = run_all(&self, args, &signals);
+        service_follow_end(&self.follow);
     }
+    service_shards_destroy(&self.shards);
     quoral_client_destroy(&self.client);
     return code;
 }

@@ -11,8 +11,12 @@
 #include "base/xalloc.h"
 #include "cli/exec.h"
 #include "cli/leader.h"
+#include "cli/leash.h"
 
-enum { AGAIN_MS = 100 };
+enum {
+    AGAIN_MS = 100,
+    MARGIN = 5, /* one of so many parts of the TTL is left for a program to end in */
+};
 
 /* ---- the lease ---- */
 
@@ -34,7 +38,8 @@ static int grant(session_t *self, int64_t ttl_s)
     self->renewer = (renewer_t){.client = cli->client,
                                 .id = lease->id,
                                 .require_leader = true,
-                                .deadline_ms = cli_now_ms() + lease->ttl * 1000};
+                                .deadline_ms = renewer_now_ms() + lease->ttl * 1000};
+    self->ttl_ms = lease->ttl * 1000;
     protobuf_c_message_free_unpacked(answer, NULL);
     return EXIT_DONE;
 }
@@ -95,7 +100,7 @@ int session_end(session_t *self)
 bool session_is_lost(const session_t *self)
 {
     return self->renewer.id != 0 &&
-           (self->renewer.gone || cli_now_ms() >= self->renewer.deadline_ms);
+           (self->renewer.gone || renewer_now_ms() >= self->renewer.deadline_ms);
 }
 
 /* ---- waiting ---- */
@@ -122,7 +127,7 @@ static int64_t renewal_wait_ms(const session_t *self)
     if (renewer->id == 0 || (is_lost && (renewer->gone || renewer->waiting))) {
         return -1;
     }
-    int64_t due = (is_lost ? renewer->next_ms : renewer_due_ms(renewer)) - cli_now_ms();
+    int64_t due = (is_lost ? renewer->next_ms : renewer_due_ms(renewer)) - renewer_now_ms();
     return due > 0 ? due : 0;
 }
 
@@ -236,15 +241,22 @@ int session_print_key(session_t *self, ProtobufCBinaryData key, const char *gone
 
 /* ---- a program ---- */
 
-int session_run(session_t *self, char *const *argv, char *const *variables, size_t n)
+/* The guard knows how long the lease lasts, and ends the group in time, also when this process is stopped. What only
+ * this one hears of is passed on here. */
+static void bind_to_lease(session_t *self, leash_t *leash)
 {
-    pid_t pid = 0;
-    fflush(self->cli->out);
-    char *error = exec_start(argv, self->cli->env, variables, n, &self->old_mask, &pid);
-    int status = 0;
-    while (error == NULL && waitpid(pid, &status, WNOHANG) == 0) {
-        session_turn(self, -1);
+    leash_extend(leash, self->renewer.deadline_ms);
+    if (session_is_lost(self)) {
+        kill(-leash->group, SIGKILL);
+    } else if (self->is_interrupted && !leash_is_tight(leash)) {
+        kill(-leash->group, SIGTERM);
     }
+    self->is_interrupted = false;
+}
+
+/* 0 or an exit code; the error is printed. */
+static int end_code(session_t *self, char *error, int status)
+{
     if (error == NULL && status == 0) {
         return EXIT_DONE;
     }
@@ -255,4 +267,41 @@ int session_run(session_t *self, char *const *argv, char *const *variables, size
     code = cli_fail(self->cli, code, "%s", error);
     free(error);
     return code;
+}
+
+int session_run(session_t *self, char *const *argv, char *const *variables, size_t n)
+{
+    pid_t pid = 0;
+    fflush(self->cli->out);
+    char *error =
+        exec_start(argv, self->cli->env, variables, n, &self->old_mask, EXEC_OUR_GROUP, &pid);
+    int status = 0;
+    while (error == NULL && waitpid(pid, &status, WNOHANG) == 0) {
+        session_turn(self, -1);
+    }
+    return end_code(self, error, status);
+}
+
+int session_run_bound(session_t *self, char *const *argv, char *const *variables, size_t n)
+{
+    pid_t pid = 0;
+    fflush(self->cli->out);
+    leash_t leash; /* first: from its start on the program is never without */
+    if (!leash_start(&leash, self->ttl_ms / MARGIN, self->renewer.deadline_ms)) {
+        return cli_fail(self->cli, EXIT_ERROR, "fork: %s", strerror(errno));
+    }
+    char *error =
+        exec_start(argv, self->cli->env, variables, n, &self->old_mask, leash.group, &pid);
+    int status = 0;
+    while (error == NULL && waitpid(pid, &status, WNOHANG) == 0) {
+        bind_to_lease(self, &leash);
+        session_turn(self, -1);
+    }
+    if (leash_is_tight(&leash) || session_is_lost(self)) {
+        kill(-leash.group, SIGKILL); /* what it has left behind */
+        fputs("Warning: the lease could not be renewed, so the command was ended\n",
+              self->cli->err);
+    }
+    leash_end(&leash);
+    return end_code(self, error, status);
 }

@@ -13,6 +13,7 @@ typedef struct session {
     int signals;       /* a signalfd */
     sigset_t old_mask;
     bool is_interrupted;
+    int64_t ttl_ms; /* of the lease */
 } session_t;
 
 /* Connects, and makes a lease of so many seconds; 0 = none. 0 or an exit code; the error is printed. To be ended in
@@ -50,4 +51,7 @@ int session_print_key(session_t *self, ProtobufCBinaryData key, const char *gone
 /* Runs a program with the variables in its environment, and waits for its end, whatever is interrupted. 0 or its
  * exit code; the error is printed. */
 int session_run(session_t *self, char *const *argv, char *const *variables, size_t n)
+    __attribute__((warn_unused_result));
+/* The same for one that outlives neither the lease nor this process; interruptions are passed on. */
+int session_run_bound(session_t *self, char *const *argv, char *const *variables, size_t n)
     __attribute__((warn_unused_result));

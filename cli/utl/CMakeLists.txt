@@ -9,3 +9,5 @@ add_custom_command(TARGET quoralutl POST_BUILD
 # Who installs the programs may have built only the others.
 install(TARGETS quoralutl RUNTIME COMPONENT programs OPTIONAL)
 install(FILES ${PROJECT_BINARY_DIR}/etcdutl TYPE BIN COMPONENT programs OPTIONAL)
+
+add_subdirectory(man)

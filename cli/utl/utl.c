@@ -19,8 +19,9 @@ static const command_t command_completion = COMMAND_COMPLETION("quoralutl");
 
 /* In etcdutl's order, which shows in suggestions. */
 static const command_t *const commands[] = {
-    &command_defrag_dir, &command_snapshot_file, &command_hashkv, &command_version,
-    &command_completion, &command_options,       &command_help,   NULL,
+    &command_defrag_dir,   &command_snapshot_file, &command_hashkv,
+    &command_certificates, &command_version,       &command_completion,
+    &command_options,      &command_help,          NULL,
 };
 
 static const command_t root = {
@@ -72,15 +73,17 @@ int utl_open(cli_t *cli, const char *path, snapshot_file_t *file)
     return rc ? utl_fail(cli, error) : EXIT_DONE;
 }
 
+const program_t program_quoralutl = {
+    .root = &root,
+    .alias = "etcdutl",
+    .globals = global_flags,
+    .globals_text = "Flags that every command takes.",
+};
+
 int utl_run(char *const *argv, size_t argc, FILE *out, FILE *err)
 {
-    static const program_t quoralutl = {
-        .root = &root,
-        .alias = "etcdutl",
-        .globals = global_flags,
-        .globals_text = "Flags that every command takes.",
-    };
-    cli_t self = {.program = &quoralutl, .out = out, .err = err, .argv = argv, .argc = argc};
+    cli_t self = {
+        .program = &program_quoralutl, .out = out, .err = err, .argv = argv, .argc = argc};
     int code = program_run(&self);
     flags_deinit(&self.flags);
     return code;

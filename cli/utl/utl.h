@@ -20,6 +20,8 @@ extern const command_t command_defrag_dir;
 extern const command_t command_snapshot_file;
 extern const command_t command_restore_dir; /* of snapshots */
 extern const command_t command_hashkv;
+extern const command_t command_certificates;
 
+extern const program_t program_quoralutl;
 /* All of quoralutl: returns the exit code. */
 int utl_run(char *const *argv, size_t argc, FILE *out, FILE *err);

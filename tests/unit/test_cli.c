@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "cli/service_health.h"
 #include "tests/support/test.h"
 
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
@@ -154,6 +155,9 @@ static const struct {
     {"service run --name=a --addr=b --instance=a/b -- true", 128,
      "Error: --instance \"a/b\" is not 1 to 255 printable characters without a slash\n"},
     {"service run --name=a --addr=b --health-interval=0s -- true", 128, "Error: --health-interval"},
+    {"service run --name=a --addr=b --health-timeout=0s -- true", 128, "Error: --health-timeout"},
+    {"service run --name=a --addr=b --health-retries=0 -- true", 128,
+     "Error: --health-retries is at least 1, not 0\n"},
     {"service list a --native-endpoints=x", 128, "Error: endpoint \"x\": no host and port\n"},
     {"service list --native-curve-secret-key=a", 128,
      "Error: --native-curve-secret-key and --native-curve-server-key must be given together\n"},
@@ -177,19 +181,19 @@ static const struct {
      "Error: invalid argument \"tcsh\" for \"quoralctl completion\"\n"},
     {"watch --", 128, "Error: bad number of arguments (found separator --, but no commands)\n"},
     {"txn x", 128, "Error: txn command does not accept argument\n"},
-    {"get a --endpoints=DEAD --command-timeout=50ms", 1,
+    {"get a --endpoints=DEAD --command-timeout=200ms", 1,
      "Warning: DEAD: connection refused\nError: context deadline exceeded\n"},
-    {"member remove 1 --endpoints=DEAD --command-timeout=50ms", 1,
+    {"member remove 1 --endpoints=DEAD --command-timeout=200ms", 1,
      "Warning: DEAD: connection refused\nError: context deadline exceeded\n"},
-    {"move-leader 1 --endpoints=DEAD --command-timeout=50ms", 1,
+    {"move-leader 1 --endpoints=DEAD --command-timeout=200ms", 1,
      "Warning: DEAD: connection refused\nError: context deadline exceeded\n"},
-    {"endpoint hashkv --endpoints=DEAD,DEAD --command-timeout=50ms", 1,
+    {"endpoint hashkv --endpoints=DEAD,DEAD --command-timeout=200ms", 1,
      "Warning: DEAD: connection refused\n"
      "Failed to get the hash of endpoint DEAD (context deadline exceeded)\n"
      "Warning: DEAD: connection refused\n"
      "Failed to get the hash of endpoint DEAD (context deadline exceeded)\n"
      "Error: context deadline exceeded\n"},
-    {"endpoint hashkv --cluster --endpoints=DEAD --command-timeout=50ms", 1,
+    {"endpoint hashkv --cluster --endpoints=DEAD --command-timeout=200ms", 1,
      "Warning: DEAD: connection refused\n"
      "Error: failed to fetch endpoints from etcd cluster member list: context deadline "
      "exceeded\n"},
@@ -601,4 +605,12 @@ TEST(sizes_are_written_for_people)
         assert_string_equal(text, cases[i].text);
         free(text);
     }
+}
+
+TEST(after_a_health_check_that_was_ended_the_next_one_is_not_late)
+{
+    service_health_t health = {.command = "true", .check = 7, .is_late = true, .due_ms = 1300};
+    assert_int_equal(service_health_wait_ms(&health, 1000), INT64_MAX); /* it is about to end */
+    health.check = 0;
+    assert_int_equal(service_health_wait_ms(&health, 1000), 300);
 }

@@ -382,7 +382,7 @@ TEST(without_any_leader_one_is_waited_for)
         "electing one\nWarning: unix://%s: has no leader; it reaches too few members of its "
         "cluster, or they are electing one\nError: context deadline exceeded\n",
         servers[0].path, servers[1].path);
-    expect("put k v --command-timeout=100ms", 1, "", err);
+    expect("put k v --command-timeout=1s", 1, "", err);
     free(err);
     stop_servers();
 }

@@ -345,6 +345,24 @@ static void expect_command(const char *word, const char *name)
     strings_deinit(&rest);
 }
 
+/* A script that has mistyped one must not go on as if it had been done. */
+TEST(unknown_commands_of_own_groups_are_errors)
+{
+    char *args[] = {(char *)(uintptr_t) "service", (char *)(uintptr_t) "drian"};
+    command_path_t path;
+    strings_t rest = {0};
+    char *error = NULL;
+    assert_int_equal(command_find(&command_root, NULL, args, 2, &path, &rest, &error), 1);
+    assert_string_equal(error, "unknown command \"drian\" for \"quoralctl service\"\n\n"
+                               "Did you mean this?\n\tdrain\n");
+    free(error);
+    strings_deinit(&rest);
+    rest = (strings_t){0};
+    args[0] = (char *)(uintptr_t) "member";
+    assert_int_equal(command_find(&command_root, NULL, args, 2, &path, &rest, &error), 0);
+    strings_deinit(&rest);
+}
+
 /* They mean what they mean to etcdctl, whatever there is beside its commands. */
 TEST(names_may_be_cut_short)
 {

@@ -1,10 +1,15 @@
 /* quoralutl: whole command lines. What it prints of files is compared with etcdutl in integration.quoralutl. */
 #include "cli/utl/utl.h"
 
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/xalloc.h"
+#include "net/tls_issue.h"
 #include "tests/support/bolt_sample.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
@@ -91,6 +96,144 @@ TEST(errors_have_their_text_and_code)
     expect("defrag --data-dir /nowhere x", &none, 128, "", "Error: defrag takes no arguments\n");
     expect("nosuch", &none, 1, "",
            "Error: unknown command \"nosuch\" for \"quoralutl\"\nRun 'quoralutl --help' for");
+}
+
+/* One line in `dir`, which FILE names here. */
+static int run_in(const char *dir, const char *line)
+{
+    strings_t words = {0};
+    char *copy = xstrdup(line);
+    FILE *silent = fopen("/dev/null", "w");
+    strings_add(&words, "quoralutl");
+    for (char *word = strtok(copy, " "); word != NULL; word = strtok(NULL, " ")) {
+        strings_add(&words, strcmp(word, "DIR") == 0 ? dir : word);
+    }
+    int code = utl_run(words.items, words.n, silent, silent);
+    fclose(silent);
+    strings_deinit(&words);
+    free(copy);
+    return code;
+}
+
+/* A text, yours; its mode has to be this one. */
+static char *read_file(const char *dir, const char *name, mode_t mode)
+{
+    struct stat stat_of;
+    char *path = xasprintf("%s/%s", dir, name);
+    FILE *file = fopen(path, "r");
+    assert_non_null(file);
+    assert_int_equal(fstat(fileno(file), &stat_of), 0);
+    assert_int_equal(stat_of.st_mode & 0777, mode);
+    char *text = xcalloc(1, (size_t)stat_of.st_size + 1);
+    assert_int_equal(fread(text, 1, (size_t)stat_of.st_size, file), stat_of.st_size);
+    fclose(file);
+    free(path);
+    return text;
+}
+
+TEST(certificates_are_renewed_by_the_same_authority)
+{
+    static const char line[] =
+        "certificates m1=10.0.0.1 m2=::1,b --clients alice --quorald-yaml --dir DIR";
+    static const struct {
+        const char *name;
+        mode_t mode;
+        bool stays;
+    } files[] = {{"ca.crt", 0644, true},          {"ca.key", 0600, true},
+                 {"m1/ca.crt", 0644, true},       {"m1/member.crt", 0644, false},
+                 {"m2/member.key", 0640, false},  {"alice/client.key", 0600, false},
+                 {"m2/quorald.yaml", 0644, true}, {"alice/client.crt", 0644, false}};
+    enum { FILES = sizeof files / sizeof *files };
+    char *texts[FILES];
+    char *dir = tmpdir_new();
+    assert_int_equal(run_in(dir, line), 0);
+    for (size_t i = 0; i < FILES; i++) {
+        texts[i] = read_file(dir, files[i].name, files[i].mode);
+    }
+    assert_non_null(strstr(texts[6], "\nname: \"m2\"\ndata-dir: /var/lib/quoral/m2\n"));
+    assert_non_null(strstr(texts[6], "\nadvertise-client-urls: https://[::1]:2379\n"));
+    assert_non_null(
+        strstr(texts[6], "\ninitial-cluster: m1=https://10.0.0.1:2380,m2=https://[::1]:2380\n"));
+    assert_int_equal(run_in(dir, line), 0);
+    for (size_t i = 0; i < FILES; i++) {
+        char *text = read_file(dir, files[i].name, files[i].mode);
+        assert_int_equal(strcmp(text, texts[i]) == 0, files[i].stays);
+        free(text);
+        free(texts[i]);
+    }
+    tmpdir_destroy(&dir);
+}
+
+/* Whoever has lost that key cannot renew a certificate. */
+TEST(the_key_of_an_authority_is_never_replaced)
+{
+    static const char line[] = "certificates --clients alice --dir DIR";
+    char *dir = tmpdir_new();
+    char *certificate = xasprintf("%s/ca.crt", dir);
+    assert_int_equal(run_in(dir, line), 0);
+    char *key = read_file(dir, "ca.key", 0600);
+    assert_int_equal(unlink(certificate), 0);
+    assert_int_equal(run_in(dir, line), 1);
+    char *same = read_file(dir, "ca.key", 0600);
+    assert_string_equal(same, key);
+    free(same);
+    free(key);
+    free(certificate);
+    tmpdir_destroy(&dir);
+}
+
+static slice_t pem_of(BIO *bio)
+{
+    const uint8_t *data = NULL;
+    long len = BIO_get_mem_data(bio, &data);
+    return slice(data, (size_t)len);
+}
+
+/* Such a certificate is signed by another authority, and says that it is one. */
+TEST(a_key_that_only_agrees_on_others_is_no_authority)
+{
+    EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "X25519");
+    EVP_PKEY *signer = EVP_EC_gen("P-256");
+    X509 *certificate = X509_new();
+    BIO *certificate_pem = BIO_new(BIO_s_mem());
+    BIO *key_pem = BIO_new(BIO_s_mem());
+    X509_EXTENSION *is_authority =
+        X509V3_EXT_conf_nid(NULL, NULL, NID_basic_constraints, "critical,CA:TRUE");
+    assert_non_null(X509_gmtime_adj(X509_getm_notBefore(certificate), 0));
+    assert_non_null(X509_gmtime_adj(X509_getm_notAfter(certificate), 3600));
+    assert_int_equal(X509_set_version(certificate, X509_VERSION_3), 1);
+    assert_int_equal(X509_set_pubkey(certificate, key), 1);
+    assert_int_equal(X509_add_ext(certificate, is_authority, -1), 1);
+    assert_true(X509_sign(certificate, signer, EVP_sha256()) > 0);
+    assert_int_equal(PEM_write_bio_X509(certificate_pem, certificate), 1);
+    assert_int_equal(PEM_write_bio_PrivateKey(key_pem, key, NULL, NULL, 0, NULL, NULL), 1);
+    tls_authority_t *authority = NULL;
+    char *error = tls_authority_new(pem_of(certificate_pem), pem_of(key_pem), &authority);
+    assert_non_null(error);
+    assert_string_equal(error, "a key of this kind signs nothing");
+    free(error);
+    X509_EXTENSION_free(is_authority);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+    EVP_PKEY_free(signer);
+    BIO_free(certificate_pem);
+    BIO_free(key_pem);
+}
+
+TEST(certificates_are_for_somebody)
+{
+    buf_t none = {0};
+    expect("certificates", &none, 128, "", "Error: whom for? Members are arguments");
+    expect("certificates m1= --dir FILE", &none, 128, "",
+           "Error: \"m1=\": \"\" is neither an IP address nor a host's name\n");
+    expect("certificates -- -m1=a", &none, 128, "", "Error: \"-m1=a\": a member has a name of");
+    expect("certificates m1=a m1=b", &none, 128, "", "Error: there are two members m1\n");
+    expect("certificates m1=a m2=a,b --quorald-yaml", &none, 128, "",
+           "Error: m1 and m2 have the same address\n");
+    expect("certificates m1 --clients m1", &none, 128, "", "Error: m1 is a member and a client\n");
+    expect("certificates --clients ../x", &none, 128, "", "Error: \"../x\" cannot name a client");
+    expect("certificates m1 --days 0", &none, 128, "", "Error: --days is from 1 to 36500\n");
+    expect("certificates m1 --dir FILE", &none, 1, "", "/file/ca.crt: Not a directory");
 }
 
 TEST(a_file_is_read_in_all_formats_but_protobuf)

@@ -1,0 +1,358 @@
+#include "cli/applied.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/xalloc.h"
+#include "cli/json.h"
+#include "cli/kv_requests.h"
+#include "messages/instance.h"
+
+enum {
+    ROUND_MS = 10000, /* a question is put again after that, perhaps to another member */
+    NAMED_MAX = 5,    /* instances that are missing, in a line for people */
+    NS_PER_MS = 1000000,
+};
+
+const flag_def_t applied_flags[] = {
+    {"applied-by", 0, FLAG_STRING, "",
+     "wait until every instance of this service works by what is written; the value @FILE is then "
+     "the content of that file"},
+    {"timeout", 0, FLAG_DURATION, "0s", "how long to wait for them; 0s is until they have"},
+    {"allow-no-instances", 0, FLAG_BOOL, "false",
+     "it is no failure if the service has no instances"},
+    {0},
+};
+
+/* ---- questions ---- */
+
+void applied_add(applied_t *self, ProtobufCBinaryData key, ProtobufCBinaryData range_end)
+{
+    Quoral__KeyRange *range = xmalloc(sizeof *range);
+    quoral__key_range__init(range);
+    range->key = kv_bytes(key.data, key.len);
+    range->range_end = kv_bytes(range_end.data, range_end.len);
+    self->changed =
+        xgrow(self->changed, &self->changed_capacity, self->changed_n + 1, sizeof *self->changed);
+    self->changed[self->changed_n++] = range;
+}
+
+void applied_deinit(applied_t *self)
+{
+    for (size_t i = 0; i < self->changed_n; i++) {
+        quoral__key_range__free_unpacked(self->changed[i], NULL);
+    }
+    free(self->changed);
+    self->changed = NULL;
+    self->changed_n = self->changed_capacity = 0;
+}
+
+/* What has become of a question. */
+typedef struct {
+    Quoral__AppliedResponse *answer; /* NULL: there is none, because of */
+    char *error;
+    bool is_unknown; /* the server does not know such a question */
+    bool is_late;    /* nobody has answered in time: a member may have gone meanwhile */
+} reply_t;
+
+static reply_t ask_native(quoral_client_t *client, const Quoral__AppliedRequest *request,
+                          int64_t timeout_ms)
+{
+    size_t size = quoral__applied_request__get_packed_size(request);
+    uint8_t *body = xmalloc(size + 1);
+    quoral__applied_request__pack(request, body);
+    quoral_result_t *result = quoral_call(client, "quoral.Native/Applied",
+                                          (quoral_bytes_t){body, size}, true, (uint32_t)timeout_ms);
+    free(body);
+    quoral_code_t code = quoral_result_code(result);
+    reply_t reply = {.is_unknown = code == QUORAL_UNIMPLEMENTED,
+                     .is_late = code == QUORAL_DEADLINE_EXCEEDED};
+    if (quoral_result_is_ok(result)) {
+        quoral_bytes_t bytes = quoral_result_body(result);
+        reply.answer = quoral__applied_response__unpack(NULL, bytes.len, bytes.data);
+    }
+    reply.error = reply.answer ? NULL : xstrdup(quoral_result_text(result));
+    quoral_result_destroy(&result);
+    return reply;
+}
+
+static reply_t ask_once(const applied_t *self, int64_t wait_ms)
+{
+    Quoral__AppliedRequest request = QUORAL__APPLIED_REQUEST__INIT;
+    request.service = (char *)(uintptr_t)self->service;
+    request.revision = self->revision;
+    request.changed = self->changed;
+    request.n_changed = self->changed_n;
+    request.wait_ms = (uint32_t)wait_ms;
+    int64_t timeout_ms = wait_ms + cli_command_timeout_ms(self->cli);
+    if (self->native) {
+        return ask_native(self->native, &request, timeout_ms);
+    }
+    ProtobufCMessage *answer = NULL;
+    reply_t reply = {0};
+    if (cli_call(self->cli, self->cli->client, "/quoral.Native/Applied", &request.base,
+                 &quoral__applied_response__descriptor, timeout_ms, RETRY_REPEATABLE, &answer,
+                 &reply.error) == 0) {
+        reply.answer = (Quoral__AppliedResponse *)answer;
+    } else {
+        reply.is_unknown = strstr(reply.error, "code = Unimplemented") != NULL;
+        reply.is_late = strcmp(reply.error, api_error_text(API_DEADLINE_EXCEEDED)) == 0;
+    }
+    return reply;
+}
+
+/* Would more time help? Who does not follow these keys never says that it has applied them. Who has expired is known in
+ * a while, unless history goes on being compacted: the first answer named the revision `compacted`. */
+static bool may_change(const applied_t *self, const Quoral__AppliedResponse *answer,
+                       int64_t compacted)
+{
+    bool all_follow = true;
+    for (size_t i = 0; i < answer->n_instances; i++) {
+        if (answer->instances[i]->state == QUORAL__APPLIED_STATE__BEHIND) {
+            return true;
+        }
+        all_follow =
+            all_follow && answer->instances[i]->state != QUORAL__APPLIED_STATE__NOT_FOLLOWING;
+    }
+    bool may_be_applied =
+        answer->n_instances ? all_follow : flags_bool(&self->cli->flags, "allow-no-instances");
+    return may_be_applied && answer->compacted && answer->compacted == compacted;
+}
+
+int applied_ask(const applied_t *self, int64_t timeout_ms, Quoral__AppliedResponse **answer_p)
+{
+    int64_t until_ms = timeout_ms ? cli_now_ms() + timeout_ms : INT64_MAX;
+    int64_t compacted = 0;
+    *answer_p = NULL;
+    for (;;) {
+        int64_t left_ms = until_ms - cli_now_ms();
+        left_ms = left_ms < 0 ? 0 : left_ms;
+        reply_t reply = ask_once(self, left_ms < ROUND_MS ? left_ms : ROUND_MS);
+        bool is_over = self->revision == 0 || cli_now_ms() >= until_ms;
+        compacted = reply.answer && !compacted ? reply.answer->compacted : compacted;
+        if (reply.answer &&
+            (is_over || reply.answer->applied || !may_change(self, reply.answer, compacted))) {
+            *answer_p = reply.answer;
+            return EXIT_DONE;
+        }
+        if (reply.is_unknown) {
+            fputs("Warning: this server cannot say who has applied a change: it is etcd, or Quoral "
+                  "before 0.6.0\n",
+                  self->cli->err);
+        }
+        if (!reply.answer && (is_over || !reply.is_late)) {
+            int code = cli_fail(self->cli, EXIT_ERROR, "%s", reply.error);
+            free(reply.error);
+            return code;
+        }
+        free(reply.error);
+        quoral__applied_response__free_unpacked(reply.answer, NULL);
+    }
+}
+
+/* ---- what is said ---- */
+
+static void tell_one(FILE *out, const Quoral__AppliedInstance *instance)
+{
+    if (instance->expired) {
+        fprintf(out, "%s has expired lately", instance->name);
+    } else if (instance->state == QUORAL__APPLIED_STATE__NOT_FOLLOWING) {
+        fprintf(out, "%s does not follow what has changed", instance->name);
+    } else if (instance->revision == 0) {
+        fprintf(out, "%s has not reported anything", instance->name);
+    } else {
+        fprintf(out, "%s is still at %" PRId64, instance->name, instance->revision);
+    }
+}
+
+typedef struct {
+    size_t all, applied;
+} count_t;
+
+static bool is_missing(const Quoral__AppliedInstance *instance)
+{
+    return instance->state == QUORAL__APPLIED_STATE__BEHIND ||
+           instance->state == QUORAL__APPLIED_STATE__NOT_FOLLOWING;
+}
+
+static count_t count(const Quoral__AppliedResponse *answer)
+{
+    count_t count = {0};
+    for (size_t i = 0; i < answer->n_instances; i++) {
+        count.all += answer->instances[i]->state != QUORAL__APPLIED_STATE__GONE;
+        count.applied += answer->instances[i]->state == QUORAL__APPLIED_STATE__APPLIED;
+    }
+    return count;
+}
+
+/* Without instances it depends on what was asked for, and not on the server. */
+static bool is_applied(const applied_t *self, const Quoral__AppliedResponse *answer)
+{
+    return count(answer).all
+               ? answer->applied
+               : flags_bool(&self->cli->flags, "allow-no-instances") && !answer->compacted;
+}
+
+static void tell_unknown(FILE *out, const Quoral__AppliedResponse *answer)
+{
+    if (answer->compacted) {
+        fprintf(out,
+                "; it is not known who has expired lately, as revision %" PRId64 " is compacted",
+                answer->compacted);
+    }
+    fputc('\n', out);
+}
+
+static void tell_people(const applied_t *self, const Quoral__AppliedResponse *answer)
+{
+    FILE *out = self->cli->out;
+    count_t found = count(answer);
+    fprintf(out, "revision %" PRId64 ": ", self->revision);
+    if (found.all == 0) {
+        fprintf(out, "%sservice %s has no instances", self->is_written ? "written, but " : "",
+                self->service);
+        tell_unknown(out, answer);
+        return;
+    }
+    fprintf(out, "applied by %zu of %zu", found.applied, found.all);
+    size_t named = 0;
+    for (size_t i = 0; i < answer->n_instances && named < NAMED_MAX; i++) {
+        if (is_missing(answer->instances[i])) {
+            fputs(named++ ? ", " : "; ", out);
+            tell_one(out, answer->instances[i]);
+        }
+    }
+    size_t others = found.all - found.applied - named;
+    if (others) {
+        fprintf(out, ", and %zu more", others);
+    }
+    tell_unknown(out, answer);
+}
+
+static void tell_programs(const applied_t *self, const Quoral__AppliedResponse *answer)
+{
+    static const char *const states[] = {"behind", "applied", "gone", "not following"};
+    json_out_t json = {.out = self->cli->out};
+    json_out_open(&json, NULL, '{');
+    json_out_int(&json, "revision", self->revision ? self->revision : answer->header->revision);
+    if (self->revision) {
+        json_out_bool(&json, "applied", is_applied(self, answer));
+    }
+    if (answer->compacted) {
+        json_out_int(&json, "compacted", answer->compacted);
+    }
+    json_out_open(&json, "instances", '[');
+    for (size_t i = 0; i < answer->n_instances; i++) {
+        const Quoral__AppliedInstance *instance = answer->instances[i];
+        json_out_open(&json, NULL, '{');
+        json_out_string(&json, "instance", instance->name);
+        json_out_string(&json, "state", states[instance->state & 3]);
+        json_out_int(&json, "revision", instance->revision);
+        if (instance->expired) {
+            json_out_bool(&json, "expired", true);
+        }
+        json_out_close(&json, '}');
+    }
+    json_out_close(&json, ']');
+    json_out_close(&json, '}');
+    fputc('\n', self->cli->out);
+}
+
+int applied_tell(const applied_t *self, const Quoral__AppliedResponse *answer)
+{
+    if (self->cli->printer.ops == &printer_json) {
+        tell_programs(self, answer);
+    } else if (self->revision) {
+        tell_people(self, answer);
+    } else {
+        for (size_t i = 0; i < answer->n_instances; i++) {
+            const Quoral__AppliedInstance *instance = answer->instances[i];
+            bool follows = instance->state != QUORAL__APPLIED_STATE__NOT_FOLLOWING;
+            if (instance->expired) {
+                fprintf(self->cli->out, "%s has expired lately\n", instance->name);
+            } else {
+                fprintf(self->cli->out, follows ? "%s %" PRId64 "\n" : "%s follows nothing\n",
+                        instance->name, instance->revision);
+            }
+        }
+    }
+    fflush(self->cli->out);
+    return self->revision == 0 || is_applied(self, answer) ? EXIT_DONE : EXIT_NOT_APPLIED;
+}
+
+/* ---- writes ---- */
+
+int applied_prepare(cli_t *cli, bool *is_wanted_p)
+{
+    const char *service = flags_string(&cli->flags, "applied-by");
+    *is_wanted_p = flags_changed(&cli->flags, "applied-by");
+    if (!*is_wanted_p && flags_changed(&cli->flags, "allow-no-instances")) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "--allow-no-instances is for --applied-by");
+    }
+    if (!*is_wanted_p) {
+        return flags_changed(&cli->flags, "timeout")
+                   ? cli_fail(cli, EXIT_BAD_ARGS,
+                              "--timeout is for --applied-by; the time for the "
+                              "write itself is --command-timeout")
+                   : EXIT_DONE;
+    }
+    if (!instance_is_name(service)) {
+        return cli_fail(cli, EXIT_BAD_ARGS, INSTANCE_NO_NAME, "--applied-by");
+    }
+    int code = cli_connect(cli);
+    if (code == EXIT_DONE && cli->printer.ops != &printer_json &&
+        cli->printer.ops != &printer_simple) {
+        return printer_refuse(&cli->printer);
+    }
+    /* Nothing is written if nobody could say who has applied it: no right to see the service, or an older server. */
+    applied_t first = {.cli = cli, .service = service};
+    Quoral__AppliedResponse *answer = NULL;
+    code = code == EXIT_DONE ? applied_ask(&first, 0, &answer) : code;
+    if (answer) {
+        quoral__applied_response__free_unpacked(answer, NULL);
+    }
+    return code;
+}
+
+int applied_wait(applied_t *self, int64_t revision)
+{
+    cli_t *cli = self->cli;
+    Quoral__AppliedResponse *answer = NULL;
+    self->service = flags_string(&cli->flags, "applied-by");
+    self->revision = revision;
+    self->is_written = true;
+    int64_t timeout_ms = flags_duration_ns(&cli->flags, "timeout") / NS_PER_MS;
+    int code = EXIT_NOT_APPLIED;
+    if (applied_ask(self, timeout_ms, &answer) == EXIT_DONE && answer) {
+        code = applied_tell(self, answer);
+        quoral__applied_response__free_unpacked(answer, NULL);
+    } else {
+        fprintf(cli->err, "revision %" PRId64 " is written; it is not known who has applied it\n",
+                revision);
+    }
+    applied_deinit(self);
+    return code;
+}
+
+int applied_read_value(cli_t *cli, const strings_t *args, ProtobufCBinaryData *value)
+{
+    if (!flags_changed(&cli->flags, "applied-by") || args->n < 2 || args->items[1][0] != '@') {
+        return EXIT_DONE;
+    }
+    const char *path = args->items[1] + 1;
+    FILE *file = fopen(path, "re");
+    errno = file ? 0 : errno;
+    if (file) {
+        free(value->data);
+        *value = kv_read_all(file);
+    }
+    int code = !file || ferror(file)
+                   ? cli_fail(cli, EXIT_BAD_ARGS, "%s: %s", path, strerror(errno ? errno : EIO))
+                   : EXIT_DONE;
+    if (file) {
+        fclose(file);
+    }
+    return code;
+}

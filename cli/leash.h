@@ -1,0 +1,24 @@
+/* leash: a process group that ends when this process is gone, whatever way it has ended, and before a lease can. Starts
+ * a process, which sees to both: this one may be stopped. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+typedef struct leash_deal leash_deal_t;
+
+typedef struct {
+    pid_t group;        /* to be joined by whom it is for */
+    leash_deal_t *deal; /* in memory that both processes have */
+} leash_t;
+
+/* The group gets SIGTERM `grace_ms` before `end_ms` (of renewer_now_ms), and SIGKILL then. When this process is gone,
+ * it gets SIGTERM at once, and SIGKILL `grace_ms` later. False: there is none; errno says why. */
+bool leash_start(leash_t *self, int64_t grace_ms, int64_t end_ms);
+/* The lease has been renewed. */
+void leash_extend(leash_t *self, int64_t end_ms);
+/* The group has been asked to end. */
+bool leash_is_tight(const leash_t *self);
+/* The others of the group are on their own from now on. */
+void leash_end(leash_t *self);

@@ -1,0 +1,43 @@
+/* template_private: what a template is made of, for template.c, which reads it, and template_fill.c. Pure. */
+#pragma once
+
+#include "cli/render/template.h"
+#include "cli/render/value.h"
+
+enum {
+    TEMPLATE_WORDS_MAX = 16, /* in one place */
+    TEMPLATE_DEPTH_MAX = 8,
+};
+
+typedef enum {
+    PART_TEXT,
+    PART_BETWEEN, /* a text that is not written for the first instance */
+    PART_VALUE,
+    PART_SERVICE, /* up to `end`, for each instance; inverted: if there is none */
+    PART_IF,      /* up to `end`, if the value is one of these; inverted: if it is not */
+    PART_END,
+} part_kind_t;
+
+typedef struct {
+    part_kind_t kind;
+    size_t line;
+    slice_t text;
+    value_t value;
+    bool is_json;
+    uint32_t weight_max; /* what the largest weight becomes if it is above; 0: weights stay */
+    bool is_inverted;
+    size_t end;
+    size_t service;
+    slice_t
+        words[TEMPLATE_WORDS_MAX]; /* values; of a service: states, and metadata as NAME=VALUE */
+    size_t words_n;
+} part_t;
+
+struct template
+{
+    buf_t text; /* what the slices point into */
+    char **services;
+    size_t services_n, services_capacity;
+    part_t *parts;
+    size_t parts_n, parts_capacity;
+};
