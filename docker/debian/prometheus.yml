@@ -1,0 +1,26 @@
+# For Debian's prometheus, with the alerts and the certificates in /etc/prometheus/quoral.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - quoral/*.rules.yml
+
+alerting:
+  alertmanagers:
+    - static_configs:
+        - targets: [localhost:9093]
+
+scrape_configs:
+  # "etcd" in the name is what the alerts look for.
+  - job_name: quoral-etcd
+    scheme: https
+    tls_config:
+      ca_file: quoral/ca.crt
+      cert_file: quoral/client.crt
+      key_file: quoral/client.key
+    file_sd_configs:
+      - files: [quoral/members.yml] # read again when it changes
+    relabel_configs:
+      - target_label: cluster
+        replacement: quoral
