@@ -1,0 +1,142 @@
+# Three members of Quoral in Kubernetes, with TLS for clients and between them. docs/kubernetes.md says how
+# to use it, and to change the members. Put the name of your image in first.
+#
+# The secret quoral-certificates holds ca.crt, member.crt and member.key, which serve all members:
+#
+#   quoralutl certificates quoral=quoral,quoral-0.quoral,quoral-1.quoral,quoral-2.quoral --clients app
+
+# What members are told. Only new ones heed the first two; a change reaches the others with their next start.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: quoral
+  labels: {app.kubernetes.io/name: quoral}
+data:
+  QUORAL_INITIAL_CLUSTER: >-
+    quoral-0=https://quoral-0.quoral:2380,quoral-1=https://quoral-1.quoral:2380,quoral-2=https://quoral-2.quoral:2380
+  QUORAL_INITIAL_CLUSTER_STATE: new
+  QUORAL_AUTO_COMPACTION_RETENTION: 1h
+---
+# Gives each member its name: quoral-0.quoral and so on.
+apiVersion: v1
+kind: Service
+metadata:
+  name: quoral
+  labels: {app.kubernetes.io/name: quoral}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # members have to find each other before any is ready
+  selector: {app.kubernetes.io/name: quoral}
+  ports:
+    - {name: client, port: 2379}
+    - {name: peer, port: 2380}
+    - {name: metrics, port: 2381}
+---
+# A drained node waits until the others are whole.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: quoral
+  labels: {app.kubernetes.io/name: quoral}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: quoral}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: quoral
+  labels: {app.kubernetes.io/name: quoral}
+spec:
+  serviceName: quoral
+  replicas: 3
+  podManagementPolicy: Parallel # the first member is ready only with a second one
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app.kubernetes.io/name: quoral}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: quoral}
+    spec:
+      affinity:
+        podAntiAffinity: # each on a node of its own
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: quoral}
+      automountServiceAccountToken: false
+      enableServiceLinks: false # their variables begin with QUORAL_, too
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 2379
+        runAsGroup: 2379
+        fsGroup: 2379
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: quoral
+          image: quoral
+          imagePullPolicy: IfNotPresent
+          args:
+            - --name=$(POD_NAME)
+            - --data-dir=/var/lib/quoral/data
+            - --listen-client-urls=https://0.0.0.0:2379
+            - --advertise-client-urls=https://$(POD_NAME).quoral:2379
+            - --cert-file=/certificates/member.crt
+            - --key-file=/certificates/member.key
+            - --trusted-ca-file=/certificates/ca.crt
+            - --listen-peer-urls=https://0.0.0.0:2380
+            - --initial-advertise-peer-urls=https://$(POD_NAME).quoral:2380
+            - --peer-cert-file=/certificates/member.crt
+            - --peer-key-file=/certificates/member.key
+            - --peer-trusted-ca-file=/certificates/ca.crt
+            - --peer-cert-allowed-hostname=member.quoral
+            - --peer-skip-client-san-verification # a pod's address changes
+            - --listen-metrics-urls=http://0.0.0.0:2381
+          envFrom:
+            - configMapRef: {name: quoral}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # For quoralctl and etcdctl in the container.
+            - {name: ETCDCTL_ENDPOINTS, value: "https://localhost:2379"}
+            - {name: ETCDCTL_CACERT, value: /certificates/ca.crt}
+            - {name: ETCDCTL_CERT, value: /certificates/member.crt}
+            - {name: ETCDCTL_KEY, value: /certificates/member.key}
+          ports:
+            - {name: client, containerPort: 2379}
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+          startupProbe: # a member may need a while for its log
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 15
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 15
+            failureThreshold: 8
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          resources:
+            requests: {cpu: 500m, memory: 512Mi}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/quoral}
+            - {name: certificates, mountPath: /certificates, readOnly: true}
+      volumes:
+        - name: certificates
+          secret: {secretName: quoral-certificates, defaultMode: 0440}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 8Gi}

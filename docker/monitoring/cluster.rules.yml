@@ -1,0 +1,72 @@
+# What goes wrong in any cluster of etcd's kind. Leave this file out where etcd's own alerts (its mixin) are loaded: they
+# say the same. The job's name contains "etcd", as those want it; prometheus.yml gives each cluster its label.
+# docs/operations.md has what to do.
+groups:
+  - name: cluster
+    rules:
+      - alert: QuoralMemberDown
+        expr: up{job=~".*etcd.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+
+      - alert: QuoralNoQuorum
+        expr: sum by (job, cluster) (up{job=~".*etcd.*"}) <= count by (job, cluster) (up{job=~".*etcd.*"}) / 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: only {{ $value }} members answer, and more than half are needed for writes"
+
+      - alert: QuoralNoLeader
+        expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader: it serves neither writes nor linearizable reads"
+
+      - alert: QuoralLeaderChangesOften
+        expr: max by (job, cluster) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $value | humanize }} changes of the leader in 15 minutes"
+
+      - alert: QuoralSlowDisk
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: one in a hundred syncs of the log takes {{ $value | humanizeDuration }}"
+
+      - alert: QuoralSlowNetwork
+        expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizeDuration }} to member {{ $labels.To }} and back"
+
+      - alert: QuoralSpaceRunsOut
+        expr: |
+          etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*etcd.*"}
+            / (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the quota is used"
+
+      - alert: QuoralAlarm
+        expr: max by (job, cluster, alarm_type) (etcd_debugging_server_alarms{job=~".*etcd.*"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: writes are refused, alarm {{ $labels.alarm_type }}"
+
+      - alert: QuoralRequestsFail
+        expr: |
+          sum by (job, cluster, instance) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_type="unary",
+              grpc_code=~"Unavailable|DeadlineExceeded|ResourceExhausted|Internal|DataLoss|Unknown"}[5m]))
+            / sum by (job, cluster, instance) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_type="unary"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the requests fail"

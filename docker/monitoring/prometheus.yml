@@ -1,0 +1,29 @@
+# An example for the cluster of `./dev cluster`, with the rules beside it. docs/operations.md explains it.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - cluster.rules.yml
+  - quoral.rules.yml
+
+scrape_configs:
+  # The members. `quoralctl member list` writes members.json, and Prometheus reads it again when it changes.
+  - job_name: quoral-etcd
+    file_sd_configs:
+      - files: [members.json]
+    relabel_configs:
+      - target_label: cluster
+        replacement: quoral
+
+  # What has registered itself in the cluster. Any member that answers is enough.
+  - job_name: services
+    http_sd_configs:
+      - url: http://127.0.0.1:12379/v3/targets
+      - url: http://127.0.0.1:22379/v3/targets
+      - url: http://127.0.0.1:32379/v3/targets
+    relabel_configs:
+      - source_labels: [__meta_quoral_service]
+        target_label: service
+      - source_labels: [__meta_quoral_instance]
+        target_label: name

@@ -1,0 +1,301 @@
+# promtool test rules rules.test.yml
+# Each trouble raises its alert and no other. `ALERTS` are the series that Prometheus makes of its alerts.
+rule_files: [cluster.rules.yml, quoral.rules.yml]
+evaluation_interval: 5m
+
+tests:
+  - name: all is well
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", cluster="c", instance="m1"}', values: '1+0x120'}
+      - {series: 'up{job="etcd", cluster="c", instance="m2"}', values: '1+0x120'}
+      - {series: 'up{job="etcd", cluster="c", instance="m3"}', values: '1+0x120'}
+      - {series: 'etcd_server_has_leader{job="etcd", cluster="c", instance="m1"}', values: '1+0x120'}
+      - {series: 'etcd_server_has_leader{job="etcd", cluster="c", instance="m2"}', values: '1+0x120'}
+      - {series: 'etcd_server_has_leader{job="etcd", cluster="c", instance="m3"}', values: '1+0x120'}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", cluster="c", instance="m1"}', values: '1+0x120'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", cluster="c", instance="m1", le="0.001"}', values: '0+100x120'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", cluster="c", instance="m1", le="+Inf"}', values: '0+100x120'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '300000000+0x120'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '700000000+0x120'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", cluster="c", instance="m1"}', values: '2147483648+0x120'}
+      - {series: 'etcd_debugging_mvcc_compact_revision{job="etcd", cluster="c", instance="m1"}', values: '0+0x120'}
+      - {series: 'quoral_backup_result{job="etcd", cluster="c", instance="m1"}', values: '1+0x120'}
+      - {series: 'quoral_backup_last_seconds{job="etcd", cluster="c", instance="m1"}', values: '60+0x120'}
+      - {series: 'quoral_in_repair{job="etcd", cluster="c", instance="m1"}', values: '0+0x120'}
+      - {series: 'quoral_feature_level{job="etcd", cluster="c", instance="m1", of="process"}', values: '5+0x120'}
+      - {series: 'quoral_feature_level{job="etcd", cluster="c", instance="m1", of="cluster"}', values: '5+0x120'}
+      - {series: 'quoral_native_publications_dropped_total{job="etcd", cluster="c", instance="m1"}', values: '7+0x120'}
+      - {series: 'quoral_client_tls_handshakes_total{job="etcd", cluster="c", instance="m1", result="refused"}', values: '0+1x120'}
+      - {series: 'quoral_client_tls_handshakes_total{job="etcd", cluster="c", instance="m1", result="accepted"}', values: '0+9x120'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2h
+        exp_samples: []
+  - name: one member is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", cluster="c", instance="m1"}', values: '1+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m2"}', values: '1+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m3"}', values: '0+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralMemberDown"}', value: 1}]
+  - name: two of three are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", cluster="c", instance="m1"}', values: '1+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m2"}', values: '0+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m3"}', values: '0+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralMemberDown"}', value: 1}, {labels: '{alertname="QuoralNoQuorum"}', value: 1}]
+  - name: no leader
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="etcd", cluster="c", instance="m1"}', values: '0+0x9'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralNoLeader"}', value: 1}]
+  - name: a leader every three minutes
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", cluster="c", instance="m1"}', values: '0 0 1 1 1 2 2 2 3 3 3 4 4 4 5 5 5 6 6 6 7 7 7 8 8 8 9 9 9 10 10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="QuoralLeaderChangesOften"}', value: 1}]
+  - name: a slow disk
+    interval: 1m
+    input_series:
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", cluster="c", instance="m1", le="0.128"}', values: '0+90x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", cluster="c", instance="m1", le="0.256"}', values: '0+100x20'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", cluster="c", instance="m1", le="+Inf"}', values: '0+100x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="QuoralSlowDisk"}', value: 1}]
+  - name: a slow network
+    interval: 1m
+    input_series:
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd", cluster="c", instance="m1", To="2", le="0.2048"}', values: '0+90x20'}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd", cluster="c", instance="m1", To="2", le="0.4096"}', values: '0+100x20'}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd", cluster="c", instance="m1", To="2", le="+Inf"}', values: '0+100x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="QuoralSlowNetwork"}', value: 1}]
+  - name: the quota is nearly used
+    interval: 1m
+    input_series:
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '900+0x10'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", cluster="c", instance="m1"}', values: '1000+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralSpaceRunsOut"}', value: 1}]
+  - name: without a quota none can be used
+    interval: 1m
+    input_series:
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '900+0x10'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", cluster="c", instance="m1"}', values: '-1+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+  - name: an alarm
+    interval: 1m
+    input_series:
+      - {series: 'etcd_debugging_server_alarms{job="etcd", cluster="c", instance="m1", server_id="8e", alarm_type="NOSPACE"}', values: '1+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralAlarm"}', value: 1}]
+  - name: every tenth request fails
+    interval: 1m
+    input_series:
+      - {series: 'grpc_server_handled_total{job="etcd", cluster="c", instance="m1", grpc_type="unary", grpc_method="Put", grpc_code="Unavailable"}', values: '0+10x20'}
+      - {series: 'grpc_server_handled_total{job="etcd", cluster="c", instance="m1", grpc_type="unary", grpc_method="Put", grpc_code="OK"}', values: '0+90x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="QuoralRequestsFail"}', value: 1}]
+  - name: clients ask for what does not exist
+    interval: 1m
+    input_series:
+      - {series: 'grpc_server_handled_total{job="etcd", cluster="c", instance="m1", grpc_type="unary", grpc_method="LeaseRevoke", grpc_code="NotFound"}', values: '0+10x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+  - name: the last backup has failed
+    interval: 1m
+    input_series:
+      - {series: 'quoral_backup_result{job="etcd", cluster="c", instance="m1"}', values: '1 0+0x15'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="QuoralBackupFails"}', value: 1}]
+  - name: no backup for 27 hours
+    interval: 1m
+    input_series:
+      - {series: 'quoral_backup_last_seconds{job="etcd", cluster="c", instance="m1"}', values: '3600+0x1680'}
+      - {series: 'quoral_backup_last_seconds{job="etcd", cluster="c", instance="m2"}', values: '0+0x1680'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 28h
+        exp_samples: [{labels: '{alertname="QuoralBackupOld"}', value: 1}]
+  - name: a member waits for another store
+    interval: 1m
+    input_series:
+      - {series: 'quoral_in_repair{job="etcd", cluster="c", instance="m1"}', values: '1+0x20'}
+      - {series: 'quoral_repairs_total{job="etcd", cluster="c", instance="m1"}', values: '0+0x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="QuoralInRepair"}', value: 1}]
+  - name: a member had it a while ago
+    interval: 1m
+    input_series:
+      - {series: 'quoral_in_repair{job="etcd", cluster="c", instance="m1"}', values: '0+0x40'}
+      - {series: 'quoral_repairs_total{job="etcd", cluster="c", instance="m1"}', values: '0x5 1+0x40'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="QuoralRepaired"}', value: 1}]
+  - name: keys in doubt
+    interval: 1m
+    input_series:
+      - {series: 'quoral_doubtful_keys{job="etcd", cluster="c", instance="m1"}', values: '3+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralDoubtfulKeys"}', value: 1}]
+  - name: deleted data stay on the disk
+    interval: 1m
+    input_series:
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '3000000000+0x70'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '900000000+0x70'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="QuoralRoomNotReclaimed"}', value: 1}]
+  - name: nobody compacts
+    interval: 1m
+    input_series:
+      - {series: 'etcd_debugging_mvcc_compact_revision{job="etcd", cluster="c", instance="m1"}', values: '7+0x1500'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '600+0x1500'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", cluster="c", instance="m1"}', values: '1000+0x1500'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples: [{labels: '{alertname="QuoralHistoryGrows"}', value: 1}]
+  - name: one member was forgotten in an upgrade
+    interval: 1m
+    input_series:
+      - {series: 'quoral_feature_level{job="etcd", cluster="c", instance="m1", of="process"}', values: '5+0x1500'}
+      - {series: 'quoral_feature_level{job="etcd", cluster="c", instance="m1", of="cluster"}', values: '4+0x1500'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples: [{labels: '{alertname="QuoralUpgradeUnfinished"}', value: 1}]
+  - name: subscribers do not follow
+    interval: 1m
+    input_series:
+      - {series: 'quoral_native_publications_dropped_total{job="etcd", cluster="c", instance="m1"}', values: '0+5x30'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="QuoralSubscribersBehind"}', value: 1}]
+  - name: too many subscriptions
+    interval: 1m
+    input_series:
+      - {series: 'quoral_native_registrations_refused_total{job="etcd", cluster="c", instance="m1"}', values: '0 0 9 9 9 9'}
+      - {series: 'quoral_native_subscribers_refused_total{job="etcd", cluster="c", instance="m1"}', values: '0+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralSubscriptionsRefused"}', value: 1}]
+  - name: caches find no history
+    interval: 1m
+    input_series:
+      - {series: 'quoral_native_gap_repairs_compacted_total{job="etcd", cluster="c", instance="m1"}', values: '0+1x30'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="QuoralCachesReadAnew"}', value: 1}]
+  - name: no descriptors left
+    interval: 1m
+    input_series:
+      - {series: 'quoral_client_connections_refused_total{job="etcd", cluster="c", instance="m1"}', values: '0 0 9 9 9 9'}
+      - {series: 'quoral_native_connections_refused_total{job="etcd", cluster="c", instance="m1"}', values: '0+0x5'}
+      - {series: 'quoral_peer_connections_refused_total{job="etcd", cluster="c", instance="m1"}', values: '0+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralConnectionsRefused"}', value: 1}]
+  - name: a certificate is about to expire
+    interval: 1m
+    input_series:
+      - {series: 'quoral_certificate_expires_seconds{job="etcd", cluster="c", instance="m1", domain="client"}', values: '1000000+0x10'}
+      - {series: 'quoral_certificate_expires_seconds{job="etcd", cluster="c", instance="m1", domain="peer"}', values: '1300000+0x10'}
+      - {series: 'quoral_certificate_renewal_due{job="etcd", cluster="c", instance="m1", domain="client"}', values: '1+0x10'}
+      - {series: 'quoral_certificate_renewal_due{job="etcd", cluster="c", instance="m1", domain="peer"}', values: '0+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname, domain) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralCertificateExpires", domain="client"}', value: 1}]
+  - name: a member's certificate has expired
+    interval: 1m
+    input_series:
+      - {series: 'quoral_peer_tls_handshakes_total{job="etcd", cluster="c", instance="m1", result="refused"}', values: '0+6x15'}
+      - {series: 'quoral_peer_handshakes_failed_total{job="etcd", cluster="c", instance="m1"}', values: '0+0x15'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="QuoralMembersRefused"}', value: 1}]
+  - name: a stranger at the port of members
+    interval: 1m
+    input_series:
+      - {series: 'quoral_peer_tls_handshakes_total{job="etcd", cluster="c", instance="m1", result="refused"}', values: '0 3+0x15'}
+      - {series: 'quoral_peer_handshakes_failed_total{job="etcd", cluster="c", instance="m1"}', values: '0+0x15'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+  - name: the clients' certificates have expired
+    interval: 1m
+    input_series:
+      - {series: 'quoral_client_tls_handshakes_total{job="etcd", cluster="c", instance="m1", result="refused"}', values: '0+6x15'}
+      - {series: 'quoral_client_tls_handshakes_total{job="etcd", cluster="c", instance="m1", result="accepted"}', values: '0+1x15'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="QuoralCertificatesRefused"}', value: 1}]
+  - name: somebody tries passwords
+    interval: 1m
+    input_series:
+      - {series: 'quoral_logins_total{job="etcd", cluster="c", instance="m1", result="refused"}', values: '0+90x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralPasswordsGuessed"}', value: 1}]
+  - name: a service has lost its instances
+    interval: 1m
+    input_series:
+      - {series: 'quoral_service_mass_expiries_total{job="etcd", cluster="c", instance="m1"}', values: '0 0 1 1 1 1'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralServiceLost"}', value: 1}]
+  - name: more instances than there is room for
+    interval: 1m
+    input_series:
+      - {series: 'quoral_directory_left_out{job="etcd", cluster="c", instance="m1"}', values: '12+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralDirectoryFull"}', value: 1}]

@@ -1,0 +1,10 @@
+//go:build programs
+
+// Package kubernetes keeps in go.mod what tests/kubernetes/build builds.
+package kubernetes
+
+import (
+	_ "k8s.io/kubernetes/cmd/kube-apiserver"
+	_ "k8s.io/kubernetes/cmd/kubeadm"
+	_ "k8s.io/kubernetes/cmd/kubectl"
+)
