@@ -1,5 +1,6 @@
-# Service discovery at work: the three members of compose.yaml, four workers, and a dispatcher that spreads a hundred
-# tasks a second over whichever workers there are. From the root of the repository, with `docker compose` or
+# Service discovery at work: the three members of compose.yaml, four workers, a dispatcher that spreads a hundred tasks a
+# second over whichever workers there are, and three workers for tasks that recur, of which each belongs to one of them
+# at a time. From the root of the repository, with `docker compose` or
 # `docker-compose`:
 #
 #   docker-compose -f docker/compose.discovery.yaml up -d --build
@@ -13,7 +14,11 @@
 #   docker-compose -f docker/compose.discovery.yaml restart quoral1 quoral2 quoral3         tasks go on meanwhile
 #   docker-compose -f docker/compose.discovery.yaml stop dispatcher                         its last line: lost 0
 #
-# The programs are client/examples/task_worker.c, which knows nothing of Quoral, and client/examples/task_dispatcher.c.
+#   docker-compose -f docker/compose.discovery.yaml exec quoral1 quoralctl service shards reports    who does what recurs
+#   docker-compose -f docker/compose.discovery.yaml exec quoral1 \
+#       quoralctl put /config/reports/period_ms 100 --applied-by reports                    ends when all keep to it
+#
+# The programs are in client/examples: task_worker.c, which knows nothing of Quoral, task_dispatcher.c, task_reports.c.
 
 x-tasks: &tasks
   image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
@@ -70,6 +75,15 @@ services:
     restart: on-failure
     command: example_task_dispatcher quoral1:2381,quoral2:2381,quoral3:2381 tasks 100
 
+  reporter:
+    <<: *tasks
+    scale: 3
+    restart: on-failure
+    command:
+      - sh
+      - -c
+      - exec example_task_reports quoral1:2381,quoral2:2381,quoral3:2381 reports $$(uname -n)
+
 networks:
   cluster:
 
@@ -77,3 +91,4 @@ volumes:
   quoral1:
   quoral2:
   quoral3:
+  backups:

@@ -2,8 +2,8 @@
 #
 #   docker compose -f docker/compose.yaml -f docker/compose.tls.yaml up
 #
-# QUORAL_CERTIFICATES names the directory with their certificates: quoral1/member.crt, member.key and ca.crt, and so on.
-# docs/containers.md makes them. Native clients have no TLS, so their ports stay closed.
+# `docker/quoral-compose keys` makes their certificates. QUORAL_CERTIFICATES names another directory with such files:
+# quoral1/member.crt, member.key and ca.crt, and so on. Native clients have no TLS, so their ports stay closed.
 
 x-environment: &environment
   QUORAL_INITIAL_CLUSTER: quoral1=https://quoral1:2380,quoral2=https://quoral2:2380,quoral3=https://quoral3:2380
@@ -11,6 +11,7 @@ x-environment: &environment
   QUORAL_PEER_CERT_FILE: /certificates/member.crt
   QUORAL_PEER_KEY_FILE: /certificates/member.key
   QUORAL_PEER_TRUSTED_CA_FILE: /certificates/ca.crt
+  QUORAL_PEER_CERT_ALLOWED_HOSTNAME: ${QUORAL_PEER_CERT_ALLOWED_HOSTNAME:-}
   QUORAL_LISTEN_CLIENT_URLS: https://0.0.0.0:2379
   QUORAL_CERT_FILE: /certificates/member.crt
   QUORAL_KEY_FILE: /certificates/member.key
@@ -29,7 +30,7 @@ services:
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral1:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral1:2379
     volumes:
-      - ${QUORAL_CERTIFICATES:?names the directory with the certificates}/quoral1:/certificates:ro
+      - ${QUORAL_CERTIFICATES:-./certificates}/quoral1:/certificates:ro
 
   quoral2:
     environment:
@@ -37,7 +38,7 @@ services:
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral2:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral2:2379
     volumes:
-      - ${QUORAL_CERTIFICATES:?names the directory with the certificates}/quoral2:/certificates:ro
+      - ${QUORAL_CERTIFICATES:-./certificates}/quoral2:/certificates:ro
 
   quoral3:
     environment:
@@ -45,4 +46,4 @@ services:
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral3:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral3:2379
     volumes:
-      - ${QUORAL_CERTIFICATES:?names the directory with the certificates}/quoral3:/certificates:ro
+      - ${QUORAL_CERTIFICATES:-./certificates}/quoral3:/certificates:ro

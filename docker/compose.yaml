@@ -1,6 +1,6 @@
-# Three members in containers. `docker compose -f docker/compose.yaml up` (or docker-compose) builds and starts them;
-# from this machine they are reached on 127.0.0.1:12379, 22379 and 32379, from containers on the network as quoral1:2379
-# and so on. `down` keeps the data, `down --volumes` deletes it.
+# Three members in containers. `docker compose -f docker/compose.yaml up` (or docker-compose) starts them, and in a clone
+# builds their image first. From this machine they are reached on 127.0.0.1:12379, 22379 and 32379, from containers on the
+# network as quoral1:2379 and so on. `down` keeps the data, `down --volumes` deletes it, and the backups with it.
 #
 # Native clients (docs/protocol.md): 127.0.0.1:12381 and so on from here, quoral1:2381 from containers. A client looks
 # for events on the host it has reached the member at, at the port that the member tells. So that port is the same on
@@ -24,7 +24,10 @@ x-member: &member
   security_opt:
     - no-new-privileges:true
 
+# Each member writes a backup into the volume once a day, and keeps seven (docs/recovery.md). QUORAL_BACKUPS names a
+# directory on another disk instead, which user 2379 may write.
 x-environment: &environment
+  QUORAL_BACKUP_DIR: /var/lib/quoral-backups
   QUORAL_INITIAL_CLUSTER: quoral1=http://quoral1:2380,quoral2=http://quoral2:2380,quoral3=http://quoral3:2380
   QUORAL_INITIAL_CLUSTER_TOKEN: quoral-compose
   QUORAL_INITIAL_CLUSTER_STATE: ${QUORAL_INITIAL_CLUSTER_STATE:-new}
@@ -44,6 +47,7 @@ services:
       - 127.0.0.1:${QUORAL_PUBLISH_PORT1:-12382}:${QUORAL_PUBLISH_PORT1:-12382}
     volumes:
       - quoral1:/var/lib/quoral
+      - ${QUORAL_BACKUPS:-backups}:/var/lib/quoral-backups
 
   quoral2:
     <<: *member
@@ -59,6 +63,7 @@ services:
       - 127.0.0.1:${QUORAL_PUBLISH_PORT2:-22382}:${QUORAL_PUBLISH_PORT2:-22382}
     volumes:
       - quoral2:/var/lib/quoral
+      - ${QUORAL_BACKUPS:-backups}:/var/lib/quoral-backups
 
   quoral3:
     <<: *member
@@ -74,6 +79,7 @@ services:
       - 127.0.0.1:${QUORAL_PUBLISH_PORT3:-32382}:${QUORAL_PUBLISH_PORT3:-32382}
     volumes:
       - quoral3:/var/lib/quoral
+      - ${QUORAL_BACKUPS:-backups}:/var/lib/quoral-backups
 
 networks:
   cluster:
@@ -82,3 +88,4 @@ volumes:
   quoral1:
   quoral2:
   quoral3:
+  backups:

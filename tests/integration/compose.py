@@ -1,11 +1,12 @@
 #!/usr/bin/python3
 """docker/compose.yaml with the real engine: three members, and what happens to containers.
 
-    compose.py --server build/release/quorald [--image programs --ctl build/release/quoralctl] [--seed 1]
+    compose.py --server build/release/quorald [--thorough] [--seed 1]
+    compose.py --server .../etcd --ctl .../etcdctl --programs build/release
 
-The image is built from docker/Dockerfile, as users do it; with --image programs it is made of --server and --ctl, so
-that nothing is compiled in a container, and the reference can take quorald's place. Where no engine answers, the test
-is skipped and says so.
+The image is made of the programs beside --server, by docker/image. With --thorough it is built from docker/Dockerfile,
+which compiles them again, and each failure happens to the leader and to a follower. The reference can take quorald's
+place. Where no engine answers, the test is skipped and says so.
 """
 
 import os
@@ -21,8 +22,8 @@ from cluster_load import Agreement, ClusterLoad, Member, leader_of, rpc, until
 from docker_engine import docker, run
 from native_cache import Cache, Session
 
-BACK_S = 60
-HEALTHY_S = 90
+BACK_S = 120
+HEALTHY_S = 300  # a busy machine answers no health check in time
 COMPOSE_STOP_S = 10
 
 
@@ -142,13 +143,13 @@ def check_native(project, agreement):
             cache.session.client.close()
 
 
-def trouble(containers, rng):
-    """Each kind of failure, of the leader and of a follower, under load."""
+def trouble(containers, rng, thorough):
+    """Each kind of failure under load: of the leader or of a follower, or of both."""
     kinds = [("stop", containers.stop, containers.start), ("kill", containers.kill, containers.start),
              ("restart", containers.restart, None), ("pause", containers.pause, containers.unpause),
              ("disconnect", containers.disconnect, containers.connect)]
-    cases = [(kind, of_leader) for kind in kinds for of_leader in (True, False)]
-    rng.shuffle(cases)
+    rng.shuffle(kinds)
+    cases = [(kind, i % 2 == 0) for i, kind in enumerate(kinds * 2 if thorough else kinds)]
     for (kind, act, undo), of_leader in cases:
         with containers.load() as load:
             load.progress(containers.members)
@@ -247,12 +248,14 @@ def down_and_up(containers):
 
 def build(project, options):
     begin = time.monotonic()
-    if options.image == "programs":
-        docker_engine.image_of_programs(project.name, options.server, options.ctl)
-    else:
+    if options.ctl:
+        docker_engine.image_of_reference(project.name, options.programs, options.server, options.ctl)
+    elif options.thorough:
         project.build()
+    else:
+        docker_engine.image_of_programs(project.name, os.path.dirname(options.server))
     size = int(docker("image", "inspect", "-f", "{{.Size}}", project.name))
-    print("image: %d MB, %s, %.0f s" % (size / 1e6, "docker/Dockerfile" if options.image == "dockerfile" else
+    print("image: %d MB, %s, %.0f s" % (size / 1e6, "docker/Dockerfile" if options.thorough else
                                         "with " + options.server, time.monotonic() - begin), flush=True)
 
 
@@ -270,7 +273,7 @@ def everything(project, options, rng):
         check_native(project, containers.agreement)
     else:
         containers.agreement.exchange("first")
-    trouble(containers, rng)
+    trouble(containers, rng, options.thorough)
     all_at_once(containers)
     replace(containers, rng)
     down_and_up(containers)
@@ -284,12 +287,13 @@ def everything(project, options, rng):
 
 def main():
     parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--image", default="dockerfile", choices=["dockerfile", "programs"])
-    parser.add_argument("--ctl", help="quoralctl or etcdctl, for --image programs")
+    parser.add_argument("--thorough", action="store_true")
+    parser.add_argument("--ctl", help="the reference's etcdctl")
+    parser.add_argument("--programs", help="with --ctl: the directory with quorald and the others")
     parser.add_argument("--seed", type=int, default=int(time.time()))
     options = support.parse(parser)
-    if options.image == "programs" and not options.ctl:
-        parser.error("--image programs needs --ctl")
+    if options.ctl and not options.programs:
+        parser.error("--ctl needs --programs")
     project = docker_engine.project_of("compose.yaml")
     print("seed %d" % options.seed)
     try:

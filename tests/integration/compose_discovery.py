@@ -1,17 +1,18 @@
 #!/usr/bin/python3
 """docker/compose.discovery.yaml with the real engine: what task_discovery.py does to processes, done to containers.
 
-    compose_discovery.py --server build/release/quorald     (the image is built from docker/Dockerfile all the same)
+    compose_discovery.py --server build/release/quorald
 
-Where no engine answers, the test is skipped and says so.
+The images are made of the programs beside --server. Where no engine answers, the test is skipped and says so.
 """
 
+import os
 import sys
 import time
 
 import docker_engine
 import support
-from docker_engine import docker, run
+from docker_engine import docker
 from program import Program
 from task_course import SERVICE, Course
 
@@ -55,7 +56,13 @@ class Containers:
         docker("stop", "-t", str(STOP_S), name)
 
     def ctl(self, *arguments):
-        docker("exec", self.members[0], "quoralctl", *arguments)
+        return docker("exec", self.members[0], "quoralctl", *arguments)
+
+    def reporters(self):
+        return [docker("logs", name) for name in self.project.containers("reporter")]
+
+    def kill_reporter(self):
+        docker("kill", self.project.containers("reporter")[0])
 
     def drain(self, name):
         self.ctl("service", "drain", SERVICE, name)
@@ -97,9 +104,11 @@ class Containers:
             output.process.kill()
 
 
-def everything(project):
+def everything(project, options):
+    programs = os.path.dirname(options.server)
     begin = time.monotonic()
-    project.build()
+    docker_engine.image_of_programs(project.name, programs)
+    docker_engine.image_of_programs(project.name + docker_engine.TASKS, programs, "tasks")
     print("images: %.0f s" % (time.monotonic() - begin), flush=True)
     begin = time.monotonic()
     project.say("up", "-d", "--no-build")
@@ -112,10 +121,10 @@ def everything(project):
 
 
 def main():
-    support.parse(support.arguments(__doc__.splitlines()[0]))
+    options = support.parse(support.arguments(__doc__.splitlines()[0]))
     project = docker_engine.project_of("compose.discovery.yaml")
     try:
-        everything(project)
+        everything(project, options)
     except SystemExit:
         print(project.logs(), flush=True)
         raise

@@ -18,6 +18,7 @@ COMMAND_S = 120
 BUILD_S = 900
 PROJECT = "quoral-test-"
 TASKS = "-tasks"  # behind the project's name: its image of workers
+MACHINE = "-machine"  # the same: that of whole machines
 
 # What stands in for a member when the image is made of programs of this machine. The reference does not know our
 # variables.
@@ -27,6 +28,11 @@ for pair in $(env | grep ^QUORAL_); do
 done
 exec etcd.real "$@"
 """
+
+
+# For programs without `quorald --health`, as etcd's users write it.
+CLIENT_CHECK = ("HEALTHCHECK --interval=5s --timeout=5s --start-period=30s "
+                "CMD quoralctl endpoint health --command-timeout=3s\n")
 
 
 def run(*command, timeout=COMMAND_S, check=True, **more):
@@ -81,9 +87,10 @@ def remove_project(project):
         names = docker(*listing, "--filter", label).split()
         if names and run("docker", *remove, *names, check=False)[0] != 0:
             print("not removed: %s %s" % (kind, names), flush=True)
-    for image in (project, project + TASKS):
-        if answers("docker", "image", "inspect", image):
-            run("docker", "image", "rm", "-f", image, check=False)
+    for name in (project, project + TASKS, project + MACHINE):
+        images = docker("image", "ls", "--format", "{{.Repository}}:{{.Tag}}", name).split()
+        if images:
+            run("docker", "image", "rm", "-f", *images, check=False)
     prune_stages()
 
 
@@ -92,7 +99,7 @@ def remove_leftovers():
     lines = docker("ps", "-a", "--format", '{{.Label "com.docker.compose.project"}}').splitlines()
     lines += docker("volume", "ls", "--format", '{{.Label "com.docker.compose.project"}}').splitlines()
     lines += docker("image", "ls", "--format", "{{.Repository}}").splitlines()
-    for project in {line.removesuffix(TASKS) for line in lines}:
+    for project in {line.removesuffix(TASKS).removesuffix(MACHINE) for line in lines}:
         if not re.fullmatch(PROJECT + r"\d+", project):
             continue
         if not os.path.exists("/proc/" + project[len(PROJECT):]):
@@ -104,35 +111,40 @@ def build_image(tag, *what):
     docker("build", "-q", "--force-rm", "-t", tag, *what, timeout=BUILD_S)
 
 
-def build_stage(stage, tag):
-    build_image(tag, "--target", stage, "-f", os.path.join(DOCKER_DIR, "Dockerfile"), support.ROOT)
-
-
 def build_programs():
     """The stage that compiles. Its name keeps it for the next build; what it replaces is of no use any more."""
-    build_stage("build", "quoral-build")
+    build_image("quoral-build", "--target", "build", "-f", os.path.join(DOCKER_DIR, "Dockerfile"), support.ROOT)
     prune_stages()
 
 
-def image_of_programs(tag, server, ctl):
-    """The Dockerfile's image without its compiler: with programs of this machine."""
-    runtime = tag + "-runtime"
-    build_stage("runtime", runtime)
+def image_of_programs(tag, programs, target="member"):
+    """The Dockerfile's image without its compiler: of the programs in this directory."""
+    for needed in ("dpkg-query", "busybox"):
+        if shutil.which(needed) is None:
+            support.skip("docker/image needs %s of Debian" % needed)
+    run(os.path.join(DOCKER_DIR, "image"), tag, programs, target, timeout=BUILD_S)
+
+
+def extend_image(tag, image, lines):
+    """An image with more lines of a Dockerfile."""
     with tempfile.TemporaryDirectory(prefix="quoral-image-") as context:
-        is_ours = os.path.basename(server) == "quorald"
-        names = [(server, "quorald" if is_ours else "etcd.real"), (ctl, "quoralctl")]
-        for source, name in names:
-            shutil.copy(source, os.path.join(context, name))
-            run("strip", os.path.join(context, name), check=False)
-        if not is_ours:
-            with open(os.path.join(context, "quorald"), "w", encoding="utf-8") as f:
-                f.write(REFERENCE)
-                os.fchmod(f.fileno(), 0o755)
         with open(os.path.join(context, "Dockerfile"), "w", encoding="utf-8") as f:
-            f.write("FROM %s\nCOPY %s /usr/local/bin/\n" % (
-                runtime, " ".join(sorted(n for n in os.listdir(context) if n != "Dockerfile"))))
+            f.write("FROM %s\n%s" % (image, lines))
         build_image(tag, context)
-    docker("image", "rm", runtime)
+
+
+def image_of_reference(tag, programs, server, ctl):
+    """The same with etcd's programs in the place of ours."""
+    image_of_programs(tag, programs)
+    with tempfile.TemporaryDirectory(prefix="quoral-image-") as context:
+        shutil.copy(server, os.path.join(context, "etcd.real"))
+        shutil.copy(ctl, os.path.join(context, "quoralctl"))
+        with open(os.path.join(context, "quorald"), "w", encoding="utf-8") as f:
+            f.write(REFERENCE)
+            os.fchmod(f.fileno(), 0o755)
+        with open(os.path.join(context, "Dockerfile"), "w", encoding="utf-8") as f:
+            f.write("FROM %s\nCOPY etcd.real quorald quoralctl /usr/local/bin/\n%s" % (tag, CLIENT_CHECK))
+        build_image(tag, context)
 
 
 class Project:
@@ -186,6 +198,8 @@ class Project:
         return next(m["Name"] for m in self.inspect(service)["Mounts"] if m["Destination"] == "/var/lib/quoral")
 
     def build(self):
+        """As users do it who have no compiler."""
+        print(ensure_base_image(), flush=True)
         build_programs()
         self.say("build", timeout=BUILD_S)
 
@@ -198,21 +212,24 @@ class Project:
         remove_project(self.name)
 
 
-def project_of(name):
-    """A project of this file below docker/, and what it needs; ends the test as skipped where there is no engine."""
+def usable_compose(what):
+    """The Compose program to use; ends the test as skipped where there is none, or no engine."""
     if not answers("docker", "info"):
-        support.skip("no Docker engine answers: docker/%s was not tested" % name)
+        support.skip("no Docker engine answers: %s was not tested" % what)
     found = composes()
     if not found:
-        support.skip("neither `docker compose` nor docker-compose is installed: docker/%s was not tested" % name)
+        support.skip("neither `docker compose` nor docker-compose is installed: %s was not tested" % what)
     remove_leftovers()
-    project = Project(found[0], os.path.join(DOCKER_DIR, name))
-    for compose in found:
-        run(*compose, "-f", project.file, "config", "-q")
-        with_tls = ["-f", os.path.join(DOCKER_DIR, "compose.yaml"), "-f", os.path.join(DOCKER_DIR, "compose.tls.yaml")]
-        run(*compose, *with_tls, "config", "-q", env=dict(os.environ, QUORAL_CERTIFICATES="/certificates"))
-        print("docker/%s is valid for %s" % (name, run(*compose, "version")[1].splitlines()[0]), flush=True)
+    return found[0]
+
+
+def project_of(name):
+    """A project of this file below docker/, and what it needs."""
+    project = Project(usable_compose("docker/" + name), os.path.join(DOCKER_DIR, name))
+    for compose in composes():
+        for files in (["compose.yaml", "compose.tls.yaml", "compose.native.yaml"], ["compose.discovery.yaml"]):
+            run(*compose, *["-f" + os.path.join(DOCKER_DIR, file) for file in files], "config", "-q")
+        print("docker/compose*.yaml are valid for %s" % run(*compose, "version")[1].splitlines()[0], flush=True)
     print("engine %s; used: %s" % (docker("version", "-f", "{{.Server.Version}}"), " ".join(project.compose)),
           flush=True)
-    print(ensure_base_image(), flush=True)
     return project
