@@ -20,6 +20,10 @@ add_executable(client_load client_load.c)
 target_link_libraries(client_load PRIVATE quoral Threads::Threads)
 target_include_directories(client_load PRIVATE ${PROJECT_SOURCE_DIR})
 
+# Thousands of instances that follow a key, for tests/integration/applied.py.
+add_executable(applied_load applied_load.c)
+target_link_libraries(applied_load PRIVATE quoral)
+
 # TLS: handshakes, and connections that do nothing.
 add_executable(tls_load tls_load.c)
 target_link_libraries(tls_load PRIVATE tls_shell)

@@ -25,6 +25,7 @@ ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
 import bench_cluster  # noqa: E402  pylint: disable=wrong-import-position
 import bench_fanout  # noqa: E402  pylint: disable=wrong-import-position
+import bench_json  # noqa: E402  pylint: disable=wrong-import-position
 import bench_native  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
 from bench_fanout import Broken  # noqa: E402  pylint: disable=wrong-import-position
@@ -56,6 +57,7 @@ GOALS = {
     **bench_cluster.GOALS,
     **bench_fanout.GOALS,
     **bench_tls.GOALS,
+    **bench_json.GOALS,
 }
 UNITS = {"rate": "/s", "cpu": "CPU s/100k", "p50": "p50 ms", "p99": "p99 ms"}
 
@@ -297,7 +299,8 @@ class Bench:
             order = SYSTEMS if number_of_round % 2 == 0 else SYSTEMS[::-1]
             groups = {"one_key": self.one_key, "ways_in": bench_native.NativeRows(self).run, "fan_out": self.fan_out,
                       "many_subscribers": bench_fanout.FanOutRows(self).run, "many_keys": self.many_keys,
-                      "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run}
+                      "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run,
+                      "json": bench_json.JsonRows(self).run}
             for name, group in groups.items():
                 for system in order:
                     if self.options.system in ("both", system):

@@ -75,7 +75,7 @@ class Asked:
     def call(self, step):
         method, request, answer_type = step
         try:
-            data = self.calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=10)
+            data = self.calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=support.PATIENCE_S)
             answer = answer_type.FromString(data)
             if method == "Maintenance/Status":
                 answer = " ".join(sorted(answer.errors))
@@ -87,7 +87,7 @@ class Asked:
 
     def page(self, path):
         try:
-            with urllib.request.urlopen(self.server.url + path, timeout=10) as page:
+            with urllib.request.urlopen(self.server.url + path, timeout=support.PATIENCE_S) as page:
                 answer = (page.status, page.read().decode())
         except urllib.error.HTTPError as e:
             answer = (e.code, e.read().decode())
@@ -95,7 +95,7 @@ class Asked:
 
     def gauge(self):
         """The alarms in force. etcd goes on to show those that have ended, as 0."""
-        with urllib.request.urlopen(self.server.url + "/metrics", timeout=10) as page:
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=support.PATIENCE_S) as page:
             lines = [line for line in page.read().decode().splitlines() if "server_alarms{" in line]
         self.answers.append("metrics %s" % sorted(line for line in lines if not line.endswith(" 0")))
 
@@ -129,7 +129,7 @@ def ask_all(binary, label):
 
 def wait_until_alarms_are_known(asked):
     """A cluster of Quoral's begins without them, and has them once it has agreed that all members know them."""
-    end = time.monotonic() + 10
+    end = time.monotonic() + support.PATIENCE_S
     while True:
         asked.call(alarm(ACTIVATE, 99, 9))
         if "not capable" not in asked.answers[-1]:
@@ -143,7 +143,7 @@ def wait_until_alarms_are_known(asked):
 
 def run_ctl(etcdctl, server, line):
     done = subprocess.run([etcdctl, "--endpoints=" + server.target] + line.split(), stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, text=True, timeout=30)
+                          stderr=subprocess.PIPE, text=True, timeout=support.PATIENCE_S)
     return done.returncode, done.stdout, done.stderr
 
 

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import time
 from typing import NamedTuple, Optional, Tuple
 
 KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
@@ -38,6 +39,21 @@ class Authority:
         _openssl("req", *KEY, "-keyout", pair.key, "-out", request, "-subj", "/CN=" + name)
         _openssl("x509", "-req", "-in", request, "-CA", self.cert, "-CAkey", self.key, "-CAcreateserial",
                  "-days", str(days), "-extfile", extensions, "-out", pair.cert)
+        return pair
+
+    def expiring(self, name: str, alternatives: str, since_s: int, left_s: int) -> Pair:
+        """One that was issued a while ago. Only `openssl ca` can date it back."""
+        pair = self.issue(name, alternatives)
+        base = os.path.splitext(pair.cert)[0]
+        with open(base + ".cnf", "w", encoding="utf-8") as file:
+            file.write("[ca]\ndefault_ca=own\n[own]\ndatabase=%s.index\nnew_certs_dir=%s\nrand_serial=yes\n"
+                       "default_md=sha256\npolicy=any\n[any]\ncommonName=supplied\n" % (base, self.directory))
+        with open(base + ".index", "w", encoding="utf-8"):
+            pass
+        begin, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + s)) for s in (-since_s, left_s))
+        _openssl("ca", "-batch", "-notext", "-config", base + ".cnf", "-cert", self.cert, "-keyfile", self.key,
+                 "-in", pair.cert + ".csr", "-extfile", pair.cert + ".ext", "-startdate", begin, "-enddate", end,
+                 "-out", pair.cert)
         return pair
 
     def revoke(self, pair: Optional[Pair]) -> Tuple[str, str]:

@@ -4,11 +4,15 @@ import os
 import signal
 import time
 
+import grpc
+
 import support
 
 # Long enough that a busy machine does not elect again in the middle of a test.
 TIMING = ["--heartbeat-interval=200", "--election-timeout=2000"]
-STEP_S = 30  # for what members agree on: a leader, a configuration
+# For tests that fail with any election. Members start as fast, and need two seconds to replace a leader that has ended.
+CALM = ["--heartbeat-interval=200", "--election-timeout=10000"]
+STEP_S = support.PATIENCE_S  # for what members agree on: a leader, a configuration
 
 
 class Cluster:
@@ -58,11 +62,12 @@ class Cluster:
     # ---- questions, to one member each ----
 
     def call(self, member, method, request, timeout=STEP_S):
-        """The answer's bytes."""
+        """The answer's bytes. The channel may not have noticed yet that its member has been started again; who has less
+        time for that asks another one."""
         if member.target not in self.channels:
             self.channels[member.target] = support.Calls(member.target)
         return self.channels[member.target].unary("etcdserverpb." + method)(
-            request.SerializeToString(), timeout=timeout)
+            request.SerializeToString(), timeout=timeout, wait_for_ready=timeout >= STEP_S and member.alive())
 
     def status(self, member):
         return self.rpc.StatusResponse.FromString(
@@ -71,10 +76,11 @@ class Cluster:
     def id_of(self, member):
         return self.status(member).header.member_id
 
-    def list(self, member):
-        """What this member knows of all members."""
+    def list(self, member, linearizable=True):
+        """What this member says of all members, when it knows all changes so far. Otherwise what it knows; that needs no
+        leader."""
         return self.rpc.MemberListResponse.FromString(
-            self.call(member, "Cluster/MemberList", self.rpc.MemberListRequest())).members
+            self.call(member, "Cluster/MemberList", self.rpc.MemberListRequest(linearizable=linearizable))).members
 
     # ---- what is waited for ----
 
@@ -86,11 +92,13 @@ class Cluster:
                 support.fail("after %g s still not: %s" % (seconds, what))
             time.sleep(0.02)
 
-    def agree_on(self, leader):
+    def is_led_by(self, leader):
         """All members that run take this one for the leader."""
         wanted = self.id_of(leader)
-        self.wait("%s is the leader for all" % leader.label,
-                  lambda: all(self.status(m).leader == wanted for m in self.members if m.alive()))
+        return all(self.status(m).leader == wanted for m in self.members if m.alive())
+
+    def agree_on(self, leader):
+        self.wait("%s is the leader for all" % leader.label, lambda: self.is_led_by(leader))
 
     def leader(self):
         """The leader; waits until there is one."""
@@ -104,8 +112,15 @@ class Cluster:
         return found[0]
 
     def lead(self, member):
-        """Makes this member the leader."""
-        leader = self.leader()
-        if leader is not member:
-            self.call(leader, "Maintenance/MoveLeader", self.rpc.MoveLeaderRequest(targetID=self.id_of(member)))
-        self.agree_on(member)
+        """Makes this member the leader. A transfer may fail, or somebody else be elected meanwhile: then another try."""
+        def leads():
+            leader = self.leader()
+            if leader is not member:
+                request = self.rpc.MoveLeaderRequest(targetID=self.id_of(member))
+                try:
+                    self.call(leader, "Maintenance/MoveLeader", request)
+                except grpc.RpcError:
+                    return False
+            return self.is_led_by(member)
+
+        self.wait("%s leads" % member.label, leads)

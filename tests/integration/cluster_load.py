@@ -66,6 +66,20 @@ class Member:
             self.channel.close()
             self.channel = None
 
+    def ask(self, method, request, answer):
+        """The answer to a question, asked again while there is none: a busy cluster elects now and then."""
+        import grpc  # pylint: disable=import-outside-toplevel
+
+        end = time.monotonic() + STEP_S
+        while True:
+            try:
+                return self.call(method, request, answer)
+            except grpc.RpcError as e:
+                again = e.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+                if not again or time.monotonic() > end:
+                    raise
+            time.sleep(PACE_S)
+
     def tries(self, method, request, answer, timeout=ANSWER_S):
         """The answer, or None."""
         import grpc  # pylint: disable=import-outside-toplevel
@@ -81,7 +95,7 @@ class Member:
 
     def get(self, key, serializable=False):
         """The value, or None."""
-        kvs = self.call("KV/Range", rpc.RangeRequest(key=key, serializable=serializable), rpc.RangeResponse).kvs
+        kvs = self.ask("KV/Range", rpc.RangeRequest(key=key, serializable=serializable), rpc.RangeResponse).kvs
         return kvs[0].value if kvs else None
 
     def serves(self):
@@ -89,13 +103,17 @@ class Member:
         return self.tries("KV/Range", rpc.RangeRequest(key=b"x"), rpc.RangeResponse, timeout=1) is not None
 
     def status(self):
-        return self.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+        return self.ask("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
 
     def list(self):
-        return self.call("Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse).members
+        return self.ask("Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse).members
 
     def hash(self, revision):
-        return self.call("Maintenance/HashKV", rpc.HashKVRequest(revision=revision), rpc.HashKVResponse).hash
+        return self.hashed(revision).hash
+
+    def hashed(self, revision):
+        """With the revision that is compacted: hashes are of what is behind that."""
+        return self.ask("Maintenance/HashKV", rpc.HashKVRequest(revision=revision), rpc.HashKVResponse)
 
 
 def leader_of(members):

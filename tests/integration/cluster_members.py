@@ -208,7 +208,7 @@ def main():
     parser.add_argument("--part", choices=sorted(PARTS), action="append")
     options = support.parse(parser)
     for part in options.part or PARTS:
-        directory = support.scratch("members")
+        directory = support.scratch("members", in_memory=True)
         before = CHECKS[0]
         PARTS[part](options, directory)
         shutil.rmtree(directory)

@@ -17,7 +17,7 @@ import support
 from cluster import Cluster
 
 CHECKS = [0]
-WAIT_S = 30
+WAIT_S = support.PATIENCE_S
 REMOVED = "the member has been permanently removed from the cluster"
 
 
@@ -293,7 +293,7 @@ def main():
     parser.add_argument("--part", choices=sorted(PARTS), action="append")
     options = support.parse(parser)
     for part in options.part or PARTS:
-        directory = support.scratch("cluster")
+        directory = support.scratch("cluster", in_memory=True)
         before = CHECKS[0]
         PARTS[part](options, directory)
         shutil.rmtree(directory)

@@ -24,8 +24,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import ctl_scenarios
 
-STEP_TIMEOUT_S = 20
-WATCH_TIMEOUT_S = 10
+STEP_TIMEOUT_S = 60
+WATCH_TIMEOUT_S = 60
 REVISION_WINDOW = 1000  # revisions a scenario may add
 # etcdctl says so when the server has ended a stream at its deadline before etcdctl itself has.
 SERVERS_DEADLINE = "rpc error: code = DeadlineExceeded desc = stream terminated by RST_STREAM with error code: CANCEL"
@@ -139,7 +139,7 @@ class Mapper:
         text = re.sub(r'[0-9.]+(µs|ms|s)(?=["\s)]|$)', "TIME", text)
         text = re.sub(r'(?<=keys\(\[)[^]]*|(?<="keys":\[)[^]]*',
                       lambda m: " ".join(sorted(re.split("[ ,]", m.group(0)))), text)
-        text = re.sub(r'remaining\(\d+s\)|"ttl":\d+|(?<="TTL" : )59\d', "REMAINING", text)
+        text = re.sub(r'remaining\(\d+s\)|"ttl":\d+|(?<="TTL" : )5\d\d', "REMAINING", text)
         return text
 
     # Ids of members stay as they are: both tools must show the same.

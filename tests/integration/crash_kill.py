@@ -21,7 +21,7 @@ MINIMUM = 1000
 def one_round(server, ledger, rng, number):
     """Load, kill, restart, check. Returns (acknowledged writes before the kill, kills during recovery)."""
     load = Load(server.client_port, "r%d" % number, rng.randrange(2 ** 32)).start()
-    end = time.monotonic() + 30
+    end = time.monotonic() + support.PATIENCE_S
     while load.acked() < MINIMUM:
         if time.monotonic() > end or not load.running():
             support.fail("round %d: only %d writes acknowledged (%s):\n%s" % (

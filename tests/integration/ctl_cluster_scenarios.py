@@ -29,12 +29,12 @@ def questions():
         a("endpoint", "hashkv", "--rev=2"), a("endpoint", "hashkv", "--rev", "1", at="m1,m2"),
         a("endpoint", "hashkv", "--rev=99999999", at=ALL), a("endpoint", "hashkv", "--rev=99999999", "-w", "json"),
         a("endpoint", "hashkv", "--rev=-1"), a("endpoint", "hashkv", "extra"), a("endpoint", "hash"),
-        a("--command-timeout=300ms", "endpoint", "hashkv", at="dead,m1"),
-        a("--command-timeout=300ms", "endpoint", "hashkv", "-w", "table", at="m1,dead"),
+        a("--command-timeout=1s", "endpoint", "hashkv", at="dead,m1"),
+        a("--command-timeout=1s", "endpoint", "hashkv", "-w", "table", at="m1,dead"),
         a("--command-timeout=300ms", "endpoint", "hashkv", "-w", "json", at="dead"),
         a("--command-timeout=300ms", "endpoint", "hashkv", "-w", "fields", "--cluster", at="dead"),
-        a("--command-timeout=300ms", "endpoint", "status", "-w", "json", at="m2,dead"),
-        a("--command-timeout=300ms", "endpoint", "health", at="dead,m0,m2", any_order=True),
+        a("--command-timeout=1s", "endpoint", "status", "-w", "json", at="m2,dead"),
+        a("--command-timeout=1s", "endpoint", "health", at="dead,m0,m2", any_order=True),
     ]
     yield "members of a cluster", [
         step for at in ("m0", "m1") for step in each_format("member", "list", at=at, in_turn=True)
@@ -60,7 +60,7 @@ def questions():
         ["move-leader", "1234", "-w", "json"], ["move-leader", "1234", "-w", "xml"],
     ]] + [
         a("move-leader", "{m1}", at="m1"), a("move-leader", "{m1}", at="m1,m2"),
-        a("--command-timeout=300ms", "move-leader", "{m1}", at="dead,m0"), a("move-leader", "1234", at=ALL),
+        a("--command-timeout=1s", "move-leader", "{m1}", at="dead,m0"), a("move-leader", "1234", at=ALL),
     ] + [a(*args, usage=True) for args in [
         ["member", "add", "x", "--learner=maybe"], ["member", "add", "-x"], ["endpoint", "hashkv", "--rev=x"],
         ["move-leader", "--force"], ["member", "remove", "-1"],

@@ -15,6 +15,7 @@ import time
 import support
 
 RPC, _ = support.load_messages()
+GAP_S = 1.3  # between changes that --since tells apart
 
 
 class Cluster:
@@ -82,10 +83,17 @@ def look(cluster):
 
 def look_back(cluster, revision):
     """--since, and history whose beginning is compacted."""
-    time.sleep(1.5)
+    time.sleep(0.2)
+    between = time.time()
+    time.sleep(GAP_S)
     cluster.put(b"/a/late", b"")
     cluster.put(b"/a/late", b"1")
-    expect(len(cluster.ctl("log", "--prefix=", "--since=1s").splitlines()), 2)
+    took = GAP_S
+    while took >= GAP_S:  # quoralctl counts back from when it runs, which may be later
+        begin = time.time()
+        lines = cluster.ctl("log", "--prefix=", "--since=%dms" % ((begin - between) * 1000)).splitlines()
+        took = time.time() - begin
+    expect(len(lines), 2)
     expect(len(cluster.ctl("log", "--prefix=", "--since=1h").splitlines()), 7)
     cluster.ask("KV/Compact", RPC.CompactionRequest(revision=revision, physical=True), RPC.CompactionResponse)
     lines = cluster.ctl("log", "--prefix=", "--since=1h").splitlines()
@@ -124,6 +132,7 @@ def undo_in_a_crowd(cluster):
     is_over = threading.Event()
 
     def write():
+        cluster.put(b"/c/5", b"")
         while not is_over.wait(0.02):
             cluster.put(b"/c/5", b"")
 

@@ -16,12 +16,13 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.request
 
 import support
 
 rpc, _ = support.load_messages()
 
-PATIENCE_S = 30
+PATIENCE_S = support.PATIENCE_S
 FORMATS = ("simple", "fields", "json", "protobuf")
 SHELL = ("--", "sh", "-c")
 # What is in the answer of a server that has no alarms yet is the business of other tests.
@@ -48,13 +49,17 @@ class Tool:
                                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **more)
 
     def run(self, args, number=None, printed=True):
-        """(exit code, stdout, stderr). A signal comes when a line has been printed, or after a moment."""
+        """(exit code, stdout, stderr). A signal comes when something has been printed, or else when the command waits
+        for what the server streams."""
+        before = self.streams()
         process = self.start(*args)
         first = b""
         if number is not None and printed:
-            first = process.stdout.readline()
+            first = process.stdout.read(65536)
         elif number is not None:
-            time.sleep(1)
+            end = time.monotonic() + PATIENCE_S
+            while self.streams() == before and time.monotonic() < end:
+                time.sleep(0.01)
         if number is not None:
             process.send_signal(number)
         try:
@@ -66,6 +71,13 @@ class Tool:
         if "protobuf" in args and process.returncode == 0:
             return 0, self.message(args, out), mask(err)
         return process.returncode, mask(out), mask(err)
+
+    def streams(self):
+        """How many calls with a stream the server has had."""
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=PATIENCE_S) as page:
+            lines = page.read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines
+                   if line.startswith("grpc_server_started_total") and '_stream"' in line)
 
     @staticmethod
     def message(args, out):
@@ -79,7 +91,7 @@ class Tool:
 
 
 def steps():
-    """(arguments, signal, whether something is printed before it)"""
+    """(arguments, signal, whether it comes when something is printed)"""
     yield from (((line,), None, True) for line in ("lock", "elect"))
     for words in ("lock a true", "lock a no-such-program", "lock a /no/such/program", "lock --ttl=0 a true",
                   "elect a", "elect a b c", "elect -l a b", "alarm list x", "alarm disarm x", "alarm list",
@@ -91,9 +103,8 @@ def steps():
     # The command decides when it ends, and the lock is held until then.
     yield ("lock", "a", *SHELL, "echo begun; sleep 0.3; echo goes on"), signal.SIGTERM, True
     for form in FORMATS:
-        # A message may have no line feed to wait for.
-        yield ("lock", "l" + form, "-w", form), signal.SIGINT, form != "protobuf"
-        yield ("elect", "e" + form, "v", "-w", form), signal.SIGTERM, form != "protobuf"
+        yield ("lock", "l" + form, "-w", form), signal.SIGINT, True
+        yield ("elect", "e" + form, "v", "-w", form), signal.SIGTERM, True
         yield ("elect", "-l", "nobody", "-w", form), signal.SIGINT, False
     yield ("elect", "-l", "nobody", "-w", "table"), signal.SIGINT, False
 
@@ -157,8 +168,9 @@ def compete(tools, directory, rounds):
 
     def work(tool, number):
         for i in range(rounds):
-            process = tool.start("lock", "--ttl=2", "race", *SHELL, script, start_new_session=True)
-            if (i + number) % 5 == 4:
+            # Long enough that who is kept from working for some seconds still has its lease.
+            process = tool.start("lock", "--ttl=5", "race", *SHELL, script, start_new_session=True)
+            if i % 4 == 3 and number < 4:  # at about the same time, since each keeps the others waiting
                 time.sleep(0.05)
                 os.killpg(process.pid, signal.SIGKILL)
             process.communicate(timeout=4 * PATIENCE_S)
@@ -182,18 +194,83 @@ def compete(tools, directory, rounds):
     return ended
 
 
-def check_lost(tool):
+def check_lost(tool, directory):
     """A command goes on when its lease has ended, and quoralctl waits for its end without working."""
-    process = tool.start("lock", "--ttl=2", "lost", *SHELL, "echo $ETCD_LOCK_KEY; sleep 4; exit 3")
+    gate = os.path.join(directory, "gate")
+    os.mkfifo(gate)
+    process = tool.start("lock", "--ttl=2", "lost", *SHELL, "echo $ETCD_LOCK_KEY; cat %s; sleep 3; exit 3" % gate)
     lease = process.stdout.readline().decode().strip().rpartition("/")[2]
     if tool.run(("lease", "revoke", lease))[0] != 0:
         support.fail("the lease of a lock cannot be revoked: %s" % lease)
+    with open(gate, "wb"):
+        pass
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     worked = usage.ru_utime + usage.ru_stime
     if process.returncode != 3 or worked > 0.3:
         support.fail("a lock that is lost under its command: exit code %d, %g s of CPU" % (process.returncode, worked))
     process.communicate()
+
+
+STUBBORN = "trap 'echo told' TERM; echo $$ $QUORAL_LOCK_TOKEN; while :; do sleep 0.1; done"
+STRICT = ("lock", "--ttl=3", "--stop-when-lost")
+
+
+def without_its_server(tool):
+    """A command is asked to end before its lease may, and ended when it does not listen, after so many seconds; others
+    see its --value, and it knows the lock's fencing token."""
+    name = "strict%d" % time.monotonic_ns()
+    frozen = tool.start(*STRICT, name + "-frozen", *SHELL, STUBBORN)
+    of_frozen = int(frozen.stdout.readline().split()[0])
+    process = tool.start(*STRICT, "--value=me", name, *SHELL, STUBBORN)
+    pid, token = process.stdout.readline().decode().split()
+    code, out, _ = tool.run(("get", name + "/", "--prefix", "--print-value-only"))
+    created = re.search(r'"CreateRevision" : (\d+)', subprocess.run(
+        [tool.path, "--endpoints=" + tool.server.target, "get", name + "/", "--prefix", "-w", "fields"],
+        stdout=subprocess.PIPE, text=True, check=True).stdout).group(1)
+    if (code, out, token) != (0, b"me\n", created):
+        support.fail("lock --value: %s %s, token %s of %s" % (code, out, token, created))
+    frozen.send_signal(signal.SIGSTOP)  # as Ctrl-Z does, which does not reach the command
+    tool.server.pause()
+    begin = time.monotonic()
+    if process.stdout.readline() != b"told\n":
+        support.fail("a command is not asked to end before its lease does")
+    while os.path.exists("/proc/" + pid):
+        time.sleep(0.01)
+    while support.thread_states(of_frozen) - {"Z"} and time.monotonic() < begin + PATIENCE_S:
+        time.sleep(0.01)
+    took = time.monotonic() - begin
+    tool.server.process.send_signal(signal.SIGCONT)
+    frozen.send_signal(signal.SIGCONT)
+    if frozen.communicate(timeout=PATIENCE_S)[0] != b"told\n":
+        support.fail("a command is not asked to end while quoralctl is stopped")
+    _, err = process.communicate(timeout=PATIENCE_S)
+    if process.returncode == 0 or b"killed" not in err or b"could not be renewed" not in err:
+        support.fail("a command whose lease could not be renewed: %d %s" % (process.returncode, err))
+    return took
+
+
+def without_quoralctl(tool):
+    """The same when quoralctl is killed."""
+    process = tool.start(*STRICT, "strict%d" % time.monotonic_ns(), *SHELL, STUBBORN)
+    pid = int(process.stdout.readline().split()[0])
+    process.kill()
+    begin = time.monotonic()
+    while support.thread_states(pid) - {"Z"}:  # perhaps nobody takes note of its end
+        time.sleep(0.01)
+    took = time.monotonic() - begin
+    if process.stdout.read() != b"told\n":
+        support.fail("a command is not asked to end when quoralctl is gone")
+    process.communicate()
+    return took
+
+
+def check_stopped(tool):
+    """--stop-when-lost"""
+    for limit_s, measure in ((3.5, without_its_server), (2, without_quoralctl)):
+        took = support.within(limit_s, lambda m=measure: m(tool))
+        if took > limit_s:
+            support.fail("%s a command goes on for %g s" % (measure.__name__.replace("_", " "), took))
 
 
 def main():
@@ -217,7 +294,8 @@ def main():
             differences += compare(args, [tool.run(args, number, printed) for tool in tools])
             count += 1
         differences += compare_alarms((theirs, ours))
-        check_lost(ours_here)
+        check_lost(ours_here, directory)
+        check_stopped(ours_here)
         check_load(ours, True)
         check_load(ours_here, defragments)
         held = compete([Tool(etcdctl, servers[1]), ours_here] * 3, directory, 8)

@@ -156,8 +156,10 @@ def a_cluster_without_a_leader(ctl, members, directory):
     advance(other)
     for member in members[1:]:
         member.kill()
+    NativeCluster.wait("it has noticed", lambda: b"etcdserver: no leader" in ctl.run(
+        "--endpoints", alone, "endpoint", "status", "-w", "fields").stdout)
     text = "Warning: %s: has no leader" % alone
-    ctl.expect("--endpoints", alone, "--command-timeout=4s", "get", "a", code=1, err=text, last=LAST)
+    ctl.expect("--endpoints", alone, "--command-timeout=2s", "get", "a", code=1, err=text, last=LAST)
     ctl.expect("--endpoints", alone, "--command-timeout=1s", "endpoint", "health", code=1, err=text,
                last="Error: unhealthy cluster")
     ctl.expect("--endpoints", alone, "watch", "a", code=5, err=text, last="Error: watch is canceled by the server")
@@ -248,8 +250,9 @@ def services(ctl, member):
         ctl.expect(*at, "list", "-w", form, code=4, out="", last="Error: %s not supported as output format" % form)
     watch = Program(ctl.path, *at, "watch", "web", "-w", "json")
     watch.expect('^{"event":"added","instance":"one",')
+    until_listed = "until %s | grep -q tcp://w:2; do sleep 0.1; done; exit 7" % " ".join([ctl.path, *at, "list", "web"])
     ctl.expect(*at, "run", "--name=web", "--addr=tcp://w:2", "--drain=0s", "-w", "table", "--", "sh", "-c",
-               "sleep 1; exit 7", code=7, err="Warning: service run prints nothing that -w table could change\n")
+               until_listed, code=7, err="Warning: service run prints nothing that -w table could change\n")
     watch.expect('^{"event":"added","instance":"[^"]*","address":"tcp://w:2"')
     watch.process.kill()
     watch.process.wait()

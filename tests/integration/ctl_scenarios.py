@@ -35,6 +35,10 @@ def some_keys():
     return [a("put", f"k{i}", f"v{9 - i}") for i in range(5)]
 
 
+def some_keys_at_once():
+    return a("txn", stdin="\n" + "".join(f"put k{i} v{9 - i}\n" for i in range(5)) + "\n\n")
+
+
 def kv():
     odd = "tab\tquote\" back\\ <&> é \u200b \u2028 \u00ad 世界 \x01"
     yield "put", (each_format("put", "a", "1") + each_format("put", "a", "2", "--prev-kv") + [
@@ -92,7 +96,7 @@ def kv():
         step for args in [["k1"], ["none"], ["k", "--prefix"], ["k2", "k4", "--range"],
                           ["k3", "--from-key"], ["", "--prefix"], ["k1", "--prev-kv"],
                           ["k", "--prefix", "--prev-kv"], ["", "--from-key", "--prev-kv"]]
-        for run in each_format("del", *args) for step in some_keys() + [run]
+        for run in each_format("del", *args) for step in [some_keys_at_once(), run]
     ] + [
         a("put", "a", "1"), a("del", "a", "b"),
         a("del"), a("del", "a", "b", "c"), a("del", ""), a("del", "a", "b", "--prefix"),
@@ -192,12 +196,11 @@ def cluster():
         a("endpoint", "health", "-w", f) for f in FORMATS] + [
         a("endpoint", "health", "-w", "protobuf"), a("endpoint", "health", "--cluster"),
         a("endpoint", "status", "extra"),
-        a("--endpoints", "{dead},{endpoint}", "--command-timeout=400ms", "endpoint", "status",
-          endpoint=False),
+        a("--endpoints", "{dead},{endpoint}", "--command-timeout=2s", "endpoint", "status", endpoint=False),
         a("--endpoints", "http://{endpoint}", "endpoint", "status", endpoint=False),
     ]
     dead = ["--endpoints", "{dead}", "--command-timeout=300ms"]
-    half = ["--endpoints", "{dead},{endpoint}", "--command-timeout=400ms"]
+    half = ["--endpoints", "{dead},{endpoint}", "--command-timeout=2s"]  # one of them has to answer
     yield "endpoints that do not answer", [
         a(*dead, *rest, endpoint=False) for rest in [
             ["get", "a"], ["get", "a", "-w", "json"], ["put", "a", "1"], ["del", "a"],

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from support import load_messages
+from support import PATIENCE_S, load_messages
 
 rpc, _ = load_messages()
 
@@ -191,7 +191,7 @@ class Tool:
             return self.run_watch(command + words, stdin, int(number), env)
         try:
             done = subprocess.run(command + words, input=(stdin or "").encode(), stdout=subprocess.PIPE,
-                                  stderr=subprocess.PIPE, env=env, timeout=20)
+                                  stderr=subprocess.PIPE, env=env, timeout=PATIENCE_S)
         except subprocess.TimeoutExpired:
             return ("timeout", "", "")
         out, err = done.stdout, done.stderr.decode("utf-8", "replace")
@@ -209,7 +209,7 @@ class Tool:
         if stdin:
             process.stdin.write(stdin.encode())
             process.stdin.flush()
-        out, end = b"", time.monotonic() + 5
+        out, end = b"", time.monotonic() + PATIENCE_S
         while time.monotonic() < end and process.poll() is None and (lines == 0 or out.count(b"\n") < lines):
             out += process.stdout.read() or b""
             time.sleep(0.002)
@@ -217,12 +217,12 @@ class Tool:
         if process.poll() is None:
             process.send_signal(signal.SIGINT)
             try:  # first the signal, then the end of the input: both at once is a race that either may win
-                process.wait(5)
+                process.wait(PATIENCE_S)
             except subprocess.TimeoutExpired:
                 pass
         process.stdin.close()
         err = process.stderr.read().decode("utf-8", "replace")
-        code = process.wait(10)
+        code = process.wait(PATIENCE_S)
         out += process.stdout.read() or b""
         process.stdout.close()
         process.stderr.close()

@@ -20,7 +20,7 @@ import support
 from certificates import Authority, Pair
 from program import Program
 
-TIMEOUT_S = 30
+TIMEOUT_S = support.PATIENCE_S
 LOG_LINE = re.compile(r'^\{"level".*\n', re.MULTILINE)
 WARNING = re.compile(r"^Warning: (.*)\n", re.MULTILINE)
 PATH = re.compile(r"^Error: \S+/\S+: ", re.MULTILINE)  # quoralctl says which file it is
@@ -87,7 +87,7 @@ class World:
             server.stop()
 
 
-GET = "get a --command-timeout=2s --endpoints="
+GET = "get a --command-timeout={patience} --endpoints="
 UNKNOWN = "tls: failed to verify certificate: x509: certificate signed by unknown authority"
 ONLY_TLS = "answers, but only with TLS"
 NO_TLS = "answers, but without TLS"
@@ -159,7 +159,8 @@ def run(tool: str, case: Case, names: Dict[str, str]) -> Tuple[int, str, str]:
 
 
 def compare(ctl: str, etcdctl: str, case: Case, names: Dict[str, str]) -> str:
-    """Empty, or what is wrong."""
+    """Empty, or what is wrong. Who gets no answer waits as long as he may."""
+    names = dict(names, patience="2s" if case.warning else "20s")
     code, out, err = run(ctl, case, names)
     theirs = run(etcdctl, case, names)
     warnings = "\n".join(WARNING.findall(err))
@@ -181,8 +182,9 @@ def renewed_certificates(ctl: str, world: World) -> None:
     """A watch and a mirror go on when all certificates are of another CA, whose files have taken the places of the old
     ones."""
     strict, plain = world.servers["strict"], world.servers["plain"]
+    # From the first revision on: nobody says when a watch "from now" has begun, and the mirror may be faster.
     watch = Program(ctl, "--endpoints", strict.url, "--cacert", world.ca.cert, "--cert", world.client.cert,
-                    "--key", world.client.key, "watch", "--prefix", "/r/")
+                    "--key", world.client.key, "watch", "--prefix", "/r/", "--rev=1")
     mirror = Program(ctl, "--endpoints", plain.url, "make-mirror", "--prefix=/r/", "--dest-cacert", world.ca.cert,
                      "--dest-cert", world.client.cert, "--dest-key", world.client.key, strict.url)
     put = ["--endpoints", plain.url, "put"]

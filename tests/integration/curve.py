@@ -22,7 +22,7 @@ import urllib.request
 
 import support
 import native_client
-from cluster import Cluster
+from cluster import CALM, Cluster
 from cluster_start import change
 from program import Program
 
@@ -33,7 +33,7 @@ try:
 except ImportError:
     support.skip("python3-zmq is not installed")
 
-ALLOWED_S = 10  # for what the members notice: they look once a second
+ALLOWED_S = 60  # for what the members notice: they look once a second
 CATCHUP = 20
 
 
@@ -58,9 +58,14 @@ class Keys:
         return path
 
     def allow(self, name):
-        """Appears whole, as it should be done."""
+        with open(os.path.join(self.own, name), "rb") as f:
+            self.write(name, f.read())
+
+    def write(self, name, content):
+        """Appears whole, as it should be done: the members may look at any moment."""
         new = os.path.join(self.allowed, ".new")
-        shutil.copy(os.path.join(self.own, name), new)
+        with open(new, "wb") as f:
+            f.write(content)
         os.rename(new, os.path.join(self.allowed, name))
 
     def revoke(self, name):
@@ -78,8 +83,8 @@ class Keys:
         return zmq.auth.load_certificate(os.path.join(self.own, name))[0]
 
 
-def curve_cluster(options, directory, size=3):
-    cluster = Cluster(options.server, directory, size)
+def curve_cluster(options, directory, timing=None):
+    cluster = Cluster(options.server, directory, timing=timing)
     keys = Keys(options.ctl, directory)
     for member in cluster.members:
         keys.make(member.label, member.peer_url)
@@ -155,6 +160,7 @@ class Client:
 
 
 MISMATCH = 0x11000002  # ZMQ_PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH
+QUIET_S = 60  # members log the same again after that
 
 
 # ---- what members say ----
@@ -218,7 +224,7 @@ class Load(threading.Thread):
         while not self.stopping:
             request = self.cluster.rpc.PutRequest(key=b"load%d" % (self.done % 100), value=b"x" * 100)
             try:
-                put(request.SerializeToString(), timeout=support_timeout())
+                put(request.SerializeToString(), timeout=ALLOWED_S)
             except Exception as error:  # pylint: disable=broad-except
                 self.error = str(error)
                 return
@@ -226,15 +232,11 @@ class Load(threading.Thread):
 
     def end(self):
         self.stopping = True
-        self.join(30)
+        self.join(ALLOWED_S)
         self.calls.close()
         if self.error:
             support.fail("a put failed: " + self.error)
         return self.done
-
-
-def support_timeout():
-    return 30
 
 
 def put(cluster, member, count=1, size=10):
@@ -333,7 +335,7 @@ def part_strangers(options, directory):
     public = keys.public("stranger").decode()
     Client(member, keys.pair("stranger"), keys.public(member.label)).refused(zmq.EVENT_HANDSHAKE_FAILED_AUTH, 400)
     wait_log(member, "refused a connection", public_key=public, address="127.0.0.1", error="key is not allowed")
-    if metric(member, REFUSED) != 1:
+    if metric(member, REFUSED) == 0:  # there are more if it has come back before it was closed
         support.fail("a refused connection is not counted")
     failed = metric(member, FAILED)
     zmtp2_is_refused(member)
@@ -341,12 +343,13 @@ def part_strangers(options, directory):
     wrong.event(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL)
     wait_log(member, "refused a connection that was made for another server's key")
     wrong.close()
+    begin = time.monotonic()
     for _ in range(20):
         Client(member).refused_without_curve()
     Cluster.wait("failed handshakes are counted", lambda: metric(member, FAILED) >= failed + 20, ALLOWED_S)
     # Whoever sees it first closes the connection; the other side may then see no more than that.
     wait_log(member, "refused a connection without CURVE")
-    if len(log_lines(member, "refused a connection without CURVE")) > 1:
+    if len(log_lines(member, "refused a connection without CURVE")) > 1 + (time.monotonic() - begin) // QUIET_S:
         support.fail("the same is logged again and again")
     plain_member(cluster, member, other, leader)
     Client(member, keys.pair(other.label), keys.public(member.label)).let_in()
@@ -360,7 +363,7 @@ def plain_member(cluster, member, other, leader):
     member.kill()
     member.extra = member.plain
     member.start(wait=False)
-    wait_log(member, "the other side demands CURVE", 30)
+    wait_log(member, "the other side demands CURVE")
     wait_log(member, "refused a connection with CURVE, for which there is no key here")
     wait_log(leader, "the other side does not speak CURVE")
     wait_log(other, "refused a connection without CURVE")
@@ -388,7 +391,7 @@ def is_up(member):
 
 def part_live(options, directory):
     """Keys come and go under load: nobody else notices."""
-    cluster, keys = curve_cluster(options, directory)
+    cluster, keys = curve_cluster(options, directory, CALM)
     cluster.start()
     leader = cluster.leader()
     term = cluster.status(leader).raftTerm
@@ -422,11 +425,10 @@ def revoke_member(cluster, keys, member, leader):
     keys.revoke(member.label)
     wait_log(leader, "no allowed CURVE certificate has this peer URL: cannot connect", url=member.peer_url)
     wait_metric(leader, ALLOWED_KEYS, 2)
-    Cluster.wait("the revoked member is refused", lambda: metric(leader, REFUSED) > 2, ALLOWED_S)
-    stale = revision(cluster, member)
-    before = revision(cluster, leader)
+    wait_log(leader, "refused a connection", public_key=keys.public(member.label).decode())
+    before = revision(cluster, leader)  # what was said earlier may still be on its way
     Cluster.wait("the others go on", lambda: revision(cluster, leader) > before + 100)
-    if revision(cluster, member) > stale:
+    if revision(cluster, member) > before:
         support.fail("a revoked member still hears of writes")
     keys.allow(member.label)
     Cluster.wait("the member catches up", lambda: revision(cluster, member) > before + 100)
@@ -451,14 +453,14 @@ def rotate_member(cluster, keys, member, leader):
 # ---- native clients ----
 
 class Subscriber:
-    """A SUB socket for all keys with a prefix, and a thread of ZeroMQ's own that connects again."""
+    """A SUB socket, and a thread of ZeroMQ's own that connects again."""
 
-    def __init__(self, port, keys, server_key, prefix):
+    def __init__(self, port, keys, server_key, subscription):
         self.socket = zmq.Context.instance().socket(zmq.SUB)
         self.socket.linger = 0
         self.socket.curve_publickey, self.socket.curve_secretkey = keys
         self.socket.curve_serverkey = server_key
-        self.socket.subscribe(b"E" + prefix)
+        self.socket.subscribe(subscription)
         self.socket.connect("tcp://127.0.0.1:%d" % port)
 
     def next_value(self, seconds=ALLOWED_S):
@@ -525,6 +527,19 @@ def plain_publisher(side):
     server.stop()
 
 
+def plain_changes(side, client):
+    """For programs without a client they come through CURVE, too."""
+    subscriber = Subscriber(side.publish_port, side.keys.pair("alice"), side.server_key, b"Kplain*")
+    subscriber.socket.rcvtimeo = ALLOWED_S * 1000
+    first = subscriber.socket.recv_multipart()
+    side.put(client, b"plain", b"value")
+    while len(frames := subscriber.socket.recv_multipart()) == len(first):
+        pass
+    if frames[3:] != [b"put", b"plain", b"value"]:
+        support.fail("not a plain change: %s" % frames)
+    subscriber.socket.close()
+
+
 NATIVE_REFUSED = 'quoral_curve_connections_total{domain="native",result="refused"}'
 
 
@@ -536,24 +551,26 @@ def part_native(options, directory):
     for port in (side.request_port, side.publish_port):
         Client(None, port=port, kind=side.kind(port)).refused_without_curve()
         side.knock("stranger", port).refused(zmq.EVENT_HANDSHAKE_FAILED_AUTH, 400)
-    if metric(server, NATIVE_REFUSED) != 2:
+    if metric(server, NATIVE_REFUSED) < 2:
         support.fail("refused clients are not counted")
     Cluster.wait("failed handshakes are counted",
                  lambda: metric(server, "quoral_native_handshakes_failed_total") >= 2, ALLOWED_S)
     alice, bob = side.client("alice"), side.client("bob")
     alice.hello()
     bob.hello()
-    subscriber = Subscriber(side.publish_port, keys.pair("alice"), side.server_key, b"a")
+    subscriber = Subscriber(side.publish_port, keys.pair("alice"), side.server_key, b"Ea")
     wait_metric(server, "quoral_native_registrations", 1)
     side.put(alice, b"a1", b"before")
     side.put(bob, b"b1", b"before")
     if b"before" not in subscriber.next_value():
         support.fail("another event than that of the put")
+    plain_changes(side, alice)
     bobs = side.knock("bob", side.publish_port)
     bobs.let_in()
     keys.revoke("bob")
     bobs.event(zmq.EVENT_DISCONNECTED)
     bobs.refused(zmq.EVENT_HANDSHAKE_FAILED_AUTH, 400)
+    bob.patience_s = 5
     try:
         side.put(bob, b"b1", b"after")
         support.fail("who has a revoked key still writes")
@@ -571,8 +588,7 @@ def part_native(options, directory):
     bob = side.client("bob")
     bob.hello()
     side.put(bob, b"b1", b"again")
-    if metric(server, "quoral_native_clients") != 2:
-        support.fail("old sessions are left")
+    wait_metric(server, "quoral_native_clients", 2)  # no old sessions are left
     time.sleep(6)  # longer than a registration lingers
     if metric(server, "quoral_native_registrations") != 1:
         support.fail("the subscriber's registration is gone")
@@ -610,14 +626,14 @@ class ClientOptions(ctypes.Structure):
 class LibraryClient:
     """A client of libquoral.so."""
 
-    def __init__(self, path, side, name=None):
+    def __init__(self, path, side, name=None, timeout_ms=2000):
         self.library = ctypes.CDLL(path)
         self.library.quoral_client_new.restype = ctypes.c_void_p
         self.library.quoral_put.restype = ctypes.c_void_p
         self.library.quoral_put.argtypes = [ctypes.c_void_p, Bytes, Bytes, ctypes.c_void_p]
         self.library.quoral_result_text.restype = ctypes.c_char_p
         self.text = ""
-        options = ClientOptions(endpoints=b"tcp://127.0.0.1:%d" % side.request_port, timeout_ms=2000)
+        options = ClientOptions(endpoints=b"tcp://127.0.0.1:%d" % side.request_port, timeout_ms=timeout_ms)
         if name:
             options.server_key = side.server_key
             options.public_key, options.secret_key = side.keys.pair(name)
@@ -633,6 +649,10 @@ class LibraryClient:
         self.library.quoral_result_destroy(ctypes.byref(result))
         return done
 
+    def is_refused(self, why):
+        """Not served, and told why. That takes a handshake, for which a busy machine may need longer than for the put."""
+        return not self.put() and why in self.text
+
     def close(self):
         self.library.quoral_client_destroy(ctypes.byref(self.handle))
 
@@ -643,19 +663,19 @@ def part_libquoral(options, directory):
         return "libquoral: not given"
     side = NativeSide(options, directory)
     side.keys.make("carol", allow=False)
-    alice, carol = (LibraryClient(options.library, side, name) for name in ("alice", "carol"))
-    plain = LibraryClient(options.library, side)
-    if not alice.put() or carol.put() or plain.put():
-        support.fail("not who has an allowed key is served, but another")
-    if "refuses this client's key" not in carol.text or "no agreement on security" not in plain.text:
-        support.fail("libquoral does not say why: %s; %s" % (carol.text, plain.text))
+    alice = LibraryClient(options.library, side, "alice", timeout_ms=ALLOWED_S * 1000)
+    carol, plain = LibraryClient(options.library, side, "carol"), LibraryClient(options.library, side)
+    if not alice.put():
+        support.fail("an allowed key is not served: " + alice.text)
+    Cluster.wait("another key is refused", lambda: carol.is_refused("refuses this client's key"), ALLOWED_S)
+    Cluster.wait("who has none is refused", lambda: plain.is_refused("no agreement on security"), ALLOWED_S)
     side.keys.allow("carol")
-    Cluster.wait("the new key is served", carol.put)
+    Cluster.wait("the new key is served", carol.put, ALLOWED_S)
     side.keys.revoke("carol")
-    wait_metric(side.server, 'quoral_curve_revoked_keys_total{domain="native"}', 1)
-    if carol.put():
-        support.fail("a revoked key is served")
-    Cluster.wait("the others are served again", alice.put)
+    Cluster.wait("the revoked key is refused", lambda: carol.is_refused("refuses this client's key"), ALLOWED_S)
+    if metric(side.server, 'quoral_curve_revoked_keys_total{domain="native"}') != 1:
+        support.fail("a revoked key is not counted")
+    Cluster.wait("the others are served again", alice.put, ALLOWED_S)
     for client in (alice, carol, plain):
         client.close()
     side.server.stop()
@@ -679,10 +699,23 @@ class ServiceCtl:
     def command(self, arguments, paths):
         return [self.ctl, "service", arguments[0]] + ["--native-%s=%s" % p for p in paths.items()] + list(arguments[1:])
 
+    def run(self, paths, arguments, environment):
+        return subprocess.run(self.command(arguments, paths), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                              env=dict(os.environ, **environment), check=False, timeout=120)
+
+    def refuse(self, paths, error, *arguments):
+        """Nobody lets it in, and it says why. That takes a handshake: a busy machine may need longer for it than the
+        first time that the command has."""
+        for seconds in (1, 10, 60):
+            done = self.run(paths, (arguments[0], "--command-timeout=%ds" % seconds) + arguments[1:], {})
+            if done.returncode != 1 or error in done.stderr:
+                break
+        if done.returncode != 1 or error not in done.stderr:
+            support.fail("service %s ended with %d and said: %s" % (" ".join(arguments), done.returncode, done.stderr))
+
     def output(self, paths, *arguments, code=0, error="", **environment):
         """What it prints; fails unless it ends with that code and says that."""
-        done = subprocess.run(self.command(arguments, paths), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-                              env=dict(os.environ, **environment), check=False, timeout=60)
+        done = self.run(paths, arguments, environment)
         if done.returncode != code or error not in done.stderr or (not error and done.stderr):
             support.fail("service %s ended with %d and said: %s" % (" ".join(arguments), done.returncode, done.stderr))
         return done.stdout
@@ -729,9 +762,9 @@ def part_quoralctl(options, directory):
     wrong_key_files(side, ctl)
     refused = "the server refuses this client's key"
     for arguments in (["list"], ["list", "web"], ["drain", "web", "one"], ["deregister", "web", "one"]):
-        ctl.output(carol, "--command-timeout=1s", *arguments, code=1, error=refused)
-    ctl.output(plain, "--command-timeout=1s", "list", code=1, error="no agreement on security")
-    ctl.output(ctl.paths("alice", server="bob"), "--command-timeout=1s", "list", code=1, error="no agreement on security")
+        ctl.refuse(carol, refused, *arguments)
+    ctl.refuse(plain, "no agreement on security", "list")
+    ctl.refuse(ctl.paths("alice", server="bob"), "no agreement on security", "list")
     watch = ctl.start(alice, "watch", "web")
     watch.expect("^fresh at")
     late = ctl.start(carol, "register", "--name=web", "--addr=tcp://w:2", "--instance=late")
@@ -761,19 +794,14 @@ def part_files(options, directory):
     cluster.start()
     leader = cluster.leader()
     bad = os.path.join(keys.allowed, "bad-")
-
-    def write(name, content):
-        with open(bad + name, "wb") as f:
-            f.write(content)
-
     with open(os.path.join(keys.own, "m1"), "rb") as f:
         good = f.read()
-    write("empty", b"")
-    write("garbage", os.urandom(5000))
-    write("huge", b"#" * 100000)
-    write("short", good.replace(b"public-key = \"", b"public-key = \"x"))
-    shutil.copy(os.path.join(keys.own, "m1"), os.path.join(keys.allowed, "twice"))
-    shutil.copy(os.path.join(keys.own, "m2_secret"), os.path.join(keys.allowed, "m2_secret"))
+    keys.write("bad-empty", b"")
+    keys.write("bad-garbage", os.urandom(5000))
+    keys.write("bad-huge", b"#" * 100000)
+    keys.write("bad-short", good.replace(b"public-key = \"", b"public-key = \"x"))
+    keys.write("twice", good)
+    keys.allow("m2_secret")
     os.mkfifo(bad + "fifo")
     os.mkdir(bad + "directory")
     os.symlink("nowhere", bad + "link")

@@ -27,11 +27,24 @@ def mapped(server, table):
         return table in maps.read()
 
 
+def cut_mapped(server, store):
+    """All tables that are mapped: the server may merge some of them into new ones meanwhile."""
+    found = set()
+    for table in tables(store):
+        try:
+            if mapped(server, table):
+                os.truncate(table, 0)
+                found.add(table)
+        except (FileNotFoundError, ProcessLookupError):
+            pass  # it is merged, or the server has ended
+    return found
+
+
 def read_all(server):
     """False: the server has gone meanwhile."""
     calls = support.Calls(server.target)
     try:
-        calls.unary(RANGE)(rpc.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString(), timeout=20)
+        calls.unary(RANGE)(rpc.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString(), timeout=support.PATIENCE_S)
         return True
     except calls.grpc.RpcError:
         return False
@@ -48,26 +61,28 @@ def main():
     try:
         server.start()
         load = Load(server.client_port, "c", 1, value_bytes=(4000, 16000)).start()
-        end = time.monotonic() + 30
+        end = time.monotonic() + support.PATIENCE_S
         while not tables(store):
             if time.monotonic() > end:
-                support.fail("no table after 30 s:\n%s" % server.tail())
+                support.fail("no table after %d s:\n%s" % (support.PATIENCE_S, server.tail()))
             time.sleep(0.01)
         load.stop()
         load.join()
         Ledger().check(server.target, load)
         if not read_all(server):
             support.fail("the server does not answer:\n%s" % server.tail())
-        table = next((t for t in tables(store) if mapped(server, t)), None)
-        if not table:
+        gone = cut_mapped(server, store)
+        if not gone:
             support.fail("no table is mapped: %s" % tables(store))
-        os.truncate(table, 0)
-        if read_all(server):
-            support.fail("the server answers from a table that is gone:\n%s" % server.tail())
-        code = server.process.wait(20)
+        while read_all(server):
+            more = cut_mapped(server, store) - gone
+            if not more:
+                support.fail("the server answers from tables that are gone:\n%s" % server.tail())
+            gone |= more
+        code = server.process.wait(support.PATIENCE_S)
         server.process = None
         last = json.loads(server.log_since_start().splitlines()[-1])
-        if code != -signal.SIGBUS or last["level"] != "fatal" or last["file"] != table:
+        if code != -signal.SIGBUS or last["level"] != "fatal" or last["file"] not in gone:
             support.fail("ended with %d and these last words: %s" % (code, last))
         now = time.strftime("%Y-%m-%dT%H", time.gmtime())
         before = time.strftime("%Y-%m-%dT%H", time.gmtime(time.time() - 60))

@@ -22,7 +22,8 @@ rpc, _ = support.load_messages()
 KINDS = ("clients", "native", "subscribers", "members")
 GREETING = b"\xff" + bytes(8) + b"\x7f\3\1NULL" + bytes(48)
 VALUE = b"v" * (512 << 10)  # a segment of the log has room for 31
-WAIT_S = 30.0
+FEW = 8  # connections
+WAIT_S = support.PATIENCE_S
 
 
 def ready(socket_type):
@@ -46,12 +47,23 @@ class Member(support.Server):
             "--listen-native-urls=tcp://127.0.0.1:%d" % native, "--listen-publish-urls=tcp://127.0.0.1:%d" % publish,
             "--snapshot-count=20"])
         self.limit = limit
+        self.began = time.monotonic()
         self.in_child.append(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit)))
         self.refused = dict.fromkeys(KINDS, 0)
+        self.idle = 0  # sockets, without the connections that knock
         self.ports = {"clients": self.client_port, "native": native, "subscribers": publish, "members": self.peer_port}
 
     def descriptors(self):
         return len(os.listdir("/proc/%d/fd" % self.process.pid))
+
+    def sockets(self):
+        count = 0
+        for number in os.listdir("/proc/%d/fd" % self.process.pid):
+            try:
+                count += os.readlink("/proc/%d/fd/%s" % (self.process.pid, number)).startswith("socket:")
+            except FileNotFoundError:
+                pass  # it was closed meanwhile
+        return count
 
     def segments(self):
         return sorted(n for n in os.listdir(self.data_dir + "/member/wal") if n.endswith(".wal"))
@@ -136,8 +148,12 @@ def close(connections):
 
 
 def let_in_again(member, kind):
-    """After others have gone; the member has to notice."""
+    """After others have gone; the member has to notice that of all of them."""
     end = time.monotonic() + WAIT_S
+    while member.sockets() > member.idle + FEW:
+        if time.monotonic() > end:
+            support.fail("%d sockets are open though others have gone" % member.sockets())
+        time.sleep(0.01)
     while True:
         one = knock(member, kind, 1)
         close(one)
@@ -161,8 +177,8 @@ def one_kind(member, writer, kind):
     if kind != "members" and len(inside) <= member.limit / 2:
         support.fail("only %d %s were let in" % (len(inside), kind))
     for other in KINDS:
-        few = knock(member, other, 8) if other != kind else []
-        if other != kind and len(few) != 8:
+        few = knock(member, other, FEW) if other != kind else []
+        if other != kind and len(few) != FEW:
             support.fail("%s keep out %s" % (kind, other))
         close(few)
     writer.begins_segment()
@@ -188,14 +204,14 @@ def everybody(member, writer):
 
 
 def refusals_are_told(member):
-    text = urllib.request.urlopen(member.url + "/metrics").read().decode()
+    text = urllib.request.urlopen(member.url + "/metrics", timeout=WAIT_S).read().decode()
     names = ("client_connections", "native_connections", "native_subscribers", "peer_connections")
     for kind, name in zip(KINDS, names):
         counted = float(re.search("^quoral_%s_refused_total (.*)$" % name, text, re.M).group(1))
         if counted != member.refused[kind]:
             support.fail("%d %s were refused, and %g counted" % (member.refused[kind], kind, counted))
     lines = member.log_since_start().count(b"too many connections for the limit of open files")
-    if not 1 <= lines <= 10:
+    if not 1 <= lines <= 10 + (time.monotonic() - member.began) // 6:  # the same again after a minute
         support.fail("%d lines in the log about it" % lines)
 
 
@@ -206,6 +222,7 @@ def run(binary, limit, kinds):
     try:
         writer.start()
         writer.until(lambda: writer.puts > 0)
+        member.idle = member.sockets()
         for kind in kinds:
             one_kind(member, writer, kind)
         everybody(member, writer)
@@ -232,7 +249,7 @@ def too_low(binary):
         needed = int(re.search(rb"needs (\d+): raise it", member.log_since_start()).group(1))
         member = Member(binary, directory + "/data", needed).start()
         for kind in KINDS:
-            if len(knock(member, kind, 8)) != 8:
+            if len(knock(member, kind, FEW)) != FEW:
                 support.fail("with what the start demands, %s are refused" % kind)
         member.stop()
     finally:

@@ -586,7 +586,7 @@ def watch_progress_notify(c):
     for _ in range(2):
         revision = c.put(b"progress/b").header.revision
         for s in w.streams:
-            s.wait(lambda s=s: s.progress >= revision, 5)
+            s.wait(lambda s=s: s.progress >= revision)
         if [s.progress for s in w.streams] != [revision, revision]:
             c.pair.differ("progress notification", None, *[str(s.progress) for s in w.streams])
     c.put(b"progress/a")
@@ -608,7 +608,7 @@ def watch_progress_request(c):
         revision = c.put(b"progress/a").header.revision
         w.send(progress_request=rpc.WatchProgressRequest())
         for s in w.streams:
-            s.wait(lambda s=s: s.progress >= revision, 5)
+            s.wait(lambda s=s: s.progress >= revision)
         if [s.progress for s in w.streams] != [revision, revision]:
             c.pair.differ("progress answer", None, *[str(s.progress) for s in w.streams])
         if any(not s.events[0] or s.events[0][-1][0] != revision for s in w.streams):

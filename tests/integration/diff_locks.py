@@ -10,7 +10,7 @@ from etcd import election_pb2, lock_pb2  # pylint: disable=import-error,wrong-im
 
 LOCK = "v3lockpb.Lock/"
 ELECTION = "v3electionpb.Election/"
-PATIENCE = 10
+PATIENCE = 60
 LEASES = (0x1a, 0x2b, -5)
 
 

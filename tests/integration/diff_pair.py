@@ -62,6 +62,7 @@ class Pair:
     """The two servers, the counters, and the report."""
 
     def __init__(self, target_a, target_b, seed=0, max_differences=10):
+        self.targets = (target_a, target_b)
         self.a, self.b = support.Calls(target_a), support.Calls(target_b)
         self.canon_a, self.canon_b = Canon(), Canon()
         self.seed = seed

@@ -5,8 +5,10 @@ so a checkpoint knows what to wait for: no sleeping, and nothing is taken for "n
 """
 
 import queue
+import re
 import threading
 import time
+import urllib.request
 
 import grpc
 
@@ -14,7 +16,7 @@ from diff_canon import clean_text, kv, rpc
 from diff_pair import Answer, show
 
 WATCH = "etcdserverpb.Watch/Watch"
-PATIENCE = 10.0  # seconds until a missing answer counts as missing
+PATIENCE = 60.0  # seconds until a missing answer counts as missing
 
 
 class WatchStream:
@@ -91,9 +93,9 @@ class WatchStream:
                 self.canon.key_value(e.prev_kv)
             seen.append((revision, e.type, e.kv.key, e.SerializeToString(deterministic=True)))
 
-    def wait(self, condition, patience=PATIENCE):
+    def wait(self, condition, patience=None):
         """True once condition() holds; False after the patience or when the stream has ended."""
-        end = time.monotonic() + patience
+        end = time.monotonic() + (patience or PATIENCE)
         with self.changed:
             while not condition():
                 left = end - time.monotonic()
@@ -123,6 +125,12 @@ class Recorder:
             raise RuntimeError("the reference does not deliver revision %d: %s %s" % (
                 revision, self.stream.problems, self.stream.ended))
         return record
+
+
+def late_watchers(target):
+    """How many of a server's watchers still catch up."""
+    with urllib.request.urlopen("http://%s/metrics" % target, timeout=PATIENCE) as page:
+        return float(re.search(r"^etcd_debugging_mvcc_slow_watcher_total (\S+)", page.read().decode(), re.M).group(1))
 
 
 class Watcher:
@@ -160,7 +168,7 @@ class WatchSession:
         self.b = WatchStream(pair.b, pair.canon_b)
         self.watchers = {}
         self.dead = set()
-        self.last_past = 0.0
+        self.has_past = False  # watchers that may still catch up
         self.broken = False
 
     def both(self, condition):
@@ -231,7 +239,7 @@ class WatchSession:
             self.dead.add(created.watch_id)
             return created
         if 0 < m.start_revision <= self.script.revision:
-            self.last_past = time.monotonic()
+            self.has_past = True
         self.watchers[created.watch_id] = Watcher(m, m.start_revision or created.header.revision + 1)
         return created
 
@@ -278,10 +286,12 @@ class WatchSession:
                 self.fault("progress answer %d and %d where none may come" % (self.a.progress, self.b.progress))
 
     def settle(self):
-        """Before a compaction: a watcher from the past that still catches up (etcd does so every 100 ms) may or may
-        not be cancelled by it."""
+        """Before a compaction: a watcher from the past that still catches up (etcd looks after those every 100 ms) may or
+        may not be cancelled by it."""
         self.checkpoint()
-        time.sleep(max(0.0, self.last_past + 0.25 - time.monotonic()))
+        end = time.monotonic() + PATIENCE
+        while self.has_past and time.monotonic() < end:
+            self.has_past = any(late_watchers(target) for target in self.pair.targets)
 
     def nothing(self):
         """A request without content is ignored."""

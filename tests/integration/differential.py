@@ -116,12 +116,12 @@ def run_script(pair, seed, ops, old):
 
 
 def check_expiry(pair):
-    """A lease that runs out deletes its keys, in one revision, on both. Waits about three seconds."""
-    pair.call("etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=2, ID=424242))
+    """A lease that runs out deletes its keys, in one revision, on both. Waits about four seconds."""
+    pair.call("etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=3, ID=424242))
     for key in EXPIRY_KEYS:
         pair.call("etcdserverpb.KV/Put", rpc.PutRequest(key=key, value=b"x", lease=424242))
     everything = rpc.RangeRequest(key=b"expiring/", range_end=b"expiring0")
-    end = time.monotonic() + 15
+    end = time.monotonic() + support.PATIENCE_S
     while time.monotonic() < end:
         left = [len(rpc.RangeResponse.FromString(c.unary("etcdserverpb.KV/Range")(
             everything.SerializeToString())).kvs) for c in (pair.a, pair.b)]
@@ -136,12 +136,12 @@ def check_expiry(pair):
 
 def wait_for_storage_version(calls):
     """A fresh etcd serves before it has settled the version of its storage, and until then shows an older one."""
-    end = time.monotonic() + 20
+    end = time.monotonic() + support.PATIENCE_S
     status = rpc.StatusResponse()
     while not status.storageVersion.startswith("3.7"):
         if time.monotonic() > end:
-            support.fail("storage version %r after 20 s" % status.storageVersion)
-        answer = calls.unary("etcdserverpb.Maintenance/Status")(rpc.StatusRequest().SerializeToString(), timeout=5)
+            support.fail("storage version %r in time" % status.storageVersion)
+        answer = calls.unary("etcdserverpb.Maintenance/Status")(rpc.StatusRequest().SerializeToString(), timeout=support.PATIENCE_S)
         status.ParseFromString(answer)
 
 
@@ -160,7 +160,7 @@ class Servers:
             for s in self.servers:
                 s.start(wait=False)
             for s in self.servers:
-                s.wait_ready(30)
+                s.wait_ready(support.PATIENCE_S)
         except BaseException:
             self.__exit__()
             raise

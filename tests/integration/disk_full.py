@@ -2,7 +2,7 @@
 """A disk that is full before an alarm can refuse writes (quotas.py has those): the server stops with a clear message, and
 with space again nothing acknowledged is lost.
 
-    disk_full.py --server build/release/quorald [--rounds 3 --room 150]
+    disk_full.py --server build/release/quorald [--rounds 3 --room 80]
 
 The data directory is on a small tmpfs, together with a file of ballast that leaves little room. Each round writes until
 the server ends, checks its last words, frees the ballast, starts again and compares everything that was acknowledged.
@@ -22,6 +22,7 @@ import time
 import support
 from load import Ledger, Load
 
+PATIENCE_S = 180  # a busy machine writes slowly
 LARGE = (4000, 16000)  # bytes of a value
 SEGMENT = 16 << 20  # of the log
 WARNING = "no room on the disk for the next segment"
@@ -38,16 +39,13 @@ def last_words(server):
 
 def one_round(server, ledger, number, patience, ballast):
     load = Load(server.client_port, "f%d" % number, number, value_bytes=LARGE).start()
-    end = time.monotonic() + patience
-    while server.alive() and load.running() and time.monotonic() < end:
-        time.sleep(0.02)
-    if server.alive():
-        load.stop()
-        load.join()
+    ended = server.ends_within(patience)
+    load.stop()
+    load.join()
+    if not ended:
         support.fail("round %d: the server still runs after %d acknowledged writes and %d refused ones; it must stop "
                      "when its disk is full:\n%s" % (number, load.acked(), sum(w.refused for w in load.writers),
                                                       server.tail()))
-    load.join()
     code = server.process.returncode
     server.process = None
     words = last_words(server)
@@ -77,12 +75,10 @@ def segment_alone(directory, binary):
     try:
         server.start()
         load = Load(server.client_port, "w", 1, value_bytes=LARGE).start()
-        end = time.monotonic() + 60
-        while server.alive() and load.running() and time.monotonic() < end:
-            time.sleep(0.02)
+        ended = server.ends_within(PATIENCE_S)
         load.stop()
         load.join()
-        if server.alive():
+        if not ended:
             support.fail("the server still runs when its log's disk is full:\n%s" % server.tail())
         log = server.log_since_start().decode("utf-8", "replace")
         code = server.process.returncode
@@ -106,7 +102,7 @@ def segment_alone(directory, binary):
 
 def write_some(server, ledger, name, count, **kind):
     load = Load(server.client_port, name, count, **kind).start()
-    end = time.monotonic() + 60
+    end = time.monotonic() + PATIENCE_S
     while load.acked() < count and load.running() and time.monotonic() < end:
         time.sleep(0.005)
     load.stop()
@@ -118,11 +114,11 @@ def write_some(server, ledger, name, count, **kind):
 
 def write_until(server, ledger, name, what, is_so):
     """The server asks for a flush with the next write after a second."""
-    end = time.monotonic() + 30
+    end = time.monotonic() + PATIENCE_S
     number = 0
     while not is_so():
         if time.monotonic() > end:
-            support.fail("%s: not within 30 s:\n%s" % (what, server.tail()))
+            support.fail("%s: not within %d s:\n%s" % (what, PATIENCE_S, server.tail()))
         write_some(server, ledger, "%s%d" % (name, number), 5, writers=1, inflight=1)
         number += 1
         time.sleep(0.1)
@@ -205,8 +201,8 @@ def main():
     parser = support.arguments(__doc__.splitlines()[0])
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--megabytes", type=int, default=800, help="size of the file system")
-    parser.add_argument("--room", type=int, default=150, help="megabytes that each round may fill")
-    parser.add_argument("--patience", type=float, default=60, help="seconds a round may write")
+    parser.add_argument("--room", type=int, default=80, help="megabytes that each round may fill")
+    parser.add_argument("--patience", type=float, default=PATIENCE_S, help="seconds a round may write")
     options = support.parse(parser)
     if os.geteuid() != 0:
         support.skip("a file system of its own needs root (mount)")

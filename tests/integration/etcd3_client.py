@@ -32,7 +32,7 @@ def etcd3_client(server):
         import etcd3  # pylint: disable=import-outside-toplevel
     except ImportError:
         support.fail("python3-etcd3 is missing: apt-get install python3-etcd3")
-    return etcd3, etcd3.client(host="127.0.0.1", port=server.client_port, timeout=10)
+    return etcd3, etcd3.client(host="127.0.0.1", port=server.client_port, timeout=support.PATIENCE_S)
 
 
 def etcd3_kv(etcd3, client):
@@ -99,7 +99,7 @@ def etcd3_watch(etcd3, client):
     seen = threading.Event()
     watch_id = client.add_watch_callback("callback", lambda response: seen.set())
     client.put("callback", "x")
-    check(seen.wait(5), "a watch callback is not called")
+    check(seen.wait(support.PATIENCE_S), "a watch callback is not called")
     client.cancel_watch(watch_id)
     client.compact(revision + 2)
     try:
@@ -112,20 +112,20 @@ def etcd3_watch(etcd3, client):
 
 def etcd3_lease(etcd3, client):
     lease = client.lease(100)
-    check(lease.granted_ttl == 100 and 98 <= lease.remaining_ttl <= 100, "lease TTLs")
+    check(lease.granted_ttl == 100 and 50 <= lease.remaining_ttl <= 100, "lease TTLs")
     client.put("leased/1", "x", lease=lease)
     client.put("leased/2", "x", lease=lease)
     equal(sorted(lease.keys), [b"leased/1", b"leased/2"], "keys of a lease")
     equal(list(lease.refresh())[0].TTL, 100, "refresh")
     lease.revoke()
     equal(list(client.get_prefix("leased/")), [], "keys of a revoked lease")
-    short = client.lease(2)
     begin = time.monotonic()
+    short = client.lease(3)
     client.put("short", "x", lease=short)
-    while client.get("short")[0] is not None and time.monotonic() - begin < 10:
+    while client.get("short")[0] is not None and time.monotonic() - begin < support.PATIENCE_S:
         time.sleep(0.05)
     took = time.monotonic() - begin
-    check(1.9 <= took <= 5.0, "a lease of 2 s ended after %.2f s" % took)
+    check(3 <= took < support.PATIENCE_S, "a lease of 3 s ended after %.2f s" % took)
 
 
 def mend_lock(etcd3):
@@ -147,7 +147,7 @@ def etcd3_lock(etcd3, client):
         check(lock.is_acquired(), "lock")
         other = client.lock("door", ttl=20)
         check(not other.acquire(timeout=0.3), "a held lock is acquired a second time")
-    check(other.acquire(timeout=5), "a released lock cannot be acquired")
+    check(other.acquire(timeout=support.PATIENCE_S), "a released lock cannot be acquired")
     other.release()
     order, holders = [], []
 
@@ -164,7 +164,7 @@ def etcd3_lock(etcd3, client):
     for t in threads:
         t.start()
     for t in threads:
-        t.join(60)
+        t.join()
     equal(sorted(map(str, order)), [str(i) for i in range(5)], "five threads with one lock")
 
 

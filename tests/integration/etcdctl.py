@@ -12,25 +12,35 @@ import os
 import re
 import shutil
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import support
 from ctl_script import Tool, compare, version_of
 
 
-def run_on_fresh(ctls, binary, label):
-    """{ctl: result}, each on an empty store of that server."""
-    results = {}
-    for ctl in ctls:
-        directory = support.scratch("etcdctl", in_memory=True)
-        server = support.Server(binary, directory + "/data", label=label).start()
-        try:
-            results[ctl] = Tool(ctl, server.target, not version_of_cached(ctl).startswith("3.4")).run_all()
+def run_on_fresh(ctls, binaries):
+    """{label: {ctl: result}}, each on an empty store of that server; all servers at the same time."""
+    directory = support.scratch("etcdctl", in_memory=True)
+    servers = {(label, ctl): support.Server(binary, "%s/%s%d" % (directory, label, i), label=label)
+               for label, binary in binaries.items() for i, ctl in enumerate(ctls)}
+
+    def run(label):
+        return {ctl: Tool(ctl, servers[label, ctl].target, not version_of_cached(ctl).startswith("3.4")).run_all()
+                for ctl in ctls}
+
+    try:
+        for server in servers.values():
+            server.start()
+        with ThreadPoolExecutor() as pool:
+            results = dict(zip(binaries, pool.map(run, binaries)))
+        for server in servers.values():
             if not server.alive():
-                support.fail("%s ended:\n%s" % (label, server.tail()))
-        finally:
+                support.fail("%s ended:\n%s" % (server.label, server.tail()))
+        return results
+    finally:
+        for server in servers.values():
             server.stop()
-            shutil.rmtree(directory)
-    return results
+        shutil.rmtree(directory)
 
 
 VERSIONS = {}
@@ -70,9 +80,7 @@ def main():
     own = [os.path.abspath(options.ctl)] if options.ctl else []
     for ctl in ctls:
         print("etcdctl %s: %s" % (version_of_cached(ctl), ctl))
-    results = {}
-    for label, binary in (("reference", etcd), ("server", options.server)):
-        results[label] = run_on_fresh(ctls + own, binary, label)
+    results = run_on_fresh(ctls + own, {"reference": etcd, "server": options.server})
     differences, steps = 0, 0
     for ctl in ctls:
         print("\n=== etcdctl %s: reference etcd %s and server" % (version_of_cached(ctl), version))

@@ -28,7 +28,7 @@ class Refused(Exception):
 class Connection:
     """Calls in flight on one connection. submit() queues, pump() sends and receives."""
 
-    def __init__(self, host, port, timeout=20.0):
+    def __init__(self, host, port, timeout=30.0):
         self.sock = socket.create_connection((host, port), timeout)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.authority = ("%s:%d" % (host, port)).encode()

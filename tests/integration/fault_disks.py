@@ -21,7 +21,7 @@ SLOW_IOPS = 10
 SLOW_SYNC_S, STILL_SYNC_S = 0.064, 1.024  # a sync took at least that long; bounds of buckets of its histogram
 BIG_VALUES = (10000, 15000)  # three in a Txn fit into what etcd takes at once from fastgrpc
 STATE_WRITES = 2000  # with big values: what a snapshot has to carry
-SNAPSHOT_S = 1.5  # a member that serves and gets no snapshot for that long needs none
+SNAPSHOT_S = 4  # a member that serves and gets no snapshot for that long needs none
 SNAPSHOT = ("--snapshot-count=100", "--snapshot-catchup-entries=50")
 
 

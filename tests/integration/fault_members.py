@@ -7,7 +7,7 @@ import support
 from cluster_load import ANSWER_S, STEP_S, until
 from fault_world import START_S, World
 
-END_S = 30  # until the process of a removed member has ended
+END_S = support.PATIENCE_S  # until the process of a removed member has ended
 
 
 class Change:

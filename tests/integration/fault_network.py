@@ -80,7 +80,8 @@ def part_partition(options, directory):
                 traffic.progress(traffic.by_member)
         world.verify(traffic)
         with world.traffic() as traffic:
-            for _ in range(options.rounds):
+
+            def elections():
                 leader, follower = world.leader(), world.follower()
                 both = world.servers(follower)
                 term = world.term(leader)
@@ -90,6 +91,10 @@ def part_partition(options, directory):
                 risen = world.term(leader) - term
                 net.heal()
                 traffic.progress(traffic.by_member)
+                return risen
+
+            for _ in range(options.rounds):
+                risen = support.within(1, elections)
                 if risen > 1 and not options.measure_only:
                     support.fail("%d elections because one follower does not hear the leader" % risen)
         world.verify(traffic)

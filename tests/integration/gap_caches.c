@@ -144,6 +144,7 @@ static void on_change(void *arg, quoral_cache_t *cache, const quoral_change_t *c
     }
     uint64_t time_ms = quoral_cache_time_ms(cache);
     if (is_snapshot ? time_ms != 0 : time_ms < subject->time_ms) {
+        printf("%" PRIu64 " ms, before %" PRIu64 " ms\n", time_ms, subject->time_ms);
         differ("the time goes back", subject, change->revision);
     }
     subject->time_ms = is_snapshot ? subject->time_ms : time_ms;

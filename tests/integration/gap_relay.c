@@ -9,7 +9,7 @@
  *   any               events at random
  *   last_of_revision  the last event of a revision, so that the next revision's events must show it
  *   last_of_prefix    all events of a subscription up to its next mark, so that nothing but this mark can show it;
- *                     counted are the marks whose `last` is the event lost last
+ *                     counted are the marks whose `last` is the event lost last (each prints a line "last of a prefix")
  *   marks             at random
  *   silences          everything of one member, for up to five intervals of its marks
  *
@@ -163,7 +163,10 @@ static bool is_muted_mark(const member_t *member, slice_t topic)
 static bool loses_mark(member_t *member, slice_t topic, const native_mark_t *mark, uint64_t at_us)
 {
     if (is_muted_mark(member, topic)) {
-        relay.last_of_prefix += native_position_compare(mark->last, member->muted_last) == 0;
+        if (native_position_compare(mark->last, member->muted_last) == 0) {
+            relay.last_of_prefix++;
+            puts("last of a prefix");
+        }
         member->muted_len = 0;
         return false;
     }

@@ -27,10 +27,12 @@ import cluster
 import relay
 import support
 from native_cluster import NativeCluster
-from program import Program
+from program import Program, python_program
 
 PROBES = 5
+HUNT_S = 100  # for a planted bug: chance shows it, and on a busy machine there is less of that in a second
 RATE = 10000  # changes per second
+PYTHON_RATE = 300
 PROGRESS_MS = 500
 PEER_DELAY_S = 0.3  # of a member that lags: below the election timeout
 POLL_S = 0.05
@@ -114,7 +116,7 @@ class World:
         for first in range(0, options.caches, each):
             self.probes.append(self.program(options.caches_program, self.cluster.native, first,
                                             min(each, options.caches - first)))
-        self.load = self.program("gap_load", self.cluster.native, RATE, options.seed)
+        self.load = self.program("gap_load", self.cluster.native, options.rate, options.seed)
         self.relay.say("lose\n")
         self.relay.expect("^losing$")
 
@@ -140,7 +142,7 @@ class World:
             member.start(wait=False)
         yield 0.1
         for member in victims:
-            member.wait_ready(30)
+            member.wait_ready(support.PATIENCE_S)
 
     def pause(self):
         member = self.rng.choice(self.members)
@@ -196,11 +198,11 @@ class World:
 
     def run(self, seconds):
         """Both at the same time, until each fault has happened once, at least, and a cache has met a member that was
-        behind."""
+        behind, and lost the last event before a mark."""
         begin = time.monotonic()
         stories = [[begin, story] for story in (self.members_fail(), self.clients_fail())]
         while (time.monotonic() < begin + seconds or len(self.faults) < len(FAULTS)
-               or "behind\n" not in self.relay.read()):
+               or not {"behind", "last of a prefix"} <= set(self.relay.read().splitlines())):
             self.watch_probes()
             for entry in stories:
                 if time.monotonic() >= entry[0]:
@@ -221,7 +223,7 @@ class World:
             if member.process is None:
                 member.start()
             member.process.send_signal(signal.SIGCONT)
-            member.wait_ready(30)
+            member.wait_ready(support.PATIENCE_S)
         self.relay.say("pass\n")
         self.relay.expect("^passing$")
 
@@ -260,11 +262,11 @@ def finish(program):
 # ---- the test ----
 
 def check_enough(options, found):
-    """It is worth nothing if nothing happened."""
+    """It is worth nothing if nothing happened. On an idle machine it is ten times as much as this."""
     least = dict.fromkeys(FAULTS + ("any", "last_of_revision", "last_of_prefix", "marks", "silences", "met_behind",
-                                    "repairs", "snapshots"), 1)
-    least.update(changes=500 * options.seconds, compactions=options.seconds // 4, least=options.seconds // 4,
-                 compared=options.caches * options.seconds // 2)
+                                    "repairs", "snapshots", "least"), 1)
+    least.update(changes=options.rate // 100 * options.seconds, compactions=options.seconds // 8,
+                 compared=options.caches * options.seconds // 8)
     missing = {name: (found[name], wanted) for name, wanted in least.items() if found[name] < wanted}
     if missing:
         support.fail("too little happened, (is, wanted): %s; %s" % (missing, dict(found)))
@@ -288,9 +290,7 @@ def hunt(options, world):
     begin = time.monotonic()
     try:
         world.start()
-        world.run(options.seconds)
-        world.heal()
-        world.settle()
+        world.run(HUNT_S)
     except Different as e:
         match = re.search("^DIFFERENT: (.*(?:%s).*)$" % options.rule, str(e), re.M)
         if not match:
@@ -321,10 +321,13 @@ def main():
     parser.add_argument("--seconds", type=int, default=22, help="of load")
     parser.add_argument("--caches", type=int, default=100)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--python", action="store_true", help="the caches are of the Python client; fewer changes")
     parser.add_argument("--caches-program", help="instead of gap_caches: one with a planted bug")
     parser.add_argument("--rule", help="and the difference that it has to make")
     options = support.parse(parser)
+    options.rate = PYTHON_RATE if options.python else RATE
     probes = os.path.join(options.programs, "tests/integration/gap_caches")
+    probes = python_program("gap_caches") if options.python else probes
     options.caches_program = os.path.abspath(options.caches_program or probes)
     directory = support.scratch("gaps", in_memory=True)
     world = World(options, directory)

@@ -7,9 +7,10 @@ exactly one of the operations that were sent and not answered. Then the state, w
 
 import random
 import threading
+import time
 
 from fastgrpc import Connection, Refused
-from support import Calls, fail, load_messages
+from support import PATIENCE_S, Calls, fail, load_messages
 
 rpc, kv = load_messages()
 
@@ -17,6 +18,18 @@ PUT = b"/etcdserverpb.KV/Put"
 TXN = b"/etcdserverpb.KV/Txn"
 DELETE = b"/etcdserverpb.KV/DeleteRange"
 DELETE_AT_ONCE = 1000  # keys, when everything goes
+
+
+def ask(calls, method, request, answer):
+    """A question, which may be asked again: a busy cluster elects now and then, and tells its clients so."""
+    end = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            return answer.FromString(calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=PATIENCE_S))
+        except calls.grpc.RpcError as error:
+            if error.code() != calls.grpc.StatusCode.UNAVAILABLE or time.monotonic() > end:
+                raise
+            time.sleep(0.05)
 
 
 class Writer(threading.Thread):
@@ -117,7 +130,7 @@ class Load:
         for w in self.writers:
             w.stop = True
 
-    def join(self, timeout=30):
+    def join(self, timeout=PATIENCE_S):
         for w in self.writers:
             w.join(timeout)
             if w.is_alive():
@@ -143,9 +156,7 @@ class Ledger:
             calls.close()
 
     def check_with(self, calls, load):
-        answer = rpc.RangeResponse.FromString(
-            calls.unary("etcdserverpb.KV/Range")(rpc.RangeRequest(key=b"x").SerializeToString(), timeout=20))
-        current = answer.header.revision
+        current = ask(calls, "KV/Range", rpc.RangeRequest(key=b"x"), rpc.RangeResponse).header.revision
         acked = {}
         for w in load.writers:
             for revision, events in w.acked:
@@ -219,8 +230,7 @@ class Ledger:
         seen = 0
         key = b"\0"
         while True:
-            m = rpc.RangeResponse.FromString(calls.unary("etcdserverpb.KV/Range")(
-                rpc.RangeRequest(key=key, range_end=b"\0", limit=5000).SerializeToString(), timeout=20))
+            m = ask(calls, "KV/Range", rpc.RangeRequest(key=key, range_end=b"\0", limit=5000), rpc.RangeResponse)
             for k in m.kvs:
                 if self.state.get(k.key) != (k.value, k.mod_revision):
                     fail("key %r is %r at %d, the history gives %r" % (

@@ -40,7 +40,8 @@ class Machine:
         os.mkdir(self.directory)
         # etcd's own tools, where both have one of that name.
         path = ":".join([os.path.dirname(etcd), os.path.abspath(options.programs), os.environ["PATH"]])
-        self.environment = dict(os.environ, PATH=path, ETCDCTL_ENDPOINTS=self.address + ":2379")
+        self.environment = dict(os.environ, PATH=path, ETCDCTL_ENDPOINTS=self.address + ":2379",
+                                ETCDCTL_COMMAND_TIMEOUT="60s")
         self.services = {"etcd": Service(self, etcd, self.here("/var/lib/etcd")),
                          "quorald": Service(self, options.server, self.here("/var/lib/quoral"))}
 

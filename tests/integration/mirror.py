@@ -121,7 +121,7 @@ def run(ctl, source, destination, rng):
     interrupt(program)
 
     # One that stays away ends it, and it can go on from there: deletions are not forgotten.
-    program = mirror(ctl, source, destination, "--command-timeout=2s")
+    program = mirror(ctl, source, destination, "--command-timeout=5s")
     source.put(b"/a/mark 2", b"")
     wait_for(destination, b"mark 2")
     destination.kill()

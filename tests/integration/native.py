@@ -8,7 +8,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import struct
 import sys
 import time
@@ -78,7 +77,7 @@ class Native:
         text = urllib.request.urlopen(self.server.url + "/metrics").read().decode()
         return int(float(re.search("^%s ([0-9.e+]+)$" % name, text, re.M).group(1)))
 
-    def until_metric(self, name, value, timeout=15):
+    def until_metric(self, name, value, timeout=60):
         end = time.monotonic() + timeout
         while self.metric(name) != value:
             check(time.monotonic() < end, "%s is %d, not %d" % (name, self.metric(name), value))
@@ -123,11 +122,11 @@ def part_calls(native):
     equal((answer.succeeded, answer.responses[0].response_range.kvs[0].value), (False, b"2"), "txn, the other way")
     equal(client.call(KV + "DeleteRange", rpc.DeleteRangeRequest(key=b"a"), rpc.DeleteRangeResponse).deleted, 1, "delete")
     equal(get(client, b"a").kvs[:], [], "get of nothing")
-    lease = client.call("etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=60), rpc.LeaseGrantResponse)
+    lease = client.call("etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=600), rpc.LeaseGrantResponse)
     put(client, b"leased", b"x", lease=lease.ID)
     left = client.call("etcdserverpb.Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=lease.ID, keys=True),
                        rpc.LeaseTimeToLiveResponse)
-    check(55 <= left.TTL <= 60 and list(left.keys) == [b"leased"], "time to live: %r" % left)
+    check(500 <= left.TTL <= 600 and list(left.keys) == [b"leased"], "time to live: %r" % left)
     client.call("etcdserverpb.Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease.ID))
     equal(get(client, b"leased").kvs[:], [], "a key of a revoked lease")
     members = client.call("etcdserverpb.Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)
@@ -163,17 +162,16 @@ def part_pipeline(native):
     revisions += [rpc.PutResponse.FromString(client.finish(c)).header.revision for c in calls[-1000:]]
     equal(revisions, list(range(revisions[0], revisions[0] + PUTS)), "revisions of puts, in the order they were sent")
     support.count("%d puts pipelined in %.2f s" % (PUTS, time.monotonic() - begun))
-    # A large range reads in slices; what comes behind it is answered meanwhile.
-    large = client.begin(KV + "Range", rpc.RangeRequest(key=b"p/", range_end=b"p0").SerializeToString())
-    small = client.begin(KV + "Range", rpc.RangeRequest(key=b"p/00000").SerializeToString())
-    first = client.next_message()
-    equal((first.command, first.call), (nc.DONE, small), "who is answered first")
-    equal(len(rpc.RangeResponse.FromString(client.finish(large)).kvs), PUTS, "the large range")
+    check(any(small_range_is_first(client) for _ in range(100)), "a large range keeps all others waiting")
     # One id after the other may be used again; one in use may not.
-    call = client.begin(KV + "Range", rpc.RangeRequest(key=b"p/", range_end=b"p0").SerializeToString())
+    call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"p/in use"), end=False)
+    client.next_message(call)
     client.send(nc.CALL, call, nc.END_FLAG, frames=[b"etcdserverpb.KV/Range", b""])
     equal(lost(client, call, 7, "an id in use").call, call, "the id that the error names")
-    equal(len(rpc.RangeResponse.FromString(client.finish(call)).kvs), PUTS, "its call goes on")
+    put(client, b"p/in use", b"1")
+    equal(events(client, call, 1), [(0, b"p/in use", b"1")], "its call goes on")
+    client.send(nc.CANCEL, call)
+    refused(lambda: client.finish(call), 1, "context canceled", "a cancelled stream")
     # Above the limit of calls.
     leases = [client.begin("etcdserverpb.Lease/LeaseKeepAlive", end=False) for _ in range(4096)]
     refused(lambda: get(client, b"p/00000"), 8, "quoral: too many calls are open", "a call too many")
@@ -183,6 +181,17 @@ def part_pipeline(native):
         refused(lambda: client.finish(call), 1, "context canceled", "a cancelled call")  # pylint: disable=cell-var-from-loop
     equal(get(client, b"p/00000").count, 1, "a call after that")
     client.close()
+
+
+def small_range_is_first(client):
+    """A large range reads in slices; what comes behind it is answered meanwhile, unless it comes when all is read."""
+    large = client.begin(KV + "Range", rpc.RangeRequest(key=b"p/", range_end=b"p0").SerializeToString())
+    small = client.begin(KV + "Range", rpc.RangeRequest(key=b"p/00000").SerializeToString())
+    first = client.next_message()
+    client.waiting[first.call].append(first)
+    equal(len(rpc.RangeResponse.FromString(client.finish(large)).kvs), PUTS, "the large range")
+    equal(rpc.RangeResponse.FromString(client.finish(small)).count, 1, "the small range")
+    return first.call == small
 
 
 def events(client, call, count):
@@ -260,7 +269,7 @@ def part_errors(native):
     ]
     for frames, code in wrong:
         raw.send_multipart(frames)
-        check(raw.poll(10000), "no answer to %r" % frames[:3])
+        check(raw.poll(60000), "no answer to %r" % frames[:3])
         message = nc.Message(raw.recv_multipart())
         equal((message.command, message.argument), (nc.ERROR, code), "the answer to %r" % frames[:3])
     equal(native.metric("quoral_native_malformed_total") - before, len(wrong), "malformed messages counted")
@@ -281,8 +290,10 @@ def part_errors(native):
     client.hello()
     native.until_metric("etcd_debugging_mvcc_watcher_total", 0)  # HELLO again ends what was open
     # A frame above the largest closes the connection; ZeroMQ makes a new one, with another routing id.
+    monitor = client.socket.get_monitor_socket(zmq.EVENT_DISCONNECTED)
     client.socket.send_multipart([bytes(8 << 20)])
-    time.sleep(0.5)
+    check(monitor.poll(60000), "a frame above the largest is taken")
+    client.socket.disable_monitor()
     call = client.begin(KV + "Range", rpc.RangeRequest(key=b"e").SerializeToString())
     lost(client, call, 9, "a call on a new connection")
     client.hello()
@@ -292,46 +303,46 @@ def part_errors(native):
 
 def part_gone(native):
     """Clients that vanish, or say nothing, leave nothing behind; those that are idle and answer stay."""
-    idle = native.client()
     for _ in range(20):
-        client = native.client(heartbeat_ms=300)
+        client = native.client()
         calls = [client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"x%d" % i), end=False) for i in range(5)]
         for call in calls:
             client.next_message(call)
         client.begin("etcdserverpb.Lease/LeaseKeepAlive", end=False)
         client.close(bye=False)
-    silent = native.client(heartbeat_ms=300)
+    silent = native.client(heartbeat_ms=1000)
     call = silent.begin("etcdserverpb.Watch/Watch", watch_request(key=b"x"), end=False)
     silent.next_message(call)
-    end = time.monotonic() + 5
+    idle = native.client(heartbeat_ms=1000)
+    end = time.monotonic() + 60
     while native.metric("quoral_native_clients") > 1 and time.monotonic() < end:
         message = idle.receive(0.1)
         check(message is None, "the idle client gets %r" % message)
     equal(native.metric("quoral_native_clients"), 1, "clients that are left")
-    equal(native.metric("quoral_native_calls"), 0, "their calls")
+    idle.close()
+    native.until_metric("quoral_native_calls", 0)
     native.until_metric("etcd_debugging_mvcc_watcher_total", 0)
     native.until_metric("etcd_debugging_mvcc_watch_stream_total", 0)
     silent.waiting = {}
     while silent.socket.poll(500):  # the PINGs it has not answered
         equal(nc.Message(silent.socket.recv_multipart()).command, nc.PING, "what a silent client gets")
     silent.send(nc.PONG)
-    check(silent.socket.poll(10000), "no answer to who was given up")
+    check(silent.socket.poll(60000), "no answer to who was given up")
     equal(nc.Message(silent.socket.recv_multipart()).argument, 9, "the answer to who was given up")
     silent.hello()
     equal(get(silent, b"none").count, 0, "and after HELLO")
-    silent.close()
     # A server that was stopped for long has heard nobody, which is not their fault.
-    native.server.process.send_signal(signal.SIGSTOP)
-    time.sleep(6)
+    native.server.pause()
+    time.sleep(4)
     native.server.process.send_signal(signal.SIGCONT)
-    equal(get(idle, b"none").count, 0, "a call after the server was stopped")
-    idle.close()
+    equal(get(silent, b"none").count, 0, "a call after the server was stopped")
+    silent.close()
     native.until_metric("quoral_native_clients", 0)
 
 
 def part_locks(native):
     """A call that waits, and one that shows who leads; a client that vanishes leaves the line."""
-    holder, second, third = native.client(), native.client(heartbeat_ms=300), native.client()
+    holder, second, third = native.client(), native.client(), native.client()
     for lease in (71, 72, 73):
         holder.call("etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=600, ID=lease))
     request = lock_pb2.LockRequest(name=b"native", lease=71)
@@ -356,7 +367,7 @@ def part_locks(native):
 
 
 def await_count(client, line, count):
-    end = time.monotonic() + 15
+    end = time.monotonic() + 60
     while client.call(KV + "Range", rpc.RangeRequest(count_only=True, **line), rpc.RangeResponse).count != count:
         check(time.monotonic() < end, "there are not %d keys" % count)
         time.sleep(0.02)
@@ -364,7 +375,7 @@ def await_count(client, line, count):
 
 def part_window(native):
     """A client that does not acknowledge, or does not read, is held up, and costs a bounded amount."""
-    helper = native.client(heartbeat_ms=60000)  # it is not listened to for long
+    helper = native.client()
     value = os.urandom(1 << 20)
     for i in range(8):
         put(helper, b"big/%d" % i, value)
@@ -374,7 +385,7 @@ def part_window(native):
     calls = [client.begin(KV + "Range", ask, timeout_ms=60000) for _ in range(60)]
     answered = set()
     while True:
-        message = client.receive(20 if len(answered) < 2 else 2)  # two fill the window
+        message = client.receive(60 if len(answered) < 2 else 2)  # two fill the window
         if message is None:
             break
         equal(message.argument, 0, "an answer's code")
@@ -385,7 +396,7 @@ def part_window(native):
     client.acknowledge = True
     client.send(nc.PING)
     while len(answered) < len(calls):
-        message = client.receive(20)
+        message = client.receive(60)
         check(message is not None, "%d of %d answers" % (len(answered), len(calls)))
         equal(message.argument, 0, "an answer's code")
         answered.add(message.call)
@@ -396,26 +407,29 @@ def part_window(native):
     client = native.client(acknowledge=False)
     for _ in range(4):
         client.begin(KV + "Range", ask)
-    time.sleep(1)
+    end = time.monotonic() + 60
+    while native.metric("quoral_native_unacknowledged_bytes") < window:
+        check(time.monotonic() < end, "the window is not filled")
     calls = [client.begin(KV + "Put", rpc.PutRequest(key=b"w", value=value).SerializeToString()) for _ in range(40)]
     codes = {}
     while len(codes) < len(calls):
-        message = client.receive(10)
+        message = client.receive(60 if client.acknowledge else 2)
         if message is None:
             check(not client.acknowledge, "only %d answers" % len(codes))
             equal(codes, {}, "answers beyond the window")
             client.acknowledge = True
             client.send(nc.PING)
-        elif message.call in calls:
+            continue
+        if message.call in calls:
             codes[message.call] = message.argument
-            client.send(nc.PING)
+        client.send(nc.PING)  # acknowledges the large answers, too
     waited = list(codes[call] for call in calls).index(8)
     check(10 <= waited <= 16, "%d puts of 1 MiB waited" % waited)
     equal({codes[call] for call in calls[waited:]}, {8}, "puts without room to wait")
     before = native.memory()
     client.close(bye=False)
     # A watch whose client reads nothing at all.
-    client = native.client(heartbeat_ms=60000)
+    client = native.client()
     call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"w"), end=False)
     client.next_message(call)
     for _ in range(80):
@@ -424,7 +438,7 @@ def part_window(native):
     check(grown < 100 << 20, "%d MiB more for a watch that is not read" % (grown >> 20))
     seen = 0
     while seen < 80:
-        seen += len(rpc.WatchResponse.FromString(client.next_message(call, 30).body).events)
+        seen += len(rpc.WatchResponse.FromString(client.next_message(call).body).events)
         client.send(nc.PING)
     equal(seen, 80, "events, all of them in the end")
     check(native.metric("quoral_native_unacknowledged_bytes") < 2 * window, "unacknowledged octets")
@@ -436,16 +450,21 @@ def part_restart(native):
     """Sessions end with the server; the data does not."""
     client = native.client()
     put(client, b"r", b"1")
-    call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"r"), end=False)
-    client.next_message(call)
-    code, seconds = native.server.terminate()
-    equal(code, 0, "exit code")
-    check(seconds < 3, "stopping took %.1f s" % seconds)
-    refused(lambda: client.finish(call), 14, "etcdserver: server stopped", "a stream of a server that stops")
-    native.server.start()
-    call = client.begin(KV + "Range", rpc.RangeRequest(key=b"r").SerializeToString())
-    lost(client, call, 9, "a call to a new process")
-    client.hello()
+
+    def stop():
+        call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"r"), end=False)
+        client.next_message(call)
+        code, seconds = native.server.terminate()
+        equal(code, 0, "exit code")
+        refused(lambda: client.finish(call), 14, "etcdserver: server stopped", "a stream of a server that stops")
+        native.server.start()
+        call = client.begin(KV + "Range", rpc.RangeRequest(key=b"r").SerializeToString())
+        lost(client, call, 9, "a call to a new process")
+        client.hello()
+        return seconds
+
+    took = support.within(3, stop)
+    check(took <= 3, "stopping took %.1f s: it waits for its clients" % took)
     equal(get(client, b"r").kvs[0].value, b"1", "the data")
     native.server.kill()
     native.server.start()
@@ -462,23 +481,6 @@ def varint(number):
     return out + bytes([number])
 
 
-def port_with_followers():
-    """A client port whose derived ports are free, too."""
-    while True:
-        port = support.free_ports(1)[0]
-        socks = []
-        try:
-            for derived in (port, port + 2, port + 3):
-                socks.append(socket.socket())
-                socks[-1].bind(("127.0.0.1", derived))
-            return port
-        except (OSError, OverflowError):
-            continue
-        finally:
-            for sock in socks:
-                sock.close()
-
-
 def part_addresses(options, directory):
     """Where a server listens."""
     path, publish_path = directory + "/native.sock", directory + "/publish.sock"
@@ -491,10 +493,10 @@ def part_addresses(options, directory):
     for topic in (b"ME\0\2", b"E"):
         subscriber.subscribe(topic)
     subscriber.connect("ipc://" + publish_path)
-    check(subscriber.poll(10000) and subscriber.recv_multipart()[0] == b"ME\0\2", "no mark over a socket file")
+    check(subscriber.poll(60000) and subscriber.recv_multipart()[0] == b"ME\0\2", "no mark over a socket file")
     put(client, b"a", b"1")
     while (topic := subscriber.recv_multipart()[0]) == b"ME\0\2":
-        check(subscriber.poll(10000), "no event over a socket file")
+        check(subscriber.poll(60000), "no event over a socket file")
     equal(topic, b"Ea\0\1", "the event's topic")
     subscriber.close()
     client.close()
@@ -505,13 +507,13 @@ def part_addresses(options, directory):
     for name in support.NATIVE_OFF:
         os.environ.pop(name, None)
     derived = support.Server(options.server, directory + "/derived")
-    derived.client_port = port_with_followers()
+    derived.client_port = support.free_port_row(4)[0]  # the derived ones are free, too
     derived.start()
     client = nc.Client("tcp://127.0.0.1:%d" % (derived.client_port + 2))
     welcome = client.hello()
     check(welcome.endswith(b"\x50" + varint(derived.client_port + 3)), "publish port: %r" % welcome)
     other = support.Server(options.server, directory + "/other")
-    other.client_port = port_with_followers()
+    other.client_port = support.free_port_row(4)[0]  # the derived ones are free, too
     listener = zmq.Context.instance().socket(zmq.PUB)
     listener.linger = 0
     try:
@@ -521,7 +523,7 @@ def part_addresses(options, directory):
         other.stop()
         other.extra = ["--listen-native-urls=tcp://127.0.0.1:%d" % (other.client_port + 2)]
         other.start(wait=False)
-        equal(other.process.wait(10), 1, "exit code when a given address is taken")
+        equal(other.process.wait(60), 1, "exit code when a given address is taken")
         other.process = None
         check(b"cannot listen on tcp://127.0.0.1:" in other.log_since_start(), "no reason: " + other.tail())
     finally:

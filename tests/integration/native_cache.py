@@ -21,8 +21,8 @@ class Session:
 
     ACKNOWLEDGE_BYTES = 1 << 20
 
-    def __init__(self, url, timeout=20.0):
-        self.client = Client(url, heartbeat_ms=60000)  # it is not looked at between calls
+    def __init__(self, url, timeout=60.0):
+        self.client = Client(url)  # it is not looked at between calls: its heartbeats are slow
         self.timeout = timeout
         self.client.hello(timeout)
 
@@ -251,7 +251,7 @@ class Cache:
             details += head[at + 3:at + 3 + used]
         self.on_event((flags, (revision, sub), cluster_id), links, details, body)
 
-    def wait(self, what, condition, seconds=20.0):
+    def wait(self, what, condition, seconds=60.0):
         end = time.monotonic() + seconds
         while not condition():
             if time.monotonic() > end:

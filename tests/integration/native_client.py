@@ -12,6 +12,7 @@ import zmq
 HELLO, CALL, DATA, END, CANCEL, PING, PONG, BYE = range(1, 9)
 WELCOME, REPLY, DONE, ERROR = range(0x81, 0x85)
 END_FLAG, REQUIRE_LEADER = 1, 2
+PATIENT_MS = 60000  # the longest interval of heartbeats: a test is not held to answer them in time
 HEADER = struct.Struct(">2sBBB3xQIQ")
 
 
@@ -41,8 +42,10 @@ class Message:
 
 
 class Client:
-    def __init__(self, endpoint, heartbeat_ms=0, acknowledge=True, curve=None):
-        """`curve`: the own pair (public, secret) and the server's public key."""
+    patience_s = 60  # for an answer
+
+    def __init__(self, endpoint, heartbeat_ms=PATIENT_MS, acknowledge=True, curve=None):
+        """`heartbeat_ms`: 0 = the server's. `curve`: the own pair (public, secret) and the server's public key."""
         self.socket = zmq.Context.instance().socket(zmq.DEALER)
         self.socket.linger = 0
         if curve:
@@ -82,7 +85,8 @@ class Client:
 
     # ---- a session ----
 
-    def hello(self, timeout=10, body=b""):
+    def hello(self, timeout=None, body=b""):
+        timeout = timeout or self.patience_s
         nonce = next(self.ids)
         self.send(HELLO, nonce, argument=self.heartbeat_ms, frames=[body] if body else [])
         end = time.monotonic() + timeout
@@ -99,7 +103,7 @@ class Client:
 
     def close(self, bye=True):
         if bye:
-            self.socket.linger = 1000
+            self.socket.linger = 30000
             self.send(BYE)
         self.socket.close()
 
@@ -112,8 +116,9 @@ class Client:
         self.send(CALL, call, flags | (END_FLAG if end else 0), timeout_ms, frames)
         return call
 
-    def next_message(self, call=None, timeout=10):
+    def next_message(self, call=None, timeout=None):
         """The next message of a call, or of any; fails when there is none in time."""
+        timeout = timeout or self.patience_s
         end = time.monotonic() + timeout
         while True:
             if call is not None and self.waiting[call]:
@@ -130,7 +135,7 @@ class Client:
             if message.call in self.waiting:
                 self.waiting[message.call].append(message)
 
-    def finish(self, call, timeout=10):
+    def finish(self, call, timeout=None):
         """The answer of a call with one answer."""
         done = self.next_message(call, timeout)
         assert done.command == DONE, done.command

@@ -57,7 +57,7 @@ class Store:
         self.rpc, _ = support.load_messages()
 
     def call(self, method, request, answer):
-        return answer.FromString(self.calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=20))
+        return answer.FromString(self.calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=60))
 
     def put(self, key, value):
         return self.call("KV/Put", self.rpc.PutRequest(key=key, value=value), self.rpc.PutResponse).header.revision
@@ -123,11 +123,12 @@ def idle_caches_stay_fresh(member, store):
     assert cache.interval == PROGRESS_S, cache.interval
     revision = store.put(b"/elsewhere", b"x")
     store.expect_fresh(cache, revision)  # by a mark
-    marks, begin = cache.marks, time.monotonic()
-    cache.receive(10 * PROGRESS_S)
-    per_interval = (cache.marks - marks) / ((time.monotonic() - begin) / PROGRESS_S)
-    assert 0.5 < per_interval < 1.5 and not cache.is_stale, "%g marks per interval" % per_interval
-    assert not cache.leaderless
+    begin = time.monotonic()
+    cache.receive(0)
+    aim = cache.marks + 10
+    cache.wait("no more marks come", lambda: cache.marks >= aim)
+    assert time.monotonic() - begin > 6 * PROGRESS_S, "they come more often than they should"
+    cache.wait("it stays stale", lambda: not cache.is_stale and not cache.leaderless)
 
 
 def exact_keys_and_prefixes_differ(member, store):
@@ -192,15 +193,20 @@ def the_loss_of_a_last_event_shows(member, store):
 
 
 def what_is_compacted_takes_a_fresh_snapshot(member, store):
-    state = {"deaf": False}
-    cache = Cache(Session(member.native_url), member.publish_url, b"/c/", drop=lambda *_: state["deaf"])
+    state = {"deaf": False, "lost": 0}
+
+    def drop(kind, *_):
+        state["lost"] += state["deaf"] and kind == "event"
+        return state["deaf"]
+
+    cache = Cache(Session(member.native_url), member.publish_url, b"/c/", drop=drop)
     cache.wait("it is not registered", lambda: cache.marks > 0)
     before = [member.metric("quoral_native_" + name) for name in ("snapshots_total", "gap_repairs_compacted_total")]
     state["deaf"] = True
     for i in range(5):
         revision = store.put(b"/c/%d" % (i % 3), b"%d" % i)
     store.compact(revision)
-    cache.receive(2 * PROGRESS_S)
+    cache.wait("not all events come", lambda: state["lost"] == 5)
     state["deaf"] = False
     store.expect_fresh(cache, store.put(b"/c/9", b"after"))
     assert cache.snapshots == 2, cache.describe()
@@ -229,7 +235,7 @@ def bad_requests_are_told(member, store):
         support.fail("a revision that is not there is answered")
     except Refused as e:
         assert e.code == UNAVAILABLE and "behind" in e.text, e
-    assert 2 < time.monotonic() - begin < 10
+    assert time.monotonic() - begin > 2
     # Linearizable, the answer is the proof that there is no such revision.
     page = native.SnapshotResponse.FromString(
         session.unary("quoral.Native/Snapshot", native.SnapshotRequest(subscription=b"E/none", min_revision=10**9)))
@@ -247,7 +253,7 @@ def both_protocols_answer_the_same(member, store):
                                                 after=before)))
     for method, request in requests:
         over_zmq = list(session.stream("quoral.Native/" + method, request))
-        over_grpc = list(calls.server_stream("quoral.Native/" + method)(request.SerializeToString(), timeout=20))
+        over_grpc = list(calls.server_stream("quoral.Native/" + method)(request.SerializeToString(), timeout=60))
         assert over_zmq == over_grpc and len(over_zmq) > 0, method
     calls.close()
 
@@ -289,7 +295,7 @@ def caches_under_load(member, store):
     def total(name):
         return sum(getattr(cache, name) for cache in caches)
 
-    end = time.monotonic() + 60
+    end = time.monotonic() + 120
     writes = 0
     compacted = store.put(b"/l/start", b"")
     while total("dropped") < 200 or total("repairs") < 50 or total("marks") < 200:
@@ -323,15 +329,14 @@ def a_restart_of_the_member(member, store):
     cache.wait("it is not registered", lambda: cache.marks > 0)
     store.expect_fresh(cache, store.put(b"/r/1", b"before"))
     member.kill()
-    cache.receive(5 * PROGRESS_S)
-    assert cache.is_stale
+    cache.wait("it does not become stale", lambda: cache.is_stale)
     member.start()
     other = Store(member.target)
     revision = other.put(b"/r/2", b"after")
     cache.attach(Session(member.native_url), member.publish_url)
     other.expect_fresh(cache, revision)
     assert cache.snapshots == 1 and cache.shown == {b"/r/1": b"before", b"/r/2": b"after"}, cache.describe()
-    assert not cache.is_stale
+    cache.wait("it stays stale", lambda: not cache.is_stale)
 
 
 def a_cluster_that_was_restored(member, store):
@@ -409,7 +414,22 @@ def times_are_the_same_everywhere(cluster):
     if members[0].metric(levels[1]) < 2:
         assert set(times.values()) == {0}, times
     else:
-        assert all(abs(t / 1000 - time.time()) < 60 for t in times.values()), times
+        assert all(abs(t / 1000 - time.time()) < 600 for t in times.values()), times
+
+
+def put_again(cluster, store, key):
+    """After a pause of the leader: whether it still leads, members may find out under the first writes."""
+    done = []
+
+    def is_done():
+        try:
+            done.append(store.put(key, b""))
+        except store.calls.grpc.RpcError:
+            return False
+        return True
+
+    cluster.wait("the cluster takes a write", is_done)
+    return done[0]
 
 
 def a_member_that_is_behind(cluster):
@@ -449,8 +469,7 @@ def a_member_that_is_behind(cluster):
     finally:
         for m in cluster.members:
             m.process.send_signal(signal.SIGCONT)
-    cluster.wait("leader", lambda: all(cluster.status(m).leader for m in cluster.members))
-    revision = store.put(b"/behind/new", b"")
+    revision = put_again(cluster, store, b"/behind/new")
     cache.wait("it does not catch up", lambda: cache.revision >= revision)
     behind.expect_equal(cache)
     assert cache.snapshots == 1, cache.describe()

@@ -28,7 +28,7 @@ BACKLOG_BYTES = 128 * MIB  # messages/limits.h
 VALUE = b"v" * 16000       # as large as an event may be to go along
 PER_TXN = 60
 KEY = b"/hot/1"
-PROMPT_S = 10.0  # so busy may the machine be; who waited for the stalled ones would wait for good
+PROMPT_S = 60.0  # so busy may the machine be; who waited for the stalled ones would wait for good
 MORE, LONG, COMMAND = 1, 2, 4
 
 
@@ -141,7 +141,7 @@ class Member(support.Server):
 
     def put(self, key, value):
         request = rpc.PutRequest(key=key, value=value)
-        answer = self.calls.unary("etcdserverpb.KV/Put")(request.SerializeToString(), timeout=20)
+        answer = self.calls.unary("etcdserverpb.KV/Put")(request.SerializeToString(), timeout=60)
         return rpc.PutResponse.FromString(answer).header.revision
 
 
@@ -159,15 +159,17 @@ class Subscribers:
     """Many that are looked after together. They stand when this is made: each has had a mark."""
 
     def __init__(self, port, count, subscription, receive_bytes=None):
+        self.meanwhile = lambda: None  # while it is waited for them: others must not seem dead
         self.all = [Subscriber(port, subscription, receive_bytes) for _ in range(count)]
         self.selector = selectors.DefaultSelector()
         for one in self.all:
             self.selector.register(one.socket, selectors.EVENT_READ, one)
-        self.until("they do not stand", lambda one: one.told, 20)
+        self.until("they do not stand", lambda one: one.told, PROMPT_S)
 
     def receive(self, seconds):
         for key, _ in self.selector.select(seconds):
             key.data.receive()
+        self.meanwhile()
 
     def until(self, what, is_done, seconds):
         end = time.monotonic() + seconds
@@ -192,14 +194,13 @@ class Subscribers:
         return time.monotonic() - begin
 
 
-def put_while(member, readers, events, numbers, between=lambda: None):
+def put_while(member, readers, events, numbers):
     """Puts for the readers as long as the flood lasts. The times they took."""
     thread = threading.Thread(target=flood, args=(member, events, numbers), daemon=True)
     thread.start()
     times = []
     while thread.is_alive() or len(times) < 20:
         times.append(readers.put_and_wait(member, len(times)))
-        between()
     thread.join()
     return sorted(times)
 
@@ -219,7 +220,9 @@ def run(member, options):
             for one in stalled.all:
                 one.pong()
 
-    beside = put_while(member, readers, 16000, numbers, stay)
+    readers.meanwhile = stay
+    beside = put_while(member, readers, 16000, numbers)
+    readers.meanwhile = lambda: None
     grown = member.memory() - base
     dropped = member.metric("quoral_native_publications_dropped_total")
     if member.metric("quoral_native_subscribers") != options.readers + options.stalled:
@@ -234,11 +237,12 @@ def run(member, options):
     revision = member.put(KEY, b"the last")
     stalled.close(but=1)
     stalled.all[0].socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MIB)
-    stalled.until("who reads again does not come to the present", lambda one: one.told[0] >= revision, 30)
+    stalled.meanwhile = lambda: readers.receive(0)
+    stalled.until("who reads again does not come to the present", lambda one: one.told[0] >= revision, PROMPT_S)
     if not stalled.all[0].holes:
         support.fail("messages were dropped, and a stalled subscriber sees no hole")
     stalled.close()
-    end = time.monotonic() + 10
+    end = time.monotonic() + PROMPT_S
     while member.metric("quoral_native_subscribers") != options.readers:
         if time.monotonic() > end:
             support.fail("subscribers that have hung up are still there")

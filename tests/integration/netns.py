@@ -107,6 +107,16 @@ def cut(some, others):
         b.refuse(*some)
 
 
+def enter_loopback():
+    """Moves the calling thread, and what it will make, into a namespace with a loopback interface alone, where no other
+    program's interfaces come and go. Without root, or where that is not permitted, it stays where it is."""
+    try:
+        support.system_call("unshare", CLONE_NEWNET)
+    except OSError:
+        return
+    Node.run_here("ip", "link", "set", "lo", "up")
+
+
 def enter_hub():
     """Moves the calling thread, and the threads and processes it will make, into a namespace with the bridge that nodes
     are joined to. To be called before there are other threads."""

@@ -30,7 +30,7 @@ def check(condition, text):
         support.fail(text)
 
 
-def call(target, method, request, response=None, timeout=10):
+def call(target, method, request, response=None, timeout=60):
     """A unary call; the answer as bytes, or decoded."""
     calls = support.Calls(target)
     try:
@@ -40,7 +40,7 @@ def call(target, method, request, response=None, timeout=10):
         calls.close()
 
 
-def wait_until(condition, what, seconds=30.0):
+def wait_until(condition, what, seconds=60.0):
     end = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > end:
@@ -51,14 +51,14 @@ def wait_until(condition, what, seconds=30.0):
 # ---- ports ----
 
 PAGES = [("GET", "/health"), ("GET", "/livez"), ("GET", "/readyz?verbose"), ("GET", "/readyz/serializable_read"),
-         ("GET", "/metrics"), ("POST", "/metrics"), ("GET", "/version"), ("GET", "/debug/vars"), ("GET", "/"),
+         ("GET", "/metrics"), ("POST", "/metrics"), ("GET", "/version"), ("GET", "/debug/vars"), ("GET", "/v2/keys"),
          ("POST", "/health"), ("HEAD", "/livez"), ("OPTIONS", "/health"), ("OPTIONS", "/nothing")]
 HEADERS = ("Content-Type", "Allow", "X-Content-Type-Options", "Access-Control-Allow-Origin")
 
 
 def ask(port, method, path):
     """What the page is, as far as two servers can agree on it; None = no HTTP there."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
     try:
         connection.request(method, path)
         answer = connection.getresponse()
@@ -76,7 +76,7 @@ def ask(port, method, path):
 
 def answer_to_grpc(port):
     """HTTP/2 is for gRPC alone: how does the server answer the beginning of a connection?"""
-    with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
+    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
         connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
         try:
             answer = connection.recv(1000)
@@ -89,6 +89,12 @@ def part_ports(options, directory):
     """gRPC, HTTP and metrics on ports of their own: each serves what it serves in etcd, and nothing else."""
     version, etcd, _ = support.reference()
     found = []
+
+    def has_settled(port):
+        """A fresh etcd serves before it has settled the version of its storage, and until then shows an older one."""
+        versions = json.loads(ask(port, "GET", "/version")[2])
+        return versions["storage"] == versions["etcdcluster"]
+
     for i, binary in enumerate((options.server, etcd)):
         if i == 1 and version.startswith("3.4"):
             break  # it has no --listen-client-http-urls
@@ -97,6 +103,7 @@ def part_ports(options, directory):
             "--listen-client-http-urls=http://127.0.0.1:%d" % http_port,
             "--listen-metrics-urls=http://127.0.0.1:%d" % metrics_port]).start()
         ports = {"client": server.client_port, "http": http_port, "metrics": metrics_port}
+        wait_until(lambda: has_settled(http_port), "the versions are settled")  # pylint: disable=W0640
         pages = {(name, method, path): ask(port, method, path)
                  for name, port in ports.items() for method, path in PAGES}
         found.append((pages, {name: answer_to_grpc(port) for name, port in ports.items()}))
@@ -131,7 +138,8 @@ def slow_requests(target):
 
 
 def stats_in(server):
-    entries = [json.loads(line) for line in server.log_since_start().splitlines() if b'"request stats"' in line]
+    lines = server.log_since_start().rpartition(b"\n")[0].splitlines()  # the last one may be half written
+    entries = [json.loads(line) for line in lines if b'"request stats"' in line]
     return [entry for entry in entries if entry["msg"] == "request stats"]
 
 
@@ -171,6 +179,11 @@ def part_slow(options, directory):
 
 
 # ---- rotation ----
+
+def read(path):
+    with open(path, "rb") as file:
+        return file.read()
+
 
 def lines_of(path):
     opened = gzip.open(path, "rb") if path.endswith(".gz") else open(path, "rb")  # pylint: disable=R1732
@@ -227,7 +240,7 @@ def part_moved(options, directory):
     shutil.copy(path, path + ".1")
     os.truncate(path, 0)
     call(server.target, "KV/Put", rpc.PutRequest(key=b"a"))
-    wait_until(lambda: os.path.getsize(path) > 0, "a line in the emptied file")
+    wait_until(lambda: b"\n" in read(path), "a line in the emptied file")
     check(all(json.loads(line) for line in lines_of(path)), "lines in the emptied file")
     server.stop()
 

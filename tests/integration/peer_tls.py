@@ -16,11 +16,11 @@ import urllib.request
 
 import support
 from certificates import Authority
-from cluster import Cluster
+from cluster import CALM, Cluster
 
 HERE = "IP:127.0.0.1,DNS:localhost"
 PROGRESS = 20  # writes, before anything else happens
-STEP_S = 30
+STEP_S = 60
 
 
 def read(path):
@@ -257,7 +257,7 @@ def part_changed(options, directory):
     old, new, files = Authority(directory, "old"), Authority(directory, "new"), Files(directory)
     files.issue(old)
     files.trust(old)
-    cluster = TlsCluster(options.server, directory, lambda name: [], member=PlainMember).start()
+    cluster = TlsCluster(options.server, directory, lambda name: [], member=PlainMember, timing=CALM).start()
     cluster.leader()
     writers = Writers(cluster)
     writers.progress()
@@ -282,8 +282,7 @@ def part_changed(options, directory):
         listen(member, "https")
         restart(cluster, writers, member)
         files.trust(new)
-    if not is_said(cluster.members[0], "read the changed TLS files for peers"):
-        support.fail("the new files are not read:\n" + cluster.members[0].tail())
+    wait("the new files are read", lambda: is_said(cluster.members[0], "read the changed TLS files for peers"))
     urls = [url for member in cluster.list(cluster.members[0]) for url in member.peerURLs]
     if not all(url.startswith("https://") for url in urls):
         support.fail("members are at " + " ".join(urls))
@@ -346,7 +345,8 @@ def part_auto(options, directory):
     for member in cluster.members:
         member.extra.append("--listen-client-urls=%s,https://%s" % (member.url, member.target))
     member = cluster.start().leader()
-    ctl = [support.reference()[2], "--endpoints=" + ",".join("https://" + m.target for m in cluster.members),
+    ctl = [support.reference()[2], "--command-timeout=60s", "--dial-timeout=60s",
+           "--endpoints=" + ",".join("https://" + m.target for m in cluster.members),
            "--cacert=" + authority.cert, "--cert=" + client.cert, "--key=" + client.key]
     for command, expected in (("put a b", "OK"), ("get a", "a\nb"), ("endpoint health", "is healthy")):
         done = subprocess.run(ctl + command.split(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,

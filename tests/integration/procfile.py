@@ -65,9 +65,8 @@ class Runner:
     def start(self):
         with open(self.log_path, "ab") as log:
             self.log_from = log.tell()
-            self.process = subprocess.Popen(self.command, cwd=self.directory, env=self.environment, stdout=log,
-                                            stderr=log, stdin=subprocess.DEVNULL, start_new_session=True,
-                                            preexec_fn=support.die_with_parent)
+            self.process = subprocess.Popen(support.dying_with_parent(self.command), cwd=self.directory,
+                                            env=self.environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL, start_new_session=True)
 
     def output(self):
         with open(self.log_path, "rb") as log:
@@ -85,7 +84,7 @@ class Runner:
         except subprocess.TimeoutExpired:
             support.fail("the runner does not end:\n" + self.output()[-3000:])
         self.process = None
-        until("nobody listens", lambda: all(refused(p) for p in ALL_PORTS), 5)
+        until("nobody listens", lambda: all(refused(p) for p in ALL_PORTS))
         return code
 
     def stop(self):
@@ -110,7 +109,8 @@ def members():
 
 
 def wait_serving(runner, all_members):
-    end = time.monotonic() + 60
+    """./dev looks first whether all is built."""
+    end = time.monotonic() + 300
     for member in all_members:
         while not member.serves():
             if runner.process.poll() is not None or time.monotonic() > end:
@@ -239,6 +239,9 @@ def by_dev_cluster(options, directory):
         runner.start()
         wait_serving(runner, three)
         check_listed(three)
+        mode = os.stat(environment["QUORAL_CLUSTER_DIR"]).st_mode & 0o777
+        if mode != 0o700:
+            support.fail("others may read what the members keep: the directory has the mode %o" % mode)
         agreement.exchange("first")
         rolling(runner, say, three, agreement)
         back_again(say, three, environment["QUORAL_CLUSTER_DIR"])

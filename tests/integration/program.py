@@ -2,12 +2,26 @@
 
 import os
 import re
+import signal
 import subprocess
 import time
 
 import support
 
-WAIT_S = 30
+WAIT_S = 60
+
+# A shell starts what runs in its background with this signal ignored, and who ignores it passes that on.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+PYTHON_PROGRAMS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "python")
+
+
+def python_program(name):
+    """The path of a test program with the Python client, in place of the C program of that name."""
+    os.environ["PYTHONPATH"] = os.path.join(PYTHON_PROGRAMS, "../../../client/python/src")
+    os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
+    return os.path.join(PYTHON_PROGRAMS, name + ".py")
 
 
 class Program:
@@ -15,8 +29,8 @@ class Program:
 
     def __init__(self, *command, **environment):
         self.name = os.path.basename(command[0])
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
-                                        env=dict(os.environ, **environment), preexec_fn=support.die_with_parent)
+        self.process = subprocess.Popen(support.dying_with_parent(command), stdin=subprocess.PIPE,
+                                        stdout=subprocess.PIPE, bufsize=0, env=dict(os.environ, **environment))
         os.set_blocking(self.process.stdout.fileno(), False)
         self.text = ""
         self.seen = 0

@@ -86,7 +86,8 @@ class World:
         return "http://127.0.0.1:%d" % (1000 + self.runs * URLS + number)
 
     def learn(self):
-        for member in self.cluster.list(self.cluster.members[0]):
+        """From the member that has answered the command: scenarios add so many that there is no leader any more."""
+        for member in self.cluster.list(self.cluster.members[0], linearizable=False):
             if member.ID not in self.ids.values() and member.ID not in self.added:
                 self.added.append(member.ID)
 

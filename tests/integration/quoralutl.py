@@ -346,15 +346,20 @@ def tables(store):
 
 def delete_some(history, store):
     """Forty values, of which a third is deleted: too few for a member to give their room back by itself. Returns when
-    that is in tables, as nothing else is found without the log."""
+    that is in tables, as nothing else is found without the log. A flush follows each compaction; the first new table
+    may be of one that began earlier."""
     rpc = history.rpc
     for i in range(40):
         history.call("KV/Put", rpc.PutRequest(key=b"key/%02d" % i, value=os.urandom(100000)))
     deleted = history.call("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"key/00", range_end=b"key/13"))
     revision = rpc.DeleteRangeResponse.FromString(deleted).header.revision
-    before = tables(store)
-    history.call("KV/Compact", rpc.CompactionRequest(revision=revision, physical=True))
-    Cluster.wait("a flush follows a compaction", lambda: not tables(store) <= before, 30)
+    for _ in range(2):
+        before = tables(store)
+        history.call("KV/Compact", rpc.CompactionRequest(revision=revision, physical=True))
+        Cluster.wait("a flush follows a compaction", lambda old=before: not tables(store) <= old)
+        for _ in range(2):
+            history.put_named(b"key/39")
+        revision = history.revision
 
 
 def all_keys(server, history):

@@ -123,7 +123,7 @@ class Newcomer:
         path = os.path.dirname(sys.executable) + ":" + os.environ["PATH"]  # Debian's Python has the modules
         for name in support.NATIVE_OFF:
             os.environ.pop(name, None)
-        self.environment = dict(os.environ, PATH=path, TMPDIR=LAYERS, PYTHONUNBUFFERED="1")
+        self.environment = dict(os.environ, PATH=path, TMPDIR=LAYERS, PYTHONUNBUFFERED="1", ETCDCTL_COMMAND_TIMEOUT="60s")
         self.running = {}
         self.typed = set()
 
@@ -183,7 +183,7 @@ def follow_all(newcomer, blocks):
             newcomer.follow(text)
         else:
             program = newcomer.start("python3 -c " + shlex.quote(text))
-            program.expect(r"^\(b'hello', ")
+            program.expect(r"^b'hello' ")
             if program.wait() != 0:
                 support.fail("ended with an error:\n" + text)
 

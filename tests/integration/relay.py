@@ -102,8 +102,9 @@ class Process:
 
     def __init__(self, servers):
         self.process = subprocess.Popen(
-            [sys.executable, __file__] + ["%d=%s:%d" % (s.relay_port, s.host, s.peer_port) for s in servers],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, preexec_fn=support.die_with_parent)
+            support.dying_with_parent([sys.executable, __file__] + ["%d=%s:%d" % (s.relay_port, s.host, s.peer_port)
+                                                                    for s in servers]),
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         if self.process.stdout.readline() != "ready\n":
             support.fail("the relay does not start")
 

@@ -19,10 +19,11 @@ class Version:
         self.has_users = name not in ("d9e30b3", "0.2.0", "0.3.0", "0.4.0")
 
 
-def versions():
-    """All, the oldest first. The test is skipped where the history is missing that they are built from."""
-    done = subprocess.run([os.path.join(support.ROOT, "tests", "released", "build")], stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, text=True, check=False)
+def versions(whole=False):
+    """All, the oldest first; whole: with all programs of each, not the server alone of those between the oldest and
+    the newest. The test is skipped where the history is missing that they are built from."""
+    command = [os.path.join(support.ROOT, "tests", "released", "build")] + (["--all"] if whole else [])
+    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, check=False)
     if done.returncode == support.SKIPPED:
         support.skip(done.stderr.strip())
     if done.returncode != 0:
@@ -36,5 +37,5 @@ def add_choice(parser):
 
 def chosen(options):
     """For tests that take a minute for each version."""
-    found = versions()
+    found = versions(options.all_versions)
     return found if options.all_versions else [found[0], found[-1]]

@@ -9,19 +9,21 @@ none that was acknowledged is lost. Afterwards the stores are equal, and the bad
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
 import threading
 import time
+import urllib.request
 
 import support
 from cluster import Cluster
+from quoralutl import tables
 
 KEY, GOOD, BAD = b"ch\nanged", b"good", b"damaged"
 TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
 REPAIR_S = 60
-FLUSH_S = 1.5  # a store is flushed at most once a second
 
 rpc, _ = support.load_messages()
 
@@ -29,7 +31,7 @@ rpc, _ = support.load_messages()
 def get(calls, key, serializable=True):
     """The value; None = there is no such key."""
     request = rpc.RangeRequest(key=key, serializable=serializable).SerializeToString()
-    answer = rpc.RangeResponse.FromString(calls.unary("etcdserverpb.KV/Range")(request, timeout=5))
+    answer = rpc.RangeResponse.FromString(calls.unary("etcdserverpb.KV/Range")(request, timeout=60))
     return answer.kvs[0].value if answer.kvs else None
 
 
@@ -110,6 +112,15 @@ def damage(options, member):
     put_row(options, member, b"K" + KEY, b"\0" + kv.SerializeToString())
 
 
+def wait_until_flushed(cluster, member):
+    """All that it has applied so far. The first new table may be of a flush that began earlier."""
+    revision = cluster.status(cluster.members[0]).header.revision
+    cluster.wait("%s has the key" % member.label, lambda: cluster.status(member).header.revision >= revision)
+    for _ in range(2):
+        before = tables(store_of(member))
+        cluster.wait("%s is flushed" % member.label, lambda old=before: not tables(store_of(member)) <= old)
+
+
 def begin(options, directory, flags):
     cluster = Cluster(options.server, directory, timing=TIMING)
     for member in cluster.members:
@@ -120,7 +131,7 @@ def begin(options, directory, flags):
     cluster.wait("the feature level has risen", lambda: b"feature level has risen" in leader.log_since_start())
     target = next(m for m in cluster.members if m is not leader)
     load = Load([m for m in cluster.members if m is not target])
-    time.sleep(FLUSH_S)  # else a start applies the put again, over the damage
+    wait_until_flushed(cluster, target)  # else a start applies the put again, over the damage
     cluster.channels.pop(target.target).close()
     target.stop()
     damage(options, target)
@@ -131,11 +142,19 @@ def is_mended(member):
     return os.path.isdir(os.path.join(store_of(member), "1.kept"))
 
 
-def finish(cluster, target, load, reader):
+def repairs_told(member):
+    """In its metrics; they count since the start."""
+    with urllib.request.urlopen(member.url + "/metrics", timeout=20) as page:
+        return int(re.search(rb"^quoral_repairs_total (\d+)", page.read(), re.M)[1])
+
+
+def finish(cluster, target, load, reader, repairs=(1,)):
     cluster.wait("%s has another store" % target.label, lambda: is_mended(target), REPAIR_S)
     target.wait_ready(REPAIR_S)
     calls = support.Calls(target.target)
     cluster.wait("%s serves again" % target.label, lambda: can_read(calls))
+    if repairs_told(target) not in repairs:
+        support.fail("%d repairs are counted" % repairs_told(target))
     load.finish()
     reader.finish()
     for key in load.acknowledged:
@@ -177,8 +196,9 @@ def part_check(options, directory):
 
 
 def part_leader(options, directory):
-    """It leads when it is found out."""
-    cluster, target, load = begin(options, directory, ["--corrupt-check-time=5s"])
+    """It leads when it is found out: leaders compare, and no other one is told to."""
+    cluster, target, load = begin(options, directory, [])
+    target.extra.append("--corrupt-check-time=1s")
     reader = Reader(target, False)
     target.start()
     cluster.lead(target)
@@ -199,7 +219,7 @@ def part_killed(options, directory):
         target.kill()
         kills += 1
     target.start(wait=False)
-    return "%d kills; %s" % (kills, finish(cluster, target, load, reader))
+    return "%d kills; %s" % (kills, finish(cluster, target, load, reader, (0, 1)))
 
 
 def part_start(options, directory):

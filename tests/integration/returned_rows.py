@@ -15,10 +15,11 @@ import time
 import released
 import support
 from cluster import Cluster
+from quoralutl import tables
 
-FLUSH_S = 1.1  # the first version flushes its store at most once a second
+FLUSH_S = 1.1  # the first version flushes its store at most once a second, and only with a write
 FLAGS = ["--snapshot-count=1"]
-WAIT_S = 30
+WAIT_S = 60
 
 rpc, _ = support.load_messages()
 
@@ -62,10 +63,17 @@ class Member:
     def hash(self):
         return self.call("Maintenance/HashKV", rpc.HashKVRequest(), rpc.HashKVResponse).hash
 
-    def flush(self):
-        """Everything so far is in tables after this."""
-        time.sleep(FLUSH_S)
-        self.put(b"last")
+    def flush(self, servers):
+        """Everything so far is in tables after this, at all of them. The first new table may be of a flush that began
+        earlier."""
+        for _ in range(2):
+            before = [tables(server.data_dir) for server in servers]
+            end = time.monotonic() + WAIT_S
+            while any(tables(server.data_dir) <= old for server, old in zip(servers, before)):
+                if time.monotonic() > end:
+                    support.fail("a store is not flushed")
+                time.sleep(FLUSH_S)
+                self.put(b"last")
 
     def give_back(self, programs, row):
         store = os.path.join(self.server.data_dir, "member", "store", "1")
@@ -101,7 +109,7 @@ def part_alone(options, version, directory):
     member.put(b"new")
     member.compact()
     member.delete(b"proven")
-    member.flush()
+    member.flush([member.server])
     member.stop()
     for row in rows:
         member.give_back(options.programs, row)
@@ -132,7 +140,7 @@ def part_cluster(options, version, directory):
     members[0].delete(b"lock")
     members[0].put(b"new")
     members[0].compact()
-    members[0].flush()
+    members[0].flush(cluster.members)
     keys = {b"a", b"z", b"new", b"last"}
     for member in members:
         member.expect(keys)

@@ -277,7 +277,7 @@ WATCH_LIES = [lose_an_event, double_an_event, change_an_event, header_too_small,
 
 
 def check_watches(etcd):
-    diff_watch.PATIENCE = 2.0
+    diff_watch.PATIENCE = 10.0  # some lies show as what does not come
     original = diff_watch.WatchStream.take
     caught = 0
     for lie in WATCH_LIES:

@@ -17,7 +17,7 @@
 
 #include <quoral.h>
 
-enum { THREADS_MAX = 64, INSTANCES_MAX = 256, NAME_BYTES = 64, WORK_MAX_MS = 20, ANSWER_S = 10 };
+enum { THREADS_MAX = 64, INSTANCES_MAX = 256, NAME_BYTES = 64, WORK_MAX_MS = 20, ANSWER_S = 60 };
 
 typedef enum {
     ANSWERED,
@@ -68,11 +68,11 @@ static void on_event(void *arg, quoral_discovery_t *self, quoral_event_t event,
                      const quoral_instance_t *instance)
 {
     (void)arg;
-    (void)self;
     pthread_mutex_lock(&choosing);
     told_t *one = told_of(instance->name);
     one->revision = instance->revision;
-    one->has_left = event == QUORAL_REMOVED || instance->state != QUORAL_READY;
+    bool may_work = instance->state == QUORAL_READY || quoral_discovery_is_suspect(self);
+    one->has_left = event == QUORAL_REMOVED || !may_work;
     pthread_mutex_unlock(&choosing);
 }
 

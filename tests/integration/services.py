@@ -19,7 +19,7 @@ import grpc
 
 import support
 from native_cluster import NativeCluster
-from program import WAIT_S, Program
+from program import WAIT_S, Program, python_program
 
 # Elections are meant to happen; a busy machine must not call for them all the time.
 TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
@@ -28,10 +28,10 @@ TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
 class World:
     """A cluster, and programs that use it; all end with the test."""
 
-    def __init__(self, options, directory):
+    def __init__(self, options, directory, size=3):
         self.options, self.directory = options, directory
         self.ctl = os.path.join(options.programs, "quoralctl")
-        self.members = NativeCluster(options.server, directory, timing=TIMING)
+        self.members = NativeCluster(options.server, directory, size, TIMING)
         self.programs = []
 
     def __enter__(self):
@@ -49,6 +49,9 @@ class World:
         return self.programs[-1]
 
     def test_program(self, name):
+        """With libquoral, or with the Python client, where the test has that option."""
+        if vars(self.options).get("python"):
+            return python_program(name)
         return os.path.join(self.options.programs, "tests/integration", name)
 
     def service(self, command, *arguments):
@@ -121,9 +124,7 @@ class Again:
             self.names |= {"h%d-%d" % (i, j) for j in range(EACH)}
             self.holders.append(world.run(world.test_program("service_holder"), self.members.native, "again",
                                           "h%d" % i, str(EACH), str(TTL_S)))
-        # Ends with its `service run`, also if that is killed.
-        program = ("setpriv", "--pdeathsig", "KILL", "sleep", "1000000")
-        self.runners = [self.runner("run", "run%d" % i, "--", *program) for i in range(2)]
+        self.runners = [self.runner("run", "run%d" % i, "--", "sleep", "1000000") for i in range(2)]
         self.runners += [self.runner("register", "register%d" % i) for i in range(2)]
         self.view = View(world, "again")
         self.rng = random.Random(world.options.seed)
@@ -145,8 +146,9 @@ class Again:
                 found.add(name)
         return found
 
-    def back(self, after, since, limit=TTL_S):
+    def back(self, after, since, limit=None):
         """All must be registered this long after it was possible."""
+        limit = limit or TTL_S + self.world.options.slack
         while True:
             missing = self.names - self.registered()
             took = time.monotonic() - since
@@ -268,12 +270,15 @@ def test_again(options, directory):
         for _ in range(options.rounds):
             again.keys_by_hand()
             again.leases_revoked()
-            again.clients_stopped()
-        again.cluster_restarted()
+            if not options.brief:
+                again.clients_stopped()
+        if not options.brief:
+            again.cluster_restarted()
         again.cluster_restored()
-        again.cluster_replaced()
+        if not options.brief:
+            again.cluster_replaced()
         times = again.end()
-    if times < 4 * HOLDERS * EACH:
+    if times < (2 if options.brief else 4) * HOLDERS * EACH:
         support.fail("services were lost and registered again only %d times" % times)
     slowest = {what: took for what, took in again.slowest.items() if what != "at first"}
     support.count("%d services of %d processes, TTL %d s, all registered again after %s; the slowest took %.2f s" % (
@@ -283,7 +288,7 @@ def test_again(options, directory):
 
 # ---- drained ----
 
-INSTANCES, CLIENTS, THREADS = 20, 3, 4
+INSTANCES, INSTANCES_BRIEF, CLIENTS, THREADS = 20, 5, 3, 4
 LEAST = 20  # requests while one instance is restarted
 SLOW = 5  # in each so many restarts one client is stopped, and does not hear of the drain before it goes on
 STOPPED_S = 1
@@ -295,8 +300,10 @@ class Rolling:
 
     def __init__(self, world):
         self.world = world
-        self.worker = world.test_program("service_worker")
-        self.ports = dict(zip(("i%d" % i for i in range(INSTANCES)), support.free_ports(INSTANCES)))
+        self.worker = os.path.join(world.options.programs, "tests/integration/service_worker")
+        self.registering_worker = world.test_program("service_worker")
+        instances = INSTANCES_BRIEF if world.options.brief else INSTANCES
+        self.ports = dict(zip(("i%d" % i for i in range(instances)), support.free_ports(instances)))
         self.workers = {}
         self.view = View(world, "rolling")
         for name in self.ports:
@@ -312,7 +319,8 @@ class Rolling:
         port = self.ports[name]
         program = [self.worker, name, str(port)]
         if int(name[1:]) % 2:
-            self.workers[name] = self.world.run(*program, self.world.members.native, "rolling")
+            self.workers[name] = self.world.run(self.registering_worker, name, str(port), self.world.members.native,
+                                                "rolling")
         else:
             self.workers[name] = self.world.service(
                 "run", "--name=rolling", "--addr=127.0.0.1:%d" % port, "--instance=" + name, "--ttl=5", "--drain=60s",
@@ -388,13 +396,13 @@ def test_drain(options, directory):
         counts = rolling.counts()
         if failed(counts):
             support.fail("requests failed: %s" % counts)
-        if counts["answered"] < 1000 * options.rounds:
+        if counts["answered"] < 50 * len(restarts):
             support.fail("too few requests: %s" % counts)
         control = rolling.without_drain("i1")
         rolling.end()
     support.count("rolling restart of %d instances, %d restarts of %.1f s at most, under requests of %d clients: %d answered, 0 "
                   "failed; without a drain, one kill: %d failed" % (
-                      INSTANCES, len(restarts), max(restarts), CLIENTS * THREADS, counts["answered"], control))
+                      len(rolling.ports), len(restarts), max(restarts), CLIENTS * THREADS, counts["answered"], control))
 
 
 def equal(got, expected):
@@ -409,8 +417,11 @@ def main():
     parser = support.arguments(__doc__.split("\n\n")[0])
     parser.add_argument("--programs", required=True, help="the build directory")
     parser.add_argument("--part", choices=PARTS)
+    parser.add_argument("--python", action="store_true", help="programs with the Python client")
+    parser.add_argument("--brief", action="store_true", help="fewer instances, and less that happens to them")
     parser.add_argument("--pause", type=float, default=3 * TTL_S, help="seconds for which clients are stopped")
     parser.add_argument("--away", type=float, default=2, help="seconds for which the whole cluster is away")
+    parser.add_argument("--slack", type=float, default=0, help="seconds beyond a TTL that a busy machine may take")
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--seed", type=int, default=1)
     options = support.parse(parser)

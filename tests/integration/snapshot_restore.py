@@ -277,8 +277,8 @@ AS_ROOT = "--user=root:secret "
 
 def ctl(server, line):
     """What etcdctl prints."""
-    run = subprocess.run([support.reference()[2], "--endpoints", server.target] + line.split(), check=False, timeout=60,
-                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    run = subprocess.run([support.reference()[2], "--endpoints", server.target, "--command-timeout=60s"] + line.split(),
+                         check=False, timeout=90, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     if run.returncode != 0:
         support.fail("etcdctl %s: %s" % (line, run.stderr))
     return run.stdout

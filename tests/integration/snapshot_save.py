@@ -25,6 +25,7 @@ from snapshot_restore import Both
 
 RPC, _ = support.load_messages()
 AT_A_TIME = 4  # LIMIT_EXPORTS
+REFUSED = 5  # exit code of a client that is one too many
 
 
 def save(program, server, path):
@@ -189,13 +190,18 @@ def fill(server, megabytes):
 
 
 def begin_and_kill(options, server, path, how_much):
-    """quoralctl, killed when so many bytes have come."""
+    """quoralctl, killed when so many bytes have come. Returns whether it was: it may have been quicker, or be refused
+    because the server has not noticed yet that others are gone."""
     command = [options.ctl, "--endpoints", server.target, "snapshot", "save", path]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as client:
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as client:
         while client.poll() is None:
             if os.path.exists(path + ".part") and os.path.getsize(path + ".part") >= how_much:
                 client.send_signal(signal.SIGKILL)
                 break
+            time.sleep(0.001)
+    if client.returncode == 0:
+        os.unlink(path)
+    return client.returncode == -signal.SIGKILL
 
 
 def test_clients(options, directory):
@@ -208,18 +214,21 @@ def test_clients(options, directory):
         for stream in silent:
             next(stream)
         refused = subprocess.run([options.ctl, "--endpoints", server.target, "snapshot", "save", path], check=False,
-                                 timeout=30, stderr=subprocess.PIPE)
-        if refused.returncode != 5 or b"as many snapshots as it may" not in refused.stderr:
+                                 timeout=60, stderr=subprocess.PIPE)
+        if refused.returncode != REFUSED or b"as many snapshots as it may" not in refused.stderr:
             support.fail("one too many is not refused: %s" % refused)
         request = RPC.PutRequest(key=b"x", value=b"meanwhile").SerializeToString()
-        calls.unary("etcdserverpb.KV/Put")(request, timeout=5)
+        calls.unary("etcdserverpb.KV/Put")(request, timeout=60)
         for stream in silent:
             stream.cancel()
-        for _ in range(3 * AT_A_TIME):
-            begin_and_kill(options, server, path, rng.randrange(40 << 20))
+        killed = []
+        wait_for("enough clients are killed", lambda: killed.append(
+            begin_and_kill(options, server, path, rng.randrange(40 << 20))) or sum(killed) >= 3 * AT_A_TIME)
         if os.path.exists(path):
             support.fail("a client that was killed has left %s" % path)
-        save(options.ctl, server, path)
+        wait_for("a client is let in again", lambda: subprocess.run(
+            [options.ctl, "--endpoints", server.target, "snapshot", "save", path], check=False, timeout=60,
+            stdout=subprocess.DEVNULL).returncode != REFUSED)
         etcdutl("snapshot", "status", path)
         support.count("%d clients were killed" % (3 * AT_A_TIME))
     finally:
@@ -230,7 +239,7 @@ def test_clients(options, directory):
 # ---- backups by themselves ----
 
 
-def wait_for(what, is_true, seconds=30):
+def wait_for(what, is_true, seconds=120):
     end = time.monotonic() + seconds
     while not is_true():
         if time.monotonic() > end:
@@ -263,14 +272,14 @@ def test_backups(options, directory):
         wait_for("only two stay", lambda: len([n for n in os.listdir(there) if n.endswith(".db")]) == 2)
         os.rename(there, there + "-gone")
         wait_for("the status says that backups fail", lambda: "backup failed" in errors_of(calls))
-        calls.unary("etcdserverpb.KV/Put")(RPC.PutRequest(key=b"x").SerializeToString(), timeout=5)
+        calls.unary("etcdserverpb.KV/Put")(RPC.PutRequest(key=b"x").SerializeToString(), timeout=60)
         os.rename(there + "-gone", there)
         wait_for("the status says nothing", lambda: errors_of(calls) == "")
         server.kill()
-        for name in sorted(os.listdir(there)):
-            if name.endswith(".db"):
-                etcdutl("snapshot", "status", os.path.join(there, name))
-        etcd_from(os.path.join(there, max(os.listdir(there))), directory, "etcd").stop()
+        whole = sorted(name for name in os.listdir(there) if name.endswith(".db"))  # one may have been in the making
+        for name in whole:
+            etcdutl("snapshot", "status", os.path.join(there, name))
+        etcd_from(os.path.join(there, whole[-1]), directory, "etcd").stop()
         support.count("%d backups by themselves" % len(seen))
     finally:
         calls.close()

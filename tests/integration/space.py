@@ -141,7 +141,7 @@ def test_room(options, directory):
             support.fail("history takes no room: %d bytes" % bytes_of(store))
         cluster.call(member, "KV/Compact", cluster.rpc.CompactionRequest(revision=revision))
         cluster.wait("the directory shrinks", lambda: bytes_of(store) < 3 * MB, 60)
-        cluster.wait("the metric says so", lambda: metric(member, "etcd_mvcc_db_total_size_in_bytes") < 3 * MB, 10)
+        cluster.wait("the metric says so", lambda: metric(member, "etcd_mvcc_db_total_size_in_bytes") < 3 * MB)
     finally:
         cluster.stop()
 
@@ -159,8 +159,8 @@ def test_defragment(options, directory):
             support.fail("etcd answers without a header, not %r" % answer)
         fill(cluster, cluster.leader(), 20)
         for flags, count in (([], 1), (["--cluster"], 3)):
-            run = subprocess.run([ctl, "--endpoints", member.target, "defrag"] + flags, check=False, timeout=60,
-                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+            run = subprocess.run([ctl, "--command-timeout=60s", "--endpoints", member.target, "defrag"] + flags,
+                                 check=False, timeout=300, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
             if run.returncode != 0 or run.stdout.count("Finished defragmenting etcd member") != count:
                 support.fail("etcdctl defrag %s: %d\n%s" % (flags, run.returncode, run.stdout))
         times = metric(member, "etcd_disk_backend_defrag_duration_seconds_count")

@@ -34,23 +34,23 @@ def check(condition, text):
 
 def put(server, key=b"a", value=b"1"):
     calls = support.Calls(server.target)
-    answer = calls.unary("etcdserverpb.KV/Put")(rpc.PutRequest(key=key, value=value).SerializeToString(), timeout=10)
+    answer = calls.unary("etcdserverpb.KV/Put")(rpc.PutRequest(key=key, value=value).SerializeToString(), timeout=60)
     calls.close()
     return rpc.PutResponse.FromString(answer).header
 
 
 def get(server, key=b"a"):
     calls = support.Calls(server.target)
-    answer = calls.unary("etcdserverpb.KV/Range")(rpc.RangeRequest(key=key).SerializeToString(), timeout=10)
+    answer = calls.unary("etcdserverpb.KV/Range")(rpc.RangeRequest(key=key).SerializeToString(), timeout=60)
     calls.close()
     return rpc.RangeResponse.FromString(answer)
 
 
-def run(binary, arguments, directory, env=None, timeout=10):
+def run(binary, arguments, directory, env=None, timeout=60):
     """(exit code or None if it serves, output). Started in the directory, so that a default data dir lands there."""
-    process = subprocess.Popen([binary] + arguments, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=directory,
-                               env=dict(os.environ, **(env or {})), stdin=subprocess.DEVNULL,
-                               preexec_fn=support.die_with_parent)
+    process = subprocess.Popen(support.dying_with_parent([binary] + arguments), stdout=subprocess.PIPE,
+                               stderr=subprocess.STDOUT, cwd=directory, env=dict(os.environ, **(env or {})),
+                               stdin=subprocess.DEVNULL)
     try:
         out, _ = process.communicate(timeout=timeout)
         return process.returncode, out.decode("utf-8", "replace")
@@ -63,7 +63,7 @@ def ends_badly(server, words, what):
     """Starts it, expects an end with a non-zero code and one of the words in the log."""
     server.start(wait=False)
     try:
-        code = server.process.wait(10)
+        code = server.process.wait(60)
     except subprocess.TimeoutExpired:
         text = server.tail()
         server.stop()
@@ -122,7 +122,7 @@ def part_foreign(options, directory):
 
 def check_first_line(server):
     """The log's line "starting" says which node it is and where it listens."""
-    lines = [json.loads(line) for line in server.log_since_start().splitlines()]
+    lines = [json.loads(line) for line in server.log_since_start().rpartition(b"\n")[0].splitlines()]
     starting = [line for line in lines if line["msg"] == "starting"]
     expected = {"name": "default", "data-dir": server.data_dir, "listen-client-urls": server.url,
                 "listen-peer-urls": server.listen_peer_url}
@@ -158,7 +158,7 @@ def part_identity(options, directory):
     split.start()
     check(get(split).count == 1, "data after kill -9 with --wal-dir")
     split.kill()
-    code, text = run(options.server, [], directory + "/split", {"ETCD_DATA_DIR": "."}, timeout=5)
+    code, text = run(options.server, [], directory + "/split", {"ETCD_DATA_DIR": "."})
     check(code == 1 and "there is no log in" in text, "a start without the log: %r %s" % (code, text))
     split.start()
     check(get(split).count == 1, "data after a start without the log")
@@ -184,7 +184,7 @@ def part_command_line(options, directory):
             where = "%s/cl%d" % (directory, i)
             shutil.rmtree(where, ignore_errors=True)
             os.mkdir(where)
-            code, text = run(binary, arguments, where, env, timeout=5)
+            code, text = run(binary, arguments, where, env)
             codes.append(code)
             texts.append(text)
         if version.startswith("3.4"):
@@ -214,14 +214,15 @@ def part_sources(options, directory):
             ("ETCD_CONFIG_FILE", ["--name=ignored"], {"ETCD_CONFIG_FILE": path}, "/from-file")):
         notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         notify.bind(notify_path)
-        notify.settimeout(15)
+        notify.settimeout(60)
         with open(directory + "/sources.log", "wb") as log:
-            process = subprocess.Popen([options.server] + arguments, stdout=log, stderr=log, cwd=directory,
-                                       env=dict(os.environ, NOTIFY_SOCKET=notify_path, **more),
-                                       preexec_fn=support.die_with_parent)
+            process = subprocess.Popen(support.dying_with_parent([options.server] + arguments), stdout=log, stderr=log,
+                                       cwd=directory, env=dict(os.environ, NOTIFY_SOCKET=notify_path, **more))
         try:
             try:
-                told = notify.recv(1000)
+                told = notify.recv(2000)
+                while told.startswith(b"STATUS="):  # warnings, for `systemctl status`
+                    told = notify.recv(2000)
             except socket.timeout:
                 told = b"nothing"
             with open(directory + "/sources.log", "rb") as log:
@@ -256,7 +257,7 @@ def part_damage(options, directory):
         f.seek(at + 30)
         f.write(b"Y")
     server.start(wait=False)
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while server.alive() and time.monotonic() < end and not any(r in server.log_since_start() for r in support.READY):
         time.sleep(0.02)
     check(not server.alive(), "it starts on a damaged log:\n%s" % server.tail())
@@ -274,8 +275,11 @@ def threads(pid):
     """{name: nice value}."""
     found = {}
     for name in os.listdir("/proc/%d/task" % pid):
-        with open("/proc/%d/task/%s/stat" % (pid, name), encoding="ascii") as f:
-            rest = f.read()
+        try:
+            with open("/proc/%d/task/%s/stat" % (pid, name), encoding="ascii") as f:
+                rest = f.read()
+        except (FileNotFoundError, ProcessLookupError):
+            continue  # it has ended: some do their work at the start alone
         found[rest[rest.index("(") + 1:rest.rindex(")")]] = int(rest[rest.rindex(")") + 2:].split()[16])
     return found
 
@@ -312,7 +316,7 @@ def part_threads(options, directory):
 def page(port, path):
     """The status and the text of one page."""
     try:
-        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, path), timeout=10) as answer:
+        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, path), timeout=60) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as e:
         return e.code, e.read().decode()
@@ -338,7 +342,7 @@ def part_kubeadm(options, directory):
         check(page(metrics, path)[0] == 200, "%s on the port for metrics: %s" % (path, page(metrics, path)))
     check("etcd_server_has_leader 1" in page(metrics, "/metrics")[1], "metrics on their own port")
     check(page(metrics, "/version")[0] == 404, "the port for metrics serves nothing else")
-    with socket.create_connection(("127.0.0.1", metrics), timeout=10) as grpc:
+    with socket.create_connection(("127.0.0.1", metrics), timeout=60) as grpc:
         grpc.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         check(grpc.recv(1000).startswith(b"HTTP/1.1 505 "), "gRPC is let in on the port for metrics")
     check(b"--listen-metrics-urls asks for port %d" % metrics in server.log_since_start(),
@@ -350,8 +354,8 @@ def said_on(directory, command, terminal):
     """What it says until it ends, on a terminal or into a file."""
     ours, theirs = pty.openpty() if terminal else os.pipe()
     path = directory + "/bin:" + os.environ["PATH"]
-    process = subprocess.Popen([directory + "/dev"] + command, stdin=subprocess.DEVNULL, stdout=theirs, stderr=theirs,
-                               env=dict(os.environ, PATH=path), preexec_fn=support.die_with_parent)
+    process = subprocess.Popen(support.dying_with_parent([directory + "/dev"] + command), stdin=subprocess.DEVNULL,
+                               stdout=theirs, stderr=theirs, env=dict(os.environ, PATH=path))
     os.close(theirs)
     text = b""
     with contextlib.suppress(OSError):  # the end of a terminal
@@ -360,7 +364,7 @@ def said_on(directory, command, terminal):
             if any(ready in text for ready in support.READY):
                 process.terminate()
     os.close(ours)
-    process.wait(30)
+    process.wait(60)
     return text.decode()
 
 

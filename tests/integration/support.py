@@ -27,6 +27,8 @@ ROOT = os.path.dirname(os.path.dirname(HERE))
 MESSAGES = os.path.join(ROOT, "messages")
 # ctest shows a test that ends with this code as skipped, never as passed (SKIP_RETURN_CODE).
 SKIPPED = 77
+# The bound of a wait is there for hopeless cases alone. A busy machine may take ten times as long as an idle one.
+PATIENCE_S = 60
 
 # grpc waits for its threads before a fork; servers are started in a process of their own at once.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
@@ -79,6 +81,9 @@ def load_messages():
             os.rename(new, out)
         except OSError:  # another test was faster
             shutil.rmtree(new)
+    # Without this another package of that name, such as Debian's python3-etcd, would come first.
+    with open(os.path.join(out, "etcd", "__init__.py"), "ab"):
+        pass
     sys.path.insert(0, out)
     # pylint: disable=import-error,import-outside-toplevel
     from etcd import kv_pb2, rpc_pb2
@@ -219,15 +224,26 @@ def system_call(name, *arguments):
         raise OSError(code, "%s: %s" % (name, os.strerror(code)))
 
 
+def within(limit, measure, tries=4):
+    """The least of what measure() returns, which is asked again while that is above the limit. For times and the like:
+    what else a machine does makes some of them longer, and what the product does wrong makes all of them longer."""
+    least = measure()
+    while least > limit and tries > 1:
+        tries -= 1
+        least = min(least, measure())
+    return least
+
+
 def own_mounts():
     """What the calling thread and its children mount from now on goes when they do, however they end. Needs root."""
     system_call("unshare", 0x00020000)  # CLONE_NEWNS
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
 
 
-def die_with_parent():
-    """In the child: a test that is killed (ctest's timeout) leaves no server behind."""
-    system_call("prctl", 1, signal.SIGKILL, 0, 0, 0)  # PR_SET_PDEATHSIG
+def dying_with_parent(command):
+    """The command, such that a test that is killed (ctest's timeout) leaves no process behind. Not with preexec_fn:
+    that forks, and gRPC's fork handler aborts the program if a channel is being closed meanwhile."""
+    return ["setpriv", "--pdeathsig", "KILL", "--", *command]
 
 
 def thread_states(pid):
@@ -253,7 +269,7 @@ class Server:
         self.label = label or os.path.basename(binary)
         self.client_port, self.peer_port = free_ports(2)
         self.host = "127.0.0.1"
-        self.in_child = [die_with_parent]  # called in the process that is to become the server
+        self.in_child = []  # called in the process that is to become the server
         self.log_path = data_dir.rstrip("/") + ".log"
         self.process = None
         self.starts = 0
@@ -299,13 +315,14 @@ class Server:
                  if any(a.startswith("--" + name[7:].lower().replace("_", "-")) for a in self.extra)]
         return {name: value for name, value in os.environ.items() if name not in given}
 
-    def start(self, timeout=30.0, wait=True):
+    def start(self, timeout=PATIENCE_S, wait=True):
         assert self.process is None
         self.starts += 1
         with open(self.log_path, "ab") as log:
             self.log_from = log.tell()
-            self.process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            env=self.environment(), preexec_fn=self.prepare_child)
+            self.process = subprocess.Popen(dying_with_parent(self.command()), stdin=subprocess.DEVNULL, stdout=log,
+                                            stderr=log, env=self.environment(),
+                                            preexec_fn=self.prepare_child if self.in_child else None)
         if wait:
             self.wait_ready(timeout)
         return self
@@ -331,7 +348,17 @@ class Server:
         return b"\n".join(self.log_since_start().splitlines()[-lines:]).decode("utf-8", "replace")
 
     def alive(self):
-        return self.process is not None and self.process.poll() is None
+        """Threads may ask while the main one ends it."""
+        process = self.process
+        return process is not None and process.poll() is None
+
+    def ends_within(self, seconds):
+        """Whether it ends by itself. Its clients lose their connections a moment before that."""
+        try:
+            self.process.wait(seconds)
+        except subprocess.TimeoutExpired:
+            return False
+        return True
 
     def kill(self):
         """kill -9, and wait for the end."""
@@ -344,9 +371,11 @@ class Server:
         """SIGSTOP, and wait until no thread runs any more."""
         self.process.send_signal(signal.SIGSTOP)
         while thread_states(self.process.pid) != {"T"}:
+            if not self.alive():
+                fail("%s has ended with %d:\n%s" % (self.label, self.process.returncode, self.tail()))
             time.sleep(0.001)
 
-    def terminate(self, timeout=10.0):
+    def terminate(self, timeout=PATIENCE_S):
         """SIGTERM; returns (exit code, seconds it took). Fails the test if it takes longer than the timeout."""
         begin = time.monotonic()
         self.process.send_signal(signal.SIGTERM)

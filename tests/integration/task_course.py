@@ -12,10 +12,15 @@ A world starts and ends them. Names are those of instances. What it has to offer
     ended(name)                 waits for its end: (exit code, all that it has printed)
     hold(), let_go()            somebody who is known to discover the service, and never looks
     kill_members(), start_members()
+    ctl(arguments)              what `quoralctl` prints
+    reporters()                 what each worker for tasks that recur has printed
+    kill_reporter()             one of them, without a word
     end_dispatcher()            SIGTERM, and waits for it: its exit code
     end_workers()               the same; all that they have printed
 """
 
+import base64
+import json
 import re
 
 import support
@@ -24,7 +29,8 @@ from cluster_load import until
 SERVICE = "tasks"
 TTL_S = 5
 DRAIN_S = 3
-STEP_S = 40
+STEP_S = 60
+TENANTS = 16  # of task_reports.c
 
 COUNTS = ("made", "done", "open", "repeated", "duplicates", "refused", "wrong")
 REPORT = re.compile("^" + ", ".join(r"%s (\d+)" % name for name in COUNTS) + "; revision ", re.M)
@@ -97,6 +103,7 @@ class Course:
         self.wait_for_workers(2)
         self.progress("done", 100)
         self.tell("two left")
+        self.recurring_tasks()
         return self.end(killed)
 
     def silence(self, hung, killed):
@@ -146,6 +153,27 @@ class Course:
         self.wait_for_workers(3)
         self.progress("done", 100)
         self.tell("all members killed and started")
+
+    def reports(self):
+        """How many each tenant has got. Each is one more than the one before, whoever has written it."""
+        answer = json.loads(self.world.ctl("get", "--prefix", "/reports/", "-w", "json"))
+        kvs = answer.get("kvs", [])
+        counts = {kv["key"]: int(base64.b64decode(kv["value"])) for kv in kvs}
+        if counts != {kv["key"]: kv["version"] for kv in kvs}:
+            support.fail("two workers have written for one tenant: %s" % kvs)
+        return counts
+
+    def recurring_tasks(self):
+        """They follow a change of the configuration, and go on when a worker dies."""
+        until("each tenant has a report", lambda: len(self.reports()) == TENANTS, STEP_S)
+        self.world.ctl("put", "/config/reports/period_ms", "100", "--applied-by=reports", "--timeout=30s")
+        until("all say that they keep to it",
+              lambda: all("every 100 ms" in log for log in self.world.reporters()), STEP_S)
+        self.world.kill_reporter()
+        before = self.reports()
+        until("each tenant has another report", lambda: all(
+            count > before[tenant] for tenant, count in self.reports().items()), STEP_S)
+        self.tell("one that writes reports killed")
 
     def end(self, killed):
         """Nothing was lost, nothing refused, and every task was done by somebody."""

@@ -26,26 +26,30 @@ class Worker(Program):
 
     def __init__(self, world, name):
         address = "tcp://127.0.0.1:%d" % support.free_ports(1)[0]
-        super().__init__(world.ctl, "service", "run", world.endpoints, "--name=" + SERVICE, "--instance=" + name,
+        super().__init__(world.quoralctl, "service", "run", world.endpoints, "--name=" + SERVICE, "--instance=" + name,
                          "--addr=" + address, "--ttl=%d" % TTL_S, "--drain=%ds" % DRAIN_S, "--",
                          "setpriv", "--pdeathsig=KILL", "--", world.example + "task_worker", address, str(WORK_MS))
 
-    def signal_child(self, number):
+    def signal_children(self, number):
+        """The worker proper, and who ends it when quoralctl has been killed."""
         with open("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid), encoding="ascii") as children:
-            os.kill(int(children.read()), number)
+            for child in children.read().split():
+                os.kill(int(child), number)
 
 
 class Processes:
     """The world of task_course.py."""
 
     def __init__(self, options, directory):
-        self.ctl = os.path.join(options.programs, "quoralctl")
+        self.quoralctl = os.path.join(options.programs, "quoralctl")
         self.example = os.path.join(options.programs, "client/examples/example_")
         self.members = NativeCluster(options.server, directory).start()
         self.endpoints = "--native-endpoints=" + self.members.native
         self.members.leader()
         self.workers = {}
         self.dispatcher = Program(self.example + "task_dispatcher", self.members.native, SERVICE, str(RATE))
+        self.writers = [Program(self.example + "task_reports", self.members.native, "reports", "r%d" % i)
+                        for i in range(3)]
 
     def dispatcher_log(self):
         return self.dispatcher.read()
@@ -62,16 +66,16 @@ class Processes:
         self.workers[name].process.kill()
 
     def hang(self, name):
-        self.workers[name].signal_child(signal.SIGSTOP)
+        self.workers[name].signal_children(signal.SIGSTOP)
 
     def resume(self, name):
-        self.workers[name].signal_child(signal.SIGCONT)
+        self.workers[name].signal_children(signal.SIGCONT)
 
     def terminate(self, name):
         self.workers[name].signal(signal.SIGTERM)
 
     def drain(self, name):
-        subprocess.run([self.ctl, "service", "drain", SERVICE, name, self.endpoints], check=True, timeout=WAIT_S)
+        self.ctl("service", "drain", SERVICE, name)
 
     def ended(self, name):
         return self.workers[name].wait(), self.workers[name].text
@@ -94,6 +98,17 @@ class Processes:
         for member in self.members.members:
             member.start(wait=False)
 
+    def ctl(self, *arguments):
+        endpoints = "--endpoints=" + ",".join(member.url for member in self.members.members)
+        return subprocess.run([self.quoralctl, endpoints, *arguments], check=True, timeout=WAIT_S,
+                              stdout=subprocess.PIPE, text=True).stdout
+
+    def reporters(self):
+        return [writer.read() for writer in self.writers]
+
+    def kill_reporter(self):
+        self.writers[0].process.kill()
+
     def end_dispatcher(self):
         self.dispatcher.signal(signal.SIGTERM)
         return self.dispatcher.wait()
@@ -107,7 +122,7 @@ class Processes:
         return "".join(worker.read() for worker in self.workers.values())
 
     def close(self):
-        for program in [self.dispatcher, *self.workers.values()]:
+        for program in [self.dispatcher, *self.writers, *self.workers.values()]:
             program.process.kill()
         self.members.stop()
 

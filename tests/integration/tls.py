@@ -17,7 +17,7 @@ import support
 from certificates import Authority
 
 CHECKS = [0]
-LATER_S = 10  # for a line of the log
+LATER_S = 60  # for a line of the log
 LOCAL = "DNS:localhost,IP:127.0.0.1"
 
 
@@ -55,13 +55,23 @@ class Ctl:
     """etcdctl with these flags."""
 
     def __init__(self, program, server, *flags):
-        self.command = [program, "--endpoints=" + server.url, "--command-timeout=1500ms", "--dial-timeout=1s"]
-        self.command += flags
+        self.command = [program, "--endpoints=" + server.url, *flags]
 
-    def run(self, *arguments):
-        done = subprocess.run(self.command + list(arguments), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+    def run(self, *arguments, patience_ms=60000):
+        times = ["--command-timeout=%dms" % patience_ms, "--dial-timeout=%dms" % patience_ms]
+        done = subprocess.run(self.command + times + list(arguments), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                               check=False)
         return done.returncode, done.stdout.decode(), done.stderr.decode()
+
+    def refusal(self, said):
+        """What it says when nobody lets it in. It goes on trying for all of its time, and knows why only after a
+        handshake: a busy machine may need longer for that than it has at first."""
+        for patience_ms in (1500, 10000, 60000):
+            code, _, error = self.run("get", "a", patience_ms=patience_ms)
+            if code != 1 or said in error:
+                break
+        check(code == 1 and "context deadline exceeded" in error, "etcdctl is not refused: %d %s" % (code, error))
+        check(said in error, "the client says %s, not %r" % (error, said))
 
     def put(self, key="a", value="b"):
         code, out, error = self.run("put", key, value)
@@ -82,9 +92,7 @@ REJECTED = "rejected connection on client endpoint"
 def assert_rejected(server, ctl, said_by_server, said_by_client):
     """Both sides say why."""
     before = len(server.lines(REJECTED))
-    code, _, error = ctl.run("get", "a")
-    check(code == 1 and "context deadline exceeded" in error, "etcdctl is not refused: %d %s" % (code, error))
-    check(said_by_client in error, "the client says %s, not %r" % (error, said_by_client))
+    ctl.refusal(said_by_client)
     line = server.wait_line(REJECTED, lambda line: said_by_server in line["error"])
     check(len(server.lines(REJECTED)) > before, "nothing new in the log")
     check(line["level"] == "warn" and line["remote-addr"].startswith("127.0.0.1:") and "server-name" in line,
@@ -135,7 +143,7 @@ def part_refused(options, directory):
 
 
 def curl(*arguments):
-    done = subprocess.run(["curl", "-sS", "--max-time", "10"] + list(arguments), stdout=subprocess.PIPE,
+    done = subprocess.run(["curl", "-sS", "--max-time", "60"] + list(arguments), stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT, check=False)
     return done.returncode, done.stdout.decode("utf-8", "replace")
 
@@ -191,7 +199,7 @@ def part_auto(options, directory):
     check(os.stat(key).st_mode & 0o777 == 0o600, "others may read the key")
     text = subprocess.run(["openssl", "x509", "-in", certificate, "-noout", "-text"], stdout=subprocess.PIPE,
                           check=True, text=True).stdout
-    for part in ("Subject: O = etcd", "IP Address:127.0.0.1", "P-521", "TLS Web Server Authentication"):
+    for part in ("Subject: O = etcd", "IP Address:127.0.0.1", "P-256", "TLS Web Server Authentication"):
         check(part in text, "%s is not in the certificate:\n%s" % (part, text))
     with open(certificate, "rb") as f:
         first = f.read()
@@ -209,7 +217,7 @@ def part_auto(options, directory):
                                       ETCD_CLIENT_CERT_AUTH="true", ETCD_TRUSTED_CA_FILE=authority.cert)
     server.start()
     Ctl(options.etcdctl, server, *client_flags(authority, authority.issue("client"))).put()
-    check(Ctl(options.etcdctl, server, *client_flags(authority)).run("get", "a")[0] == 1, "no certificate is needed")
+    Ctl(options.etcdctl, server, *client_flags(authority)).refusal("certificate required")
     server.terminate()
     with open(directory + "/file", "w", encoding="utf-8") as f:
         json.dump({"data-dir": server.data_dir, "listen-client-urls": server.url, "advertise-client-urls": server.url,
@@ -239,11 +247,37 @@ def part_files(options, directory):
              pair[0] + ": x509: malformed crl")):
         server = TlsServer(options.server, directory + "/data", flags)
         server.start(wait=False)
-        check(server.process.wait(20) == 1, "it starts with %s" % flags)
+        check(server.process.wait(60) == 1, "it starts with %s" % flags)
         check(any(error in text for text in server.log_fatal()), "%r is not said:\n%s" % (error, server.tail()))
         server.process = None
     server = TlsServer(options.server, directory + "/data", pair_flags(pair)).start()
     Ctl(options.etcdctl, server, *client_flags(authority)).put()
+    server.stop()
+
+
+def part_expiring(options, directory):
+    """The log and the metrics tell of the end of a certificate before it comes."""
+    authority, day_s = Authority(directory, "ca"), 24 * 3600
+    near = authority.expiring("near", LOCAL, 100 * day_s, 3 * day_s + 3600)
+    far = authority.expiring("far", LOCAL, 100 * day_s, 100 * day_s)
+    begin = time.time()
+    server = TlsServer(options.server, directory + "/data", pair_flags(near) + [
+        "--listen-peer-urls=https://127.0.0.1:%d" % support.free_ports(1)[0],
+        "--peer-cert-file=" + far.cert, "--peer-key-file=" + far.key]).start()
+    line = server.wait_line("this server's certificate expires soon")
+    check((line["level"], line["path"], line["days-left"]) == ("warn", near.cert, 3), "the log: %s" % line)
+    check(not server.lines("for peers expires"), "the other one has time")
+    page = subprocess.run(["curl", "-sS", "--cacert", authority.cert, server.url + "/metrics"], check=True,
+                          stdout=subprocess.PIPE, text=True).stdout
+    ends = dict(re.findall(r'^quoral_certificate_expires_seconds{domain="(\w+)"} (\S+)$', page, re.M))
+    for domain, left_s in (("client", 3 * day_s + 3600), ("peer", 100 * day_s)):
+        check(abs(float(ends[domain]) - begin - left_s) < 60, "the metrics: %s" % ends)
+    due = dict(re.findall(r'^quoral_certificate_renewal_due{domain="(\w+)"} (\S+)$', page, re.M))
+    check(due == {"client": "1", "peer": "0"}, "the metrics: %s" % due)
+    overview = subprocess.run([os.path.join(options.programs, "quoralctl"), "--endpoints=" + server.url,
+                               "--cacert=" + authority.cert, "endpoint", "overview"], check=True,
+                              stdout=subprocess.PIPE, text=True).stdout
+    check("its certificate for clients expires in 3 days" in overview, "the overview: %s" % overview)
     server.stop()
 
 
@@ -268,7 +302,7 @@ class Callers:
             with grpc.secure_channel(self.server.target, grpc.ssl_channel_credentials(*self.credentials()),
                                      options=support.Calls.OPTIONS) as channel:
                 try:
-                    channel.unary_unary("/etcdserverpb.KV/Put")(request, timeout=20)
+                    channel.unary_unary("/etcdserverpb.KV/Put")(request, timeout=60)
                 except grpc.RpcError as e:
                     self.failures.append(str(e))
             self.calls += 1
@@ -306,7 +340,7 @@ def part_replaced(options, directory):
     server = TlsServer(options.server, directory + "/data", pair_flags((cert, key)) + [
         "--trusted-ca-file=" + bundle, "--client-crl-file=" + crl]).start()
     kept = Ctl(options.etcdctl, server, "--cacert=" + bundle, "--cert=" + clients[1][0], "--key=" + clients[1][1])
-    check(kept.run("get", "k")[0] == 1, "a client of the new authority is let in too early")
+    kept.refusal("unknown certificate authority")  # too early for the new one
     callers = Callers(server, lambda: who[0])
 
     def write(path, data):
@@ -328,13 +362,11 @@ def part_replaced(options, directory):
     check(not callers.failures, "%d of %d requests failed, the first with %s" % (
         len(callers.failures), callers.calls, callers.failures[:1]))
     check(server.lines("cannot use a changed TLS file"), "nobody has met the files half written")
-    code, _, error = Ctl(options.etcdctl, server, *client_flags(new, clients[0])).run("get", "k")
-    check(code == 1 and "unknown certificate authority" in error, "the old authority still counts: " + error)
+    Ctl(options.etcdctl, server, *client_flags(new, clients[0])).refusal("unknown certificate authority")
     good = Ctl(options.etcdctl, server, *client_flags(new, clients[1]))
     good.put()
     shutil.copyfile(new.revoke(clients[1])[0], crl)
-    code, _, error = good.run("get", "k")
-    check(code == 1 and "revoked certificate" in error, "a revoked client is let in: " + error)
+    good.refusal("revoked certificate")
     server.stop()
     return "%d connections" % callers.calls
 
@@ -365,16 +397,20 @@ def part_manual(options, directory):
         if command == "done":
             script += CLUSTER_SERVES % support.READY[0].decode()
     done = subprocess.run(alone + ["bash", "-c", script], cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                          env=dict(os.environ, PATH=options.programs + ":" + os.environ["PATH"]), check=False,
-                          text=True)
-    expected = ('OK\ngreeting\nhello\n{"health":"true","reason":""}'  # then users, and a server with --auto-tls
+                          check=False, text=True,
+                          env=dict(os.environ, PATH=options.programs + ":" + os.environ["PATH"],
+                                   ETCDCTL_COMMAND_TIMEOUT="60s"))
+    made = "certificates: a new authority: ca.crt, and ca.key, which signs: keep it safe\n"
+    made += "".join("certificates/%s: ca.crt, member.crt, member.key\n" % m for m in ("m1", "m2", "m3"))
+    made += "certificates/alice: ca.crt, client.crt, client.key\n"
+    expected = (made + 'OK\ngreeting\nhello\n{"health":"true","reason":""}'  # then users, and a server with --auto-tls
                 "User root created\nRole app created\nRole app updated\nUser alice created\n"
                 "Role app is granted to user alice\nAuthentication Enabled\nOK\nAuthentication Disabled\nOK\n")
     check((done.returncode, done.stdout) == (0, expected), "the manual: %s" % done)
 
 
 PARTS = {"manual": part_manual, "refused": part_refused, "doors": part_doors, "auto": part_auto, "files": part_files,
-         "replaced": part_replaced}
+         "expiring": part_expiring, "replaced": part_replaced}
 
 
 def main():

@@ -79,7 +79,7 @@ def measure(ctl_calls, request, seconds):
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         begin = time.monotonic()
-        ctl_calls(request, timeout=10)
+        ctl_calls(request, timeout=LATER_S)
         times.append((time.monotonic() - begin) * 1000)
     return times
 

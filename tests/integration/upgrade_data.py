@@ -37,7 +37,7 @@ class Member:
         self.calls = support.Calls(self.server.target)
 
     def call(self, method, request, answer):
-        return answer.FromString(self.calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=30))
+        return answer.FromString(self.calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=60))
 
     def refusal(self, method, request):
         try:
@@ -90,7 +90,7 @@ def fill(member, rng):
 def write(member, name, rng, count=WRITES):
     """A load that has so many acknowledged writes, and still goes on."""
     load = Load(member.server.client_port, name, rng.randrange(2 ** 32), value_bytes=VALUE_BYTES).start()
-    Cluster.wait("%d writes" % count, lambda: load.acked() >= count or not load.running())
+    Cluster.wait("%d writes" % count, lambda: load.acked() >= count or not load.running(), START_S)
     if load.acked() < count:
         support.fail("only %d writes acknowledged:\n%s" % (load.acked(), member.server.tail()))
     return load

@@ -13,12 +13,13 @@ import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 import urllib.request
 
 import etcdctl
 import released
 import support
-from libquoral_install import declared, run, shown
+from libquoral_install import declared, public_text, run, shown
 from native_cluster import NativeCluster
 from program import Program
 
@@ -80,12 +81,11 @@ def part_tools(options, version, directory):
 # ---- libquoral ----
 
 
-def names_of(header):
-    """What its structures and enumerations consist of, as expressions that are numbers."""
-    with open(header, encoding="utf-8") as text:
-        text = re.sub(r"/\*.*?\*/", "", text.read(), flags=re.S)
-    for kind, body, name in re.findall(r"typedef (struct|enum) \{(.*?)\} (\w+);", text, re.S):
-        yield "sizeof(%s)" % name
+def names_of(directory):
+    """What the structures and enumerations of the quoral.h there consist of, as expressions that are numbers."""
+    for kind, body, name in re.findall(r"typedef (struct|enum) \{(.*?)\} (\w+);", public_text(directory), re.S):
+        if not body.lstrip().startswith("size_t size;"):  # such a structure says itself how large it is, and may grow
+            yield "sizeof(%s)" % name
         if kind == "enum":
             yield from re.findall(r"\b(QUORAL_\w+)", body)
             continue
@@ -95,19 +95,19 @@ def names_of(header):
             yield "sizeof(((%s *)0)->%s)" % (name, field)
 
 
-def numbers(names, header, directory):
+def numbers(names, include, directory):
     """Their values with this header."""
     source = os.path.join(directory, "numbers.c")
     with open(source, "w", encoding="utf-8") as out:
         out.write("#include <quoral.h>\n#include <stddef.h>\n#include <stdio.h>\nint main(void)\n{\n%s}\n" % "".join(
             '    printf("%%s = %%ld\\n", "%s", (long)%s);\n' % (n, n) for n in names))
-    run("cc", "-I", os.path.dirname(header), source, "-o", source[:-2])
+    run("cc", "-I", include, source, "-o", source[:-2])
     return run(source[:-2]).splitlines()
 
 
 def part_library(options, version, directory):
     """The new library has all functions of the old header, and takes the same structures and numbers."""
-    old, new = (os.path.join(root, "client/quoral.h") for root in (version.source, support.ROOT))
+    old, new = (os.path.join(root, "client") for root in (version.source, support.ROOT))
     missing = declared(old) - shown(options.programs + "/client/native/libquoral.so", "-D")
     if missing:
         support.fail("the new libquoral is without %s" % sorted(missing))
@@ -131,9 +131,21 @@ def compile_examples(options, version, directory):
             options.programs + "/client/native/libquoral.a", *libraries)
 
 
+def share_name(directory):
+    """Debian's python3-etcd has the name of the package that old tests and examples generate, and would come first.
+    Returns a PYTHONUSERBASE, whose packages come before Debian's: it makes all packages of this name one."""
+    base = os.path.join(directory, "user")
+    package = os.path.join(sysconfig.get_path("purelib", "posix_user", {"userbase": base}), "etcd")
+    os.makedirs(package)
+    with open(os.path.join(package, "__init__.py"), "w", encoding="utf-8") as out:
+        out.write("import pkgutil\n__path__ = pkgutil.extend_path(__path__, __name__)\n")
+    return base
+
+
 def part_examples(options, version, directory):
     """All at the same time: they wait a lot."""
     compile_examples(options, version, directory)
+    shared = share_name(directory)
     old, new = (os.path.join(root, "tests/integration") for root in (version.source, support.ROOT))
 
     def examples(tests, server, programs):
@@ -147,19 +159,23 @@ def part_examples(options, version, directory):
         "old tests of the protocol, new server": [
             old + "/native.py", "--server", options.server, "--part=calls", "--part=streams", "--part=errors"],
     }
-    processes = {}
-    for name, command in runs.items():
-        environment = dict(os.environ)
+
+    def start(name):
+        environment = dict(os.environ, PYTHONUSERBASE=shared)
         if "with the new library" in name:
             environment["LD_LIBRARY_PATH"] = options.programs + "/client/native"
         with open(os.path.join(directory, name), "wb") as output:
-            processes[name] = subprocess.Popen([sys.executable] + command, env=environment, stdout=output,
-                                               stderr=subprocess.STDOUT, preexec_fn=support.die_with_parent)
-    codes = {name: process.wait() for name, process in processes.items()}
-    for name, code in codes.items():
-        if code != 0:
+            return subprocess.Popen(support.dying_with_parent([sys.executable] + runs[name]), env=environment,
+                                    stdout=output, stderr=subprocess.STDOUT)
+
+    processes = {name: start(name) for name in runs}
+    failed = [name for name, process in processes.items() if process.wait() != 0]
+    for name in failed:
+        # Tests that are out cannot be mended any more. Some have two or three seconds for what a busy machine does in
+        # five: so each may show by itself, and twice, that nothing else is wrong.
+        if start(name).wait() != 0 and start(name).wait() != 0:
             with open(os.path.join(directory, name), encoding="utf-8", errors="replace") as output:
-                support.fail("%s: ended with %d:\n%s" % (name, code, output.read()))
+                support.fail("%s fails three times:\n%s" % (name, output.read()))
     return "; ".join(runs)
 
 

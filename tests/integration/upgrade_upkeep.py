@@ -67,7 +67,7 @@ def check_state(world, traffic):
 def put_error(member, value=b"v"):
     """None, or what the client is told."""
     try:
-        member.call("KV/Put", rpc.PutRequest(key=b"large", value=value), rpc.PutResponse)
+        member.call("KV/Put", rpc.PutRequest(key=b"large", value=value), rpc.PutResponse, timeout=60)
         return None
     except grpc.RpcError as error:
         return error.details()
@@ -111,6 +111,14 @@ def check_all(world, traffic):
     revision = members[0].put(b"large", b"the last one")
     for member in members:
         until("%s has it" % member.name, lambda m=member: m.get(b"large", serializable=True) == b"the last one")
-    hashes = {member.name: member.hash(revision) for member in members}
+    hashes = {}
+
+    def is_comparable():
+        """History may end at one member after another meanwhile."""
+        answers = {member.name: member.hashed(revision) for member in members}
+        hashes.update({name: answer.hash for name, answer in answers.items()})
+        return len({answer.compact_revision for answer in answers.values()}) == 1
+
+    until("the same history is behind all hashes", is_comparable)
     if len(set(hashes.values())) != 1:
         support.fail("hashes at revision %d differ: %s" % (revision, hashes))

@@ -5,6 +5,7 @@ anew, and lose at once what they may not see any more.
     users.py --server build/release/quorald --ctl build/release/quoralctl
 """
 
+import re
 import shutil
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from native_cluster import NativeCluster
 
 KEYS = 150
 DENIED = "etcdserver: permission denied"
+NOBODY_KNOWS = re.compile("leader changed|timed out|deadline exceeded")  # whether a write was done
 
 
 class Users:
@@ -31,8 +33,8 @@ class Users:
         """What etcdctl says."""
         endpoints = ",".join(m.target for m in self.cluster.members)
         who = ["--user", user] if user else []
-        run = subprocess.run([self.etcdctl, "--endpoints", endpoints] + who + line.split(), check=False, timeout=60,
-                             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        run = subprocess.run([self.etcdctl, "--endpoints", endpoints, "--command-timeout=60s"] + who + line.split(),
+                             check=False, timeout=90, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         if run.returncode != 0:
             support.fail("etcdctl %s: %s" % (line, run.stderr))
         return run.stdout
@@ -43,7 +45,7 @@ class Users:
         metadata = [("token", token)] if token else None
         try:
             return answer.FromString(calls.unary("etcdserverpb." + method)(
-                request.SerializeToString(), timeout=20, metadata=metadata, wait_for_ready=True))
+                request.SerializeToString(), timeout=60, metadata=metadata, wait_for_ready=True))
         except calls.grpc.RpcError as error:
             return error.details()
 
@@ -93,8 +95,8 @@ def change_leader(users, token):
 
 
 class Mirror(threading.Thread):
-    """etcdctl make-mirror. It ends when the leader changes under one of its writes, since nobody knows whether that was
-    done; then it begins anew."""
+    """etcdctl make-mirror. It ends when the leader changes under one of its writes, or no answer comes in time, since
+    nobody knows whether that was done; then it begins anew."""
 
     def __init__(self, command):
         super().__init__()
@@ -109,7 +111,7 @@ class Mirror(threading.Thread):
                 if self.is_over.is_set():
                     process.kill()
                 said = process.communicate()[1]
-            if not self.is_over.is_set() and "leader changed" not in said:
+            if not self.is_over.is_set() and not NOBODY_KNOWS.search(said):
                 self.error = said
 
     def end(self):
@@ -139,11 +141,11 @@ def test_clients_go_on(users):
                 members[2].kill()
                 members[2].start()
         last, token = b"to/%d" % (KEYS - 1), users.log_in(members[2], "root", "secret")
-        users.cluster.wait("the copy is whole", lambda: users.get(members[2], last, token) == b"%d" % (KEYS - 1), 20)
-        count = users.ask(members[2], "KV/Range", users.rpc.RangeRequest(key=b"to/", range_end=b"to0", count_only=True),
-                          users.rpc.RangeResponse, token).count
-        if count != KEYS:
-            support.fail("%d of %d keys were copied" % (count, KEYS))
+        users.cluster.wait("the copy is whole", lambda: users.get(members[2], last, token) == b"%d" % (KEYS - 1))
+        copied = users.rpc.RangeRequest(key=b"to/", range_end=b"to0", count_only=True)
+        # One that begins anew copies in the order of the keys: the last one that was written is not the last.
+        users.cluster.wait("all keys are copied", lambda: users.ask(
+            members[2], "KV/Range", copied, users.rpc.RangeResponse, token).count == KEYS)
     finally:
         mirror.end()
 
@@ -188,10 +190,10 @@ def test_services(users):
     worker = subprocess.Popen(command("worker:word", "register --name resize --addr tcp://w1:5555 --drain 0s"),
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        users.cluster.wait("the worker is listed", lambda: "tcp://w1:5555" in says("worker:word", "list resize"), 20)
+        users.cluster.wait("the worker is listed", lambda: "tcp://w1:5555" in says("worker:word", "list resize"))
     finally:
         worker.terminate()
-        worker.wait(30)
+        worker.wait(60)
     refusals = [says("worker:word", "list other"), says("worker:wrong", "list resize")]
     if DENIED not in refusals[0] or "authentication failed" not in refusals[1]:
         support.fail("quoralctl service says %s" % refusals)
@@ -218,10 +220,10 @@ def test_rights_end_at_once(users):
 
     def requests():
         yield create.SerializeToString()
-        over.wait(30)
+        over.wait(60)
 
     stream = users.calls[members[2]].stream("etcdserverpb.Watch/Watch")(requests(), metadata=[("token", token)],
-                                                                        timeout=30)
+                                                                        timeout=60)
     said = (users.rpc.WatchResponse.FromString(data) for data in stream)
     if not next(said).created:
         support.fail("no watch")

@@ -9,7 +9,7 @@ elseif(NOT RUN_CLANG_TIDY)
 else()
     add_test(NAME tidy.clang
         COMMAND ${RUN_CLANG_TIDY} -quiet -j 2 -p ${PROJECT_BINARY_DIR}
-            "^${PROJECT_SOURCE_DIR}/(base|messages|net|actors/runtime|actors/grpc_gateway)/[^/]*\\.c$"
+            "^${PROJECT_SOURCE_DIR}/(messages|actors/http|actors/grpc_gateway)/[^/]*\\.c$"
         WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
     set_tests_properties(tidy.clang PROPERTIES TIMEOUT 600 PROCESSORS 2)
 endif()

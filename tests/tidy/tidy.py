@@ -25,6 +25,8 @@ MAY_INCLUDE = {
     "actors/curve": CORE,
     "actors/peer": CORE,
     "actors/http": CORE,
+    "actors/json": CORE,
+    "actors/console": set(),
     "actors/wal_writer": CORE | {"store"},
     "actors/applier": CORE | {"store"},
     "actors/keeper": CORE | {"store"},
@@ -32,11 +34,14 @@ MAY_INCLUDE = {
     "actors/backup": CORE | {"store"},
     "actors/watch": CORE | {"store"},
     "actors/api": CORE | {"store"},
-    "actors/grpc_gateway": CORE | {"actors/api", "actors/http"},
+    "actors/directory": CORE | {"actors/api"},
+    "actors/dns": CORE | {"actors/directory"},
+    "actors/grpc_gateway": CORE | {"actors/api", "actors/console", "actors/directory", "actors/dns", "actors/http", "actors/json"},
     "actors/zmq_gateway": CORE | {"actors/api"},
     "client": FLOOR,
-    "cli": FLOOR | {"client", "store"},
-    "cli/utl": FLOOR | {"store", "cli"},
+    "cli": FLOOR | {"client", "store", "cli/render"},
+    "cli/utl": FLOOR | {"store", "cli", "cli/render"},
+    "cli/render": FLOOR | {"client"},
 }
 # Shells with sockets to other machines give them keys.
 SHELL_EXTRA = {"actors/curve"}
@@ -44,11 +49,11 @@ SHELL_EXTRA = {"actors/curve"}
 # Libraries whose undefined symbols prove that they touch nothing outside.
 PURE = ["base/libbase", "messages/libmessages", "net/libnet", "net/libtls", "net/libjwt", "actors/runtime/libruntime",
         "actors/election/libelection", "actors/replicator/libreplicator", "actors/lease/liblease",
-        "actors/peer/libpeer", "actors/curve/libcurve", "actors/auth/libauth", "actors/http/libhttp",
+        "actors/peer/libpeer", "actors/curve/libcurve", "actors/auth/libauth", "actors/http/libhttp", "actors/json/libjson_message",
         "actors/wal_writer/libwal_writer", "actors/applier/libapplier", "actors/keeper/libkeeper",
         "actors/upkeep/libupkeep", "actors/backup/libbackup", "actors/watch/libwatch", "actors/api/libapi", "actors/grpc_gateway/libgrpc_gateway",
-        "actors/zmq_gateway/libzmq_gateway",
-        "server/libserver", "client/native/libnative_client"]
+        "actors/zmq_gateway/libzmq_gateway", "actors/directory/libdirectory", "actors/dns/libdns",
+        "server/libserver", "client/native/libnative_client", "cli/render/librender"]
 IMPURE = re.compile(
     r"^(zmq_(?!gateway_)|zsock_|zactor_|zstr_|zpoller_|zclock_|pthread_|clock_gettime|gettimeofday|time$|sleep|usleep|"
     r"nanosleep|rand$|random$|srand|getrandom|getenv|setenv|open$|open64|fopen|read$|write$|pread|pwrite|fsync|"
@@ -89,7 +94,7 @@ def folder_of(name):
     return parts[0]
 
 
-def check_includes(name, text):
+def check_includes(root, name, text):
     folder = folder_of(name)
     if folder == "tests":
         return
@@ -97,6 +102,10 @@ def check_includes(name, text):
     allowed = MAY_INCLUDE.get(folder)
     for included in re.findall(r'^#include "([^"]+)"', text, re.M):
         if included.endswith(".pb-c.h"):
+            continue
+        if name.startswith("client/quoral"):  # is installed, without the tree: finds the others from its own place
+            if not ((root / name).parent / included).exists():
+                complain(f"{name}: may not include {included}")
             continue
         below = folder_of(included)
         if allowed is not None and below != folder and below not in allowed | (SHELL_EXTRA if is_shell else set()):
@@ -175,6 +184,13 @@ def check_messages(root):
         complain(f"actors/runtime/wiring.c: {kind} is not in messages/kinds.h")
 
 
+def check_executable(root):
+    """./dev and people start these by their names."""
+    for path in (root / "tests").rglob("*.py"):
+        if path.read_bytes().startswith(b"#!") and not path.stat().st_mode & 0o100:
+            complain(f"{path.relative_to(root)}: begins with #! and is not executable")
+
+
 def main():
     root, build = pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[2])
     longest = []
@@ -184,11 +200,12 @@ def main():
         name = str(path.relative_to(root))
         text = path.read_text()
         lines = text.splitlines()
-        check_includes(name, text)
+        check_includes(root, name, text)
         check_header(name, text)
         check_sizes(name, lines, longest)
     check_purity(build)
     check_messages(root)
+    check_executable(root)
     print("longest functions:")
     for length, where in sorted(longest, reverse=True)[:10]:
         print(f"  {length:3} {where}")

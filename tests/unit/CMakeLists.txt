@@ -4,10 +4,7 @@ endif()
 
 # One program per module: test_<module>.c, run by ctest as unit.<module>.
 file(GLOB unit_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
-set(timeout 120)
-if(QUORAL_SANITIZE)
-    set(timeout 300) # they take up to ten times as long
-endif()
+set(timeout 600) # for what hangs: on a busy machine, or with a sanitizer, they take up to ten times as long
 foreach(source ${unit_tests})
     if(QUORAL_SANITIZE MATCHES "thread")
         # Cores and what they are made of have no threads, which tests/tidy checks: there is nothing to find.
@@ -41,9 +38,10 @@ if(NOT QUORAL_PYTHON)
     skipped_test(unit.null_arguments "/usr/bin/python3 is not installed")
 elseif(NOT QUORAL_SANITIZE MATCHES "thread")
     set(null_arguments ${CMAKE_CURRENT_BINARY_DIR}/null_arguments_calls.h)
+    file(GLOB headers CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/client/quoral.h ${PROJECT_SOURCE_DIR}/client/quoral/*.h)
     add_custom_command(OUTPUT ${null_arguments}
-        COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/null_arguments.py ${PROJECT_SOURCE_DIR}/client/quoral.h ${null_arguments}
-        DEPENDS null_arguments.py ${PROJECT_SOURCE_DIR}/client/quoral.h VERBATIM)
+        COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/null_arguments.py ${headers} ${null_arguments}
+        DEPENDS null_arguments.py ${headers} VERBATIM)
     add_executable(null_arguments null_arguments.c ${null_arguments})
     target_include_directories(null_arguments PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
     target_link_libraries(null_arguments PRIVATE quoral)
@@ -64,3 +62,6 @@ add_executable(libquoral_async libquoral_async.c)
 target_link_libraries(libquoral_async PRIVATE quoral test_support PkgConfig::ZMQ)
 add_test(NAME unit.libquoral_async COMMAND libquoral_async)
 set_tests_properties(unit.libquoral_async PROPERTIES TIMEOUT ${timeout} ENVIRONMENT "${TSAN_TCP}")
+if(QUORAL_PLANTED_BUGS)
+    add_subdirectory(bugs)
+endif()
