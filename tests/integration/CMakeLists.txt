@@ -141,7 +141,11 @@ else()
     integration_test(upgrade_data 600 upgrade_data.py)
     integration_test(upgrade_cluster 600 upgrade_cluster.py)
     integration_test(returned_rows 300 returned_rows.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(upgrade_programs 600 upgrade_programs.py --programs ${PROJECT_BINARY_DIR})
+    integration_test(upgrade_programs 600 upgrade_programs.py --programs ${PROJECT_BINARY_DIR}
+        --part names --part tools --part library --part services)
+    integration_test(upgrade_examples 120 upgrade_programs.py --programs ${PROJECT_BINARY_DIR} --part examples)
+    # Released tests have limits of a few seconds. First, since later the others would have to end for it.
+    set_tests_properties(integration.upgrade_examples PROPERTIES RUN_SERIAL ON COST 2000)
     # Three members as their users start them. The Procfile's ports are fixed.
     integration_test(procfile 600 procfile.py)
     integration_test(health_check 60 health_check.py --ctl $<TARGET_FILE:quoralctl>)

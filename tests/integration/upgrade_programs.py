@@ -143,7 +143,8 @@ def share_name(directory):
 
 
 def part_examples(options, version, directory):
-    """All at the same time: they wait a lot."""
+    """All at the same time: they wait a lot. Released tests cannot be changed, and in some a client has three seconds
+    to answer a heartbeat: so ctest runs nothing beside this part."""
     compile_examples(options, version, directory)
     shared = share_name(directory)
     old, new = (os.path.join(root, "tests/integration") for root in (version.source, support.ROOT))
@@ -171,11 +172,10 @@ def part_examples(options, version, directory):
     processes = {name: start(name) for name in runs}
     failed = [name for name, process in processes.items() if process.wait() != 0]
     for name in failed:
-        # Tests that are out cannot be mended any more. Some have two or three seconds for what a busy machine does in
-        # five: so each may show by itself, and twice, that nothing else is wrong.
-        if start(name).wait() != 0 and start(name).wait() != 0:
-            with open(os.path.join(directory, name), encoding="utf-8", errors="replace") as output:
-                support.fail("%s fails three times:\n%s" % (name, output.read()))
+        with open(os.path.join(directory, name), encoding="utf-8", errors="replace") as output:
+            print("%s:\n%s" % (name, output.read()))
+    if failed:
+        support.fail("; ".join(failed))
     return "; ".join(runs)
 
 
