@@ -5,7 +5,7 @@
  *
  * A burst is transactions of BURST_CHANGES, as many as there are answers for but no more than RATE changes per second.
  * It ends with its standard input and prints a JSON object of counts. A change is a key that was put, or deleted
- * while it existed; `peak` is the highest number of them within one second. */
+ * while it existed; `peak` is the highest number of them within one second. Each compaction prints "compactions". */
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
@@ -186,7 +186,10 @@ static void compact(quoral_client_t *client, int64_t revision)
     }
     quoral_bytes_t bytes = {body, len};
     quoral_result_t *result = quoral_call(client, "etcdserverpb.KV/Compact", bytes, false, 0);
-    load.compactions += quoral_result_is_ok(result);
+    if (quoral_result_is_ok(result)) {
+        load.compactions++;
+        puts("compactions");
+    }
     quoral_result_destroy(&result);
 }
 
@@ -256,6 +259,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: %s ENDPOINTS RATE SEED\n", argv[0]);
         return 2;
     }
+    setvbuf(stdout, NULL, _IOLBF, 0);
     load.endpoints = argv[1];
     load.rate = strtoull(argv[2], NULL, 10);
     load.phase = TRICKLE;

@@ -9,12 +9,14 @@
  *   any               events at random
  *   last_of_revision  the last event of a revision, so that the next revision's events must show it
  *   last_of_prefix    all events of a subscription up to its next mark, so that nothing but this mark can show it;
- *                     counted are the marks whose `last` is the event lost last (each prints a line "last of a prefix")
+ *                     counted are the marks whose `last` is the event lost last
  *   marks             at random
  *   silences          everything of one member, for up to five intervals of its marks
  *
  * It also sees who lags: `met_behind` counts members that were subscribed to and whose mark was then below one that
- * another member had published LAG_US ago (each prints a line "behind"); `lag_ms` is the longest such time. */
+ * another member had published LAG_US ago; `lag_ms` is the longest such time.
+ *
+ * Whatever is counted is also printed at once, its name as a line, so that a test can go on until all has happened. */
 #include <assert.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -85,6 +87,12 @@ static bool one_in(unsigned n)
     return (relay.random >> 16) % n == 0;
 }
 
+static void tell(uint64_t *counter, const char *name)
+{
+    ++*counter;
+    puts(name);
+}
+
 /* ---- who lags ---- */
 
 /* For how long another member has had more than this revision. */
@@ -107,8 +115,7 @@ static void compare_members(member_t *member, int64_t revision, uint64_t at_us)
     }
     uint64_t lag = lag_us(revision, at_us);
     if (lag > LAG_US && at_us < member->subscribed_us + NEW_US) {
-        relay.met_behind++;
-        puts("behind");
+        tell(&relay.met_behind, "met_behind");
         member->subscribed_us = 0;
     }
     relay.lag_us = lag > relay.lag_us ? lag : relay.lag_us;
@@ -145,11 +152,13 @@ static bool loses_event(member_t *member, slice_t topic, slice_t head, uint64_t 
     }
     /* The shortest subscription is the widest. */
     if (event.links[event.link_count - 1].is_last && one_in(LAST_OF_REVISION)) {
-        relay.last_of_revision++;
+        tell(&relay.last_of_revision, "last_of_revision");
         return true;
     }
     bool is_lost = one_in(ANY);
-    relay.any += is_lost;
+    if (is_lost) {
+        tell(&relay.any, "any");
+    }
     return is_lost;
 }
 
@@ -164,8 +173,7 @@ static bool loses_mark(member_t *member, slice_t topic, const native_mark_t *mar
 {
     if (is_muted_mark(member, topic)) {
         if (native_position_compare(mark->last, member->muted_last) == 0) {
-            relay.last_of_prefix++;
-            puts("last of a prefix");
+            tell(&relay.last_of_prefix, "last_of_prefix");
         }
         member->muted_len = 0;
         return false;
@@ -175,12 +183,14 @@ static bool loses_mark(member_t *member, slice_t topic, const native_mark_t *mar
     }
     if (at_us >= relay.next_silence_us) {
         uint64_t interval_us = (uint64_t)mark->interval_ms * US_PER_MS;
-        relay.silences++;
+        tell(&relay.silences, "silences");
         member->silent_until_us = at_us + (1 + relay.random % 5) * interval_us;
         relay.next_silence_us = at_us + SILENCE_EVERY_US;
     }
     bool is_lost = one_in(MARK);
-    relay.marks += is_lost;
+    if (is_lost) {
+        tell(&relay.marks, "marks");
+    }
     return is_lost;
 }
 

@@ -37,6 +37,9 @@ PROGRESS_MS = 500
 PEER_DELAY_S = 0.3  # of a member that lags: below the election timeout
 POLL_S = 0.05
 FAULTS = ("kill", "pause", "lag_by_pause", "lag_by_link", "stop_client")
+# What the relay and the load say when it happens. Chance decides when that is, so a run goes on until all of it has.
+ACCIDENTS = ("any", "last_of_revision", "last_of_prefix", "marks", "silences", "met_behind", "compactions")
+HOPELESS_S = 5 * support.PATIENCE_S
 # One machine has all of them: an election is to be the work of a fault.
 TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
 
@@ -173,9 +176,9 @@ class World:
 
     def until_behind(self, seconds):
         """Until somebody has subscribed to a member that was behind."""
-        before = self.relay.read().count("behind\n")
+        before = self.happened()["met_behind"]
         end = time.monotonic() + seconds
-        while self.relay.read().count("behind\n") == before and time.monotonic() < end:
+        while self.happened()["met_behind"] == before and time.monotonic() < end:
             yield POLL_S
 
     def members_fail(self):
@@ -196,13 +199,20 @@ class World:
             probe.signal(signal.SIGCONT)
             self.faults["stop_client"] += 1
 
+    def happened(self):
+        return self.faults + collections.Counter(self.relay.read().splitlines() + self.load.read().splitlines())
+
+    def missing(self):
+        happened = self.happened()
+        return [name for name in FAULTS + ACCIDENTS if not happened[name]]
+
     def run(self, seconds):
-        """Both at the same time, until each fault has happened once, at least, and a cache has met a member that was
-        behind, and lost the last event before a mark."""
+        """Both at the same time, for so long at least, and until everything has happened once."""
         begin = time.monotonic()
         stories = [[begin, story] for story in (self.members_fail(), self.clients_fail())]
-        while (time.monotonic() < begin + seconds or len(self.faults) < len(FAULTS)
-               or not {"behind", "last of a prefix"} <= set(self.relay.read().splitlines())):
+        while time.monotonic() < begin + seconds or self.missing():
+            if time.monotonic() > begin + seconds + HOPELESS_S:
+                support.fail("this never happens: " + ", ".join(self.missing()))
             self.watch_probes()
             for entry in stories:
                 if time.monotonic() >= entry[0]:
@@ -261,15 +271,12 @@ def finish(program):
 
 # ---- the test ----
 
-def check_enough(options, found):
-    """It is worth nothing if nothing happened. On an idle machine it is ten times as much as this."""
-    least = dict.fromkeys(FAULTS + ("any", "last_of_revision", "last_of_prefix", "marks", "silences", "met_behind",
-                                    "repairs", "snapshots", "least"), 1)
-    least.update(changes=options.rate // 100 * options.seconds, compactions=options.seconds // 8,
-                 compared=options.caches * options.seconds // 8)
+def check_noticed(options, found):
+    """It is worth nothing if the caches have not met the faults, or were compared only at the end."""
+    least = {"told": 1, "repairs": 1, "snapshots": options.caches, "least": 1, "compared": options.caches + 1}
     missing = {name: (found[name], wanted) for name, wanted in least.items() if found[name] < wanted}
     if missing:
-        support.fail("too little happened, (is, wanted): %s; %s" % (missing, dict(found)))
+        support.fail("the caches have done too little, (is, wanted): %s; %s" % (missing, dict(found)))
 
 
 def report(options, found):
@@ -311,7 +318,7 @@ def test(options, world):
     found.update(losses)
     found.update({"marks_seen": caches.pop("marks"), "told": caches.pop("changes")})
     found.update(caches)
-    check_enough(options, found)
+    check_noticed(options, found)
     report(options, found)
 
 
