@@ -11,21 +11,9 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/api/watch_response.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
-
-/* Field numbers of WatchResponse. */
-enum {
-    WATCH_ID = 2,
-    WATCH_CREATED = 3,
-    WATCH_CANCELED = 4,
-    WATCH_COMPACT_REVISION = 5,
-    WATCH_CANCEL_REASON = 6,
-    WATCH_FRAGMENT = 7,
-    WATCH_EVENTS = 11
-};
-
-enum { INVALID_WATCH_ID = -1 };
 
 static const char *const reason_duplicate = "mvcc: duplicate watch ID provided on the WatchStream";
 static const char *const reason_empty = "mvcc: watcher range is empty";

@@ -1,5 +1,6 @@
 #include "actors/api/local_requests.h"
 
+#include "actors/api/watch_response.h"
 #include "base/buf.h"
 #include "base/wire.h"
 
@@ -41,21 +42,21 @@ static bytes_t *watch_request(uint32_t kind, buf_t *content)
 
 bytes_t *local_watch_request(const local_watch_t *watch)
 {
-    enum { KEY = 1, RANGE_END = 2, START_REVISION = 3, PREV_KV = 6, WATCH_ID = 7 };
+    enum { KEY = 1, RANGE_END = 2, START_REVISION = 3, PREV_KV = 6, CREATE_ID = 7 };
     buf_t create = {0};
     buf_field_bytes(&create, KEY, watch->key);
     buf_field_bytes(&create, RANGE_END, watch->range_end);
     buf_field_u64(&create, START_REVISION, (uint64_t)watch->start_revision);
     buf_field_u64(&create, PREV_KV, watch->with_previous);
-    buf_field_u64(&create, WATCH_ID, (uint64_t)watch->watch_id);
+    buf_field_u64(&create, CREATE_ID, (uint64_t)watch->watch_id);
     return watch_request(CREATE, &create);
 }
 
 bytes_t *local_watch_cancel_request(int64_t watch_id)
 {
-    enum { WATCH_ID = 1 };
+    enum { CANCEL_ID = 1 };
     buf_t cancel = {0};
-    buf_field_u64(&cancel, WATCH_ID, (uint64_t)watch_id);
+    buf_field_u64(&cancel, CANCEL_ID, (uint64_t)watch_id);
     return watch_request(CANCEL, &cancel);
 }
 
@@ -87,15 +88,6 @@ int64_t local_revision_read(slice_t response)
 
 local_watch_said_t local_watch_read(slice_t response)
 {
-    enum {
-        WATCH_ID = 2,
-        CREATED = 3,
-        CANCELED = 4,
-        COMPACT_REVISION = 5,
-        CANCEL_REASON = 6,
-        EVENTS = 11
-    };
-    enum { INVALID_WATCH_ID = -1 };
     local_watch_said_t said = {0};
     wire_field_t field;
     for (slice_t rest = response; !said.events.data && wire_next(&response, &field) == 0;
@@ -103,11 +95,11 @@ local_watch_said_t local_watch_read(slice_t response)
         switch (field.number) {
         case HEADER: said.revision = header_revision(field.data); break;
         case WATCH_ID: said.watch_id = (int64_t)field.value; break;
-        case CREATED: said.is_created = field.value; break;
-        case CANCELED: said.is_canceled = field.value; break;
-        case COMPACT_REVISION: said.compact_revision = (int64_t)field.value; break;
-        case CANCEL_REASON: said.reason = field.data; break;
-        case EVENTS: said.events = rest; break;
+        case WATCH_CREATED: said.is_created = field.value; break;
+        case WATCH_CANCELED: said.is_canceled = field.value; break;
+        case WATCH_COMPACT_REVISION: said.compact_revision = (int64_t)field.value; break;
+        case WATCH_CANCEL_REASON: said.reason = field.data; break;
+        case WATCH_EVENTS: said.events = rest; break;
         default: break;
         }
     }
