@@ -1,5 +1,6 @@
 #include "cli/printer.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -53,7 +54,10 @@ int printer_refuse_all_but(printer_t *self, const bool can[])
 
 int printer_flush(printer_t *self)
 {
-    fflush(self->out);
+    /* The command goes on: a full disk for its output is no reason to give up a lease or a lock. */
+    if (fflush(self->out) != 0) {
+        self->write_error = errno;
+    }
     return 0;
 }
 

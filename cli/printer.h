@@ -18,6 +18,7 @@ typedef struct printer {
     bool value_only; /* get --print-value-only */
     FILE *out;
     FILE *err;
+    int write_error; /* errno of the last flush that failed; stdio keeps only that one did */
 } printer_t;
 
 /* What a watch channel yields; etcdctl prints this instead of the message it came in. */

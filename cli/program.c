@@ -1,7 +1,9 @@
 #include "cli/program.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "cli/cli.h"
 #include "cli/hints.h"
@@ -50,6 +52,17 @@ static int run_command(cli_t *self, const command_path_t *path, const strings_t 
     return code;
 }
 
+/* Output that could not be written is a failure, even if everything else went well. */
+static int finish_output(cli_t *cli, int code)
+{
+    int error = fflush(cli->out) != 0 ? errno : cli->printer.write_error;
+    if (!ferror(cli->out)) {
+        return code;
+    }
+    return cli_fail(cli, code == EXIT_DONE ? EXIT_ERROR : code, "cannot write the output%s%s",
+                    error ? ": " : "", error ? strerror(error) : "");
+}
+
 int program_run(cli_t *cli)
 {
     const program_t *program = cli->program;
@@ -66,11 +79,7 @@ int program_run(cli_t *cli)
         free(error);
     }
     strings_deinit(&rest);
-    /* Output that could not be written is a failure, even if everything else went well. */
-    if (fflush(cli->out) != 0 && code == EXIT_DONE) {
-        code = EXIT_ERROR;
-    }
-    return code;
+    return finish_output(cli, code);
 }
 
 /* ---- commands about the program itself ---- */

@@ -264,6 +264,29 @@ TEST(a_wrong_flag_is_told_where_the_others_are)
     free_result(&result);
 }
 
+/* Without a buffer the failure is over before the last flush, as it is for commands that flush as they go. */
+TEST(output_that_cannot_be_written_is_an_error)
+{
+    static const struct {
+        int buffering;
+        const char *err;
+    } cases[] = {{_IOFBF, "Error: cannot write the output: No space left on device\n"},
+                 {_IONBF, "Error: cannot write the output\n"}};
+    for (size_t i = 0; i < COUNT(cases); i++) {
+        char *text = NULL;
+        size_t size = 0;
+        char *words[] = {(char[]){"quoralctl"}, (char[]){"version"}, NULL};
+        FILE *out = fopen("/dev/full", "w");
+        FILE *err = open_memstream(&text, &size);
+        setvbuf(out, NULL, cases[i].buffering, 0);
+        assert_int_equal(cli_run(words, 2, words + 2, stdin, out, err), 1);
+        fclose(out);
+        fclose(err);
+        assert_string_equal(text, cases[i].err);
+        free(text);
+    }
+}
+
 TEST(help_and_version_need_no_server)
 {
     static const struct {
