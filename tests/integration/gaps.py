@@ -30,7 +30,7 @@ from native_cluster import NativeCluster
 from program import Program, python_program
 
 PROBES = 5
-HUNT_S = 100  # for a planted bug: chance shows it, and on a busy machine there is less of that in a second
+HUNT_S = 500  # for a planted bug: chance shows it, the slowest after 15 s on average
 RATE = 10000  # changes per second
 PYTHON_RATE = 300
 PROGRESS_MS = 500
