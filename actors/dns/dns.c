@@ -150,42 +150,70 @@ static void add_alias(answer_t *self, const address_t *address, uint32_t ttl_s)
     }
 }
 
+/* Whether a record of the type that is asked for can tell of it. */
 static bool is_wanted(const answer_t *self, const offer_t *offer)
 {
-    return offer->address.kind == (self->type == LDNS_RR_TYPE_A ? ADDRESS_IPV4 : ADDRESS_IPV6);
+    switch (self->type) {
+    case LDNS_RR_TYPE_A: return offer->address.kind == ADDRESS_IPV4;
+    case LDNS_RR_TYPE_AAAA: return offer->address.kind == ADDRESS_IPV6;
+    case LDNS_RR_TYPE_SRV: return offer->address.port && offer->address.kind != ADDRESS_NOWHERE;
+    default: return true;
+    }
+}
+
+/* Moves them to the front, as many as an answer may have, and returns their number. */
+static size_t keep_wanted(const answer_t *self, offer_t *offers, size_t count)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < count && kept < LIMIT_DNS_INSTANCES; i++) {
+        if (is_wanted(self, &offers[i])) {
+            offers[kept++] = offers[i];
+        }
+    }
+    return kept;
+}
+
+/* How many of them count where records have no priority: suspects only if nobody is ready. */
+static size_t count_best(const offer_t *offers, size_t count)
+{
+    size_t best = 0;
+    while (best < count && offers[best].instance->state == offers[0].instance->state) {
+        best++;
+    }
+    return best;
 }
 
 /* Two instances of one machine have one address. */
-static bool is_repeated(const answer_t *self, const offer_t *offers, size_t at)
+static bool is_repeated(const offer_t *offers, size_t at)
 {
     for (size_t i = 0; i < at; i++) {
-        if (is_wanted(self, &offers[i]) && memcmp(offers[i].address.ip, offers[at].address.ip,
-                                                  ip_bytes(&offers[at].address)) == 0) {
+        if (memcmp(offers[i].address.ip, offers[at].address.ip, ip_bytes(&offers[at].address)) ==
+            0) {
             return true;
         }
     }
     return false;
 }
 
-/* Suspects only if nobody is ready. */
-static void add_addresses(answer_t *self, const offer_t *offers, size_t count)
+/* A host by name only if nobody has an address. */
+static void add_addresses(answer_t *self, offer_t *offers, size_t count)
 {
     const offer_t *alias = NULL;
     bool has_ip = false;
-    for (size_t i = 0; i < count; i++) {
-        if (offers[i].instance->state != offers[0].instance->state) {
-            break;
-        }
-        has_ip |= is_ip(&offers[i].address);
+    for (size_t i = 0; i < count && !has_ip; i++) {
+        has_ip = is_ip(&offers[i].address);
         alias = !alias && offers[i].address.kind == ADDRESS_NAME ? &offers[i] : alias;
-        if (is_wanted(self, &offers[i]) && !is_repeated(self, offers, i) &&
+    }
+    if (alias && !has_ip) {
+        add_alias(self, &alias->address, 0);
+    }
+    count = keep_wanted(self, offers, count);
+    for (size_t i = 0; i < count; i++) {
+        if (!is_repeated(offers, i) &&
             !add(self, LDNS_SECTION_ANSWER,
                  address_record(self, self->owner, &offers[i].address))) {
             return;
         }
-    }
-    if (alias && !has_ip) {
-        add_alias(self, &alias->address, 0);
     }
 }
 
@@ -226,15 +254,14 @@ static ldns_rr *srv_record(const answer_t *self, const offer_t *offer, const ldn
     return record;
 }
 
-/* Who names no port cannot be told of here. The targets' addresses follow as far as there is room. */
+/* The targets' addresses follow as far as there is room. */
 static void add_srv(answer_t *self, const offer_t *offers, size_t count)
 {
     uint32_t weight = heaviest(offers, count);
     ldns_rdf **targets = xcalloc(count + 1, sizeof *targets);
     bool has_room = true;
     for (size_t i = 0; i < count && has_room; i++) {
-        bool is_told = offers[i].address.port && offers[i].address.kind != ADDRESS_NOWHERE;
-        targets[i] = is_told ? target_of(self, &offers[i]) : NULL;
+        targets[i] = target_of(self, &offers[i]);
         if (targets[i]) {
             has_room =
                 add(self, LDNS_SECTION_ANSWER, srv_record(self, &offers[i], targets[i], weight));
@@ -279,7 +306,7 @@ static bool add_text(answer_t *self, const fleet_instance_t *instance)
 
 static void add_texts(answer_t *self, const offer_t *offers, size_t count)
 {
-    for (size_t i = 0; i < count && offers[i].instance->state == offers[0].instance->state; i++) {
+    for (size_t i = 0; i < count; i++) {
         if (!add_text(self, offers[i].instance)) {
             return;
         }
@@ -292,15 +319,14 @@ static void add_service(answer_t *self)
 {
     size_t count = 0;
     offer_t *offers = collect(self, &count);
-    count = count < LIMIT_DNS_INSTANCES ? count : LIMIT_DNS_INSTANCES;
     if (self->type == LDNS_RR_TYPE_SRV) {
-        add_srv(self, offers, count);
+        add_srv(self, offers, keep_wanted(self, offers, count));
     } else if (self->name.is_only_srv) {
         /* has nothing else */
     } else if (self->type == LDNS_RR_TYPE_TXT) {
-        add_texts(self, offers, count);
+        add_texts(self, offers, keep_wanted(self, offers, count_best(offers, count)));
     } else if (self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) {
-        add_addresses(self, offers, count);
+        add_addresses(self, offers, count_best(offers, count));
     }
     free(offers);
 }
@@ -314,7 +340,7 @@ static void add_instance(answer_t *self)
     } else if (self->type == LDNS_RR_TYPE_TXT) {
         add_text(self, instance);
     } else if (self->type == LDNS_RR_TYPE_SRV) {
-        add_srv(self, &offer, 1);
+        add_srv(self, &offer, keep_wanted(self, &offer, 1));
     } else if ((self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) &&
                is_wanted(self, &offer)) {
         add(self, LDNS_SECTION_ANSWER, address_record(self, self->owner, &offer.address));

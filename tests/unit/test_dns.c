@@ -309,6 +309,23 @@ TEST(what_does_not_fit_is_asked_for_by_tcp)
     assert_int_equal(rig->metrics.values[METRIC_DNS_TRUNCATED], 8);
 }
 
+TEST(a_rare_kind_of_address_is_found_among_more_than_an_answer_holds)
+{
+    rig_t *rig = *state;
+    for (int i = 0; i < 2 * LIMIT_DNS_INSTANCES; i++) {
+        char key[32];
+        char address[32];
+        snprintf(key, sizeof key, "big/i%d", i);
+        snprintf(address, sizeof address, "10.0.%d.%d", i / 250, i % 250);
+        put(rig, key, address, ",\"weight\":1000000");
+    }
+    put(rig, "big/rare", "[fd00::1]:80", "");
+    assert_non_null(strstr(ASK("big.service.quoral.", LDNS_RR_TYPE_AAAA), "AAAA\tfd00::1\n"));
+    assert_non_null(strstr(ASK("big.service.quoral.", LDNS_RR_TYPE_SRV), " 80 rare."));
+    ASK("big.service.quoral.", LDNS_RR_TYPE_A, .transport = DNS_TCP);
+    assert_int_equal(ldns_pkt_ancount(rig->packet), LIMIT_DNS_INSTANCES);
+}
+
 TEST(other_questions_are_refused)
 {
     rig_t *rig = *state;
