@@ -274,10 +274,10 @@
 #define LIMIT_DIRECTORY_PAGE  1000         /* keys read at a time */
 #define LIMIT_DNS_UDP_BYTES   1232         /* of an answer: passes every network in one piece */
 #define LIMIT_DNS_INSTANCES   500          /* of one answer: about 1 ms of the gateway's time */
-#define LIMIT_DNS_BURST       64           /* queries answered before other work has a turn, */
-#define LIMIT_DNS_BURST_US    2000         /* or so long: those for large services take a while */
-#define LIMIT_DNS_CONNECTIONS 100          /* resolvers keep one each, if any */
-#define LIMIT_DNS_IDLE_US     10000000     /* between two queries of a connection */
+#define LIMIT_DNS_BURST       64           /* packets of one socket before the next has a turn */
+#define LIMIT_DNS_BURST_US    2000     /* for all sockets; then the gateway's clients have a turn */
+#define LIMIT_DNS_CONNECTIONS 100      /* resolvers keep one each, if any */
+#define LIMIT_DNS_IDLE_US     10000000 /* between two queries of a connection */
 #define LIMIT_DNS_UDP_BYTES_PER_S                                                                  \
     262144 /* to one network: 2,500 answers for a resolver, and nothing worth forging an address for */
 

@@ -48,7 +48,13 @@ struct dns_sockets {
     buf_t answer;
     dns_ask_t ask; /* what all queries of a turn have in common */
     uint64_t now_us;
+    uint64_t turn_end_us; /* then the gateway's clients are served again */
 };
+
+static bool has_time(const dns_sockets_t *self)
+{
+    return clock_monotonic_us() < self->turn_end_us;
+}
 
 static void watch(const dns_sockets_t *self, int operation, int fd, uint32_t events, void *source)
 {
@@ -222,9 +228,8 @@ static bool serve_packet(dns_sockets_t *self, const udp_t *udp)
 
 static void serve_udp(dns_sockets_t *self, const udp_t *udp)
 {
-    uint64_t end_us = clock_monotonic_us() + LIMIT_DNS_BURST_US;
     int left = LIMIT_DNS_BURST;
-    while (serve_packet(self, udp) && --left > 0 && clock_monotonic_us() < end_us) {
+    while (serve_packet(self, udp) && --left > 0 && has_time(self)) {
     }
 }
 
@@ -318,6 +323,9 @@ static bool go_on(dns_sockets_t *self, connection_t *connection)
             return rc > 0;
         }
         if (answer_next(self, connection)) {
+            if (!has_time(self)) {
+                break;
+            }
             continue;
         }
         if (message_bytes(connection) > sizeof connection->in) {
@@ -338,18 +346,18 @@ static bool go_on(dns_sockets_t *self, connection_t *connection)
 
 /* ---- turns ---- */
 
+/* One socket at a time: epoll then puts it behind the others, so those that had no turn are first in the next. */
 void dns_sockets_serve(dns_sockets_t *self, const directory_t *directory, bool is_refused,
                        uint64_t now_us)
 {
-    struct epoll_event events[EVENTS];
+    struct epoll_event event;
     self->now_us = now_us;
+    self->turn_end_us = clock_monotonic_us() + LIMIT_DNS_BURST_US;
     self->ask = (dns_ask_t){.directory = directory, .is_refused = is_refused};
-    int count = epoll_wait(self->epoll, events, EVENTS, 0);
-    const listener_t *waiting = NULL;
-    for (int i = 0; i < count; i++) {
-        void *source = events[i].data.ptr;
+    for (int i = 0; i < EVENTS && epoll_wait(self->epoll, &event, 1, 0) == 1; i++) {
+        void *source = event.data.ptr;
         switch (*(const source_t *)source) {
-        case SOURCE_LISTENER: waiting = source; break;
+        case SOURCE_LISTENER: accept_connections(self, source); break;
         case SOURCE_UDP: serve_udp(self, source); break;
         case SOURCE_CONNECTION:
             if (!go_on(self, source)) {
@@ -357,9 +365,9 @@ void dns_sockets_serve(dns_sockets_t *self, const directory_t *directory, bool i
             }
             break;
         }
-    }
-    if (waiting) { /* last: it may end connections that have an event */
-        accept_connections(self, waiting);
+        if (!has_time(self)) {
+            break;
+        }
     }
 }
 
