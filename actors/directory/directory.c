@@ -90,20 +90,33 @@ const directory_service_t *directory_find_any_case(const directory_t *self, cons
     return found;
 }
 
-size_t directory_find_instance(const directory_service_t *service, slice_t name)
+size_t directory_place(const directory_t *self, const char *name)
+{
+    return place_of(self, name, compare);
+}
+
+size_t directory_instance_place(const directory_service_t *service, slice_t name)
 {
     size_t from = 0;
     size_t to = fleet_size(service->fleet);
     while (from < to) {
         size_t middle = from + (to - from) / 2;
-        int order = slice_compare(slice_str(fleet_at(service->fleet, middle)->name), name);
-        if (order == 0) {
-            return middle;
+        if (slice_compare(slice_str(fleet_at(service->fleet, middle)->name), name) < 0) {
+            from = middle + 1;
+        } else {
+            to = middle;
         }
-        from = order < 0 ? middle + 1 : from;
-        to = order < 0 ? to : middle;
     }
-    return fleet_size(service->fleet);
+    return from;
+}
+
+size_t directory_find_instance(const directory_service_t *service, slice_t name)
+{
+    size_t i = directory_instance_place(service, name);
+    size_t count = fleet_size(service->fleet);
+    return i < count && slice_compare(slice_str(fleet_at(service->fleet, i)->name), name) == 0
+               ? i
+               : count;
 }
 
 size_t directory_size(const directory_t *self)

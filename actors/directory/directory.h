@@ -43,5 +43,8 @@ const directory_service_t *directory_find(const directory_t *self, const char *n
 const directory_service_t *directory_find_any_case(const directory_t *self, const char *name);
 /* The same of a service's instances: fleet_size() = there is none. */
 size_t directory_find_instance(const directory_service_t *service, slice_t name);
+/* The index of the first service, or instance, that is not in front of this name. */
+size_t directory_place(const directory_t *self, const char *name);
+size_t directory_instance_place(const directory_service_t *service, slice_t name);
 /* Instances that had no room, since the start. */
 uint64_t directory_left_out(const directory_t *self);

@@ -4,6 +4,7 @@
 
 #include "actors/directory/address.h"
 #include "base/json.h"
+#include "base/xalloc.h"
 
 static const char metadata_label[] = "__meta_quoral_metadata_";
 
@@ -82,14 +83,15 @@ static void append_metadata(const instance_t *instance, buf_t *out)
     }
 }
 
-static void append_instance(const char *service, const fleet_instance_t *instance, buf_t *target,
-                            buf_t *out)
+static void append_instance(targets_t *self, const char *service, const fleet_instance_t *instance,
+                            buf_t *target, buf_t *out)
 {
     buf_clear(target);
     if (!append_target(&instance->value, target)) {
         return;
     }
-    buf_text(out, "{\"targets\":[");
+    buf_text(out, self->has_some ? ",{\"targets\":[" : "{\"targets\":[");
+    self->has_some = true;
     buf_json_string(out, buf_slice(target));
     buf_text(out, "],\"labels\":{");
     append_label(out, "service", service);
@@ -98,29 +100,53 @@ static void append_instance(const char *service, const fleet_instance_t *instanc
     append_label(out, "state", fleet_state_name(instance->state));
     append_metadata(&instance->value, out);
     out->len--; /* the last comma */
-    buf_text(out, "}},");
+    buf_text(out, "}}");
 }
 
-static void append_service(const directory_service_t *service, buf_t *out)
+/* False: the next piece goes on in this service. */
+static bool append_service(targets_t *self, const directory_service_t *service, size_t end,
+                           buf_t *out)
 {
+    bool is_begun = self->service && strcmp(self->service, service->name) == 0;
+    size_t i = is_begun ? directory_instance_place(service, slice_str(self->instance)) : 0;
     buf_t target = {0};
-    for (size_t i = 0; i < fleet_size(service->fleet); i++) {
-        append_instance(service->name, fleet_at(service->fleet, i), &target, out);
+    for (; i < fleet_size(service->fleet) && out->len < end; i++) {
+        append_instance(self, service->name, fleet_at(service->fleet, i), &target, out);
     }
     buf_deinit(&target);
+    if (i == fleet_size(service->fleet)) {
+        return true;
+    }
+    targets_deinit(self);
+    self->service = xstrdup(service->name);
+    self->instance = xstrdup(fleet_at(service->fleet, i)->name);
+    return false;
 }
 
-void targets_write(const directory_t *directory, const char *service, buf_t *out)
+bool targets_write(targets_t *self, const directory_t *directory, size_t room, buf_t *out)
 {
-    size_t begin = out->len;
-    buf_byte(out, '[');
-    const directory_service_t *only = service ? directory_find(directory, service) : NULL;
-    if (only) {
-        append_service(only, out);
+    size_t end = out->len + room;
+    if (!self->service) {
+        buf_byte(out, '[');
     }
-    for (size_t i = 0; !service && i < directory_size(directory); i++) {
-        append_service(directory_at(directory, i), out);
+    const char *first = self->service ? self->service : self->only;
+    for (size_t i = first ? directory_place(directory, first) : 0; i < directory_size(directory);
+         i++) {
+        const directory_service_t *service = directory_at(directory, i);
+        if (self->only && strcmp(service->name, self->only) != 0) {
+            break;
+        }
+        if (!append_service(self, service, end, out)) {
+            return false;
+        }
     }
-    out->len -= out->len > begin + 1; /* the last comma */
     buf_byte(out, ']');
+    return true;
+}
+
+void targets_deinit(targets_t *self)
+{
+    free(self->service);
+    free(self->instance);
+    self->service = self->instance = NULL;
 }

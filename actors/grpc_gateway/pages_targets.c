@@ -29,6 +29,7 @@ typedef struct {
     char *error;
     directory_waiter_t waiter;
     uint64_t due_us;
+    targets_t targets;
 } list_t;
 
 /* ---- calls; the request core is not called from here ---- */
@@ -123,6 +124,7 @@ static void begin(exchange_t *x)
                      .caller = page_caller(x, page_token(x)),
                      .waiter = {.wake = wake, .context = x},
                      .due_us = x->now_us + PATIENCE_US};
+    self->targets.only = self->service;
     x->state = self;
 }
 
@@ -134,6 +136,7 @@ void page_targets_forget(exchange_t *x)
         local_call_cancel(&self->call, self->env->api);
         caller_unref(&self->caller);
         bytes_unref(&self->token);
+        targets_deinit(&self->targets);
         free(self->error);
         free(self->service);
         free(self);
@@ -155,17 +158,27 @@ static void refuse(exchange_t *x)
     exchange_say(x, status, self->error);
 }
 
-static void answer(exchange_t *x)
+/* As its client reads: the list of 10,000 instances has megabytes. */
+static void write_on(exchange_t *x)
 {
     list_t *self = x->state;
     const directory_t *directory = directory_feed_get(self->env->services, x->now_us);
-    if (directory) {
-        buf_t body = {0};
-        targets_write(directory, self->service, &body);
+    size_t room = exchange_room(x);
+    if (!directory) {
+        exchange_break(x); /* it is read anew; Prometheus keeps the targets that it has */
+    } else if (targets_write(&self->targets, directory, room, exchange_out(x))) {
+        exchange_end(x);
+    }
+}
+
+static void answer(exchange_t *x)
+{
+    list_t *self = x->state;
+    if (directory_feed_get(self->env->services, x->now_us)) {
         exchange_field(x, "Cache-Control", "no-store");
         exchange_pack(x);
-        exchange_answer(x, 200, "application/json", buf_slice(&body));
-        buf_deinit(&body);
+        exchange_begin(x, 200, "application/json");
+        write_on(x);
     } else if (x->now_us >= self->due_us || x->is_draining) {
         exchange_say(x, 503, "the services are not known yet");
     } else if (!self->waiter.self_p) {
@@ -184,7 +197,9 @@ void page_targets(exchange_t *x)
     if (self->call.id) {
         return;
     }
-    if (self->error) {
+    if (x->status) {
+        write_on(x);
+    } else if (self->error) {
         refuse(x);
     } else if (self->phase == LOGIN) {
         caller_unref(&self->caller);

@@ -134,8 +134,10 @@ def ask_directly(world):
 class support_many:
     """A service with many instances, registered in one transaction."""
 
-    def __init__(self, world, count):
-        puts = "\n".join("put /services/many/i%d '{\"address\":\"10.0.0.%d:1\"}'" % (i, i) for i in range(count))
+    def __init__(self, world, count, note=""):
+        more = {"metadata": {"note": note}} if note else {}
+        puts = "\n".join("put /services/many/i%d '%s'" % (i, json.dumps({"address": "10.0.0.%d:1" % i, **more}))
+                         for i in range(count))
         self.world = world
         subprocess.run(["quoralctl", "txn"], input="\n%s\n\n\n" % puts, text=True, check=True, env=world.environment,
                        stdout=subprocess.DEVNULL)
@@ -235,6 +237,12 @@ def tell_prometheus(world):
     until("targets of one service", lambda: targets(world, path="/v3/targets/web") == (200, expected))
     check("no service, no targets", targets(world, path="/v3/targets/nobody") == (200, []), targets(world))
     prometheus(world, [*expected, 'state": "draining"'])
+    with support_many(world, 100, "x" * 5000):  # a list of many pieces
+        expected = sorted("10.0.0.%d:1" % i for i in range(100))
+        until("a long list", lambda: len(targets(world, path="/v3/targets/many")[1]) == len(expected))
+        for version in ("--http1.1", "--http2-prior-knowledge"):
+            code, found = targets(world, version, "--compressed", path="/v3/targets/many")
+            check("a long list by " + version, (code, sorted(found)) == (200, expected), found)
 
 
 def lose_all(world):

@@ -129,11 +129,17 @@ TEST(an_address_is_read_in_all_its_spellings)
 
 static void assert_targets(directory_t *directory, const char *service, const char *expected)
 {
-    buf_t text = {0};
-    targets_write(directory, service, &text);
-    buf_byte(&text, '\0');
-    assert_string_equal((const char *)text.data, expected);
-    buf_deinit(&text);
+    static const size_t rooms[] = {1, 200, 65536};
+    for (size_t i = 0; i < sizeof rooms / sizeof *rooms; i++) {
+        targets_t targets = {.only = service};
+        buf_t text = {0};
+        while (!targets_write(&targets, directory, rooms[i], &text)) {
+        }
+        buf_byte(&text, '\0');
+        assert_string_equal((const char *)text.data, expected);
+        buf_deinit(&text);
+        targets_deinit(&targets);
+    }
 }
 
 #define LABELS(address, state)                                                                     \
@@ -167,6 +173,39 @@ TEST(targets_are_all_instances_that_can_be_asked)
     assert_targets(directory, NULL, "[]"); /* it says that it has none */
     put(directory, "/services/web/a", "{\"address\":\"ipc:///run/a\"}");
     assert_targets(directory, NULL, "[]");
+}
+
+/* The next piece, with room for one instance, has this text. */
+static bool assert_piece(targets_t *targets, const directory_t *directory, const char *expected)
+{
+    buf_t text = {0};
+    bool is_last = targets_write(targets, directory, 2, &text);
+    buf_byte(&text, '\0');
+    const char *found = strstr((const char *)text.data, "\"targets\"");
+    assert_non_null(found);
+    assert_null(strstr(found + 1, "\"targets\""));
+    assert_non_null(strstr(found, expected));
+    buf_deinit(&text);
+    return is_last;
+}
+
+TEST(targets_go_on_at_their_place_whatever_has_changed)
+{
+    directory_t *directory = *state;
+    static const char *const keys[] = {"/services/a/2", "/services/a/3", "/services/a/4",
+                                       "/services/b/5", "/services/c/1"};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        put(directory, keys[i], HERE);
+    }
+    targets_t targets = {0};
+    assert_false(assert_piece(&targets, directory, "\"a\",\"__meta_quoral_instance\":\"2\""));
+    put(directory, "/services/a/1", HERE);
+    put(directory, "/services/0/1", HERE);
+    put(directory, "/services/a/3", "no instance");
+    assert_false(assert_piece(&targets, directory, "\"a\",\"__meta_quoral_instance\":\"4\""));
+    put(directory, "/services/b/5", "no instance");
+    assert_true(assert_piece(&targets, directory, "\"c\",\"__meta_quoral_instance\":\"1\""));
+    targets_deinit(&targets);
 }
 
 TEST(who_has_gone_before_may_be_suspect)
