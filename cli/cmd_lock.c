@@ -44,7 +44,7 @@ static int run_command(session_t *session, const strings_t *args, ProtobufCBinar
         argv[i - 1] = args->items[i];
     }
     bool is_bound = flags_bool(&session->cli->flags, "stop-when-lost");
-    int code = is_bound ? session_run_bound(session, argv, variables, n)
+    int code = is_bound ? session_run_bound(session, key, token, argv, variables, n)
                         : session_run(session, argv, variables, n);
     if (session_is_lost(session)) {
         (void)fputs(

@@ -1,11 +1,14 @@
 #include "cli/leash.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -20,6 +23,12 @@ struct leash_deal {
     atomic_bool is_tight;
 };
 
+static void ask_to_end(pid_t group)
+{
+    kill(-group, SIGTERM);
+    kill(-group, SIGCONT);
+}
+
 /* Until the group has to be ended. */
 static void watch(leash_deal_t *deal, int64_t grace_ms)
 {
@@ -27,7 +36,7 @@ static void watch(leash_deal_t *deal, int64_t grace_ms)
     int64_t left_ms = 0;
     while ((left_ms = atomic_load(&deal->end_ms) - renewer_now_ms()) > 0) {
         if (left_ms <= grace_ms && !atomic_exchange(&deal->is_tight, true)) {
-            kill(0, SIGTERM);
+            ask_to_end(getpid());
         }
         int64_t wait_ms = left_ms <= grace_ms ? left_ms : left_ms - grace_ms;
         parent.revents = 0;
@@ -107,9 +116,42 @@ bool leash_is_tight(const leash_t *self)
     return atomic_load(&self->deal->is_tight);
 }
 
+void leash_ask_to_end(const leash_t *self)
+{
+    ask_to_end(self->group);
+}
+
+/* A process that has ended stays until its parent takes note, and some containers have no process that does. */
+static bool is_zombie(pid_t pid)
+{
+    char path[32];
+    char line[128];
+    snprintf(path, sizeof path, "/proc/%d/stat", (int)pid);
+    FILE *file = fopen(path, "re");
+    const char *name_end = file && fgets(line, sizeof line, file) ? strrchr(line, ')') : NULL;
+    if (file) {
+        fclose(file);
+    }
+    return name_end && strncmp(name_end, ") Z", 3) == 0;
+}
+
+bool leash_has_members(const leash_t *self)
+{
+    DIR *processes = opendir("/proc");
+    bool has_some = false;
+    for (const struct dirent *entry; !has_some && processes && (entry = readdir(processes));) {
+        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
+        has_some = pid > 0 && pid != self->group && getpgid(pid) == self->group && !is_zombie(pid);
+    }
+    if (processes) {
+        closedir(processes);
+    }
+    return has_some;
+}
+
 void leash_end(leash_t *self)
 {
-    kill(self->group, SIGKILL);
+    kill(-self->group, SIGKILL);
     waitpid(self->group, NULL, 0);
     forget(self);
 }

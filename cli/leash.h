@@ -20,5 +20,9 @@ bool leash_start(leash_t *self, int64_t grace_ms, int64_t end_ms);
 void leash_extend(leash_t *self, int64_t end_ms);
 /* The group has been asked to end. */
 bool leash_is_tight(const leash_t *self);
-/* The others of the group are on their own from now on. */
+/* SIGTERM, which those that are stopped get as well. */
+void leash_ask_to_end(const leash_t *self);
+/* Whether anybody is alive in the group but its guard. */
+bool leash_has_members(const leash_t *self);
+/* Kills the guard, and whatever is left. */
 void leash_end(leash_t *self);

@@ -5,18 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/signalfd.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
-#include "cli/exec.h"
 #include "cli/leader.h"
-#include "cli/leash.h"
 
-enum {
-    AGAIN_MS = 100,
-    MARGIN = 5, /* one of so many parts of the TTL is left for a program to end in */
-};
+enum { AGAIN_MS = 100 };
 
 /* ---- the lease ---- */
 
@@ -99,8 +93,8 @@ int session_end(session_t *self)
 
 bool session_is_lost(const session_t *self)
 {
-    return self->renewer.id != 0 &&
-           (self->renewer.gone || renewer_now_ms() >= self->renewer.deadline_ms);
+    return self->renewer.id != 0 && (self->is_key_gone || self->renewer.gone ||
+                                     renewer_now_ms() >= self->renewer.deadline_ms);
 }
 
 /* ---- waiting ---- */
@@ -237,71 +231,4 @@ int session_print_key(session_t *self, ProtobufCBinaryData key, const char *gone
         range->n_kvs ? PRINT(&cli->printer, range, range) : cli_fail(cli, EXIT_ERROR, "%s", gone);
     protobuf_c_message_free_unpacked(call.answer, NULL);
     return code;
-}
-
-/* ---- a program ---- */
-
-/* The guard knows how long the lease lasts, and ends the group in time, also when this process is stopped. What only
- * this one hears of is passed on here. */
-static void bind_to_lease(session_t *self, leash_t *leash)
-{
-    leash_extend(leash, self->renewer.deadline_ms);
-    if (session_is_lost(self)) {
-        kill(-leash->group, SIGKILL);
-    } else if (self->is_interrupted && !leash_is_tight(leash)) {
-        kill(-leash->group, SIGTERM);
-    }
-    self->is_interrupted = false;
-}
-
-/* 0 or an exit code; the error is printed. */
-static int end_code(session_t *self, char *error, int status)
-{
-    if (error == NULL && status == 0) {
-        return EXIT_DONE;
-    }
-    int code = error != NULL       ? EXIT_ERROR
-               : WIFEXITED(status) ? WEXITSTATUS(status)
-                                   : 255; /* Go's -1 */
-    error = error != NULL ? error : exec_status_text(status);
-    code = cli_fail(self->cli, code, "%s", error);
-    free(error);
-    return code;
-}
-
-int session_run(session_t *self, char *const *argv, char *const *variables, size_t n)
-{
-    pid_t pid = 0;
-    fflush(self->cli->out);
-    char *error =
-        exec_start(argv, self->cli->env, variables, n, &self->old_mask, EXEC_OUR_GROUP, &pid);
-    int status = 0;
-    while (error == NULL && waitpid(pid, &status, WNOHANG) == 0) {
-        session_turn(self, -1);
-    }
-    return end_code(self, error, status);
-}
-
-int session_run_bound(session_t *self, char *const *argv, char *const *variables, size_t n)
-{
-    pid_t pid = 0;
-    fflush(self->cli->out);
-    leash_t leash; /* first: from its start on the program is never without */
-    if (!leash_start(&leash, self->ttl_ms / MARGIN, self->renewer.deadline_ms)) {
-        return cli_fail(self->cli, EXIT_ERROR, "fork: %s", strerror(errno));
-    }
-    char *error =
-        exec_start(argv, self->cli->env, variables, n, &self->old_mask, leash.group, &pid);
-    int status = 0;
-    while (error == NULL && waitpid(pid, &status, WNOHANG) == 0) {
-        bind_to_lease(self, &leash);
-        session_turn(self, -1);
-    }
-    if (leash_is_tight(&leash) || session_is_lost(self)) {
-        kill(-leash.group, SIGKILL); /* what it has left behind */
-        fputs("Warning: the lease could not be renewed, so the command was ended\n",
-              self->cli->err);
-    }
-    leash_end(&leash);
-    return end_code(self, error, status);
 }

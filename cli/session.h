@@ -13,7 +13,8 @@ typedef struct session {
     int signals;       /* a signalfd */
     sigset_t old_mask;
     bool is_interrupted;
-    int64_t ttl_ms; /* of the lease */
+    bool is_key_gone; /* seen by session_run_bound alone */
+    int64_t ttl_ms;   /* of the lease */
 } session_t;
 
 /* Connects, and makes a lease of so many seconds; 0 = none. 0 or an exit code; the error is printed. To be ended in
@@ -24,7 +25,7 @@ int session_end(session_t *self) __attribute__((warn_unused_result));
 
 /* Waits for one thing to happen: an answer, a signal, the end of a child, or the time; < 0 = no end. */
 void session_turn(session_t *self, int64_t wait_ms);
-/* The lease has ended. */
+/* The lease has ended, or the key that it was for. */
 bool session_is_lost(const session_t *self);
 
 typedef enum session_outcome {
@@ -52,6 +53,7 @@ int session_print_key(session_t *self, ProtobufCBinaryData key, const char *gone
  * exit code; the error is printed. */
 int session_run(session_t *self, char *const *argv, char *const *variables, size_t n)
     __attribute__((warn_unused_result));
-/* The same for one that outlives neither the lease nor this process; interruptions are passed on. */
-int session_run_bound(session_t *self, char *const *argv, char *const *variables, size_t n)
-    __attribute__((warn_unused_result));
+/* The same for one that, with all that it starts, outlives neither the lease, nor this process, nor the key that was
+ * `created` in this revision; interruptions are passed on. */
+int session_run_bound(session_t *self, ProtobufCBinaryData key, int64_t created, char *const *argv,
+                      char *const *variables, size_t n) __attribute__((warn_unused_result));
