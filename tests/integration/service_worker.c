@@ -7,7 +7,7 @@
  *
  * A request is a line "NUMBER MILLISECONDS"; the answer, after that time, is "INSTANCE NUMBER". Once nobody chooses
  * this instance any more, every request that there will be has a connection, if only in the queue of the kernel: those
- * are answered, then it ends. */
+ * are answered, then it ends. With its first answer it prints "asked". */
 #include <arpa/inet.h>
 #include <poll.h>
 #include <pthread.h>
@@ -118,7 +118,9 @@ static void answer_due(worker_t *self)
             connection->is_answered = true;
             dprintf(connection->fd, "%s %lu\n", self->instance,
                     strtoul(connection->line, NULL, 10));
-            self->answered++;
+            if (self->answered++ == 0) {
+                dprintf(STDOUT_FILENO, "asked\n");
+            }
         }
     }
 }

@@ -289,7 +289,7 @@ def test_again(options, directory):
 # ---- drained ----
 
 INSTANCES, INSTANCES_BRIEF, CLIENTS, THREADS = 20, 5, 3, 4
-LEAST = 20  # requests while one instance is restarted
+LEAST = 50  # requests while one instance is restarted
 SLOW = 5  # in each so many restarts one client is stopped, and does not hear of the drain before it goes on
 STOPPED_S = 1
 
@@ -338,16 +338,16 @@ class Rolling:
 
     def restart(self, name):
         """Returns how many seconds it took."""
+        worker = self.workers[name]
+        worker.expect("^asked$")  # clients choose at random, and the drain of one that nobody asks shows nothing
         before = self.counts()["answered"]
         begin = time.monotonic()
-        worker = self.workers[name]
         if int(name[1:]) % SLOW == 0:
             self.drain_unheard(worker, self.clients[int(name[1:]) // SLOW % CLIENTS])
         else:
             worker.signal(signal.SIGTERM)
         equal(worker.wait(), 0)
-        if int(worker.expect(r"^answered (\d+)$").group(1)) == 0:
-            support.fail("%s has not been asked anything" % name)
+        worker.expect(r"^answered \d+$")
         NativeCluster.wait("%s is gone" % name, lambda: name not in self.view.ready())
         self.start(name)
         NativeCluster.wait("%s is back" % name, lambda: name in self.view.ready())
@@ -396,8 +396,6 @@ def test_drain(options, directory):
         counts = rolling.counts()
         if failed(counts):
             support.fail("requests failed: %s" % counts)
-        if counts["answered"] < 50 * len(restarts):
-            support.fail("too few requests: %s" % counts)
         control = rolling.without_drain("i1")
         rolling.end()
     support.count("rolling restart of %d instances, %d restarts of %.1f s at most, under requests of %d clients: %d answered, 0 "

@@ -7,7 +7,7 @@ It answers requests over TCP, one per connection, and leaves on SIGTERM without 
 
 A request is a line "NUMBER MILLISECONDS"; the answer, after that time, is "INSTANCE NUMBER". Once nobody chooses this
 instance any more, every request that there will be has a connection, if only in the queue of the kernel: those are
-answered, then it ends.
+answered, then it ends. With its first answer it prints "asked".
 """
 
 import signal
@@ -34,6 +34,8 @@ class Worker:
             connection.sendall(b"%s %s\n" % (self.instance.encode(), number.encode()))
         with self.lock:
             self.answered += 1
+            if self.answered == 1:
+                print("asked", flush=True)
 
     def accept(self):
         connection, _ = self.listener.accept()
