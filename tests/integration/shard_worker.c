@@ -5,6 +5,7 @@
  *
  * Working on a shard is to put "TOKEN INSTANCE" into /done/SERVICE/SHARD, in a transaction that compares the token.
  * What was there must be its own or have a lower token. A shard that is to be released is worked on a little longer.
+ * It prints "late with token N" when a token is refused that is higher than those refused before.
  * When SIGTERM comes it drains, or has been drained; it ends with "written N refused N". */
 #include <errno.h>
 #include <inttypes.h>
@@ -35,6 +36,7 @@ typedef struct {
     shard_t items[SHARDS_MAX];
     unsigned long written;
     unsigned long refused;
+    int64_t late_token; /* the highest that was refused */
 } worker_t;
 
 static volatile sig_atomic_t is_told;
@@ -162,6 +164,11 @@ static void work(worker_t *self, uint32_t shard, int64_t token)
         if (quoral_shards_token(self->shards, shard) == token) {
             printf("%s is refused with token %" PRId64 ", which is valid\n", self->instance, token);
             exit(1);
+        }
+        if (token > self->late_token) {
+            self->late_token = token;
+            printf("late with token %" PRId64 "\n", token);
+            fflush(stdout);
         }
     }
     quoral_result_destroy(&result);

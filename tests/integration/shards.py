@@ -14,7 +14,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 
 import support
 from native_cluster import NativeCluster
@@ -84,6 +83,8 @@ class Workers:
 
 def strike(workers):
     """Everything at once. Of i3 only `service run` is stopped: the program itself goes on with its old tokens."""
+    late = workers.workers["i3"]
+    late.seen = len(late.read())
     workers.signal(signal.SIGKILL, "i0", "i1")
     workers.signal(signal.SIGSTOP, "i2", "i3")
     for name in ("i4", "i5"):
@@ -93,7 +94,7 @@ def strike(workers):
     workers.wait_spread(["i6", "i7"])
     for name in ("i0", "i1", "i4", "i5"):
         workers.start(name)
-    time.sleep(0.5)  # writes of those who do not know that they are late
+    late.expect("^late with token")  # it does not know that its shards have gone
     workers.signal(signal.SIGCONT, "i2", "i3")
 
 
@@ -151,8 +152,6 @@ def main():
             equal([kv.key for kv in world.keys(OWNERS)], [OWNERS + b"count"])
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-    if written["i3"][1] == 0:
-        support.fail("nobody was late: the test shows nothing")
     if gap > TTL_S + SLACK_S:
         support.fail("nobody worked on a shard for %.1f s" % gap)
     support.count("%d shards of %d instances, 2 killed, 2 stopped past their lease, 2 drained: %d writes, %d late ones "
