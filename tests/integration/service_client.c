@@ -37,6 +37,7 @@ typedef struct {
     char name[NAME_BYTES];
     int64_t revision;
     bool has_left;
+    bool has_expired; /* it may become suspect, and be chosen before that is told */
 } told_t;
 
 static quoral_discovery_t *discovery;
@@ -73,6 +74,8 @@ static void on_event(void *arg, quoral_discovery_t *self, quoral_event_t event,
     one->revision = instance->revision;
     bool may_work = instance->state == QUORAL_READY || quoral_discovery_is_suspect(self);
     one->has_left = event == QUORAL_REMOVED || !may_work;
+    one->has_expired =
+        event == QUORAL_REMOVED && quoral_discovery_reason(self) == QUORAL_REASON_EXPIRED;
     pthread_mutex_unlock(&choosing);
 }
 
@@ -109,7 +112,8 @@ static outcome_t choose_and_send(request_t *request)
         outcome = NOBODY;
     } else {
         const told_t *one = told_of(instance->name);
-        bool has_left = one->has_left && instance->revision <= one->revision;
+        bool is_back = one->has_expired && quoral_instances_is_suspect(chosen, 0);
+        bool has_left = one->has_left && instance->revision <= one->revision && !is_back;
         outcome = has_left ? LEFT : send_to(instance, request) ? ANSWERED : REFUSED;
     }
     quoral_instances_destroy(&chosen);

@@ -17,11 +17,11 @@ from native_cluster import NativeCluster
 from program import WAIT_S
 from services import World, equal
 
-TTL_S = 2
+TTL_S = 4  # all have to expire within one TTL, also if the leader stands still for a moment
 INSTANCES = 20
 GONE = ("drained", "deleted")
 DELETED_TTL_S = 60  # its lease must not end before it is deleted
-SHORT, SHORT_S = 3, 5  # so many instances are suspect for so long only
+SHORT, SHORT_S = 3, 6  # so many instances are suspect for so long only
 LEAST = 200  # requests that are answered while all instances are suspect
 
 
@@ -106,12 +106,13 @@ def suspicions(world, fleet):
     fleet.wait({name: "ready" if name == back else "suspect" for name in fleet.names[SHORT:]})
     if time.monotonic() - since > 60:
         support.fail("this machine is too slow to tell: the other suspicions may be over as well")
-    equal(fleet.told(back)[-1], ("changed", "ready", None))
-    equal(fleet.told(fleet.names[0])[-1], ("removed", "suspect", "expired"))
+    # The watch and each member come to it by themselves, so they may be later than the list.
+    for name, last in ((back, ("changed", "ready", None)), (fleet.names[0], ("removed", "suspect", "expired"))):
+        NativeCluster.wait("the watch says %s of %s" % (last, name), lambda n=name, e=last: fleet.told(n)[-1] == e)
     equal([fleet.told(name)[-1][::2] for name in GONE],
           [("removed", "drained"), ("removed", "removed by hand")])
-    if not all(metric(member, "quoral_service_mass_expiries_total") for member in world.members.members):
-        support.fail("the metrics say nothing of it")
+    NativeCluster.wait("the metrics tell of it", lambda: all(
+        metric(member, "quoral_service_mass_expiries_total") for member in world.members.members))
     return len(fleet.names)
 
 
