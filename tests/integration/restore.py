@@ -8,7 +8,6 @@ import json
 import random
 import shutil
 import subprocess
-import threading
 
 import support
 
@@ -44,9 +43,11 @@ class Cluster:
         answer = self.ask("KV/Range", RPC.RangeRequest(key=b"\0", range_end=b"\0"), RPC.RangeResponse)
         return answer.header.revision, {kv.key: (kv.value, kv.lease) for kv in answer.kvs}
 
+    def command(self, *flags):
+        return [self.ctl_path, "--endpoints", self.server.target, "restore", *flags]
+
     def restore(self, *flags, code=0):
-        done = subprocess.run([self.ctl_path, "--endpoints", self.server.target, "restore", *flags],
-                              capture_output=True, text=True, check=False, timeout=120)
+        done = subprocess.run(self.command(*flags), capture_output=True, text=True, check=False, timeout=120)
         if done.returncode != code:
             support.fail("restore %s ended with %d:\n%s%s" % (flags, done.returncode, done.stdout[-500:], done.stderr))
         return done.stdout, done.stderr
@@ -76,6 +77,17 @@ def prepare(cluster, rng):
     return revision, keys
 
 
+def restore_beside_a_write(cluster, flags):
+    """Returns its error. It shows more than the pipe holds, so it cannot write before all of that has been read."""
+    with subprocess.Popen(cluster.command(*flags), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                          pipesize=4096) as process:
+        process.stdout.readline()  # it has begun to read the keys
+        cluster.change({b"/a/busy": (b"", 0)})
+        _, error = process.communicate(timeout=120)
+    expect(process.returncode == 1, "a restore beside a write ended with %d: %s" % (process.returncode, error))
+    return error
+
+
 def run(cluster, rng):
     revision, wanted = prepare(cluster, rng)
     before = cluster.keys()
@@ -86,12 +98,7 @@ def run(cluster, rng):
     expect('DELETE "/a/new \\"7\\"\\n"' in lines and 'PUT "/a/lives"' in lines, "not shown:\n" + shown[-500:])
     expect("2 left out: their leases have ended" in lines[-1], lines[-1])
 
-    stop = threading.Event()
-    writer = threading.Thread(target=write_until, args=(cluster, stop))
-    writer.start()
-    _, error = cluster.restore(*flags, code=1)
-    stop.set()
-    writer.join()
+    error = restore_beside_a_write(cluster, flags)
     expect("somebody has changed keys under the prefix meanwhile" in error, error)
     cluster.change({b"/a/busy": None})
     expect(cluster.keys()[1] == before[1], "a restore that was refused has changed something")
@@ -136,11 +143,6 @@ def run_from_backup(cluster, directory, rng):
         file.write(b"damage")
     _, error = cluster.restore("--prefix=/a/", "--from=%s/backup.db" % directory, code=1)
     expect("backup.db: " in error and cluster.keys()[1].keys() == keys.keys() | {b"/b"}, error)
-
-
-def write_until(cluster, stop):
-    while not stop.is_set():
-        cluster.change({b"/a/busy": (b"", 0)})
 
 
 def main():
