@@ -188,8 +188,12 @@ def test_most_paused(world):
     for program in paused:
         program.signal(signal.SIGSTOP)
     NativeCluster.wait("their leases have ended", lambda: world.ready() == EACH + 1)
-    equal(world.change(NOT_APPLIED, "2s"),
-          r"revision \d+: applied by \d+ of %d; .*f1-0 has expired lately, .* and \d+ more\n" % (PROCESSES * EACH + 1))
+    said = world.change(NOT_APPLIED, "2s")
+    equal(said, r"revision \d+: applied by \d+ of %d; .* and \d+ more\n" % (PROCESSES * EACH + 1))
+    # Only the first few are named, and those that run may take longer than two seconds.
+    again = ("service", "applied", "work", "--rev=" + said.split()[1].rstrip(":"), "--timeout=100ms")
+    NativeCluster.wait("only the paused ones are missing", lambda: "applied by %d of %d; f1-0 has expired lately, " % (
+        EACH + 1, PROCESSES * EACH + 1) in world.expect_ctl(NOT_APPLIED, *again))
     for program in paused:
         program.signal(signal.SIGCONT)
     equal(world.change(), r"revision \d+: applied by %d of %d\n" % ((PROCESSES * EACH + 1,) * 2))

@@ -147,7 +147,7 @@ class Reader(threading.Thread):
 
     def read(self, connection):
         prefix = self.rng.choice(self.prefixes)
-        linearizable = self.rng.random() < 0.75
+        linearizable = self.rng.random() < 0.75 or not self.reads  # however short a load is, it has one
         request = rpc.RangeRequest(key=prefix, range_end=prefix[:-1] + bytes([prefix[-1] + 1]),
                                    serializable=not linearizable)
         begin = time.monotonic()

@@ -176,7 +176,8 @@ def store_without_inodes(directory, binary):
         taken = Inodes(mount_point)
         write_some(server, ledger, "k", 1000, value_bytes=LARGE)
         write_until(server, ledger, "l", "a second segment", lambda: os.path.exists(os.path.join(logs, SECOND)))
-        end = time.monotonic() + 3  # it is asked to flush, and tries more than once
+        write_until(server, ledger, "p", "a flush is put off", lambda: PUT_OFF in server.log_since_start())
+        end = time.monotonic() + 3  # it tries more than once
         write_until(server, ledger, "m", "three seconds", lambda: time.monotonic() > end)
         server.kill()
         said = server.log_since_start().count(PUT_OFF)

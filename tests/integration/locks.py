@@ -280,9 +280,9 @@ def main():
             client.ask()
         held = take_turns(world, clients, max(1, options.clients // (options.shakes + 1)))
         seconds = time.monotonic() - begin
-        left = world.kv("KV/Range", rpc.RangeRequest(key=NAME + b"/", range_end=NAME + b"0"), rpc.RangeResponse)
-        if left.count:
-            support.fail("keys are left behind: %s" % left.kvs)
+        # The last one that gave up may have been the last in the line: nobody has waited for its key to go.
+        line = rpc.RangeRequest(key=NAME + b"/", range_end=NAME + b"0")
+        Cluster.wait("no key is left behind", lambda: not world.kv("KV/Range", line, rpc.RangeResponse).count)
         outlive(world)
         observe_slowly(world)
         support.count("locks: %d of %d clients held the lock one after the other in %.0f s; %s" % (

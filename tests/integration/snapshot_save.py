@@ -162,7 +162,7 @@ def test_load(options, directory):
     try:
         writer.start()
         for i in range(5):
-            time.sleep(0.3)
+            wait_for("writes go on", lambda aim=writer.written + 20: writer.written >= aim)
             path = os.path.join(directory, "load-%d.db" % i)
             before = writer.written
             save(options.ctl, server, path)

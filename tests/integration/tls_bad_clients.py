@@ -74,10 +74,10 @@ class BadClients:
 
 
 def measure(ctl_calls, request, seconds):
-    """Latencies of puts, in ms."""
+    """Latencies of puts, in ms; two at least, which quantiles need."""
     times = []
     end = time.monotonic() + seconds
-    while time.monotonic() < end:
+    while time.monotonic() < end or len(times) < 2:
         begin = time.monotonic()
         ctl_calls(request, timeout=LATER_S)
         times.append((time.monotonic() - begin) * 1000)

@@ -85,9 +85,15 @@ def check_quota(world):
     """One key is written over and over until there is no room. It comes back, since history ends."""
     members = list(world.members.values())
     value = b"v" * (1 << 20)
-    errors = [put_error(members[i % len(members)], value) for i in range(4 * QUOTA_BYTES // len(value))]
-    refused = [error for error in errors if error]
-    if not refused or set(refused) != {NO_SPACE}:
+    errors = []
+
+    def is_refused():
+        """History ends meanwhile, so how many writes it takes depends on how fast they are."""
+        errors.extend(put_error(members[i % len(members)], value) for i in range(4 * QUOTA_BYTES // len(value)))
+        return any(errors)
+
+    until("a store of %d bytes at most refuses to hold more" % QUOTA_BYTES, is_refused)
+    if set(errors) - {None} != {NO_SPACE}:
         support.fail("a store of %d bytes at most is told to hold more: %s" % (QUOTA_BYTES, errors))
 
     def takes_writes(member):
