@@ -132,10 +132,10 @@ def growth(output):
 
 
 def failures():
-    some = [["get", "k"], ["put", "k", "v"], ["del", "none"], ["member", "list"], ["lease", "list"],
-            ["get", "k", "--stream"], ["get", "k", "--consistency=s"]]
+    some = [["get", "k"], ["put", "k", "v"], ["del", "none"], ["member", "list"], ["get", "k", "--stream"]]
+    alone = [["lease", "list"], ["get", "k", "--consistency=s"]]  # a member answers these without the others
     yield "a member that hangs", [a("put", "k", "v"), {"pause": "m1"}] + [
-        a(*args, at=at) for args in some for at in ("m1,m2", "m2,m1,m0")
+        a(*args, at=at) for args in some + alone for at in ("m1,m2", "m2,m1,m0")
     ] + [
         a("--command-timeout=1s", "endpoint", "health", at=ALL, any_order=True),
         a("--command-timeout=1s", "endpoint", "hashkv", at="m1,m2"),
@@ -147,11 +147,13 @@ def failures():
         # Until it has noticed, it says that it knows a leader.
         a("endpoint", "status", "-w", "fields", until_out="etcdserver: no leader"),
     ] + [a("--command-timeout=500ms", *args, at="m0") for args in some] + [
+        # What is answered gets no short time, which a busy machine might overrun.
+        a(*args, at="m0") for args in [*alone, ["endpoint", "hashkv"], ["member", "list", "--consistency=s"]]
+    ] + [
         a("--command-timeout=500ms", *args, at="m1,m0") for args in some[:2]
     ] + [
         a("--command-timeout=500ms", *args, at="m0") for args in [
-            ["endpoint", "health"], ["endpoint", "health", "-w", "json"], ["endpoint", "hashkv"],
-            ["member", "list", "--consistency=s"], ["member", "add", "x", "--peer-urls={x1}"],
+            ["endpoint", "health"], ["endpoint", "health", "-w", "json"], ["member", "add", "x", "--peer-urls={x1}"],
             ["member", "remove", "{m1}"], ["move-leader", "{m1}"], ["lease", "grant", "10"]]
     ] + [
         a("watch", "k", lines=9, stderr_lines=1), {"restart": "m1"}, {"restart": "m2"},

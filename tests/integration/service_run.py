@@ -74,15 +74,20 @@ def part_killed(world):
     programs = {"polite": "echo $$; exec sleep 1000000",
                 "deaf": "trap '' TERM; echo $$; exec sleep 1000000",  # it keeps that over exec
                 "other user": "echo $$; exec setpriv --reuid=65534 sleep 1000000"}
-    for name, script in programs.items():
+
+    def outlives(name, script):
         runner = world.run(world.ctl, "service", "run", "--native-endpoints=" + world.members.native, "--name=run",
                            "--addr=a", "--ttl=%d" % TTL_S, "--", "sh", "-c", script)
         pid = int(runner.expect(r"^\d+$").group(0))
         runner.process.kill()
         begin = time.monotonic()
-        world.members.wait("%s has ended" % name, lambda pid=pid: not state_of(pid))
-        seconds = time.monotonic() - begin
-        if seconds > TTL_S * 2 / 3:
+        world.members.wait("%s has ended" % name, lambda: not state_of(pid))
+        return time.monotonic() - begin
+
+    limit_s = TTL_S * 2 / 3
+    for name, script in programs.items():
+        seconds = support.within(limit_s, lambda n=name, s=script: outlives(n, s))
+        if seconds > limit_s:
             support.fail("%s has ended after %.1f s" % (name, seconds))
 
 
@@ -113,8 +118,9 @@ def part_health(world):
     strict.expect(r"^strict is not registered: the health command fails \(no end within 1s\)$")
     for program in (slow, patient, hanging):
         program.expect("registered$")
+    begin = time.monotonic()
     with open(trouble, "w", encoding="ascii"):
-        begin = time.monotonic()
+        pass
     hanging.expect(r"^hanging is unready: the health command fails \(no end within 500ms\)$")
     patient.expect(r"^patient is unready: the health command fails \(exit status 1\)$")
     if time.monotonic() - begin < 0.8:
