@@ -73,6 +73,18 @@ def script(server, path, body):
         return json.load(answer)
 
 
+# That of a double click, as soon as there is a button again. Returns how many requests it has made.
+SECOND_CLICK = """
+const button = document.querySelector('.history li:first-child button:enabled');
+if (!button) return null;
+const before = window.fetch;
+let requests = 0;
+window.fetch = (...all) => (requests++, before(...all));
+button.dispatchEvent(new MouseEvent('click', {detail: 2}));
+window.fetch = before;
+return {requests};"""
+
+
 def repair(story):
     """Somebody has written nonsense, and one member is down."""
     members = cluster.Cluster(story.options.server, os.path.join(story.directory, "cluster"))
@@ -97,6 +109,8 @@ def repair(story):
     page.see("Changes below", '"requests": 1000,', '"requests": 0,')
     page.press("Undo", "li:first-child")
     page.wait("undone", lambda: story.get(leader, "/app/limits") == '{"requests":1000,"burst":20}')
+    clicked = page.wait("a button for the new change", lambda: page.run(SECOND_CLICK))
+    story.check(clicked["requests"] == 0, "a double click undoes twice")
     page.press("/app/limits", ".history")
     page.see("Version\n3")
 

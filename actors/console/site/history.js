@@ -82,8 +82,11 @@ async function act(change) {
     state.redraw();
 }
 
+/* The second click of a double click would meet the button of the new change, and undo the undoing. */
+const once = (change) => (event) => event.detail > 1 || act(change);
+
 /* A key gets this value; null: it is removed. */
-const restore = (key, row) => () => act(async () => {
+const restore = (key, row) => once(async () => {
     const {row: current} = await get(key);
     return row ? put(key, row.value, current) : current && remove(key, current);
 });
@@ -125,7 +128,7 @@ function entry(change, isNewest) {
 /* One revision that has changed several keys is undone as a whole, too. */
 function together(changes) {
     const {revision} = changes[0];
-    const undo = () => act(() => undoRevision(state.key, revision));
+    const undo = once(() => undoRevision(state.key, revision));
     return h('li', {class: 'together', key: revision}, h('header', null,
         h('b', null, t('together', changes.length, number(revision))),
         changes.every((each) => mayChange(each.key))
@@ -165,7 +168,7 @@ function body() {
         return waiting();
     }
     return [state.failed ? failure(state.failed) : '',
-        state.found.changes.length ? [list(), rest()] : notice('empty', t('nothing-changed'))];
+        state.found.changes.length ? [list(), rest()] : notice('empty', t('nothing-changed'), t('history-ends'))];
 }
 
 export function view() {

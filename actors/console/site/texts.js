@@ -140,6 +140,7 @@ const TEXTS = {
     'same-value': ['The same value was written again.', '写入了相同的值。'],
     'too-long': ['The values are too long to compare here.', '值太长，无法在此比较。'],
     'nothing-changed': ['Nothing has changed in this time', '此期间没有更改'],
+    'history-ends': ['History reaches back to the last compaction.', '历史记录仅保留到上一次压缩。'],
     more: ['Show more', '显示更多'],
     skipped: ['Older changes are left out. Look for a text, or choose a key.', '省略了更早的更改。请搜索文本，或选择某个键。'],
 
