@@ -86,8 +86,9 @@ static bool make_files(service_shards_t *self)
 const flag_def_t service_shards_flags[] = {
     {"shards", 0, FLAG_INT, "0",
      "number of shards of the service's work, of which the program gets its part; 0: none"},
-    {"shards-signal", 0, FLAG_STRING, "HUP",
-     "tells the program that its shards have changed; none: nothing does"},
+    {"shards-signal", 0, FLAG_STRING, "URG",
+     "tells the program that its shards have changed; URG does no harm to one that does not expect "
+     "it; none: nothing does"},
     {"shards-release", 0, FLAG_DURATION, "10s",
      "how long the program may finish its work on a shard that goes elsewhere"},
     {0},
@@ -186,7 +187,8 @@ int service_shards_join(service_shards_t *self, quoral_service_t *service)
 
 /* ---- the program ---- */
 
-/* A signal that it does not catch would end it, as before it has come so far. */
+/* Before the program has come so far, the signal would be lost, or end it. One that waits for signals blocks them; but
+ * shells and the C library block all of them for a moment when they start a process, and that says nothing. */
 static bool hears(pid_t program, int number)
 {
     char path[32];
@@ -196,8 +198,8 @@ static bool hears(pid_t program, int number)
     uint64_t heard = 0;
     while (file && fgets(line, sizeof line, file)) {
         uint64_t mask = 0;
-        if (sscanf(line, "SigBlk: %" SCNx64, &mask) == 1 ||
-            sscanf(line, "SigCgt: %" SCNx64, &mask) == 1) {
+        if (sscanf(line, "SigCgt: %" SCNx64, &mask) == 1 ||
+            (sscanf(line, "SigBlk: %" SCNx64, &mask) == 1 && !(mask >> (SIGSEGV - 1) & 1))) {
             heard |= mask;
         }
     }

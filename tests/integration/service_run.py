@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """What happens to an instance when something beside it does not work: its client knows a learner, its runner is killed,
-its health check takes long, the cluster is restored.
+its health check takes long, its program expects no signal, the cluster is restored.
 
-    service_run.py --server build/release/quorald --programs build/release [--part learner|killed|health|restored]
+    service_run.py --server build/release/quorald --programs build/release [--part learner|killed|health|…]
 """
 
 import os
@@ -132,6 +132,18 @@ def part_health(world):
         support.fail("a check of 1.3 s has failed:\n" + slow.text)
 
 
+# ---- signals ----
+
+def part_signals(world):
+    """A program that only reads the file of its shards is not ended by the signal that tells of them. With a trap for
+    its end bash has a handler for SIGHUP, which ends it."""
+    script = """trap : EXIT; until [ -s "$QUORAL_SHARDS" ]; do sleep 0.05; done; sleep 0.5; echo alive; exec sleep 1000"""
+    reader = run(world, "reader", "--shards=4", "--shards-release=1ms", "--drain=0s", "--", "bash", "-c", script)
+    reader.expect("^alive$")
+    reader.process.terminate()
+    reader.wait()
+
+
 # ---- restored ----
 
 # Works for ever by what it has read first.
@@ -192,7 +204,8 @@ def part_restored(world):
     program.process.kill()
 
 
-PARTS = {"learner": part_learner, "killed": part_killed, "health": part_health, "restored": part_restored}
+PARTS = {"learner": part_learner, "killed": part_killed, "health": part_health, "signals": part_signals,
+         "restored": part_restored}
 
 
 def main():

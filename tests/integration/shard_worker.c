@@ -1,7 +1,7 @@
 /* An instance that works on its shards of a service, and finds out if another one does so, too. For shards.py.
  *
  *   shard_worker ENDPOINTS SERVICE INSTANCE SHARDS TTL_S   takes part by libquoral
- *   shard_worker ENDPOINTS SERVICE INSTANCE                inside `quoralctl service run --shards`: by files and SIGHUP
+ *   shard_worker ENDPOINTS SERVICE INSTANCE                inside `quoralctl service run --shards`: by files and SIGURG
  *
  * Working on a shard is to put "TOKEN INSTANCE" into /done/SERVICE/SHARD, in a transaction that compares the token.
  * What was there must be its own or have a lower token. A shard that is to be released is worked on a little longer.
@@ -44,7 +44,7 @@ static atomic_bool is_over;
 
 static void on_signal(int number)
 {
-    if (number == SIGHUP) {
+    if (number == SIGURG) {
         is_told = 1;
     } else {
         is_over = true;
@@ -237,7 +237,7 @@ int main(int argc, char **argv)
         return 2;
     }
     prctl(PR_SET_PDEATHSIG, SIGKILL); /* a test that fails leaves none behind */
-    signal(SIGHUP, on_signal);
+    signal(SIGURG, on_signal);
     signal(SIGTERM, on_signal);
     pthread_mutex_init(&worker.lock, NULL);
     worker.service = argv[2];
