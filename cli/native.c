@@ -365,6 +365,12 @@ quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key
                 "ports from here, as containers have, name those with "
                 "--native-endpoints\n");
     }
+    if (trouble == NATIVE_MAY_ANSWER && cli->native_is_learnt) {
+        const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");
+        for (size_t i = 0; i < endpoints->n; i++) {
+            trouble_look_for_leader_at(cli, endpoints->items[i]);
+        }
+    }
     int64_t left_ms = patience_ms(cli, trouble) - (cli_now_ms() - begin_ms);
     if (left_ms <= 0) {
         return result;

@@ -60,7 +60,7 @@ void trouble_tell(void *arg, const grpc_client_t *client)
 }
 
 /* What is at the address instead of a native port; NULL: it may be one. The result is static or the client's. */
-static const char *what_is_there(const grpc_client_t *client, const char *address, bool *hopeless_p)
+static const char *what_is_there(const grpc_client_t *client, const char *port, bool *hopeless_p)
 {
     grpc_trouble_t trouble;
     bool has_trouble = grpc_client_trouble(client, 0, &trouble);
@@ -71,23 +71,26 @@ static const char *what_is_there(const grpc_client_t *client, const char *addres
     if (!trouble.is_zmtp) {
         return trouble.reason;
     }
-    const char *port = zmq_port_name(address);
     if (port != NULL && strcmp(port, "publish") == 0) {
         return "answers, but it is a publish port";
     }
     return port != NULL && strcmp(port, "peer") == 0 ? "answers, but it is a peer port" : NULL;
 }
 
-/* gRPC tells who else it could be. */
+/* gRPC tells who else it could be. A native port is spared that: it would count a refused connection, and alert. */
 static native_trouble_t look_at_native(cli_t *cli, const char *address)
 {
+    const char *port = zmq_port_name(address);
+    if (port != NULL && strcmp(port, "native") == 0) {
+        return NATIVE_MAY_ANSWER;
+    }
     grpc_client_t *client = product_connect(NULL, address, ANSWER_MS);
     if (client == NULL) {
         return NATIVE_MAY_ANSWER;
     }
     bool is_hopeless = false;
     quoral__member_response__free_unpacked(product_ask(client, ANSWER_MS), NULL);
-    const char *reason = what_is_there(client, address, &is_hopeless);
+    const char *reason = what_is_there(client, port, &is_hopeless);
     if (reason != NULL) {
         fprintf(cli->err, "Warning: %s: %s\n", address, reason);
     }
@@ -127,15 +130,22 @@ static bool has_no_leader(cli_t *cli, const char *endpoint)
     return rc == 0 && !known;
 }
 
+void trouble_look_for_leader_at(cli_t *cli, const char *endpoint)
+{
+    if (has_no_leader(cli, endpoint)) {
+        fprintf(cli->err,
+                "Warning: %s: has no leader; it reaches too few members of its cluster, or "
+                "they are electing one\n",
+                endpoint);
+    }
+}
+
 void trouble_look_for_leader(cli_t *cli, const grpc_client_t *client)
 {
     for (size_t i = 0; i < grpc_client_endpoints(client); i++) {
         grpc_trouble_t trouble;
-        if (!grpc_client_trouble(client, i, &trouble) && has_no_leader(cli, trouble.endpoint)) {
-            fprintf(cli->err,
-                    "Warning: %s: has no leader; it reaches too few members of its cluster, or "
-                    "they are electing one\n",
-                    trouble.endpoint);
+        if (!grpc_client_trouble(client, i, &trouble)) {
+            trouble_look_for_leader_at(cli, trouble.endpoint);
         }
     }
 }

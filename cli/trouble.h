@@ -16,5 +16,6 @@ typedef enum {
 native_trouble_t trouble_tell_native(cli_t *cli, const char *endpoints);
 /* Which endpoints have no leader. Asks them. */
 void trouble_look_for_leader(cli_t *cli, const grpc_client_t *client);
+void trouble_look_for_leader_at(cli_t *cli, const char *endpoint);
 /* The same if a call that ended so may have waited for a leader. */
 void trouble_explain(cli_t *cli, const grpc_client_t *client, const grpc_status_t *status);

@@ -96,7 +96,7 @@ groups:
             + increase(quoral_peer_connections_refused_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has no room for more connections"
+          summary: "{{ $labels.instance }} refuses connections: it has no room, or they speak another protocol"
 
       # A member tries again and again, a stranger does not.
       - alert: QuoralMembersRefused

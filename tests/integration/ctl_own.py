@@ -163,6 +163,7 @@ def a_cluster_without_a_leader(ctl, members, directory):
     ctl.expect("--endpoints", alone, "--command-timeout=1s", "endpoint", "health", code=1, err=text,
                last="Error: unhealthy cluster")
     ctl.expect("--endpoints", alone, "watch", "a", code=5, err=text, last="Error: watch is canceled by the server")
+    ctl.expect("--endpoints", alone, "--command-timeout=2s", "service", "list", code=1, err=text)
     where_a_leader_is(ctl, both)
     watch.expect("^moved/2$")
     there = Program(ctl.path, "--endpoints", other.target, "elect", "boss", "there")
