@@ -205,7 +205,7 @@ static void append_size(buf_t *out, double bytes)
     for (; bytes >= STEP && unit + 1 < UNITS; unit++) {
         bytes /= STEP;
     }
-    buf_printf(out, " %.1f %s", bytes, units[unit]);
+    buf_printf(out, " %.*f %s", unit > 0, bytes, units[unit]);
 }
 
 void mvcc_weigher_report(mvcc_weigher_t *self, uint64_t bytes, buf_t *out)
