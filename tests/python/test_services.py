@@ -1,6 +1,7 @@
 """How far a program of the Python client has come with what it follows. The same as tests/unit/test_service_follows.c.
 """
 
+import math
 import types
 import unittest
 
@@ -8,7 +9,8 @@ from quoral.services import Service
 
 
 def told(revision, change, changes):
-    return types.SimpleNamespace(_told_revision=revision, _told_change=change, _told_changes=changes)
+    return types.SimpleNamespace(_told_revision=revision, _told_change=change, _told_changes=changes,
+                                 _taken=lambda: math.inf)
 
 
 class Follows(unittest.TestCase):

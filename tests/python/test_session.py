@@ -7,7 +7,7 @@ import unittest
 from quoral import _native, _wire
 from quoral._call import Call
 from quoral._session import Session
-from quoral.errors import Code
+from quoral.errors import Code, Error
 
 SEEDS, STEPS = 60, 300
 WELCOME = b"".join(_wire.number(field, value) for field, value in (
@@ -112,6 +112,22 @@ class SessionTest(unittest.TestCase):
                                                      for i in range(3)])
         self.assertEqual([call.error for call in answered], [None] * 3)
         self.assertEqual(answered, calls)
+
+    def test_a_login_that_fails_leaves_the_earlier_one(self):
+        wrong = Error(Code.INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password")
+        late = Error(Code.DEADLINE_EXCEEDED, "quoral: no answer in time")
+        no_users = Error(Code.FAILED_PRECONDITION, "etcdserver: authentication is not enabled")
+        for errors, kept in (((None, wrong), 0), ((None, late), 0), ((no_users, wrong), 0), ((None, None), 1),
+                             ((None, no_users), 1), ((wrong, late), 1), ((late, None), 1), ((wrong,), None)):
+            session = Session(["tcp://a:1"])
+            for number, error in enumerate(errors):
+                call = Call("etcdserverpb.Auth/Authenticate", b"%d" % number, lambda call, now: None)
+                call.error = error
+                session.login_ended(call)
+            session.step(0.0)
+            session.message(1, Member(None).receive(session.output(0.0), {})[0], 0.0)
+            said = [frames[2] for frames in iter(lambda: session.output(0.0), None)]
+            self.assertEqual(said, [] if kept is None else [b"%d" % kept], errors)
 
     def test_each_call_has_one_result_and_no_write_is_sent_twice(self):
         seen = set()

@@ -13,6 +13,7 @@ OWN_SHARE = 16  # one of so many calls in flight is kept for those that do not y
 REPEAT_FIRST, REPEAT_MAX = 0.05, 1.0  # before a read that was refused is said again; doubles
 LOGIN_TEXTS = ("etcdserver: user name is empty", "etcdserver: invalid auth token",
                "etcdserver: revision of auth store is old")
+NO_USERS_TEXT = "etcdserver: authentication is not enabled"
 LEARNER_TEXT = "etcdserver: rpc not supported for learner"  # it has no vote yet, and has done nothing
 
 

@@ -1,21 +1,31 @@
-"""Engine: the thread of a client. It gives time and messages to the cores, and tells the program what happens."""
+"""Engine: the thread of a client. It gives time and messages to the cores, and tells the program what happens.
+
+Only this thread changes the cores; others set a flag, or post a job. For a signal handler may interrupt the main thread
+anywhere, also while that has the lock, and then raise, or wait for this thread. So whoever waits lets go of the lock
+altogether, and what other threads do under the lock has to bear that.
+"""
 
 from __future__ import annotations
 
 import atexit
+import contextlib
+import functools
 import logging
 import math
 import os
+import queue
 import random
 import socket
 import threading
 import time
 import weakref
+from collections import deque
 from concurrent.futures import Future
-from typing import Any, Callable, List, Optional, Sequence, TypeVar
+from typing import Any, Callable, Deque, Dict, Iterator, List, Optional, Sequence, TypeVar
 
 import zmq
 
+from . import _checks
 from ._call import Call
 from ._feed import Feeds
 from ._session import Session
@@ -24,10 +34,12 @@ from .errors import Code, Error
 from .operations import Operation
 
 T = TypeVar("T")
+PartT = TypeVar("PartT", bound="Part")
 logger = logging.getLogger("quoral")
 
 OPEN_MAX, OPEN_BYTES_MAX = 10000, 64 << 20  # calls without a result, and their requests
 FAREWELL = 0.5  # for leases to be revoked when the client goes
+CLOSE_PATIENCE = 5.0  # for a callback: it may need something that the thread which closes has
 TURN_MAX = 1.0  # nothing is that urgent; a bound in case a deadline is wrong
 TELL_AGAIN = 5.0  # between two reasons why there is no connection
 TELL_EVENTS_AGAIN = 60.0
@@ -38,23 +50,46 @@ def clock() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
 
 
+def call_back(what: str, callback: Callable[..., Any], *arguments: Any) -> bool:
+    """Whether it has returned. SystemExit is a failure like others: here it would end this thread, not the program."""
+    try:
+        callback(*arguments)
+    except BaseException:
+        logger.exception("a callback of %s has failed", what)
+        return False
+    return True
+
+
 class Part:
-    """Something made from a client that lives on its thread: a prefix, a lease, a service."""
+    """Something made from a client that lives on its thread: a prefix, a lease, a service. It begins with `Engine.add`,
+    and goes on until it is closed, whoever still refers to it or to the client."""
 
     rank = 0  # lower ones have their turn first
 
     def __init__(self, engine: Engine):
         self._engine = engine
-        self._is_closed = False  # by the program: it hears nothing any more
-        self._is_called_back = False
+        self._is_dismissed = self._is_leaving = self._is_called_back = False
+
+    @property
+    def _is_closed(self) -> bool:
+        """Itself, or with its client: the program hears nothing any more."""
+        return self._is_dismissed or self._engine.is_stopping
+
+    @property
+    def _has_ended(self) -> bool:
+        """It is closed, or the thread has failed."""
+        return self._is_closed or self._engine.is_over
+
+    def _begin(self, now: float) -> None:
+        """Before its first turn."""
 
     def _turn(self, now: float) -> float:
         """Does what is due; returns when there is more to do. With the lock."""
         raise NotImplementedError
 
     def _is_gone(self) -> bool:
-        """It has said farewell."""
-        return self._is_closed
+        """After `_leave`: it has said farewell."""
+        return True
 
     def _leave(self, now: float) -> None:
         """The program has closed it: it begins to go."""
@@ -62,39 +97,41 @@ class Part:
     def _forget(self, now: float) -> None:
         """The engine does not know it any more."""
 
-    def _tell(self, callback: Optional[Callable[..., Any]], *arguments: Any) -> Any:
+    def _tell_state(self, now: float) -> None:
+        """If it is another one than was told. Also when the thread has failed."""
+
+    def _tell(self, callback: Optional[Callable[..., Any]], *arguments: Any) -> None:
         """Without the lock."""
-        if callback is None or self._is_closed:
-            return None
+        if callback is None:
+            return
         self._is_called_back = True
         self._engine.lock.release()
         try:
-            return callback(*arguments)
-        except Exception:
-            logger.exception("a callback of %s has failed", type(self).__name__)
-            return None
+            self._call(callback, *arguments)
         finally:
             self._engine.lock.acquire()
             self._is_called_back = False
             self._engine.changed.notify_all()
 
+    def _call(self, callback: Optional[Callable[..., Any]], *arguments: Any) -> bool:
+        """Within `_tell`. Whether the program has heard it, or does not want to."""
+        return callback is None or (not self._is_closed and call_back(type(self).__name__, callback, *arguments))
+
     def _close(self) -> None:
         """Afterwards no callback runs any more; from within one: none begins after this one."""
-        engine = self._engine
-        if os.getpid() != engine.pid:
-            return
-        with engine.lock:
-            if self._is_closed:
-                return
-            self._is_closed = True
-            while self._is_called_back and not engine.is_own_thread() and engine.thread.is_alive():
-                engine.changed.wait(TURN_MAX)
-            self._leave(clock())
-            engine.wake()
+        if os.getpid() == self._engine.pid:
+            self._is_dismissed = True
+            self._engine.wake()
+            self._engine.wait(lambda: not self._is_called_back, CLOSE_PATIENCE)
+
+    def _why_closed(self) -> Error:
+        if self._engine.is_stopping or self._engine.is_over:
+            return self._engine.why_over()
+        return Error(Code.CANCELLED, "quoral: the %s is closed" % type(self).__name__.lower())
 
 
 class Engine:
-    """All but the thread itself takes `lock`. After a fork only the parent may go on."""
+    """The thread has `lock`, unless it sleeps or calls back. After a fork only the parent may go on."""
 
     def __init__(self, endpoints: Sequence[str], keys: Optional[Keys], timeout: float, dial_timeout: float,
                  heartbeat: float):
@@ -110,10 +147,13 @@ class Engine:
         self.ear.setblocking(False)
         self.bell.setblocking(False)
         self.sockets.poller.register(self.ear, zmq.POLLIN)
-        self.is_asleep = self.is_woken = self.is_stopping = self.is_over = False
+        self.is_woken = self.is_abandoned = self.is_stopping = self.is_over = False
+        self.failure = ""  # what has ended the thread
         self.stop_at = 0.0
-        self.open_calls = self.open_bytes = 0
-        self.results: List[Callable[[], None]] = []  # to be told without the lock
+        self.jobs: Deque[Callable[[float], None]] = deque()
+        self.open: Dict[Call, Callable[[Call], None]] = {}  # calls of the program, and where their results go
+        self.open_bytes = 0
+        self.results: List[Callable[[], object]] = []  # to be told without the lock
         self.observer: Callable[[], None] = lambda: None  # something may have changed; short, and does not wait
         self.told: Optional[str] = None  # why there is no connection; "": there is one
         self.tell_at = self.tell_events_at = -math.inf
@@ -136,87 +176,150 @@ class Engine:
         if self.is_own_thread():
             raise Error(Code.FAILED_PRECONDITION, "quoral: a callback cannot wait")
 
+    def limit(self, timeout: Optional[float]) -> float:
+        """In seconds. One that is over is no mistake: it may be what is left of another."""
+        return self.timeout if timeout is None else _checks.seconds("timeout", timeout, -math.inf)
+
+    def why_over(self, may_have_happened: bool = False) -> Error:
+        if self.failure:
+            return Error(Code.INTERNAL, "quoral: the client's thread has failed: " + self.failure, may_have_happened)
+        return Error(Code.CANCELLED, "quoral: the client is closed", may_have_happened)
+
     def wake(self) -> None:
-        """With the lock."""
-        if self.is_asleep and not self.is_woken:
+        """From within any line of a program, so without the lock."""
+        if not self.is_woken and os.getpid() == self.pid:
             self.is_woken = True
-            self.bell.send(b"\0")
+            with contextlib.suppress(OSError):  # the thread has ended
+                self.bell.send(b"\0")
 
-    def add(self, part: Part) -> None:
-        """With the lock."""
-        if self.is_stopping:
-            raise Error(Code.CANCELLED, "quoral: the client is closed")
-        self.parts.append(part)
-        self.parts.sort(key=lambda other: other.rank)
-        self.wake()
+    def post(self, job: Callable[[float], None]) -> None:
+        """The thread does it before its next turn, unless it has ended."""
+        self.check()
+        if not self.is_over:
+            self.jobs.append(job)
+            self.wake()
 
-    def wait(self, is_there: Callable[[], bool], timeout: float) -> bool:
+    def check_open(self) -> None:
+        self.check()
+        if self.is_stopping or self.is_over:
+            raise self.why_over()
+
+    def add(self, part: PartT) -> PartT:
+        self.check_open()
+        self.post(lambda now: self.admit(part, now))
+        return part
+
+    def wait(self, is_there: Callable[[], bool], timeout: Optional[float]) -> bool:
         """Until something is so; whether it is."""
         self.check()
+        end = clock() + self.limit(timeout)
         with self.lock:
-            if self.is_own_thread():
-                return is_there()
-            return self.changed.wait_for(lambda: is_there() or self.is_over, timeout) and is_there()
+            while not (is_there() or self.is_over or self.is_own_thread() or clock() >= end):
+                self.changed.wait(min(end - clock(), TURN_MAX))  # a signal handler may have taken the notification
+            return is_there()
+
+    @contextlib.contextmanager
+    def let_go(self) -> Iterator[None]:
+        """Of the lock, if a signal handler has interrupted this thread while it had it."""
+        depth = 0
+        try:
+            with contextlib.suppress(RuntimeError):
+                while True:
+                    self.lock.release()
+                    depth += 1
+            yield
+        finally:
+            for _ in range(depth):
+                self.lock.acquire()
+
+    def _open(self, operation: Operation[T], timeout: Optional[float], tell: Callable[[Call], None],
+              first: Optional[Callable[[Call], None]] = None) -> Call:
+        """`tell` comes once, whatever happens. `first` comes before it, and before the session goes on."""
+        self.check()
+        _checks.one("the operation", operation, Operation)
+
+        def on_done(call: Call, now: float) -> None:
+            if first:
+                first(call)
+            self._take_result(call)
+
+        call = Call(operation.method, operation.body, on_done, clock() + self.limit(timeout),
+                    is_repeatable=operation.is_read, yields=True)
+        with self.lock:
+            if len(self.open) >= OPEN_MAX or self.open_bytes + len(call.body) > OPEN_BYTES_MAX:
+                raise Error(Code.RESOURCE_EXHAUSTED, "quoral: too many calls have no result yet")
+            self.open_bytes += len(call.body)
+            self.open[call] = tell
+            self.post(lambda now: self.session.call(call, now))
+            is_late = self.is_over and self.open.pop(call, None) is not None
+        if is_late:
+            self.open_bytes, call.error = 0, self.why_over()
+            tell(call)
+        return call
+
+    def _give_up(self, call: Call) -> None:
+        self.post(lambda now: self.session.cancel(call, now))
 
     def begin(self, operation: Operation[T], timeout: Optional[float]) -> Future[T]:
         """One result, or error, whatever happens."""
-        self.check()
-        future: Future[T] = Future()
-        with self.lock:
-            size = len(operation.body)
-            if self.open_calls >= OPEN_MAX or self.open_bytes + size > OPEN_BYTES_MAX:
-                raise Error(Code.RESOURCE_EXHAUSTED, "quoral: too many calls have no result yet")
-            self.open_calls += 1
-            self.open_bytes += size
-
-            def on_done(call: Call, now: float) -> None:
-                self.open_calls -= 1
-                self.open_bytes -= size
-                self.results.append(lambda: settle(future, operation, call))
-
-            now = clock()
-            call = Call(operation.method, operation.body, on_done, now + (self.timeout if timeout is None else timeout),
-                        is_repeatable=operation.is_read, yields=True)
-            if not self.is_over:
-                self.session.call(call, now)
-            else:
-                call.error = Error(Code.CANCELLED, "quoral: the client is closed")
-                on_done(call, now)
-                self.results.pop()()
-            self.wake()
+        future: Future[T] = Pending(self)
+        call = self._open(operation, timeout, lambda call: settle(future, operation, call))
         future.add_done_callback(lambda done: self._give_up(call) if done.cancelled() else None)
         return future
 
-    def _give_up(self, call: Call) -> None:
-        with self.lock:
-            self.session.cancel(call, clock())
-            self.wake()
+    def run(self, operation: Operation[T], timeout: Optional[float],
+            first: Optional[Callable[[Call], None]] = None) -> T:
+        """Without a future: that has a lock of its own, which the thread would wait for during a signal handler."""
+        self.check_wait()
+        done: queue.SimpleQueue[Call] = queue.SimpleQueue()
+        call = self._open(operation, timeout, done.put, first)
+        try:
+            with self.let_go():
+                done.get()
+        except BaseException:
+            self._give_up(call)  # interrupted: nobody waits for it any more
+            raise
+        return result_of(operation, call)
 
     def stop(self) -> None:
-        """Everything made from the client says farewell; calls without a result end as cancelled."""
-        if os.getpid() != self.pid or self.is_own_thread():
+        """Everything made from the client says farewell; calls without a result end as cancelled. From within a
+        callback that begins when it has returned."""
+        if os.getpid() != self.pid:
             return
-        with self.lock:
-            self.is_stopping = True
-            self.wake()
-        self.thread.join()
+        self.is_stopping = True
+        self.wake()
+        if not self.is_own_thread():
+            with self.let_go():
+                self.thread.join(CLOSE_PATIENCE)
 
     def abandon(self) -> None:
-        """Nobody has the client any more. From within any line of a program, so without the lock."""
-        self.is_stopping = True
-        try:
-            self.bell.send(b"\0")
-        except OSError:
-            pass
+        """Nobody has the client any more. The thread ends when all that was made from it has."""
+        self.is_abandoned = True
+        self.wake()
 
     # ---- the thread ----
+
+    def admit(self, part: Part, now: float) -> None:
+        self.parts.append(part)
+        self.parts.sort(key=lambda other: other.rank)
+        part._begin(now)
+
+    def _take_result(self, call: Call) -> None:
+        tell = self.open.pop(call, None)
+        if tell is None:
+            return
+        self.open_bytes -= len(call.body)
+        if self.is_over and call.error and call.code == Code.CANCELLED:
+            call.error = self.why_over(call.error.may_have_happened)
+        self.results.append(functools.partial(call_back, "a future", tell, call))
 
     def _run(self) -> None:
         with self.lock:
             try:
                 while self._turn(clock()):
                     pass
-            except Exception:
+            except BaseException as error:
+                self.failure = repr(error)
                 logger.critical("the thread of a client has failed", exc_info=True)
             finally:
                 self._end(clock())
@@ -224,67 +327,79 @@ class Engine:
     def _turn(self, now: float) -> bool:
         if self.is_stopping and not self.stop_at:
             self.stop_at = now + FAREWELL
-            for part in list(self.parts):
-                part._close()
+        for _ in range(len(self.jobs)):
+            self.jobs.popleft()(now)
         more = self.sockets.receive(self.session, self.feeds, now)
-        deadline = now + TURN_MAX
         self.session.step(now)
         self._tell_connection(now)
         self.feeds.step(self.session, now)
-        for part in list(self.parts):
-            deadline = min(deadline, part._turn(now))
-            if part._is_gone():
-                self.parts.remove(part)
-                part._forget(now)
+        deadline = min([now + TURN_MAX, *(self._turn_part(part, now) for part in list(self.parts))])
         # What the parts did may have left questions to ask, or a member to leave.
         self.feeds.step(self.session, now)
         self.session.step(now)
         self._tell_events(now)
         self.sockets.follow(self.session, self.feeds, now)
-        if self.is_stopping and (not self.parts or now >= self.stop_at):
+        if self.stop_at and (not self.parts or now >= self.stop_at):
+            return False
+        if self.is_abandoned and not (self.parts or self.jobs or self.open):
             return False
         deadline = min(deadline, self.session.deadline(), self.feeds.deadline(now), self.stop_at or math.inf)
         self._sleep(0.0 if more or self.results else deadline)
         return True
 
-    def _sleep(self, deadline: float) -> None:
+    def _turn_part(self, part: Part, now: float) -> float:
+        if part._is_closed and not part._is_leaving:
+            part._is_leaving = True
+            part._leave(now)
+        deadline = part._turn(now)
+        if part._is_leaving and part._is_gone():
+            self.parts.remove(part)
+            part._forget(now)
+        return deadline
+
+    def _tell_results(self) -> None:
         results, self.results = self.results, []
         self.changed.notify_all()
         self.observer()
-        self.is_asleep = True
-        self.lock.release()
-        try:
+        with self._unlocked():
             for tell in results:
                 tell()
-            self.sockets.poller.poll(max(0, math.ceil((deadline - clock()) * 1000)))
+
+    @contextlib.contextmanager
+    def _unlocked(self) -> Iterator[None]:
+        self.lock.release()
+        try:
+            yield
         finally:
             self.lock.acquire()
-        self.is_asleep = self.is_woken = False
-        try:
+
+    def _sleep(self, deadline: float) -> None:
+        self._tell_results()
+        with self._unlocked():
+            self.sockets.poller.poll(max(0, math.ceil((deadline - clock()) * 1000)))
+        with contextlib.suppress(BlockingIOError):
             self.ear.recv(4096)
-        except BlockingIOError:
-            pass
+        self.is_woken = False  # last: who finds it set relies on the turn that follows
 
     def _end(self, now: float) -> None:
-        self.is_stopping = self.is_over = True
-        for part in self.parts:
-            part._is_closed = True
-            part._forget(now)
+        """After a failure any of these steps may fail as well. Nobody may be left waiting for that."""
+        self.is_over = True
+        steps: List[Callable[[], None]] = [functools.partial(part._tell_state, now) for part in self.parts]
+        steps += [functools.partial(part._forget, now) for part in self.parts]
+        steps += [lambda: self.session.close(now), lambda: self.sockets.follow(self.session, self.feeds, now),
+                  self.sockets.close, self.bell.close, self.ear.close]
+        for step in steps:
+            try:
+                step()
+            except Exception:
+                logger.exception("a client could not end in order")
+        self.is_stopping = True
         self.parts.clear()
-        self.session.close(now)
-        self.sockets.follow(self.session, self.feeds, now)
-        self.sockets.close()
-        self.ear.close()
-        self.bell.close()
-        results, self.results = self.results, []
-        self.changed.notify_all()
-        self.observer()
-        self.lock.release()
-        try:
-            for tell in results:
-                tell()
-        finally:
-            self.lock.acquire()
+        self.jobs.clear()
+        for call in list(self.open):
+            call.error = self.why_over(call.number != 0 and not call.is_repeatable)
+            self._take_result(call)
+        self._tell_results()
 
     def _tell_connection(self, now: float) -> None:
         """Whether there is a connection, and else the reason; but not each time: endpoints may have reasons of their
@@ -312,16 +427,47 @@ class Engine:
                            self.sockets.events_trouble)
 
 
+class Pending(Future[T]):
+    """A future that a signal handler may wait for."""
+
+    def __init__(self, engine: Engine):
+        super().__init__()
+        self._engine = engine
+
+    def result(self, timeout: Optional[float] = None) -> T:
+        self._wait(timeout)
+        return super().result(0)
+
+    def exception(self, timeout: Optional[float] = None) -> Optional[BaseException]:
+        self._wait(timeout)
+        return super().exception(0)
+
+    def _wait(self, timeout: Optional[float]) -> None:
+        if not self.done():
+            if timeout is None:
+                self._engine.check_wait()  # nobody would ever give it a result
+            with self._engine.let_go():
+                super().exception(timeout)
+
+
+def result_of(operation: Operation[T], call: Call) -> T:
+    if call.error:
+        raise call.error
+    try:
+        return operation.read(call.answer)
+    except ValueError:
+        raise Error(Code.INTERNAL, "quoral: the answer cannot be read", not operation.is_read) from None
+
+
 def settle(future: Future[T], operation: Operation[T], call: Call) -> None:
     if not future.set_running_or_notify_cancel():
         return
-    if call.error:
-        future.set_exception(call.error)
-        return
     try:
-        future.set_result(operation.read(call.answer))
-    except ValueError:
-        future.set_exception(Error(Code.INTERNAL, "quoral: the answer cannot be read", not operation.is_read))
+        result = result_of(operation, call)
+    except Exception as error:
+        future.set_exception(error)
+    else:
+        future.set_result(result)
 
 
 # Who ends in order leaves nothing behind.

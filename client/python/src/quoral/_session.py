@@ -12,7 +12,7 @@ from collections import deque
 from typing import Deque, List, NamedTuple, Optional, Sequence, Tuple
 
 from . import _native
-from ._call import FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, Call, Calls, may_be_done
+from ._call import FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USERS_TEXT, Call, Calls, may_be_done
 from .errors import Code, Error
 
 SILENT_INTERVALS = 3
@@ -203,12 +203,18 @@ class Session:
 
     # ---- users ----
 
-    def set_login(self, body: bytes) -> None:
-        """An AuthenticateRequest, said at the beginning of each session; empty: none."""
-        self.login_body = body
-        if self.login and self.calls.has(self.login):
+    def login_ended(self, call: Call) -> None:
+        """The program's own Authenticate has its result. If it was right, or users are not enforced yet, it is said at
+        the beginning of each session from now on. If nobody has judged it, it only counts for want of another one."""
+        is_right = call.error is None or call.error.text == NO_USERS_TEXT
+        if is_right or (not self.login_body and call.code != Code.INVALID_ARGUMENT):
+            self.login_body = call.body
+        was_open = self.login is not None and self.calls.has(self.login)
+        if self.login and was_open:
             self.calls.remove(self.login)
             self.login = None
+        # The member may have taken a login that it did not answer in time.
+        if self.phase != CLOSED and (was_open or not is_right):
             self._log_in()
 
     def _log_in(self) -> None:

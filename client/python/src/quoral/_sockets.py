@@ -52,6 +52,16 @@ class End:
         self.number, self.poller = number, poller
         self.socket = context.socket(kind)
         self.monitor = context.socket(zmq.PAIR)
+        try:
+            self._connect(kind, url, keys)
+        except zmq.ZMQError:  # as for a wrong address; the context would wait for these sockets for ever
+            self.socket.close(linger=0)
+            self.monitor.close(linger=0)
+            raise
+        poller.register(self.socket, zmq.POLLIN)
+        poller.register(self.monitor, zmq.POLLIN)
+
+    def _connect(self, kind: int, url: str, keys: Optional[Keys]) -> None:
         self.socket.linger = LINGER_MS
         self.socket.setsockopt(zmq.IPV6, 1)
         self.socket.setsockopt(zmq.CONNECT_TIMEOUT, CONNECT_TIMEOUT_MS)
@@ -68,12 +78,10 @@ class End:
             self.socket.setsockopt(zmq.SNDHWM, REQUESTS_HWM)
             self.socket.setsockopt(zmq.RCVHWM, REQUESTS_HWM)
         # ZeroMQ's thread waits until events are taken, and whoever closes the socket waits for that thread: no bound.
-        address = "inproc://monitor-%d-%d" % (kind, number)
+        address = "inproc://monitor-%d-%d" % (kind, self.number)
         self.socket.monitor(address, WATCHED)
         self.monitor.setsockopt(zmq.RCVHWM, 0)
         self.monitor.connect(address)
-        poller.register(self.socket, zmq.POLLIN)
-        poller.register(self.monitor, zmq.POLLIN)
         self.socket.connect(url)
 
     def close(self) -> None:

@@ -9,111 +9,24 @@ Its thread is that of quoral.Client. Changes and events come by `async for`, not
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+import math
 from types import TracebackType
-from typing import (Any, AsyncIterator, Callable, Deque, Generic, Iterable, Iterator, List, Mapping, Optional, Sequence,
-                    Set, Type, TypeVar, Union)
+from typing import Any, Callable, Iterable, Iterator, List, Optional, Sequence, Type, TypeVar, Union
 
-from . import client, locks, operations, services
-from ._engine import Engine
+from . import _checks, client, locks, operations, services
+from ._cache import Counts
+from ._engine import Part
 from ._fleet import Event, Instance
 from ._lock import LockState
 from ._prefix import Prefix as SyncPrefix
+from ._prefix import View
 from ._registration import ServiceState
-from .errors import Code, Error
+from ._streams import Signal, Stream, Streams
 from .model import Change, KeyValue, Snapshot, Text
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
 
 T = TypeVar("T")
-STREAM_MAX = 10000  # changes that a program has not taken
-
-
-class Signal:
-    """Wakes coroutines when something may have changed on the client's thread."""
-
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
-        self._loop: Optional[asyncio.AbstractEventLoop] = None
-        self._waiting: Set[asyncio.Future[None]] = set()
-
-    def ring(self) -> None:
-        """From any thread."""
-        if self._waiting and self._loop and not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._wake)
-
-    def _wake(self) -> None:
-        for future in self._waiting:
-            if not future.done():
-                future.set_result(None)
-
-    async def wait_for(self, is_there: Callable[[], bool], timeout: Optional[float]) -> bool:
-        """Whether it is so in time. None: as long as it takes, or there is a client."""
-        self._loop = loop = asyncio.get_running_loop()
-        end = None if timeout is None else loop.time() + timeout
-        while True:
-            future: asyncio.Future[None] = loop.create_future()
-            self._waiting.add(future)  # first: what changes after the look rings
-            try:
-                left = None if end is None else end - loop.time()
-                if is_there():
-                    return True
-                if self._engine.is_over or (left is not None and left <= 0):
-                    return False
-                await asyncio.wait([future], timeout=left)
-            finally:
-                self._waiting.discard(future)
-
-
-class Stream(AsyncIterator[T], Generic[T]):
-    """What happens from now on, in order. It ends when the object is closed, and with RESOURCE_EXHAUSTED when the
-    program has left 10,000 untaken: then the object itself tells how things are."""
-
-    def __init__(self, signal: Signal):
-        self._signal = signal
-        self._items: Deque[T] = deque()
-        self._is_full = self._is_closed = False
-
-    def _push(self, item: T) -> None:
-        """On the client's thread, which rings afterwards."""
-        self._is_full = self._is_full or len(self._items) >= STREAM_MAX
-        if not self._is_full:
-            self._items.append(item)
-
-    def close(self) -> None:
-        self._is_closed = True
-        self._signal.ring()
-
-    def __aiter__(self) -> Stream[T]:
-        return self
-
-    async def __anext__(self) -> T:
-        await self._signal.wait_for(lambda: bool(self._items) or self._is_full or self._is_closed, None)
-        if self._items:
-            return self._items.popleft()
-        if self._is_full:
-            raise Error(Code.RESOURCE_EXHAUSTED, "quoral: the program has not taken what happened in time")
-        raise StopAsyncIteration
-
-
-class Streams(Generic[T]):
-    """Of one object."""
-
-    def __init__(self, signal: Signal):
-        self._signal = signal
-        self._all: List[Stream[T]] = []
-
-    def add(self) -> Stream[T]:
-        stream: Stream[T] = Stream(self._signal)
-        self._all = [other for other in self._all if not other._is_closed] + [stream]
-        return stream
-
-    def push(self, item: T) -> None:
-        for stream in self._all:
-            stream._push(item)
-
-    def close(self) -> None:
-        for stream in self._all:
-            stream.close()
+__all__ = ["Client", "Discovery", "Lock", "Prefix", "Service", "Stream"]
 
 
 async def in_thread(function: Callable[[], None]) -> None:
@@ -121,23 +34,29 @@ async def in_thread(function: Callable[[], None]) -> None:
     await asyncio.get_running_loop().run_in_executor(None, function)
 
 
-class Prefix(Mapping[bytes, bytes]):
+class Prefix(View):
     """All keys that begin so, or one key, as a read-only dictionary that equals the store at `revision`."""
 
     def __init__(self, owner: Client, key: Text, exact: bool):
-        self._signal, self._timeout = owner._signal, owner._engine.timeout
+        self._signal = owner._signal
         self._streams: Streams[Change] = Streams(self._signal)
-        self._prefix = SyncPrefix(owner._engine, key, exact, self._streams.push)
+        self._prefix = SyncPrefix(owner._engine, key, exact, self._push)
+        self._prefix._taken = self._streams.taken
+        self.key, self.exact = self._prefix.key, exact
+        owner._add(self._prefix)
+
+    def _push(self, change: Change) -> None:
+        self._streams.push(change, self._prefix._before)
 
     async def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Prefix:
         """Until it is at this revision or a later one: with that of a write, the write is in it."""
-        await self._signal.wait_for(lambda: self._prefix.revision >= revision,
-                                    self._timeout if timeout is None else timeout)
+        _checks.whole("revision", revision)
+        await self._signal.wait_for(lambda: self._prefix._has_reached(revision) or self._prefix._is_closed, timeout)
         self._prefix.wait(revision, 0)
         return self
 
     def changes(self) -> Stream[Change]:
-        """From now on. Who begins before `wait` gets what the dictionary is filled with as well."""
+        """From now on. Who begins before awaiting anything gets what the dictionary is filled with as well."""
         return self._streams.add()
 
     def snapshot(self) -> Snapshot:
@@ -152,17 +71,9 @@ class Prefix(Mapping[bytes, bytes]):
     def is_stale(self) -> bool:
         return self._prefix.is_stale
 
-    def __getitem__(self, key: Text) -> bytes:
-        return self._prefix[key]
-
-    def __contains__(self, key: object) -> bool:
-        return key in self._prefix
-
-    def __iter__(self) -> Iterator[bytes]:
-        return iter(self._prefix)
-
-    def __len__(self) -> int:
-        return len(self._prefix)
+    @property
+    def counts(self) -> Counts:
+        return self._prefix.counts
 
     def close(self) -> None:
         self._prefix.close()
@@ -180,12 +91,13 @@ class Lock:
     """One of many at a time. An `async with` block begins when the lock is held."""
 
     def __init__(self, owner: Client, lock: locks.Lock):
-        self._signal, self._timeout, self._lock = owner._signal, owner._engine.timeout, lock
+        self._signal, self._lock = owner._signal, lock
 
     async def wait(self, state: LockState = LockState.HELD, timeout: Optional[float] = None) -> bool:
         """Until it has come so far, or further. Whether it has. So UNSURE waits for the moment to stop."""
-        return await self._signal.wait_for(lambda: self._lock.state >= state,
-                                           self._timeout if timeout is None else timeout)
+        _checks.state(state, LockState)
+        await self._signal.wait_for(lambda: self._lock.state >= state, timeout)
+        return self._lock._has_reached(state)
 
     @property
     def state(self) -> LockState:
@@ -207,8 +119,8 @@ class Lock:
 
     async def __aenter__(self) -> Lock:
         try:
-            if not await self._signal.wait_for(lambda: self._lock.state >= LockState.HELD, None):
-                raise Error(Code.CANCELLED, "quoral: the client is closed")
+            if not await self.wait(timeout=math.inf):
+                raise self._lock._why_closed()
         except BaseException:
             self.close()
             raise
@@ -222,31 +134,38 @@ class Lock:
 class Service:
     """An instance of a service that stays registered."""
 
-    def __init__(self, owner: Client, service: services.Service):
-        self._signal, self._timeout, self._service = owner._signal, owner._engine.timeout, service
+    def __init__(self, owner: Client, service: services.Service, follows: Sequence[Prefix]):
+        self._signal, self._service, self._follows = owner._signal, service, follows
+        self.name, self.instance = service.name, service.instance
 
     async def wait(self, state: ServiceState = ServiceState.REGISTERED, timeout: Optional[float] = None) -> bool:
         """Until it has come so far, or further. Whether it has."""
-        return await self._signal.wait_for(lambda: self._service.has_reached(state),
-                                           self._timeout if timeout is None else timeout)
+        return await self._signal.wait_for(lambda: self.has_reached(state), timeout)
+
+    def has_reached(self, state: ServiceState) -> bool:
+        """Whether it has come so far, or further. TAKEN is none of the way."""
+        return self._service.has_reached(state)
 
     async def drain(self, window: float = 10.0) -> None:
         """Nobody chooses it any more. Returns when it is gone: after the window, or when all that announce themselves
         know of it."""
         self._service.drain(window)
-        await self._signal.wait_for(lambda: self._service.state == ServiceState.GONE, None)
+        await self._signal.wait_for(lambda: self._service.state == ServiceState.GONE, math.inf)
 
     def applied(self, revision: int) -> None:
-        """The program works by what the keys that it follows were at this revision, and uses nothing older any more."""
+        """The program works by what the keys that it follows were at this revision, and uses nothing older any more.
+        That counts once it has taken the changes up to there from their streams: a revision may have several."""
         self._service.applied(revision)
+        for prefix in self._follows:
+            prefix._streams.finish(revision)
 
     @property
     def state(self) -> ServiceState:
         return self._service.state
 
     @property
-    def instance(self) -> str:
-        return self._service.instance
+    def again(self) -> int:
+        return self._service.again
 
     async def close(self) -> None:
         await in_thread(self._service.close)
@@ -264,20 +183,42 @@ class Discovery:
     """The instances of a service, kept up to date."""
 
     def __init__(self, owner: Client, name: str, announce: bool):
-        self._signal, self._timeout = owner._signal, owner._engine.timeout
+        self._signal = owner._signal
         self._streams: Streams[Event] = Streams(self._signal)
-        self._discovery = services.Discovery(owner._engine, name, announce, self._streams.push)
+        self._streams.is_awaited = bool(announce)
+        self._discovery = services.Discovery(owner._engine, name, announce, self._push)
+        self._discovery._prefix._taken = self._streams.taken
+        self.name = name
+        owner._add(self._discovery)
+
+    def _push(self, event: Event) -> None:
+        self._streams.push(event, self._discovery._prefix._before)
 
     async def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Discovery:
         """Until the instances of this revision are known."""
-        await self._signal.wait_for(lambda: self._discovery.has_reached(revision),
-                                    self._timeout if timeout is None else timeout)
+        await self._signal.wait_for(lambda: self.has_reached(revision) or self._discovery._is_closed, timeout)
         self._discovery.wait(revision, 0)
         return self
 
+    def has_reached(self, revision: int) -> bool:
+        """Whether the instances of this revision are known, and those that had expired just before."""
+        return self._discovery.has_reached(revision)
+
     def events(self) -> Stream[Event]:
-        """Who comes, changes and goes, from now on."""
+        """Who comes, changes and goes, from now on. With `announce` an instance that drains waits until the program has
+        taken that event and asks for the next one."""
         return self._streams.add()
+
+    @property
+    def revision(self) -> int:
+        return self._discovery.revision
+
+    @property
+    def is_stale(self) -> bool:
+        return self._discovery.is_stale
+
+    def __iter__(self) -> Iterator[Instance]:
+        return iter(self._discovery)
 
     def instances(self) -> List[Instance]:
         """All of one revision, in the order of their names."""
@@ -319,11 +260,19 @@ class Client:
                         trace: Optional[TracebackType]) -> None:
         await self.close()
 
+    @property
+    def is_connected(self) -> bool:
+        return self._client.is_connected
+
     # ---- calls ----
+
+    def begin(self, operation: Operation[T], timeout: Optional[float] = None) -> asyncio.Future[T]:
+        """Does not wait."""
+        return asyncio.wrap_future(self._client.begin(operation, timeout))
 
     async def run(self, operation: Operation[T], timeout: Optional[float] = None) -> T:
         """Raises Error. A task that is cancelled gives the call up."""
-        return await asyncio.wrap_future(self._client.begin(operation, timeout))
+        return await self.begin(operation, timeout)
 
     async def put(self, key: Text, value: Text, lease: Lease = 0, previous: bool = False,
                   timeout: Optional[float] = None) -> Written:
@@ -334,8 +283,8 @@ class Client:
         return await self.run(operations.get(key, revision, serializable), timeout)
 
     async def get_all(self, prefix: Text, limit: int = 0, revision: int = 0, serializable: bool = False,
-                      timeout: Optional[float] = None) -> Found:
-        return await self.run(operations.get_all(prefix, limit, revision, serializable), timeout)
+                      keys_only: bool = False, count_only: bool = False, timeout: Optional[float] = None) -> Found:
+        return await self.run(operations.get_all(prefix, limit, revision, serializable, keys_only, count_only), timeout)
 
     async def delete(self, key: Text, previous: bool = False, timeout: Optional[float] = None) -> Deleted:
         return await self.run(operations.delete(key, previous), timeout)
@@ -347,10 +296,21 @@ class Client:
                   otherwise: Sequence[Operation[Any]] = (), timeout: Optional[float] = None) -> Outcome:
         return await self.run(operations.txn(conditions, then, otherwise), timeout)
 
+    async def call(self, method: str, body: bytes, is_read: bool = False, timeout: Optional[float] = None) -> bytes:
+        return await self.run(operations.raw(method, body, is_read), timeout)
+
     async def login(self, user: str, password: str) -> None:
         await in_thread(lambda: self._client.login(user, password))
 
     # ---- what goes on by itself ----
+
+    def _add(self, part: Part) -> None:
+        """When the program next awaits something: streams that it makes until then miss nothing."""
+        self._engine.check_open()
+        try:
+            asyncio.get_running_loop().call_soon(lambda: self._engine.post(lambda now: self._engine.admit(part, now)))
+        except RuntimeError:  # there is no loop yet
+            self._engine.add(part)
 
     def prefix(self, prefix: Text) -> Prefix:
         return Prefix(self, prefix, False)
@@ -361,8 +321,12 @@ class Client:
     async def lease(self, ttl: int = 10) -> services.Lease:
         """Granted."""
         lease = self._client.lease(ttl)
-        await self._signal.wait_for(lambda: lease.is_granted, self._engine.timeout)
-        lease.wait(0)
+        try:
+            await self._signal.wait_for(lambda: lease.is_granted, None)
+            lease.wait(0)
+        except BaseException:
+            lease.close()  # nobody else could
+            raise
         return lease
 
     def lock(self, name: Text, value: Text = b"", ttl: int = 10) -> Lock:
@@ -372,8 +336,12 @@ class Client:
     def service(self, name: str, address: str, follows: Sequence[Prefix] = (), **options: Any) -> Service:
         """As quoral.Client.service. What it follows it has applied when `Service.applied` says so. `is_ready` is asked
         on the client's thread: it had better only look."""
-        return Service(self, self._client.service(name, address, follows=[prefix._prefix for prefix in follows],
-                                                  applies_itself=bool(follows), **options))
+        follows = _checks.several("follows", follows, Prefix)
+        service = self._client.service(name, address, follows=[prefix._prefix for prefix in follows],
+                                       applies_itself=bool(follows), **options)
+        for prefix in follows:
+            prefix._streams.is_awaited = True
+        return Service(self, service, follows)
 
     def discover(self, name: str, announce: bool = False) -> Discovery:
         return Discovery(self, name, announce)

@@ -10,7 +10,7 @@ from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, T
 
 import zmq
 
-from . import _wire, locks, operations, services
+from . import _checks, _wire, locks, operations, services
 from ._engine import Engine
 from ._fleet import Event
 from ._lease import LeaseState
@@ -19,11 +19,12 @@ from ._prefix import Prefix
 from ._registration import ServiceState
 from ._sockets import Keys
 from .errors import Code, Error
-from .model import Change, KeyValue, Text
+from .model import Change, KeyValue, Text, octets
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
 
 T = TypeVar("T")
 ENDPOINTS_MAX = 64
+HEARTBEAT_MAX = 86400
 
 
 class Client:
@@ -36,13 +37,15 @@ class Client:
 
     def __init__(self, endpoints: Union[str, Iterable[str]], timeout: float = 5.0, *, dial_timeout: float = 1.0,
                  heartbeat: float = 0.0, server_key: str = "", public_key: str = "", secret_key: str = ""):
-        self._engine = Engine(parse_endpoints(endpoints), check_keys(server_key, public_key, secret_key), timeout,
-                              dial_timeout, heartbeat)
+        self._engine = Engine(parse_endpoints(endpoints), check_keys(server_key, public_key, secret_key),
+                              _checks.seconds("timeout", timeout), _checks.seconds("dial_timeout", dial_timeout, 0.001),
+                              _checks.seconds("heartbeat", heartbeat, 0, HEARTBEAT_MAX))
         self._end = weakref.finalize(self, self._engine.abandon)
         self._end.atexit = False  # there it is waited for
 
     def close(self) -> None:
-        """Leases are revoked, services leave, calls without a result end as cancelled."""
+        """Leases are revoked, services leave, calls without a result end as cancelled. Also for signal handlers; in a
+        callback it does not wait for that."""
         self._engine.stop()
 
     def __enter__(self) -> Client:
@@ -55,7 +58,7 @@ class Client:
     @property
     def is_connected(self) -> bool:
         """Whether a member has welcomed this client, now."""
-        return self._engine.session.member is not None
+        return not self._engine.is_over and self._engine.session.member is not None
 
     # ---- any operation ----
 
@@ -65,14 +68,7 @@ class Client:
 
     def run(self, operation: Operation[T], timeout: Optional[float] = None) -> T:
         """Waits for the result. Raises Error."""
-        self._engine.check_wait()
-        future = self._engine.begin(operation, timeout)
-        try:
-            return future.result()
-        except Error as error:
-            raise error from None
-        finally:
-            future.cancel()  # interrupted: nobody waits for it any more
+        return self._engine.run(operation, timeout)
 
     # ---- single ones ----
 
@@ -110,18 +106,11 @@ class Client:
 
     def login(self, user: str, password: str) -> None:
         """While the cluster enforces users, all that this client asks for is asked for by this one; it logs in again by
-        itself. FAILED_PRECONDITION: users are not enforced; when they are, it logs in."""
-        body = _wire.octets(1, user.encode()) + _wire.octets(2, password.encode())
-        self._engine.check_wait()
-        with self._engine.lock:
-            self._engine.session.set_login(body)
-        try:
-            self.run(operations.raw("etcdserverpb.Auth/Authenticate", body, is_read=True))
-        except Error as error:
-            if error.code == Code.INVALID_ARGUMENT:
-                with self._engine.lock:
-                    self._engine.session.set_login(b"")
-            raise
+        itself. FAILED_PRECONDITION: users are not enforced; when they are, it logs in. After any other error an earlier
+        login still holds."""
+        body = _wire.octets(1, octets(user)) + _wire.octets(2, octets(password))
+        self._engine.run(operations.raw("etcdserverpb.Auth/Authenticate", body, is_read=True), None,
+                         self._engine.session.login_ended)
 
     # ---- what goes on by itself ----
 
@@ -129,23 +118,23 @@ class Client:
                on_revision: Optional[Callable[[int], None]] = None,
                on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """All keys that begin so, as a dictionary that equals the store at its `revision`; `wait` until it is there."""
-        return Prefix(self._engine, prefix, False, on_change, on_revision, on_stale)
+        return self._engine.add(Prefix(self._engine, prefix, False, on_change, on_revision, on_stale))
 
     def key(self, key: Text, on_change: Optional[Callable[[Change], None]] = None,
             on_revision: Optional[Callable[[int], None]] = None,
             on_stale: Optional[Callable[[bool], None]] = None) -> Prefix:
         """The same for one key."""
-        return Prefix(self._engine, key, True, on_change, on_revision, on_stale)
+        return self._engine.add(Prefix(self._engine, key, True, on_change, on_revision, on_stale))
 
     def lease(self, ttl: int = 10, on_state: Optional[Callable[[LeaseState], None]] = None) -> services.Lease:
         """A lease that keeps itself alive; for `put(..., lease=lease)`. Closing it revokes it."""
-        return services.Lease(self._engine, ttl, on_state)
+        return self._engine.add(services.Lease(self._engine, ttl, on_state))
 
     def lock(self, name: Text, value: Text = b"", ttl: int = 10,
              on_state: Optional[Callable[[LockState], None]] = None) -> locks.Lock:
         """One of many at a time: a `with` block begins when the lock is held. Who dies without a word has lost it after
         `ttl` seconds. `value` is for those who look who holds it: in an election what the leader proclaims."""
-        return locks.Lock(self._engine, name, value, ttl, on_state)
+        return self._engine.add(locks.Lock(self._engine, name, value, ttl, on_state))
 
     def service(self, name: str, address: str, *, instance: str = "", metadata: Optional[Mapping[str, str]] = None,
                 weight: int = 1, ttl: int = 10, is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0,
@@ -159,21 +148,22 @@ class Client:
         that it works by; it is ready, and reports a revision, only when their callbacks have returned, or with
         `applies_itself` when `Service.applied` has said so.
         """
-        return services.Service(self._engine, name, address, instance=instance, metadata=metadata, weight=weight,
-                                ttl=ttl, is_ready=is_ready, health=health, drain=drain, suspect=suspect,
-                                follows=follows, applies_itself=applies_itself, on_state=on_state)
+        return self._engine.add(services.Service(
+            self._engine, name, address, instance=instance, metadata=metadata, weight=weight, ttl=ttl,
+            is_ready=is_ready, health=health, drain=drain, suspect=suspect, follows=follows,
+            applies_itself=applies_itself, on_state=on_state))
 
     def discover(self, name: str, announce: bool = False, on_event: Optional[Callable[[Event], None]] = None,
                  on_revision: Optional[Callable[[int], None]] = None,
                  on_stale: Optional[Callable[[bool], None]] = None) -> services.Discovery:
         """The instances of a service. With `announce` those that drain wait until this program knows of it."""
-        return services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale)
+        return self._engine.add(services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale))
 
 
 def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:
     found = []
-    for item in endpoints.split(",") if isinstance(endpoints, str) else endpoints:
-        text = item.strip()
+    for item in endpoints.split(",") if isinstance(endpoints, str) else _checks.several("endpoints", endpoints, str):
+        text = _checks.text("an endpoint", item).strip()
         scheme, _, rest = text.rpartition("://")
         if scheme.lower() == "ipc" and rest:
             found.append("ipc://" + rest)
@@ -192,7 +182,7 @@ def check_keys(server: str, public: str, secret: str) -> Optional[Keys]:
     """With another public key nobody would get through, and nobody would know why."""
     if not (server or public or secret):
         return None
-    if not all(len(key) == 40 and key.isascii() for key in (server, public, secret)):
+    if not all(isinstance(key, str) and len(key) == 40 and key.isascii() for key in (server, public, secret)):
         raise Error(Code.INVALID_ARGUMENT, "quoral: CURVE needs server_key, public_key and secret_key of 40 characters")
     try:
         is_pair = zmq.curve_public(secret.encode()) == public.encode()

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import logging
+import math
 from typing import Callable, Optional
 
+from . import _checks
 from ._engine import Engine, clock
 from ._lease import TTL_MAX, LeaseState
 from ._lock import LockKeeper, LockState
-from .errors import Code, Error
 from .model import Text, octets
 from .operations import Condition, key
-from .services import Closing, refuse
+from .services import Closing
 
 NAME_MAX = 2000
-PATIENCE = 3600.0  # of one wait; there may be any number
 logger = logging.getLogger("quoral")
 
 
@@ -31,14 +31,10 @@ class Lock(Closing):
                  on_state: Optional[Callable[[LockState], None]] = None):
         super().__init__(engine)
         if not 1 <= len(octets(name)) <= NAME_MAX:
-            raise refuse("a lock's name has %d octets, not 1 to %d" % (len(octets(name)), NAME_MAX))
-        if not 1 <= ttl <= TTL_MAX:
-            raise refuse("ttl is %d, not between 1 and %d seconds" % (ttl, TTL_MAX))
-        self._keeper, self._on_state = LockKeeper(octets(name), octets(value), ttl), on_state
+            raise _checks.refuse("a lock's name has %d octets, not 1 to %d" % (len(octets(name)), NAME_MAX))
+        self._keeper = LockKeeper(octets(name), octets(value), _checks.whole("ttl", ttl, 1, TTL_MAX))
+        self._on_state = _checks.callback("on_state", on_state)
         self._told, self._refusal = LockState.WAITING, ""
-        engine.check()
-        with engine.lock:
-            engine.add(self)
 
     # ---- the thread's part ----
 
@@ -48,17 +44,20 @@ class Lock(Closing):
             self._refusal = self._keeper.refusal
             if self._refusal:
                 logger.warning("lock %s is refused: %s", self._keeper.name.decode(errors="replace"), self._refusal)
-        state = self._keeper.state(now)
+        self._tell_state(now)
+        return self._keeper.deadline(now)
+
+    def _tell_state(self, now: float) -> None:
+        state = LockState.LOST if self._has_ended else self._keeper.state(now)
         if state != self._told:
             self._told = state
             self._tell(self._on_state, state)
-        return self._keeper.deadline(now)
 
     def _leave(self, now: float) -> None:
         self._keeper.release(now)
 
     def _is_gone(self) -> bool:
-        return self._is_closed and self._keeper.lease.state == LeaseState.RELEASED
+        return self._keeper.lease.state == LeaseState.RELEASED
 
     def _forget(self, now: float) -> None:
         self._keeper.drop(self._engine.session, now)
@@ -66,16 +65,20 @@ class Lock(Closing):
     # ---- the program's ----
 
     def wait(self, state: LockState = LockState.HELD, timeout: Optional[float] = None) -> bool:
-        """Until it has come so far, or further. Whether it has. So UNSURE waits for the moment to stop."""
-        limit = self._engine.timeout if timeout is None else timeout
-        return self._engine.wait(lambda: self.state >= state, limit)
+        """Until it has come so far, or further. Whether it has. So UNSURE waits for the moment to stop. One that is
+        closed is not held."""
+        _checks.state(state, LockState)
+        self._engine.wait(lambda: self.state >= state, timeout)
+        return self._has_reached(state)
+
+    def _has_reached(self, state: LockState) -> bool:
+        return self.state >= state and not (state == LockState.HELD and self._has_ended)
 
     def __enter__(self) -> Lock:
         try:
             self._engine.check_wait()
-            while not self.wait(timeout=PATIENCE):
-                if self._is_closed or self._engine.is_over:
-                    raise Error(Code.CANCELLED, "quoral: the client is closed")
+            if not self.wait(timeout=math.inf):
+                raise self._why_closed()
         except BaseException:
             self.close()
             raise
@@ -83,15 +86,16 @@ class Lock(Closing):
 
     @property
     def state(self) -> LockState:
+        """LOST as well when it is closed, or its client has ended."""
         with self._engine.lock:
-            return self._keeper.state(clock())
+            return LockState.LOST if self._has_ended else self._keeper.state(clock())
 
     @property
     def token(self) -> int:
         """The fencing token, higher than those of all holders before, while the lock is certainly held, at this moment;
         otherwise 0."""
         with self._engine.lock:
-            return self._keeper.token_at(clock())
+            return 0 if self._has_ended else self._keeper.token_at(clock())
 
     @property
     def guard(self) -> Condition:

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from typing import Any, Callable, Dict, Iterator, List, Mapping, NamedTuple, Optional, Union, overload
 
+from ._checks import refuse
+
 Text = Union[str, bytes]  # text is sent as UTF-8
 
 
 def octets(text: Text) -> bytes:
-    return text.encode() if isinstance(text, str) else bytes(text)
+    """Not `bytes(text)`, which makes five zeros of a 5."""
+    try:
+        return text.encode() if isinstance(text, str) else text if type(text) is bytes else bytes(memoryview(text))
+    except (TypeError, UnicodeEncodeError):
+        raise refuse("a key or value of type %s is neither bytes nor text for UTF-8" % type(text).__name__) from None
 
 
 class KeyValue(NamedTuple):

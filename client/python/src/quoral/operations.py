@@ -8,12 +8,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Callable, Generic, List, NamedTuple, Optional, Protocol, Sequence, TypeVar, Union
 
-from . import _wire
+from . import _checks, _wire
 from ._native import interval, read_kv
-from .errors import Code, Error
 from .model import KeyValue, Text, octets
 
 T = TypeVar("T")
+METHOD_MAX = 128  # octets that members take
+LEASE_MAX = 2 ** 64 - 1  # key-values have the ids of leases without a sign
 
 
 class HasLease(Protocol):
@@ -30,7 +31,9 @@ class Operation(Generic[T]):
     """A request, and how its answer is read."""
 
     def __init__(self, method: str, body: bytes, read: Callable[[bytes], T], is_read: bool = False, kind: int = 0):
-        self.method, self.body, self.read, self.is_read, self.kind = method, body, read, is_read, kind
+        if not 1 <= len(_checks.text("the method", method).encode()) <= METHOD_MAX:
+            raise _checks.refuse("the name of a method has 1 to %d octets" % METHOD_MAX)
+        self.method, self.body, self.read, self.is_read, self.kind = method, octets(body), read, bool(is_read), kind
 
 
 class Written(NamedTuple):
@@ -65,6 +68,14 @@ class Outcome(NamedTuple):
     answers: List[Any]
 
 
+def _whole(field: int, what: str, value: object) -> bytes:
+    return _wire.number(field, _checks.whole(what, value))
+
+
+def _flag(field: int, value: bool) -> bytes:
+    return _wire.number(field, bool(value))
+
+
 def _revision(read: _wire.Message) -> int:
     return _wire.Message(read.octets(1)).number(3)
 
@@ -73,10 +84,9 @@ def _revision(read: _wire.Message) -> int:
 
 def put(key: Text, value: Text, lease: Lease = 0, previous: bool = False) -> Operation[Written]:
     """Writes a key. With a lease it goes when that ends."""
-    lease_id = lease if isinstance(lease, int) else lease.id
     body = _wire.octets(1, octets(key)) + _wire.octets(2, octets(value))
-    return Operation("etcdserverpb.KV/Put", body + _wire.number(3, lease_id) + _wire.number(4, previous), _read_put,
-                     kind=2)
+    body += _wire.number(3, _checks.whole("lease", getattr(lease, "id", lease), most=LEASE_MAX)) + _flag(4, previous)
+    return Operation("etcdserverpb.KV/Put", body, _read_put, kind=2)
 
 
 def _read_put(body: bytes) -> Written:
@@ -86,7 +96,7 @@ def _read_put(body: bytes) -> Written:
 
 def get(key: Text, revision: int = 0, serializable: bool = False) -> Operation[Optional[KeyValue]]:
     """A key, or None. With `revision` as it was then; `serializable` asks the member alone, which may be behind."""
-    body = interval(octets(key), True) + _wire.number(4, revision) + _wire.number(7, serializable)
+    body = interval(octets(key), True) + _whole(4, "revision", revision) + _flag(7, serializable)
     return Operation("etcdserverpb.KV/Range", body, _read_get, is_read=True, kind=1)
 
 
@@ -98,8 +108,8 @@ def _read_get(body: bytes) -> Optional[KeyValue]:
 def get_all(prefix: Text, limit: int = 0, revision: int = 0, serializable: bool = False, keys_only: bool = False,
             count_only: bool = False) -> Operation[Found]:
     """All keys that begin so, of one revision."""
-    body = (interval(octets(prefix), False) + _wire.number(3, limit) + _wire.number(4, revision)
-            + _wire.number(7, serializable) + _wire.number(8, keys_only) + _wire.number(9, count_only))
+    body = (interval(octets(prefix), False) + _whole(3, "limit", limit) + _whole(4, "revision", revision)
+            + _flag(7, serializable) + _flag(8, keys_only) + _flag(9, count_only))
     return Operation("etcdserverpb.KV/Range", body, _read_range, is_read=True, kind=1)
 
 
@@ -109,7 +119,7 @@ def _read_range(body: bytes) -> Found:
 
 
 def _delete(body: bytes, previous: bool) -> Operation[Deleted]:
-    return Operation("etcdserverpb.KV/DeleteRange", body + _wire.number(3, previous), _read_delete, kind=3)
+    return Operation("etcdserverpb.KV/DeleteRange", body + _flag(3, previous), _read_delete, kind=3)
 
 
 def delete(key: Text, previous: bool = False) -> Operation[Deleted]:
@@ -198,13 +208,14 @@ class key:  # noqa: N801 - reads as a word of a condition
 def txn(conditions: Sequence[Condition], then: Sequence[Operation[Any]] = (),
         otherwise: Sequence[Operation[Any]] = ()) -> Operation[Outcome]:
     """If all conditions hold, the one list of operations, else the other: in one revision, or not at all."""
+    conditions = _checks.several("the conditions", conditions, Condition)
+    then, otherwise = (_checks.several("the operations", given, Operation) for given in (then, otherwise))
     body = b"".join(_wire.octets(1, condition.body) for condition in conditions)
     for field, operations in ((2, then), (3, otherwise)):
         for operation in operations:
             if not operation.kind:
-                raise Error(Code.INVALID_ARGUMENT, "quoral: %s cannot be part of a transaction" % operation.method)
+                raise _checks.refuse("%s cannot be part of a transaction" % operation.method)
             body += _wire.octets(field, _wire.octets(operation.kind, operation.body))
-    then, otherwise = list(then), list(otherwise)
 
     def read(answer: bytes) -> Outcome:
         message = _wire.Message(answer)

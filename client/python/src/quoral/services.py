@@ -8,7 +8,8 @@ import secrets
 from types import TracebackType
 from typing import Callable, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple, Type, TypeVar
 
-from . import _instance
+from . import _checks, _instance
+from ._checks import refuse
 from ._engine import Engine, Part, clock, logger
 from ._fleet import Event, FleetFeed, Instance
 from ._lease import TTL_MAX, LeaseKeeper, LeaseState
@@ -17,6 +18,7 @@ from ._registration import Registration, ServiceState
 from .errors import Code, Error
 
 ANNOUNCE_TTL = 10
+HEALTH_MIN = 0.001  # the thread sleeps no shorter
 LEAVE_TIMEOUT = 1.0
 FOLLOWS_MAX, FOLLOWS_BYTES_MAX = 16, 4000
 ADDRESS_MAX, METADATA_BYTES_MAX = 1023, 8191
@@ -37,10 +39,6 @@ class Closing(Part):
         self.close()
 
 
-def refuse(text: str) -> Error:
-    return Error(Code.INVALID_ARGUMENT, "quoral: " + text)
-
-
 class Lease(Closing):
     """Renewed three times per TTL until it is closed; then it is revoked, and its keys go."""
 
@@ -48,36 +46,43 @@ class Lease(Closing):
 
     def __init__(self, engine: Engine, ttl: int, on_state: Optional[Callable[[LeaseState], None]] = None):
         super().__init__(engine)
-        if not 1 <= ttl <= TTL_MAX:
-            raise refuse("ttl is %d, not between 1 and %d seconds" % (ttl, TTL_MAX))
-        self._keeper, self._on_state, self._told = LeaseKeeper(ttl), on_state, LeaseState.PENDING
-        engine.check()
-        with engine.lock:
-            engine.add(self)
+        self._keeper = LeaseKeeper(_checks.whole("ttl", ttl, 1, TTL_MAX))
+        self._on_state, self._told = _checks.callback("on_state", on_state), LeaseState.PENDING
 
     def _turn(self, now: float) -> float:
         self._keeper.step(now)
         self._keeper.ask(self._engine.session, now)
-        state = self._keeper.state
+        self._tell_state(now)
+        return self._keeper.deadline(now)
+
+    def _tell_state(self, now: float) -> None:
+        state = self._state(now)
         if state != self._told:
             self._told = state
             self._tell(self._on_state, state)
-        return self._keeper.deadline(now)
+
+    def _state(self, now: float) -> LeaseState:
+        state = self._keeper.state
+        if self._engine.is_over and state != LeaseState.RELEASED:  # nobody renews it any more
+            return LeaseState.LOST if self._engine.failure else LeaseState.RELEASED
+        is_doubtful = self._is_closed or now >= self._keeper.alive_until
+        return LeaseState.UNSURE if state == LeaseState.ALIVE and is_doubtful else state
 
     def _leave(self, now: float) -> None:
         self._keeper.release(now)
 
     def _is_gone(self) -> bool:
-        return self._is_closed and self._keeper.state == LeaseState.RELEASED
+        return self._keeper.state == LeaseState.RELEASED
 
     def _forget(self, now: float) -> None:
         self._keeper.drop(self._engine.session, now)
 
     def wait(self, timeout: Optional[float] = None) -> int:
         """Its id, as soon as it is granted."""
-        limit = self._engine.timeout if timeout is None else timeout
-        if not self._engine.wait(lambda: self.is_granted, limit):
-            raise Error(Code.DEADLINE_EXCEEDED, "quoral: no lease was granted in time")
+        self._engine.wait(lambda: self.is_granted or self._is_closed, timeout)
+        if not self.is_granted:
+            late = Error(Code.DEADLINE_EXCEEDED, "quoral: no lease was granted in time")
+            raise self._why_closed() if self._has_ended else late
         return self._keeper.id
 
     @property
@@ -92,8 +97,7 @@ class Lease(Closing):
     def state(self) -> LeaseState:
         """Never better than the truth: ALIVE means that the server cannot have let it expire yet."""
         with self._engine.lock:
-            self._keeper.step(clock())
-            return self._keeper.state
+            return self._state(clock())
 
 
 class Service(Closing):
@@ -107,30 +111,33 @@ class Service(Closing):
                  suspect: float = 120.0, follows: Sequence[Prefix] = (), applies_itself: bool = False,
                  on_state: Optional[Callable[[ServiceState], None]] = None):
         super().__init__(engine)
-        self.name, self.instance = name, instance or secrets.token_hex(8)
-        self._value = _instance.Value(address, dict(metadata or {}), weight, "unready", int(suspect * 1000))
-        check_service(self.name, self.instance, self._value, ttl)
+        self.name = check_name("name", name)
+        self.instance = secrets.token_hex(8) if instance in ("", None) else check_name("instance", instance)
         self._follows, self._keys = check_follows(engine, follows, applies_itself)
-        self._applies_itself, self._said = applies_itself, 0
+        self._value = check_value(address, {} if metadata is None else metadata, weight, suspect, self._keys)
+        self._applies_itself, self._said = bool(applies_itself), 0
         # Of each prefix: all was applied when there were so many changes, whatever numbers they had; -1: see _said.
         self._carried = [-1] * len(self._follows)
-        self._is_ready, self._health, self._on_state = is_ready, health, on_state
-        self._health_at = 0.0 if is_ready else math.inf
+        self._is_ready = _checks.callback("is_ready", is_ready)
+        self._on_state = _checks.callback("on_state", on_state)
+        self._health = _checks.seconds("health", health, HEALTH_MIN)
+        self._health_at = math.inf if is_ready is None else 0.0
         self._told = ServiceState.WAITING
         self._refusal = ""  # that was told
-        self._registration = Registration(_instance.prefix(name) + self.instance.encode(), ttl,
-                                          _instance.subscribers(name), drain)
-        if follows:  # it appears as one that nobody chooses
+        self._is_draining = False  # the program has said so; the thread may not have heard it yet
+        self._registration = Registration(_instance.prefix(name) + self.instance.encode(),
+                                          _checks.whole("ttl", ttl, 1, TTL_MAX), _instance.subscribers(name),
+                                          _checks.seconds("drain", drain))
+        if self._follows:  # it appears as one that nobody chooses
             self._registration.follow.beginning = _instance.write(self._value, self._keys)
-        if not is_ready:
+        if is_ready is None:
             self._set_state("ready")
-        engine.check()
-        with engine.lock:
-            engine.add(self)
-            for prefix in self._follows:
-                prefix._resets.append(self._reset)
 
     # ---- the thread's part ----
+
+    def _begin(self, now: float) -> None:
+        for prefix in self._follows:
+            prefix._resets.append(self._reset)
 
     def _are_applied(self) -> List[bool]:
         return [self._said >= prefix._told_change or carried == prefix._told_changes
@@ -153,44 +160,55 @@ class Service(Closing):
     def _ask_health(self, now: float) -> None:
         if now < self._health_at or self._is_closed:
             return
-        is_ready = self._tell(self._is_ready)
-        if self._health_at == math.inf or self._is_closed:
-            return  # it began to drain meanwhile
+        answers: List[bool] = []
+        self._tell(lambda: answers.append(bool(self._is_ready is not None and self._is_ready())))
+        if self._is_draining or self._is_closed:
+            return
         self._health_at = now + self._health
-        if is_ready:
+        if any(answers):
             self._set_state("ready")
         elif self._registration.state != ServiceState.WAITING:
             self._set_state("unready")
 
     def _applied(self) -> Tuple[int, int]:
         """Up to where nothing is left to do, and the last change of what it follows. A program that has applied the
-        last change of these keys has applied all up to where the prefixes are."""
+        last change of these keys has applied all up to where the prefixes are. Callbacks that have failed count unless
+        the program says itself how far it is."""
         revision = min((prefix._told_revision for prefix in self._follows), default=0)
         changed = max((prefix._told_change for prefix in self._follows), default=0)
         if self._applies_itself and (not all(self._are_applied()) or self._said > revision):
             revision = self._said
-        return revision, changed
+        limits = [prefix._taken() if self._applies_itself else prefix._failures.limit for prefix in self._follows]
+        return int(min([revision, *limits])), changed
 
     def _turn(self, now: float) -> float:
         self._ask_health(now)
         self._registration.follow.applied, self._registration.follow.changed = self._applied()
         self._registration.step(self._engine.session, now)
-        state = self._registration.state
-        if state != self._told:
-            self._told = state
-            self._tell(self._on_state, state)
+        self._tell_state(now)
         if self._registration.refusal != self._refusal:  # once, until there is another reason
             self._refusal = self._registration.refusal
             if self._refusal:
                 logger.warning("instance %s of %s is refused: %s", self.instance, self.name, self._refusal)
         return min(self._health_at, self._registration.deadline(now))
 
+    def _tell_state(self, now: float) -> None:
+        state = self.state
+        if state != self._told:
+            self._told = state
+            self._tell(self._on_state, state)
+
+    def _drain(self, window: float, now: float) -> None:
+        self._value = self._value._replace(state="draining")
+        self._health_at = math.inf
+        self._registration.drain(_instance.write(self._value, self._keys), window, now)
+
     def _leave(self, now: float) -> None:
         self._health_at = math.inf
         self._registration.leave(now)
 
     def _is_gone(self) -> bool:
-        return self._is_closed and self._registration.state == ServiceState.GONE
+        return self._registration.state == ServiceState.GONE
 
     def _forget(self, now: float) -> None:
         self._registration.drop(self._engine.session, now)
@@ -201,31 +219,29 @@ class Service(Closing):
 
     def wait(self, state: ServiceState = ServiceState.REGISTERED, timeout: Optional[float] = None) -> bool:
         """Until it has come so far, or further. Whether it has."""
-        limit = self._engine.timeout if timeout is None else timeout
-        return self._engine.wait(lambda: self.has_reached(state), limit)
+        return self._engine.wait(lambda: self.has_reached(state), timeout)
 
     def has_reached(self, state: ServiceState) -> bool:
         """Whether it has come so far, or further. TAKEN is none of the way."""
-        now = self.state
+        # One whose client has ended is gone, but was not registered for that.
+        now = self.state if _checks.state(state, ServiceState) > ServiceState.TAKEN else self._registration.state
         return now == state or (now > state and now != ServiceState.TAKEN)
 
     def drain(self, window: float = 10.0) -> None:
         """Says that it is draining, so that nobody chooses it any more. It leaves after the window, or as soon as all
         discoveries that announce themselves have seen it, if there are any. Does not wait for that."""
-        self._engine.check()
-        with self._engine.lock:
-            self._value = self._value._replace(state="draining")
-            self._health_at = math.inf
-            self._registration.drain(_instance.write(self._value, self._keys), window, clock())
-            self._engine.wake()
+        seconds = _checks.seconds("window", window)
+        self._engine.post(lambda now: self._drain(seconds, now))
+        self._is_draining = True
 
     def applied(self, revision: int) -> None:
         """With `applies_itself`: the program works by what the keys that it follows were at this revision, and uses
         nothing older any more."""
         self._engine.check()
+        revision = _checks.whole("revision", revision, 0)
         with self._engine.lock:
             self._said = revision
-            self._engine.wake()
+        self._engine.wake()
 
     def close(self) -> None:
         """Deregisters it if it is not gone yet, and waits for that up to a second."""
@@ -234,7 +250,10 @@ class Service(Closing):
 
     @property
     def state(self) -> ServiceState:
-        return self._registration.state
+        """GONE as well when its client has ended: what is left of it expires."""
+        if self._engine.is_over:
+            return ServiceState.GONE
+        return max(self._registration.state, ServiceState.DRAINING if self._is_draining else ServiceState.WAITING)
 
     @property
     def again(self) -> int:
@@ -242,26 +261,33 @@ class Service(Closing):
         return self._registration.entry.again
 
 
-def check_service(name: str, instance: str, value: _instance.Value, ttl: int) -> None:
-    for what, text in (("name", name), ("instance", instance)):
-        if not _instance.is_name(text):
-            raise refuse("%s is not 1 to 255 printable ASCII characters without a slash" % what)
-    if not 1 <= len(value.address.encode()) <= ADDRESS_MAX:
+def check_name(what: str, name: str) -> str:
+    if not _instance.is_name(_checks.text(what, name)):
+        raise refuse("%s is not 1 to 255 printable ASCII characters without a slash" % what)
+    return name
+
+
+def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect: float,
+                keys: Tuple[List[str], List[str]]) -> _instance.Value:
+    """One that others would not read would be registered, and nobody's instance."""
+    if not 1 <= len(_checks.text("the address", address).encode()) <= ADDRESS_MAX:
         raise refuse("the address is missing, or has more than %d octets" % ADDRESS_MAX)
-    if not 0 <= value.weight <= _instance.WEIGHT_MAX:
-        raise refuse("weight is %d, not between 0 and %d" % (value.weight, _instance.WEIGHT_MAX))
-    if not 1 <= ttl <= TTL_MAX:
-        raise refuse("ttl is %d, not between 1 and %d seconds" % (ttl, TTL_MAX))
-    if not 0 <= value.suspect_ms <= _instance.SUSPECT_MS_MAX:
-        raise refuse("suspect is not between 0 and %d seconds" % (_instance.SUSPECT_MS_MAX // 1000))
-    octets = sum(len(name.encode()) + len(text.encode()) for name, text in value.metadata.items())
-    if len(value.metadata) > _instance.METADATA_MAX or octets > METADATA_BYTES_MAX:
+    texts = {_checks.text("a name in metadata", name): _checks.text("metadata %r" % (name,), text)
+             for name, text in _checks.one("metadata", metadata, Mapping).items()}
+    octets = sum(len(name.encode()) + len(text.encode()) for name, text in texts.items())
+    if len(texts) > _instance.METADATA_MAX or octets > METADATA_BYTES_MAX:
         raise refuse("metadata has more than %d texts, or %d octets" % (_instance.METADATA_MAX, METADATA_BYTES_MAX))
+    value = _instance.Value(address, texts, _checks.whole("weight", weight, 0, _instance.WEIGHT_MAX), "unready",
+                            int(_checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000) * 1000))
+    if len(_instance.write(value._replace(state="draining"), keys)) > _instance.BYTES_MAX:
+        raise refuse("the instance has more than %d octets in JSON" % _instance.BYTES_MAX)
+    return value
 
 
 def check_follows(engine: Engine, follows: Sequence[Prefix],
                   applies_itself: bool) -> Tuple[List[Prefix], Tuple[List[str], List[str]]]:
     """The prefixes, and their names in the instance's value, which holds texts alone."""
+    follows = _checks.several("follows", follows, Prefix)
     if len(follows) > FOLLOWS_MAX or (applies_itself and not follows):
         raise refuse("an instance that follows keys follows 1 to %d prefixes" % FOLLOWS_MAX)
     keys: Tuple[List[str], List[str]] = ([], [])
@@ -292,45 +318,50 @@ class Discovery(Closing):
                  on_revision: Optional[Callable[[int], None]] = None,
                  on_stale: Optional[Callable[[bool], None]] = None):
         super().__init__(engine)
-        if not _instance.is_name(name):
-            raise refuse("name is not 1 to 255 printable ASCII characters without a slash")
-        self.name, self._on_event, self._on_revision = name, on_event, on_revision
+        self.name = check_name("name", name)
+        self._on_event = _checks.callback("on_event", on_event)
+        self._on_revision = _checks.callback("on_revision", on_revision)
         self._feed = FleetFeed(_instance.prefix(name))
         self._announcement = Registration(_instance.subscribers(name) + secrets.token_hex(8).encode(),
                                           ANNOUNCE_TTL) if announce else None
-        self._announced = 0
-        self._has_drainers = False  # in the revision that is being told
-        engine.check()
-        with engine.lock:
-            engine.add(self)
-            self._prefix = Prefix(engine, _instance.prefix(name), on_revision=self._told_revision, on_stale=on_stale)
-            self._prefix._listener = self._feed.change
+        self._announced = -1
+        self._awaited = 0  # somebody who drains waits for this revision
+        self._drainers: Dict[str, int] = {}  # of the revision that is being told, and the last one before they began
+        self._unheard: Dict[str, int] = {}  # the same of those for whom a callback has failed
+        self._prefix = Prefix(engine, _instance.prefix(name), on_revision=self._tell_revision, on_stale=on_stale)
+        self._prefix._listener = self._feed.change
 
     # ---- the thread's part ----
 
-    def _tell_events(self) -> None:
-        """Without the lock."""
-        while not self._is_closed:
-            with self._engine.lock:
-                events = self._feed.fleet.events
-                event = events.pop(0) if events else None
-            if event is None:
-                break
-            self._has_drainers |= event.kind != "removed" and event.instance.state == "draining"
-            if self._on_event:
-                self._on_event(event)
+    def _begin(self, now: float) -> None:
+        self._engine.admit(self._prefix, now)
 
-    def _told_revision(self, revision: int) -> None:
-        """The program has been told of everything up to the revision. Those that drain are told so; nobody else has to
-        wait. What was announced of a history that the cluster does not have any more would be a lie."""
+    def _tell_events(self) -> None:
+        """Each of them, whatever the one before did. Without the lock."""
+        events, self._feed.fleet.events = self._feed.fleet.events, []
+        for event in events:
+            name, is_heard = event.instance.name, self._call(self._on_event, event)
+            self._unheard.pop(name, None)  # it is gone, or this is what it waits for now
+            if event.kind != "removed" and event.instance.state == "draining":
+                (self._drainers if is_heard else self._unheard)[name] = event.instance.revision - 1
+                self._awaited = self._feed.revision
+
+    def _tell_revision(self, revision: int) -> None:
+        """Without the lock."""
         self._tell_events()
-        if self._on_revision and not self._is_closed:
-            self._on_revision(revision)
-        with self._engine.lock:
-            if self._announcement and (self._has_drainers or revision < self._announced or not self._announced):
-                self._announcement.set(b"%d" % revision)
-                self._announced = revision
-            self._has_drainers = False
+        if not self._call(self._on_revision, revision):
+            self._unheard.update(self._drainers)
+        self._drainers.clear()
+        self._awaited = min(self._awaited, revision)  # the history may be another one
+
+    def _announce(self, announcement: Registration) -> None:
+        """How far the program has heard. Those that drain are told so; nobody else has to wait. What was announced of a
+        history that the cluster does not have any more would be a lie."""
+        told = self._prefix._told_revision
+        heard = int(min(told, self._prefix._taken(), *self._unheard.values()))
+        if told and (heard < self._announced or self._announced < min(heard, self._awaited)):
+            announcement.set(b"%d" % heard)
+            self._announced = heard
 
     def _turn(self, now: float) -> float:
         deadline = math.inf
@@ -341,6 +372,7 @@ class Discovery(Closing):
                 self._tell(self._tell_events)
             deadline = self._feed.deadline(is_stale, now)
         if self._announcement:
+            self._announce(self._announcement)
             self._announcement.step(self._engine.session, now)
             deadline = min(deadline, self._announcement.deadline(now))
         return deadline
@@ -350,7 +382,7 @@ class Discovery(Closing):
             self._announcement.leave(now)
 
     def _is_gone(self) -> bool:
-        return self._is_closed and (not self._announcement or self._announcement.state == ServiceState.GONE)
+        return not self._announcement or self._announcement.state == ServiceState.GONE
 
     def _forget(self, now: float) -> None:
         if self._announcement:
@@ -361,25 +393,25 @@ class Discovery(Closing):
     # ---- the program's ----
 
     def close(self) -> None:
-        self._prefix.close()
         self._close()
+        self._prefix.close()
 
     def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Discovery:
         """Until the instances of this revision are known."""
         self._prefix.wait(revision, timeout)
-        self._engine.wait(lambda: self._feed.is_whole, self._engine.timeout if timeout is None else timeout)
+        self._engine.wait(lambda: self._feed.is_whole or self._is_closed, timeout)
         return self
 
     def has_reached(self, revision: int) -> bool:
         """Whether the instances of this revision are known, and those that had expired just before."""
-        return self._prefix.revision >= revision and self._feed.is_whole
+        return self._prefix._has_reached(_checks.whole("revision", revision)) and self._feed.is_whole
 
     def instances(self) -> List[Instance]:
         """All of one revision, in the order of their names."""
         self._engine.check()
         with self._engine.lock:
-            there: Dict[str, Instance] = self._feed.fleet.there
-            return [there[name] for name in sorted(there)]
+            there = self._feed.fleet.there.copy()
+        return [there[name] for name in sorted(there)]
 
     def __iter__(self) -> Iterator[Instance]:
         return iter(self.instances())

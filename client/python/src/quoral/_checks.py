@@ -1,0 +1,69 @@
+"""Arguments are checked on the thread that gives them: on the client's own, a wrong one would end everything. Pure."""
+
+from __future__ import annotations
+
+import enum
+import inspect
+import math
+import numbers
+import re
+from typing import Iterable, List, Mapping, Type, TypeVar
+
+from .errors import Code, Error
+
+T = TypeVar("T")
+E = TypeVar("E", bound=enum.IntEnum)
+INT64_MAX = 2 ** 63 - 1
+FOR_EVER = 10 ** 9  # seconds; what is above would overflow on its way to milliseconds
+UNSENDABLE = re.compile("[\0\ud800-\udfff]")
+
+
+def refuse(text: str) -> Error:
+    return Error(Code.INVALID_ARGUMENT, "quoral: " + text)
+
+
+def whole(what: str, value: object, least: int = -INT64_MAX - 1, most: int = INT64_MAX) -> int:
+    if isinstance(value, bool) or not isinstance(value, numbers.Integral) or not least <= int(value) <= most:
+        raise refuse("%s is %r, not a whole number between %d and %d" % (what, value, least, most))
+    return int(value)
+
+
+def seconds(what: str, value: float, least: float = 0.0, most: float = math.inf) -> float:
+    if isinstance(value, bool) or not isinstance(value, numbers.Real) or not least <= value <= most:
+        raise refuse("%s is %r, not a number of seconds between %g and %g" % (what, value, least, most))
+    return math.inf if value > FOR_EVER else float(max(value, -FOR_EVER))
+
+
+def text(what: str, value: object) -> str:
+    """One that can be sent as UTF-8, and that programs in C can read."""
+    if not isinstance(value, str):
+        raise refuse("%s is of type %s, not a text" % (what, type(value).__name__))
+    if UNSENDABLE.search(value):
+        raise refuse("%s has a zero, or half a surrogate pair" % what)
+    return value
+
+
+def one(what: str, value: T, kind: type) -> T:
+    is_one = isinstance(value, kind)
+    if not is_one:
+        raise refuse("%s is of type %s, not %s" % (what, type(value).__name__, kind.__name__))
+    return value
+
+
+def several(what: str, values: Iterable[T], kind: type) -> List[T]:
+    if isinstance(values, Mapping):  # a prefix in place of a list would be its keys, and at first none
+        raise refuse("%s is of type %s, not a list" % (what, type(values).__name__))
+    return [one("one of " + what, value, kind) for value in one(what, values, Iterable)]
+
+
+def state(value: E, kind: Type[E]) -> E:
+    """States of leases, locks and services are all numbers, and would be compared without a word."""
+    return one("the state", value, kind)
+
+
+def callback(what: str, value: T) -> T:
+    """A coroutine would never run, and count as done."""
+    is_plain = callable(value) and not inspect.iscoroutinefunction(value)
+    if value is not None and not is_plain:
+        raise refuse("%s is not a plain function" % what)
+    return value

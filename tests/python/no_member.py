@@ -1,0 +1,41 @@
+"""A client whose endpoint never answers: its thread runs, and nothing comes of it. For tests."""
+
+import faulthandler
+import socket
+import unittest
+from unittest import mock
+
+import quoral
+from quoral import _engine, _lease
+
+PATIENCE = 60  # for hopeless cases alone
+
+
+class NoMemberTest(unittest.TestCase):
+    def setUp(self):
+        faulthandler.dump_traceback_later(PATIENCE + 30, exit=True)  # shows where a deadlock is
+        port = socket.socket()
+        self.addCleanup(port.close)
+        port.bind(("127.0.0.1", 0))
+        self.endpoint = "tcp://127.0.0.1:%d" % port.getsockname()[1]
+        for patch in (mock.patch.object(_engine, "CLOSE_PATIENCE", PATIENCE),
+                      mock.patch.object(_lease, "QUESTION", 0.05),  # who leaves waits for the end of its question
+                      mock.patch.object(_engine.logger, "disabled", True)):
+            patch.start()
+            self.addCleanup(patch.stop)
+        self.client = quoral.Client(self.endpoint, PATIENCE)
+        self.addCleanup(self.client.close)
+
+    def assert_fails(self, code, function, *arguments, **more):
+        with self.assertRaises(quoral.Error) as caught:
+            function(*arguments, **more)
+        self.assertEqual(caught.exception.code, code, caught.exception.text)
+
+    def assert_goes_on(self, client):
+        """Its thread has a turn, and is there afterwards."""
+        for _ in range(2):
+            self.assert_fails(quoral.Code.DEADLINE_EXCEEDED, client.get, "key", timeout=0)
+
+    def assert_ends(self, thread):
+        thread.join(PATIENCE)
+        self.assertFalse(thread.is_alive())

@@ -1,0 +1,91 @@
+"""The asyncio face of the Python client, as far as it needs no member."""
+
+import asyncio
+import gc
+import inspect
+import math
+import unittest
+import weakref
+
+import quoral
+import quoral.aio
+from no_member import NoMemberTest
+from quoral._streams import STREAM_MAX, Signal, Streams
+
+
+def public(thing):
+    return {name for name in dir(thing) if not name.startswith("_") or name == "__iter__"}
+
+
+class Faces(NoMemberTest):
+    def test_it_has_the_same_functions(self):
+        def parts(client):
+            return client, client.prefix("k"), client.lock("k"), client.service("s", "a"), client.discover("s")
+
+        other = quoral.aio.Client(self.endpoint)
+        self.addCleanup(other._client.close)
+        for plain, aio in zip(parts(self.client), parts(other)):
+            self.assertEqual(public(plain) - public(aio), {"rank"} & public(plain), type(aio))
+        for name in ("put", "get", "get_all", "delete", "delete_all", "txn", "call"):
+            plain, aio = (list(inspect.signature(getattr(client, name)).parameters) for client in (self.client, other))
+            self.assertEqual(plain, aio)
+
+
+class StreamsTest(NoMemberTest):
+    def setUp(self):
+        super().setUp()
+        self.streams = Streams(Signal(self.client._engine))
+
+    def take(self, stream):
+        return asyncio.run(stream.__anext__())
+
+    def test_a_loop_that_is_left_leaves_nothing(self):
+        async def main():
+            stream = self.streams.add()
+            self.streams.push("a", 1)
+            async for _ in stream:
+                break
+            return weakref.ref(stream)
+
+        left = asyncio.run(main())
+        gc.collect()
+        self.assertIsNone(left())
+        self.assertEqual(self.streams.taken(), math.inf)
+
+    def test_one_is_taken_when_the_next_is_asked_for(self):
+        stream = self.streams.add()
+        for item, before in (("a", 4), ("b", 4), ("c", 7)):
+            self.streams.push(item, before)
+        for item, taken in (("a", 4), ("b", 4), ("c", 7)):
+            self.assertEqual((self.take(stream), self.streams.taken()), (item, taken))
+        self.streams.finish(7)
+        self.assertEqual(self.streams.taken(), 7)
+        self.streams.finish(8)
+        self.assertEqual(self.streams.taken(), math.inf)
+
+    def test_a_closed_stream_gets_nothing_and_holds_nobody_up(self):
+        stream = self.streams.add()
+        self.streams.push("a", 4)
+        stream.close()
+        self.streams.push("b", 5)
+        self.assertEqual((self.streams.taken(), self.take(stream)), (math.inf, "a"))
+        self.assertRaises(StopAsyncIteration, self.take, stream)
+
+    def test_what_had_no_room_is_not_taken_until_the_program_knows(self):
+        stream = self.streams.add()
+        for before in range(STREAM_MAX + 2):
+            self.streams.push("a", before)
+
+        async def main():
+            for _ in range(STREAM_MAX):
+                await stream.__anext__()
+
+        asyncio.run(main())
+        self.streams.finish(2 * STREAM_MAX)
+        self.assertEqual(self.streams.taken(), STREAM_MAX)
+        self.assert_fails(quoral.Code.RESOURCE_EXHAUSTED, self.take, stream)
+        self.assertEqual(self.streams.taken(), math.inf)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,157 @@
+"""When the thread of a Python client ends, and that nobody is left waiting for it."""
+
+import asyncio
+import concurrent.futures
+import gc
+import signal
+import sys
+import threading
+import unittest
+from unittest import mock
+
+import quoral
+import quoral.aio
+from no_member import PATIENCE, NoMemberTest
+from quoral import Code, LeaseState, LockState, ServiceState
+
+PARTS = (lambda client: client.prefix("k"), lambda client: client.lease(), lambda client: client.lock("k"),
+         lambda client: client.service("s", "a"), lambda client: client.discover("s"))
+
+
+def break_thread(client):
+    client._engine.feeds.step = mock.Mock(side_effect=ZeroDivisionError)
+    client.begin(quoral.get("k"))
+
+
+class Lifetime(NoMemberTest):
+    def test_a_part_keeps_its_client_going_until_it_is_closed(self):
+        for make in PARTS:
+            part = make(quoral.Client(self.endpoint))
+            gc.collect()
+            for _ in range(2):
+                error = part._engine.begin(quoral.get("k"), 0).exception(PATIENCE)
+                self.assertEqual(error.code, Code.DEADLINE_EXCEEDED)
+            self.assertFalse(part._engine.is_stopping)
+            part.close()
+            self.assert_ends(part._engine.thread)
+
+    def test_a_call_keeps_its_client_going_until_it_has_ended(self):
+        client = quoral.Client(self.endpoint)
+        thread, future = client._engine.thread, client.begin(quoral.get("k"), 0.1)
+        del client
+        self.assertEqual(future.exception(PATIENCE).code, Code.DEADLINE_EXCEEDED)
+        self.assert_ends(thread)
+
+
+class Failures(NoMemberTest):
+    def test_exit_in_a_callback_does_not_end_the_thread(self):
+        called = threading.Semaphore(0)
+
+        def leave(*_):
+            called.release()
+            sys.exit()
+
+        self.client.service("s", "a", is_ready=leave, health=PATIENCE)
+        with self.client._engine.lock:  # so that it has no result yet
+            self.client.begin(quoral.get("k"), 0).add_done_callback(leave)
+        for _ in range(2):
+            self.assertTrue(called.acquire(timeout=PATIENCE))
+        self.assert_goes_on(self.client)
+
+    def test_all_say_that_the_thread_has_failed(self):
+        client, told = self.client, []
+        lease, lock = client.lease(on_state=told.append), client.lock("k", on_state=told.append)
+        service, prefix = client.service("s", "a", on_state=told.append), client.prefix("k")
+        future = client.begin(quoral.put("k", "v"))
+        self.assert_goes_on(client)
+        told.clear()
+        break_thread(client)
+        self.assert_ends(client._engine.thread)
+        states = [LeaseState.LOST, LockState.LOST, ServiceState.GONE]
+        self.assertEqual([lease.state, lock.state, service.state], states)
+        self.assertEqual(list(map(repr, told)), list(map(repr, states)))
+        self.assertFalse(lock.wait() or service.wait() or client.is_connected)
+        self.assertIn("ZeroDivisionError", future.exception(0).text)
+        for function in (lambda: client.get("k"), client.lease, lease.wait, prefix.wait, lock.__enter__):
+            self.assert_fails(Code.INTERNAL, function)
+
+    def test_a_stream_says_that_the_thread_has_failed(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint) as client:
+                changes = client.prefix("k").changes()
+                break_thread(client._client)
+                await changes.__anext__()
+
+        self.assert_fails(Code.INTERNAL, asyncio.run, main())
+
+
+class Closing(NoMemberTest):
+    def interrupt(self, handler):
+        """While the main thread has the lock, as it has in most functions."""
+        before = signal.signal(signal.SIGTERM, lambda *_: handler())
+        self.addCleanup(signal.signal, signal.SIGTERM, before)
+        with self.client._engine.lock:
+            signal.raise_signal(signal.SIGTERM)
+
+    def test_in_a_signal_handler(self):
+        def handler():
+            self.client.close()
+            self.assertFalse(self.client._engine.thread.is_alive())
+
+        self.interrupt(handler)
+
+    def test_a_signal_handler_may_wait(self):
+        service = self.client.service("s", "a")
+
+        def handler():
+            self.assert_goes_on(self.client)
+            self.assert_fails(Code.DEADLINE_EXCEEDED, self.client.begin(quoral.get("k"), 0).result)
+            service.drain(0)
+            self.assertTrue(service.wait(ServiceState.GONE))
+
+        self.interrupt(handler)
+
+    def test_in_a_callback(self):
+        self.client.service("s", "a", is_ready=self.client.close)
+        self.assert_ends(self.client._engine.thread)
+
+    def test_while_a_callback_waits_for_the_one_who_closes(self):
+        has_begun, may_end = threading.Event(), threading.Event()
+        service = self.client.service("s", "a", is_ready=lambda: has_begun.set() or may_end.wait())
+        self.assertTrue(has_begun.wait(PATIENCE))
+        with mock.patch("quoral._engine.CLOSE_PATIENCE", 0), mock.patch("quoral.services.LEAVE_TIMEOUT", 0):
+            service.close()
+            self.client.close()
+        may_end.set()
+        self.assert_ends(self.client._engine.thread)
+
+    def test_wakes_who_waits(self):
+        client = self.client
+        for wait in (client.lock("k").__enter__, client.prefix("k").wait, client.lease().wait,
+                     client.discover("s").wait):
+            part, is_waiting, changed = wait.__self__, threading.Event(), client._engine.changed
+
+            def sleep(timeout, sleep=changed.wait):
+                is_waiting.set()
+                return sleep(timeout)
+
+            with concurrent.futures.ThreadPoolExecutor() as pool, mock.patch.object(changed, "wait", sleep):
+                waiting = pool.submit(wait)
+                self.assertTrue(is_waiting.wait(PATIENCE))
+                part.close()
+                self.assert_fails(Code.CANCELLED, waiting.result, PATIENCE)
+
+    def test_wakes_a_task_that_waits(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint, PATIENCE) as client:
+                for part in (client.lock("k"), client.prefix("k"), client.discover("s")):
+                    waiting = asyncio.ensure_future(part.__aenter__())
+                    asyncio.get_running_loop().call_soon(part.close)
+                    await asyncio.wait([waiting], timeout=PATIENCE)
+                    self.assert_fails(Code.CANCELLED, waiting.result)
+
+        asyncio.run(main())
+
+
+if __name__ == "__main__":
+    unittest.main()
