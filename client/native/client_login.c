@@ -19,19 +19,31 @@ void client_login_init(client_login_t *self)
                                  .owner = self};
 }
 
-void client_login_set(client_login_t *self, client_calls_t *calls, slice_t request)
+static void replace(buf_t *body, slice_t request)
 {
-    buf_t *body = &self->call.body;
-    bool was_open = self->is_open;
-    if (was_open) {
-        client_calls_remove(calls, &self->call);
-        self->is_open = false;
-    }
     if (body->data) {
         explicit_bzero(body->data, body->capacity); /* it has the password */
     }
     buf_deinit(body);
     buf_append(body, request.data, request.len);
+}
+
+void client_login_set(client_login_t *self, client_calls_t *calls, slice_t request,
+                      client_login_outcome_t outcome)
+{
+    if (outcome == LOGIN_TAKEN) {
+        replace(&self->kept, request);
+    }
+    request = outcome == LOGIN_WRONG ? buf_slice(&self->kept) : request;
+    if (slice_equal(buf_slice(&self->call.body), request)) {
+        return;
+    }
+    bool was_open = self->is_open;
+    if (was_open) {
+        client_calls_remove(calls, &self->call);
+        self->is_open = false;
+    }
+    replace(&self->call.body, request);
     if (was_open) {
         client_login_begin(self, calls);
     }

@@ -7,12 +7,20 @@
 typedef struct {
     client_call_t call; /* its body: an AuthenticateRequest, or nothing: nobody logs in */
     bool is_open;
+    buf_t kept; /* the last request that was taken */
 } client_login_t;
 
 /* Stays where it is. */
 void client_login_init(client_login_t *self);
+/* What has become of the program's own call with a request. */
+typedef enum {
+    LOGIN_ASKED, /* not known yet; it counts meanwhile */
+    LOGIN_TAKEN,
+    LOGIN_WRONG, /* the last one that was taken holds, as at the member */
+} client_login_outcome_t;
 /* Copied. What is open begins anew. */
-void client_login_set(client_login_t *self, client_calls_t *calls, slice_t request);
+void client_login_set(client_login_t *self, client_calls_t *calls, slice_t request,
+                      client_login_outcome_t outcome);
 /* Before all calls that wait. */
 void client_login_begin(client_login_t *self, client_calls_t *calls);
 /* Is there another try for this call, which has failed so? */

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "client/native/client_login.h"
 #include "client/native/client_welcome.h"
 
 enum {
@@ -88,7 +87,7 @@ void client_session_destroy(client_session_t **self_p)
     client_session_t *self = *self_p;
     *self_p = NULL;
     if (self) {
-        client_session_login(self, slice(NULL, 0));
+        client_session_login(self, slice(NULL, 0), LOGIN_TAKEN); /* wipes the passwords */
         free(self->controls);
         free(self);
     }
@@ -187,9 +186,9 @@ static void lose(client_session_t *self, const char *reason, bool stay, uint64_t
     abandon_flight(self, now_us);
 }
 
-void client_session_login(client_session_t *self, slice_t request)
+void client_session_login(client_session_t *self, slice_t request, client_login_outcome_t outcome)
 {
-    client_login_set(&self->login, &self->calls, request);
+    client_login_set(&self->login, &self->calls, request, outcome);
 }
 
 static void welcome(client_session_t *self, slice_t body, uint64_t now_us)

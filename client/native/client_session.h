@@ -10,6 +10,7 @@
 #pragma once
 
 #include "client/native/client_call.h"
+#include "client/native/client_login.h"
 #include "messages/native_frame.h"
 
 typedef struct client_session client_session_t;
@@ -55,7 +56,7 @@ void client_session_close(client_session_t *self, uint64_t now_us);
 
 /* Each session begins with this AuthenticateRequest, and calls that are refused for want of it are said again behind
  * it. Copied; empty: nobody logs in any more. It does not begin by itself in a session that is there. */
-void client_session_login(client_session_t *self, slice_t request);
+void client_session_login(client_session_t *self, slice_t request, client_login_outcome_t outcome);
 
 /* Takes a call, or ends it at once. */
 void client_session_call(client_session_t *self, client_call_t *call, uint64_t now_us);

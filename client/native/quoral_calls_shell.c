@@ -130,10 +130,10 @@ quoral_result_t *quoral_commit(quoral_client_t *client, const quoral_txn_t *txn,
     return client_pending_wait(client, &question);
 }
 
-static void set_login(quoral_client_t *client, slice_t request)
+static void set_login(quoral_client_t *client, const buf_t *request, client_login_outcome_t outcome)
 {
     pthread_mutex_lock(&client->lock);
-    client_session_login(client->session, request);
+    client_session_login(client->session, buf_slice(request), outcome);
     pthread_mutex_unlock(&client->lock);
 }
 
@@ -152,14 +152,13 @@ quoral_result_t *quoral_client_login(quoral_client_t *client, const char *user,
     client_question_t question =
         ask_any("etcdserverpb.Auth/Authenticate",
                 (quoral_bytes_t){.data = request.data, .len = request.len}, true, 0);
-    set_login(client,
-              buf_slice(&request)); /* the session may be another one when the answer comes */
+    set_login(client, &request,
+              LOGIN_ASKED); /* the session may be another one when the answer comes */
+    quoral_result_t *result = client_pending_wait(client, &question);
+    bool is_wrong = quoral_result_code(result) == QUORAL_INVALID_ARGUMENT;
+    set_login(client, &request, is_wrong ? LOGIN_WRONG : LOGIN_TAKEN);
     explicit_bzero(request.data, request.len);
     buf_deinit(&request);
-    quoral_result_t *result = client_pending_wait(client, &question);
-    if (quoral_result_code(result) == QUORAL_INVALID_ARGUMENT) {
-        set_login(client, slice(NULL, 0));
-    }
     return result;
 }
 

@@ -36,8 +36,9 @@ QUORAL_API void quoral_client_destroy(quoral_client_t **self_p);
 QUORAL_API bool quoral_client_is_connected(quoral_client_t *self);
 
 /* While the cluster enforces users, all that this client asks for is asked for by this user from now on; it logs in
- * again by itself. QUORAL_INVALID_ARGUMENT: wrong user or password. QUORAL_FAILED_PRECONDITION: users are not enforced;
- * when they are, it logs in. Clients with a CURVE key that is a user's need not. */
+ * again by itself. QUORAL_INVALID_ARGUMENT: wrong user or password; an earlier login still holds.
+ * QUORAL_FAILED_PRECONDITION: users are not enforced; when they are, it logs in. Clients with a CURVE key that is a
+ * user's need not. */
 QUORAL_API QUORAL_MUST_USE quoral_result_t *
 quoral_client_login(quoral_client_t *self, const char *user, const char *password);
 

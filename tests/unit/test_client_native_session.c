@@ -211,7 +211,7 @@ TEST(a_user_logs_in)
     static const char login[] = "etcdserverpb.Auth/Authenticate";
     const slice_t refusal = slice_str(api_error_text(API_INVALID_AUTH_TOKEN));
     rig_t rig = new_rig(1);
-    client_session_login(rig.client, slice_str("user"));
+    client_session_login(rig.client, slice_str("user"), LOGIN_ASKED);
     probe_t *write = call(&rig, "w", false);
     bring_up(&rig);
     expect_call(&rig, login);
@@ -232,6 +232,19 @@ TEST(a_user_logs_in)
     end(&rig);
 }
 
+TEST(after_a_wrong_password_the_earlier_login_holds)
+{
+    rig_t rig = new_rig(1);
+    client_session_login(rig.client, slice_str("right"), LOGIN_ASKED);
+    client_session_login(rig.client, slice_str("right"), LOGIN_TAKEN);
+    client_session_login(rig.client, slice_str("wrong"), LOGIN_ASKED);
+    client_session_login(rig.client, slice_str("wrong"), LOGIN_WRONG);
+    bring_up(&rig);
+    expect_call(&rig, "etcdserverpb.Auth/Authenticate");
+    assert_true(slice_equal(rig.got.body, slice_str("right")));
+    end(&rig);
+}
+
 /* Its request went with the message. Without it a transaction would be an empty one, and succeed. */
 TEST(what_was_sent_before_the_login_is_not_said_again)
 {
@@ -243,7 +256,7 @@ TEST(what_was_sent_before_the_login_is_not_said_again)
     buf_t body = client_session_take_body(rig.client);
     assert_int_equal(body.len, 1);
     buf_deinit(&body);
-    client_session_login(rig.client, slice_str("user"));
+    client_session_login(rig.client, slice_str("user"), LOGIN_ASKED);
     say(&rig, NATIVE_DONE, id, GRPC_INVALID_ARGUMENT, slice_str(api_error_text(API_USER_EMPTY)));
     assert_int_equal(write->done, 1);
     assert_string_equal(write->text, api_error_text(API_USER_EMPTY));
