@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""`quoralctl lock --stop-when-lost`: what the command has started ends before the lock is free, the command ends with the
-lock's key, and nothing waits for a terminal.
+"""`quoralctl lock --stop-when-lost`: what the command has started ends before the lock is free, the command ends with
+the lock's key, and nothing waits for a terminal.
 
     lock_bound.py --server build/release/quorald --ctl build/release/quoralctl
 """

@@ -137,7 +137,8 @@ def part_health(world):
 def part_signals(world):
     """A program that only reads the file of its shards is not ended by the signal that tells of them. With a trap for
     its end bash has a handler for SIGHUP, which ends it."""
-    script = """trap : EXIT; until [ -s "$QUORAL_SHARDS" ]; do sleep 0.05; done; sleep 0.5; echo alive; exec sleep 1000"""
+    script = """trap : EXIT; until [ -s "$QUORAL_SHARDS" ]; do sleep 0.05; done
+        sleep 0.5; echo alive; exec sleep 1000"""
     reader = run(world, "reader", "--shards=4", "--shards-release=1ms", "--drain=0s", "--", "bash", "-c", script)
     reader.expect("^alive$")
     reader.process.terminate()
