@@ -311,6 +311,7 @@ tls-max-version: 'TLS1.3'
 def part_sample(options, directory):
     """A configuration file with every key of etcd's sample starts a server."""
     server = support.Server(options.server, directory + "/data")
+    server.client_port = support.free_port_row(4)[0]  # with a file no variable counts, so it takes the native ports too
     path = directory + "/etcd.conf.yml"
     with open(path, "w", encoding="utf-8") as file:
         file.write(SAMPLE % {"data": server.data_dir, "peer": server.peer_port, "client": server.client_port})

@@ -198,7 +198,7 @@ def part_command_line(options, directory):
 
 def part_sources(options, directory):
     """Environment, configuration file, and what systemd is told."""
-    client, peer = support.free_ports(2)
+    client, peer, _, _ = support.free_port_row(4)  # with a file no variable counts, so it takes the native ports too
     urls = {"listen-client-urls": "http://127.0.0.1:%d" % client, "advertise-client-urls": "http://127.0.0.1:%d" % client,
             "listen-peer-urls": "http://127.0.0.1:%d" % peer, "initial-advertise-peer-urls": "http://127.0.0.1:%d" % peer,
             "initial-cluster": "me=http://127.0.0.1:%d" % peer, "name": "me"}

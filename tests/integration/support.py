@@ -121,7 +121,8 @@ def _take_port(port, directory):
 
 
 def _port_directory():
-    directory = os.path.join(tempfile.gettempdir(), "quoral-ports-%d" % os.getuid())
+    """The same for all tests, so not below $TMPDIR: some have one of their own."""
+    directory = "/tmp/quoral-ports-%d" % os.getuid()
     os.makedirs(directory, mode=0o700, exist_ok=True)
     return directory
 
