@@ -1,4 +1,5 @@
 /* alarm: lists what members have raised, and takes it back. */
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -45,6 +46,7 @@ static int run_list(cli_t *cli, const strings_t *args)
  * therefore. */
 static int disarm(cli_t *cli, const Etcdserverpb__AlarmResponse *raised)
 {
+    assert(raised);
     Etcdserverpb__AlarmResponse disarmed = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     disarmed.alarms = xcalloc(raised->n_alarms + 1, sizeof(Etcdserverpb__AlarmMember *));
     int code = EXIT_DONE;

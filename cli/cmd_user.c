@@ -17,9 +17,9 @@ static char *ask_for_password(cli_t *cli, const char *name, int *code_p)
     char *again = xasprintf("Type password of %s again for confirmation: ", name);
     char *first = login_ask(cli, question);
     char *second = first && first[0] ? login_ask(cli, again) : NULL;
-    const char *error = !first || !first[0]                ? "empty password"
-                        : !second || strcmp(first, second) ? "given passwords are different"
-                                                           : NULL;
+    const char *error = !first || !first[0]                     ? "empty password"
+                        : !second || strcmp(first, second) != 0 ? "given passwords are different"
+                                                                : NULL;
     *code_p = error ? cli_fail(cli, EXIT_BAD_ARGS, "%s", error) : EXIT_DONE;
     if (error) {
         free(first);

@@ -126,7 +126,7 @@ static char *unknown_command(const command_path_t *path, const char *name)
     fputc('"', out);
     const command_t *const *children = command_last(path)->children;
     bool some = false;
-    for (size_t i = 0; children[i] != NULL; i++) {
+    for (size_t i = 0; children && children[i] != NULL; i++) {
         const char *child = children[i]->name;
         if (distance(name, child) <= 2 || strncasecmp(child, name, strlen(name)) == 0) {
             fprintf(out, "%s\t%s\n", some ? "" : "\n\nDid you mean this?\n", child);

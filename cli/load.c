@@ -202,7 +202,8 @@ static void turn(load_t *self, uint64_t now_us)
 static void show_progress(load_t *self, uint64_t now_us)
 {
     const load_cfg_t *cfg = self->cfg;
-    if (now_us - self->shown_us < PROGRESS_MS * US_PER_MS || !isatty(fileno(cfg->cli->err))) {
+    if (now_us - self->shown_us < (uint64_t)PROGRESS_MS * US_PER_MS ||
+        !isatty(fileno(cfg->cli->err))) {
         return;
     }
     self->shown_us = now_us;

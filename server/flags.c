@@ -217,7 +217,10 @@ bool flag_is_default(const flag_set_t *self, flag_t flag)
     case FLAG_TYPE_STRING:
     case FLAG_TYPE_STRINGS:
     case FLAG_TYPE_CHOICE:
-    case FLAG_TYPE_LEVEL: same = strcmp(value->text, other->text) == 0; break;
+    case FLAG_TYPE_LEVEL:
+        assert(other->text);
+        same = strcmp(value->text, other->text) == 0;
+        break;
     case FLAG_TYPE_BOOL: same = value->yes == other->yes; break;
     case FLAG_TYPE_UINT:
     case FLAG_TYPE_UINT32: same = value->number == other->number; break;

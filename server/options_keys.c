@@ -1,5 +1,6 @@
 #include "server/options_keys.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -152,6 +153,7 @@ static void add_nested(buf_t *homes, const char *key, bool by_flag)
 {
     for (size_t i = 0; i < NESTED_COUNT; i++) {
         const char *known = by_flag ? flag_info(nested[i].flag)->name : nested[i].key;
+        assert(known);
         if (is_meant(key, known)) {
             add_home(homes, key, nested[i].section, nested[i].key);
         }

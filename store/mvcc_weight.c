@@ -223,7 +223,7 @@ void mvcc_weigher_report(mvcc_weigher_t *self, uint64_t bytes, buf_t *out)
     size_t shown = take_apart(self, &parent, groups);
     while (groups[0].len > parent.len &&
            groups[0].bytes * 100 >= parent.bytes * MOST_PERCENT) { /* it says little */
-        group_t inner[SHOWN];
+        group_t inner[SHOWN] = {0};
         parent = groups[0];
         size_t count = take_apart(self, &parent, inner);
         if (inner[0].len == parent.len) { /* and has no parts that say more */

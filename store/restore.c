@@ -160,7 +160,7 @@ static char *lock(restore_t *self)
         error = rc == -EWOULDBLOCK
                     ? xasprintf("another process is restoring into %s", self->cfg->data_dir)
                     : failed("lock", path, rc);
-        rc = io_close(self->io, &self->lock); /* what is there is not ours */
+        (void)io_close(self->io, &self->lock); /* what is there is not ours */
     }
     free(path);
     return error;
@@ -194,7 +194,7 @@ static void end(restore_t *self, bool is_done)
     if (self->lock) {
         rc = !is_done && self->has_wal_dir ? remove_tree(self->io, self->cfg->wal_dir) : 0;
         rc = rc ? rc : remove_tree(self->io, self->place);
-        rc = io_close(self->io, &self->lock);
+        (void)io_close(self->io, &self->lock);
     }
     if (!is_done && self->was_missing) {
         rc = io_remove(self->io, self->cfg->data_dir);

@@ -70,7 +70,7 @@ static void measure(const api_t *self, call_t *call, uint32_t field)
     case OP_MEMBER_ATTR_SET: api_measure(self, call, HISTOGRAM_REQUEST_ATTR_SET); break;
     case OP_FEATURE_LEVEL_SET:
     case OP_RESTORE:
-    case OP_RESTORE_KEYS: break; /* etcd has none */
+    case OP_RESTORE_KEYS: /* etcd has none for these three */
     case OP_AUTH_ENABLE:
     case OP_AUTH_DISABLE:
     case OP_AUTHENTICATE:

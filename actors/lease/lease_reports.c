@@ -58,7 +58,7 @@ static bytes_t *take_untold(lease_t *self)
 {
     reports_t *reports = &self->reports;
     buf_t pairs = {0};
-    while (reports->untold_count && pairs.len < LIMIT_REPORTS * PEER_REPORT_BYTES) {
+    while (reports->untold_count && pairs.len < (size_t)LIMIT_REPORTS * PEER_REPORT_BYTES) {
         lease_entry_t *entry =
             lease_table_find(&self->table, reports->untold[--reports->untold_count]);
         if (entry && entry->is_untold) {

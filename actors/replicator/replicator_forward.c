@@ -257,13 +257,18 @@ void replicator_on_forward_reply(replicator_t *self, const msg_peer_t *peer, out
     bool is_error = reply->error > API_NONE && reply->error < API_ERRORS_COUNT;
     if (is_taken ? reply->index == 0 : !is_error) {
         replicator_complain(self, peer, "an answer that says nothing", out);
-    } else if (reply->id > self->forward_id) {
-        return; /* to an earlier run of this member */
-    } else if (!is_taken && !can_refuse(self, peer)) {
-        return; /* the end of the term tells its fate */
-    } else if (on_change_reply(self, reply, is_taken, out)) {
         return;
-    } else if (is_taken) {
+    }
+    if (reply->id > self->forward_id) {
+        return; /* to an earlier run of this member */
+    }
+    if (!is_taken && !can_refuse(self, peer)) {
+        return; /* the end of the term tells its fate */
+    }
+    if (on_change_reply(self, reply, is_taken, out)) {
+        return;
+    }
+    if (is_taken) {
         on_taken(self, reply, out);
     } else {
         on_rejected(self, reply, out);

@@ -197,7 +197,7 @@ registration_t *registrations_add(registrations_t *self, slice_t subscription, u
         return NULL;
     }
     while (!fits(self, self->count, self->bytes, subscription.len)) {
-        registrations_remove(self, self->lingering.first);
+        registrations_remove(self, self->lingering.first); /* NOLINT: it moves `first` on */
     }
     registration_t *item = xcalloc(1, sizeof *item);
     item->subscription = bytes_new(subscription.data, subscription.len);

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/go_quote.h"
@@ -81,6 +82,7 @@ static bool is_true(const part_t *part, const quoral_instance_t *instance)
 /* So that the largest is what the reader takes; nobody gets nothing. */
 static uint32_t scaled(const part_t *part, const turn_t *turn)
 {
+    assert(turn->instance); /* the parser refuses values outside of a service */
     uint64_t weight = turn->instance->weight;
     if (part->weight_max > 0 && turn->weight_max > part->weight_max) {
         weight = weight * part->weight_max / turn->weight_max;

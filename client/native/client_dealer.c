@@ -220,7 +220,7 @@ size_t client_dealer_output(const client_dealer_t *self, slice_t *parts, size_t 
 static void drop_piece(client_dealer_t *self)
 {
     self->out_sent = 0;
-    if (self->out_n == 1 && self->out[0].octets.capacity <= 2 * PIECE_BYTES) {
+    if (self->out_n == 1 && self->out[0].octets.capacity <= (size_t)2 * PIECE_BYTES) {
         buf_clear(&self->out[0].octets);
         return;
     }

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -295,6 +296,7 @@ quoral_result_t *quoral_cache_range(quoral_cache_t *self, quoral_bytes_t prefix)
     if (refusal) {
         return refusal;
     }
+    assert(prefix.data || prefix.len == 0);
     pthread_mutex_lock(&self->object.client->lock);
     const client_cache_t *cache = client_feed_cache(self->feed);
     const keymap_t *map = client_cache_map(cache);

@@ -1,3 +1,5 @@
+#include <assert.h>
+
 #include "client/native/client_pending_shell.h"
 #include "client/native/client_shell.h"
 
@@ -146,6 +148,7 @@ quoral_result_t *quoral_client_login(quoral_client_t *client, const char *user,
     if (refusal) {
         return refusal;
     }
+    assert(user && password);
     buf_t request = {0};
     buf_field_bytes(&request, NAME, slice_str(user));
     buf_field_bytes(&request, PASSWORD, slice_str(password));
