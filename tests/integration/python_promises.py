@@ -16,6 +16,7 @@ import subprocess
 import sys
 
 import support
+from cluster_load import until
 from support import PATIENCE_S
 
 sys.path.insert(0, os.path.join(support.ROOT, "client", "python", "src"))
@@ -28,6 +29,7 @@ except ModuleNotFoundError as missing:
         raise
     support.skip("python3-zmq is not installed")
 
+NOT_APPLIED = 7
 LONG = 10 * PATIENCE_S  # of leases and windows: none of them ends by its time
 
 
@@ -58,7 +60,7 @@ class Member:
         """A report that must not come is given a moment; a longer one would only find more."""
         timeout = "%ds" % PATIENCE_S if wanted else "400ms"
         code = self.ctl("service", "applied", service, "--rev", str(revision), "--timeout", timeout)
-        expect(what + ": applied", code == 0, wanted)
+        expect(what + ": exit code", code, 0 if wanted else NOT_APPLIED)
 
     def wait_for_key(self, prefix):
         changes = queue.Queue()
@@ -156,6 +158,8 @@ def check_close_in_callback(member):
     client.prefix("stop", on_change=lambda change: client.close()).wait()
     member.other.put("stop", "")
     expect("gone after close() in a callback", service.wait(ServiceState.GONE))
+    with member.other.prefix("/services/closed/") as keys:
+        until("its key is gone", lambda: not keys.wait(member.other.put("barrier", "").revision))
 
 
 # ---- asyncio ----
@@ -205,10 +209,32 @@ async def check_untaken_changes(member, client):
             member.expect_applied("all of a revision" if is_whole else "half a revision", "halves", revision, is_whole)
 
 
+async def check_two_streams(member, client):
+    """One revision changes two prefixes. What one task says counts neither for the other's work, nor for what that has
+    left undone when it died."""
+    async with client.prefix("two/a") as first, client.prefix("two/b") as second:
+        quick, slow = first.changes(), second.changes()
+        service = client.service("two", "address", ttl=LONG, follows=[first, second])
+        service.applied(max(first.revision, second.revision))
+        expect("registered", await service.wait())
+        revision = member.other.txn([], [put("two/a", ""), put("two/b", "")]).revision
+        await slow.__anext__()
+        service.applied((await quick.__anext__()).revision)
+        asking = asyncio.ensure_future(quick.__anext__())
+        await asyncio.sleep(0)  # it has begun
+        member.expect_applied("while another task works", "two", revision, False)
+        slow.close()
+        member.expect_applied("after that has died", "two", revision, False)
+        service.applied(revision)
+        member.expect_applied("when the program says so again", "two", revision)
+        asking.cancel()
+
+
 def check_asyncio(member):
     async def main():
         async with member.client(quoral.aio.Client) as client:
-            for check in (check_views, check_first_changes, check_untaken_events, check_untaken_changes):
+            for check in (check_views, check_first_changes, check_untaken_events, check_untaken_changes,
+                          check_two_streams):
                 await check(member, client)
 
     asyncio.run(main())

@@ -52,15 +52,43 @@ class StreamsTest(NoMemberTest):
         self.assertIsNone(left())
         self.assertEqual(self.streams.taken(), math.inf)
 
+    def test_what_a_stream_has_left_undone_is_not_finished(self):
+        stream = self.streams.add()
+        self.streams.push("a", 4)
+        self.take(stream)
+        del stream
+        gc.collect()
+        self.assertEqual(self.streams.finished(), 4)
+        self.streams.add()
+        self.assertEqual(self.streams.finished(), 4)
+        self.streams.forgive()
+        self.assertEqual(self.streams.finished(), math.inf)
+
+    def test_another_history_counts_from_its_beginning(self):
+        stream = self.streams.add()
+        for before in (7, 0, 3):
+            self.streams.push("a", before)
+        self.assertEqual(self.streams.taken(), 0)
+        for _ in range(3):
+            self.take(stream)
+        stream._finish(4)
+        self.streams.push("a", 5)
+        self.assertEqual(self.streams.taken(), 5)
+
+    def test_a_prefix_has_finished_nothing_that_it_has_not_heard_of(self):
+        client = quoral.aio.Client(self.endpoint)
+        self.addCleanup(client._client.close)
+        self.assertEqual(client.prefix("k")._finished(), 0)
+
     def test_one_is_taken_when_the_next_is_asked_for(self):
         stream = self.streams.add()
         for item, before in (("a", 4), ("b", 4), ("c", 7)):
             self.streams.push(item, before)
         for item, taken in (("a", 4), ("b", 4), ("c", 7)):
             self.assertEqual((self.take(stream), self.streams.taken()), (item, taken))
-        self.streams.finish(7)
+        stream._finish(7)
         self.assertEqual(self.streams.taken(), 7)
-        self.streams.finish(8)
+        stream._finish(8)
         self.assertEqual(self.streams.taken(), math.inf)
 
     def test_a_closed_stream_gets_nothing_and_holds_nobody_up(self):
@@ -81,7 +109,7 @@ class StreamsTest(NoMemberTest):
                 await stream.__anext__()
 
         asyncio.run(main())
-        self.streams.finish(2 * STREAM_MAX)
+        stream._finish(2 * STREAM_MAX)
         self.assertEqual(self.streams.taken(), STREAM_MAX)
         self.assert_fails(quoral.Code.RESOURCE_EXHAUSTED, self.take, stream)
         self.assertEqual(self.streams.taken(), math.inf)

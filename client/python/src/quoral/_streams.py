@@ -7,7 +7,7 @@ import contextlib
 import math
 import weakref
 from collections import deque
-from typing import AsyncIterator, Callable, Deque, Generic, Iterator, List, Optional, Set, Tuple, TypeVar
+from typing import AsyncIterator, Callable, Deque, Generic, List, Optional, Set, Tuple, TypeVar
 
 from ._engine import Engine
 from .errors import Code, Error
@@ -53,6 +53,32 @@ class Signal:
                 self._waiting.discard(future)
 
 
+class Backlog(Generic[T]):
+    """What the program has not finished with, of one stream. It outlives that: a loop may die with work in hand."""
+
+    def __init__(self) -> None:
+        self.items: Deque[Tuple[int, T]] = deque()  # each with the last revision before it
+        self.in_hand = self.dropped = math.inf  # the same of the one that was taken last; of those without room
+        self.last = 0  # the same of the newest
+        self.anew = math.inf  # the lowest of those with which another history has begun, while any are left
+
+    def push(self, item: T, before: int) -> None:
+        if len(self.items) >= STREAM_MAX or self.dropped < math.inf:
+            self.dropped = min(self.dropped, before)
+            return
+        if not self.items:
+            self.anew = math.inf
+        elif before < self.last:
+            self.anew = min(self.anew, before)
+        self.last = before
+        self.items.append((before, item))
+
+    def taken(self) -> float:
+        """Up to this revision the program has finished with all."""
+        waiting = min(self.items[0][0], self.anew) if self.items else math.inf
+        return min(self.in_hand, self.dropped, waiting)
+
+
 class Stream(AsyncIterator[T], Generic[T]):
     """What happens from now on, in order. It ends when it is closed, or its object, or nobody refers to it any more;
     and with RESOURCE_EXHAUSTED when the program has left 10,000 untaken: then the object itself tells how things are.
@@ -62,27 +88,17 @@ class Stream(AsyncIterator[T], Generic[T]):
 
     def __init__(self, owner: Streams[T]):
         self._owner, self._engine = owner, owner.signal.engine
-        self._items: Deque[Tuple[int, T]] = deque()  # each with the last revision before it
-        self._in_hand = self._dropped = math.inf  # the same of the one that was taken last; of those without room
+        self._backlog: Backlog[T] = Backlog()
         self._is_closed = False
-
-    def _push(self, item: T, before: int) -> None:
-        if len(self._items) >= STREAM_MAX or self._dropped < math.inf:
-            self._dropped = min(self._dropped, before)
-        else:
-            self._items.append((before, item))
-
-    def _taken(self) -> float:
-        return min(self._in_hand, self._dropped, *(before for before, _ in self._items))
 
     def _finish(self, revision: float) -> None:
         """With the one in hand, if it is of this revision or an earlier one."""
-        if self._in_hand < revision:
-            self._in_hand = math.inf
+        if self._backlog.in_hand < revision:
+            self._backlog.in_hand = math.inf
             self._owner.went_on()
 
     def close(self) -> None:
-        """Nothing more is added, and nobody waits for what is left."""
+        """Nothing more is added, and no instance that drains waits for what is left."""
         self._is_closed = True
         self._owner.signal.ring()
         self._owner.went_on()
@@ -91,15 +107,17 @@ class Stream(AsyncIterator[T], Generic[T]):
         return self
 
     async def __anext__(self) -> T:
+        backlog = self._backlog
         self._finish(math.inf)
         await self._owner.signal.wait_for(
-            lambda: bool(self._items) or self._dropped < math.inf or self._is_closed or self._owner.is_closed, math.inf)
+            lambda: bool(backlog.items) or backlog.dropped < math.inf or self._is_closed or self._owner.is_closed,
+            math.inf)
         with self._engine.lock:
-            if self._items:
-                self._in_hand, item = self._items.popleft()
+            if backlog.items:
+                backlog.in_hand, item = backlog.items.popleft()
                 return item
         self.close()
-        if self._dropped < math.inf:
+        if backlog.dropped < math.inf:
             raise Error(Code.RESOURCE_EXHAUSTED, "quoral: the program has not taken what happened in time")
         if self._engine.failure:
             raise self._engine.why_over()
@@ -113,17 +131,24 @@ class Streams(Generic[T]):
         self.signal = signal
         self.is_closed = False
         self.is_awaited = False  # the client tells others how far the program is
-        self._all: List[weakref.ref[Stream[T]]] = []  # replaced, never changed: two threads look at it
+        # Replaced, never changed: two threads look at it.
+        self._all: List[Tuple[weakref.ref[Stream[T]], Backlog[T]]] = []
+        self._left = math.inf  # `taken` of streams that have ended, and are not listed any more
 
-    def _open(self) -> Iterator[Stream[T]]:
-        for reference in self._all:
-            stream = reference()
-            if stream is not None and not stream._is_closed:
-                yield stream
+    def open(self) -> List[Stream[T]]:
+        streams = [reference() for reference, _ in self._all]
+        return [stream for stream in streams if stream is not None and not stream._is_closed]
+
+    def _keep(self, streams: List[Stream[T]]) -> None:
+        self._all = [(weakref.ref(stream, lambda _: self.went_on()), stream._backlog) for stream in streams]
 
     def add(self) -> Stream[T]:
         stream = Stream(self)
-        self._all = [weakref.ref(one, lambda _: self.went_on()) for one in (*self._open(), stream)]
+        with self.signal.engine.lock:
+            kept = self.open()
+            backlogs = [one._backlog for one in kept]
+            self._left = min([self._left, *(backlog.taken() for _, backlog in self._all if backlog not in backlogs)])
+            self._keep([*kept, stream])
         return stream
 
     def went_on(self) -> None:
@@ -132,17 +157,23 @@ class Streams(Generic[T]):
 
     def push(self, item: T, before: int) -> None:
         """On the client's thread, which rings afterwards. It has happened after revision `before`."""
-        for stream in self._open():
-            stream._push(item, before)
+        for stream in self.open():
+            stream._backlog.push(item, before)
 
     def taken(self) -> float:
-        """Up to this revision the program has finished with all. On the client's thread, with the lock."""
-        return min((stream._taken() for stream in self._open()), default=math.inf)
+        """Up to this revision the program has finished with all that it still reads. With the lock."""
+        return min((stream._backlog.taken() for stream in self.open()), default=math.inf)
 
-    def finish(self, revision: int) -> None:
-        """The program says that it has finished with what it has taken up to there."""
-        for stream in self._open():
-            stream._finish(revision)
+    def finished(self) -> float:
+        """The same, but what streams have left undone counts as well, until `forgive`."""
+        return min([self._left, *(backlog.taken() for _, backlog in self._all)])
+
+    def forgive(self) -> None:
+        """The program has said how far it is, after those streams had ended."""
+        with self.signal.engine.lock:
+            self._keep(self.open())
+            self._left = math.inf
+        self.went_on()
 
     def close(self) -> None:
         self.is_closed = True

@@ -41,12 +41,16 @@ class Prefix(View):
         self._signal = owner._signal
         self._streams: Streams[Change] = Streams(self._signal)
         self._prefix = SyncPrefix(owner._engine, key, exact, self._push)
-        self._prefix._taken = self._streams.taken
+        self._prefix._taken = self._finished
         self.key, self.exact = self._prefix.key, exact
         owner._add(self._prefix)
 
     def _push(self, change: Change) -> None:
         self._streams.push(change, self._prefix._before)
+
+    def _finished(self) -> float:
+        """A revision that has changed several prefixes may come to this one later than to another."""
+        return min(self._streams.finished(), self._prefix._told_revision)
 
     async def wait(self, revision: int = 1, timeout: Optional[float] = None) -> Prefix:
         """Until it is at this revision or a later one: with that of a write, the write is in it."""
@@ -157,7 +161,10 @@ class Service:
         That counts once it has taken the changes up to there from their streams: a revision may have several."""
         self._service.applied(revision)
         for prefix in self._follows:
-            prefix._streams.finish(revision)
+            prefix._streams.forgive()
+        streams = [stream for prefix in self._follows for stream in prefix._streams.open()]
+        if len(streams) == 1:  # of several, other tasks may still work on theirs
+            streams[0]._finish(revision)
 
     @property
     def state(self) -> ServiceState:
