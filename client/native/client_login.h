@@ -14,7 +14,7 @@ typedef struct {
 void client_login_init(client_login_t *self);
 /* What has become of the program's own call with a request. */
 typedef enum {
-    LOGIN_ASKED, /* not known yet; it counts meanwhile */
+    LOGIN_ASKED, /* nobody has judged it; it counts meanwhile */
     LOGIN_TAKEN,
     LOGIN_WRONG, /* the last one that was taken holds, as at the member */
 } client_login_outcome_t;

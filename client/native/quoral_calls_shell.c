@@ -158,8 +158,12 @@ quoral_result_t *quoral_client_login(quoral_client_t *client, const char *user,
     set_login(client, &request,
               LOGIN_ASKED); /* the session may be another one when the answer comes */
     quoral_result_t *result = client_pending_wait(client, &question);
-    bool is_wrong = quoral_result_code(result) == QUORAL_INVALID_ARGUMENT;
-    set_login(client, &request, is_wrong ? LOGIN_WRONG : LOGIN_TAKEN);
+    if (quoral_result_code(result) == QUORAL_INVALID_ARGUMENT) {
+        set_login(client, &request, LOGIN_WRONG);
+    } else if (quoral_result_is_ok(result) ||
+               quoral_result_code(result) == QUORAL_FAILED_PRECONDITION) {
+        set_login(client, &request, LOGIN_TAKEN);
+    }
     explicit_bzero(request.data, request.len);
     buf_deinit(&request);
     return result;
