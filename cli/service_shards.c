@@ -188,7 +188,8 @@ int service_shards_join(service_shards_t *self, quoral_service_t *service)
 /* ---- the program ---- */
 
 /* Before the program has come so far, the signal would be lost, or end it. One that waits for signals blocks them; but
- * shells and the C library block all of them for a moment when they start a process, and that says nothing. */
+ * shells and the C library block all of them for a moment when they start a process, and that says nothing. With
+ * SIGURG a wrong guess does no harm. */
 static bool hears(pid_t program, int number)
 {
     char path[32];
@@ -199,7 +200,8 @@ static bool hears(pid_t program, int number)
     while (file && fgets(line, sizeof line, file)) {
         uint64_t mask = 0;
         if (sscanf(line, "SigCgt: %" SCNx64, &mask) == 1 ||
-            (sscanf(line, "SigBlk: %" SCNx64, &mask) == 1 && !(mask >> (SIGSEGV - 1) & 1))) {
+            (sscanf(line, "SigBlk: %" SCNx64, &mask) == 1 &&
+             (number == SIGURG || !(mask >> (SIGSEGV - 1) & 1)))) {
             heard |= mask;
         }
     }
