@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/signalfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -21,6 +22,7 @@ enum { LOOK_MS = 1000 }; /* poll's time stands still while the machine sleeps */
 struct leash_deal {
     _Atomic int64_t end_ms;
     atomic_bool is_tight;
+    atomic_bool wants_terminal;
 };
 
 static void ask_to_end(pid_t group)
@@ -29,19 +31,50 @@ static void ask_to_end(pid_t group)
     kill(-group, SIGCONT);
 }
 
+/* The kernel stops the whole group when one of it uses the terminal; the guard blocks these signals, and hears them. */
+static int listen_for_stops(void)
+{
+    sigset_t stops;
+    sigemptyset(&stops);
+    sigaddset(&stops, SIGTTIN);
+    sigaddset(&stops, SIGTTOU);
+    return signalfd(-1, &stops, SFD_NONBLOCK);
+}
+
+/* They would wait for ever. False: they have been asked to end, and try it again. */
+static bool refuse_terminal(leash_deal_t *deal, int stops)
+{
+    struct signalfd_siginfo info;
+    if (read(stops, &info, sizeof info) != sizeof info) {
+        return true;
+    }
+    if (atomic_exchange(&deal->wants_terminal, true)) {
+        return false;
+    }
+    ask_to_end(getpid());
+    return true;
+}
+
 /* Until the group has to be ended. */
 static void watch(leash_deal_t *deal, int64_t grace_ms)
 {
-    struct pollfd parent = {.fd = 0};
+    enum { PARENT, STOPS, SOURCES };
+    struct pollfd sources[SOURCES] = {
+        [PARENT] = {.fd = 0}, [STOPS] = {.fd = listen_for_stops(), .events = POLLIN}};
     int64_t left_ms = 0;
     while ((left_ms = atomic_load(&deal->end_ms) - renewer_now_ms()) > 0) {
         if (left_ms <= grace_ms && !atomic_exchange(&deal->is_tight, true)) {
             ask_to_end(getpid());
         }
         int64_t wait_ms = left_ms <= grace_ms ? left_ms : left_ms - grace_ms;
-        parent.revents = 0;
-        if (poll(&parent, 1, (int)(wait_ms < LOOK_MS ? wait_ms : LOOK_MS)) > 0) {
-            parent.fd = -1; /* nobody renews it any more */
+        if (poll(sources, SOURCES, (int)(wait_ms < LOOK_MS ? wait_ms : LOOK_MS)) <= 0) {
+            continue;
+        }
+        if (sources[STOPS].revents && !refuse_terminal(deal, sources[STOPS].fd)) {
+            return;
+        }
+        if (sources[PARENT].revents) {
+            sources[PARENT].fd = -1; /* nobody renews it any more */
             if (left_ms > grace_ms) {
                 atomic_store(&deal->end_ms, renewer_now_ms() + grace_ms);
             }
@@ -79,6 +112,7 @@ bool leash_start(leash_t *self, int64_t grace_ms, int64_t end_ms)
     }
     atomic_init(&self->deal->end_ms, end_ms);
     atomic_init(&self->deal->is_tight, false);
+    atomic_init(&self->deal->wants_terminal, false);
     if (pipe2(ends, O_CLOEXEC) != 0) {
         forget(self);
         return false;
@@ -114,6 +148,11 @@ void leash_extend(leash_t *self, int64_t end_ms)
 bool leash_is_tight(const leash_t *self)
 {
     return atomic_load(&self->deal->is_tight);
+}
+
+bool leash_wants_terminal(const leash_t *self)
+{
+    return atomic_load(&self->deal->wants_terminal);
 }
 
 void leash_ask_to_end(const leash_t *self)

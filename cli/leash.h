@@ -20,6 +20,8 @@ bool leash_start(leash_t *self, int64_t grace_ms, int64_t end_ms);
 void leash_extend(leash_t *self, int64_t end_ms);
 /* The group has been asked to end. */
 bool leash_is_tight(const leash_t *self);
+/* Somebody in the group has tried to use the terminal, which is another group's. That ends the group. */
+bool leash_wants_terminal(const leash_t *self);
 /* SIGTERM, which those that are stopped get as well. */
 void leash_ask_to_end(const leash_t *self);
 /* Whether anybody is alive in the group but its guard. */

@@ -9,10 +9,23 @@
 
 #include "base/xalloc.h"
 #include "cli/leader.h"
+#include "cli/login.h"
 
 enum { AGAIN_MS = 100 };
 
 /* ---- the lease ---- */
+
+void session_hear(session_t *self, const grpc_status_t *status)
+{
+    if (status->code != GRPC_OK) {
+        grpc_status_set(&self->refusal, status->code, status->message);
+    }
+}
+
+static void on_broken(void *arg, const grpc_status_t *status)
+{
+    session_hear(arg, status);
+}
 
 static int grant(session_t *self, int64_t ttl_s)
 {
@@ -32,6 +45,8 @@ static int grant(session_t *self, int64_t ttl_s)
     self->renewer = (renewer_t){.client = cli->client,
                                 .id = lease->id,
                                 .require_leader = true,
+                                .on_broken = on_broken,
+                                .arg = self,
                                 .deadline_ms = renewer_now_ms() + lease->ttl * 1000};
     self->ttl_ms = lease->ttl * 1000;
     protobuf_c_message_free_unpacked(answer, NULL);
@@ -84,6 +99,7 @@ int session_end(session_t *self)
         renewer_stop(&self->renewer);
         code = revoke_lease(self);
     }
+    grpc_status_deinit(&self->refusal);
     if (self->signals >= 0) {
         close(self->signals);
         sigprocmask(SIG_SETMASK, &self->old_mask, NULL);
@@ -137,6 +153,13 @@ void session_turn(session_t *self, int64_t wait_ms)
     wait_ms = sooner(wait_ms, grpc_client_wait_ms(client));
     int ready = poll(fds, 1 + grpc_client_endpoints(client), (int)wait_ms);
     grpc_client_process(client, ready > 0 ? &fds[1] : NULL);
+    if (self->refusal.code != GRPC_OK) {
+        grpc_status_t refusal =
+            self->refusal; /* the login runs the client, and with it callbacks */
+        self->refusal = (grpc_status_t){0};
+        (void)login_again(self->cli, client, &refusal);
+        grpc_status_deinit(&refusal);
+    }
     read_signals(self);
 }
 

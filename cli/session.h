@@ -13,8 +13,9 @@ typedef struct session {
     int signals;       /* a signalfd */
     sigset_t old_mask;
     bool is_interrupted;
-    bool is_key_gone; /* seen by session_run_bound alone */
-    int64_t ttl_ms;   /* of the lease */
+    bool is_key_gone;      /* seen by session_run_bound alone */
+    grpc_status_t refusal; /* of a call in this turn; the token may be the reason */
+    int64_t ttl_ms;        /* of the lease */
 } session_t;
 
 /* Connects, and makes a lease of so many seconds; 0 = none. 0 or an exit code; the error is printed. To be ended in
@@ -25,6 +26,8 @@ int session_end(session_t *self) __attribute__((warn_unused_result));
 
 /* Waits for one thing to happen: an answer, a signal, the end of a child, or the time; < 0 = no end. */
 void session_turn(session_t *self, int64_t wait_ms);
+/* From a callback: a call has ended so. If its token was too old, the next one has another. */
+void session_hear(session_t *self, const grpc_status_t *status);
 /* The lease has ended, or the key that it was for. */
 bool session_is_lost(const session_t *self);
 

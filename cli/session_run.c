@@ -50,7 +50,6 @@ typedef struct {
     int64_t created;       /* the key's revision */
     grpc_stream_t *asking; /* for the key; NULL: not now */
     int64_t asked_for_ms;  /* the lease's deadline then: once for each renewal */
-    bool wants_terminal;
 } bound_t;
 
 static void on_key(void *arg, const uint8_t *message, size_t size)
@@ -65,8 +64,8 @@ static void on_key(void *arg, const uint8_t *message, size_t size)
 
 static void on_asked(void *arg, const grpc_status_t *status)
 {
-    (void)status;
     bound_t *self = arg;
+    session_hear(self->session, status);
     self->asking = NULL;
 }
 
@@ -109,35 +108,31 @@ static void turn(bound_t *self, int64_t wait_ms)
     session_turn(session, wait_ms);
 }
 
-/* Its group is not the terminal's, so the kernel has stopped it. It would wait for ever, with the lock. */
-static void refuse_terminal(bound_t *self)
-{
-    if (self->wants_terminal) {
-        kill(-self->leash.group, SIGKILL);
-        return;
-    }
-    self->wants_terminal = true;
-    fputs("Warning: with --stop-when-lost the command cannot use the terminal, so it is ended\n",
-          self->session->cli->err);
-    leash_ask_to_end(&self->leash);
-}
-
 /* Its status. What it has started works under the lock as well, so that is waited for, too. */
 static int await_group(bound_t *self, pid_t program)
 {
     int status = 0;
-    pid_t changed = 0;
-    while ((changed = waitpid(program, &status, WNOHANG | WUNTRACED)) == 0 ||
-           (changed > 0 && WIFSTOPPED(status))) {
-        if (changed && (WSTOPSIG(status) == SIGTTIN || WSTOPSIG(status) == SIGTTOU)) {
-            refuse_terminal(self);
-        }
+    while (waitpid(program, &status, WNOHANG) == 0) {
         turn(self, -1);
     }
     while (leash_has_members(&self->leash)) {
         turn(self, LOOK_MS);
     }
     return status;
+}
+
+/* NULL: nobody has. */
+static const char *why_ended(const bound_t *self)
+{
+    if (self->session->is_key_gone) {
+        return "the lock's key is gone";
+    }
+    if (leash_is_tight(&self->leash) || session_is_lost(self->session)) {
+        return "the lease could not be renewed";
+    }
+    return leash_wants_terminal(&self->leash)
+               ? "with --stop-when-lost a command cannot use the terminal"
+               : NULL;
 }
 
 int session_run_bound(session_t *self, ProtobufCBinaryData key, int64_t created, char *const *argv,
@@ -156,10 +151,12 @@ int session_run_bound(session_t *self, ProtobufCBinaryData key, int64_t created,
     if (bound.asking) {
         grpc_stream_cancel(bound.asking);
     }
-    if (leash_is_tight(&bound.leash) || session_is_lost(self)) {
-        fprintf(self->cli->err, "Warning: %s, so the command was ended\n",
-                self->is_key_gone ? "the lock's key is gone" : "the lease could not be renewed");
-    }
+    const char *reason = why_ended(&bound);
     leash_end(&bound.leash);
-    return end_code(self, error, status);
+    if (reason) {
+        fprintf(self->cli->err, "Warning: %s, so the command was ended\n", reason);
+    }
+    int code = end_code(self, error, status);
+    return code == EXIT_DONE && reason ? EXIT_ERROR
+                                       : code; /* its first process may have ended well before */
 }

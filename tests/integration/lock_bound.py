@@ -56,17 +56,24 @@ def children_are_waited_for(ctl, directory):
         support.fail("the lock is not given up after all have ended")
 
 
-def ends_with_its_key(ctl):
-    holder = with_errors(ctl.bound("deleted", 9, "echo $ETCD_LOCK_KEY; exec sleep infinity"))
-    ctl.output("del", holder.expect("^(deleted/.*)\n").group(1))
+def ends_with_its_key(ctl, server):
+    """Also if its first process has ended well, and its token has ended with its member's process."""
+    for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+        ctl.output(*words.split())
+    ctl.words.append("--user=root:secret")
+    holder = with_errors(ctl.bound("deleted", 20, "echo $ETCD_LOCK_KEY; sleep infinity &"))
+    key = holder.expect("^(deleted/.*)\n").group(1)
+    server.kill()
+    server.start()
+    ctl.output("del", key)
     holder.expect("^Warning: the lock's key is gone, so the command was ended$")
     if holder.wait() == 0:
         support.fail("a command that was ended counts as a success")
 
 
-def is_refused_the_terminal(ctl):
+def is_refused_the_terminal(ctl, script):
     ours, theirs = pty.openpty()
-    command = ["setsid", "--ctty", "--wait", *ctl.bound("terminal", 60, "read password </dev/tty")]
+    command = ["setsid", "--ctty", "--wait", *ctl.bound("terminal", 60, script)]
     done = subprocess.run(command, stdin=theirs, stderr=subprocess.PIPE, text=True, timeout=support.PATIENCE_S,
                           check=False)
     os.close(ours)
@@ -86,8 +93,9 @@ def main():
     try:
         ctl = Ctl(os.path.abspath(options.ctl), server.start())
         children_are_waited_for(ctl, directory)
-        ends_with_its_key(ctl)
-        is_refused_the_terminal(ctl)
+        for script in ("read password </dev/tty", "(sleep 0.3; trap '' TERM; read password </dev/tty) &"):
+            is_refused_the_terminal(ctl, script)
+        ends_with_its_key(ctl, server)
     finally:
         server.stop()
         shutil.rmtree(directory)
