@@ -14,8 +14,10 @@ enum { PREFIX_LEN = 4 };
 /* "$2a$", "$2b$" or "$2y$": three names of the same. */
 static bool is_hash(slice_t hash)
 {
-    return hash.len == PASSWORD_HASH_SIZE - 1 && slice_starts_with(hash, slice_str("$2")) &&
-           memchr("aby", hash.data[2], 3) && hash.data[3] == '$' && !memchr(hash.data, 0, hash.len);
+    static const uint8_t variants[] = {'a', 'b', 'y'};
+    return hash.len == PASSWORD_HASH_SIZE - 1 && memcmp(hash.data, "$2", 2) == 0 &&
+           memchr(variants, hash.data[2], sizeof variants) && hash.data[3] == '$' &&
+           !memchr(hash.data, 0, hash.len);
 }
 
 /* False: crypt does not take that. Its working memory knows the password. */
