@@ -96,6 +96,12 @@ def check_quota(world):
     if set(errors) - {None} != {NO_SPACE}:
         support.fail("a store of %d bytes at most is told to hold more: %s" % (QUOTA_BYTES, errors))
 
+    def has_room(member):
+        """A store that is still full may take a small write after a disarming, and raise the alarm again later."""
+        return member.ask("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse).dbSizeInUse < QUOTA_BYTES // 2
+
+    until("history has ended, and there is room", lambda: all(map(has_room, members)))
+
     def takes_writes(member):
         disarm(member)
         return put_error(member) is None
