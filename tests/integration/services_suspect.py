@@ -7,6 +7,7 @@ been removed by hand before is never found again; and who registers again is rea
 """
 
 import json
+import shutil
 import signal
 import subprocess
 import time
@@ -123,6 +124,7 @@ def main():
     directory = support.scratch("suspect", in_memory=True)
     with World(options, directory) as world:
         count = suspicions(world, Fleet(world))
+    shutil.rmtree(directory)
     support.count("%d instances that expired at once, found by an old client and a new one" % count)
 
 
