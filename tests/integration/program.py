@@ -79,4 +79,10 @@ class Program:
         return code
 
     def signal(self, number):
+        """SIGSTOP is waited for: until the thread that gets it has had its turn, the others go on."""
         self.process.send_signal(number)
+        end = time.monotonic() + WAIT_S
+        while number == signal.SIGSTOP and support.thread_states(self.process.pid) - {"T", "Z", "X"}:
+            if time.monotonic() > end:
+                support.fail("%s does not stop" % self.name)
+            time.sleep(0.001)
