@@ -99,7 +99,7 @@ class World:
         elif what == "stop":
             self.stop_new()
         elif what == "pause":
-            self.servers[name].process.send_signal(signal.SIGSTOP)
+            self.servers[name].pause()
         elif what == "resume":
             self.servers[name].process.send_signal(signal.SIGCONT)
         elif what == "kill":

@@ -121,7 +121,7 @@ def part_paused(options, directory):
     watch = Watch(cluster.rpc, follower)
     writer = Writer(cluster, leader)
     for _ in range(options.rounds):
-        follower.process.send_signal(signal.SIGSTOP)
+        follower.pause()
         writer.put(CATCHUP * 10, 2000)
         follower.process.send_signal(signal.SIGCONT)
         writer.put(30, 20)
