@@ -165,10 +165,10 @@ int wal_create(io_t *io, const char *dir, const wal_initial_t *initial, char **e
     return rc < 0 ? rc : write_first_segment(io, dir, initial, error);
 }
 
-/* ---- opening one ---- */
+/* ---- reading one ---- */
 
-static int read_segment(io_t *io, io_file_t *file, const char *path, uint8_t **data_p, size_t *len,
-                        char **error)
+static int read_file(io_t *io, io_file_t *file, const char *path, uint8_t **data_p, size_t *len,
+                     char **error)
 {
     uint64_t size;
     int rc = io_size(io, file, &size);
@@ -179,89 +179,127 @@ static int read_segment(io_t *io, io_file_t *file, const char *path, uint8_t **d
         *error = xasprintf("%s: %" PRIu64 " bytes is more than a log segment ever has", path, size);
         return WAL_CORRUPT;
     }
-    *data_p = xmalloc((size_t)size + 1);
+    *data_p = xrealloc(*data_p, (size_t)size + 1);
     rc = io_read(io, file, *data_p, (size_t)size, 0, len);
     return rc < 0 ? io_error(error, rc, "reading %s", path) : 0;
 }
 
-/* The last write of the process before may not have been synced, or its fdatasync may have failed
- * and left the pages marked clean. Writing it once more and syncing makes
- * true what recovery is about to claim. Behind it, zeros replace an unfinished write. */
-static int make_durable(io_t *io, io_file_t *file, slice_t content,
-                        const wal_recovered_t *recovered)
+int wal_segment_load(io_t *io, const char *path, uint8_t **data_p, size_t *len, char **error)
+{
+    io_file_t *file = NULL;
+    int rc = io_open(io, path, 0, &file);
+    if (rc < 0) {
+        return io_error(error, rc, "opening %s", path);
+    }
+    rc = read_file(io, file, path, data_p, len, error);
+    int closed = io_close(io, &file);
+    return rc == 0 && closed < 0 ? io_error(error, closed, "closing %s", path) : rc;
+}
+
+int wal_segment_corrupt(const char *path, wal_fault_t fault, char **error)
+{
+    *error = xasprintf("%s is corrupt at offset %" PRIu64 ": %s" DAMAGE_REMEDY, path, fault.offset,
+                       fault.reason);
+    return WAL_CORRUPT;
+}
+
+/* The last batch is copied rather than read again later: if its sync failed, the page cache holds the only copy
+ * and may drop it at any time. */
+static void note_end(wal_recovered_t *recovered, slice_t content)
 {
     size_t from = (size_t)recovered->last_batch;
     size_t to = (size_t)recovered->position;
-    int rc = io_write(io, file, slice(content.data + from, to - from), from);
+    recovered->last_batch_bytes = bytes_new(content.data + from, to - from);
     size_t end = recovered->is_torn ? content.len : to;
     while (end > to && content.data[end - 1] == 0) {
         end--;
     }
-    if (rc == 0 && end > to) {
-        rc = io_write_zeros(io, file, end - to, to);
-    }
-    return rc == 0 ? io_sync(io, file) : rc;
+    recovered->torn_end = end;
 }
 
-static int take_segment(io_t *io, io_file_t *file, const char *path, uint64_t sequence,
-                        bool is_newest, wal_recovered_t *recovered, char **error)
-{
-    uint8_t *data = NULL;
-    size_t len = 0;
-    int rc = read_segment(io, file, path, &data, &len, error);
-    if (rc == 0) {
-        wal_fault_t fault;
-        rc = wal_recover_segment(recovered, slice(data, len), sequence, is_newest, &fault);
-        if (rc == WAL_CORRUPT) {
-            *error = xasprintf("%s is corrupt at offset %" PRIu64 ": %s" DAMAGE_REMEDY, path,
-                               fault.offset, fault.reason);
-        }
-    }
-    if (rc == 0 && is_newest) {
-        rc = make_durable(io, file, slice(data, len), recovered);
-        if (rc < 0) {
-            io_error(error, rc, "repairing the end of %s", path);
-        }
-    }
-    free(data);
-    return rc;
-}
-
-static int open_segment(io_t *io, const char *dir, uint64_t sequence, bool is_newest,
-                        wal_recovered_t *recovered, char **error)
+/* *buffer_p is reused from one segment to the next. */
+static int read_segment(io_t *io, const char *dir, uint64_t sequence, bool is_newest,
+                        uint8_t **buffer_p, wal_recovered_t *recovered, char **error)
 {
     char *path = wal_segment_path(dir, sequence);
-    io_file_t *file = NULL;
-    int rc = io_open(io, path, is_newest ? IO_WRITE : 0, &file);
-    if (rc < 0) {
-        io_error(error, rc, "opening %s", path);
-    } else {
-        rc = take_segment(io, file, path, sequence, is_newest, recovered, error);
+    size_t len = 0;
+    wal_fault_t fault;
+    int rc = wal_segment_load(io, path, buffer_p, &len, error);
+    if (rc == 0 &&
+        wal_recover_segment(recovered, slice(*buffer_p, len), sequence, is_newest, &fault)) {
+        rc = wal_segment_corrupt(path, fault, error);
     }
-    int closed = io_close(io, &file);
-    if (rc == 0 && closed < 0) {
-        rc = io_error(error, closed, "closing %s", path);
+    if (rc == 0 && is_newest) {
+        note_end(recovered, slice(*buffer_p, len));
     }
     free(path);
     return rc;
 }
 
-static int open_segments(io_t *io, const char *dir, const sequences_t *found,
+static int missing_segment(const char *dir, uint64_t sequence, char **error)
+{
+    *error = xasprintf("%s: segment %016" PRIx64 ".wal is missing" DAMAGE_REMEDY, dir, sequence);
+    return WAL_CORRUPT;
+}
+
+static int read_segments(io_t *io, const char *dir, const uint64_t *sequences, size_t count,
                          wal_recovered_t *recovered, char **error)
 {
-    for (size_t i = 0; i < found->count; i++) {
-        if (i > 0 && found->items[i] != found->items[i - 1] + 1) {
-            *error = xasprintf("%s: segment %016" PRIx64 ".wal is missing" DAMAGE_REMEDY, dir,
-                               found->items[i - 1] + 1);
-            return WAL_CORRUPT;
-        }
-        bool is_newest = i + 1 == found->count;
-        int rc = open_segment(io, dir, found->items[i], is_newest, recovered, error);
-        if (rc != 0) {
-            return rc;
-        }
+    uint8_t *buffer = NULL;
+    int rc = 0;
+    for (size_t i = 0; i < count && rc == 0; i++) {
+        uint64_t sequence = sequences[0] + i;
+        rc = sequences[i] == sequence
+                 ? read_segment(io, dir, sequence, i + 1 == count, &buffer, recovered, error)
+                 : missing_segment(dir, sequence, error);
+        recovered->damaged_sequence = rc ? sequence : 0;
     }
-    return 0;
+    free(buffer);
+    return rc;
+}
+
+int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered_t *recovered,
+             char **error)
+{
+    sequences_t found;
+    int rc = list_segments(io, dir, &found, error);
+    if (rc < 0) {
+        return rc;
+    }
+    size_t skipped = 0;
+    while (skipped < found.count && found.items[skipped] < cfg->first_sequence) {
+        skipped++;
+    }
+    recovered->memory_bytes_max = cfg->memory_bytes_max;
+    if (skipped < found.count) {
+        rc = read_segments(io, dir, found.items + skipped, found.count - skipped, recovered, error);
+    } else {
+        *error = xasprintf("%s holds no log", dir);
+        rc = WAL_ABSENT;
+    }
+    free(found.items);
+    return rc;
+}
+
+/* ---- making it writable ---- */
+
+/* The last write of the process before may not have been synced, or its fdatasync may have failed
+ * and left the pages marked clean. Writing it once more and syncing makes
+ * true what recovery is about to claim. Behind it, zeros replace an unfinished write. */
+static int make_durable(io_t *io, const char *path, const wal_recovered_t *recovered)
+{
+    uint64_t end = recovered->position;
+    io_file_t *file = NULL;
+    int rc = io_open(io, path, IO_WRITE, &file);
+    if (rc == 0) {
+        rc = io_write(io, file, bytes_slice(recovered->last_batch_bytes), recovered->last_batch);
+    }
+    if (rc == 0 && recovered->torn_end > end) {
+        rc = io_write_zeros(io, file, recovered->torn_end - end, end);
+    }
+    rc = rc ? rc : io_sync(io, file);
+    int closed = io_close(io, &file);
+    return rc ? rc : closed;
 }
 
 /* A spare from before, and a rename that may not have reached the disk. */
@@ -279,19 +317,22 @@ static int tidy_dir(io_t *io, const char *dir, char **error)
     return rc;
 }
 
+int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **error)
+{
+    assert(recovered->segment_count > 0 && recovered->damaged_sequence == 0);
+    char *path = wal_segment_path(dir, recovered->segments[recovered->segment_count - 1].sequence);
+    int rc = make_durable(io, path, recovered);
+    if (rc < 0) {
+        io_error(error, rc, "repairing the end of %s", path);
+    }
+    free(path);
+    bytes_unref(&recovered->last_batch_bytes);
+    recovered->torn_end = 0;
+    return rc == 0 ? tidy_dir(io, dir, error) : rc;
+}
+
 int wal_open(io_t *io, const char *dir, wal_recovered_t *recovered, char **error)
 {
-    sequences_t found;
-    int rc = list_segments(io, dir, &found, error);
-    if (rc < 0) {
-        return rc;
-    }
-    if (found.count == 0) {
-        free(found.items);
-        *error = xasprintf("%s holds no log", dir);
-        return WAL_ABSENT;
-    }
-    rc = open_segments(io, dir, &found, recovered, error);
-    free(found.items);
-    return rc == 0 ? tidy_dir(io, dir, error) : rc;
+    int rc = wal_read(io, dir, &(wal_read_cfg_t){0}, recovered, error);
+    return rc ? rc : wal_repair(io, dir, recovered, error);
 }

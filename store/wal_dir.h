@@ -31,8 +31,27 @@ wal_initial_t wal_initial_cluster(wal_identity_t identity, bytes_t *configuratio
  * touched), or < 0; both set *error. A crash on the way leaves no log. */
 int wal_create(io_t *io, const char *dir, const wal_initial_t *initial, char **error);
 
-/* Reads, verifies and repairs (an unfinished last write is zeroed); afterwards everything in
- * *recovered is on the disk, also what the process before had not synced.
+typedef struct {
+    size_t memory_bytes_max; /* as in wal_recovered_t; 0 = all entries stay in memory */
+    uint64_t first_sequence; /* older segments are ignored; 0 = none is. For reading past damage. */
+} wal_read_cfg_t;
+
+/* Reads and verifies the log, one segment at a time. Opens files read-only and changes nothing.
  * 0; WAL_ABSENT: no log there; WAL_CORRUPT: refuse to start; < 0. All but 0 set *error, which names
- * file, offset and reason. *recovered: zeroed before, deinit after, whatever is returned. */
+ * file, offset and reason. After a failure *recovered describes the log up to the damage (nothing if its
+ * segment_count is 0). *recovered: zeroed before, deinit after, whatever is returned. */
+int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered_t *recovered,
+             char **error);
+
+/* Makes a log that wal_read has accepted ready for writing: zeroes an unfinished last write, removes the spare,
+ * and syncs. Only afterwards is everything in *recovered known to be on the disk, so call it before anything
+ * else is written on the strength of the log. 0, or < 0 with *error. */
+int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **error);
+
+/* wal_read with all entries in memory, then wal_repair. */
 int wal_open(io_t *io, const char *dir, wal_recovered_t *recovered, char **error);
+
+/* Reads a whole segment file into *data_p (yours), which is reallocated. 0; WAL_CORRUPT or < 0 with *error. */
+int wal_segment_load(io_t *io, const char *path, uint8_t **data_p, size_t *len, char **error);
+/* Sets *error to the message for a damaged segment and returns WAL_CORRUPT. */
+int wal_segment_corrupt(const char *path, wal_fault_t fault, char **error);

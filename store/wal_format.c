@@ -469,3 +469,15 @@ int wal_record_next(slice_t *rest, wal_record_t *record, const char **reason)
     *rest = slice(in + size, rest->len - size);
     return 0;
 }
+
+entry_t wal_record_to_entry(const wal_record_t *record)
+{
+    slice_t payload = record->payload;
+    return (entry_t){
+        .index = record->index,
+        .term = record->term,
+        .type = record->entry_type,
+        .time_ms = record->time_ms,
+        .payload = payload.len ? bytes_new(payload.data, payload.len) : NULL,
+    };
+}

@@ -103,3 +103,5 @@ uint8_t *wal_record_snapshot(uint8_t *out, const msg_snap_mark_t *mark, bool kee
 /* Takes a record off *rest. 0, WAL_END or WAL_CORRUPT. */
 int wal_record_next(slice_t *rest, wal_record_t *record, const char **reason)
     __attribute__((warn_unused_result));
+/* An ENTRY record as an entry with a copy of the payload, which is yours. */
+entry_t wal_record_to_entry(const wal_record_t *record);

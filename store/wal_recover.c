@@ -9,32 +9,47 @@ void wal_recovered_deinit(wal_recovered_t *self)
 {
     entries_deinit(&self->entries);
     bytes_unref(&self->base_configuration);
+    bytes_unref(&self->evicted.configuration);
+    bytes_unref(&self->last_batch_bytes);
+    free(self->extents);
     free(self->segments);
     *self = (wal_recovered_t){0};
 }
 
 uint64_t wal_recovered_last_index(const wal_recovered_t *self)
 {
-    return self->base_index + self->entries.count;
+    return self->evicted.index + self->entries.count;
 }
 
 uint64_t wal_recovered_last_term(const wal_recovered_t *self)
 {
     size_t count = self->entries.count;
-    return count ? self->entries.items[count - 1].term : self->base_term;
+    return count ? self->entries.items[count - 1].term : self->evicted.term;
 }
 
-const bytes_t *wal_recovered_configuration(const wal_recovered_t *self, uint64_t *index_p)
+static const bytes_t *configuration_at(const wal_recovered_t *self, uint64_t index,
+                                       uint64_t *index_p)
 {
     for (size_t i = self->entries.count; i > 0; i--) {
         const entry_t *entry = &self->entries.items[i - 1];
-        if (entry->type == ENTRY_CONFIGURATION) {
+        if (entry->type == ENTRY_CONFIGURATION && entry->index <= index) {
             *index_p = entry->index;
             return entry->payload;
         }
     }
-    *index_p = self->base_configuration_index;
-    return self->base_configuration;
+    *index_p = self->evicted.configuration_index;
+    return self->evicted.configuration;
+}
+
+const bytes_t *wal_recovered_configuration(const wal_recovered_t *self, uint64_t *index_p)
+{
+    return configuration_at(self, UINT64_MAX, index_p);
+}
+
+const bytes_t *wal_recovered_committed_configuration(const wal_recovered_t *self)
+{
+    uint64_t index;
+    return configuration_at(self, self->commit, &index);
 }
 
 static int refuse(wal_fault_t *fault, uint64_t offset, const char *reason)
@@ -48,6 +63,16 @@ static bool contradicts_itself(const wal_header_t *header)
     return header->commit > header->base_index || header->base_term > header->term ||
            header->configuration_index > header->base_index ||
            (header->base_index == 0) != (header->base_term == 0);
+}
+
+/* The base has changed, and every entry after it is in memory. */
+static void reset_evicted(wal_recovered_t *self)
+{
+    self->evicted.index = self->base_index;
+    self->evicted.term = self->base_term;
+    self->evicted.configuration_index = self->base_configuration_index;
+    bytes_unref(&self->evicted.configuration);
+    self->evicted.configuration = bytes_ref(self->base_configuration);
 }
 
 /* What the segment says of the time before it is all there is. */
@@ -65,6 +90,7 @@ static void begin_log(wal_recovered_t *self, const wal_header_t *header)
     if (header->configuration.len) {
         self->base_configuration = bytes_new(header->configuration.data, header->configuration.len);
     }
+    reset_evicted(self);
     self->is_partial = false;
 }
 
@@ -108,6 +134,7 @@ static void add_segment(wal_recovered_t *self, const wal_header_t *header)
         .base_index = header->base_index,
         .lowest = UINT64_MAX,
     };
+    self->entry_records = 0;
 }
 
 static void cut_entries(wal_recovered_t *self, uint64_t first)
@@ -118,20 +145,33 @@ static void cut_entries(wal_recovered_t *self, uint64_t first)
         entries->bytes -= bytes_len(last->payload);
         bytes_unref(&last->payload);
     }
+    while (self->extent_count > 0 && self->extents[self->extent_count - 1].first_index >= first) {
+        self->extent_count--;
+    }
+}
+
+/* Begins a new extent unless the entry record just read continues the last one. */
+static void note_extent(wal_recovered_t *self, uint64_t index)
+{
+    wal_extent_t extent = {.first_index = index,
+                           .sequence = self->segments[self->segment_count - 1].sequence,
+                           .ordinal = self->entry_records - 1};
+    const wal_extent_t *last = self->extent_count ? &self->extents[self->extent_count - 1] : NULL;
+    if (last && last->sequence == extent.sequence &&
+        extent.ordinal - last->ordinal == index - last->first_index) {
+        return;
+    }
+    self->extents =
+        xgrow(self->extents, &self->extent_capacity, self->extent_count + 1, sizeof *self->extents);
+    self->extents[self->extent_count++] = extent;
 }
 
 static void add_entry(wal_recovered_t *self, const wal_record_t *record)
 {
-    slice_t payload = record->payload;
-    entry_t entry = {
-        .index = record->index,
-        .term = record->term,
-        .type = record->entry_type,
-        .time_ms = record->time_ms,
-        .payload = payload.len ? bytes_new(payload.data, payload.len) : NULL,
-    };
+    entry_t entry = wal_record_to_entry(record);
     entries_append(&self->entries, &entry);
     bytes_unref(&entry.payload);
+    note_extent(self, entry.index);
 }
 
 static void note_index(wal_recovered_t *self, uint64_t index)
@@ -155,6 +195,7 @@ static const char *take_entry(wal_recovered_t *self, const wal_record_t *record)
         return "a configuration entry is empty";
     }
     note_index(self, record->index);
+    self->entry_records++;
     if (record->index <= self->base_index) {
         /* What it follows was deleted, together with everything up to a later segment's base; a
          * crash kept the files in between. See count_purgeable in the WAL writer. */
@@ -178,7 +219,7 @@ static const char *take_entry(wal_recovered_t *self, const wal_record_t *record)
 static void drop_until(wal_recovered_t *self, uint64_t index)
 {
     entries_t *entries = &self->entries;
-    size_t count = (size_t)(index - self->base_index);
+    size_t count = (size_t)(index - self->evicted.index);
     for (size_t i = 0; i < count; i++) {
         entries->bytes -= bytes_len(entries->items[i].payload);
         bytes_unref(&entries->items[i].payload);
@@ -187,11 +228,40 @@ static void drop_until(wal_recovered_t *self, uint64_t index)
     memmove(entries->items, entries->items + count, entries->count * sizeof *entries->items);
 }
 
+/* Evicts down to half of the limit, so that the remaining entries are not moved after every batch. */
+static void evict(wal_recovered_t *self)
+{
+    enum { ENTRY_OVERHEAD_BYTES = 128 }; /* an entry_t, and the allocation of its payload */
+    size_t used = self->entries.bytes + self->entries.count * ENTRY_OVERHEAD_BYTES;
+    if (self->memory_bytes_max == 0 || used <= self->memory_bytes_max) {
+        return;
+    }
+    wal_evicted_t *evicted = &self->evicted;
+    size_t count = 0;
+    while (used > self->memory_bytes_max / 2 && self->entries.items[count].index <= self->commit) {
+        const entry_t *entry = &self->entries.items[count++];
+        used -= bytes_len(entry->payload) + ENTRY_OVERHEAD_BYTES;
+        evicted->term = entry->term;
+        evicted->latest_ms =
+            entry->time_ms > evicted->latest_ms ? entry->time_ms : evicted->latest_ms;
+        if (entry->type == ENTRY_CONFIGURATION) {
+            bytes_unref(&evicted->configuration);
+            evicted->configuration = bytes_ref(entry->payload);
+            evicted->configuration_index = entry->index;
+        }
+    }
+    if (count > 0) {
+        drop_until(self, evicted->index + count);
+        evicted->index += count;
+    }
+}
+
 static void adopt_configuration(wal_recovered_t *self, const wal_record_t *record)
 {
     self->base_configuration_index = record->index;
     bytes_unref(&self->base_configuration);
     self->base_configuration = bytes_new(record->payload.data, record->payload.len);
+    reset_evicted(self);
 }
 
 /* What the log held up to the snapshot's end is gone; what stands behind it is the caller's business. */
@@ -204,8 +274,8 @@ static void begin_after(wal_recovered_t *self, const wal_record_t *record)
 
 static bool holds(const wal_recovered_t *self, uint64_t index, uint64_t term)
 {
-    return index > self->base_index && index <= wal_recovered_last_index(self) &&
-           self->entries.items[index - self->base_index - 1].term == term;
+    return index > self->evicted.index && index <= wal_recovered_last_index(self) &&
+           self->entries.items[index - self->evicted.index - 1].term == term;
 }
 
 static const char *take_snapshot(wal_recovered_t *self, const wal_record_t *record)
@@ -292,6 +362,7 @@ static const char *take_batch(wal_recovered_t *self, const wal_batch_t *batch, s
     if (batch->commit > self->commit) {
         self->commit = batch->commit;
     }
+    evict(self);
     return NULL;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "store/wal_reader.h"
 
 static const wal_identity_t IDENTITY = {.cluster_id = 0xc1c2, .member_id = 0xa1a2};
 
@@ -183,6 +184,38 @@ static void check_recovered(wal_rig_t *self)
         recovered->commit > self->sent.commit ? recovered->commit : self->sent.commit;
 }
 
+/* With hardly any memory for entries, reading must find the same log, and the reader must return all of it. */
+static void check_bounded_read(wal_rig_t *self)
+{
+    const wal_recovered_t *whole = &self->recovered;
+    io_t *io = fault_io(self->disk);
+    wal_recovered_t log = {0};
+    wal_read_cfg_t cfg = {.memory_bytes_max = 1 + whole->lsn % 4 * 400};
+    int rc = wal_read(io, WAL_RIG_DIR, &cfg, &log, &self->error);
+    assert(rc == 0);
+    uint64_t last = wal_recovered_last_index(whole);
+    uint64_t index, whole_index;
+    slice_t configuration = bytes_slice(wal_recovered_configuration(&log, &index));
+    assert(
+        slice_equal(configuration, bytes_slice(wal_recovered_configuration(whole, &whole_index))));
+    assert(index == whole_index && wal_recovered_last_index(&log) == last);
+    assert(wal_recovered_last_term(&log) == wal_recovered_last_term(whole));
+    assert(log.base_index == whole->base_index && log.commit == whole->commit);
+    assert(log.evicted.index <= log.commit);
+    wal_reader_t *reader = wal_reader_new(io, WAL_RIG_DIR, &log);
+    for (uint64_t done = log.base_index; done < last;) {
+        entries_t piece = {0};
+        rc = wal_reader_read(reader, done + 1, last, &piece, &self->error);
+        assert(rc == 0 && piece.count > 0);
+        for (size_t i = 0; i < piece.count; i++, done++) {
+            assert(same_entry(&piece.items[i], &whole->entries.items[done - log.base_index]));
+        }
+        entries_deinit(&piece);
+    }
+    wal_reader_destroy(&reader);
+    wal_recovered_deinit(&log);
+}
+
 int wal_rig_start(wal_rig_t *self)
 {
     wal_rig_kill(self);
@@ -191,6 +224,7 @@ int wal_rig_start(wal_rig_t *self)
         return rc;
     }
     check_recovered(self);
+    check_bounded_read(self);
     rc = wal_disk_new(fault_io(self->disk), WAL_RIG_DIR, &self->recovered, self->segment_bytes,
                       NULL, &self->files, &self->error);
     if (rc != 0) {

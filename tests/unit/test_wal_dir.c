@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "store/wal_reader.h"
 #include "tests/support/test.h"
 #include "tests/support/wal_rig.h"
 
@@ -193,6 +194,62 @@ TEST(other_files_do_not_disturb)
     assert_string_equal(names[0], "0000000000000001.wal");
     assert_string_equal(names[5], "notes");
     io_names_free(&names, count);
+    wal_rig_deinit(&rig);
+}
+
+TEST(reading_changes_nothing)
+{
+    wal_rig_t rig;
+    make_segments(&rig);
+    io_t *io = fault_io(rig.disk);
+    write_file(io, WAL_RIG_DIR "/spare.tmp", slice_str("unfinished"));
+    size_t len;
+    uint8_t *data = fault_io_data(rig.disk, WAL_RIG_DIR "/0000000000000004.wal", &len);
+    data[len - 1] = 1; /* a sector of a torn write */
+    uint64_t changes = fault_io_changes(rig.disk);
+    assert_int_equal(wal_read(io, WAL_RIG_DIR, &(wal_read_cfg_t){0}, &rig.recovered, &rig.error),
+                     0);
+    assert_true(rig.recovered.is_torn);
+    assert_int_equal(fault_io_changes(rig.disk), changes);
+
+    assert_int_equal(wal_repair(io, WAL_RIG_DIR, &rig.recovered, &rig.error), 0);
+    data = fault_io_data(rig.disk, WAL_RIG_DIR "/0000000000000004.wal", &len);
+    assert_int_equal(data[len - 1], 0);
+    assert_null(fault_io_data(rig.disk, WAL_RIG_DIR "/spare.tmp", &len));
+    wal_rig_deinit(&rig);
+}
+
+TEST(the_log_can_be_read_up_to_damage_and_after_it)
+{
+    wal_rig_t rig;
+    make_segments(&rig);
+    io_t *io = fault_io(rig.disk);
+    size_t len;
+    fault_io_data(rig.disk, WAL_RIG_DIR "/0000000000000002.wal", &len)[2000] ^= 4;
+    wal_recovered_t *log = &rig.recovered;
+    wal_read_cfg_t cfg = {.memory_bytes_max = 1};
+    assert_int_equal(wal_read(io, WAL_RIG_DIR, &cfg, log, &rig.error), WAL_CORRUPT);
+    assert_int_equal(log->damaged_sequence, 2);
+    uint64_t last = wal_recovered_last_index(log);
+    assert_true(last > log->segments[1].base_index);
+    wal_reader_t *reader = wal_reader_new(io, WAL_RIG_DIR, log);
+    entries_t entries = {0};
+    assert_int_equal(wal_reader_read(reader, 1, last, &entries, &rig.error), 0);
+    assert_int_equal(entries.count, last);
+    entries_deinit(&entries);
+
+    fault_io_data(rig.disk, WAL_RIG_DIR "/0000000000000001.wal", &len)[2000] ^= 4;
+    free(rig.error);
+    assert_int_equal(wal_reader_read(reader, 1, last, &entries, &rig.error), WAL_CORRUPT);
+    assert_non_null(strstr(rig.error, "0000000000000001.wal is corrupt at offset"));
+    entries_deinit(&entries);
+    wal_reader_destroy(&reader);
+
+    wal_recovered_deinit(log);
+    cfg.first_sequence = 3;
+    assert_int_equal(wal_read(io, WAL_RIG_DIR, &cfg, log, &rig.error), 0);
+    assert_true(log->base_index > last);
+    assert_int_equal(wal_recovered_last_index(log), wal_rig_last(&rig));
     wal_rig_deinit(&rig);
 }
 
