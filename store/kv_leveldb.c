@@ -12,6 +12,8 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "store/kv_leveldb_private.h"
+#include "store/kv_leveldb_verify.h"
+#include "store/kv_read_only.h"
 
 /* Readers of LevelDB's memory table find entries through pointers that it publishes with release and
  * acquire, where ThreadSanitizer cannot see it: the library is not instrumented. Without this line
@@ -75,17 +77,29 @@ static bool is_lost_table(const char *text)
            ends_with(text, ".ldb: Invalid argument");
 }
 
+/* LevelDB knows the files of a read-only store by their links, but an operator needs the real path. */
+static char *with_real_path(const store_t *self, const char *text)
+{
+    const char *at = self->mirror ? strstr(text, self->mirror) : NULL;
+    const char *rest = at ? at + strlen(self->mirror) : NULL;
+    return rest && strstr(rest, ".ldb")
+               ? xasprintf("%.*s%s%s", (int)(at - text), text, self->path, rest)
+               : xstrdup(text);
+}
+
 /* LevelDB's texts start with the kind of error, and name a file at most. */
 int store_fail(store_t *self, char **text_p)
 {
     int error = strncmp(*text_p, "Corruption", strlen("Corruption")) == 0 ? KV_ECORRUPT : KV_EIO;
     bool is_lost = is_lost_table(*text_p);
-    bool is_named = strstr(*text_p, self->path) != NULL;
-    char *text = xasprintf("%s%s%s%s%s", is_named ? "" : self->path, is_named ? "" : ": ", *text_p,
+    char *cause = with_real_path(self, *text_p);
+    bool is_named = strstr(cause, self->path) != NULL;
+    char *text = xasprintf("%s%s%s%s%s", is_named ? "" : self->path, is_named ? "" : ": ", cause,
                            is_lost ? " (the table is missing or was cut short)" : "",
                            is_lost || error == KV_ECORRUPT ? DAMAGE_REMEDY : "");
     kv_fail(&self->kv, text);
     free(text);
+    free(cause);
     leveldb_free(*text_p);
     *text_p = NULL;
     return error;
@@ -129,6 +143,7 @@ static void store_close(kv_t *kv)
     if (self->db) {
         leveldb_close(self->db);
     }
+    store_mirror_destroy(&self->mirror);
     leveldb_readoptions_destroy(self->latest.options);
     leveldb_writeoptions_destroy(self->write_options);
     leveldb_options_destroy(self->options);
@@ -185,15 +200,8 @@ static leveldb_options_t *options_new(const store_t *self, const kv_leveldb_cfg_
     return options;
 }
 
-int kv_leveldb_open(kv_t **kv_p, const kv_leveldb_cfg_t *cfg, char **error_p)
+static store_t *store_new(const kv_leveldb_cfg_t *cfg)
 {
-    *kv_p = NULL;
-    *error_p = NULL;
-    bool is_new = false;
-    int error = store_dir_prepare(cfg->path, &is_new, error_p);
-    if (error != 0) {
-        return error;
-    }
     store_t *self = xcalloc(1, sizeof *self);
     kv_init(&self->kv, &store_ops);
     int no_lock = pthread_mutex_init(&self->views_lock, NULL) |
@@ -207,27 +215,52 @@ int kv_leveldb_open(kv_t **kv_p, const kv_leveldb_cfg_t *cfg, char **error_p)
     self->cache = leveldb_cache_create_lru(cfg->cache_bytes ? cfg->cache_bytes : CACHE_BYTES);
     self->filter = leveldb_filterpolicy_create_bloom(FILTER_BITS_PER_KEY);
     self->options = options_new(self, cfg);
-    /* LevelDB takes any failure to look at CURRENT for a missing one, and would make an empty store of a full one. */
-    leveldb_options_set_create_if_missing(self->options, is_new);
     self->write_options = leveldb_writeoptions_create();
     leveldb_writeoptions_set_sync(self->write_options, 0);
     store_latest_init(&self->latest, self);
     self->on_write = cfg->on_write;
     self->on_write_context = cfg->on_write_context;
+    return self;
+}
 
+static int open_leveldb(store_t *self, const char *path, char **error_p)
+{
     char *text = NULL;
-    self->db = leveldb_open(self->options, cfg->path, &text);
-    if (text) {
-        error = store_fail(self, &text);
-        *error_p = xstrdup(kv_error(&self->kv));
-    } else {
-        /* LevelDB syncs the manifest it has just written, but not the rename that names it. */
-        error = store_dir_sync(cfg->path, error_p);
+    self->db = leveldb_open(self->options, path, &text);
+    if (!text) {
+        return 0;
     }
-    if (error == 0) {
-        error = store_records_open(self, cfg);
-        *error_p = error ? xstrdup(kv_error(&self->kv)) : NULL;
-    }
+    int error = store_fail(self, &text);
+    *error_p = xstrdup(kv_error(&self->kv));
+    return error;
+}
+
+/* Opens the real directory, in which LevelDB deletes every file that its MANIFEST does not name. */
+static int open_in_place(store_t *self, char **error_p)
+{
+    bool is_new = false;
+    int error = store_dir_prepare(self->path, &is_new, error_p);
+    /* LevelDB takes any failure to look at CURRENT for a missing one, and would make an empty store of a full one. */
+    leveldb_options_set_create_if_missing(self->options, is_new);
+    error = error ? error : open_leveldb(self, self->path, error_p);
+    /* LevelDB syncs the manifest it has just written, but not the rename that names it. */
+    return error ? error : store_dir_sync(self->path, error_p);
+}
+
+static int open_records(store_t *self, const kv_leveldb_cfg_t *cfg, char **error_p)
+{
+    int error = store_records_open(self, cfg);
+    *error_p = error ? xstrdup(kv_error(&self->kv)) : NULL;
+    return error;
+}
+
+int kv_leveldb_open(kv_t **kv_p, const kv_leveldb_cfg_t *cfg, char **error_p)
+{
+    *kv_p = NULL;
+    *error_p = NULL;
+    store_t *self = store_new(cfg);
+    int error = open_in_place(self, error_p);
+    error = error ? error : open_records(self, cfg, error_p);
     if (error != 0) {
         store_close(&self->kv);
         return error;
@@ -235,4 +268,79 @@ int kv_leveldb_open(kv_t **kv_p, const kv_leveldb_cfg_t *cfg, char **error_p)
     store_tables_open(self);
     *kv_p = &self->kv;
     return 0;
+}
+
+/* ---- read-only ---- */
+
+static int refuse_flush(kv_t *kv)
+{
+    kv_fail(kv, "the store is open read-only");
+    return KV_EIO;
+}
+
+static int refuse_write(kv_t *kv, kv_batch_t *batch)
+{
+    (void)batch;
+    return refuse_flush(kv);
+}
+
+static const kv_ops_t read_only_ops = {
+    .snapshot = store_snapshot,
+    .batch = store_batch,
+    .write = refuse_write,
+    .latest = store_latest,
+    .flush = refuse_flush,
+    .size_bytes = store_size_bytes,
+    .usage = store_usage,
+    .close = store_close,
+};
+
+static int make_mirror(store_t *self, const kv_read_only_cfg_t *cfg, char **error_p)
+{
+    store_inventory_t inventory;
+    int error = store_inventory_read(&inventory, self->path, error_p);
+    if (error == 0 && !cfg->allows_lost_tables) {
+        error = store_inventory_check_tables(&inventory, self->path, error_p);
+    }
+    if (error == 0) {
+        self->mirror = store_mirror_new(&inventory, self->path, cfg->scratch, error_p);
+        error = self->mirror ? 0 : KV_EIO;
+    }
+    store_inventory_deinit(&inventory);
+    return error;
+}
+
+int kv_leveldb_open_read_only(kv_t **kv_p, const kv_leveldb_cfg_t *cfg,
+                              const kv_read_only_cfg_t *read_only, char **error_p)
+{
+    *kv_p = NULL;
+    *error_p = NULL;
+    store_t *self = store_new(cfg);
+    self->kv.ops = &read_only_ops;
+    int error = make_mirror(self, read_only, error_p);
+    error = error ? error : open_leveldb(self, self->mirror, error_p);
+    error = error ? error : open_records(self, cfg, error_p);
+    if (error != 0) {
+        store_close(&self->kv);
+        return error;
+    }
+    *kv_p = &self->kv;
+    return 0;
+}
+
+int kv_leveldb_make_writable(kv_t *kv, char **error_p)
+{
+    assert(kv->ops == &read_only_ops);
+    store_t *self = (store_t *)kv;
+    *error_p = NULL;
+    leveldb_close(self->db);
+    self->db = NULL;
+    store_mirror_destroy(&self->mirror);
+    int error = open_in_place(self, error_p);
+    error = error ? error : record_log_make_writable(self->records, error_p);
+    if (error == 0) {
+        kv->ops = &store_ops;
+        store_tables_open(self);
+    }
+    return error;
 }

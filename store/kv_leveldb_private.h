@@ -10,7 +10,9 @@
  *   kv_leveldb_reclaim.c    room of those that were deleted
  *   kv_leveldb_merge.c      room of LevelDB's own deleted rows
  *   kv_leveldb_tables.c     LevelDB's tables, after opening
- *   kv_leveldb_files.c      the directory, where LevelDB does not look */
+ *   kv_leveldb_files.c      the directory, where LevelDB does not look
+ *   kv_leveldb_verify.c     checks of CURRENT and the MANIFEST before LevelDB reads them
+ *   kv_leveldb_mirror.c     the scratch directory of a read-only store */
 #pragma once
 
 #include <leveldb/c.h>
@@ -43,7 +45,8 @@ typedef struct store_view store_view_t;
 typedef struct store {
     kv_t kv;
     leveldb_t *db;
-    char *path; /* of its directory */
+    char *path;   /* of its directory */
+    char *mirror; /* the directory that LevelDB uses while the store is read-only; else NULL */
     leveldb_options_t *options;
     leveldb_cache_t *cache;
     leveldb_filterpolicy_t *filter;

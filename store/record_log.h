@@ -45,11 +45,14 @@ typedef struct {
     io_t *io;
     const char *path;    /* of a directory, which exists; other files in it are left alone */
     uint64_t file_bytes; /* at which a file is finished; 0 = default */
+    bool is_read_only; /* no file is changed or opened for writing until record_log_make_writable */
 } record_log_cfg_t;
 
 /* Cuts off what is behind *end, for good. Without one of the frames up to there it refuses: KV_ECORRUPT. */
 int record_log_open(record_log_t **self_p, const record_log_cfg_t *cfg, const record_log_end_t *end,
                     char **error) __attribute__((warn_unused_result));
+/* For a log that was opened read-only: cuts off what is behind its end, after which it can be written. */
+int record_log_make_writable(record_log_t *self, char **error) __attribute__((warn_unused_result));
 /* Nulls the pointer; accepts NULL. All views are gone. What is not synced may be lost. */
 void record_log_close(record_log_t **self_p);
 

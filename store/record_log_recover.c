@@ -16,7 +16,6 @@
 
 typedef struct {
     uint64_t first_frame, generation; /* its name */
-    bool is_needed;
 } found_t;
 
 typedef struct {
@@ -172,8 +171,7 @@ static int reopen(const recovery_t *self, io_file_t *file, const char *path, uin
     uint64_t end = 0;
     rc = rc ? rc : read_frames(self, *content_p, size, &end);
     if (rc == 0) {
-        log->growing = (record_growing_t){.file = file,
-                                          .content = record_file_ref(*content_p),
+        log->growing = (record_growing_t){.content = record_file_ref(*content_p),
                                           .end = end,
                                           .told = end,
                                           .is_ragged = size > end};
@@ -210,14 +208,13 @@ static int missing(const recovery_t *self, uint64_t first_frame, uint64_t genera
 }
 
 /* One that is finished, with all frames up to `last_frame`. */
-static int use_finished(const recovery_t *self, found_t *found, uint64_t last_frame,
+static int use_finished(const recovery_t *self, const found_t *found, uint64_t last_frame,
                         record_dead_t *dead)
 {
     record_log_t *log = self->log;
     char *path = record_log_file_path(log, found->first_frame, found->generation);
     io_file_t *file = NULL;
     record_file_t *content = NULL;
-    found->is_needed = true;
     int rc = io_open(log->io, path, 0, &file);
     if (rc < 0) {
         io_error(self->error, rc, "opening %s", path);
@@ -244,21 +241,18 @@ static int use_finished(const recovery_t *self, found_t *found, uint64_t last_fr
 
 /* The one with the end in it goes on growing. If it was finished, its trailer speaks of more than there is to be, or
  * may not be on the disk. */
-static int use_last(const recovery_t *self, found_t *found)
+static int use_last(const recovery_t *self, const found_t *found)
 {
     record_log_t *log = self->log;
     char *path = record_log_file_path(log, found->first_frame, 0);
     io_file_t *file = NULL;
     record_file_t *content = NULL;
-    found->is_needed = true;
-    int rc = io_open(log->io, path, IO_WRITE, &file);
+    int rc = io_open(log->io, path, 0, &file);
     if (rc < 0) {
         io_error(self->error, rc, "opening %s", path);
     }
     rc = rc ? rc : reopen(self, file, path, found->first_frame, &content);
-    if (log->growing.file != file) {
-        io_close(log->io, &file);
-    }
+    io_close(log->io, &file);
     free(path);
     if (rc < 0) {
         record_file_unref(&content);
@@ -365,43 +359,63 @@ static int repeat_all_deletions(const recovery_t *self)
 /* ---- behind the end ---- */
 
 /* Takes the path over. */
-static int remove_file(const recovery_t *self, char *path)
+static int remove_file(const record_log_t *log, char *path, char **error)
 {
-    int rc = io_remove(self->log->io, path);
+    int rc = io_remove(log->io, path);
     if (rc < 0) {
-        io_error(self->error, rc, "removing %s", path);
+        io_error(error, rc, "removing %s", path);
     }
     free(path);
     return rc;
 }
 
+static bool is_in_use(const record_set_t *set, const found_t *found)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        const record_file_t *file = set->items[i].file;
+        if (file->first_frame == found->first_frame && file->generation == found->generation) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int remove_unused_files(record_log_t *log, char **error)
+{
+    recovery_t listing = {.log = log, .error = error};
+    int rc = list_files(&listing);
+    for (size_t i = listing.count; i-- > 0 && rc == 0;) {
+        const found_t *file = &listing.files[i];
+        if (!is_in_use(log->set, file)) {
+            rc = remove_file(log, record_log_file_path(log, file->first_frame, file->generation),
+                             error);
+        }
+    }
+    free(listing.files);
+    return rc ? rc : remove_file(log, record_list_new_path(log->path), error);
+}
+
 /* All of it, and what an interrupted reclaiming has left, is gone before anything new is written: else it might be
  * taken for what follows the new. */
-static int cut(recovery_t *self)
+int record_log_make_writable(record_log_t *self, char **error)
 {
-    record_log_t *log = self->log;
-    record_growing_t *growing = &log->growing;
+    record_growing_t *growing = &self->growing;
     int rc = 0;
-    if (growing->file) {
-        rc = growing->is_ragged ? io_cut(log->io, growing->file, growing->end) : 0;
-        rc = rc ? rc : io_sync(log->io, growing->file);
+    if (growing->content) {
+        rc = io_open(self->io, growing->content->path, IO_WRITE, &growing->file);
+        rc = rc || !growing->is_ragged ? rc : io_cut(self->io, growing->file, growing->end);
+        rc = rc ? rc : io_sync(self->io, growing->file);
         if (rc < 0) {
-            return io_error(self->error, rc, "cutting %s", growing->content->path);
+            return io_error(error, rc, "cutting %s", growing->content->path);
         }
         growing->is_ragged = false;
     }
-    for (size_t i = self->count; i-- > 0 && rc == 0;) {
-        const found_t *file = &self->files[i];
-        if (!file->is_needed) {
-            rc = remove_file(self, record_log_file_path(log, file->first_frame, file->generation));
-        }
-    }
-    rc = rc ? rc : remove_file(self, record_list_new_path(log->path));
+    rc = remove_unused_files(self, error);
     if (rc < 0) {
         return rc;
     }
-    rc = io_sync_dir(log->io, log->path);
-    return rc < 0 ? io_error(self->error, rc, "syncing %s", log->path) : 0;
+    rc = io_sync_dir(self->io, self->path);
+    return rc < 0 ? io_error(error, rc, "syncing %s", self->path) : 0;
 }
 
 static int recover(recovery_t *self)
@@ -415,8 +429,7 @@ static int recover(recovery_t *self)
         rc =
             damaged(self, log->path, "the record log has more rows than the store beside it knows");
     }
-    rc = rc ? rc : repeat_all_deletions(self);
-    return rc ? rc : cut(self);
+    return rc ? rc : repeat_all_deletions(self);
 }
 
 int record_log_open(record_log_t **self_p, const record_log_cfg_t *cfg, const record_log_end_t *end,
@@ -435,6 +448,9 @@ int record_log_open(record_log_t **self_p, const record_log_cfg_t *cfg, const re
     int rc = recover(&recovery);
     record_list_deinit(&recovery.list);
     free(recovery.files);
+    if (rc == 0 && !cfg->is_read_only) {
+        rc = record_log_make_writable(log, error);
+    }
     if (rc < 0) {
         record_log_close(&log);
     } else {

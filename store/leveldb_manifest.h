@@ -1,0 +1,24 @@
+/* leveldb_manifest: parses LevelDB's MANIFEST, the log of changes to its set of tables. Pure.
+ *
+ * LevelDB treats some kinds of damage as the end of the file, and then deletes every table that the lost records
+ * named. This parser reports such damage, so that the store can be checked before LevelDB opens it. */
+#pragma once
+
+#include "base/slice.h"
+
+typedef struct {
+    uint64_t number, bytes;
+    uint32_t level;
+} leveldb_table_t;
+
+typedef struct {
+    uint64_t log_number; /* older logs have been flushed to tables */
+    uint64_t next_file;  /* lowest file number that was unused when the last record was written */
+    leveldb_table_t *tables; /* the live ones, by ascending number */
+    size_t table_count, table_capacity;
+} leveldb_manifest_t;
+
+/* Returns NULL, or a static description of the damage at *offset. An incomplete last record, as a crash leaves it, is
+ * ignored. Call leveldb_manifest_deinit in either case. */
+const char *leveldb_manifest_parse(leveldb_manifest_t *self, slice_t file, uint64_t *offset);
+void leveldb_manifest_deinit(leveldb_manifest_t *self);

@@ -1,0 +1,220 @@
+/* kv_read_only: a store can be read, and found damaged, without any change to its directory. */
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/big_endian.h"
+#include "base/crc32c.h"
+#include "base/xalloc.h"
+#include "store/io.h"
+#include "store/kv_read_only.h"
+#include "tests/support/test.h"
+#include "tests/support/tmpdir.h"
+
+enum { FLUSHES = 3, FILE_BYTES_MAX = 1 << 16 };
+
+typedef struct {
+    char *root, *path, *scratch;
+    kv_t *kv;
+    char *error;
+} fixture_t;
+
+static slice_t appended_key(uint64_t number, uint8_t key[KV_APPENDED_KEY_BYTES])
+{
+    memset(key, 0, KV_APPENDED_KEY_BYTES);
+    key[0] = 'R';
+    write_be(key + 1, number, 8);
+    return slice(key, KV_APPENDED_KEY_BYTES);
+}
+
+/* Sets "A" to the number, and appends a row to the record log. */
+static void write_round(kv_t *kv, uint8_t number)
+{
+    uint8_t key[KV_APPENDED_KEY_BYTES];
+    kv_batch_t *batch = kv_batch_new(kv);
+    kv_batch_put(batch, slice_str("A"), slice(&number, 1));
+    kv_batch_append(batch, appended_key(number, key), slice_str("record"));
+    assert_int_equal(kv_write(kv, batch), 0);
+    kv_batch_destroy(&batch);
+}
+
+static void assert_round(kv_t *kv, uint8_t number)
+{
+    uint8_t key[KV_APPENDED_KEY_BYTES];
+    kv_value_t value;
+    slice_t record;
+    assert_int_equal(kv_get(kv_latest(kv), slice_str("A"), &value), 0);
+    assert_int_equal(value.data[0], number);
+    kv_value_deinit(&value);
+    assert_int_equal(kv_appended(kv_latest(kv), appended_key(number, key), &record), 0);
+    assert_int_equal(kv_appended(kv_latest(kv), appended_key(number + 1u, key), &record),
+                     KV_ABSENT);
+}
+
+/* A closed store with FLUSHES flushed rounds and one unflushed round. */
+static fixture_t fixture_new(void)
+{
+    fixture_t self = {.root = tmpdir_new_in_memory()};
+    self.path = xasprintf("%s/store", self.root);
+    self.scratch = xasprintf("%s/scratch", self.root);
+    assert_int_equal(kv_leveldb_open(&self.kv, &(kv_leveldb_cfg_t){.path = self.path}, &self.error),
+                     0);
+    for (uint8_t round = 1; round <= FLUSHES; round++) {
+        write_round(self.kv, round);
+        assert_int_equal(kv_flush(self.kv), 0);
+    }
+    write_round(self.kv, FLUSHES + 1);
+    kv_close(&self.kv);
+    return self;
+}
+
+static void fixture_deinit(fixture_t *self)
+{
+    kv_close(&self->kv);
+    assert_int_not_equal(access(self->scratch, F_OK), 0);
+    free(self->error);
+    free(self->path);
+    free(self->scratch);
+    tmpdir_destroy(&self->root);
+}
+
+static int open_read_only(fixture_t *self, bool allows_lost_tables)
+{
+    kv_close(&self->kv);
+    free(self->error);
+    kv_read_only_cfg_t cfg = {.scratch = self->scratch, .allows_lost_tables = allows_lost_tables};
+    return kv_leveldb_open_read_only(&self->kv, &(kv_leveldb_cfg_t){.path = self->path}, &cfg,
+                                     &self->error);
+}
+
+static size_t read_file(const char *path, uint8_t data[FILE_BYTES_MAX])
+{
+    FILE *file = fopen(path, "rb");
+    assert_non_null(file);
+    size_t len = fread(data, 1, FILE_BYTES_MAX, file);
+    assert_true(len < FILE_BYTES_MAX);
+    assert_int_equal(fclose(file), 0);
+    return len;
+}
+
+static void write_file(const char *path, const uint8_t *data, size_t len)
+{
+    FILE *file = fopen(path, "wb");
+    assert_non_null(file);
+    assert_int_equal(fwrite(data, 1, len, file), len);
+    assert_int_equal(fclose(file), 0);
+}
+
+/* A checksum of the names and contents of all files. */
+static uint32_t fingerprint(const char *dir)
+{
+    static uint8_t data[FILE_BYTES_MAX];
+    char **names = NULL;
+    size_t count = 0;
+    uint32_t crc = 0;
+    assert_int_equal(io_list(io_posix(), dir, &names, &count), 0);
+    for (size_t i = 0; i < count; i++) {
+        char *path = xasprintf("%s/%s", dir, names[i]);
+        crc = crc32c(crc32c(crc, path, strlen(path)), data, read_file(path, data));
+        free(path);
+    }
+    io_names_free(&names, count);
+    return crc;
+}
+
+/* The path of the last file whose name contains `part`. */
+static char *find_file(const char *dir, const char *part)
+{
+    char **names = NULL;
+    size_t count = 0;
+    char *path = NULL;
+    assert_int_equal(io_list(io_posix(), dir, &names, &count), 0);
+    for (size_t i = count; i-- > 0 && !path;) {
+        path = strstr(names[i], part) ? xasprintf("%s/%s", dir, names[i]) : NULL;
+    }
+    io_names_free(&names, count);
+    assert_non_null(path);
+    return path;
+}
+
+TEST(the_last_flush_is_read_and_nothing_changes)
+{
+    fixture_t f = fixture_new();
+    uint32_t before = fingerprint(f.path);
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_round(f.kv, FLUSHES);
+    kv_batch_t *batch = kv_batch_new(f.kv);
+    kv_batch_put(batch, slice_str("A"), slice_str("no"));
+    assert_int_equal(kv_write(f.kv, batch), KV_EIO);
+    kv_batch_destroy(&batch);
+    assert_int_equal(kv_flush(f.kv), KV_EIO);
+    kv_close(&f.kv);
+    assert_int_equal(fingerprint(f.path), before);
+    fixture_deinit(&f);
+}
+
+TEST(a_store_made_writable_continues_after_its_last_flush)
+{
+    fixture_t f = fixture_new();
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_int_equal(kv_leveldb_make_writable(f.kv, &f.error), 0);
+    assert_round(f.kv, FLUSHES);
+    write_round(f.kv, FLUSHES + 1);
+    assert_int_equal(kv_flush(f.kv), 0);
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_round(f.kv, FLUSHES + 1);
+    fixture_deinit(&f);
+}
+
+TEST(every_flipped_bit_and_every_truncation_of_the_manifest_is_refused)
+{
+    static uint8_t data[FILE_BYTES_MAX];
+    fixture_t f = fixture_new();
+    uint32_t before = fingerprint(f.path);
+    char *manifest = find_file(f.path, "MANIFEST-");
+    size_t len = read_file(manifest, data);
+    for (size_t bit = 0; bit < 8 * len; bit++) {
+        data[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        write_file(manifest, data, len);
+        data[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        assert_int_equal(open_read_only(&f, false), KV_ECORRUPT);
+        assert_non_null(strstr(f.error, manifest));
+    }
+    for (size_t cut = 0; cut < len; cut++) {
+        write_file(manifest, data, cut);
+        assert_int_equal(open_read_only(&f, false), KV_ECORRUPT);
+        assert_non_null(strstr(f.error, manifest));
+    }
+    write_file(manifest, data, len);
+    assert_int_equal(fingerprint(f.path), before);
+    free(manifest);
+    fixture_deinit(&f);
+}
+
+TEST(a_missing_table_is_refused_or_fails_the_reads_that_need_it)
+{
+    fixture_t f = fixture_new();
+    char *table = xasprintf("%s/000005.ldb", f.path); /* the oldest */
+    assert_int_equal(unlink(table), 0);
+    assert_int_equal(open_read_only(&f, false), KV_ECORRUPT);
+    assert_non_null(strstr(f.error, table));
+    assert_int_equal(open_read_only(&f, true), 0);
+    assert_round(f.kv, FLUSHES);
+    kv_value_t value;
+    assert_true(kv_get(kv_latest(f.kv), slice_str("0"), &value) < 0);
+    assert_non_null(strstr(kv_error(f.kv), table));
+    free(table);
+    fixture_deinit(&f);
+}
+
+TEST(a_directory_without_a_store_is_absent)
+{
+    fixture_t f = {.root = tmpdir_new_in_memory()};
+    f.path = xstrdup(f.root);
+    f.scratch = xasprintf("%s/scratch", f.root);
+    assert_int_equal(open_read_only(&f, false), KV_ABSENT);
+    fixture_deinit(&f);
+}
