@@ -103,6 +103,9 @@
 #define LIMIT_HASHES          64   /* HashKV requests that wait: each reads the whole store */
 #define LIMIT_HASH_SLICE_ROWS 2000 /* records hashed before other work has a turn: about 1 ms */
 
+/* Positions and keys of the damaged rows that one compaction removes: about 200,000 rows. With more, the member stops. */
+#define LIMIT_SWEEP_BYTES (16u << 20)
+
 #define LIMIT_UNLOGGED_BYTES                                                                       \
     (16u                                                                                           \
      << 20) /* of places sought at a time where history is needed in another order than it lies */

@@ -69,6 +69,9 @@ typedef struct kv_iter_ops {
     slice_t (*value)(const kv_iter_t *self);
     int (*error)(const kv_iter_t *self); /* 0 or < 0; check it whenever valid() turns false */
     void (*destroy)(kv_iter_t *self);
+    /* May be NULL. Call it before the first seek. The iterator then shows an appended row whose checksum is wrong with
+     * its key and an empty value, instead of failing. */
+    void (*tolerate_damage)(kv_iter_t *self);
 } kv_iter_ops_t;
 kv_iter_t *kv_iter_new(const kv_reader_t *reader);
 void kv_iter_destroy(kv_iter_t **self_p);

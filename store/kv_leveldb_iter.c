@@ -15,6 +15,7 @@ typedef struct {
     bool valid;
     bool unasked;     /* moved without asking LevelDB for errors */
     bool is_appended; /* stands on a row of the record log */
+    bool tolerates_damage;
     int error;
 
     bool is_settled;            /* `appended` belongs to the state: it may be too new by a frame */
@@ -96,6 +97,9 @@ static bool has_cursor(store_iter_t *self)
         settle(self);
         if (self->appended.column && self->error == 0) {
             self->cursor = record_log_cursor_new(self->records, &self->appended.end);
+            if (self->tolerates_damage) {
+                record_log_cursor_tolerate_damage(self->cursor);
+            }
         }
     }
     return self->cursor != NULL;
@@ -258,6 +262,11 @@ static void iter_destroy(kv_iter_t *base)
     free(self);
 }
 
+static void iter_tolerate_damage(kv_iter_t *base)
+{
+    ((store_iter_t *)base)->tolerates_damage = true;
+}
+
 static const kv_iter_ops_t iter_ops = {
     .seek = iter_seek,
     .seek_last = iter_seek_last,
@@ -269,6 +278,7 @@ static const kv_iter_ops_t iter_ops = {
     .value = iter_value,
     .error = iter_error,
     .destroy = iter_destroy,
+    .tolerate_damage = iter_tolerate_damage,
 };
 
 /* The record log is written first: so a view of it that is made behind LevelDB's iterator has all that this shows. */

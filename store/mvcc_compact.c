@@ -5,12 +5,16 @@
  *                r <  C   its own tombstone, if it is a delete, and the row itself unless it holds a record
  *
  * Rows at C stay, because a watch may start at C; the next compaction begins with them. Progress is
- * in the same batch as the deletes. Below feature level 2 superseded records are in history, all of them. */
+ * in the same batch as the deletes. Below feature level 2 superseded records are in history, all of them.
+ *
+ * A damaged row cannot say what it superseded. The walk pauses in front of it until store/mvcc_sweep.h has found that
+ * out from the rest of the store. */
 #include "store/mvcc_write.h"
 
 #include <assert.h>
 
 #include "store/mvcc_state.h"
+#include "store/mvcc_sweep.h"
 
 bool mvcc_compact_pending(const mvcc_t *self)
 {
@@ -73,6 +77,15 @@ static int compact_rows(mvcc_t *self, kv_iter_t *iter, size_t rows_left, size_t 
         if (rc == 0 && at.main > progress->target) {
             return 0;
         }
+        if (rc == 0 && iter->ops->value(iter).len == 0) {
+            if (mvcc_sweep_has_handled(self->sweep, at, progress->target)) {
+                continue;
+            }
+            mvcc_sweep_destroy(&self->sweep);
+            self->sweep = mvcc_sweep_new(progress->target);
+            progress->next = at;
+            return MVCC_MORE_WORK;
+        }
         rc = rc ? rc : mvcc_log_row_parse(iter->ops->value(iter), &row);
         if (rc) {
             return rc;
@@ -97,9 +110,13 @@ int mvcc_compact_step(mvcc_t *self, size_t max_rows, size_t *removed)
     if (!mvcc_compact_pending(self)) {
         return 0;
     }
+    if (mvcc_sweep_is_running(self->sweep)) {
+        int rc = mvcc_sweep_step(self, max_rows, removed);
+        return rc ? rc : MVCC_MORE_WORK;
+    }
     mvcc_compaction_t *progress = &self->compaction;
     aim(progress, self->head.compacted);
-    kv_iter_t *iter = kv_iter_new(kv_latest(self->kv));
+    kv_iter_t *iter = mvcc_sweep_iter(self->kv);
     mvcc_key_log(&self->key, progress->next);
     iter->ops->seek(iter, buf_slice(&self->key));
     int rc = compact_rows(self, iter, max_rows, removed);
@@ -109,6 +126,7 @@ int mvcc_compact_step(mvcc_t *self, size_t max_rows, size_t *removed)
     }
     if (rc == 0) {
         progress->next = (mvcc_position_t){.main = progress->target + 1};
+        mvcc_sweep_destroy(&self->sweep);
     }
     mvcc_key_meta(&self->key, META_COMPACTION);
     mvcc_compaction_write(progress, &self->value);

@@ -12,6 +12,8 @@ struct mvcc {
     mvcc_head_t head; /* the open span included */
     mvcc_blocks_t blocks;
     mvcc_compaction_t compaction;
+    struct mvcc_sweep *sweep; /* NULL unless the current compaction has met a damaged row */
+    size_t damaged_rows;      /* found by compaction and not reported yet */
     bool
         has_unattached; /* there may be keys with a lease that they are not attached to: mvcc_load.h */
     uint64_t granted;  /* index of the last entry that may have granted a lease */

@@ -317,7 +317,9 @@ static int make_room(record_log_t *self, uint64_t bytes, char **error)
 {
     const record_growing_t *growing = &self->growing;
     int rc = 0;
-    if (growing->file && bytes > growing->content->mapped - growing->end) {
+    /* A start checks every row of the last file, deleted or not. A damaged file must therefore not stay the last. */
+    if (growing->file && (bytes > growing->content->mapped - growing->end ||
+                          growing->content->first_frame == atomic_load(&self->damaged_file))) {
         if (growing->end > sizeof(record_file_header_t)) {
             rc = finish_file(self, error);
         } else {

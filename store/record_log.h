@@ -102,6 +102,9 @@ const char *record_log_damage(const record_log_t *self);
 record_log_cursor_t *record_log_cursor_new(const record_log_view_t *view,
                                            const record_log_end_t *end);
 void record_log_cursor_destroy(record_log_cursor_t **self_p); /* accepts NULL */
+/* From now on the cursor shows a row whose checksum is wrong with an empty value, instead of failing. The position
+ * comes from the index, so damage to the index is still an error. */
+void record_log_cursor_tolerate_damage(record_log_cursor_t *self);
 /* To the first row at `at` or behind. */
 void record_log_cursor_seek(record_log_cursor_t *self, record_position_t at);
 void record_log_cursor_last(record_log_cursor_t *self);

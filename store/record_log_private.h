@@ -41,6 +41,8 @@ struct record_log {
     uint64_t synced;      /* frames up to this one are on the disk */
     record_list_t marks[RECORD_MARKS];
     _Atomic(char *) damage;
+    _Atomic uint64_t
+        damaged_file; /* first frame of a growing file in which a cursor has passed damage */
     _Atomic uint64_t bytes;
     _Atomic uint64_t listed; /* the list speaks of all up to this frame */
     uint64_t generation;     /* of files; reclaiming's */

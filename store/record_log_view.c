@@ -71,6 +71,7 @@ struct record_log_cursor {
     const record_log_view_t *view;
     record_position_t last; /* rows behind it came later */
     bool sees_change;       /* what the set's last deletions took */
+    bool tolerates_damage;
 
     size_t item;
     record_extent_t extent; /* of its file */
@@ -96,6 +97,11 @@ void record_log_cursor_destroy(record_log_cursor_t **self_p)
 {
     free(*self_p);
     *self_p = NULL;
+}
+
+void record_log_cursor_tolerate_damage(record_log_cursor_t *self)
+{
+    self->tolerates_damage = true;
 }
 
 static const record_item_t *item_of(const record_log_cursor_t *self)
@@ -135,9 +141,17 @@ static bool enter_group(record_log_cursor_t *self, uint64_t group)
 /* Shows the row in the slot. */
 static void show(record_log_cursor_t *self)
 {
-    if (record_file_row(item_of(self)->file, self->slot, &self->position, &self->value) != 0) {
-        fail(self);
-        return;
+    const record_file_t *file = item_of(self)->file;
+    if (record_file_row(file, self->slot, &self->position, &self->value) != 0) {
+        if (!self->tolerates_damage) {
+            fail(self);
+            return;
+        }
+        self->position = record_file_position(file, self->slot);
+        self->value = slice(NULL, 0);
+        if (!file->trailer) {
+            atomic_store(&self->view->log->damaged_file, file->first_frame);
+        }
     }
     self->valid = record_position_compare(self->position, self->last) <= 0;
 }
