@@ -319,7 +319,7 @@ int kv_leveldb_open_read_only(kv_t **kv_p, const kv_leveldb_cfg_t *cfg,
     self->kv.ops = &read_only_ops;
     int error = make_mirror(self, read_only, error_p);
     error = error ? error : open_leveldb(self, self->mirror, error_p);
-    error = error ? error : open_records(self, cfg, error_p);
+    error = error || read_only->skips_record_log ? error : open_records(self, cfg, error_p);
     if (error != 0) {
         store_close(&self->kv);
         return error;

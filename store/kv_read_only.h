@@ -14,6 +14,8 @@ typedef struct {
     const char *scratch;
     /* Open the store even if tables are missing or truncated. Reads that need such a table fail. */
     bool allows_lost_tables;
+    /* Leave the record log closed. Only for store/kv_rescue.h, which opens it separately. */
+    bool skips_record_log;
 } kv_read_only_cfg_t;
 
 /* Verifies the MANIFEST, the presence and size of each table, and the structure of the record log. Returns 0,
