@@ -3,8 +3,5 @@
  * nothing in the log. */
 #pragma once
 
-#include "server/log_shell.h"
-
-/* From now on the log gets a line with the file's name first; then the process ends as the signal ends it.
- * The log stays open as long as the process lives. */
-void bus_error_explain(log_t *log);
+/* From now on the log gets a line with the file's name first; then the process ends as the signal ends it. */
+void bus_error_explain(void);

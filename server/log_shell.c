@@ -13,6 +13,7 @@
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "server/fatal_shell.h"
 #include "server/log_file_shell.h"
 #include "server/notify_shell.h"
 
@@ -103,6 +104,7 @@ char *log_open(const log_options_t *options, log_t **log_p)
         }
         add_file(self, file);
     }
+    fatal_use_log(self);
     if (self->rotating) {
         log_file_start(self->rotating, warn, self);
     }
@@ -117,6 +119,7 @@ void log_close(log_t **self_p)
     if (!self) {
         return;
     }
+    fatal_use_log(NULL);
     log_file_t *file = self->rotating; /* its thread may still write here */
     int rotating = file ? log_file_descriptor(file) : -1;
     log_file_close(&file);

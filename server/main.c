@@ -1,9 +1,7 @@
 /* quorald: the server. Options, signals, and nothing else: node_shell.c puts the member together. */
 #include <czmq.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/resource.h>
-#include <sys/signalfd.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -14,25 +12,13 @@
 #include "messages/version.h"
 #include "server/access_shell.h"
 #include "server/bus_error_shell.h"
+#include "server/exhaustion_shell.h"
 #include "server/health_socket_shell.h"
 #include "server/node_shell.h"
 #include "server/options_shell.h"
+#include "server/signals_shell.h"
 
 extern char **environ;
-
-/* Signals are read by main alone. They are blocked before the first thread starts, and CZMQ's own
- * handler is off: with it, polling actors would end by themselves, in any order. */
-static int take_over_signals(void)
-{
-    sigset_t signals;
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGINT);
-    sigaddset(&signals, SIGTERM);
-    pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    signal(SIGPIPE, SIG_IGN); /* a client that is gone is an error of write() */
-    zsys_handler_set(NULL);
-    return signalfd(-1, &signals, SFD_CLOEXEC);
-}
 
 /* Client connections need descriptors; the hard limit is ours to use. */
 static void raise_descriptor_limit(void)
@@ -50,30 +36,6 @@ static void add_field(buf_t *fields, const char *name, const char *value)
     buf_json_string(fields, slice_str(name));
     buf_text(fields, ":");
     buf_json_string(fields, slice_str(value));
-}
-
-/* Waits until the node has to end, and says why. */
-static void wait_for_end(int fd, log_t *log)
-{
-    struct signalfd_siginfo info = {0};
-    while (read(fd, &info, sizeof info) != sizeof info) {
-        if (errno != EINTR) {
-            break;
-        }
-    }
-    if (info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)getpid()) { /* from node_shell.c */
-        buf_t fields = {0};
-        add_field(&fields, "reason", (const char *)(uintptr_t)info.ssi_ptr);
-        buf_byte(&fields, '\0');
-        log_write(log, LEVEL_INFO, LOG_HERE, "this member ends itself; shutting down",
-                  (const char *)fields.data);
-        buf_deinit(&fields);
-        return;
-    }
-    log_writef(log, LEVEL_INFO, LOG_HERE, "received signal; shutting down", "\"signal\":\"%s\"",
-               info.ssi_signo == SIGINT    ? "interrupt"
-               : info.ssi_signo == SIGTERM ? "terminated"
-                                           : "unknown");
 }
 
 /* Which node this is and where it listens, from whatever source: the URLs under their flags' names. */
@@ -109,8 +71,8 @@ static void say_what_starts(const options_t *options, log_t *log)
 
 static int serve(const options_t *options, log_t *log)
 {
-    int signals = take_over_signals();
-    bus_error_explain(log);
+    signals_begin_startup(log);
+    bus_error_explain();
     process_id_remember();
     /* Before the first socket. Native clients with keys have one of their own; those without need none. */
     zsys_set_io_threads(LIMIT_PEER_IO_THREADS + (options->native_curve_secret_key != NULL));
@@ -125,19 +87,21 @@ static int serve(const options_t *options, log_t *log)
     if (error) {
         log_write(log, LEVEL_FATAL, LOG_HERE, error, "");
         free(error);
-        close(signals);
+    }
+    signals_end_startup();
+    if (!node) {
         return 1;
     }
-    wait_for_end(signals, log);
+    signals_wait(log);
     node_stop(&node);
     log_write(log, LEVEL_INFO, LOG_HERE, "stopped", "");
-    close(signals);
     zsys_shutdown();
     return 0;
 }
 
 int main(int argc, char **argv)
 {
+    exhaustion_init();
     options_t options = {0};
     log_t *log = NULL;
     int code = options_load(argc, argv, environ, &options, &log);

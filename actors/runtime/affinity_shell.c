@@ -177,8 +177,10 @@ affinity_shell_t *affinity_shell_new(void)
     uint64_t ran = 0;
     uint64_t waited = 0;
     pthread_attr_t attributes;
+    /* If a seccomp filter refuses sched_setaffinity, no thread can be created with the attributes below. */
     if (sched_getaffinity(0, sizeof all, &all) < 0 || CPU_COUNT(&all) < 2 ||
-        !read_times(getpid(), &ran, &waited) || pthread_attr_init(&attributes) != 0) {
+        sched_setaffinity(0, sizeof all, &all) < 0 || !read_times(getpid(), &ran, &waited) ||
+        pthread_attr_init(&attributes) != 0) {
         return NULL;
     }
     int rc = pthread_attr_setaffinity_np(&attributes, sizeof all, &all);

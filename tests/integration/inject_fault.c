@@ -1,0 +1,104 @@
+/* A library for LD_PRELOAD that makes one call in quorald fail or stall. exhaustion.py sets INJECT_FAULT to
+ * "KIND N", which selects the Nth call of that kind:
+ *
+ *   alloc    malloc, calloc or realloc fails, in any thread
+ *   mmap     mmap fails with ENOMEM
+ *   thread   pthread_create fails with EAGAIN
+ *   stall    an allocation of the main thread never returns; counted from the creation of the first thread
+ *   cpuset   from this call on, pthread_create fails as it does when the default attributes name forbidden CPUs
+ *
+ * When the fault is injected, the line "fault injected" goes to stderr. */
+#include <dlfcn.h>
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+void *__libc_malloc(size_t size);
+void *__libc_calloc(size_t count, size_t size);
+void *__libc_realloc(void *old, size_t size);
+
+static atomic_long calls;
+static atomic_bool has_threads;
+
+static bool is_hit(const char *kind)
+{
+    const char *fault = getenv("INJECT_FAULT");
+    size_t len = strlen(kind);
+    if (!fault || strncmp(fault, kind, len) != 0 ||
+        atomic_fetch_add(&calls, 1) + 1 != strtol(fault + len, NULL, 10)) {
+        return false;
+    }
+    static const char line[] = "fault injected\n";
+    (void)!write(STDERR_FILENO, line, sizeof line - 1);
+    return true;
+}
+
+static bool allocation_fails(void)
+{
+    if (has_threads && gettid() == getpid() && is_hit("stall")) {
+        for (;;) {
+            pause();
+        }
+    }
+    if (is_hit("alloc")) {
+        errno = ENOMEM;
+        return true;
+    }
+    return false;
+}
+
+void *malloc(size_t size)
+{
+    return size > 0 && allocation_fails() ? NULL : __libc_malloc(size);
+}
+
+void *calloc(size_t count, size_t size)
+{
+    return count > 0 && size > 0 && allocation_fails() ? NULL : __libc_calloc(count, size);
+}
+
+void *realloc(void *old, size_t size)
+{
+    return size > 0 && allocation_fails() ? NULL : __libc_realloc(old, size);
+}
+
+void *mmap64(void *address, size_t len, int protection, int flags, int fd, off64_t offset)
+{
+    if (is_hit("mmap")) {
+        errno = ENOMEM;
+        return MAP_FAILED;
+    }
+    return (void *)syscall(SYS_mmap, address, len, protection, flags, fd, offset);
+}
+
+void *mmap(void *address, size_t len, int protection, int flags, int fd, off_t offset)
+{
+    return mmap64(address, len, protection, flags, fd, offset);
+}
+
+int pthread_create(pthread_t *restrict thread, const pthread_attr_t *restrict attributes,
+                   void *(*run)(void *), void *restrict context)
+{
+    static atomic_bool is_moved;
+    if (is_hit("thread")) {
+        return EAGAIN;
+    }
+    if (is_hit("cpuset")) {
+        is_moved = true;
+    }
+    if (is_moved && !attributes) {
+        return EINVAL;
+    }
+    int (*create)(pthread_t *, const pthread_attr_t *, void *(*)(void *), void *) = NULL;
+    void *address = dlsym(RTLD_NEXT, "pthread_create");
+    memcpy(&create, &address, sizeof address);
+    int error = create(thread, attributes, run, context);
+    has_threads = true;
+    return error;
+}
