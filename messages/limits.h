@@ -43,7 +43,7 @@
 #define LIMIT_WAITING_CHANGES 16 /* of membership: one is made at a time, people ask for them */
 #define LIMIT_HELD_BATCHES    4096 /* of proposals while the leadership is handed over */
 #define LIMIT_LOG_SNAPSHOT_BYTES                                                                   \
-    (256u << 20) /* log kept while a snapshot is on its way; above, that one was for nothing */
+    (128u << 20) /* log kept while a snapshot is on its way; above, that one was for nothing */
 #define LIMIT_TERM                                                                                 \
     (1ull << 62) /* of what others say: above, it is no term that any cluster gets to */
 
@@ -56,8 +56,16 @@
 #define LIMIT_WAL_CONFIGURATION_BYTES (1u << 20)  /* an encoded configuration in a header */
 
 /* ---- memory ---- */
-#define LIMIT_LOG_BYTES          (64u << 20)  /* log kept in memory for slow followers */
-#define LIMIT_INFLIGHT_BYTES     (64u << 20)  /* proposals accepted and not yet applied */
+#define LIMIT_LOG_BYTES      (64u << 20) /* log kept in memory for slow followers */
+#define LIMIT_INFLIGHT_BYTES (64u << 20) /* proposals accepted and not yet applied */
+/* What an entry in memory takes besides its payload: its entry_t, and the payload's allocation. */
+#define LIMIT_ENTRY_OVERHEAD_BYTES 128
+/* Committed and not yet applied, above which a follower holds back its acknowledgements: the bytes at which a leader
+ * rejects proposals, and a count that small entries reach long before. */
+#define LIMIT_FOLLOWER_BACKLOG_BYTES   LIMIT_INFLIGHT_BYTES
+#define LIMIT_FOLLOWER_BACKLOG_ENTRIES 100000
+/* Committed entries that a start keeps in memory. With one segment and the replay it stays below LIMIT_LOG_BYTES. */
+#define LIMIT_WAL_START_BYTES    (16u << 20)
 #define LIMIT_ANSWER_BYTES       (256u << 20) /* answers under construction, per gateway */
 #define LIMIT_WATCH_RECENT_BYTES (16u << 20)  /* recent events the watch actor keeps in memory */
 #define LIMIT_STREAM_BYTES                                                                         \

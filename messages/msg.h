@@ -107,6 +107,9 @@ typedef struct {
 typedef struct {
     uint64_t lsn;
 } msg_log_durable_t;
+typedef struct {
+    uint64_t first;
+} msg_read_log_t;
 typedef enum { ROLE_FOLLOWER, ROLE_PRE_CANDIDATE, ROLE_CANDIDATE, ROLE_LEADER } role_t;
 const char *role_name(role_t role);
 typedef struct {
@@ -483,12 +486,14 @@ typedef struct {
     bytes_t *batch;          /* what to append to the current segment */
     bytes_t *segment_header; /* not NULL: first start a new segment with these bytes */
     uint64_t purge_before;   /* delete the segments with a lower sequence number; 0 = none */
+    uint64_t read_first;     /* read a piece of the replay from this index on; 0 = none */
 } msg_disk_write_t;
 typedef struct {
     uint64_t id;
     uint64_t segment_bytes;
     uint64_t micros;
-    bool lacks_room; /* to prepare the next segment; the current one has what it needs */
+    bool lacks_room;   /* to prepare the next segment; the current one has what it needs */
+    entries_t entries; /* the piece that was asked for */
 } msg_disk_done_t;
 
 typedef struct {
@@ -510,6 +515,8 @@ typedef struct msg {
         msg_hardstate_t hardstate;
         msg_append_log_t append_log;
         msg_log_durable_t log_durable;
+        msg_read_log_t read_log;
+        entries_t log_entries;
         msg_role_t role;
         msg_committed_t committed;
         msg_applied_t applied;

@@ -158,19 +158,20 @@ static election_t *new_election(const cores_cfg_t *cfg, uint64_t seed)
 static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *applier)
 {
     const wal_recovered_t *log = cfg->log;
+    uint64_t applied_ms = applier_latest_ms(applier);
     replicator_cfg_t replicator = {
         .member_id = log->identity.member_id,
         .incarnation = cfg->incarnation,
         .term = log->term,
         .commit = log->commit,
         .applied = applier_applied_index(applier),
-        .base_index = log->base_index,
-        .base_term = log->base_term,
-        .configuration = log->base_configuration,
-        .configuration_index = log->base_configuration_index,
+        .base_index = log->evicted.index,
+        .base_term = log->evicted.term,
+        .configuration = log->evicted.configuration,
+        .configuration_index = log->evicted.configuration_index,
         .entries = &log->entries,
         .last_lsn = log->lsn,
-        .latest_ms = applier_latest_ms(applier),
+        .latest_ms = applied_ms > log->evicted.latest_ms ? applied_ms : log->evicted.latest_ms,
         .clock = cfg->clock,
         .catchup_entries = cfg->options->snapshot_catchup_entries,
         .election_timeout_us = election_timeout_us(cfg->options),

@@ -194,22 +194,17 @@ static char *create_log(const node_log_cfg_t *cfg)
 
 /* ---- what is there ---- */
 
-/* The newest configuration that cannot be undone any more. */
-static const bytes_t *committed_configuration(const wal_recovered_t *log)
+static int open_log(const char *dir, wal_recovered_t *recovered, char **error)
 {
-    for (size_t i = log->entries.count; i > 0; i--) {
-        const entry_t *entry = &log->entries.items[i - 1];
-        if (entry->type == ENTRY_CONFIGURATION && entry->index <= log->commit) {
-            return entry->payload;
-        }
-    }
-    return log->base_configuration;
+    const wal_read_cfg_t cfg = {.memory_bytes_max = LIMIT_WAL_START_BYTES};
+    int rc = wal_read(io_posix(), dir, &cfg, recovered, error);
+    return rc ? rc : wal_repair(io_posix(), dir, recovered, error);
 }
 
 static char *check_not_removed(const wal_recovered_t *log)
 {
     roster_t roster = {0};
-    int rc = roster_decode(&roster, bytes_slice(committed_configuration(log)));
+    int rc = roster_decode(&roster, bytes_slice(wal_recovered_committed_configuration(log)));
     bool is_removed = rc == 0 && roster_has_removed(&roster, log->identity.member_id);
     roster_deinit(&roster);
     return is_removed ? xstrdup(REMOVED_REMEDY) : NULL;
@@ -305,7 +300,7 @@ static char *reopen(const char *dir, wal_recovered_t *recovered)
 {
     char *error = NULL;
     wal_recovered_deinit(recovered);
-    return wal_open(io_posix(), dir, recovered, &error) ? error : NULL;
+    return open_log(dir, recovered, &error) ? error : NULL;
 }
 
 static char *force_alone(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
@@ -333,7 +328,7 @@ static char *force_alone(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
 char *node_log_open(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
 {
     char *error = NULL;
-    int rc = wal_open(io_posix(), cfg->dir, recovered, &error);
+    int rc = open_log(cfg->dir, recovered, &error);
     bool is_new = rc == WAL_ABSENT;
     if (is_new) {
         free(error);

@@ -552,6 +552,16 @@ static void stop_by_stage(node_t *self)
     }
 }
 
+/* A failure loses nothing: the marker stays where it was. */
+static void record_end_of_log(node_t *self)
+{
+    char *error = NULL;
+    if (self->disk && wal_disk_record_end(self->disk, &error) != 0) {
+        log_write(self->log, LEVEL_WARN, LOG_HERE, error, "");
+        free(error);
+    }
+}
+
 void node_stop(node_t **node_p)
 {
     node_t *self = *node_p;
@@ -561,6 +571,7 @@ void node_stop(node_t **node_p)
     }
     certificate_watch_destroy(&self->certificates);
     stop_by_stage(self);
+    record_end_of_log(self);
     gateway_destroy(&self->gateway);
     tls_files_destroy(&self->tls);
     jwt_key_unref(&self->token_key);

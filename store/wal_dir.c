@@ -8,6 +8,7 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
+#include "store/wal_end.h"
 #include "store/wal_spare.h"
 
 /* ---- which segments are there ---- */
@@ -15,6 +16,8 @@
 typedef struct {
     uint64_t *items;
     size_t count;
+    wal_end_t
+        end; /* the highest end marker; a directory that was copied over another may have two */
 } sequences_t;
 
 /* "%016x.wal" */
@@ -44,8 +47,11 @@ static int list_segments(io_t *io, const char *dir, sequences_t *found, char **e
     found->items = xcalloc(count + 1, sizeof *found->items);
     for (size_t i = 0; i < count; i++) {
         uint64_t sequence;
+        wal_end_t end;
         if (parse_name(names[i], &sequence)) {
             found->items[found->count++] = sequence;
+        } else if (wal_end_parse(names[i], &end)) {
+            found->end = end;
         }
     }
     io_names_free(&names, count);
@@ -153,7 +159,7 @@ int wal_create(io_t *io, const char *dir, const wal_initial_t *initial, char **e
         return rc;
     }
     free(found.items);
-    if (found.count > 0) {
+    if (found.count > 0 || found.end.sequence != 0) {
         *error = xasprintf("%s already holds a log", dir);
         return WAL_PRESENT;
     }
@@ -258,6 +264,39 @@ static int read_segments(io_t *io, const char *dir, const uint64_t *sequences, s
     return rc;
 }
 
+static wal_end_t end_of(const wal_recovered_t *recovered)
+{
+    size_t count = recovered->segment_count;
+    return (wal_end_t){.sequence = count ? recovered->segments[count - 1].sequence : 0,
+                       .offset = recovered->position};
+}
+
+/* A member that has lost the end of its log has forgotten entries and votes that others rely on. */
+static int check_end(const char *dir, wal_recovered_t *recovered, char **error)
+{
+    wal_end_t end = end_of(recovered);
+    wal_end_t recorded = recovered->recorded_end;
+    if (!wal_end_is_before(end, recorded)) {
+        return 0;
+    }
+    char *marker = wal_end_path(dir, recorded);
+    if (end.sequence < recorded.sequence) {
+        recovered->damaged_sequence = end.sequence ? end.sequence + 1 : recorded.sequence;
+        *error = xasprintf("%s: segment %016" PRIx64
+                           ".wal is missing, although %s records that the log reached "
+                           "it" DAMAGE_REMEDY,
+                           dir, recovered->damaged_sequence, marker);
+    } else {
+        recovered->damaged_sequence = end.sequence;
+        *error = xasprintf("%s: segment %016" PRIx64 ".wal ends at offset %" PRIu64
+                           ", although %s records that "
+                           "it was written up to offset %" PRIu64 DAMAGE_REMEDY,
+                           dir, end.sequence, end.offset, marker, recorded.offset);
+    }
+    free(marker);
+    return WAL_CORRUPT;
+}
+
 int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered_t *recovered,
              char **error)
 {
@@ -271,14 +310,15 @@ int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered
         skipped++;
     }
     recovered->memory_bytes_max = cfg->memory_bytes_max;
+    recovered->recorded_end = found.end;
     if (skipped < found.count) {
         rc = read_segments(io, dir, found.items + skipped, found.count - skipped, recovered, error);
-    } else {
+    } else if (found.count > 0 || found.end.sequence == 0) {
         *error = xasprintf("%s holds no log", dir);
         rc = WAL_ABSENT;
     }
     free(found.items);
-    return rc;
+    return rc ? rc : check_end(dir, recovered, error);
 }
 
 /* ---- making it writable ---- */
@@ -320,7 +360,7 @@ static int tidy_dir(io_t *io, const char *dir, char **error)
 int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **error)
 {
     assert(recovered->segment_count > 0 && recovered->damaged_sequence == 0);
-    char *path = wal_segment_path(dir, recovered->segments[recovered->segment_count - 1].sequence);
+    char *path = wal_segment_path(dir, end_of(recovered).sequence);
     int rc = make_durable(io, path, recovered);
     if (rc < 0) {
         io_error(error, rc, "repairing the end of %s", path);
@@ -328,7 +368,8 @@ int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **err
     free(path);
     bytes_unref(&recovered->last_batch_bytes);
     recovered->torn_end = 0;
-    return rc == 0 ? tidy_dir(io, dir, error) : rc;
+    rc = rc ? rc : tidy_dir(io, dir, error);
+    return rc ? rc : wal_end_record(io, dir, &recovered->recorded_end, end_of(recovered), error);
 }
 
 int wal_open(io_t *io, const char *dir, wal_recovered_t *recovered, char **error)

@@ -2,6 +2,7 @@
  * Not pure: reads and writes through io. The caller holds the lock on the data directory.
  *
  *   0000000000000001.wal, …2.wal   segments, in hexadecimal sequence, without gaps
+ *   end-<sequence>-<offset>        the log reaches at least this far (wal_end.h)
  *   spare.tmp                      the next segment being prepared; removed at start */
 #pragma once
 
@@ -44,8 +45,8 @@ int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered
              char **error);
 
 /* Makes a log that wal_read has accepted ready for writing: zeroes an unfinished last write, removes the spare,
- * and syncs. Only afterwards is everything in *recovered known to be on the disk, so call it before anything
- * else is written on the strength of the log. 0, or < 0 with *error. */
+ * syncs, and moves the end marker. Only afterwards is everything in *recovered known to be on the disk, so call it
+ * before anything else is written on the strength of the log. 0, or < 0 with *error. */
 int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **error);
 
 /* wal_read with all entries in memory, then wal_repair. */

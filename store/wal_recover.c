@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/limits.h"
 
 void wal_recovered_deinit(wal_recovered_t *self)
 {
@@ -231,8 +232,7 @@ static void drop_until(wal_recovered_t *self, uint64_t index)
 /* Evicts down to half of the limit, so that the remaining entries are not moved after every batch. */
 static void evict(wal_recovered_t *self)
 {
-    enum { ENTRY_OVERHEAD_BYTES = 128 }; /* an entry_t, and the allocation of its payload */
-    size_t used = self->entries.bytes + self->entries.count * ENTRY_OVERHEAD_BYTES;
+    size_t used = self->entries.bytes + self->entries.count * LIMIT_ENTRY_OVERHEAD_BYTES;
     if (self->memory_bytes_max == 0 || used <= self->memory_bytes_max) {
         return;
     }
@@ -240,7 +240,7 @@ static void evict(wal_recovered_t *self)
     size_t count = 0;
     while (used > self->memory_bytes_max / 2 && self->entries.items[count].index <= self->commit) {
         const entry_t *entry = &self->entries.items[count++];
-        used -= bytes_len(entry->payload) + ENTRY_OVERHEAD_BYTES;
+        used -= bytes_len(entry->payload) + LIMIT_ENTRY_OVERHEAD_BYTES;
         evicted->term = entry->term;
         evicted->latest_ms =
             entry->time_ms > evicted->latest_ms ? entry->time_ms : evicted->latest_ms;

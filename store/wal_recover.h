@@ -21,6 +21,12 @@ typedef struct {
     uint64_t ordinal; /* the number of entry records in that segment before the first of them */
 } wal_extent_t;
 
+/* A position in the files: the end of a batch. */
+typedef struct {
+    uint64_t sequence; /* 0 = none */
+    uint64_t offset;
+} wal_end_t;
+
 /* The last entry that is not in memory. It equals the base unless entries were evicted. */
 typedef struct {
     uint64_t index, term;
@@ -62,6 +68,7 @@ typedef struct {
     /* Set by wal_read (wal_dir.h). */
     bytes_t *last_batch_bytes; /* a copy of the last batch, which wal_repair writes again */
     uint64_t torn_end;         /* the end of what wal_repair overwrites with zeros */
+    wal_end_t recorded_end;    /* what the end marker says (wal_end.h) */
     uint64_t damaged_sequence; /* the segment that is damaged or missing; 0 = none */
 
     /* While segments are fed: the ones so far replace entries that went with deleted segments, so

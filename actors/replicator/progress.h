@@ -27,22 +27,23 @@ typedef struct {
     uint64_t member;
     bool is_voter;
     progress_state_t state;
-    uint64_t match;         /* known to be on its disk */
-    uint64_t next;          /* index of the next entry to send */
-    uint64_t commit_told;   /* it has been told to be committed, by whatever was sent last */
-    uint64_t awaited;       /* somebody there is known to wait for this index to be committed */
-    bool is_watched;        /* somebody there waits for events, as far as is known */
-    uint64_t untold_us;     /* since when there is something to tell; 0 = there is nothing */
-    uint64_t incarnation;   /* of the process that answered last; 0 = none has */
-    bool was_heard;         /* in this term */
-    uint64_t heard_us;      /* when it acknowledged anything last */
-    uint64_t round;         /* highest confirmed: docs/CONSENSUS.md, "A read" */
-    uint64_t epoch_ms;      /* its clock, as replicator_time.c keeps it; 0 = not known */
-    uint64_t not_before_us; /* of the next probe */
-    bool is_repeated;       /* the next probe says again what has not been answered */
-    uint64_t match_at_tick; /* at the last heartbeat: whether appends in flight get anywhere */
-    uint64_t snapshot_id;   /* of the transfer under way */
-    uint64_t keep_from;     /* entries from here on are kept for it; 0 = none on purpose */
+    uint64_t match;             /* known to be on its disk */
+    uint64_t next;              /* index of the next entry to send */
+    uint64_t commit_told;       /* it has been told to be committed, by whatever was sent last */
+    uint64_t awaited;           /* somebody there is known to wait for this index to be committed */
+    bool is_watched;            /* somebody there waits for events, as far as is known */
+    uint64_t untold_us;         /* since when there is something to tell; 0 = there is nothing */
+    uint64_t incarnation;       /* of the process that answered last; 0 = none has */
+    bool was_heard;             /* in this term */
+    uint64_t heard_us;          /* when it acknowledged anything last */
+    uint64_t round;             /* highest confirmed: docs/CONSENSUS.md, "A read" */
+    uint64_t epoch_ms;          /* its clock, as replicator_time.c keeps it; 0 = not known */
+    uint64_t not_before_us;     /* of the next probe */
+    bool is_repeated;           /* the next probe says again what has not been answered */
+    uint64_t match_at_tick;     /* at the last heartbeat: whether appends in flight get anywhere */
+    uint64_t refusals_at_match; /* probes after `match` refused since its last acknowledgement */
+    uint64_t snapshot_id;       /* of the transfer under way */
+    uint64_t keep_from;         /* entries from here on are kept for it; 0 = none on purpose */
     uint64_t
         repair_above;   /* it is being repaired: it needs a store above this index; 0 = it is not */
     uint64_t repair_id; /* of the transfer under way for that, beside appends; 0 = none */

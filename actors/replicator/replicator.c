@@ -38,6 +38,7 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
     replicator_raise_commit(self, replicator_alone_until(self));
     self->applied = cfg->applied;
     self->delivered = cfg->applied;
+    self->replay.last = cfg->base_index;
     self->is_watched = true; /* as watch has it, until it says that nobody does */
     self->unapplied_bytes = raft_log_bytes_above(&self->log, self->applied);
     self->lsn = cfg->last_lsn;
@@ -195,6 +196,7 @@ static void replicator_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_READ: replicator_on_read(self, msg, out); break;
     case MSG_RECALLED: replicator_on_recalled(self, msg->from); break;
     case MSG_LOG_DURABLE: replicator_on_log_durable(self, &msg->u.log_durable, out); break;
+    case MSG_LOG_ENTRIES: replicator_on_log_entries(self, &msg->u.log_entries, out); break;
     case MSG_APPLIED: replicator_on_applied(self, &msg->u.applied); break;
     case MSG_FENCE: replicator_on_fence(self, &msg->u.fence, out); break;
     case MSG_QUERY_POS: replicator_send_position(self, MSG_POS, &msg->u.fence, out); break;

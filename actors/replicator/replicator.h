@@ -16,8 +16,9 @@ typedef struct {
     uint64_t term;    /* recovered hard state */
     uint64_t commit;  /* highest commit index found in the log's batches */
     uint64_t applied; /* by the store; the applier is fed from here on */
-    uint64_t base_index, base_term; /* before the first recovered entry */
-    const bytes_t *configuration;   /* encoded, at the base */
+    uint64_t base_index,
+        base_term; /* before the first of `entries`; if above `applied`, READ_LOG gets the rest */
+    const bytes_t *configuration; /* encoded, at the base */
     uint64_t configuration_index;
     const entries_t *entries; /* recovered, all durable; borrowed */
     uint64_t last_lsn;

@@ -4,6 +4,7 @@
 
 #include "actors/replicator/membership.h"
 #include "actors/replicator/replicator_state.h"
+#include "messages/remedies.h"
 
 /* No fault leads there, but a person can. */
 #define CONTRADICTION                                                                              \
@@ -42,10 +43,31 @@ static void learn_commit(replicator_t *self, uint64_t commit)
     }
 }
 
+/* Raft assumes that a member never loses what it has acknowledged (paper, figure 2: persistent state). This one has,
+ * so its votes could elect a leader that lacks committed entries, and the leader will never send them again.
+ *
+ * The evidence cannot be stale. A heartbeat's commit index never exceeds what this member has acknowledged to the
+ * sender in this term. It acknowledges only durable entries, and within a term nothing replaces those. */
+static void exit_with_lost_entries(const replicator_t *self, uint64_t index, outbox_t *out)
+{
+    assert(self->open == self->fence && index <= self->acked_index);
+    outbox_fatal(out,
+                 "this member has acknowledged entry %" PRIu64 " to leader %" PRIx64
+                 " in term %" PRIu64 " and no longer has it (its log ends at %" PRIu64
+                 "): " LOST_LOG_REMEDY,
+                 index, self->leader, self->open, raft_log_last_index(&self->log));
+}
+
 void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     const peer_heartbeat_t *heartbeat = &peer->content->u.heartbeat;
     if (!replicator_heard_leader(self, peer, out)) {
+        return;
+    }
+    self->acked_index =
+        heartbeat->commit > self->acked_index ? heartbeat->commit : self->acked_index;
+    if (heartbeat->commit > raft_log_last_index(&self->log)) {
+        exit_with_lost_entries(self, heartbeat->commit, out);
         return;
     }
     see_round(self, heartbeat->round);
@@ -150,6 +172,8 @@ void replicator_on_append(replicator_t *self, const msg_peer_t *peer, outbox_t *
     if (prev >= self->log.base_index && !agrees_at(self, prev, append->prev_term)) {
         if (prev <= self->commit) {
             replicator_complain(self, peer, CONTRADICTION, out);
+        } else if (prev <= self->acked_index) {
+            exit_with_lost_entries(self, prev, out);
         } else {
             refuse(self, peer, out);
         }
@@ -211,13 +235,15 @@ uint64_t replicator_leader_due_us(const replicator_t *self)
     return self->leader ? self->heard_us + self->cfg.election_timeout_us : DEADLINE_NONE;
 }
 
-/* One acknowledgement for all appends of a burst. Without room it waits. */
+/* One acknowledgement for all appends of a burst. Without room it waits. It also waits while the applier is far
+ * behind: the leader's window then fills up, which bounds this member's memory. */
 void replicator_follow(replicator_t *self, outbox_t *out)
 {
     if (self->leader == 0) {
         return;
     }
-    bool may_ack = self->ack_due && !replicator_is_installing(self);
+    bool may_ack =
+        self->ack_due && !replicator_is_installing(self) && !replicator_has_backlog(self);
     if (may_ack && outbox_room(out, ACTOR_PEER)) {
         acknowledge(self, out);
     } else if (self->heartbeat_ack_due && outbox_room(out, ACTOR_PEER)) {

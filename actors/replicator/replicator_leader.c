@@ -7,6 +7,7 @@
 #include "base/moment.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/remedies.h"
 
 /* ---- who follows ---- */
 
@@ -194,6 +195,7 @@ static void mind_kept(const replicator_t *self, progress_t *follower)
     }
 }
 
+/* Never above `match`: followers rely on that to detect that they have lost entries. */
 static uint64_t committed_there(const replicator_t *self, const progress_t *follower)
 {
     return self->commit < follower->match ? self->commit : follower->match;
@@ -342,6 +344,22 @@ static uint64_t agree_at(const replicator_t *self, const peer_append_ack_t *ack)
     return raft_log_last_with_term(&self->log, ack->hint_index, ack->hint_term);
 }
 
+/* A follower that has lost entries normally exits at the first heartbeat. One of an earlier version does not, so
+ * the leader reports it, after more refusals than late messages explain. */
+static void on_refusal(const replicator_t *self, progress_t *follower, const peer_append_ack_t *ack,
+                       outbox_t *out)
+{
+    enum { REFUSALS_REPORTED = 20 };
+    uint64_t before = follower->refusals_at_match;
+    progress_refused(follower, ack->index, agree_at(self, ack));
+    if (before < REFUSALS_REPORTED && follower->refusals_at_match == REFUSALS_REPORTED) {
+        outbox_log(out, LEVEL_WARN, "a follower no longer has entries that it has acknowledged",
+                   "\"member\":\"%" PRIx64 "\",\"acknowledged\":%" PRIu64
+                   ",\"remedy\":\"" LOST_LOG_REMEDY "\"",
+                   follower->member, follower->match);
+    }
+}
+
 void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     const peer_append_ack_t *ack = &peer->content->u.append_ack;
@@ -351,7 +369,7 @@ void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox
     }
     follower->repair_above = ack->repair_above;
     if (!ack->ok) {
-        progress_refused(follower, ack->index, agree_at(self, ack));
+        on_refusal(self, follower, ack, out);
     } else if (ack->index > raft_log_last_index(&self->log)) {
         replicator_complain(self, peer, "a member acknowledges what it can't have", out);
     } else {

@@ -5,6 +5,7 @@
  *   replicator_disk.c      what is on its way to the log's disk, and what it replaces
  *   replicator_time.c      the time of each entry
  *   replicator_store.c     what is committed, towards the store; what is kept in memory
+ *   replicator_replay.c    after a start: committed entries that are only on the disk
  *   replicator_propose.c   proposals, and who waits for them
  *   replicator_forward.c   proposals on their way to the leader of another member
  *   replicator_leader.c    followers: appends, heartbeats, acknowledgements, commit
@@ -95,6 +96,13 @@ typedef struct {
     msg_snap_t snap;
 } install_t;
 
+/* See replicator_replay.c. */
+typedef struct {
+    uint64_t last;            /* the last entry that was not loaded into memory at the start */
+    uint64_t read_at_applied; /* the next piece is read once this entry is applied */
+    bool is_reading;
+} replay_t;
+
 /* Whose forwards were taken in the fenced term, up to which id: none is taken twice. */
 typedef struct {
     uint64_t member, incarnation;
@@ -144,6 +152,7 @@ struct replicator {
     /* Disk and store. */
     uint64_t written; /* last index handed to the WAL writer */
     uint64_t durable, commit, delivered, applied;
+    replay_t replay;
     uint64_t lsn;
     inflight_t *inflight;
     size_t inflight_count, inflight_capacity;
@@ -186,8 +195,10 @@ struct replicator {
     uint64_t heard_us;    /* from it, */
     uint64_t reported_us; /* and when election was told */
     uint64_t match;       /* our log agrees with the leader's up to here */
-    uint64_t round_seen;  /* highest round to confirm */
-    uint64_t acked_term;  /* highest term acknowledged in */
+    uint64_t
+        acked_index; /* the leader holds our acknowledgement up to here, perhaps from an earlier process */
+    uint64_t round_seen; /* highest round to confirm */
+    uint64_t acked_term; /* highest term acknowledged in */
     bool ack_due, heartbeat_ack_due;
     bool is_watched; /* somebody waits for events of this member */
     install_t install;
@@ -259,6 +270,16 @@ void replicator_deliver(replicator_t *self, outbox_t *out);
 uint64_t replicator_delivery_due_us(const replicator_t *self);
 void replicator_on_applied(replicator_t *self, const msg_applied_t *applied);
 void replicator_raise_commit(replicator_t *self, uint64_t index);
+/* True if so much is committed and not yet applied that a follower should not be sent more. */
+bool replicator_has_backlog(const replicator_t *self);
+/* The memory that the log's entries take. */
+size_t replicator_log_memory(const replicator_t *self);
+
+/* ---- replicator_replay.c ---- */
+/* Asks for the next piece if it is due. True while entries from the disk remain to be delivered. */
+bool replicator_replay(replicator_t *self, outbox_t *out);
+/* Takes the entries. */
+void replicator_on_log_entries(replicator_t *self, entries_t *entries, outbox_t *out);
 
 /* ---- replicator_propose.c ---- */
 void replicator_on_propose(replicator_t *self, msg_t *msg, outbox_t *out);

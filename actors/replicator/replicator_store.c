@@ -49,7 +49,7 @@ uint64_t replicator_delivery_due_us(const replicator_t *self)
 void replicator_deliver(replicator_t *self, outbox_t *out)
 {
     uint64_t last = self->commit < self->durable ? self->commit : self->durable;
-    if (may_wait(self, last)) {
+    if (replicator_replay(self, out) || may_wait(self, last)) {
         return;
     }
     while (self->delivered < last && outbox_room(out, ACTOR_APPLIER)) {
@@ -64,6 +64,25 @@ void replicator_deliver(replicator_t *self, outbox_t *out)
     }
     replicator_settle(&self->pending, self->delivered);
     replicator_settle_forwarded(self, out);
+}
+
+/* Only committed entries count: the applier works those off whatever the leader does, whereas uncommitted ones may
+ * need this member's acknowledgement first. A member in repair applies nothing; replicator_is_full bounds its log. */
+bool replicator_has_backlog(const replicator_t *self)
+{
+    uint64_t after = self->applied > self->log.base_index ? self->applied : self->log.base_index;
+    if (self->is_in_repair || self->commit <= after) {
+        return false;
+    }
+    return self->commit - after > LIMIT_FOLLOWER_BACKLOG_ENTRIES ||
+           (self->unapplied_bytes > LIMIT_FOLLOWER_BACKLOG_BYTES &&
+            self->unapplied_bytes - raft_log_bytes_above(&self->log, self->commit) >
+                LIMIT_FOLLOWER_BACKLOG_BYTES);
+}
+
+size_t replicator_log_memory(const replicator_t *self)
+{
+    return self->log.bytes + self->log.count * LIMIT_ENTRY_OVERHEAD_BYTES;
 }
 
 /* First index that is kept on purpose, for a follower whose snapshot is on its way. */
@@ -90,7 +109,7 @@ static void trim(replicator_t *self)
     while (self->log.base_index < self->applied) {
         size_t bytes_max =
             self->log.base_index + 1 < from ? LIMIT_LOG_BYTES : LIMIT_LOG_SNAPSHOT_BYTES;
-        if (self->log.bytes <= bytes_max) {
+        if (replicator_log_memory(self) <= bytes_max) {
             return;
         }
         raft_log_drop_until(&self->log, self->log.base_index + 1);

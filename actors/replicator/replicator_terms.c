@@ -73,6 +73,7 @@ void replicator_on_open(replicator_t *self, uint64_t term)
     if (term == self->fence && self->open < term) {
         self->open = term;
         self->match = 0;
+        self->acked_index = 0;
         self->round_seen = 0;
     }
 }

@@ -39,9 +39,10 @@ const wiring_edge_t wiring_edges[] = {
     {ELECTION,   LEASE,      MAILBOX_DATA,    {MSG_ROLE}, EDGE_FREE, 0, 0, "one per role change"},
     {ELECTION,   UPKEEP,     MAILBOX_DATA,    {MSG_ROLE}, EDGE_FREE, 0, 0, "one per role change"},
 
-    {REPLICATOR, WAL_WRITER, MAILBOX_DATA,    {MSG_APPEND_LOG, MSG_SNAP_MARK},
+    {REPLICATOR, WAL_WRITER, MAILBOX_DATA,    {MSG_APPEND_LOG, MSG_SNAP_MARK, MSG_READ_LOG},
      EDGE_HOLD, 64, MB(64), "entries wait in the replicator's log; proposals are refused above its bound"},
-    {WAL_WRITER, REPLICATOR, MAILBOX_CONTROL, {MSG_LOG_DURABLE}, EDGE_FREE, 0, 0, "one per disk write"},
+    {WAL_WRITER, REPLICATOR, MAILBOX_CONTROL, {MSG_LOG_DURABLE, MSG_LOG_ENTRIES},
+     EDGE_FREE, 0, 0, "one per disk write, one per READ_LOG"},
     {REPLICATOR, APPLIER,    MAILBOX_DATA,    {MSG_COMMITTED, MSG_SNAP_INSTALL},
      EDGE_HOLD, 64, MB(32), "committed entries wait in the replicator's log"},
     {APPLIER,    REPLICATOR, MAILBOX_CONTROL, {MSG_APPLIED, MSG_SNAP_INSTALLED},

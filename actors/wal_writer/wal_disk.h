@@ -19,10 +19,14 @@ int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
 void wal_disk_destroy(wal_disk_t **self_p);
 
 /* 0: everything in `request` is on the disk. That there is no room to prepare the next segment is no error
- * before the current one is full: done->lacks_room. < 0 with *error: the node must stop at once and
- * acknowledge nothing more; no second call is allowed. */
+ * before the current one is full: done->lacks_room. done->entries is yours.
+ * < 0 with *error: the node must stop at once and acknowledge nothing more; no second call is allowed. */
 int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk_done_t *done,
                      char **error) __attribute__((warn_unused_result));
 
-/* The same as runtime_cfg_t.port wants it; context is a wal_disk_t. */
+/* For an orderly stop, after the last write: moves the end marker (store/wal_end.h) to the end of the log, so that
+ * the next start notices if even the last batch is lost. 0 or < 0 with *error. */
+int wal_disk_record_end(wal_disk_t *self, char **error) __attribute__((warn_unused_result));
+
+/* wal_disk_execute as runtime_cfg_t.port wants it; context is a wal_disk_t. */
 int wal_disk_port(void *context, const msg_t *request, msg_t **done_p, char **error_p);

@@ -7,7 +7,9 @@
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "store/wal_dir.h"
+#include "store/wal_end.h"
 #include "store/wal_format.h"
+#include "store/wal_reader.h"
 #include "store/wal_spare.h"
 
 /* Zeros written for the next segment after each batch: twice the batch, so that they are complete
@@ -31,7 +33,12 @@ struct wal_disk {
     size_t segment_count;
     size_t segment_capacity;
     uint64_t purge_before;
+    wal_end_t recorded_end;
     bool has_failed;
+
+    wal_reader_t
+        *replay; /* of the entries that recovery has evicted; NULL = none are needed any more */
+    uint64_t replay_last;
 };
 
 int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
@@ -60,6 +67,11 @@ int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
     self->segment_count = recovered->segment_count;
     self->segment_capacity = recovered->segment_count;
     self->segments = xmemdup(recovered->segments, self->segment_count * sizeof *self->segments);
+    self->recorded_end = recovered->recorded_end;
+    self->replay_last = recovered->evicted.index;
+    if (self->replay_last > recovered->base_index) {
+        self->replay = wal_reader_new(io, dir, recovered);
+    }
     *self_p = self;
     return 0;
 }
@@ -73,6 +85,7 @@ void wal_disk_destroy(wal_disk_t **self_p)
     }
     (void)io_close(self->io, &self->file); /* all of it has been synced */
     wal_spare_deinit(&self->spare);
+    wal_reader_destroy(&self->replay);
     free(self->segments);
     free(self->dir);
     free(self);
@@ -113,6 +126,15 @@ static int append(wal_disk_t *self, slice_t batch, char **error)
     return 0;
 }
 
+int wal_disk_record_end(wal_disk_t *self, char **error)
+{
+    assert(!self->has_failed);
+    wal_end_t end = {.sequence = self->segments[self->segment_count - 1].sequence,
+                     .offset = self->position};
+    return wal_end_record(self->io, self->dir, &self->recorded_end, end, error);
+}
+
+/* The end marker moves after the new segment is durable, and before anything in it is acknowledged. */
 static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch, char **error)
 {
     wal_header_t header;
@@ -143,6 +165,19 @@ static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch,
                            sizeof *self->segments);
     self->segments[self->segment_count++] =
         (wal_segment_t){.sequence = header.sequence, .base_index = header.base_index};
+    return wal_disk_record_end(self, error);
+}
+
+static int read_replay(wal_disk_t *self, uint64_t first, entries_t *entries, char **error)
+{
+    assert(self->replay && first <= self->replay_last);
+    if (wal_reader_read(self->replay, first, self->replay_last, entries, error) != 0) {
+        entries_deinit(entries);
+        return -EIO;
+    }
+    if (first + entries->count > self->replay_last) {
+        wal_reader_destroy(&self->replay);
+    }
     return 0;
 }
 
@@ -165,6 +200,9 @@ static int purge_one(wal_disk_t *self, char **error)
     free(path);
     self->segment_count--;
     memmove(self->segments, self->segments + 1, self->segment_count * sizeof *self->segments);
+    if (self->segments[0].base_index >= self->replay_last) {
+        wal_reader_destroy(&self->replay); /* a snapshot may have cut the replay short */
+    }
     return rc;
 }
 
@@ -219,12 +257,17 @@ int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk
     if (rc == 0) {
         rc = prepare_next(self, batch.len, error);
     }
+    entries_t entries = {0};
+    if (rc == 0 && request->read_first) {
+        rc = read_replay(self, request->read_first, &entries, error);
+    }
     self->has_failed = rc < 0;
     *done = (msg_disk_done_t){
         .id = request->id,
         .segment_bytes = self->position,
         .micros = clock_monotonic_us() - start,
         .lacks_room = self->lacks_room,
+        .entries = entries,
     };
     return rc;
 }

@@ -40,6 +40,7 @@ struct wal_writer {
     size_t pending_capacity;
     bool has_hardstate;
     msg_hardstate_t hardstate;
+    uint64_t read_first; /* of READ_LOG; 0 = none */
 
     /* The write in flight. */
     bool is_writing;
@@ -75,8 +76,8 @@ wal_writer_t *wal_writer_new(const wal_recovered_t *recovered, uint64_t segment_
     self->lsn = recovered->lsn;
     self->last_index = wal_recovered_last_index(recovered);
     self->last_term = wal_recovered_last_term(recovered);
-    wal_conf_push(&self->configurations, recovered->base_configuration_index,
-                  recovered->base_configuration);
+    wal_conf_push(&self->configurations, recovered->evicted.configuration_index,
+                  recovered->evicted.configuration);
     for (size_t i = 0; i < recovered->entries.count; i++) {
         const entry_t *entry = &recovered->entries.items[i];
         if (entry->type == ENTRY_CONFIGURATION) {
@@ -399,7 +400,7 @@ static void start_write(wal_writer_t *self, outbox_t *out)
         batch = encode_batch(self, &plan);
     }
     uint64_t purge_before = purge(self);
-    if (!batch && purge_before == 0) {
+    if (!batch && purge_before == 0 && self->read_first == 0) {
         return;
     }
     self->is_writing = true;
@@ -415,7 +416,9 @@ static void start_write(wal_writer_t *self, outbox_t *out)
         .batch = batch,
         .segment_header = segment_header,
         .purge_before = purge_before,
+        .read_first = self->read_first,
     };
+    self->read_first = 0;
     outbox_put(out, PORT_DISK, &msg);
 }
 
@@ -434,7 +437,7 @@ static void note_room(wal_writer_t *self, bool lacks_room, outbox_t *out)
     self->lacks_room = lacks_room;
 }
 
-static void on_disk_done(wal_writer_t *self, const msg_disk_done_t *done, outbox_t *out)
+static void on_disk_done(wal_writer_t *self, msg_disk_done_t *done, outbox_t *out)
 {
     assert(self->is_writing && done->id == self->write_id);
     self->is_writing = false;
@@ -451,6 +454,12 @@ static void on_disk_done(wal_writer_t *self, const msg_disk_done_t *done, outbox
     if (self->answers_log) {
         msg_t *msg = msg_new(MSG_LOG_DURABLE);
         msg->u.log_durable.lsn = self->lsn;
+        outbox_put(out, ACTOR_REPLICATOR, &msg);
+    }
+    if (done->entries.count > 0) {
+        msg_t *msg = msg_new(MSG_LOG_ENTRIES);
+        msg->u.log_entries = done->entries;
+        done->entries = (entries_t){0};
         outbox_put(out, ACTOR_REPLICATOR, &msg);
     }
 }
@@ -478,6 +487,7 @@ static void step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_HARDSTATE: on_hardstate(self, &in->msg->u.hardstate); break;
     case MSG_APPEND_LOG: on_append_log(self, &in->msg->u.append_log); break;
     case MSG_SNAP_MARK: on_snap_mark(self, &in->msg->u.snap_mark); break;
+    case MSG_READ_LOG: self->read_first = in->msg->u.read_log.first; break;
     case MSG_FLUSHED: on_flushed(self, &in->msg->u.applied); break;
     case MSG_DISK_DONE: on_disk_done(self, &in->msg->u.disk_done, out); break;
     case MSG_STOP: self->is_stopping = true; break;

@@ -1,8 +1,8 @@
 /* wal_writer: makes hard state and log entries durable, many with one fdatasync. Pure core.
  *
- * In:  HARDSTATE (election), APPEND_LOG and SNAP_MARK (replicator), FLUSHED (keeper), DISK_DONE (its
- *      disk), STOP.
- * Out: DISK_WRITE to PORT_DISK, one at a time; HS_DURABLE and LOG_DURABLE when it is done.
+ * In:  HARDSTATE (election), APPEND_LOG, SNAP_MARK and READ_LOG (replicator), FLUSHED (keeper),
+ *      DISK_DONE (its disk), STOP.
+ * Out: DISK_WRITE to PORT_DISK, one at a time; HS_DURABLE, LOG_DURABLE and LOG_ENTRIES when it is done.
  *
  * Whatever arrives while a write is in flight waits; the end of a burst (msg == NULL) turns all of it
  * into one batch (wal_format.h). So the batch grows with the load and no timer is needed. The core

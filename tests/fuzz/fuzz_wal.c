@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "store/wal_end.h"
 #include "tests/support/wal_bytes.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
@@ -207,9 +208,23 @@ static void continue_log(wal_bytes_t *second, const wal_bytes_t *first, slice_t 
     wal_recovered_deinit(&log);
 }
 
+/* A file name that is taken for an end marker is exactly that marker's name. */
+static void check_marker_name(slice_t in)
+{
+    char *path = xasprintf("/%.*s", (int)in.len, in.len ? (const char *)in.data : "");
+    wal_end_t end;
+    if (wal_end_parse(path + 1, &end)) {
+        char *again = wal_end_path("", end);
+        assert(strcmp(again, path) == 0);
+        free(again);
+    }
+    free(path);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     slice_t in = slice(data, len);
+    check_marker_name(in);
     uint8_t mode = take(&in);
     if (mode == 1) {
         uint8_t sequence = take(&in);

@@ -118,9 +118,13 @@ def wait_for_purge(server, load):
     """Until a segment of the log disappears."""
     path = os.path.join(server.data_dir, "member", "wal")
     end = time.monotonic() + 60
-    seen = set(os.listdir(path))
+
+    def segments():
+        return {name for name in os.listdir(path) if name.endswith(".wal")}
+
+    seen = segments()
     while load.running():
-        now = set(os.listdir(path))
+        now = segments()
         if seen - now:
             return
         seen |= now

@@ -13,6 +13,7 @@
  *   sim_admin.c     the operator: membership, leadership
  *   sim_nemesis.c   when which fault strikes, and the healing at the end
  *   sim_damage.c    a store that changes behind its member's back
+ *   sim_loss.c      a log without its newest segments, an old copy of a directory
  *   sim_instances.c instances of a service, and who has applied what
  *   sim_upkeep.c    hours without anybody who looks after the cluster
  *
@@ -38,7 +39,9 @@ typedef struct watches watches_t;
 typedef struct admin admin_t;
 typedef struct consensus consensus_t;
 typedef struct instances instances_t;
+typedef struct loss loss_t;
 
+#define SIM_WAL_DIR "/data/wal"
 #define SIM_BEGAN_MS UINT64_C(1700000000000) /* the time of day when a run begins */
 
 enum {
@@ -56,6 +59,7 @@ typedef struct {
     uint64_t catchup_entries; /* small: so that snapshots are needed */
     uint64_t flush_entries;
     uint64_t segment_bytes;
+    size_t start_memory_bytes; /* for entries at a start; small: so that they are replayed from the disk */
     size_t compaction_rows;
     uint32_t slow_hop_permille; /* inproc messages that take milliseconds */
     uint32_t loss_permille, duplicate_permille, reorder_permille; /* of frames, all the time */
@@ -137,7 +141,9 @@ typedef struct {
     fault_io_t *disk;
     generations_t *generations;
     kv_t *kv; /* the store in force, as long as the process lives */
-    wal_recovered_t recovered;
+    wal_recovered_t recovered; /* with all entries, for the checks */
+    wal_recovered_t bounded;   /* as the product reads it */
+    bool has_old_copy;         /* of its directory: the rules of consensus do not hold for it */
     wal_disk_t *files;
     msg_t *writing; /* the request that the disk works on, */
     uint64_t writing_since_us;
@@ -319,6 +325,16 @@ bool damage_is_in(const member_t *member);
 /* All have the same, or people have to decide. */
 bool damage_is_over(const sim_t *sim);
 
+/* ---- loss ---- */
+loss_t *loss_new(sim_t *sim);
+void loss_destroy(loss_t **self_p);
+/* A process is about to read its log; has opened its log and store; has put a message. */
+void loss_before_start(loss_t *self, member_t *member);
+void loss_started(loss_t *self, const member_t *member);
+void loss_look(loss_t *self, const member_t *member, actor_id_t to, const msg_t *msg);
+/* The last part of a run: a follower is started from an old copy of its directory. */
+void loss_finish(loss_t *self);
+
 /* ---- upkeep ---- */
 void upkeep_options(sim_options_t *options);
 /* Is it time for another member? */
@@ -363,6 +379,7 @@ void nemesis_heal(nemesis_t *self);
     X(UPGRADES) X(SET_BACK) X(LEVELS_RISEN) \
     X(MEMBER_CHANGES) X(SNAPSHOTS) X(COMPACTIONS) X(AUTO_COMPACTIONS) X(EVENTS_WANTED) X(LEASES_EXPIRED) \
     X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) \
+    X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) \
     X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED)
 /* clang-format on */
 typedef enum {
@@ -398,6 +415,7 @@ struct sim {
     admin_t *admin;
     nemesis_t *nemesis;
     instances_t *instances;
+    loss_t *loss;
     uint64_t cluster_id;
     uint64_t leader_of_term[262144]; /* election safety */
     uint64_t trace_hash;

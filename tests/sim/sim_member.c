@@ -5,18 +5,18 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "actors/runtime/wiring.h"
 #include "base/xalloc.h"
 #include "messages/operations.h"
+#include "messages/remedies.h"
 #include "messages/version.h"
 #include "server/cores.h"
 #include "store/mvcc_read.h"
 #include "store/wal_dir.h"
 #include "tests/sim/sim.h"
 #include "tests/support/member_options.h"
-
-#define WAL_DIR "/data/wal"
 
 /* ---- time ---- */
 
@@ -93,7 +93,7 @@ void member_create(member_t *self, const bytes_t *configuration, bool joins)
     initial.segment_bytes = sim->options.segment_bytes;
     char *error = NULL;
     int rc = io_make_dir(fault_io(self->disk), "/data");
-    rc = rc ? rc : wal_create(fault_io(self->disk), WAL_DIR, &initial, &error);
+    rc = rc ? rc : wal_create(fault_io(self->disk), SIM_WAL_DIR, &initial, &error);
     if (rc) {
         sim_fail(sim, "cannot make a member: %s", error ? error : "?");
     }
@@ -115,7 +115,7 @@ static void forget_process(member_t *self)
     msg_free(&self->writing);
     wal_disk_destroy(&self->files);
     wal_recovered_deinit(&self->recovered);
-    self->recovered = (wal_recovered_t){0};
+    wal_recovered_deinit(&self->bounded);
     self->kv = NULL;
     memset(self->apis, 0, sizeof self->apis);
     self->up = false;
@@ -316,10 +316,14 @@ static void open_log(member_t *self)
 {
     uint64_t segment_bytes = self->sim->options.segment_bytes;
     char *error = NULL;
-    int rc = wal_open(fault_io(self->disk), WAL_DIR, &self->recovered, &error);
+    io_t *io = fault_io(self->disk);
+    wal_read_cfg_t cfg = {.memory_bytes_max = self->sim->options.start_memory_bytes};
+    int rc = wal_read(io, SIM_WAL_DIR, &(wal_read_cfg_t){0}, &self->recovered, &error);
+    rc = rc ? rc : wal_read(io, SIM_WAL_DIR, &cfg, &self->bounded, &error);
+    rc = rc ? rc : wal_repair(io, SIM_WAL_DIR, &self->bounded, &error);
     if (rc == 0) {
-        rc = wal_disk_new(fault_io(self->disk), WAL_DIR, &self->recovered, segment_bytes, NULL,
-                          &self->files, &error);
+        rc = wal_disk_new(io, SIM_WAL_DIR, &self->bounded, segment_bytes, NULL, &self->files,
+                          &error);
     }
     if (rc) {
         sim_fail(self->sim, "m%u refuses its log: %s", self->slot, error);
@@ -345,7 +349,7 @@ static uint64_t make_cores(member_t *self)
     choose_version(self);
     cores_cfg_t cfg = {
         .options = &self->options,
-        .log = &self->recovered,
+        .log = &self->bounded,
         .store = store,
         .generations = self->generations,
         .level = self->level,
@@ -385,9 +389,13 @@ void member_start(member_t *self)
     sim_t *sim = self->sim;
     assert(self->exists && !self->up);
     self->life++;
+    loss_before_start(sim->loss, self);
     open_log(self);
     uint64_t applied = make_cores(self);
-    consensus_started(sim->consensus, self);
+    loss_started(sim->loss, self);
+    if (!self->has_old_copy) {
+        consensus_started(sim->consensus, self);
+    }
     self->up = true;
     damage_started(self);
     int64_t least = reference_revision_at(sim->reference, self->recovered.commit);
@@ -417,7 +425,10 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
 {
     sim_t *sim = self->sim;
     check_level(self, from, msg);
-    consensus_look(sim->consensus, self, to, msg);
+    if (!self->has_old_copy) {
+        consensus_look(sim->consensus, self, to, msg);
+    }
+    loss_look(sim->loss, self, to, msg);
     damage_look(self, msg);
     upkeep_look(self, from, msg);
     nemesis_look(sim->nemesis, self, to, msg);
@@ -449,6 +460,8 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
         self->kv = shared_object(msg->u.restored.store);
     } else if (msg->kind == MSG_SNAP_INSTALLED) {
         sim->counts[COUNT_SNAPSHOTS]++;
+    } else if (msg->kind == MSG_LOG_ENTRIES) {
+        sim->counts[COUNT_REPLAYED_PIECES]++;
     }
     char text[160];
     msg_print(msg, text, sizeof text);
@@ -570,6 +583,12 @@ static bool stop_if_wanted(member_t *self, actor_id_t id)
     sim_t *sim = self->sim;
     const char *fatal = outbox_fatal_text(self->actors[id].outbox);
     const char *end = outbox_end_text(self->actors[id].outbox);
+    if (fatal && self->has_old_copy && strstr(fatal, LOST_LOG_REMEDY)) {
+        sim->counts[COUNT_OLD_COPIES_NOTICED]++;
+        sim_trace(sim, "m%u exits: %s", self->slot, fatal);
+        member_crash(self, CRASH_PROCESS);
+        return true;
+    }
     if (fatal) {
         sim_fail(sim, "m%u %s is broken: %s", self->slot, actor_name(id), fatal);
     }

@@ -249,6 +249,7 @@ static sim_options_t draw_options(sim_t *self)
         .fault_pause_us = fault_pause_us,
         .admin_pause_us = !is_calm && sim_below(self, 2) ? 2500000 : 600000,
         .think_us = sim_below(self, 2) ? 40000 : 10000,
+        .start_memory_bytes = self->seed % 5 < 2 ? 1000 : 0,
         .old_permille = old[self->seed / 2 % 4],
         .corrupt_check_us = checks[self->seed % 3],
     };
@@ -315,6 +316,7 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     self->watches = watches_new(self);
     self->admin = admin_new(self);
     self->nemesis = nemesis_new(self);
+    self->loss = loss_new(self);
     damage_init(self);
     self->member_count = self->options.members;
     for (size_t i = 0; i < self->member_count; i++) {
@@ -344,6 +346,7 @@ void sim_destroy(sim_t **self_p)
     watches_destroy(&self->watches);
     admin_destroy(&self->admin);
     nemesis_destroy(&self->nemesis);
+    loss_destroy(&self->loss);
     network_destroy(&self->network);
     reference_destroy(&self->reference);
     consensus_destroy(&self->consensus);
@@ -478,4 +481,5 @@ void sim_finish(sim_t *self)
             sim_fail(self, "m%zu has left, though it was never removed", i);
         }
     }
+    loss_finish(self->loss);
 }

@@ -1,4 +1,6 @@
 /* What a follower does with what its leader says, and with what no leader can say. */
+#include <string.h>
+
 #include "messages/limits.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
@@ -443,5 +445,144 @@ TEST(the_store_hears_at_leisure_of_what_nobody_waits_for)
     repl_expect_none(repl, ACTOR_APPLIER, MSG_COMMITTED);
     interest(repl, true);
     assert_int_equal(take_committed(repl), 5);
+    repl_destroy(&repl);
+}
+
+/* ---- lost entries ---- */
+
+static bool has_exited(const repl_t *repl)
+{
+    const char *text = outbox_fatal_text(repl->core.outbox);
+    return text && strstr(text, "no longer has it") && strstr(text, "member remove");
+}
+
+TEST(a_follower_exits_when_its_log_ends_before_what_it_has_acknowledged)
+{
+    repl_t *repl = follower_of(2, TERMS(1, 1), 1);
+    repl_hear_heartbeat(repl, 2, 2, 2, 0);
+    assert_false(has_exited(repl));
+    repl_hear_heartbeat(repl, 2, 2, 3, 0);
+    assert_true(has_exited(repl));
+    repl_destroy(&repl);
+}
+
+/* The old copy is long enough, but its tail is one that the member has since replaced. */
+TEST(a_follower_exits_when_it_has_other_entries_than_it_has_acknowledged)
+{
+    repl_t *repl = follower_of(2, TERMS(1, 1, 1, 1), 1);
+    repl_hear_heartbeat(repl, 2, 2, 3, 0);
+    assert_false(has_exited(repl));
+    repl_hear_append(repl, 2, 2, 3, 2, NULL, 3);
+    assert_true(has_exited(repl));
+    repl_destroy(&repl);
+}
+
+TEST(early_late_and_repeated_messages_are_no_evidence_of_lost_entries)
+{
+    repl_t *repl = follower_of(2, TERMS(1, 1, 1), 1);
+    repl_hear_heartbeat(repl, 2, 2, 1, 0);
+    repl_hear_append(repl, 2, 2, 9, 2, TERMS(2), 9); /* has overtaken those before it */
+    repl_hear_append(repl, 2, 2, 3, 2, NULL, 9);     /* a probe */
+    repl_hear_heartbeat(repl, 3, 1, 9, 0);           /* of an earlier term */
+    repl_hear_heartbeat(repl, 3, 3, 9, 0);           /* of a term that is not open yet */
+    repl_hear_heartbeat(repl, 3, 2, 9, 0);           /* not from the leader */
+    repl_hear_heartbeat(repl, 2, 2, 3, 0);
+    repl_open(repl, 3); /* what was acknowledged to one leader means nothing to the next */
+    repl_hear_append(repl, 3, 3, 3, 3, NULL, 1);
+    assert_null(outbox_fatal_text(repl->core.outbox));
+    repl_destroy(&repl);
+}
+
+/* ---- memory ---- */
+
+static void hear_large_append(repl_t *repl, uint64_t index, const bytes_t *payload, uint64_t commit)
+{
+    peer_msg_t *content = peer_msg_new(PEER_APPEND, 2);
+    content->u.append = (peer_append_t){.prev_index = index - 1, .prev_term = 2, .commit = commit};
+    entry_t entry = {.index = index, .term = 2, .payload = (bytes_t *)(uintptr_t)payload};
+    entries_append(&content->u.append.entries, &entry);
+    repl_hear(repl, 2, &content);
+    repl_flush(repl);
+    repl_clear(repl);
+    repl_durable(repl, 0);
+}
+
+TEST(acknowledgements_wait_while_too_much_is_committed_and_not_applied)
+{
+    enum { ENTRIES = (LIMIT_FOLLOWER_BACKLOG_BYTES >> 20) + 1 };
+    uint8_t *data;
+    bytes_t *payload = bytes_alloc(1 << 20, &data);
+    repl_t *repl = follower_of(2, TERMS(2), 1);
+    for (uint64_t index = 2; index <= ENTRIES + 1; index++) {
+        hear_large_append(repl, index, payload, 1);
+        expect_ack(repl, index); /* uncommitted entries may need this acknowledgement */
+    }
+    hear_large_append(repl, ENTRIES + 2, payload, ENTRIES + 1);
+    repl_hear_heartbeat(repl, 2, 2, ENTRIES + 1, 0);
+    repl_flush(repl);
+    repl_expect_no_peer(repl, 2, PEER_APPEND_ACK);
+    msg_t *alive = repl_expect_peer(repl, 2, PEER_HB_ACK);
+    msg_free(&alive);
+    repl_applied(repl, 5);
+    repl_flush(repl);
+    expect_ack(repl, ENTRIES + 2);
+    bytes_unref(&payload);
+    repl_destroy(&repl);
+}
+
+static void expect_read(repl_t *repl, uint64_t first)
+{
+    repl_flush(repl);
+    msg_t *msg = repl_expect(repl, ACTOR_WAL_WRITER, MSG_READ_LOG);
+    assert_int_equal(msg->u.read_log.first, first);
+    msg_free(&msg);
+    repl_flush(repl);
+    repl_expect_none(repl, ACTOR_WAL_WRITER, MSG_READ_LOG);
+}
+
+static void expect_delivery(repl_t *repl, uint64_t first, size_t count)
+{
+    msg_t *msg = repl_expect(repl, ACTOR_APPLIER, MSG_COMMITTED);
+    assert_int_equal(msg->u.committed.entries.items[0].index, first);
+    assert_int_equal(msg->u.committed.entries.count, count);
+    msg_free(&msg);
+}
+
+static void replay_piece(repl_t *repl, uint64_t first, size_t count)
+{
+    expect_read(repl, first);
+    repl_expect_none(repl, ACTOR_APPLIER, MSG_COMMITTED);
+    msg_t *msg = msg_new(MSG_LOG_ENTRIES);
+    for (size_t i = 0; i < count; i++) {
+        entries_append(&msg->u.log_entries, &(entry_t){.index = first + i, .term = 1});
+    }
+    repl_send(repl, ACTOR_WAL_WRITER, &msg);
+    expect_delivery(repl, first, count);
+}
+
+TEST(the_replay_stays_at_most_two_pieces_ahead_of_the_applier)
+{
+    bytes_t *configuration = repl_configuration(TERMS(1, 2, 3), NULL);
+    entries_t entries = {0};
+    entries_append(&entries, &(entry_t){.index = 2501, .term = 1});
+    repl_t *repl = repl_new_with(&(replicator_cfg_t){.term = 1,
+                                                     .commit = 2501,
+                                                     .applied = 100,
+                                                     .base_index = 2500,
+                                                     .base_term = 1,
+                                                     .configuration = configuration,
+                                                     .entries = &entries});
+    replay_piece(repl, 101, 1000);
+    replay_piece(repl, 1101, 1000);
+    repl_applied(repl, 1099);
+    repl_flush(repl);
+    repl_expect_none(repl, ACTOR_WAL_WRITER, MSG_READ_LOG);
+    repl_applied(repl, 1100);
+    replay_piece(repl, 2101, 400);
+    repl_flush(repl);
+    expect_delivery(repl, 2501, 1);
+    repl_expect_none(repl, ACTOR_WAL_WRITER, MSG_READ_LOG);
+    entries_deinit(&entries);
+    bytes_unref(&configuration);
     repl_destroy(&repl);
 }

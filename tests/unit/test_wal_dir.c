@@ -10,7 +10,9 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "store/wal_end.h"
 #include "store/wal_reader.h"
+#include "store/wal_spare.h"
 #include "tests/support/test.h"
 #include "tests/support/wal_rig.h"
 
@@ -108,6 +110,139 @@ TEST(a_missing_segment_is_refused)
     expect_refusal(&rig, "segment 0000000000000002.wal is missing");
 }
 
+static void remove_segment(wal_rig_t *rig, uint64_t sequence)
+{
+    char *path = wal_segment_path(WAL_RIG_DIR, sequence);
+    assert_int_equal(io_remove(fault_io(rig->disk), path), 0);
+    free(path);
+}
+
+TEST(missing_newest_segments_are_refused)
+{
+    static const char *const named[] = {
+        "4.wal is missing", "3.wal is missing", "2.wal is missing",
+        "4.wal is missing" /* all are gone: the marker names the newest */};
+    for (uint64_t lost = 1; lost <= 4; lost++) {
+        wal_rig_t rig;
+        make_segments(&rig);
+        fault_io_crash(rig.disk, CRASH_LOSE);
+        for (uint64_t i = 0; i < lost; i++) {
+            remove_segment(&rig, 4 - i);
+        }
+        uint64_t changes = fault_io_changes(rig.disk);
+        assert_int_equal(wal_rig_start(&rig), WAL_CORRUPT);
+        assert_int_equal(fault_io_changes(rig.disk), changes);
+        expect_refusal(&rig, named[lost - 1]);
+    }
+}
+
+/* The power fails at each step of a change of segments. The log always opens, and it opens without the new segment
+ * only if nothing in that segment was acknowledged (wal_rig_start compares the log with what was). */
+TEST(a_segment_is_recorded_after_it_is_durable_and_before_it_is_acknowledged)
+{
+    for (crash_t how = CRASH_PROCESS; how <= CRASH_TORN_SECTORS; how++) {
+        bool is_acknowledged = false;
+        for (uint64_t k = 0; !is_acknowledged; k++) {
+            for (int loses = 0; loses < 2; loses++) {
+                wal_rig_t rig;
+                wal_rig_init(&rig, k, 4096);
+                assert_int_equal(wal_rig_create(&rig), 0);
+                assert_int_equal(wal_rig_start(&rig), 0);
+                wal_rig_append(&rig, 2, 1, 3900, 0);
+                fault_io_fail(rig.disk, k, EIO);
+                is_acknowledged = wal_rig_settle(&rig) == 0;
+                assert_int_equal(rig.segments_begun, 1);
+                wal_rig_crash(&rig, how);
+                if (loses) {
+                    remove_segment(&rig, 2);
+                }
+                int rc = wal_rig_start(&rig);
+                assert_true(loses ? rc == WAL_CORRUPT || (rc == 0 && !is_acknowledged) : rc == 0);
+                wal_rig_deinit(&rig);
+            }
+        }
+    }
+}
+
+/* Zeros in place of the last batch look like a write that never happened, except after an orderly stop or a start. */
+TEST(a_lost_vote_is_refused_once_the_end_is_recorded)
+{
+    for (int by_start = 0; by_start < 2; by_start++) {
+        wal_rig_t rig;
+        make_segments(&rig);
+        assert_int_equal(wal_rig_start(&rig), 0);
+        uint64_t before = rig.recovered.position;
+        wal_rig_hardstate(&rig, 2, 7);
+        assert_int_equal(wal_rig_settle(&rig), 0);
+        assert_int_equal(
+            by_start ? wal_rig_start(&rig) : wal_disk_record_end(rig.files, &rig.error), 0);
+        wal_rig_crash(&rig, CRASH_LOSE);
+        size_t len;
+        uint8_t *data = fault_io_data(rig.disk, WAL_RIG_DIR "/0000000000000004.wal", &len);
+        memset(data + before, 0, len - before);
+        expect_refusal(&rig, "0000000000000004.wal ends at offset");
+    }
+}
+
+/* Earlier versions write no marker, and after a rollback they leave it behind while the log grows and is purged. */
+TEST(a_log_with_no_marker_or_an_outdated_one_opens_and_is_protected_from_then_on)
+{
+    for (int is_outdated = 0; is_outdated < 2; is_outdated++) {
+        wal_rig_t rig;
+        make_segments(&rig);
+        assert_int_equal(wal_rig_start(&rig), 0);
+        char *marker = wal_end_path(WAL_RIG_DIR, rig.recovered.recorded_end);
+        char *outdated = wal_end_path(WAL_RIG_DIR, (wal_end_t){.sequence = 1, .offset = 4000});
+        io_t *io = fault_io(rig.disk);
+        assert_int_equal(is_outdated ? io_rename(io, marker, outdated) : io_remove(io, marker), 0);
+        wal_rig_flushed(&rig, wal_rig_last(&rig));
+        assert_int_equal(wal_rig_settle(&rig), 0);
+        assert_int_equal(wal_rig_start(&rig), 0);
+        assert_true(rig.recovered.segments[0].sequence > 1);
+        size_t len;
+        assert_null(fault_io_data(rig.disk, outdated, &len));
+        remove_segment(&rig, 4);
+        expect_refusal(&rig, "0000000000000004.wal is missing");
+        free(outdated);
+        free(marker);
+    }
+}
+
+TEST(a_marker_that_is_removed_while_the_member_runs_comes_back)
+{
+    wal_rig_t rig;
+    make_segments(&rig);
+    assert_int_equal(wal_rig_start(&rig), 0);
+    char *marker = wal_end_path(WAL_RIG_DIR, rig.recovered.recorded_end);
+    assert_int_equal(io_remove(fault_io(rig.disk), marker), 0);
+    free(marker);
+    wal_rig_append(&rig, wal_rig_last(&rig) + 1, 1, 3900, 0);
+    assert_int_equal(wal_rig_settle(&rig), 0);
+    remove_segment(&rig, 5);
+    expect_refusal(&rig, "0000000000000005.wal is missing");
+}
+
+/* Any position survives the round trip, and a changed name is either no marker or exactly another one's name. */
+TEST(marker_names_are_parsed_exactly)
+{
+    prng_t prng = {.state = 1};
+    for (int round = 0; round < 10000; round++) {
+        wal_end_t end = {.sequence = 1 + (prng_next(&prng) >> (1 + round % 63)),
+                         .offset = prng_next(&prng)};
+        char *path = wal_end_path("", end);
+        wal_end_t parsed;
+        assert_true(wal_end_parse(path + 1, &parsed));
+        assert_memory_equal(&parsed, &end, sizeof end);
+        path[1 + prng_below(&prng, strlen(path + 1))] = (char)prng_next(&prng);
+        if (wal_end_parse(path + 1, &parsed)) {
+            char *again = wal_end_path("", parsed);
+            assert_string_equal(again, path);
+            free(again);
+        }
+        free(path);
+    }
+}
+
 TEST(an_exchanged_segment_is_refused)
 {
     wal_rig_t rig;
@@ -190,9 +325,9 @@ TEST(other_files_do_not_disturb)
     char **names;
     size_t count;
     assert_int_equal(io_list(io, WAL_RIG_DIR, &names, &count), 0);
-    assert_int_equal(count, 6);
+    assert_int_equal(count, 7); /* with the end marker */
     assert_string_equal(names[0], "0000000000000001.wal");
-    assert_string_equal(names[5], "notes");
+    assert_string_equal(names[6], "notes");
     io_names_free(&names, count);
     wal_rig_deinit(&rig);
 }
