@@ -262,13 +262,13 @@ static int read_current(data_dir_t *self, char **error)
 
 /* Without CURRENT there must be no data: a first start that was cut short leaves an empty
  * directory at most. */
-static int make_first(data_dir_t *self, char **error)
+static int check_no_data(const data_dir_t *self, char **error)
 {
     char **names = NULL;
     size_t count = 0;
     int rc = io_list(self->io, self->root, &names, &count);
     if (rc < 0) {
-        return io_error(error, rc, "cannot list %s", self->root);
+        return rc == -ENOENT ? 0 : io_error(error, rc, "cannot list %s", self->root);
     }
     for (size_t i = 0; rc == 0 && i < count; i++) {
         uint64_t generation = 0;
@@ -287,12 +287,14 @@ static int make_first(data_dir_t *self, char **error)
         free(path);
     }
     io_names_free(&names, count);
-    if (rc != 0) {
-        return rc;
-    }
-    self->generation = 1;
-    self->store = generation_path(self, self->generation);
-    rc = dir_make(self->io, self->store, self->root, error);
+    return rc;
+}
+
+static int make_first(data_dir_t *self, char **error)
+{
+    self->is_unmade = false;
+    int rc = dir_make(self->io, self->root, self->member, error);
+    rc = rc ? rc : dir_make(self->io, self->store, self->root, error);
     return rc == 0 ? write_current(self, self->generation, error) : rc;
 }
 
@@ -369,8 +371,9 @@ static int clean(data_dir_t *self, char **error)
     return rc ? rc : renew_clean(self, error);
 }
 
-int data_dir_settle(data_dir_t *self, uint64_t marked, char **error)
+int data_dir_find(const data_dir_t *self, uint64_t marked, char **path_p, char **error)
 {
+    *path_p = NULL;
     if (marked != 0 && marked < self->generation) {
         *error =
             xasprintf("the log tells of a snapshot in generation %" PRIu64 ", but %s names %" PRIu64
@@ -378,16 +381,34 @@ int data_dir_settle(data_dir_t *self, uint64_t marked, char **error)
                       marked, self->current, self->generation);
         return DATA_DIR_CORRUPT;
     }
-    int rc = 0;
-    if (marked > self->generation) {
-        char *path = generation_path(self, marked);
-        if (dir_is_missing(self->io, path)) {
-            *error = xasprintf("the log tells of a snapshot in %s, which is missing" DAMAGE_REMEDY,
-                               path);
-            rc = DATA_DIR_CORRUPT;
-        }
-        free(path);
-        rc = rc ? rc : data_dir_switch(self, marked, error);
+    if (self->is_unmade && marked <= self->generation) {
+        return 0;
+    }
+    char *path = generation_path(self, marked ? marked : self->generation);
+    if (marked > self->generation && dir_is_missing(self->io, path)) {
+        *error =
+            xasprintf("the log tells of a snapshot in %s, which is missing" DAMAGE_REMEDY, path);
+    } else if (renew_is_unfinished(self, path)) {
+        *error =
+            xasprintf("%s is damaged: %s is an unfinished copy" DAMAGE_REMEDY, self->current, path);
+    } else {
+        *path_p = path;
+        return 0;
+    }
+    free(path);
+    return DATA_DIR_CORRUPT;
+}
+
+int data_dir_settle(data_dir_t *self, uint64_t marked, char **error)
+{
+    char *path = NULL;
+    int rc = data_dir_find(self, marked, &path, error);
+    free(path);
+    if (rc == 0 && self->is_unmade) {
+        rc = make_first(self, error);
+    }
+    if (rc == 0 && marked > self->generation) {
+        rc = data_dir_switch(self, marked, error);
     }
     return rc ? rc : clean(self, error);
 }
@@ -444,17 +465,34 @@ int data_dir_remove(data_dir_t *self, uint64_t generation, char **error)
 
 /* ---- life ---- */
 
+static bool has_log(const data_dir_t *self)
+{
+    char **names = NULL;
+    size_t count = 0;
+    bool found = false;
+    if (io_list(self->io, self->wal, &names, &count) == 0) {
+        for (size_t i = 0; i < count; i++) {
+            const char *suffix = strrchr(names[i], '.');
+            found = found || (suffix && strcmp(suffix, ".wal") == 0);
+        }
+    }
+    io_names_free(&names, count);
+    return found;
+}
+
+/* A log without a store means that the store was lost. Whether an empty one can replace it is not known until the log
+ * has been read. */
 static int open_store(data_dir_t *self, char **error)
 {
-    int rc = dir_make(self->io, self->root, self->member, error);
-    if (rc != 0) {
+    int rc = read_current(self, error);
+    if (rc != -ENOENT) {
         return rc;
     }
-    rc = read_current(self, error);
-    if (rc == -ENOENT) {
-        rc = make_first(self, error);
-    }
-    return rc;
+    self->generation = 1;
+    self->store = generation_path(self, self->generation);
+    self->is_unmade = true;
+    rc = check_no_data(self, error);
+    return rc || has_log(self) ? rc : make_first(self, error);
 }
 
 static int open_all(data_dir_t *self, const data_dir_cfg_t *cfg, char **error)
@@ -484,6 +522,7 @@ int data_dir_open(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char
     self->wal = cfg->wal_path ? xstrdup(cfg->wal_path) : xasprintf("%s/wal", self->member);
     self->root = xasprintf("%s/store", self->member);
     self->current = xasprintf("%s/CURRENT", self->root);
+    self->scratch = xasprintf("%s/scratch.tmp", self->root);
     *error = NULL;
     int rc = open_all(self, cfg, error);
     if (rc != 0) {
@@ -507,6 +546,7 @@ void data_dir_close(data_dir_t **self_p)
     free(self->wal);
     free(self->root);
     free(self->current);
+    free(self->scratch);
     free(self->store);
     free(self);
     *self_p = NULL;
@@ -525,6 +565,11 @@ uint64_t data_dir_generation(const data_dir_t *self)
 const char *data_dir_store(const data_dir_t *self)
 {
     return self->store;
+}
+
+const char *data_dir_scratch(const data_dir_t *self)
+{
+    return self->scratch;
 }
 
 io_t *data_dir_io(const data_dir_t *self)

@@ -38,14 +38,20 @@ int data_dir_open(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char
 void data_dir_close(data_dir_t **self_p);
 
 const char *data_dir_wal(const data_dir_t *self);
-/* Once, when the log has been read and before the store is opened. `marked`: the generation of the newest
- * snapshot that the log tells of, 0 = none: it is put in force, if it is not yet. Removes all others. 0,
- * DATA_DIR_CORRUPT (log and store do not belong together) or < 0; all but 0 set *error. */
+/* Finds the generation that this start is going to use, and changes nothing. `marked`: the generation of the newest
+ * snapshot in the log, 0 = none. Returns 0 with *path_p (yours; NULL if the store does not exist yet), or
+ * DATA_DIR_CORRUPT with *error if log and store do not belong together. */
+int data_dir_find(const data_dir_t *self, uint64_t marked, char **path_p, char **error)
+    __attribute__((warn_unused_result));
+/* Puts that generation in force and removes all others. Call it once, after the generation has been verified and before
+ * it is opened for writing. 0, DATA_DIR_CORRUPT or < 0; all but 0 set *error. */
 int data_dir_settle(data_dir_t *self, uint64_t marked, char **error)
     __attribute__((warn_unused_result));
 /* The generation in force, and its path: a string that lives until the next switch. */
 uint64_t data_dir_generation(const data_dir_t *self);
 const char *data_dir_store(const data_dir_t *self);
+/* The path for kv_read_only_cfg_t.scratch. */
+const char *data_dir_scratch(const data_dir_t *self);
 io_t *data_dir_io(const data_dir_t *self);
 
 /* The log is made before the store: so a store without a log has lost it. 0, DATA_DIR_CORRUPT or < 0 with *error. */

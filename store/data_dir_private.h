@@ -15,7 +15,9 @@ struct data_dir {
     char *root;    /* member/store */
     char *current; /* member/store/CURRENT */
     char *store;   /* member/store/<generation> */
+    char *scratch; /* member/store/scratch.tmp */
     uint64_t generation;
+    bool is_unmade; /* there is a log but no store: data_dir_settle creates the first generation */
     uint64_t prepared; /* the highest number given to a new generation */
     io_file_t *lock;
     io_file_t *wal_lock; /* of a --wal-dir: two data directories must not share one log */
@@ -48,3 +50,5 @@ int renew_clean(data_dir_t *self, char **error);
 int renew_sign(const data_dir_t *self, const char *store, char **error);
 /* Is this the unfinished copy of the generation in force? */
 bool renew_is_copy(const data_dir_t *self, uint64_t generation);
+/* Is this directory an unfinished copy of any generation? */
+bool renew_is_unfinished(const data_dir_t *self, const char *path);

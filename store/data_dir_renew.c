@@ -90,10 +90,15 @@ int renew_sign(const data_dir_t *self, const char *store, char **error)
     return make_file(self, store, sound_name, error);
 }
 
+bool renew_is_unfinished(const data_dir_t *self, const char *path)
+{
+    return has_name(self, path, copy_name);
+}
+
 bool renew_is_copy(const data_dir_t *self, uint64_t generation)
 {
     char *path = generation_path(self, generation);
-    bool yes = generation == self->generation + 1 && has_name(self, path, copy_name);
+    bool yes = generation == self->generation + 1 && renew_is_unfinished(self, path);
     free(path);
     return yes;
 }

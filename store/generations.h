@@ -76,6 +76,11 @@ typedef struct {
     renewal_cfg_t renewal;      /* who hears of a store that is renewed at the start */
 } generations_leveldb_cfg_t;
 generations_t *generations_leveldb_new(const generations_leveldb_cfg_t *cfg);
+/* Verifies the store that generations_open is going to open, without changing the data directory. *store_p: that store,
+ * read-only, for further checks; an empty one if there is none yet. Release it before generations_open, and pass the
+ * same `marked`. generations_open does this step itself if the caller has not. */
+int generations_leveldb_inspect(generations_t *self, uint64_t marked, shared_t **store_p,
+                                char **error) __attribute__((warn_unused_result));
 
 /* The first generation is there and empty. The stores belong to it and outlive every handle on them, like
  * a disk does. */

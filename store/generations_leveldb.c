@@ -1,14 +1,18 @@
 /* generations_leveldb: one LevelDB database per generation, in the data directory. */
 #include "store/generations.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "store/kv_read_only.h"
 
 typedef struct {
     generations_t base;
     generations_leveldb_cfg_t cfg;
+    bool is_inspected;
+    shared_t *inspected; /* the read-only store until disk_open; NULL = there is no store yet */
 } disk_t;
 
 static void close_store(void *object)
@@ -17,23 +21,79 @@ static void close_store(void *object)
     kv_close(&kv);
 }
 
-static int open_database(const disk_t *self, const char *path, shared_t **store_p, char **error)
+static kv_leveldb_cfg_t database_cfg(const disk_t *self, const char *path)
 {
-    kv_leveldb_cfg_t cfg = {
+    return (kv_leveldb_cfg_t){
         .path = path,
         .io = data_dir_io(self->cfg.dir),
         .record_file_bytes = self->cfg.record_file_bytes,
         .open_tables = self->cfg.open_tables,
     };
+}
+
+/* Takes `text` over. */
+static int cannot_open(int rc, const char *path, char *text, char **error)
+{
+    *error = xasprintf("cannot open the store in %s: %s", path, text);
+    free(text);
+    return rc;
+}
+
+static int open_database(const disk_t *self, const char *path, shared_t **store_p, char **error)
+{
+    kv_leveldb_cfg_t cfg = database_cfg(self, path);
     kv_t *kv = NULL;
     char *text = NULL;
     int rc = kv_leveldb_open(&kv, &cfg, &text);
     if (rc != 0) {
-        *error = xasprintf("cannot open the store in %s: %s", path, text);
-        free(text);
-        return rc;
+        return cannot_open(rc, path, text, error);
     }
     *store_p = shared_new(kv, close_store);
+    return 0;
+}
+
+static int inspect(disk_t *self, uint64_t marked, char **error)
+{
+    char *path = NULL;
+    int rc = data_dir_find(self->cfg.dir, marked, &path, error);
+    if (path) {
+        kv_leveldb_cfg_t cfg = database_cfg(self, path);
+        kv_read_only_cfg_t read_only = {.scratch = data_dir_scratch(self->cfg.dir)};
+        kv_t *kv = NULL;
+        char *text = NULL;
+        rc = kv_leveldb_open_read_only(&kv, &cfg, &read_only, &text);
+        rc = rc < 0 ? cannot_open(rc, path, text, error) : 0;
+        self->inspected = kv ? shared_new(kv, close_store) : NULL;
+        free(path);
+    }
+    self->is_inspected = rc == 0;
+    return rc;
+}
+
+int generations_leveldb_inspect(generations_t *base, uint64_t marked, shared_t **store_p,
+                                char **error)
+{
+    disk_t *self = (disk_t *)base;
+    assert(!self->is_inspected);
+    *store_p = NULL;
+    *error = NULL;
+    int rc = inspect(self, marked, error);
+    if (rc == 0) {
+        *store_p = self->inspected ? shared_ref(self->inspected)
+                                   : shared_new(kv_memory_new(), close_store);
+    }
+    return rc;
+}
+
+/* The inspected store is reused, so that the record log is read only once. */
+static int open_inspected(disk_t *self, shared_t **store_p, char **error)
+{
+    char *text = NULL;
+    int rc = kv_leveldb_make_writable(shared_object(self->inspected), &text);
+    if (rc != 0) {
+        return cannot_open(rc, data_dir_store(self->cfg.dir), text, error);
+    }
+    *store_p = shared_ref(self->inspected);
     return 0;
 }
 
@@ -46,9 +106,21 @@ static void observe(const disk_t *self, shared_t *store)
 static int disk_open(generations_t *base, uint64_t marked, shared_t **store_p, char **error)
 {
     disk_t *self = (disk_t *)base;
-    int rc = data_dir_settle(self->cfg.dir, marked, error);
-    rc = rc ? rc : renewal_run(self->cfg.dir, &self->cfg.renewal, error);
-    rc = rc ? rc : open_database(self, data_dir_store(self->cfg.dir), store_p, error);
+    data_dir_t *dir = self->cfg.dir;
+    bool is_sound = false;
+    int rc = self->is_inspected ? 0 : inspect(self, marked, error);
+    rc = rc ? rc : data_dir_settle(dir, marked, error);
+    rc = rc ? rc : data_dir_is_sound(dir, &is_sound, error);
+    if (rc == 0 && !is_sound) {
+        shared_unref(&self->inspected);
+        rc = renewal_run(dir, &self->cfg.renewal, error);
+    }
+    if (rc == 0) {
+        rc = self->inspected ? open_inspected(self, store_p, error)
+                             : open_database(self, data_dir_store(dir), store_p, error);
+    }
+    shared_unref(&self->inspected);
+    self->is_inspected = false;
     if (rc == 0) {
         observe(self, *store_p);
     }
@@ -115,6 +187,7 @@ static int disk_free_bytes(generations_t *base, uint64_t *bytes, char **error)
 
 static void disk_destroy(generations_t **self_p)
 {
+    shared_unref(&((disk_t *)*self_p)->inspected);
     free(*self_p);
     *self_p = NULL;
 }

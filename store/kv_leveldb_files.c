@@ -23,26 +23,14 @@ static bool is_log(const char *name)
     return name[0] >= '0' && name[0] <= '9' && ends_with(name, ".log");
 }
 
-/* Removes LevelDB's logs. Counts tables and looks for CURRENT on the way: without CURRENT LevelDB
- * would take the directory for a new store and delete every table in it. */
-static int dir_prepare(DIR *dir, const char *path, bool *is_new, char **error_p)
+/* Without CURRENT LevelDB would take the directory for a new store and delete every table in it. */
+static int check_current(const char *path, char **names, size_t count, bool *is_new, char **error_p)
 {
     bool has_current = false;
     bool has_table = false;
-    errno = 0;
-    for (struct dirent *entry = readdir(dir); entry; entry = readdir(dir)) {
-        const char *name = entry->d_name;
-        has_current = has_current || strcmp(name, "CURRENT") == 0;
-        has_table = has_table || ends_with(name, ".ldb") || ends_with(name, ".sst");
-        if (is_log(name) && unlinkat(dirfd(dir), name, 0) != 0) {
-            *error_p = xasprintf("%s/%s: cannot remove: %s", path, name, strerror(errno));
-            return KV_EIO;
-        }
-        errno = 0;
-    }
-    if (errno != 0) {
-        *error_p = xasprintf("%s: cannot read the directory: %s", path, strerror(errno));
-        return KV_EIO;
+    for (size_t i = 0; i < count; i++) {
+        has_current = has_current || strcmp(names[i], "CURRENT") == 0;
+        has_table = has_table || ends_with(names[i], ".ldb") || ends_with(names[i], ".sst");
     }
     if (has_table && !has_current) {
         *error_p = xasprintf(
@@ -51,6 +39,32 @@ static int dir_prepare(DIR *dir, const char *path, bool *is_new, char **error_p)
     }
     *is_new = !has_current;
     return 0;
+}
+
+static int compare_newest_first(const void *a, const void *b)
+{
+    uint64_t first = strtoull(*(char *const *)a, NULL, 10);
+    uint64_t second = strtoull(*(char *const *)b, NULL, 10);
+    return first > second ? -1 : first < second;
+}
+
+/* Newest first: if the process died in between, a newer log without the older one would look like a truncated MANIFEST
+ * (kv_leveldb_verify.c). */
+static int remove_logs(const char *path, char **names, size_t count, char **error_p)
+{
+    int rc = 0;
+    if (count > 0) {
+        qsort(names, count, sizeof *names, compare_newest_first);
+    }
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        char *file = xasprintf("%s/%s", path, names[i]);
+        rc = is_log(names[i]) ? io_remove(io_posix(), file) : 0;
+        if (rc < 0) {
+            io_error(error_p, rc, "%s: cannot remove", file);
+        }
+        free(file);
+    }
+    return rc < 0 ? KV_EIO : 0;
 }
 
 int store_dir_sync(const char *path, char **error_p)
@@ -76,14 +90,17 @@ int store_dir_prepare(const char *path, bool *is_new, char **error_p)
         *error_p = xasprintf("%s: cannot create: %s", path, strerror(errno));
         return KV_EIO;
     }
-    DIR *dir = opendir(path);
-    if (!dir) {
-        *error_p = xasprintf("%s: cannot open: %s", path, strerror(errno));
+    char **names = NULL;
+    size_t count = 0;
+    int rc = io_list(io_posix(), path, &names, &count);
+    if (rc < 0) {
+        io_error(error_p, rc, "%s: cannot open", path);
         return KV_EIO;
     }
-    int error = dir_prepare(dir, path, is_new, error_p);
-    (void)closedir(dir);
-    return error;
+    rc = check_current(path, names, count, is_new, error_p);
+    rc = rc ? rc : remove_logs(path, names, count, error_p);
+    io_names_free(&names, count);
+    return rc;
 }
 
 /* ---- LevelDB's files ---- */

@@ -12,6 +12,7 @@
 #include "base/json.h"
 #include "base/xalloc.h"
 #include "store/kv_copy.h"
+#include "store/kv_read_only.h"
 
 enum {
     SAY_INTERVAL_US = 3000000,
@@ -77,13 +78,19 @@ static int check_room(renewal_t *self, const char *from, const char *to, char **
 
 /* ---- the copy ---- */
 
-static int open_database(io_t *io, const char *path, uint64_t bytes, kv_t **kv_p, char **error)
+/* With `read_only`, a directory without a database yields an empty store. */
+static int open_database(const kv_leveldb_cfg_t *cfg, const kv_read_only_cfg_t *read_only,
+                         kv_t **kv_p, char **error)
 {
-    kv_leveldb_cfg_t cfg = {.path = path, .io = io, .expected_bytes = bytes};
     char *text = NULL;
-    int rc = kv_leveldb_open(kv_p, &cfg, &text);
+    int rc = read_only ? kv_leveldb_open_read_only(kv_p, cfg, read_only, &text)
+                       : kv_leveldb_open(kv_p, cfg, &text);
+    if (rc == KV_ABSENT) {
+        *kv_p = kv_memory_new();
+        return 0;
+    }
     if (rc) {
-        *error = xasprintf("cannot open the store in %s: %s", path, text);
+        *error = xasprintf("cannot open the store in %s: %s", cfg->path, text);
         free(text);
     }
     return rc;
@@ -186,14 +193,18 @@ static int mend_rows(renewal_t *self, kv_t *kv, char **error)
 
 /* ---- all of it ---- */
 
-static int make_copy(renewal_t *self, io_t *io, const char *from_path, const char *to_path,
-                     char **error)
+/* The old store is opened read-only, so that it is unchanged if the copy runs into damage. */
+static int make_copy(renewal_t *self, const data_dir_t *dir, const char *to_path, char **error)
 {
+    const char *from_path = data_dir_store(dir);
+    const kv_read_only_cfg_t read_only = {.scratch = data_dir_scratch(dir)};
     kv_t *from = NULL;
     kv_t *to = NULL;
     int rc = check_room(self, from_path, to_path, error);
-    rc = rc ? rc : open_database(io, from_path, 0, &from, error);
-    rc = rc ? rc : open_database(io, to_path, self->bytes, &to, error);
+    kv_leveldb_cfg_t from_cfg = {.path = from_path, .io = data_dir_io(dir)};
+    kv_leveldb_cfg_t to_cfg = {.path = to_path, .io = from_cfg.io, .expected_bytes = self->bytes};
+    rc = rc ? rc : open_database(&from_cfg, &read_only, &from, error);
+    rc = rc ? rc : open_database(&to_cfg, NULL, &to, error);
     if (rc == 0) {
         say(self, false, "the store was written by an older version: it is copied once",
             xasprintf("\"mib\":%" PRIu64, self->bytes / MIB));
@@ -220,7 +231,7 @@ int renewal_run(data_dir_t *dir, const renewal_cfg_t *cfg, char **error)
     renewal_t self = {.cfg = cfg};
     char *path = NULL;
     rc = data_dir_copy(dir, &path, error);
-    rc = rc ? rc : make_copy(&self, data_dir_io(dir), data_dir_store(dir), path, error);
+    rc = rc ? rc : make_copy(&self, dir, path, error);
     rc = rc ? rc : data_dir_exchange(dir, error);
     free(path);
     return rc;

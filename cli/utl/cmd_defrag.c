@@ -7,8 +7,11 @@
 #include "base/go_value.h"
 #include "base/xalloc.h"
 #include "cli/utl/utl.h"
+#include "messages/damage.h"
+#include "messages/version.h"
 #include "store/data_dir.h"
-#include "store/kv.h"
+#include "store/kv_read_only.h"
+#include "store/mvcc_read.h"
 
 enum { NS_PER_US = 1000, LOOK_AGAIN_NS = 20000000 };
 
@@ -54,10 +57,30 @@ static int open_dir(const cli_t *cli, const char *path, data_dir_t **dir_p, char
     return rc;
 }
 
+/* Opens the store for writing only after it has passed the checks that need no WAL. Returns NULL or an error. *kv_p is
+ * yours in either case, and stays NULL if the directory holds no database yet. */
+static char *open_verified(const data_dir_t *dir, kv_t **kv_p)
+{
+    const kv_leveldb_cfg_t cfg = {.path = data_dir_store(dir)};
+    const kv_read_only_cfg_t read_only = {.scratch = data_dir_scratch(dir)};
+    char *error = NULL;
+    mvcc_head_t head;
+    if (kv_leveldb_open_read_only(kv_p, &cfg, &read_only, &error) != 0) {
+        return error;
+    }
+    int rc = mvcc_head(kv_latest(*kv_p), &head);
+    if (rc != 0) {
+        return xstrdup(kv_error_or(*kv_p, DAMAGE_MALFORMED));
+    }
+    if (head.level > FEATURE_LEVEL) {
+        return xstrdup("a later version has written it: use the quoralutl of that version");
+    }
+    return kv_leveldb_make_writable(*kv_p, &error) ? error : NULL;
+}
+
 static char *defragment(const data_dir_t *dir)
 {
     const struct timespec pause = {.tv_nsec = LOOK_AGAIN_NS};
-    const kv_leveldb_cfg_t cfg = {.path = data_dir_store(dir)};
     kv_t *kv = NULL;
     char *error = NULL;
     bool is_sound = false;
@@ -67,7 +90,9 @@ static char *defragment(const data_dir_t *dir)
                      : xstrdup(
                            "an old version has written it: start the member once, which renews it");
     }
-    if (kv_leveldb_open(&kv, &cfg, &error) != 0) {
+    error = open_verified(dir, &kv);
+    if (error || !kv) {
+        kv_close(&kv);
         return error;
     }
     kv_defragment(kv);

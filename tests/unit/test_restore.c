@@ -190,16 +190,17 @@ static bool restore_again(place_t *self, const char *wal_dir)
 TEST(killed_at_any_moment_it_has_done_all_or_can_be_done_again)
 {
     place_t *self = *state;
-    bool is_done = false;
+    size_t finished = 0; /* runs in a row that were not killed: the three places of the log take turns */
     size_t complete = 0;
-    for (uint64_t changes = 0; !is_done; changes++) {
+    for (uint64_t changes = 0; finished < 3; changes++) {
         if (changes % 3 == 2) { /* the log's directory may be in that of the data */
             free(self->wal);
             self->wal = xasprintf("%s/log", self->data);
         }
         const char *wal_dir = changes % 3 ? self->wal : NULL;
-        is_done = restore_killed_after(self, wal_dir, changes);
-        complete += restore_again(self, wal_dir);
+        bool is_done = restore_killed_after(self, wal_dir, changes);
+        finished = is_done ? finished + 1 : 0;
+        complete += restore_again(self, wal_dir) && !is_done;
         tmpdir_destroy(&self->root);
         free(self->data);
         free(self->wal);
@@ -207,7 +208,7 @@ TEST(killed_at_any_moment_it_has_done_all_or_can_be_done_again)
         self->data = xasprintf("%s/a/data", self->root);
         self->wal = xasprintf("%s/log", self->root);
     }
-    assert_true(complete > 1); /* it was killed while it tidied up, too */
+    assert_true(complete > 0); /* it was killed while it tidied up, too */
 }
 
 /* ---- in this process ---- */
