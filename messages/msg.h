@@ -217,10 +217,11 @@ typedef struct {
 } msg_export_t;
 /* What the hashes of all members say about their stores. */
 typedef enum {
-    AGREEMENT_OPEN,    /* too little is known, or a repair is not over: ask again */
-    AGREEMENT_EQUAL,   /* a majority agrees, and nobody who was heard differs from it */
-    AGREEMENT_DIFFERS, /* a majority agrees, and one member differs */
-    AGREEMENT_SPLIT    /* members differ, and there can be no majority */
+    AGREEMENT_OPEN,       /* too little is known, or a repair is not over: ask again */
+    AGREEMENT_EQUAL,      /* every member was compared, and all are equal */
+    AGREEMENT_INCOMPLETE, /* a majority agrees and no member differs, but some were not compared */
+    AGREEMENT_DIFFERS,    /* a majority agrees, and one member differs */
+    AGREEMENT_SPLIT       /* members differ, and there can be no majority */
 } agreement_t;
 typedef struct {
     agreement_t agreement;
