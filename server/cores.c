@@ -347,6 +347,17 @@ static void add_gateways(const cores_cfg_t *cfg, const origins_t *origins, prng_
     }
 }
 
+char *cores_check(const cores_cfg_t *cfg)
+{
+    char *error = NULL;
+    void *applier = new_applier(cfg, &(origins_t){.grpc = 3, .native = 1}, &error);
+    if (applier) {
+        error = check_applied(cfg->log, applier_applied_index(applier));
+        applier_ops.destroy(&applier);
+    }
+    return error;
+}
+
 char *cores_new(const cores_cfg_t *cfg, cores_t *out)
 {
     *out = (cores_t){0};

@@ -56,5 +56,7 @@ typedef struct {
 
 /* NULL = *out has them. Else why log and store make no member, yours, and there is nothing to free. */
 char *cores_new(const cores_cfg_t *cfg, cores_t *out) __attribute__((warn_unused_result));
+/* The checks of cores_new alone. It only reads the store, and needs options, log, store and metrics in *cfg. */
+char *cores_check(const cores_cfg_t *cfg) __attribute__((warn_unused_result));
 /* Forgets all but the cores. */
 void cores_deinit(cores_t *self);

@@ -194,11 +194,16 @@ static char *create_log(const node_log_cfg_t *cfg)
 
 /* ---- what is there ---- */
 
-static int open_log(const char *dir, wal_recovered_t *recovered, char **error)
+static int read_log(const char *dir, wal_recovered_t *recovered, char **error)
 {
     const wal_read_cfg_t cfg = {.memory_bytes_max = LIMIT_WAL_START_BYTES};
-    int rc = wal_read(io_posix(), dir, &cfg, recovered, error);
-    return rc ? rc : wal_repair(io_posix(), dir, recovered, error);
+    return wal_read(io_posix(), dir, &cfg, recovered, error);
+}
+
+static char *repair(const char *dir, wal_recovered_t *recovered)
+{
+    char *error = NULL;
+    return wal_repair(io_posix(), dir, recovered, &error) ? error : NULL;
 }
 
 static char *check_not_removed(const wal_recovered_t *log)
@@ -296,11 +301,11 @@ static char *append_alone(const wal_recovered_t *log, const char *dir, const byt
     return error;
 }
 
-static char *reopen(const char *dir, wal_recovered_t *recovered)
+static char *reread(const char *dir, wal_recovered_t *recovered)
 {
     char *error = NULL;
     wal_recovered_deinit(recovered);
-    return open_log(dir, recovered, &error) ? error : NULL;
+    return read_log(dir, recovered, &error) ? error : NULL;
 }
 
 static char *force_alone(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
@@ -314,9 +319,8 @@ static char *force_alone(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
     }
     char *error = append_alone(recovered, cfg->dir, alone);
     bytes_unref(&alone);
-    if (!error) {
-        error = reopen(cfg->dir, recovered);
-    }
+    error = error ? error : reread(cfg->dir, recovered);
+    error = error ? error : repair(cfg->dir, recovered);
     if (!error) {
         log_writef(cfg->log, LEVEL_WARN, LOG_HERE, "forced a new cluster of this member alone",
                    "\"member-id\":\"%" PRIx64 "\",\"index\":%" PRIu64,
@@ -325,24 +329,29 @@ static char *force_alone(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
     return error;
 }
 
-char *node_log_open(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
+char *node_log_open(const node_log_cfg_t *cfg, wal_recovered_t *recovered, bool *is_new)
 {
     char *error = NULL;
-    int rc = open_log(cfg->dir, recovered, &error);
-    bool is_new = rc == WAL_ABSENT;
-    if (is_new) {
+    *is_new = read_log(cfg->dir, recovered, &error) == WAL_ABSENT;
+    if (*is_new) {
         free(error);
         error = create_log(cfg);
         if (!error) {
-            error = reopen(cfg->dir, recovered);
+            error = reread(cfg->dir, recovered);
         }
     }
     if (!error) {
         error = check_not_removed(recovered);
     }
-    if (!error && !is_new) {
+    if (!error && !*is_new) {
         say_initialized(cfg, recovered);
     }
+    return error;
+}
+
+char *node_log_make_writable(const node_log_cfg_t *cfg, wal_recovered_t *recovered, bool is_new)
+{
+    char *error = repair(cfg->dir, recovered);
     if (!error && cfg->options->force_new_cluster && !is_new) {
         error = force_alone(cfg, recovered);
     }

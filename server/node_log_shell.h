@@ -19,6 +19,11 @@ typedef struct {
     void *context;
 } node_log_cfg_t;
 
-/* NULL = *recovered is what the log says; else why the member cannot start, yours. wal_recovered_deinit in any case. */
-char *node_log_open(const node_log_cfg_t *cfg, wal_recovered_t *recovered)
+/* NULL = *recovered is what the log says; else why the member cannot start, yours. wal_recovered_deinit in any case.
+ * An existing log is only read. *is_new: there was none, and it has been created. */
+char *node_log_open(const node_log_cfg_t *cfg, wal_recovered_t *recovered, bool *is_new)
+    __attribute__((warn_unused_result));
+/* The changes that a start makes to the log, once nothing refuses it any more: an unfinished last write is erased, and
+ * --force-new-cluster takes effect. Returns NULL or an error (yours). */
+char *node_log_make_writable(const node_log_cfg_t *cfg, wal_recovered_t *recovered, bool is_new)
     __attribute__((warn_unused_result));

@@ -31,6 +31,7 @@
 #include "server/node_native_shell.h"
 #include "server/node_pages_shell.h"
 #include "server/node_requests_shell.h"
+#include "server/node_store_shell.h"
 #include "server/node_tls_shell.h"
 #include "server/notify_shell.h"
 #include "server/process_shell.h"
@@ -105,52 +106,36 @@ static char *prepare_new(void *context)
     return node_listeners_open(self->listeners);
 }
 
-static char *open_log(node_t *self)
+/* Nothing in an existing data directory is changed until the WAL and the store have passed every check. The WAL is made
+ * durable before the store is opened, since a snapshot record in it may decide which generation stays. */
+static char *open_data(node_t *self)
 {
-    const char *dir = data_dir_wal(self->dir);
-    const node_log_cfg_t cfg = {.options = self->options,
+    const options_t *options = self->options;
+    wal_recovered_t *wal = &self->recovered;
+    const node_log_cfg_t cfg = {.options = options,
                                 .log = self->log,
                                 .curve = curve_domain(self->curve, CURVE_PEER),
                                 .relay = self->peer_relay,
-                                .dir = dir,
+                                .dir = data_dir_wal(self->dir),
                                 .before_new = prepare_new,
                                 .context = self};
-    char *error = node_log_open(&cfg, &self->recovered);
-    if (error) {
+    bool is_new = false;
+    char *error = node_log_open(&cfg, wal, &is_new);
+    if (!error && !options->force_new_cluster) {
+        error = node_descriptors_for_members(wal);
+    }
+    self->generations = node_store_new(self->dir, self->log, &self->metrics[ACTOR_APPLIER]);
+    error = error ? error : node_store_verify(self->generations, options, wal, self->metrics);
+    error = error ? error : node_log_make_writable(&cfg, wal, is_new);
+    if (!error && options->force_new_cluster) { /* it has removed the other members */
+        error = node_descriptors_for_members(wal);
+    }
+    if (error || generations_open(self->generations, wal->generation, &self->store, &error)) {
         return error;
     }
-    io_t *io = self->options->unsafe_no_fsync ? io_posix_unsynced() : io_posix();
-    int rc = wal_disk_new(io, dir, &self->recovered, LIMIT_WAL_SEGMENT_BYTES,
+    io_t *io = options->unsafe_no_fsync ? io_posix_unsynced() : io_posix();
+    int rc = wal_disk_new(io, cfg.dir, wal, LIMIT_WAL_SEGMENT_BYTES,
                           &self->metrics[ACTOR_WAL_WRITER], &self->disk, &error);
-    return rc ? error : NULL;
-}
-
-/* ---- the store ---- */
-
-static void store_wrote(void *context, uint64_t micros)
-{
-    metrics_observe(context, HISTOGRAM_COMMIT, micros);
-}
-
-/* A service manager that waits for the start is told that it goes on. */
-static void store_says(void *context, bool is_warning, const char *text, const char *fields)
-{
-    const node_t *self = context;
-    log_write(self->log, is_warning ? LEVEL_WARN : LEVEL_INFO, LOG_HERE, text, fields);
-    free(notify_send(getenv("NOTIFY_SOCKET"), "EXTEND_TIMEOUT_USEC=60000000"));
-}
-
-static char *open_store(node_t *self)
-{
-    char *error = NULL;
-    /* The applier is the only writer: these are its metrics. */
-    generations_leveldb_cfg_t cfg = {.dir = self->dir,
-                                     .on_write = store_wrote,
-                                     .on_write_context = &self->metrics[ACTOR_APPLIER],
-                                     .open_tables = node_descriptors_tables(),
-                                     .renewal = {.say = store_says, .context = self}};
-    self->generations = generations_leveldb_new(&cfg);
-    int rc = generations_open(self->generations, self->recovered.generation, &self->store, &error);
     return rc ? error : NULL;
 }
 
@@ -487,13 +472,7 @@ static char *assemble(node_t *self)
                       : node_tls_open_relay(self->options, self->log, &self->metrics[ACTOR_NONE],
                                             &self->peer_relay);
         error = error ? error : node_auth_key(self->options, &self->token_key);
-        error = error ? error : open_log(self);
-    }
-    if (!error) {
-        error = node_descriptors_for_members(&self->recovered);
-    }
-    if (!error) {
-        error = open_store(self);
+        error = error ? error : open_data(self);
     }
     if (!error) {
         error = make_member(self);

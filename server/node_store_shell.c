@@ -1,0 +1,41 @@
+#include "server/node_store_shell.h"
+
+#include <stdlib.h>
+
+#include "server/node_descriptors_shell.h"
+#include "server/notify_shell.h"
+
+static void observe_write(void *context, uint64_t micros)
+{
+    metrics_observe(context, HISTOGRAM_COMMIT, micros);
+}
+
+/* A migration can take minutes, so each progress report also extends the service manager's start timeout. */
+static void report_migration(void *context, bool is_warning, const char *text, const char *fields)
+{
+    log_write(context, is_warning ? LEVEL_WARN : LEVEL_INFO, LOG_HERE, text, fields);
+    free(notify_send(getenv("NOTIFY_SOCKET"), "EXTEND_TIMEOUT_USEC=60000000"));
+}
+
+generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_metrics)
+{
+    generations_leveldb_cfg_t cfg = {.dir = dir,
+                                     .on_write = observe_write,
+                                     .on_write_context = applier_metrics,
+                                     .open_tables = node_descriptors_tables(),
+                                     .renewal = {.say = report_migration, .context = log}};
+    return generations_leveldb_new(&cfg);
+}
+
+char *node_store_verify(generations_t *generations, const options_t *options,
+                        const wal_recovered_t *wal, metrics_t metrics[ACTOR_COUNT])
+{
+    cores_cfg_t cfg = {
+        .options = options, .log = wal, .generations = generations, .metrics = metrics};
+    char *error = NULL;
+    if (generations_leveldb_inspect(generations, wal->generation, &cfg.store, &error) == 0) {
+        error = cores_check(&cfg);
+    }
+    shared_unref(&cfg.store);
+    return error;
+}

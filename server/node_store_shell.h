@@ -1,0 +1,14 @@
+/* node_store: the store at a start. It is verified, alone and against the WAL, before anything in the data directory is
+ * changed (docs/data_directory.md, "A refused start"). Reads files; blocks main. */
+#pragma once
+
+#include "server/cores.h"
+#include "server/log_shell.h"
+
+/* The applier is the only writer, so writes are counted in its metrics. Borrows all arguments. */
+generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_metrics);
+
+/* Returns NULL if the member can start from this store and this WAL, else the reason (yours). Changes nothing. */
+char *node_store_verify(generations_t *generations, const options_t *options,
+                        const wal_recovered_t *wal, metrics_t metrics[ACTOR_COUNT])
+    __attribute__((warn_unused_result));
