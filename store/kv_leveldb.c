@@ -298,7 +298,7 @@ static const kv_ops_t read_only_ops = {
 static int make_mirror(store_t *self, const kv_read_only_cfg_t *cfg, char **error_p)
 {
     store_inventory_t inventory;
-    int error = store_inventory_read(&inventory, self->path, error_p);
+    int error = store_inventory_read(&inventory, self->path, cfg->manifest, error_p);
     if (error == 0 && !cfg->allows_lost_tables) {
         error = store_inventory_check_tables(&inventory, self->path, error_p);
     }

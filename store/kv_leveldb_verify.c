@@ -140,7 +140,8 @@ static bool has_store(char **names, size_t count)
     return false;
 }
 
-int store_inventory_read(store_inventory_t *self, const char *path, char **error_p)
+int store_inventory_read(store_inventory_t *self, const char *path, const char *manifest,
+                         char **error_p)
 {
     *self = (store_inventory_t){0};
     char **names = NULL;
@@ -150,7 +151,11 @@ int store_inventory_read(store_inventory_t *self, const char *path, char **error
         io_error(error_p, rc, "cannot list %s", path);
         return KV_EIO;
     }
-    rc = has_store(names, count) ? read_current(self, path, error_p) : KV_ABSENT;
+    if (manifest) {
+        self->manifest_name = xstrdup(manifest);
+    } else {
+        rc = has_store(names, count) ? read_current(self, path, error_p) : KV_ABSENT;
+    }
     rc = rc ? rc : read_manifest(self, path, error_p);
     if (rc == 0 && has_lost_records(&self->manifest, path, names, count)) {
         rc = damaged(path, self->manifest_name,

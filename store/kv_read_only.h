@@ -16,6 +16,8 @@ typedef struct {
     bool allows_lost_tables;
     /* Leave the record log closed. Only for store/kv_rescue.h, which opens it separately. */
     bool skips_record_log;
+    /* The name of the MANIFEST to use, if LevelDB's CURRENT is damaged. NULL: the one that CURRENT names. */
+    const char *manifest;
 } kv_read_only_cfg_t;
 
 /* Verifies the MANIFEST, the presence and size of each table, and the structure of the record log. Returns 0,
