@@ -20,6 +20,8 @@ extern const command_t command_defrag_dir;
 extern const command_t command_snapshot_file;
 extern const command_t command_restore_dir; /* of snapshots */
 extern const command_t command_hashkv;
+extern const command_t command_verify;
+extern const command_t command_salvage;
 extern const command_t command_certificates;
 
 extern const program_t program_quoralutl;

@@ -1,0 +1,115 @@
+/* verify: checks the data directory of a stopped member, and names what is damaged. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "cli/utl/loss_text.h"
+#include "cli/utl/stopped_member.h"
+#include "store/repairs.h"
+
+static void print_loss(void *out, const mvcc_loss_t *loss)
+{
+    buf_t text = {0};
+    loss_text_loss(&text, loss);
+    fprintf(out, "damaged: %.*s\n", (int)text.len, (const char *)text.data);
+    buf_deinit(&text);
+}
+
+static void print_gaps(FILE *out, const kv_damage_t *damage)
+{
+    for (size_t i = 0; i < damage->gap_count; i++) {
+        mvcc_interval_t keys;
+        if (mvcc_gap_keys(&damage->gaps[i], &keys)) {
+            buf_t text = {0};
+            loss_text_keys(&text, &keys);
+            fprintf(out, "damaged: index of the %.*s\n", (int)text.len, (const char *)text.data);
+            buf_deinit(&text);
+        }
+    }
+    if (mvcc_damage_hides_leases(damage)) {
+        fprintf(out, "damaged: some leases\n");
+    }
+    if (mvcc_damage_hides_history(damage)) {
+        fprintf(out, "damaged: an unknown part of the history\n");
+    }
+}
+
+/* Adds the number of findings to *findings. */
+static char *check_store(const stopped_member_t *member, uint64_t *findings)
+{
+    if (!member->store) {
+        if (member->is_store_damaged) {
+            fprintf(member->out, "damaged: the store's revision, users and roles cannot be read\n");
+        }
+        return NULL;
+    }
+    mvcc_audit_t audit = {.reader = kv_rescue_reader(member->store),
+                          .head = member->head,
+                          .damage = kv_rescue_damage(member->store),
+                          .on_loss = print_loss,
+                          .context = member->out};
+    bool differs = false;
+    print_gaps(member->out, audit.damage);
+    int rc = mvcc_audit_run(&audit);
+    rc = rc ? rc : repairs_is_marked(audit.reader, &differs);
+    if (rc == KV_ECORRUPT) {
+        fprintf(member->out,
+                "damaged: the store has a malformed row, so the check is incomplete\n");
+    } else if (rc) {
+        return xstrdup("the store could not be read a second time: its disk may be failing");
+    }
+    if (differs) {
+        fprintf(member->out, "damaged: the store differs from those of the other members\n");
+    }
+    *findings += audit.losses + differs + (rc != 0);
+    fprintf(member->out,
+            "store: %" PRIu64 " intact keys at revision %" PRId64 " (entry %" PRIu64 ")\n",
+            audit.keys, member->head.revision, member->head.applied_index);
+    return NULL;
+}
+
+static void check_log(const stopped_member_t *member)
+{
+    uint64_t applied = member->head.applied_index;
+    if (member->last_index > applied) {
+        fprintf(member->out, "write-ahead log: intact entries %" PRIu64 " to %" PRIu64 " follow\n",
+                applied + 1, member->last_index);
+    }
+    if (member->is_log_cut) {
+        fprintf(member->out, "damaged: any changes after entry %" PRIu64 "\n", member->last_index);
+    }
+}
+
+static int run_verify(cli_t *cli, const strings_t *args)
+{
+    if (args->n != 1) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "verify takes one argument: the data directory");
+    }
+    stopped_member_t member;
+    char *error = stopped_member_open(&member, cli, args->items[0], NULL);
+    uint64_t findings = member.damaged_files;
+    error = error ? error : check_store(&member, &findings);
+    if (!error) {
+        check_log(&member);
+        fprintf(cli->out, "%s\n",
+                findings ? "Damage found. `quoralutl salvage` saves what is intact."
+                         : "No damage found.");
+    }
+    stopped_member_close(&member);
+    return error ? utl_fail(cli, error) : findings ? EXIT_DAMAGED : EXIT_DONE;
+}
+
+const command_t command_verify = {
+    .name = "verify",
+    .arguments = "<data directory>",
+    .summary = "Checks the data directory of a stopped member for damage",
+    .text = "Reads the store and the write-ahead log of a stopped member, and lists the files,\n"
+            "keys and revisions that are damaged. Nothing in the directory is changed.\n"
+            "\n"
+            "The exit status is 0 if there is no damage, 2 if there is, and 1 if the directory\n"
+            "could not be checked.",
+    .group = GROUP_FILES,
+    .is_own = true,
+    .flags = stopped_member_flags,
+    .run = run_verify,
+};

@@ -1,0 +1,195 @@
+#include "cli/utl/replay.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "actors/applier/applier.h"
+#include "actors/applier/envelope.h"
+#include "base/xalloc.h"
+#include "cli/utl/loss_text.h"
+#include "messages/restoration.h"
+#include "store/wal_reader.h"
+
+typedef struct {
+    replay_t *replay;
+    shared_t *store;
+    metrics_t metrics;
+    void *applier;
+    outbox_t *outbox;
+    buf_t text;
+} run_t;
+
+/* ---- the applier, without the other actors ---- */
+
+static void leave_open(void *kv)
+{
+    (void)kv;
+}
+
+/* Takes the message; NULL ends a burst. Time stands still, and whatever the applier sends is dropped. */
+static void step(run_t *self, msg_t *msg)
+{
+    applier_ops.step(self->applier, &(step_in_t){.now_us = 1, .msg = msg}, self->outbox);
+    msg_free(&msg);
+    actor_id_t to;
+    while ((msg = outbox_take(self->outbox, &to))) {
+        msg_free(&msg);
+    }
+    while (outbox_next_line(self->outbox)) {
+    }
+}
+
+static void stop_applier(run_t *self)
+{
+    applier_ops.destroy(&self->applier);
+    outbox_destroy(&self->outbox);
+}
+
+static char *start_applier(run_t *self)
+{
+    const wal_recovered_t *log = &self->replay->member->log;
+    const applier_cfg_t cfg = {
+        .store = self->store,
+        .origins = {1},
+        .member_id = log->identity.member_id,
+        .start_commit = UINT64_MAX, /* it never leaves the replay, so it builds no responses */
+        .flush_entries = UINT64_MAX,
+        .compaction_rows = 1,
+        .compaction_sleep_us = 1,
+        .configuration = log->base_configuration,
+    };
+    outbox_edge_t edges[ACTOR_COUNT];
+    size_t count = 0;
+    for (int to = ACTOR_NONE + 1; to < ACTOR_COUNT; to++) {
+        edges[count++] = (outbox_edge_t){.to = (actor_id_t)to, .policy = EDGE_FREE};
+    }
+    char *error = NULL;
+    self->outbox = outbox_new(ACTOR_APPLIER, edges, count);
+    self->applier = applier_new(&cfg, &self->metrics, &error);
+    if (self->applier) {
+        step(self, msg_new(MSG_SUBSCRIBE_EVENTS)); /* nobody watches, so no old value is loaded */
+    }
+    return error;
+}
+
+/* Each entry is a batch of its own, so that a failure leaves all earlier ones in the store. */
+static bool apply(run_t *self, const entry_t *entry)
+{
+    msg_t *msg = msg_new(MSG_COMMITTED);
+    msg->u.committed.commit = entry->index;
+    entries_append(&msg->u.committed.entries, entry);
+    step(self, msg);
+    do {
+        step(self, NULL);
+    } while (applier_ops.deadline(self->applier) == 0);
+    return !outbox_fatal_text(self->outbox) && applier_applied_index(self->applier) == entry->index;
+}
+
+static char *failure(const run_t *self, const entry_t *entry)
+{
+    const char *text = outbox_fatal_text(self->outbox);
+    return xasprintf("cannot apply entry %" PRIu64 ": %s", entry->index,
+                     text ? text : "this member's store differs from those of the other members");
+}
+
+/* ---- entries ---- */
+
+static bool changes_keys(uint32_t op)
+{
+    return op == OP_PUT || op == OP_DELETE_RANGE || op == OP_TXN || op == OP_COMPACTION ||
+           op == OP_LEASE_GRANT || op == OP_LEASE_REVOKE || op == OP_RESTORE ||
+           op == OP_RESTORE_KEYS;
+}
+
+/* A restore is refused if its keys have changed since a revision. The applier cannot notice that events are missing. */
+static bool reads_lost_events(const replay_t *replay, const envelope_t *envelope)
+{
+    restoration_t restoration;
+    return (envelope->op == OP_RESTORE || envelope->op == OP_RESTORE_KEYS) &&
+           restoration_parse(envelope->request, &restoration) == 0 &&
+           restoration.unchanged_since < replay->history_from;
+}
+
+static void print_entry(run_t *self, const char *label, const entry_t *entry)
+{
+    buf_clear(&self->text);
+    if (loss_text_entry(&self->text, entry)) {
+        fprintf(self->replay->member->out, "%s: entry %" PRIu64 ": %.*s\n", label, entry->index,
+                (int)self->text.len, (const char *)self->text.data);
+    }
+}
+
+/* An empty entry takes its place, because the applier needs consecutive indexes. */
+static char *skip(run_t *self, const entry_t *entry)
+{
+    replay_t *replay = self->replay;
+    mvcc_head_t head;
+    if (mvcc_head(kv_latest(replay->copy), &head)) {
+        return failure(self, entry);
+    }
+    if (replay->skipped++ == 0) {
+        fprintf(replay->member->out,
+                "lost: all changes of keys and leases after revision %" PRId64 ", because %s; the "
+                "keys of the entries below have their values from before\n",
+                head.revision, replay->skip_reason);
+    }
+    print_entry(self, "not applied", entry);
+    const entry_t empty = {.index = entry->index, .term = entry->term, .time_ms = entry->time_ms};
+    return apply(self, &empty) ? NULL : failure(self, entry);
+}
+
+static char *replay_entry(run_t *self, const entry_t *entry)
+{
+    replay_t *replay = self->replay;
+    envelope_t envelope;
+    bool is_about_keys = entry->type == ENTRY_NORMAL &&
+                         envelope_decode(bytes_slice(entry->payload), &envelope) == 0 &&
+                         changes_keys(envelope.op);
+    if (is_about_keys && !replay->skip_reason && reads_lost_events(replay, &envelope)) {
+        replay->skip_reason = "the next one depends on lost history";
+    }
+    if (is_about_keys && replay->skip_reason) {
+        return skip(self, entry);
+    }
+    if (apply(self, entry)) {
+        if (entry->index > replay->member->commit) {
+            print_entry(self, "not known to be committed", entry);
+        }
+        return NULL;
+    }
+    bool has_copy_failed = kv_error_or(replay->copy, NULL) != NULL;
+    if (!is_about_keys || !replay->has_lost_values || has_copy_failed ||
+        !outbox_fatal_text(self->outbox)) {
+        return failure(self, entry);
+    }
+    replay->skip_reason = "the next one needs a lost value";
+    stop_applier(self);
+    char *error = start_applier(self);
+    return error ? error : skip(self, entry);
+}
+
+char *replay_run(replay_t *self)
+{
+    const stopped_member_t *member = self->member;
+    run_t *run = xcalloc(1, sizeof *run);
+    run->replay = self;
+    run->store = shared_new(self->copy, leave_open);
+    wal_reader_t *reader = wal_reader_new(io_posix(), member->wal_dir, &member->log);
+    char *error = start_applier(run);
+    while (!error && applier_applied_index(run->applier) < member->last_index) {
+        entries_t entries = {0};
+        uint64_t next = applier_applied_index(run->applier) + 1;
+        if (wal_reader_read(reader, next, member->last_index, &entries, &error) == 0) {
+            for (size_t i = 0; !error && i < entries.count; i++) {
+                error = replay_entry(run, &entries.items[i]);
+            }
+        }
+        entries_deinit(&entries);
+    }
+    wal_reader_destroy(&reader);
+    stop_applier(run);
+    shared_unref(&run->store);
+    buf_deinit(&run->text);
+    free(run);
+    return error;
+}

@@ -1,0 +1,137 @@
+#include "cli/utl/salvage_output.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/xalloc.h"
+#include "messages/limits.h"
+#include "store/etcd/export.h"
+
+static char *failed(int rc, const char *action, const char *path)
+{
+    char *error = NULL;
+    io_error(&error, rc, "cannot %s %s", action, path);
+    return error;
+}
+
+static char *already_exists(const char *path)
+{
+    return xasprintf("%s already exists, and salvage does not overwrite files", path);
+}
+
+/* Removes a directory and its entries, which are files, links or empty directories. */
+static int remove_dir(const char *path)
+{
+    char **names = NULL;
+    size_t count = 0;
+    int rc = io_list(io_posix(), path, &names, &count);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        char *inside = xasprintf("%s/%s", path, names[i]);
+        rc = io_remove(io_posix(), inside);
+        free(inside);
+    }
+    io_names_free(&names, count);
+    return rc == 0 || rc == -ENOENT ? io_remove(io_posix(), path) : rc;
+}
+
+static int empty_scratch(const salvage_output_t *self)
+{
+    int rc = remove_dir(self->links);
+    rc = rc ? rc : remove_dir(self->store);
+    return rc ? rc : io_remove(io_posix(), self->snapshot);
+}
+
+char *salvage_output_begin(salvage_output_t *self, const char *path)
+{
+    *self = (salvage_output_t){.path = path, .scratch = xasprintf("%s.salvaging", path)};
+    self->links = xasprintf("%s/links", self->scratch);
+    self->store = xasprintf("%s/store", self->scratch);
+    self->snapshot = xasprintf("%s/snapshot", self->scratch);
+    struct stat status;
+    if (lstat(path, &status) == 0) {
+        return already_exists(path);
+    }
+    char *lock = xasprintf("%s/LOCK", self->scratch);
+    int rc = io_make_dir(io_posix(), self->scratch);
+    rc = rc ? rc : io_open(io_posix(), lock, IO_WRITE | IO_CREATE, &self->lock);
+    rc = rc ? rc : io_lock(io_posix(), self->lock);
+    free(lock);
+    if (rc) {
+        (void)io_close(io_posix(), &self->lock); /* the directory is not ours to remove */
+        return rc == -EWOULDBLOCK ? xasprintf("another process is writing %s", path)
+                                  : failed(rc, "create", self->scratch);
+    }
+    rc = empty_scratch(self);
+    return rc ? failed(rc, "empty", self->scratch) : NULL;
+}
+
+static char *export_store(const salvage_output_t *self, kv_t *kv, io_file_t *file)
+{
+    const export_budget_t budget = {.rows = LIMIT_SPAN_ENTRIES, .bytes = LIMIT_SPAN_BYTES};
+    mvcc_head_t head;
+    uint64_t offset = 0;
+    int written = 0;
+    int rc = mvcc_head(kv_latest(kv), &head);
+    etcd_export_t *export = etcd_export_new(kv_latest(kv), &head);
+    for (rc = rc ? rc : MVCC_MORE_WORK; rc == MVCC_MORE_WORK && written == 0;) {
+        rc = etcd_export_step(export, budget);
+        buf_t *out = etcd_export_out(export);
+        written = io_write(io_posix(), file, buf_slice(out), offset);
+        offset += out->len;
+        buf_clear(out);
+    }
+    etcd_export_destroy(&export);
+    if (rc < 0) {
+        return xasprintf("cannot export the store: %s", kv_error_or(kv, "its rows are malformed"));
+    }
+    written = written ? written : io_sync(io_posix(), file);
+    return written ? failed(written, "write", self->snapshot) : NULL;
+}
+
+/* Some file systems have no exclusive rename, and others have no hard links. */
+static char *publish(const salvage_output_t *self)
+{
+    int rc = renameat2(AT_FDCWD, self->snapshot, AT_FDCWD, self->path, RENAME_NOREPLACE);
+    if (rc != 0 && (errno == EINVAL || errno == ENOSYS)) {
+        rc = link(self->snapshot, self->path);
+    }
+    if (rc != 0) {
+        return errno == EEXIST ? already_exists(self->path) : failed(-errno, "create", self->path);
+    }
+    char *path = xstrdup(self->path);
+    rc = io_sync_dir(io_posix(), dirname(path));
+    free(path);
+    return rc ? failed(rc, "sync the directory of", self->path) : NULL;
+}
+
+char *salvage_output_write(const salvage_output_t *self, kv_t *kv)
+{
+    io_file_t *file = NULL;
+    int rc = io_open(io_posix(), self->snapshot, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
+    char *error = rc ? failed(rc, "create", self->snapshot) : export_store(self, kv, file);
+    rc = io_close(io_posix(), &file);
+    error = error || rc == 0 ? error : failed(rc, "write", self->snapshot);
+    return error ? error : publish(self);
+}
+
+/* Errors are ignored, because the next salvage to this path removes what is left. */
+void salvage_output_end(salvage_output_t *self)
+{
+    if (self->lock && empty_scratch(self) == 0) {
+        char *lock = xasprintf("%s/LOCK", self->scratch);
+        (void)io_remove(io_posix(), lock);
+        (void)io_remove(io_posix(), self->scratch);
+        free(lock);
+    }
+    (void)io_close(io_posix(), &self->lock);
+    free(self->scratch);
+    free(self->links);
+    free(self->store);
+    free(self->snapshot);
+    *self = (salvage_output_t){0};
+}

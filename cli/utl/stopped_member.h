@@ -1,0 +1,41 @@
+/* stopped_member: opens the data directory of a stopped member for reading, however damaged it is, and prints each
+ * damaged file that it finds. Nothing in the directory is changed or created. One owner; zeroed it is closed. */
+#pragma once
+
+#include "cli/utl/utl.h"
+#include "store/kv_rescue.h"
+#include "store/mvcc_read.h"
+#include "store/wal_recover.h"
+
+/* The exit status of verify and salvage when they have found damage. */
+enum { EXIT_DAMAGED = 2 };
+
+typedef struct {
+    FILE *out;
+    io_file_t *lock, *wal_lock; /* shared, so that no member starts meanwhile */
+    size_t damaged_files;
+
+    kv_rescue_t *store; /* NULL if there is none, or if its head, users or roles cannot be read */
+    mvcc_head_t head;
+    bool is_store_damaged; /* in any of its files */
+    bool needs_mending;    /* version 0.1.0 has written it: store/mvcc_mend.h */
+
+    char *wal_dir;
+    wal_recovered_t log;
+    bool has_log; /* `log` continues the store, or begins with the first entry if there is none */
+    bool is_log_cut;     /* entries that the store has not applied may be missing */
+    uint64_t last_index; /* of the entries that the store and the log have without a gap */
+    uint64_t commit;     /* later entries are not known to be committed */
+} stopped_member_t;
+
+/* The flag --wal-dir, which stopped_member_open reads. */
+extern const flag_def_t stopped_member_flags[];
+
+/* Waits up to --timeout for a running member to stop. `scratch` is as in kv_read_only_cfg_t. Returns NULL, or why the
+ * directory cannot be examined (yours). Close it in either case. */
+char *stopped_member_open(stopped_member_t *self, const cli_t *cli, const char *data_dir,
+                          const char *scratch) __attribute__((warn_unused_result));
+void stopped_member_close(stopped_member_t *self);
+
+/* True if the write-ahead log alone has all of the member's data. */
+bool stopped_member_has_complete_log(const stopped_member_t *self);
