@@ -213,6 +213,7 @@ int store_records_open(store_t *self, const kv_leveldb_cfg_t *cfg)
         .io = cfg->io ? cfg->io : io_posix(),
         .path = self->path,
         .file_bytes = cfg->record_file_bytes,
+        .disk_space = disk_space_of,
         .is_read_only = self->mirror != NULL,
     };
     rc = record_log_open(&self->records, &log, &self->appended.end, &text);

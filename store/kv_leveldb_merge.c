@@ -12,16 +12,15 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/statvfs.h>
 #include <time.h>
 
 #include "store/kv_leveldb_private.h"
 
 enum {
-    PART_BYTES = 32 << 20,   /* about: a second at most */
-    WORTH_BYTES = 4 << 20,   /* fewer deleted ones stay */
-    SPARE_BYTES = 128 << 20, /* room on the disk besides that for a part */
-    BOUNDARY_BYTES = 256,    /* of a key: those that begin with the same ones stay together */
+    PART_BYTES = 32 << 20,      /* about: a second at most */
+    WORTH_BYTES = 4 << 20,      /* fewer deleted ones stay */
+    SMALL_PART_BYTES = 4 << 20, /* while a part has to borrow from the disk's reserve */
+    BOUNDARY_BYTES = 256,       /* of a key: those that begin with the same ones stay together */
     POLL_NS = 50000
 };
 
@@ -50,15 +49,26 @@ bool store_wants_merge(const store_t *self)
 
 /* ---- parts ---- */
 
+/* A merge also rewrites the tables that overlap the ends of its part. */
+static uint64_t space_for(uint64_t part_bytes)
+{
+    return 2 * part_bytes;
+}
+
+static bool has_room(const store_t *self, uint64_t part_bytes)
+{
+    return disk_space_leaves_half(disk_space_of(self->path), space_for(part_bytes));
+}
+
 /* The greatest byte with which *end is not behind a part's end. */
-static uint8_t next_byte(const store_t *self, slice_t from, buf_t *end)
+static uint8_t next_byte(const store_t *self, slice_t from, uint64_t part_bytes, buf_t *end)
 {
     unsigned low = 0;
     unsigned high = UINT8_MAX;
     while (low < high) {
         unsigned middle = (low + high + 1) / 2;
         end->data[end->len - 1] = (uint8_t)middle;
-        if (bytes_between(self, from, buf_slice(end)) <= PART_BYTES) {
+        if (bytes_between(self, from, buf_slice(end)) <= part_bytes) {
             low = middle;
         } else {
             high = middle - 1;
@@ -70,15 +80,17 @@ static uint8_t next_byte(const store_t *self, slice_t from, buf_t *end)
 /* Where the part that begins at `from` ends. False: all that is left up to `last` is one. */
 static bool find_end(const store_t *self, slice_t from, slice_t last, buf_t *end)
 {
+    bool has_spare = disk_space_spare(disk_space_of(self->path)) >= space_for(PART_BYTES);
+    uint64_t part_bytes = has_spare ? PART_BYTES : SMALL_PART_BYTES;
     buf_clear(end);
-    if (bytes_between(self, from, last) <= PART_BYTES) {
+    if (bytes_between(self, from, last) <= part_bytes) {
         return false;
     }
     do {
         buf_append(end, "", 1);
-        end->data[end->len - 1] = next_byte(self, from, end);
+        end->data[end->len - 1] = next_byte(self, from, part_bytes, end);
     } while (end->len < BOUNDARY_BYTES &&
-             bytes_between(self, from, buf_slice(end)) < PART_BYTES / 2);
+             bytes_between(self, from, buf_slice(end)) < part_bytes / 2);
     return slice_compare(buf_slice(end), from) > 0 && slice_compare(buf_slice(end), last) < 0;
 }
 
@@ -151,14 +163,6 @@ static int wait_for_begin(store_t *self, part_t *part, uint64_t log)
     return rc < 0 ? rc : 0;
 }
 
-static bool has_room(const store_t *self, const part_t *part)
-{
-    struct statvfs disk;
-    uint64_t bytes = bytes_between(self, part->from, part->to);
-    return statvfs(self->path, &disk) == 0 &&
-           (uint64_t)disk.f_bavail * disk.f_frsize >= 2 * bytes + SPARE_BYTES;
-}
-
 static int begin_part(store_t *self, part_t *part, pthread_t *thread, bool *has_thread)
 {
     char *text = NULL;
@@ -179,7 +183,7 @@ static int begin_part(store_t *self, part_t *part, pthread_t *thread, bool *has_
 /* 0, KV_NO_ROOM or < 0. */
 static int merge_one(store_t *self, part_t *part)
 {
-    if (!has_room(self, part)) {
+    if (!has_room(self, bytes_between(self, part->from, part->to))) {
         return KV_NO_ROOM;
     }
     int rc = store_flush(&self->kv); /* then the next memory table begins at once */
@@ -202,6 +206,10 @@ static int merge_one(store_t *self, part_t *part)
 
 int store_merge(store_t *self)
 {
+    uint64_t bytes = bytes_between(self, slice("", 0), end_of_all());
+    if (!has_room(self, bytes < SMALL_PART_BYTES ? bytes : SMALL_PART_BYTES)) {
+        return KV_NO_ROOM; /* the merge stays due */
+    }
     store_lock_writes(self);
     self->deleted_bytes = 0;
     store_unlock_writes(self);

@@ -4,8 +4,11 @@
  * known to be there. */
 #include <assert.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "store/kv_leveldb_private.h"
+
+enum { RETRY_PAUSE_NS = 100000000, RETRY_PAUSES = 10 };
 
 static int reclaim_once(store_t *self)
 {
@@ -70,6 +73,17 @@ static void end_defragmenting(store_t *self, int rc)
     atomic_store(&self->is_defragmenting, false);
 }
 
+/* After a lack of disk space or descriptors. The thread has to retry on its own: a full disk refuses puts, so there may
+ * be no further flush to start it. */
+static void pause_before_retry(const store_t *self)
+{
+    for (int i = 0; i < RETRY_PAUSES && !atomic_load(&self->is_closing) &&
+                    !atomic_load(&self->is_defragmenting);
+         i++) {
+        nanosleep(&(struct timespec){.tv_nsec = RETRY_PAUSE_NS}, NULL);
+    }
+}
+
 static void *reclaim(void *context)
 {
     store_t *self = context;
@@ -82,10 +96,13 @@ static void *reclaim(void *context)
             end_defragmenting(self, rc);
         }
         goes_on = rc >= 0 && !atomic_load(&self->is_closing) &&
-                  (atomic_load(&self->is_defragmenting) || (rc == 0 && is_due(self)));
+                  (atomic_load(&self->is_defragmenting) || rc > 0 || is_due(self));
         self->reclaimed_frame = goes_on ? self->flushed_frame : self->reclaimed_frame;
         atomic_store(&self->is_reclaiming, goes_on);
         store_unlock_writes(self);
+        if (goes_on && rc > 0) {
+            pause_before_retry(self);
+        }
     }
     return NULL;
 }

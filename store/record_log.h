@@ -14,6 +14,7 @@
 
 #include <stdatomic.h>
 
+#include "store/disk_space.h"
 #include "store/io.h"
 #include "store/kv.h"
 
@@ -46,6 +47,7 @@ typedef struct {
     const char *path;    /* of a directory, which exists; other files in it are left alone */
     uint64_t file_bytes; /* at which a file is finished; 0 = default */
     bool is_read_only; /* no file is changed or opened for writing until record_log_make_writable */
+    disk_space_t (*disk_space)(const char *path); /* asked while reclaiming; NULL = unlimited */
 } record_log_cfg_t;
 
 /* Cuts off what is behind *end, for good. Without one of the frames up to there it refuses: KV_ECORRUPT. */
@@ -122,8 +124,9 @@ bool record_log_wants_reclaiming(record_log_t *self);
 /* A file is worth it when half of it is deleted; when this says so, a tenth. */
 void record_log_be_thorough(record_log_t *self, bool yes);
 /* `flushed_frame`: a crash brings back no older state than that. Deletions count up to one of the last two
- * record_log_syncs, the newer one that is not behind that frame. 0; KV_LATER: there is no room or descriptor to
- * write with, and nothing is lost; or < 0. Ends soon when *stop is set. */
+ * record_log_syncs, the newer one that is not behind that frame. 0; KV_LATER: there is not enough disk space or no
+ * descriptor, nothing is lost, and the call can be repeated; or < 0. A file in which a live row is damaged stays as it
+ * is. Ends soon when *stop is set. */
 int record_log_reclaim(record_log_t *self, uint64_t flushed_frame, const atomic_bool *stop,
                        char **error) __attribute__((warn_unused_result));
 

@@ -326,6 +326,9 @@ void record_file_unref(record_file_t **self_p)
     }
     free(self->chunks);
     io_unmap(self->io, self->data, self->mapped);
+    if (self->pinned_files) {
+        atomic_fetch_sub(self->pinned_files, 1);
+    }
     free(self->path);
     free(self);
 }

@@ -21,6 +21,10 @@ typedef struct record_file {
     /* A finished file. NULL: it grows. */
     const record_trailer_t *trailer;
     const record_group_t *groups;
+    atomic_size_t
+        *pinned_files; /* once the file has been replaced: decremented when it is unmapped */
+    _Atomic uint64_t
+        damaged_slot; /* 1 + group * RECORD_GROUP_ROWS + row that reclaiming could not copy; 0 = none */
 
     /* A growing file. */
     record_group_t **chunks;

@@ -33,6 +33,7 @@ struct record_log {
     io_t *io;
     char *path;
     uint64_t file_bytes;
+    disk_space_t (*disk_space)(const char *path);
 
     pthread_mutex_t changing; /* held by who makes another set */
     pthread_mutex_t lock;     /* guards what follows up to `marks`; held for moments */
@@ -47,6 +48,8 @@ struct record_log {
     _Atomic uint64_t listed; /* the list speaks of all up to this frame */
     uint64_t generation;     /* of files; reclaiming's */
     atomic_bool is_thorough;
+    atomic_size_t
+        pinned_files; /* replaced by reclaiming, but still taking space since a view maps them */
 
     /* The writer's. */
     record_growing_t growing;

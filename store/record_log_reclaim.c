@@ -9,7 +9,10 @@
  *   3. readers get the new file; views that are there keep the old ones in memory
  *   4. the old files are removed
  *
- * A crash in between leaves files that are on no list: the next start removes them. */
+ * A crash in between leaves files that are on no list: the next start removes them.
+ *
+ * Old and new files exist side by side until step 4, so an exchange is limited to half of the free space above the
+ * disk's reserve. Without such space, files are exchanged one at a time (exchange_one_file). */
 #include "store/record_log_private.h"
 
 #include <errno.h>
@@ -22,10 +25,14 @@
 enum {
     PIECE_BYTES = 1 << 20,
     DESCRIPTOR_PAUSE_NS = 100000000,
+    RELEASE_PAUSE_NS = 10000000,
+    RELEASE_PAUSES = 100, /* most views live for milliseconds */
     SMALL_PART = 4,       /* of a file: so small a neighbour is written anew, too */
     WORTHWHILE_PART = 64, /* of a file: a smaller one goes on growing */
     THOROUGH_PART = 10
 };
+
+enum { FILE_DAMAGED = 1 }; /* an outcome of writing a new file */
 
 /* `count` files of the set that become one, or none. */
 typedef struct {
@@ -42,6 +49,7 @@ typedef struct {
     size_t exchange_count, exchange_capacity;
     uint64_t written; /* bytes of new files */
     bool is_full;     /* no room, or no descriptor, for another file */
+    bool has_more;    /* this round has left files out that a further round may take */
     const atomic_bool *stop;
     char **error;
 } reclaiming_t;
@@ -60,12 +68,20 @@ static uint64_t live_bytes(const record_file_t *file, const record_dead_t *dead)
     return bytes > least ? bytes : least;
 }
 
+/* Copying the file would fail again until its damaged row has been deleted. */
+static bool has_damaged_live_row(const record_file_t *file, const record_dead_t *dead)
+{
+    uint64_t at = atomic_load(&file->damaged_slot);
+    record_slot_t slot = {(at - 1) / RECORD_GROUP_ROWS, (unsigned)((at - 1) % RECORD_GROUP_ROWS)};
+    return at > 0 && !record_dead_has(dead, slot) && live_bytes(file, dead) > 0;
+}
+
 static bool is_worth_it(const record_log_t *self, const record_file_t *file,
                         const record_dead_t *dead)
 {
     uint64_t bytes = file->row_bytes + file->list_bytes;
     uint64_t least = atomic_load(&self->is_thorough) ? bytes / THOROUGH_PART : bytes / 2;
-    return live_bytes(file, dead) + least <= bytes;
+    return live_bytes(file, dead) + least <= bytes && !has_damaged_live_row(file, dead);
 }
 
 static record_set_t *current_set(record_log_t *self)
@@ -128,11 +144,18 @@ typedef struct {
     uint64_t offset;
 } output_t;
 
+static disk_space_t measure_disk(const record_log_t *log)
+{
+    return log->disk_space ? log->disk_space(log->path) : (disk_space_t){.free_bytes = UINT64_MAX};
+}
+
 static int flush_rows(output_t *self)
 {
     io_t *io = self->work->log->io;
     slice_t rows = buf_slice(&self->rows);
-    int rc = io_write(io, self->file, rows, self->offset);
+    /* Others may have used the space since the copy began. */
+    bool has_space = disk_space_leaves_quarter(measure_disk(self->work->log), rows.len);
+    int rc = has_space ? io_write(io, self->file, rows, self->offset) : -ENOSPC;
     if (rc < 0) {
         return io_error(self->work->error, rc, "writing %s", self->content->path);
     }
@@ -144,13 +167,18 @@ static int flush_rows(output_t *self)
     return 0;
 }
 
-static int copy_row(output_t *self, const record_file_t *file, record_slot_t slot)
+static int note_damage(record_file_t *file, record_slot_t slot)
+{
+    atomic_store(&file->damaged_slot, 1 + slot.group * RECORD_GROUP_ROWS + slot.row);
+    return FILE_DAMAGED;
+}
+
+static int copy_row(output_t *self, record_file_t *file, record_slot_t slot)
 {
     record_position_t at;
     slice_t value;
     if (record_file_row(file, slot, &at, &value) != 0) {
-        return record_log_damaged(self->work->log, file->path, "a row is damaged",
-                                  self->work->error);
+        return note_damage(file, slot);
     }
     buf_append(&self->rows, value.data - RECORD_ROW_HEADER, (size_t)record_row_bytes(value.len));
     self->count++;
@@ -158,7 +186,7 @@ static int copy_row(output_t *self, const record_file_t *file, record_slot_t slo
 }
 
 /* Those that are not deleted. -ECANCELED: it was told to stop. */
-static int copy_rows(output_t *self, const record_file_t *file)
+static int copy_rows(output_t *self, record_file_t *file)
 {
     const record_dead_t *dead = record_list_dead(self->work->flushed, file);
     record_extent_t extent = record_file_extent(file);
@@ -166,8 +194,7 @@ static int copy_rows(output_t *self, const record_file_t *file)
     for (uint64_t group = 0; rc == 0 && group < extent.groups; group++) {
         unsigned rows = record_file_rows(file, extent, group);
         if (rows == 0) {
-            return record_log_damaged(self->work->log, file->path, "its index is wrong",
-                                      self->work->error);
+            return note_damage(file, (record_slot_t){extent.groups, 0}); /* never deleted */
         }
         for (unsigned row = 0; rc == 0 && row < rows; row++) {
             record_slot_t slot = {group, row};
@@ -190,7 +217,9 @@ static int write_content(output_t *self, const exchange_t *exchange)
     buf_append(&self->rows, &header, sizeof header);
     int rc = flush_rows(self);
     for (size_t i = 0; rc == 0 && i < exchange->count; i++) {
-        rc = copy_rows(self, items[i].file);
+        record_file_t *file = items[i].file;
+        bool has_rows = live_bytes(file, record_list_dead(work->flushed, file)) > 0;
+        rc = has_rows ? copy_rows(self, file) : 0;
     }
     rc = rc ? rc : flush_rows(self);
     uint64_t last_frame = items[exchange->count - 1].file->last_frame;
@@ -306,10 +335,12 @@ static void show_exchanges(reclaiming_t *self)
         exchange_t *exchange = &self->exchanges[i];
         record_dead_t **gone = xcalloc(exchange->count, sizeof *gone);
         for (size_t j = 0; j < exchange->count; j++) {
-            const record_file_t *file = set->items[exchange->first + j].file;
+            record_file_t *file = set->items[exchange->first + j].file;
             assert(file == self->set->items[exchange->first + j].file);
             gone[j] = record_list_dead(self->flushed, file);
             atomic_fetch_sub(&log->bytes, file->file_bytes);
+            atomic_fetch_add(&log->pinned_files, 1);
+            file->pinned_files = &log->pinned_files;
         }
         atomic_fetch_add(&log->bytes, exchange->file ? exchange->file->file_bytes : 0);
         record_set_exchange(set, exchange->first, exchange->count, exchange->file, gone);
@@ -414,7 +445,9 @@ static uint64_t live_in(const reclaiming_t *self, size_t i)
 
 static bool is_small(const reclaiming_t *self, size_t i)
 {
-    return self->set->items[i].file->file_bytes <= self->log->file_bytes / SMALL_PART;
+    const record_file_t *file = self->set->items[i].file;
+    return file->file_bytes <= self->log->file_bytes / SMALL_PART &&
+           !has_damaged_live_row(file, record_list_dead(self->flushed, file));
 }
 
 /* Files that go together: from `first` on those that are worth it, and small ones around them, lest there be more
@@ -459,6 +492,10 @@ static int take_files(reclaiming_t *self, exchange_t exchange, uint64_t live)
             self->is_full = true;
             return 0;
         }
+        if (rc == FILE_DAMAGED) { /* compaction may still delete the row, so this is not fatal */
+            self->has_more = true;
+            return 0;
+        }
         if (rc < 0) {
             return rc;
         }
@@ -469,17 +506,25 @@ static int take_files(reclaiming_t *self, exchange_t exchange, uint64_t live)
     return 0;
 }
 
-/* Once over all files, or until enough has been written for one list. */
-static int run(reclaiming_t *self)
+/* An upper bound for the size of the new file: between deleted rows, each live one may need its own index entry. */
+static uint64_t copy_bytes(const reclaiming_t *self, exchange_t exchange)
 {
-    int rc = 0;
-    self->written = 0;
-    self->count = 0;
-    while (self->count < self->set->count && self->set->items[self->count].file->trailer &&
-           self->set->items[self->count].file->last_frame <= self->flushed->finished) {
-        self->count++;
+    uint64_t bytes =
+        sizeof(record_file_header_t) + sizeof(record_group_t) + sizeof(record_trailer_t);
+    for (size_t i = exchange.first; i < exchange.first + exchange.count; i++) {
+        const record_file_t *file = self->set->items[i].file;
+        const record_dead_t *dead = record_list_dead(self->flushed, file);
+        bytes += live_in(self, i) + (file->rows - (dead ? dead->rows : 0)) * sizeof(record_group_t);
     }
+    return bytes;
+}
+
+/* Takes what fits into half of the spare space. *is_short: something did not fit. */
+static int exchange_within_spare(reclaiming_t *self, bool *is_short)
+{
+    uint64_t budget = disk_space_spare(measure_disk(self->log)) / 2;
     size_t done = 0;
+    int rc = 0;
     for (size_t i = 0; rc == 0 && i < self->count && self->written < LIMIT_RECORD_RECLAIM_BYTES;) {
         uint64_t live;
         exchange_t chosen = choose(self, done, i, &live);
@@ -487,14 +532,78 @@ static int run(reclaiming_t *self)
             i++;
             continue;
         }
-        rc = take_files(self, chosen, live);
+        if (live == 0 || self->written + copy_bytes(self, chosen) <= budget) {
+            rc = take_files(self, chosen, live);
+        } else {
+            *is_short = true;
+        }
         i = chosen.first + chosen.count;
         done = i;
+    }
+    return rc;
+}
+
+/* Has the space of all replaced files come back? A backup or a long read can keep them mapped for minutes. */
+static bool wait_for_release(const reclaiming_t *self)
+{
+    for (int i = 0; i < RELEASE_PAUSES && atomic_load(&self->log->pinned_files) > 0 &&
+                    !atomic_load(self->stop);
+         i++) {
+        nanosleep(&(struct timespec){.tv_nsec = RELEASE_PAUSE_NS}, NULL);
+    }
+    return atomic_load(&self->log->pinned_files) == 0;
+}
+
+/* The way out of a full disk. Files without live rows are removed first, which needs no space. Otherwise the file with
+ * the fewest live bytes is copied, on space borrowed from the reserve if necessary, but only after the previous loan has
+ * been paid back. */
+static int exchange_one_file(reclaiming_t *self)
+{
+    exchange_t best = {0};
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < self->count; i++) {
+        const record_file_t *file = self->set->items[i].file;
+        exchange_t single = {.first = i, .count = 1};
+        if (!is_worth_it(self->log, file, record_list_dead(self->flushed, file))) {
+            continue;
+        }
+        if (live_in(self, i) == 0) {
+            rc = take_files(self, single, 0);
+        } else if (best.count == 0 || live_in(self, i) < live_in(self, best.first)) {
+            best = single;
+        }
+    }
+    if (rc != 0 || self->exchange_count > 0 || best.count == 0) {
+        return rc;
+    }
+    if (!wait_for_release(self) ||
+        !disk_space_leaves_quarter(measure_disk(self->log), copy_bytes(self, best))) {
+        self->is_full = true;
+        return 0;
+    }
+    return take_files(self, best, live_in(self, best.first));
+}
+
+/* One round: once over all files, or until enough has been written for one list. */
+static int run(reclaiming_t *self)
+{
+    self->written = 0;
+    self->count = 0;
+    while (self->count < self->set->count && self->set->items[self->count].file->trailer &&
+           self->set->items[self->count].file->last_frame <= self->flushed->finished) {
+        self->count++;
+    }
+    bool is_short = false;
+    int rc = exchange_within_spare(self, &is_short);
+    if (rc == 0 && is_short && self->exchange_count == 0) {
+        rc = exchange_one_file(self);
     }
     if (rc < 0) {
         discard(self);
         return rc;
     }
+    self->has_more |=
+        self->exchange_count > 0 && (is_short || self->written >= LIMIT_RECORD_RECLAIM_BYTES);
     return commit(self);
 }
 
@@ -515,6 +624,17 @@ static record_list_t take_flushed(record_log_t *self, uint64_t flushed_frame)
     return flushed;
 }
 
+/* Lets the next call continue without another flush, unless a newer mark has taken the place. */
+static void return_flushed(record_log_t *self, record_list_t *flushed)
+{
+    record_log_lock(&self->lock);
+    if (!self->marks[0].items) {
+        self->marks[0] = *flushed;
+        *flushed = (record_list_t){0};
+    }
+    record_log_unlock(&self->lock);
+}
+
 int record_log_reclaim(record_log_t *self, uint64_t flushed_frame, const atomic_bool *stop,
                        char **error)
 {
@@ -524,15 +644,19 @@ int record_log_reclaim(record_log_t *self, uint64_t flushed_frame, const atomic_
     int rc = 0;
     do {
         work.set = current_set(self);
+        work.has_more = false;
         rc = flushed.items ? run(&work) : 0;
         record_set_unref(&work.set);
-    } while (rc == 0 && work.written >= LIMIT_RECORD_RECLAIM_BYTES && !work.is_full);
+    } while (rc == 0 && work.has_more && !work.is_full);
     free(work.exchanges);
-    record_list_deinit(&flushed);
     if (is_lack_of_room(rc)) {
         work.is_full = true;
         rc = 0;
     }
+    if (rc == 0 && work.is_full) {
+        return_flushed(self, &flushed);
+    }
+    record_list_deinit(&flushed);
     if (rc == -ECANCELED) {
         rc = 0;
     }

@@ -438,6 +438,7 @@ int record_log_open(record_log_t **self_p, const record_log_cfg_t *cfg, const re
     record_log_t *log = xcalloc(1, sizeof *log);
     log->io = cfg->io;
     log->path = xstrdup(cfg->path);
+    log->disk_space = cfg->disk_space;
     log->file_bytes = cfg->file_bytes ? cfg->file_bytes : LIMIT_RECORD_FILE_BYTES;
     log->set = record_set_copy(NULL);
     int failed = pthread_mutex_init(&log->lock, NULL);

@@ -33,7 +33,6 @@ struct backup {
     kv_snapshot_t *snapshot;
     etcd_export_t *export;
     int64_t revision;
-    bool has_room;
     /* and CHECKING */
     char *part;
     io_file_t *file;
@@ -189,7 +188,6 @@ static void begin(backup_t *self, uint64_t now_us, outbox_t *out)
     self->export = etcd_export_new(reader, &head);
     self->part = xasprintf("%s/%" PRIx64 ".part", self->directory, self->cfg.member_id);
     self->written = 0;
-    self->has_room = false;
     int rc = io_open(self->cfg.io, self->part, IO_WRITE | IO_CREATE | IO_EMPTY, &self->file);
     if (rc) {
         fail(self, "the file cannot be made", rc, now_us, out);
@@ -198,15 +196,13 @@ static void begin(backup_t *self, uint64_t now_us, outbox_t *out)
     self->state = WRITING;
 }
 
-/* A disk that is nearly full is left alone: it may be the one that the member needs. */
-static bool has_room(backup_t *self)
+/* The backup may share its disk with the member's data, which keeps growing meanwhile. So the rest of the file must fit
+ * above the reserve before each piece. */
+static bool has_room(const backup_t *self)
 {
     uint64_t bytes = etcd_export_bytes(self->export);
-    if (bytes && !self->has_room) {
-        self->has_room = !self->cfg.disk || self->cfg.disk(self->cfg.context).left > bytes;
-        return self->has_room;
-    }
-    return true;
+    uint64_t rest = bytes > self->written ? bytes - self->written : 0;
+    return rest == 0 || !self->cfg.disk || self->cfg.disk(self->cfg.context).left > rest;
 }
 
 static void begin_to_check(backup_t *self)

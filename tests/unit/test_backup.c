@@ -23,11 +23,16 @@ typedef struct {
     core_test_t test;
     shared_t *store;
     uint64_t left; /* on the disk */
+    unsigned looks_until_full; /* 0 = never */
 } rig_t;
 
 static room_disk_t look(void *context)
 {
-    return (room_disk_t){.left = ((rig_t *)context)->left};
+    rig_t *self = context;
+    if (self->looks_until_full > 0 && --self->looks_until_full == 0) {
+        self->left = 0;
+    }
+    return (room_disk_t){.left = self->left};
 }
 
 static void close_store(void *object)
@@ -231,6 +236,15 @@ TEST(a_disk_that_is_nearly_full_is_left_alone)
     run(self);
     assert_int_equal(metrics_get(&self->metrics, METRIC_BACKUP_RESULT), METRIC_FAILED);
     assert_int_equal(fault_io_changes(self->disk), changes + 2); /* made and removed */
+    expect_files(self, "");
+}
+
+TEST(a_backup_is_abandoned_when_the_disk_fills_up_meanwhile)
+{
+    rig_t *self = *state;
+    self->looks_until_full = 2;
+    run(self);
+    assert_int_equal(metrics_get(&self->metrics, METRIC_BACKUP_RESULT), METRIC_FAILED);
     expect_files(self, "");
 }
 

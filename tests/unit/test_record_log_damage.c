@@ -201,7 +201,7 @@ static char *damage_value(rig_t *self, char **names, size_t count, uint64_t main
 }
 
 /* A file with a damaged row stays as it is: what else is in it can still be read. */
-TEST(reclaiming_stops_at_damage)
+TEST(reclaiming_skips_a_damaged_file_until_the_damaged_row_is_deleted)
 {
     rig_t rig;
     set_up(&rig);
@@ -222,18 +222,18 @@ TEST(reclaiming_stops_at_damage)
     char *path = damage_value(&rig, names, count, 88);
     assert_int_equal(open_log(&rig, &error), 0);
     assert_true(record_log_wants_reclaiming(rig.log));
-    assert_int_equal(record_log_reclaim(rig.log, rig.end.frame, &stop, &error), KV_ECORRUPT);
-    assert_non_null(strstr(error, path));
-    free(error);
-    char **after;
-    size_t after_count;
+    size_t len = 0;
+    uint64_t before = record_log_bytes(rig.log);
+    assert_int_equal(record_log_reclaim(rig.log, rig.end.frame, &stop, &error), 0);
+    assert_non_null(fault_io_data(rig.disk, path, &len));
+    assert_true(record_log_bytes(rig.log) < before);
+    assert_false(record_log_wants_reclaiming(rig.log));
+    record_log_delete(rig.log, (record_position_t){88, 0});
+    assert_int_equal(record_log_write(rig.log, &rig.end, &error), 0);
+    assert_int_equal(record_log_sync(rig.log, &error), 0);
+    assert_int_equal(record_log_reclaim(rig.log, rig.end.frame, &stop, &error), 0);
+    assert_null(fault_io_data(rig.disk, path, &len));
     record_log_close(&rig.log);
-    assert_int_equal(io_list(fault_io(rig.disk), DIR, &after, &after_count), 0);
-    assert_int_equal(after_count, count);
-    for (size_t i = 0; i < count; i++) {
-        assert_string_equal(after[i], names[i]);
-    }
-    io_names_free(&after, after_count);
     io_names_free(&names, count);
     free(path);
     fault_io_destroy(&rig.disk);
