@@ -422,6 +422,7 @@ struct sim {
     bool trace_on;
     sim_finding_t *finding; /* as wished */
     bool healed;
+    bool was_corrupt; /* the alarm CORRUPT has been raised: a member that lags may still report it */
     bool is_upgraded; /* from now on all processes are of this version */
     uint64_t counts[SIM_COUNT];
 };

@@ -689,7 +689,8 @@ static void check_refusal(clients_t *self, const op_t *op, grpc_code_t code, con
     sim_t *sim = self->sim;
     bool known = code == GRPC_UNAVAILABLE || code == GRPC_OUT_OF_RANGE || code == GRPC_NOT_FOUND ||
                  code == GRPC_UNKNOWN || code == GRPC_FAILED_PRECONDITION || code == GRPC_CANCELLED;
-    known = known || (code == GRPC_DATA_LOSS && reference_is_corrupt(sim->reference));
+    known = known ||
+            (code == GRPC_DATA_LOSS && (sim->was_corrupt || reference_is_corrupt(sim->reference)));
     bool grows = op->kind == OP_PUT || op->kind == OP_PUT_LEASED || op->kind == OP_TXN ||
                  op->kind == OP_GRANT || op->kind == OP_RESTORE_KEY;
     known |= code == GRPC_ABORTED && op->kind == OP_RESTORE_KEY;

@@ -104,6 +104,9 @@ void damage_act(sim_t *sim)
 
 void damage_look(member_t *member, const msg_t *msg)
 {
+    if (msg->kind == MSG_APPLIED && msg->u.applied.alarms) {
+        member->sim->was_corrupt |= reference_is_corrupt(member->sim->reference);
+    }
     if (msg->kind == MSG_APPLIED && msg->u.applied.is_in_repair && member->differs == 0) {
         member->differs = generations_current(member->generations);
         member->was_damaged = true;
