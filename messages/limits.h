@@ -24,10 +24,15 @@
 #define LIMIT_REPORT_BYTES (4u << 20) /* and their bytes: a sixteenth of LIMIT_INFLIGHT_BYTES */
 #define LIMIT_SPAN_BYTES                                                                           \
     (4u << 20) /* one batch must stay far below the write buffer's worth of stall */
-#define LIMIT_APPEND_ENTRIES 4096       /* entries of one APPEND_LOG */
-#define LIMIT_APPEND_BYTES   (8u << 20) /* bytes of one APPEND_LOG, unless a single entry is larger */
-#define LIMIT_STEP_BURST     64 /* messages a shell steps before it looks at its pipe again */
-#define LIMIT_TRACE_ENTRIES  64 /* messages of each actor in /debug/trace: the last burst */
+/* Memory for one entry's rows, and again for its events. A larger entry is written in several batches, and watchers
+ * read it from the store. */
+#define LIMIT_ENTRY_BYTES        (4u << 20)
+#define LIMIT_DELETE_CHUNK_KEYS  256        /* copied out of an iterator before they are deleted */
+#define LIMIT_DELETE_CHUNK_BYTES (1u << 20) /* and their bytes, unless one key is larger */
+#define LIMIT_APPEND_ENTRIES     4096       /* entries of one APPEND_LOG */
+#define LIMIT_APPEND_BYTES       (8u << 20) /* bytes of one APPEND_LOG, unless a single entry is larger */
+#define LIMIT_STEP_BURST         64 /* messages a shell steps before it looks at its pipe again */
+#define LIMIT_TRACE_ENTRIES      64 /* messages of each actor in /debug/trace: the last burst */
 
 /* ---- members of a cluster ---- */
 #define LIMIT_MEMBERS 64 /* votes cost a message each; seven voters are many already */
@@ -65,9 +70,15 @@
 #define LIMIT_FOLLOWER_BACKLOG_BYTES   LIMIT_INFLIGHT_BYTES
 #define LIMIT_FOLLOWER_BACKLOG_ENTRIES 100000
 /* Committed entries that a start keeps in memory. With one segment and the replay it stays below LIMIT_LOG_BYTES. */
-#define LIMIT_WAL_START_BYTES    (16u << 20)
-#define LIMIT_ANSWER_BYTES       (256u << 20) /* answers under construction, per gateway */
-#define LIMIT_WATCH_RECENT_BYTES (16u << 20)  /* recent events the watch actor keeps in memory */
+#define LIMIT_WAL_START_BYTES (16u << 20)
+#define LIMIT_ANSWER_BYTES    (256u << 20) /* answers under construction, per gateway */
+/* The range of the default of --max-response-bytes. A protobuf message must stay below 2 GiB. */
+#define LIMIT_RESPONSE_BYTES_MIN (16u << 20)
+#define LIMIT_RESPONSE_BYTES_MAX (1u << 30)
+#define LIMIT_WATCH_SPAN_BYTES                                                                     \
+    (16u << 20) /* events of one span, encoded for all groups of watchers */
+#define LIMIT_STREAM_BYTES_MIN                                                                     \
+    16384 /* a stream's share of unsent events, however many streams there are */
 #define LIMIT_STREAM_BYTES                                                                         \
     (4u << 20) /* unsent bytes of one stream before its watchers fall back to catch-up */
 #define LIMIT_WATCH_UNSENT_BYTES                                                                   \
@@ -111,7 +122,8 @@
 #define LIMIT_HASHES          64   /* HashKV requests that wait: each reads the whole store */
 #define LIMIT_HASH_SLICE_ROWS 2000 /* records hashed before other work has a turn: about 1 ms */
 
-/* Positions and keys of the damaged rows that one compaction removes: about 200,000 rows. With more, the member stops. */
+/* Positions and keys of the damaged rows that one compaction removes: about 200,000 rows. With more, the member
+ * stops. */
 #define LIMIT_SWEEP_BYTES (16u << 20)
 
 #define LIMIT_UNLOGGED_BYTES                                                                       \
@@ -144,6 +156,11 @@
     1000 /* keys a range reads before other streams get a turn (about 0.2 ms) */
 #define LIMIT_RANGE_SLICE_BYTES (1u << 20)
 #define LIMIT_CATCHUP_EVENTS    1000 /* events read from the store per catch-up slice */
+#define LIMIT_CATCHUP_WATCHERS  256  /* served by one slice */
+#define LIMIT_CATCHUP_BYTES                                                                        \
+    (1u << 20) /* of a fragment; a slice ends with the revision that passes it */
+#define LIMIT_CATCHUP_BYTES_MAX                                                                    \
+    (4u << 20) /* of a slice: above, watchers get that revision one by one */
 
 /* ---- users ---- */
 #define LIMIT_AUTHOR_BYTES                                                                         \

@@ -122,6 +122,8 @@ static void free_events(msg_events_t *events)
         bytes_unref(&events->items[i].author);
     }
     free(events->items);
+    bytes_unref(&events->omitted_first);
+    bytes_unref(&events->omitted_last);
 }
 
 static void free_watch_out(msg_watch_out_t *out)
@@ -244,7 +246,7 @@ static size_t cost_of_propose(const msg_propose_t *propose)
 
 static size_t cost_of_events(const msg_events_t *events)
 {
-    size_t cost = 0;
+    size_t cost = bytes_len(events->omitted_first) + bytes_len(events->omitted_last);
     for (size_t i = 0; i < events->count; i++) {
         cost +=
             sizeof(event_t) + bytes_len(events->items[i].kv) + bytes_len(events->items[i].prev_kv);

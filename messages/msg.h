@@ -144,8 +144,9 @@ typedef struct {
 /* SUBSCRIBE_EVENTS, from watch: does anybody watch? If so, the applier answers with EVENTS of its position, and then
  * of every span; else it sends none. The replicator of a follower tells the leader. */
 typedef struct {
-    uint64_t number; /* grows */
+    uint64_t number; /* grows whenever is_wanted changes */
     bool is_wanted;
+    bool with_previous; /* a watcher needs prev_kv */
 } msg_subscribe_events_t;
 /* NOTIFY_APPLIED_AT: an APPLIED is wanted as soon as this index is. */
 typedef struct {
@@ -344,13 +345,18 @@ typedef struct {
     int64_t compacted; /* and its compacted revision */
     uint64_t
         asked; /* number of the SUBSCRIBE_EVENTS it answers; 0 = the first ones, which nobody asked for */
+    bool lacks_previous; /* prev_kv was not collected */
+    /* If not NULL, the events of `revision` itself were too large and are not in `items`. Their keys lie between these
+     * two, inclusive. */
+    bytes_t *omitted_first, *omitted_last;
 } msg_events_t;
 enum {
     WATCH_NO_PUT = 1,
     WATCH_NO_DELETE = 2,
     WATCH_PREV_KV = 4,
     WATCH_NOTIFY = 8,
-    WATCH_DETAILS = 16 /* for this member's own watches: events begin with WATCH_EVENT_DETAILS */
+    WATCH_DETAILS = 16, /* for this member's own watches: events begin with WATCH_EVENT_DETAILS */
+    WATCH_IN_FRAGMENTS = 32 /* the client accepts a revision in several responses */
 };
 /* A field in front of those of mvccpb.Event: the revision's quoral.Details, if any are known. Clients never see it. */
 enum { WATCH_EVENT_DETAILS = 15 };
@@ -370,11 +376,12 @@ typedef struct {
     uint64_t bytes;        /* CONSUMED: of this stream's events, written to the client's socket */
 } msg_watch_stream_t;      /* WATCH_CANCEL, WATCH_PROGRESS, WATCH_CONSUMED, WATCH_CLOSE */
 typedef enum {
-    WATCH_ITEM_CREATED,   /* revision = current */
-    WATCH_ITEM_EVENTS,    /* events = wire bytes of WatchResponse field 11, whole revisions */
+    WATCH_ITEM_CREATED, /* revision = current */
+    WATCH_ITEM_EVENTS, /* events = wire bytes of WatchResponse field 11; whole revisions, but for fragments */
     WATCH_ITEM_COMPACTED, /* canceled; revision = compact_revision */
     WATCH_ITEM_CANCELED,  /* the answer to WATCH_CANCEL */
-    WATCH_ITEM_PROGRESS   /* watch_id -1 = answer to WATCH_PROGRESS, for the whole stream */
+    WATCH_ITEM_PROGRESS,  /* watch_id -1 = answer to WATCH_PROGRESS, for the whole stream */
+    WATCH_ITEM_TOO_LARGE  /* canceled; revision = the one that does not fit into a response */
 } watch_item_type_t;
 typedef struct {
     watch_item_type_t type;
@@ -382,6 +389,7 @@ typedef struct {
     int64_t watch_id;
     int64_t revision; /* of the answer's header, COMPACTED apart */
     bytes_t *events;  /* shared by all watchers that see the same */
+    bool is_fragment; /* more events of the same revision follow */
 } watch_item_t;
 typedef struct {
     watch_item_t *items;

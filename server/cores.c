@@ -116,19 +116,22 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const origins_t *origins, 
         .catchup_entries = options->snapshot_catchup_entries,
         .compaction_rows = options->compaction_batch_limit,
         .compaction_sleep_us = options->compaction_sleep_us,
+        .response_bytes_max = options->max_response_bytes,
+        .entry_bytes_max = cfg->entry_bytes,
         .configuration = cfg->log->base_configuration,
     };
     return applier_new(&applier, &cfg->metrics[ACTOR_APPLIER], error_p);
 }
 
 /* The store may be behind the log, never ahead of it; and the log must reach back to the store. */
-static char *check_applied(const wal_recovered_t *log, uint64_t applied)
+static char *check_applied(const wal_recovered_t *log, const applier_t *applier)
 {
     uint64_t last = wal_recovered_last_index(log);
-    if (applied > last) {
+    uint64_t applied = applier_applied_index(applier);
+    if (applier_committed_index(applier) > last) {
         return xasprintf("the store has applied entry %" PRIu64 " but the log ends at %" PRIu64
                          ": the log was damaged or does not belong to this store" DAMAGE_REMEDY,
-                         applied, last);
+                         applier_committed_index(applier), last);
     }
     if (applied < log->base_index) {
         return xasprintf("the store has applied entry %" PRIu64 " but the log begins after %" PRIu64
@@ -159,11 +162,12 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
 {
     const wal_recovered_t *log = cfg->log;
     uint64_t applied_ms = applier_latest_ms(applier);
+    uint64_t committed = applier_committed_index(applier);
     replicator_cfg_t replicator = {
         .member_id = log->identity.member_id,
         .incarnation = cfg->incarnation,
         .term = log->term,
-        .commit = log->commit,
+        .commit = committed > log->commit ? committed : log->commit,
         .applied = applier_applied_index(applier),
         .base_index = log->evicted.index,
         .base_term = log->evicted.term,
@@ -247,10 +251,13 @@ static upkeep_t *new_upkeep(const cores_cfg_t *cfg)
 
 static watch_t *new_watch(const cores_cfg_t *cfg)
 {
+    size_t response_bytes = or_limit(cfg->options->max_response_bytes, LIMIT_RESPONSE_BYTES_MAX);
+    size_t total_bytes =
+        response_bytes < LIMIT_WATCH_UNSENT_BYTES ? response_bytes : LIMIT_WATCH_UNSENT_BYTES;
     watch_cfg_t watch = {.progress_notify_us = cfg->options->progress_notify_us,
                          .stream_bytes_max = or_limit(cfg->watch_stream_bytes, LIMIT_STREAM_BYTES),
-                         .total_bytes_max =
-                             or_limit(cfg->watch_total_bytes, LIMIT_WATCH_UNSENT_BYTES)};
+                         .total_bytes_max = or_limit(cfg->watch_total_bytes, total_bytes),
+                         .response_bytes_max = response_bytes};
     return watch_new(&watch, &cfg->metrics[ACTOR_WATCH]);
 }
 
@@ -352,7 +359,7 @@ char *cores_check(const cores_cfg_t *cfg)
     char *error = NULL;
     void *applier = new_applier(cfg, &(origins_t){.grpc = 3, .native = 1}, &error);
     if (applier) {
-        error = check_applied(cfg->log, applier_applied_index(applier));
+        error = check_applied(cfg->log, applier);
         applier_ops.destroy(&applier);
     }
     return error;
@@ -370,7 +377,7 @@ char *cores_new(const cores_cfg_t *cfg, cores_t *out)
         return error;
     }
     out->applied = applier_applied_index(applier);
-    error = check_applied(cfg->log, out->applied);
+    error = check_applied(cfg->log, applier);
     if (error) {
         void *core = applier;
         applier_ops.destroy(&core);

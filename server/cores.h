@@ -31,7 +31,7 @@ typedef struct {
         secret_seed; /* AUTH_SEED_BYTES for tokens, which nobody can guess; NULL in tests = from `seed` */
     /* Tests have less room; 0 = as messages/limits.h says. */
     uint64_t segment_bytes;
-    size_t watch_stream_bytes, watch_total_bytes;
+    size_t watch_stream_bytes, watch_total_bytes, entry_bytes;
     api_sink_t answers;            /* of grpc_gateway */
     publisher_sink_t publications; /* of zmq_gateway; without a function it gets no core */
     metrics_t *metrics;            /* ACTOR_COUNT of them, by id */

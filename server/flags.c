@@ -133,7 +133,8 @@ char *flag_expected(flag_t flag)
     const char *unit = "";
     if (flag == FLAG_HEARTBEAT || flag == FLAG_ELECTION) {
         unit = " of milliseconds";
-    } else if (flag == FLAG_QUOTA || flag == FLAG_MAX_REQUEST_BYTES) {
+    } else if (flag == FLAG_QUOTA || flag == FLAG_MAX_REQUEST_BYTES ||
+               flag == FLAG_MAX_RESPONSE_BYTES) {
         unit = " of bytes";
     }
     switch (info->type) {

@@ -276,6 +276,14 @@ static char *check_sizes(const check_t *self)
         options_note(options, LEVEL_WARN, "--max-request-bytes: exceeded recommended request limit",
                      "");
     }
+    uint64_t response = value_of(self, FLAG_MAX_RESPONSE_BYTES)->number;
+    if (response > LIMIT_RESPONSE_BYTES_MAX) {
+        return xasprintf("--max-response-bytes must not be above %u", LIMIT_RESPONSE_BYTES_MAX);
+    }
+    if (response > 0 && response < request) {
+        return xstrdup("--max-response-bytes must not be below --max-request-bytes");
+    }
+    options->max_response_bytes = (size_t)response;
     if (batch < 0) {
         return xstrdup("--compaction-batch-limit must not be negative");
     }

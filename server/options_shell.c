@@ -1,13 +1,17 @@
 #include "server/options_shell.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
+#include "server/memory_limit.h"
 #include "server/notify_shell.h"
 
 char *options_read_file(const char *path, buf_t *content)
@@ -70,6 +74,27 @@ static int fail(const options_t *options, const char *error)
     return 1;
 }
 
+static uint64_t memory_limit(void)
+{
+    uint64_t bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    uint64_t cgroup = memory_limit_of_cgroup(options_read_file);
+    bytes = cgroup < bytes ? cgroup : bytes;
+    struct rlimit data;
+    return getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur < bytes ? data.rlim_cur : bytes;
+}
+
+/* The response to a delete of one key must always fit. */
+static void derive_response_bytes(options_t *options, log_t *log)
+{
+    uint64_t memory = memory_limit();
+    size_t bytes = memory_limit_response_bytes(memory);
+    size_t least = options->max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES;
+    options->max_response_bytes = bytes > least ? bytes : least;
+    log_writef(log, LEVEL_INFO, LOG_HERE, "derived --max-response-bytes from the memory limit",
+               "\"memory-bytes\":%" PRIu64 ",\"max-response-bytes\":%zu", memory,
+               options->max_response_bytes);
+}
+
 int options_load(int argc, char *const *argv, char *const *environment, options_t *options,
                  log_t **log_p)
 {
@@ -101,5 +126,8 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
         return code;
     }
     write_notes(options, *log_p);
+    if (options->max_response_bytes == 0) {
+        derive_response_bytes(options, *log_p);
+    }
     return -1;
 }

@@ -7,6 +7,7 @@
 
 #include "base/xalloc.h"
 #include "store/key_index.h"
+#include "store/kv_group.h"
 #include "store/kv_impl.h"
 
 void kv_value_deinit(kv_value_t *value)
@@ -47,11 +48,6 @@ void kv_iter_destroy(kv_iter_t **self_p)
         (*self_p)->ops->destroy(*self_p);
         *self_p = NULL;
     }
-}
-
-kv_snapshot_t *kv_snapshot_new(kv_t *kv)
-{
-    return kv->ops->snapshot(kv);
 }
 
 void kv_snapshot_destroy(kv_snapshot_t **self_p)
@@ -159,6 +155,7 @@ const char *kv_error(const kv_t *kv)
 void kv_close(kv_t **self_p)
 {
     if (*self_p) {
+        kv_group_end(*self_p);
         (*self_p)->ops->close(*self_p);
         *self_p = NULL;
     }
@@ -171,12 +168,17 @@ void kv_init(kv_t *self, const kv_ops_t *ops)
     self->ops = ops;
     self->keys = key_index_new();
     atomic_init(&self->error, NULL);
+    self->group = NULL;
+    int error = pthread_mutex_init(&self->group_lock, NULL);
+    assert(error == 0);
 }
 
 void kv_deinit(kv_t *self)
 {
     free(atomic_load(&self->error));
     key_index_destroy(&self->keys);
+    int in_use = pthread_mutex_destroy(&self->group_lock);
+    assert(in_use == 0);
 }
 
 void kv_fail(kv_t *self, const char *text)

@@ -2,6 +2,9 @@
  * store, nobody else. */
 #pragma once
 
+#include <pthread.h>
+
+#include "base/shared.h"
 #include "store/kv.h"
 
 /* Each implementation embeds these as first member of its own structs. */
@@ -10,6 +13,9 @@ struct kv {
     struct key_index *keys; /* for all readers */
     _Atomic(char *) error;  /* text of the first failure; never replaced, so readers need no lock */
     _Atomic uint64_t other_rows;
+    shared_t *group; /* the open group of batches (store/kv_group.c), or NULL */
+    pthread_mutex_t
+        group_lock; /* only the writer changes `group`, so it reads it without the lock */
 };
 
 struct kv_snapshot {

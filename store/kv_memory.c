@@ -10,6 +10,7 @@
 #include "base/xalloc.h"
 #include "store/kv.h"
 #include "store/key_index.h"
+#include "store/kv_group.h"
 #include "store/kv_impl.h"
 #include "store/kv_tree.h"
 
@@ -470,6 +471,7 @@ void kv_memory_crash(kv_t *kv, uint64_t pick)
 {
     assert(kv->ops == &memory_ops);
     memory_t *self = (memory_t *)kv;
+    kv_group_end(kv);
     assert(self->readers == 0);
     size_t at = (size_t)(pick % self->boundary_count);
     key_index_destroy(&self->kv.keys);

@@ -22,6 +22,9 @@ typedef struct {
     int64_t compacted; /* -1 on a fresh store */
     uint64_t
         level; /* the feature level in force (messages/version.h): which layouts there may be */
+    /* The store holds a part of the next entry, which the writer has to finish (store/mvcc_parts.c). Only a store
+     * that was just opened can be in this state. */
+    bool is_partial;
 } mvcc_head_t;
 
 typedef struct {

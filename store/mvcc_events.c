@@ -10,6 +10,7 @@ typedef struct {
     const mvcc_interval_t *intervals;
     size_t interval_count;
     bool want_prev;
+    mvcc_select_fn select; /* NULL: the intervals and want_prev decide */
     mvcc_event_fn fn;
     void *context;
     buf_t stored; /* scratch: a stored key */
@@ -23,6 +24,16 @@ static bool wanted(const scan_t *self, slice_t key)
         in = mvcc_interval_contains(&self->intervals[i], key);
     }
     return in;
+}
+
+static bool is_selected(scan_t *self, mvcc_position_t at, const mvcc_log_row_t *row)
+{
+    if (!self->select) {
+        return wanted(self, row->key);
+    }
+    mvcc_selection_t selection = self->select(self->context, at.main, row->key, row->is_delete);
+    self->want_prev = selection == MVCC_DELIVER_WITH_PREVIOUS;
+    return selection != MVCC_SKIP;
 }
 
 /* The KeyValue of a record that was written at `at`. KV_ABSENT when it is gone. */
@@ -211,7 +222,7 @@ static int scan_log(scan_t *self, kv_iter_t *iter, const scan_bounds_t *bounds,
         rows += mvcc_log_row_cost(iter->ops->value(iter));
         mvcc_log_row_t row;
         rc = mvcc_log_row_parse(iter->ops->value(iter), &row);
-        if (rc == 0 && wanted(self, row.key)) {
+        if (rc == 0 && is_selected(self, at, &row)) {
             rc = deliver(self, at, &row);
         }
         if (rc) {
@@ -264,13 +275,23 @@ int mvcc_events(const kv_reader_t *reader, const mvcc_head_t *head, int64_t from
     return rc;
 }
 
+static int scan_places(scan_t *self, mvcc_place_t *from, const scan_bounds_t *bounds)
+{
+    if (from->revision < self->head->compacted) {
+        return API_COMPACTED;
+    }
+    mvcc_position_t next = {.main = from->revision, .sub = from->sub};
+    int rc = scan_from(self, next, bounds, &next);
+    if (rc >= 0) {
+        *from = (mvcc_place_t){.revision = next.main, .sub = next.sub};
+    }
+    return rc;
+}
+
 int mvcc_events_from(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_place_t *from,
                      int64_t to, const mvcc_interval_t *interval, bool want_prev, size_t max_rows,
                      mvcc_event_fn fn, void *context)
 {
-    if (from->revision < head->compacted) {
-        return API_COMPACTED;
-    }
     scan_t self = {
         .reader = reader,
         .head = head,
@@ -280,13 +301,16 @@ int mvcc_events_from(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_pl
         .fn = fn,
         .context = context,
     };
-    scan_bounds_t bounds = {.to = to, .max_rows = max_rows};
-    mvcc_position_t next = {.main = from->revision, .sub = from->sub};
-    int rc = scan_from(&self, next, &bounds, &next);
-    if (rc >= 0) {
-        *from = (mvcc_place_t){.revision = next.main, .sub = next.sub};
-    }
-    return rc;
+    return scan_places(&self, from, &(scan_bounds_t){.to = to, .max_rows = max_rows});
+}
+
+int mvcc_events_selected(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_place_t *from,
+                         int64_t to, size_t max_rows, mvcc_select_fn select, mvcc_event_fn fn,
+                         void *context)
+{
+    scan_t self = {.reader = reader, .head = head, .select = select, .fn = fn, .context = context};
+    scan_bounds_t bounds = {.to = to, .max_rows = max_rows, .whole_revisions = true};
+    return scan_places(&self, from, &bounds);
 }
 
 /* ---- deletions alone: each has left a tombstone in history ---- */

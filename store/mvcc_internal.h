@@ -216,6 +216,9 @@ int mvcc_compaction_passed(const kv_reader_t *reader, mvcc_position_t *at)
 void mvcc_compaction_write(const mvcc_compaction_t *progress, buf_t *out);
 
 void mvcc_head_write(const mvcc_head_t *head, buf_t *out);
+/* Appends the bytes that follow a partial head in its row (store/mvcc_parts.c). 0 or < 0. */
+int mvcc_head_progress(const kv_reader_t *reader, buf_t *progress)
+    __attribute__((warn_unused_result));
 
 /* < 0 when the iterator stopped because of an error, else 0. */
 static inline int mvcc_iter_error(const kv_iter_t *iter)

@@ -4,9 +4,8 @@
 #include <assert.h>
 
 #include "messages/errors.h"
+#include "messages/limits.h"
 #include "store/mvcc_state.h"
-
-enum { REVOKE_CHUNK = 256 };
 
 int mvcc_lease_grant(mvcc_t *self, int64_t id, int64_t ttl_s)
 {
@@ -28,14 +27,15 @@ int mvcc_lease_grant(mvcc_t *self, int64_t id, int64_t ttl_s)
 /* Some attached keys, copied: deleting them invalidates iterators and removes their rows. */
 typedef struct {
     buf_t bytes;
-    size_t lens[REVOKE_CHUNK];
+    size_t lens[LIMIT_DELETE_CHUNK_KEYS];
     size_t count;
 } attached_t;
 
 static int collect(void *context, slice_t key)
 {
     attached_t *attached = context;
-    if (attached->count == REVOKE_CHUNK) {
+    if (attached->count == LIMIT_DELETE_CHUNK_KEYS ||
+        attached->bytes.len >= LIMIT_DELETE_CHUNK_BYTES) {
         return MVCC_MORE_WORK;
     }
     attached->lens[attached->count++] = key.len;
@@ -49,16 +49,9 @@ static int delete_attached(mvcc_t *self, const attached_t *attached)
     for (size_t i = 0; i < attached->count; i++) {
         slice_t key = slice(at, attached->lens[i]);
         at += key.len;
-        kv_value_t value = {0};
-        mvcc_record_t record;
-        int rc = mvcc_get(overlay_reader(self->overlay), key, &value, &record);
+        int rc = mvcc_delete_if_live(self, key, NULL);
         if (rc) {
             return rc == KV_ABSENT ? KV_ECORRUPT : rc; /* an attached key is live */
-        }
-        rc = mvcc_delete_key(self, key, &record);
-        kv_value_deinit(&value);
-        if (rc) {
-            return rc;
         }
     }
     return 0;
@@ -85,6 +78,7 @@ static int end_lease(mvcc_t *self, int64_t id, removal_cause_t cause)
         return rc == KV_ABSENT ? API_LEASE_NOT_FOUND : rc;
     }
     self->removal = (removal_t){.cause = cause, .ttl_s = cause == REMOVAL_EXPIRED ? ttl_s : 0};
+    (void)mvcc_parts_begin_operation(self); /* an entry's only operation is never skipped */
     attached_t attached = {0};
     buf_t from = {0};
     rc = MVCC_MORE_WORK;

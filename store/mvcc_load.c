@@ -23,7 +23,7 @@ int mvcc_has_unattached(const kv_reader_t *reader, bool *yes)
 void mvcc_load_begin(mvcc_t *self)
 {
     assert(self->head.applied_index == 0);
-    mvcc_collect_changes(self, false);
+    mvcc_collect_changes(self, MVCC_COLLECT_NOTHING);
     mvcc_entry_begin(self, LOAD_INDEX, LOAD_TERM, 0);
     mvcc_raise_level(self, FEATURE_LEVEL);
 }

@@ -28,7 +28,7 @@ void mvcc_head_write(const mvcc_head_t *head, buf_t *out)
     write_u64(out, head->term);
     write_u64(out, (uint64_t)head->revision);
     write_u64(out, (uint64_t)head->compacted);
-    if (head->level) {
+    if (head->level || head->is_partial) {
         write_u64(out, head->level);
     }
 }
@@ -50,7 +50,7 @@ int mvcc_head(const kv_reader_t *reader, mvcc_head_t *head)
     if (rc) {
         return rc == KV_ABSENT ? 0 : rc;
     }
-    if (value.len != HEAD_BYTES && value.len != HEAD_LEVEL_BYTES) {
+    if (value.len != HEAD_BYTES && value.len < HEAD_LEVEL_BYTES) {
         kv_value_deinit(&value);
         return KV_ECORRUPT;
     }
@@ -59,10 +59,22 @@ int mvcc_head(const kv_reader_t *reader, mvcc_head_t *head)
         .term = read_u64(value.data + 8),
         .revision = (int64_t)read_u64(value.data + 16),
         .compacted = (int64_t)read_u64(value.data + 24),
-        .level = value.len == HEAD_LEVEL_BYTES ? read_u64(value.data + 32) : 0,
+        .level = value.len >= HEAD_LEVEL_BYTES ? read_u64(value.data + 32) : 0,
+        .is_partial = value.len > HEAD_LEVEL_BYTES,
     };
     kv_value_deinit(&value);
     return 0;
+}
+
+int mvcc_head_progress(const kv_reader_t *reader, buf_t *progress)
+{
+    kv_value_t value = {0};
+    int rc = mvcc_meta_get(reader, META_HEAD, &value);
+    if (rc == 0 && value.len > HEAD_LEVEL_BYTES) {
+        buf_append(progress, value.data + HEAD_LEVEL_BYTES, value.len - HEAD_LEVEL_BYTES);
+    }
+    kv_value_deinit(&value);
+    return rc == KV_ABSENT ? 0 : rc;
 }
 
 int mvcc_level_revision(const kv_reader_t *reader, uint64_t *revision)

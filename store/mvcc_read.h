@@ -103,6 +103,15 @@ int mvcc_events_from(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_pl
                      int64_t to, const mvcc_interval_t *interval, bool want_prev, size_t max_rows,
                      mvcc_event_fn fn, void *context) __attribute__((warn_unused_result));
 
+/* Like mvcc_events, but `select` decides for each change whether `fn` gets it, and whether its previous value is read.
+ * Stops in front of the event for which `fn` returns 1 (which is returned). *from is updated as in mvcc_events_from. */
+typedef enum { MVCC_SKIP, MVCC_DELIVER, MVCC_DELIVER_WITH_PREVIOUS } mvcc_selection_t;
+typedef mvcc_selection_t (*mvcc_select_fn)(void *context, int64_t revision, slice_t key,
+                                           bool is_delete);
+int mvcc_events_selected(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_place_t *from,
+                         int64_t to, size_t max_rows, mvcc_select_fn select, mvcc_event_fn fn,
+                         void *context) __attribute__((warn_unused_result));
+
 /* The deletions among them alone, with from <= revision <= to, and without a walk through what else has changed: key by
  * key, the newest of a key first. Those that are compacted, or from below feature level 2, are left out. Looks at about
  * `max_rows` rows, or stops in front of the event for which `fn` returns 1 (which is returned). `place` is empty at

@@ -1,5 +1,5 @@
-/* Entries, puts and deletes. Each change appends a row to the log; a put's row holds the record, and latest leads to
- * it. What is replaced stays where it is. A delete leaves a tombstone in history.
+/* Entries, and the rows that a put or a delete writes. Each change appends a row to the log; a put's row holds the
+ * record, and latest leads to it. What is replaced stays where it is. A delete leaves a tombstone in history.
  *
  * Below feature level 2 latest holds the record, and moves it to history when it is replaced. Such records are still
  * there when the level rises, and move as ever. */
@@ -11,12 +11,9 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/errors.h"
-#include "messages/native_event.h"
+#include "messages/limits.h"
 #include "messages/version.h"
 #include "store/mvcc_state.h"
-
-/* Keys that a range delete reads before it deletes them: writing invalidates iterators. */
-enum { DELETE_CHUNK = 256 };
 
 static char *explain(const mvcc_t *self, int rc)
 {
@@ -37,9 +34,12 @@ int mvcc_new(mvcc_t **self_p, kv_t *kv, char **error_p)
     self->kv = kv;
     self->overlay = overlay_new(kv_latest(kv));
     self->batch = kv_batch_new(kv);
+    self->entry_bytes_max = LIMIT_ENTRY_BYTES;
+    self->changes.mode = MVCC_COLLECT_WITH_PREVIOUS;
     int rc = mvcc_head(kv_latest(kv), &self->head);
     rc = rc == 0 && self->head.level > FEATURE_LEVEL ? KV_ECORRUPT : rc;
     self->granted = self->head.applied_index;
+    rc = rc ? rc : mvcc_parts_load(self);
     rc = rc ? rc : mvcc_compaction_read(kv_latest(kv), &self->compaction);
     rc = rc ? rc : mvcc_blocks_load(&self->blocks, kv_latest(kv));
     rc = rc ? rc : mvcc_has_unattached(kv_latest(kv), &self->has_unattached);
@@ -51,17 +51,6 @@ int mvcc_new(mvcc_t **self_p, kv_t *kv, char **error_p)
     return rc;
 }
 
-static void drop_changes(mvcc_t *self)
-{
-    for (size_t i = 0; i < self->change_count; i++) {
-        bytes_unref(&self->changes[i].kv);
-        bytes_unref(&self->changes[i].prev_kv);
-        bytes_unref(&self->changes[i].author);
-    }
-    self->change_count = 0;
-    self->change_bytes = 0;
-}
-
 void mvcc_destroy(mvcc_t **self_p)
 {
     mvcc_t *self = *self_p;
@@ -69,8 +58,9 @@ void mvcc_destroy(mvcc_t **self_p)
     if (!self) {
         return;
     }
-    drop_changes(self);
-    free(self->changes);
+    mvcc_changes_clear(&self->changes);
+    free(self->changes.items);
+    buf_deinit(&self->parts.plan);
     bytes_unref(&self->author_fields);
     mvcc_blocks_deinit(&self->blocks);
     kv_batch_destroy(&self->batch);
@@ -112,11 +102,12 @@ void mvcc_entry_begin(mvcc_t *self, uint64_t index, uint64_t term, uint64_t time
     /* What has no time is from elsewhere, and nobody knows more of it. */
     self->removal = (removal_t){.cause = time_ms ? REMOVAL_ASKED : REMOVAL_UNKNOWN};
     self->next_sub = 0;
+    mvcc_parts_begin_entry(self);
 }
 
 void mvcc_entry_of(mvcc_t *self, const mvcc_author_t *author)
 {
-    assert(self->in_entry && self->next_sub == 0);
+    assert(self->in_entry && self->parts.operations == 0);
     self->author = *author;
 }
 
@@ -126,6 +117,7 @@ void mvcc_entry_end(mvcc_t *self)
     self->in_entry = false;
     self->head.applied_index = self->index;
     self->head.term = self->term;
+    self->head.is_partial = false;
     self->head.revision += self->next_sub > 0;
 }
 
@@ -145,70 +137,6 @@ int64_t mvcc_entry_changes(const mvcc_t *self)
 }
 
 /* ---- one change ---- */
-
-/* What the key was before the entry, which has changed it already: the first such change knows. NULL =
- * nothing. */
-static bytes_t *before_entry(const mvcc_t *self, const mvcc_log_row_t *row, int64_t revision,
-                             const mvcc_record_t *old)
-{
-    if (!row->is_delete && old->create_revision == revision) {
-        return NULL; /* a put that creates the key */
-    }
-    bytes_t *prev_kv = NULL;
-    for (size_t i = self->change_count; i > 0; i--) {
-        const mvcc_change_t *change = &self->changes[i - 1];
-        if (change->revision != revision) {
-            break;
-        }
-        if (slice_equal(slice(bytes_slice(change->kv).data + change->key_offset, change->key_len),
-                        row->key)) {
-            prev_kv = change->prev_kv;
-        }
-    }
-    return bytes_ref(prev_kv);
-}
-
-static bytes_t *author_fields(mvcc_t *self)
-{
-    const mvcc_author_t *author = &self->author;
-    if (!self->author_fields && (author->user.len || author->address.len)) {
-        buf_t fields = {0};
-        native_author_write(&fields, author->user, author->address);
-        self->author_fields = buf_bytes(&fields);
-        buf_deinit(&fields);
-    }
-    return bytes_ref(self->author_fields);
-}
-
-static void note_change(mvcc_t *self, const mvcc_log_row_t *row, mvcc_position_t at, slice_t wire,
-                        const mvcc_record_t *old)
-{
-    if (self->is_unwatched) {
-        return;
-    }
-    bool twice = old && old->mod_revision == at.main;
-    bytes_t *prev_kv = twice ? before_entry(self, row, at.main, old) : NULL;
-    self->changes =
-        xgrow(self->changes, &self->change_capacity, self->change_count + 1, sizeof *self->changes);
-    mvcc_change_t *change = &self->changes[self->change_count++];
-    *change = (mvcc_change_t){
-        .is_delete = row->is_delete,
-        .revision = at.main,
-        .sub = at.sub,
-        .time_ms = row->time_ms,
-        .removal = row->removal,
-        .key_len = row->key.len,
-        .author = author_fields(self),
-    };
-    change->kv = mvcc_kv_bytes(row->key, wire, &change->key_offset);
-    self->change_bytes += sizeof *change + bytes_len(change->kv);
-    change->prev_kv = prev_kv;
-    if (old && !twice) {
-        size_t key_offset = 0;
-        change->prev_kv = mvcc_kv_bytes(row->key, old->wire, &key_offset);
-        self->change_bytes += bytes_len(change->prev_kv);
-    }
-}
 
 /* A superseded record whose place is the log needs nothing, or a signpost. */
 static bool move_to_history(mvcc_t *self, slice_t key, const mvcc_record_t *old)
@@ -324,7 +252,7 @@ int mvcc_write_record(mvcc_t *self, slice_t key, mvcc_record_t record, bool is_a
         int rc = wire_varint(&wire, &sub);
         assert(rc == 0);
     }
-    note_change(self, &row, at, wire, old);
+    mvcc_changes_add(self, &row, at, wire, old);
     return old ? 0 : mvcc_blocks_add(&self->blocks, self->overlay, key);
 }
 
@@ -362,12 +290,16 @@ int mvcc_put(mvcc_t *self, const mvcc_put_t *put, buf_t *prev, bool *existed)
     kv_value_t value = {0};
     mvcc_record_t old;
     *existed = false;
-    int rc = mvcc_get_revisions(reader, put->key, &value, &old);
+    if (!mvcc_parts_begin_operation(self)) {
+        return 0;
+    }
+    int rc = mvcc_parts_make_room(self);
+    rc = rc ? rc : mvcc_get_revisions(reader, put->key, &value, &old);
     if (rc < 0) {
         return rc;
     }
     *existed = rc == 0;
-    bool needs_value = prev || put->ignore_value || !self->is_unwatched;
+    bool needs_value = prev || put->ignore_value || mvcc_changes_need_previous(self);
     rc = *existed && needs_value ? mvcc_record_load(reader, &old) : 0;
     if (rc == 0) {
         if (*existed && prev) {
@@ -394,130 +326,11 @@ int mvcc_delete_key(mvcc_t *self, slice_t key, const mvcc_record_t *old)
     mvcc_index_remove(overlay_reader(self->overlay), key, at.main);
     move_lease(self, key, old ? old->lease : 0, 0);
     mvcc_tombstone_wire(&self->value, at.main);
-    note_change(self, &row, at, buf_slice(&self->value), old);
+    mvcc_changes_add(self, &row, at, buf_slice(&self->value), old);
     if (old) {
         mvcc_blocks_remove(&self->blocks, self->overlay, key);
     }
     return 0;
-}
-
-static int delete_one(mvcc_t *self, slice_t key, int64_t *deleted, buf_t *prev_kvs)
-{
-    kv_value_t value = {0};
-    mvcc_record_t record;
-    int rc = mvcc_get(overlay_reader(self->overlay), key, &value, &record);
-    if (rc) {
-        return rc == KV_ABSENT ? 0 : rc;
-    }
-    if (prev_kvs) {
-        mvcc_kv_field(prev_kvs, 3, key, record.wire);
-    }
-    *deleted += 1;
-    rc = mvcc_delete_key(self, key, &record);
-    kv_value_deinit(&value);
-    return rc;
-}
-
-/* Keys and records of one chunk, copied out of the iterator: as they are stored, without what is in the log. */
-typedef struct {
-    buf_t bytes;
-    struct {
-        size_t key_len, record_len;
-    } items[DELETE_CHUNK];
-    size_t count;
-} chunk_t;
-
-static int read_chunk(mvcc_t *self, const mvcc_interval_t *interval, chunk_t *chunk)
-{
-    mvcc_walk_t walk;
-    size_t rows_left = DELETE_CHUNK;
-    buf_clear(&chunk->bytes);
-    chunk->count = 0;
-    mvcc_walk_interval(&walk, overlay_reader(self->overlay), &self->head, self->head.revision,
-                       interval);
-    int rc = 0;
-    while (rc == 0) {
-        slice_t key;
-        mvcc_record_t record;
-        rc = mvcc_walk_next(&walk, &rows_left, &key, &record);
-        if (rc == 0) {
-            buf_append(&chunk->bytes, key.data, key.len);
-            mvcc_record_write(&self->record, &record);
-            buf_append(&chunk->bytes, self->record.data, self->record.len);
-            chunk->items[chunk->count].key_len = key.len;
-            chunk->items[chunk->count].record_len = self->record.len;
-            chunk->count++;
-        }
-    }
-    mvcc_walk_deinit(&walk);
-    return rc;
-}
-
-static int delete_chunk(mvcc_t *self, const chunk_t *chunk, buf_t *prev_kvs)
-{
-    const uint8_t *at = chunk->bytes.data;
-    for (size_t i = 0; i < chunk->count; i++) {
-        slice_t key = slice(at, chunk->items[i].key_len);
-        slice_t stored = slice(at + key.len, chunk->items[i].record_len);
-        at += key.len + stored.len;
-        mvcc_record_t record;
-        int rc = mvcc_record_parse(stored, &record);
-        if (rc == 0 && (prev_kvs || !self->is_unwatched)) {
-            rc = mvcc_record_load(overlay_reader(self->overlay), &record);
-        }
-        if (rc) {
-            return rc;
-        }
-        if (prev_kvs) {
-            mvcc_kv_field(prev_kvs, 3, key, record.wire);
-        }
-        rc = mvcc_delete_key(self, key, &record);
-        if (rc) {
-            return rc;
-        }
-    }
-    return 0;
-}
-
-/* The first key that can follow the chunk's last one; `key` if it is empty. From `key` on again, every chunk would step
- * over all that is deleted already: four times as long for twice the keys. */
-static slice_t behind(const chunk_t *chunk, slice_t key, buf_t *from)
-{
-    if (chunk->count == 0) {
-        return key;
-    }
-    size_t key_len = chunk->items[chunk->count - 1].key_len;
-    size_t record_len = chunk->items[chunk->count - 1].record_len;
-    buf_clear(from);
-    buf_append(from, chunk->bytes.data + chunk->bytes.len - record_len - key_len, key_len);
-    buf_byte(from, 0);
-    return buf_slice(from);
-}
-
-int mvcc_delete_range(mvcc_t *self, const mvcc_interval_t *interval, int64_t *deleted,
-                      buf_t *prev_kvs)
-{
-    *deleted = 0;
-    if (mvcc_is_single(interval)) {
-        return delete_one(self, interval->key, deleted, prev_kvs);
-    }
-    chunk_t *chunk = xcalloc(1, sizeof *chunk);
-    mvcc_interval_t rest = *interval;
-    buf_t from = {0};
-    int rc = MVCC_MORE_WORK;
-    while (rc == MVCC_MORE_WORK) {
-        rc = read_chunk(self, &rest, chunk);
-        if (rc >= 0) {
-            int failed = delete_chunk(self, chunk, prev_kvs);
-            *deleted += (int64_t)chunk->count;
-            rc = failed ? failed : rc;
-            rest.key = behind(chunk, rest.key, &from);
-        }
-    }
-    buf_deinit(&from);
-    buf_deinit(&chunk->bytes);
-    free(chunk);
-    return rc == KV_ABSENT ? 0 : rc;
 }
 
 /* ---- the rest of an entry ---- */
@@ -559,40 +372,34 @@ int mvcc_meta_put(mvcc_t *self, const char *name, slice_t value)
 
 /* ---- the span ---- */
 
-void mvcc_collect_changes(mvcc_t *self, bool yes)
-{
-    self->is_unwatched = !yes;
-}
-
-mvcc_change_t *mvcc_changes_take(mvcc_t *self, size_t *count)
-{
-    mvcc_change_t *changes = self->change_count ? self->changes : NULL;
-    *count = self->change_count;
-    if (changes) {
-        self->changes = NULL;
-        self->change_capacity = 0;
-    }
-    self->change_count = 0;
-    self->change_bytes = 0;
-    return changes;
-}
-
 size_t mvcc_span_bytes(const mvcc_t *self)
 {
-    return overlay_bytes(self->overlay) + self->change_bytes;
+    return overlay_bytes(self->overlay) + self->changes.bytes;
+}
+
+bool mvcc_span_must_end(const mvcc_t *self)
+{
+    return self->parts.is_split || self->changes.is_omitted;
+}
+
+int mvcc_write_batch(mvcc_t *self)
+{
+    mvcc_blocks_flush(&self->blocks, self->overlay);
+    mvcc_key_meta(&self->key, META_HEAD);
+    mvcc_head_write(&self->head, &self->value);
+    mvcc_parts_append_progress(self, &self->value);
+    overlay_put(self->overlay, buf_slice(&self->key), buf_slice(&self->value));
+    overlay_drain(self->overlay, self->batch);
+    return kv_write(self->kv, self->batch);
 }
 
 int mvcc_commit(mvcc_t *self)
 {
     assert(!self->in_entry);
-    mvcc_blocks_flush(&self->blocks, self->overlay);
-    mvcc_key_meta(&self->key, META_HEAD);
-    mvcc_head_write(&self->head, &self->value);
-    overlay_put(self->overlay, buf_slice(&self->key), buf_slice(&self->value));
-    overlay_drain(self->overlay, self->batch);
-    drop_changes(self);
+    mvcc_changes_clear(&self->changes);
     if (self->knows_leases) {
         kv_note_rows(self->kv, self->leases);
     }
-    return kv_write(self->kv, self->batch);
+    int rc = mvcc_write_batch(self);
+    return rc ? rc : mvcc_parts_finish(self);
 }

@@ -1,5 +1,6 @@
 /* mvcc_write: the state machine. Applies entries in log order to an overlay and writes a span of
- * them as one batch together with `head`. Deterministic: equal entries give equal stores.
+ * them as one batch together with `head`; a very large entry takes several batches (store/mvcc_parts.c).
+ * Deterministic: equal entries give equal stores.
  * Pure; one owner (the applier). n entries in one span equal n spans of one (tested). */
 #pragma once
 
@@ -18,6 +19,9 @@ uint64_t mvcc_keys(const mvcc_t *self);
 /* Reads that see the open span. Good until the next change. */
 const kv_reader_t *mvcc_reader(mvcc_t *self);
 
+/* Replaces LIMIT_ENTRY_BYTES, so that tests can treat small entries as large. */
+void mvcc_limit_entry_bytes(mvcc_t *self, size_t bytes);
+
 /* ---- one entry: begin, any operations, end ---- */
 /* time_ms: when the leader appended it, in milliseconds since 1970; 0: none was said. */
 void mvcc_entry_begin(mvcc_t *self, uint64_t index, uint64_t term, uint64_t time_ms);
@@ -32,6 +36,13 @@ int64_t mvcc_entry_revision(const mvcc_t *self);
 bool mvcc_entry_changed(const mvcc_t *self);
 /* How often it has done so. */
 int64_t mvcc_entry_changes(const mvcc_t *self);
+/* True if a part of the open entry was written before a crash. The caller must then skip its checks, which passed the
+ * first time and would now see a half-changed store, and make the same puts and deletes in the same order. Their
+ * results are meaningless. */
+bool mvcc_entry_is_resumed(const mvcc_t *self);
+/* The caller's record of the decisions that select the entry's operations, to be filled before the first change. It is
+ * stored with each part. It is empty at the start of an entry, unless the entry is resumed. */
+buf_t *mvcc_entry_plan(mvcc_t *self);
 
 typedef struct {
     slice_t key, value;
@@ -44,9 +55,15 @@ int mvcc_put_check(mvcc_t *self, const mvcc_put_t *put) __attribute__((warn_unus
  * a tag) and *existed is true. */
 int mvcc_put(mvcc_t *self, const mvcc_put_t *put, buf_t *prev, bool *existed)
     __attribute__((warn_unused_result));
-/* prev_kvs: NULL or each KeyValue appended as a field number 3 (prev_kvs of DeleteRangeResponse). */
+/* The key-value pairs that a delete has removed, for its response. */
+typedef struct {
+    buf_t kvs; /* each as field number 3 (prev_kvs of DeleteRangeResponse); the caller frees it */
+    size_t bytes_max;
+    bool is_too_large; /* they exceed bytes_max: `kvs` is empty, but all keys are deleted */
+} mvcc_previous_t;
+/* `previous` may be NULL. */
 int mvcc_delete_range(mvcc_t *self, const mvcc_interval_t *interval, int64_t *deleted,
-                      buf_t *prev_kvs) __attribute__((warn_unused_result));
+                      mvcc_previous_t *previous) __attribute__((warn_unused_result));
 /* API_LEASE_EXISTS */
 int mvcc_lease_grant(mvcc_t *self, int64_t id, int64_t ttl_s) __attribute__((warn_unused_result));
 /* Removes the lease and deletes its keys, sorted, in one revision. API_LEASE_NOT_FOUND. */
@@ -76,11 +93,23 @@ typedef struct {
     bytes_t *prev_kv; /* or NULL */
     bytes_t *author;  /* as fields of quoral.Details; NULL: not known */
 } mvcc_change_t;
-/* They are collected unless this says that nobody wants them. Between spans. */
-void mvcc_collect_changes(mvcc_t *self, bool yes);
+typedef enum {
+    MVCC_COLLECT_NOTHING,
+    MVCC_COLLECT_WITHOUT_PREVIOUS, /* prev_kv is always NULL */
+    MVCC_COLLECT_WITH_PREVIOUS     /* the default */
+} mvcc_collect_t;
+/* Between spans. */
+void mvcc_collect_changes(mvcc_t *self, mvcc_collect_t mode);
+/* True if the changes of the span's last entry were too large to collect. Their keys lie between *first and *last
+ * inclusive, which are valid until the commit. */
+bool mvcc_changes_omitted(const mvcc_t *self, slice_t *first, slice_t *last);
 /* Moves the changes out; array and references are the caller's. NULL when there are none. */
 mvcc_change_t *mvcc_changes_take(mvcc_t *self, size_t *count);
 size_t mvcc_span_bytes(const mvcc_t *self);
+/* True if the span's last entry was written in parts. */
+bool mvcc_entry_was_split(const mvcc_t *self);
+/* True after an entry that was written in parts or whose changes were omitted: commit before the next entry. */
+bool mvcc_span_must_end(const mvcc_t *self);
 /* Writes the span as one batch with head. 0 or < 0. */
 int mvcc_commit(mvcc_t *self) __attribute__((warn_unused_result));
 

@@ -5,10 +5,14 @@
  * then they wait in one bounded queue; a stream that fills it is ended.
  *
  * Created answers come in the order of their requests: clients match them by that. An answer that
- * needs no other actor therefore waits behind the creates before it (`answers`). */
+ * needs no other actor therefore waits behind the creates before it (`answers`).
+ *
+ * clientv3 loses events if anything comes between two fragments of a revision. The watch actor holds back the events
+ * of other watchers meanwhile; all other responses wait here (`deferred`). */
 #include "actors/api/api_watch.h"
 
 #include <assert.h>
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "actors/api/watch_response.h"
@@ -42,6 +46,10 @@ struct watch_stream {
     bool known; /* the watch actor has heard of the stream */
     answer_t *answers;
     size_t answer_count, answer_capacity;
+    bool is_fragmenting;    /* the last response was a fragment, */
+    int64_t fragmenting_id; /* for this watcher */
+    bytes_t **deferred;
+    size_t deferred_count, deferred_capacity;
     uint64_t unreported; /* bytes of events that the actor counts as on their way */
     uint64_t consumed;   /* of them, to be reported at the end of the turn */
 };
@@ -164,6 +172,10 @@ void api_watch_destroy(api_t *self, call_t *call)
         bytes_unref(&stream->answers[i].ready);
     }
     free(stream->answers);
+    for (size_t i = 0; i < stream->deferred_count; i++) {
+        bytes_unref(&stream->deferred[i]);
+    }
+    free(stream->deferred);
     free(stream);
 }
 
@@ -182,41 +194,40 @@ static void remove_watcher(api_t *self, watch_stream_t *stream, int64_t id)
 
 /* ---- answers ---- */
 
-typedef struct {
-    int64_t revision; /* of the header, 0 = none */
-    int64_t watch_id;
-    bool created, canceled, fragment;
-    int64_t compact_revision;
-    const char *cancel_reason;
-    slice_t events; /* field 11, wire-ready */
-} response_t;
-
-static bytes_t *encode(const api_t *self, const response_t *response)
+static bytes_t *encode(const api_t *self, const watch_response_t *response)
 {
-    buf_t head = {0};
-    header_append(&self->header, &head, response->revision, self->role.term);
-    buf_field_u64(&head, WATCH_ID, (uint64_t)response->watch_id);
-    buf_field_u64(&head, WATCH_CREATED, response->created);
-    buf_field_u64(&head, WATCH_CANCELED, response->canceled);
-    buf_field_u64(&head, WATCH_COMPACT_REVISION, (uint64_t)response->compact_revision);
-    if (response->cancel_reason) {
-        buf_field_bytes(&head, WATCH_CANCEL_REASON, slice_str(response->cancel_reason));
-    }
-    buf_field_u64(&head, WATCH_FRAGMENT, response->fragment);
-    uint8_t *data = NULL;
-    bytes_t *message = bytes_alloc(head.len + response->events.len, &data);
-    memcpy(data, head.data, head.len);
-    if (response->events.len) {
-        memcpy(data + head.len, response->events.data, response->events.len);
-    }
-    buf_deinit(&head);
-    return message;
+    return watch_response_encode(response, &self->header, self->role.term);
 }
 
-static void say(api_t *self, call_t *call, const response_t *response)
+static void send_or_defer(api_t *self, call_t *call, bytes_t **message_p)
 {
+    watch_stream_t *stream = call->watch;
+    if (!stream->is_fragmenting) {
+        api_send(self, call, message_p);
+        return;
+    }
+    stream->deferred = xgrow(stream->deferred, &stream->deferred_capacity,
+                             stream->deferred_count + 1, sizeof *stream->deferred);
+    stream->deferred[stream->deferred_count++] = bytes_take(message_p);
+}
+
+static void say(api_t *self, call_t *call, const watch_response_t *response)
+{
+    watch_stream_t *stream = call->watch;
     bytes_t *message = encode(self, response);
+    if (stream->is_fragmenting && response->watch_id != stream->fragmenting_id) {
+        send_or_defer(self, call, &message);
+        return;
+    }
     api_send(self, call, &message);
+    stream->is_fragmenting = response->fragment;
+    stream->fragmenting_id = response->watch_id;
+    if (!stream->is_fragmenting) {
+        for (size_t i = 0; i < stream->deferred_count; i++) {
+            api_send(self, call, &stream->deferred[i]);
+        }
+        stream->deferred_count = 0;
+    }
 }
 
 static void add_answer(watch_stream_t *stream, answer_t answer)
@@ -232,7 +243,7 @@ static void send_ready(api_t *self, call_t *call)
     watch_stream_t *stream = call->watch;
     size_t sent = 0;
     while (sent < stream->answer_count && stream->answers[sent].ready) {
-        api_send(self, call, &stream->answers[sent++].ready);
+        send_or_defer(self, call, &stream->answers[sent++].ready);
     }
     stream->answer_count -= sent;
     if (sent && stream->answer_count) {
@@ -244,11 +255,11 @@ static void send_ready(api_t *self, call_t *call)
 /* A create that cannot be: created and canceled in one answer, with an id that is none. */
 static void refuse_create(api_t *self, call_t *call, const char *reason)
 {
-    bytes_t *message = encode(self, &(response_t){.revision = self->revision,
-                                                  .watch_id = INVALID_WATCH_ID,
-                                                  .created = true,
-                                                  .canceled = true,
-                                                  .cancel_reason = reason});
+    bytes_t *message = encode(self, &(watch_response_t){.revision = self->revision,
+                                                        .watch_id = INVALID_WATCH_ID,
+                                                        .created = true,
+                                                        .canceled = true,
+                                                        .cancel_reason = reason});
     add_answer(stream_of(call), (answer_t){.ready = message});
     send_ready(self, call);
 }
@@ -290,7 +301,8 @@ static unsigned flags_of(const watch_create_request_t *create)
     enum { NOPUT = 0, NODELETE = 1 };
     return (create->filters & 1u << NOPUT ? WATCH_NO_PUT : 0u) |
            (create->filters & 1u << NODELETE ? WATCH_NO_DELETE : 0u) |
-           (create->prev_kv ? WATCH_PREV_KV : 0u) | (create->progress_notify ? WATCH_NOTIFY : 0u);
+           (create->prev_kv ? WATCH_PREV_KV : 0u) | (create->progress_notify ? WATCH_NOTIFY : 0u) |
+           (create->fragment ? WATCH_IN_FRAGMENTS : 0u);
 }
 
 static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
@@ -341,7 +353,9 @@ static void on_cancel(api_t *self, call_t *call, int64_t id)
 
 void api_on_watch(api_t *self, call_t *call, request_t *request)
 {
-    if (queue_is_full(self) || stream_of(call)->answer_count >= LIMIT_WATCH_WAITING) {
+    const watch_stream_t *stream = stream_of(call);
+    if (queue_is_full(self) ||
+        stream->answer_count + stream->deferred_count >= LIMIT_WATCH_WAITING) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return;
     }
@@ -362,10 +376,10 @@ void api_on_watch(api_t *self, call_t *call, request_t *request)
 static void say_refusal(api_t *self, call_t *call, const watcher_t *watcher)
 {
     say(self, call,
-        &(response_t){.revision = self->revision,
-                      .watch_id = watcher->id,
-                      .canceled = true,
-                      .cancel_reason = api_error_text(watcher->refusal)});
+        &(watch_response_t){.revision = self->revision,
+                            .watch_id = watcher->id,
+                            .canceled = true,
+                            .cancel_reason = api_error_text(watcher->refusal)});
 }
 
 /* The user is who it was when the watch began, also if its token has ended since. */
@@ -421,7 +435,8 @@ static void on_created(api_t *self, call_t *call, const watch_item_t *item)
     if (watcher) {
         watcher->created = true;
     }
-    response_t response = {.revision = item->revision, .watch_id = item->watch_id, .created = true};
+    watch_response_t response = {
+        .revision = item->revision, .watch_id = item->watch_id, .created = true};
     /* The actor answers a stream's creates in their order, so this is the first that waits. */
     assert(stream->answer_count && !stream->answers[0].ready);
     assert(stream->answers[0].watch_id == item->watch_id);
@@ -433,8 +448,9 @@ static void on_created(api_t *self, call_t *call, const watch_item_t *item)
 }
 
 /* Cuts events, never one of them, into messages below the limit. */
-static void send_fragments(api_t *self, call_t *call, response_t *response, size_t max)
+static void send_fragments(api_t *self, call_t *call, watch_response_t *response, size_t max)
 {
+    bool is_fragment = response->fragment;
     slice_t all = response->events;
     slice_t rest = all;
     const uint8_t *start = all.data;
@@ -450,7 +466,7 @@ static void send_fragments(api_t *self, call_t *call, response_t *response, size
         before = rest.data;
     }
     response->events = slice(start, (size_t)(all.data + all.len - start));
-    response->fragment = false;
+    response->fragment = is_fragment;
     say(self, call, response);
 }
 
@@ -469,9 +485,10 @@ static void on_events(api_t *self, call_t *call, const watch_item_t *item)
         note_consumed(self, call, bytes_len(item->events));
         return;
     }
-    response_t response = {.revision = item->revision,
-                           .watch_id = item->watch_id,
-                           .events = bytes_slice(item->events)};
+    watch_response_t response = {.revision = item->revision,
+                                 .watch_id = item->watch_id,
+                                 .fragment = item->is_fragment,
+                                 .events = bytes_slice(item->events)};
     size_t max = self->cfg.max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES;
     call->watch->unreported += response.events.len;
     if (watcher && watcher->created && watcher->fragment && response.events.len > max) {
@@ -498,8 +515,28 @@ static void on_compacted(api_t *self, call_t *call, const watch_item_t *item)
         return;
     }
     say(self, call,
-        &(response_t){
+        &(watch_response_t){
             .watch_id = item->watch_id, .canceled = true, .compact_revision = item->revision});
+}
+
+/* The member's own watchers recover as they do after a compaction: they read the current state again. */
+static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
+{
+    if (forget(self, call, item->watch_id)) {
+        return;
+    }
+    char *reason =
+        xasprintf("quoral: the events of revision %" PRId64
+                  " are larger than --max-response-bytes: watch with the fragment option, "
+                  "or read the keys again and watch from there",
+                  item->revision);
+    say(self, call,
+        &(watch_response_t){.revision = self->revision,
+                            .watch_id = item->watch_id,
+                            .canceled = true,
+                            .compact_revision = call->local ? item->revision + 1 : 0,
+                            .cancel_reason = reason});
+    free(reason);
 }
 
 /* If it is still known, it was not by the client: the node has too many watchers. */
@@ -509,7 +546,8 @@ static void on_canceled(api_t *self, call_t *call, const watch_item_t *item)
         return;
     }
     say(self, call,
-        &(response_t){.revision = item->revision, .watch_id = item->watch_id, .canceled = true});
+        &(watch_response_t){
+            .revision = item->revision, .watch_id = item->watch_id, .canceled = true});
 }
 
 static void on_item(api_t *self, call_t *call, const watch_item_t *item)
@@ -518,9 +556,11 @@ static void on_item(api_t *self, call_t *call, const watch_item_t *item)
     case WATCH_ITEM_CREATED: on_created(self, call, item); break;
     case WATCH_ITEM_EVENTS: on_events(self, call, item); break;
     case WATCH_ITEM_COMPACTED: on_compacted(self, call, item); break;
+    case WATCH_ITEM_TOO_LARGE: on_too_large(self, call, item); break;
     case WATCH_ITEM_CANCELED: on_canceled(self, call, item); break;
     case WATCH_ITEM_PROGRESS:
-        say(self, call, &(response_t){.revision = item->revision, .watch_id = item->watch_id});
+        say(self, call,
+            &(watch_response_t){.revision = item->revision, .watch_id = item->watch_id});
         break;
     default: assert(!"a kind of watch item");
     }

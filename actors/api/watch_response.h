@@ -1,5 +1,7 @@
-/* watch_response: the field numbers of etcd's WatchResponse, for code that writes or reads its wire bytes. Pure. */
+/* watch_response: the field numbers of etcd's WatchResponse, and its encoder. Pure. */
 #pragma once
+
+#include "actors/api/header.h"
 
 enum {
     WATCH_ID = 2,
@@ -13,3 +15,16 @@ enum {
 
 /* The id in an answer that is about no watcher: a refusal, or the progress of a whole stream. */
 enum { INVALID_WATCH_ID = -1 };
+
+typedef struct {
+    int64_t revision; /* of the header, 0 = none */
+    int64_t watch_id;
+    bool created, canceled, fragment;
+    int64_t compact_revision;
+    const char *cancel_reason;
+    slice_t events; /* field 11, wire-ready */
+} watch_response_t;
+
+/* The bytes are yours. */
+bytes_t *watch_response_encode(const watch_response_t *response, const header_t *header,
+                               uint64_t term);

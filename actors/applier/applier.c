@@ -42,6 +42,12 @@ applier_t *applier_new(const applier_cfg_t *cfg, metrics_t *metrics, char **erro
     applier_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->cfg.configuration = NULL;
+    if (cfg->response_bytes_max == 0) {
+        self->cfg.response_bytes_max = LIMIT_RESPONSE_BYTES_MAX;
+    }
+    if (cfg->entry_bytes_max == 0) {
+        self->cfg.entry_bytes_max = LIMIT_ENTRY_BYTES;
+    }
     self->cfg.store = shared_ref(cfg->store);
     self->configuration = bytes_ref(cfg->configuration);
     self->metrics = metrics;
@@ -114,6 +120,12 @@ static void applier_destroy(void **self_p)
 uint64_t applier_applied_index(const applier_t *self)
 {
     return mvcc_current(self->mvcc)->applied_index;
+}
+
+uint64_t applier_committed_index(const applier_t *self)
+{
+    const mvcc_head_t *head = mvcc_current(self->mvcc);
+    return head->applied_index + head->is_partial;
 }
 
 uint64_t applier_latest_ms(const applier_t *self)
@@ -206,7 +218,22 @@ static void drop_entries(applier_t *self)
 typedef struct {
     mvcc_change_t *items;
     size_t count;
+    bool lacks_previous;
+    bytes_t *omitted_first, *omitted_last; /* as in msg_events_t */
 } changes_t;
+
+static changes_t take_changes(applier_t *self)
+{
+    changes_t changes = {.lacks_previous = !self->watching.with_previous};
+    changes.items = mvcc_changes_take(self->mvcc, &changes.count);
+    slice_t first;
+    slice_t last;
+    if (mvcc_changes_omitted(self->mvcc, &first, &last)) {
+        changes.omitted_first = bytes_new(first.data, first.len);
+        changes.omitted_last = bytes_new(last.data, last.len);
+    }
+    return changes;
+}
 
 static void changes_deinit(changes_t *self)
 {
@@ -216,6 +243,8 @@ static void changes_deinit(changes_t *self)
         bytes_unref(&self->items[i].author);
     }
     free(self->items);
+    bytes_unref(&self->omitted_first);
+    bytes_unref(&self->omitted_last);
     *self = (changes_t){0};
 }
 
@@ -241,6 +270,9 @@ static void send_events(const applier_t *self, changes_t *changes, outbox_t *out
         };
     }
     msg->u.events.count = count;
+    msg->u.events.lacks_previous = changes->lacks_previous;
+    msg->u.events.omitted_first = bytes_take(&changes->omitted_first);
+    msg->u.events.omitted_last = bytes_take(&changes->omitted_last);
     msg->u.events.revision = head->revision;
     msg->u.events.compacted = head->compacted;
     msg->u.events.asked = self->watching.number;
@@ -258,8 +290,10 @@ static void send_watch_position(applier_t *self, outbox_t *out)
 
 static void on_watching(applier_t *self, const msg_subscribe_events_t *watching)
 {
+    if (watching->number != self->watching.number) {
+        self->watch_due = watching->is_wanted;
+    }
     self->watching = *watching;
-    self->watch_due = watching->is_wanted;
 }
 
 static void send_lease_changes(applier_t *self, outbox_t *out)
@@ -407,7 +441,7 @@ static bool has_room(const applier_t *self, const outbox_t *out)
 /* A replay ends exactly at the index from which on the node serves. */
 static bool span_is_full(const applier_t *self, size_t entries)
 {
-    return entries >= LIMIT_SPAN_ENTRIES ||
+    return entries >= LIMIT_SPAN_ENTRIES || mvcc_span_must_end(self->mvcc) ||
            mvcc_span_bytes(self->mvcc) + self->result_bytes >= LIMIT_SPAN_BYTES ||
            (self->restore.phase == RESTORE_REPLAY && !self->is_compared_first &&
             restore_is_replayed(self));
@@ -418,12 +452,22 @@ static bool can_go_on(const applier_t *self, size_t entries)
     return !self->is_in_repair && !span_is_full(self, entries);
 }
 
+static mvcc_collect_t changes_wanted(const applier_t *self)
+{
+    if (!self->watching.is_wanted || self->restore.phase != RESTORE_SERVING) {
+        return MVCC_COLLECT_NOTHING;
+    }
+    return self->watching.with_previous ? MVCC_COLLECT_WITH_PREVIOUS
+                                        : MVCC_COLLECT_WITHOUT_PREVIOUS;
+}
+
 static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
 {
     const entry_t *entry = NULL;
     self->last_span_us = now_us;
     self->clock_us = metrics_clock_us(self->metrics, now_us);
-    mvcc_collect_changes(self->mvcc, self->watching.is_wanted);
+    mvcc_collect_changes(self->mvcc, changes_wanted(self));
+    mvcc_limit_entry_bytes(self->mvcc, self->cfg.entry_bytes_max);
     for (size_t count = 0; can_go_on(self, count) && (entry = next_entry(self)); count++) {
         assert(entry->index == mvcc_current(self->mvcc)->applied_index + 1);
         if (!apply_entry(self, entry, out)) {
@@ -431,10 +475,10 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
         }
         self->unreported_bytes += bytes_len(entry->payload);
         self->unflushed_bytes += bytes_len(entry->payload);
+        self->has_unflushed_parts |= mvcc_entry_was_split(self->mvcc);
         drop_entry(self);
     }
-    changes_t changes = {0};
-    changes.items = mvcc_changes_take(self->mvcc, &changes.count);
+    changes_t changes = take_changes(self);
     int rc = mvcc_commit(self->mvcc);
     if (rc) {
         applier_fail(self, out, rc);

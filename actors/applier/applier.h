@@ -32,6 +32,8 @@ typedef struct {
                                    * and it hears of every span */
     size_t compaction_rows;   /* --compaction-batch-limit */
     uint64_t compaction_sleep_us; /* --compaction-sleep-interval */
+    size_t response_bytes_max;    /* --max-response-bytes; 0 = LIMIT_RESPONSE_BYTES_MAX */
+    size_t entry_bytes_max;       /* 0 = LIMIT_ENTRY_BYTES; tests use less */
     const bytes_t *configuration; /* the members before the log's first entry; may be NULL */
 } applier_cfg_t;
 
@@ -39,6 +41,8 @@ typedef struct {
 applier_t *applier_new(const applier_cfg_t *cfg, metrics_t *metrics, char **error_p);
 /* The applied index found in the store: what replicator_cfg_t.applied must be. */
 uint64_t applier_applied_index(const applier_t *self);
+/* The last entry that the store proves to be committed: the applied one, or the next if a part of it is written. */
+uint64_t applier_committed_index(const applier_t *self);
 /* No entry that the store has applied has a later time: replicator_cfg_t.latest_ms. */
 uint64_t applier_latest_ms(const applier_t *self);
 extern const core_ops_t applier_ops;

@@ -4,6 +4,7 @@
 #include "actors/applier/applier_state.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
+#include "messages/limits.h"
 #include "messages/version.h"
 
 void results_add(results_t *self, const result_t *result)
@@ -83,6 +84,19 @@ static void measure(applier_t *self, uint32_t op, api_error_t error)
     }
 }
 
+/* The answer's buffer is reused, so it must not keep the memory of a large body. */
+static bytes_t *take_body(answer_t *answer)
+{
+    buf_t *body = &answer->body;
+    bool has_body = body->len && !answer->error;
+    if (body->capacity <= LIMIT_SPAN_BYTES) {
+        return has_body ? buf_bytes(body) : NULL;
+    }
+    bytes_t *taken = has_body ? buf_take_bytes(body) : NULL;
+    buf_deinit(body);
+    return taken;
+}
+
 static void add_result(applier_t *self, const envelope_t *envelope, answer_t *answer)
 {
     const mvcc_head_t *head = mvcc_current(self->mvcc);
@@ -90,7 +104,7 @@ static void add_result(applier_t *self, const envelope_t *envelope, answer_t *an
         .req_id = envelope->request_id,
         .error = answer->error,
         .revision = head->revision,
-        .body = answer->body.len && !answer->error ? buf_bytes(&answer->body) : NULL,
+        .body = take_body(answer),
     };
     self->result_bytes += bytes_len(result.body);
     if (answer->until_compacted && !answer->error) {

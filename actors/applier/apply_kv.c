@@ -50,15 +50,17 @@ int apply_delete_range(applier_t *self, slice_t request, answer_t *answer)
         return rc < 0 ? rc : 0;
     }
     metrics_add(self->metrics, METRIC_DELETES, 1);
-    buf_t prev_kvs = {0};
+    mvcc_previous_t previous = {.bytes_max = self->cfg.response_bytes_max};
     int64_t deleted = 0;
     bool want_prev = answer->wanted && op.prev_kv;
-    rc = mvcc_delete_range(self->mvcc, &interval, &deleted, want_prev ? &prev_kvs : NULL);
-    if (answer->wanted) {
+    rc = mvcc_delete_range(self->mvcc, &interval, &deleted, want_prev ? &previous : NULL);
+    if (previous.is_too_large) {
+        answer->error = API_APPLIED_RESPONSE_TOO_LARGE;
+    } else if (answer->wanted) {
         buf_field_u64(&answer->body, 2, (uint64_t)deleted);
-        buf_append(&answer->body, prev_kvs.data, prev_kvs.len);
+        buf_append(&answer->body, previous.kvs.data, previous.kvs.len);
     }
-    buf_deinit(&prev_kvs);
+    buf_deinit(&previous.kvs);
     return rc;
 }
 

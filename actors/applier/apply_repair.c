@@ -54,7 +54,8 @@ bool repair_keeps_back(applier_t *self, outbox_t *out)
         self->has_keeper_store = false; /* it has it, but does not know */
     }
     bool keeps = self->is_in_repair || self->is_compared_first;
-    if (keeps && !self->has_keeper_store && outbox_room(out, ACTOR_KEEPER)) {
+    bool is_readable = !mvcc_current(self->mvcc)->is_partial;
+    if (keeps && is_readable && !self->has_keeper_store && outbox_room(out, ACTOR_KEEPER)) {
         self->has_keeper_store = true;
         restore_tell(self, ACTOR_KEEPER, out);
     }

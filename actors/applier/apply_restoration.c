@@ -100,6 +100,9 @@ int apply_restoration(applier_t *self, slice_t request, answer_t *answer)
     if (restoration_parse(request, &restore)) {
         return APPLY_MALFORMED;
     }
+    if (mvcc_entry_is_resumed(self->mvcc)) {
+        return change_all(self, restore.rest);
+    }
     int rc = self->users.state.is_enabled ? users_check_restoration(self, &restore) : 0;
     rc = rc ? rc : check_unchanged(self, &restore);
     rc = rc ? rc : check_leases(self, restore.rest);

@@ -5,15 +5,16 @@
  *   check     what may be refused on that path; nothing has been changed yet
  *   execute   the operations in order, each seeing the effects of those before
  *
+ * The path is the entry's plan (store/mvcc_write.h). A transaction that is resumed after a crash follows its stored
+ * path and only executes.
+ *
  * The passes recurse into nested transactions: at most LIMIT_MESSAGE_DEPTH / 2 levels. */
 #include <etcd/rpc.pb-c.h>
 
 #include <assert.h>
-#include <stdlib.h>
 
 #include "actors/applier/applier_state.h"
 #include "base/scan.h"
-#include "base/xalloc.h"
 #include "messages/limits.h"
 #include "store/mvcc_compare.h"
 #include "store/mvcc_read.h"
@@ -32,12 +33,12 @@ enum {
 
 typedef struct {
     applier_t *applier;
-    bool wanted; /* build the answer */
-    bool *path;  /* outcome of each transaction's compares */
-    size_t path_len, path_capacity;
+    bool wanted;      /* build the answer */
+    buf_t *path;      /* outcome of each transaction's compares, one byte each */
     size_t path_next; /* in check and execute: the next transaction's outcome */
     size_t operations;
-    bool too_large; /* the answer is; what the transaction does is done all the same */
+    size_t bytes_left; /* for the answers of the remaining operations */
+    bool too_large;    /* the answer is; what the transaction does is done all the same */
 } run_t;
 
 static slice_t pb_slice(ProtobufCBinaryData data)
@@ -92,8 +93,7 @@ static int choose(run_t *run, const Etcdserverpb__TxnRequest *txn)
             return rc;
         }
     }
-    run->path = xgrow(run->path, &run->path_capacity, run->path_len + 1, sizeof *run->path);
-    run->path[run->path_len++] = succeeded;
+    buf_byte(run->path, succeeded);
     branch_t branch = branch_of(txn, succeeded);
     for (size_t i = 0; i < branch.count; i++) {
         if (branch.ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
@@ -108,8 +108,8 @@ static int choose(run_t *run, const Etcdserverpb__TxnRequest *txn)
 
 static bool next_outcome(run_t *run)
 {
-    assert(run->path_next < run->path_len);
-    return run->path[run->path_next++];
+    assert(run->path_next < run->path->len);
+    return run->path->data[run->path_next++];
 }
 
 /* ---- check ---- */
@@ -183,7 +183,7 @@ static int read_range(run_t *run, const mvcc_head_t *head, const mvcc_range_t *r
     }
     do {
         rc = mvcc_cursor_step(cursor, budget, out);
-        run->too_large = out->len + mvcc_cursor_held_bytes(cursor) > LIMIT_ANSWER_BYTES;
+        run->too_large = out->len + mvcc_cursor_held_bytes(cursor) > run->bytes_left;
     } while (rc == MVCC_MORE_WORK && !run->too_large);
     if (rc == 0) {
         buf_field_u64(out, 3, mvcc_cursor_more(cursor));
@@ -242,15 +242,16 @@ static int execute_delete_range(run_t *run, const Etcdserverpb__DeleteRangeReque
     metrics_add(run->applier->metrics, METRIC_DELETES, 1);
     mvcc_interval_t interval = {.key = pb_slice(pb->key), .range_end = pb_slice(pb->range_end)};
     int64_t deleted = 0;
-    buf_t prev_kvs = {0};
+    mvcc_previous_t previous = {.bytes_max = run->bytes_left};
     int rc = mvcc_delete_range(run->applier->mvcc, &interval, &deleted,
-                               run->wanted && pb->prev_kv ? &prev_kvs : NULL);
+                               run->wanted && pb->prev_kv ? &previous : NULL);
+    run->too_large |= previous.is_too_large;
     if (run->wanted) {
         append_header(out, revision_now(run));
         buf_field_u64(out, 2, (uint64_t)deleted);
-        buf_append(out, prev_kvs.data, prev_kvs.len);
+        buf_append(out, previous.kvs.data, previous.kvs.len);
     }
-    buf_deinit(&prev_kvs);
+    buf_deinit(&previous.kvs);
     return rc;
 }
 
@@ -289,12 +290,14 @@ static int execute_op(run_t *run, const Etcdserverpb__RequestOp *op, buf_t *out)
     default: break; /* gateways refuse it; an empty answer keeps the order */
     }
     run->operations++;
-    if (run->too_large || out->len + answer.len > LIMIT_ANSWER_BYTES) {
+    size_t bytes = field == OP_ANSWER_TXN ? 0 : answer.len; /* nested answers are counted already */
+    if (run->too_large || bytes > run->bytes_left) {
         run->too_large = true;
         run->wanted = false;
         buf_clear(out);
     }
     if (run->wanted) {
+        run->bytes_left -= bytes;
         size_t tag_and_len = field ? 1 + varint_size(answer.len) : 0;
         buf_field_header(out, TXN_RESPONSES, tag_and_len + answer.len);
         if (field) {
@@ -307,6 +310,9 @@ static int execute_op(run_t *run, const Etcdserverpb__RequestOp *op, buf_t *out)
 
 static int execute(run_t *run, const Etcdserverpb__TxnRequest *txn, buf_t *out)
 {
+    if (run->path_next == run->path->len) {
+        return KV_ECORRUPT; /* the stored path belongs to another transaction */
+    }
     bool succeeded = next_outcome(run);
     if (run->wanted) {
         buf_field_u64(out, TXN_SUCCEEDED, succeeded);
@@ -321,20 +327,20 @@ static int execute(run_t *run, const Etcdserverpb__TxnRequest *txn, buf_t *out)
     return 0;
 }
 
+/* 0, the reason for refusing the transaction, or < 0. */
+static int prepare(run_t *run, const Etcdserverpb__TxnRequest *txn)
+{
+    int rc = run->applier->users.state.is_enabled ? users_check_txn(run->applier, txn) : 0;
+    rc = rc ? rc : choose(run, txn);
+    return rc ? rc : check(run, txn);
+}
+
 static int run_all(run_t *run, const Etcdserverpb__TxnRequest *txn, answer_t *answer)
 {
-    applier_t *applier = run->applier;
-    int rc = applier->users.state.is_enabled ? users_check_txn(applier, txn) : 0;
-    if (rc > 0) {
-        answer->error = (api_error_t)rc;
-        return 0;
-    }
-    rc = rc ? rc : choose(run, txn);
-    if (rc == 0) {
-        rc = check(run, txn);
-        answer->error = rc > 0 ? (api_error_t)rc : API_NONE;
-    }
+    mvcc_t *mvcc = run->applier->mvcc;
+    int rc = mvcc_entry_is_resumed(mvcc) ? 0 : prepare(run, txn);
     if (rc) {
+        answer->error = rc > 0 ? (api_error_t)rc : API_NONE;
         return rc < 0 ? rc : 0;
     }
     run->path_next = 0;
@@ -342,7 +348,10 @@ static int run_all(run_t *run, const Etcdserverpb__TxnRequest *txn, answer_t *an
     if (run->operations > 1) {
         metrics_add(run->applier->metrics, METRIC_TXNS, 1);
     }
-    answer->error = run->too_large ? API_BUSY : API_NONE;
+    if (run->too_large) {
+        answer->error = mvcc_entry_changed(mvcc) ? API_APPLIED_RESPONSE_TOO_LARGE
+                                                 : API_UNCHANGED_RESPONSE_TOO_LARGE;
+    }
     return rc > 0 ? KV_ECORRUPT : rc; /* what check has let through cannot be refused */
 }
 
@@ -358,9 +367,11 @@ int apply_txn(applier_t *self, slice_t request, answer_t *answer)
     if (!txn) {
         return APPLY_MALFORMED;
     }
-    run_t run = {.applier = self, .wanted = answer->wanted};
+    run_t run = {.applier = self,
+                 .wanted = answer->wanted,
+                 .path = mvcc_entry_plan(self->mvcc),
+                 .bytes_left = self->cfg.response_bytes_max};
     int rc = run_all(&run, txn, answer);
-    free(run.path);
     etcdserverpb__txn_request__free_unpacked(txn, NULL);
     return rc;
 }

@@ -89,7 +89,7 @@ static bool announce(applier_t *self, outbox_t *out)
 bool restore_is_replayed(const applier_t *self)
 {
     const mvcc_head_t *head = mvcc_current(self->mvcc);
-    return head->applied_index >= self->cfg.start_commit &&
+    return !head->is_partial && head->applied_index >= self->cfg.start_commit &&
            (head->applied_index >= self->cfg.repair_index || head->term > self->cfg.repair_term);
 }
 

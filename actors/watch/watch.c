@@ -7,57 +7,31 @@
  *    they are called off, and position stands still; a request that finds it so waits until they come
  *    again. EVENTS that were on their way from before tell nothing: some may be missing behind them.
  * 4. A watcher never moves past a revision it was not given: it falls back with `next` unchanged, or
- *    is told that `next` is compacted. */
+ *    is told that `next` is compacted or too large for one response.
+ * 5. From the first fragment of a revision to the last, its stream carries no events of other watchers. Clients
+ *    reassemble fragments per stream, not per watcher. */
 #include "actors/watch/watch.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 #include "actors/watch/watch_event.h"
-#include "actors/watch/watcher.h"
+#include "actors/watch/watch_private.h"
 #include "base/xalloc.h"
-#include "messages/damage.h"
 #include "messages/limits.h"
-#include "store/mvcc_read.h"
 
 enum {
-    SLICE_WATCHERS =
-        256, /* watchers served by one catch-up slice: every event is compared with each */
-    SLICE_BYTES = 1 << 20,
     OUT_BYTES_MAX = 16 << 20, /* answers collected in one turn before watchers fall back */
     QUIET_SPANS = 16, /* for nobody, before EVENTS are called off: watches may be short and many */
-};
-
-/* Answers for one gateway, collected in this turn, in order. */
-typedef struct {
-    msg_watch_out_t items;
-    size_t capacity;
-    size_t bytes;        /* of events; what several watchers share counts once */
-    const bytes_t *last; /* events collected last */
-    bool has_room;       /* the gateway can take them */
-} collected_t;
-
-struct watch {
-    watch_cfg_t cfg;
-    metrics_t *metrics;
-    watcher_set_t set;
-    shared_t *store; /* kv_t, from RESTORED */
-    int64_t position, compacted;
-    uint64_t asked;       /* number of the last SUBSCRIBE_EVENTS */
-    bool is_wanted;       /* what it said */
-    bool is_told;         /* and EVENTS have come that answer it */
-    unsigned quiet_spans; /* since anybody watched */
-    int64_t future_min;   /* smallest start among future watchers; INT64_MAX = none */
-    msg_t **early;        /* requests ahead of position, in order; owned */
-    size_t early_count, early_capacity;
-    collected_t out[GATEWAY_COUNT];
-    uint64_t next_notify_us;
 };
 
 watch_t *watch_new(const watch_cfg_t *cfg, metrics_t *metrics)
 {
     watch_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    if (cfg->response_bytes_max == 0) {
+        self->cfg.response_bytes_max = LIMIT_RESPONSE_BYTES_MAX;
+    }
     self->metrics = metrics;
     self->future_min = INT64_MAX;
     for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
@@ -98,26 +72,27 @@ static collected_t *collected_for(watch_t *self, const watcher_stream_t *stream)
     return &self->out[gateway_number(stream->gateway)];
 }
 
-static bool is_open(const collected_t *out)
+bool watch_gateway_has_room(const watch_t *self, unsigned gateway)
 {
+    const collected_t *out = &self->out[gateway];
     return out->has_room && out->bytes < OUT_BYTES_MAX;
 }
 
-static void say(watch_t *self, const watcher_stream_t *stream, watch_item_type_t type,
-                int64_t watch_id, int64_t revision, const bytes_t *events)
+static watch_item_t *say(watch_t *self, const watcher_stream_t *stream, watch_item_type_t type,
+                         int64_t watch_id, int64_t revision)
 {
     collected_t *out = collected_for(self, stream);
     msg_watch_out_t *list = &out->items;
     list->items = xgrow(list->items, &out->capacity, list->count + 1, sizeof *list->items);
-    list->items[list->count++] = (watch_item_t){.type = type,
-                                                .stream = stream->id,
-                                                .watch_id = watch_id,
-                                                .revision = revision,
-                                                .events = bytes_ref(events)};
-    if (events && events != out->last) {
-        out->bytes += bytes_len(events);
-        out->last = events;
-    }
+    list->items[list->count] = (watch_item_t){
+        .type = type, .stream = stream->id, .watch_id = watch_id, .revision = revision};
+    return &list->items[list->count++];
+}
+
+watch_item_t *watch_say(watch_t *self, const watcher_t *watcher, watch_item_type_t type,
+                        int64_t revision)
+{
+    return say(self, watcher->stream, type, watcher->id, revision);
 }
 
 static void hand_out_to(collected_t *collected, actor_id_t gateway, outbox_t *out)
@@ -142,46 +117,82 @@ static void hand_out(watch_t *self, outbox_t *out)
 
 /* What one stream may have unsent: less when many share the total, so that no number of clients that
  * never read makes the memory grow beyond it; never so little that progress takes forever. */
-static uint64_t stream_limit(const watch_t *self)
+uint64_t watch_stream_share(const watch_t *self)
 {
-    enum { SHARE_MIN = 16384 };
     size_t streams = self->set.streams.count;
     uint64_t share = self->cfg.total_bytes_max / (streams ? streams : 1);
-    share = share > SHARE_MIN ? share : SHARE_MIN;
+    share = share > LIMIT_STREAM_BYTES_MIN ? share : LIMIT_STREAM_BYTES_MIN;
     return share < self->cfg.stream_bytes_max ? share : self->cfg.stream_bytes_max;
 }
 
-static bool can_take(watch_t *self, const watcher_stream_t *stream)
+bool watch_stream_has_room(const watch_t *self, const watcher_t *watcher)
 {
-    return is_open(collected_for(self, stream)) && stream->outstanding < stream_limit(self);
+    const watcher_stream_t *stream = watcher->stream;
+    return stream->outstanding < watch_stream_share(self) &&
+           (!stream->fragmenting || stream->fragmenting == watcher);
 }
 
-static void deliver(watch_t *self, watcher_t *watcher, const bytes_t *events, size_t count)
+bool watch_has_spare_memory(const watch_t *self)
 {
-    say(self, watcher->stream, WATCH_ITEM_EVENTS, watcher->id, self->position, events);
+    return self->set.outstanding < self->cfg.total_bytes_max;
+}
+
+static bool can_take(const watch_t *self, const watcher_t *watcher, size_t bytes)
+{
+    return watch_gateway_has_room(self, gateway_number(watcher->stream->gateway)) &&
+           watch_stream_has_room(self, watcher) &&
+           (watch_has_spare_memory(self) || bytes <= watch_stream_share(self));
+}
+
+watch_item_t *watch_deliver(watch_t *self, watcher_t *watcher, const bytes_t *events, size_t count)
+{
+    watch_item_t *item = watch_say(self, watcher, WATCH_ITEM_EVENTS, self->position);
+    item->events = bytes_ref(events);
+    collected_t *out = collected_for(self, watcher->stream);
+    if (events != out->last) {
+        out->bytes += bytes_len(events);
+        out->last = events;
+    }
     watcher_set_give(&self->set, watcher->stream, bytes_len(events), count);
     metrics_add(self->metrics, METRIC_EVENTS, count);
     watcher->sent_since_tick = true;
+    return item;
 }
 
 /* ---- does anybody watch? ---- */
 
+static void subscribe(const watch_t *self, actor_id_t to, outbox_t *out)
+{
+    msg_t *msg = msg_new(MSG_SUBSCRIBE_EVENTS);
+    msg->u.subscribe_events = (msg_subscribe_events_t){
+        .number = self->asked, .is_wanted = self->is_wanted, .with_previous = self->with_previous};
+    outbox_put(out, to, &msg);
+}
+
 static void ask_for_events(watch_t *self, bool is_wanted, outbox_t *out)
 {
-    static const actor_id_t told[] = {ACTOR_APPLIER, ACTOR_REPLICATOR};
     self->is_wanted = is_wanted;
     self->is_told = false;
     self->quiet_spans = 0;
     self->asked++;
-    for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
-        msg_t *msg = msg_new(MSG_SUBSCRIBE_EVENTS);
-        msg->u.subscribe_events = (msg_subscribe_events_t){self->asked, is_wanted};
-        outbox_put(out, told[i], &msg);
+    subscribe(self, ACTOR_APPLIER, out);
+    subscribe(self, ACTOR_REPLICATOR, out);
+}
+
+/* A watcher that needs previous values reads from history the spans that were applied without them. */
+static void ask_for_previous(watch_t *self, bool with_previous, outbox_t *out)
+{
+    if (self->with_previous != with_previous) {
+        self->with_previous = with_previous;
+        subscribe(self, ACTOR_APPLIER, out);
     }
 }
 
 static void count_quiet_span(watch_t *self, outbox_t *out)
 {
+    if (self->set.previous_count == 0 && self->early_count == 0) {
+        ask_for_previous(self, false, out);
+    }
     bool is_quiet = self->set.watchers.count == 0 && self->early_count == 0;
     self->quiet_spans = is_quiet ? self->quiet_spans + 1 : 0;
     if (self->quiet_spans == QUIET_SPANS) {
@@ -197,8 +208,8 @@ static void deliver_group(watch_t *self, watch_group_t *group)
     size_t slot = 0;
     while (slot < group->count) {
         watcher_t *watcher = group->watchers[slot];
-        if (can_take(self, watcher->stream)) {
-            deliver(self, watcher, events, group->pending_count);
+        if (!group->is_incomplete && can_take(self, watcher, bytes_len(events))) {
+            watch_deliver(self, watcher, events, group->pending_count);
             slot++;
         } else {
             watcher->next = group->pending_first;
@@ -209,6 +220,7 @@ static void deliver_group(watch_t *self, watch_group_t *group)
     bytes_unref(&events);
     buf_deinit(&group->pending);
     group->pending_count = 0;
+    group->is_incomplete = false;
     if (group->count == 0) {
         watch_index_drop(&self->set.index, group);
     }
@@ -235,6 +247,21 @@ static void wake_future(watch_t *self)
     }
 }
 
+/* The span's last revision came without its events. Watchers that may have keys in it read it from history. */
+static void fall_back_from_omitted(watch_t *self, slice_t first, slice_t last)
+{
+    size_t cursor = 0;
+    watcher_t *watcher = NULL;
+    while ((watcher = table_each(&self->set.watchers, &cursor))) {
+        if (watcher->phase.state == WATCHER_SYNCED &&
+            watch_interval_overlaps(bytes_slice(watcher->key), bytes_slice(watcher->range_end),
+                                    first, last)) {
+            watcher->next = self->position;
+            watcher_set_move(&self->set, watcher, WATCHER_READY);
+        }
+    }
+}
+
 static void on_events(watch_t *self, const msg_events_t *events)
 {
     assert(events->revision >= self->position);
@@ -245,6 +272,10 @@ static void on_events(watch_t *self, const msg_events_t *events)
         watch_group_t *group = touched;
         touched = group->touched;
         deliver_group(self, group);
+    }
+    if (events->omitted_first) {
+        fall_back_from_omitted(self, bytes_slice(events->omitted_first),
+                               bytes_slice(events->omitted_last));
     }
     wake_future(self);
 }
@@ -271,120 +302,6 @@ static void on_restored(watch_t *self, msg_restored_t *restored)
     wake_future(self);
 }
 
-/* ---- watchers that are behind: slices of history ---- */
-
-typedef struct {
-    watcher_t *watchers[SLICE_WATCHERS];
-    mvcc_interval_t intervals[SLICE_WATCHERS];
-    size_t count;
-    int64_t from;
-    bool want_prev;
-    size_t bytes;
-    int64_t last_revision; /* of the event seen last */
-    int64_t stopped_at;    /* first revision not read, when the byte budget ran out; else 0 */
-} slice_work_t;
-
-static int on_history(void *context, const mvcc_event_t *event)
-{
-    slice_work_t *work = context;
-    if (work->bytes > SLICE_BYTES && event->revision != work->last_revision) {
-        work->stopped_at = event->revision;
-        return 1;
-    }
-    work->last_revision = event->revision;
-    for (size_t i = 0; i < work->count; i++) {
-        watcher_t *watcher = work->watchers[i];
-        const mvcc_interval_t *interval = &work->intervals[i];
-        if (event->revision < watcher->next ||
-            watch_event_is_filtered(watcher->flags, event->is_delete) ||
-            !watch_interval_holds(interval->key, interval->range_end, event->key)) {
-            continue;
-        }
-        size_t before = watcher->pending.len;
-        watch_event_encode_history(&watcher->pending, event, watcher->flags);
-        work->bytes += watcher->pending.len - before;
-        watcher->pending_count++;
-    }
-    return 0;
-}
-
-static void cancel_compacted(watch_t *self, watcher_t *watcher, int64_t compacted)
-{
-    say(self, watcher->stream, WATCH_ITEM_COMPACTED, watcher->id, compacted, NULL);
-    watcher_set_remove(&self->set, watcher);
-}
-
-/* Picks the gateway's watchers of this slice; those that cannot take anything are set aside. */
-static void choose(watch_t *self, unsigned gateway, slice_work_t *work, int64_t compacted)
-{
-    watcher_t *watcher = self->set.ready[gateway].first;
-    work->from = INT64_MAX;
-    while (watcher && work->count < SLICE_WATCHERS) {
-        watcher_t *next = watcher->ready_next;
-        if (watcher->next < compacted) {
-            cancel_compacted(self, watcher, compacted);
-        } else if (watcher->stream->outstanding >= stream_limit(self)) {
-            watcher_set_move(&self->set, watcher, WATCHER_BLOCKED);
-        } else {
-            work->intervals[work->count] = (mvcc_interval_t){
-                .key = bytes_slice(watcher->key), .range_end = bytes_slice(watcher->range_end)};
-            work->watchers[work->count++] = watcher;
-            work->from = watcher->next < work->from ? watcher->next : work->from;
-            work->want_prev |= (watcher->flags & WATCH_PREV_KV) != 0;
-        }
-        watcher = next;
-    }
-}
-
-static void finish_slice(watch_t *self, slice_work_t *work, int64_t next)
-{
-    for (size_t i = 0; i < work->count; i++) {
-        watcher_t *watcher = work->watchers[i];
-        if (watcher->pending.len) {
-            bytes_t *events = buf_bytes(&watcher->pending);
-            deliver(self, watcher, events, watcher->pending_count);
-            bytes_unref(&events);
-            buf_deinit(&watcher->pending);
-            watcher->pending_count = 0;
-        }
-        watcher->next = next > watcher->next ? next : watcher->next;
-        /* Done, or to the back of the queue. */
-        bool caught_up = watcher->next > self->position;
-        watcher_set_move(&self->set, watcher, caught_up ? WATCHER_SYNCED : WATCHER_READY);
-    }
-}
-
-static void catch_up(watch_t *self, unsigned gateway, outbox_t *out)
-{
-    slice_work_t work = {0};
-    kv_t *kv = shared_object(self->store);
-    kv_snapshot_t *snapshot = kv_snapshot_new(kv);
-    mvcc_head_t head;
-    int rc = mvcc_head(kv_snapshot_reader(snapshot), &head);
-    if (rc == 0) {
-        choose(self, gateway, &work, head.compacted);
-    }
-    if (rc == 0 && work.count) {
-        int64_t next = 0;
-        rc = mvcc_events(kv_snapshot_reader(snapshot), &head, work.from, self->position,
-                         work.intervals, work.count, work.want_prev, LIMIT_CATCHUP_EVENTS,
-                         on_history, &work, &next);
-        if (rc >= 0) {
-            finish_slice(self, &work, work.stopped_at ? work.stopped_at : next);
-        }
-    }
-    kv_snapshot_destroy(&snapshot);
-    if (rc < 0) {
-        outbox_fatal(out, "the store cannot be read for watchers: %s",
-                     kv_error_or(kv, DAMAGE_MALFORMED));
-    }
-}
-
-static bool has_catch_up_work(const watch_t *self, unsigned gateway)
-{
-    return self->store && self->set.ready[gateway].count && is_open(&self->out[gateway]);
-}
-
 /* ---- requests ---- */
 
 static void on_create(watch_t *self, actor_id_t gateway, msg_watch_create_t *create)
@@ -394,9 +311,9 @@ static void on_create(watch_t *self, actor_id_t gateway, msg_watch_create_t *cre
     self->quiet_spans = 0;
     bool full = self->set.watchers.count >= LIMIT_WATCHERS;
     watcher_t *watcher = watcher_set_add(&self->set, gateway, create);
-    say(self, watcher->stream, WATCH_ITEM_CREATED, watcher->id, self->position, NULL);
+    watch_say(self, watcher, WATCH_ITEM_CREATED, self->position);
     if (full) {
-        say(self, watcher->stream, WATCH_ITEM_CANCELED, watcher->id, self->position, NULL);
+        watch_say(self, watcher, WATCH_ITEM_CANCELED, self->position);
         watcher_set_remove(&self->set, watcher);
         return;
     }
@@ -417,7 +334,7 @@ static void on_cancel(watch_t *self, actor_id_t gateway, const msg_watch_stream_
 {
     watcher_t *watcher = watcher_set_find(&self->set, gateway, cancel->stream, cancel->watch_id);
     if (watcher) {
-        say(self, watcher->stream, WATCH_ITEM_CANCELED, watcher->id, self->position, NULL);
+        watch_say(self, watcher, WATCH_ITEM_CANCELED, self->position);
         watcher_set_remove(&self->set, watcher);
     }
 }
@@ -427,7 +344,7 @@ static void on_progress(watch_t *self, actor_id_t gateway, const msg_watch_strea
 {
     const watcher_stream_t *stream = watcher_set_stream(&self->set, gateway, progress->stream);
     if (stream && stream->count && stream->synced == stream->count) {
-        say(self, stream, WATCH_ITEM_PROGRESS, -1, self->position, NULL);
+        say(self, stream, WATCH_ITEM_PROGRESS, -1, self->position);
     }
 }
 
@@ -438,14 +355,10 @@ static void on_consumed(watch_t *self, actor_id_t gateway, const msg_watch_strea
         return;
     }
     watcher_set_taken(&self->set, stream, consumed->bytes);
-    if (stream->outstanding > stream_limit(self) / 2) {
+    if (stream->outstanding > watch_stream_share(self) / 2) {
         return; /* not worth a slice yet */
     }
-    for (watcher_t *watcher = stream->watchers; watcher; watcher = watcher->stream_next) {
-        if (watcher->phase.state == WATCHER_BLOCKED) {
-            watcher_set_move(&self->set, watcher, WATCHER_READY);
-        }
-    }
+    watcher_set_unblock(&self->set, stream);
 }
 
 static int64_t revision_needed(const msg_t *msg)
@@ -482,6 +395,9 @@ static void on_request(watch_t *self, msg_t *msg)
  * number is bounded by the edge's credits between two spans. */
 static void take_request(watch_t *self, msg_t *msg, outbox_t *out)
 {
+    if (msg->kind == MSG_WATCH_CREATE && msg->u.watch_create.flags & WATCH_PREV_KV) {
+        ask_for_previous(self, true, out);
+    }
     if (self->early_count == 0 && may_answer(self, msg)) {
         on_request(self, msg);
         return;
@@ -525,7 +441,7 @@ static void notify(watch_t *self, uint64_t now_us)
     while (!first && (watcher = table_each(&self->set.watchers, &cursor))) {
         bool wanted = (watcher->flags & WATCH_NOTIFY) && watcher->phase.state == WATCHER_SYNCED;
         if (wanted && !watcher->sent_since_tick) {
-            say(self, watcher->stream, WATCH_ITEM_PROGRESS, watcher->id, self->position, NULL);
+            watch_say(self, watcher, WATCH_ITEM_PROGRESS, self->position);
         }
         watcher->sent_since_tick = false;
     }
@@ -538,10 +454,10 @@ static void end_of_burst(watch_t *self, uint64_t now_us, outbox_t *out)
     hand_out(self, out);
     size_t slow = 0;
     for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
-        if (has_catch_up_work(self, i)) {
-            catch_up(self, i, out);
+        if (watch_history_has_work(self, i)) {
+            watch_history_step(self, i, out);
         }
-        slow += self->set.ready[i].count;
+        slow += self->set.ready[i].count + self->set.large[i].count;
     }
     notify(self, now_us);
     hand_out(self, out);
@@ -587,7 +503,7 @@ static uint64_t watch_deadline(const void *context)
     const watch_t *self = context;
     bool has_work = false;
     for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
-        has_work = has_work || has_catch_up_work(self, i);
+        has_work = has_work || watch_history_has_work(self, i);
     }
     return has_work ? 0 : self->next_notify_us;
 }

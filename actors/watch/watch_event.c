@@ -1,5 +1,6 @@
 #include "actors/watch/watch_event.h"
 
+#include "messages/limits.h"
 #include "messages/native_event.h"
 
 enum {
@@ -67,6 +68,8 @@ bool watch_event_is_filtered(unsigned flags, bool is_delete)
 
 typedef struct {
     const event_t *event;
+    bool lacks_previous;
+    size_t bytes;           /* encoded for all groups */
     watch_group_t *touched; /* groups with something to deliver */
 } span_t;
 
@@ -77,12 +80,18 @@ static void on_match(void *context, watch_group_t *group)
     if (watch_event_is_filtered(group->flags, event->is_delete)) {
         return;
     }
-    if (group->pending.len == 0) {
+    if (group->pending_count == 0) {
         group->pending_first = event->revision;
         group->touched = span->touched;
         span->touched = group;
     }
     group->pending_count++;
+    group->is_incomplete |= (span->lacks_previous && group->flags & WATCH_PREV_KV) ||
+                            span->bytes > LIMIT_WATCH_SPAN_BYTES;
+    if (group->is_incomplete) {
+        return;
+    }
+    size_t before = group->pending.len;
     watch_event_t encoded = {.is_delete = event->is_delete,
                              .time_ms = event->time_ms,
                              .author = bytes_slice(event->author),
@@ -90,11 +99,12 @@ static void on_match(void *context, watch_group_t *group)
                              .kv = bytes_slice(event->kv),
                              .prev_kv = bytes_slice(event->prev_kv)};
     watch_event_encode(&group->pending, &encoded, group->flags);
+    span->bytes += group->pending.len - before;
 }
 
 watch_group_t *watch_events_match(watch_index_t *index, const msg_events_t *events)
 {
-    span_t span = {0};
+    span_t span = {.lacks_previous = events->lacks_previous};
     for (size_t i = 0; i < events->count; i++) {
         span.event = &events->items[i];
         watch_index_match(index, span.event->key, on_match, &span);

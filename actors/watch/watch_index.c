@@ -20,6 +20,12 @@ bool watch_interval_holds(slice_t key, slice_t range_end, slice_t candidate)
            (unbounded(range_end) || slice_compare(candidate, range_end) < 0);
 }
 
+bool watch_interval_overlaps(slice_t key, slice_t range_end, slice_t first, slice_t last)
+{
+    return slice_compare(key, first) >= 0 ? slice_compare(key, last) <= 0
+                                          : watch_interval_holds(key, range_end, first);
+}
+
 /* ---- tree of intervals: a treap, by (start, end, flags) ---- */
 
 static slice_t end_of(const watch_group_t *group)

@@ -13,12 +13,13 @@ typedef struct watch_group watch_group_t;
 
 struct watch_group {
     bytes_t *key, *range_end; /* as the API spells intervals; range_end NULL = exact key */
-    unsigned flags;           /* WATCH_..., but for WATCH_NOTIFY */
+    unsigned flags;           /* WATCH_..., but for WATCH_NOTIFY and WATCH_IN_FRAGMENTS */
     watcher_t **watchers;     /* synced ones */
     size_t count, capacity;
     buf_t pending;          /* events of the span at hand, encoded */
     size_t pending_count;   /* how many */
     int64_t pending_first;  /* revision of the first of them */
+    bool is_incomplete;     /* `pending` lacks some: the watchers must read the span from history */
     watch_group_t *touched; /* next group with pending events */
     watch_group_t *left, *right;
     slice_t max_end; /* largest end in this subtree; no data = unbounded */
@@ -43,3 +44,5 @@ void watch_index_match(watch_index_t *self, slice_t key, watch_match_fn fn, void
 
 /* Does the interval, as the API spells it, hold the key? */
 bool watch_interval_holds(slice_t key, slice_t range_end, slice_t candidate);
+/* Does it hold any key from `first` to `last` inclusive? */
+bool watch_interval_overlaps(slice_t key, slice_t range_end, slice_t first, slice_t last);

@@ -8,9 +8,11 @@
 static const sm_state_t phases[] = {
     [WATCHER_NEW] = {"new", SM_TO(WATCHER_SYNCED) | SM_TO(WATCHER_READY) | SM_TO(WATCHER_FUTURE)},
     [WATCHER_SYNCED] = {"synced", SM_TO(WATCHER_READY)},
-    [WATCHER_READY] = {"ready",
-                       SM_TO(WATCHER_SYNCED) | SM_TO(WATCHER_BLOCKED) | SM_TO(WATCHER_READY)},
-    [WATCHER_BLOCKED] = {"blocked", SM_TO(WATCHER_READY)},
+    [WATCHER_READY] = {"ready", SM_TO(WATCHER_SYNCED) | SM_TO(WATCHER_BLOCKED) |
+                                    SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE)},
+    [WATCHER_LARGE] = {"large", SM_TO(WATCHER_SYNCED) | SM_TO(WATCHER_BLOCKED) |
+                                    SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE)},
+    [WATCHER_BLOCKED] = {"blocked", SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE)},
     [WATCHER_FUTURE] = {"future", SM_TO(WATCHER_READY)},
 };
 
@@ -79,6 +81,7 @@ watcher_t *watcher_set_add(watcher_set_t *self, actor_id_t gateway, msg_watch_cr
     }
     stream->watchers = watcher;
     stream->count++;
+    self->previous_count += (watcher->flags & WATCH_PREV_KV) != 0;
     table_add(&self->watchers, hash_watcher(gateway, stream->id, watcher->id), watcher);
     return watcher;
 }
@@ -87,7 +90,7 @@ watcher_t *watcher_set_add(watcher_set_t *self, actor_id_t gateway, msg_watch_cr
 
 static void join_group(watcher_set_t *self, watcher_t *watcher)
 {
-    unsigned flags = watcher->flags & ~(unsigned)WATCH_NOTIFY;
+    unsigned flags = watcher->flags & ~(unsigned)(WATCH_NOTIFY | WATCH_IN_FRAGMENTS);
     watch_group_t *group = watch_index_group(&self->index, watcher->key, watcher->range_end, flags);
     group->watchers =
         xgrow(group->watchers, &group->capacity, group->count + 1, sizeof(watcher_t *));
@@ -105,7 +108,7 @@ static void leave_group(watcher_set_t *self, watcher_t *watcher)
     last->group_slot = watcher->group_slot;
     watcher->group = NULL;
     watcher->stream->synced--;
-    if (group->count == 0 && group->pending.len == 0) {
+    if (group->count == 0 && group->pending_count == 0) {
         watch_index_drop(&self->index, group);
     }
 }
@@ -140,14 +143,15 @@ static void leave_ready(ready_list_t *list, watcher_t *watcher)
 
 static ready_list_t *ready_of(watcher_set_t *self, const watcher_t *watcher)
 {
-    return &self->ready[gateway_number(watcher->stream->gateway)];
+    ready_list_t *lists = watcher->phase.state == WATCHER_LARGE ? self->large : self->ready;
+    return &lists[gateway_number(watcher->stream->gateway)];
 }
 
 static void leave_phase(watcher_set_t *self, watcher_t *watcher)
 {
     if (watcher->phase.state == WATCHER_SYNCED) {
         leave_group(self, watcher);
-    } else if (watcher->phase.state == WATCHER_READY) {
+    } else if (watcher->phase.state == WATCHER_READY || watcher->phase.state == WATCHER_LARGE) {
         leave_ready(ready_of(self, watcher), watcher);
     }
 }
@@ -158,8 +162,19 @@ void watcher_set_move(watcher_set_t *self, watcher_t *watcher, unsigned phase)
     sm_move(&watcher->phase, phase);
     if (phase == WATCHER_SYNCED) {
         join_group(self, watcher);
-    } else if (phase == WATCHER_READY) {
+    } else if (phase == WATCHER_READY || phase == WATCHER_LARGE) {
         join_ready(ready_of(self, watcher), watcher);
+    }
+}
+
+void watcher_set_unblock(watcher_set_t *self, watcher_stream_t *stream)
+{
+    for (watcher_t *watcher = stream->watchers; watcher; watcher = watcher->stream_next) {
+        if (watcher->phase.state == WATCHER_BLOCKED && !stream->fragmenting) {
+            watcher_set_move(self, watcher, WATCHER_READY);
+        } else if (watcher->phase.state == WATCHER_BLOCKED && stream->fragmenting == watcher) {
+            watcher_set_move(self, watcher, WATCHER_LARGE);
+        }
     }
 }
 
@@ -168,6 +183,7 @@ void watcher_set_move(watcher_set_t *self, watcher_t *watcher, unsigned phase)
 void watcher_set_give(watcher_set_t *self, watcher_stream_t *stream, size_t bytes, size_t events)
 {
     stream->outstanding += bytes;
+    self->outstanding += bytes;
     stream->pending += events;
     self->pending += events;
 }
@@ -176,6 +192,7 @@ void watcher_set_taken(watcher_set_t *self, watcher_stream_t *stream, uint64_t b
 {
     uint64_t before = stream->outstanding;
     stream->outstanding -= bytes < before ? bytes : before;
+    self->outstanding -= before - stream->outstanding;
     uint64_t left = before ? (stream->pending * stream->outstanding + before - 1) / before : 0;
     self->pending -= stream->pending - left;
     stream->pending = left;
@@ -187,7 +204,6 @@ static void free_watcher(watcher_t *watcher)
 {
     bytes_unref(&watcher->key);
     bytes_unref(&watcher->range_end);
-    buf_deinit(&watcher->pending);
     free(watcher);
 }
 
@@ -204,6 +220,11 @@ void watcher_set_remove(watcher_set_t *self, watcher_t *watcher)
         watcher->stream_next->stream_prev = watcher->stream_prev;
     }
     stream->count--;
+    self->previous_count -= (watcher->flags & WATCH_PREV_KV) != 0;
+    if (stream->fragmenting == watcher) {
+        stream->fragmenting = NULL;
+        watcher_set_unblock(self, stream);
+    }
     table_remove(&self->watchers, hash_watcher(stream->gateway, stream->id, watcher->id), watcher);
     free_watcher(watcher);
 }
@@ -218,6 +239,7 @@ void watcher_set_close_stream(watcher_set_t *self, actor_id_t gateway, uint64_t 
         watcher_set_remove(self, stream->watchers); /* NOLINT: it moves stream->watchers on */
     }
     self->pending -= stream->pending;
+    self->outstanding -= stream->outstanding;
     table_remove(&self->streams, hash_stream(gateway, id), stream);
     free(stream);
 }

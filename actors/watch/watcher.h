@@ -4,6 +4,9 @@
  *   CREATE -> ready (past) ----caught up----> synced --stream or gateway slow--> ready
  *          -> future --its revision is near--> ready      ready --stream full--> blocked --CONSUMED--> ready
  *          -> synced (from now)
+ *
+ *   ready --a revision does not fit into a slice--> large --delivered--> ready or synced
+ *   large --stream full--> blocked --CONSUMED--> large (between fragments) or ready
  */
 #pragma once
 
@@ -11,7 +14,7 @@
 #include "actors/watch/watch_index.h"
 #include "messages/msg.h"
 
-enum { WATCHER_NEW, WATCHER_SYNCED, WATCHER_READY, WATCHER_BLOCKED, WATCHER_FUTURE };
+enum { WATCHER_NEW, WATCHER_SYNCED, WATCHER_READY, WATCHER_LARGE, WATCHER_BLOCKED, WATCHER_FUTURE };
 
 typedef struct watcher_stream watcher_stream_t;
 
@@ -20,13 +23,13 @@ struct watcher {
     int64_t id;
     bytes_t *key, *range_end;
     unsigned flags;
-    int64_t next; /* first revision not delivered; unused while synced (position + 1) */
+    int64_t next;     /* first revision not delivered; unused while synced (position + 1) */
+    int64_t next_sub; /* between fragments: the first change of that revision not delivered */
     sm_t phase;
     watch_group_t *group; /* while synced */
     size_t group_slot;
     bool sent_since_tick; /* for progress notify */
-    buf_t pending;        /* during a catch-up slice */
-    size_t pending_count; /* events in it */
+    size_t slice_slot;    /* during a catch-up slice */
     watcher_t *stream_next, *stream_prev;
     watcher_t *ready_next, *ready_prev;
 };
@@ -37,6 +40,8 @@ struct watcher_stream {
     uint64_t outstanding; /* bytes handed to the gateway and not yet written to the client */
     uint64_t pending;     /* events in them; clients take bytes, so about that many */
     watcher_t *watchers;
+    watcher_t
+        *fragmenting; /* has received some fragments of a revision, but not the last; or NULL */
     size_t count, synced;
 };
 
@@ -51,8 +56,10 @@ typedef struct {
     table_t streams;  /* by gateway and id */
     watch_index_t index;
     ready_list_t ready[GATEWAY_COUNT];
-    uint64_t pending; /* of all streams */
-} watcher_set_t;      /* zero-initialised is empty */
+    ready_list_t large[GATEWAY_COUNT];
+    uint64_t outstanding, pending; /* of all streams */
+    size_t previous_count;         /* watchers with WATCH_PREV_KV */
+} watcher_set_t;                   /* zero-initialised is empty */
 
 void watcher_set_deinit(watcher_set_t *self);
 /* Streams of different gateways may have the same id. */
@@ -67,5 +74,7 @@ void watcher_set_close_stream(watcher_set_t *self, actor_id_t gateway, uint64_t 
 /* The stream's gateway gets that much to send; its client has taken that much. */
 void watcher_set_give(watcher_set_t *self, watcher_stream_t *stream, size_t bytes, size_t events);
 void watcher_set_taken(watcher_set_t *self, watcher_stream_t *stream, uint64_t bytes);
+/* Queues the stream's blocked watchers for history again. */
+void watcher_set_unblock(watcher_set_t *self, watcher_stream_t *stream);
 /* The one way to change a watcher's phase: keeps groups, lists and counts in step. */
 void watcher_set_move(watcher_set_t *self, watcher_t *watcher, unsigned phase);

@@ -55,6 +55,7 @@ struct publisher {
     uint32_t next_sub;
     wanted_t *wanted;
     size_t wanted_count, wanted_capacity;
+    bool is_skipping; /* the revision has too many events to publish */
     buf_t topic, header;
     plain_t plain;
 };
@@ -311,30 +312,31 @@ static void skip(publisher_t *self, uint32_t sub, registration_t *longest, uint6
     }
 }
 
-static void end_revision(publisher_t *self, uint64_t now_us)
+static void skip_wanted(publisher_t *self, uint64_t now_us)
 {
-    bool is_large = self->wanted_count > LIMIT_NATIVE_REVISION_EVENTS;
     for (size_t i = 0; i < self->wanted_count; i++) {
         const wanted_t *wanted = &self->wanted[i];
-        if (is_large) {
-            skip(self, wanted->sub, wanted->events, now_us);
-            skip(self, wanted->sub, wanted->previous, now_us);
-            skip(self, wanted->sub, wanted->plain, now_us);
-        } else {
-            publish_wanted(self, wanted);
-            plain_change_t change = {wanted->key, wanted->value, wanted->is_delete};
-            plain_add(&self->plain, wanted->plain, change);
-        }
+        skip(self, wanted->sub, wanted->events, now_us);
+        skip(self, wanted->sub, wanted->previous, now_us);
+        skip(self, wanted->sub, wanted->plain, now_us);
+    }
+    metrics_add(self->metrics, METRIC_NATIVE_SKIPPED, self->wanted_count);
+    self->wanted_count = 0;
+    self->is_skipping = true;
+}
+
+static void end_revision(publisher_t *self, uint64_t now_us)
+{
+    for (size_t i = 0; i < self->wanted_count; i++) {
+        const wanted_t *wanted = &self->wanted[i];
+        publish_wanted(self, wanted);
+        plain_change_t change = {wanted->key, wanted->value, wanted->is_delete};
+        plain_add(&self->plain, wanted->plain, change);
     }
     size_t sent =
         plain_publish(&self->plain, self->revision, &self->registrations, now_us, &self->sink);
     metrics_add(self->metrics, METRIC_NATIVE_PUBLISHED, sent);
-    if (is_large) {
-        metrics_add(self->metrics, METRIC_NATIVE_SKIPPED, self->wanted_count);
-        free(self->wanted);
-        self->wanted = NULL;
-        self->wanted_capacity = 0;
-    }
+    self->is_skipping = false;
     self->wanted_count = 0;
     if (self->revision > self->position) {
         self->position = self->revision;
@@ -422,6 +424,9 @@ static void take_event(publisher_t *self, slice_t event, uint64_t now_us)
         self->wanted = xgrow(self->wanted, &self->wanted_capacity, self->wanted_count + 1,
                              sizeof *self->wanted);
         self->wanted[self->wanted_count++] = wanted;
+    }
+    if (self->is_skipping || self->wanted_count > LIMIT_NATIVE_REVISION_EVENTS) {
+        skip_wanted(self, now_us);
     }
 }
 

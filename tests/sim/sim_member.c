@@ -359,6 +359,8 @@ static uint64_t make_cores(member_t *self)
         .segment_bytes = sim->options.segment_bytes,
         .watch_stream_bytes = 4096,
         .watch_total_bytes = 65536,
+        /* One member treats every entry with several changes as large. */
+        .entry_bytes = self->slot == 1 ? 200 : 0,
         .answers = {.context = self, .message = on_answer, .finish = on_end},
         .metrics = self->metrics,
         .peer_metrics = &self->peer_metrics,

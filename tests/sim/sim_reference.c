@@ -329,6 +329,11 @@ void reference_events(reference_t *self, member_t *member, const msg_events_t *e
                      event->revision);
         }
     }
+    for (; events->omitted_first && at < self->change_count &&
+           self->changes[at].revision == events->revision;
+         at++) {
+        /* The watchers check these changes, and the stores are compared at the end. */
+    }
     if (at < self->change_count && self->changes[at].revision <= events->revision) {
         sim_fail(self->sim, "m%u has applied up to revision %" PRId64 " without change at %" PRId64,
                  member->slot, events->revision, self->changes[at].revision);

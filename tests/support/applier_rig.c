@@ -26,6 +26,8 @@ void rig_start(applier_rig_t *rig, uint64_t start_commit, uint64_t flush_entries
         .catchup_entries = rig->catchup_entries,
         .compaction_rows = RIG_ROWS,
         .compaction_sleep_us = RIG_SLEEP_US,
+        .response_bytes_max = rig->response_bytes_max,
+        .entry_bytes_max = rig->entry_bytes_max,
         .configuration = members,
     };
     char *error = NULL;

@@ -34,6 +34,7 @@ typedef struct {
     metrics_t metrics;
     uint64_t catchup_entries; /* of the next start; likewise: */
     uint64_t repair_index, repair_term;
+    size_t response_bytes_max, entry_bytes_max;
     uint64_t index, request_id;
     msg_t *batch;               /* COMMITTED under construction */
     const char *user, *address; /* of the next requests; NULL = nobody */

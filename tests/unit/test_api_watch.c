@@ -304,6 +304,60 @@ TEST(compaction_cancels_without_a_revision)
     watch(rig, call, 3, false); /* the id is free again */
 }
 
+TEST(a_revision_that_is_too_large_cancels_with_a_reason)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = api_rig_begin(rig, METHOD_WATCH);
+    watch(rig, call, 3, false);
+    item(rig, WATCH_ITEM_TOO_LARGE, call, 3, 17, slice(NULL, 0));
+    response_t *got = next(rig, call);
+    assert_true(got->canceled);
+    assert_int_equal(got->compact_revision, 0);
+    assert_non_null(strstr(got->cancel_reason, "revision 17 are larger than --max-response-bytes"));
+    api_rig_free_message(got);
+    watch(rig, call, 3, false); /* the id is free again */
+}
+
+static void pass_fragment(api_rig_t *rig, uint64_t call, int64_t id, bool is_fragment)
+{
+    msg_t *msg = msg_new(MSG_WATCH_OUT);
+    msg->u.watch_out = (msg_watch_out_t){.items = xmalloc(sizeof(watch_item_t)), .count = 1};
+    msg->u.watch_out.items[0] = (watch_item_t){.type = WATCH_ITEM_EVENTS,
+                                               .stream = call,
+                                               .watch_id = id,
+                                               .events = bytes_new("\x5a\x02\x08\x01", 4),
+                                               .is_fragment = is_fragment};
+    core_test_send(&rig->core, ACTOR_WATCH, &msg);
+    response_t *got = next(rig, call);
+    assert_int_equal(got->n_events, 1);
+    assert_int_equal(got->fragment, is_fragment);
+    api_rig_free_message(got);
+}
+
+/* clientv3 would drop the fragments that it has collected. */
+TEST(nothing_comes_between_the_fragments_of_a_revision)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = api_rig_begin(rig, METHOD_WATCH);
+    watch(rig, call, 3, true);
+    watch(rig, call, 4, false);
+    pass_fragment(rig, call, 3, true);
+    Etcdserverpb__WatchCreateRequest refused = create_of("b", "a");
+    send_create(rig, call, &refused);
+    item(rig, WATCH_ITEM_PROGRESS, call, 4, 9, slice(NULL, 0));
+    pass_fragment(rig, call, 3, true);
+    pass_fragment(rig, call, 3, false);
+    expect_response(rig, call, -1, 1, true, true, "mvcc: watcher range is empty");
+    expect_response(rig, call, 4, 9, false, false, "");
+
+    pass_fragment(rig, call, 3, true);
+    item(rig, WATCH_ITEM_CANCELED, call, 4, 9, slice(NULL, 0));
+    api_rig_expect_open(rig, call);
+    item(rig, WATCH_ITEM_CANCELED, call, 3, 9, slice(NULL, 0));
+    expect_response(rig, call, 3, 9, false, true, "");
+    expect_response(rig, call, 4, 9, false, true, "");
+}
+
 TEST(progress_is_answered_for_the_whole_stream)
 {
     api_rig_t *rig = *state;

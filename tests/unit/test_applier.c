@@ -55,6 +55,9 @@ static void expect_three_events(applier_rig_t *rig)
 TEST(a_span_is_told_in_order)
 {
     applier_rig_t *rig = rig_new(1000);
+    msg_t *subscribe = msg_new(MSG_SUBSCRIBE_EVENTS);
+    subscribe->u.subscribe_events = (msg_subscribe_events_t){.is_wanted = true, .with_previous = true};
+    core_test_send(&rig->test, ACTOR_WATCH, &subscribe);
     rig_add_entry(rig, ENTRY_NORMAL, slice(NULL, 0)); /* a leader's no-op */
     uint64_t first = rig_add_put(rig, "a", "1");
     rig_add_request_of(rig, RIG_ORIGIN + 1, RIG_PUT, slice("\x0a\1b", 3)); /* another member's */

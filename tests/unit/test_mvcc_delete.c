@@ -141,7 +141,19 @@ static void store_close(kv_t *kv)
     free(self);
 }
 
+static kv_snapshot_t *store_snapshot(kv_t *kv)
+{
+    return kv_snapshot_new(((counting_t *)kv)->inner);
+}
+
+static int store_flush(kv_t *kv)
+{
+    return kv_flush(((counting_t *)kv)->inner);
+}
+
 static const kv_ops_t store_ops = {
+    .snapshot = store_snapshot,
+    .flush = store_flush,
     .batch = store_batch,
     .write = store_write,
     .latest = store_latest,

@@ -193,6 +193,10 @@ static void take_all(rig_t *rig, char *text, size_t size)
     actor_id_t to = ACTOR_NONE;
     msg_t *msg = NULL;
     while ((msg = core_test_take(&rig->core, &to))) {
+        if (msg->kind == MSG_SUBSCRIBE_EVENTS && msg->u.subscribe_events.number == rig->asked) {
+            msg_free(&msg); /* about previous values: test_watch_large.c */
+            continue;
+        }
         assert_int_equal(msg->kind, MSG_WATCH_OUT);
         for (size_t i = 0; i < msg->u.watch_out.count; i++) {
             const watch_item_t *item = &msg->u.watch_out.items[i];

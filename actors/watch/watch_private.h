@@ -1,0 +1,53 @@
+/* watch_private: the state of the watch actor, shared by watch.c (requests and live events) and watch_history.c
+ * (watchers that read from the store). */
+#pragma once
+
+#include "actors/watch/watch.h"
+#include "actors/watch/watcher.h"
+
+/* Answers for one gateway, collected in this turn, in order. */
+typedef struct {
+    msg_watch_out_t items;
+    size_t capacity;
+    size_t bytes;        /* of events; what several watchers share counts once */
+    const bytes_t *last; /* events collected last */
+    bool has_room;       /* the gateway can take them */
+} collected_t;
+
+struct watch {
+    watch_cfg_t cfg;
+    metrics_t *metrics;
+    watcher_set_t set;
+    shared_t *store; /* kv_t, from RESTORED */
+    int64_t position, compacted;
+    uint64_t asked;       /* number of the last SUBSCRIBE_EVENTS */
+    bool is_wanted;       /* what it said */
+    bool is_told;         /* and EVENTS have come that answer it */
+    bool with_previous;   /* the applier has been asked for previous values */
+    unsigned quiet_spans; /* since anybody watched */
+    int64_t future_min;   /* smallest start among future watchers; INT64_MAX = none */
+    msg_t **early;        /* requests ahead of position, in order; owned */
+    size_t early_count, early_capacity;
+    collected_t out[GATEWAY_COUNT];
+    uint64_t next_notify_us;
+};
+
+/* ---- watch.c ---- */
+/* Queues an item for the watcher's client. The result is valid until the next item is queued. */
+watch_item_t *watch_say(watch_t *self, const watcher_t *watcher, watch_item_type_t type,
+                        int64_t revision);
+/* Queues `count` encoded events, and counts them as unsent. Returns the item, as watch_say does. */
+watch_item_t *watch_deliver(watch_t *self, watcher_t *watcher, const bytes_t *events, size_t count);
+/* Can the gateway take more events in this turn? */
+bool watch_gateway_has_room(const watch_t *self, unsigned gateway);
+/* The number of unsent bytes that each stream is entitled to. */
+uint64_t watch_stream_share(const watch_t *self);
+/* Can the watcher's stream take events for it now? */
+bool watch_stream_has_room(const watch_t *self, const watcher_t *watcher);
+/* A message larger than a stream's share is built only while this is true. */
+bool watch_has_spare_memory(const watch_t *self);
+
+/* ---- watch_history.c ---- */
+bool watch_history_has_work(const watch_t *self, unsigned gateway);
+/* Reads one bounded slice of history for the gateway's watchers that are behind. */
+void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out);

@@ -1,0 +1,10 @@
+/* memory_limit: how much memory the process may use, and the default of --max-response-bytes that follows from it.
+ * Pure: files are read through the caller's function. */
+#pragma once
+
+#include "server/options.h"
+
+/* The lowest memory limit of the process's control group and its ancestors (cgroup v1 or v2), or UINT64_MAX. Files
+ * that are missing or malformed set no limit. */
+uint64_t memory_limit_of_cgroup(options_read_t read_file);
+size_t memory_limit_response_bytes(uint64_t memory_bytes);

@@ -1,0 +1,27 @@
+/* The files of a control group, with any content. */
+#include "server/memory_limit.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static slice_t groups, limit;
+
+static char *read_file(const char *path, buf_t *content)
+{
+    slice_t file = strcmp(path, "/proc/self/cgroup") == 0 ? groups : limit;
+    buf_append(content, file.data, file.len);
+    return NULL;
+}
+
+/* The first byte is the length of the limit files; the rest after their content lists the groups. */
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (size == 0) {
+        return 0;
+    }
+    limit = slice(data + 1, data[0] % size);
+    groups = slice(limit.data + limit.len, size - 1 - limit.len);
+    if (memory_limit_of_cgroup(read_file) == 0) {
+        __builtin_trap();
+    }
+    return 0;
+}
