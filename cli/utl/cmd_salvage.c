@@ -187,9 +187,9 @@ static void report_log(salvage_t *self, int64_t revision)
     const stopped_member_t *member = &self->member;
     if (member->last_index > member->commit) {
         fprintf(self->out,
-                "Entries %" PRIu64 " to %" PRIu64 " are not known to be committed. They are "
-                "included, because clients may have seen them succeed.\n",
-                member->commit + 1, member->last_index);
+                "Entries after %" PRIu64 " are not known to be committed, but clients may have "
+                "seen them succeed. The last entry used is %" PRIu64 ".\n",
+                member->commit, member->last_index);
     }
     if (member->is_log_cut) {
         fprintf(self->out,
