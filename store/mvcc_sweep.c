@@ -327,7 +327,7 @@ int mvcc_sweep_step(mvcc_t *mvcc, size_t max_rows, size_t *removed)
         return rc;
     }
     if (rc == 0 && ++self->phase == SEARCH_LOG) {
-        self->last_search = mvcc->head.revision;
+        self->last_search = mvcc->head.revision + mvcc->head.is_partial;
     }
     *removed += self->removed;
     self->removed = 0;

@@ -177,6 +177,11 @@ static char *check_state(const salvage_t *self)
                   : xstrdup("this member's store differs from those of the other members: "
                             "salvage one of them");
     }
+    if (head.is_partial) {
+        return xasprintf("the store holds only a part of revision %" PRId64
+                         ", and the write-ahead log has lost the rest",
+                         head.revision + 1);
+    }
     bool has_nothing = head.applied_index == 0 && self->member.is_log_cut;
     return has_nothing ? xstrdup("neither the store nor the write-ahead log has an intact entry")
                        : NULL;

@@ -68,7 +68,7 @@ static char *check_store(const stopped_member_t *member, uint64_t *findings)
     return NULL;
 }
 
-static void check_log(const stopped_member_t *member)
+static void check_log(const stopped_member_t *member, uint64_t *findings)
 {
     uint64_t applied = member->head.applied_index;
     if (member->last_index > applied) {
@@ -77,6 +77,11 @@ static void check_log(const stopped_member_t *member)
     }
     if (member->is_log_cut) {
         fprintf(member->out, "damaged: any changes after entry %" PRIu64 "\n", member->last_index);
+    }
+    if (member->head.is_partial && member->last_index == applied) {
+        fprintf(member->out, "damaged: the store holds only a part of revision %" PRId64 "\n",
+                member->head.revision + 1);
+        ++*findings;
     }
 }
 
@@ -90,7 +95,7 @@ static int run_verify(cli_t *cli, const strings_t *args)
     uint64_t findings = member.damaged_files;
     error = error ? error : check_store(&member, &findings);
     if (!error) {
-        check_log(&member);
+        check_log(&member, &findings);
         fprintf(cli->out, "%s\n",
                 findings ? "Damage found. `quoralutl salvage` saves what is intact."
                          : "No damage found.");

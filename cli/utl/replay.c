@@ -124,8 +124,9 @@ static char *skip(run_t *self, const entry_t *entry)
 {
     replay_t *replay = self->replay;
     mvcc_head_t head;
-    if (mvcc_head(kv_latest(replay->copy), &head)) {
-        return failure(self, entry);
+    if (mvcc_head(kv_latest(replay->copy), &head) || head.is_partial) {
+        return xasprintf("the store holds a part of entry %" PRIu64 ", which cannot be completed",
+                         entry->index);
     }
     if (replay->skipped++ == 0) {
         fprintf(replay->member->out,

@@ -279,7 +279,8 @@ static char *join_log(stopped_member_t *self)
         self->is_log_cut = true;
     }
     self->last_index = self->has_log ? last : applied;
-    self->commit = self->has_log && log->commit > applied ? log->commit : applied;
+    uint64_t proved = applied + self->head.is_partial; /* only committed entries are applied */
+    self->commit = self->has_log && log->commit > proved ? log->commit : proved;
     return error;
 }
 

@@ -816,6 +816,34 @@ TEST(a_row_inside_a_damaged_value_is_not_taken_for_a_row)
     member_destroy(member);
 }
 
+TEST(a_half_written_revision_is_completed_from_the_log_or_refused)
+{
+    for (int has_entry = 0; has_entry < 2; has_entry++) {
+        member_t *member = small_member();
+        put_if(member, 0, 0, KEYS);
+        mvcc_t *mvcc = NULL;
+        char *error = NULL;
+        int64_t deleted = 0;
+        const mvcc_interval_t all = {.key = slice_str("/"), .range_end = slice_str("0")};
+        assert_int_equal(mvcc_new(&mvcc, rig_kv(member->rig), &error), 0);
+        mvcc_limit_entry_bytes(mvcc, 50000);
+        mvcc_entry_begin(mvcc, member->last_index + 1, TERM, 0);
+        assert_int_equal(mvcc_delete_range(mvcc, &all, &deleted, NULL), 0);
+        assert_true(mvcc_current(mvcc)->is_partial);
+        mvcc_destroy(&mvcc); /* without the last part */
+        stop_store(member);
+        if (has_entry) {
+            delete_range(member, 0, KEYS);
+        }
+        write_log(member, 1);
+        assert_int_equal(verify(member), has_entry ? 0 : 2);
+        assert_int_equal(has_entry ? check(member) : salvage(member), has_entry ? 0 : 1);
+        assert_true(says(member, has_entry ? "Saved 0 keys" : "only a part of revision 6"));
+        assert_false(says(member, "not known to be committed"));
+        member_destroy(member);
+    }
+}
+
 TEST(both_current_files_can_be_lost)
 {
     member_t *member = small_member();
