@@ -15,6 +15,7 @@
  * a mark nor CURRENT behind it is removed there. */
 #pragma once
 
+#include "store/disk_space.h"
 #include "store/io.h"
 
 typedef struct data_dir data_dir_t;
@@ -81,7 +82,7 @@ int data_dir_remove(data_dir_t *self, uint64_t generation, char **error)
 int data_dir_keep(data_dir_t *self, slice_t differing_keys, char **error)
     __attribute__((warn_unused_result));
 /* On the file system of the stores. */
-int data_dir_free_bytes(const data_dir_t *self, uint64_t *bytes, char **error)
+int data_dir_space(const data_dir_t *self, disk_space_t *space, char **error)
     __attribute__((warn_unused_result));
 
 /* ---- renewing: a copy takes the place of the generation in force, under its number (store/renewal.h) ---- */

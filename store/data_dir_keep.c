@@ -4,9 +4,7 @@
  *
  *   n/differing-keys.jsonl   complete: n is to be kept
  *   n -> n.kept              instead of removing it; no start looks at that again */
-#include <errno.h>
 #include <stdlib.h>
-#include <sys/statvfs.h>
 
 #include "base/xalloc.h"
 #include "store/data_dir_private.h"
@@ -55,12 +53,8 @@ int keep_or_remove(data_dir_t *self, const char *path, char **error)
     return rc;
 }
 
-int data_dir_free_bytes(const data_dir_t *self, uint64_t *bytes, char **error)
+int data_dir_space(const data_dir_t *self, disk_space_t *space, char **error)
 {
-    struct statvfs disk;
-    if (statvfs(self->root, &disk) != 0) {
-        return io_error(error, -errno, "cannot ask for the free space of %s", self->root);
-    }
-    *bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
-    return 0;
+    int rc = disk_space_measure(self->root, space);
+    return rc < 0 ? io_error(error, rc, "cannot ask for the free space of %s", self->root) : 0;
 }

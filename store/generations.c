@@ -45,10 +45,10 @@ int generations_keep(generations_t *self, slice_t differing_keys, char **error)
     return self->ops->keep(self, differing_keys, error);
 }
 
-int generations_free_bytes(generations_t *self, uint64_t *bytes, char **error)
+int generations_space(generations_t *self, disk_space_t *space, char **error)
 {
     *error = NULL;
-    return self->ops->free_bytes(self, bytes, error);
+    return self->ops->space(self, space, error);
 }
 
 void generations_destroy(generations_t **self_p)

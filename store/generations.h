@@ -26,7 +26,7 @@ typedef struct {
     int (*put_in_force)(generations_t *self, uint64_t generation, shared_t *store, char **error);
     int (*remove)(generations_t *self, uint64_t generation, char **error);
     int (*keep)(generations_t *self, slice_t differing_keys, char **error);
-    int (*free_bytes)(generations_t *self, uint64_t *bytes, char **error);
+    int (*space)(generations_t *self, disk_space_t *space, char **error);
     void (*destroy)(generations_t **self_p);
 } generations_ops_t;
 
@@ -60,7 +60,7 @@ int generations_remove(generations_t *self, uint64_t generation, char **error)
 int generations_keep(generations_t *self, slice_t differing_keys, char **error)
     __attribute__((warn_unused_result));
 /* Room for more stores. */
-int generations_free_bytes(generations_t *self, uint64_t *bytes, char **error)
+int generations_space(generations_t *self, disk_space_t *space, char **error)
     __attribute__((warn_unused_result));
 /* Accepts NULL and nulls the pointer. */
 void generations_destroy(generations_t **self_p);
@@ -89,7 +89,7 @@ generations_t *generations_memory_new(void);
 bool generations_memory_has(const generations_t *self, uint64_t generation);
 /* Was it set aside when it was to be removed? Starts from then on leave it there. */
 bool generations_memory_is_kept(const generations_t *self, uint64_t generation);
-/* What generations_free_bytes says from now on. At first there is room. */
+/* The free space that generations_space reports from now on, with the reserve of a large disk. At first unlimited. */
 void generations_memory_limit(generations_t *self, uint64_t free_bytes);
 /* The next `count` flushes of each store that is there, to be sealed or for another reason, say KV_LATER. */
 void generations_memory_put_off(generations_t *self, uint32_t count);

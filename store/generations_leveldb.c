@@ -180,9 +180,9 @@ static int disk_keep(generations_t *base, slice_t differing_keys, char **error)
     return data_dir_keep(((disk_t *)base)->cfg.dir, differing_keys, error);
 }
 
-static int disk_free_bytes(generations_t *base, uint64_t *bytes, char **error)
+static int disk_measure(generations_t *base, disk_space_t *space, char **error)
 {
-    return data_dir_free_bytes(((disk_t *)base)->cfg.dir, bytes, error);
+    return data_dir_space(((disk_t *)base)->cfg.dir, space, error);
 }
 
 static void disk_destroy(generations_t **self_p)
@@ -200,7 +200,7 @@ static const generations_ops_t ops = {
     .put_in_force = disk_put_in_force,
     .remove = disk_remove,
     .keep = disk_keep,
-    .free_bytes = disk_free_bytes,
+    .space = disk_measure,
     .destroy = disk_destroy,
 };
 

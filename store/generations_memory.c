@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "messages/limits.h"
 #include "store/generations.h"
 
 typedef struct {
@@ -128,10 +129,11 @@ static int memory_keep(generations_t *base, slice_t differing_keys, char **error
     return 0;
 }
 
-static int memory_free_bytes(generations_t *base, uint64_t *bytes, char **error)
+static int memory_space(generations_t *base, disk_space_t *space, char **error)
 {
     (void)error;
-    *bytes = ((const memory_t *)base)->free_bytes;
+    *space = (disk_space_t){.free_bytes = ((const memory_t *)base)->free_bytes,
+                            .reserve_bytes = LIMIT_DISK_RESERVE};
     return 0;
 }
 
@@ -155,7 +157,7 @@ static const generations_ops_t ops = {
     .put_in_force = memory_put_in_force,
     .remove = memory_remove,
     .keep = memory_keep,
-    .free_bytes = memory_free_bytes,
+    .space = memory_space,
     .destroy = memory_destroy,
 };
 

@@ -15,20 +15,20 @@ enum {
 /* The new one is as large as the old one, more or less. */
 bool differ_has_room(keeper_t *self, outbox_t *out)
 {
-    uint64_t free_bytes = 0;
+    disk_space_t space;
     char *error = NULL;
-    if (generations_free_bytes(self->cfg.generations, &free_bytes, &error) < 0) {
+    if (generations_space(self->cfg.generations, &space, &error) < 0) {
         keeper_fail(self, out, "there is no place for a snapshot", NULL, error);
         return false;
     }
     uint64_t needed = kv_size_bytes(shared_object(self->store)) + SPARE_BYTES;
-    bool has_room = free_bytes >= needed;
+    bool has_room = space.free_bytes >= needed;
     if (!has_room && !self->lacks_room) {
         outbox_log(
             out, LEVEL_ERROR,
             "this member cannot be repaired: the store that differs is kept, and there is no "
             "disk space for another one; it is tried again",
-            "\"needed-bytes\":%" PRIu64 ",\"free-bytes\":%" PRIu64, needed, free_bytes);
+            "\"needed-bytes\":%" PRIu64 ",\"free-bytes\":%" PRIu64, needed, space.free_bytes);
     }
     self->lacks_room = !has_room;
     return has_room;

@@ -194,6 +194,45 @@ TEST(every_flipped_bit_and_every_truncation_of_the_manifest_is_refused)
     fixture_deinit(&f);
 }
 
+/* It looks like a truncated MANIFEST: a table that is not named, and a newer log without the older one. */
+TEST(a_crash_in_a_flush_and_another_in_the_next_start_are_no_damage)
+{
+    fixture_t f = fixture_new();
+    char *log = find_file(f.path, ".log");
+    unsigned long number = strtoul(strrchr(log, '/') + 1, NULL, 10);
+    /* The last flush used number + 1 for its table, and the interrupted one the next two numbers. */
+    char *new_log = xasprintf("%s/%06lu.log", f.path, number + 3);
+    char *new_table = xasprintf("%s/%06lu.ldb", f.path, number + 3);
+    assert_int_equal(unlink(log), 0);
+    write_file(new_log, (const uint8_t *)"", 0);
+    write_file(new_table, (const uint8_t *)"partial", 7);
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_round(f.kv, FLUSHES);
+    free(log);
+    free(new_log);
+    free(new_table);
+    fixture_deinit(&f);
+}
+
+/* Reads that have to look into several tables make LevelDB compact them. */
+TEST(leveldb_writes_no_table_into_the_scratch_directory)
+{
+    static uint8_t diary[FILE_BYTES_MAX];
+    fixture_t f = fixture_new();
+    assert_int_equal(open_read_only(&f, false), 0);
+    char *path = xasprintf("%s/LOG", f.scratch);
+    size_t len = 0;
+    while (!memmem(diary, len, "compacted to", strlen("compacted to"))) {
+        kv_value_t value;
+        assert_int_equal(kv_get(kv_latest(f.kv), slice_str("0"), &value), KV_ABSENT);
+        len = read_file(path, diary);
+    }
+    assert_null(memmem(diary, len, "Generated table", strlen("Generated table")));
+    assert_round(f.kv, FLUSHES);
+    free(path);
+    fixture_deinit(&f);
+}
+
 TEST(a_missing_table_is_refused_or_fails_the_reads_that_need_it)
 {
     fixture_t f = fixture_new();
