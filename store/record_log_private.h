@@ -4,6 +4,7 @@
  *   record_log_view.c      views, gets and cursors
  *   record_log_recover.c   opening
  *   record_log_reclaim.c   files with many deleted rows make room
+ *   record_log_copy.c      copying their live rows
  *   record_log_list.c      which files that leaves
  *   record_log_set.c       which files there are and which rows are deleted
  *   record_log_dead.c      the deleted rows of a file
@@ -77,6 +78,24 @@ void record_log_unlock(pthread_mutex_t *mutex);
 void record_log_publish(record_log_t *self, record_set_t *set);
 /* Remembers the deletions up to the end. */
 void record_log_mark(record_log_t *self);
+/* ---- record_log_copy.c ---- */
+/* Bytes of the rows that are left; what is between rows counts as deleted with them. */
+uint64_t record_file_live_bytes(const record_file_t *file, const record_dead_t *dead);
+disk_space_t record_log_disk_space(const record_log_t *log);
+typedef struct {
+    record_log_t *log;
+    const record_item_t *items; /* the files to copy */
+    size_t count;
+    const record_list_t *flushed; /* the deletions that count */
+    const atomic_bool *stop;
+    char **error;
+} record_copy_t;
+enum {
+    RECORD_COPY_DAMAGED = 1
+}; /* a live row cannot be read; its file's damaged_slot says which */
+/* Returns 0 with the new, synced file in *file_p; RECORD_COPY_DAMAGED; or < 0. A failure leaves no file behind. */
+int record_log_copy(const record_copy_t *self, record_file_t **file_p);
+
 /* ---- record_log_reclaim.c ---- */
 /* The writer's: the same of the file that grows. */
 bool record_log_wants_end(record_log_t *self);

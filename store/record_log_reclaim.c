@@ -23,7 +23,6 @@
 #include "messages/limits.h"
 
 enum {
-    PIECE_BYTES = 1 << 20,
     DESCRIPTOR_PAUSE_NS = 100000000,
     RELEASE_PAUSE_NS = 10000000,
     RELEASE_PAUSES = 100, /* most views live for milliseconds */
@@ -31,8 +30,6 @@ enum {
     WORTHWHILE_PART = 64, /* of a file: a smaller one goes on growing */
     THOROUGH_PART = 10
 };
-
-enum { FILE_DAMAGED = 1 }; /* an outcome of writing a new file */
 
 /* `count` files of the set that become one, or none. */
 typedef struct {
@@ -56,24 +53,12 @@ typedef struct {
 
 /* ---- what is worth it ---- */
 
-/* Bytes of the rows that are left; what is between rows counts as deleted with them. */
-static uint64_t live_bytes(const record_file_t *file, const record_dead_t *dead)
-{
-    if (!dead) {
-        return file->row_bytes;
-    }
-    uint64_t bytes = file->row_bytes > dead->bytes ? file->row_bytes - dead->bytes : 0;
-    /* At least one unit for each row. */
-    uint64_t least = (file->rows - dead->rows) * record_row_bytes(0);
-    return bytes > least ? bytes : least;
-}
-
 /* Copying the file would fail again until its damaged row has been deleted. */
 static bool has_damaged_live_row(const record_file_t *file, const record_dead_t *dead)
 {
     uint64_t at = atomic_load(&file->damaged_slot);
     record_slot_t slot = {(at - 1) / RECORD_GROUP_ROWS, (unsigned)((at - 1) % RECORD_GROUP_ROWS)};
-    return at > 0 && !record_dead_has(dead, slot) && live_bytes(file, dead) > 0;
+    return at > 0 && !record_dead_has(dead, slot) && record_file_live_bytes(file, dead) > 0;
 }
 
 static bool is_worth_it(const record_log_t *self, const record_file_t *file,
@@ -81,7 +66,7 @@ static bool is_worth_it(const record_log_t *self, const record_file_t *file,
 {
     uint64_t bytes = file->row_bytes + file->list_bytes;
     uint64_t least = atomic_load(&self->is_thorough) ? bytes / THOROUGH_PART : bytes / 2;
-    return live_bytes(file, dead) + least <= bytes && !has_damaged_live_row(file, dead);
+    return record_file_live_bytes(file, dead) + least <= bytes && !has_damaged_live_row(file, dead);
 }
 
 static record_set_t *current_set(record_log_t *self)
@@ -131,140 +116,6 @@ bool record_log_wants_reclaiming(record_log_t *self)
     }
     record_set_unref(&set);
     return wants;
-}
-
-/* ---- writing a new file ---- */
-
-typedef struct {
-    reclaiming_t *work;
-    io_file_t *file;
-    record_file_t *content;
-    buf_t rows;
-    uint32_t count;
-    uint64_t offset;
-} output_t;
-
-static disk_space_t measure_disk(const record_log_t *log)
-{
-    return log->disk_space ? log->disk_space(log->path) : (disk_space_t){.free_bytes = UINT64_MAX};
-}
-
-static int flush_rows(output_t *self)
-{
-    io_t *io = self->work->log->io;
-    slice_t rows = buf_slice(&self->rows);
-    /* Others may have used the space since the copy began. */
-    bool has_space = disk_space_leaves_quarter(measure_disk(self->work->log), rows.len);
-    int rc = has_space ? io_write(io, self->file, rows, self->offset) : -ENOSPC;
-    if (rc < 0) {
-        return io_error(self->work->error, rc, "writing %s", self->content->path);
-    }
-    record_file_add(self->content, rows.data, self->count, self->offset, self->offset + rows.len);
-    io_write_behind(io, self->file, self->offset, rows.len);
-    self->offset += rows.len;
-    self->count = 0;
-    buf_clear(&self->rows);
-    return 0;
-}
-
-static int note_damage(record_file_t *file, record_slot_t slot)
-{
-    atomic_store(&file->damaged_slot, 1 + slot.group * RECORD_GROUP_ROWS + slot.row);
-    return FILE_DAMAGED;
-}
-
-static int copy_row(output_t *self, record_file_t *file, record_slot_t slot)
-{
-    record_position_t at;
-    slice_t value;
-    if (record_file_row(file, slot, &at, &value) != 0) {
-        return note_damage(file, slot);
-    }
-    buf_append(&self->rows, value.data - RECORD_ROW_HEADER, (size_t)record_row_bytes(value.len));
-    self->count++;
-    return self->rows.len >= PIECE_BYTES ? flush_rows(self) : 0;
-}
-
-/* Those that are not deleted. -ECANCELED: it was told to stop. */
-static int copy_rows(output_t *self, record_file_t *file)
-{
-    const record_dead_t *dead = record_list_dead(self->work->flushed, file);
-    record_extent_t extent = record_file_extent(file);
-    int rc = 0;
-    for (uint64_t group = 0; rc == 0 && group < extent.groups; group++) {
-        unsigned rows = record_file_rows(file, extent, group);
-        if (rows == 0) {
-            return note_damage(file, (record_slot_t){extent.groups, 0}); /* never deleted */
-        }
-        for (unsigned row = 0; rc == 0 && row < rows; row++) {
-            record_slot_t slot = {group, row};
-            rc = record_dead_has(dead, slot) ? 0 : copy_row(self, file, slot);
-        }
-        if (atomic_load_explicit(self->work->stop, memory_order_relaxed)) {
-            return -ECANCELED;
-        }
-    }
-    return rc;
-}
-
-static int write_content(output_t *self, const exchange_t *exchange)
-{
-    const reclaiming_t *work = self->work;
-    io_t *io = work->log->io;
-    const record_item_t *items = &work->set->items[exchange->first];
-    record_file_header_t header;
-    record_file_header_seal(&header, items[0].file->first_frame);
-    buf_append(&self->rows, &header, sizeof header);
-    int rc = flush_rows(self);
-    for (size_t i = 0; rc == 0 && i < exchange->count; i++) {
-        record_file_t *file = items[i].file;
-        bool has_rows = live_bytes(file, record_list_dead(work->flushed, file)) > 0;
-        rc = has_rows ? copy_rows(self, file) : 0;
-    }
-    rc = rc ? rc : flush_rows(self);
-    uint64_t last_frame = items[exchange->count - 1].file->last_frame;
-    rc = rc ? rc : record_file_finish(self->content, self->file, last_frame, work->error);
-    if (rc == 0 && (rc = io_sync(io, self->file)) < 0) {
-        io_error(work->error, rc, "syncing %s", self->content->path);
-    }
-    return rc;
-}
-
-/* What the files have left, in a new one. Without a trace when it fails. */
-static int write_file(reclaiming_t *self, exchange_t *exchange)
-{
-    record_log_t *log = self->log;
-    const record_item_t *items = &self->set->items[exchange->first];
-    uint64_t room = sizeof(record_file_header_t);
-    for (size_t i = 0; i < exchange->count; i++) {
-        room += items[i].file->row_bytes;
-    }
-    uint64_t first_frame = items[0].file->first_frame;
-    uint64_t generation = ++log->generation;
-    char *path = record_log_file_path(log, first_frame, generation);
-    output_t output = {.work = self};
-    int rc = io_open(log->io, path, IO_WRITE | IO_CREATE | IO_EMPTY, &output.file);
-    if (rc < 0) {
-        io_error(self->error, rc, "creating %s", path);
-    }
-    rc = rc ? rc
-            : record_file_growing(&output.content, log->io, output.file, path, first_frame, room,
-                                  self->error);
-    rc = rc ? rc : write_content(&output, exchange);
-    rc = rc ? rc : record_file_finished(&exchange->file, log->io, output.file, path, self->error);
-    bool is_created = output.file;
-    io_close(log->io, &output.file);
-    if (rc == 0) {
-        assert(exchange->file);
-        exchange->file->generation = generation;
-        self->written += exchange->file->file_bytes;
-    } else if (is_created) {
-        io_remove(log->io, path);
-    }
-    record_file_unref(&output.content);
-    buf_deinit(&output.rows);
-    free(path);
-    return rc;
 }
 
 /* ---- exchanging files ---- */
@@ -440,7 +291,7 @@ static int commit(reclaiming_t *self)
 static uint64_t live_in(const reclaiming_t *self, size_t i)
 {
     const record_file_t *file = self->set->items[i].file;
-    return live_bytes(file, record_list_dead(self->flushed, file));
+    return record_file_live_bytes(file, record_list_dead(self->flushed, file));
 }
 
 static bool is_small(const reclaiming_t *self, size_t i)
@@ -485,20 +336,28 @@ static int take_files(reclaiming_t *self, exchange_t exchange, uint64_t live)
         if (self->is_full) {
             return 0;
         }
-        int rc = write_file(self, &exchange);
+        record_copy_t copy = {.log = self->log,
+                              .items = &self->set->items[exchange.first],
+                              .count = exchange.count,
+                              .flushed = self->flushed,
+                              .stop = self->stop,
+                              .error = self->error};
+        int rc = record_log_copy(&copy, &exchange.file);
         if (is_lack_of_room(rc)) { /* files without rows need none */
             free(*self->error);
             *self->error = NULL;
             self->is_full = true;
             return 0;
         }
-        if (rc == FILE_DAMAGED) { /* compaction may still delete the row, so this is not fatal */
+        if (rc ==
+            RECORD_COPY_DAMAGED) { /* compaction may still delete the row, so this is not fatal */
             self->has_more = true;
             return 0;
         }
         if (rc < 0) {
             return rc;
         }
+        self->written += exchange.file->file_bytes;
     }
     self->exchanges = xgrow(self->exchanges, &self->exchange_capacity, self->exchange_count + 1,
                             sizeof *self->exchanges);
@@ -522,7 +381,7 @@ static uint64_t copy_bytes(const reclaiming_t *self, exchange_t exchange)
 /* Takes what fits into half of the spare space. *is_short: something did not fit. */
 static int exchange_within_spare(reclaiming_t *self, bool *is_short)
 {
-    uint64_t budget = disk_space_spare(measure_disk(self->log)) / 2;
+    uint64_t budget = disk_space_spare(record_log_disk_space(self->log)) / 2;
     size_t done = 0;
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < self->count && self->written < LIMIT_RECORD_RECLAIM_BYTES;) {
@@ -555,8 +414,8 @@ static bool wait_for_release(const reclaiming_t *self)
 }
 
 /* The way out of a full disk. Files without live rows are removed first, which needs no space. Otherwise the file with
- * the fewest live bytes is copied, on space borrowed from the reserve if necessary, but only after the previous loan has
- * been paid back. */
+ * the fewest live bytes is copied, on space borrowed from the reserve if necessary, but only after the previous
+ * file's space has come back. */
 static int exchange_one_file(reclaiming_t *self)
 {
     exchange_t best = {0};
@@ -577,7 +436,7 @@ static int exchange_one_file(reclaiming_t *self)
         return rc;
     }
     if (!wait_for_release(self) ||
-        !disk_space_leaves_quarter(measure_disk(self->log), copy_bytes(self, best))) {
+        !disk_space_leaves_quarter(record_log_disk_space(self->log), copy_bytes(self, best))) {
         self->is_full = true;
         return 0;
     }
