@@ -10,7 +10,8 @@ typedef struct {
 
 /* ---- kv_leveldb_verify.c ---- */
 /* Reads CURRENT and the MANIFEST, and checks them against the files in the directory. Returns 0, KV_ABSENT if there
- * is no store, or < 0 with *error_p (yours). Call store_inventory_deinit in any case. `manifest`: see kv_read_only_cfg_t. */
+ * is no store, or < 0 with *error_p (yours). Call store_inventory_deinit in any case. For `manifest` see
+ * kv_read_only_cfg_t. */
 int store_inventory_read(store_inventory_t *self, const char *path, const char *manifest,
                          char **error_p);
 /* Checks that every table exists and is as long as the MANIFEST says. */
