@@ -54,7 +54,8 @@ static const field_t doubts_fields[] = {
 static const field_t hash_fields[] = {
     {1, NUMBER, AT(hash.id)}, {2, SIGNED, AT(hash.revision)}, {3, SIGNED, AT(hash.compacted)},
     {4, NUMBER, AT(hash.rule)}, {5, NUMBER, AT(hash.hash)}, {6, FLAG, AT(hash.is_in_repair)},
-    {7, ERROR_TEXT, AT(hash.error)}, {8, NUMBER, AT(hash.index)}};
+    {7, ERROR_TEXT, AT(hash.error)}, {8, NUMBER, AT(hash.index)}, {9, SIGNED, AT(hash.current)},
+    {10, NUMBER, AT(hash.restore_id)}};
 static const field_t reports_fields[] = {{1, BYTES, AT(reports.pairs)}};
 static const field_t overview_fields[] = {{1, BYTES, AT(overview.text)}};
 

@@ -150,13 +150,15 @@ typedef struct {
     bytes_t *rows;     /* a list; in the answer a mvcc_verdict_t for each of it */
     uint64_t revision; /* of the answer: at which the feature level was raised there */
 } peer_doubts_t;
-/* HashKV of a member's store. Hashes are compared only if they are sums by one rule, at one revision, over what one
- * compaction has left. */
+/* A consistency check's request (HASH) and response (HASHED): actors/keeper/agreement.h compares the responses. */
 typedef struct {
     uint64_t id; /* of the question; grows per sender incarnation */
-    uint64_t
-        index; /* HASH: applied by the sender; who has applied less does not know the last repair */
-    int64_t revision;
+    /* The sender's applied index. A member that has applied less than the requester may not know of the last repair,
+     * so it does not hash yet. 0 in responses from versions before 0.7.0. */
+    uint64_t index;
+    int64_t revision;    /* requested; a member that does not have it hashes `current` instead */
+    int64_t current;     /* HASHED: the sender's revision at `index` */
+    uint64_t restore_id; /* of the sender's store (store/restore_id.h); 0 = none */
     int64_t compacted;
     uint64_t rule; /* how it was made: AGREEMENT_RULE */
     uint64_t hash;

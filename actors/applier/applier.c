@@ -18,11 +18,15 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "store/repairs.h"
+#include "store/restore_id.h"
 
 /* What it keeps in memory of the store. */
 static int read_marks(applier_t *self, char **error_p)
 {
-    int rc = time_bound_read(kv_latest(self->kv), &self->latest_ms);
+    uint32_t restore_id = 0;
+    int rc = restore_id_read(kv_latest(self->kv), &restore_id);
+    self->is_compared_first |= restore_id != 0; /* docs/CONSENSUS.md, "After a restore" */
+    rc = rc ? rc : time_bound_read(kv_latest(self->kv), &self->latest_ms);
     rc = rc ? rc : repairs_is_marked(kv_latest(self->kv), &self->is_in_repair);
     rc = rc ? rc : mvcc_alarm_types(kv_latest(self->kv), &self->alarms);
     rc =

@@ -55,7 +55,9 @@ bool repair_keeps_back(applier_t *self, outbox_t *out)
     }
     bool keeps = self->is_in_repair || self->is_compared_first;
     bool is_readable = !mvcc_current(self->mvcc)->is_partial;
-    if (keeps && is_readable && !self->has_keeper_store && outbox_room(out, ACTOR_KEEPER)) {
+    /* The keeper decides from the replayed store whether a restored member has served before. */
+    bool is_needed = self->is_in_repair || (self->is_compared_first && restore_is_replayed(self));
+    if (is_needed && is_readable && !self->has_keeper_store && outbox_room(out, ACTOR_KEEPER)) {
         self->has_keeper_store = true;
         restore_tell(self, ACTOR_KEEPER, out);
     }

@@ -1,7 +1,8 @@
-/* agreement: which member's store differs from what most have, judged by what each says of its own. Pure.
+/* agreement: decides from the responses to a consistency check which member, if any, has diverged. Pure.
  *
- * Two hashes say something about each other only if they were made by the same rule: the same way of hashing, at the
- * same revision, over what the same compaction has left. All others count as not heard. */
+ * Two members are equal if they have the same hash, made by the same rule at the same revision and compacted revision.
+ * They differ if those hashes differ, if they were restored from different snapshots, or if their positions cannot both
+ * result from the same log. In every other case nothing is known about them. */
 #pragma once
 
 #include "messages/msg.h"
@@ -10,6 +11,12 @@
  * versions are not taken for different stores. */
 enum { AGREEMENT_RULE = 1 };
 
+/* A store's revisions after it has applied the log up to `index`. */
+typedef struct {
+    uint64_t index; /* 0 = unknown: versions before 0.7.0 do not report it */
+    int64_t revision, compacted;
+} agreement_position_t;
+
 typedef struct {
     uint64_t member;
     bool is_voter;
@@ -17,8 +24,16 @@ typedef struct {
     bool is_heard;
     bool is_in_repair; /* it knows that it differs */
     uint64_t rule, hash;
-    int64_t revision, compacted;
+    int64_t revision, compacted;   /* of the hash */
+    uint64_t restore_id;           /* 0 = none, which matches any other */
+    agreement_position_t position; /* when it computed the hash */
+    agreement_position_t later;    /* a later position of the same store, if one is known */
+    /* For the keeper; the verdict does not depend on these. */
+    int64_t requested;     /* the revision that it is being asked for; 0 = no response is awaited */
+    uint64_t behind_index; /* what it had applied when it last replied that it is behind; else 0 */
 } agreement_answer_t;
+
+typedef enum { RELATION_UNKNOWN, RELATION_EQUAL, RELATION_DIFFERENT } agreement_relation_t;
 
 /* Of the first answer, among voters that are not in repair: what those had is known to be wrong. */
 typedef enum {
@@ -33,7 +48,11 @@ typedef struct {
     uint64_t member; /* that differs; SPLIT: from the first answer */
     uint64_t hash;   /* that the majority has; 0 without one */
     standing_t own;
+    bool has_difference; /* two members differ, even if it is still open which one is wrong */
 } agreement_verdict_t;
 
-/* The first answer is the asking member's own, which all others are compared with for their rule. */
+/* The revision that a member hashes: the requested one if its store has that, otherwise its current one. */
+int64_t agreement_hashed_revision(int64_t requested, int64_t current, int64_t compacted);
+agreement_relation_t agreement_relate(const agreement_answer_t *a, const agreement_answer_t *b);
+/* The first answer is that of the member that runs the check. */
 agreement_verdict_t agreement_judge(const agreement_answer_t *answers, size_t count);

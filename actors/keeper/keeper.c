@@ -178,7 +178,9 @@ static void remove_retired(keeper_t *self, uint64_t now_us, outbox_t *out)
 static void on_restored(keeper_t *self, msg_restored_t *restored, outbox_t *out)
 {
     uint64_t old = self->generation;
-    if (receive_on_restored(self, restored->store, out) && self->store) {
+    bool is_first = !self->store;
+    bool is_replaced = receive_on_restored(self, restored->store, out);
+    if (is_replaced && self->store) {
         keeper_retire(self, &self->store, old);
     }
     shared_unref(&self->store);
@@ -186,6 +188,11 @@ static void on_restored(keeper_t *self, msg_restored_t *restored, outbox_t *out)
     restored->store = NULL;
     doubts_on_restored(self);
     self->is_in_repair = restored->is_in_repair;
+    if (is_replaced) {
+        compare_on_replaced(self, out);
+    } else if (is_first) {
+        compare_on_start(self, restored->index, out);
+    }
 }
 
 /* ---- long work ---- */
@@ -271,7 +278,10 @@ static void on_peer(keeper_t *self, const msg_peer_t *peer, uint64_t now_us, out
     case PEER_DOUBTS_ANSWER:
         doubts_on_answer(self, peer->member, &peer->content->u.doubts, now_us, out);
         break;
-    case PEER_HASH: hash_on_question(self, peer->member, &peer->content->u.hash); break;
+    case PEER_HASH:
+        hash_on_question(self, peer->member, &peer->content->u.hash);
+        compare_on_question(self, peer->member, &peer->content->u.hash, now_us, out);
+        break;
     case PEER_HASHED:
         compare_on_answer(self, peer->member, &peer->content->u.hash, now_us, out);
         break;
@@ -285,7 +295,10 @@ static void on_message(keeper_t *self, msg_t *msg, uint64_t now_us, outbox_t *ou
     case MSG_RESTORED: on_restored(self, &msg->u.restored, out); break;
     case MSG_FLUSH: on_flush(self, &msg->u.applied); break;
     case MSG_SNAP_READ:
-        if (msg->u.snap.index) {
+        if (self->compare.is_unverified) {
+            /* A copy would count as a vote for this store, which may be the wrong one. */
+            send_refuse(&msg->u.snap, false, out);
+        } else if (msg->u.snap.index) {
             compare_on_repair(self, &msg->u.snap, now_us, out);
         } else {
             send_on_read(self, &msg->u.snap, now_us, out);

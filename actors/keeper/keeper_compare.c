@@ -8,16 +8,20 @@
  * 4. A member that differs gets the store of a leader that agrees with most, and has just been found to. If the others
  *    stay silent, it gets the leader's all the same: they may be lost, and then the leader's is the only good one.
  * 5. With --feature-gates=InitialCorruptCheck=true the applier waits for the first verdict before it lets anybody see
- *    the store. One that differs stays closed until it is repaired. */
-#include <inttypes.h>
+ *    the store. One that differs stays closed until it is repaired.
+ * 6. A restored member does the same before it first serves, with a stricter rule: it stays closed until a majority has
+ *    responded, and for as long as a voter differs from it and no majority is on its side. */
 #include <stdlib.h>
 
 #include "actors/keeper/keeper_state.h"
 #include "base/moment.h"
 #include "base/xalloc.h"
+#include "membership.pb-c.h"
 #include "messages/configuration.h"
 #include "messages/version.h"
+#include "store/mvcc_load.h"
 #include "store/repairs.h"
+#include "store/restore_id.h"
 
 enum {
     AGAIN_US = 1000000,
@@ -28,6 +32,12 @@ void compare_deinit(keeper_t *self)
 {
     free(self->compare.answers);
     self->compare = (compare_t){0};
+}
+
+static void fail_to_read(keeper_t *self, outbox_t *out)
+{
+    keeper_fail(self, out, "the store cannot be read to compare it", shared_object(self->store),
+                NULL);
 }
 
 /* ---- the end ---- */
@@ -43,23 +53,6 @@ static void tell(const keeper_t *self, const agreement_verdict_t *verdict, actor
                                        .last_repair = self->compare.last_repair,
                                        .is_own = verdict->member == self->cfg.member_id};
     outbox_put(out, to, &msg);
-}
-
-static void say(const keeper_t *self, const agreement_verdict_t *verdict, outbox_t *out)
-{
-    size_t heard = 0;
-    for (size_t i = 0; i < self->compare.count; i++) {
-        heard += self->compare.answers[i].is_heard;
-    }
-    bool is_fine = verdict->kind == AGREEMENT_EQUAL;
-    bool is_open = verdict->kind == AGREEMENT_OPEN;
-    outbox_log(out, is_fine ? LEVEL_INFO : LEVEL_WARN,
-               is_fine ? "the members' stores hold the same"
-               : is_open
-                   ? "too few members could be compared to say whether their stores hold the same"
-                   : "the members' stores differ",
-               "\"revision\":%" PRId64 ",\"members\":%zu,\"heard\":%zu,\"differs\":\"%" PRIx64 "\"",
-               self->compare.revision, self->compare.count, heard, verdict->member);
 }
 
 /* A leader that differs, too, and has not been found out, would only pass that on. */
@@ -80,35 +73,78 @@ static void decide_repair(keeper_t *self, const agreement_verdict_t *verdict, ui
     }
 }
 
-static void conclude(keeper_t *self, const agreement_verdict_t *verdict, uint64_t now_us,
-                     outbox_t *out)
+static void end_check(compare_t *self)
 {
-    compare_t *compare = &self->compare;
-    bool is_own = verdict->kind == AGREEMENT_DIFFERS && verdict->member == self->cfg.member_id;
-    if (compare->count > 1) {
-        say(self, verdict, out);
-    }
-    tell(self, verdict, ACTOR_UPKEEP, out);
-    if (compare->is_awaited && is_own) {
-        compare->next_us = now_us + SILENCE_US; /* the repair may not come, or not now */
-    } else if (compare->is_awaited) {
-        compare->is_awaited = false;
-        tell(self, verdict, ACTOR_APPLIER, out);
-    }
-    free(compare->answers);
-    compare->answers = NULL;
-    compare->count = 0;
-    decide_repair(self, verdict, now_us, out);
+    free(self->answers);
+    self->answers = NULL;
+    self->count = 0;
 }
 
-static bool is_all_heard(const compare_t *self)
+/* Lets the applier show the store to clients. */
+static void release(keeper_t *self, const agreement_verdict_t *verdict, outbox_t *out)
+{
+    self->compare.is_awaited = false;
+    self->compare.is_unverified = false;
+    tell(self, verdict, ACTOR_APPLIER, out);
+}
+
+/* A member that is behind has no hash yet, but its reply has shown that its restore id is not a different one. */
+static bool has_responded(const agreement_answer_t *answer)
+{
+    return answer->is_heard || answer->behind_index != 0;
+}
+
+static bool has_majority_responded(const compare_t *self)
+{
+    size_t voters = 0;
+    size_t responded = 0;
+    for (size_t i = 0; i < self->count; i++) {
+        voters += self->answers[i].is_voter;
+        responded += self->answers[i].is_voter && has_responded(&self->answers[i]);
+    }
+    return responded > voters / 2;
+}
+
+static bool have_all_responded(const compare_t *self)
 {
     for (size_t i = 0; i < self->count; i++) {
-        if (!self->answers[i].is_heard) {
+        if (!has_responded(&self->answers[i])) {
             return false;
         }
     }
     return true;
+}
+
+/* Rules 5 and 6. `is_final`: the check waits for no more responses. */
+static bool may_serve(const compare_t *self, standing_t own, bool is_final)
+{
+    if (own == STANDING_RIGHT) {
+        return true;
+    }
+    if (!self->is_unverified) {
+        return is_final && own != STANDING_WRONG;
+    }
+    return own == STANDING_UNDISPUTED &&
+           (is_final ? has_majority_responded(self) : have_all_responded(self));
+}
+
+static void conclude(keeper_t *self, const agreement_verdict_t *verdict, uint64_t now_us,
+                     outbox_t *out)
+{
+    compare_t *compare = &self->compare;
+    report_verdict(self, verdict, out);
+    tell(self, verdict, ACTOR_UPKEEP, out);
+    if (compare->is_awaited && may_serve(compare, verdict->own, true)) {
+        release(self, verdict, out);
+    } else if (compare->is_awaited) {
+        report_not_serving(verdict, out);
+    }
+    compare->is_wanted |= verdict->own == STANDING_WRONG; /* the repair may not come, or not now */
+    /* A check that lacked responses has just waited for them, so the next one can begin at once. */
+    bool was_waiting = compare->is_awaited && !have_all_responded(compare);
+    compare->next_us = was_waiting ? now_us : now_us + SILENCE_US;
+    end_check(compare);
+    decide_repair(self, verdict, now_us, out);
 }
 
 static uint64_t silent_until_us(const compare_t *self)
@@ -117,33 +153,123 @@ static uint64_t silent_until_us(const compare_t *self)
                                      : DEADLINE_NONE;
 }
 
-/* Whoever waits to serve needs no more than a majority that agrees with it. */
+/* A member with a higher compacted revision may have applied a compaction that this one has not, or may have diverged.
+ * That is known once this member has applied as much. */
+static bool is_ahead(const agreement_answer_t *answer, const agreement_answer_t *own)
+{
+    return answer->position.index > own->later.index && !answer->is_in_repair &&
+           agreement_relate(answer, own) == RELATION_UNKNOWN;
+}
+
+static bool is_waiting(const compare_t *self)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        if (self->answers[i].requested || is_ahead(&self->answers[i], &self->answers[0])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Members that lack the requested revision have each hashed their current one, and under load those differ. To find out
+ * whether they form a majority against this member, they are asked once more, for the lowest of those revisions. */
+static void realign(compare_t *self, uint64_t now_us)
+{
+    self->is_realigned = true;
+    for (size_t i = 1; i < self->count; i++) {
+        agreement_answer_t *answer = &self->answers[i];
+        int64_t lowest = answer->revision;
+        for (size_t k = 1; k < self->count; k++) {
+            const agreement_answer_t *other = &self->answers[k];
+            if (other->compacted == answer->compacted && other->revision < lowest &&
+                agreement_relate(other, &self->answers[0]) == RELATION_DIFFERENT) {
+                lowest = other->revision;
+            }
+        }
+        if (lowest < answer->revision &&
+            agreement_relate(answer, &self->answers[0]) == RELATION_DIFFERENT) {
+            answer->requested = lowest;
+            self->heard_us = now_us;
+            self->again_us = now_us;
+        }
+    }
+}
+
+static bool is_over(const compare_t *self, uint64_t now_us)
+{
+    return !is_waiting(self) || now_us >= silent_until_us(self);
+}
+
+/* Returns false if the store cannot be read, which stops the member. */
+static bool update_own_position(keeper_t *self, outbox_t *out)
+{
+    keeper_view_t view = {0};
+    int rc = view_open(&view, self->store);
+    self->compare.answers[0].later = (agreement_position_t){.index = view.head.applied_index,
+                                                            .revision = view.head.revision,
+                                                            .compacted = view.head.compacted};
+    view_close(&view);
+    if (rc) {
+        fail_to_read(self, out);
+    }
+    return rc == 0;
+}
+
+/* A member that waits to serve is released as early as possible; the check continues until it can report on all. */
 static void look(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
     compare_t *compare = &self->compare;
-    if (!compare->answers || !compare->answers[0].is_heard) {
+    if (!compare->answers || !compare->answers[0].is_heard || !update_own_position(self, out)) {
         return;
     }
     agreement_verdict_t verdict = agreement_judge(compare->answers, compare->count);
-    bool is_enough = compare->is_awaited && verdict.kind == AGREEMENT_EQUAL;
-    if (is_enough || is_all_heard(compare) || now_us >= silent_until_us(compare)) {
+    if (compare->is_awaited && may_serve(compare, verdict.own, false)) {
+        release(self, &verdict, out);
+    }
+    if (verdict.kind == AGREEMENT_OPEN && !compare->is_realigned && is_over(compare, now_us)) {
+        realign(compare, now_us);
+    }
+    if (is_over(compare, now_us)) {
         conclude(self, &verdict, now_us, out);
     }
 }
 
 /* ---- answers ---- */
 
+/* A member that is being repaired has already been dealt with, and one without a restore id is never a mismatch. */
+static bool is_other_restore(const keeper_t *self, const peer_hash_t *hash)
+{
+    return self->restore_id && hash->restore_id && hash->restore_id != self->restore_id &&
+           !self->is_in_repair && !hash->is_in_repair;
+}
+
 static void take(agreement_answer_t *answer, const peer_hash_t *hash)
 {
-    if (hash->error == API_FUTURE_REVISION) {
-        return; /* not yet: it is asked again */
-    }
+    answer->requested = 0;
     answer->is_heard = true;
     answer->is_in_repair = hash->is_in_repair;
     answer->rule = hash->error ? 0 : hash->rule;
     answer->hash = hash->hash;
-    answer->revision = hash->revision;
+    answer->revision =
+        hash->index ? agreement_hashed_revision(hash->revision, hash->current, hash->compacted)
+                    : hash->revision;
     answer->compacted = hash->compacted;
+    answer->restore_id = hash->restore_id;
+    answer->position = (agreement_position_t){
+        .index = hash->index, .revision = hash->current, .compacted = hash->compacted};
+}
+
+/* The member is asked again. The check waits for it as long as it makes progress; older versions do not report that. */
+static void take_behind(keeper_t *self, agreement_answer_t *answer, const peer_hash_t *hash,
+                        uint64_t now_us)
+{
+    if (is_other_restore(self, hash)) {
+        return;
+    }
+    if (hash->index == 0 || hash->index > answer->behind_index) {
+        self->compare.heard_us = now_us;
+        answer->behind_index = hash->index;
+    }
 }
 
 void compare_on_answer(keeper_t *self, uint64_t member, const peer_hash_t *hash, uint64_t now_us,
@@ -153,14 +279,33 @@ void compare_on_answer(keeper_t *self, uint64_t member, const peer_hash_t *hash,
     if (!compare->answers || hash->id != compare->id) {
         return;
     }
+    if (is_other_restore(self, hash)) {
+        report_restore_mismatch(self, member, hash->restore_id, now_us, out);
+    }
     for (size_t i = 0; i < compare->count; i++) {
-        if (compare->answers[i].member == member && !compare->answers[i].is_heard) {
-            take(&compare->answers[i], hash);
-            compare->heard_us = now_us;
-            compare->own_us = i == 0 ? now_us - compare->began_us : compare->own_us;
+        agreement_answer_t *answer = &compare->answers[i];
+        if (answer->member != member || !answer->requested || answer->requested != hash->revision) {
+            continue;
         }
+        if (hash->error == API_FUTURE_REVISION) {
+            take_behind(self, answer, hash, now_us);
+            continue;
+        }
+        take(answer, hash);
+        compare->heard_us = now_us;
+        compare->own_us = i == 0 ? now_us - compare->began_us : compare->own_us;
     }
     look(self, now_us, out);
+}
+
+/* This member may be the one that was restored from the wrong snapshot, so it runs a check of its own. */
+void compare_on_question(keeper_t *self, uint64_t member, const peer_hash_t *asked, uint64_t now_us,
+                         outbox_t *out)
+{
+    if (is_other_restore(self, asked)) {
+        report_restore_mismatch(self, member, asked->restore_id, now_us, out);
+        self->compare.is_wanted = true;
+    }
 }
 
 /* ---- questions ---- */
@@ -170,10 +315,12 @@ static void ask(keeper_t *self, uint64_t now_us, outbox_t *out)
     compare_t *compare = &self->compare;
     compare->again_us = now_us + AGAIN_US;
     for (size_t i = 1; i < compare->count && outbox_room(out, ACTOR_PEER); i++) {
-        if (!compare->answers[i].is_heard) {
+        if (compare->answers[i].requested) {
             peer_msg_t *question = peer_msg_new(PEER_HASH, 0);
-            question->u.hash = (peer_hash_t){
-                .id = compare->id, .index = compare->index, .revision = compare->revision};
+            question->u.hash = (peer_hash_t){.id = compare->id,
+                                             .index = compare->index,
+                                             .revision = compare->answers[i].requested,
+                                             .restore_id = self->restore_id};
             keeper_say(out, compare->answers[i].member, question);
         }
     }
@@ -228,7 +375,13 @@ static int begin(keeper_t *self, uint64_t now_us, bool *can_compare)
     compare->began_us = now_us;
     compare->heard_us = now_us;
     compare->own_us = 0;
-    *can_compare = rc == 0 && compare->count > 1 && view.head.level >= LEVEL_REPAIR &&
+    compare->is_supported = view.head.level >= LEVEL_REPAIR;
+    compare->is_realigned = false;
+    compare->is_wanted = false;
+    for (size_t i = 0; i < compare->count; i++) {
+        compare->answers[i].requested = compare->revision;
+    }
+    *can_compare = rc == 0 && compare->count > 1 && compare->is_supported &&
                    hash_own(self, compare->id, compare->revision);
     view_close(&view);
     return rc;
@@ -237,9 +390,11 @@ static int begin(keeper_t *self, uint64_t now_us, bool *can_compare)
 /* Without others, or with some that do not know the question, there is nothing to be found out. */
 static void conclude_at_once(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
-    agreement_verdict_t verdict = {.kind =
-                                       self->compare.count > 1 ? AGREEMENT_OPEN : AGREEMENT_EQUAL};
+    bool is_alone = self->compare.count == 1;
+    agreement_verdict_t verdict = {.kind = is_alone ? AGREEMENT_EQUAL : AGREEMENT_OPEN,
+                                   .own = is_alone ? STANDING_RIGHT : STANDING_OPEN};
     conclude(self, &verdict, now_us, out);
+    self->compare.next_us = now_us + AGAIN_US;
 }
 
 static bool can_begin(const keeper_t *self)
@@ -254,8 +409,7 @@ void compare_begin(keeper_t *self, uint64_t now_us, outbox_t *out)
     }
     bool can_compare = false;
     if (begin(self, now_us, &can_compare) != 0) {
-        keeper_fail(self, out, "the store cannot be read to compare it", shared_object(self->store),
-                    NULL);
+        fail_to_read(self, out);
     } else if (can_compare) {
         ask(self, now_us, out);
     } else {
@@ -284,17 +438,105 @@ void compare_on_drop(keeper_t *self, const msg_snap_t *drop)
     }
 }
 
+/* ---- the store ---- */
+
+/* Sets *count to the number of members in the store, and *has_served to whether this member has published its client
+ * URLs, which it does as soon as it serves. Returns 0 or < 0. */
+static int read_members(const keeper_t *self, size_t *count, bool *has_served)
+{
+    keeper_view_t view = {0};
+    kv_value_t value = {0};
+    int rc = view_open(&view, self->store);
+    rc = rc ? rc : mvcc_meta_get(view.reader, MVCC_META_MEMBERS, &value);
+    Quoral__Configuration *members =
+        rc ? NULL : quoral__configuration__unpack(NULL, value.len, value.data);
+    *count = members ? members->n_members : 0;
+    *has_served = false;
+    for (size_t i = 0; i < *count; i++) {
+        const Quoral__ConfigurationMember *member = members->members[i];
+        *has_served |= member->id == self->cfg.member_id && member->n_client_urls > 0;
+    }
+    quoral__configuration__free_unpacked(members, NULL);
+    kv_value_deinit(&value);
+    view_close(&view);
+    return rc == KV_ABSENT ? 0 : rc;
+}
+
+static int read_restore_id(keeper_t *self)
+{
+    keeper_view_t view = {0};
+    int rc = view_open(&view, self->store);
+    rc = rc ? rc : restore_id_read(view.reader, &self->restore_id);
+    view_close(&view);
+    return rc;
+}
+
+/* The applier holds back every store that has a restore id, but rule 6 applies only until the member has served once.
+ * On the very first start the client URLs prove nothing: a member that was restored into a running cluster receives
+ * those of its predecessor with the log. */
+void compare_on_start(keeper_t *self, uint64_t index, outbox_t *out)
+{
+    size_t count = 0;
+    bool has_served = false;
+    int rc = read_restore_id(self);
+    if (rc == 0 && self->restore_id && index != LOAD_INDEX) {
+        rc = read_members(self, &count, &has_served);
+    }
+    if (rc) {
+        fail_to_read(self, out);
+    } else if (self->restore_id && !has_served) {
+        self->compare.is_awaited = true;
+        self->compare.is_unverified = true;
+    } else if (self->restore_id && !self->compare.is_awaited) {
+        release(self, &(agreement_verdict_t){.kind = AGREEMENT_OPEN}, out);
+    }
+}
+
+/* The applier serves from the new store at once, and the old one's hash says nothing about it. */
+void compare_on_replaced(keeper_t *self, outbox_t *out)
+{
+    compare_t *compare = &self->compare;
+    end_check(compare);
+    compare->is_awaited = false;
+    compare->is_unverified = false;
+    compare->is_wanted = false;
+    decide_repair(self, &(agreement_verdict_t){.own = STANDING_OPEN}, 0, out);
+    if (read_restore_id(self) != 0) {
+        fail_to_read(self, out);
+    }
+}
+
 /* ---- time ---- */
+
+static bool is_due(const keeper_t *self)
+{
+    return (self->compare.is_awaited || self->compare.is_wanted) && can_begin(self);
+}
+
+/* A restored member must not wait for members that --force-new-cluster has removed since the check began. */
+static bool have_members_changed(keeper_t *self, outbox_t *out)
+{
+    size_t count = 0;
+    bool has_served = false;
+    if (read_members(self, &count, &has_served) != 0) {
+        fail_to_read(self, out);
+        return false;
+    }
+    return count != self->compare.count;
+}
 
 void compare_tick(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
     compare_t *compare = &self->compare;
-    if (compare->answers && now_us >= compare->again_us) {
+    bool asks_again = compare->answers && now_us >= compare->again_us;
+    if (asks_again && compare->is_unverified && have_members_changed(self, out)) {
+        end_check(compare);
+    } else if (asks_again) {
         ask(self, now_us, out);
     }
-    if (compare->answers) {
+    if (compare->answers && (asks_again || now_us >= silent_until_us(compare))) {
         look(self, now_us, out);
-    } else if (compare->is_awaited && can_begin(self) && now_us >= compare->next_us) {
+    } else if (is_due(self) && now_us >= compare->next_us) {
         compare_begin(self, now_us, out);
     }
 }
@@ -305,5 +547,5 @@ uint64_t compare_deadline(const keeper_t *self)
     if (compare->answers) {
         return earlier(compare->again_us, silent_until_us(compare));
     }
-    return compare->is_awaited && can_begin(self) ? compare->next_us : DEADLINE_NONE;
+    return is_due(self) ? compare->next_us : DEADLINE_NONE;
 }

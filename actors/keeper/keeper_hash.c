@@ -7,10 +7,13 @@
 /* ---- answers ---- */
 
 static void answer_member(keeper_t *self, const hash_request_t *request, const msg_hash_t *fields,
-                          uint64_t now_us, outbox_t *out)
+                          uint64_t applied_index, uint64_t now_us, outbox_t *out)
 {
     peer_hash_t hash = {.id = request->req_id,
+                        .index = applied_index,
                         .revision = request->revision,
+                        .current = fields->current,
+                        .restore_id = self->restore_id,
                         .compacted = fields->compacted,
                         .rule = AGREEMENT_RULE,
                         .hash = fields->hash,
@@ -57,7 +60,7 @@ static bool is_known(const hashes_t *self, const hash_request_t *request)
     for (size_t i = 0; i < self->count; i++) {
         const hash_request_t *item = &self->items[i];
         if (item->from == request->from && item->member == request->member &&
-            item->req_id == request->req_id) {
+            item->req_id == request->req_id && item->revision == request->revision) {
             return true;
         }
     }
@@ -109,20 +112,21 @@ static void finish(keeper_t *self, api_error_t error, uint64_t now_us, outbox_t 
         fields.hash = mvcc_hasher_result(hashes->hasher);
         fields.revision = mvcc_hasher_revision(hashes->hasher);
     }
+    uint64_t applied_index = hashes->view.head.applied_index;
     hash_request_t request = hashes->items[0];
     hashes->count--;
     memmove(hashes->items, hashes->items + 1, hashes->count * sizeof *hashes->items);
     mvcc_hasher_destroy(&hashes->hasher);
     view_close(&hashes->view);
     if (is_for_member(&request)) {
-        answer_member(self, &request, &fields, now_us, out);
+        answer_member(self, &request, &fields, applied_index, now_us, out);
     } else {
         answer_client(&request, &fields, out);
     }
 }
 
-/* 0, API_FUTURE_REVISION, API_COMPACTED or < 0. A member whose store has applied as much as the asking one's, and has
- * not got to its revision, differs. The hash of what it has says so. */
+/* 0, API_FUTURE_REVISION, API_COMPACTED or < 0. If another member asks for a revision that this store does not have,
+ * the current one is hashed instead, so that members that differ from the requester can be compared with each other. */
 static int begin(keeper_t *self)
 {
     hashes_t *hashes = &self->hashes;
@@ -132,8 +136,9 @@ static int begin(keeper_t *self)
     if (rc == 0 && hashes->view.head.applied_index < request->index) {
         return API_FUTURE_REVISION;
     }
-    if (is_for_member(request) && revision > hashes->view.head.revision) {
-        revision = hashes->view.head.revision;
+    if (is_for_member(request)) {
+        const mvcc_head_t *head = &hashes->view.head;
+        revision = agreement_hashed_revision(revision, head->revision, head->compacted);
     }
     if (rc) {
         return rc;

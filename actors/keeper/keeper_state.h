@@ -3,6 +3,7 @@
 
 #include "actors/keeper/agreement.h"
 #include "actors/keeper/keeper.h"
+#include "actors/runtime/noted.h"
 #include "messages/limits.h"
 #include "store/difference.h"
 #include "store/etcd/export.h"
@@ -105,11 +106,16 @@ typedef struct {
     int64_t revision;
     uint64_t last_repair; /* index of the last one that this store knows of */
     uint64_t began_us, heard_us;
-    uint64_t own_us;   /* what the own hash took */
-    uint64_t again_us; /* when to ask those who have not answered */
-    bool is_awaited;   /* by the applier */
-    uint64_t next_us;  /* then: when to begin */
-    msg_snap_t repair; /* a store that may be sent if it is what most have; id 0 = none */
+    uint64_t own_us;    /* what the own hash took */
+    uint64_t again_us;  /* when to ask those who have not answered */
+    bool is_supported;  /* the cluster's feature level allows the check */
+    bool is_realigned;  /* some members have been asked for a second hash */
+    bool is_awaited;    /* the applier keeps the store from clients until it gets COMPARED */
+    bool is_unverified; /* ... because it was restored and has not been checked since */
+    bool is_wanted;     /* a difference was noticed, so the keeper starts a check on its own */
+    uint64_t next_us;   /* the earliest start of a check that is awaited or wanted */
+    noted_t noted;      /* limits how often a restore mismatch is logged */
+    msg_snap_t repair;  /* a store that may be sent if it is what most have; id 0 = none */
 } compare_t;
 
 /* The open question about doubtful rows (store/mvcc_doubt.h). */
@@ -152,9 +158,10 @@ struct keeper {
     export_t exports[EXPORTS];
     doubts_t doubts;
     compare_t compare;
-    bool is_in_repair;  /* the store in force differs from what most members have */
-    bool lacks_room;    /* for another one, and the log has it */
-    retired_t *retired; /* at most one per installation whose old store somebody reads */
+    uint32_t restore_id; /* of the store in force; 0 = none */
+    bool is_in_repair;   /* the store in force differs from what most members have */
+    bool lacks_room;     /* for another one, and the log has it */
+    retired_t *retired;  /* at most one per installation whose old store somebody reads */
     size_t retired_count, retired_capacity;
     uint64_t retire_us; /* when to look at them again */
     size_t turn;        /* whose turn it is to do long work: a send, HashKV, or what was received */
@@ -224,7 +231,14 @@ int differ_work(keeper_t *self, uint64_t now_us, outbox_t *out);
 void differ_end(receive_t *receive);
 
 /* ---- keeper_compare.c ---- */
+/* self->store is the store that the member has started with, and has applied `index` after the WAL replay. */
+void compare_on_start(keeper_t *self, uint64_t index, outbox_t *out);
+/* self->store is now a snapshot from another member. */
+void compare_on_replaced(keeper_t *self, outbox_t *out);
 void compare_begin(keeper_t *self, uint64_t now_us, outbox_t *out);
+/* Looks at the restore id in another member's HASH; keeper_hash.c computes the response. */
+void compare_on_question(keeper_t *self, uint64_t member, const peer_hash_t *asked, uint64_t now_us,
+                         outbox_t *out);
 /* A member that differs is to get this store, if that is what most members have. */
 void compare_on_repair(keeper_t *self, const msg_snap_t *read, uint64_t now_us, outbox_t *out);
 void compare_on_drop(keeper_t *self, const msg_snap_t *drop);
@@ -233,6 +247,15 @@ void compare_on_answer(keeper_t *self, uint64_t member, const peer_hash_t *hash,
 void compare_tick(keeper_t *self, uint64_t now_us, outbox_t *out);
 uint64_t compare_deadline(const keeper_t *self);
 void compare_deinit(keeper_t *self);
+
+/* ---- keeper_report.c ---- */
+/* Logs the result of the open check and sets its metrics. */
+void report_verdict(keeper_t *self, const agreement_verdict_t *verdict, outbox_t *out);
+/* Logs that another member was restored from different data than this one. */
+void report_restore_mismatch(keeper_t *self, uint64_t member, uint64_t restore_id, uint64_t now_us,
+                             outbox_t *out);
+/* Logs why this member does not serve clients yet. */
+void report_not_serving(const agreement_verdict_t *verdict, outbox_t *out);
 
 /* ---- keeper_hash.c ---- */
 void hash_on_request(keeper_t *self, const msg_t *msg, outbox_t *out);

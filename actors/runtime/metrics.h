@@ -47,6 +47,9 @@
     X(DOUBTFUL_KEYS,       GAUGE,   "quoral_doubtful_keys", "", "Keys that may have been deleted once and come back: docs/data_directory.md.") \
     X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member's store differs from what most members have, and is being replaced: docs/recovery.md.") \
     X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "How often this member has replaced a store that differed from what most members have, since the start.") \
+    X(CHECK_EQUAL,         GAUGE,   "quoral_consistency_check_members", "result=\"equal\"", "The other members by their result in the last consistency check that this member ran: docs/recovery.md.") \
+    X(CHECK_DIFFERENT,     GAUGE,   "quoral_consistency_check_members", "result=\"different\"", "The other members by their result in the last consistency check that this member ran: docs/recovery.md.") \
+    X(CHECK_NOT_COMPARED,  GAUGE,   "quoral_consistency_check_members", "result=\"not_compared\"", "The other members by their result in the last consistency check that this member ran: docs/recovery.md.") \
     X(BACKUP_LAST,         GAUGE,   "quoral_backup_last_seconds", "", "When the newest backup that this member has made by itself was begun, in seconds since 1970. 0: there is none.") \
     X(BACKUP_BYTES,        GAUGE,   "quoral_backup_bytes", "", "Size of the last backup since the start.") \
     X(BACKUP_RESULT,       RESULT,  "quoral_backup_result", "", "1 if the last attempt at a backup since the start was successful, 0 if not.") \

@@ -49,6 +49,11 @@ void upkeep_on_compared(upkeep_t *self, const msg_compared_t *compared, uint64_t
                         outbox_t *out)
 {
     comparing_t *comparing = &self->comparing;
+    if (self->overview.role.leader ==
+        0) { /* a check at startup can end before the first election */
+        comparing->deferred = *compared;
+        return;
+    }
     bool is_ours = self->term || compared->is_own; /* a member may ask for its own repair */
     if (compared->agreement == AGREEMENT_DIFFERS && is_ours) {
         propose_repair(self, compared, out);
@@ -60,6 +65,18 @@ void upkeep_on_compared(upkeep_t *self, const msg_compared_t *compared, uint64_t
         compared->agreement == AGREEMENT_OPEN || compared->agreement == AGREEMENT_DIFFERS;
     if (is_periodic && may_change) {
         comparing->due_us = earlier(comparing->due_us, now_us + AGAIN_US);
+    }
+    if (may_change) {
+        comparing->compacted = 0; /* the last compaction is still unchecked */
+    }
+}
+
+void upkeep_resume_compared(upkeep_t *self, uint64_t now_us, outbox_t *out)
+{
+    msg_compared_t deferred = self->comparing.deferred;
+    self->comparing.deferred = (msg_compared_t){0};
+    if (deferred.member) {
+        upkeep_on_compared(self, &deferred, now_us, out);
     }
 }
 

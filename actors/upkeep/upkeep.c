@@ -149,7 +149,10 @@ static void upkeep_step(void *context, const step_in_t *in, outbox_t *out)
         return;
     }
     switch (in->msg->kind) {
-    case MSG_ROLE: on_role(self, &in->msg->u.role, in->now_us); break;
+    case MSG_ROLE:
+        on_role(self, &in->msg->u.role, in->now_us);
+        upkeep_resume_compared(self, in->now_us, out);
+        break;
     case MSG_RESTORED: on_restored(self, &in->msg->u.restored, in->now_us); break;
     case MSG_COMPARED: upkeep_on_compared(self, &in->msg->u.compared, in->now_us, out); break;
     case MSG_REJECTED:

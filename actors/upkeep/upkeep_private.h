@@ -28,6 +28,7 @@ typedef struct {
 typedef struct {
     uint64_t due_us, compaction_due_us; /* 0: not set yet; DEADLINE_NONE: never */
     int64_t compacted;                  /* when they were compared last */
+    msg_compared_t deferred; /* a verdict that arrived while there was no leader; member 0 = none */
 } comparing_t;
 /* The store as it is now. */
 typedef struct {
@@ -104,6 +105,8 @@ bool upkeep_has_failed(const msg_t *msg, uint64_t question);
 extern const policy_t upkeep_compaction;
 extern const policy_t upkeep_agreement;
 /* The keeper's answer, which may come before anything else is known, after a start. */
+/* Acts on the verdict that was deferred for lack of a leader, if there is one now. */
+void upkeep_resume_compared(upkeep_t *self, uint64_t now_us, outbox_t *out);
 void upkeep_on_compared(upkeep_t *self, const msg_compared_t *compared, uint64_t now_us,
                         outbox_t *out);
 extern const policy_t upkeep_room;

@@ -163,6 +163,8 @@ static void tell(const job_t *self, const char *data_dir)
                 self->bootstrap.members[i].id, urls, self->bootstrap.cluster_id);
         free(urls);
     }
+    fprintf(err, "restore ID %08" PRIx32 " (must be the same on all members)\n",
+            imported->restore_id);
     fprintf(err, "restored snapshot into %s, for quorald: revision %" PRId64, data_dir,
             imported->revision);
     if (imported->compacted > 0) { /* -1: nothing is */

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/crc32c.h"
 #include "base/go_quote.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
@@ -12,6 +13,7 @@
 #include "store/mvcc_alarm.h"
 #include "store/mvcc_auth.h"
 #include "store/mvcc_load.h"
+#include "store/restore_id.h"
 #include "store/room.h"
 
 /* Revisions go on from here: a billion a second for a century. */
@@ -25,6 +27,7 @@ typedef struct {
     mvcc_t *mvcc;
     int64_t latest, latest_sub; /* of the last row */
     int64_t compacted;
+    uint32_t checksum; /* of everything loaded so far */
     imported_t *out;
 } import_t;
 
@@ -34,6 +37,34 @@ static char *store_error(const import_t *self, int rc)
     char *error = xstrdup(kv_error_or(self->kv, otherwise));
     free(otherwise);
     return error;
+}
+
+/* ---- the restore id ---- */
+
+/* The id is a checksum of what is loaded, not of the file: snapshots of the same data taken from two members get the
+ * same id, and options that change the result change the id. Members restored by different versions compare their ids,
+ * so what goes into the checksum, and its order, must never change. */
+static void sum_number(import_t *self, uint64_t number)
+{
+    uint8_t bytes[sizeof number];
+    write_be(bytes, number, sizeof bytes);
+    self->checksum = crc32c(self->checksum, bytes, sizeof bytes);
+}
+
+static void sum_row(import_t *self, const bolt_row_t *row)
+{
+    sum_number(self, row->key.len);
+    sum_number(self, row->value.len);
+    self->checksum = crc32c(self->checksum, row->key.data, row->key.len);
+    self->checksum = crc32c(self->checksum, row->value.data, row->value.len);
+}
+
+static int write_restore_id(import_t *self)
+{
+    sum_number(self, (uint64_t)self->out->revision);
+    sum_number(self, (uint64_t)self->out->compacted);
+    self->out->restore_id = self->checksum ? self->checksum : 1; /* 0 means that there is none */
+    return restore_id_write(self->mvcc, self->out->restore_id);
 }
 
 /* ---- rows of a bucket ---- */
@@ -101,6 +132,7 @@ static char *take_change(import_t *self, const bolt_row_t *row)
         !parse_change(row->value, &change)) {
         return odd_row(ETCD_KEY, row->key, "malformed change");
     }
+    sum_row(self, row);
     int rc = mvcc_load_change(self->mvcc, &change);
     return rc ? store_error(self, rc) : NULL;
 }
@@ -131,16 +163,20 @@ static char *take_lease(import_t *self, const bolt_row_t *row)
     }
     ttl_s = ttl_s < 1 ? 1 : ttl_s > LIMIT_LEASE_TTL_S ? LIMIT_LEASE_TTL_S : ttl_s;
     self->out->leases++;
+    sum_number(self, (uint64_t)id);
+    sum_number(self, (uint64_t)ttl_s);
     return written(self, mvcc_lease_grant(self->mvcc, id, ttl_s));
 }
 
 static char *take_user(import_t *self, const bolt_row_t *row)
 {
+    sum_row(self, row);
     return written(self, mvcc_auth_put(self->mvcc, AUTH_USER, row->key, row->value));
 }
 
 static char *take_role(import_t *self, const bolt_row_t *row)
 {
+    sum_row(self, row);
     return written(self, mvcc_auth_put(self->mvcc, AUTH_ROLE, row->key, row->value));
 }
 
@@ -164,6 +200,8 @@ static char *take_auth(import_t *self)
         return xstrdup(BOLT_DAMAGED);
     }
     state.is_enabled = state.is_enabled && !self->cfg->disables_auth;
+    sum_number(self, state.is_enabled);
+    sum_number(self, state.revision);
     char *error = written(self, mvcc_auth_set_state(self->mvcc, &state));
     error = error ? error : each(self, ETCD_AUTH_USERS, take_user);
     return error ? error : each(self, ETCD_AUTH_ROLES, take_role);
@@ -181,6 +219,7 @@ static char *take_alarm(import_t *self, const bolt_row_t *row)
         self->out->alarms_left_out++;
         return NULL;
     }
+    sum_row(self, row);
     alarm.by_server = false;
     alarm_news_t news;
     alarm_types_t types = 0;
@@ -238,7 +277,8 @@ static char *end(import_t *self)
     if (error) {
         return error;
     }
-    int rc = mvcc_load_end(self->mvcc, self->out->revision, self->out->compacted);
+    int rc = write_restore_id(self);
+    rc = rc ? rc : mvcc_load_end(self->mvcc, self->out->revision, self->out->compacted);
     self->out->keys = mvcc_keys(self->mvcc);
     return rc ? store_error(self, rc) : NULL;
 }

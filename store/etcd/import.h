@@ -15,6 +15,7 @@ typedef struct {
 typedef struct {
     int64_t revision, compacted; /* -1: not compacted */
     uint64_t keys, leases;
+    uint32_t restore_id;    /* store/restore_id.h */
     size_t alarms_left_out; /* a disk of the old cluster was full, or a quota used up */
 } imported_t;
 

@@ -271,6 +271,8 @@ peer_msg_t *peer_sample(peer_kind_t kind, prng_t *prng)
                                     .index = number(prng),
                                     .revision = (int64_t)number(prng),
                                     .compacted = (int64_t)number(prng) - 1,
+                                    .current = (int64_t)number(prng),
+                                    .restore_id = number(prng),
                                     .rule = number(prng),
                                     .hash = number(prng),
                                     .is_in_repair = coin(prng),
@@ -464,6 +466,8 @@ static void lend_snapshot(Quoral__PeerFrame *frame, content_t *content, const pe
         content->hash.revision = msg->u.hash.revision;
         content->hash.index = msg->u.hash.index;
         content->hash.compacted = msg->u.hash.compacted;
+        content->hash.current = msg->u.hash.current;
+        content->hash.restore_id = msg->u.hash.restore_id;
         content->hash.rule = msg->u.hash.rule;
         content->hash.hash = msg->u.hash.hash;
         content->hash.in_repair = msg->u.hash.is_in_repair;

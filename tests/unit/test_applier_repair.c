@@ -4,6 +4,7 @@
 
 #include "messages/operations.h"
 #include "store/repairs.h"
+#include "store/restore_id.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/test.h"
 
@@ -84,6 +85,40 @@ TEST(the_member_itself_applies_nothing_more)
     rig_add_put(rig, "later", "v");
     rig_send(rig);
     assert_int_equal(applier_applied_index(rig->applier), 2);
+    rig_destroy(&rig);
+}
+
+/* Returns the actors that have been given the store, as bits. */
+static unsigned take_restored(applier_rig_t *rig)
+{
+    unsigned actors = 0;
+    actor_id_t to = ACTOR_NONE;
+    core_test_flush(&rig->test);
+    for (msg_t *msg; (msg = core_test_take(&rig->test, &to)); msg_free(&msg)) {
+        actors |= msg->kind == MSG_RESTORED ? 1u << to : 0;
+    }
+    return actors;
+}
+
+TEST(a_restored_store_is_replayed_and_compared_before_clients_see_it)
+{
+    applier_rig_t *rig = rig_new_stopped();
+    char *error = NULL;
+    mvcc_t *mvcc = NULL;
+    assert_int_equal(mvcc_new(&mvcc, shared_object(rig->store), &error), 0);
+    mvcc_entry_begin(mvcc, ++rig->index, 1, 0);
+    assert_int_equal(restore_id_write(mvcc, 7), 0);
+    mvcc_entry_end(mvcc);
+    assert_int_equal(mvcc_commit(mvcc), 0);
+    mvcc_destroy(&mvcc);
+    rig_start(rig, 2, 1000, NULL);
+    assert_int_equal(take_restored(rig), 0);
+    rig_add_entry(rig, ENTRY_NORMAL, slice(NULL, 0));
+    rig_send(rig);
+    assert_int_equal(take_restored(rig), 1u << ACTOR_KEEPER);
+    msg_t *compared = msg_new(MSG_COMPARED);
+    core_test_send(&rig->test, ACTOR_KEEPER, &compared);
+    assert_true(take_restored(rig) & 1u << ACTOR_GRPC_GATEWAY);
     rig_destroy(&rig);
 }
 

@@ -10,6 +10,7 @@
 #include "store/etcd/rows.h"
 #include "store/mvcc_alarm.h"
 #include "store/mvcc_auth.h"
+#include "store/restore_id.h"
 #include "tests/support/test.h"
 
 enum { ROWS_MAX = 20 };
@@ -320,6 +321,53 @@ static void expect_refusal(slice_t key, slice_t value, const char *error)
     assert_non_null(sample.error);
     assert_string_equal(sample.error, error);
     deinit(&sample);
+}
+
+/* `extra`: a bucket that gets one more row, or NULL. */
+static uint32_t restore_id_of(const import_cfg_t *cfg, const char *extra)
+{
+    static const uint8_t lease_id[8] = {[7] = 1};
+    sample_t sample = {0};
+    if (extra && strcmp(extra, ETCD_KEY) < 0) {
+        add(&sample, extra, slice_str("authEnabled"), slice("\1", 1));
+    }
+    add_change(&sample, 2, 0, "a", 2, 1);
+    add_change(&sample, 3, 0, "b", 3, 1);
+    if (extra && strcmp(extra, ETCD_LEASE) == 0) {
+        add(&sample, extra, slice(lease_id, sizeof lease_id), slice_str("\x08\x01\x10\x05"));
+    } else if (extra && strcmp(extra, ETCD_META) == 0) {
+        add_place(&sample, extra, "consistent_index", 77);
+    }
+    import(&sample, cfg);
+    assert_null(sample.error);
+    uint32_t id = 0;
+    assert_int_equal(restore_id_read(kv_latest(sample.kv), &id), 0);
+    assert_int_equal(id, sample.imported.restore_id);
+    deinit(&sample);
+    return id;
+}
+
+TEST(the_restore_id_depends_on_the_restored_data_and_on_nothing_else)
+{
+    const import_cfg_t plain = {0};
+    const uint32_t ids[] = {
+        restore_id_of(&plain, NULL),
+        restore_id_of(&plain, ETCD_LEASE),
+        restore_id_of(&plain, ETCD_AUTH),
+        restore_id_of(&plain, ETCD_AUTH_USERS),
+        restore_id_of(&(import_cfg_t){.bump = 1000}, NULL),
+        restore_id_of(&(import_cfg_t){.bump = 1001}, NULL),
+        restore_id_of(&(import_cfg_t){.revision = 2}, NULL),
+    };
+    for (size_t i = 0; i < sizeof ids / sizeof *ids; i++) {
+        for (size_t k = 0; k < i; k++) {
+            assert_int_not_equal(ids[i], ids[k]);
+        }
+    }
+    assert_int_equal(restore_id_of(&plain, ETCD_META), ids[0]);
+    assert_int_equal(restore_id_of(&(import_cfg_t){.revision = 3}, NULL), ids[0]);
+    assert_int_equal(restore_id_of(&(import_cfg_t){.disables_auth = true}, ETCD_AUTH), ids[0]);
+    assert_int_equal(ids[0], 0x5b017900); /* every version must compute the same id */
 }
 
 TEST(malformed_rows_are_refused_in_the_words_of_etcd)

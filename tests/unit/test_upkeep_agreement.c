@@ -150,6 +150,7 @@ TEST(the_log_is_told_who_differs)
 {
     rig_t rig;
     start(&rig, (upkeep_cfg_t){.corrupt_check_us = 100 * SECOND_US});
+    tell_role(&rig, ROLE_FOLLOWER);
     tell_verdict(&rig, AGREEMENT_DIFFERS, false); /* for the leader to say */
     core_test_expect_nothing(&rig.test);
     tell_verdict(&rig, AGREEMENT_DIFFERS, true);
@@ -163,10 +164,38 @@ TEST(the_log_is_told_who_differs)
     end(&rig);
 }
 
+TEST(a_verdict_from_before_the_first_election_is_proposed_after_it)
+{
+    rig_t rig;
+    start(&rig, (upkeep_cfg_t){0});
+    tell_verdict(&rig, AGREEMENT_DIFFERS, true);
+    core_test_expect_nothing(&rig.test);
+    tell_role(&rig, ROLE_FOLLOWER);
+    expect_repair(&rig, 0);
+    tell_role(&rig, ROLE_LEADER);
+    core_test_expect_nothing(&rig.test);
+    end(&rig);
+}
+
+TEST(the_check_after_a_compaction_is_repeated_until_it_has_a_result)
+{
+    rig_t rig;
+    start(&rig, (upkeep_cfg_t){.compact_hash_check_us = 10 * SECOND_US});
+    tell_role(&rig, ROLE_LEADER);
+    compact(&rig, 1);
+    assert_int_equal(questions_in(&rig, 30), 1);
+    tell_verdict(&rig, AGREEMENT_OPEN, false);
+    assert_int_equal(questions_in(&rig, 30), 1);
+    tell_verdict(&rig, AGREEMENT_EQUAL, false);
+    assert_int_equal(questions_in(&rig, 30), 0);
+    end(&rig);
+}
+
 TEST(without_a_majority_there_is_an_alarm)
 {
     rig_t rig;
     start(&rig, (upkeep_cfg_t){.corrupt_check_us = 100 * SECOND_US});
+    tell_role(&rig, ROLE_FOLLOWER);
     tell_verdict(&rig, AGREEMENT_SPLIT, false);
     core_test_expect_nothing(&rig.test);
     tell_role(&rig, ROLE_LEADER);

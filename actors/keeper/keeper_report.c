@@ -1,0 +1,145 @@
+/* What operators see of a consistency check: log lines and metrics. Every other member is reported as equal to this
+ * one, as different, or as not compared; a member counts as equal only if that has been shown. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "actors/keeper/keeper_state.h"
+#include "base/xalloc.h"
+
+#define RESTORE_REMEDY                                                                             \
+    "if a majority has the same data, the other members are resynchronized from it automatically " \
+    "and keep their old store; otherwise stop all members and restore each of them from the same " \
+    "file with the same options"
+
+/* Returns NULL if the member was compared with this one. */
+static const char *why_not_compared(const compare_t *compare, const agreement_answer_t *answer)
+{
+    const agreement_answer_t *own = &compare->answers[0];
+    agreement_relation_t relation = agreement_relate(answer, own);
+    if (relation == RELATION_DIFFERENT || (relation == RELATION_EQUAL && answer->position.index)) {
+        return NULL;
+    }
+    if (!compare->is_supported) {
+        return "a member runs an older version that does not support the check";
+    }
+    if (!own->is_heard || own->is_in_repair) {
+        return "this member could not hash its own store";
+    }
+    if (!answer->is_heard) {
+        return answer->behind_index ? "it is behind in applying the log" : "it did not respond";
+    }
+    if (answer->is_in_repair) {
+        return "it is being repaired";
+    }
+    if (answer->position.index == 0) {
+        return "it runs an older version that does not report its revision";
+    }
+    return answer->rule != own->rule ? "it runs a version with a different hash function"
+                                     : "a compaction was applied during the check";
+}
+
+static void append_state(buf_t *out, const agreement_answer_t *answer)
+{
+    buf_printf(out, "%s{\"member\":\"%" PRIx64 "\"", out->len ? "," : "", answer->member);
+    if (answer->position.index) {
+        buf_printf(out, ",\"applied-index\":%" PRIu64 ",\"revision\":%" PRId64,
+                   answer->position.index, answer->position.revision);
+    }
+    buf_printf(out, ",\"compacted\":%" PRId64 ",\"hash\":%" PRIu64 ",\"hash-revision\":%" PRId64,
+               answer->compacted, answer->hash, answer->revision);
+    if (answer->restore_id) {
+        buf_printf(out, ",\"restore-id\":\"%08" PRIx64 "\"", answer->restore_id);
+    }
+    buf_byte(out, '}');
+}
+
+static void log_difference(const compare_t *compare, const agreement_verdict_t *verdict,
+                           outbox_t *out)
+{
+    buf_t list = {0};
+    for (size_t i = 0; i < compare->count; i++) {
+        if (compare->answers[i].is_heard && !compare->answers[i].is_in_repair) {
+            append_state(&list, &compare->answers[i]);
+        }
+    }
+    char *stores = buf_take_text(&list);
+    outbox_log(out, LEVEL_WARN, "the members' stores differ",
+               "\"revision\":%" PRId64 ",\"members\":%zu,\"differs\":\"%" PRIx64
+               "\",\"stores\":[%s]",
+               compare->revision, compare->count, verdict->member, stores);
+    free(stores);
+}
+
+static const char *summary_of(agreement_t kind)
+{
+    switch (kind) {
+    case AGREEMENT_EQUAL: return "the members' stores hold the same";
+    case AGREEMENT_INCOMPLETE: return "a majority of the stores agree, but the check is incomplete";
+    default: return "too few members could be compared to say whether their stores are equal";
+    }
+}
+
+void report_verdict(keeper_t *self, const agreement_verdict_t *verdict, outbox_t *out)
+{
+    const compare_t *compare = &self->compare;
+    size_t equal = 0;
+    size_t not_compared = 0;
+    for (size_t i = 1; i < compare->count; i++) {
+        const agreement_answer_t *answer = &compare->answers[i];
+        const char *reason = why_not_compared(compare, answer);
+        if (reason) {
+            not_compared++;
+            outbox_log(out, LEVEL_WARN, "a member's store was not compared",
+                       "\"member\":\"%" PRIx64 "\",\"reason\":\"%s\"", answer->member, reason);
+        } else {
+            equal += agreement_relate(answer, &compare->answers[0]) == RELATION_EQUAL;
+        }
+    }
+    metrics_set(self->metrics, METRIC_CHECK_EQUAL, equal);
+    metrics_set(self->metrics, METRIC_CHECK_DIFFERENT, compare->count - 1 - equal - not_compared);
+    metrics_set(self->metrics, METRIC_CHECK_NOT_COMPARED, not_compared);
+    if (verdict->has_difference) {
+        log_difference(compare, verdict, out);
+    } else if (compare->count > 1) {
+        outbox_log(out, verdict->kind == AGREEMENT_EQUAL ? LEVEL_INFO : LEVEL_WARN,
+                   summary_of(verdict->kind),
+                   "\"revision\":%" PRId64 ",\"members\":%zu,\"not-compared\":%zu",
+                   compare->revision, compare->count, not_compared);
+    }
+}
+
+void report_restore_mismatch(keeper_t *self, uint64_t member, uint64_t restore_id, uint64_t now_us,
+                             outbox_t *out)
+{
+    char *other = xasprintf("\"member\":\"%" PRIx64 "\",\"member-restore-id\":\"%08" PRIx64 "\"",
+                            member, restore_id);
+    uint64_t suppressed = 0;
+    if (noted_admit(&self->compare.noted, 0, slice_str(other), now_us, &suppressed)) {
+        outbox_log(out, LEVEL_ERROR,
+                   "this member and another one were restored from different snapshots, or with "
+                   "different options",
+                   "%s,\"own-restore-id\":\"%08" PRIx32 "\",\"remedy\":\"" RESTORE_REMEDY "\"",
+                   other, self->restore_id);
+    }
+    free(other);
+}
+
+void report_not_serving(const agreement_verdict_t *verdict, outbox_t *out)
+{
+    if (verdict->own == STANDING_WRONG) {
+        outbox_log(out, LEVEL_ERROR,
+                   "not serving clients: this member's data differs from the majority's, and will "
+                   "be replaced automatically",
+                   NULL);
+    } else if (verdict->has_difference) {
+        outbox_log(out, LEVEL_ERROR,
+                   "not serving clients: the restored members have different data, and no majority "
+                   "agrees with this one",
+                   "\"remedy\":\"start the members that are not running; " RESTORE_REMEDY "\"");
+    } else {
+        outbox_log(out, LEVEL_WARN,
+                   "not serving clients: this member was restored from a snapshot, and must first "
+                   "compare its data with a majority of the members",
+                   "\"remedy\":\"start the other members\"");
+    }
+}
