@@ -54,6 +54,10 @@ def check(server, disk, count):
         least = min(least, free)
     if least < first - 33 * MIB:
         support.fail("reclaiming left only %d MiB free: more than one file was copied at a time" % (least // MIB))
+    call(calls, "Maintenance/Defragment", rpc.DefragmentRequest())  # returns when nothing is being copied any more
+    with open(disk + "/more", "wb") as ballast:
+        os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - first)
+    call(calls, "Maintenance/Defragment", rpc.DefragmentRequest())  # LevelDB's tables can be merged on a full disk, too
     answer = call(calls, "KV/Range", rpc.RangeRequest(key=b"k%05d" % 3))
     if rpc.RangeResponse.FromString(answer).kvs[0].value != VALUE:
         support.fail("a value has changed")
