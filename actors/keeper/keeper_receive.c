@@ -47,7 +47,9 @@ static void forget(receive_t *self)
     mvcc_mend_destroy(&self->mend);
     bytes_unref(&self->configuration);
     shared_unref(&self->store);
-    *self = (receive_t){.done_id = self->done_id, .done_member = self->done_member};
+    *self = (receive_t){.done_id = self->done_id,
+                        .done_member = self->done_member,
+                        .refuse_until_us = self->refuse_until_us};
 }
 
 static void give_up(keeper_t *self)
@@ -138,7 +140,8 @@ void receive_on_take(keeper_t *self, const msg_snap_t *take, uint64_t now_us, ou
                 bytes_len(take->configuration) <= LIMIT_WAL_CONFIGURATION_BYTES;
     bool is_complete = receive->state == RECEIVE_MENDING || receive->state == RECEIVE_DIFFERING ||
                        receive->state == RECEIVE_INSTALLING;
-    bool has_room = is_same || !self->is_in_repair || differ_has_room(self, out);
+    bool has_room = is_same || (now_us >= receive->refuse_until_us &&
+                                (!self->is_in_repair || differ_has_room(self, out)));
     if (!fits || !has_room || (!is_same && is_complete)) { /* one at a time */
         refuse(take->member, take->term, take->id, out);
         return;
@@ -329,11 +332,35 @@ void receive_work(keeper_t *self, uint64_t now_us, outbox_t *out)
 
 /* ---- chunks ---- */
 
+/* The size of a snapshot is not announced, so the disk is checked before each chunk. A snapshot may borrow from the
+ * reserve because it frees the old store. Returns false after giving the snapshot up or failing. */
+static bool check_space(keeper_t *self, size_t bytes, uint64_t now_us, outbox_t *out)
+{
+    disk_space_t space;
+    char *error = NULL;
+    if (generations_space(self->cfg.generations, &space, &error) < 0) {
+        keeper_fail(self, out, "there is no place for a snapshot", NULL, error);
+        return false;
+    }
+    if (disk_space_leaves_half(space, bytes)) {
+        return true;
+    }
+    self->receive.refuse_until_us = now_us + LIMIT_SNAPSHOT_SILENCE_US;
+    reject(self,
+           "not enough disk space for the leader's snapshot: this member cannot catch up until "
+           "space is freed",
+           out);
+    return false;
+}
+
 /* The one that is wanted. */
 static void take_chunk(keeper_t *self, const peer_snap_chunk_t *chunk, uint64_t now_us,
                        outbox_t *out)
 {
     receive_t *receive = &self->receive;
+    if (!check_space(self, bytes_len(chunk->rows), now_us, out)) {
+        return;
+    }
     int rc = snapshot_writer_add(receive->writer, bytes_slice(chunk->rows));
     if (rc < 0) {
         keeper_fail(self, out, "a received snapshot cannot be written",

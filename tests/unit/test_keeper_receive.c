@@ -389,6 +389,30 @@ TEST(a_sender_that_stops_is_given_up)
     script_deinit(&script);
 }
 
+TEST(one_that_would_fill_the_disk_is_given_up_and_retried_later)
+{
+    script_t script;
+    keeper_member_t receiver;
+    script_init(&script, 1000);
+    start_receiving(&receiver, &script);
+    give(&receiver, &script, 0);
+    expect_ack(&receiver, 1, false);
+    generations_memory_limit(receiver.generations, LIMIT_DISK_RESERVE / 2);
+    give(&receiver, &script, 1);
+    expect_refusal(&receiver);
+    keeper_run(&receiver);
+    assert_int_equal(generations_there(&receiver), 1);
+    generations_memory_limit(receiver.generations, LIMIT_DISK_RESERVE);
+    keeper_take(&receiver, SENDER, TRANSFER, &script.meta);
+    expect_refusal(&receiver);
+    receiver.test.now_us += LIMIT_SNAPSHOT_SILENCE_US;
+    keeper_take(&receiver, SENDER, TRANSFER, &script.meta);
+    expect_ack(&receiver, 0, false);
+    give_most(&receiver, &script);
+    keeper_member_deinit(&receiver);
+    script_deinit(&script);
+}
+
 /* ---- what is not right ---- */
 
 typedef enum {
