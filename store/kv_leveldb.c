@@ -51,7 +51,7 @@ const char *__tsan_default_suppressions(void)
 enum {
     WRITE_BUFFER_BYTES = 16 << 20,  /* what a start has to replay; at times twice that in memory */
     MERGING_TIMES = 4,              /* so much larger while all is merged (kv_leveldb_merge.c) */
-    LEVELDB_BUFFER_BYTES = 1 << 30, /* the most it takes: never reached */
+    LEVELDB_BUFFER_BYTES = 1 << 30, /* the most that LevelDB accepts */
     TABLE_BYTES = 1 << 20,          /* larger in a large store: kv_leveldb_tables.c */
     CACHE_BYTES = 8 << 20,          /* used only for tables beyond those */
     MAPPED_TABLES = 1000,
@@ -193,7 +193,7 @@ static leveldb_options_t *options_new(const store_t *self, const kv_leveldb_cfg_
     leveldb_options_set_paranoid_checks(options, 1);
     leveldb_options_set_cache(options, self->cache);
     leveldb_options_set_filter_policy(options, self->filter);
-    leveldb_options_set_write_buffer_size(options, LEVELDB_BUFFER_BYTES);
+    leveldb_options_set_write_buffer_size(options, self->merging_bytes_max * STORE_MEMORY_ERROR);
     leveldb_options_set_max_file_size(options, store_table_bytes(cfg, TABLE_BYTES));
     leveldb_options_set_max_open_files(options, TABLES_MAX);
     leveldb_options_set_compression(options, leveldb_no_compression);

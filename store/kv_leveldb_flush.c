@@ -71,10 +71,17 @@ int store_make_room(store_t *self)
     return text ? store_fail(self, &text) : rc;
 }
 
+/* One oversized batch can fill LevelDB's own write buffer. Even an empty write would then begin a memory table, without
+ * syncing the record log, so that case goes through begin_table first. */
 int store_ask_background(store_t *self)
 {
-    leveldb_writebatch_t *nothing = leveldb_writebatch_create();
     char *text = NULL;
+    int rc = self->memory_bytes > self->merging_bytes_max ? begin_table(self, &text) : 0;
+    if (rc) {
+        leveldb_free(text);
+        return rc < 0 ? rc : atomic_load(&self->tables_error);
+    }
+    leveldb_writebatch_t *nothing = leveldb_writebatch_create();
     leveldb_write(self->db, self->write_options, nothing, &text);
     leveldb_writebatch_destroy(nothing);
     return text ? store_fail(self, &text) : atomic_load(&self->tables_error);
