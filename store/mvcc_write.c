@@ -14,6 +14,7 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "store/mvcc_state.h"
+#include "store/mvcc_sweep.h"
 
 static char *explain(const mvcc_t *self, int rc)
 {
@@ -63,6 +64,7 @@ void mvcc_destroy(mvcc_t **self_p)
     buf_deinit(&self->parts.plan);
     bytes_unref(&self->author_fields);
     mvcc_blocks_deinit(&self->blocks);
+    mvcc_sweep_destroy(&self->sweep);
     kv_batch_destroy(&self->batch);
     overlay_destroy(&self->overlay);
     buf_deinit(&self->key);
@@ -216,7 +218,7 @@ int mvcc_put_check(mvcc_t *self, const mvcc_put_t *put)
     if (put->ignore_value || put->ignore_lease) {
         kv_value_t value = {0};
         mvcc_record_t record;
-        int rc = mvcc_get(overlay_reader(self->overlay), put->key, &value, &record);
+        int rc = mvcc_get_revisions(overlay_reader(self->overlay), put->key, &value, &record);
         if (rc) {
             return rc == KV_ABSENT ? API_KEY_NOT_FOUND : rc;
         }

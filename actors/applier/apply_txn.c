@@ -79,7 +79,10 @@ static int evaluate(const run_t *run, const Etcdserverpb__Compare *compare, bool
     mvcc_interval_t interval = {.key = pb_slice(compare->key),
                                 .range_end = pb_slice(compare->range_end)};
     compare_all_t all = {.compare = compare};
-    int rc = mvcc_each(mvcc_reader(run->applier->mvcc), &interval, compare_one, &all);
+    const kv_reader_t *reader = mvcc_reader(run->applier->mvcc);
+    int rc = compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE
+                 ? mvcc_each(reader, &interval, compare_one, &all)
+                 : mvcc_each_revisions(reader, &interval, compare_one, &all);
     *outcome = all.found ? all.holds : mvcc_compare_holds(compare, NULL);
     return rc < 0 ? rc : 0;
 }

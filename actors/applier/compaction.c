@@ -1,6 +1,7 @@
 /* Compaction's background work, between spans: a batch, a pause, a batch. */
 #include "actors/applier/applier_state.h"
 #include "base/xalloc.h"
+#include "store/mvcc_sweep.h"
 
 /* Physical compactions that may wait at once. Above it nothing is applied until the work is done. */
 enum { HELD_MAX = 128 };
@@ -70,6 +71,12 @@ void compaction_step(applier_t *self, uint64_t now_us, outbox_t *out)
     if (rc < 0) {
         applier_fail(self, out, rc);
         return;
+    }
+    size_t damaged = mvcc_compact_take_damaged(self->mvcc);
+    if (damaged > 0) {
+        outbox_log(out, LEVEL_WARN,
+                   "compaction has found damaged rows in the history: check the disk",
+                   "\"rows\":%zu", damaged);
     }
     metrics_add(self->metrics, METRIC_COMPACTED_ROWS, removed);
     self->compacted_rows += removed;
