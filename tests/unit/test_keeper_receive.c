@@ -544,7 +544,13 @@ static int failing_remove(generations_t *base, uint64_t generation, char **error
                               : generations_remove(((failing_t *)base)->real, generation, error);
 }
 
+static int failing_space(generations_t *base, disk_space_t *space, char **error)
+{
+    return fails(base, error) ? -5 : generations_space(((failing_t *)base)->real, space, error);
+}
+
 static const generations_ops_t failing_ops = {
+    .space = failing_space,
     .current = failing_current,
     .prepare = failing_prepare,
     .seal = failing_seal,
@@ -593,6 +599,6 @@ TEST(every_failing_call_stops_the_node)
         }
         keeper_member_deinit(&receiver);
     }
-    assert_int_equal(k, 4); /* prepare, seal, remove */
+    assert_int_equal(k, 4 + script.count); /* prepare, space for each chunk, seal, remove */
     script_deinit(&script);
 }
