@@ -378,7 +378,7 @@ static int begin(keeper_t *self, uint64_t now_us, bool *can_compare)
     compare->is_supported = view.head.level >= LEVEL_REPAIR;
     compare->is_realigned = false;
     compare->is_wanted = false;
-    for (size_t i = 0; i < compare->count; i++) {
+    for (size_t i = 0; rc == 0 && i < compare->count; i++) {
         compare->answers[i].requested = compare->revision;
     }
     *can_compare = rc == 0 && compare->count > 1 && compare->is_supported &&
