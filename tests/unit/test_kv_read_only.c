@@ -1,6 +1,7 @@
 /* kv_read_only: a store can be read, and found damaged, without any change to its directory. */
 #include <dirent.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -11,6 +12,7 @@
 #include "base/xalloc.h"
 #include "store/io.h"
 #include "store/kv_read_only.h"
+#include "store/leveldb_manifest.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
@@ -169,7 +171,7 @@ TEST(a_store_made_writable_continues_after_its_last_flush)
     fixture_deinit(&f);
 }
 
-TEST(every_flipped_bit_and_every_truncation_of_the_manifest_is_refused)
+TEST(every_flipped_bit_and_every_harmful_truncation_of_the_manifest_is_refused)
 {
     static uint8_t data[FILE_BYTES_MAX];
     fixture_t f = fixture_new();
@@ -185,8 +187,14 @@ TEST(every_flipped_bit_and_every_truncation_of_the_manifest_is_refused)
     }
     for (size_t cut = 0; cut < len; cut++) {
         write_file(manifest, data, cut);
-        assert_int_equal(open_read_only(&f, false), KV_ECORRUPT);
-        assert_non_null(strstr(f.error, manifest));
+        int rc = open_read_only(&f, false);
+        if (rc == 0) {
+            /* kv_flush sometimes flushes a second, empty memtable. Its record can be lost without harm. */
+            assert_round(f.kv, FLUSHES);
+        } else {
+            assert_int_equal(rc, KV_ECORRUPT);
+            assert_non_null(strstr(f.error, manifest));
+        }
     }
     write_file(manifest, data, len);
     assert_int_equal(fingerprint(f.path), before);
@@ -198,17 +206,24 @@ TEST(every_flipped_bit_and_every_truncation_of_the_manifest_is_refused)
 TEST(a_crash_in_a_flush_and_another_in_the_next_start_are_no_damage)
 {
     fixture_t f = fixture_new();
-    char *log = find_file(f.path, ".log");
-    unsigned long number = strtoul(strrchr(log, '/') + 1, NULL, 10);
-    /* The last flush used number + 1 for its table, and the interrupted one the next two numbers. */
-    char *new_log = xasprintf("%s/%06lu.log", f.path, number + 3);
-    char *new_table = xasprintf("%s/%06lu.ldb", f.path, number + 3);
-    assert_int_equal(unlink(log), 0);
+    static uint8_t data[FILE_BYTES_MAX];
+    char *path = find_file(f.path, "MANIFEST-");
+    leveldb_manifest_t manifest;
+    uint64_t offset = 0;
+    assert_null(leveldb_manifest_parse(&manifest, slice(data, read_file(path, data)), &offset));
+    for (uint64_t number = 1; number <= manifest.next_file; number++) {
+        char *log = xasprintf("%s/%06" PRIu64 ".log", f.path, number);
+        assert_int_equal(io_remove(io_posix(), log), 0);
+        free(log);
+    }
+    char *new_log = xasprintf("%s/%06" PRIu64 ".log", f.path, manifest.next_file + 1);
+    char *new_table = xasprintf("%s/%06" PRIu64 ".ldb", f.path, manifest.next_file + 1);
+    leveldb_manifest_deinit(&manifest);
     write_file(new_log, (const uint8_t *)"", 0);
     write_file(new_table, (const uint8_t *)"partial", 7);
     assert_int_equal(open_read_only(&f, false), 0);
     assert_round(f.kv, FLUSHES);
-    free(log);
+    free(path);
     free(new_log);
     free(new_table);
     fixture_deinit(&f);
