@@ -14,6 +14,7 @@
 #include "server/bus_error_shell.h"
 #include "server/exhaustion_shell.h"
 #include "server/health_socket_shell.h"
+#include "server/memory_trim_shell.h"
 #include "server/node_shell.h"
 #include "server/options_shell.h"
 #include "server/signals_shell.h"
@@ -74,6 +75,7 @@ static int serve(const options_t *options, log_t *log)
     signals_begin_startup(log);
     bus_error_explain();
     process_id_remember();
+    memory_trim_configure();
     /* Before the first socket. Native clients with keys have one of their own; those without need none. */
     zsys_set_io_threads(LIMIT_PEER_IO_THREADS + (options->native_curve_secret_key != NULL));
     raise_descriptor_limit();
@@ -92,7 +94,9 @@ static int serve(const options_t *options, log_t *log)
     if (!node) {
         return 1;
     }
+    chore_t *trim = memory_trim_start();
     signals_wait(log);
+    chore_destroy(&trim);
     node_stop(&node);
     log_write(log, LEVEL_INFO, LOG_HERE, "stopped", "");
     zsys_shutdown();
