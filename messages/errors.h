@@ -118,7 +118,7 @@ typedef enum {
     X(LEASE_UNBOUND,        GRPC_FAILED_PRECONDITION, \
       "quoral: no key is bound to this lease: only who holds one reports") \
     X(NO_SERVICE,           GRPC_INVALID_ARGUMENT,    "quoral: this cannot be the name of a service") \
-    X(APPLIED_RESPONSE_TOO_LARGE, GRPC_RESOURCE_EXHAUSTED, \
+    X(APPLIED_RESPONSE_TOO_LARGE, GRPC_UNKNOWN, /* clients take RESOURCE_EXHAUSTED for a refusal */ \
       "quoral: the write was applied, but its response is larger than --max-response-bytes") \
     X(UNCHANGED_RESPONSE_TOO_LARGE, GRPC_RESOURCE_EXHAUSTED, \
       "quoral: the transaction changed nothing, and its response is larger than --max-response-bytes")
