@@ -58,10 +58,10 @@ static void propose_version(api_t *self)
     buf_deinit(&request);
 }
 
-static void propose_level(api_t *self)
+static void propose_level(api_t *self, uint64_t level)
 {
     buf_t request = {0};
-    buf_field_u64(&request, LEVEL_SET_LEVEL, self->publish.peers_level);
+    buf_field_u64(&request, LEVEL_SET_LEVEL, level);
     buf_field_u64(&request, LEVEL_SET_LIMITED, self->cfg.room.has_default);
     api_propose_leading(self, &self->publish.request, OP_FEATURE_LEVEL_SET, buf_slice(&request));
     buf_deinit(&request);
@@ -158,7 +158,26 @@ static void raise_level(api_t *self)
     } else if (!outbox_room(self->out, ACTOR_REPLICATOR)) {
         api_publish_settled(self, true);
     } else if (may_propose(self, &publish->level_next_us)) {
-        propose_level(self);
+        propose_level(self, publish->peers_level);
+    }
+}
+
+/* Only a restored cluster has a feature level before it has a version. That level was set by quoralutl and not by an
+ * entry, so a member that an older quoralutl restored has a lower one. The first leader therefore writes its level to
+ * the log before it sets the version. */
+static void publish_version(api_t *self)
+{
+    publish_t *publish = &self->publish;
+    if (self->level == 0 || publish->is_level_logged) {
+        if (may_propose(self, &publish->version_next_us)) {
+            propose_version(self);
+        }
+    } else if (!outbox_room(self->out, ACTOR_REPLICATOR)) {
+        api_publish_settled(self, true);
+    } else if (may_propose(self, &publish->version_next_us)) {
+        publish->is_level_logged = true;
+        publish->version_next_us = self->now_us;
+        propose_level(self, self->level);
     }
 }
 
@@ -181,9 +200,7 @@ static void look(api_t *self)
             propose_attributes(self);
         }
     } else if (!version_set && self->role.role == ROLE_LEADER) {
-        if (may_propose(self, &publish->version_next_us)) {
-            propose_version(self);
-        }
+        publish_version(self);
     } else {
         announce(self);
         raise_level(self);
@@ -197,6 +214,7 @@ void api_publish_settled(api_t *self, bool refused)
         publish->attributes_next_us = self->now_us + REFUSED_RETRY_US;
         publish->version_next_us = self->now_us + REFUSED_RETRY_US;
         publish->level_next_us = self->now_us + REFUSED_RETRY_US;
+        publish->is_level_logged = false;
     }
     api_publish_check(self);
 }
@@ -210,6 +228,7 @@ void api_flush_publish(api_t *self)
     }
     if (publish->request.request_id && self->now_us >= publish->due_us) {
         end_request(self, false);
+        publish->is_level_logged = false;
         api_publish_settled(self, false);
     }
     if (publish->check && !publish->done && self->now_us >= publish->retry_us) {

@@ -116,6 +116,7 @@ typedef struct {
     uint64_t attributes_next_us, version_next_us, level_next_us; /* not proposed again before */
     uint64_t retry_us;                                           /* when to look again */
     uint64_t peers_level; /* the feature level that all members' processes have */
+    bool is_level_logged; /* a restored cluster's level is in the log, or on its way there */
 } publish_t;
 
 /* For writes: api_room.c. */

@@ -118,3 +118,21 @@ TEST(refused_it_looks_again)
     all_have(rig, 1);
     expect_raise(rig, 1);
 }
+
+/* The members of a restored cluster start at the level of the quoralutl that restored them, which may differ. */
+TEST(the_first_leader_of_a_restored_cluster_logs_its_level_before_the_version)
+{
+    (void)state;
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = true});
+    api_rig_members(rig, &(rig_member_t){.name = "m1", .peer_url = "http://127.0.0.1:2380"}, 1);
+    api_rig_level(rig, 3);
+    api_rig_ready(rig);
+    refuse(rig, expect_raise(rig, 3), API_NOT_LEADER);
+    rig->core.now_us = api_ops.deadline(rig->api);
+    api_rig_turn(rig);
+    apply_raise(rig, expect_raise(rig, 3), 3);
+    msg_t *version = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    assert_int_equal(operation_level(bytes_slice(version->u.propose.items[0].payload)), 0);
+    msg_free(&version);
+    api_rig_free(&rig);
+}
