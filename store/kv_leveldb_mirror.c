@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
@@ -71,6 +72,23 @@ static int block_compactions(int dir, const leveldb_manifest_t *manifest)
     return mkdirat(dir, name, 0700) == 0 ? 0 : -errno;
 }
 
+/* LevelDB will add a few small files and a MANIFEST that is no larger than the old one. On a full disk that must not
+ * refuse the start, which is about to free space by removing LevelDB's logs and unused generations. */
+static int check_space(int dir)
+{
+    enum { FILES = 16, MARGIN_BYTES = 1 << 20 };
+    struct stat manifest;
+    struct statvfs disk;
+    if (fstatat(dir, "MANIFEST-0", &manifest, 0) != 0 || fstatvfs(dir, &disk) != 0) {
+        return -errno;
+    }
+    /* A file system without a fixed limit reports a total of 0. */
+    bool lacks_bytes = disk.f_blocks > 0 && (uint64_t)disk.f_bavail * disk.f_frsize <
+                                                (uint64_t)manifest.st_size + MARGIN_BYTES;
+    bool lacks_inodes = disk.f_files > 0 && disk.f_favail < FILES;
+    return lacks_bytes || lacks_inodes ? -ENOSPC : 0;
+}
+
 /* Returns 0 or a negative errno. */
 static int fill(const char *mirror, const store_inventory_t *inventory, const char *path)
 {
@@ -92,37 +110,52 @@ static int fill(const char *mirror, const store_inventory_t *inventory, const ch
         rc =
             manifest->tables[i].number < manifest->next_file ? link_file(dir, name, name) : -EINVAL;
     }
+    rc = rc ? rc : check_space(dir);
     (void)close(dir);
     return rc;
 }
 
+/* Returns 0 with *mirror_p, or a negative errno. Takes `name`, which is a template for mkdtemp if `is_temporary`. */
+static int create(char **mirror_p, char *name, bool is_temporary,
+                  const store_inventory_t *inventory, const char *path)
+{
+    bool is_created = is_temporary ? mkdtemp(name) != NULL : mkdir(name, 0700) == 0;
+    if (!is_created) {
+        int rc = -errno;
+        free(name);
+        return rc;
+    }
+    *mirror_p = name;
+    int rc = fill(name, inventory, path);
+    if (rc) {
+        store_mirror_destroy(mirror_p);
+    }
+    return rc;
+}
+
+/* The file system of `scratch` may be full, or may not support symbolic links. A container with a read-only root has
+ * no writable /tmp, but does have /dev/shm. */
 char *store_mirror_new(const store_inventory_t *inventory, const char *path, const char *scratch,
                        char **error_p)
 {
+    char *mirror = NULL;
     int rc = 0;
     if (scratch) {
         remove_mirror(scratch);
-        rc = mkdir(scratch, 0700) == 0 ? fill(scratch, inventory, path) : -errno;
-        if (rc == 0) {
-            return xstrdup(scratch);
-        }
-        remove_mirror(scratch);
+        rc = create(&mirror, xstrdup(scratch), false, inventory, path);
     }
-    /* The file system of `scratch` may be full, or may not support symbolic links. */
     const char *tmp = getenv("TMPDIR");
-    char *mirror = xasprintf("%s/quoral-XXXXXX", tmp && *tmp ? tmp : "/tmp");
-    bool is_created = mkdtemp(mirror) != NULL;
-    int tmp_rc = is_created ? fill(mirror, inventory, path) : -errno;
-    if (tmp_rc == 0) {
-        return mirror;
+    const char *parents[] = {tmp && *tmp ? tmp : "/tmp", "/dev/shm"};
+    for (size_t i = 0; !mirror && i < sizeof parents / sizeof *parents; i++) {
+        int failure =
+            create(&mirror, xasprintf("%s/quoral-XXXXXX", parents[i]), true, inventory, path);
+        rc = rc ? rc : failure;
     }
-    io_error(error_p, rc ? rc : tmp_rc, "cannot create the scratch directory %s",
-             rc ? scratch : mirror);
-    if (is_created) {
-        remove_mirror(mirror);
+    if (!mirror) {
+        io_error(error_p, rc, "cannot create a scratch directory in %s",
+                 scratch ? scratch : parents[0]);
     }
-    free(mirror);
-    return NULL;
+    return mirror;
 }
 
 void store_mirror_destroy(char **mirror_p)

@@ -10,7 +10,7 @@
 
 typedef struct {
     /* The scratch directory. It is replaced if it exists, and removed when the store is closed or made writable. If
-     * this is NULL or cannot be used, a new directory in $TMPDIR (default /tmp) is used. */
+     * this is NULL or cannot be used, a new directory in $TMPDIR (default /tmp) or else in /dev/shm is used. */
     const char *scratch;
     /* Open the store even if tables are missing or truncated. Reads that need such a table fail. */
     bool allows_lost_tables;

@@ -8,15 +8,14 @@ The data directory is on a small tmpfs, together with a file of ballast that lea
 the server ends, checks its last words, frees the ballast, starts again and compares everything that was acknowledged.
 Then the log alone (--wal-dir) is on a file system that holds one segment and a part of the next: writes go on until that
 segment is full. And the store alone is on one without a free inode: its flushes cannot begin, the server says so and goes
-on, and no segment of the log may be deleted for them. Needs root.
+on, and no segment of the log may be deleted for them. Finally a member starts on a disk that a partial snapshot
+has filled. Needs root.
 """
 
-import errno
 import os
 import shutil
 import subprocess
 import sys
-import threading
 import time
 
 import support
@@ -112,53 +111,33 @@ def write_some(server, ledger, name, count, **kind):
     ledger.check(server.target, load)
 
 
-def write_until(server, ledger, name, what, is_so):
+def write_until(server, ledger, name, what, is_so, **kind):
     """The server asks for a flush with the next write after a second."""
     end = time.monotonic() + PATIENCE_S
     number = 0
     while not is_so():
         if time.monotonic() > end:
             support.fail("%s: not within %d s:\n%s" % (what, PATIENCE_S, server.tail()))
-        write_some(server, ledger, "%s%d" % (name, number), 5, writers=1, inflight=1)
+        write_some(server, ledger, "%s%d" % (name, number), 5, writers=1, inflight=1, **kind)
         number += 1
         time.sleep(0.1)
 
 
-class Inodes(threading.Thread):
-    """Takes all that are free, and goes on: LevelDB gives some back when it has merged and nobody reads the old tables any
-    more. With one of them a flush could begin, and then fail."""
-
-    def __init__(self, mount_point):
-        super().__init__(daemon=True)
-        self.directory = os.path.join(mount_point, "taken")
-        self.all_taken = threading.Event()
-        self.over = threading.Event()
-        os.mkdir(self.directory)
-        self.start()
-        self.all_taken.wait()
-
-    def run(self):
-        number = 0
-        while not self.over.is_set():
-            try:
-                os.close(os.open(os.path.join(self.directory, str(number)), os.O_CREAT | os.O_WRONLY))
-                number += 1
-            except OSError as error:
-                if error.errno != errno.ENOSPC:
-                    raise
-                self.all_taken.set()
-                self.over.wait(0.001)
-
-    def give_back(self):
-        self.over.set()
-        self.join()
-        shutil.rmtree(self.directory)
+def take_all_inodes(mount_point):
+    """Returns the directory that holds them."""
+    directory = os.path.join(mount_point, "taken")
+    os.mkdir(directory)
+    for number in range(os.statvfs(mount_point).f_ffree):
+        open(os.path.join(directory, str(number)), "x").close()
+    return directory
 
 
 def store_without_inodes(directory, binary):
     """Returns what was compared. What a server that believes its flushes does: it deletes the first segment, and is refused
-    its next start, because the log begins behind the store. So few flushes that LevelDB has nothing to merge: without an
-    inode that would fail."""
+    its next start, because the log begins behind the store.
+
+    The inodes are taken before the first flush, so LevelDB has no table. One flush can leave two, and reads then make
+    LevelDB merge them at an unpredictable time, which stops the member if there is no inode."""
     mount_point = os.path.join(directory, "store")
     os.mkdir(mount_point)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m,nr_inodes=200", "tmpfs", mount_point], check=True)
@@ -168,20 +147,19 @@ def store_without_inodes(directory, binary):
     server.log_path = os.path.join(directory, "store.log")
     store = os.path.join(mount_point, "data", "member", "store", "1")
     ledger = Ledger()
-    taken = None
     try:
         server.start()
-        write_some(server, ledger, "i", 850, value_bytes=LARGE)
-        write_until(server, ledger, "j", "a first flush", lambda: any(n.endswith(".ldb") for n in os.listdir(store)))
-        taken = Inodes(mount_point)
-        write_some(server, ledger, "k", 1000, value_bytes=LARGE)
+        write_until(server, ledger, "j", "a file of the record log",
+                    lambda: any(n.startswith("records-") for n in os.listdir(store)), value_bytes=LARGE)
+        taken = take_all_inodes(mount_point)
+        write_some(server, ledger, "k", 1800, value_bytes=LARGE)
         write_until(server, ledger, "l", "a second segment", lambda: os.path.exists(os.path.join(logs, SECOND)))
         write_until(server, ledger, "p", "a flush is put off", lambda: PUT_OFF in server.log_since_start())
         end = time.monotonic() + 3  # it tries more than once
         write_until(server, ledger, "m", "three seconds", lambda: time.monotonic() > end)
         server.kill()
         said = server.log_since_start().count(PUT_OFF)
-        taken.give_back()
+        shutil.rmtree(taken)
         server.start(timeout=60)
         if said != 1:
             support.fail("said %d times that a flush could not begin" % said)
@@ -192,9 +170,35 @@ def store_without_inodes(directory, binary):
         return ledger.checked
     finally:
         server.stop()
-        if taken:
-            taken.over.set()
-            taken.join()
+        subprocess.run(["umount", mount_point], check=False)
+
+
+def start_frees_space(directory, binary):
+    """A crash has left a partial snapshot that fills the disk. The start removes it, but verifies the store first, and
+    there is no usable $TMPDIR for that, as in a container with a read-only root. Returns what was compared."""
+    mount_point = os.path.join(directory, "leftover")
+    os.mkdir(mount_point)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200m", "tmpfs", mount_point], check=True)
+    server = support.Server(binary, os.path.join(mount_point, "data"))
+    server.log_path = os.path.join(directory, "leftover.log")
+    environment = dict(server.environment(), TMPDIR=os.path.join(directory, "missing"))
+    server.environment = lambda: environment
+    partial = os.path.join(mount_point, "data", "member", "store", "2")
+    ledger = Ledger()
+    try:
+        server.start()
+        for free_blocks in (0, 1):  # one block is enough to create the scratch directory, but not to open it
+            write_some(server, ledger, "s%d" % free_blocks, 5, writers=1, inflight=1)
+            server.kill()
+            os.mkdir(partial)
+            stat = os.statvfs(mount_point)
+            with open(os.path.join(partial, "000005.ldb"), "wb") as f:
+                os.posix_fallocate(f.fileno(), 0, (stat.f_bavail - free_blocks) * stat.f_frsize)
+            server.start(timeout=60)
+        write_some(server, ledger, "t", 5, writers=1, inflight=1)
+        return ledger.checked
+    finally:
+        server.stop()
         subprocess.run(["umount", mount_point], check=False)
 
 
@@ -237,11 +241,12 @@ def main():
             server.stop()
         checked += segment_alone(directory, options.server)
         checked += store_without_inodes(directory, options.server)
+        checked += start_frees_space(directory, options.server)
     finally:
         server.stop()
         subprocess.run(["umount", mount_point], check=False)
     shutil.rmtree(directory)
-    support.count("full disk: %d times, all %d acknowledged writes there afterwards" % (options.rounds + 2, checked))
+    support.count("full disk: %d times, all %d acknowledged writes there afterwards" % (options.rounds + 3, checked))
     sys.exit(0)
 
 
