@@ -47,8 +47,9 @@
     256                          /* runs of members whose forwards a leader tells apart in a term */
 #define LIMIT_WAITING_CHANGES 16 /* of membership: one is made at a time, people ask for them */
 #define LIMIT_HELD_BATCHES    4096 /* of proposals while the leadership is handed over */
-#define LIMIT_LOG_SNAPSHOT_BYTES                                                                   \
-    (128u << 20) /* log kept while a snapshot is on its way; above, that one was for nothing */
+/* Log kept during a snapshot transfer, depending on memory. If more is written, another snapshot is needed. */
+#define LIMIT_LOG_SNAPSHOT_BYTES_MIN (128u << 20)
+#define LIMIT_LOG_SNAPSHOT_BYTES_MAX (1u << 30)
 #define LIMIT_TERM                                                                                 \
     (1ull << 62) /* of what others say: above, it is no term that any cluster gets to */
 

@@ -1,5 +1,6 @@
 #include "server/cores.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -123,6 +124,20 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const origins_t *origins, 
     return applier_new(&applier, &cfg->metrics[ACTOR_APPLIER], error_p);
 }
 
+/* An applied entry is committed, so the log has it with the same term (Raft paper, figure 3, State Machine Safety).
+ * For an entry that was evicted from memory only bounds are known: terms never decrease along a log. */
+static bool has_term_at(const wal_recovered_t *log, uint64_t index, uint64_t term)
+{
+    const wal_evicted_t *evicted = &log->evicted;
+    assert(index >= log->base_index && index <= wal_recovered_last_index(log));
+    if (index > evicted->index) {
+        return term == log->entries.items[index - evicted->index - 1].term;
+    }
+    uint64_t lowest = index == evicted->index ? evicted->term : log->base_term;
+    uint64_t highest = index == log->base_index ? log->base_term : evicted->term;
+    return term >= lowest && term <= highest;
+}
+
 /* The store may be behind the log, never ahead of it; and the log must reach back to the store. */
 static char *check_applied(const wal_recovered_t *log, const applier_t *applier)
 {
@@ -137,6 +152,12 @@ static char *check_applied(const wal_recovered_t *log, const applier_t *applier)
         return xasprintf("the store has applied entry %" PRIu64 " but the log begins after %" PRIu64
                          ": the store was damaged or does not belong to this log" DAMAGE_REMEDY,
                          applied, log->base_index);
+    }
+    if (!has_term_at(log, applied, applier_applied_term(applier))) {
+        return xasprintf("the store has applied entry %" PRIu64 " of term %" PRIu64
+                         " but the log has another term there: the store does not belong to this "
+                         "log" DAMAGE_REMEDY,
+                         applied, applier_applied_term(applier));
     }
     return NULL;
 }
@@ -178,6 +199,7 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .latest_ms = applied_ms > log->evicted.latest_ms ? applied_ms : log->evicted.latest_ms,
         .clock = cfg->clock,
         .catchup_entries = cfg->options->snapshot_catchup_entries,
+        .snapshot_log_bytes = cfg->options->snapshot_log_bytes,
         .election_timeout_us = election_timeout_us(cfg->options),
         .heartbeat_us = heartbeat_us(cfg->options),
         .max_learners = cfg->options->max_learners,

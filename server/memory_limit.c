@@ -70,3 +70,10 @@ size_t memory_limit_response_bytes(uint64_t memory_bytes)
     bytes = bytes > LIMIT_RESPONSE_BYTES_MIN ? bytes : LIMIT_RESPONSE_BYTES_MIN;
     return bytes < LIMIT_RESPONSE_BYTES_MAX ? bytes : LIMIT_RESPONSE_BYTES_MAX;
 }
+
+size_t memory_limit_snapshot_log_bytes(uint64_t memory_bytes)
+{
+    uint64_t bytes = memory_bytes / 4;
+    bytes = bytes > LIMIT_LOG_SNAPSHOT_BYTES_MIN ? bytes : LIMIT_LOG_SNAPSHOT_BYTES_MIN;
+    return bytes < LIMIT_LOG_SNAPSHOT_BYTES_MAX ? bytes : LIMIT_LOG_SNAPSHOT_BYTES_MAX;
+}

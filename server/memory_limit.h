@@ -1,4 +1,4 @@
-/* memory_limit: how much memory the process may use, and the default of --max-response-bytes that follows from it.
+/* memory_limit: how much memory the process may use, and the bounds that follow from it.
  * Pure: files are read through the caller's function. */
 #pragma once
 
@@ -8,3 +8,5 @@
  * that are missing or malformed set no limit. */
 uint64_t memory_limit_of_cgroup(options_read_t read_file);
 size_t memory_limit_response_bytes(uint64_t memory_bytes);
+/* How much of the log stays in memory while a snapshot is transferred. */
+size_t memory_limit_snapshot_log_bytes(uint64_t memory_bytes);

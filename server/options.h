@@ -92,6 +92,7 @@ typedef struct {
 
     size_t max_txn_ops, max_request_bytes;
     size_t max_response_bytes; /* 0 until options_load has derived it from the memory limit */
+    size_t snapshot_log_bytes; /* likewise; it has no flag */
     uint32_t max_concurrent_streams;
     uint64_t keepalive_min_us, keepalive_interval_us, keepalive_timeout_us; /* 0 = off */
     bool socket_reuse_port;

@@ -84,9 +84,8 @@ static uint64_t memory_limit(void)
 }
 
 /* The response to a delete of one key must always fit. */
-static void derive_response_bytes(options_t *options, log_t *log)
+static void derive_response_bytes(options_t *options, uint64_t memory, log_t *log)
 {
-    uint64_t memory = memory_limit();
     size_t bytes = memory_limit_response_bytes(memory);
     size_t least = options->max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES;
     options->max_response_bytes = bytes > least ? bytes : least;
@@ -126,8 +125,10 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
         return code;
     }
     write_notes(options, *log_p);
+    uint64_t memory = memory_limit();
+    options->snapshot_log_bytes = memory_limit_snapshot_log_bytes(memory);
     if (options->max_response_bytes == 0) {
-        derive_response_bytes(options, *log_p);
+        derive_response_bytes(options, memory, *log_p);
     }
     return -1;
 }

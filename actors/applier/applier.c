@@ -126,6 +126,11 @@ uint64_t applier_applied_index(const applier_t *self)
     return mvcc_current(self->mvcc)->applied_index;
 }
 
+uint64_t applier_applied_term(const applier_t *self)
+{
+    return mvcc_current(self->mvcc)->term;
+}
+
 uint64_t applier_committed_index(const applier_t *self)
 {
     const mvcc_head_t *head = mvcc_current(self->mvcc);

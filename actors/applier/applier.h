@@ -41,6 +41,7 @@ typedef struct {
 applier_t *applier_new(const applier_cfg_t *cfg, metrics_t *metrics, char **error_p);
 /* The applied index found in the store: what replicator_cfg_t.applied must be. */
 uint64_t applier_applied_index(const applier_t *self);
+uint64_t applier_applied_term(const applier_t *self);
 /* The last entry that the store proves to be committed: the applied one, or the next if a part of it is written. */
 uint64_t applier_committed_index(const applier_t *self);
 /* No entry that the store has applied has a later time: replicator_cfg_t.latest_ms. */

@@ -20,6 +20,9 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
     assert(cfg->heartbeat_us > 0 && cfg->election_timeout_us > cfg->heartbeat_us);
     replicator_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    if (cfg->snapshot_log_bytes == 0) {
+        self->cfg.snapshot_log_bytes = LIMIT_LOG_SNAPSHOT_BYTES_MIN;
+    }
     self->metrics = metrics;
     raft_log_init(&self->log, cfg->base_index, cfg->base_term, cfg->configuration_index,
                   cfg->configuration);

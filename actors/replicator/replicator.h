@@ -16,8 +16,8 @@ typedef struct {
     uint64_t term;    /* recovered hard state */
     uint64_t commit;  /* highest commit index found in the log's batches */
     uint64_t applied; /* by the store; the applier is fed from here on */
-    uint64_t base_index,
-        base_term; /* before the first of `entries`; if above `applied`, READ_LOG gets the rest */
+    /* The entry before the first of `entries`. Those between `applied` and this one are fetched with READ_LOG. */
+    uint64_t base_index, base_term;
     const bytes_t *configuration; /* encoded, at the base */
     uint64_t configuration_index;
     const entries_t *entries; /* recovered, all durable; borrowed */
@@ -25,6 +25,7 @@ typedef struct {
     uint64_t latest_ms;           /* nothing that the store has applied has a later time */
     wall_clock_t clock;           /* times of entries */
     uint64_t catchup_entries;     /* --snapshot-catchup-entries: kept in memory behind applied */
+    size_t snapshot_log_bytes;    /* kept during a snapshot transfer; 0 = the minimum */
     uint64_t election_timeout_us; /* a log record in flight for longer is a disk stall */
     uint64_t heartbeat_us;        /* a leader says so often that it leads */
     size_t max_learners;          /* --max-learners */

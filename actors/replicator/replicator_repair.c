@@ -32,7 +32,7 @@ uint64_t replicator_repair_above(const replicator_t *self)
 /* What it would have to keep in memory until it has a store: from here on it is one that is too far behind. */
 bool replicator_is_full(const replicator_t *self)
 {
-    return self->is_in_repair && replicator_log_memory(self) > LIMIT_LOG_SNAPSHOT_BYTES;
+    return self->is_in_repair && replicator_log_memory(self) > self->cfg.snapshot_log_bytes;
 }
 
 /* ---- the leader ---- */

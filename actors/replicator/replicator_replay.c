@@ -14,8 +14,8 @@ bool replicator_replay(replicator_t *self, outbox_t *out)
 {
     replay_t *replay = &self->replay;
     if (self->is_in_repair && self->delivered < replay->last) {
-        self->delivered =
-            replay->last; /* the applier discards entries until its store is replaced */
+        /* The applier discards entries until its store is replaced. */
+        self->delivered = replay->last;
     }
     if (self->delivered >= replay->last) {
         return false;

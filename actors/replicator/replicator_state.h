@@ -195,10 +195,9 @@ struct replicator {
     uint64_t heard_us;    /* from it, */
     uint64_t reported_us; /* and when election was told */
     uint64_t match;       /* our log agrees with the leader's up to here */
-    uint64_t
-        acked_index; /* the leader holds our acknowledgement up to here, perhaps from an earlier process */
-    uint64_t round_seen; /* highest round to confirm */
-    uint64_t acked_term; /* highest term acknowledged in */
+    uint64_t acked_index; /* acknowledged to this leader, perhaps before a restart */
+    uint64_t round_seen;  /* highest round to confirm */
+    uint64_t acked_term;  /* highest term acknowledged in */
     bool ack_due, heartbeat_ack_due;
     bool is_watched; /* somebody waits for events of this member */
     install_t install;

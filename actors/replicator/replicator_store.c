@@ -108,7 +108,7 @@ static void trim(replicator_t *self)
     }
     while (self->log.base_index < self->applied) {
         size_t bytes_max =
-            self->log.base_index + 1 < from ? LIMIT_LOG_BYTES : LIMIT_LOG_SNAPSHOT_BYTES;
+            self->log.base_index + 1 < from ? LIMIT_LOG_BYTES : self->cfg.snapshot_log_bytes;
         if (replicator_log_memory(self) <= bytes_max) {
             return;
         }

@@ -204,6 +204,11 @@ def add_leftovers(bench):
     write(newest, flipped(data, len(data.rstrip(b"\0")) + 100, 0))
 
 
+def wal_base_index(bench):
+    """From the header of the oldest segment (docs/wal_format.md)."""
+    return struct.unpack_from("<Q", read(min(glob.glob(bench.dir + "/member/wal/*.wal"))), 64)[0]
+
+
 def other_refusals(bench, options):
     server, store = bench.server, bench.dir + "/member/store"
     server.extra = FLAGS + ["--wal-dir=" + os.path.dirname(bench.dir) + "/elsewhere/wal"]
@@ -218,6 +223,11 @@ def other_refusals(bench, options):
         add_leftovers(bench)
         bench.expect_refusal(what, text)
     server.extra = FLAGS
+
+    # The last entry before the oldest segment is the lowest index that the store may have.
+    subprocess.run([options.put_row, store + "/1", b"Mhead".hex(),
+                    struct.pack("<5Q", wal_base_index(bench), 77, 50, 0, 2).hex()], check=True)
+    bench.expect_refusal("a store of another term", "the log has another term there")
 
     # Without sound.log the store is migrated as if version 0.1.0 had written it.
     os.unlink(store + "/1/sound.log")

@@ -72,3 +72,11 @@ TEST(the_default_response_size_follows_the_memory_limit)
     assert_int_equal(memory_limit_response_bytes(512 << 20), 48 << 20);
     assert_int_equal(memory_limit_response_bytes(UINT64_MAX), 1 << 30);
 }
+
+TEST(the_log_kept_for_a_snapshot_follows_the_memory_limit)
+{
+    assert_int_equal(memory_limit_snapshot_log_bytes(256 << 20), 128 << 20);
+    assert_int_equal(memory_limit_snapshot_log_bytes(512 << 20), 128 << 20);
+    assert_int_equal(memory_limit_snapshot_log_bytes(1 << 30), 256 << 20);
+    assert_int_equal(memory_limit_snapshot_log_bytes(UINT64_MAX), 1 << 30);
+}
