@@ -78,6 +78,23 @@ static void write_chunks(buf_t *out, slice_t text, bool by_line)
     }
 }
 
+/* Writes the part of `text` that belongs to an announced line, and returns the rest. */
+static slice_t write_announced_chunk(buf_t *out, slice_t text, exchange_t *x)
+{
+    size_t len = text.len < x->line_bytes ? text.len : x->line_bytes;
+    if (len == 0) {
+        return text;
+    }
+    if (!x->is_line_begun) {
+        x->is_line_begun = true;
+        buf_printf(out, "%zx\r\n", x->line_bytes);
+    }
+    buf_append(out, text.data, len);
+    x->line_bytes -= len;
+    buf_text(out, x->line_bytes ? "" : "\r\n");
+    return slice_skip(text, len);
+}
+
 static void write_answer(http1_conn_t *self)
 {
     exchange_t *x = &self->exchange;
@@ -92,7 +109,7 @@ static void write_answer(http1_conn_t *self)
     if (self->is_socket) {
         http1_write_frames(self, piece);
     } else if (self->chunked) {
-        write_chunks(out, piece, x->chunks_lines);
+        write_chunks(out, write_announced_chunk(out, piece, x), x->chunks_lines);
     } else {
         buf_append(out, piece.data, piece.len);
     }

@@ -14,6 +14,8 @@
 #include "messages/limits.h"
 
 static const char json_type[] = "application/json";
+static const char line_start[] = "{\"result\":";
+static const char line_end[] = "}\n";
 
 typedef struct {
     conn_t conn; /* what the request core's answers are led to */
@@ -29,11 +31,22 @@ typedef struct {
     bytes_t *answer;       /* and its answer */
     json_writer_t *writer; /* of the answer, if it is too large to be written at once */
     size_t unacked_bytes;  /* of a stream's messages: the core has not been told that they left */
+    /* A stream's messages wait here until the client has room, because their JSON is several times as large. `writer`
+     * belongs to the first one. */
+    bytes_t **waiting;
+    size_t waiting_first, waiting_count, waiting_capacity;
+    char *end_text; /* not NULL: the stream ends with this status after the waiting messages */
+    grpc_code_t end_code;
 } json_call_t;
 
 static bool is_stream(const json_call_t *self)
 {
     return method_info(self->method->method)->type != RPC_UNARY;
+}
+
+static bool has_waiting(const json_call_t *self)
+{
+    return self->waiting_first < self->waiting_count;
 }
 
 /* ---- errors ---- */
@@ -141,7 +154,12 @@ static void cancel(json_call_t *self)
 static void end(json_call_t *self, grpc_code_t code, slice_t text)
 {
     cancel(self);
-    if (is_stream(self)) {
+    if (has_waiting(self)) {
+        if (!self->end_text) {
+            self->end_code = code;
+            self->end_text = xstrndup(text.data, text.len);
+        }
+    } else if (is_stream(self)) {
         end_stream(self, code, text);
     } else if (code != GRPC_OK) {
         refuse(self->exchange, code, text);
@@ -150,20 +168,103 @@ static void end(json_call_t *self, grpc_code_t code, slice_t text)
     }
 }
 
-static void say_line(json_call_t *self, slice_t message)
+static void write_line(json_call_t *self, slice_t message)
+{
+    exchange_t *x = self->exchange;
+    buf_t *out = exchange_out(x);
+    buf_text(out, line_start);
+    if (!json_write_message(out, self->method->response, message)) {
+        exchange_break(x);
+    }
+    buf_text(out, line_end);
+}
+
+/* Returns the length of the message's line without keeping its text, or 0 if the message is malformed. */
+static size_t measure_line(const json_call_t *self, slice_t message)
+{
+    json_writer_t writer;
+    buf_t piece = {0};
+    size_t bytes = strlen(line_start) + strlen(line_end);
+    bool is_fine = json_writer_begin(&writer, &piece, self->method->response, message);
+    while (is_fine && !json_writer_ended(&writer)) {
+        is_fine = json_writer_go_on(&writer, &piece, LIMIT_HTTP_UNSENT_BYTES);
+        bytes += piece.len;
+        buf_clear(&piece);
+    }
+    json_writer_deinit(&writer);
+    buf_deinit(&piece);
+    return is_fine ? bytes : 0;
+}
+
+/* Writes as much of a large message as the client has room for. Returns true when the line is complete. */
+static bool write_large_line(json_call_t *self, slice_t message)
+{
+    exchange_t *x = self->exchange;
+    bool is_fine = true;
+    if (!self->writer) {
+        if (exchange_unsent(x) > 0) {
+            return false;
+        }
+        size_t bytes = measure_line(self, message);
+        exchange_announce_line(x, bytes);
+        exchange_write(x, slice_str(line_start));
+        self->writer = xcalloc(1, sizeof *self->writer);
+        is_fine = bytes > 0 &&
+                  json_writer_begin(self->writer, exchange_out(x), self->method->response, message);
+    }
+    if (!is_fine || !json_writer_go_on(self->writer, exchange_out(x), exchange_room(x))) {
+        exchange_break(x);
+        return false;
+    }
+    if (!json_writer_ended(self->writer)) {
+        return false;
+    }
+    exchange_write(x, slice_str(line_end));
+    free(self->writer);
+    self->writer = NULL;
+    return true;
+}
+
+static void drop_first_waiting(json_call_t *self)
+{
+    bytes_unref(&self->waiting[self->waiting_first++]);
+    size_t left = self->waiting_count - self->waiting_first;
+    if (self->waiting_first >= left) {
+        memmove(self->waiting, self->waiting + self->waiting_first, left * sizeof *self->waiting);
+        self->waiting_first = 0;
+        self->waiting_count = left;
+    }
+}
+
+static void write_waiting(json_call_t *self)
+{
+    exchange_t *x = self->exchange;
+    while (has_waiting(self) && !x->broken && exchange_room(x) > 0) {
+        slice_t message = bytes_slice(self->waiting[self->waiting_first]);
+        if (message.len <= LIMIT_HTTP_UNSENT_BYTES) {
+            write_line(self, message);
+        } else if (!write_large_line(self, message)) {
+            return;
+        }
+        self->unacked_bytes += message.len;
+        drop_first_waiting(self);
+    }
+    if (self->end_text && !has_waiting(self) && !x->ended) {
+        end_stream(self, self->end_code, slice_str(self->end_text));
+    }
+}
+
+static void add_line(json_call_t *self, bytes_t **message_p)
 {
     exchange_t *x = self->exchange;
     if (!x->status) {
         exchange_chunk_lines(x);
         exchange_begin(x, 200, json_type);
     }
-    buf_t *out = exchange_out(x);
-    buf_text(out, "{\"result\":");
-    if (!json_write_message(out, self->method->response, message)) {
-        exchange_break(x);
-    }
-    buf_text(out, "}\n");
-    self->unacked_bytes += message.len;
+    self->waiting = xgrow(self->waiting, &self->waiting_capacity, self->waiting_count + 1,
+                          sizeof *self->waiting);
+    self->waiting[self->waiting_count++] = bytes_take(message_p);
+    write_waiting(self);
     exchange_wake(x);
 }
 
@@ -173,8 +274,7 @@ static void on_message(conn_t *conn, int32_t stream, bytes_t **message_p)
     bytes_t *message = bytes_take(message_p);
     (void)stream;
     if (is_stream(self)) {
-        say_line(self, bytes_slice(message));
-        bytes_unref(&message);
+        add_line(self, &message);
     } else {
         bytes_unref(&self->answer);
         self->answer = message;
@@ -398,7 +498,9 @@ void page_json(exchange_t *x)
     if (self && self->call && x->is_left && may_last(self)) {
         end(self, GRPC_CANCELLED, slice_str("context canceled"));
     }
-    if (self && self->writer && !x->ended && exchange_room(x) > 0) {
+    if (self && is_stream(self)) {
+        write_waiting(self);
+    } else if (self && self->writer && !x->ended && exchange_room(x) > 0) {
         say_more(x, self->writer);
     }
     while (self && self->call && self->unacked_bytes > 0 && exchange_room(x) > 0) {
@@ -419,6 +521,11 @@ void page_json_forget(exchange_t *x)
         json_writer_deinit(self->writer);
         free(self->writer);
     }
+    while (has_waiting(self)) {
+        drop_first_waiting(self);
+    }
+    free(self->waiting);
+    free(self->end_text);
     bytes_unref(&self->asked);
     bytes_unref(&self->answer);
     free(self);

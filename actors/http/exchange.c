@@ -220,6 +220,13 @@ void exchange_chunk_lines(exchange_t *x)
     x->chunks_lines = true;
 }
 
+void exchange_announce_line(exchange_t *x, size_t bytes)
+{
+    assert(exchange_unsent(x) == 0);
+    x->line_bytes = bytes;
+    x->is_line_begun = false;
+}
+
 void exchange_begin(exchange_t *x, int status, const char *type)
 {
     assert(!x->status);

@@ -65,6 +65,8 @@ struct exchange {
     http_fields_t answer;
     byte_queue_t out;
     size_t carried_bytes; /* of the answer: with the connection, not with the socket */
+    size_t line_bytes;    /* of an announced line, that the connection has not taken yet */
+    bool is_line_begun;   /* the connection has taken a part of it */
     bool packs, chunks_lines, ended, broken, woken, is_head;
     uint64_t due_us;
     void (*on_wake)(exchange_t *x);
@@ -90,6 +92,9 @@ void exchange_field(exchange_t *x, const char *name, const char *value);
 void exchange_pack(exchange_t *x);
 /* Over HTTP/1.1 each line leaves as a chunk of its own: there are clients that take a chunk for a message. */
 void exchange_chunk_lines(exchange_t *x);
+/* The next `bytes` are one line, and leave as one chunk even if they are written in pieces. Requires that
+ * exchange_unsent() is 0. */
+void exchange_announce_line(exchange_t *x, size_t bytes);
 /* type: a constant, or NULL = no content. */
 void exchange_begin(exchange_t *x, int status, const char *type);
 /* The next piece. More than exchange_room() is taken, too, but costs memory until the client reads it. */

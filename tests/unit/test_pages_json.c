@@ -211,6 +211,43 @@ TEST(a_slow_client_holds_its_stream_back)
     /* and whoever goes has cancelled: rig_destroy has looked */
 }
 
+/* The JSON of a large revision is several times the size of its message. It must still be one chunk. */
+TEST(a_large_message_of_a_stream_is_written_as_its_client_reads)
+{
+    enum { EVENTS = 50000 };
+    buf_t message = {0};
+    buf_t line = {0};
+    buf_text(&line, "{\"result\":{\"events\":[");
+    for (int i = 0; i < EVENTS; i++) {
+        buf_field_bytes(&message, 11, slice_str("\x08\x01"));
+        buf_text(&line, i ? ",{\"type\":\"DELETE\"}" : "{\"type\":\"DELETE\"}");
+    }
+    buf_text(&line, "]}}\n");
+    rig_t *rig = rig_new(NULL);
+    ask(rig, "/v3/watch", "", "{\"create_request\":{}}");
+    buf_t expected = {0};
+    for (int i = 0; i < 2; i++) {
+        send_event(rig, 3);
+        buf_text(&expected, "2e\r\n{\"result\":{\"events\":[{\"kv\":{\"key\":\"AAAA\"}}]}}\n\r\n");
+        fake_message(&rig->api, rig->api.calls[0].id, message.data, message.len);
+        buf_printf(&expected, "%zx\r\n%.*s\r\n", line.len, (int)line.len, (const char *)line.data);
+    }
+    fake_finish(&rig->api, rig->api.calls[0].id, GRPC_UNAVAILABLE, "gone");
+    buf_text(&expected, "27\r\n{\"error\":{\"code\":14,\"message\":\"gone\"}}\n\r\n0\r\n\r\n");
+    size_t before = 0;
+    do {
+        before = rig->text.len;
+        collect(rig, 1);
+        assert_true(rig->text.len - before < 2 * LIMIT_HTTP_UNSENT_BYTES);
+    } while (rig->text.len > before);
+    char *text = buf_take_text(&expected);
+    assert_said(rig, "HTTP/1.1 200 OK\r\n", text);
+    free(text);
+    buf_deinit(&message);
+    buf_deinit(&line);
+    rig_destroy(rig);
+}
+
 /* An answer may be as large as the store: as JSON there is never more of it than the client is about to read. */
 TEST(a_large_answer_is_written_as_its_client_reads)
 {
