@@ -20,12 +20,21 @@ static const store_t *store_of(const store_batch_t *self)
     return (const store_t *)self->base.kv;
 }
 
+/* While LevelDB writes a table, it builds the table's index in a string that grows by doubling. The index has one key
+ * for each block, so it is negligible for short keys, but holds every key that fills a block. */
+static size_t row_memory(slice_t key)
+{
+    enum { BLOCK_BYTES = 4096, INDEX_COPIES = 3 };
+    size_t in_index = key.len < BLOCK_BYTES ? key.len * key.len / BLOCK_BYTES : key.len;
+    return key.len + INDEX_COPIES * in_index + STORE_ROW_MEMORY;
+}
+
 static void batch_put(kv_batch_t *base, slice_t key, slice_t value)
 {
     store_batch_t *self = (store_batch_t *)base;
     leveldb_writebatch_put(self->batch, (const char *)key.data, key.len, (const char *)value.data,
                            value.len);
-    self->memory_bytes += key.len + value.len + STORE_ROW_MEMORY;
+    self->memory_bytes += row_memory(key) + value.len;
 }
 
 static void batch_append(kv_batch_t *base, slice_t key, slice_t value)
@@ -39,7 +48,7 @@ static void batch_remove(kv_batch_t *base, slice_t key)
     store_batch_t *self = (store_batch_t *)base;
     if (!appended_batch_delete(&self->appended, store_of(self), key)) {
         leveldb_writebatch_delete(self->batch, (const char *)key.data, key.len);
-        self->memory_bytes += key.len + STORE_ROW_MEMORY;
+        self->memory_bytes += row_memory(key);
         self->deleted_bytes += 2 * key.len + DELETED_ROW_BYTES;
     }
 }

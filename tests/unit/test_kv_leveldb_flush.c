@@ -50,3 +50,22 @@ TEST(a_batch_above_the_write_buffer_survives_a_power_cut_after_an_empty_write)
     kv_close(&kv);
     fault_io_destroy(&disk);
 }
+
+/* LevelDB needs several more copies of long keys to build a table's index. */
+TEST(long_keys_begin_a_memory_table_earlier)
+{
+    enum { KEY_BYTES = BUFFER_BYTES / 3 };
+    char *error = NULL;
+    kv_t *kv = NULL;
+    kv_leveldb_cfg_t cfg = {.path = tmpdir, .write_buffer_bytes = BUFFER_BYTES};
+    assert_int_equal(kv_leveldb_open(&kv, &cfg, &error), 0);
+    uint8_t key[KEY_BYTES] = {'A'};
+    kv_batch_t *batch = kv_batch_new(kv);
+    kv_batch_put(batch, slice(key, sizeof key), slice_str("1"));
+    assert_int_equal(kv_write(kv, batch), 0);
+    kv_batch_put(batch, slice_str("B"), slice_str("1"));
+    assert_int_equal(kv_write(kv, batch), 0);
+    assert_true(((store_t *)kv)->memory_bytes < KEY_BYTES);
+    kv_batch_destroy(&batch);
+    kv_close(&kv);
+}
