@@ -61,8 +61,8 @@ static void omit_revision(mvcc_changes_t *self, int64_t revision)
 
 /* ---- collecting ---- */
 
-/* What the key was before the entry, which has changed it already: the first such change knows. NULL =
- * nothing. */
+/* For a key that the entry has already changed: returns its KeyValue from before the entry, which is the prev_kv of the
+ * first change, or NULL if the key did not exist. */
 static bytes_t *before_entry(const mvcc_t *self, const mvcc_log_row_t *row, int64_t revision,
                              const mvcc_record_t *old)
 {

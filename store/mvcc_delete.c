@@ -47,8 +47,8 @@ int mvcc_delete_if_live(mvcc_t *self, slice_t key, mvcc_previous_t *previous)
     return rc;
 }
 
-/* Keys and records of one chunk as they are stored, without what is in the log. They are copied out of the iterator,
- * because a write invalidates it. */
+/* The keys and stored records of one chunk, without values that are in the record log. They are copied out of the
+ * iterator, because a write invalidates it. */
 typedef struct {
     buf_t bytes;
     struct {
@@ -102,9 +102,9 @@ static int delete_chunk(mvcc_t *self, const chunk_t *chunk, mvcc_previous_t *pre
     return 0;
 }
 
-/* The first key that can follow the chunk's last one; `key` if it is empty. From `key` on again, every chunk would step
- * over all that is deleted already: four times as long for twice the keys. */
-static slice_t behind(const chunk_t *chunk, slice_t key, buf_t *from)
+/* Returns the smallest key after the chunk, or `key` if the chunk is empty. Starting each chunk at `key` would take
+ * quadratic time, because the iterator would have to skip all keys that are already deleted. */
+static slice_t key_after(const chunk_t *chunk, slice_t key, buf_t *from)
 {
     if (chunk->count == 0) {
         return key;
@@ -128,7 +128,7 @@ static int delete_interval(mvcc_t *self, const mvcc_interval_t *interval, mvcc_p
         if (rc >= 0) {
             int failed = delete_chunk(self, chunk, previous);
             rc = failed ? failed : rc;
-            rest.key = behind(chunk, rest.key, &from);
+            rest.key = key_after(chunk, rest.key, &from);
         }
     }
     buf_deinit(&from);
