@@ -139,7 +139,9 @@ static void deliver(watch_feed_t *self, watcher_t *watcher,
     if (answer->compact_revision != 0) {
         end_watcher(self, watcher, NULL);
         watcher->cfg.on_view(watcher->cfg.arg, &view,
-                             "etcdserver: mvcc: required revision has been compacted");
+                             answer->cancel_reason[0] != 0
+                                 ? answer->cancel_reason
+                                 : "etcdserver: mvcc: required revision has been compacted");
         return;
     }
     if (answer->n_events > 0) {

@@ -519,7 +519,8 @@ static void on_compacted(api_t *self, call_t *call, const watch_item_t *item)
             .watch_id = item->watch_id, .canceled = true, .compact_revision = item->revision});
 }
 
-/* The member's own watchers recover as they do after a compaction: they read the current state again. */
+/* The response looks like a compaction, so that clients read the current state again. Without compact_revision,
+ * clientv3 drops the reason and closes the channel without an error, and its caller would retry the same revision. */
 static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
 {
     if (forget(self, call, item->watch_id)) {
@@ -534,7 +535,7 @@ static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
         &(watch_response_t){.revision = self->revision,
                             .watch_id = item->watch_id,
                             .canceled = true,
-                            .compact_revision = call->local ? item->revision + 1 : 0,
+                            .compact_revision = item->revision + 1,
                             .cancel_reason = reason});
     free(reason);
 }

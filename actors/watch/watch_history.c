@@ -3,6 +3,8 @@
  * Usually one slice of history serves many watchers, and each gets whole revisions. A watcher whose events of one
  * revision do not fit into the slice is served on its own: in fragments if it has asked for them, otherwise in one
  * response. If that response would exceed --max-response-bytes, the watcher is cancelled. */
+#include <inttypes.h>
+
 #include "actors/watch/watch_event.h"
 #include "actors/watch/watch_private.h"
 #include "base/xalloc.h"
@@ -276,6 +278,7 @@ static int serve_large(watch_t *self, watcher_t *watcher, const kv_reader_t *rea
     } else if (rc == STOP && in_fragments) {
         deliver_fragment(self, &work.response, place.sub);
     } else if (rc == STOP) {
+        self->too_large = watcher->next;
         cancel(self, watcher, WATCH_ITEM_TOO_LARGE, watcher->next);
     }
     buf_deinit(&work.response.events);
@@ -310,6 +313,12 @@ void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
         rc = serve_slice(self, gateway, reader, &head);
     }
     kv_snapshot_destroy(&snapshot);
+    if (self->too_large > self->too_large_logged) { /* most clients only report a compaction */
+        self->too_large_logged = self->too_large;
+        outbox_log(out, LEVEL_WARN,
+                   "watchers were cancelled because a revision is larger than --max-response-bytes",
+                   "\"revision\":%" PRId64, self->too_large);
+    }
     if (rc < 0) {
         outbox_fatal(out, "the store cannot be read for watchers: %s",
                      kv_error_or(kv, DAMAGE_MALFORMED));

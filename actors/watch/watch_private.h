@@ -30,6 +30,7 @@ struct watch {
     size_t early_count, early_capacity;
     collected_t out[GATEWAY_COUNT];
     uint64_t next_notify_us;
+    int64_t too_large, too_large_logged; /* the last revision that has cancelled a watcher */
 };
 
 /* ---- watch.c ---- */
