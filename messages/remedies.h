@@ -11,11 +11,9 @@
     REMOVED_MEMBER " and then added again, under another id: " REJOIN_START
 
 #define LOST_LOG_REMEDY                                                                            \
-    "its data directory is an old copy, or its disk has lost synced writes; do not start it "      \
-    "again "                                                                                       \
-    "with this directory: remove the member with `member remove`, add it again with `member "      \
-    "add`, "                                                                                       \
-    "then " REJOIN_START
+    "its data directory is an old copy, or its disk has lost synced writes; "                      \
+    "do not start it again with this directory: remove the member with `member remove`, "          \
+    "add it again with `member add`, then " REJOIN_START
 
 /* The first octets of a TLS handshake pass for an old ZeroMQ's. */
 #define MAYBE_TLS_REMEDY                                                                           \

@@ -349,8 +349,8 @@ static int take_files(reclaiming_t *self, exchange_t exchange, uint64_t live)
             self->is_full = true;
             return 0;
         }
-        if (rc ==
-            RECORD_COPY_DAMAGED) { /* compaction may still delete the row, so this is not fatal */
+        /* Compaction may still delete the damaged row, so this is not fatal. */
+        if (rc == RECORD_COPY_DAMAGED) {
             self->has_more = true;
             return 0;
         }

@@ -16,8 +16,8 @@
 typedef struct {
     uint64_t *items;
     size_t count;
-    wal_end_t
-        end; /* the highest end marker; a directory that was copied over another may have two */
+    /* The highest end marker. A directory that was copied over another one may have two. */
+    wal_end_t end;
 } sequences_t;
 
 /* "%016x.wal" */
@@ -324,8 +324,8 @@ int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered
 /* ---- making it writable ---- */
 
 /* The last write of the process before may not have been synced, or its fdatasync may have failed
- * and left the pages marked clean. Writing it once more and syncing makes
- * true what recovery is about to claim. Behind it, zeros replace an unfinished write. */
+ * and left the pages marked clean. So the last batch is written and synced again before recovery
+ * reports it as durable. An unfinished write after it is overwritten with zeros. */
 static int make_durable(io_t *io, const char *path, const wal_recovered_t *recovered)
 {
     uint64_t end = recovered->position;

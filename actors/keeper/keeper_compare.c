@@ -10,7 +10,7 @@
  * 5. With --feature-gates=InitialCorruptCheck=true the applier waits for the first verdict before it lets anybody see
  *    the store. One that differs stays closed until it is repaired.
  * 6. A restored member does the same before it first serves, with a stricter rule: it stays closed until a majority has
- *    responded, and for as long as a voter differs from it and no majority is on its side. */
+ *    responded, and while a voter differs from it and no majority agrees with it. */
 #include <stdlib.h>
 
 #include "actors/keeper/keeper_state.h"

@@ -68,8 +68,8 @@ typedef struct {
     bool ack_due;
     /* The last one that was installed: its acknowledgement may have been lost. */
     uint64_t done_id, done_member;
-    uint64_t
-        refuse_until_us; /* the last one did not fit on the disk: no new one is taken before this time */
+    /* After a snapshot did not fit on the disk, new ones are refused until this time. */
+    uint64_t refuse_until_us;
 } receive_t;
 
 typedef struct {

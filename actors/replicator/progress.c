@@ -92,8 +92,8 @@ bool progress_acked(progress_t *self, uint64_t index)
 
 bool progress_refused(progress_t *self, uint64_t prev_index, uint64_t agree_index)
 {
-    /* A refusal of what it has acknowledged is late, or the follower has lost entries. Either way an immediate
-     * probe would only repeat the last one. */
+    /* If the follower refuses an index that it has acknowledged, the message was delayed or the follower has lost
+     * entries. In both cases an immediate probe would only repeat the last one. */
     bool is_probe = self->state == PROGRESS_PROBE;
     self->refusals_at_match += is_probe && prev_index > 0 && prev_index == self->match;
     bool is_old = prev_index <= self->match || (is_probe && prev_index != self->next - 1);

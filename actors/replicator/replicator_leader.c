@@ -344,8 +344,8 @@ static uint64_t agree_at(const replicator_t *self, const peer_append_ack_t *ack)
     return raft_log_last_with_term(&self->log, ack->hint_index, ack->hint_term);
 }
 
-/* A follower that has lost entries normally exits at the first heartbeat. One of an earlier version does not, so
- * the leader reports it, after more refusals than late messages explain. */
+/* A follower that has lost entries normally exits at the first heartbeat. Versions before 0.7.0 do not, so
+ * the leader logs a warning once there are too many refusals for delayed messages to be the cause. */
 static void on_refusal(const replicator_t *self, progress_t *follower, const peer_append_ack_t *ack,
                        outbox_t *out)
 {

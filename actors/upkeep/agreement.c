@@ -49,8 +49,8 @@ void upkeep_on_compared(upkeep_t *self, const msg_compared_t *compared, uint64_t
                         outbox_t *out)
 {
     comparing_t *comparing = &self->comparing;
-    if (self->overview.role.leader ==
-        0) { /* a check at startup can end before the first election */
+    /* A check at startup can end before the first election. */
+    if (self->overview.role.leader == 0) {
         comparing->deferred = *compared;
         return;
     }

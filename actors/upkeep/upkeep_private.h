@@ -104,9 +104,9 @@ bool upkeep_has_failed(const msg_t *msg, uint64_t question);
 /* ---- the policies ---- */
 extern const policy_t upkeep_compaction;
 extern const policy_t upkeep_agreement;
-/* The keeper's answer, which may come before anything else is known, after a start. */
 /* Acts on the verdict that was deferred for lack of a leader, if there is one now. */
 void upkeep_resume_compared(upkeep_t *self, uint64_t now_us, outbox_t *out);
+/* The keeper's answer, which may come before anything else is known, after a start. */
 void upkeep_on_compared(upkeep_t *self, const msg_compared_t *compared, uint64_t now_us,
                         outbox_t *out);
 extern const policy_t upkeep_room;

@@ -36,8 +36,8 @@ struct wal_disk {
     wal_end_t recorded_end;
     bool has_failed;
 
-    wal_reader_t
-        *replay; /* of the entries that recovery has evicted; NULL = none are needed any more */
+    /* Reads back the entries that recovery evicted from memory. NULL once they are no longer needed. */
+    wal_reader_t *replay;
     uint64_t replay_last;
 };
 
