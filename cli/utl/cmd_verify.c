@@ -85,6 +85,16 @@ static void check_log(const stopped_member_t *member, uint64_t *findings)
     }
 }
 
+static void print_remedy(const stopped_member_t *member)
+{
+    bool has_source = member->store || stopped_member_has_complete_log(member);
+    fprintf(member->out,
+            "Damage found. If the other members have a quorum, replace this member.\n"
+            "Otherwise %s.\n",
+            has_source ? "`quoralutl salvage` saves what is intact"
+                       : "use another member or a backup: this directory cannot be salvaged");
+}
+
 static int run_verify(cli_t *cli, const strings_t *args)
 {
     if (args->n != 1) {
@@ -96,9 +106,11 @@ static int run_verify(cli_t *cli, const strings_t *args)
     error = error ? error : check_store(&member, &findings);
     if (!error) {
         check_log(&member, &findings);
-        fprintf(cli->out, "%s\n",
-                findings ? "Damage found. `quoralutl salvage` saves what is intact."
-                         : "No damage found.");
+        if (findings) {
+            print_remedy(&member);
+        } else {
+            fprintf(cli->out, "No damage found.\n");
+        }
     }
     stopped_member_close(&member);
     return error ? utl_fail(cli, error) : findings ? EXIT_DAMAGED : EXIT_DONE;

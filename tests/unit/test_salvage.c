@@ -502,8 +502,11 @@ static int check(member_t *self)
     uint32_t before = checksum(self);
     int verdict = verify(self);
     require(self, verdict == 0 || verdict == 2, "verify has failed");
+    bool is_hopeless = says(self, "cannot be salvaged");
     int code = salvage(self);
     assert_int_equal(checksum(self), before);
+    require(self, is_hopeless == says(self, "cannot be proved intact"),
+            "verify is wrong about whether salvage refuses");
     require(self, verdict == 2 || code == 0, "verify has missed damage");
     char *scratch = xasprintf("%s.salvaging", self->out);
     require(self, access(scratch, F_OK) != 0, "the scratch directory is left");
