@@ -418,13 +418,33 @@ int record_log_make_writable(record_log_t *self, char **error)
     return rc < 0 ? io_error(error, rc, "syncing %s", self->path) : 0;
 }
 
+/* Only the list refers to files that reclaiming has written. If there is such a file and no list, the list was probably
+ * lost, and the other files only seem not to fit. A crash before the first list was written looks the same, so the
+ * error names both. */
+static void suspect_list(const recovery_t *self)
+{
+    bool has_rewritten = false;
+    for (size_t i = 0; i < self->count; i++) {
+        has_rewritten |= self->files[i].generation != 0;
+    }
+    if (has_rewritten && self->list.frame == 0) {
+        char *path = record_list_path(self->log->path);
+        char *text = xasprintf("%s is missing, or %s", path, *self->error);
+        free(*self->error);
+        *self->error = text;
+        free(path);
+    }
+}
+
 static int recover(recovery_t *self)
 {
     record_log_t *log = self->log;
     int rc = read_list(self);
     rc = rc ? rc : list_files(self);
     rc = rc ? rc : use_listed(self);
-    rc = rc ? rc : use_others(self);
+    if (rc == 0 && (rc = use_others(self)) == KV_ECORRUPT) {
+        suspect_list(self);
+    }
     if (rc == 0 && record_position_compare(log->last, self->end.last) > 0) {
         rc =
             damaged(self, log->path, "the record log has more rows than the store beside it knows");

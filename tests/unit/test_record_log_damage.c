@@ -179,6 +179,18 @@ TEST(a_missing_file_is_told)
     fault_io_destroy(&rig.disk);
 }
 
+TEST(a_missing_list_is_named)
+{
+    rig_t rig;
+    char *error = NULL;
+    set_up(&rig);
+    assert_int_equal(io_remove(fault_io(rig.disk), DIR "/records.list"), 0);
+    assert_int_not_equal(open_log(&rig, &error), 0);
+    assert_non_null(strstr(error, DIR "/records.list"));
+    free(error);
+    fault_io_destroy(&rig.disk);
+}
+
 /* Of a row that is still there. Returns the file's path. */
 static char *damage_value(rig_t *self, char **names, size_t count, uint64_t main)
 {
