@@ -239,7 +239,10 @@ void api_run_reads(api_t *self)
     ask_read_index(self);
     run_ready(self);
     run_active(self);
-    if (self->view_stale) {
+    /* Only the gateway that publishes the member is notified of every write. The other one unsubscribes when it has no
+     * clients, so its view would never become stale, and would keep the files of deleted data on disk. */
+    bool may_miss_writes = !self->cfg.publishes && self->call_count == 0;
+    if (self->view_stale || may_miss_writes) {
         view_unref(&self->view); /* pins nothing while nobody reads */
     }
 }

@@ -452,3 +452,8 @@ api_status_t virtual_node_status(const virtual_node_t *self)
 {
     return api_status(api_of(self));
 }
+
+const metrics_t *virtual_node_metrics(const virtual_node_t *self, actor_id_t actor)
+{
+    return &self->metrics[actor];
+}

@@ -51,3 +51,4 @@ void virtual_node_fill_disk(virtual_node_t *self, bool full);
 void virtual_node_advance(virtual_node_t *self, uint64_t micros);
 uint64_t virtual_node_now_us(const virtual_node_t *self);
 api_status_t virtual_node_status(const virtual_node_t *self);
+const metrics_t *virtual_node_metrics(const virtual_node_t *self, actor_id_t actor);
