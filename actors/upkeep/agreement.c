@@ -40,7 +40,7 @@ static void raise_alarm(upkeep_t *self, const msg_compared_t *compared, outbox_t
     (void)upkeep_propose(self, OP_ALARM, buf_slice(&request), out); /* else the next time */
     buf_deinit(&request);
     outbox_log(out, LEVEL_ERROR,
-               "the members' stores differ, and no majority agrees: people have to decide",
+               "the members' stores differ, and no majority agrees: choose which to keep",
                "\"member\":\"%" PRIx64 "\",\"revision\":%" PRId64, compared->member,
                compared->revision);
 }
