@@ -57,7 +57,7 @@ void zmtp_server_wake(zmtp_server_t *self, zmtp_client_t *client)
 static void look_again(zmtp_server_t *self, zmtp_client_t *client, uint64_t now_us)
 {
     link_leave(&client->clock);
-    client->due_us = now_us + self->cfg.heartbeat_us;
+    client->due_us = now_us + self->cfg.handshake_us;
     link_append(&self->clock, &client->clock);
 }
 
@@ -309,41 +309,11 @@ void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client)
 
 /* ---- time ---- */
 
-/* A PING may tell the other side how long it may hear nothing before it disconnects (ZMTP 3.1, "ping-ttl"). Then who
- * has got one gets the next in time, however much it says itself: ours may be the only words. */
-static bool is_to_be_asked(const zmtp_server_t *self, const zmtp_client_t *client, uint64_t now_us)
+/* A client times out if it has not finished its handshake, or has been silent for the TTL of its own PINGs. */
+static bool is_gone(const zmtp_client_t *client, uint64_t now_us)
 {
-    uint64_t next_look_us = now_us + self->cfg.heartbeat_us;
-    return now_us - client->heard_us >= self->cfg.heartbeat_us ||
-           (self->cfg.tells_silence && client->asked_us &&
-            next_look_us - client->asked_us >= self->cfg.silence_us);
-}
-
-static bool is_silent(const zmtp_server_t *self, const zmtp_client_t *client, uint64_t now_us)
-{
-    uint64_t silent_us = now_us - client->heard_us;
-    return silent_us >= self->cfg.silence_us ||
-           (client->patience_us && silent_us >= client->patience_us);
-}
-
-/* Is its time over? Else it is asked if need be; before 3.1 there is no way to ask. */
-static bool is_gone(zmtp_server_t *self, zmtp_client_t *client, uint64_t now_us)
-{
-    enum { DECISECOND_US = 100000 };
-    if (client->phase != ZMTP_ACTIVE) {
-        return true;
-    }
-    if (client->minor == 0 || !is_to_be_asked(self, client, now_us)) {
-        return false;
-    }
-    if (is_silent(self, client, now_us)) {
-        return true;
-    }
-    uint64_t told_us = self->cfg.tells_silence ? self->cfg.silence_us : 0;
-    client->asked_us = now_us;
-    zmtp_write_ping(&client->own, (uint16_t)(told_us / DECISECOND_US));
-    zmtp_server_wake(self, client);
-    return false;
+    return client->phase != ZMTP_ACTIVE ||
+           (client->patience_us && now_us - client->heard_us >= client->patience_us);
 }
 
 /* While this process was held up it could not hear anybody. */
@@ -363,7 +333,7 @@ zmtp_client_t *zmtp_server_turn(zmtp_server_t *self, uint64_t now_us)
         zmtp_client_t *client = of_clock(self->clock.next);
         forgive(client, now_us);
         look_again(self, client, now_us);
-        if (is_gone(self, client, now_us)) {
+        if (is_gone(client, now_us)) {
             return client;
         }
     }

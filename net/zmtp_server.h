@@ -3,7 +3,7 @@
  * sent, is its owner's, who embeds a zmtp_client_t in what it knows of a client. Pure; one owner.
  *
  * On the wire it is libzmq's socket: ZMTP 3.0 and 3.1 with the NULL mechanism, and 2.0 if the owner's type has a
- * number.
+ * number. It answers PINGs but sends none, because a PING can abort a libzmq peer whose receive queue is full.
  *
  * The shell's part (zmtp_sockets_shell):
  *   a connection             -> zmtp_server_add
@@ -34,7 +34,6 @@ typedef struct {
     zmtp_link_t clock; /* in the order of `due_us` */
     uint64_t due_us;   /* the next look at it */
     uint64_t heard_us;
-    uint64_t asked_us; /* the last PING; 0 = none */
     uint64_t
         patience_us; /* what its own PINGs state: after such a silence it is gone; 0 = nothing */
     buf_t input;     /* what waits for the bytes behind it */
@@ -75,10 +74,8 @@ typedef struct {
     size_t frame_max;     /* bytes */
     size_t input_max;     /* that wait for the rest of a frame or message, of all clients */
     size_t pongs_max;     /* bytes that wait for a client above which its PINGs are not answered */
-    uint64_t
-        heartbeat_us; /* after such a silence a client gets a PING; one without a handshake is removed */
-    uint64_t silence_us; /* after such a silence it is removed */
-    bool tells_silence;  /* to the client, which then leaves after as much of ours */
+    /* Time allowed for the handshake. The TTL of a client's PINGs is checked at the same interval. */
+    uint64_t handshake_us;
 } zmtp_server_cfg_t;
 
 typedef struct {
@@ -123,6 +120,6 @@ size_t zmtp_server_output(const zmtp_server_t *self, const zmtp_client_t *client
 /* So much of it was; is_full: the socket takes no more at the moment. */
 void zmtp_server_sent(zmtp_server_t *self, zmtp_client_t *client, size_t bytes, bool is_full);
 void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client);
-/* Asks those who have been silent. Returns one whose time is over, to be removed; NULL = none, until the deadline. */
+/* Returns a client that has timed out and must be removed, or NULL if there is none before the next deadline. */
 zmtp_client_t *zmtp_server_turn(zmtp_server_t *self, uint64_t now_us);
 uint64_t zmtp_server_deadline(const zmtp_server_t *self); /* UINT64_MAX = never */

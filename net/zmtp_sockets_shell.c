@@ -68,6 +68,18 @@ static void watch(const zmtp_sockets_t *self, int operation, int fd, uint32_t ev
     }
 }
 
+void zmtp_sockets_set_timeout(int fd, int timeout_s)
+{
+    enum { PROBE_INTERVAL_S = 5 };
+    int on = 1;
+    int interval_s = PROBE_INTERVAL_S;
+    int timeout_ms = timeout_s * 1000; /* also replaces the number of probes: see tcp(7) */
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &interval_s, sizeof interval_s);
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof interval_s);
+    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
+    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
+}
+
 void zmtp_sockets_listen(zmtp_sockets_t *self, const zmtp_service_t *service, int fd)
 {
     size_t i = 0;
@@ -110,7 +122,6 @@ static void set_up(int fd, int send_buffer)
 {
     int on = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* fails on unix sockets: no matter */
-    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
     if (send_buffer) {
         setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &send_buffer, sizeof send_buffer);
     }

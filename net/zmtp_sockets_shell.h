@@ -26,6 +26,9 @@ zmtp_sockets_t *zmtp_sockets_new(void);
 /* Gives the connections what they take at once, and closes them. Nulls the pointer; accepts NULL. */
 void zmtp_sockets_destroy(zmtp_sockets_t **self_p);
 
+/* Makes the kernel close a TCP connection whose peer has acknowledged neither data nor keepalive probes for
+ * `timeout_s`. Accepted connections inherit this from a listening socket. Has no effect on a Unix socket. */
+void zmtp_sockets_set_timeout(int fd, int timeout_s);
 /* Takes a listening stream socket: a socket file, or TCP. */
 void zmtp_sockets_listen(zmtp_sockets_t *self, const zmtp_service_t *service, int fd);
 /* Another descriptor of the loop's: *is_ready becomes true when it is readable. Both stay the caller's. */

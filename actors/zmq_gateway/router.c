@@ -320,8 +320,7 @@ router_t *router_new(const router_cfg_t *cfg, const router_sink_t *sink)
                                       .frame_max = cfg->frame_max,
                                       .input_max = cfg->input_max,
                                       .pongs_max = 65536,
-                                      .heartbeat_us = cfg->heartbeat_us,
-                                      .silence_us = cfg->silence_us};
+                                      .handshake_us = cfg->handshake_us};
     router_t *self = xcalloc(1, sizeof *self);
     zmtp_server_init(&self->server, &server, &ops, self);
     self->cfg = *cfg;

@@ -19,7 +19,7 @@ typedef struct {
     size_t waiting_max; /* bytes that wait for one client, without large bodies */
     size_t
         waiting_total_max; /* of all, with them; above it nobody with more than an equal share gets another one */
-    uint64_t heartbeat_us, silence_us; /* as zmtp_server's */
+    uint64_t handshake_us; /* as zmtp_server's */
 } router_cfg_t;
 
 typedef struct {

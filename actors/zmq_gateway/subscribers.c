@@ -359,9 +359,7 @@ subscribers_t *subscribers_new(const subscribers_cfg_t *cfg, const subscribers_s
                                       .frame_max = LIMIT_NATIVE_SUBSCRIPTION_MESSAGE_BYTES,
                                       .input_max = SIZE_MAX, /* a frame each */
                                       .pongs_max = 256,
-                                      .heartbeat_us = cfg->heartbeat_us,
-                                      .silence_us = cfg->silence_us,
-                                      .tells_silence = true};
+                                      .handshake_us = cfg->handshake_us};
     subscribers_t *self = xcalloc(1, sizeof *self);
     zmtp_server_init(&self->server, &server, &ops, self);
     self->cfg = *cfg;

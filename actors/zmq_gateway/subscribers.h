@@ -25,9 +25,7 @@ typedef struct {
     size_t
         queued_max; /* that wait, counted once for each subscriber; above it only those nearly up to date get more */
     size_t backlog_max, backlog_bytes_max; /* that wait for any of them */
-    uint64_t
-        heartbeat_us; /* after such a silence a subscriber gets a PING; one without a handshake is removed */
-    uint64_t silence_us; /* after such a silence it is removed */
+    uint64_t handshake_us;                 /* as zmtp_server's */
 } subscribers_cfg_t;
 
 typedef struct {

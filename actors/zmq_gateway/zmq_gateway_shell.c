@@ -12,8 +12,10 @@
 #include "messages/limits.h"
 #include "net/zmtp_sockets_shell.h"
 
-/* Of ZMTP: finds connections whose other end is gone, or stopped. A client that says nothing is given the first. */
-enum { HEARTBEAT_US = 5000000, SILENCE_US = 15000000 };
+/* The gateway sends no ZMTP PINGs, because they can abort a libzmq peer (curve_socket_shell.h). TCP detects dead
+ * connections instead. Subscribers get longer: one without TCP keepalive would not notice being disconnected during a
+ * network partition. */
+enum { HANDSHAKE_US = 5000000, CLIENT_TIMEOUT_S = 15, SUBSCRIBER_TIMEOUT_S = 60 };
 
 struct zmq_gateway_shell {
     zmq_gateway_shell_cfg_t cfg;
@@ -58,7 +60,7 @@ static const char *address_of_sender(void *context)
 {
     zmq_gateway_shell_t *self = context;
     if (self->curve) {
-        return curve_sockets_sender(self->curve);
+        return curve_requests_sender(&self->curve->requests);
     }
     zmtp_sockets_address(self->sender, self->address, sizeof self->address);
     return self->address;
@@ -67,7 +69,7 @@ static const char *address_of_sender(void *context)
 static const char *user_of_sender(void *context)
 {
     const zmq_gateway_shell_t *self = context;
-    return curve_sockets_user(self->curve);
+    return curve_requests_user(&self->curve->requests);
 }
 
 void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
@@ -113,16 +115,16 @@ static void on_refused_client(void *context)
 char *zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd, bool is_unix)
 {
     enum { SLACK = 1 << 20 }; /* so that a body a little too large is answered */
+    zmtp_sockets_set_timeout(fd, CLIENT_TIMEOUT_S);
     if (self->curve) {
-        return curve_sockets_requests(self->curve, fd, is_unix);
+        return curve_socket_listen(&self->curve->requests.socket, fd, is_unix);
     }
     if (!self->router) {
         const router_cfg_t cfg = {.frame_max = self->cfg.message_bytes_max + SLACK,
                                   .input_max = LIMIT_RECEIVING_BYTES,
                                   .waiting_max = LIMIT_NATIVE_SEND_BYTES,
                                   .waiting_total_max = LIMIT_NATIVE_SEND_TOTAL_BYTES,
-                                  .heartbeat_us = HEARTBEAT_US,
-                                  .silence_us = SILENCE_US};
+                                  .handshake_us = HANDSHAKE_US};
         const router_sink_t sink = {.context = self, .message = on_message, .left = on_left};
         self->router = router_new(&cfg, &sink);
         self->routing = (zmtp_service_t){.server = router_server(self->router),
@@ -137,7 +139,7 @@ char *zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd, bool is_unix
 
 static bool send_output(zmq_gateway_shell_t *self, const native_output_t *out)
 {
-    return self->curve ? curve_sockets_send(self->curve, out)
+    return self->curve ? curve_requests_send(&self->curve->requests, out)
                        : router_send(self->router, out->route,
                                      slice(out->header, sizeof out->header), out->body);
 }
@@ -172,8 +174,9 @@ static void on_refused_subscriber(void *context)
 
 char *zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd, bool is_unix)
 {
+    zmtp_sockets_set_timeout(fd, SUBSCRIBER_TIMEOUT_S);
     if (self->curve) {
-        return curve_sockets_events(self->curve, fd, is_unix);
+        return curve_socket_listen(&self->curve->publish.socket, fd, is_unix);
     }
     if (!self->subscribers) {
         const subscribers_cfg_t cfg = {.topics_max = LIMIT_NATIVE_TOPICS,
@@ -183,8 +186,7 @@ char *zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd, bool is_unix)
                                        .queued_max = LIMIT_NATIVE_QUEUED,
                                        .backlog_max = LIMIT_NATIVE_BACKLOG,
                                        .backlog_bytes_max = LIMIT_NATIVE_BACKLOG_BYTES,
-                                       .heartbeat_us = HEARTBEAT_US,
-                                       .silence_us = SILENCE_US};
+                                       .handshake_us = HANDSHAKE_US};
         const subscribers_sink_t sink = {.context = self, .subscription = on_subscription};
         self->subscribers = subscribers_new(&cfg, &sink, self->cfg.metrics);
         /* Of what is on its way to one subscriber the kernel keeps a bounded part: by itself it would be megabytes. */
@@ -203,7 +205,7 @@ static void publish(void *context, const slice_t *frames, size_t count)
 {
     zmq_gateway_shell_t *self = context;
     if (self->curve) {
-        curve_sockets_publish(self->curve, frames, count);
+        curve_publish_send(&self->curve->publish, frames, count);
     } else if (self->subscribers) {
         subscribers_publish(self->subscribers, frames, count);
     }

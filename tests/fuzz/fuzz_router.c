@@ -187,8 +187,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
                         .input_max = 300,
                         .waiting_max = 5000,
                         .waiting_total_max = 20000,
-                        .heartbeat_us = 5000000,
-                        .silence_us = 15000000};
+                        .handshake_us = 5000000};
     router_sink_t sink = {.context = &world, .message = on_message, .left = on_left};
     world = (world_t){.input = slice(data, len), .now_us = 1};
     world.core = router_new(&cfg, &sink);

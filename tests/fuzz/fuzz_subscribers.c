@@ -166,8 +166,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
                              .queued_max = 9,
                              .backlog_max = 10,
                              .backlog_bytes_max = 1000,
-                             .heartbeat_us = 5000000,
-                             .silence_us = 15000000};
+                             .handshake_us = 5000000};
     subscribers_sink_t sink = {.context = &world, .subscription = on_subscription};
     world = (world_t){.input = slice(data, len), .now_us = 1};
     world.core = subscribers_new(&cfg, &sink, &world.metrics);

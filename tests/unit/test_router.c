@@ -14,8 +14,7 @@ enum {
     INPUT_MAX = 15000,
     WAITING_MAX = 4000,
     WAITING_TOTAL_MAX = 20000,
-    HEARTBEAT_US = 5000000,
-    SILENCE_US = 15000000
+    HANDSHAKE_US = 5000000
 };
 
 typedef struct {
@@ -64,8 +63,7 @@ static int set_up(void **state)
                         .input_max = INPUT_MAX,
                         .waiting_max = WAITING_MAX,
                         .waiting_total_max = WAITING_TOTAL_MAX,
-                        .heartbeat_us = HEARTBEAT_US,
-                        .silence_us = SILENCE_US};
+                        .handshake_us = HANDSHAKE_US};
     router_sink_t sink = {.context = rig, .message = on_message, .left = on_left};
     rig->core = router_new(&cfg, &sink);
     rig->server = router_server(rig->core);
@@ -422,26 +420,26 @@ static void send_ping(rig_t *rig, zmtp_peer_t *peer, uint16_t ttl_ds)
     buf_deinit(&out);
 }
 
-TEST(the_silent_are_asked_and_then_gone_in_the_time_that_they_have_stated)
+TEST(a_silent_client_gets_no_ping_and_is_removed_only_after_its_own_ttl)
 {
     rig_t *rig = *state;
     zmtp_peer_t *mute = zmtp_peer_dial(rig->server, rig->now_us);
     zmtp_peer_t *silent = connect_as(rig, "a");
     zmtp_peer_t *hasty = connect_as(rig, "b");
     send_ping(rig, hasty, 20);
-    rig->now_us += HEARTBEAT_US;
+    rig->now_us += HANDSHAKE_US;
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), mute->client);
     zmtp_peer_hang_up(rig->server, &mute);
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), hasty->client);
     zmtp_peer_hang_up(rig->server, &hasty);
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
     zmtp_peers_run(rig->server);
-    assert_memory_equal(silent->got.data + silent->got.len - 7, "\4PING\0\0", 7); /* as libzmq's */
-    expect_got(silent, "!READY,!PING,");
-    rig->now_us += HEARTBEAT_US;
-    assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    rig->now_us += HEARTBEAT_US;
-    assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), silent->client);
+    for (int i = 0; i < 10; i++) {
+        rig->now_us += HANDSHAKE_US;
+        assert_null(zmtp_server_turn(rig->server, rig->now_us));
+        zmtp_peers_run(rig->server);
+    }
+    expect_got(silent, "!READY,");
     zmtp_peer_hang_up(rig->server, &silent);
     buf_clear(&rig->heard);
 }
@@ -450,16 +448,11 @@ TEST(nobody_is_gone_because_the_server_was_held_up)
 {
     rig_t *rig = *state;
     zmtp_peer_t *peer = connect_as(rig, "a");
-    rig->now_us += 4 * SILENCE_US;
+    send_ping(rig, peer, 80);
+    rig->now_us += 12 * HANDSHAKE_US;
     assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    for (unsigned i = 0; i < SILENCE_US / HEARTBEAT_US; i++) {
-        rig->now_us += HEARTBEAT_US;
-        bool is_gone = zmtp_server_turn(rig->server, rig->now_us);
-        assert_int_equal(is_gone, i + 2 >= SILENCE_US / HEARTBEAT_US);
-        if (is_gone) {
-            break;
-        }
-    }
+    rig->now_us += HANDSHAKE_US;
+    assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), peer->client);
     zmtp_peer_hang_up(rig->server, &peer);
     buf_clear(&rig->heard);
 }

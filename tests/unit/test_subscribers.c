@@ -14,8 +14,7 @@ enum {
     QUEUED = 24,
     BACKLOG = 32,
     BACKLOG_BYTES = 4096,
-    HEARTBEAT_US = 5000000,
-    SILENCE_US = 15000000
+    HANDSHAKE_US = 5000000
 };
 
 /* ---- the rig ---- */
@@ -53,8 +52,7 @@ static int set_up(void **state)
                              .queued_max = QUEUED,
                              .backlog_max = BACKLOG,
                              .backlog_bytes_max = BACKLOG_BYTES,
-                             .heartbeat_us = HEARTBEAT_US,
-                             .silence_us = SILENCE_US};
+                             .handshake_us = HANDSHAKE_US};
     subscribers_sink_t sink = {.context = rig, .subscription = on_subscription};
     rig->core = subscribers_new(&cfg, &sink, &rig->metrics);
     rig->server = subscribers_server(rig->core);
@@ -476,63 +474,23 @@ TEST(more_subscriptions_than_there_is_room_for_are_the_end)
     zmtp_peer_hang_up(rig->server, &peer);
 }
 
-TEST(silence_is_asked_about_and_then_the_end)
+TEST(a_silent_subscriber_gets_no_ping_and_stays_connected)
 {
     rig_t *rig = *state;
     zmtp_peer_t *half = zmtp_peer_dial(rig->server, rig->now_us); /* never says a word */
     zmtp_peer_t *silent = connect_as(rig, 1);
-    zmtp_peer_t *old = connect_as(rig, 0);
-    zmtp_peer_t *lively = connect_as(rig, 1);
-    assert_int_equal(zmtp_server_deadline(rig->server), rig->now_us + HEARTBEAT_US);
-    rig->now_us += HEARTBEAT_US;
+    assert_int_equal(zmtp_server_deadline(rig->server), rig->now_us + HANDSHAKE_US);
+    rig->now_us += HANDSHAKE_US;
     assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), half->client);
     zmtp_peer_hang_up(rig->server, &half);
-    assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    zmtp_peers_run(rig->server);
-    expect_got(silent, "!READY,!PING,");
-    expect_got(old, "!READY,");
-    expect_got(lively, "!READY,!PING,");
-    rig->now_us += HEARTBEAT_US;
-    say_command(rig, lively, "PONG", slice(NULL, 0));
-    assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    rig->now_us += HEARTBEAT_US;
-    assert_ptr_equal(zmtp_server_turn(rig->server, rig->now_us), silent->client);
-    zmtp_peer_hang_up(rig->server, &silent);
-    assert_null(zmtp_server_turn(rig->server, rig->now_us));
-    zmtp_peer_hang_up(rig->server, &lively);
-    zmtp_peer_hang_up(rig->server, &old);
-    assert_true(zmtp_server_deadline(rig->server) == DEADLINE_NONE);
-}
-
-/* As libzmq's SUB: a PING starts the time that it states, and whatever comes ends it. */
-TEST(who_has_a_time_to_live_hears_of_us_within_it)
-{
-    rig_t *rig = *state;
-    zmtp_peer_t *peer = connect_as(rig, 1);
-    buf_t body = {0};
-    uint8_t flags = 0;
-    uint64_t gone_us = UINT64_MAX;
-    unsigned pings = 0;
-    for (unsigned quarter = 0; quarter < 400; quarter++) {
-        rig->now_us += HEARTBEAT_US / 4;
-        assert_true(rig->now_us < gone_us);
-        if (quarter >= 8) { /* at first it is silent */
-            say_command(rig, peer, "SUBSCRIBE", slice_str("a"));
-        }
+    for (int i = 0; i < 10; i++) {
         assert_null(zmtp_server_turn(rig->server, rig->now_us));
         zmtp_peers_run(rig->server);
-        while (next_frame(peer, &body, &flags)) {
-            gone_us = UINT64_MAX;
-            if (body.len >= 7 && memcmp(body.data, "\4PING", 5) == 0) {
-                gone_us = rig->now_us + (body.data[5] * 256u + body.data[6]) * 100000ull;
-                pings++;
-            }
-        }
+        rig->now_us += HANDSHAKE_US;
     }
-    assert_true(gone_us != UINT64_MAX);
-    assert_true(pings <= 400 / 4 / 2 + 2); /* not more than a silent one gets */
-    buf_deinit(&body);
-    zmtp_peer_hang_up(rig->server, &peer);
+    expect_got(silent, "!READY,");
+    zmtp_peer_hang_up(rig->server, &silent);
+    assert_true(zmtp_server_deadline(rig->server) == DEADLINE_NONE);
 }
 
 TEST(who_pings_without_reading_gets_few_answers)
