@@ -34,6 +34,9 @@ static const flag_def_t global_flags[] = {
      "file with the CAs that servers are verified by; without it, the system's"},
     {"cert", 0, FLAG_STRING, "", "file with the certificate to show to servers"},
     {"command-timeout", 0, FLAG_DURATION, "5s", "how long a short command may take"},
+    {"credentials", 0, FLAG_STRING, "",
+     "a client's directory from `quoralutl certificates`, for TLS and CURVE; also "
+     "QUORAL_CREDENTIALS"},
     {"debug", 0, FLAG_BOOL, "false", "show the settings in use on stderr"},
     {"dial-timeout", 0, FLAG_DURATION, "2s",
      "how long connecting to one endpoint may take; if given, a server that is not there is waited "
@@ -82,7 +85,7 @@ static int refuse_missing_features(cli_t *self)
 /* A script's variable that is not set. */
 static int refuse_empty_paths(cli_t *self)
 {
-    static const char *const names[] = {"cert", "key", "cacert"};
+    static const char *const names[] = {"cert", "key", "cacert", "credentials"};
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (flags_changed(&self->flags, names[i]) && !flags_string(&self->flags, names[i])[0]) {
             return cli_fail(self, EXIT_BAD_ARGS, "empty string is passed to --%s option", names[i]);
@@ -151,6 +154,7 @@ int cli_configure(cli_t *self)
     }
     int code = refuse_empty_paths(self);
     code = code != 0 ? code : refuse_missing_features(self);
+    code = code != 0 ? code : tls_flags_apply_credentials(self);
     code = code != 0 ? code : tls_flags_read(self, "", &self->tls);
     if (code != 0) {
         return code;

@@ -1,11 +1,7 @@
 #include "cli/native.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/xalloc.h"
 #include "cli/environment.h"
@@ -14,8 +10,7 @@
 #include "cli/product.h"
 #include "cli/trouble.h"
 #include "client/grpc_endpoint.h"
-#include "messages/limits.h"
-#include "net/curve_certificate.h"
+#include "client/native/client_credentials_shell.h"
 
 #define FIRST_MS 1500 /* after that it is time to look what is wrong */
 #define ASK_MS   2000 /* a member says its native port from memory; the machine may be busy */
@@ -35,67 +30,17 @@ const flag_def_t cli_native_flags[] = {
     {0},
 };
 
-/* ---- certificates ---- */
-
-static char *read_open(int fd, buf_t *out, struct stat *stat)
-{
-    if (fd < 0 || fstat(fd, stat) != 0) {
-        return xstrdup(strerror(errno));
-    }
-    if (!S_ISREG(stat->st_mode)) {
-        return xstrdup("it is no regular file");
-    }
-    size_t room = LIMIT_CURVE_FILE_BYTES + 1; /* growing would leave copies of secrets behind */
-    buf_reserve(out, room);
-    ssize_t got = 0;
-    do {
-        got = read(fd, out->data + out->len, room - out->len);
-        buf_advance(out, got > 0 ? (size_t)got : 0);
-    } while (got > 0 && out->len < room);
-    return got < 0 ? xstrdup(strerror(errno)) : NULL;
-}
-
-/* NULL = *out holds what the file says; else why not, yours. curve_certificate_deinit in any case. */
-static char *read_certificate(const char *path, curve_certificate_t *out, struct stat *stat)
-{
-    buf_t content = {0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-    char *error = read_open(fd, &content, stat);
-    if (fd >= 0) {
-        close(fd);
-    }
-    *out = (curve_certificate_t){0};
-    if (!error) {
-        error = curve_certificate_parse(buf_slice(&content), out);
-    }
-    if (content.data) {
-        explicit_bzero(content.data, content.capacity);
-    }
-    buf_deinit(&content);
-    return error;
-}
-
 /* ---- keys ---- */
 
-/* As libquoral takes them. */
-typedef struct {
-    char server[CURVE_KEY_TEXT + 1];
-    char public[CURVE_KEY_TEXT + 1];
-    char secret[CURVE_KEY_TEXT + 1];
-} keys_t;
-
-static char *read_own(cli_t *cli, const char *path, keys_t *keys)
+static char *read_own(cli_t *cli, const char *path, client_credentials_t *keys)
 {
     curve_certificate_t own;
-    struct stat stat = {0};
-    char *error = read_certificate(path, &own, &stat);
-    if (!error && !own.has_secret) {
-        error = xstrdup("it holds no secret key");
-    }
+    unsigned mode = 0;
+    char *error = client_credentials_read_file(path, true, &own, &mode);
     if (!error) {
         curve_key_encode(own.public_key, keys->public);
         curve_key_encode(own.secret_key, keys->secret);
-        if (stat.st_mode & 077) {
+        if (mode & 077) {
             fprintf(cli->err, "Warning: others than its owner may read or write %s\n", path);
         }
     }
@@ -103,14 +48,11 @@ static char *read_own(cli_t *cli, const char *path, keys_t *keys)
     return error;
 }
 
-static char *read_server(const char *path, keys_t *keys)
+static char *read_server(const char *path, client_credentials_t *keys)
 {
     curve_certificate_t server;
-    struct stat stat = {0};
-    char *error = read_certificate(path, &server, &stat);
-    if (!error && server.has_secret) {
-        error = xstrdup("it holds a secret key, which does not belong here");
-    }
+    unsigned mode = 0;
+    char *error = client_credentials_read_file(path, false, &server, &mode);
     if (!error) {
         curve_key_encode(server.public_key, keys->server);
     }
@@ -118,8 +60,17 @@ static char *read_server(const char *path, keys_t *keys)
     return error;
 }
 
-/* 0 or an exit code; without flags for it the keys stay empty. */
-static int read_keys(cli_t *cli, keys_t *keys)
+static int read_credentials(cli_t *cli, client_credentials_t *keys)
+{
+    const char *directory = flags_string(&cli->flags, "credentials");
+    char *error = directory[0] ? client_credentials_read(directory, keys) : NULL;
+    int code = error ? cli_fail(cli, EXIT_BAD_ARGS, "--credentials: %s", error) : EXIT_DONE;
+    free(error);
+    return code;
+}
+
+/* 0 or an exit code; without the key flags or --credentials the keys stay empty. */
+static int read_keys(cli_t *cli, client_credentials_t *keys)
 {
     const char *secret = flags_string(&cli->flags, SECRET_FLAG);
     const char *server = flags_string(&cli->flags, SERVER_FLAG);
@@ -128,7 +79,7 @@ static int read_keys(cli_t *cli, keys_t *keys)
                         "--" SECRET_FLAG " and --" SERVER_FLAG " must be given together");
     }
     if (!secret[0]) {
-        return EXIT_DONE;
+        return read_credentials(cli, keys);
     }
     const char *flag = SECRET_FLAG;
     const char *path = secret;
@@ -154,7 +105,8 @@ static uint32_t port_of(const Quoral__MemberResponse *member, const grpc_endpoin
 
 /* Where the member that serves this client endpoint serves native clients; NULL: it does not say, or *code_p is an exit
  * code. */
-static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login, int *code_p)
+static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login, bool *is_closed,
+                            int *code_p)
 {
     grpc_endpoint_t client;
     grpc_client_t *grpc = product_connect(&cli->tls, endpoint, ASK_MS);
@@ -168,6 +120,7 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login,
     int rc = grpc_endpoint_parse(endpoint, &client);
     char *native = NULL;
     uint32_t port = rc == 0 && member ? port_of(member, &client) : 0;
+    *is_closed |= rc == 0 && member && port == 0;
     if (port > 0) {
         const char *host = client.unix_socket ? "localhost" : client.host;
         native = xasprintf(strchr(host, ':') ? "tcp://[%s]:%u" : "tcp://%s:%u", host, port);
@@ -193,8 +146,9 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, int *code_p
 {
     strings_t learnt = {0};
     bool wants_login = false;
+    bool is_closed = false;
     for (size_t i = 0; i < endpoints->n && *code_p == EXIT_DONE; i++) {
-        char *native = learn_endpoint(cli, endpoints->items[i], &wants_login, code_p);
+        char *native = learn_endpoint(cli, endpoints->items[i], &wants_login, &is_closed, code_p);
         if (native) {
             add_new(&learnt, native);
         }
@@ -202,6 +156,10 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, int *code_p
     }
     if (learnt.n == 0 && wants_login) {
         hint_login(cli->err);
+    } else if (learnt.n == 0 && is_closed) {
+        fputs("Warning: the members' ZeroMQ ports are closed, and their logs say why. A member "
+              "with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
+              cli->err);
     }
     char *list = xstrdup("");
     for (size_t i = 0; i < learnt.n; i++) {
@@ -301,7 +259,7 @@ static int log_in(cli_t *cli, quoral_client_t *client, native_talk_t talk)
 
 quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p)
 {
-    keys_t keys = {0};
+    client_credentials_t keys = {0};
     *code_p = cli_configure(cli);
     if (*code_p == EXIT_DONE) {
         *code_p = read_keys(cli, &keys);
@@ -324,7 +282,7 @@ quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p)
                                        .on_log = tells ? on_log : NULL,
                                        .log_arg = cli};
     char *error = NULL;
-    quoral_client_t *client = quoral_client_new(&options, &error);
+    quoral_client_t *client = quoral_client_new_with_credentials(&options, "", &error);
     explicit_bzero(&keys, sizeof keys);
     if (!client) {
         *code_p = cli_fail(cli, EXIT_BAD_ARGS, "%s", error);

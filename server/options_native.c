@@ -130,6 +130,29 @@ static char *check_listen(const flag_set_t *flags, flag_t flag, unsigned long of
     return error ? explain(flag, error) : NULL;
 }
 
+/* A client of a closed port sees only a refused connection, so the log has to give the reason. */
+static void explain_closed(const flag_set_t *flags, flag_t flag, const char *port, options_t *self)
+{
+    const char *name = flag_info(flag)->name;
+    char *text = NULL;
+    if (flags->values[flag].is_set) {
+        text = xasprintf("the ZeroMQ %s port is closed: --%s disables it", port, name);
+    } else if (!may_derive(flags, &self->listen_client)) {
+        text = xasprintf(
+            "the ZeroMQ %s port is closed: clients use TLS, and ZeroMQ has no CURVE keys. "
+            "Set --native-curve-secret-key and --native-curve-allowed-keys (`quoralutl "
+            "certificates` creates both files), "
+            "or open the port unencrypted with --%s",
+            port, name);
+    } else {
+        text = xasprintf("the ZeroMQ %s port is closed: it cannot be derived from the first client "
+                         "URL. Set --%s",
+                         port, name);
+    }
+    options_note(self, LEVEL_INFO, text, "");
+    free(text);
+}
+
 static char *check_advertise(const flag_set_t *flags, urls_t *out)
 {
     const char *text = flags->values[FLAG_ADVERTISE_PUBLISH].text;
@@ -156,6 +179,12 @@ char *options_check_native(const flag_set_t *flags, options_t *self)
     if (!error) {
         error = check_listen(flags, FLAG_LISTEN_PUBLISH, PUBLISH_PORT_OFFSET, &self->listen_client,
                              &self->listen_publish, &self->publish_is_derived);
+    }
+    if (!error && self->listen_native.count == 0) {
+        explain_closed(flags, FLAG_LISTEN_NATIVE, "request", self);
+    }
+    if (!error && self->listen_publish.count == 0) {
+        explain_closed(flags, FLAG_LISTEN_PUBLISH, "publish", self);
     }
     return error ? error : check_advertise(flags, &self->advertise_publish);
 }

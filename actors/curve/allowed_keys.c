@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "net/curve_key_list.h"
 
 void allowed_keys_deinit(allowed_keys_t *self)
 {
@@ -63,6 +64,23 @@ char *allowed_keys_add(allowed_keys_t *self, const char *file, slice_t content)
         insert(self, file, &certificate);
     }
     curve_certificate_deinit(&certificate);
+    return error;
+}
+
+char *allowed_keys_add_list(allowed_keys_t *self, slice_t content)
+{
+    curve_key_list_t list;
+    char no_urls[] = "";
+    char *error = curve_key_list_parse(content, &list);
+    for (size_t i = 0; i < list.count && !error; i++) {
+        const curve_listed_key_t *item = &list.items[i];
+        curve_certificate_t certificate = {.peer_urls = no_urls};
+        char *user = xstrndup((const char *)item->user.data, item->user.len);
+        memcpy(certificate.public_key, item->key, CURVE_KEY_BYTES);
+        insert(self, user, &certificate);
+        free(user);
+    }
+    curve_key_list_deinit(&list);
     return error;
 }
 

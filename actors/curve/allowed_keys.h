@@ -20,6 +20,10 @@ void allowed_keys_deinit(allowed_keys_t *self);
  * secret key, which does not belong where everybody's public ones are. */
 char *allowed_keys_add(allowed_keys_t *self, const char *file, slice_t content)
     __attribute__((warn_unused_result));
+/* Fills an empty set from a list of keys (net/curve_key_list.h); `file` of each key is then its user's name. Returns
+ * NULL, or an error that the caller frees; the set stays empty then. */
+char *allowed_keys_add_list(allowed_keys_t *self, slice_t content)
+    __attribute__((warn_unused_result));
 
 /* NULL = it is not let in. */
 const allowed_key_t *allowed_keys_find(const allowed_keys_t *self,

@@ -420,7 +420,7 @@ static char *load_own(const curve_t *self, curve_domain_id_t id)
     memcpy(domain->public_key, own.public_key, CURVE_KEY_BYTES);
     memcpy(domain->secret_key, own.secret_key, CURVE_KEY_BYTES);
     curve_certificate_deinit(&own);
-    if (!error && (mode & 077)) {
+    if (!error && (mode & 037)) { /* its group may read it, as in /etc/quoral */
         buf_t fields = {0};
         field(&fields, "file", slice_str(path));
         say(self, LEVEL_WARN, "others than its owner may read or write a secret key", &fields);

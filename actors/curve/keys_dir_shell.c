@@ -10,6 +10,7 @@
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/curve_key_list.h"
 
 /* File systems stamp changes with the kernel's ticks, or whole seconds: a file that has changed since then may change
  * once more without showing it. */
@@ -165,7 +166,7 @@ static bool look_at(int dir_fd, const listing_t *listing, buf_t *out)
 
 /* ---- files ---- */
 
-static char *read_open(int fd, buf_t *out, unsigned *mode)
+static char *read_open(int fd, size_t bytes_max, buf_t *out, unsigned *mode)
 {
     struct stat stat;
     if (fd < 0) {
@@ -176,8 +177,7 @@ static char *read_open(int fd, buf_t *out, unsigned *mode)
     }
     *mode = stat.st_mode & 07777;
     ssize_t got = 0;
-    size_t room =
-        LIMIT_CURVE_FILE_BYTES + 1; /* all of it now: growing leaves copies of secrets behind */
+    size_t room = bytes_max + 1; /* all of it now: growing leaves copies of secrets behind */
     buf_reserve(out, room);
     do {
         got = read(fd, out->data + out->len, room - out->len);
@@ -187,10 +187,10 @@ static char *read_open(int fd, buf_t *out, unsigned *mode)
 }
 
 /* Does not wait for whoever would write into a pipe. */
-static char *read_file(int dir_fd, const char *name, buf_t *out, unsigned *mode)
+static char *read_file(int dir_fd, const char *name, size_t bytes_max, buf_t *out, unsigned *mode)
 {
     int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-    char *error = read_open(fd, out, mode);
+    char *error = read_open(fd, bytes_max, out, mode);
     if (fd >= 0) {
         close(fd);
     }
@@ -208,7 +208,7 @@ static void wipe(buf_t *buf)
 char *keys_dir_read_certificate(const char *path, curve_certificate_t *out, unsigned *mode)
 {
     buf_t content = {0};
-    char *error = read_file(AT_FDCWD, path, &content, mode);
+    char *error = read_file(AT_FDCWD, path, LIMIT_CURVE_FILE_BYTES, &content, mode);
     *out = (curve_certificate_t){0};
     if (!error) {
         error = curve_certificate_parse(buf_slice(&content), out);
@@ -224,7 +224,7 @@ static void read_all(int dir_fd, const listing_t *listing, const complaints_t *b
         buf_t content = {0};
         unsigned mode = 0;
         const char *name = listing->names[i];
-        char *error = read_file(dir_fd, name, &content, &mode);
+        char *error = read_file(dir_fd, name, LIMIT_CURVE_FILE_BYTES, &content, &mode);
         if (!error) {
             error = allowed_keys_add(keys, name, buf_slice(&content));
         }
@@ -261,9 +261,35 @@ static int look(keys_dir_t *self, int dir_fd, const listing_t *listing, allowed_
     return KEYS_DIR_CHANGED;
 }
 
+/* A list is one small read, so its content is compared instead of its timestamps. */
+static int look_at_list(keys_dir_t *self, allowed_keys_t *keys, char **error_p)
+{
+    buf_t content = {0};
+    unsigned mode = 0;
+    char *why = read_file(AT_FDCWD, self->path, CURVE_KEY_LIST_BYTES_MAX, &content, &mode);
+    bool is_same =
+        !why && self->has_read && slice_equal(buf_slice(&content), buf_slice(&self->seen));
+    if (!why && !is_same) {
+        why = allowed_keys_add_list(keys, buf_slice(&content));
+    }
+    if (!why && !is_same) {
+        complaints_deinit(&self->complaints);
+        self->seen.len = 0;
+        buf_append(&self->seen, content.data, content.len);
+        self->has_read = true;
+    }
+    buf_deinit(&content);
+    *error_p = why ? xasprintf("%s: %s", self->path, why) : NULL;
+    free(why);
+    return *error_p ? -1 : is_same ? KEYS_DIR_SAME : KEYS_DIR_CHANGED;
+}
+
 int keys_dir_look(keys_dir_t *self, allowed_keys_t *keys, char **error_p)
 {
     DIR *dir = opendir(self->path);
+    if (!dir && errno == ENOTDIR) {
+        return look_at_list(self, keys, error_p);
+    }
     if (!dir) {
         *error_p = xasprintf("open %s: %s", self->path, strerror(errno));
         return -1;

@@ -2,7 +2,9 @@
  *
  * Names that begin with a dot are skipped without a word; whatever else is no certificate, or the second one with
  * a key, is skipped with one. Nothing in the directory stops a look; only if the directory cannot be read there is
- * none. */
+ * none.
+ *
+ * The path may also name a file with a list of keys (net/curve_key_list.h). A list with any error is rejected whole. */
 #pragma once
 
 #include "actors/curve/allowed_keys.h"

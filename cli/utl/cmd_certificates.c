@@ -1,15 +1,16 @@
 /* certificates: an authority of one's own, and what it signs for members and clients: a directory for each, which is
- * copied to where it is needed. With --quorald-yaml also the members' configuration. */
+ * copied to where it is needed. The directories also get CURVE keys (curve_keys.h), and with --quorald-yaml
+ * the members' configuration. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/utf8.h"
 #include "base/xalloc.h"
-#include "cli/render/place_shell.h"
+#include "cli/utl/curve_keys.h"
 #include "cli/utl/members_yaml.h"
+#include "cli/utl/pki_files.h"
 #include "cli/utl/utl.h"
 #include "net/tls_issue.h"
 
@@ -17,15 +18,12 @@ enum {
     AUTHORITY_DAYS = 3650,
     DAYS_MAX = 36500,
     PEM_BYTES_MAX = 65536,
-    KEY_OF_OWNER = 0600,
-    KEY_OF_GROUP = 0640, /* in /etc/quoral the group is the server's */
-    FOR_ALL = 0644,
 };
 
 static const flag_def_t certificates_flags[] = {
     {"dir", 0, FLAG_STRING, "certificates", "where the authority is, or is to be"},
     {"clients", 0, FLAG_STRINGS, "",
-     "clients that get certificates; with --client-cert-auth these are the names of users"},
+     "clients that get a certificate and a CURVE key; both authenticate the user of that name"},
     {"days", 0, FLAG_INT, "365", "how long the certificates are valid; an authority is for 3650"},
     {"quorald-yaml", 0, FLAG_BOOL, "false",
      "writes quorald.yaml as well: of a new cluster of these members, installed from Debian's "
@@ -41,50 +39,6 @@ typedef struct {
     unsigned days;
 } job_t;
 
-/* ---- files ---- */
-
-static char *read_pem(const char *path, buf_t *content)
-{
-    FILE *file = fopen(path, "re");
-    if (!file) {
-        return xasprintf("%s: %s", path, strerror(errno));
-    }
-    size_t got = fread(buf_reserve(content, PEM_BYTES_MAX), 1, PEM_BYTES_MAX, file);
-    char *error = ferror(file)           ? xasprintf("%s: %s", path, strerror(errno))
-                  : got == PEM_BYTES_MAX ? xasprintf("%s: it is too large", path)
-                                         : NULL;
-    buf_advance(content, got);
-    fclose(file);
-    return error;
-}
-
-static char *write_file(const char *dir, const char *name, mode_t mode, slice_t content)
-{
-    char *path = xasprintf("%s/%s", dir, name);
-    place_t place = {0};
-    char *error = place_init(&place, path);
-    place.mode = mode;
-    error = error ? error : place_draft(&place, content);
-    error = error ? error : place_take(&place);
-    place_deinit(&place);
-    free(path);
-    return error;
-}
-
-static char *make_dir(const char *path)
-{
-    return mkdir(path, S_IRWXU) != 0 && errno != EEXIST ? xasprintf("%s: %s", path, strerror(errno))
-                                                        : NULL;
-}
-
-static void wipe(buf_t *secret)
-{
-    if (secret->len > 0) { /* else there may be no data at all */
-        explicit_bzero(secret->data, secret->len);
-    }
-    buf_deinit(secret);
-}
-
 /* ---- what is signed ---- */
 
 /* `kind` is the name of the files: member or client. */
@@ -97,12 +51,13 @@ static char *sign(const job_t *self, const char *kind, const char *name, const c
     char *certificate_name = xasprintf("%s.crt", kind);
     char *key_name = xasprintf("%s.key", kind);
     tls_authority_sign(self->authority, &subject, &certificate, &key);
-    char *error = make_dir(dir);
-    error = error ? error : write_file(dir, "ca.crt", FOR_ALL, self->authority_pem);
-    error = error
-                ? error
-                : write_file(dir, key_name, *hosts ? KEY_OF_GROUP : KEY_OF_OWNER, buf_slice(&key));
-    error = error ? error : write_file(dir, certificate_name, FOR_ALL, buf_slice(&certificate));
+    char *error = pki_make_dir(dir);
+    error = error ? error : pki_write(dir, "ca.crt", PKI_MODE_PUBLIC, self->authority_pem);
+    error =
+        error ? error
+              : pki_write(dir, key_name, *hosts ? PKI_MODE_GROUP : PKI_MODE_OWNER, buf_slice(&key));
+    error =
+        error ? error : pki_write(dir, certificate_name, PKI_MODE_PUBLIC, buf_slice(&certificate));
     if (!error) {
         fprintf(self->cli->out, "%s: ca.crt, %s, %s\n", dir, certificate_name, key_name);
     }
@@ -110,7 +65,7 @@ static char *sign(const job_t *self, const char *kind, const char *name, const c
     free(key_name);
     free(dir);
     buf_deinit(&certificate);
-    wipe(&key);
+    pki_wipe(&key);
     return error;
 }
 
@@ -129,7 +84,7 @@ static char *sign_members(const job_t *self, const members_yaml_t *members)
         buf_t text = {0};
         char *dir = xasprintf("%s/%s", self->dir, members->items[i].name);
         members_yaml_print(members, i, &text);
-        error = write_file(dir, "quorald.yaml", FOR_ALL, buf_slice(&text));
+        error = pki_write(dir, "quorald.yaml", PKI_MODE_PUBLIC, buf_slice(&text));
         if (!error) {
             fprintf(self->cli->out, "%s: quorald.yaml\n", dir);
         }
@@ -146,14 +101,15 @@ static char *make_authority(const job_t *self)
     buf_t certificate = {0};
     buf_t key = {0};
     tls_authority_make("Quoral authority", AUTHORITY_DAYS, &certificate, &key);
-    char *error = write_file(self->dir, "ca.key", KEY_OF_OWNER, buf_slice(&key));
-    error = error ? error : write_file(self->dir, "ca.crt", FOR_ALL, buf_slice(&certificate));
+    char *error = pki_write(self->dir, "ca.key", PKI_MODE_OWNER, buf_slice(&key));
+    error =
+        error ? error : pki_write(self->dir, "ca.crt", PKI_MODE_PUBLIC, buf_slice(&certificate));
     if (!error) {
         fprintf(self->cli->out,
                 "%s: a new authority: ca.crt, and ca.key, which signs: keep it safe\n", self->dir);
     }
     buf_deinit(&certificate);
-    wipe(&key);
+    pki_wipe(&key);
     return error;
 }
 
@@ -173,18 +129,18 @@ static char *find_authority(const job_t *self, buf_t *certificate, tls_authority
     char *certificate_path = xasprintf("%s/ca.crt", self->dir);
     char *key_path = xasprintf("%s/ca.key", self->dir);
     buf_t key = {0};
-    char *error = make_dir(self->dir);
+    char *error = pki_make_dir(self->dir);
     if (!error && access(certificate_path, F_OK) != 0 && errno == ENOENT) {
         error = start_authority(self, certificate_path, key_path);
     }
-    error = error ? error : read_pem(certificate_path, certificate);
-    error = error ? error : read_pem(key_path, &key);
+    error = error ? error : pki_read(certificate_path, PEM_BYTES_MAX, certificate);
+    error = error ? error : pki_read(key_path, PEM_BYTES_MAX, &key);
     if (!error) {
         char *why = tls_authority_new(buf_slice(certificate), buf_slice(&key), authority_p);
         error = why ? xasprintf("%s and ca.key cannot sign: %s", certificate_path, why) : NULL;
         free(why);
     }
-    wipe(&key);
+    pki_wipe(&key);
     free(certificate_path);
     free(key_path);
     return error;
@@ -208,6 +164,16 @@ static char *check_client(const char *name)
                            name, TLS_COMMON_NAME_MAX);
 }
 
+/* A directory that served both a member and a client would give the members' secret key to the client. */
+static char *check_directory(const cli_t *cli, const char *name, const char *other_kind)
+{
+    const char *dir = flags_string(&cli->flags, "dir");
+    char *path = xasprintf("%s/%s/%s.crt", dir, name, other_kind);
+    bool is_taken = access(path, F_OK) == 0;
+    free(path);
+    return is_taken ? xasprintf("%s/%s already belongs to a %s", dir, name, other_kind) : NULL;
+}
+
 static char *check(const cli_t *cli, const members_yaml_t *members)
 {
     const strings_t *clients = flags_strings(&cli->flags, "clients");
@@ -221,8 +187,12 @@ static char *check(const cli_t *cli, const members_yaml_t *members)
             "whom for? Members are arguments, such as m1=10.0.0.1, and --clients names clients");
     }
     error = flags_bool(&cli->flags, "quorald-yaml") ? members_yaml_check(members) : NULL;
+    for (size_t i = 0; i < members->count && !error; i++) {
+        error = check_directory(cli, members->items[i].name, "client");
+    }
     for (size_t i = 0; i < clients->n && !error; i++) {
         error = check_client(clients->items[i]);
+        error = error ? error : check_directory(cli, clients->items[i], "member");
         for (size_t k = 0; k < members->count && !error; k++) {
             if (strcmp(clients->items[i], members->items[k].name) == 0) {
                 error = xasprintf("%s is a member and a client", clients->items[i]);
@@ -247,6 +217,7 @@ static char *sign_all(cli_t *cli, const members_yaml_t *members)
     for (size_t i = 0; i < clients->n && !error; i++) {
         error = sign(&self, "client", clients->items[i], "");
     }
+    error = error ? error : curve_keys_update(self.dir, clients, cli->out);
     tls_authority_destroy(&authority);
     buf_deinit(&certificate);
     return error;
@@ -271,13 +242,18 @@ static int run_certificates(cli_t *cli, const strings_t *args)
 const command_t command_certificates = {
     .name = "certificates",
     .arguments = "[<member>=<address>[,<address>...]...]",
-    .summary = "Makes certificates for members and clients, and an authority that signs them",
+    .summary = "Creates TLS certificates and CURVE keys for members and clients, and a CA",
     .text = "Makes an authority in --dir, or takes the one that is there, and has it sign a "
             "certificate for\n"
             "each member and client. Each finds its files in a directory of its name: ca.crt, and "
             "member.crt\n"
             "and member.key, or client.crt and client.key. What was there is replaced: so "
             "certificates are renewed.\n\n"
+            "The directories also get CURVE keys for the ZeroMQ ports; existing keys are kept. A "
+            "client\n"
+            "needs only its directory: pass it with --credentials or QUORAL_CREDENTIALS. After "
+            "adding a\n"
+            "client, copy native-clients.keys to every member.\n\n"
             "Addresses are names and IP addresses by which others reach the member. Without any, "
             "its name is one.",
     .group = GROUP_FILES,

@@ -162,6 +162,9 @@ void members_yaml_print(const members_yaml_t *self, size_t index, buf_t *out)
         print_url(&self->items[i], PEERS, out);
     }
     buf_text(out, "\n");
+    buf_text(out, "\n# CURVE for the ZeroMQ ports: 2381 (requests) and 2382 (pub/sub).\n"
+                  "native-curve-secret-key: /etc/quoral/native_secret\n"
+                  "native-curve-allowed-keys: /etc/quoral/" MEMBERS_YAML_KEY_LIST "\n");
     print_security("client", out);
     print_security("peer", out);
     buf_text(out, "  allowed-hostname: [" MEMBERS_YAML_HOST "] # no clients of this authority\n");

@@ -6,6 +6,8 @@
 
 /* Certificates of members are for this name, too: clients of the same authority have none, and are no members. */
 #define MEMBERS_YAML_HOST "member.quoral"
+/* The list of allowed CURVE keys. It is a file, so that scp without -r and Kubernetes secrets can carry it. */
+#define MEMBERS_YAML_KEY_LIST "native-clients.keys"
 
 typedef struct {
     char *name;

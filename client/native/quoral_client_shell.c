@@ -10,6 +10,7 @@
 #include <zmq.h>
 
 #include "base/xalloc.h"
+#include "client/native/client_credentials_shell.h"
 #include "client/native/client_endpoints.h"
 #include "client/native/client_shell.h"
 
@@ -367,11 +368,8 @@ static quoral_client_t *refuse(char **error_p, char *error)
     return NULL;
 }
 
-quoral_client_t *quoral_client_new(const quoral_client_options_t *options, char **error_p)
+static quoral_client_t *new_client(const quoral_client_options_t *options, char **error_p)
 {
-    if (!options) {
-        return refuse(error_p, xstrdup("there are no options"));
-    }
     char *error = check_keys(options);
     if (error) {
         return refuse(error_p, error);
@@ -403,6 +401,39 @@ quoral_client_t *quoral_client_new(const quoral_client_options_t *options, char 
     client_refuse_nothing();
     client_refusal_keep(CLIENT_MISSING_CLIENT);
     return self;
+}
+
+quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_t *options,
+                                                    const char *directory, char **error_p)
+{
+    if (!options) {
+        return refuse(error_p, xstrdup("there are no options"));
+    }
+    bool has_keys = options->server_key || options->public_key || options->secret_key;
+    if (!directory && !has_keys) {
+        directory = secure_getenv(CREDENTIALS_VARIABLE);
+    }
+    if (!directory || !directory[0]) {
+        return new_client(options, error_p);
+    }
+    if (has_keys) {
+        return refuse(error_p,
+                      xstrdup("pass either CURVE keys or a credentials directory, not both"));
+    }
+    client_credentials_t keys = {0};
+    char *error = client_credentials_read(directory, &keys);
+    quoral_client_options_t keyed = *options;
+    keyed.server_key = keys.server;
+    keyed.public_key = keys.public;
+    keyed.secret_key = keys.secret;
+    quoral_client_t *self = error ? refuse(error_p, error) : new_client(&keyed, error_p);
+    explicit_bzero(&keys, sizeof keys);
+    return self;
+}
+
+quoral_client_t *quoral_client_new(const quoral_client_options_t *options, char **error_p)
+{
+    return quoral_client_new_with_credentials(options, NULL, error_p);
 }
 
 static bool has_living(const client_list_t *list)

@@ -16,7 +16,8 @@ typedef struct {
     uint32_t timeout_ms;      /* of calls that do not say one; 0: 5000 */
     uint32_t dial_timeout_ms; /* for a member's first word; 0: 1000 */
     uint32_t heartbeat_ms;    /* after three of silence a member is left; 0: the server's (1000) */
-    /* CURVE: the members' public key and an own key pair, 40 characters of Z85 each; all three or none. */
+    /* CURVE: the members' public key and an own key pair, 40 characters of Z85 each; all three or none. With none,
+     * they are read from the directory that the environment variable QUORAL_CREDENTIALS names, if it is set. */
     const char *server_key;
     const char *public_key;
     const char *secret_key;
@@ -29,6 +30,12 @@ typedef struct {
  * *error_p, unless error_p is NULL, is a text to be freed with free(). */
 QUORAL_API QUORAL_MUST_USE quoral_client_t *
 quoral_client_new(const quoral_client_options_t *options, char **error_p);
+/* Like quoral_client_new, but reads the CURVE keys from `directory`, a client's directory from `quoralutl
+ * certificates`. The options must not contain keys then. With NULL this is quoral_client_new. With "" no directory is
+ * read, even if QUORAL_CREDENTIALS is set. */
+QUORAL_API QUORAL_MUST_USE quoral_client_t *
+quoral_client_new_with_credentials(const quoral_client_options_t *options, const char *directory,
+                                   char **error_p);
 /* Ends calls that have no result yet as cancelled; returns when their callbacks have. Takes no other time worth
  * mentioning. While objects made from it are there it does nothing: on_log names one, and *self_p stays. */
 QUORAL_API void quoral_client_destroy(quoral_client_t **self_p);

@@ -24,7 +24,7 @@ foreach(program gap_caches gap_load)
     target_compile_options(${program} PRIVATE -Wall -Wextra)
 endforeach()
 add_executable(gap_relay gap_relay.c)
-target_link_libraries(gap_relay PRIVATE net PkgConfig::ZMQ)
+target_link_libraries(gap_relay PRIVATE native_client_shell PkgConfig::ZMQ)
 # returned_rows.py plays LevelDB with it.
 add_executable(put_row put_row.c)
 target_link_libraries(put_row PRIVATE store)

@@ -3,6 +3,9 @@
  *
  *   gap_relay SEED LISTEN=UPSTREAM [LISTEN=UPSTREAM ...]
  *
+ * For CURVE, QUORAL_CREDENTIALS names the client directory that it subscribes with, and GAP_RELAY_MEMBER the member
+ * directory whose key it presents to its own subscribers.
+ *
  * Lines of its standard input: "lose" and "pass". It ends with its standard input, and then prints a JSON object of
  * what it has done:
  *
@@ -27,6 +30,7 @@
 #include <unistd.h>
 #include <zmq.h>
 
+#include "client/native/client_credentials_shell.h"
 #include "messages/native_event.h"
 
 enum {
@@ -290,6 +294,28 @@ static void *open_socket(void *context, int type)
     return socket;
 }
 
+static void set_keys(const member_t *member, const char *member_directory)
+{
+    client_credentials_t client;
+    curve_certificate_t server = {0};
+    unsigned mode = 0;
+    int yes = 1;
+    char path[4096];
+    snprintf(path, sizeof path, "%s/" CREDENTIALS_SECRET_FILE, member_directory);
+    char *error = client_credentials_read(getenv(CREDENTIALS_VARIABLE), &client);
+    error = error ? error : client_credentials_read_file(path, true, &server, &mode);
+    if (error) {
+        fprintf(stderr, "%s\n", error);
+        exit(2);
+    }
+    zmq_setsockopt(member->upstream, ZMQ_CURVE_SERVERKEY, client.server, CURVE_KEY_TEXT);
+    zmq_setsockopt(member->upstream, ZMQ_CURVE_PUBLICKEY, client.public, CURVE_KEY_TEXT);
+    zmq_setsockopt(member->upstream, ZMQ_CURVE_SECRETKEY, client.secret, CURVE_KEY_TEXT);
+    zmq_setsockopt(member->downstream, ZMQ_CURVE_SERVER, &yes, sizeof yes);
+    zmq_setsockopt(member->downstream, ZMQ_CURVE_SECRETKEY, server.secret_key, CURVE_KEY_BYTES);
+    curve_certificate_deinit(&server);
+}
+
 static int add_member(void *context, char *route)
 {
     char *upstream = strchr(route, '=');
@@ -300,6 +326,10 @@ static int add_member(void *context, char *route)
     member_t *member = &relay.members[relay.members_n++];
     member->upstream = open_socket(context, ZMQ_XSUB);
     member->downstream = open_socket(context, ZMQ_XPUB);
+    const char *member_directory = getenv("GAP_RELAY_MEMBER");
+    if (member_directory) {
+        set_keys(member, member_directory);
+    }
     int rc = zmq_bind(member->downstream, route);
     return rc ? rc : zmq_connect(member->upstream, upstream);
 }

@@ -8,6 +8,7 @@ members are killed and started again, stopped and continued, the programs with t
 to move to members that lag behind.
 
     gaps.py --server build/release/quorald --programs build/release [--seconds 22] [--caches 100] [--seed 1]
+            [--secured]
 
 With --rule the caches are of a libquoral with a planted bug, which must be found: bugs/README.md.
 """
@@ -28,6 +29,7 @@ import relay
 import support
 from native_cluster import NativeCluster
 from program import Program, python_program
+from secured_cluster import SecuredCluster
 
 PROBES = 5
 HUNT_S = 500  # for a planted bug: chance shows it, the slowest after 15 s on average
@@ -92,6 +94,10 @@ class GapCluster(NativeCluster):
         return ["tcp://127.0.0.1:%d=%s" % (m.relayed, m.publish) for m in self.members]
 
 
+class SecuredGapCluster(GapCluster, SecuredCluster):
+    """The same with TLS, CURVE and authentication."""
+
+
 class World:
     """All processes of a run, and what happens to them."""
 
@@ -99,27 +105,31 @@ class World:
         self.options = options
         self.rng = random.Random(options.seed)
         self.faults = collections.Counter()
-        self.cluster = GapCluster(options.server, directory, timing=TIMING)
+        if options.secured:
+            self.cluster = SecuredGapCluster(options.server, directory, timing=TIMING, prefixes=["g/", "x"])
+        else:
+            self.cluster = GapCluster(options.server, directory, timing=TIMING)
         self.members = self.cluster.members
         self.peers = relay.Process(self.members[2:])
         self.programs = []
         self.probes = []
 
-    def program(self, name, *arguments):
+    def program(self, name, *arguments, user="app", **variables):
         path = os.path.join(self.options.programs, "tests/integration", name)
-        self.programs.append(Program(path, *(str(a) for a in arguments)))
+        self.programs.append(Program(path, *(str(a) for a in arguments), **self.cluster.environment(user), **variables))
         return self.programs[-1]
 
     def start(self):
         options = self.options
         self.cluster.start().leader()
-        self.relay = self.program("gap_relay", options.seed, *self.cluster.routes)
+        keys = {"GAP_RELAY_MEMBER": self.cluster.credentials("m0")} if options.secured else {}
+        self.relay = self.program("gap_relay", options.seed, *self.cluster.routes, **keys)
         self.relay.expect("^ready$")
         each = -(-options.caches // PROBES)
         for first in range(0, options.caches, each):
             self.probes.append(self.program(options.caches_program, self.cluster.native, first,
                                             min(each, options.caches - first)))
-        self.load = self.program("gap_load", self.cluster.native, options.rate, options.seed)
+        self.load = self.program("gap_load", self.cluster.native, options.rate, options.seed, user="root")  # compacts
         self.relay.say("lose\n")
         self.relay.expect("^losing$")
 
@@ -329,6 +339,7 @@ def main():
     parser.add_argument("--caches", type=int, default=100)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--python", action="store_true", help="the caches are of the Python client; fewer changes")
+    parser.add_argument("--secured", action="store_true", help="with TLS, CURVE and authentication")
     parser.add_argument("--caches-program", help="instead of gap_caches: one with a planted bug")
     parser.add_argument("--rule", help="and the difference that it has to make")
     options = support.parse(parser)

@@ -15,6 +15,10 @@ class NativeCluster(cluster.Cluster):
         server.extra += ["--listen-native-urls=" + server.native, "--listen-publish-urls=" + server.publish]
         return server
 
+    def environment(self, _user=None):
+        """The variables that a client program needs for this cluster."""
+        return {}
+
     @property
     def native(self):
         return ",".join(m.native for m in self.members)

@@ -94,7 +94,7 @@ class RelayedServer(support.Server):
 
     @property
     def peer_url(self):
-        return "http://127.0.0.1:%d" % self.relay_port
+        return "%s://127.0.0.1:%d" % (self.url_scheme, self.relay_port)
 
 
 class Process:

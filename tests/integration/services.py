@@ -3,7 +3,7 @@
 again within one TTL; and instances that drain are restarted, one after the other, under requests of which none fails.
 
     services.py --server build/release/quorald --programs build/release [--part again|drain]
-                [--pause SECONDS] [--away SECONDS] [--rounds N]
+                [--pause SECONDS] [--away SECONDS] [--rounds N] [--secured]
 """
 
 import json
@@ -11,6 +11,7 @@ import os
 import random
 import shutil
 import signal
+import ssl
 import sys
 import time
 import urllib.request
@@ -20,6 +21,7 @@ import grpc
 import support
 from native_cluster import NativeCluster
 from program import WAIT_S, Program, python_program
+from secured_cluster import SecuredCluster
 
 # Elections are meant to happen; a busy machine must not call for them all the time.
 TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
@@ -31,7 +33,10 @@ class World:
     def __init__(self, options, directory, size=3):
         self.options, self.directory = options, directory
         self.ctl = os.path.join(options.programs, "quoralctl")
-        self.members = NativeCluster(options.server, directory, size, TIMING)
+        if vars(options).get("secured"):
+            self.members = SecuredCluster(options.server, directory, size, TIMING, ["/services/", "/subscribers/"])
+        else:
+            self.members = NativeCluster(options.server, directory, size, TIMING)
         self.programs = []
 
     def __enter__(self):
@@ -45,7 +50,7 @@ class World:
         self.members.stop()
 
     def run(self, *command):
-        self.programs.append(Program(*command))
+        self.programs.append(Program(*command, **self.members.environment()))
         return self.programs[-1]
 
     def test_program(self, name):
@@ -97,9 +102,13 @@ class View:
                            lambda: self.ready() == names)
 
 
-def is_healthy(member):
+def is_healthy(member, credentials=None):
+    tls = None
+    if credentials:
+        tls = ssl.create_default_context(cafile=credentials + "/ca.crt")
+        tls.load_cert_chain(credentials + "/client.crt", credentials + "/client.key")
     try:
-        with urllib.request.urlopen(member.url + "/health", timeout=0.2) as answer:
+        with urllib.request.urlopen(member.url + "/health", timeout=0.2, context=tls) as answer:
             return answer.status == 200
     except OSError:
         return False
@@ -181,7 +190,8 @@ class Again:
         """Starts all members; returns the moment from which on the cluster serves: a member answers a linearizable read."""
         for member in self.members.members:
             member.start(wait=False)
-        NativeCluster.wait("the cluster serves", lambda: any(is_healthy(m) for m in self.members.members))
+        credentials = self.members.environment().get("QUORAL_CREDENTIALS")
+        NativeCluster.wait("the cluster serves", lambda: any(is_healthy(m, credentials) for m in self.members.members))
         return time.monotonic()
 
     def keys_by_hand(self):
@@ -245,6 +255,8 @@ class Again:
         self.back("cluster replaced by another", self.serve())
         if self.members.status(self.members.members[0]).header.cluster_id == before:
             support.fail("it is the same cluster: the test shows nothing")
+        if self.world.options.secured:  # the new cluster has no users yet
+            self.members.enable_authentication()
 
     def end(self):
         """Every subscriber that announces itself is back as well; who ends in order leaves nothing behind."""
@@ -416,6 +428,7 @@ def main():
     parser.add_argument("--programs", required=True, help="the build directory")
     parser.add_argument("--part", choices=PARTS)
     parser.add_argument("--python", action="store_true", help="programs with the Python client")
+    parser.add_argument("--secured", action="store_true", help="with TLS, CURVE and authentication")
     parser.add_argument("--brief", action="store_true", help="fewer instances, and less that happens to them")
     parser.add_argument("--pause", type=float, default=3 * TTL_S, help="seconds for which clients are stopped")
     parser.add_argument("--away", type=float, default=2, help="seconds for which the whole cluster is away")

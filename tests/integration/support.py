@@ -263,6 +263,8 @@ class Server:
     """One member on free loopback ports. The advertised URLs are etcd's defaults, so that two servers have equal
     member and cluster ids. start() from the main thread only (the child dies with the thread that made it)."""
 
+    url_scheme = "http"  # for clients and peers
+
     def __init__(self, binary, data_dir, extra=(), label=None):
         self.binary = binary
         self.data_dir = data_dir
@@ -281,11 +283,11 @@ class Server:
 
     @property
     def url(self):
-        return "http://" + self.target
+        return self.url_scheme + "://" + self.target
 
     @property
     def listen_peer_url(self):
-        return "http://%s:%d" % (self.host, self.peer_port)
+        return "%s://%s:%d" % (self.url_scheme, self.host, self.peer_port)
 
     @property
     def peer_url(self):

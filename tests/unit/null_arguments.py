@@ -124,6 +124,8 @@ def expected(function: Function, kind: str) -> str:
     """What null_arguments.c has to look for when an argument of this type is NULL."""
     if function.type == "void":
         return "NOTHING("
+    if kind == "const char *" and function.name == "quoral_client_new_with_credentials":
+        return "ANYTHING("  # the directory is optional
     if kind == "char **" or pointed(kind) in SIZED or (kind.endswith("_options_t *") and pointed(kind) not in OPTIONS):
         return "ANYTHING("
     if function.of_null:

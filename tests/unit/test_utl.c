@@ -139,10 +139,19 @@ TEST(certificates_are_renewed_by_the_same_authority)
         const char *name;
         mode_t mode;
         bool stays;
-    } files[] = {{"ca.crt", 0644, true},          {"ca.key", 0600, true},
-                 {"m1/ca.crt", 0644, true},       {"m1/member.crt", 0644, false},
-                 {"m2/member.key", 0640, false},  {"alice/client.key", 0600, false},
-                 {"m2/quorald.yaml", 0644, true}, {"alice/client.crt", 0644, false}};
+    } files[] = {{"ca.crt", 0644, true},
+                 {"ca.key", 0600, true},
+                 {"m1/ca.crt", 0644, true},
+                 {"m1/member.crt", 0644, false},
+                 {"m2/member.key", 0640, false},
+                 {"alice/client.key", 0600, false},
+                 {"m2/quorald.yaml", 0644, true},
+                 {"alice/client.crt", 0644, false},
+                 {"native-server_secret", 0600, true},
+                 {"m1/native_secret", 0640, true},
+                 {"m1/native-clients.keys", 0644, true},
+                 {"alice/native_secret", 0600, true},
+                 {"alice/native-server", 0644, true}};
     enum { FILES = sizeof files / sizeof *files };
     char *texts[FILES];
     char *dir = tmpdir_new();
@@ -154,6 +163,8 @@ TEST(certificates_are_renewed_by_the_same_authority)
     assert_non_null(strstr(texts[6], "\nadvertise-client-urls: https://[::1]:2379\n"));
     assert_non_null(
         strstr(texts[6], "\ninitial-cluster: m1=https://10.0.0.1:2380,m2=https://[::1]:2380\n"));
+    assert_non_null(
+        strstr(texts[6], "\nnative-curve-allowed-keys: /etc/quoral/native-clients.keys\n"));
     assert_int_equal(run_in(dir, line), 0);
     for (size_t i = 0; i < FILES; i++) {
         char *text = read_file(dir, files[i].name, files[i].mode);
@@ -161,6 +172,39 @@ TEST(certificates_are_renewed_by_the_same_authority)
         free(text);
         free(texts[i]);
     }
+    tmpdir_destroy(&dir);
+}
+
+TEST(members_and_clients_can_be_added_later)
+{
+    char *dir = tmpdir_new();
+    assert_int_equal(run_in(dir, "certificates m1 --clients alice --dir DIR"), 0);
+    assert_int_equal(run_in(dir, "certificates m2 --dir DIR"), 0);
+    assert_int_equal(run_in(dir, "certificates --clients bob --dir DIR"), 0);
+    char *texts[] = {read_file(dir, "m1/native-clients.keys", 0644),
+                     read_file(dir, "m2/native-clients.keys", 0644),
+                     read_file(dir, "m1/native_secret", 0640),
+                     read_file(dir, "m2/native_secret", 0640)};
+    assert_true(strstr(texts[0], " alice\n") && strstr(texts[0], " bob\n"));
+    assert_string_equal(texts[0], texts[1]);
+    assert_string_equal(texts[2], texts[3]);
+    assert_int_equal(run_in(dir, "certificates --clients m1 --dir DIR"), 128);
+    assert_int_equal(run_in(dir, "certificates alice --dir DIR"), 128);
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        free(texts[i]);
+    }
+    tmpdir_destroy(&dir);
+}
+
+/* A new key would lock out every client that has the old public key. */
+TEST(a_missing_curve_key_of_the_members_is_not_replaced)
+{
+    char *dir = tmpdir_new();
+    char *secret = xasprintf("%s/native-server_secret", dir);
+    assert_int_equal(run_in(dir, "certificates m1 --dir DIR"), 0);
+    assert_int_equal(unlink(secret), 0);
+    assert_int_equal(run_in(dir, "certificates m1 --dir DIR"), 1);
+    free(secret);
     tmpdir_destroy(&dir);
 }
 

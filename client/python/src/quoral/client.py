@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import weakref
 from concurrent.futures import Future
@@ -9,6 +10,7 @@ from types import TracebackType
 from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Type, TypeVar, Union
 
 import zmq
+import zmq.auth
 
 from . import _checks, _wire, locks, operations, services
 from ._engine import Engine
@@ -31,13 +33,17 @@ class Client:
     """One connection at a time to the members of one cluster, over ZeroMQ (their client port + 2).
 
     `endpoints` is like "tcp://10.0.0.1:2381,tcp://10.0.0.2:2381". The constructor does not wait: the connection comes
-    by itself, and again whenever it breaks. Callbacks run on the client's own thread and cannot wait for it. CURVE
-    needs all three keys. After a fork only the parent may go on using a client. Logger: "quoral".
+    by itself, and again whenever it breaks. Callbacks run on the client's own thread and cannot wait for it. After a
+    fork only the parent may go on using a client. Logger: "quoral".
+
+    For CURVE pass either all three keys or `credentials`, a client's directory from `quoralutl certificates`. With
+    neither, the environment variable QUORAL_CREDENTIALS names the directory; `credentials=""` ignores the variable.
     """
 
     def __init__(self, endpoints: Union[str, Iterable[str]], timeout: float = 5.0, *, dial_timeout: float = 1.0,
-                 heartbeat: float = 0.0, server_key: str = "", public_key: str = "", secret_key: str = ""):
-        self._engine = Engine(parse_endpoints(endpoints), check_keys(server_key, public_key, secret_key),
+                 heartbeat: float = 0.0, server_key: str = "", public_key: str = "", secret_key: str = "",
+                 credentials: Union[str, os.PathLike[str], None] = None):
+        self._engine = Engine(parse_endpoints(endpoints), find_keys(credentials, server_key, public_key, secret_key),
                               _checks.seconds("timeout", timeout), _checks.seconds("dial_timeout", dial_timeout, 0.001),
                               _checks.seconds("heartbeat", heartbeat, 0, HEARTBEAT_MAX))
         self._end = weakref.finalize(self, self._engine.abandon)
@@ -176,6 +182,33 @@ def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:
     if not 1 <= len(found) <= ENDPOINTS_MAX:
         raise Error(Code.INVALID_ARGUMENT, "quoral: there are %d endpoints, not 1 to 64" % len(found))
     return found
+
+
+def find_keys(credentials: Union[str, os.PathLike[str], None], *keys: str) -> Optional[Keys]:
+    """Keys that the program passes take precedence over the environment."""
+    if credentials is None:
+        credentials = "" if any(keys) else os.environ.get("QUORAL_CREDENTIALS", "")
+    directory = _checks.text("credentials", os.fspath(credentials) if isinstance(credentials, os.PathLike)
+                             else credentials)
+    if not directory:
+        return check_keys(*keys)
+    if any(keys):
+        raise Error(Code.INVALID_ARGUMENT, "quoral: pass either CURVE keys or a credentials directory, not both")
+    return check_keys(*read_keys(directory, "native-server", False), *read_keys(directory, "native_secret", True))
+
+
+def read_keys(directory: str, name: str, is_secret: bool) -> List[str]:
+    """The public key in a certificate file, followed by the secret key if `is_secret`."""
+    path = os.path.join(directory, name)
+    try:
+        keys = [key.decode("ascii") for key in zmq.auth.load_certificate(path) if key]
+        if len(keys) == 1 + is_secret and all(len(key) == 40 for key in keys):
+            return keys
+        why = "it must hold a key pair" if is_secret else "it must hold only a public key"
+    except (OSError, ValueError, IndexError) as error:
+        why = str(error) if os.path.exists(path) else "no such file, or no permission for its directory"
+    raise Error(Code.INVALID_ARGUMENT, "quoral: %s: %s (expected a client's directory from `quoralutl certificates` "
+                                       "0.7.0 or later)" % (path, why))
 
 
 def check_keys(server: str, public: str, secret: str) -> Optional[Keys]:

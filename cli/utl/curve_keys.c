@@ -1,0 +1,195 @@
+#include "cli/utl/curve_keys.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <zmq.h>
+
+#include "base/xalloc.h"
+#include "cli/utl/members_yaml.h"
+#include "cli/utl/pki_files.h"
+#include "client/native/client_credentials_shell.h"
+#include "net/curve_key_list.h"
+
+typedef struct {
+    const char *dir;
+    FILE *out;
+    curve_certificate_t server;
+    buf_t list; /* the text of the list of allowed keys */
+} job_t;
+
+static bool exists(const char *dir, const char *name)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    bool is_there = access(path, F_OK) == 0 || (errno != ENOENT && errno != ENOTDIR);
+    free(path);
+    return is_there;
+}
+
+/* ---- key pairs ---- */
+
+static char *write_certificate(const char *dir, const char *name, mode_t mode,
+                               const curve_certificate_t *pair)
+{
+    buf_t text = {0};
+    buf_reserve(&text, LIMIT_CURVE_FILE_BYTES); /* growing would leave copies of the key behind */
+    curve_certificate_print(pair, mode != PKI_MODE_PUBLIC, &text);
+    char *error = pki_write(dir, name, mode, buf_slice(&text));
+    pki_wipe(&text);
+    return error;
+}
+
+static char *generate(curve_certificate_t *pair)
+{
+    char public[CURVE_KEY_TEXT + 1] = "";
+    char secret[CURVE_KEY_TEXT + 1] = "";
+    *pair = (curve_certificate_t){.name = xstrdup(""), .peer_urls = xstrdup("")};
+    pair->has_secret = zmq_has("curve") && zmq_curve_keypair(public, secret) == 0 &&
+                       curve_key_decode(slice_str(public), pair->public_key) &&
+                       curve_key_decode(slice_str(secret), pair->secret_key);
+    explicit_bzero(secret, sizeof secret);
+    return pair->has_secret ? NULL : xstrdup("this machine's libzmq cannot create CURVE keys");
+}
+
+static char *load(const char *dir, const char *name, curve_certificate_t *pair)
+{
+    unsigned mode = 0;
+    char *path = xasprintf("%s/%s", dir, name);
+    char *why = client_credentials_read_file(path, true, pair, &mode);
+    char *error = why ? xasprintf("%s: %s", path, why) : NULL;
+    if (!error) { /* metadata from other tools may not be writable, and nothing here needs it */
+        pair->name[0] = '\0';
+        pair->peer_urls[0] = '\0';
+    }
+    free(why);
+    free(path);
+    return error;
+}
+
+/* Loads the pair from NAME_secret, or creates it, and writes the public key to NAME, as `quoralctl keygen` does. */
+static char *ensure_pair(const char *dir, const char *name, curve_certificate_t *pair)
+{
+    char *secret_name = xasprintf("%s_secret", name);
+    char *error = NULL;
+    if (exists(dir, secret_name)) {
+        error = load(dir, secret_name, pair);
+    } else if (exists(dir, name)) {
+        error = xasprintf("%s/%s exists, but %s does not: put the secret key back, or remove the "
+                          "public key to get a new pair",
+                          dir, name, secret_name);
+    } else {
+        error = generate(pair);
+        error = error ? error : write_certificate(dir, secret_name, PKI_MODE_OWNER, pair);
+    }
+    error = error ? error : write_certificate(dir, name, PKI_MODE_PUBLIC, pair);
+    free(secret_name);
+    return error;
+}
+
+/* ---- the list of allowed keys ---- */
+
+/* Adds the client's key, if there is one to add, and checks the list. */
+static char *update_list(job_t *self, const curve_listed_key_t *client)
+{
+    curve_key_list_t list;
+    char *why = curve_key_list_parse(buf_slice(&self->list), &list);
+    const curve_listed_key_t *known =
+        why || !client ? NULL : curve_key_list_find(&list, client->key);
+    if (known && !slice_equal(known->user, client->user)) {
+        why = xasprintf("the key of %.*s is already listed for %.*s", (int)client->user.len,
+                        (const char *)client->user.data, (int)known->user.len,
+                        (const char *)known->user.data);
+    } else if (!why && client && !known) {
+        curve_key_list_print(client, &self->list);
+    }
+    char *error = why ? xasprintf("%s/" MEMBERS_YAML_KEY_LIST ": %s", self->dir, why) : NULL;
+    free(why);
+    curve_key_list_deinit(&list);
+    return error;
+}
+
+static char *read_list(job_t *self)
+{
+    if (!exists(self->dir, MEMBERS_YAML_KEY_LIST)) {
+        buf_text(&self->list, "# The CURVE public keys that may connect, and their users. Delete a "
+                              "line to revoke a key.\n");
+        return NULL;
+    }
+    char *path = xasprintf("%s/" MEMBERS_YAML_KEY_LIST, self->dir);
+    char *error = pki_read(path, CURVE_KEY_LIST_BYTES_MAX + 1, &self->list);
+    free(path);
+    return error;
+}
+
+/* ---- directories ---- */
+
+static char *update_client(job_t *self, const char *name)
+{
+    curve_certificate_t pair = {0};
+    curve_listed_key_t listed = {.user = slice_str(name)};
+    char *dir = xasprintf("%s/%s", self->dir, name);
+    char *error = ensure_pair(dir, "native", &pair);
+    memcpy(listed.key, pair.public_key, CURVE_KEY_BYTES);
+    error = error ? error : update_list(self, &listed);
+    if (!error) {
+        error = write_certificate(dir, CREDENTIALS_SERVER_FILE, PKI_MODE_PUBLIC, &self->server);
+    }
+    if (!error) {
+        fprintf(self->out, "%s: native, " CREDENTIALS_SECRET_FILE ", " CREDENTIALS_SERVER_FILE "\n",
+                dir);
+    }
+    curve_certificate_deinit(&pair);
+    free(dir);
+    return error;
+}
+
+static char *update_member(const job_t *self, const char *dir)
+{
+    char *error = write_certificate(dir, CREDENTIALS_SECRET_FILE, PKI_MODE_GROUP, &self->server);
+    if (!error) {
+        error = pki_write(dir, MEMBERS_YAML_KEY_LIST, PKI_MODE_PUBLIC, buf_slice(&self->list));
+    }
+    if (!error) {
+        fprintf(self->out, "%s: " CREDENTIALS_SECRET_FILE ", " MEMBERS_YAML_KEY_LIST "\n", dir);
+    }
+    return error;
+}
+
+/* This includes the members of earlier runs, which must accept new clients too. */
+static char *update_members(const job_t *self)
+{
+    struct dirent **entries = NULL;
+    int count = scandir(self->dir, &entries, NULL, alphasort);
+    char *error = count < 0 ? xasprintf("%s: %s", self->dir, strerror(errno)) : NULL;
+    for (int i = 0; i < count; i++) {
+        char *dir = xasprintf("%s/%s", self->dir, entries[i]->d_name);
+        char *certificate = xasprintf("%s/member.crt", dir);
+        if (!error && entries[i]->d_name[0] != '.' && access(certificate, F_OK) == 0) {
+            error = update_member(self, dir);
+        }
+        free(certificate);
+        free(dir);
+        free(entries[i]);
+    }
+    free(entries);
+    return error;
+}
+
+char *curve_keys_update(const char *dir, const strings_t *clients, FILE *out)
+{
+    job_t self = {.dir = dir, .out = out};
+    char *error = ensure_pair(dir, CREDENTIALS_SERVER_FILE, &self.server);
+    error = error ? error : read_list(&self);
+    for (size_t i = 0; i < clients->n && !error; i++) {
+        error = update_client(&self, clients->items[i]);
+    }
+    error = error ? error : update_list(&self, NULL);
+    if (!error) {
+        error = pki_write(dir, MEMBERS_YAML_KEY_LIST, PKI_MODE_PUBLIC, buf_slice(&self.list));
+    }
+    error = error ? error : update_members(&self);
+    curve_certificate_deinit(&self.server);
+    buf_deinit(&self.list);
+    return error;
+}

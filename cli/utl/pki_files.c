@@ -1,0 +1,50 @@
+#include "cli/utl/pki_files.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "cli/render/place_shell.h"
+
+char *pki_read(const char *path, size_t bytes_max, buf_t *content)
+{
+    FILE *file = fopen(path, "re");
+    if (!file) {
+        return xasprintf("%s: %s", path, strerror(errno));
+    }
+    size_t got = fread(buf_reserve(content, bytes_max), 1, bytes_max, file);
+    char *error = ferror(file)       ? xasprintf("%s: %s", path, strerror(errno))
+                  : got == bytes_max ? xasprintf("%s: it is too large", path)
+                                     : NULL;
+    buf_advance(content, got);
+    fclose(file);
+    return error;
+}
+
+char *pki_write(const char *dir, const char *name, mode_t mode, slice_t content)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    place_t place = {0};
+    char *error = place_init(&place, path);
+    place.mode = mode;
+    error = error ? error : place_draft(&place, content);
+    error = error ? error : place_take(&place);
+    place_deinit(&place);
+    free(path);
+    return error;
+}
+
+char *pki_make_dir(const char *path)
+{
+    return mkdir(path, S_IRWXU) != 0 && errno != EEXIST ? xasprintf("%s: %s", path, strerror(errno))
+                                                        : NULL;
+}
+
+void pki_wipe(buf_t *secret)
+{
+    if (secret->len > 0) { /* else there may be no data at all */
+        explicit_bzero(secret->data, secret->len);
+    }
+    buf_deinit(secret);
+}

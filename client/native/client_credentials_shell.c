@@ -1,0 +1,79 @@
+#include "client/native/client_credentials_shell.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/xalloc.h"
+#include "messages/limits.h"
+
+static char *read_open(int fd, buf_t *out, unsigned *mode)
+{
+    struct stat stat;
+    if (fd < 0 || fstat(fd, &stat) != 0) {
+        return xstrdup(strerror(errno));
+    }
+    if (!S_ISREG(stat.st_mode)) {
+        return xstrdup("it is no regular file");
+    }
+    *mode = stat.st_mode & 07777;
+    size_t room = LIMIT_CURVE_FILE_BYTES + 1; /* growing would leave copies of secrets behind */
+    buf_reserve(out, room);
+    ssize_t got = 0;
+    do {
+        got = read(fd, out->data + out->len, room - out->len);
+        buf_advance(out, got > 0 ? (size_t)got : 0);
+    } while (got > 0 && out->len < room);
+    return got < 0 ? xstrdup(strerror(errno)) : NULL;
+}
+
+char *client_credentials_read_file(const char *path, bool is_secret, curve_certificate_t *out,
+                                   unsigned *mode)
+{
+    buf_t content = {0};
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+    char *error = read_open(fd, &content, mode);
+    if (fd >= 0) {
+        close(fd);
+    }
+    *out = (curve_certificate_t){0};
+    error = error ? error : curve_certificate_parse(buf_slice(&content), out);
+    if (!error && out->has_secret != is_secret) {
+        error = xstrdup(is_secret ? "it holds no secret key"
+                                  : "it holds a secret key, which does not belong here");
+    }
+    if (content.data) {
+        explicit_bzero(content.data, content.capacity);
+    }
+    buf_deinit(&content);
+    return error;
+}
+
+/* `secret` is NULL for a file that has only a public key. */
+static char *read_keys(const char *directory, const char *name, char *public, char *secret)
+{
+    curve_certificate_t certificate;
+    unsigned mode = 0;
+    char *path = xasprintf("%s/%s", directory, name);
+    char *why = client_credentials_read_file(path, secret != NULL, &certificate, &mode);
+    char *error = why ? xasprintf("%s: %s (expected a client's directory from `quoralutl "
+                                  "certificates` 0.7.0 or later)",
+                                  path, why)
+                      : NULL;
+    curve_key_encode(certificate.public_key, public);
+    if (secret) {
+        curve_key_encode(certificate.secret_key, secret);
+    }
+    curve_certificate_deinit(&certificate);
+    free(why);
+    free(path);
+    return error;
+}
+
+char *client_credentials_read(const char *directory, client_credentials_t *out)
+{
+    char *error = read_keys(directory, CREDENTIALS_SERVER_FILE, out->server, NULL);
+    return error ? error : read_keys(directory, CREDENTIALS_SECRET_FILE, out->public, out->secret);
+}
