@@ -115,7 +115,10 @@ size_t allowed_keys_lost(const allowed_keys_t *self, const allowed_keys_t *befor
 {
     size_t lost = 0;
     for (size_t i = 0; i < before->count; i++) {
-        lost += !allowed_keys_find(self, before->items[i].key);
+        const allowed_key_t *old = &before->items[i];
+        const allowed_key_t *now = allowed_keys_find(self, old->key);
+        /* Open connections keep the user that they were admitted as. A member's key has URLs instead of a user. */
+        lost += !now || (!old->peer_urls[0] && strcmp(now->file, old->file) != 0);
     }
     return lost;
 }
