@@ -33,6 +33,6 @@ const allowed_key_t *allowed_keys_find(const allowed_keys_t *self,
 const allowed_key_t *allowed_keys_of_url(const allowed_keys_t *self, const char *url, size_t turn);
 bool allowed_key_is_of_url(const allowed_key_t *self, const char *url);
 
-/* How many keys of `before` are not let in any more. */
+/* How many keys of `before` are no longer allowed, or now belong to another user. */
 size_t allowed_keys_lost(const allowed_keys_t *self, const allowed_keys_t *before);
 bool allowed_keys_equal(const allowed_keys_t *a, const allowed_keys_t *b);

@@ -192,6 +192,7 @@ else()
     integration_test(python_applied 120 applied.py --programs ${PROJECT_BINARY_DIR} --python)
     integration_test(python_promises 60 python_promises.py --ctl $<TARGET_FILE:quoralctl>)
     integration_test(find_services 120 find_services.py)
+    integration_test(credentials 60 credentials.py --programs ${PROJECT_BINARY_DIR})
     integration_test(shards 180 shards.py --programs ${PROJECT_BINARY_DIR})
     if(QUORAL_PYTHON)
         add_test(NAME integration.libquoral_install

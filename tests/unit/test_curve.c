@@ -106,6 +106,11 @@ TEST(revoked_is_what_was_there_and_is_not_any_more)
     assert_null(add(&after, "c", 3, "", false));
     assert_int_equal(allowed_keys_lost(&after, &before), 1);
     assert_int_equal(allowed_keys_lost(&before, &before), 0);
+    allowed_keys_t renamed = {0};
+    assert_null(add(&renamed, "a", 1, "", false));
+    assert_null(add(&renamed, "other", 2, "", false));
+    assert_int_equal(allowed_keys_lost(&renamed, &before), 1);
+    allowed_keys_deinit(&renamed);
     assert_false(allowed_keys_equal(&before, &after));
     assert_true(allowed_keys_equal(&before, &before));
     allowed_keys_deinit(&before);
