@@ -48,7 +48,8 @@ const flag_def_t service_run_flags[] = {
     {"drain", 0, FLAG_DURATION, "10s",
      "how long to drain unless all subscribers that announce themselves know"},
     {"suspect-for", 0, FLAG_DURATION, "2m",
-     "how long it is still offered when it expires together with most others; 0: not at all"},
+     "how long it is still offered after more than half of the service expired at once; 0: never. "
+     "Without this flag, at least three instances must have expired"},
     {"follow", 0, FLAG_STRINGS, "",
      "prefixes of keys that the program works by; it writes the revision that it has applied, as a "
      "line, into the file $QUORAL_APPLIED"},
@@ -159,9 +160,11 @@ static int make_service(runner_t *self)
                                             self->drain_ms > 0 ? (uint32_t)self->drain_ms : 1,
                                         .on_state = on_state,
                                         .arg = self};
-    quoral_service_plan_t plan = {.size = sizeof plan,
-                                  /* 0 would be the library's default */
-                                  .suspect_ms = self->suspect_ms > 0 ? self->suspect_ms : -1};
+    quoral_service_plan_t plan = {.size = sizeof plan};
+    if (flags_changed(&self->cli->flags, "suspect-for")) {
+        plan.suspect_ms =
+            self->suspect_ms > 0 ? self->suspect_ms : -1; /* 0 selects the default rule */
+    }
     service_follow_plan(&self->follow, &plan);
     self->service = quoral_service_new_with(self->client, &options, &plan);
     free(metadata);

@@ -7,15 +7,17 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "messages/fleet_instance.h"
 
 enum { MS_PER_S = 1000 };
 #define TTL_MS 10000u /* of a lease whose time is not known */
 
 typedef struct {
     shared_t *instance;
-    int64_t revision;   /* in which it expired */
+    int64_t revision;   /* in which it expired; 0: it has not */
     uint64_t gone_ms;   /* when that was */
     uint64_t forget_ms; /* the end of the TTL in which it counts */
+    bool is_back;       /* it registered again after an expiry, so it is not a successor */
 } entry_t;
 
 typedef struct {
@@ -26,10 +28,14 @@ typedef struct {
 
 struct fleet {
     list_t there;
-    list_t missing;
+    list_t missing; /* includes dropped suspects, which are kept only to recognize their return */
     list_t expired; /* in the open revision */
     size_t ready_n;
     size_t suspects_n;
+    bool is_cautious;
+    int64_t expiry_revision;    /* no suspect expired after this revision */
+    int64_t successor_revision; /* instances that expired before this revision have a successor */
+    uint64_t successor_ms;      /* when the newest successor became ready; 0: not known */
     uint64_t now_ms;
     uint64_t end_ms; /* of the first suspicion; UINT64_MAX: there is none */
     fleet_change_t *changes;
@@ -40,50 +46,18 @@ struct fleet {
 
 /* ---- instances ---- */
 
-static void free_instance(void *object)
-{
-    fleet_instance_t *instance = object;
-    instance_deinit(&instance->value);
-    free(instance->name);
-    free(instance);
-}
-
 static const fleet_instance_t *of(const entry_t *entry)
 {
     return shared_object(entry->instance);
 }
 
-/* NULL: the value is nobody's instance. */
-static shared_t *new_instance(slice_t name, const native_kv_t *kv)
+static shared_t *new_suspect(const entry_t *entry)
 {
-    instance_t value;
-    if (instance_read(kv->value, &value)) {
-        return NULL;
-    }
-    fleet_instance_t *instance = xcalloc(1, sizeof *instance);
-    *instance = (fleet_instance_t){.name = xstrndup(name.data, name.len),
-                                   .value = value,
-                                   .state = (fleet_state_t)value.state,
-                                   .revision = kv->mod_revision,
-                                   .create_revision = kv->create_revision};
-    return shared_new(instance, free_instance);
-}
-
-static fleet_instance_t *copy_as(const fleet_instance_t *before, fleet_state_t state)
-{
-    fleet_instance_t *instance = xmemdup(before, sizeof *before);
-    instance->name = xstrdup(before->name);
-    instance->value = instance_copy(&before->value);
-    instance->state = state;
-    return instance;
-}
-
-static shared_t *new_suspect(const entry_t *entry, uint64_t until_ms)
-{
-    fleet_instance_t *instance = copy_as(of(entry), FLEET_SUSPECT);
+    shared_t *copy = fleet_instance_copy(of(entry), FLEET_SUSPECT);
+    fleet_instance_t *instance = shared_object(copy);
     instance->revision = entry->revision;
-    instance->until_ms = until_ms;
-    return shared_new(instance, free_instance);
+    instance->until_ms = entry->gone_ms + instance->value.suspect_ms;
+    return copy;
 }
 
 /* ---- lists ---- */
@@ -157,12 +131,27 @@ static void count(fleet_t *self, const entry_t *entry, bool comes)
     }
 }
 
+static uint64_t earlier(uint64_t a_ms, uint64_t b_ms)
+{
+    return a_ms < b_ms ? a_ms : b_ms;
+}
+
+/* When an expired instance stops being offered, if it is or becomes a suspect. */
+static uint64_t drop_ms(const fleet_t *self, const entry_t *entry)
+{
+    uint64_t until_ms = entry->gone_ms + of(entry)->value.suspect_ms;
+    bool has_successor = !self->is_cautious && entry->revision < self->successor_revision;
+    return has_successor ? earlier(entry->forget_ms, until_ms) : until_ms;
+}
+
 static void enter(fleet_t *self, entry_t entry)
 {
     count(self, &entry, true);
-    uint64_t until_ms = of(&entry)->until_ms;
-    if (of(&entry)->state == FLEET_SUSPECT && until_ms < self->end_ms) {
-        self->end_ms = until_ms;
+    if (of(&entry)->state == FLEET_SUSPECT) {
+        self->end_ms = earlier(self->end_ms, drop_ms(self, &entry));
+        if (entry.revision > self->expiry_revision) {
+            self->expiry_revision = entry.revision;
+        }
     }
     list_add(&self->there, entry);
 }
@@ -199,6 +188,13 @@ fleet_t *fleet_new(void)
     return self;
 }
 
+fleet_t *fleet_new_cautious(void)
+{
+    fleet_t *self = fleet_new();
+    self->is_cautious = true;
+    return self;
+}
+
 void fleet_destroy(fleet_t **self_p)
 {
     fleet_t *self = *self_p;
@@ -218,27 +214,58 @@ void fleet_destroy(fleet_t **self_p)
 
 /* ---- what happens ---- */
 
-static void forget(list_t *list, slice_t name)
+/* Returns whether the list had this name. */
+static bool forget(list_t *list, slice_t name)
 {
     entry_t entry = list_take(list, name);
+    bool was_there = entry.instance != NULL;
     shared_unref(&entry.instance);
+    return was_there;
 }
 
-void fleet_put(fleet_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms)
+static void note_successor(fleet_t *self, const entry_t *entry, uint64_t time_ms)
+{
+    const fleet_instance_t *instance = of(entry);
+    if (entry->is_back || instance->state != FLEET_READY || instance->value.weight == 0 ||
+        instance->create_revision <= self->successor_revision) {
+        return;
+    }
+    /* If every suspect has a successor already, no deadline changes. */
+    if (self->suspects_n && self->successor_revision <= self->expiry_revision) {
+        self->end_ms = 0; /* fleet_settle recomputes it */
+    }
+    self->successor_revision = instance->create_revision;
+    self->successor_ms = time_ms;
+}
+
+/* Stores `instance` under this name and takes its reference; NULL only removes. Returns the previous instance, which
+ * the caller releases, or NULL. */
+static shared_t *replace(fleet_t *self, slice_t name, shared_t *instance, uint64_t time_ms)
 {
     entry_t before = leave(self, name);
     if (!before.instance) {
         before = list_take(&self->expired, name);
     }
-    forget(&self->missing, name);
-    entry_t entry = {.instance = new_instance(name, kv)};
-    if (entry.instance) {
+    bool was_missing = forget(&self->missing, name);
+    if (instance) {
+        entry_t entry = {.instance = instance,
+                         .is_back = was_missing || before.revision != 0 || before.is_back};
         enter(self, entry);
-        tell(self, before.instance ? FLEET_CHANGED : FLEET_ADDED, FLEET_UNKNOWN,
-             shared_ref(entry.instance), time_ms);
-        shared_unref(&before.instance);
-    } else if (before.instance) {
-        tell(self, FLEET_REMOVED, FLEET_BY_HAND, before.instance, time_ms);
+        note_successor(self, &entry, time_ms);
+    }
+    return before.instance;
+}
+
+void fleet_put(fleet_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms)
+{
+    shared_t *instance = fleet_instance_new(name, kv);
+    shared_t *before = replace(self, name, instance, time_ms);
+    if (instance) {
+        tell(self, before ? FLEET_CHANGED : FLEET_ADDED, FLEET_UNKNOWN, shared_ref(instance),
+             time_ms);
+        shared_unref(&before);
+    } else if (before) {
+        tell(self, FLEET_REMOVED, FLEET_BY_HAND, before, time_ms);
     }
 }
 
@@ -266,12 +293,29 @@ void fleet_delete(fleet_t *self, slice_t name, int64_t revision, removal_t remov
         entry.gone_ms = time_ms ? time_ms : self->now_ms;
         entry.forget_ms = entry.gone_ms + ttl_ms;
         list_add(&self->expired, entry);
+        if (self->successor_revision > revision) { /* a restore turned the revisions back */
+            self->successor_revision = revision;
+        }
     } else {
         tell(self, FLEET_REMOVED, reason_of(removal.cause, state), entry.instance, time_ms);
     }
 }
 
 /* ---- suspicion ---- */
+
+/* Takes the entry. The name is remembered until the next expiry, without counting towards it: the history does not say
+ * whether an instance came back before or after it was dropped, so both must have the same effect. */
+static void drop_suspect(fleet_t *self, entry_t entry)
+{
+    uint64_t replaced_ms =
+        self->successor_ms > entry.forget_ms ? self->successor_ms : entry.forget_ms;
+    uint64_t until_ms = of(&entry)->until_ms;
+    count(self, &entry, false);
+    tell(self, FLEET_REMOVED, FLEET_EXPIRED, shared_ref(entry.instance),
+         drop_ms(self, &entry) < until_ms ? earlier(replaced_ms, until_ms) : until_ms);
+    entry.forget_ms = 0;
+    list_add(&self->missing, entry);
+}
 
 static void give_up_suspects(fleet_t *self)
 {
@@ -282,16 +326,13 @@ static void give_up_suspects(fleet_t *self)
     size_t kept = 0;
     for (size_t i = 0; i < self->there.n; i++) {
         entry_t *entry = &self->there.items[i];
-        uint64_t until_ms = of(entry)->until_ms;
-        if (of(entry)->state == FLEET_SUSPECT && until_ms <= self->now_ms) {
-            count(self, entry, false);
-            tell(self, FLEET_REMOVED, FLEET_EXPIRED, entry->instance, until_ms);
-            continue;
+        uint64_t end_ms = of(entry)->state == FLEET_SUSPECT ? drop_ms(self, entry) : UINT64_MAX;
+        if (end_ms <= self->now_ms) {
+            drop_suspect(self, *entry);
+        } else {
+            self->end_ms = earlier(self->end_ms, end_ms);
+            self->there.items[kept++] = *entry;
         }
-        if (of(entry)->state == FLEET_SUSPECT && until_ms < self->end_ms) {
-            self->end_ms = until_ms;
-        }
-        self->there.items[kept++] = *entry;
     }
     self->there.n = kept;
 }
@@ -312,14 +353,17 @@ static void forget_missing(fleet_t *self, uint64_t at_ms)
     self->missing.n = kept;
 }
 
-/* Whether it is offered from now on. Takes the entry if it is. */
-static bool suspect(fleet_t *self, entry_t *entry, fleet_event_t event)
+/* Makes a suspect of one of the `gone` instances, which are more than half of the service, if the rule applies to it.
+ * Returns whether it did, and then takes the entry. */
+static bool suspect(fleet_t *self, entry_t *entry, size_t gone, fleet_event_t event)
 {
-    uint64_t until_ms = entry->gone_ms + of(entry)->value.suspect_ms;
-    if (until_ms <= self->now_ms) {
+    const instance_t *value = &of(entry)->value;
+    bool applies = gone >= INSTANCE_MASS_EXPIRY_MIN || value->has_suspect_ms || self->is_cautious;
+    if (!applies || drop_ms(self, entry) <= self->now_ms) {
         return false;
     }
-    entry_t suspected = {.instance = new_suspect(entry, until_ms)};
+    entry_t suspected = *entry;
+    suspected.instance = new_suspect(entry);
     enter(self, suspected);
     tell(self, event, FLEET_EXPIRED, shared_ref(suspected.instance), self->now_ms);
     shared_unref(&entry->instance);
@@ -327,12 +371,12 @@ static bool suspect(fleet_t *self, entry_t *entry, fleet_event_t event)
 }
 
 /* More than half are gone: those that went before come back. */
-static void recover_missing(fleet_t *self)
+static void recover_missing(fleet_t *self, size_t gone)
 {
     size_t kept = 0;
     for (size_t i = 0; i < self->missing.n; i++) {
         entry_t *entry = &self->missing.items[i];
-        if (!suspect(self, entry, FLEET_ADDED)) {
+        if (!suspect(self, entry, gone, FLEET_ADDED)) {
             self->missing.items[kept++] = *entry;
         }
     }
@@ -344,11 +388,11 @@ static void judge_expired(fleet_t *self)
     size_t gone = self->missing.n + self->suspects_n + self->expired.n;
     bool is_mass = gone > self->ready_n;
     if (is_mass) {
-        recover_missing(self);
+        recover_missing(self, gone);
     }
     for (size_t i = 0; i < self->expired.n; i++) {
         entry_t *entry = &self->expired.items[i];
-        if (!is_mass || !suspect(self, entry, FLEET_CHANGED)) {
+        if (!is_mass || !suspect(self, entry, gone, FLEET_CHANGED)) {
             tell(self, FLEET_REMOVED, FLEET_EXPIRED, shared_ref(entry->instance), entry->gone_ms);
             list_add(&self->missing, *entry);
         }
@@ -363,6 +407,10 @@ void fleet_settle(fleet_t *self, uint64_t time_ms)
     if (self->expired.n) {
         forget_missing(self, self->expired.items[0].gone_ms);
         judge_expired(self);
+    }
+    /* Members forget an empty service (actors/directory), so clients must not count its past expiries either. */
+    if (self->there.n == 0 && !self->is_cautious) {
+        list_deinit(&self->missing);
     }
 }
 
@@ -401,9 +449,8 @@ static void add_life(steps_t *steps, shared_t *instance)
     const fleet_instance_t *last = shared_object(instance);
     bool has_changed = last->state != FLEET_READY && last->create_revision < last->revision;
     if (has_changed) {
-        steps->items[steps->n++] =
-            (step_t){.revision = last->create_revision,
-                     .instance = shared_new(copy_as(last, FLEET_READY), free_instance)};
+        steps->items[steps->n++] = (step_t){.revision = last->create_revision,
+                                            .instance = fleet_instance_copy(last, FLEET_READY)};
     }
     steps->items[steps->n++] = (step_t){
         .revision = has_changed ? last->revision : last->create_revision, .instance = instance};
@@ -421,7 +468,7 @@ static steps_t steps_to(const fleet_t *self, const fleet_past_t *items, size_t n
     }
     for (size_t i = 0; i < n; i++) {
         shared_t *instance =
-            items[i].revision <= revision ? new_instance(items[i].name, &items[i].kv) : NULL;
+            items[i].revision <= revision ? fleet_instance_new(items[i].name, &items[i].kv) : NULL;
         if (instance) {
             add_life(&steps, instance);
             steps.items[steps.n++] = (step_t){.revision = items[i].revision, .removed = &items[i]};
@@ -439,35 +486,39 @@ static void take_step(fleet_t *self, const step_t *step)
         fleet_delete(self, item->name, item->revision, item->removal, item->time_ms);
     } else {
         slice_t name = slice_str(((fleet_instance_t *)shared_object(step->instance))->name);
-        entry_t before = leave(self, name);
-        shared_unref(&before.instance);
-        forget(&self->missing, name);
-        forget(&self->expired, name);
-        enter(self, (entry_t){.instance = step->instance});
+        shared_t *before = replace(self, name, step->instance, 0);
+        shared_unref(&before);
     }
 }
 
-static bool is_there(const fleet_t *self, const entry_t *entry)
+/* This fleet's entry with the same name, or NULL. */
+static entry_t *find_there(fleet_t *self, const entry_t *entry)
 {
     bool found = false;
-    (void)place_of(&self->there, slice_str(of(entry)->name), &found);
-    return found;
+    size_t at = place_of(&self->there, slice_str(of(entry)->name), &found);
+    return found ? &self->there.items[at] : NULL;
 }
 
-/* What the past has that this fleet does not know. */
+/* What the past has that this fleet does not know. A snapshot cannot tell successors from instances that came back. */
 static void take_over(fleet_t *self, const fleet_t *past)
 {
+    self->successor_revision = past->successor_revision;
+    self->end_ms = 0; /* fleet_settle recomputes it */
     for (size_t i = 0; i < past->there.n; i++) {
-        const entry_t *entry = &past->there.items[i];
-        if (of(entry)->state == FLEET_SUSPECT && !is_there(self, entry)) {
-            forget(&self->missing, slice_str(of(entry)->name));
-            enter(self, (entry_t){.instance = shared_ref(entry->instance)});
-            tell(self, FLEET_ADDED, FLEET_EXPIRED, shared_ref(entry->instance), past->now_ms);
+        entry_t entry = past->there.items[i];
+        entry_t *known = find_there(self, &entry);
+        if (known) {
+            known->is_back = entry.is_back;
+        } else if (of(&entry)->state == FLEET_SUSPECT) {
+            forget(&self->missing, slice_str(of(&entry)->name));
+            entry.instance = shared_ref(entry.instance);
+            enter(self, entry);
+            tell(self, FLEET_ADDED, FLEET_EXPIRED, shared_ref(entry.instance), past->now_ms);
         }
     }
     for (size_t i = 0; i < past->missing.n; i++) {
         entry_t entry = past->missing.items[i];
-        if (!is_there(self, &entry)) {
+        if (!find_there(self, &entry)) {
             forget(&self->missing, slice_str(of(&entry)->name));
             entry.instance = shared_ref(entry.instance);
             list_add(&self->missing, entry);
@@ -479,7 +530,7 @@ void fleet_recall(fleet_t *self, const fleet_past_t *items, size_t n, int64_t re
                   uint64_t now_ms)
 {
     steps_t steps = steps_to(self, items, n, revision);
-    fleet_t *past = fleet_new();
+    fleet_t *past = self->is_cautious ? fleet_new_cautious() : fleet_new();
     for (size_t i = 0; i < steps.n; i++) {
         const step_t *step = &steps.items[i];
         take_step(past, step);
@@ -535,16 +586,4 @@ const fleet_instance_t *fleet_next_missing(const fleet_t *self, size_t *at_p)
         }
     }
     return NULL;
-}
-
-const char *fleet_state_name(fleet_state_t state)
-{
-    static const char *const names[] = {"ready", "unready", "draining", "suspect"};
-    return names[state];
-}
-
-const char *fleet_reason_name(fleet_reason_t reason)
-{
-    static const char *const names[] = {"", "left", "drained", "expired", "removed by hand"};
-    return names[reason];
 }

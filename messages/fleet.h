@@ -1,9 +1,16 @@
 /* fleet: who works for one service, by the changes of its keys (docs/services.md). Pure; one owner.
  *
- * A fault can end every lease within one TTL, while the programs go on working. So when more than half of the ready
- * instances expire within one TTL, they stay in the list as suspects, each for as long as it has said itself. Who has
- * left, drained or been removed by hand is never one. The rule looks at nothing but the changes and their times, which
- * the log has: so everybody comes to the same result.
+ * A network fault can expire every lease within one TTL while the programs keep working. So when at least three
+ * instances, and more than half of the ready ones, expire within one TTL, they stay in the list as suspects. For an
+ * instance with an explicit suspect_ms, more than half is enough. An instance that left, drained or was removed by hand
+ * never becomes a suspect.
+ *
+ * A suspect is dropped after its suspect_ms, or one TTL after its expiry if it has a successor: a ready instance with a
+ * weight, whose key was created after that expiry. An expired instance that registers again is not a successor, because
+ * the first one back after a network fault would otherwise get all the work.
+ *
+ * The rule uses only the order of the changes and the times of the removals. A client that starts later can read both
+ * from the history, so every client and member reaches the same result. client/python/src/quoral/_fleet.py mirrors it.
  *
  *   fleet_put, fleet_delete for each change of a revision, then fleet_settle: the list is that of this revision. */
 #pragma once
@@ -27,7 +34,7 @@ typedef struct {
     fleet_state_t state;
     int64_t revision;        /* of its last change; of a suspect: in which it expired */
     int64_t create_revision; /* of its key */
-    uint64_t until_ms;       /* FLEET_SUSPECT: when it is given up */
+    uint64_t until_ms;       /* FLEET_SUSPECT: when it is dropped at the latest */
 } fleet_instance_t;
 
 typedef enum { FLEET_ADDED, FLEET_CHANGED, FLEET_REMOVED } fleet_event_t;
@@ -51,6 +58,9 @@ typedef struct {
 typedef struct fleet fleet_t;
 
 fleet_t *fleet_new(void);
+/* A fleet with the suspects that clients of version 0.6.0 offer: more than half is always enough, and successors are
+ * ignored. For callers that must know every instance that any client may still give work to. */
+fleet_t *fleet_new_cautious(void);
 void fleet_destroy(fleet_t **self_p);
 
 /* ---- what happens; times are those of the revisions (0: not known) ---- */

@@ -25,7 +25,7 @@ void instance_write(buf_t *out, const instance_t *instance)
     snprintf(rest, sizeof rest, "},\"weight\":%u,\"state\":\"%s\"", instance->weight,
              state_names[instance->state]);
     buf_text(out, rest);
-    if (instance->suspect_ms != INSTANCE_SUSPECT_MS) {
+    if (instance->has_suspect_ms) {
         snprintf(rest, sizeof rest, ",\"suspect_ms\":%u", instance->suspect_ms);
         buf_text(out, rest);
     }
@@ -60,10 +60,11 @@ static int read_weight(const json_t *value, uint32_t *weight)
 }
 
 /* Something else there may be from before this had a meaning: it makes the value no worse. */
-static uint32_t read_suspicion(const json_t *value)
+static void read_suspicion(const json_t *value, instance_t *instance)
 {
     json_int_t number = json_is_integer(value) ? json_integer_value(value) : -1;
-    return number < 0 || number > INSTANCE_SUSPECT_MS_MAX ? INSTANCE_SUSPECT_MS : (uint32_t)number;
+    instance->has_suspect_ms = number >= 0 && number <= INSTANCE_SUSPECT_MS_MAX;
+    instance->suspect_ms = instance->has_suspect_ms ? (uint32_t)number : INSTANCE_SUSPECT_MS;
 }
 
 /* Texts only: what else stands there is somebody's own business, and left out. */
@@ -93,7 +94,7 @@ int instance_read(slice_t value, instance_t *instance)
     rc = rc || read_weight(json_object_get(root, "weight"), &instance->weight);
     if (!rc) {
         instance->address = xstrdup(address);
-        instance->suspect_ms = read_suspicion(json_object_get(root, "suspect_ms"));
+        read_suspicion(json_object_get(root, "suspect_ms"), instance);
         read_metadata(json_object_get(root, "metadata"), instance);
     }
     json_decref(root);

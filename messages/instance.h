@@ -3,7 +3,8 @@
  *   /services/<name>/<instance>   {"address":"tcp://10.0.0.7:5555","metadata":{"zone":"a"},"weight":1,"state":"ready"}
  *
  * Everything but the address may be left out; unknown members are ignored, so that the layout can grow. "suspect_ms" is
- * there if it is not the usual time. */
+ * written whenever it was set explicitly, even to the default time, because its presence selects the rule for suspects
+ * (messages/fleet.h). */
 #pragma once
 
 #include "base/buf.h"
@@ -20,6 +21,8 @@ enum {
     INSTANCE_WEIGHT_MAX = 1000000,
     INSTANCE_SUSPECT_MS = 120000, /* unless the instance says something else */
     INSTANCE_SUSPECT_MS_MAX = 86400000,
+    /* Without an explicit suspect_ms, fewer expiries than this are taken for crashes, not for a network fault. */
+    INSTANCE_MASS_EXPIRY_MIN = 3,
 };
 
 typedef struct {
@@ -35,6 +38,7 @@ typedef struct {
     instance_state_t state;
     uint32_t
         suspect_ms; /* how long it is still offered when it has expired with most others; 0: not at all */
+    bool has_suspect_ms; /* set explicitly; otherwise suspect_ms is INSTANCE_SUSPECT_MS */
 } instance_t;
 
 /* The JSON text, appended. */

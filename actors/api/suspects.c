@@ -33,7 +33,7 @@ suspects_t *suspects_new(uint64_t now_ms, bool looks_far)
     suspects_t *self = xcalloc(1, sizeof *self);
     self->now_ms = now_ms;
     self->looks_far = looks_far;
-    self->fleet = fleet_new();
+    self->fleet = fleet_new_cautious();
     return self;
 }
 

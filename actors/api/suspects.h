@@ -1,6 +1,9 @@
 /* suspects: whose lease has expired, and who is still offered as an instance of a service, since so have most others
  * (messages/fleet.h); or would be again if a few more expired now. As one view of the store has it. Pure; one owner.
  *
+ * Clients work out suspects themselves, and those of version 0.6.0 offer more of them, for longer. So this module uses
+ * their rule (fleet_new_cautious).
+ *
  *   suspects_new, suspects_look until that returns no more; then suspects_put for each instance that is there, and
  *   suspects_settle. If none has expired lately, this costs nothing but the look. */
 #pragma once

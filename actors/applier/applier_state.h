@@ -77,14 +77,17 @@ typedef struct {
     uint64_t until_ms; /* for one TTL from the first of them on */
     uint64_t before;   /* instances that there were then */
     uint64_t gone;
-    uint64_t look_at; /* how many have to be gone for another look at who is left */
-    bool is_told;     /* that they are most of it */
+    uint64_t look_at;    /* how many have to be gone for another look at who is left */
+    bool is_told;        /* that they are most of it */
+    bool has_suspect_ms; /* one of the expired instances set it, so fewer than three are enough */
+    uint64_t last_ms[2]; /* the times of the service's last two expiries, newest first */
 } expiry_t;
 
 /* What a lease that expires takes away. */
 typedef struct {
     char name[EXPIRY_NAME_BYTES]; /* of the service */
     uint64_t count;
+    bool has_suspect_ms; /* one of them set it to more than 0 */
 } expired_t;
 
 struct applier {

@@ -1,7 +1,7 @@
 /* Instances of services that expire, for the metrics: how many, and whether most of a service have at once. Nothing is
  * kept or looked at but when a lease with such a key expires.
  *
- * It is the rule of messages/fleet.h without the instances' values: from a service's first expiry on, for the time to
+ * It is the rule of messages/fleet.h without the instances' states: from a service's first expiry on, for the time to
  * live of that lease, the keys that have gone are held against those that are there. Who is back is there. */
 #include <inttypes.h>
 
@@ -75,9 +75,33 @@ static expiry_t *window_of(applier_t *self, const char *name)
 
 enum { BEHIND_SERVICES = 1 };
 
+typedef struct {
+    const kv_reader_t *reader;
+    expired_t *expired;
+} look_t;
+
+/* Notes whether this instance becomes a suspect even if fewer than three expire. 0 or < 0. */
+static int note_suspect_ms(look_t *look, slice_t key)
+{
+    static const char member[] = "suspect_ms";
+    kv_value_t value = {0};
+    mvcc_record_t record;
+    instance_t instance;
+    int rc = mvcc_get(look->reader, key, &value, &record);
+    if (rc == 0 && record.value.len &&
+        memmem(record.value.data, record.value.len, member, sizeof member - 1) &&
+        instance_read(record.value, &instance) == 0) {
+        look->expired->has_suspect_ms |= instance.has_suspect_ms && instance.suspect_ms > 0;
+        instance_deinit(&instance);
+    }
+    kv_value_deinit(&value);
+    return rc < 0 ? rc : 0;
+}
+
 static int note_key(void *context, slice_t key)
 {
-    expired_t *expired = context;
+    look_t *look = context;
+    expired_t *expired = look->expired;
     char name[EXPIRY_NAME_BYTES];
     if (!slice_starts_with(key, slice_str(ROOT))) {
         return BEHIND_SERVICES;
@@ -86,7 +110,9 @@ static int note_key(void *context, slice_t key)
         if (expired->count == 0) {
             memcpy(expired->name, name, sizeof name);
         }
-        expired->count += strcmp(expired->name, name) == 0;
+        if (strcmp(expired->name, name) == 0 && ++expired->count < INSTANCE_MASS_EXPIRY_MIN) {
+            return note_suspect_ms(look, key);
+        }
     }
     return 0;
 }
@@ -94,7 +120,8 @@ static int note_key(void *context, slice_t key)
 int expiries_look(applier_t *self, int64_t lease, expired_t *expired)
 {
     *expired = (expired_t){0};
-    int rc = mvcc_lease_keys(mvcc_reader(self->mvcc), lease, slice_str(ROOT), note_key, expired);
+    look_t look = {.reader = mvcc_reader(self->mvcc), .expired = expired};
+    int rc = mvcc_lease_keys(look.reader, lease, slice_str(ROOT), note_key, &look);
     return rc < 0 ? rc : 0;
 }
 
@@ -121,6 +148,30 @@ static uint64_t next_look(uint64_t gone, uint64_t left)
     return most < 2 * gone ? most : 2 * gone;
 }
 
+/* Starts a window with `there` instances. Three expiries within one TTL can straddle two windows, so the last two of
+ * the previous window carry over if they are recent and still missing. */
+static void begin_window(expiry_t *window, uint64_t there, uint64_t now_ms, uint64_t ttl_ms)
+{
+    uint64_t missing = !window->is_told && window->before > there ? window->before - there : 0;
+    uint64_t carried = 0;
+    while (carried < missing && carried < 2 && window->last_ms[carried] + ttl_ms >= now_ms) {
+        carried++;
+    }
+    window->until_ms = now_ms + ttl_ms;
+    window->before = there + carried;
+    window->gone = carried;
+    window->has_suspect_ms = window->has_suspect_ms && carried > 0;
+    window->is_told = false;
+}
+
+static void add_to_window(expiry_t *window, const expired_t *expired, uint64_t now_ms)
+{
+    window->gone += expired->count;
+    window->has_suspect_ms |= expired->has_suspect_ms;
+    window->last_ms[1] = expired->count > 1 ? now_ms : window->last_ms[0];
+    window->last_ms[0] = now_ms;
+}
+
 int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, outbox_t *out)
 {
     if (expired->count == 0 || self->restore.phase != RESTORE_SERVING) {
@@ -130,8 +181,8 @@ int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, out
     uint64_t now_ms = self->latest_ms;
     expiry_t *window = window_of(self, expired->name);
     bool is_new = now_ms > window->until_ms;
-    window->gone = expired->count + (is_new ? 0 : window->gone);
-    if (!is_new && (window->is_told || window->gone < window->look_at)) {
+    if (!is_new && (window->is_told || window->gone + expired->count < window->look_at)) {
+        add_to_window(window, expired, now_ms);
         return 0;
     }
     uint64_t left = 0;
@@ -140,14 +191,13 @@ int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, out
         return rc;
     }
     if (is_new) {
-        window->until_ms = now_ms + (uint64_t)ttl_s * MS_PER_S;
-        window->before = left + expired->count;
-        window->is_told = false;
+        begin_window(window, left + expired->count, now_ms, (uint64_t)ttl_s * MS_PER_S);
     }
+    add_to_window(window, expired, now_ms);
     window->look_at = next_look(window->gone, left);
     uint64_t missing = window->before > left ? window->before - left : 0;
     missing = missing < window->gone ? missing : window->gone;
-    if (missing > left) {
+    if (missing > left && (missing >= INSTANCE_MASS_EXPIRY_MIN || window->has_suspect_ms)) {
         window->is_told = true;
         metrics_add(self->metrics, METRIC_SERVICES_EXPIRED, 1);
         tell(window->name, missing, left, out);

@@ -87,12 +87,15 @@ static void append_instance(targets_t *self, const char *service, const fleet_in
                             buf_t *target, buf_t *out)
 {
     buf_clear(target);
-    if (!append_target(&instance->value, target)) {
+    bool has_target = append_target(&instance->value, target);
+    if (self->suspects_only ? instance->state != FLEET_SUSPECT : !has_target) {
         return;
     }
     buf_text(out, self->has_some ? ",{\"targets\":[" : "{\"targets\":[");
     self->has_some = true;
-    buf_json_string(out, buf_slice(target));
+    if (has_target) {
+        buf_json_string(out, buf_slice(target));
+    }
     buf_text(out, "],\"labels\":{");
     append_label(out, "service", service);
     append_label(out, "instance", instance->name);
@@ -136,7 +139,8 @@ bool targets_write(targets_t *self, const directory_t *directory, size_t room, b
         if (self->only && strcmp(service->name, self->only) != 0) {
             break;
         }
-        if (!append_service(self, service, end, out)) {
+        bool is_wanted = !self->suspects_only || fleet_suspects(service->fleet) > 0;
+        if (is_wanted && !append_service(self, service, end, out)) {
             return false;
         }
     }

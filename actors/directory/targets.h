@@ -8,7 +8,8 @@
 #include "actors/directory/directory.h"
 
 typedef struct {
-    const char *only; /* the name of a service, borrowed; NULL: all */
+    const char *only;   /* the name of a service, borrowed; NULL: all */
+    bool suspects_only; /* then suspects that cannot be scraped are listed too, with no target */
     /* The next piece begins with these, or with what follows them by then. NULL: it is the first. */
     char *service, *instance;
     bool has_some;

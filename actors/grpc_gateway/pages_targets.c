@@ -9,6 +9,7 @@
 #include "actors/directory/directory_feed.h"
 #include "actors/directory/targets.h"
 #include "actors/grpc_gateway/pages.h"
+#include "actors/http/http_target.h"
 #include "base/base64.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
@@ -113,6 +114,20 @@ static void wake(void *context)
     exchange_wake(context);
 }
 
+static bool asks_for_suspects(slice_t query)
+{
+    buf_t key = {0};
+    buf_t value = {0};
+    bool asks = false;
+    while (http_query_next(&query, &key, &value)) {
+        asks |= slice_equal(buf_slice(&key), slice_str("suspects")) &&
+                slice_equal(buf_slice(&value), slice_str("only"));
+    }
+    buf_deinit(&key);
+    buf_deinit(&value);
+    return asks;
+}
+
 static void begin(exchange_t *x)
 {
     const pages_t *pages = x->site->context;
@@ -125,6 +140,7 @@ static void begin(exchange_t *x)
                      .waiter = {.wake = wake, .context = x},
                      .due_us = x->now_us + PATIENCE_US};
     self->targets.only = self->service;
+    self->targets.suspects_only = asks_for_suspects(x->query);
     x->state = self;
 }
 

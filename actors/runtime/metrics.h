@@ -69,7 +69,7 @@
     X(LEASES_RENEWED,      COUNTER, "etcd_debugging_lease_renewed_total", "", "The number of renewed leases seen by the leader.") \
     X(LEASES_EXPIRED,      COUNTER, "etcd_debugging_server_lease_expired_total", "", "The total number of expired leases.") \
     X(INSTANCES_EXPIRED,   COUNTER, "quoral_service_instances_expired_total", "", "Instances of services whose lease has expired.") \
-    X(SERVICES_EXPIRED,    COUNTER, "quoral_service_mass_expiries_total", "", "How often more than half of a service have expired within one TTL: docs/services.md.") \
+    X(SERVICES_EXPIRED,    COUNTER, "quoral_service_mass_expiries_total", "", "Mass expiries of a service's instances, which make them suspects: docs/services.md.") \
     X(CLIENT_SENT,         COUNTER, "etcd_network_client_grpc_sent_bytes_total", "", "The total number of bytes sent to grpc clients.") \
     X(CLIENT_RECEIVED,     COUNTER, "etcd_network_client_grpc_received_bytes_total", "", "The total number of bytes received from grpc clients.") \
     X(WATCH_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"watch\",Type=\"receive\"", "Streams ended because of a message that could not be received.") \

@@ -106,7 +106,8 @@ static instance_t value_of(const quoral_service_options_t *options,
                                                         : (uint32_t)options->weight,
                         .suspect_ms = plan->suspect_ms == 0  ? INSTANCE_SUSPECT_MS
                                       : plan->suspect_ms < 0 ? 0
-                                                             : (uint32_t)plan->suspect_ms};
+                                                             : (uint32_t)plan->suspect_ms,
+                        .has_suspect_ms = plan->suspect_ms != 0};
     for (size_t i = 0; i < options->metadata_n; i++) {
         value.metadata[i].name = xstrdup(options->metadata[i].name);
         value.metadata[i].value = xstrdup(options->metadata[i].value);

@@ -49,8 +49,9 @@ quoral_service_new(quoral_client_t *client, const quoral_service_options_t *opti
 /* What else a service may say. It grows at its end, so it says how much of it the program knows. */
 typedef struct {
     size_t size; /* sizeof(quoral_service_plan_t) */
-    /* Its lease has expired together with those of most other instances: perhaps it is alive and only cut off. So long
-     * discoveries go on offering it, after all others. 0: 120,000; negative: not at all; at most 86,400,000. */
+    /* How long discoveries still offer it, as a last resort, after its lease expired in a mass expiry: it may be alive
+     * and only partitioned. 0: for 120,000 ms, if at least three instances and more than half of the service expired.
+     * Positive (at most 86,400,000): more than half is enough, even for the only instance. Negative: never. */
     int64_t suspect_ms;
     /* What it works by (docs/services.md, "Who has applied a change"): caches of the same client, at most 16. It is
      * registered as ready only when their callbacks have returned for all that had changed by then, and reports how far

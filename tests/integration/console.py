@@ -295,6 +295,19 @@ def services(story):
     page.press("Yes: Revoke")
     page.see("There are none.")
     story.check(story.get(server, "/services/resize/w2") is None, "its keys are still there")
+    suspects(story, server)
+
+
+def suspects(story, server):
+    """The page lists suspects although their keys are gone, until a successor replaces them."""
+    page = story.page
+    page.press("Services")
+    lease = story.rpc.LeaseGrantResponse.FromString(
+        story.call(server, "Lease/LeaseGrant", story.rpc.LeaseGrantRequest(TTL=2))).ID
+    story.put(server, "/services/resize/w3", json.dumps({"address": "ipc:///w3", "suspect_ms": 600000}), lease)
+    page.see("suspect", "lease expired", "ipc:///w3", "none is ready")
+    story.put(server, "/services/resize/w4", json.dumps({"address": "tcp://w4:5555"}))
+    page.see("1 of 1 ready")
 
 
 def hostile(story):

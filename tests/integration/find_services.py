@@ -249,18 +249,22 @@ def lose_all(world):
     """Whose leases have ended at once are still offered, also by a member that was not there."""
     rpc, _ = support.load_messages()
     calls = support.Calls(world.server.target)
-    for i, host in enumerate(HOSTS):  # not by quoralctl: it may take longer to start than the lease lives
+    hosts = HOSTS + ["127.0.1.3"]
+    for i, host in enumerate(hosts):  # not by quoralctl: it may take longer to start than the lease lives
         calls.unary("etcdserverpb.Lease/LeaseGrant")(rpc.LeaseGrantRequest(TTL=3, ID=i + 1).SerializeToString())
         calls.unary("etcdserverpb.KV/Put")(rpc.PutRequest(
             key=b"/services/lost/i%d" % i, value=json.dumps({"address": host + ":1"}).encode(),
             lease=i + 1).SerializeToString())
     calls.close()
-    suspects = ["1 1 1 i%d.lost.service.quoral." % i for i in range(2)]
-    until("both are suspect", lambda: short("lost.service.quoral", "SRV") == suspects)
+    suspects = ["1 1 1 i%d.lost.service.quoral." % i for i in range(3)]
+    until("all are suspect", lambda: short("lost.service.quoral", "SRV") == suspects)
     check("the member stops", world.server.terminate()[0] == 0, world.server.tail())
     world.server.start()
-    until("both are suspect to a member that has just started", lambda: short("lost.service.quoral", "SRV") == suspects)
-    check("where they were", short("lost.service.quoral") == HOSTS, short("lost.service.quoral"))
+    until("all are suspect to a member that has just started", lambda: short("lost.service.quoral", "SRV") == suspects)
+    check("where they were", short("lost.service.quoral") == hosts, short("lost.service.quoral"))
+    world.put("lost/new", "127.0.1.4:1")
+    until("a successor replaces them", lambda: short("lost.service.quoral", "SRV") == [
+        "0 1 1 new.lost.service.quoral."])
 
 
 def with_users(world):

@@ -81,11 +81,11 @@ def test_services(options, directory):
         discover.expect("^removed " + name)
         discover.expect("^added " + name)
 
-        # It is paused for longer than its lease lives. That is all of the service, so it stays as a suspect.
+        # It is paused for longer than its lease lives. A single instance does not become a suspect.
         worker.signal(signal.SIGSTOP)
-        discover.expect("^changed %s tcp://w:1 unready" % name)
+        discover.expect("^removed " + name)
         worker.signal(signal.SIGCONT)
-        discover.expect("^changed %s tcp://w:1 ready" % name)
+        discover.expect("^added %s tcp://w:1 ready" % name)
 
         # All members at once; what is known stays, marked as old.
         for member in members.members:
@@ -131,12 +131,14 @@ def test_services(options, directory):
         equal(worker.wait(), 0)
         if time.monotonic() - begin < 4.9:
             support.fail("a drain with a window of 5 s took %.1f s" % (time.monotonic() - begin))
-        # Killed without a word: suspect when the lease ends.
+        # Killed without a word: gone when the lease ends.
         discover = run("discover", "resize")
         worker = run("worker", "resize", "tcp://w:3")
         discover.expect("^added .* tcp://w:3")
         worker.process.kill()
-        discover.expect("^changed .* tcp://w:3 unready")
+        discover.expect("^removed .* tcp://w:3")
+        discover.say("\n")
+        discover.expect("^chosen nobody")
         equal(discover.end(), 0)
     finally:
         for program in programs:

@@ -211,9 +211,9 @@ def ctl(*arguments):
     return subprocess.run(["quoralctl", *arguments], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def put(name, address="127.0.0.1:1", lease="0"):
+def put(name, address="127.0.0.1:1", lease="0", **more):
     """An instance, as etcd's clients write it."""
-    ctl("put", "/services/files/" + name, json.dumps({"address": address}), "--lease=" + lease)
+    ctl("put", "/services/files/" + name, json.dumps({"address": address, **more}), "--lease=" + lease)
 
 
 def check_failures(world):
@@ -225,11 +225,13 @@ def check_failures(world):
     renderer = world.run("quoralctl service render names.tmpl names --at-most-every 100ms --settle 0s "
                          "--check 'test ! -e refuse && grep -q . $NEW' -- sh -c 'cat names; echo; test ! -e fail'")
     renderer.expect("^nobody$")
-    put("x", lease=ctl("lease", "grant", "6").split()[1])
+    put("x", lease=ctl("lease", "grant", "6").split()[1], suspect_ms=120000)
     renderer.expect("^x=1 $")
-    renderer.expect("^x=1[?] $")  # it has expired together with most others
+    renderer.expect("^x=1[?] $")  # it has expired, and has asked to stay as a suspect
+    if ctl("service", "render", "--once", "names.tmpl", "-") != "x=1? ":
+        support.fail("--once does not print the suspect")
     put("a")
-    renderer.expect("^a=1 x=1[?] $")
+    renderer.expect("^a=1 $")  # the successor replaces the suspect one TTL after its expiry
     put("evil", "10.0.0.1:80; include /etc/shadow;")
     renderer.expect('^Warning: files/evil is left out: its address has no usable port: "10.0.0.1:80; include /etc.*"$')
     for obstacle, told in (("refuse", "the check refuses the new file, the old one stays: exit status 1"),
@@ -241,7 +243,7 @@ def check_failures(world):
         renderer.expect("^a=1 .*%s=1" % obstacle)
     once = ["service", "render", "--once", "names.tmpl"]
     printed = ctl(*once, "-")
-    if printed != "a=1 fail=1 refuse=1 x=1? ":
+    if printed != "a=1 fail=1 refuse=1 ":
         support.fail("--once prints %r" % printed)
     ctl(*once, "names", "--", "false")  # the file is the same, so that does not run
     world.member.process.kill()

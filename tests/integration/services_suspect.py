@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """A mistake does not empty a service: the agents of twenty instances are cut off at once, and all leases expire, while
 the programs go on working. Clients go on finding them, also one that starts in the middle of it; who had drained or
-been removed by hand before is never found again; and who registers again is ready at once.
+been removed by hand before is never found again; and who registers again is ready at once. A successor
+replaces the remaining suspects.
 
     services_suspect.py --server build/release/quorald --programs build/release
 """
@@ -23,6 +24,7 @@ INSTANCES = 20
 GONE = ("drained", "deleted")
 DELETED_TTL_S = 60  # its lease must not end before it is deleted
 SHORT, SHORT_S = 3, 6  # so many instances are suspect for so long only
+LONG_S = 280  # the others: longer than the test may take
 LEAST = 200  # requests that are answered while all instances are suspect
 
 
@@ -43,7 +45,7 @@ class Fleet:
     def start(self, name):
         address = "127.0.0.1:%d" % self.ports[name]
         self.world.run(self.world.test_program("service_worker"), name, str(self.ports[name]))
-        suspect_s = SHORT_S if name in self.names[:SHORT] else 60
+        suspect_s = SHORT_S if name in self.names[:SHORT] else LONG_S
         return self.world.run("/bin/sh", "-c", 'exec "$@" 2>&1', "sh", self.world.ctl, "service", "register",
                               "--native-endpoints=" + self.world.members.native, "--name=mass", "--instance=" + name,
                               "--addr=" + address, "--ttl=%d" % (DELETED_TTL_S if name == "deleted" else TTL_S),
@@ -105,7 +107,7 @@ def suspicions(world, fleet):
     back = fleet.names[-1]
     fleet.agents[back].signal(signal.SIGCONT)
     fleet.wait({name: "ready" if name == back else "suspect" for name in fleet.names[SHORT:]})
-    if time.monotonic() - since > 60:
+    if time.monotonic() - since > LONG_S:
         support.fail("this machine is too slow to tell: the other suspicions may be over as well")
     # The watch and each member come to it by themselves, so they may be later than the list.
     for name, last in ((back, ("changed", "ready", None)), (fleet.names[0], ("removed", "suspect", "expired"))):
@@ -114,7 +116,18 @@ def suspicions(world, fleet):
           [("removed", "drained"), ("removed", "removed by hand")])
     NativeCluster.wait("the metrics tell of it", lambda: all(
         metric(member, "quoral_service_mass_expiries_total") for member in world.members.members))
+    successor(world, fleet, back)
     return len(fleet.names)
+
+
+def successor(world, fleet, back):
+    """A new instance registers long before the suspects' own time is over."""
+    world.service("register", "--name=mass", "--instance=new", "--addr=127.0.0.1:1", "--suspect-for=2m")
+    fleet.wait({back: "ready", "new": "ready"})
+    NativeCluster.wait("the watch drops them", lambda: fleet.told(fleet.names[SHORT])[-1][0] == "removed")
+    new = subprocess.run([world.ctl, "get", "/services/mass/new", "--print-value-only", "--endpoints=" +
+                          world.members.members[0].target], stdout=subprocess.PIPE, check=True, timeout=WAIT_S)
+    equal(json.loads(new.stdout).get("suspect_ms"), 120000)  # explicit, although it is the default
 
 
 def main():

@@ -7,7 +7,7 @@ import subprocess
 import types
 import unittest
 
-from quoral import _native, _wire
+from quoral import _instance, _native, _wire, services
 from quoral._cache import Changes
 from quoral._fleet import PAST_MS, SOON_MS, Fleet, FleetFeed
 from quoral.model import KeyValue
@@ -15,6 +15,7 @@ from quoral.model import KeyValue
 SEEDS, STEPS = 60, 150
 NAMES = "abcdefg"
 VALUES = ['{"address":"x"}'] * 24 + ['{"address":"x","state":"draining"}'] * 6 + [
+    *['{"address":"x","suspect_ms":120000}'] * 6,
     '{"address":"x","state":"unready"}', '{"address":"x","weight":0}',
     '{"address":"x","suspect_ms":0}', '{"address":"x","suspect_ms":5000}', '{"address":"x","suspect_ms":-1}',
     '{"address":"x","weight":1.5}', '{"address":"x","weight":true}', '{"address":"x","weight":-1}', '{"address":""}',
@@ -78,10 +79,35 @@ class FleetTest(unittest.TestCase):
                 past = []
             yield line, self.tell(fleet)
 
+    def incidents(self, seed):
+        """Like `story`, with mass expiries and successors. After each step a client that starts late must agree."""
+        rng, fleet, now = random.Random(seed), Fleet(), 1000000
+        keys, past = {}, []
+        for revision in range(1, STEPS // 2):
+            now += rng.choice((0, 10, 100, 1000, 1000, 3000, 12000))
+            name = rng.choice(NAMES)
+            if name in keys:
+                kv, cause = keys.pop(name), rng.choice((_native.EXPIRED,) * 5 + (_native.REVOKED,))
+                past.append((name, (revision, 0), _native.Change(KeyValue(b"", b""), True, kv, now, cause, 10)))
+                fleet.delete(name, revision, cause, 10, now)
+                yield "delete\t%s\t%d\t%d\t10\t%d" % (name, revision, cause, now), self.tell(fleet)
+            elif rng.random() < 0.6:
+                value = rng.choice(('{"address":"x"}',) * 3 + ('{"address":"x","suspect_ms":30000}',))
+                keys[name] = KeyValue(b"", value.encode(), revision, revision)
+                fleet.put(name, keys[name], now)
+                yield "put\t%s\t%d\t%d\t%d\t%s" % (name, revision, revision, now, value), self.tell(fleet)
+            fleet.settle(now)
+            yield "settle\t%d" % now, self.tell(fleet)
+            late = Fleet()
+            for name, kv in keys.items():
+                late.put(name, kv, 0)
+            late.recall(past, revision, now)
+            self.assertEqual(late.there, fleet.there, (seed, revision))
+
     def test_comes_to_the_same_result_as_libquoral(self):
         seen = ""
-        for seed in range(SEEDS):
-            story = list(self.story(seed))
+        for seed in range(2 * SEEDS):
+            story = list(self.story(seed) if seed < SEEDS else self.incidents(seed))
             said = subprocess.run([self.program], input="".join(line + "\n" for line, _ in story), text=True,
                                   capture_output=True, check=True).stdout
             for (line, here), there in zip(story, said.splitlines()):
@@ -89,7 +115,7 @@ class FleetTest(unittest.TestCase):
             self.assertEqual(len(story), said.count("\n"))
             seen += said
         for what in ("changed a suspect expired", "added a suspect expired", "drained", "removed by hand"):
-            self.assertIn(what, seen)
+            self.assertTrue(what in seen, what)
 
     def test_who_drains_was_ready_before_also_for_who_comes_later(self):
         fleet, now = Fleet(), 1000000
@@ -99,6 +125,11 @@ class FleetTest(unittest.TestCase):
         gone = _native.Change(KeyValue(b"", b""), True, previous, now, _native.EXPIRED, 10)
         fleet.recall([("c", (5, 0), gone)], 9, now + 1)
         self.assertEqual(list(fleet.there), ["b"])
+
+    def test_only_an_explicit_suspect_time_is_written_even_if_it_is_the_default(self):
+        for suspect, written in ((None, None), (120, 120000), (0, 0)):
+            value = services.check_value("a", {}, 1, suspect, ([], []))
+            self.assertEqual(json.loads(_instance.write(value)).get("suspect_ms"), written)
 
     def asked_for(self, value):
         """How many milliseconds of the past are looked at when this instance is there."""
@@ -122,8 +153,7 @@ class FleetTest(unittest.TestCase):
         self.assertEqual(self.asked_for(b'{"address":"x","state":"draining"}'), [SOON_MS, PAST_MS])
 
     def test_a_value_that_is_written_can_be_read(self):
-        from quoral import _instance
-        value = _instance.Value("tcp://ü:1", {"a\"\n": "\x7f"}, 3, "unready", 5)
+        value = _instance.Value("tcp://ü:1", {"a\"\n": "\x7f"}, 3, "unready", 5, True)
         self.assertEqual(_instance.read(_instance.write(value)), value)
         self.assertEqual(json.loads(_instance.write(value, (["/a/"], ["b"])))["follows_keys"], ["b"])
 

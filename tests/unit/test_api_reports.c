@@ -238,6 +238,22 @@ TEST(a_suspect_is_waited_for_until_it_is_back_or_given_up)
     expect_applied_at_next_look(rig, call);
 }
 
+/* Clients of version 0.6.0 still offer them, although they are fewer than three and have a successor. */
+TEST(the_suspects_of_old_clients_are_waited_for)
+{
+    api_rig_t *rig = *state;
+    begin_with(rig, 3);
+    expire(rig, LEASE);
+    expire(rig, LEASE + 2);
+    register_instance(rig, "d", "{\"address\":\"d\",\"follows\":[\"/config/\"]}", LEASE + 3);
+    pass(rig, (TTL_S + 1) * 1000);
+    uint64_t call = ask(rig, 4, (char *)(uintptr_t) "/config/x", 1);
+    msg_reports_ask_t question = expect_question(rig, 2);
+    pass(rig, LOOK_US / 1000); /* the time is over */
+    answer(rig, question.req_id, (int64_t[]){9, 9}, 2);
+    expect_applied(rig, call, false, "ac");
+}
+
 TEST(who_expires_while_it_is_waited_for_may_be_suspect)
 {
     api_rig_t *rig = *state;

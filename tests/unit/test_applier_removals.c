@@ -106,15 +106,20 @@ TEST(below_its_level_nothing_is_said)
 /* An id as a varint of two octets. */
 #define ID(id) (uint8_t)((id) | 0x80), (uint8_t)((id) >> 7)
 
-static void register_one(applier_rig_t *rig, unsigned id, const char *key)
+static void register_as(applier_rig_t *rig, unsigned id, const char *key, const char *value)
 {
     uint8_t grant[] = {0x08, TTL_S, 0x10, ID(id)};
     rig_add_request_of(rig, RIG_ORIGIN, RIG_LEASE_GRANT, slice(grant, sizeof grant));
     apply(rig);
-    Etcdserverpb__PutRequest request = put_request(key, "1");
+    Etcdserverpb__PutRequest request = put_request(key, value);
     request.lease = id;
     rig_add_request(rig, RIG_PUT, &request.base);
     apply(rig);
+}
+
+static void register_one(applier_rig_t *rig, unsigned id, const char *key)
+{
+    register_as(rig, id, key, "1");
 }
 
 static void expire(applier_rig_t *rig, unsigned id)
@@ -168,6 +173,41 @@ TEST(those_that_expire_far_apart_are_not_most_of_a_service)
     }
     expire(rig, 3);
     expect_expired(rig, 3, 0);
+    rig_destroy(&rig);
+}
+
+TEST(fewer_than_three_are_a_mass_expiry_only_with_an_explicit_suspect_time)
+{
+    applier_rig_t *rig = rig_new(1000);
+    register_one(rig, 1, "/services/s/a");
+    register_one(rig, 2, "/services/s/b");
+    register_as(rig, 3, "/services/t/a", "{\"address\":\"a\",\"suspect_ms\":0}");
+    register_as(rig, 4, "/services/u/a", "{\"address\":\"a\",\"suspect_ms\":120000}");
+    for (unsigned i = 1; i <= 3; i++) {
+        expire(rig, i);
+    }
+    expect_expired(rig, 3, 0);
+    expire(rig, 4);
+    expect_expired(rig, 4, 1);
+    rig_destroy(&rig);
+}
+
+TEST(three_within_one_ttl_are_counted_also_after_an_earlier_expiry)
+{
+    applier_rig_t *rig = rig_new(1000);
+    static const char *const keys[] = {"/services/s/a", "/services/s/b", "/services/s/c",
+                                       "/services/s/d"};
+    for (unsigned i = 0; i < 4; i++) {
+        register_one(rig, i + 1, keys[i]);
+    }
+    expire(rig, 1);
+    now_ms += TTL_MS * 3 / 4;
+    expire(rig, 2);
+    now_ms += TTL_MS / 2;
+    expire(rig, 3);
+    expect_expired(rig, 3, 0);
+    expire(rig, 4);
+    expect_expired(rig, 4, 1);
     rig_destroy(&rig);
 }
 

@@ -45,19 +45,22 @@ static void expire(directory_t *directory, const char *key)
     directory_settle(directory, NOW_MS);
 }
 
-#define HERE "{\"address\":\"10.0.0.1:1\"}"
+#define HERE      "{\"address\":\"10.0.0.1:1\"}"
+#define PROTECTED "{\"address\":\"ipc:///run/a\",\"suspect_ms\":120000}"
 
 TEST(a_service_is_there_as_long_as_it_has_instances)
 {
     directory_t *directory = *state;
-    put(directory, "/services/web/a", HERE);
+    put(directory, "/services/db/a", HERE);
+    expire(directory, "/services/db/a");
+    put(directory, "/services/web/a", PROTECTED);
     put(directory, "/services/api/a", HERE);
     assert_int_equal(directory_size(directory), 2);
     assert_string_equal(directory_at(directory, 0)->name, "api");
     put(directory, "/services/api/a", "nonsense");
     assert_int_equal(directory_size(directory), 1);
     assert_null(directory_find(directory, "api"));
-    expire(directory, "/services/web/a"); /* alone: it is suspect */
+    expire(directory, "/services/web/a"); /* suspect, because it set suspect_ms */
     assert_int_equal(fleet_suspects(directory_find(directory, "web")->fleet), 1);
     assert_int_equal(directory_deadline_ms(directory), NOW_MS + INSTANCE_SUSPECT_MS);
     directory_settle(directory, NOW_MS + INSTANCE_SUSPECT_MS);
@@ -175,6 +178,22 @@ TEST(targets_are_all_instances_that_can_be_asked)
     assert_targets(directory, NULL, "[]");
 }
 
+TEST(suspects_are_listed_on_request_even_without_a_target)
+{
+    directory_t *directory = *state;
+    put(directory, "/services/api/a", HERE);
+    put(directory, "/services/web/a", PROTECTED);
+    expire(directory, "/services/web/a");
+    put(directory, "/services/web/b", HERE);
+    targets_t targets = {.suspects_only = true};
+    buf_t text = {0};
+    assert_true(targets_write(&targets, directory, 4096, &text));
+    buf_byte(&text, '\0');
+    assert_string_equal((const char *)text.data,
+                        "[{\"targets\":[]," LABELS("ipc:///run/a", "suspect") "}}]");
+    buf_deinit(&text);
+}
+
 /* The next piece, with room for one instance, has this text. */
 static bool assert_piece(targets_t *targets, const directory_t *directory, const char *expected)
 {
@@ -217,7 +236,7 @@ TEST(who_has_gone_before_may_be_suspect)
     for (size_t i = 0; i < 5; i++) {
         items[i] = (fleet_past_t){
             .name = slice_str(keys[i]),
-            .kv = {.value = slice_str(HERE), .create_revision = 1, .mod_revision = 1},
+            .kv = {.value = slice_str(PROTECTED), .create_revision = 1, .mod_revision = 1},
             .revision = 2 + (int64_t)i,
             .removal = {.cause = i < 3 ? REMOVAL_EXPIRED : REMOVAL_REVOKED, .ttl_s = 10},
             .time_ms = NOW_MS};

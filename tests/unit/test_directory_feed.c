@@ -58,7 +58,7 @@ static void put_instance(buf_t *out, uint32_t field, const char *key)
     buf_field_bytes(&kv, KEY, slice_str(key));
     buf_field_u64(&kv, CREATED, REVISION);
     buf_field_u64(&kv, MODIFIED, REVISION);
-    buf_field_bytes(&kv, VALUE, slice_str("{\"address\":\"10.0.0.1:1\"}"));
+    buf_field_bytes(&kv, VALUE, slice_str("{\"address\":\"10.0.0.1:1\",\"suspect_ms\":120000}"));
     buf_field_bytes(out, field, buf_slice(&kv));
     buf_deinit(&kv);
 }

@@ -256,7 +256,9 @@ TEST(suspects_come_second)
     rig_t *rig = *state;
     put(rig, "resize/a", "10.0.0.1:1", "");
     put(rig, "resize/b", "10.0.0.2:1", "");
+    put(rig, "resize/c", "10.0.0.3:1", "");
     expire(rig, "resize/a");
+    expire(rig, "resize/c");
     expire(rig, "resize/b"); /* all have gone at once */
     assert_non_null(strstr(ASK("resize.service.quoral.", LDNS_RR_TYPE_A), "10.0.0.1"));
     assert_non_null(strstr(ASK("resize.service.quoral.", LDNS_RR_TYPE_SRV), "SRV\t1 1 1 a."));

@@ -109,6 +109,23 @@ static void put_all(rig_t *rig, const char *names)
     (void)told(rig);
 }
 
+/* Registers them with an explicit suspect time, which equals the default. */
+static void put_all_explicit(rig_t *rig, const char *names)
+{
+    for (; *names; names++) {
+        put(rig, (char[]){*names, '\0'}, ",\"suspect_ms\":120000");
+    }
+    (void)told(rig);
+}
+
+static void expire_all(rig_t *rig, const char *names)
+{
+    for (; *names; names++) {
+        expire(rig, (char[]){*names, '\0'});
+    }
+    (void)told(rig);
+}
+
 TEST(instances_come_change_and_go)
 {
     rig_t *rig = *state;
@@ -174,7 +191,7 @@ TEST(when_most_expire_all_of_them_stay_as_suspects)
 TEST(more_than_one_ttl_apart_is_not_at_once)
 {
     rig_t *rig = *state;
-    put_all(rig, "abcd");
+    put_all_explicit(rig, "abcd");
     expire(rig, "a");
     pass(rig, TTL_MS + 1);
     expire(rig, "b");
@@ -201,7 +218,7 @@ TEST(what_comes_late_is_judged_by_its_own_time)
 TEST(keys_of_one_lease_are_judged_together)
 {
     rig_t *rig = *state;
-    put_all(rig, "abc");
+    put_all_explicit(rig, "abc");
     fleet_delete(rig->fleet, slice_str("a"), 9, (removal_t){REMOVAL_EXPIRED, TTL_S}, rig->now_ms);
     fleet_delete(rig->fleet, slice_str("b"), 9, (removal_t){REMOVAL_EXPIRED, TTL_S}, rig->now_ms);
     fleet_settle(rig->fleet, rig->now_ms);
@@ -209,10 +226,79 @@ TEST(keys_of_one_lease_are_judged_together)
     assert_int_equal(fleet_at(rig->fleet, 0)->revision, 9);
 }
 
-TEST(the_only_instance_is_most_of_them_and_one_of_two_is_not)
+TEST(one_or_two_instances_are_gone_when_their_leases_are)
 {
     rig_t *rig = *state;
-    put_all(rig, "ab");
+    put_all(rig, "a");
+    expire(rig, "a");
+    assert_string_equal(told(rig), "removed a ready expired");
+    put_all(rig, "bc");
+    expire_all(rig, "bc");
+    assert_string_equal(list(rig), "");
+    put_all(rig, "def");
+    expire_all(rig, "de");
+    assert_string_equal(list(rig), "f ready");
+    expire(rig, "f");
+    assert_string_equal(list(rig), "d suspect, e suspect, f suspect");
+}
+
+TEST(three_must_also_be_more_than_half)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abcdef");
+    expire_all(rig, "abc");
+    assert_int_equal(fleet_suspects(rig->fleet), 0);
+}
+
+TEST(a_successor_ends_the_suspicion_one_ttl_after_the_expiry)
+{
+    rig_t *rig = *state;
+    put_all(rig, "abc");
+    expire_all(rig, "abc");
+    pass(rig, 1);
+    put(rig, "d", "");
+    assert_int_equal(fleet_deadline_ms(rig->fleet), rig->now_ms + TTL_MS - 1);
+    pass(rig, TTL_MS - 2);
+    assert_int_equal(fleet_suspects(rig->fleet), 3);
+    pass(rig, 1);
+    assert_string_equal(list(rig), "d ready");
+    expire(rig, "d"); /* the dropped suspects do not count any more */
+    assert_string_equal(list(rig), "");
+}
+
+TEST(only_a_new_instance_that_takes_work_is_a_successor)
+{
+    rig_t *rig = *state;
+    put_all_explicit(rig, "abc");
+    expire_all(rig, "abc");
+    pass(rig, 2 * TTL_MS);
+    put(rig, "a", ",\"state\":\"unready\"");
+    put(rig, "a", "");
+    put(rig, "d", ",\"weight\":0");
+    put(rig, "e", ",\"state\":\"unready\"");
+    assert_int_equal(fleet_suspects(rig->fleet), 2);
+    (void)told(rig);
+    put(rig, "e", "");
+    assert_string_equal(told(rig),
+                        "changed e ready, removed b suspect expired, removed c suspect expired");
+}
+
+TEST(a_cautious_fleet_has_the_suspects_of_old_clients)
+{
+    rig_t *rig = *state;
+    fleet_destroy(&rig->fleet);
+    rig->fleet = fleet_new_cautious();
+    put_all(rig, "a");
+    expire(rig, "a");
+    put(rig, "b", "");
+    pass(rig, WAIT_MS - 1);
+    assert_string_equal(list(rig), "a suspect, b ready");
+}
+
+TEST(with_an_explicit_time_the_only_instance_is_most_of_them_and_one_of_two_is_not)
+{
+    rig_t *rig = *state;
+    put_all_explicit(rig, "ab");
     expire(rig, "a");
     assert_string_equal(told(rig), "removed a ready expired");
     pass(rig, TTL_MS + 1);
@@ -223,7 +309,7 @@ TEST(the_only_instance_is_most_of_them_and_one_of_two_is_not)
 TEST(who_registers_again_is_ready_at_once)
 {
     rig_t *rig = *state;
-    put_all(rig, "ab");
+    put_all_explicit(rig, "ab");
     expire(rig, "a");
     expire(rig, "b");
     (void)told(rig);
@@ -266,7 +352,7 @@ TEST(restarts_one_after_the_other_make_nobody_suspect)
 TEST(who_drains_is_not_ready_or_has_left_is_never_suspect)
 {
     rig_t *rig = *state;
-    put_all(rig, "ab");
+    put_all_explicit(rig, "ab");
     put(rig, "c", ",\"state\":\"draining\"");
     put(rig, "d", ",\"state\":\"unready\"");
     put(rig, "e", ",\"suspect_ms\":0");
@@ -290,35 +376,65 @@ enum { NAMES = 8, STEPS = 300, PAST_MAX = STEPS };
 
 typedef struct {
     bool is_there, is_draining, is_suspect, is_missing;
+    bool is_remembered; /* as expired: when it registers again it is not a successor */
+    bool has_successor;
     int64_t came, changed;
     uint64_t gone_ms;
 } model_t;
 
 typedef struct {
     rig_t *rig;
+    bool is_explicit; /* the instances set suspect_ms */
+    size_t replaced;  /* suspects that were dropped because of a successor */
     model_t names[NAMES];
     fleet_past_t past[PAST_MAX];
     size_t past_n;
 } story_t;
 
 static const char *const names[NAMES] = {"a", "b", "c", "d", "e", "f", "g", "h"};
-static const char *const values[] = {
-    "{\"address\":\"x\",\"suspect_ms\":25000}",
-    "{\"address\":\"x\",\"suspect_ms\":25000,\"state\":\"draining\"}"};
+static const char *const values[2][2] = {
+    {"{\"address\":\"x\"}", "{\"address\":\"x\",\"state\":\"draining\"}"},
+    {"{\"address\":\"x\",\"suspect_ms\":25000}",
+     "{\"address\":\"x\",\"suspect_ms\":25000,\"state\":\"draining\"}"}};
 enum { STORY_SUSPECT_MS = 25000 };
 
 static void model_time(story_t *self)
 {
+    uint64_t suspect_ms = self->is_explicit ? STORY_SUSPECT_MS : WAIT_MS;
     for (size_t i = 0; i < NAMES; i++) {
         model_t *one = &self->names[i];
-        one->is_suspect = one->is_suspect && one->gone_ms + STORY_SUSPECT_MS > self->rig->now_ms;
-        one->is_missing = one->is_missing && one->gone_ms + TTL_MS >= self->rig->now_ms;
+        uint64_t age_ms = self->rig->now_ms - one->gone_ms;
+        bool is_replaced = one->is_suspect && one->has_successor && age_ms >= TTL_MS;
+        self->replaced += is_replaced && age_ms < suspect_ms;
+        one->is_suspect = one->is_suspect && age_ms < suspect_ms && !is_replaced;
+        one->is_missing = one->is_missing && age_ms <= TTL_MS;
     }
+}
+
+static void model_forget_if_empty(story_t *self)
+{
+    for (size_t i = 0; i < NAMES; i++) {
+        if (self->names[i].is_there || self->names[i].is_suspect) {
+            return;
+        }
+    }
+    memset(self->names, 0, sizeof self->names);
+}
+
+static void model_register(story_t *self, model_t *one)
+{
+    for (size_t i = 0; i < NAMES && !one->is_there && !one->is_remembered; i++) {
+        self->names[i].has_successor = true;
+    }
+    *one = (model_t){.is_there = true,
+                     .is_draining = one->is_there,
+                     .came = one->is_there ? one->came : self->rig->revision,
+                     .changed = self->rig->revision};
 }
 
 static void model_remove(story_t *self, model_t *one, removal_cause_t cause)
 {
-    one->is_there = false;
+    one->is_there = one->has_successor = false;
     one->gone_ms = self->rig->now_ms;
     one->is_missing = cause == REMOVAL_EXPIRED && !one->is_draining;
     size_t there = 0;
@@ -327,22 +443,26 @@ static void model_remove(story_t *self, model_t *one, removal_cause_t cause)
         there += self->names[i].is_there && !self->names[i].is_draining;
         gone += self->names[i].is_missing || self->names[i].is_suspect;
     }
-    for (size_t i = 0; i < NAMES && one->is_missing && gone > there; i++) {
+    bool is_mass = one->is_missing && gone > there && (gone >= 3 || self->is_explicit);
+    for (size_t i = 0; i < NAMES && one->is_missing; i++) {
+        self->names[i].is_remembered = self->names[i].is_missing || self->names[i].is_suspect;
+    }
+    for (size_t i = 0; i < NAMES && is_mass; i++) {
         model_t *other = &self->names[i];
         if (other != one) {
             other->is_suspect = other->is_suspect || other->is_missing;
             other->is_missing = false;
         }
     }
-    if (one->is_missing && gone > there) {
+    if (is_mass) {
         one->is_suspect = true;
         one->is_missing = false;
     }
 }
 
-static native_kv_t kv_of(const model_t *one)
+static native_kv_t kv_of(const story_t *self, const model_t *one)
 {
-    return (native_kv_t){.value = slice_str(values[one->is_draining]),
+    return (native_kv_t){.value = slice_str(values[self->is_explicit][one->is_draining]),
                          .create_revision = one->came,
                          .mod_revision = one->changed};
 }
@@ -359,21 +479,20 @@ static void step(story_t *self, prng_t *prng)
         removal_cause_t cause = prng_below(prng, 5) ? REMOVAL_EXPIRED : REMOVAL_REVOKED;
         removal_t removal = {cause, TTL_S};
         self->past[self->past_n++] = (fleet_past_t){.name = slice_str(names[i]),
-                                                    .kv = kv_of(one),
+                                                    .kv = kv_of(self, one),
                                                     .revision = rig->revision,
                                                     .removal = removal,
                                                     .time_ms = rig->now_ms};
         fleet_delete(rig->fleet, slice_str(names[i]), rig->revision, removal, rig->now_ms);
         model_remove(self, one, cause);
     } else {
-        *one = (model_t){.is_there = true,
-                         .is_draining = one->is_there,
-                         .came = one->is_there ? one->came : rig->revision,
-                         .changed = rig->revision};
-        native_kv_t kv = kv_of(one);
+        model_register(self, one);
+        native_kv_t kv = kv_of(self, one);
         fleet_put(rig->fleet, slice_str(names[i]), &kv, rig->now_ms);
     }
     fleet_settle(rig->fleet, rig->now_ms);
+    model_time(self);
+    model_forget_if_empty(self);
 }
 
 static void check_model(story_t *self)
@@ -398,7 +517,7 @@ static void check_newcomer(story_t *self, prng_t *prng)
     rig_t other = *self->rig;
     other.fleet = fleet_new();
     for (size_t i = 0; i < NAMES; i++) {
-        native_kv_t kv = kv_of(&self->names[i]);
+        native_kv_t kv = kv_of(self, &self->names[i]);
         if (self->names[i].is_there) {
             fleet_put(other.fleet, slice_str(names[i]), &kv, 0);
         }
@@ -436,11 +555,12 @@ static void check_told(story_t *self, bool there[NAMES])
 TEST(a_model_and_whoever_comes_later_agree)
 {
     size_t suspects = 0;
+    size_t replaced = 0;
     for (uint64_t seed = 1; seed <= 30; seed++) {
         prng_t prng = {.state = seed};
         void *fresh = NULL;
         begin(&fresh);
-        story_t story = {.rig = fresh};
+        story_t story = {.rig = fresh, .is_explicit = seed % 2};
         bool there[NAMES] = {false};
         for (int i = 0; i < STEPS; i++) {
             step(&story, &prng);
@@ -449,7 +569,9 @@ TEST(a_model_and_whoever_comes_later_agree)
             check_told(&story, there);
             suspects += fleet_suspects(story.rig->fleet) > 0;
         }
+        replaced += story.replaced;
         end(&fresh);
     }
     assert_true(suspects > 1000 && suspects < 8000); /* both happen often */
+    assert_true(replaced > 100);
 }

@@ -10,6 +10,7 @@ TEST(instances_are_read_as_they_were_written)
         .address = xstrdup("tcp://h:1 \"\n"),
         .weight = 7,
         .suspect_ms = 5000,
+        .has_suspect_ms = true,
         .state = INSTANCE_DRAINING,
         .metadata_n = 2,
         .metadata = {{xstrdup("zone"), xstrdup("\xc3\xa4")}, {xstrdup(""), xstrdup("")}}};
@@ -49,8 +50,22 @@ TEST(the_usual_suspicion_is_not_written)
     for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
         assert_int_equal(instance_read(slice_str(values[i]), &instance), 0);
         assert_int_equal(instance.suspect_ms, INSTANCE_SUSPECT_MS);
+        assert_false(instance.has_suspect_ms);
         instance_deinit(&instance);
     }
+}
+
+TEST(an_explicit_suspect_time_is_written_even_if_it_is_the_default)
+{
+    instance_t instance = {
+        .address = xstrdup("a"), .suspect_ms = INSTANCE_SUSPECT_MS, .has_suspect_ms = true};
+    buf_t text = {0};
+    instance_write(&text, &instance);
+    instance_deinit(&instance);
+    assert_int_equal(instance_read(buf_slice(&text), &instance), 0);
+    assert_true(instance.has_suspect_ms);
+    instance_deinit(&instance);
+    buf_deinit(&text);
 }
 
 TEST(what_is_no_instance_is_refused)

@@ -1,6 +1,6 @@
 /* services: who offers what, how long its lease still holds, and who has come or gone (docs/services.md). */
 
-import {call, get, history, put, range} from './api.js';
+import {call, get, history, link, put, range} from './api.js';
 import {fromText, plain, prefixEnd, toText} from './bytes.js';
 import {follow} from './follow.js';
 import {mayChange, mayRead} from './session.js';
@@ -15,7 +15,7 @@ const LEASES_AT_ONCE = 200;
 const INSTANCES_AT_ONCE = 1000;
 
 const state = {found: new Map(), has: false, link: 'wait', news: [], leases: new Map(), end: null,
-    error: null, busy: '', redraw: () => {}};
+    suspects: [], hasExpiries: false, asksForSuspects: false, error: null, busy: '', redraw: () => {}};
 
 /** What a key says of an instance; null: it is none. */
 export function instanceOf(key, value) {
@@ -53,7 +53,9 @@ function take(change, isState) {
 
 /* What has happened before one looked. History says why somebody has gone, too. */
 async function lately(redraw) {
-    const {changes} = await history(ROOT, false, Date.now() - LATELY_MS);
+    const {changes, isCut} = await history(ROOT, false, Date.now() - LATELY_MS);
+    state.hasExpiries = isCut || changes.some((each) => each.removal === 'EXPIRED');
+    suspects(redraw);
     const news = changes.map((each) => newsOf(each, each.before && instanceOf(each.key, each.before.value),
         each.isDelete ? null : instanceOf(each.key, each.row.value))).filter(Boolean);
     const known = new Set(news.map((each) => each.id));
@@ -79,6 +81,26 @@ async function leases() {
         ({left: Number(each.TTL || 0), of: Number(each.grantedTTL || 0)}), () => state.leases.get(ID));
     const times = await Promise.all(wanted.map(ask));
     state.leases = new Map(wanted.map((id, i) => [id, times[i]]));
+}
+
+/* Suspects have no key, so the member works them out, as it does for DNS. Without an answer the last list stays.
+ * Asking makes the member watch all services for some minutes, so the page asks only when there may be suspects. */
+async function suspects(redraw) {
+    const mayBeSome = state.hasExpiries || state.suspects.length > 0
+        || [...state.found.values()].some((each) => each.said.suspect_ms > LATELY_MS);
+    if (!mayBeSome || state.asksForSuspects || !link.hasLeader || state.link === 'refused') {
+        return;
+    }
+    state.asksForSuspects = true;
+    const groups = await call('/v3/targets?suspects=only').catch(() => null);
+    state.asksForSuspects = false;
+    if (groups) {
+        state.suspects = groups.slice(0, INSTANCES_AT_ONCE).map(({labels}) => ({
+            service: labels.__meta_quoral_service, instance: labels.__meta_quoral_instance,
+            key: ROOT + labels.__meta_quoral_service + '/' + labels.__meta_quoral_instance,
+            address: labels.__meta_quoral_address, state: 'suspect', isSuspect: true}));
+        redraw();
+    }
 }
 
 async function drain(instance, redraw) {
@@ -108,17 +130,18 @@ function stateOf(instance) {
 
 function left(instance) {
     const lease = state.leases.get(instance.lease);
-    return instance.lease === '0' ? h('span', {class: 'none'}, t('no-lease')) : !lease ? '…'
+    return instance.isSuspect ? h('span', {class: 'none'}, t('lease-expired'))
+        : instance.lease === '0' ? h('span', {class: 'none'}, t('no-lease')) : !lease ? '…'
         : [seconds(Math.max(0, lease.left)), h('span', {class: 'of'}, ' / ' + seconds(lease.of))];
 }
 
 function row(instance, redraw) {
-    const canDrain = instance.state !== 'draining' && mayChange(instance.key);
+    const canDrain = !instance.isSuspect && instance.state !== 'draining' && mayChange(instance.key);
     return {key: instance.key, cells: [
         keyLink(instance.key, instance.instance),
         stateOf(instance),
         said(instance.address),
-        String(instance.weight),
+        instance.isSuspect ? '' : String(instance.weight),
         left(instance),
         canDrain ? button(t('drain'), () => drain(instance, redraw),
             {disabled: state.busy === instance.key, title: t('drain-says'),
@@ -151,12 +174,13 @@ function list(redraw) {
     if (state.link === 'refused') {
         return notice('error', t('not-allowed'));
     }
-    if (!state.found.size) {
+    const listed = [...state.found.values(), ...state.suspects.filter((each) => !state.found.has(each.key))];
+    if (!listed.length) {
         const example = 'quoralctl service run --name resize --addr tcp://w1:5555 -- sleep infinity';
         return state.has ? notice('empty', t('no-services'), h('code', null, example)) : waiting();
     }
     const services = new Map();
-    for (const each of [...state.found.values()].sort((a, b) => (a.key < b.key ? -1 : 1))) {
+    for (const each of listed.sort((a, b) => (a.key < b.key ? -1 : 1))) {
         services.set(each.service, [...(services.get(each.service) || []), each]);
     }
     return [state.error ? failure(state.error) : '', [...services].map(([id, all]) => service(id, all, redraw))];
@@ -166,7 +190,10 @@ export const page = {
     id: 'services',
     isOffered: () => mayRead(ROOT),
     every: 2000,
-    refresh: leases,
+    refresh(redraw) {
+        suspects(redraw); /* not awaited: a member without a leader may take seconds */
+        return leases();
+    },
     enter(path, redraw) {
         state.redraw = redraw;
         state.news = [];
@@ -199,6 +226,7 @@ export const page = {
     leave() {
         state.end?.();
         state.has = false;
+        state.suspects = [];
     },
     view(redraw) {
         return [h('h1', {class: 'unseen'}, t('services')), list(redraw), state.has ? news() : ''];

@@ -166,6 +166,7 @@ const TEXTS = {
     weight: ['Weight', '权重'],
     'lease-left': ['Time left', '剩余时间'],
     'no-lease': ['stays: no lease', '无租约，长期存在'],
+    'lease-expired': ['lease expired', '租约已过期'],
     'ready-of': ['{0} of {1} ready', '{1} 个中 {0} 个就绪'],
     'none-ready': ['none is ready', '没有就绪的实例'],
     drain: ['Drain', '排空'],

@@ -1,15 +1,16 @@
 """Fleet: who works for one service, by the changes of its keys (docs/services.md). Pure.
 
-A fault can end every lease within one TTL, while the programs go on working. So when more than half of the ready
-instances expire within one TTL, they stay as suspects, each for as long as it has said itself. The rule looks at
-nothing but the changes and their times, which the log has: so everybody comes to the same result.
+A network fault can expire every lease within one TTL while the programs keep working. So when at least three
+instances, and more than half of the ready ones, expire within one TTL, they stay as suspects. For an instance with an
+explicit suspect_ms, more than half is enough. A suspect is dropped after its suspect_ms, or one TTL after its expiry
+if a successor has registered since. This module mirrors messages/fleet.c, and must reach the same results.
 """
 
 from __future__ import annotations
 
 import enum
 import math
-from typing import Dict, List, Mapping, NamedTuple, Optional, Tuple
+from typing import Dict, List, Mapping, NamedTuple, Optional, Set, Tuple
 
 from . import _instance, _native, _wire
 from ._call import Call
@@ -35,7 +36,7 @@ class Instance(NamedTuple):
     state: str
     revision: int  # of its last change
     create_revision: int
-    until_ms: int = 0  # of a suspect: when it is given up
+    until_ms: int = 0  # of a suspect: when it is dropped at the latest
 
     @property
     def address(self) -> str:
@@ -83,8 +84,13 @@ class Fleet:
 
     def __init__(self) -> None:
         self.there: Dict[str, Instance] = {}
-        self.missing: Dict[str, Expired] = {}
+        self.suspects: Dict[str, Expired] = {}  # the expiry of each suspect in `there`
+        self.missing: Dict[str, Expired] = {}  # includes dropped suspects, which are kept to recognize their return
         self.expired: Dict[str, Expired] = {}  # in the open revision
+        self.back: Set[str] = set()  # registered again after an expiry, so they are not successors
+        self.expiry_revision = 0  # no suspect expired after this revision
+        self.successor_revision = 0  # instances that expired before this revision have a successor
+        self.successor_ms = 0  # when the newest successor became ready; 0: not known
         self.now_ms = 0
         self.end_ms = math.inf  # of the first suspicion
         self.events: List[Event] = []  # the owner takes them
@@ -92,22 +98,47 @@ class Fleet:
     def count(self, state: str) -> int:
         return sum(instance.state == state for instance in self.there.values())
 
-    def _enter(self, instance: Instance) -> None:
-        self.there[instance.name] = instance
-        if instance.state == "suspect":
-            self.end_ms = min(self.end_ms, instance.until_ms)
+    def _drop_ms(self, item: Expired) -> int:
+        """When an expired instance stops being offered, if it is or becomes a suspect."""
+        until_ms = item.gone_ms + item.instance.value.suspect_ms
+        return min(item.forget_ms, until_ms) if item.revision < self.successor_revision else until_ms
+
+    def _enter_suspect(self, item: Expired, kind: str, time_ms: int) -> None:
+        instance = item.instance._replace(state="suspect", revision=item.revision,
+                                          until_ms=item.gone_ms + item.instance.value.suspect_ms)
+        self.there[instance.name], self.suspects[instance.name] = instance, item
+        self.end_ms = min(self.end_ms, self._drop_ms(item))
+        self.expiry_revision = max(self.expiry_revision, item.revision)
+        self.events.append(Event(kind, instance, Reason.EXPIRED, time_ms))
+
+    def _note_successor(self, instance: Instance, time_ms: int) -> None:
+        if instance.state == "ready" and instance.weight and instance.create_revision > self.successor_revision:
+            if self.suspects and self.successor_revision <= self.expiry_revision:  # else no deadline changes
+                self.end_ms = 0  # `settle` recomputes it
+            self.successor_revision, self.successor_ms = instance.create_revision, time_ms
+
+    def _replace(self, name: str, instance: Optional[Instance], time_ms: int) -> Optional[Instance]:
+        """Stores the instance under this name; None only removes. Returns the previous instance."""
+        expired = self.expired.pop(name, None)
+        before = self.there.pop(name, None) or (expired.instance if expired else None)
+        expiries = (expired, self.missing.pop(name, None), self.suspects.pop(name, None))
+        if instance is None:
+            self.back.discard(name)
+            return before
+        self.there[name] = instance
+        if any(expiries):
+            self.back.add(name)
+        if name not in self.back:
+            self._note_successor(instance, time_ms)
+        return before
 
     # ---- what happens; times are those of the revisions ----
 
     def put(self, name: str, kv: KeyValue, time_ms: int) -> None:
-        before = self.there.pop(name, None)
-        expired = self.expired.pop(name, None)
-        before = before or (expired.instance if expired else None)
-        self.missing.pop(name, None)
         value = _instance.read(kv.value)
-        if value:
-            instance = Instance(name, value, value.state, kv.mod_revision, kv.create_revision)
-            self._enter(instance)
+        instance = Instance(name, value, value.state, kv.mod_revision, kv.create_revision) if value else None
+        before = self._replace(name, instance, time_ms)
+        if instance:
             self.events.append(Event("changed" if before else "added", instance, time_ms=time_ms))
         elif before:
             self.events.append(Event("removed", before, Reason.BY_HAND, time_ms))
@@ -116,9 +147,12 @@ class Fleet:
         instance = self.there.pop(name, None)
         if instance is None:
             return
+        self.suspects.pop(name, None)
+        self.back.discard(name)
         if instance.state == "ready" and cause == _native.EXPIRED:
             gone_ms = time_ms or self.now_ms
             self.expired[name] = Expired(instance, revision, gone_ms, gone_ms + (ttl_s * 1000 if ttl_s > 0 else TTL_MS))
+            self.successor_revision = min(self.successor_revision, revision)  # a restore may turn revisions back
             return
         left = Reason.DRAINED if instance.state == "draining" else Reason.LEFT
         reason = {_native.ASKED: Reason.BY_HAND, _native.REVOKED: left,
@@ -135,37 +169,48 @@ class Fleet:
             at_ms = min(self.expired.items())[1].gone_ms
             self.missing = {name: item for name, item in self.missing.items() if item.forget_ms >= at_ms}
             self._judge_expired()
+        if not self.there:  # members forget an empty service, so clients must not count its past expiries either
+            self.missing.clear()
 
     # ---- suspicion ----
 
     def _give_up_suspects(self) -> None:
         self.end_ms = math.inf
-        for name in sorted(name for name, instance in self.there.items() if instance.state == "suspect"):
-            instance = self.there[name]
-            if instance.until_ms <= self.now_ms:
-                del self.there[name]
-                self.events.append(Event("removed", instance, Reason.EXPIRED, instance.until_ms))
+        for name in sorted(self.suspects):
+            end_ms = self._drop_ms(self.suspects[name])
+            if end_ms <= self.now_ms:
+                self._drop_suspect(name)
             else:
-                self.end_ms = min(self.end_ms, instance.until_ms)
+                self.end_ms = min(self.end_ms, end_ms)
 
-    def _suspect(self, item: Expired, kind: str) -> bool:
-        """Whether it is offered from now on."""
-        until_ms = item.gone_ms + item.instance.value.suspect_ms
-        if until_ms <= self.now_ms:
+    def _drop_suspect(self, name: str) -> None:
+        """The name is remembered until the next expiry, without counting towards it: the history does not say whether
+        an instance came back before or after it was dropped, so both must have the same effect."""
+        instance, item = self.there.pop(name), self.suspects.pop(name)
+        time_ms = instance.until_ms
+        if self._drop_ms(item) < time_ms:
+            time_ms = min(time_ms, max(self.successor_ms, item.forget_ms))
+        self.events.append(Event("removed", instance, Reason.EXPIRED, time_ms))
+        self.missing[name] = item._replace(forget_ms=0)
+
+    def _suspect(self, item: Expired, gone: int, kind: str) -> bool:
+        """Makes a suspect of one of the `gone` instances, which are more than half of the service, if the rule applies
+        to it. Returns whether it did."""
+        applies = gone >= _instance.MASS_EXPIRY_MIN or item.instance.value.has_suspect_ms
+        if not applies or self._drop_ms(item) <= self.now_ms:
             return False
-        instance = item.instance._replace(state="suspect", revision=item.revision, until_ms=until_ms)
-        self._enter(instance)
-        self.events.append(Event(kind, instance, Reason.EXPIRED, self.now_ms))
+        self._enter_suspect(item, kind, self.now_ms)
         return True
 
     def _judge_expired(self) -> None:
         """More than half are gone: those that went before come back."""
-        is_mass = len(self.missing) + self.count("suspect") + len(self.expired) > self.count("ready")
+        gone = len(self.missing) + len(self.suspects) + len(self.expired)
+        is_mass = gone > self.count("ready")
         for name in sorted(self.missing) if is_mass else ():
-            if self._suspect(self.missing[name], "added"):
+            if self._suspect(self.missing[name], gone, "added"):
                 del self.missing[name]
         for name, item in sorted(self.expired.items()):
-            if not is_mass or not self._suspect(item, "changed"):
+            if not is_mass or not self._suspect(item, gone, "changed"):
                 self.events.append(Event("removed", item.instance, Reason.EXPIRED, item.gone_ms))
                 self.missing[name] = item
         self.expired.clear()
@@ -199,19 +244,19 @@ class Fleet:
         """One step of the past."""
         if gone_by:
             self.delete(instance.name, revision, gone_by.cause, gone_by.ttl_s, gone_by.time_ms)
-            return
-        self.there.pop(instance.name, None)
-        self.missing.pop(instance.name, None)
-        self.expired.pop(instance.name, None)
-        self._enter(instance)
+        else:
+            self._replace(instance.name, instance, 0)
 
     def _take_over(self, past: Fleet) -> None:
-        """What the past has that this fleet does not know."""
-        for name, instance in sorted(past.there.items()):
-            if instance.state == "suspect" and name not in self.there:
+        """What the past has that this fleet does not know. A snapshot cannot tell successors from instances that
+        came back."""
+        self.successor_revision = past.successor_revision
+        self.end_ms = 0  # `settle` recomputes it
+        self.back = {name for name in self.there if name in (past.back if name in past.there else self.back)}
+        for name, item in sorted(past.suspects.items()):
+            if name not in self.there:
                 self.missing.pop(name, None)
-                self._enter(instance)
-                self.events.append(Event("added", instance, Reason.EXPIRED, past.now_ms))
+                self._enter_suspect(item, "added", past.now_ms)
         self.missing.update((name, item) for name, item in past.missing.items() if name not in self.there)
 
 

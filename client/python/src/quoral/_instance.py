@@ -9,6 +9,7 @@ from typing import Any, Dict, List, NamedTuple, Optional, Tuple
 STATES = ("ready", "unready", "draining")
 BYTES_MAX, METADATA_MAX, WEIGHT_MAX = 65536, 64, 1000000
 SUSPECT_MS, SUSPECT_MS_MAX = 120000, 86400000
+MASS_EXPIRY_MIN = 3  # without an explicit suspect_ms, fewer expiries are taken for crashes, not for a network fault
 
 
 class Value(NamedTuple):
@@ -19,13 +20,14 @@ class Value(NamedTuple):
     weight: int = 1
     state: str = "ready"
     suspect_ms: int = SUSPECT_MS  # how long it is still offered when it has expired with most others
+    has_suspect_ms: bool = False  # set explicitly, which selects the rule for suspects even if it equals the default
 
 
 def write(value: Value, follows: Tuple[List[str], List[str]] = ([], [])) -> bytes:
     """`follows`: prefixes and single keys."""
     members: Dict[str, Any] = {"address": value.address, "metadata": value.metadata, "weight": value.weight,
                                "state": value.state}
-    if value.suspect_ms != SUSPECT_MS:
+    if value.has_suspect_ms:
         members["suspect_ms"] = value.suspect_ms
     members.update((name, keys) for name, keys in zip(("follows", "follows_keys"), follows) if keys)
     return json.dumps(members, separators=(",", ":"), ensure_ascii=False).encode()
@@ -87,7 +89,7 @@ def read(data: bytes) -> Optional[Value]:
     texts = [(name, text) for name, text in metadata.items() if isinstance(text, str)] if isinstance(
         metadata, dict) else []
     return Value(address, dict(texts[:METADATA_MAX]), weight, state,
-                 SUSPECT_MS if suspect_ms is None else suspect_ms)
+                 SUSPECT_MS if suspect_ms is None else suspect_ms, suspect_ms is not None)
 
 
 def is_name(name: str) -> bool:

@@ -144,13 +144,14 @@ class Client:
 
     def service(self, name: str, address: str, *, instance: str = "", metadata: Optional[Mapping[str, str]] = None,
                 weight: int = 1, ttl: int = 10, is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0,
-                drain: float = 10.0, suspect: float = 120.0, follows: Sequence[Prefix] = (),
+                drain: float = 10.0, suspect: Optional[float] = None, follows: Sequence[Prefix] = (),
                 applies_itself: bool = False,
                 on_state: Optional[Callable[[ServiceState], None]] = None) -> services.Service:
         """Registers this program as an instance, and keeps it registered.
 
         `is_ready` is asked every `health` seconds whether it can work. `drain` is the window when an operator makes it
-        drain. `suspect`: so long it is still offered if its lease has expired with most others. `follows`: prefixes
+        drain. `suspect`: how many seconds it is still offered after more than half of the service expired together.
+        The default is 120 seconds, and applies only if at least three instances expired. `follows`: prefixes
         that it works by; it is ready, and reports a revision, only when their callbacks have returned, or with
         `applies_itself` when `Service.applied` has said so.
         """

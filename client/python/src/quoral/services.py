@@ -108,7 +108,7 @@ class Service(Closing):
     def __init__(self, engine: Engine, name: str, address: str, *, instance: str = "",
                  metadata: Optional[Mapping[str, str]] = None, weight: int = 1, ttl: int = 10,
                  is_ready: Optional[Callable[[], bool]] = None, health: float = 1.0, drain: float = 10.0,
-                 suspect: float = 120.0, follows: Sequence[Prefix] = (), applies_itself: bool = False,
+                 suspect: Optional[float] = None, follows: Sequence[Prefix] = (), applies_itself: bool = False,
                  on_state: Optional[Callable[[ServiceState], None]] = None):
         super().__init__(engine)
         self.name = check_name("name", name)
@@ -267,7 +267,7 @@ def check_name(what: str, name: str) -> str:
     return name
 
 
-def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect: float,
+def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect: Optional[float],
                 keys: Tuple[List[str], List[str]]) -> _instance.Value:
     """One that others would not read would be registered, and nobody's instance."""
     if not 1 <= len(_checks.text("the address", address).encode()) <= ADDRESS_MAX:
@@ -277,8 +277,10 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
     octets = sum(len(name.encode()) + len(text.encode()) for name, text in texts.items())
     if len(texts) > _instance.METADATA_MAX or octets > METADATA_BYTES_MAX:
         raise refuse("metadata has more than %d texts, or %d octets" % (_instance.METADATA_MAX, METADATA_BYTES_MAX))
-    value = _instance.Value(address, texts, _checks.whole("weight", weight, 0, _instance.WEIGHT_MAX), "unready",
-                            int(_checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000) * 1000))
+    value = _instance.Value(address, texts, _checks.whole("weight", weight, 0, _instance.WEIGHT_MAX), "unready")
+    if suspect is not None:
+        seconds = _checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000)
+        value = value._replace(suspect_ms=int(seconds * 1000), has_suspect_ms=True)
     if len(_instance.write(value._replace(state="draining"), keys)) > _instance.BYTES_MAX:
         raise refuse("the instance has more than %d octets in JSON" % _instance.BYTES_MAX)
     return value
