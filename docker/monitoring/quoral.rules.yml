@@ -131,6 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has refused logins, since too many had a wrong password"
 
+      # One or two expired instances count only if they set suspect_ms (docs/services.md).
       - alert: QuoralServiceLost
         expr: increase(quoral_service_mass_expiries_total[15m]) > 0
         labels: {severity: critical}
