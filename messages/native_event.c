@@ -6,6 +6,7 @@
 #include "base/wire.h"
 
 enum { ESCAPE = 0x00, ESCAPED_ZERO = 0xff, TERMINATOR = 0x01, MARK_TERMINATOR = 0x02 };
+enum { OWN_TERMINATOR = 0x03, NOTICE_TERMINATOR = 0x04 };
 enum { LAYOUT_VERSION = 1, KIND_EVENT = 1, KIND_MARK = 2, KIND_CLOSED = 3 };
 enum { EVENT_OMITTED = 1, LINK_LAST = 1, MARK_LEADERLESS = 1 };
 enum { HEADER_BYTES = 24, LINK_BYTES = 15, MARK_BYTES = 36 };
@@ -67,6 +68,45 @@ void native_mark_topic(buf_t *out, slice_t subscription)
     buf_byte(out, NATIVE_MARKS);
     buf_append(out, subscription.data, subscription.len);
     append_terminator(out, MARK_TERMINATOR);
+}
+
+void native_optional_mark_topic(buf_t *out, slice_t subscription)
+{
+    native_mark_topic(out, subscription);
+    out->len--;
+}
+
+void native_own_topic(buf_t *out, slice_t subscription)
+{
+    buf_append(out, subscription.data, subscription.len);
+    append_terminator(out, OWN_TERMINATOR);
+}
+
+void native_notice_topic(buf_t *out, slice_t subscription)
+{
+    buf_append(out, subscription.data, subscription.len);
+    append_terminator(out, NOTICE_TERMINATOR);
+}
+
+bool native_is_own_topic(slice_t topic, slice_t subscription)
+{
+    return topic.len == subscription.len + 2 && slice_starts_with(topic, subscription) &&
+           topic.data[topic.len - 2] == ESCAPE && topic.data[topic.len - 1] == OWN_TERMINATOR;
+}
+
+slice_t native_mark_subscription_read(slice_t text, bool *is_optional)
+{
+    const slice_t none = slice(NULL, 0);
+    if (text.len < 3 || text.data[0] != NATIVE_MARKS) {
+        return none;
+    }
+    *is_optional = text.data[text.len - 1] != MARK_TERMINATOR;
+    size_t escape = text.len - (*is_optional ? 1 : 2);
+    slice_t subscription = slice(text.data + 1, escape - 1);
+    native_subscription_t read;
+    bool is_valid =
+        text.data[escape] == ESCAPE && native_subscription_read(subscription, &read, NULL) == 0;
+    return is_valid ? subscription : none;
 }
 
 /* Undoes the escape. Each %x00 is followed by %xFF, or by the terminator at the very end. */

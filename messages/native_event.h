@@ -34,6 +34,15 @@ void native_topic(buf_t *out, uint8_t space, slice_t key);
 void native_subscription(buf_t *out, uint8_t space, slice_t key, bool exact);
 /* Topic of a subscription's marks, which is also how to subscribe to them. */
 void native_mark_topic(buf_t *out, slice_t subscription);
+/* The mark topic without its last byte. Subscribing to it means the same, except that with authentication `closed` is
+ * sent only if the subscription is refused. */
+void native_optional_mark_topic(buf_t *out, slice_t subscription);
+/* With authentication: the topic of one subscription's events and marks, and the topic of its refusal. */
+void native_own_topic(buf_t *out, slice_t subscription);
+void native_notice_topic(buf_t *out, slice_t subscription);
+bool native_is_own_topic(slice_t topic, slice_t subscription);
+/* Returns the subscription inside a mark topic or an optional one, or an empty slice if `text` is neither. */
+slice_t native_mark_subscription_read(slice_t text, bool *is_optional);
 
 enum { NATIVE_MALFORMED = 1, NATIVE_TOO_LONG = 2 };
 
@@ -95,7 +104,7 @@ typedef struct {
 void native_mark_write(buf_t *out, const native_mark_t *mark);
 int native_mark_read(slice_t frame, native_mark_t *mark) __attribute__((warn_unused_result));
 
-/* In place of a mark: nothing is published here, because users are enforced. */
+/* In place of a mark: authentication is enabled, and the subscriber gets no events. An explanation may follow. */
 void native_closed_write(buf_t *out);
 bool native_closed_read(slice_t frame);
 

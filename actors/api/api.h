@@ -13,6 +13,7 @@
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 #include "base/bytes.h"
+#include "base/shared.h"
 #include "messages/alarm.h"
 #include "messages/errors.h"
 #include "store/room.h"
@@ -106,6 +107,12 @@ api_status_t api_status(const api_t *self);
 bool api_enforces_users(const api_t *self);
 /* Does it know that yet? While a member starts or joins there may be users that it has not heard of. */
 bool api_knows_users(const api_t *self);
+/* The current rights_t, borrowed; NULL while authentication is disabled. It is another object after each change. */
+shared_t *api_rights(const api_t *self);
+/* Reads users and roles from the store unless they are known as of `revision`; INT64_MAX always reads. For callers that
+ * may be ahead of the APPLIED messages. Returns 0, API_IS_BEHIND if the store has not reached `revision`, or < 0. */
+enum { API_IS_BEHIND = 1 };
+int api_catch_up(api_t *self, int64_t revision) __attribute__((warn_unused_result));
 /* A token is still of use to its client, which says so in another way than by a call. */
 void api_keep_token(api_t *self, slice_t token, uint64_t now_us);
 /* API_NONE, or why an HTTP client with this token (as api_call_t has it) may not see the pages that only root may. */

@@ -101,6 +101,27 @@ bool api_enforces_users(const api_t *self)
     return self->users.rights != NULL;
 }
 
+shared_t *api_rights(const api_t *self)
+{
+    return self->users.rights;
+}
+
+int api_catch_up(api_t *self, int64_t revision)
+{
+    if (!self->store) {
+        return API_IS_BEHIND;
+    }
+    if (self->revision >= revision) {
+        return 0;
+    }
+    self->view_stale = true;
+    int rc = api_refresh_view(self);
+    if (self->calls.count == 0) {
+        view_unref(&self->view); /* an idle gateway would keep the snapshot's files forever */
+    }
+    return rc < 0 ? rc : self->revision < revision ? API_IS_BEHIND : 0;
+}
+
 /* A member writes its client URLs into the log once it has a leader. So if they are in its store, everything from
  * before is there, too. Its name is no proof: a new log begins with the names of --initial-cluster.
  *

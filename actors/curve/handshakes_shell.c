@@ -147,6 +147,10 @@ bool handshakes_take(handshakes_t *self, zsock_t *monitor, handshakes_side_t sid
         if (!handshakes_next(monitor, &event, &value, address, sizeof address)) {
             return false;
         }
+        if (news->connection && (event & (ZMQ_EVENT_ACCEPTED | ZMQ_EVENT_DISCONNECTED))) {
+            news->connection(news->context, value, event == ZMQ_EVENT_ACCEPTED);
+            continue;
+        }
         if (event & (ZMQ_EVENT_DISCONNECTED | ZMQ_EVENT_CLOSED)) {
             news->closed = true;
             continue;

@@ -45,6 +45,9 @@ typedef struct {
                     the same key again and again when it was closed upon */
     bool
         closed; /* if ZMQ_EVENT_DISCONNECTED and _CLOSED are watched: a connection has ended, or none could be made */
+    /* Set by a caller that watches ZMQ_EVENT_ACCEPTED and _DISCONNECTED: called for each, with the descriptor. */
+    void (*connection)(void *context, unsigned fd, bool is_open);
+    void *context;
 } handshakes_news_t;
 /* Takes what has happened, a bounded number, and says in *news, zeroed before, what was among it. True = there may be
  * more, and no descriptor will tell. */

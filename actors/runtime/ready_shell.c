@@ -12,6 +12,7 @@ typedef struct {
 
 static _Thread_local known_t known[KNOWN_MAX];
 static _Thread_local size_t known_count;
+static _Thread_local int held_fd = -1;
 
 static known_t *find(int fd)
 {
@@ -35,6 +36,10 @@ int ready_answer(struct pollfd *fds, nfds_t count, int timeout_ms) __asm__("poll
 
 int ready_answer(struct pollfd *fds, nfds_t count, int timeout_ms)
 {
+    if (count == 1 && timeout_ms == 0 && fds->fd == held_fd) {
+        fds->revents = 0;
+        return 0;
+    }
     known_t *one = count == 1 && timeout_ms == 0 && fds->events == POLLIN ? find(fds->fd) : NULL;
     if (!one) {
         return ask(fds, count, timeout_ms);
@@ -60,6 +65,16 @@ int ready_poll(struct pollfd *fds, nfds_t count, int timeout_ms)
 bool ready_knows(int fd)
 {
     return find(fd) != NULL;
+}
+
+void ready_hold(int fd)
+{
+    held_fd = fd;
+}
+
+void ready_release(void)
+{
+    held_fd = -1;
 }
 
 void ready_forget(void)

@@ -19,3 +19,7 @@ int ready_poll(struct pollfd *fds, nfds_t count, int timeout_ms);
 bool ready_knows(int fd);
 /* The turn is over. Without this, a thread that always has messages from one actor would never hear of another. */
 void ready_forget(void);
+/* Until ready_release, libzmq finds this descriptor of a socket unreadable on this thread. The socket then processes no
+ * commands from libzmq's I/O threads, so none of its connections begins or ends. */
+void ready_hold(int fd);
+void ready_release(void);

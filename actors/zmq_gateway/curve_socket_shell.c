@@ -61,7 +61,8 @@ static void open_socket(curve_socket_t *self)
     }
     curve_serve(self->cfg->curve, self->socket);
     zmtp_sockets_watch(self->cfg->loop, (int)zsock_fd(self->socket), &self->is_readable);
-    self->monitor = handshakes_watch(self->socket, HANDSHAKES_EVENTS);
+    int connections = self->reports_connections ? ZMQ_EVENT_ACCEPTED | ZMQ_EVENT_DISCONNECTED : 0;
+    self->monitor = handshakes_watch(self->socket, HANDSHAKES_EVENTS | connections);
     if (self->monitor) {
         zmtp_sockets_watch(self->cfg->loop, (int)zsock_fd(self->monitor),
                            &self->is_monitor_readable);
@@ -126,9 +127,10 @@ void curve_socket_reopen(curve_socket_t *self)
     for (size_t i = 0; i < self->count && self->socket && !error; i++) {
         error = bind_listener(self, &self->listeners[i]);
     }
-    if (error || !self->socket) {
+    if (error || !self->socket || (self->reports_connections && !self->monitor)) {
         self->cfg->log(self->cfg->log_context, LEVEL_FATAL, ACTOR_ZMQ_GATEWAY,
-                       "cannot listen again after a key was revoked: too many open files", "");
+                       "cannot listen again after keys or permissions changed: too many open files",
+                       "");
         abort(); /* running out of descriptors is treated like running out of memory */
     }
 }

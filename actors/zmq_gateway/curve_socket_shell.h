@@ -31,6 +31,8 @@ typedef struct {
     zsock_t *(*create)(const curve_sockets_cfg_t *cfg);
     zsock_t *socket; /* NULL until there is a listener */
     zsock_t *monitor;
+    bool
+        reports_connections; /* from the next reopen on, the monitor also reports connects and disconnects */
     curve_listener_t *listeners;
     size_t count, capacity;
     /* libzmq's descriptors are edge-triggered: each flag stays set until a read finds nothing. */

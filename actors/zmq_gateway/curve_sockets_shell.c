@@ -10,7 +10,7 @@ static void follow_keys(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now
 {
     if (curve_take_change(self->cfg.curve) == CURVE_REVOKED) {
         curve_requests_reset(&self->requests, zmq_gateway_sessions(core));
-        curve_publish_reset(&self->publish, zmq_gateway_publisher(core), now_us);
+        zmq_gateway_disconnect_subscribers(core, now_us);
     }
 }
 
@@ -25,7 +25,7 @@ void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core, uint64_t 
         follow_keys(self, core, now_us); /* the next message may come from the revoked key */
     }
     curve_socket_take_handshakes(&self->requests.socket, now_us);
-    curve_publish_receive(&self->publish, zmq_gateway_publisher(core), now_us);
+    curve_publish_receive(&self->publish, core, now_us);
 }
 
 bool curve_sockets_pending(curve_sockets_t *self)

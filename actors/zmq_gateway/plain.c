@@ -18,9 +18,7 @@ struct plain_node {
 
 void plain_deinit(plain_t *self)
 {
-    for (size_t i = 0; i < self->complaint_count; i++) {
-        bytes_unref(&self->complaints[i].subscription);
-    }
+    plain_drop_complaints(self);
     free(self->nodes);
     free(self->frames);
     buf_deinit(&self->topic);
@@ -34,10 +32,14 @@ static bool is_escape(slice_t text)
     return slice_starts_with(text, slice_str("%25")) || slice_starts_with(text, slice_str("%2A"));
 }
 
-const char *plain_refuses(slice_t subscription)
+const char *plain_fault(slice_t subscription)
 {
+    native_subscription_t read;
     if (subscription.len > LIMIT_NATIVE_TOPIC_BYTES) {
         return "this subscription is too long";
+    }
+    if (subscription.len == 0 || subscription.data[0] != NATIVE_PLAIN) {
+        return native_subscription_read(subscription, &read, NULL) ? PLAIN_HINT : NULL;
     }
     if (subscription.len < 2 || subscription.data[subscription.len - 1] != STAR) {
         return "a subscription is K, the beginning of the keys, and a * at the end";
@@ -50,6 +52,18 @@ const char *plain_refuses(slice_t subscription)
         }
     }
     return NULL;
+}
+
+void plain_read_prefix(slice_t subscription, buf_t *out)
+{
+    for (size_t i = 1; i + 1 < subscription.len; i++) {
+        uint8_t byte = subscription.data[i];
+        if (byte == ESCAPE) {
+            i += 2;
+            byte = subscription.data[i] == 'A' ? STAR : ESCAPE;
+        }
+        buf_byte(out, byte);
+    }
 }
 
 void plain_write_key(buf_t *out, slice_t key)
@@ -115,7 +129,7 @@ static void send_text(slice_t topic, const char *text, const publisher_sink_t *s
 
 void plain_closed(plain_t *self, const registration_t *item, const publisher_sink_t *sink)
 {
-    send_text(topic_of(self, item), "users are enforced, so nothing is published", sink);
+    send_text(topic_of(self, item), PLAIN_NEEDS_CURVE, sink);
 }
 
 /* ---- the changes of a revision ---- */
@@ -181,20 +195,28 @@ void plain_complain(plain_t *self, slice_t subscription, const char *reason)
 /* Whoever has subscribed to the part up to its first star would get it, too. */
 static bool is_of_others(const registrations_t *all, slice_t subscription)
 {
-    const uint8_t *star = memchr(subscription.data, STAR, subscription.len);
+    const uint8_t *star =
+        subscription.len ? memchr(subscription.data, STAR, subscription.len) : NULL;
     return star &&
            registrations_find(all, slice(subscription.data, (size_t)(star - subscription.data)));
 }
 
-void plain_publish_complaints(plain_t *self, const registrations_t *all,
+void plain_publish_complaints(plain_t *self, const registrations_t *others,
                               const publisher_sink_t *sink)
 {
     for (size_t i = 0; i < self->complaint_count; i++) {
-        bytes_t *subscription = self->complaints[i].subscription;
-        if (!is_of_others(all, bytes_slice(subscription))) {
-            send_text(bytes_slice(subscription), self->complaints[i].reason, sink);
+        slice_t subscription = bytes_slice(self->complaints[i].subscription);
+        if (!others || !is_of_others(others, subscription)) {
+            send_text(subscription, self->complaints[i].reason, sink);
         }
-        bytes_unref(&subscription);
+    }
+    plain_drop_complaints(self);
+}
+
+void plain_drop_complaints(plain_t *self)
+{
+    for (size_t i = 0; i < self->complaint_count; i++) {
+        bytes_unref(&self->complaints[i].subscription);
     }
     self->complaint_count = 0;
 }

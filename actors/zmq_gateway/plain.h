@@ -34,8 +34,18 @@ typedef struct {
 
 void plain_deinit(plain_t *self);
 
-/* Why a subscription in this space is none; NULL = it is one. */
-const char *plain_refuses(slice_t subscription);
+#define PLAIN_HINT                                                                                 \
+    "to receive changes, subscribe to K, a key prefix and *, for example K/config/* (K* for all "  \
+    "keys)"
+#define PLAIN_TOO_MANY "too many subscriptions are registered"
+#define PLAIN_NEEDS_CURVE                                                                          \
+    "authentication is enabled, so subscribers need a CURVE key: start this member with "          \
+    "--native-curve-secret-key and --native-curve-allowed-keys"
+
+/* Returns NULL for a valid subscription in the spaces K, E and P, and otherwise an explanation for the subscriber. */
+const char *plain_fault(slice_t subscription);
+/* Appends the unescaped key prefix of a valid plain subscription. */
+void plain_read_prefix(slice_t subscription, buf_t *out);
 /* It is registered without its star. So it is a prefix of this text of a key exactly if its keys begin so. */
 void plain_write_key(buf_t *out, slice_t key);
 
@@ -48,10 +58,12 @@ size_t plain_publish(plain_t *self, int64_t revision, registrations_t *all, uint
 /* Nothing has changed behind its last change, up to `revision`. */
 void plain_mark(plain_t *self, const registration_t *item, int64_t revision,
                 const publisher_sink_t *sink);
-/* Nothing is published for it, since users are enforced. */
+/* Explains that nothing is published, because authentication is enabled and the socket has no CURVE. */
 void plain_closed(plain_t *self, const registration_t *item, const publisher_sink_t *sink);
 
 /* A subscription was refused: its subscriber is told why, once. */
 void plain_complain(plain_t *self, slice_t subscription, const char *reason);
-void plain_publish_complaints(plain_t *self, const registrations_t *all,
+/* Leaves out complaints that the subscribers of `others` would receive too; NULL = the socket prevents that. */
+void plain_publish_complaints(plain_t *self, const registrations_t *others,
                               const publisher_sink_t *sink);
+void plain_drop_complaints(plain_t *self);

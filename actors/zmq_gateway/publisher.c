@@ -12,6 +12,7 @@
 #include "actors/api/local_requests.h"
 #include "actors/zmq_gateway/plain.h"
 #include "actors/zmq_gateway/registrations.h"
+#include "actors/zmq_gateway/watched_event.h"
 #include "base/moment.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
@@ -39,7 +40,7 @@ struct publisher {
     metrics_t *metrics;
     registrations_t registrations;
     bool is_leaderless;
-    bool is_closed; /* nobody is served */
+    publish_mode_t mode;
 
     bool call_is_open;
     watcher_state_t watcher;
@@ -87,9 +88,9 @@ void publisher_destroy(publisher_t **self_p)
     free(self);
 }
 
-void publisher_close(publisher_t *self, bool is_closed)
+bool publisher_has_complaints(const publisher_t *self)
 {
-    self->is_closed = is_closed;
+    return self->plain.complaint_count != 0;
 }
 
 bool publisher_is_wanted(const publisher_t *self)
@@ -120,62 +121,84 @@ static bool is_plain(slice_t subscription)
     return subscription.len && subscription.data[0] == NATIVE_PLAIN;
 }
 
-/* What is registered for it: of a plain one the part before the star. Empty = it is none. */
+static bool is_for_marks(slice_t subscription)
+{
+    return subscription.len && subscription.data[0] == NATIVE_MARKS;
+}
+
+/* A valid plain subscription is registered without its star. */
 static slice_t registered(slice_t subscription)
 {
-    native_subscription_t read;
-    bool is_valid = is_plain(subscription) ? !plain_refuses(subscription)
-                                           : !native_subscription_read(subscription, &read, NULL);
-    return slice(subscription.data, is_valid ? subscription.len - is_plain(subscription) : 0);
+    return slice(subscription.data, subscription.len - is_plain(subscription));
 }
 
-static void refuse(publisher_t *self, slice_t subscription)
+bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us)
 {
-    metrics_add(self->metrics, METRIC_NATIVE_REGISTRATIONS_REFUSED, 1);
-    if (is_plain(subscription)) {
-        const char *reason = plain_refuses(subscription);
-        plain_complain(&self->plain, subscription,
-                       reason ? reason : "too many subscriptions are registered");
-    }
-}
-
-static void subscribe(publisher_t *self, slice_t subscription, uint64_t now_us)
-{
-    slice_t text = registered(subscription);
-    registration_t *item = registrations_find(&self->registrations, text);
+    registration_t *item = registrations_find(&self->registrations, registered(subscription));
     if (item) {
         registrations_stay(&self->registrations, item);
-        return;
+        return true;
     }
-    item = text.len ? registrations_add(&self->registrations, text, now_us) : NULL;
+    item = registrations_add(&self->registrations, registered(subscription), now_us);
     if (!item) {
-        refuse(self, subscription);
-        return;
+        return false;
     }
     metrics_add(self->metrics, METRIC_NATIVE_REGISTERED, 1);
     count_registrations(self);
     if (self->has_position) {
         place(self, item);
     }
+    return true;
+}
+
+void publisher_unregister(publisher_t *self, slice_t subscription, uint64_t now_us)
+{
+    registration_t *item = registrations_find(&self->registrations, registered(subscription));
+    if (item) {
+        registrations_linger(&self->registrations, item, now_us + self->cfg.linger_us);
+    }
+}
+
+/* Is it E, P, or M followed by one of them? A complaint there would reach the subscribers of shorter prefixes. */
+static bool is_binary(slice_t subscription)
+{
+    slice_t text = slice_skip(subscription, subscription.len > 1 && is_for_marks(subscription));
+    return text.len && (text.data[0] == NATIVE_EVENTS || text.data[0] == NATIVE_PREVIOUS);
 }
 
 void publisher_subscription(publisher_t *self, slice_t message, uint64_t now_us)
 {
+    assert(self->mode != PUBLISH_PER_USER);
     if (message.len == 0) {
         return;
     }
-    slice_t subscription = slice(message.data + 1, message.len - 1);
-    if (subscription.len && subscription.data[0] == NATIVE_MARKS) {
+    slice_t subscription = slice_skip(message, 1);
+    if (is_for_marks(subscription) && is_binary(subscription)) {
         return; /* it registers nothing: marks are about other subscriptions */
     }
-    if (message.data[0] == SUBSCRIBE) {
-        subscribe(self, subscription, now_us);
-    } else if (message.data[0] == UNSUBSCRIBE) {
-        registration_t *item = registrations_find(&self->registrations, registered(subscription));
-        if (item) {
-            registrations_linger(&self->registrations, item, now_us + self->cfg.linger_us);
+    const char *fault = plain_fault(subscription);
+    if (message.data[0] == UNSUBSCRIBE && !fault) {
+        publisher_unregister(self, subscription, now_us);
+    } else if (message.data[0] == SUBSCRIBE &&
+               (fault || !publisher_register(self, subscription, now_us))) {
+        metrics_add(self->metrics, METRIC_NATIVE_REGISTRATIONS_REFUSED, 1);
+        if (!is_binary(subscription)) {
+            plain_complain(&self->plain, subscription, fault ? fault : PLAIN_TOO_MANY);
         }
     }
+}
+
+void publisher_set_mode(publisher_t *self, publish_mode_t mode)
+{
+    registrations_t *all = &self->registrations;
+    if (mode == PUBLISH_PER_USER || self->mode == PUBLISH_PER_USER) {
+        plain_drop_complaints(&self->plain);
+        while (all->count) {
+            registrations_remove(all, all->items[all->count - 1]);
+        }
+        count_registrations(self);
+    }
+    self->mode = mode;
 }
 
 void publisher_reset(publisher_t *self, uint64_t now_us)
@@ -198,7 +221,7 @@ bool publisher_refuses(const publisher_t *self, slice_t subscription)
 
 bool publisher_wants_call(const publisher_t *self, uint64_t now_us)
 {
-    return !self->is_closed && !self->call_is_open && self->registrations.count &&
+    return self->mode != PUBLISH_CLOSED && !self->call_is_open && self->registrations.count &&
            now_us >= self->retry_us;
 }
 
@@ -266,6 +289,8 @@ static void send_frames(publisher_t *self, slice_t topic, slice_t body, size_t c
     self->sink.publish(self->sink.context, frames, count);
 }
 
+/* One message with a link for each registration. With authentication each registration gets a message of its own,
+ * because a link would tell subscribers what others have subscribed to. */
 static void publish(publisher_t *self, const wanted_t *wanted, registration_t *longest,
                     slice_t body)
 {
@@ -280,12 +305,19 @@ static void publish(publisher_t *self, const wanted_t *wanted, registration_t *l
                             .is_last = item->last_sub == wanted->sub,
                             .previous = item->last};
         item->last = event.position;
+        if (self->mode == PUBLISH_PER_USER) {
+            buf_clear(&self->topic);
+            native_own_topic(&self->topic, bytes_slice(item->subscription));
+        } else if (item->parent) {
+            continue;
+        }
+        buf_clear(&self->header);
+        native_event_write(&self->header, &event);
+        send_frames(self, buf_slice(&self->topic), event.is_omitted ? slice(NULL, 0) : body, 3);
+        metrics_add(self->metrics, METRIC_NATIVE_PUBLISHED, 1);
+        metrics_add(self->metrics, METRIC_NATIVE_OMITTED, event.is_omitted);
+        event.link_count = 0;
     }
-    buf_clear(&self->header);
-    native_event_write(&self->header, &event);
-    send_frames(self, buf_slice(&self->topic), event.is_omitted ? slice(NULL, 0) : body, 3);
-    metrics_add(self->metrics, METRIC_NATIVE_PUBLISHED, 1);
-    metrics_add(self->metrics, METRIC_NATIVE_OMITTED, event.is_omitted);
 }
 
 static void publish_wanted(publisher_t *self, const wanted_t *wanted)
@@ -354,48 +386,12 @@ static registration_t *match(publisher_t *self, uint8_t space, uint32_t sub)
     return longest;
 }
 
-/* Key, value, revision, whether it is deleted and the size without a previous value, from what our own watch actor has
- * encoded. */
-static native_kv_t read_event(slice_t event, bool *is_delete, size_t *plain_size)
-{
-    enum { TYPE = 1, KV = 2, PREV_KV = 3 };
-    native_kv_t kv = {0};
-    slice_t rest = event;
-    wire_field_t field;
-    *plain_size = event.len;
-    for (slice_t before = rest; wire_next(&rest, &field) == 0; before = rest) {
-        if (field.number == KV) {
-            int rc = native_kv_read(field.data, &kv);
-            assert(rc == 0);
-        } else if (field.number == TYPE) {
-            *is_delete = field.value;
-        } else if (field.number == PREV_KV) {
-            *plain_size = event.len - before.len;
-        }
-    }
-    assert(kv.key.len && kv.mod_revision > 0);
-    return kv;
-}
-
-/* Takes the details off the event, which goes out as clients know it. Returns its time. */
-static uint64_t take_details(slice_t *event, removal_t *removal)
-{
-    slice_t rest = *event;
-    wire_field_t field;
-    *removal = (removal_t){0};
-    if (wire_next(&rest, &field) || field.number != WATCH_EVENT_DETAILS) {
-        return 0;
-    }
-    *event = rest;
-    return native_details_read(field.data, removal);
-}
-
 static void take_event(publisher_t *self, slice_t event, uint64_t now_us)
 {
     removal_t removal;
-    uint64_t time_ms = take_details(&event, &removal);
+    uint64_t time_ms = watched_event_take_details(&event, &removal);
     wanted_t wanted = {.body = event, .removal = removal};
-    native_kv_t kv = read_event(event, &wanted.is_delete, &wanted.plain_size);
+    native_kv_t kv = watched_event_read(event, &wanted.is_delete, &wanted.plain_size);
     if (kv.mod_revision != self->revision) {
         end_revision(self, now_us);
         assert(kv.mod_revision > self->position);
@@ -505,7 +501,11 @@ static void publish_mark(publisher_t *self, registration_t *item)
                           .interval_ms = (uint32_t)(self->cfg.progress_us / 1000),
                           .is_leaderless = self->is_leaderless};
     buf_clear(&self->topic);
-    native_mark_topic(&self->topic, bytes_slice(item->subscription));
+    if (self->mode == PUBLISH_PER_USER) {
+        native_own_topic(&self->topic, bytes_slice(item->subscription));
+    } else {
+        native_mark_topic(&self->topic, bytes_slice(item->subscription));
+    }
     buf_clear(&self->header);
     native_mark_write(&self->header, &mark);
     send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
@@ -513,45 +513,52 @@ static void publish_mark(publisher_t *self, registration_t *item)
 
 static void publish_closed(publisher_t *self, const registration_t *item)
 {
-    if (is_plain(bytes_slice(item->subscription))) {
+    slice_t subscription = bytes_slice(item->subscription);
+    if (is_plain(subscription)) {
         plain_closed(&self->plain, item, &self->sink);
         return;
     }
-    buf_clear(&self->topic);
-    native_mark_topic(&self->topic, bytes_slice(item->subscription));
     buf_clear(&self->header);
     native_closed_write(&self->header);
+    if (is_for_marks(subscription)) {
+        send_frames(self, subscription, slice(NULL, 0), 2);
+        return;
+    }
+    buf_text(&self->header, PLAIN_NEEDS_CURVE);
+    buf_clear(&self->topic);
+    native_mark_topic(&self->topic, subscription);
     send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
 }
 
 /* Plain marks cannot say that the member knows no leader. So there are none then, and their readers see that. */
 static bool is_silent(const publisher_t *self, const registration_t *item)
 {
-    return self->is_leaderless && !self->is_closed && is_plain(bytes_slice(item->subscription));
+    return self->is_leaderless && is_plain(bytes_slice(item->subscription));
 }
 
 void publisher_turn(publisher_t *self, uint64_t now_us)
 {
     registrations_t *all = &self->registrations;
-    plain_publish_complaints(&self->plain, all, &self->sink);
+    bool is_closed = self->mode == PUBLISH_CLOSED;
+    plain_publish_complaints(&self->plain, is_closed ? NULL : all, &self->sink);
     while (all->lingering.first && all->lingering.first->removed_us <= now_us) {
         registrations_remove(all, all->lingering.first);
         count_registrations(self);
     }
-    bool speaks = self->watcher == WATCHER_LIVE || self->is_closed;
+    bool speaks = self->watcher == WATCHER_LIVE || is_closed;
     for (size_t i = 0; i < LIMIT_NATIVE_MARKS && speaks; i++) {
         registration_t *item = all->marks.first;
         if (!item || item->mark_due_us > now_us) {
             return;
         }
-        bool is_told = !is_silent(self, item);
-        if (self->is_closed) {
+        bool is_told = false;
+        if (is_closed || is_for_marks(bytes_slice(item->subscription))) {
             publish_closed(self, item);
-        } else if (is_told) {
+        } else if (!is_silent(self, item)) {
             publish_mark(self, item);
+            is_told = true;
         }
-        if (item->is_void && is_told &&
-            !self->is_closed) { /* the next one is of this cluster again */
+        if (item->is_void && is_told) { /* the next one is of this cluster again */
             item->is_void = false;
         } else {
             registrations_mark_later(all, item, now_us + self->cfg.progress_us);
@@ -564,7 +571,7 @@ uint64_t publisher_deadline(const publisher_t *self)
     const registrations_t *all = &self->registrations;
     uint64_t due_us = all->lingering.first ? all->lingering.first->removed_us : DEADLINE_NONE;
     uint64_t next_us = DEADLINE_NONE;
-    if (all->count && (self->watcher == WATCHER_LIVE || self->is_closed)) {
+    if (all->count && (self->watcher == WATCHER_LIVE || self->mode == PUBLISH_CLOSED)) {
         next_us = all->marks.first->mark_due_us;
     } else if (all->count && self->watcher == WATCHER_NONE) {
         next_us = self->retry_us;

@@ -29,11 +29,21 @@ typedef struct {
     size_t registrations_max, registration_bytes_max;
 } publisher_cfg_t;
 
+typedef enum {
+    PUBLISH_OPEN, /* authentication is disabled: anybody gets what it subscribes to */
+    PUBLISH_CLOSED, /* it is enabled, without CURVE: explanations replace the marks, and there are no events */
+    PUBLISH_PER_USER /* it is enabled, with CURVE: each subscription has its own topic, and `grants` guards it */
+} publish_mode_t;
+
 typedef struct {
     void *context;
     /* One message for the socket. The frames are borrowed; never waits: what the socket does not take
      * is lost, which subscribers notice. */
     void (*publish)(void *context, const slice_t *frames, size_t count);
+    bool has_curve; /* the socket knows the user of each subscriber */
+    /* The gateway calls this before it publishes in another mode. With CURVE it must also disconnect all subscribers,
+     * and the gateway calls it for that purpose, too. May be NULL. */
+    void (*restart)(void *context, publish_mode_t mode);
 } publisher_sink_t;
 
 publisher_t *publisher_new(const publisher_cfg_t *cfg, const publisher_sink_t *sink,
@@ -42,14 +52,21 @@ void publisher_destroy(publisher_t **self_p);
 
 /* A message read from the XPUB: %x01 or %x00, then the subscription. Anything else is ignored. */
 void publisher_subscription(publisher_t *self, slice_t message, uint64_t now_us);
+/* With PUBLISH_PER_USER, in place of publisher_subscription. Takes a valid subscription, or a mark topic, on which
+ * `closed` is then published. Returns false if a limit is reached. */
+bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us)
+    __attribute__((warn_unused_result));
+/* Its last subscriber has gone. */
+void publisher_unregister(publisher_t *self, slice_t subscription, uint64_t now_us);
 /* The socket is another one: nobody subscribes to anything, until they come again. */
 void publisher_reset(publisher_t *self, uint64_t now_us);
 /* Is a registration of this (valid) subscription refused, now? Then its subscriber gets no positions. */
 bool publisher_refuses(const publisher_t *self, slice_t subscription);
-/* It serves nobody, and says so in place of marks; or somebody again: then it goes on from where it was. After closing
- * its call has to end. */
-void publisher_close(publisher_t *self, bool is_closed);
-bool publisher_is_wanted(const publisher_t *self); /* by a subscriber, closed or not */
+/* Drops all registrations on entering or leaving PUBLISH_PER_USER. After PUBLISH_CLOSED it resumes where it stopped; on
+ * entering that mode the caller must end the watch call. */
+void publisher_set_mode(publisher_t *self, publish_mode_t mode);
+bool publisher_is_wanted(const publisher_t *self);      /* by a subscriber, closed or not */
+bool publisher_has_complaints(const publisher_t *self); /* that the next turn publishes */
 /* Does the member know a leader? Marks tell. */
 void publisher_leader(publisher_t *self, bool is_known);
 

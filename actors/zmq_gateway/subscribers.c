@@ -243,6 +243,12 @@ static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t numb
 
 void subscribers_publish(subscribers_t *self, const slice_t *frames, size_t count)
 {
+    subscribers_publish_narrowly(self, 0, frames, count);
+}
+
+void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const slice_t *frames,
+                                  size_t count)
+{
     const topic_t *topic = topics_match(&self->topics, frames[0]);
     if (!topic) {
         return;
@@ -252,7 +258,7 @@ void subscribers_publish(subscribers_t *self, const slice_t *frames, size_t coun
         zmtp_write_frame(&self->scratch, i + 1 < count ? ZMTP_MORE : 0, frames[i]);
     }
     uint64_t number = backlog_add(&self->backlog, buf_slice(&self->scratch));
-    for (; topic; topic = topic->parent) {
+    for (; topic && bytes_len(topic->text) >= shortest; topic = topic->parent) {
         for (size_t i = 0; i < topic->count; i++) {
             enqueue(self, of_member(topic->places[i].member), number);
         }

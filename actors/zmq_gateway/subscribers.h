@@ -41,6 +41,9 @@ void subscribers_destroy(subscribers_t **self_p);
 
 /* One message, for all who have subscribed to a prefix of its first frame. */
 void subscribers_publish(subscribers_t *self, const slice_t *frames, size_t count);
+/* The same, but only for subscriptions of at least `shortest` bytes. */
+void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const slice_t *frames,
+                                  size_t count);
 
 /* The connections. Borrowed. */
 zmtp_server_t *subscribers_server(subscribers_t *self);

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "actors/api/api.h"
+#include "actors/zmq_gateway/grants.h"
 #include "actors/zmq_gateway/publisher.h"
 #include "actors/zmq_gateway/sessions.h"
 
@@ -24,6 +25,15 @@ extern const core_ops_t zmq_gateway_ops;
 /* What the shell feeds and asks; theirs is the gateway. */
 sessions_t *zmq_gateway_sessions(zmq_gateway_t *self);
 publisher_t *zmq_gateway_publisher(zmq_gateway_t *self);
+grants_t *zmq_gateway_grants(zmq_gateway_t *self);
+/* Reads the current users and roles, which an idle gateway does not follow. Call it before deciding on subscriptions.
+ * It may call the sink's `restart`. */
+void zmq_gateway_refresh_users(zmq_gateway_t *self, uint64_t now_us);
+/* With PUBLISH_PER_USER: grants_decide with the current permissions. */
+grants_decision_t zmq_gateway_decide(zmq_gateway_t *self, grants_sender_t sender, slice_t message,
+                                     uint64_t now_us);
+/* With CURVE: calls the sink's `restart`, so that every subscriber must connect and subscribe again. */
+void zmq_gateway_disconnect_subscribers(zmq_gateway_t *self, uint64_t now_us);
 /* Where requests are taken, for those who ask; see api_set_native_port. */
 void zmq_gateway_set_port(zmq_gateway_t *self, uint32_t port);
 /* RPC counters, as api_rpc_metrics. */

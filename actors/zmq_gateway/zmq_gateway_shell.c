@@ -25,6 +25,7 @@ struct zmq_gateway_shell {
     router_t *router;           /* NULL = no requests are taken */
     subscribers_t *subscribers; /* NULL = nothing is published */
     zmtp_service_t routing, publishing;
+    bool is_closed; /* PUBLISH_CLOSED */
     handshakes_t handshakes;
     bool is_woken;               /* the mailbox or the pipe has something */
     uint64_t now_us;             /* of this turn */
@@ -206,14 +207,29 @@ static void publish(void *context, const slice_t *frames, size_t count)
     zmq_gateway_shell_t *self = context;
     if (self->curve) {
         curve_publish_send(&self->curve->publish, frames, count);
+    } else if (self->subscribers && self->is_closed) {
+        /* The topic of a notice is somebody's subscription. Subscribers of a shorter prefix must not see it. */
+        bool is_optional = false;
+        bool is_mark = native_mark_subscription_read(frames[0], &is_optional).len;
+        subscribers_publish_narrowly(self->subscribers, frames[0].len - is_mark, frames, count);
     } else if (self->subscribers) {
         subscribers_publish(self->subscribers, frames, count);
     }
 }
 
+static void restart(void *context, publish_mode_t mode)
+{
+    zmq_gateway_shell_t *self = context;
+    self->is_closed = mode == PUBLISH_CLOSED;
+    if (self->curve) {
+        curve_publish_restart(&self->curve->publish, mode);
+    }
+}
+
 publisher_sink_t zmq_gateway_shell_sink(zmq_gateway_shell_t *self)
 {
-    return (publisher_sink_t){.context = self, .publish = publish};
+    return (publisher_sink_t){
+        .context = self, .publish = publish, .has_curve = self->curve != NULL, .restart = restart};
 }
 
 /* ---- the loop ---- */

@@ -47,6 +47,7 @@ class Client:
         while True:
             while self.requests in zmq.select([self.requests, self.events], [], [])[0]: list(self.answers(0, PING))
             topic, header, *body = self.events.recv_multipart()
+            if header[1] == 3: sys.exit(header[2:].decode() or "authentication is enabled: no events are published")
             if topic[:1] == b"M":  # all of this revision is published; the last event of ours was at `before`
                 revision, *before = MARK.unpack(header)[6:]
                 here, is_last = (revision, LAST), True
@@ -60,8 +61,7 @@ class Client:
                 pages = self.call("quoral.Native/Events", native.EventsRequest(
                     subscription=subscription, after=after, through=through), native.EventsResponse)
                 for event in (found.event for page in pages for found in page.events): change(event)
-                position = (pages[-1].complete.revision, pages[-1].complete.sub)
-                yield position[0], cache
+                yield (position := (pages[-1].complete.revision, pages[-1].complete.sub))[0], cache
             if here > position:
                 position = here
                 for event in body: change(kv_pb2.Event.FromString(event))

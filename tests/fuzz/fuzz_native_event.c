@@ -27,6 +27,13 @@ static void subscription(slice_t in)
         bool no_end = end.len == 1 && end.data[0] == 0;
         assert(read.exact || no_end || slice_compare(buf_slice(&key), buf_slice(&end)) < 0);
     }
+    bool is_optional = false;
+    slice_t inner = native_mark_subscription_read(in, &is_optional);
+    if (inner.len) {
+        buf_clear(&again);
+        (is_optional ? native_optional_mark_topic : native_mark_topic)(&again, inner);
+        assert(slice_equal(buf_slice(&again), in));
+    }
     buf_deinit(&key);
     buf_deinit(&end);
     buf_deinit(&again);

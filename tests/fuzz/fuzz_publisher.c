@@ -54,6 +54,10 @@ static void on_publish(void *context, const slice_t *frames, size_t count)
     if (frames[0].len && frames[0].data[0] == NATIVE_PLAIN) {
         return; /* fuzz_plain follows those */
     }
+    if (count == 2 && frames[1].len > 0 && frames[1].data[0] >= ' ') { /* a hint, as text */
+        assert(frames[0].len == 0 || frames[0].data[0] != NATIVE_EVENTS);
+        return;
+    }
     if (count == 3) {
         check_event(world, frames);
         return;

@@ -119,7 +119,7 @@ def users_end_it(member, _store):
         urllib.request.urlopen("%s/v3/auth/%s" % (member.url, path), json.dumps(body).encode()).close()
     while len(frames := subscriber.next()) > 1:
         pass
-    assert frames == [b"users are enforced, so nothing is published"]
+    assert len(frames) == 1 and b"--native-curve-secret-key" in frames[0], frames
 
 
 def part_frames(options, directory):
@@ -276,6 +276,7 @@ def read_again_after_a_failure(command):
     for answer in ((15, b"old"), None, (8, b"new")):
         Keys.answers.put(answer)
     publisher.recv()
+    publisher.send_multipart([b"K" + PREFIX + b"*!", b"a notice, which must not end the program"])
     for after, revision in ((15, 15), (2 ** 63 - 1, 8), (8, 8)):
         publisher.send_multipart([b"K" + PREFIX + b"*", text(after), text(revision)])
     program.expect("^15 .*old")

@@ -222,6 +222,21 @@ TEST(a_subscription_that_is_none_is_answered_with_the_reason)
     publisher_rig_free(&rig);
 }
 
+TEST(first_attempts_get_a_hint)
+{
+    publisher_rig_t *rig = publisher_rig_new(0, 0);
+    publisher_rig_subscribe(rig, TEXT(""));
+    publisher_rig_subscribe(rig, TEXT("/config/"));
+    publisher_rig_subscribe(rig, TEXT("Metrics/"));
+    publisher_rig_subscribe(rig, TEXT("MEa\x00\x02")); /* a mark-subscription */
+    publisher_rig_turn(rig);
+    EXPECT(rig, "|" PLAIN_HINT);
+    EXPECT(rig, "/config/|" PLAIN_HINT);
+    EXPECT(rig, "Metrics/|" PLAIN_HINT);
+    expect_nothing(rig);
+    publisher_rig_free(&rig);
+}
+
 /* "K/a*b*" begins with "K/a*", whose subscribers would take the reason for a message of theirs. */
 TEST(others_are_not_bothered_with_reasons)
 {
@@ -251,11 +266,11 @@ TEST(strangers_cannot_make_reasons_pile_up)
 TEST(while_users_are_enforced_a_reason_comes_in_place_of_changes)
 {
     publisher_rig_t *rig = new_rig(TEXT("K/a*"));
-    publisher_close(rig->publisher, true);
+    publisher_set_mode(rig->publisher, PUBLISH_CLOSED);
     publisher_call_ended(rig->publisher, rig->now_us);
     rig->now_us += RIG_PROGRESS_US;
     publisher_rig_turn(rig);
-    EXPECT(rig, "K/a*|users are enforced, so nothing is published");
+    EXPECT(rig, "K/a*|" PLAIN_NEEDS_CURVE);
     expect_nothing(rig);
     publisher_rig_free(&rig);
 }

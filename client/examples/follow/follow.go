@@ -57,6 +57,11 @@ func subscribe(members []string, prefix string) (*zmq4.Socket, error) {
 	if err != nil {
 		return nil, err
 	}
+	// TCP keepalive detects a member that has vanished. It applies to the connections that are made after this.
+	changes.SetTcpKeepalive(1)
+	changes.SetTcpKeepaliveIdle(5)
+	changes.SetTcpKeepaliveIntvl(2)
+	changes.SetTcpKeepaliveCnt(3)
 	for _, member := range members {
 		host, text, err := net.SplitHostPort(member)
 		if err != nil {
@@ -67,13 +72,11 @@ func subscribe(members []string, prefix string) (*zmq4.Socket, error) {
 			return nil, err
 		}
 	}
-	// Without heartbeats a connection that has died is noticed after 15 s.
-	changes.SetHeartbeatIvl(2 * time.Second)
 	changes.SetRcvtimeo(5 * time.Second)
 	return changes, changes.SetSubscribe("K" + strings.NewReplacer("%", "%25", "*", "%2A").Replace(prefix) + "*")
 }
 
-// number ends the program if the server says in words why there are no changes.
+// number parses a revision.
 func number(frame string) int64 {
 	value, err := strconv.ParseInt(frame, 10, 64)
 	if err != nil {
@@ -113,6 +116,10 @@ func main() {
 			continue
 		} else if err != nil {
 			log.Fatal(err)
+		}
+		if len(frames) == 2 { // a notice: the server explains why it sends no changes
+			log.Print(frames[1])
+			continue
 		}
 		if number(frames[1]) > at { // something before this message is missing
 			at = 0 // if nobody answers, whatever comes next leads here again

@@ -26,8 +26,9 @@ async function read(prefix, members) {
 
 // Yields the revision and the map, now and after each change.
 async function* follow(prefix, members) {
-  // Without heartbeats a connection that has died is noticed after 15 s.
-  const changes = new Subscriber({ heartbeatInterval: 2000, receiveTimeout: 5000 });
+  // TCP keepalive detects a member that has vanished.
+  const keepalive = { tcpKeepalive: 1, tcpKeepaliveIdle: 5, tcpKeepaliveInterval: 2, tcpKeepaliveCount: 3 };
+  const changes = new Subscriber({ ...keepalive, receiveTimeout: 5000 });
   for (const member of members) {
     const { hostname, port } = new URL(`http://${member}`);
     changes.connect(`tcp://${hostname}:${Number(port) + 3}`);
@@ -40,6 +41,10 @@ async function* follow(prefix, members) {
     });
     if (!frames) {
       console.error('no member says anything: this may be old');
+      continue;
+    }
+    if (frames.length === 2) { // a notice: the server explains why it sends no changes
+      console.error(String(frames[1]));
       continue;
     }
     const [, after, revision, ...changed] = frames.map(String);

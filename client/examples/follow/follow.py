@@ -28,7 +28,8 @@ def read(prefix: bytes, members: list[str]) -> tuple[int, dict[bytes, bytes]] | 
 def follow(prefix: bytes, members: list[str]) -> Iterator[tuple[int, dict[bytes, bytes]]]:
     """Yields the revision and the dictionary, now and after each change."""
     changes = zmq.Context.instance().socket(zmq.SUB)
-    changes.heartbeat_ivl = 2000  # else a connection that has died is noticed after 15 s
+    changes.tcp_keepalive, changes.tcp_keepalive_idle = 1, 5  # detects a member that has vanished
+    changes.tcp_keepalive_intvl, changes.tcp_keepalive_cnt = 2, 3
     changes.rcvtimeo = 5000
     for host, port in (member.rsplit(":", 1) for member in members):
         changes.connect("tcp://%s:%d" % (host, int(port) + 3))
@@ -37,10 +38,14 @@ def follow(prefix: bytes, members: list[str]) -> Iterator[tuple[int, dict[bytes,
     found: dict[bytes, bytes] = {}
     while True:
         try:
-            _, after, revision, *changed = changes.recv_multipart()
+            frames = changes.recv_multipart()
         except zmq.Again:
             print("no member says anything: this may be old", file=sys.stderr)
             continue
+        if len(frames) == 2:  # a notice: the server explains why it sends no changes
+            print(frames[1].decode(errors="replace"), file=sys.stderr)
+            continue
+        _, after, revision, *changed = frames
         if int(after) > at:  # something before this message is missing
             answer = read(prefix, members)
             at, found = answer or (0, found)  # 0: whatever comes next leads here again
