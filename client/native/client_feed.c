@@ -9,7 +9,7 @@
 struct client_feed {
     client_cache_t *cache;
     buf_t subscription;
-    buf_t mark_topic;
+    buf_t mark_subscription, mark_topic;
     uint64_t cluster_id; /* of the member it is linked to */
     client_cache_want_kind_t asked;
     client_call_t call;
@@ -24,6 +24,7 @@ client_feed_t *client_feed_new(const client_cache_cfg_t *cfg)
     self->cache = client_cache_new(cfg);
     native_subscription(&self->subscription, NATIVE_EVENTS, cfg->key, !cfg->prefix);
     native_mark_topic(&self->mark_topic, buf_slice(&self->subscription));
+    native_optional_mark_topic(&self->mark_subscription, buf_slice(&self->subscription));
     self->call.owner = self;
     client_marks_init(&self->marks, self->cache, buf_slice(&self->subscription));
     return self;
@@ -47,6 +48,7 @@ void client_feed_destroy(client_feed_t **self_p, client_session_t *session, uint
         client_marks_deinit(&self->marks);
         client_cache_destroy(&self->cache);
         buf_deinit(&self->subscription);
+        buf_deinit(&self->mark_subscription);
         buf_deinit(&self->mark_topic);
         buf_deinit(&self->call.body);
         free(self);
@@ -66,6 +68,11 @@ uint64_t client_feed_unanswered(const client_feed_t *self)
 slice_t client_feed_subscription(const client_feed_t *self)
 {
     return buf_slice(&self->subscription);
+}
+
+slice_t client_feed_mark_subscription(const client_feed_t *self)
+{
+    return buf_slice(&self->mark_subscription);
 }
 
 slice_t client_feed_mark_topic(const client_feed_t *self)

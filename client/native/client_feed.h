@@ -15,6 +15,8 @@ client_cache_t *client_feed_cache(const client_feed_t *self);
 uint64_t client_feed_unanswered(const client_feed_t *self);
 /* What to subscribe to: its events, its marks. Borrowed. */
 slice_t client_feed_subscription(const client_feed_t *self);
+slice_t client_feed_mark_subscription(const client_feed_t *self);
+/* The topic of `closed`, and of marks while authentication is disabled. Borrowed. */
 slice_t client_feed_mark_topic(const client_feed_t *self);
 
 /* Publications will now come from this member, or from none (NULL). */

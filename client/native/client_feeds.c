@@ -36,7 +36,7 @@ static void add_topic(client_feeds_t *self, slice_t topic, bool subscribe)
 static void add_topics(client_feeds_t *self, const client_feed_t *feed, bool subscribe)
 {
     add_topic(self, client_feed_subscription(feed), subscribe);
-    add_topic(self, client_feed_mark_topic(feed), subscribe);
+    add_topic(self, client_feed_mark_subscription(feed), subscribe);
 }
 
 void client_feeds_deinit(client_feeds_t *self, client_session_t *session, uint64_t now_us)
@@ -105,7 +105,8 @@ static void on_mark(client_feeds_t *self, const slice_t *frames, uint64_t now_us
     }
     self->failures = 0;
     for (size_t i = 0; i < self->n; i++) {
-        if (!slice_equal(frames[0], client_feed_mark_topic(self->feeds[i]))) {
+        if (!slice_equal(frames[0], client_feed_mark_topic(self->feeds[i])) &&
+            !native_is_own_topic(frames[0], client_feed_subscription(self->feeds[i]))) {
             continue;
         }
         if (is_closed) {
@@ -122,9 +123,9 @@ void client_feeds_message(client_feeds_t *self, uint64_t link, const slice_t *fr
     if (link != self->link.number || count < 2 || frames[0].len == 0) {
         return;
     }
-    if (frames[0].data[0] == NATIVE_MARKS) {
+    if (frames[0].data[0] == NATIVE_MARKS || count == 2) {
         on_mark(self, frames, now_us);
-    } else if (count >= 3) {
+    } else {
         on_event(self, frames);
     }
 }

@@ -13,6 +13,7 @@ void client_marks_answered(client_marks_t *self, grpc_code_t code, slice_t text)
     bool is_refused = code == GRPC_PERMISSION_DENIED || code == GRPC_UNAUTHENTICATED ||
                       code == GRPC_INVALID_ARGUMENT || client_call_needs_voter(code, text);
     if (is_refused || code == GRPC_OK) {
+        self->is_look_refused = false;
         buf_clear(&self->refusal);
         buf_append(&self->refusal, text.data, is_refused ? text.len : 0);
     }
@@ -110,6 +111,7 @@ static void on_looked(client_call_t *call, uint64_t now_us)
     client_marks_t *self = call->owner;
     self->is_looking = false;
     client_marks_answered(self, call->code, call->text);
+    self->is_look_refused = self->refusal.len > 0;
     if (call->code == GRPC_OK && !self->pages.is_malformed && self->pages.complete > 0) {
         self->cluster_id = self->pages.cluster_id;
         tell(self, self->pages.complete, self->newest, now_us);
@@ -164,6 +166,9 @@ void client_marks_closed(client_marks_t *self, uint64_t cluster_id, uint64_t now
 
 void client_marks_open(client_marks_t *self)
 {
+    if (self->is_look_refused) {
+        client_marks_answered(self, GRPC_OK, slice(NULL, 0));
+    }
     self->has_ended = self->is_watching || self->is_looking;
     self->is_due = false;
 }

@@ -21,6 +21,8 @@ typedef struct {
     int64_t from;   /* what the look begins behind */
     int64_t newest; /* of what it has found */
     buf_t refusal;  /* the server's text; empty: it refuses nothing */
+    bool
+        is_look_refused; /* `refusal` is the look's, so it no longer holds once marks are published again */
 } client_marks_t;
 
 void client_marks_init(client_marks_t *self, client_cache_t *cache, slice_t subscription);

@@ -134,6 +134,32 @@ TEST(a_connection_that_holds_at_last_is_kept)
     end(&rig);
 }
 
+/* With authentication, marks come on the subscription's own topic, and a refusal on another one. */
+TEST(marks_on_the_own_topic_end_the_watch)
+{
+    char *endpoints[] = {"tcp://a:1"};
+    rig_t rig = begin(endpoints, 1);
+    while (!client_feeds_link(&rig.feeds)->number) {
+        turn(&rig);
+    }
+    uint64_t link = client_feeds_link(&rig.feeds)->number;
+    const slice_t closed[] = {slice("MEa\0\2", 5), slice_str("\1\3")};
+    client_feeds_message(&rig.feeds, link, closed, 2, rig.now_us);
+    turn(&rig);
+    buf_t head = {0};
+    native_mark_write(&head, &(native_mark_t){.revision = 1, .last = {.revision = 1}});
+    const slice_t topics[] = {slice("Ea\0\4", 4), slice("Eab\0\3", 5), slice("Ea\0\3", 4)};
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(rig.cancelled, 0);
+        client_feeds_message(&rig.feeds, link, (slice_t[]){topics[i], buf_slice(&head)}, 2,
+                             rig.now_us);
+        turn(&rig);
+    }
+    assert_true(rig.cancelled >= 1);
+    buf_deinit(&head);
+    end(&rig);
+}
+
 /* As while it enforces users: a watch tells what is new, until there are marks again. */
 TEST(a_member_that_publishes_nothing_is_asked)
 {

@@ -81,12 +81,13 @@ class Marks:
         self.told = 0  # revision of the last mark
         self.newest = self.since = 0
         self.refusal = ""  # the server's text
+        self.is_look_refused = False  # then the refusal no longer holds once marks are published again
 
     def judge(self, error: Optional[Error]) -> None:
         """How a question of the cache has ended: is it refused?"""
         refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
         if error is None or error.code in refusals or error.text == LEARNER_TEXT:
-            self.refusal = error.text if error else ""
+            self.refusal, self.is_look_refused = error.text if error else "", False
 
     def _tell(self, revision: int, last: int, now: float) -> None:
         """Of one member, so that none goes back."""
@@ -125,6 +126,7 @@ class Marks:
         def on_done(call: Call, now: float) -> None:
             self.look = None
             self.judge(call.error)
+            self.is_look_refused = bool(self.refusal)
             if not call.error and not pages.is_malformed and pages.complete:
                 self.cluster_id = pages.cluster_id
                 self._tell(pages.complete, self.newest, now)
@@ -145,6 +147,8 @@ class Marks:
         self.cache.heard = now
 
     def opened(self) -> None:
+        if self.is_look_refused:
+            self.judge(None)
         self.has_ended = bool(self.watch or self.look)
         self.is_due = False
 
@@ -172,6 +176,8 @@ class Feed:
         self.cache = cache
         self.subscription = _native.subscription(cache.key, cache.exact)
         self.mark_topic = _native.mark_topic(self.subscription)
+        self.mark_subscription = self.mark_topic[:-1]  # asks for `closed` only if the subscription is refused
+        self.own_topic = self.subscription + b"\0\3"  # of events and marks while authentication is enabled
         self.cluster_id = 0  # of the member it is linked to
         self.question: Optional[Call] = None
         self.marks = Marks(cache, self.subscription)
@@ -254,7 +260,7 @@ class Feeds:
         self.topics: List[Tuple[bool, bytes]] = []  # to subscribe to, or not any more; the owner takes them
 
     def _add_topics(self, feed: Feed, subscribe: bool) -> None:
-        self.topics += [(subscribe, feed.subscription), (subscribe, feed.mark_topic)]
+        self.topics += [(subscribe, feed.subscription), (subscribe, feed.mark_subscription)]
 
     def add(self, feed: Feed, session: Session, now: float) -> None:
         self.feeds.append(feed)
@@ -272,10 +278,10 @@ class Feeds:
 
     def message(self, frames: List[bytes], now: float) -> None:
         topic = frames[0]
-        if topic[:1] == b"M" and len(frames) >= 2:
+        if len(frames) == 2 or (topic[:1] == b"M" and len(frames) > 2):
             self.failures = 0
             for feed in self.feeds:
-                if topic == feed.mark_topic:
+                if topic in (feed.mark_topic, feed.own_topic):
                     feed.mark(frames[1], now)
         elif len(frames) >= 3:
             self._on_event(topic, frames[1], frames[2])
