@@ -152,7 +152,10 @@ else()
     integration_test(faults_disks 600 cluster_faults.py --part full --part power --part snapshot)
     integration_test(faults_slow_disk 300 cluster_faults.py --part slow)
     integration_test(curve 300 curve.py --ctl $<TARGET_FILE:quoralctl> --library $<TARGET_FILE:quoral>)
+    integration_test(publish_rights 300 publish_rights.py --ctl $<TARGET_FILE:quoralctl> --library $<TARGET_FILE:quoral>)
     # What the released versions have promised (tests/released).
+    integration_test(upgrade_caches 600 publish_rights.py --ctl $<TARGET_FILE:quoralctl> --library $<TARGET_FILE:quoral>
+        --part released)
     integration_test(upgrade_data 600 upgrade_data.py)
     integration_test(upgrade_cluster 600 upgrade_cluster.py)
     integration_test(returned_rows 300 returned_rows.py --programs ${PROJECT_BINARY_DIR})
