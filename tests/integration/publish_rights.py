@@ -230,6 +230,26 @@ def grants_reach_only_their_connections(site, connections):
         ada.reach(b"K/a/more*", site.put(b"/a/more"))
         assert ada.topics() == {b"K/a/*", b"K/a/more*"}, ada.topics()
         ada.close(), bob.close()
+    for _ in range(1 + connections // 20):
+        bob = Subscriber(site, "bob", b"K/b/ready*")
+        bob.expect(b"K/b/ready*")
+        site.member.pause()  # libzmq frees this connection while its last subscriptions are still queued
+        for i in range(900):
+            bob.subscribe(b"K/b/%d*" % i)
+        bob.socket.close(linger=1000)
+        ada = Subscriber(site, "ada")
+        ada.socket.poll(20)
+        os.kill(site.member.process.pid, signal.SIGCONT)
+        site.put(b"/other")
+        later = [ada, *(Subscriber(site, "ada") for _ in range(3))]  # one of them may reuse its memory
+        for ada in later:
+            ada.subscribe(b"K/a/*")
+            ada.expect(b"K/a/*")
+        revision = site.put(b"/b/899", b"classified")
+        for ada in later:
+            ada.reach(b"K/a/*", revision)
+            assert ada.topics() == {b"K/a/*"}, ada.topics()
+            ada.close()
     thread = threading.Thread(target=churn)
     thread.start()
     while thread.is_alive():
@@ -368,8 +388,8 @@ import sys, quoral
 endpoint, server, public, secret, user = sys.argv[1:]
 with quoral.Client(endpoint, 60, server_key=server, public_key=public, secret_key=secret) as client:
     if user: client.login(user, user)
-    cache = client.prefix("/a/")
-    for line in sys.stdin: print("value", cache.wait(int(line), 60)["/a/x"].decode(), flush=True)
+    caches = client.prefix("/a/"), client.prefix("/a/x"), client.key("/a/x")  # overlapping subscriptions
+    for line in sys.stdin: print("value", *{cache.wait(int(line), 60)["/a/x"].decode() for cache in caches}, flush=True)
 """
 
 
@@ -412,7 +432,7 @@ class LibraryCache:
 
 
 def expect_caches_follow(site, caches):
-    for value in (b"one", b"two", b"three"):
+    for value in (b"one", b"large" * 4000, b"three"):
         revision = site.put(b"/a/x", value)
         for cache in caches:
             cache.expect(revision, value)
