@@ -1,4 +1,4 @@
-# Native clients beside compose.tls.yaml: with CURVE keys, which `quoral-compose keys --native` makes. The port for events
+# Native clients beside compose.tls.yaml: with CURVE keys, which `quoral-compose keys` makes. The port for events
 # is the same on both sides, as in compose.yaml.
 
 x-environment: &environment

@@ -3,7 +3,7 @@
 #   docker compose -f docker/compose.yaml -f docker/compose.tls.yaml up
 #
 # `docker/quoral-compose keys` makes their certificates. QUORAL_CERTIFICATES names another directory with such files:
-# quoral1/member.crt, member.key and ca.crt, and so on. Native clients have no TLS, so their ports stay closed.
+# quoral1/member.crt, member.key and ca.crt, and so on. The ZeroMQ ports stay closed without compose.native.yaml.
 
 x-environment: &environment
   QUORAL_INITIAL_CLUSTER: quoral1=https://quoral1:2380,quoral2=https://quoral2:2380,quoral3=https://quoral3:2380
@@ -16,6 +16,7 @@ x-environment: &environment
   QUORAL_CERT_FILE: /certificates/member.crt
   QUORAL_KEY_FILE: /certificates/member.key
   QUORAL_TRUSTED_CA_FILE: /certificates/ca.crt
+  QUORAL_CLIENT_CERT_AUTH: "true" # the certificate names the user
   QUORAL_LISTEN_PUBLISH_URLS: none
   # For quoralctl in the container, which looks after its health.
   QUORALCTL_ENDPOINTS: https://localhost:2379

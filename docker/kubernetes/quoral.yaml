@@ -1,9 +1,9 @@
-# Three members of Quoral in Kubernetes, with TLS for clients and between them. docs/kubernetes.md says how
-# to use it, and to change the members. Put the name of your image in first.
+# Three members of Quoral in Kubernetes, with TLS for clients and between them, and CURVE for ZeroMQ clients.
+# docs/kubernetes.md says how to use it, and to change the members. Put the name of your image in first.
 #
-# The secret quoral-certificates holds ca.crt, member.crt and member.key, which serve all members:
+# The secret quoral-certificates holds the directory certificates/quoral from this command, which serves all members:
 #
-#   quoralutl certificates quoral=quoral,quoral-0.quoral,quoral-1.quoral,quoral-2.quoral --clients app
+#   quoralutl certificates quoral=quoral,quoral-0.quoral,quoral-1.quoral,quoral-2.quoral --clients root,app
 
 # What members are told. Only new ones heed the first two; a change reaches the others with their next start.
 apiVersion: v1
@@ -31,6 +31,8 @@ spec:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
     - {name: metrics, port: 2381}
+    - {name: zmq-publish, port: 2382}
+    - {name: zmq-requests, port: 2383}
 ---
 # A drained node waits until the others are whole.
 apiVersion: policy/v1
@@ -86,6 +88,7 @@ spec:
             - --cert-file=/certificates/member.crt
             - --key-file=/certificates/member.key
             - --trusted-ca-file=/certificates/ca.crt
+            - --client-cert-auth # the certificate names the user
             - --listen-peer-urls=https://0.0.0.0:2380
             - --initial-advertise-peer-urls=https://$(POD_NAME).quoral:2380
             - --peer-cert-file=/certificates/member.crt
@@ -94,6 +97,10 @@ spec:
             - --peer-cert-allowed-hostname=member.quoral
             - --peer-skip-client-san-verification # a pod's address changes
             - --listen-metrics-urls=http://0.0.0.0:2381
+            - --listen-publish-urls=tcp://0.0.0.0:2382
+            - --listen-native-urls=tcp://0.0.0.0:2383 # metrics have the default port
+            - --native-curve-secret-key=/certificates/native_secret
+            - --native-curve-allowed-keys=/certificates/native-clients.keys
           envFrom:
             - configMapRef: {name: quoral}
           env:
@@ -108,6 +115,8 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
+            - {name: zmq-publish, containerPort: 2382}
+            - {name: zmq-requests, containerPort: 2383}
           startupProbe: # a member may need a while for its log
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2

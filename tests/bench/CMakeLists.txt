@@ -13,7 +13,7 @@ target_link_libraries(load PRIVATE client_shell m)
 
 # The same for the native protocol.
 add_executable(native_load native_load.c)
-target_link_libraries(native_load PRIVATE net PkgConfig::ZMQ)
+target_link_libraries(native_load PRIVATE native_client_shell PkgConfig::ZMQ)
 
 # The same through libquoral.
 add_executable(client_load client_load.c)

@@ -1,6 +1,7 @@
 """The rows of ./dev bench that compare quorald's ways in: gRPC, the native protocol over ZeroMQ DEALERs, and libquoral.
 
 One member, one server process for all; for each row the ways follow one another, so that they meet the same machine.
+The CURVE rows have a server of their own: with CURVE it serves requests through libzmq, not through its own ZMTP code.
 """
 
 import json
@@ -12,6 +13,7 @@ from bench_fanout import Broken
 
 ROW = "%s one key @%d, %s"
 GRPC, DEALER, LIBRARY = "gRPC", "native", "libquoral"
+CURVE = "CURVE "
 INFLIGHT = (1, 64, 256)
 CONNECTIONS = 4  # DEALERs; one with one call in flight
 KEYS = 1         # as h2load
@@ -29,14 +31,28 @@ class NativeRows:
     def __init__(self, bench):
         self.bench = bench
         self.endpoint = None
+        self.credentials = ""
 
     def run(self):
-        rows = [ROW % (what, n, way) for what in ("put", "get") for n in INFLIGHT for way in (GRPC, DEALER, LIBRARY)]
-        if self.bench.system != "quorald" or not self.bench.wanted(*rows):
+        if self.bench.system != "quorald":
             return
+        if self.wanted(GRPC, DEALER, LIBRARY):
+            self.rows("ways", [])
+        if self.wanted(CURVE + DEALER, CURVE + LIBRARY):
+            keys = os.path.join(self.bench.scratch, "curve-certificates")
+            subprocess.run([os.path.join(os.path.dirname(self.bench.binaries["quorald"]), "quoralutl"), "certificates",
+                            "member", "--clients=bench", "--dir=" + keys], check=True, stdout=subprocess.DEVNULL)
+            self.credentials = os.path.join(keys, "bench")
+            self.rows("curve", ["--native-curve-secret-key=%s/member/native_secret" % keys,
+                                "--native-curve-allowed-keys=%s/member/native-clients.keys" % keys])
+
+    def wanted(self, *ways):
+        return self.bench.wanted(*(ROW % (what, n, way) for what in ("put", "get") for n in INFLIGHT for way in ways))
+
+    def rows(self, name, flags):
         port, = support.free_ports(1)
         self.endpoint = "tcp://127.0.0.1:%d" % port
-        self.bench.start("quorald", "ways", ["--listen-native-urls=" + self.endpoint])
+        self.bench.start("quorald", name, ["--listen-native-urls=" + self.endpoint, *flags])
         for inflight in INFLIGHT:
             for what, method in (("put", "Put"), ("get", "Range")):
                 self.ways(what, method, inflight)
@@ -52,7 +68,7 @@ class NativeRows:
         for way, program, arguments in (
                 (DEALER, "native_load", (what, self.endpoint, inflight, requests, connections, KEYS)),
                 (LIBRARY, "client_load", (what, "callbacks", self.endpoint, inflight, requests, KEYS))):
-            row = ROW % (what, inflight, way)
+            row = ROW % (what, inflight, CURVE + way if self.credentials else way)
             if not self.bench.wanted(row):
                 continue
             try:
@@ -72,7 +88,7 @@ class NativeRows:
         """(requests answered, per second)"""
         path = os.path.join(os.path.dirname(self.bench.load), program)
         ended = subprocess.run([path] + [str(a) for a in arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                               text=True, check=False)
+                               text=True, check=False, env=dict(os.environ, QUORAL_CREDENTIALS=self.credentials))
         if ended.returncode != 0:
             raise Broken(ended.stderr.strip() or "%s ended with %d" % (program, ended.returncode))
         got = json.loads(ended.stdout)

@@ -3,7 +3,8 @@
  * native_load MODE ENDPOINT INFLIGHT REQUESTS [CLIENTS [KEYS]]     MODE: put or get; ENDPOINT: tcp://host:port
  *
  * Puts and gets of KEYS keys (1,000) of the form that `load` uses, with values of 256 bytes; INFLIGHT over all clients.
- * One thread, as many DEALERs as clients. Ends with 1 when a call failed. */
+ * One thread, as many DEALERs as clients. Ends with 1 when a call failed. It uses CURVE if QUORAL_CREDENTIALS names a
+ * client's directory. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +13,7 @@
 #include <zmq.h>
 
 #include "base/buf.h"
+#include "client/native/client_credentials_shell.h"
 #include "messages/native_frame.h"
 
 enum { VALUE_BYTES = 256, CLIENTS_MAX = 64, WAIT_MS = 30000 };
@@ -99,11 +101,27 @@ static int hear(client_t *client, int flags)
     return header->command == NATIVE_DONE;
 }
 
+static void set_keys(void *socket, const char *directory)
+{
+    client_credentials_t credentials;
+    char *error = client_credentials_read(directory, &credentials);
+    if (error) {
+        die(error);
+    }
+    zmq_setsockopt(socket, ZMQ_CURVE_SERVERKEY, credentials.server, CURVE_KEY_TEXT);
+    zmq_setsockopt(socket, ZMQ_CURVE_PUBLICKEY, credentials.public, CURVE_KEY_TEXT);
+    zmq_setsockopt(socket, ZMQ_CURVE_SECRETKEY, credentials.secret, CURVE_KEY_TEXT);
+}
+
 static void greet(void *context, const char *endpoint, client_t *client)
 {
     int wait_ms = WAIT_MS;
     client->socket = zmq_socket(context, ZMQ_DEALER);
     zmq_setsockopt(client->socket, ZMQ_RCVTIMEO, &wait_ms, sizeof wait_ms);
+    const char *directory = getenv(CREDENTIALS_VARIABLE);
+    if (directory && directory[0]) {
+        set_keys(client->socket, directory);
+    }
     if (zmq_connect(client->socket, endpoint) < 0) {
         die(zmq_strerror(zmq_errno()));
     }

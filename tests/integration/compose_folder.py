@@ -8,6 +8,7 @@ begin with the same programs in an image of another name. Where no engine answer
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -15,12 +16,16 @@ import threading
 import time
 
 import grpc
+import zmq
+import zmq.auth
 
 import docker_engine
 import support
 from cluster_load import rpc, until
 from docker_engine import docker, run
+from program import Program
 
+PAGE = os.path.join(support.ROOT, "docs", "containers.md")
 HEALTHY_S = 300  # a busy machine answers no health check in time
 UPGRADE_S = 300
 PAUSE_S = 0.01
@@ -176,7 +181,7 @@ def check_restore(folder):
 
 def make_keys(folder):
     """Before the first start; and again, which makes new ones of the same kind, for the same addresses."""
-    folder.manage("keys", "--address", "192.0.2.7", "--native", "worker", "a late worker")
+    folder.manage("keys", "--address", "192.0.2.7", "worker", "a late worker", "root", "alice")
     before = folder.read("certificates", "quoral1", "member.crt")
     folder.manage("keys", "worker")
     member = os.path.join(folder.path, "certificates", "quoral1")
@@ -185,7 +190,7 @@ def make_keys(folder):
     if "192.0.2.7" not in run("openssl", "x509", "-noout", "-text", "-in", os.path.join(member, "member.crt"))[1]:
         support.fail("the second certificate is not for the address that the first one was for")
     known = sorted(os.listdir(os.path.join(member, "native-clients")))
-    if known != ["a late worker", "worker"]:
+    if known != ["a late worker", "alice", "root", "worker"]:
         support.fail("native clients: %s" % known)
 
 
@@ -198,6 +203,40 @@ def check_native(folder, programs):
         "--native-curve-server-key=" + os.path.join(keys, "native-server"))
     if run(*command, check=False)[0] == 0:
         support.fail("a native client gets in without a key")
+
+
+def subscribe(folder, prefix):
+    """A plain SUB socket on this machine with the keys of alice. It returns once the subscription is active."""
+    keys = os.path.join(folder.path, "certificates", "alice")
+    socket = zmq.Context.instance().socket(zmq.SUB)
+    socket.linger, socket.rcvtimeo = 0, 1000 * support.PATIENCE_S
+    socket.curve_publickey, socket.curve_secretkey = zmq.auth.load_certificate(keys + "/native_secret")
+    socket.curve_serverkey, _ = zmq.auth.load_certificate(keys + "/native-server")
+    socket.connect("tcp://127.0.0.1:%d" % folder.ports[2 * MEMBERS])
+    socket.subscribe("K%s*" % prefix)
+    if len(frames := socket.recv_multipart()) < 3:
+        support.fail("the subscription is refused: %s" % frames)
+    return socket
+
+
+def check_worker_and_subscriber(folder):
+    """The commands of the page: authentication is enabled, and subscribers see a worker come and go."""
+    with open(PAGE, encoding="utf-8") as f:
+        *setup, watch, register = (line.split() for line in re.findall(r"^\./quoral-compose (ctl .*)$", f.read(), re.M))
+    for words in setup:
+        folder.manage(*words)
+    script = os.path.join(folder.path, "quoral-compose")
+    with subscribe(folder, "/services/resize/") as plain:
+        subscriber, worker = Program(script, *watch), Program(script, *register)
+        try:
+            subscriber.expect("^added w1 ")
+            until("the SUB socket gets the registration", lambda: b"/services/resize/w1" in plain.recv_multipart())
+            worker.process.terminate()
+            subscriber.expect("^removed w1")
+        finally:
+            for program in (worker, subscriber):
+                program.process.terminate()
+                program.wait()
 
 
 def everything(folder, programs):
@@ -221,6 +260,7 @@ def everything(folder, programs):
     upgraded = time.monotonic()
     check_restore(folder)
     check_native(folder, programs)
+    check_worker_and_subscriber(folder)
     support.count("%s: from %s to this one under %d writes, %d of them without an answer, %d reads repeated; restored; "
                   "%.0f s for images, %.0f to start, %.0f for the upgrade, %.0f for the rest" % (
                       " ".join(folder.compose), version, client.done, len(client.unanswered), client.repeated,

@@ -82,6 +82,7 @@ esac
 # What makes the keys, and a look at them whenever one has changed hands: the members' own are for them alone.
 MAKE_KEYS = """#!/bin/sh -e
 mkdir -p admin
+touch native-server native-server_secret admin/native
 for member in quoral1 quoral2 quoral3; do
     [ -d $member ] || mkdir -m 0700 $member
     [ -e $member/member.key ] || install -m 0640 /dev/null $member/member.key

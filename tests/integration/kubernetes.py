@@ -21,6 +21,8 @@ import support
 from certificates import Authority
 
 MANIFEST = os.path.join(support.ROOT, "docker", "kubernetes", "quoral.yaml")
+CLIENTS = os.path.join(support.ROOT, "docker", "kubernetes", "clients.yaml")
+PAGE = os.path.join(support.ROOT, "docs", "kubernetes.md")
 WAIT_S = support.PATIENCE_S
 PKI = "/etc/kubernetes/pki/etcd"
 
@@ -247,9 +249,43 @@ class StatefulSet:
         return Client(self.options, pod, [])
 
 
+def start_client(pods: StatefulSet, deployment: Any) -> Pod:
+    """A pod of clients.yaml, with the directory of app as its secret."""
+    name, container = deployment["metadata"]["name"], deployment["spec"]["template"]["spec"]["containers"][0]
+    node = netns.Node(pods.nodes)
+    pods.nodes += 1
+    fields = {"metadata.name": name + "-1", "status.podIP": node.address}
+    mount, secret = container["volumeMounts"][0]["mountPath"], pods.directory + "/certificates/app"
+    variables = {item["name"]: item["value"].replace(mount, secret) if "value" in item
+                 else fields[item["valueFrom"]["fieldRef"]["fieldPath"]] for item in container["env"]}
+    arguments = [re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], a) for a in container["args"]]
+    pod = Pod(name, node, [os.path.join(pods.options.programs, *container["command"]), *arguments], variables,
+              pods.directory)
+    pod.start()
+    return pod
+
+
+def check_clients(pods: StatefulSet) -> None:
+    """The page's commands enable authentication, and then the subscriber sees the worker come and go."""
+    client = pods.client(pods.pods["quoral-0"])
+    with open(PAGE, encoding="utf-8") as file:
+        for line in re.findall(r"^\$ctl (.*)$", file.read(), re.M):
+            client(*line.split())
+    if "Status: true" not in client("auth", "status"):
+        support.fail("the page does not enable authentication")
+    with open(CLIENTS, encoding="utf-8") as file:
+        worker, subscriber = both = [start_client(pods, d) for d in yaml.safe_load_all(file)]
+    until("the subscriber sees the worker", lambda: "added worker-1 " + worker.node.address in subscriber.tail(), both)
+    worker.stop()
+    until("the subscriber sees the worker leave", lambda: "removed worker-1" in subscriber.tail(), both)
+    if "no events" in subscriber.tail():
+        support.fail("the subscriber cannot reach the publish port:\n" + subscriber.tail())
+    subscriber.stop()
+
+
 def part_statefulset(options: Any, directory: str) -> None:
-    """It starts; a volume is lost; there is a fourth member; a pod comes back at another address."""
-    issue(options, directory)
+    """It starts; a volume is lost; there is a fourth member; a pod comes back at another address; clients run."""
+    issue(options, directory, "--clients=root,app")
     pods = StatefulSet(options, directory)
     for number in range(3):
         pods.start(number)
@@ -276,6 +312,7 @@ def part_statefulset(options: Any, directory: str) -> None:
     for pod in pods.pods.values():
         if pods.client(pod)("get", "greeting", "--print-value-only").strip() != "hello":
             support.fail(pod.name + " lacks what was written")
+    check_clients(pods)
     for pod in pods.pods.values():
         pod.kill()
 

@@ -121,8 +121,23 @@ def check_cluster(page):
 def check_users(page):
     if page.ctl("auth status | head -1") != "Authentication Status: true":
         support.fail("users are not enforced")
-    alone = ". /root/quoral.env; unset ETCDCTL_CERT ETCDCTL_KEY; ! quoralctl get /app/greeting 2>/dev/null"
-    page.first.sh(alone)
+    page.first.sh(". /root/quoral.env; ca=$QUORAL_CREDENTIALS/ca.crt; unset QUORAL_CREDENTIALS; "
+                  "! quoralctl --cacert $ca get /app/greeting 2>/dev/null")
+
+
+def check_started(page):
+    page.wait("the subscriber gets a progress notification", "grep -q K/app/ /root/packages/subscriber.log")
+    page.wait("the worker is registered", ". /root/quoral.env; quoralctl service list resize | grep -q 'w1.*ready'")
+
+
+def check_subscriber(page):
+    page.wait("the subscriber gets the change", "grep -q '/app/color.*blue' /root/packages/subscriber.log")
+
+
+def check_added(page):
+    """The key is accepted, although it has no user yet."""
+    page.wait("the members accept the new key", ". /root/quoral.env; quoralctl service list resize --credentials "
+              "/root/packages/certificates/billing --native-endpoints $m1:2381 2>&1 | grep -q 'permission denied'")
 
 
 def check_alerts(page):
@@ -159,9 +174,11 @@ def check_renewed(page):
 
 
 CHECKS = [("> ~/quoral.env", check_cluster), ("quoralctl auth enable", check_users),
+          ("worker.py &", check_started), ("tail subscriber.log", check_subscriber),
           ("systemctl restart prometheus", check_alerts), ("systemctl stop quorald\nquoralctl", check_lost),
           ("amtool", check_cluster), ("snapshot restore", check_restored), ("endpoint health ||", check_cluster),
-          ("do scp certificates", check_renewed), ("member remove", check_cluster)]
+          ("do scp certificates", check_renewed), ("--clients billing", check_added),
+          ("member remove", check_cluster)]
 
 
 def follow(page):
