@@ -192,7 +192,7 @@ void client_feed_step(client_feed_t *self, client_session_t *session, uint64_t n
     default:
         call->method = "etcdserverpb.KV/Range";
         self->pages = (client_pages_t){.kind = CLIENT_PAGES_HEADER};
-        client_pages_ask_revision(&call->body);
+        client_pages_ask_revision(&call->body, subscription);
         break;
     }
     call->is_repeatable = want.kind == CLIENT_CACHE_WANTS_REVISION;

@@ -42,10 +42,16 @@ void client_pages_ask_removals(buf_t *out, slice_t subscription, uint64_t remove
     buf_field_u64(out, REMOVED_MS, removed_ms);
 }
 
-void client_pages_ask_revision(buf_t *out)
+void client_pages_ask_revision(buf_t *out, slice_t subscription)
 {
     enum { KEY = 1, COUNT_ONLY = 9 };
-    buf_field_bytes(out, KEY, slice("", 1)); /* the first key there can be, which nobody uses */
+    buf_t key = {0};
+    buf_t range_end = {0};
+    int rc = native_subscription_interval(subscription, &key, &range_end);
+    /* The member refuses a subscription that is too long anyway, and that refusal tells the program why. */
+    buf_field_bytes(out, KEY, rc == 0 && key.len > 0 ? buf_slice(&key) : slice("", 1));
+    buf_deinit(&key);
+    buf_deinit(&range_end);
     buf_field_u64(out, COUNT_ONLY, 1);
 }
 

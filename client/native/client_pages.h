@@ -14,8 +14,9 @@ void client_pages_ask_events(buf_t *out, slice_t subscription, native_position_t
  * `revision`. */
 void client_pages_ask_removals(buf_t *out, slice_t subscription, uint64_t removed_ms,
                                int64_t revision, uint64_t cluster_id);
-/* A RangeRequest of no key: what counts is the header of its answer. */
-void client_pages_ask_revision(buf_t *out);
+/* A RangeRequest that is sent only for the revision in its response header. It counts the first key of the
+ * subscription, because the user may not be allowed to read anything else. */
+void client_pages_ask_revision(buf_t *out, slice_t subscription);
 
 typedef enum {
     CLIENT_PAGES_SNAPSHOT, /* SnapshotResponse */

@@ -220,7 +220,8 @@ class Feed:
             method, body = "Events", events_request(self.subscription, want.after, want.through, self.cluster_id)
         else:
             pages = Pages()
-            method, body = "", _wire.octets(1, b"\0") + _wire.number(9, 1)  # the count of a key that nobody uses
+            # Only the revision matters. Count the cache's first key: the user may not be allowed to read any other.
+            method, body = "", _wire.octets(1, self.cache.key or b"\0") + _wire.number(9, 1)
 
         def on_page(body: bytes, now: float) -> None:
             call.deadline = now + QUESTION
