@@ -169,6 +169,10 @@ static bool loses_event(member_t *member, slice_t topic, slice_t head, uint64_t 
 static bool is_muted_mark(const member_t *member, slice_t topic)
 {
     enum { AROUND = 3 }; /* the space in front, the terminator behind */
+    if (member->muted_len > 0 &&
+        native_is_own_topic(topic, slice(member->muted, member->muted_len))) {
+        return true; /* with authentication */
+    }
     return member->muted_len > 0 && topic.len == member->muted_len + AROUND &&
            memcmp(topic.data + 1, member->muted, member->muted_len) == 0;
 }
@@ -201,8 +205,7 @@ static bool loses_mark(member_t *member, slice_t topic, const native_mark_t *mar
 static bool loses(member_t *member, const slice_t *frames, size_t count, uint64_t at_us)
 {
     native_mark_t mark;
-    bool is_mark = count == 2 && frames[0].len > 0 && frames[0].data[0] == NATIVE_MARKS &&
-                   native_mark_read(frames[1], &mark) == 0;
+    bool is_mark = count == 2 && native_mark_read(frames[1], &mark) == 0;
     if (is_mark) {
         compare_members(member, mark.revision, at_us);
     }
