@@ -40,7 +40,7 @@ MAY_INCLUDE = {
     "actors/zmq_gateway": CORE | {"actors/api"},
     "client": FLOOR,
     "cli": FLOOR | {"client", "store", "cli/render"},
-    "cli/utl": FLOOR | {"store", "cli", "cli/render", "actors/applier"},  # salvage replays the log with the applier
+    "cli/utl": FLOOR | {"store", "client", "cli", "cli/render", "actors/applier"},  # salvage uses the applier
     "cli/render": FLOOR | {"client"},
 }
 # Shells with sockets to other machines give them keys.
