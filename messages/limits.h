@@ -203,9 +203,12 @@
     (512u << 20) /* for all, also of sessions that have ended; above, each has an equal share */
 #define LIMIT_NATIVE_SEND_QUEUE                                                                    \
     32768 /* with CURVE, messages ZeroMQ holds for one: those on the way, twice since it counts late, and PONGs */
-#define LIMIT_NATIVE_RECEIVE_QUEUE 256         /* and from one client */
-#define LIMIT_NATIVE_BURST         1024        /* messages taken in before the end of the turn */
-#define LIMIT_NATIVE_BURST_BYTES   (16u << 20) /* and their bytes */
+/* With CURVE, messages of one client that were drained from libzmq and not processed yet: 8 for each call. */
+#define LIMIT_NATIVE_RECEIVE_QUEUE 32768
+/* DONEs that wait for one client, which keeps calling without reading: about 150 bytes each. Its session then ends. */
+#define LIMIT_NATIVE_UNSENT_RESULTS 65536
+#define LIMIT_NATIVE_BURST          1024        /* messages taken in before the end of the turn */
+#define LIMIT_NATIVE_BURST_BYTES    (16u << 20) /* and their bytes */
 
 /* ---- CURVE ---- */
 #define LIMIT_CURVE_FILE_BYTES 16384 /* of a certificate: CZMQ writes about 500 */

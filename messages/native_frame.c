@@ -40,6 +40,7 @@ static const rule_t rules[] = {
     {NATIVE_BYE, .from_client = true},
     {NATIVE_PING, .from_client = true, .from_server = true},
     {NATIVE_PONG, .from_client = true, .from_server = true},
+    {NATIVE_PART, .from_client = true, .from_server = true, .needs_body = true, .names_call = true},
     {NATIVE_WELCOME, .from_server = true, .needs_body = true},
     {NATIVE_REPLY, .from_server = true, .needs_body = true, .names_call = true},
     {NATIVE_DONE, .from_server = true, .may_have_body = true, .names_call = true},

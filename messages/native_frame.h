@@ -9,7 +9,8 @@ enum {
     NATIVE_VERSION = 1,
     NATIVE_HEADER_BYTES = 28,
     NATIVE_FRAMES_MAX = 3,
-    NATIVE_METHOD_BYTES_MAX = 128
+    NATIVE_METHOD_BYTES_MAX = 128,
+    NATIVE_PART_BYTES = 65536 /* larger bodies are split, if both sides accept PART messages */
 };
 
 /* The values are those of the wire. */
@@ -24,6 +25,7 @@ typedef enum {
     /* both ways */
     NATIVE_PING = 0x06,
     NATIVE_PONG = 0x07,
+    NATIVE_PART = 0x09, /* a leading piece of the body of the next CALL, REPLY or DONE */
     /* server to client */
     NATIVE_WELCOME = 0x81,
     NATIVE_REPLY = 0x82,
@@ -80,7 +82,7 @@ typedef enum { NATIVE_FROM_CLIENT, NATIVE_FROM_SERVER } native_side_t;
 native_error_t native_decode(native_side_t from, const slice_t *frames, size_t count,
                              native_message_t *message) __attribute__((warn_unused_result));
 
-/* What a REPLY or DONE adds to `octets` on both sides: its frames' bytes. */
+/* What a PART, REPLY or DONE of the server adds to `octets` on both sides: its frames' bytes. */
 static inline uint64_t native_octets(size_t body_len)
 {
     return NATIVE_HEADER_BYTES + (uint64_t)body_len;

@@ -3,11 +3,13 @@
 #pragma once
 
 #include "actors/zmq_gateway/curve_socket_shell.h"
+#include "actors/zmq_gateway/request_queue.h"
 #include "actors/zmq_gateway/sessions.h"
 
 typedef struct {
     curve_socket_t socket;
-    zmq_msg_t *current; /* a frame of the request that `sessions` is processing */
+    request_queue_t queue;
+    const request_t *current; /* the request that `sessions` is processing */
 } curve_requests_t;
 
 void curve_requests_init(curve_requests_t *self, const curve_sockets_cfg_t *cfg);
@@ -16,6 +18,10 @@ void curve_requests_deinit(curve_requests_t *self);
 /* Passes one request to `sessions` and adds its size to *bytes. Returns false if there is none. */
 bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, uint64_t now_us,
                             size_t *bytes);
+/* Call after each burst: empties libzmq's unbounded receive queue into the bounded one. */
+void curve_requests_drain(curve_requests_t *self);
+/* Call at the end of a turn. Returns true if there is input that no descriptor may signal. */
+bool curve_requests_pending(curve_requests_t *self);
 /* The address of the client whose request is being processed, or NULL if it is unknown. */
 const char *curve_requests_sender(const curve_requests_t *self);
 /* The name of that client's certificate. */

@@ -24,13 +24,14 @@ void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core, uint64_t 
         }
         follow_keys(self, core, now_us); /* the next message may come from the revoked key */
     }
+    curve_requests_drain(&self->requests);
     curve_socket_take_handshakes(&self->requests.socket, now_us);
     curve_publish_receive(&self->publish, core, now_us);
 }
 
 bool curve_sockets_pending(curve_sockets_t *self)
 {
-    bool has_requests = curve_socket_pending(&self->requests.socket);
+    bool has_requests = curve_requests_pending(&self->requests);
     return curve_socket_pending(&self->publish.socket) || has_requests;
 }
 

@@ -91,7 +91,11 @@ static void fail(sessions_t *self, session_t *session, uint64_t id, grpc_code_t 
 static bool is_too_much(const sessions_t *self, const session_call_t *call)
 {
     enum { WINDOWS = 4 };
-    uint64_t before = session_outstanding(call->session);
+    const session_t *session = call->session;
+    uint64_t before = session_outstanding(session);
+    if (session->accepts_parts && before < self->cfg.window_octets) {
+        before = 0; /* there is nearly always something in flight, such as a lease renewal */
+    }
     uint64_t octets = native_octets(bytes_len(call->answer));
     bool of_client = before && before + octets > WINDOWS * self->cfg.window_octets;
     bool of_all =
@@ -240,9 +244,20 @@ void session_deliver(sessions_t *self, session_request_t *request)
     }
 }
 
+bool session_is_urgent(const sessions_t *self, const session_t *session, uint64_t id)
+{
+    uint64_t call = session->accepts_parts ? find_by_client_id(self, session, id) : 0;
+    return call && session_call_find(self, call)->is_urgent;
+}
+
 static void take_request(sessions_t *self, session_t *session, session_request_t *request)
 {
-    if (session->waiting.count == 0 && session_admits(self, session, request)) {
+    /* A call that has to wait once stays ordinary, which keeps its own messages in order. */
+    session_call_t *call = session_call_find(self, request->call);
+    call->is_urgent =
+        call->is_urgent && self->is_ready && session->replies.urgent.count < LIMIT_NATIVE_CALLS;
+    if (call->is_urgent ||
+        (session->waiting.count == 0 && session_admits(self, session, request))) {
         session_deliver(self, request);
     } else if (!session_wait(self, session, request)) {
         bytes_unref(&request->body);
@@ -251,11 +266,51 @@ static void take_request(sessions_t *self, session_t *session, session_request_t
     }
 }
 
-/* Takes a copy; false = it is larger than allowed, and the call has ended. */
+void session_drop_upload(sessions_t *self, session_t *session)
+{
+    self->upload_total -= session->upload.body.len;
+    buf_deinit(&session->upload.body);
+    session->upload = (session_upload_t){0};
+}
+
+/* Beyond a limit the bytes are only counted, and the CALL that follows fails. */
+static void extend_upload(sessions_t *self, session_upload_t *upload, slice_t piece)
+{
+    bool is_intact = upload->body.len == upload->bytes;
+    upload->bytes += piece.len;
+    if (is_intact && upload->bytes <= self->cfg.message_bytes_max &&
+        self->upload_total + piece.len <= LIMIT_RECEIVING_BYTES) {
+        buf_append(&upload->body, piece.data, piece.len);
+        self->upload_total += piece.len;
+    } else {
+        self->upload_total -= upload->body.len;
+        buf_deinit(&upload->body);
+    }
+}
+
+void session_on_part(sessions_t *self, session_t *session, const native_message_t *message)
+{
+    if (!session->accepts_parts) {
+        session_refuse(self, session, message->header.call, NATIVE_BAD_COMMAND);
+        return;
+    }
+    if (session->upload.id != message->header.call) {
+        session_drop_upload(self, session);
+        session->upload.id = message->header.call;
+    }
+    extend_upload(self, &session->upload, message->body);
+}
+
+/* Copies the body, and joins it with the PARTs before it. Returns false if it is too large and the call has ended. */
 static bool take_body(sessions_t *self, const native_message_t *message, uint64_t call,
                       bytes_t **body_p)
 {
-    size_t len = message->body.len;
+    session_upload_t *upload = &session_call_find(self, call)->session->upload;
+    bool has_parts = message->header.command == NATIVE_CALL && upload->id == message->header.call;
+    if (has_parts) {
+        extend_upload(self, upload, message->body);
+    }
+    size_t len = has_parts ? upload->bytes : message->body.len;
     if (len > self->cfg.message_bytes_max) {
         char text[96];
         (void)snprintf(text, sizeof text, "grpc: received message larger than max (%zu vs. %zu)",
@@ -264,7 +319,13 @@ static bool take_body(sessions_t *self, const native_message_t *message, uint64_
         end_call(self, call, GRPC_RESOURCE_EXHAUSTED, text);
         return false;
     }
-    *body_p = message->has_body ? bytes_new(message->body.data, len) : NULL;
+    if (has_parts && upload->body.len != len) {
+        end_call(self, call, GRPC_RESOURCE_EXHAUSTED,
+                 "quoral: too many large requests are being received at once");
+        return false;
+    }
+    slice_t body = has_parts ? buf_slice(&upload->body) : message->body;
+    *body_p = message->has_body || has_parts ? bytes_new(body.data, len) : NULL;
     return true;
 }
 
@@ -306,7 +367,7 @@ static void fail_unknown(sessions_t *self, session_t *session, uint64_t id, slic
     buf_deinit(&text);
 }
 
-void session_on_call(sessions_t *self, session_t *session, const native_message_t *message)
+static void begin_call(sessions_t *self, session_t *session, const native_message_t *message)
 {
     const native_header_t *header = &message->header;
     if (find_by_client_id(self, session, header->call)) {
@@ -326,6 +387,7 @@ void session_on_call(sessions_t *self, session_t *session, const native_message_
     session_call_t call = {
         .id = header->call,
         .method = method,
+        .is_urgent = session->accepts_parts && method == METHOD_LEASE_KEEP_ALIVE,
         .flags = header->flags & NATIVE_FLAG_REQUIRE_LEADER ? CALL_REQUIRE_LEADER : 0,
         .deadline_us =
             header->argument ? self->now_us + (uint64_t)header->argument * 1000 : DEADLINE_NONE};
@@ -334,6 +396,14 @@ void session_on_call(sessions_t *self, session_t *session, const native_message_
                                  .ends = header->flags & NATIVE_FLAG_END};
     if (take_body(self, message, request.call, &request.body)) {
         take_request(self, session, &request);
+    }
+}
+
+void session_on_call(sessions_t *self, session_t *session, const native_message_t *message)
+{
+    begin_call(self, session, message);
+    if (session->upload.id == message->header.call) {
+        session_drop_upload(self, session);
     }
 }
 
@@ -365,6 +435,10 @@ void session_on_cancel(sessions_t *self, session_t *session, uint64_t client_id)
     uint64_t id = find_by_client_id(self, session, client_id);
     if (id) {
         end_call(self, id, api_error_code(API_CANCELED), api_error_text(API_CANCELED));
+    } else if (session->upload.id == client_id) {
+        session_drop_upload(self, session);
+    } else {
+        session_cancel_answer(self, session, client_id);
     }
 }
 

@@ -8,7 +8,8 @@
 
 uint64_t session_outstanding(const session_t *session)
 {
-    return session->sent - session->acknowledged + session->reply_octets;
+    return session->sent - session->acknowledged + session->replies.octets -
+           bytes_len(session->replies.largest);
 }
 
 /* Nobody knows what a range will answer. Many at a time are begun only when the last ones were small: all that
@@ -49,12 +50,18 @@ bool session_admits(const sessions_t *self, const session_t *session,
 void session_answer(sessions_t *self, session_t *session, const native_header_t *header,
                     bytes_t *body, uint64_t call)
 {
-    session_out_t *out = fifo_push(&session->replies);
-    *out = (session_out_t){.header = *header, .body = body};
-    out->header.octets = call;
-    uint64_t octets = native_octets(bytes_len(body));
-    session->reply_octets += octets;
-    self->outstanding_total += octets;
+    session_out_t out = {.header = *header, .body = body};
+    out.header.octets = call;
+    session_replies_add(&session->replies, &out, session_is_urgent(self, session, header->call));
+    self->outstanding_total += native_octets(bytes_len(body));
+    session_mark_dirty(self, session);
+}
+
+void session_cancel_answer(sessions_t *self, session_t *session, uint64_t id)
+{
+    self->outstanding_total -= session->replies.octets;
+    session_replies_cancel(&session->replies, id);
+    self->outstanding_total += session->replies.octets;
     session_mark_dirty(self, session);
 }
 
@@ -66,20 +73,36 @@ static void report_sent(sessions_t *self, uint64_t call, size_t bytes)
     }
 }
 
-bool session_take_answer(sessions_t *self, session_t *session, session_out_t *out)
+static bool take_piece(const sessions_t *self, session_t *session, session_piece_t *piece)
 {
-    const session_out_t *next = fifo_front(&session->replies);
-    if (!next || !session->greeted || session->on_the_way.count >= LIMIT_NATIVE_ON_THE_WAY ||
-        session->sent - session->acknowledged >= self->cfg.window_octets) {
+    uint64_t in_flight = session->sent - session->acknowledged;
+    if (!session->greeted || session->on_the_way.count >= LIMIT_NATIVE_ON_THE_WAY) {
         return false;
     }
-    *out = *next;
-    fifo_pop(&session->replies);
-    size_t bytes = bytes_len(out->body);
+    if (session_replies_take_urgent(&session->replies, piece)) {
+        return true;
+    }
+    bool has_room =
+        in_flight < self->cfg.window_octets &&
+        (!session->accepts_parts || native_pace_allows(&session->pace, in_flight, self->now_us));
+    return has_room && session_replies_take(&session->replies, session->accepts_parts, piece);
+}
+
+bool session_take_answer(sessions_t *self, session_t *session, session_out_t *out)
+{
+    session_piece_t piece;
+    uint64_t queued = session->replies.octets;
+    if (!take_piece(self, session, &piece)) {
+        return false;
+    }
+    *out = piece.out;
+    size_t bytes = piece.whole_bytes;
     uint64_t call = out->header.octets;
+    uint64_t octets = native_octets(bytes_len(out->body));
     out->header.octets = session->sent;
-    session->sent += native_octets(bytes);
-    session->reply_octets -= native_octets(bytes);
+    session->sent += octets;
+    self->outstanding_total += octets;
+    self->outstanding_total -= queued - session->replies.octets;
     /* A stream goes on at once while the window has room, else when this is acknowledged. */
     bool has_room = session->sent - session->acknowledged < self->cfg.window_octets;
     session_sent_t *sent = fifo_push(&session->on_the_way);
@@ -99,6 +122,7 @@ native_error_t session_acknowledge(sessions_t *self, session_t *session, uint64_
         return NATIVE_BAD_OCTETS;
     }
     self->outstanding_total -= octets - session->acknowledged;
+    native_pace_confirm(&session->pace, octets - session->acknowledged, self->now_us);
     session->acknowledged = octets;
     const session_sent_t *sent = NULL;
     while ((sent = fifo_front(&session->on_the_way)) && sent->end <= octets) {
@@ -106,7 +130,7 @@ native_error_t session_acknowledge(sessions_t *self, session_t *session, uint64_
         fifo_pop(&session->on_the_way);
         report_sent(self, taken.call, taken.bytes);
     }
-    if (session->replies.count) {
+    if (session->replies.octets) {
         session_mark_dirty(self, session);
     }
     session_release(self, session);
@@ -151,13 +175,8 @@ void session_release(sessions_t *self, session_t *session)
 
 static void drop_answers(sessions_t *self, session_t *session)
 {
-    session_out_t *out = NULL;
-    while ((out = fifo_front(&session->replies))) {
-        bytes_unref(&out->body);
-        fifo_pop(&session->replies);
-    }
-    self->outstanding_total -= session->reply_octets;
-    session->reply_octets = 0;
+    self->outstanding_total -= session->replies.octets;
+    session_replies_clear(&session->replies);
 }
 
 void session_take_all(sessions_t *self, session_t *session)

@@ -30,7 +30,9 @@ enum {
     WELCOME_PROGRESS_MS = 8,
     WELCOME_PUBLISH_URLS = 9,
     WELCOME_PUBLISH_PORT = 10,
-    HELLO_CLIENT_API_VERSION = 1
+    WELCOME_ACCEPTS_PARTS = 11,
+    HELLO_CLIENT_API_VERSION = 1,
+    HELLO_ACCEPTS_PARTS = 2
 };
 
 sessions_t *sessions_new(const sessions_cfg_t *cfg, metrics_t *metrics)
@@ -61,6 +63,7 @@ void sessions_attach(sessions_t *self, api_t *api)
 void sessions_set_log(sessions_t *self, const sessions_log_t *log)
 {
     self->log = *log;
+    self->log.key = log->key ? log->key : log->user;
 }
 
 void sessions_set_publish_port(sessions_t *self, uint32_t port)
@@ -88,7 +91,7 @@ static session_t *add(sessions_t *self, slice_t route)
     session->route = bytes_new(route.data, route.len);
     session->route_hash = hash_slice(route);
     fifo_init(&session->control, sizeof(session_out_t));
-    fifo_init(&session->replies, sizeof(session_out_t));
+    session_replies_init(&session->replies);
     fifo_init(&session->on_the_way, sizeof(session_sent_t));
     fifo_init(&session->waiting, sizeof(session_request_t));
     table_add(&self->by_route, session->route_hash, session);
@@ -104,12 +107,14 @@ static void clear(sessions_t *self, session_t *session)
     session_out_t *out = NULL;
     session_drop_calls(self, session, false);
     session_drop_window(self, session);
+    session_drop_upload(self, session);
     while ((out = fifo_front(&session->control))) {
         bytes_unref(&out->body);
         fifo_pop(&session->control);
     }
     bytes_unref(&session->client_version);
     bytes_unref(&session->user);
+    bytes_unref(&session->key);
     bytes_unref(&session->token);
     free(session->address);
     session->address = NULL;
@@ -139,7 +144,6 @@ static void end(sessions_t *self, session_t *session)
     self->list[session->index] = self->list[--self->count];
     self->list[session->index]->index = session->index;
     fifo_deinit(&session->control);
-    fifo_deinit(&session->replies);
     fifo_deinit(&session->on_the_way);
     fifo_deinit(&session->waiting);
     id_map_deinit(&session->calls);
@@ -275,6 +279,7 @@ static void welcome(sessions_t *self, session_t *session)
     buf_field_u64(&body, WELCOME_PROGRESS_MS, self->cfg.progress_ms);
     buf_append(&body, urls.data, urls.len);
     buf_field_u64(&body, WELCOME_PUBLISH_PORT, self->cfg.publish_port);
+    buf_field_u64(&body, WELCOME_ACCEPTS_PARTS, session->accepts_parts);
     native_header_t header = {.command = NATIVE_WELCOME, .call = session->hello};
     session_control(self, session, &header, buf_bytes(&body));
     buf_deinit(&body);
@@ -295,6 +300,7 @@ static bool output_of(sessions_t *self, session_t *session, native_output_t *out
     native_header_write(out->header, &next.header);
     out->body = next.body;
     out->route = bytes_slice(session->route);
+    out->connection = session->connection;
     self->sending = session;
     return true;
 }
@@ -310,6 +316,7 @@ static bool output_of_stray(sessions_t *self, native_output_t *out)
     native_header_write(out->header, &stray->header);
     out->body = stray->text;
     out->route = bytes_slice(self->stray_route);
+    out->connection = 0;
     self->sending = NULL;
     fifo_pop(&self->strays);
     return true;
@@ -352,13 +359,15 @@ static bool is_version(slice_t text)
 }
 
 /* NATIVE_OK, or NATIVE_BAD_BODY. */
-static native_error_t read_hello(slice_t body, slice_t *version)
+static native_error_t read_hello(slice_t body, slice_t *version, bool *accepts_parts)
 {
     wire_field_t field;
     int rc = 0;
     while ((rc = wire_next(&body, &field)) == 0) {
         if (field.number == HELLO_CLIENT_API_VERSION && field.type == 2) {
             *version = field.data;
+        } else if (field.number == HELLO_ACCEPTS_PARTS && field.type == 0) {
+            *accepts_parts = field.value != 0;
         }
     }
     return rc == WIRE_END && is_version(*version) ? NATIVE_OK : NATIVE_BAD_BODY;
@@ -376,17 +385,18 @@ static void tick_by(sessions_t *self, uint64_t due_us)
     self->next_tick_us = due_us < self->next_tick_us ? due_us : self->next_tick_us;
 }
 
-static bytes_t *user_of_sender(const sessions_t *self)
+static bytes_t *copy_of(const sessions_t *self, const char *(*property)(void *context))
 {
-    const char *user = self->log.user ? self->log.user(self->log.context) : NULL;
-    return user ? bytes_new(user, strlen(user)) : NULL;
+    const char *text = property ? property(self->log.context) : NULL;
+    return text ? bytes_new(text, strlen(text)) : NULL;
 }
 
 static void on_hello(sessions_t *self, session_t *session, slice_t route,
                      const native_message_t *message)
 {
     slice_t version = slice(NULL, 0);
-    native_error_t error = read_hello(message->body, &version);
+    bool accepts_parts = false;
+    native_error_t error = read_hello(message->body, &version, &accepts_parts);
     if (error == NATIVE_OK && !session && self->count >= self->cfg.clients_max) {
         error = NATIVE_TOO_MANY;
     }
@@ -404,7 +414,10 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
     }
     const char *address = self->log.sender ? self->log.sender(self->log.context) : NULL;
     session->address = address ? xstrdup(address) : NULL;
-    session->user = user_of_sender(self);
+    session->user = copy_of(self, self->log.user);
+    session->key = copy_of(self, self->log.key);
+    session->connection = self->log.connection ? self->log.connection(self->log.context) : 0;
+    session->accepts_parts = accepts_parts;
     session->hello = message->header.call;
     session->client_version = version.len ? bytes_new(version.data, version.len) : NULL;
     session->read_octets = self->cfg.window_octets / READS_AT_FIRST;
@@ -420,11 +433,11 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
 /* A route that a client has left may be taken by another one, which has to begin with HELLO. */
 static bool is_its_own(const sessions_t *self, const session_t *session)
 {
-    if (!self->log.user) {
+    if (!self->log.key) {
         return true;
     }
-    const char *user = self->log.user(self->log.context);
-    return slice_equal(bytes_slice(session->user), slice_str(user ? user : ""));
+    const char *key = self->log.key(self->log.context);
+    return slice_equal(bytes_slice(session->key), slice_str(key ? key : ""));
 }
 
 /* A client that is there is logged in, however long it asks for nothing. */
@@ -442,6 +455,7 @@ static void on_message(sessions_t *self, session_t *session, const native_messag
     switch (message->header.command) {
     case NATIVE_CALL: session_on_call(self, session, message); break;
     case NATIVE_DATA: session_on_data(self, session, message); break;
+    case NATIVE_PART: session_on_part(self, session, message); break;
     case NATIVE_END: session_on_end(self, session, call); break;
     case NATIVE_CANCEL: session_on_cancel(self, session, call); break;
     case NATIVE_PING: {
@@ -493,6 +507,11 @@ void sessions_input(sessions_t *self, slice_t route, const slice_t *frames, size
     if (error) {
         end(self, session);
         refuse_stray(self, route, message.header.call, error);
+        return;
+    }
+    if (session->replies.dones >= LIMIT_NATIVE_UNSENT_RESULTS) {
+        metrics_add(self->metrics, METRIC_NATIVE_LOST, 1);
+        end(self, session);
         return;
     }
     on_message(self, session, &message);

@@ -31,11 +31,16 @@ void sessions_attach(sessions_t *self, api_t *api);
 void sessions_set_publish_port(sessions_t *self, uint32_t port);
 /* Who is told of slow calls; their client is its address, a string. `sender`: the address that what sessions_input is
  * given has come from; valid for as long, NULL = not known. `user`: the same for the name that its certificate gives
- * it; NULL = nobody has one. Before the first input. */
+ * it; NULL = nobody has one. Before the first input.
+ *
+ * With CURVE, `key` returns the sender's public key and `connection` identifies its connection. A session is bound to
+ * both when it begins, because another client may later take over its route. Without `key`, it is bound to `user`. */
 typedef struct {
     slow_calls_t slow;
     const char *(*sender)(void *context);
     const char *(*user)(void *context);
+    const char *(*key)(void *context);
+    uint64_t (*connection)(void *context);
     void *context;
 } sessions_log_t;
 void sessions_set_log(sessions_t *self, const sessions_log_t *log);
@@ -63,6 +68,7 @@ void sessions_set_ready(sessions_t *self, bool is_ready, uint64_t now_us);
  * caller's. False = nothing now. */
 typedef struct {
     slice_t route;
+    uint64_t connection; /* the only one that may get the message; 0 = any */
     uint8_t header[NATIVE_HEADER_BYTES];
     bytes_t *body;
 } native_output_t;

@@ -73,12 +73,26 @@ static const char *user_of_sender(void *context)
     return curve_requests_user(&self->curve->requests);
 }
 
+static const char *key_of_sender(void *context)
+{
+    const zmq_gateway_shell_t *self = context;
+    return self->curve->requests.current->key;
+}
+
+static uint64_t connection_of_sender(void *context)
+{
+    const zmq_gateway_shell_t *self = context;
+    return self->curve->requests.current->connection;
+}
+
 void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
 {
     self->core = core;
     const sessions_log_t log = {.slow = self->cfg.slow,
                                 .sender = address_of_sender,
                                 .user = self->curve ? user_of_sender : NULL,
+                                .key = self->curve ? key_of_sender : NULL,
+                                .connection = self->curve ? connection_of_sender : NULL,
                                 .context = self};
     sessions_set_log(zmq_gateway_sessions(core), &log);
 }

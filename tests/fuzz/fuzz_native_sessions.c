@@ -57,6 +57,9 @@ static void say(world_t *world)
                               .call = next(world) % 8,
                               .argument = next(world),
                               .octets = octets};
+    if (header.command == NATIVE_DATA && choice & 0x40) {
+        header.command = NATIVE_PART;
+    }
     if (header.command != NATIVE_CALL) {
         header.flags &= header.command == NATIVE_DATA ? NATIVE_FLAG_END : 0;
     }
@@ -68,8 +71,12 @@ static void say(world_t *world)
     if (header.command == NATIVE_CALL) {
         frames[count++] = slice_str(methods[next(world) % (sizeof methods / sizeof *methods)]);
     }
-    if ((header.command == NATIVE_CALL && choice & 0x20) || header.command == NATIVE_DATA) {
+    if ((header.command == NATIVE_CALL && choice & 0x20) || header.command == NATIVE_DATA ||
+        header.command == NATIVE_PART) {
         frames[count++] = slice(body, next(world) % (sizeof body + 1));
+    }
+    if (header.command == NATIVE_HELLO && choice & 0x40) {
+        frames[count++] = slice_str("\x10\x01"); /* accepts_parts */
     }
     sessions_input(world->sessions, slice(&client, 1), frames, count, world->now_us);
     if (octets == world->received[client]) {
@@ -80,14 +87,16 @@ static void say(world_t *world)
 /* The core says something, perhaps of a call that has ended. */
 static void answer(world_t *world)
 {
-    static const uint8_t body[256];
+    enum { LARGE_FACTOR = 1024 }; /* up to four parts */
+    static const uint8_t body[256 * LARGE_FACTOR];
     if (world->api.count == 0) {
         return;
     }
     const fake_call_t *call = &world->api.calls[next(world) % world->api.count];
     uint8_t choice = next(world);
     if (choice & 1) {
-        fake_message(&world->api, call->id, body, next(world));
+        size_t len = next(world);
+        fake_message(&world->api, call->id, body, choice & 0x80 ? len * LARGE_FACTOR : len);
     } else {
         fake_finish(&world->api, call->id, choice & 2 ? GRPC_OK : GRPC_UNAVAILABLE, "text");
     }
@@ -106,6 +115,7 @@ static void check_output(world_t *world, const native_output_t *out)
         world->received[client] = 0;
         world->acknowledged[client] = 0;
         break;
+    case NATIVE_PART:
     case NATIVE_REPLY:
     case NATIVE_DONE:
         assert(message.header.octets == world->received[client]);
