@@ -41,6 +41,7 @@ struct client_call {
     bool had_login; /* for its sake */
     bool is_bare;   /* its request was given away with the message, so it cannot be said again */
     uint64_t not_before_us;
+    buf_t parts; /* the PARTs of its next response that have arrived */
     client_call_t *previous;
     client_call_t *next;
 };

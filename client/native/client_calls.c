@@ -97,6 +97,7 @@ void client_calls_remove(client_calls_t *self, client_call_t *call)
     size_t slot = slot_of(call->id);
     assert(self->flight[slot] == call);
     self->flight[slot] = NULL;
+    buf_deinit(&call->parts);
     self->free_slots[CLIENT_CALLS_FLIGHT_MAX - self->flight_n] = (uint16_t)slot;
     self->flight_n--;
     self->flight_writes -= !call->is_repeatable;

@@ -31,7 +31,8 @@ static void on_done(client_call_t *call, uint64_t now_us)
     client_pending_t *self = (client_pending_t *)call;
     client_pendings_t *all = &self->client->pendings;
     if (call->code == GRPC_OK) {
-        client_body_t body = client_sockets_answer(&self->client->sockets, call->answer);
+        client_body_t body =
+            client_sockets_answer(&self->client->sockets, self->client->session, call->answer);
         self->result = client_result_new(self->kind, &body);
     } else {
         self->result =

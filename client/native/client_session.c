@@ -3,7 +3,7 @@
  *   1. A call is in `calls`, waiting or in flight, from client_session_call to just before on_done.
  *   2. It is in flight only while `phase` is UP, and has been handed to the current link exactly once.
  *   3. `received` is what the member has sent in this session, as far as it has arrived. */
-#include "client/native/client_session.h"
+#include "client/native/client_session_private.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -20,54 +20,7 @@ enum {
     REFUSALS_IN_A_ROW = 3,      /* from one member: it has no leader, another one may */
     MOVE_PATIENCE_US = 5000000, /* for writes in flight, before a member is left for another */
     CONTROL_MAX = 2 * CLIENT_CALLS_FLIGHT_MAX,
-    REASON_BYTES = 400,
-    OWN_SHARE = 16, /* one of so many calls in flight is kept for those that do not yield */
-};
-
-typedef enum { PAUSED, DIALLING, UP, CLOSED } phase_t;
-
-typedef struct {
-    native_command_t command;
-    uint64_t call;
-} control_t;
-
-struct client_session {
-    client_session_cfg_t cfg;
-    phase_t phase;
-    client_link_t link;
-    uint64_t links;          /* numbers given */
-    size_t endpoint;         /* of this link, or of the next */
-    size_t failures;         /* endpoints in a row that gave no session, or are learners */
-    uint64_t phase_until_us; /* PAUSED: when to dial; DIALLING: when to give up */
-    uint64_t generation;
-    uint64_t hello;
-    client_member_t member;
-
-    uint64_t heartbeat_us;
-    uint64_t heard_us;
-    uint64_t asked_us; /* the last PING for want of a message */
-    uint64_t window;
-    uint64_t received;
-    uint64_t acknowledged;
-    size_t calls_max;
-    unsigned refusals; /* in a row */
-    bool is_moving;
-    uint64_t moving_until_us;
-    bool is_learner; /* the member has refused a call for that */
-    bool is_voter;   /* it has carried out a write, so it will not */
-
-    client_calls_t calls;
-    client_login_t login;
-    uint64_t stepped_us; /* the last client_session_step */
-
-    control_t *controls;
-    size_t controls_n;
-    size_t controls_capacity;
-    uint8_t header[NATIVE_HEADER_BYTES];
-    client_call_t *sent; /* what client_session_output has given last; NULL: no call */
-    char reason[REASON_BYTES];
-    char seen[REASON_BYTES]; /* of the link that is dialled */
-    client_session_counts_t counts;
+    RESPONSE_BYTES_MAX = 1 << 30, /* members send no larger ones */
 };
 
 client_session_t *client_session_new(const client_session_cfg_t *cfg)
@@ -204,6 +157,8 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
     self->member = read.member;
     self->heartbeat_us = read.heartbeat_us;
     self->window = read.window;
+    self->accepts_parts = read.accepts_parts;
+    self->upload = (client_upload_t){0};
     self->calls_max =
         read.calls_max < CLIENT_CALLS_FLIGHT_MAX ? read.calls_max : CLIENT_CALLS_FLIGHT_MAX;
     self->received = 0;
@@ -265,6 +220,48 @@ static void on_reply(client_session_t *self, const native_message_t *message, ui
     }
 }
 
+static void on_part(client_session_t *self, const native_message_t *message, uint64_t now_us)
+{
+    client_call_t *call = client_calls_find(&self->calls, message->header.call);
+    if (!call) {
+        return;
+    }
+    if (call->parts.len + message->body.len > RESPONSE_BYTES_MAX) {
+        lose(self, "the server sends a response of more than 1 GiB", false, now_us);
+        return;
+    }
+    buf_append(&call->parts, message->body.data, message->body.len);
+    if (call->moves_deadline && call->deadline_us < now_us + CLIENT_QUESTION_US) {
+        call->deadline_us = now_us + CLIENT_QUESTION_US;
+    }
+}
+
+/* A REPLY or DONE carries the last piece of its body. A failure discards the earlier pieces. */
+static void on_response(client_session_t *self, native_message_t message, uint64_t now_us)
+{
+    client_call_t *call = client_calls_find(&self->calls, message.header.call);
+    bool is_reply = message.header.command == NATIVE_REPLY;
+    if (call && call->parts.len > 0 && (is_reply || message.header.argument == GRPC_OK)) {
+        self->joined = call->parts;
+        call->parts = (buf_t){0};
+        buf_append(&self->joined, message.body.data, message.body.len);
+        message.body = buf_slice(&self->joined);
+    }
+    if (is_reply) {
+        on_reply(self, &message, now_us);
+    } else {
+        on_done(self, &message, now_us);
+    }
+    buf_deinit(&self->joined);
+}
+
+buf_t client_session_take_joined(client_session_t *self)
+{
+    buf_t joined = self->joined;
+    self->joined = (buf_t){0};
+    return joined;
+}
+
 static void on_error(client_session_t *self, const native_message_t *message, uint64_t now_us)
 {
     static const char unknown[] = "it does not know this client any more, as after a long silence";
@@ -297,14 +294,16 @@ static void on_session_message(client_session_t *self, const native_message_t *m
         return;
     }
     switch (message->header.command) {
-    case NATIVE_REPLY:
+    case NATIVE_PART:
         self->received += native_octets(message->body.len);
-        on_reply(self, message, now_us);
+        on_part(self, message, now_us);
         break;
+    case NATIVE_REPLY:
     case NATIVE_DONE:
-        self->received += NATIVE_HEADER_BYTES + message->body.len;
-        on_done(self, message, now_us);
+        self->received += native_octets(message->body.len);
+        on_response(self, *message, now_us);
         break;
+    case NATIVE_PONG: client_upload_ponged(&self->upload, now_us); break;
     case NATIVE_PING: add_control(self, NATIVE_PONG, 0); break;
     case NATIVE_ERROR: on_error(self, message, now_us); break;
     default: break;
@@ -367,6 +366,7 @@ void client_session_call(client_session_t *self, client_call_t *call, uint64_t n
     call->had_login = false;
     call->is_bare = false;
     call->not_before_us = 0;
+    call->parts = (buf_t){0};
     call->previous = NULL;
     call->next = NULL;
     self->counts.calls++;
@@ -461,6 +461,9 @@ static void step_up(client_session_t *self, uint64_t now_us)
         add_control(self, NATIVE_PING, 0);
         self->asked_us = now_us;
         self->acknowledged = self->received;
+    } else if (self->accepts_parts && self->received - self->acknowledged >= NATIVE_PART_BYTES) {
+        add_control(self, NATIVE_PONG, 0); /* the member paces its responses by these */
+        self->acknowledged = self->received;
     }
 }
 
@@ -498,82 +501,6 @@ uint64_t client_session_deadline(const client_session_t *self)
         }
     }
     return phase_us < deadline_us ? phase_us : deadline_us;
-}
-
-/* ---- what is sent ---- */
-
-client_link_t client_session_link(const client_session_t *self)
-{
-    return self->link;
-}
-
-static void write_header(client_session_t *self, native_header_t header)
-{
-    header.octets = header.command == NATIVE_HELLO ? 0 : self->received;
-    self->acknowledged = header.octets;
-    native_header_write(self->header, &header);
-}
-
-static client_call_t *next_call(client_session_t *self, uint64_t now_us)
-{
-    if (self->phase != UP || self->calls.flight_n >= self->calls_max) {
-        return NULL;
-    }
-    if (self->login.is_open) {
-        return client_login_is_due(&self->login, now_us) ? &self->login.call : NULL;
-    }
-    bool is_crowded = self->calls.flight_n >= self->calls_max - self->calls_max / OWN_SHARE;
-    client_call_t *call = self->calls.first;
-    while (call && (now_us < call->not_before_us || (self->is_moving && !call->is_repeatable))) {
-        call = call->next;
-    }
-    return call && is_crowded && call->yields ? NULL : call;
-}
-
-bool client_session_output(client_session_t *self, uint64_t now_us,
-                           slice_t frames[NATIVE_FRAMES_MAX], size_t *count)
-{
-    frames[0] = slice(self->header, sizeof self->header);
-    self->sent = NULL;
-    if (self->controls_n > 0) {
-        control_t control = self->controls[0];
-        self->controls_n--;
-        memmove(self->controls, self->controls + 1, self->controls_n * sizeof control);
-        uint32_t wish = control.command == NATIVE_HELLO ? self->cfg.heartbeat_ms : 0;
-        write_header(self, (native_header_t){
-                               .command = control.command, .call = control.call, .argument = wish});
-        *count = 1;
-        return true;
-    }
-    client_call_t *call = next_call(self, now_us);
-    if (!call) {
-        return false;
-    }
-    client_calls_launch(&self->calls, call);
-    write_header(self,
-                 (native_header_t){.command = NATIVE_CALL,
-                                   .flags = NATIVE_FLAG_END |
-                                            (call->needs_leader ? NATIVE_FLAG_REQUIRE_LEADER : 0),
-                                   .call = call->id,
-                                   .argument = client_call_timeout_ms(call, now_us)});
-    frames[1] = slice_str(call->method);
-    frames[2] = buf_slice(&call->body);
-    *count = 3;
-    self->sent = call;
-    return true;
-}
-
-buf_t client_session_take_body(client_session_t *self)
-{
-    buf_t body = {0};
-    bool stays = self->is_voter || self->cfg.endpoints_n == 1; /* no other member will get it */
-    if (self->sent && !self->sent->is_repeatable && stays &&
-        self->login.call.body.len == 0) { /* it is never sent again */
-        body = self->sent->body;
-        self->sent->body = (buf_t){0};
-        self->sent->is_bare = true;
-    }
-    return body;
 }
 
 /* ---- what is known ---- */

@@ -86,6 +86,9 @@ bool client_session_output(client_session_t *self, uint64_t now_us,
 /* Right after client_session_output: the memory of the last frame, now the caller's, if no call needs it any more. */
 buf_t client_session_take_body(client_session_t *self);
 
+/* Within on_done or on_message: if the response arrived in parts, its memory, now the caller's; otherwise empty. */
+buf_t client_session_take_joined(client_session_t *self);
+
 /* Whom the session is with; NULL: with nobody. */
 const client_member_t *client_session_member(const client_session_t *self);
 /* Grows with each session, and when one is lost. */

@@ -8,7 +8,7 @@
 #include "base/xalloc.h"
 
 enum {
-    REQUESTS_HWM = 1000,       /* each way; the session has its own bounds */
+    REQUESTS_HWM = 1000,       /* for sending; the session has its own bounds */
     EVENTS_HWM = 4096,         /* of at most 22 KiB each; what is above is lost and fetched later */
     EVENT_BYTES_MAX = 1 << 20, /* of a publication */
     RECEIVE_BURST = 256,       /* messages, before the caches are looked at */
@@ -16,7 +16,6 @@ enum {
     UNSENT_MAX = 1 << 20, /* octets, before calls wait in the session: there they are not sent */
     LINGER_MS = 100,      /* for the farewell */
     CONNECT_TIMEOUT_MS = 5000,
-    HEARTBEAT_MS = 1000, /* of the event socket: the request socket has its own */
     US_PER_MS = 1000,
 };
 
@@ -91,7 +90,8 @@ static void watch_socket(client_sockets_t *self, client_socket_t *of, const char
     }
 }
 
-/* 0, or -1: there is no such address, or no more sockets. */
+/* Returns 0, or -1 if there is no such address or no more sockets. ZMTP heartbeats stay off, because libzmq aborts when
+ * one meets a full receive queue on a connection that was reset. Session pings and marks detect dead connections. */
 static int open_socket(client_sockets_t *self, client_socket_t *of, int type, uint64_t number,
                        const char *url)
 {
@@ -110,11 +110,9 @@ static int open_socket(client_sockets_t *self, client_socket_t *of, int type, ui
         int rc = zmq_setsockopt(socket, ZMQ_MAXMSGSIZE, &most, sizeof most);
         assert(rc == 0);
         set_int(socket, ZMQ_RCVHWM, EVENTS_HWM);
-        set_int(socket, ZMQ_HEARTBEAT_IVL, HEARTBEAT_MS);
-        set_int(socket, ZMQ_HEARTBEAT_TIMEOUT, 3 * HEARTBEAT_MS);
     } else {
         set_int(socket, ZMQ_SNDHWM, REQUESTS_HWM);
-        set_int(socket, ZMQ_RCVHWM, REQUESTS_HWM);
+        set_int(socket, ZMQ_RCVHWM, 0); /* the member's window bounds this queue */
     }
     watch_socket(self, of, type == ZMQ_SUB ? "events" : "requests");
     return zmq_connect(socket, url);
@@ -122,6 +120,8 @@ static int open_socket(client_sockets_t *self, client_socket_t *of, int type, ui
 
 /* ---- what is said of connections ---- */
 
+static const char key_refused[] =
+    "the server refuses this client's key: it is not in the member's --native-curve-allowed-keys";
 static const char no_connection[] =
     "no connection yet, as when the host is down or behind a firewall";
 
@@ -130,7 +130,8 @@ static const char no_connection[] =
 static const char *connect_trouble(uint16_t event)
 {
     return event == ZMQ_EVENT_CLOSED
-               ? "cannot connect: refused, or unreachable"
+               ? "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ "
+                 "ports only if it has CURVE keys)"
                : "cannot connect: the host name does not resolve, or there are no descriptors left";
 }
 
@@ -138,7 +139,7 @@ static const char *events_trouble(uint16_t event)
 {
     switch (event) {
     case ZMQ_EVENT_CONNECTED: return "connected, but nothing comes";
-    case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH: return "the server refuses this client's key";
+    case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH: return key_refused;
     case ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL:
     case ZMQ_EVENT_HANDSHAKE_FAILED_PROTOCOL:
         return "no agreement on security, or another kind of port";
@@ -157,7 +158,7 @@ static const char *failure_at(const client_sockets_t *self, client_port_kind_t k
         return has_keys ? "no agreement on security: the server's CURVE key is another, or it is "
                           "another kind of port"
                         : "no agreement on security: the server wants CURVE keys, and this client "
-                          "has none";
+                          "has none (set QUORAL_CREDENTIALS to its credentials directory)";
     }
     bool takes_all = kind == CLIENT_PORT_NATIVE || self->look.port.port.is_ready;
     return takes_all && has_keys
@@ -374,8 +375,13 @@ static void release(void *message)
     free(message);
 }
 
-client_body_t client_sockets_answer(client_sockets_t *self, slice_t answer)
+client_body_t client_sockets_answer(client_sockets_t *self, client_session_t *session,
+                                    slice_t answer)
 {
+    buf_t joined = client_session_take_joined(session);
+    if (joined.data) {
+        return (client_body_t){.content = answer, .owner = joined.data, .release = free};
+    }
     if (self->stream.is_open && answer.len >= KEEP_MIN) {
         buf_t memory = client_dealer_give(&self->stream.dealer, answer);
         return (client_body_t){.content = answer, .owner = memory.data, .release = free};
@@ -420,8 +426,7 @@ static void on_event(client_sockets_t *self, client_session_t *session, uint16_t
         client_session_seen(session, self->requests.number, client_port_text(CLIENT_PORT_NATIVE));
         return;
     case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH:
-        client_session_broken(session, self->requests.number,
-                              "the server refuses this client's key", now_us);
+        client_session_broken(session, self->requests.number, key_refused, now_us);
         return;
     default: break;
     }

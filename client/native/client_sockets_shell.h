@@ -66,4 +66,5 @@ bool client_sockets_send(client_sockets_t *self, client_session_t *session, uint
 void client_sockets_receive(client_sockets_t *self, client_session_t *session,
                             client_feeds_t *feeds, uint64_t now_us);
 /* Within the session's on_done: the answer, in the memory in which it came if it is worth that. */
-client_body_t client_sockets_answer(client_sockets_t *self, slice_t answer);
+client_body_t client_sockets_answer(client_sockets_t *self, client_session_t *session,
+                                    slice_t answer);

@@ -12,9 +12,16 @@ enum {
     PROGRESS_MS = 8,
     PUBLISH_URLS = 9,
     PUBLISH_PORT = 10,
+    ACCEPTS_PARTS = 11,
 };
 
 enum { MS_MAX = 3600000, US_PER_MS = 1000 };
+
+slice_t client_hello_body(void)
+{
+    static const uint8_t accepts_parts[] = {2 << 3, 1}; /* field 2 of quoral.Hello is true */
+    return slice(accepts_parts, sizeof accepts_parts);
+}
 
 static void take_number(client_welcome_t *out, const wire_field_t *field)
 {
@@ -31,6 +38,7 @@ static void take_number(client_welcome_t *out, const wire_field_t *field)
     case PUBLISH_PORT:
         out->member.publish_port = field->value <= UINT16_MAX ? (uint16_t)field->value : 0;
         break;
+    case ACCEPTS_PARTS: out->accepts_parts = field->value != 0; break;
     default: break;
     }
 }

@@ -1,4 +1,4 @@
-/* client_welcome: the body of WELCOME, checked. Pure. */
+/* client_welcome: the body of HELLO, and that of WELCOME, checked. Pure. */
 #pragma once
 
 #include "client/native/client_session.h"
@@ -8,7 +8,9 @@ typedef struct {
     uint64_t heartbeat_us;
     uint64_t window;
     size_t calls_max;
+    bool accepts_parts;
 } client_welcome_t;
 
+slice_t client_hello_body(void);
 /* 0, or 1: malformed, or nothing a client can work with. A publish URL that is too long counts as none. */
 int client_welcome_read(slice_t body, client_welcome_t *out) __attribute__((warn_unused_result));

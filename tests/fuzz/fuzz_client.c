@@ -47,9 +47,9 @@ static void say(client_session_t *session, input_t *in, uint64_t *sent, uint64_t
 {
     static const native_command_t commands[] = {NATIVE_WELCOME, NATIVE_REPLY, NATIVE_DONE,
                                                 NATIVE_ERROR,   NATIVE_PING,  NATIVE_PONG,
-                                                NATIVE_HELLO};
+                                                NATIVE_HELLO,   NATIVE_PART};
     uint8_t dice = take_byte(in);
-    native_header_t header = {.command = commands[dice % 7],
+    native_header_t header = {.command = commands[dice % 8],
                               .call = dice & 8 ? 1u << 16 : take_byte(in),
                               .argument = dice & 16 ? 0 : take_byte(in),
                               .octets = *sent};
@@ -60,7 +60,8 @@ static void say(client_session_t *session, input_t *in, uint64_t *sent, uint64_t
     uint64_t generation = client_session_generation(session);
     client_session_message(session, client_session_link(session).number, frames, dice & 32 ? 1 : 2,
                            now_us);
-    if (header.command == NATIVE_REPLY || header.command == NATIVE_DONE) {
+    if (header.command == NATIVE_REPLY || header.command == NATIVE_DONE ||
+        header.command == NATIVE_PART) {
         *sent += native_octets(dice & 32 ? 0 : body.len);
     }
     *sent = client_session_generation(session) == generation ? *sent : 0;
@@ -68,8 +69,8 @@ static void say(client_session_t *session, input_t *in, uint64_t *sent, uint64_t
 
 static void welcome(client_session_t *session, uint64_t now_us)
 {
-    static const uint8_t body[] = {1 << 3, 7,   4 << 3, 100, 5 << 3,  10,
-                                   6 << 3, 100, 8 << 3, 50,  10 << 3, 80};
+    static const uint8_t body[] = {1 << 3, 7,      4 << 3, 100,     5 << 3, 10,      6 << 3,
+                                   100,    8 << 3, 50,     10 << 3, 80,     11 << 3, 1};
     uint8_t bytes[NATIVE_HEADER_BYTES];
     native_header_write(bytes, &(native_header_t){.command = NATIVE_WELCOME, .call = 1});
     slice_t frames[2] = {slice(bytes, sizeof bytes), slice(body, sizeof body)};

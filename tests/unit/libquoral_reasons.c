@@ -168,7 +168,7 @@ static void on_log(void *arg, const char *line)
 {
     log_t *log = arg;
     pthread_mutex_lock(&log->lock);
-    log->is_said = log->is_said || strcmp(line, log->expected) == 0;
+    log->is_said = log->is_said || strncmp(line, log->expected, strlen(log->expected)) == 0;
     pthread_cond_signal(&log->changed);
     pthread_mutex_unlock(&log->lock);
     print_message("%s\n", line);

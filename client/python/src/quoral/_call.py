@@ -21,7 +21,8 @@ class Call:
     """One request, then messages and an end, or just an end. `on_done` comes exactly once, with `error` or `answer`."""
 
     __slots__ = ("method", "body", "is_repeatable", "needs_leader", "yields", "deadline", "moves_deadline",
-                 "on_message", "on_done", "error", "answer", "id", "number", "refusals", "had_login", "not_before")
+                 "on_message", "on_done", "error", "answer", "id", "number", "refusals", "had_login", "not_before",
+                 "parts")
 
     def __init__(self, method: str, body: bytes, on_done: Callable[[Call, float], None], deadline: float = math.inf,
                  is_repeatable: bool = False, needs_leader: bool = False, yields: bool = False,
@@ -39,6 +40,7 @@ class Call:
         self.refusals = 0
         self.had_login = False
         self.not_before = 0.0
+        self.parts: List[bytes] = []  # the PARTs of its next response that have arrived
 
     @property
     def code(self) -> Code:
@@ -110,6 +112,7 @@ class Calls:
             del self.flight[call.id]
             self.flight_writes -= not call.is_repeatable
             call.id = 0
+            call.parts.clear()
         else:
             del self._line(call)[call]
             self.others_bytes -= len(call.body) if call.yields else 0

@@ -8,10 +8,12 @@ from typing import List, NamedTuple, Optional, Tuple
 from . import _wire
 from .model import KeyValue
 
-HELLO, CALL, DATA, END, CANCEL, PING, PONG, BYE = range(1, 9)
+HELLO, CALL, DATA, END, CANCEL, PING, PONG, BYE, PART = range(1, 10)
 WELCOME, REPLY, DONE, ERROR = range(0x81, 0x85)
 FLAG_END, FLAG_REQUIRE_LEADER = 1, 2
 HELLO_FIRST, BAD_OCTETS, BAD_CALL = 9, 10, 7  # errors
+PART_BYTES = 65536  # larger bodies are split, if both sides accept PART messages
+HELLO_BODY = _wire.number(2, 1)  # quoral.Hello with accepts_parts
 
 HEADER = struct.Struct(">2sBBB3sQIQ")
 EVENT_HEAD = struct.Struct(">BBBBIQQ")
@@ -50,7 +52,7 @@ def read_answer(frames: List[bytes]) -> Optional[Answer]:
     if not 1 <= len(frames) <= 2 or len(frames[0]) != HEADER.size:
         return None
     magic, version, command, _, _, call, argument, octets = HEADER.unpack(frames[0])
-    if magic != b"QL" or version != 1 or command not in (PING, PONG, WELCOME, REPLY, DONE, ERROR):
+    if magic != b"QL" or version != 1 or command not in (PING, PONG, PART, WELCOME, REPLY, DONE, ERROR):
         return None
     body = frames[1] if len(frames) == 2 else b""
     return Answer(command, call, argument, octets, body, HEADER.size + len(body))
@@ -207,6 +209,7 @@ class Member(NamedTuple):
     progress: float
     publish_url: str
     publish_port: int
+    accepts_parts: bool = False
 
 
 def read_welcome(body: bytes) -> Optional[Member]:
@@ -219,7 +222,7 @@ def read_welcome(body: bytes) -> Optional[Member]:
     if not heartbeat or not read.number(5) or read.number(6) < 4:
         return None
     return Member(read.number(1), read.number(2), heartbeat, read.number(5), read.number(6), progress or heartbeat,
-                  urls[0] if urls else "", read.number(10) if read.number(10) <= 0xFFFF else 0)
+                  urls[0] if urls else "", read.number(10) if read.number(10) <= 0xFFFF else 0, bool(read.number(11)))
 
 
 def publish_url(member: Member, endpoint: str) -> str:

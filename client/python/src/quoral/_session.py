@@ -13,12 +13,14 @@ from typing import Deque, List, NamedTuple, Optional, Sequence, Tuple
 
 from . import _native
 from ._call import FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USERS_TEXT, Call, Calls, may_be_done
+from ._upload import Upload
 from .errors import Code, Error
 
 SILENT_INTERVALS = 3
 PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # after all endpoints have failed in turn; doubles
 REFUSALS_IN_A_ROW = 3  # from one member: it has no leader, another one may
 MOVE_PATIENCE = 5.0  # for writes in flight, before a member is left for another
+PART_PATIENCE = 5.0  # between two PARTs, for a call whose deadline moves
 WAITING_MAX, WAITING_BYTES_MAX = 10000, 64 << 20
 PAUSED, DIALLING, UP, CLOSED = range(4)
 
@@ -51,6 +53,7 @@ class Session:
         self.moving_until: Optional[float] = None
         self.is_learner = False  # the member has refused a call for that
         self.calls = Calls()
+        self.upload = Upload()
         self.calls_given = 0
         self.login_body = b""
         self.login: Optional[Call] = None  # open: nothing else is sent before it
@@ -144,6 +147,7 @@ class Session:
             return
         self.phase, self.member, self.is_learner, self.reason = UP, member, False, ""
         self.received = self.acknowledged = 0
+        self.upload = Upload()
         self.asked = now
         self.generation += 1
         self._log_in()
@@ -155,13 +159,28 @@ class Session:
             self._lose("a message of the server got lost", now, stay=True)
         elif answer.command == _native.PING:
             self.controls.append((_native.PONG, 0))
-        elif answer.command in (_native.REPLY, _native.DONE):
+        elif answer.command == _native.PONG:
+            self.upload.ponged(now)
+        elif answer.command in (_native.PART, _native.REPLY, _native.DONE):
             self.received += answer.size
             call = self.calls.flight.get(answer.call)
-            if call and answer.command == _native.DONE:
-                self._on_done(call, answer, now)
-            elif call and call.on_message:
-                call.on_message(answer.body, now)
+            if call:
+                self._on_response(call, answer, now)
+
+    def _on_response(self, call: Call, answer: _native.Answer, now: float) -> None:
+        """A REPLY or DONE carries the last piece of its body. A failure discards the earlier pieces."""
+        if answer.command == _native.PART:
+            call.parts.append(answer.body)
+            if call.moves_deadline:
+                call.deadline = max(call.deadline, now + PART_PATIENCE)
+            return
+        if call.parts and (answer.command == _native.REPLY or answer.argument == Code.OK):
+            answer = answer._replace(body=b"".join([*call.parts, answer.body]))
+            call.parts.clear()
+        if answer.command == _native.DONE:
+            self._on_done(call, answer, now)
+        elif call.on_message:
+            call.on_message(answer.body, now)
 
     def _on_done(self, call: Call, answer: _native.Answer, now: float) -> None:
         code = Code.of(answer.argument)
@@ -300,6 +319,9 @@ class Session:
               or self.received - self.acknowledged >= self.member.window // 4):
             self.controls.append((_native.PING, 0))
             self.asked, self.acknowledged = now, self.received
+        elif self.member.accepts_parts and self.received - self.acknowledged >= _native.PART_BYTES:
+            self.controls.append((_native.PONG, 0))  # the member paces its responses by these
+            self.acknowledged = self.received
 
     def deadline(self) -> float:
         """When `step` has something to do by itself."""
@@ -319,21 +341,39 @@ class Session:
         self.acknowledged = 0 if command == _native.HELLO else self.received
         return _native.header(command, call, argument, self.acknowledged, flags)
 
+    def _control(self, command: int, number: int) -> List[bytes]:
+        if command == _native.HELLO:
+            return [self._header(command, number, int(self.wished_heartbeat * 1000)), _native.HELLO_BODY]
+        if command == _native.PING:
+            self.upload.pinged()
+        return [self._header(command, number)]
+
+    def _next_call(self, member: _native.Member, now: float) -> Optional[Call]:
+        """The library's own small calls go at once. Everything else is paced, and follows the upload in progress."""
+        call: Optional[Call] = self.login
+        if call is None:
+            call = self.calls.next(now, self.moving_until is not None, min(member.calls_max, FLIGHT_MAX))
+        elif call.id or now < call.not_before:
+            call = None
+        if not member.accepts_parts or (call and not call.yields and len(call.body) <= _native.PART_BYTES):
+            return call
+        return self.calls.flight.get(self.upload.call, call) if self.upload.has_room(now) else None
+
     def output(self, now: float) -> Optional[List[bytes]]:
         """The frames of the next message for the link. None: there is none."""
         if self.controls:
-            command, number = self.controls.popleft()
-            wish = int(self.wished_heartbeat * 1000) if command == _native.HELLO else 0
-            return [self._header(command, number, wish)]
+            return self._control(*self.controls.popleft())
         if self.phase != UP or self.member is None:
             return None
-        call: Optional[Call] = self.login
-        if call is None:
-            call = self.calls.next(now, self.moving_until is not None, min(self.member.calls_max, FLIGHT_MAX))
-        elif call.id or now < call.not_before:
-            call = None
+        if self.upload.needs_ping():
+            return self._control(_native.PING, 0)
+        call = self._next_call(self.member, now)
         if call is None:
             return None
-        self.calls.launch(call)
+        if not call.id:
+            self.calls.launch(call)
+        body, is_last = self.upload.next(call) if self.member.accepts_parts else (call.body, True)
+        if not is_last:
+            return [self._header(_native.PART, call.id), body]
         flags = _native.FLAG_END | (_native.FLAG_REQUIRE_LEADER if call.needs_leader else 0)
-        return [self._header(_native.CALL, call.id, call.timeout_ms(now), flags), call.method.encode(), call.body]
+        return [self._header(_native.CALL, call.id, call.timeout_ms(now), flags), call.method.encode(), body]

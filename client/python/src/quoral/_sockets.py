@@ -10,29 +10,31 @@ import zmq
 from ._feed import Feeds
 from ._session import Session
 
-REQUESTS_HWM = 1000  # each way; the session has its own bounds
+REQUESTS_HWM = 1000  # for sending; the session has its own bounds
 EVENTS_HWM = 4096  # what is above is lost and fetched later
 EVENT_BYTES_MAX = 1 << 20
 BURST = 256  # messages, before the caches are looked at
 LINGER_MS = 100  # for the farewell
 CONNECT_TIMEOUT_MS = 5000
-HEARTBEAT_MS = 1000  # of the event socket: the request socket has its own
 
 CONNECTED, DISCONNECTED = int(zmq.EVENT_CONNECTED), int(zmq.EVENT_DISCONNECTED)
 HANDSHAKE_SUCCEEDED = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
 REASONS = {
-    int(zmq.EVENT_CLOSED): "cannot connect: refused, or unreachable",
+    int(zmq.EVENT_CLOSED): "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ ports only if "
+                           "it has CURVE keys)",
     int(zmq.EVENT_CONNECT_RETRIED): "cannot connect: the host name does not resolve, or there are no descriptors left",
     DISCONNECTED: "connection lost",
     int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL): "no agreement on security, or another kind of port",
     int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL): "no agreement on security, or another kind of port",
-    int(zmq.EVENT_HANDSHAKE_FAILED_AUTH): "the server refuses this client's key",
+    int(zmq.EVENT_HANDSHAKE_FAILED_AUTH): "the server refuses this client's key: it is not in the member's "
+                                          "--native-curve-allowed-keys",
 }
 PROGRESS = {
     CONNECTED: "connected, but ZeroMQ's greeting does not come: a member's client port (--listen-client-urls), another "
                "server, or one that hangs",
     HANDSHAKE_SUCCEEDED: "connected, but no answer to hello",
 }
+HANDSHAKE_FAILED = (int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL), int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL))
 WATCHED = sum(PROGRESS) | sum(REASONS)
 
 
@@ -62,6 +64,8 @@ class End:
         poller.register(self.monitor, zmq.POLLIN)
 
     def _connect(self, kind: int, url: str, keys: Optional[Keys]) -> None:
+        # ZMTP heartbeats stay off, because libzmq aborts when one meets a full receive queue on a connection that was
+        # reset. Session pings and marks detect dead connections.
         self.socket.linger = LINGER_MS
         self.socket.setsockopt(zmq.IPV6, 1)
         self.socket.setsockopt(zmq.CONNECT_TIMEOUT, CONNECT_TIMEOUT_MS)
@@ -72,11 +76,9 @@ class End:
         if kind == zmq.SUB:
             self.socket.setsockopt(zmq.MAXMSGSIZE, EVENT_BYTES_MAX)
             self.socket.setsockopt(zmq.RCVHWM, EVENTS_HWM)
-            self.socket.setsockopt(zmq.HEARTBEAT_IVL, HEARTBEAT_MS)
-            self.socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 3 * HEARTBEAT_MS)
         else:
             self.socket.setsockopt(zmq.SNDHWM, REQUESTS_HWM)
-            self.socket.setsockopt(zmq.RCVHWM, REQUESTS_HWM)
+            self.socket.setsockopt(zmq.RCVHWM, 0)  # the member's window bounds this queue
         # ZeroMQ's thread waits until events are taken, and whoever closes the socket waits for that thread: no bound.
         address = "inproc://monitor-%d-%d" % (kind, self.number)
         self.socket.monitor(address, WATCHED)
@@ -191,6 +193,8 @@ class Sockets:
         return more
 
     def _receive_happenings(self, session: Session, feeds: Feeds, now: float) -> None:
+        hint = ("; the member may have no CURVE keys, or another server key" if self.keys
+                else "; if the member has CURVE keys, pass credentials= or set QUORAL_CREDENTIALS")
         while self.requests:
             event = self.requests.happening()
             if not event:
@@ -199,7 +203,9 @@ class Sockets:
                 session.saw(self.requests.number, PROGRESS[event])
             elif event == DISCONNECTED and not session.member:
                 session.broken(self.requests.number, "connected, but it closes the connection: another kind of port, "
-                                                     "or no agreement on security", now)
+                                                     "or no agreement on security" + hint, now)
+            elif event in HANDSHAKE_FAILED:
+                session.broken(self.requests.number, REASONS[event] + hint, now)
             else:
                 session.broken(self.requests.number, REASONS.get(event, "connection lost"), now)
         while self.events:
