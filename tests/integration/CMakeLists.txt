@@ -192,6 +192,9 @@ else()
     integration_test(python_again 120 services.py --programs ${PROJECT_BINARY_DIR} --python --part again --brief --away 0
         --slack 6)
     integration_test(python_drain 120 services.py --programs ${PROJECT_BINARY_DIR} --python --part drain --brief)
+    # The same with TLS, CURVE and authentication.
+    integration_test(secured_gaps 120 gaps.py --programs ${PROJECT_BINARY_DIR} --secured --seconds 4 --caches 10)
+    integration_test(secured_services 120 services.py --programs ${PROJECT_BINARY_DIR} --secured --brief --away 0 --slack 6)
     integration_test(python_client 180 python_client.py --ctl $<TARGET_FILE:quoralctl>)
     integration_test(python_applied 120 applied.py --programs ${PROJECT_BINARY_DIR} --python)
     integration_test(python_promises 60 python_promises.py --ctl $<TARGET_FILE:quoralctl>)
