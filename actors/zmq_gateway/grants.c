@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/api/key_user.h"
 #include "actors/zmq_gateway/plain.h"
 #include "actors/zmq_gateway/topics.h"
 #include "base/big_endian.h"
@@ -30,7 +31,7 @@ struct grants {
 
 /* One call of grants_decide. */
 typedef struct {
-    const rights_t *rights;
+    const shared_t *rights;
     connection_t *connection;
     slice_t user;
     slice_t text; /* as the subscriber sent it */
@@ -49,7 +50,7 @@ static bool is_for_marks(slice_t text)
 }
 
 /* `text` is a valid subscription or mark-subscription. The user needs read permission for its whole key range. */
-static bool may_read(const rights_t *rights, slice_t user, slice_t text)
+static bool may_read(const shared_t *rights, slice_t user, slice_t text)
 {
     buf_t native = {0}, key = {0}, range_end = {0};
     if (is_plain(text)) {
@@ -62,16 +63,14 @@ static bool may_read(const rights_t *rights, slice_t user, slice_t text)
     }
     int rc = native_subscription_interval(text, &key, &range_end);
     assert(rc == 0);
-    const principal_t who = {.user = user, .revision = rights_revision(rights)};
-    const mvcc_interval_t keys = {.key = buf_slice(&key), .range_end = buf_slice(&range_end)};
-    bool may = rights_check(rights, &who, ACCESS_READ, &keys) == API_NONE;
+    bool may = key_user_may_read(rights, user, buf_slice(&key), buf_slice(&range_end));
     buf_deinit(&native);
     buf_deinit(&key);
     buf_deinit(&range_end);
     return may;
 }
 
-bool grants_match(const grants_t *self, const rights_t *rights)
+bool grants_match(const grants_t *self, const shared_t *rights)
 {
     for (set_t set = ALLOWED; set <= DENIED; set++) {
         for (size_t i = 0; i < self->sets[set].count; i++) {
@@ -173,8 +172,7 @@ static void refuse(grants_t *self, slice_t text, const char *reason)
 
 static void deny(grants_t *self, const request_t *request)
 {
-    const principal_t who = {.user = request->user};
-    bool is_unknown = rights_check_root(request->rights, &who) == API_USER_NOT_FOUND;
+    bool is_unknown = !key_user_exists(request->rights, request->user);
     char *reason =
         xasprintf("permission denied: this CURVE key belongs to the user \"%.*s\", %s",
                   (int)request->user.len, (const char *)request->user.data,
@@ -259,7 +257,7 @@ static connection_t *connection_of(grants_t *self, size_t number)
     return self->connections[number];
 }
 
-grants_decision_t grants_decide(grants_t *self, const rights_t *rights, grants_sender_t sender,
+grants_decision_t grants_decide(grants_t *self, const shared_t *rights, grants_sender_t sender,
                                 slice_t message, uint64_t now_us)
 {
     assert(message.len > 0 && message.data[0] <= 1);

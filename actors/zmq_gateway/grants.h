@@ -7,7 +7,7 @@
 #pragma once
 
 #include "actors/zmq_gateway/publisher.h"
-#include "store/rights.h"
+#include "base/shared.h"
 
 typedef struct grants grants_t;
 
@@ -27,14 +27,15 @@ typedef struct {
 grants_t *grants_new(publisher_t *publisher, metrics_t *metrics);
 void grants_destroy(grants_t **self_p);
 
-/* Decides on a message from the XPUB: %x01 (subscribe) or %x00 (unsubscribe), then the subscription. */
-grants_decision_t grants_decide(grants_t *self, const rights_t *rights, grants_sender_t sender,
+/* Decides on a message from the XPUB: %x01 (subscribe) or %x00 (unsubscribe), then the subscription.
+ * `rights` comes from api_rights. */
+grants_decision_t grants_decide(grants_t *self, const shared_t *rights, grants_sender_t sender,
                                 slice_t message, uint64_t now_us);
 void grants_disconnected(grants_t *self, size_t connection, uint64_t now_us);
 /* All connections were closed. */
 void grants_clear(grants_t *self, uint64_t now_us);
 
 /* Returns false if `rights` would change the decision on any current subscription, in either direction. */
-bool grants_match(const grants_t *self, const rights_t *rights);
+bool grants_match(const grants_t *self, const shared_t *rights);
 /* Returns true if no current subscription depends on permissions. */
 bool grants_are_empty(const grants_t *self);

@@ -205,7 +205,7 @@ static void follow_rights(zmq_gateway_t *self)
         if (mode == PUBLISH_CLOSED) {
             end_watch(self);
         }
-    } else if (mode == PUBLISH_PER_USER && !grants_match(self->grants, shared_object(rights))) {
+    } else if (mode == PUBLISH_PER_USER && !grants_match(self->grants, rights)) {
         zmq_gateway_disconnect_subscribers(self, self->now_us);
         self->has_changed_grants = true;
     }
@@ -233,7 +233,7 @@ grants_decision_t zmq_gateway_decide(zmq_gateway_t *self, grants_sender_t sender
                                      uint64_t now_us)
 {
     assert(self->mode == PUBLISH_PER_USER);
-    return grants_decide(self->grants, shared_object(self->rights), sender, message, now_us);
+    return grants_decide(self->grants, self->rights, sender, message, now_us);
 }
 
 /* Events come through the watch actor, and can overtake the APPLIED or RESTORED that announces a change of permissions

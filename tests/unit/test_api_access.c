@@ -449,9 +449,9 @@ static void socket_rig_free(socket_rig_t *rig)
     publisher_rig_free(&rig->publisher);
 }
 
-static const rights_t *current_rights(const socket_rig_t *rig)
+static const shared_t *current_rights(const socket_rig_t *rig)
 {
-    return shared_object(api_rights(rig->api->api));
+    return api_rights(rig->api->api);
 }
 
 /* Each user has one connection. */
