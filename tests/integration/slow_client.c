@@ -1,9 +1,10 @@
 /* A libquoral client for slow_clients.py. It reads its CURVE keys from QUORAL_CREDENTIALS, if that is set.
  *
- *   slow_client ENDPOINT transfer BYTES KEYS TTL_S   puts a value of BYTES, then reads and caches the KEYS under /big/,
- *                                                    while it keeps a service registered
- *   slow_client ENDPOINT block KEYS                  blocks in its first callback until a line arrives on standard
- *                                                    input, then waits until its cache of /config/ is KEYS revisions further */
+ *   slow_client ENDPOINT transfer BYTES KEYS TTL_S
+ *       Puts a value of BYTES, then reads and caches the KEYS under /big/, while it keeps a service registered.
+ *   slow_client ENDPOINT block REVISIONS KEYS
+ *       Blocks in its first callback until a line arrives on standard input. After REVISIONS more revisions, its
+ *       cache of /config/ must have KEYS. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -81,20 +82,23 @@ static void on_change(void *arg, quoral_cache_t *cache, const quoral_change_t *c
     }
 }
 
-static void block(quoral_client_t *client, size_t keys)
+static void block(quoral_client_t *client, int64_t revisions, size_t keys)
 {
     quoral_cache_t *cache = quoral_cache_new(client, quoral_str("/config/"),
                                              &(quoral_cache_options_t){.on_change = on_change});
     check(quoral_cache_wait(cache, 0, WAIT_MS), "no snapshot");
     int64_t revision = quoral_cache_revision(cache);
     say("ready");
-    check(quoral_cache_wait(cache, revision + (int64_t)keys, WAIT_MS), "changes are missing");
+    check(quoral_cache_wait(cache, revision + revisions, WAIT_MS), "revisions are missing");
+    quoral_result_t *all = quoral_cache_range(cache, quoral_str("/config/"));
+    check(quoral_result_size(all) == keys, "changes are missing");
+    quoral_result_destroy(&all);
     quoral_cache_destroy(&cache);
 }
 
 int main(int argc, char **argv)
 {
-    check(argc == 4 || argc == 6, "wrong arguments");
+    check(argc == 5 || argc == 6, "wrong arguments");
     quoral_client_t *client = quoral_client_new(
         &(quoral_client_options_t){.endpoints = argv[1], .timeout_ms = WAIT_MS}, NULL);
     check(client, "no client");
@@ -102,7 +106,7 @@ int main(int argc, char **argv)
         transfer(client, strtoul(argv[3], NULL, 10), strtoul(argv[4], NULL, 10),
                  strtol(argv[5], NULL, 10));
     } else {
-        block(client, strtoul(argv[3], NULL, 10));
+        block(client, strtol(argv[3], NULL, 10), strtoul(argv[4], NULL, 10));
     }
     quoral_client_destroy(&client);
     return 0;

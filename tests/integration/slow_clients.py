@@ -24,6 +24,7 @@ from program import Program, python_program
 
 REQUESTS, EVENTS = "tcp://127.0.0.1:2381", "tcp://127.0.0.1:2382"
 MB = 1000000
+TXN_KEYS = 100
 rpc, _ = support.load_messages()
 
 
@@ -90,11 +91,10 @@ class Member:
 
     def put(self, items):
         client = self.session()
-        for first in range(0, len(items), 100):
-            calls = [client.begin("etcdserverpb.KV/Put", rpc.PutRequest(key=key, value=value).SerializeToString())
-                     for key, value in items[first:first + 100]]
-            for call in calls:
-                client.finish(call)
+        for first in range(0, len(items), TXN_KEYS):
+            puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value))
+                    for key, value in items[first:first + TXN_KEYS]]
+            client.finish(client.begin("etcdserverpb.KV/Txn", rpc.TxnRequest(success=puts).SerializeToString()))
         client.close()
 
     def program(self, language, *arguments):
@@ -128,9 +128,10 @@ def slow_link(member, language):
 
 def restart(member):
     """The member restarts while the receive queues of blocked and paused clients are full. All of them catch up."""
-    keys = 6000  # more than the libraries queue
-    blocked = [member.program(language, "block", keys) for language in ("c", "python")]
-    paused = [member.program(language, "block", keys) for language in ("c", "python")]
+    revisions = 60
+    keys = revisions * TXN_KEYS  # more than the libraries queue
+    blocked = [member.program(language, "block", revisions, keys) for language in ("c", "python")]
+    paused = [member.program(language, "block", revisions, keys) for language in ("c", "python")]
     subscriber = member.socket(zmq.SUB, EVENTS, rcvhwm=10, subscribe=b"K/config/*")
     if not subscriber.poll(support.PATIENCE_S * 1000):
         support.fail("the subscriber gets no mark")
@@ -141,11 +142,9 @@ def restart(member):
     member.put([(b"/config/%d" % i, b"x") for i in range(keys)])
     for program in blocked:
         program.expect("blocked")
-    # libzmq aborts when a heartbeat follows a reset. Keep the queues full for longer than a heartbeat interval of the
-    # 0.6.0 libraries: before the restart, so that a PING would draw the reset, and after it.
-    time.sleep(1.5)
     member.kill()
     member.start()
+    # Not a wait for a result: with ZMTP heartbeats, one PING would now draw the reset and the next one would abort.
     time.sleep(2.5)
     for program in paused:
         program.signal(signal.SIGCONT)
@@ -154,7 +153,7 @@ def restart(member):
         if program.wait() != 0:
             support.fail("%s has exited with %d" % (program.name, program.process.returncode))
     member.put([(b"/config/last", b"x")])
-    last = b"%d" % (keys + 2)
+    last = b"%d" % (revisions + 2)
     wait_until("the subscriber is up to date",
                lambda: any(subscriber.recv_multipart()[2] == last for _ in range(1000) if subscriber.poll(0)))
     subscriber.close()

@@ -31,7 +31,7 @@ def transfer(client, size, keys, ttl):
     assert service.again == 0, "the service had to register again"
 
 
-def block(client, keys):
+def block(client, revisions, keys):
     seen = []
 
     def on_change(change):
@@ -43,7 +43,7 @@ def block(client, keys):
     cache = client.prefix("/config/", on_change=on_change).wait(timeout=WAIT_S)
     revision = cache.revision
     print("ready", flush=True)
-    cache.wait(revision + keys, timeout=WAIT_S)
+    cache.wait(revision + revisions, timeout=WAIT_S)
     assert len(cache) == keys, "changes are missing"
 
 
