@@ -63,7 +63,6 @@ void sessions_attach(sessions_t *self, api_t *api)
 void sessions_set_log(sessions_t *self, const sessions_log_t *log)
 {
     self->log = *log;
-    self->log.key = log->key ? log->key : log->user;
 }
 
 void sessions_set_publish_port(sessions_t *self, uint32_t port)

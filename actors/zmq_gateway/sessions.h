@@ -34,7 +34,7 @@ void sessions_set_publish_port(sessions_t *self, uint32_t port);
  * it; NULL = nobody has one. Before the first input.
  *
  * With CURVE, `key` returns the sender's public key and `connection` identifies its connection. A session is bound to
- * both when it begins, because another client may later take over its route. Without `key`, it is bound to `user`. */
+ * both when it begins, because another client may later take over its route. */
 typedef struct {
     slow_calls_t slow;
     const char *(*sender)(void *context);

@@ -330,7 +330,8 @@ TEST(keys_name_users)
 {
     rig_t *rig = *state;
     const char *who = "root";
-    const sessions_log_t log = {.slow.from_us = UINT64_MAX, .user = sender, .context = &who};
+    const sessions_log_t log = {
+        .slow.from_us = UINT64_MAX, .user = sender, .key = sender, .context = &who};
     sessions_set_log(zmq_gateway_sessions(virtual_node_native(rig->node)), &log);
     enforce_users(rig);
     greet(rig);
