@@ -1,6 +1,6 @@
 /* A libquoral client for slow_clients.py. It reads its CURVE keys from QUORAL_CREDENTIALS, if that is set.
  *
- *   slow_client ENDPOINT transfer BYTES KEYS TTL_S
+ *   slow_client ENDPOINT transfer BYTES KEYS TTL_S HEARTBEAT_MS
  *       Puts a value of BYTES, then reads and caches the KEYS under /big/, while it keeps a service registered.
  *   slow_client ENDPOINT block REVISIONS KEYS
  *       Blocks in its first callback until a line arrives on standard input. After REVISIONS more revisions, its
@@ -62,8 +62,9 @@ static void transfer(quoral_client_t *client, size_t bytes, size_t keys, int64_t
     quoral_cache_t *cache = quoral_cache_new(client, quoral_str("/big/"), NULL);
     check(quoral_cache_wait(cache, 0, WAIT_MS), "no snapshot");
     check_values(quoral_cache_range(cache, quoral_str("/big/")), keys);
-    check(quoral_cache_counts(cache).unanswered == 0, "the snapshot timed out");
-    say("cached");
+    printf("cached after %llu timeouts\n",
+           (unsigned long long)quoral_cache_counts(cache).unanswered);
+    fflush(stdout);
     check(quoral_service_again(service) == 0, "the service had to register again");
     quoral_cache_destroy(&cache);
     quoral_service_destroy(&service);
@@ -98,9 +99,12 @@ static void block(quoral_client_t *client, int64_t revisions, size_t keys)
 
 int main(int argc, char **argv)
 {
-    check(argc == 5 || argc == 6, "wrong arguments");
-    quoral_client_t *client = quoral_client_new(
-        &(quoral_client_options_t){.endpoints = argv[1], .timeout_ms = WAIT_MS}, NULL);
+    check(argc == 5 || argc == 7, "wrong arguments");
+    const quoral_client_options_t options = {
+        .endpoints = argv[1],
+        .timeout_ms = WAIT_MS,
+        .heartbeat_ms = argc == 7 ? (uint32_t)strtoul(argv[6], NULL, 10) : 0};
+    quoral_client_t *client = quoral_client_new(&options, NULL);
     check(client, "no client");
     if (strcmp(argv[2], "transfer") == 0) {
         transfer(client, strtoul(argv[3], NULL, 10), strtoul(argv[4], NULL, 10),

@@ -4,15 +4,18 @@
     slow_clients.py --server build/release/quorald --programs build/release [--full] [--only NAME]
 
 Each case runs in a process and a network namespace of its own, side by side with the others. --full moves 100 MB over
-20 Mbit/s and waits for TCP's timeouts, which takes about two minutes. Needs root and iproute2.
+20 Mbit/s with the default heartbeats and TTL, and waits for TCP's timeouts. That takes about two minutes on an idle
+machine. Without --full, no heartbeat or lease can expire on a busy one. Needs root and iproute2.
 """
 
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
 import time
+import urllib.request
 
 import zmq
 import zmq.auth
@@ -23,7 +26,9 @@ import support
 from program import Program, python_program
 
 REQUESTS, EVENTS = "tcp://127.0.0.1:2381", "tcp://127.0.0.1:2382"
+METRICS = "http://127.0.0.1:2379/metrics"
 MB = 1000000
+PART_BYTES = 65536
 TXN_KEYS = 100
 rpc, _ = support.load_messages()
 
@@ -108,20 +113,32 @@ def connections(ports="sport = :2381 or sport = :2382"):
     return len(run("ss -Htn state established ( %s )" % ports).splitlines())
 
 
+def messages_sent():
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(METRICS) as response:
+        return int(re.search(rb"^quoral_native_messages_sent_total (\d+)", response.read(), re.M)[1])
+
+
 def slow_link(member, language):
-    """An upload, a response and a snapshot each need more than three heartbeats, and the service stays registered."""
-    rate_mbit, upload_mb, others = (20, 10, 90) if member.args.full else (8, 4, 0)
+    """An upload, a response and a snapshot arrive intact and in parts. With --full, each needs more than three
+    heartbeats, and the service stays registered. test_native_parts.c and test_parts.py check that in virtual time."""
+    rate_mbit = 20
+    upload_mb, others, ttl_s, heartbeat_ms = (10, 90, 10, 0) if member.args.full else (4, 0, 600, nc.PATIENT_MS)
     for i in range(others):
         member.put([(b"/big/%d" % i, (bytes(range(251)) * 4000)[:MB])])
     run("ip link set lo mtu 1500")
     run("tc qdisc add dev lo root tbf rate %dmbit burst 32k latency 50ms" % rate_mbit)
-    program = member.program(language, "transfer", upload_mb * MB, others + 1, 3)
+    program = member.program(language, "transfer", upload_mb * MB, others + 1, ttl_s, heartbeat_ms)
     times = [time.monotonic()]
-    for step in ("put", "read", "cached"):
-        program.expect(step, 120)
+    for step in ("put", "read", r"cached after (\d+) timeouts"):
+        line = program.expect(step, 120)
         times.append(time.monotonic())
     if program.end() != 0:
         support.fail("the client has failed")
+    if member.args.full and int(line[1]):
+        support.fail("the snapshot has timed out")
+    # For each 64 KiB of the value: a PONG during the upload, and a PART in each of the two downloads.
+    if messages_sent() < 3 * (upload_mb * MB // PART_BYTES):
+        support.fail("the value was not sent in parts")
     return "%d MB up in %.1f s, %d MB read in %.1f s and cached in %.1f s, over %d Mbit/s" % (
         upload_mb, times[1] - times[0], upload_mb + others, times[2] - times[1], times[3] - times[2], rate_mbit)
 
@@ -144,7 +161,8 @@ def restart(member):
         program.expect("blocked")
     member.kill()
     member.start()
-    # Not a wait for a result: with ZMTP heartbeats, one PING would now draw the reset and the next one would abort.
+    # With ZMTP heartbeats, one PING would now provoke the reset and the next one would abort the client. Nothing below
+    # depends on this time: on a busy machine the test can miss that abort, but it cannot fail a correct client.
     time.sleep(2.5)
     for program in paused:
         program.signal(signal.SIGCONT)
