@@ -12,6 +12,8 @@
 #include "client/native/client_credentials_shell.h"
 #include "net/curve_key_list.h"
 
+#define SERVER_SECRET_FILE CREDENTIALS_SERVER_FILE "_secret"
+
 typedef struct {
     const char *dir;
     FILE *out;
@@ -144,6 +146,24 @@ static char *update_client(job_t *self, const char *name)
     return error;
 }
 
+/* Refuses to replace a secret key in a member's directory: it may be the only copy, and clients may depend on it. */
+static char *check_member(const job_t *self, const char *dir)
+{
+    if (!exists(dir, CREDENTIALS_SECRET_FILE)) {
+        return NULL;
+    }
+    curve_certificate_t own = {0};
+    char *error = load(dir, CREDENTIALS_SECRET_FILE, &own);
+    if (!error && memcmp(own.secret_key, self->server.secret_key, CURVE_KEY_BYTES) != 0) {
+        error = xasprintf(
+            "%s/" CREDENTIALS_SECRET_FILE " is not a copy of %s/" SERVER_SECRET_FILE
+            ": copy it there to keep this key for all members, or remove it to replace it",
+            dir, self->dir);
+    }
+    curve_certificate_deinit(&own);
+    return error;
+}
+
 static char *update_member(const job_t *self, const char *dir)
 {
     char *error = write_certificate(dir, CREDENTIALS_SECRET_FILE, PKI_MODE_GROUP, &self->server);
@@ -157,7 +177,7 @@ static char *update_member(const job_t *self, const char *dir)
 }
 
 /* This includes the members of earlier runs, which must accept new clients too. */
-static char *update_members(const job_t *self)
+static char *for_each_member(const job_t *self, char *(*visit)(const job_t *self, const char *dir))
 {
     struct dirent **entries = NULL;
     int count = scandir(self->dir, &entries, NULL, alphasort);
@@ -166,7 +186,7 @@ static char *update_members(const job_t *self)
         char *dir = xasprintf("%s/%s", self->dir, entries[i]->d_name);
         char *certificate = xasprintf("%s/member.crt", dir);
         if (!error && entries[i]->d_name[0] != '.' && access(certificate, F_OK) == 0) {
-            error = update_member(self, dir);
+            error = visit(self, dir);
         }
         free(certificate);
         free(dir);
@@ -179,7 +199,11 @@ static char *update_members(const job_t *self)
 char *curve_keys_update(const char *dir, const strings_t *clients, FILE *out)
 {
     job_t self = {.dir = dir, .out = out};
-    char *error = ensure_pair(dir, CREDENTIALS_SERVER_FILE, &self.server);
+    char *error =
+        exists(dir, SERVER_SECRET_FILE) ? load(dir, SERVER_SECRET_FILE, &self.server) : NULL;
+    error = error ? error : for_each_member(&self, check_member);
+    curve_certificate_deinit(&self.server);
+    error = error ? error : ensure_pair(dir, CREDENTIALS_SERVER_FILE, &self.server);
     error = error ? error : read_list(&self);
     for (size_t i = 0; i < clients->n && !error; i++) {
         error = update_client(&self, clients->items[i]);
@@ -188,7 +212,7 @@ char *curve_keys_update(const char *dir, const strings_t *clients, FILE *out)
     if (!error) {
         error = pki_write(dir, MEMBERS_YAML_KEY_LIST, PKI_MODE_PUBLIC, buf_slice(&self.list));
     }
-    error = error ? error : update_members(&self);
+    error = error ? error : for_each_member(&self, update_member);
     curve_certificate_deinit(&self.server);
     buf_deinit(&self.list);
     return error;

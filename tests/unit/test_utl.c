@@ -208,6 +208,34 @@ TEST(a_missing_curve_key_of_the_members_is_not_replaced)
     tmpdir_destroy(&dir);
 }
 
+TEST(a_curve_key_in_a_member_directory_is_never_overwritten)
+{
+    static const char line[] = "certificates --clients alice --dir DIR";
+    char *dir = tmpdir_new();
+    char *public = xasprintf("%s/native-server", dir);
+    char *secret = xasprintf("%s/native-server_secret", dir);
+    char *own = xasprintf("%s/m1/native_secret", dir);
+    assert_int_equal(run_in(dir, "certificates m1 --dir DIR"), 0);
+    char *key = read_file(dir, "m1/native_secret", 0640);
+    assert_int_equal(unlink(public), 0);
+    assert_int_equal(unlink(secret), 0);
+    assert_int_equal(run_in(dir, line), 1);
+    assert_int_equal(link(own, secret), 0); /* as the error suggests; fails if a new key was made */
+    assert_int_equal(run_in(dir, line), 0);
+    char *same = read_file(dir, "m1/native_secret", 0640);
+    assert_string_equal(same, key);
+    char *other = xasprintf("%s/alice/native_secret", dir);
+    assert_int_equal(rename(other, own), 0);
+    assert_int_equal(run_in(dir, "certificates m2 --dir DIR"), 1);
+    free(other);
+    free(same);
+    free(key);
+    free(own);
+    free(secret);
+    free(public);
+    tmpdir_destroy(&dir);
+}
+
 /* Whoever has lost that key cannot renew a certificate. */
 TEST(the_key_of_an_authority_is_never_replaced)
 {
