@@ -184,6 +184,15 @@ static void deny(grants_t *self, const request_t *request)
 
 /* ---- decisions ---- */
 
+/* Returns true if the connection already receives `closed` for this subscription (see decide_marks). */
+static bool is_told_closed(grants_t *self, const request_t *request)
+{
+    buf_clear(&self->mark_topic);
+    native_mark_topic(&self->mark_topic, request->text);
+    return topics_has_joined(&self->sets[REGISTERED], &request->connection->in[REGISTERED],
+                             buf_slice(&self->mark_topic));
+}
+
 static void subscribe(grants_t *self, const request_t *request)
 {
     const char *fault = plain_fault(request->text);
@@ -192,6 +201,9 @@ static void subscribe(grants_t *self, const request_t *request)
         return;
     }
     bool may = may_read(request->rights, request->user, request->text);
+    if (may && is_told_closed(self, request)) {
+        return;
+    }
     if (!remember(self, request, may ? ALLOWED : DENIED) ||
         (may && !grant(self, request, request->text))) {
         forget(self, request, request->text);

@@ -121,6 +121,12 @@ static size_t seat_of(const topic_member_t *member, const topic_t *topic)
     return seat;
 }
 
+bool topics_has_joined(const topics_t *self, const topic_member_t *member, slice_t text)
+{
+    const topic_t *topic = find(self, text);
+    return topic && seat_of(member, topic) < member->count;
+}
+
 bool topics_join(topics_t *self, topic_member_t *member, slice_t text)
 {
     topic_t *topic = find(self, text);

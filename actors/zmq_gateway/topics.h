@@ -51,6 +51,7 @@ void topics_deinit(topics_t *self);
 /* Joining twice is joining once. False = a limit is reached. */
 bool topics_join(topics_t *self, topic_member_t *member, slice_t text)
     __attribute__((warn_unused_result));
+bool topics_has_joined(const topics_t *self, const topic_member_t *member, slice_t text);
 /* True = it was the last member. Nothing happens when it is no member. */
 bool topics_leave(topics_t *self, topic_member_t *member, slice_t text);
 /* Tells which topics lose their last member. */

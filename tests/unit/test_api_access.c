@@ -557,6 +557,19 @@ TEST(a_released_cache_gets_closed_and_no_events)
     socket_rig_free(&rig);
 }
 
+/* The protocol allows either order, and a socket that reconnects sends "M" before "P". */
+TEST(a_released_cache_that_subscribes_to_marks_first_gets_no_events)
+{
+    socket_rig_t rig = socket_rig(*state);
+    (void)decide(&rig, KEY_READER, true, (slice_t)TEXT("MPa/\0\2"));
+    grants_decision_t got = decide(&rig, KEY_READER, true, slice_str("Pa/"));
+    assert_int_equal(got.grant.len + got.notice.len, 0);
+    assert_true(grants_are_empty(rig.grants));
+    assert_int_not_equal(decide(&rig, KEY_READER, true, slice_str("Pa/x")).grant.len, 0);
+    assert_int_not_equal(decide(&rig, KEY_ROOT, true, slice_str("Pa/")).grant.len, 0);
+    socket_rig_free(&rig);
+}
+
 /* Events can reach the gateway before the APPLIED that announces a revocation. */
 TEST(catching_up_finds_a_change_that_was_not_announced_yet)
 {
