@@ -103,6 +103,17 @@ static uint32_t port_of(const Quoral__MemberResponse *member, const grpc_endpoin
     return is_first ? (uint32_t)strtoul(client->port, NULL, 10) + 2 : member->native_port;
 }
 
+/* Prints why TLS failed; otherwise the user would see only that the fallback ZeroMQ port refuses connections. For endpoints
+ * from the command line, wait_for_servers() has already printed it. */
+static void report_tls_failure(cli_t *cli, const grpc_client_t *grpc)
+{
+    grpc_trouble_t trouble;
+    if (environment_value(cli->env, "ENDPOINTS")[0] != '\0' &&
+        grpc_client_trouble(grpc, 0, &trouble) && strstr(trouble.reason, "tls: ") != NULL) {
+        trouble_tell(cli, grpc);
+    }
+}
+
 /* Where the member that serves this client endpoint serves native clients; NULL: it does not say, or *code_p is an exit
  * code. */
 static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login, bool *is_closed,
@@ -116,6 +127,7 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login,
     *code_p = login_try(cli, grpc, ASK_MS); /* while users are enforced only they are told */
     Quoral__MemberResponse *member =
         *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, wants_login) : NULL;
+    report_tls_failure(cli, grpc);
     grpc_client_destroy(&grpc);
     int rc = grpc_endpoint_parse(endpoint, &client);
     char *native = NULL;

@@ -17,8 +17,8 @@ static const struct {
     const char *reason; /* a part of it */
     const char *before, *flag, *behind;
 } remedies[] = {
-    {"signed by unknown authority", "is its CA in ", "cacert", "?"},
-    {"certificate required", "", "cert", " names one"},
+    {"signed by unknown authority", "is its CA in ", "cacert", " or --credentials?"},
+    {"certificate required", "", "cert", " or --credentials names one"},
     {"unknown certificate authority", "it does not trust who has signed ", "cert", ""},
     {"certificate is valid for ", "the endpoint is to have the certificate's name", "", ""},
     {"no application protocol", "is it a peer port, or another server?", "", ""},

@@ -118,7 +118,7 @@ CASES = [
     Case(GET + "https://{expired} {ca}", "certificate has expired or is not yet valid"),
     # Whom the server trusts.
     Case(GET + "https://{strict} {ca} {alice}"),
-    Case(GET + "https://{strict} {ca}", "remote error: tls: certificate required (--cert names one)"),
+    Case(GET + "https://{strict} {ca}", "tls: certificate required (--cert or --credentials names one)"),
     Case(GET + "https://{strict} {ca} {mallory}", "remote error: tls: unknown certificate authority"),
     # Files.
     Case(GET + "https://{strict} {ca} --cert={cert}"),
