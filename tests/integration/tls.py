@@ -385,7 +385,8 @@ def part_manual(options, directory):
     if subprocess.run(alone + ["true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
         print("no namespaces here: the manual is not followed")
         return
-    script = "set -e\nip link set lo up\nserver=\n"
+    # Other tests close the ZeroMQ ports with these variables; the manual's commands need them open.
+    script = "set -e\nip link set lo up\nserver=\nunset QUORAL_LISTEN_NATIVE_URLS QUORAL_LISTEN_PUBLISH_URLS\n"
     with open(MANUAL, encoding="utf-8") as f:
         blocks = re.findall("^```sh\n(.*?)^```", f.read(), flags=re.M | re.S)
     for command in "".join(block for block in blocks if "…" not in block).replace("\\\n", "").splitlines():
@@ -396,6 +397,9 @@ def part_manual(options, directory):
             script += command + "\n"
         if command == "done":
             script += CLUSTER_SERVES % support.READY[0].decode()
+    # The last server has a certificate of another CA. `service` must report that, not only a closed ZeroMQ port.
+    script += ("ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_COMMAND_TIMEOUT=1s quoralctl service list 2>&1 |"
+               " grep -c 'failed to verify certificate'\n")
     done = subprocess.run(alone + ["bash", "-c", script], cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                           check=False, text=True,
                           env=dict(os.environ, PATH=options.programs + ":" + os.environ["PATH"],
@@ -403,9 +407,11 @@ def part_manual(options, directory):
     made = "certificates: a new authority: ca.crt, and ca.key, which signs: keep it safe\n"
     made += "".join("certificates/%s: ca.crt, member.crt, member.key\n" % m for m in ("m1", "m2", "m3"))
     made += "certificates/alice: ca.crt, client.crt, client.key\n"
+    made += "certificates/alice: native, native_secret, native-server\n"
+    made += "".join("certificates/%s: native_secret, native-clients.keys\n" % m for m in ("m1", "m2", "m3"))
     expected = (made + 'OK\ngreeting\nhello\n{"health":"true","reason":""}'  # then users, and a server with --auto-tls
                 "User root created\nRole app created\nRole app updated\nUser alice created\n"
-                "Role app is granted to user alice\nAuthentication Enabled\nOK\nAuthentication Disabled\nOK\n")
+                "Role app is granted to user alice\nAuthentication Enabled\nOK\nAuthentication Disabled\nOK\n1\n")
     check((done.returncode, done.stdout) == (0, expected), "the manual: %s" % done)
 
 
