@@ -103,8 +103,8 @@ static uint32_t port_of(const Quoral__MemberResponse *member, const grpc_endpoin
     return is_first ? (uint32_t)strtoul(client->port, NULL, 10) + 2 : member->native_port;
 }
 
-/* Prints why TLS failed; otherwise the user would see only that the fallback ZeroMQ port refuses connections. For endpoints
- * from the command line, wait_for_servers() has already printed it. */
+/* Prints why TLS failed; otherwise the user would see only that the fallback ZeroMQ port refuses connections.
+ * For endpoints from the command line, wait_for_servers() has already printed it. */
 static void report_tls_failure(cli_t *cli, const grpc_client_t *grpc)
 {
     grpc_trouble_t trouble;
