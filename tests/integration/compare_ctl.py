@@ -27,8 +27,10 @@ import ctl_scenarios
 STEP_TIMEOUT_S = 60
 WATCH_TIMEOUT_S = 60
 REVISION_WINDOW = 1000  # revisions a scenario may add
-# etcdctl says so when the server has ended a stream at its deadline before etcdctl itself has.
-SERVERS_DEADLINE = "rpc error: code = DeadlineExceeded desc = stream terminated by RST_STREAM with error code: CANCEL"
+# etcdctl prints the raw gRPC error when gRPC or the server notices the deadline before etcdctl's own context does
+# (ContextError in clientv3). The description depends on which of them was first.
+SERVERS_DEADLINE = re.compile("rpc error: code = DeadlineExceeded desc = "
+                              "(stream terminated by RST_STREAM with error code: CANCEL|context deadline exceeded)")
 
 # What quoralctl says besides: which server does not answer and why, and what is expected instead of a wrong value.
 HINTS = rb'Warning: ("|--write-out |\S+:\d+: |the transaction |the members |users are |a range )'
@@ -124,7 +126,7 @@ class Mapper:
 
     def text(self, data, tool_name):
         text = data.decode("utf-8", "backslashreplace").replace(tool_name, "CTL")
-        text = text.replace(SERVERS_DEADLINE, "context deadline exceeded")
+        text = SERVERS_DEADLINE.sub("context deadline exceeded", text)
         text = re.sub(r'(?<=AuthRevision: )\d+|(?<="authRevision":)\d+', "AUTH", text)
         text = re.sub(r'(?<=evision":)(\d+)', lambda m: self.relative(int(m.group(1))), text)
         text = re.sub(r'(?<=evision" : )(\d+)', lambda m: self.relative(int(m.group(1))), text)
