@@ -29,7 +29,7 @@ import bench_json  # noqa: E402  pylint: disable=wrong-import-position
 import bench_native  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
 from bench_fanout import Broken  # noqa: E402  pylint: disable=wrong-import-position
-import support  # noqa: E402  pylint: disable=wrong-import-position
+from harness import support  # noqa: E402  pylint: disable=wrong-import-position
 
 TICKS = os.sysconf("SC_CLK_TCK")
 SYSTEMS = ("quorald", "etcd")

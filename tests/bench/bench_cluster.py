@@ -12,8 +12,8 @@ import statistics
 import threading
 import time
 
-import cluster
-import support
+from harness import cluster
+from harness import support
 
 GOALS = {
     ("3 members: put @1", "rate"): (">=", 1.5),

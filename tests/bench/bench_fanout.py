@@ -10,7 +10,7 @@ import statistics
 import subprocess
 import time
 
-import support
+from harness import support
 
 NAME = "5000 subscribers: "
 WATCHES = "5000 watches: "

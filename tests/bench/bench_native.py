@@ -8,7 +8,7 @@ import json
 import os
 import subprocess
 
-import support
+from harness import support
 from bench_fanout import Broken
 
 ROW = "%s one key @%d, %s"

@@ -9,10 +9,10 @@ import os
 import subprocess
 import time
 
-import support
+from harness import support
 from bench_fanout import Broken
-from certificates import Authority
-from tls import LOCAL, TlsServer, client_flags, pair_flags
+from harness.certificates import Authority
+from security.test_tls import LOCAL, TlsServer, client_flags, pair_flags
 
 NAME = "TLS: "
 IDLE = NAME + "memory of an idle connection"

@@ -1,244 +1,39 @@
-# Tests against a running server, all with the label "integration":  ctest --test-dir build/release -L integration
-#
-# They are Python programs that take the server as an argument, so each also runs by hand against any etcd. A test that
-# cannot run here (no root, no loop devices) ends with 77: ctest lists it as skipped, and its output says why.
+# The programs that the integration tests start. The tests themselves run under pytest: docs/testing.md.
 
-# The timeout, in seconds, is for a machine with nothing else to do. Tests that hang are ended after five times as long.
-function(integration_test name timeout script)
-    if(NOT QUORAL_PYTHON)
-        skipped_test(integration.${name} "/usr/bin/python3 is not installed")
-        return()
-    endif()
-    math(EXPR timeout "5 * ${timeout}")
-    add_test(NAME integration.${name}
-        COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script} --server $<TARGET_FILE:quorald> ${ARGN})
-    set_tests_properties(integration.${name} PROPERTIES
-        LABELS integration TIMEOUT ${timeout} SKIP_RETURN_CODE 77
-        ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1")
-endfunction()
-
-# gaps.py's programs: caches of libquoral, as programs have it, held against the store; load for them; what loses events.
+# For test_gaps.py: watch caches that are compared with the store, a load generator, and a relay that drops events.
 foreach(program gap_caches gap_load)
-    add_executable(${program} ${program}.c)
+    add_executable(${program} programs/${program}.c)
     target_link_libraries(${program} PRIVATE quoral Threads::Threads)
     target_compile_options(${program} PRIVATE -Wall -Wextra)
 endforeach()
-add_executable(gap_relay gap_relay.c)
+add_executable(gap_relay programs/gap_relay.c)
 target_link_libraries(gap_relay PRIVATE native_client_shell PkgConfig::ZMQ)
-# returned_rows.py plays LevelDB with it.
-add_executable(put_row put_row.c)
+# test_returned_rows.py plays LevelDB with it.
+add_executable(put_row programs/put_row.c)
 target_link_libraries(put_row PRIVATE store)
-# exhaustion.py preloads it into the server. Sanitizers have an allocator of their own.
+# test_exhaustion.py preloads it into the server. Sanitizers have an allocator of their own.
 if(NOT QUORAL_SANITIZE)
-    add_library(inject_fault MODULE inject_fault.c)
+    add_library(inject_fault MODULE programs/inject_fault.c)
     target_compile_definitions(inject_fault PRIVATE _GNU_SOURCE)
     target_compile_options(inject_fault PRIVATE -Wall -Wextra -Werror)
 endif()
-# quoralutl.py asks it about directories of etcd.
-add_executable(etcd_log etcd_log.c)
+# test_quoralutl.py asks it about directories of etcd.
+add_executable(etcd_log programs/etcd_log.c)
 target_link_libraries(etcd_log PRIVATE etcd_files)
-# quorald with a small default quota, and alarms that end after a short rest: quotas.py fills and empties it many times.
+# quorald with a small default quota and alarms that clear sooner, for test_quotas.py.
 add_executable(quorald_hasty ${PROJECT_SOURCE_DIR}/server/main.c ${PROJECT_SOURCE_DIR}/server/cores.c
     ${PROJECT_SOURCE_DIR}/store/room.c)
 target_link_libraries(quorald_hasty PRIVATE server_shell)
 target_compile_definitions(quorald_hasty PRIVATE ROOM_CALM_US=2000000 ROOM_DEFAULT_QUOTA_BYTES=8388608)
-add_executable(quorald_unwatched ${PROJECT_SOURCE_DIR}/server/main.c unwatched_disks.c)
+add_executable(quorald_unwatched ${PROJECT_SOURCE_DIR}/server/main.c programs/unwatched_disks.c)
 target_link_libraries(quorald_unwatched PRIVATE server_shell)
 if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()
 # Services, and those who use them.
 foreach(name service_holder service_worker service_client service_follower shard_worker slow_client)
-    add_executable(${name} ${name}.c)
+    add_executable(${name} programs/${name}.c)
     target_link_libraries(${name} PRIVATE quoral Threads::Threads)
     target_compile_definitions(${name} PRIVATE _GNU_SOURCE)
     target_compile_options(${name} PRIVATE -Wall -Wextra -Werror)
-endforeach()
-
-# The counts are what ./dev test runs; ./dev hunt runs the same programs with larger ones. Under a sanitizer a short
-# run of each kind looks for memory errors, races and leaks; the full counts belong to the release build.
-if(QUORAL_SANITIZE)
-    integration_test(differential 300 differential.py --seeds 1 --ops 6000 --hammer 20)
-    integration_test(crash_kill 120 crash_kill.py --rounds 5)
-    integration_test(sigterm 120 http_sigterm.py --part sigterm --seconds 5)
-    integration_test(faults_brief 180 cluster_faults.py --part brief --measure-only)
-    integration_test(native 180 native.py --part calls --part streams --part errors --part restart)
-    # With ThreadSanitizer only where one instrumented server is enough.
-    if(QUORAL_SANITIZE MATCHES "thread")
-        integration_test(libquoral 120 libquoral.py --programs ${PROJECT_BINARY_DIR} --part starts)
-    else()
-        integration_test(libquoral 300 libquoral.py --programs ${PROJECT_BINARY_DIR})
-        integration_test(locks 300 locks.py --clients 60 --shakes 3)
-        integration_test(gaps 180 gaps.py --programs ${PROJECT_BINARY_DIR} --seconds 14 --caches 40)
-        integration_test(repair 180 repair.py --programs ${PROJECT_BINARY_DIR} --part killed)
-    endif()
-    integration_test(native_events 180 native_events.py --only large_values_are_fetched --only caches_under_load
-        --only a_restart_of_the_member)
-    if(QUORAL_PYTHON)
-        set_tests_properties(integration.faults_brief integration.native integration.native_events
-            integration.libquoral PROPERTIES ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1;${TSAN_TCP}")
-    endif()
-else()
-    integration_test(differential 600 differential.py --seeds 1 --ops 30000)
-    integration_test(crash_kill 600 crash_kill.py --rounds 50)
-    integration_test(power_cut 600 power_cut.py --cuts 9)
-    integration_test(disk_full 180 disk_full.py --rounds 2)
-    integration_test(cut_table 60 cut_table.py)
-    integration_test(refused_start 180 refused_start.py --utl $<TARGET_FILE:quoralutl>
-        --put-row $<TARGET_FILE:put_row>)
-    integration_test(reclaim_space 180 reclaim_space.py)
-    integration_test(lost_log 120 lost_log.py)
-    integration_test(large_entries 180 large_entries.py)
-    integration_test(http_events 120 http_events.py --writes 1200)
-    integration_test(overview 120 overview.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(monitoring 120 monitoring.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(alarms 120 alarms.py)
-    integration_test(quotas 300 quotas.py --hasty $<TARGET_FILE:quorald_hasty> --rounds 2)
-    integration_test(etcdctl 300 etcdctl.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(quoralctl 300 quoralctl.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(quoralctl_cluster 300 quoralctl_cluster.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(ctl_tls 180 ctl_tls.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(ctl_tls_own 180 ctl_tls.py --ctl $<TARGET_FILE:quoralctl> --of server)
-    integration_test(tls 180 tls.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(tls_bad_clients 120 tls_bad_clients.py)
-    integration_test(users 120 users.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(peer_tls 180 peer_tls.py --part refused --part auto)
-    integration_test(peer_tls_changed 180 peer_tls.py --part changed)
-    integration_test(users_differential 120 auth_differential.py --ops 1200)
-    integration_test(users_differential_json 120 auth_differential.py --ops 600 --json)
-    integration_test(json_differential 120 json_differential.py --ops 1500)
-    integration_test(http_docs 60 http_docs.py)
-    integration_test(mirror 120 mirror.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(restore 120 restore.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(ctl_history 60 ctl_history.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(quoralctl_own_cluster 300 quoralctl_cluster.py --ctl $<TARGET_FILE:quoralctl> --of server)
-    integration_test(quoralutl 600 quoralutl.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(snapshot_restore 600 snapshot_restore.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(salvage 60 salvage.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(snapshot_save 600 snapshot_save.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(migrating 180 migrating.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(quoralctl_own 120 ctl_own.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(ctl_locks 300 ctl_locks.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(lock_bound 60 lock_bound.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(etcd3_client 120 etcd3_client.py)
-    integration_test(locks 300 locks.py)
-    integration_test(http 120 http_sigterm.py --part http --part debug)
-    integration_test(sigterm 120 http_sigterm.py --part sigterm)
-    integration_test(http_versions 60 http_versions.py)
-    integration_test(console 180 console.py)
-    integration_test(start_up 120 start_up.py)
-    integration_test(exhaustion 120 exhaustion.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(kubernetes 120 kubernetes.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(operator_surface 180 operator_surface.py)
-    integration_test(descriptors 180 descriptors.py)
-    integration_test(native 180 native.py)
-    integration_test(slow_clients 120 slow_clients.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(native_strangers 120 native_strangers.py)
-    integration_test(cluster_start 300 cluster_start.py)
-    integration_test(cluster_members 180 cluster_members.py)
-    integration_test(snapshot_install 300 snapshot_install.py)
-    integration_test(repair 300 repair.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(restore_mismatch 120 restore_mismatch.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(space 300 space.py)
-    integration_test(native_events 300 native_events.py)
-    integration_test(native_fanout 180 native_fanout.py)
-    integration_test(follow 120 follow.py --part frames --part python)
-    integration_test(follow_go 300 follow.py --part go)
-    integration_test(follow_node 120 follow.py --part node)
-    # Each fault of a cluster once or twice; the loops are in ./dev hunt. By themselves the parts that one machine may
-    # have and another not, so that ctest names those which it has not.
-    foreach(group processes members network)
-        integration_test(faults_${group} 600 cluster_faults.py --part ${group})
-    endforeach()
-    integration_test(faults_disks 600 cluster_faults.py --part full --part power --part snapshot)
-    integration_test(faults_slow_disk 300 cluster_faults.py --part slow)
-    integration_test(curve 300 curve.py --ctl $<TARGET_FILE:quoralctl> --library $<TARGET_FILE:quoral>)
-    integration_test(publish_rights 300 publish_rights.py --ctl $<TARGET_FILE:quoralctl> --library $<TARGET_FILE:quoral>)
-    # What the released versions have promised (tests/released).
-    integration_test(upgrade_caches 600 publish_rights.py --ctl $<TARGET_FILE:quoralctl> --library $<TARGET_FILE:quoral>
-        --part released)
-    integration_test(upgrade_data 600 upgrade_data.py)
-    integration_test(upgrade_cluster 600 upgrade_cluster.py)
-    integration_test(returned_rows 300 returned_rows.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(upgrade_programs 600 upgrade_programs.py --programs ${PROJECT_BINARY_DIR}
-        --part names --part tools --part library --part services)
-    integration_test(upgrade_examples 120 upgrade_programs.py --programs ${PROJECT_BINARY_DIR} --part examples)
-    # Released tests have limits of a few seconds. First, since later the others would have to end for it.
-    set_tests_properties(integration.upgrade_examples PROPERTIES RUN_SERIAL ON COST 2000)
-    # Three members as their users start them. The Procfile's ports are fixed.
-    integration_test(procfile 600 procfile.py)
-    integration_test(health_check 60 health_check.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(compose 600 compose.py)
-    integration_test(compose_folder 600 compose_folder.py)
-    if(QUORAL_PYTHON)
-        add_test(NAME integration.entrypoint COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/entrypoint.py)
-        set_tests_properties(integration.entrypoint PROPERTIES
-            LABELS integration TIMEOUT 120 ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1")
-    endif()
-    integration_test(libquoral 300 libquoral.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(task_discovery 120 task_discovery.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(gaps 180 gaps.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(readme 300 readme.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(services_again 180 services.py --programs ${PROJECT_BINARY_DIR} --part again --slack 6)
-    integration_test(applied 120 applied.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(services_suspect 120 services_suspect.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(service_run 60 service_run.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(services_page 120 services_page.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(recipes 180 recipes.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(service_render 120 service_render.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(services_drain 180 services.py --programs ${PROJECT_BINARY_DIR} --part drain)
-    # The same of the Python client.
-    integration_test(python_gaps 120 gaps.py --programs ${PROJECT_BINARY_DIR} --python --seconds 8 --caches 20)
-    integration_test(python_again 120 services.py --programs ${PROJECT_BINARY_DIR} --python --part again --brief --away 0
-        --slack 6)
-    integration_test(python_drain 120 services.py --programs ${PROJECT_BINARY_DIR} --python --part drain --brief)
-    # The same with TLS, CURVE and authentication.
-    integration_test(secured_gaps 120 gaps.py --programs ${PROJECT_BINARY_DIR} --secured --seconds 4 --caches 10)
-    integration_test(secured_services 120 services.py --programs ${PROJECT_BINARY_DIR} --secured --brief --away 0 --slack 6)
-    integration_test(python_client 180 python_client.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(python_applied 120 applied.py --programs ${PROJECT_BINARY_DIR} --python)
-    integration_test(python_promises 60 python_promises.py --ctl $<TARGET_FILE:quoralctl>)
-    integration_test(find_services 120 find_services.py)
-    integration_test(credentials 60 credentials.py --programs ${PROJECT_BINARY_DIR})
-    integration_test(shards 180 shards.py --programs ${PROJECT_BINARY_DIR})
-    if(QUORAL_PYTHON)
-        add_test(NAME integration.libquoral_install
-            COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/libquoral_install.py --build ${PROJECT_BINARY_DIR})
-        set_tests_properties(integration.libquoral_install PROPERTIES
-            LABELS integration TIMEOUT 300 SKIP_RETURN_CODE 77 ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1")
-    endif()
-    # The checkers themselves, against the reference alone.
-    if(QUORAL_PYTHON)
-        add_test(NAME integration.selftest COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/selftest.py)
-        set_tests_properties(integration.selftest PROPERTIES
-            LABELS integration TIMEOUT 300 ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1")
-    endif()
-endif()
-
-# They measure time: one of them at a time, and less beside it. They wait more than they compute.
-foreach(name sigterm faults_brief faults_processes faults_network faults_slow_disk services_again)
-    if(TEST integration.${name})
-        set_tests_properties(integration.${name} PROPERTIES RESOURCE_LOCK time PROCESSORS 2)
-    endif()
-endforeach()
-# They make the same layers: one would remove what the other is about to use.
-foreach(name compose compose_folder)
-    if(TEST integration.${name})
-        set_tests_properties(integration.${name} PROPERTIES RESOURCE_LOCK image)
-    endif()
-endforeach()
-# What takes longest begins first, so that nothing is waited for alone at the end.
-set(cost 1000)
-foreach(name compose faults_network faults_processes quoralctl quoralctl_cluster snapshot_restore upgrade_cluster
-        quoralctl_own_cluster curve upgrade_programs differential native_events libquoral readme cluster_start)
-    if(TEST integration.${name})
-        set_tests_properties(integration.${name} PROPERTIES COST ${cost})
-    endif()
-    math(EXPR cost "${cost} - 10")
-endforeach()
-# They fill disks and copy them: one at a time.
-foreach(name power_cut disk_full faults_disks)
-    if(TEST integration.${name})
-        set_tests_properties(integration.${name} PROPERTIES RESOURCE_LOCK disks)
-    endif()
 endforeach()

@@ -1,0 +1,49 @@
+"""quoralctl endpoint overview: any member reports on all members, including those that are missing."""
+
+import json
+import re
+import signal
+
+import pytest
+
+from harness.client import Client, Ctl
+from harness.support import wait_until
+
+
+def overview(build, asked):
+    """The members by name, as `asked` reports them."""
+    members = json.loads(Ctl(build.ctl, asked)("endpoint", "overview", "-w", "json"))["members"]
+    return {member["name"]: member for member in members}
+
+
+@pytest.mark.smoke
+def test_every_member_reports_on_all(build, cluster):
+    leader = cluster.leader()
+    client = Client(leader)
+    for i in range(10):
+        client.put(str(i))
+
+    def is_complete(members):
+        return sorted(members) == ["m0", "m1", "m2"] and all(
+            not member["missing"] and member["leader"] == members[cluster.leader().label]["id"] and member["figures"] and
+            member["version"] and member["keys"] == 10 for member in members.values()
+        ) and members[leader.label]["recent"]["writes"] == 10
+
+    # A member that answers late counts as missing, and a follower may lag, but neither lasts.
+    for asked in cluster.members:
+        wait_until("%s reports on all members" % asked.label, lambda: is_complete(overview(build, asked)))
+
+
+def test_missing_members_are_reported(build, cluster):
+    asked, hanging, down = cluster.members
+    hanging.pause()
+    wait_until("a paused member is missing",
+               lambda: re.search("not answered|cannot be", overview(build, asked)["m1"]["missing"]))
+    hanging.process.send_signal(signal.SIGCONT)
+    down.kill()
+    wait_until("a killed member is missing", lambda: "cannot be reached" in overview(build, asked)["m2"]["missing"])
+    hanging.kill()
+    wait_until("the last member reports that it has no leader",
+               lambda: [problem["what"] for problem in overview(build, asked)["m0"]["problems"]] == ["no leader"])
+    text = Ctl(build.ctl, asked)("endpoint", "overview")
+    assert re.search(r"^m2 +missing$", text, re.M) and "m0: no leader. More than half" in text

@@ -1,0 +1,87 @@
+"""Containers that are whole Debian machines: systemd as process 1, and ssh among them.
+
+They need an engine that lets a container mount file systems; without one `booted` is false, and no unit can be started.
+"""
+
+import os
+import tempfile
+import time
+
+from deployment import docker_engine
+from harness import support
+from deployment.docker_engine import docker, run
+
+BOOT_S = 300  # beside other tests
+# No power is cut here, and dpkg's syncs take minutes beside other tests. Without its keys ssh would fail at each
+# start, until systemd does not start it any more.
+DOCKERFILE = """FROM debian:bookworm-slim
+RUN echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/unsafe-io \\
+    && apt-get update -qq \\
+    && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq systemd systemd-sysv dbus openssh-server %s \\
+    && rm -f /etc/ssh/ssh_host_* \\
+    && systemctl disable ssh
+CMD ["/sbin/init"]
+"""
+# Everything but CAP_SYS_RESOURCE, which engines in virtual machines may lack themselves.
+RIGHTS = ["--cap-add=ALL", "--cap-drop=SYS_RESOURCE", "--security-opt=seccomp=unconfined",
+          "--security-opt=apparmor=unconfined", "--security-opt=systempaths=unconfined",
+          "--tmpfs=/run", "--tmpfs=/run/lock", "--volume=/sys/fs/cgroup:/sys/fs/cgroup:rw",
+          "--stop-signal=SIGRTMIN+3"]
+
+
+def build(project, *packages):
+    """The image of a project's machines, with these packages as well."""
+    with tempfile.TemporaryDirectory(prefix="quoral-machine-") as context:
+        with open(os.path.join(context, "Dockerfile"), "w", encoding="utf-8") as f:
+            f.write(DOCKERFILE % " ".join(packages))
+        docker_engine.build_image(project + docker_engine.MACHINE, context)
+
+
+class Machine:
+    """One that is gone with its project."""
+
+    def __init__(self, project, name, *options, command=()):
+        self.name = project + "-" + name
+        docker("run", "-d", "--name", self.name, "--hostname", name,
+               "--label", "com.docker.compose.project=" + project, *RIGHTS, *options,
+               project + docker_engine.MACHINE, *command)
+        self.booted = not command and self.boots()
+
+    def boots(self):
+        """Whether systemd gets as far as units."""
+        end = time.monotonic() + BOOT_S
+        while time.monotonic() < end:
+            said = run("docker", "exec", self.name, "systemctl", "is-system-running", check=False)[1].strip()
+            if said in ("running", "degraded"):
+                return True
+            if docker("inspect", "-f", "{{.State.Running}}", self.name) != "true":
+                return False
+            time.sleep(0.5)
+        return False
+
+    def sh(self, script, **more):
+        return docker("exec", self.name, "bash", "-euc", script, **more)
+
+    def equal(self, script, wanted):
+        said = self.sh(script)
+        if said != wanted:
+            support.fail("%s\nsays %r, not %r" % (script, said, wanted))
+
+    def write(self, path, text):
+        """A file that appears whole."""
+        draft = path + ".new"
+        docker("exec", "-e", "TEXT=" + text, self.name, "sh", "-c",
+               'printf %%s "$TEXT" > %s && mv %s %s' % (draft, draft, path))
+
+    def address(self):
+        return docker("inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", self.name)
+
+
+def let_in(machines):
+    """The first one's root may log in everywhere."""
+    first = machines[0]
+    key = first.sh("mkdir -p -m 700 /root/.ssh; cd /root/.ssh; echo 'StrictHostKeyChecking accept-new' > config; "
+                   "ssh-keygen -q -t ed25519 -N '' -f id_ed25519; cat id_ed25519.pub")
+    for machine in machines:
+        machine.sh("mkdir -p -m 700 /root/.ssh; ssh-keygen -A >/dev/null; systemctl enable --now ssh")
+        machine.write("/root/.ssh/authorized_keys", key + "\n")

@@ -1,0 +1,342 @@
+"""Members as Kubernetes starts them: the static pods of kubeadm, and docker/kubernetes/quoral.yaml.
+
+    kubernetes.py --server build/release/quorald --programs build/release [--part NAME]
+
+Commands, variables and probes are those of the manifests; each pod has an address of its own (netns.py), and the
+names that a headless service gives. Only directories differ. Needs root.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import time
+from typing import Any, Callable, Dict, List, Optional, Tuple
+
+import yaml
+
+from harness import netns
+from harness import support
+from harness.certificates import Authority
+
+MANIFEST = os.path.join(support.ROOT, "docker", "kubernetes", "quoral.yaml")
+CLIENTS = os.path.join(support.ROOT, "docker", "kubernetes", "clients.yaml")
+PAGE = os.path.join(support.ROOT, "docs", "kubernetes.md")
+WAIT_S = support.PATIENCE_S
+PKI = "/etc/kubernetes/pki/etcd"
+
+
+class Pod:
+    """A container of a pod: its command and variables, at a node of its own."""
+
+    def __init__(self, name: str, node: netns.Node, command: List[str], variables: Dict[str, str],
+                 directory: str) -> None:
+        self.name, self.node, self.command, self.variables = name, node, command, variables
+        self.log = os.path.join(directory, name + ".log")
+        self.process: Optional["subprocess.Popen[bytes]"] = None
+
+    def start(self) -> None:
+        clean = {k: v for k, v in os.environ.items() if not k.startswith(("QUORAL", "ETCD"))}
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(
+                support.dying_with_parent(self.command), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                env=dict(clean, **self.variables), preexec_fn=self.node.enter)
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def stop(self) -> None:
+        if self.process:
+            self.process.terminate()
+            if self.process.wait(WAIT_S) != 0:
+                support.fail("%s ends with %d\n%s" % (self.name, self.process.returncode, self.tail()))
+            self.process = None
+
+    def tail(self) -> str:
+        with open(self.log, encoding="utf-8", errors="replace") as log:
+            return "".join(log.readlines()[-12:])
+
+    def answers(self, address: str, path: str) -> bool:
+        """What a kubelet asks: any status from 200 to 399 is well."""
+        if self.process and self.process.poll() is not None:
+            support.fail("%s has ended with %d\n%s" % (self.name, self.process.returncode, self.tail()))
+        try:
+            code = self.node.run("curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-m", "20",
+                                 "http://" + address + path)
+        except RuntimeError:  # nobody listens
+            return False
+        return 200 <= int(code) < 400
+
+
+def until(what: str, condition: Callable[[], Any], pods: List[Pod]) -> Any:
+    end = time.monotonic() + WAIT_S
+    while not (found := condition()):
+        if time.monotonic() > end:
+            support.fail("%s: not within %d s\n%s" % (what, WAIT_S, "\n".join(p.name + "\n" + p.tail() for p in pods)))
+        time.sleep(0.1)
+    return found
+
+
+def hosts(directory: str, addresses: Dict[str, str]) -> None:
+    """The names of pods, for this test and its processes alone; they read the file again when it changes."""
+    path = os.path.join(directory, "hosts")
+    is_new = not os.path.exists(path)
+    with open(path, "w", encoding="utf-8") as file:
+        file.write("127.0.0.1 localhost\n" + "".join("%s %s\n" % (a, name) for name, a in addresses.items()))
+    if is_new:
+        subprocess.run(["mount", "--bind", path, "/etc/hosts"], check=True)
+
+
+class Client:
+    """quoralctl, as it runs in a member's container."""
+
+    def __init__(self, options: Any, pod: Pod, flags: List[str]) -> None:
+        self.command = [os.path.join(options.programs, "quoralctl"), *flags]
+        self.pod = pod
+
+    def __call__(self, *words: str) -> str:
+        """What it prints; RuntimeError if it fails."""
+        return str(self.pod.node.run("env", *("%s=%s" % item for item in self.pod.variables.items()
+                                              if item[0].startswith("ETCDCTL_")), *self.command, *words))
+
+    def changes(self, *words: str) -> str:
+        """A change of the members, which is refused until all have been connected for some seconds."""
+        def done() -> str:
+            try:
+                return self(*words)
+            except RuntimeError as error:
+                if "unhealthy cluster" in str(error) or "in sync with leader" in str(error):
+                    return ""
+                raise
+        return str(until(" ".join(words), done, [self.pod]))
+
+    def id_of(self, peer_url: str) -> str:
+        """A member has no name yet before it has started."""
+        return next(line.split(",")[0] for line in self("member", "list").splitlines() if ", %s, " % peer_url in line)
+
+
+# ---- kubeadm ----
+
+def kubeadm_command(name: str, address: str, cluster: str) -> List[str]:
+    """What kubeadm 1.34 writes into /etc/kubernetes/manifests/etcd.yaml."""
+    client, peer = "https://%s:2379" % address, "https://%s:2380" % address
+    return ["etcd", "--advertise-client-urls=" + client, "--cert-file=%s/server.crt" % PKI, "--client-cert-auth=true",
+            "--data-dir=/var/lib/etcd", "--feature-gates=InitialCorruptCheck=true",
+            "--initial-advertise-peer-urls=" + peer, "--initial-cluster=" + cluster,
+            *(["--initial-cluster-state=existing"] if "," in cluster else []), "--key-file=%s/server.key" % PKI,
+            "--listen-client-urls=https://127.0.0.1:2379," + client, "--listen-metrics-urls=http://127.0.0.1:2381",
+            "--listen-peer-urls=" + peer, "--name=" + name, "--peer-cert-file=%s/peer.crt" % PKI,
+            "--peer-client-cert-auth=true", "--peer-key-file=%s/peer.key" % PKI,
+            "--peer-trusted-ca-file=%s/ca.crt" % PKI, "--snapshot-count=10000", "--trusted-ca-file=%s/ca.crt" % PKI,
+            "--watch-progress-notify-interval=5s"]
+
+
+def kubeadm_pod(options: Any, directory: str, authority: Authority, number: int, cluster: str) -> Pod:
+    """A machine of the control plane, with the certificates that kubeadm makes."""
+    node, name = netns.Node(number), "control%d" % number
+    place = os.path.join(directory, name)
+    os.mkdir(place)
+    for who in ("server", "peer"):
+        pair = authority.issue("%s-%s" % (name, who), "DNS:%s,DNS:localhost,IP:%s,IP:127.0.0.1,IP:::1" % (
+            name, node.address))
+        shutil.copy(pair.cert, "%s/%s.crt" % (place, who))
+        shutil.copy(pair.key, "%s/%s.key" % (place, who))
+    shutil.copy(authority.cert, place + "/ca.crt")
+    cluster += "%s=https://%s:2380" % (name, node.address)
+    command = [a.replace(PKI, place).replace("/var/lib/etcd", place + "/data")
+               for a in kubeadm_command(name, node.address, cluster)]
+    return Pod(name, node, [options.server] + command[1:], {}, directory)
+
+
+def part_kubeadm(options: Any, directory: str) -> None:
+    """kubeadm init, and kubeadm join of a second control plane."""
+    authority = Authority(directory, "etcd-ca")
+    first = kubeadm_pod(options, directory, authority, 0, "")
+    first.start()
+    until("the probes of kubeadm", lambda: all(first.answers("127.0.0.1:2381", p) for p in ("/livez", "/readyz")),
+          [first])
+    probe = authority.issue("kube-etcd-healthcheck-client", usage="clientAuth")
+    tls = ["--cacert=" + authority.cert, "--cert=" + probe.cert, "--key=" + probe.key]
+    client = Client(options, first, ["--endpoints=https://%s:2379" % first.node.address, *tls])
+    client("put", "/registry/a", "b")
+    try:
+        Client(options, first, ["--endpoints=https://127.0.0.1:2379", tls[0]])("get", "/registry/a")
+        support.fail("a client without a certificate is let in")
+    except RuntimeError:
+        pass
+
+    one = "%s=https://%s:2380," % (first.name, first.node.address)
+    second = kubeadm_pod(options, directory, authority, 1, one)
+    url = "https://%s:2380" % second.node.address
+    client.changes("member", "add", second.name, "--learner", "--peer-urls=" + url)
+    second.start()
+    until("the new member is ready or learns", lambda: second.answers("127.0.0.1:2381", "/livez"), [first, second])
+    client.changes("member", "promote", client.id_of(url))
+    until("it is ready", lambda: second.answers("127.0.0.1:2381", "/readyz"), [first, second])
+    if "\nb" not in Client(options, second, ["--endpoints=https://127.0.0.1:2379", *tls])("get", "/registry/a"):
+        support.fail("the second member lacks what was written")
+    second.stop()
+    first.kill()
+
+
+# ---- the StatefulSet ----
+
+def issue(options: Any, directory: str, *more: str) -> None:
+    """One certificate for all pods."""
+    names = ",".join(["quoral"] + ["quoral-%d.quoral" % i for i in range(5)])
+    subprocess.run([options.programs + "/quoralutl", "certificates", "quoral=" + names,
+                    "--dir=" + directory + "/certificates", *more], check=True, stdout=subprocess.DEVNULL)
+
+
+class StatefulSet:
+    """Does with its pods what the controller and the kubelet do."""
+
+    def __init__(self, options: Any, directory: str) -> None:
+        self.options, self.directory = options, directory
+        with open(MANIFEST, encoding="utf-8") as file:
+            found = {d["kind"]: d for d in yaml.safe_load_all(file)}
+        self.configuration: Dict[str, str] = found["ConfigMap"]["data"]
+        self.service = found["Service"]["metadata"]["name"]
+        self.set = found["StatefulSet"]
+        self.container = self.set["spec"]["template"]["spec"]["containers"][0]
+        self.pods: Dict[str, Pod] = {}
+        self.addresses: Dict[str, str] = {}
+        self.nodes = 0
+
+    def start(self, number: int) -> Pod:
+        """Each time at another address."""
+        name = "%s-%d" % (self.set["metadata"]["name"], number)
+        node = netns.Node(self.nodes)
+        self.nodes += 1
+        place = os.path.join(self.directory, name)
+        os.makedirs(place, exist_ok=True)
+        variables = dict(self.configuration)
+        for item in self.container["env"]:
+            variables[item["name"]] = item["value"] if "value" in item else name
+        mounts = {"/var/lib/quoral": place, "/certificates": self.directory + "/certificates/quoral"}
+
+        def expand(value: str) -> str:
+            value = re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], value)
+            for inside, outside in mounts.items():
+                value = value.replace(inside, outside)
+            return value
+
+        if {m["mountPath"] for m in self.container["volumeMounts"]} != set(mounts):
+            support.fail("the manifest has other mounts")
+        pod = Pod(name, node, [self.options.server] + [expand(a) for a in self.container["args"]],
+                  {key: expand(value) for key, value in variables.items()}, self.directory)
+        self.addresses["%s.%s" % (name, self.service)] = node.address
+        hosts(self.directory, self.addresses)
+        self.pods[name] = pod
+        pod.start()
+        return pod
+
+    def probe(self, pod: Pod, kind: str) -> bool:
+        action = self.container[kind]["httpGet"]
+        port = next(p["containerPort"] for p in self.container["ports"] if p["name"] == action["port"])
+        return pod.answers("%s:%d" % (pod.node.address, port), action["path"])
+
+    def ready(self) -> None:
+        for pod in self.pods.values():
+            for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
+                until("%s of %s" % (kind, pod.name), lambda p=pod, k=kind: self.probe(p, k), list(self.pods.values()))
+
+    def client(self, pod: Pod) -> Client:
+        return Client(self.options, pod, [])
+
+
+def start_client(pods: StatefulSet, deployment: Any) -> Pod:
+    """A pod of clients.yaml, with the directory of app as its secret."""
+    name, container = deployment["metadata"]["name"], deployment["spec"]["template"]["spec"]["containers"][0]
+    node = netns.Node(pods.nodes)
+    pods.nodes += 1
+    fields = {"metadata.name": name + "-1", "status.podIP": node.address}
+    mount, secret = container["volumeMounts"][0]["mountPath"], pods.directory + "/certificates/app"
+    variables = {item["name"]: item["value"].replace(mount, secret) if "value" in item
+                 else fields[item["valueFrom"]["fieldRef"]["fieldPath"]] for item in container["env"]}
+    arguments = [re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], a) for a in container["args"]]
+    pod = Pod(name, node, [os.path.join(pods.options.programs, *container["command"]), *arguments], variables,
+              pods.directory)
+    pod.start()
+    return pod
+
+
+def check_clients(pods: StatefulSet) -> None:
+    """The page's commands enable authentication, and then the subscriber sees the worker come and go."""
+    client = pods.client(pods.pods["quoral-0"])
+    with open(PAGE, encoding="utf-8") as file:
+        for line in re.findall(r"^\$ctl (.*)$", file.read(), re.M):
+            client(*line.split())
+    if "Status: true" not in client("auth", "status"):
+        support.fail("the page does not enable authentication")
+    with open(CLIENTS, encoding="utf-8") as file:
+        worker, subscriber = both = [start_client(pods, d) for d in yaml.safe_load_all(file)]
+    until("the subscriber sees the worker", lambda: "added worker-1 " + worker.node.address in subscriber.tail(), both)
+    worker.stop()
+    until("the subscriber sees the worker leave", lambda: "removed worker-1" in subscriber.tail(), both)
+    if "no events" in subscriber.tail():
+        support.fail("the subscriber cannot reach the publish port:\n" + subscriber.tail())
+    subscriber.stop()
+
+
+def part_statefulset(options: Any, directory: str) -> None:
+    """It starts; a volume is lost; there is a fourth member; a pod comes back at another address; clients run."""
+    issue(options, directory, "--clients=root,app")
+    pods = StatefulSet(options, directory)
+    for number in range(3):
+        pods.start(number)
+    pods.ready()
+    client = pods.client(pods.pods["quoral-0"])
+    client("put", "greeting", "hello")
+
+    pods.configuration["QUORAL_INITIAL_CLUSTER_STATE"] = "existing"
+    pods.pods["quoral-1"].stop()
+    shutil.rmtree(directory + "/quoral-1")
+    client.changes("member", "remove", client.id_of("https://quoral-1.quoral:2380"))
+    client.changes("member", "add", "quoral-1", "--peer-urls=https://quoral-1.quoral:2380")
+    pods.start(1)
+    pods.ready()
+
+    client.changes("member", "add", "quoral-3", "--peer-urls=https://quoral-3.quoral:2380")
+    pods.configuration["QUORAL_INITIAL_CLUSTER"] += ",quoral-3=https://quoral-3.quoral:2380"
+    pods.start(3)
+    pods.ready()
+
+    pods.pods["quoral-2"].stop()  # last: members are changed only when all have been connected for 5 s
+    pods.start(2)
+    pods.ready()
+    for pod in pods.pods.values():
+        if pods.client(pod)("get", "greeting", "--print-value-only").strip() != "hello":
+            support.fail(pod.name + " lacks what was written")
+    check_clients(pods)
+    for pod in pods.pods.values():
+        pod.kill()
+
+
+PARTS: Dict[str, Callable[[Any, str], None]] = {"kubeadm": part_kubeadm, "statefulset": part_statefulset}
+
+
+def main() -> None:
+    parser = support.arguments(__doc__.splitlines()[0])
+    parser.add_argument("--programs", required=True, help="the directory with quoralctl and quoralutl")
+    parser.add_argument("--part", choices=sorted(PARTS), action="append")
+    options = support.parse(parser)
+    options.programs = os.path.abspath(options.programs)
+    if reason := netns.why_not():
+        support.skip(reason)
+    support.own_mounts()
+    said: List[Tuple[str, float]] = []
+    for name in options.part or PARTS:
+        begin, directory = time.monotonic(), support.scratch("kubernetes", in_memory=True)
+        netns.enter_hub()
+        PARTS[name](options, directory)
+        shutil.rmtree(directory)
+        said.append((name, time.monotonic() - begin))
+    support.count("as Kubernetes starts members: " + ", ".join("%s %.0f s" % pair for pair in said))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,223 @@
+"""docs/production.md, followed on three clean machines with Debian 12: its commands are run as they stand there, in one
+shell on the first machine; only the line with the addresses is the test's.
+
+    production.py --packages build/package
+
+Needs a Docker engine that lets systemd run in a container.
+"""
+
+import argparse
+import glob
+import os
+import re
+import shutil
+import sys
+import time
+
+from deployment import debian_machine
+from deployment import docker_engine
+from harness import support
+from deployment.docker_engine import docker, run
+
+PAGE = os.path.join(support.ROOT, "docs", "production.md")
+ADDRESSES = "m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3\n"
+# Takes the mails that the page has sent to this machine.
+MAIL = """
+import asyncore, smtpd
+class Server(smtpd.SMTPServer):
+    def process_message(self, *message, **more):
+        with open("/root/mails", "ab") as f:
+            f.write(message[3] + b"\\n")
+Server(("127.0.0.1", 25), None)
+asyncore.loop()
+"""
+ALERT_S = 480  # five minutes, and what Prometheus and Alertmanager wait for others
+
+
+def blocks_of_page():
+    """(heading, commands) of each block."""
+    heading = ""
+    found = []
+    with open(PAGE, encoding="utf-8") as f:
+        for title, block in re.findall(r"^## (.*?)$|^```sh\n(.*?)^```", f.read(), re.M | re.S):
+            heading = title or heading
+            if block:
+                found.append((heading, block))
+    return found
+
+
+# One shell for all blocks, as a terminal is: it takes each as a file, since ssh would read what is behind it.
+TERMINAL = """
+cd /root/packages
+for block_number in $(seq 100); do
+    until [ -e /root/blocks/$block_number ]; do sleep 0.1; done
+    . /root/blocks/$block_number </dev/null >/root/blocks/$block_number.log 2>&1
+    touch /root/blocks/$block_number.done
+done
+"""
+
+
+class Terminal:
+    """The administrator's."""
+
+    def __init__(self, machine):
+        self.machine = machine
+        self.blocks = 0
+        machine.sh("mkdir -p /root/blocks")
+        machine.write("/root/terminal", TERMINAL)
+        docker("exec", "-d", machine.name, "bash", "/root/terminal")
+
+    def type(self, commands):
+        """What they print. A shell goes on after an error, so each block is checked by what it has done."""
+        self.blocks += 1
+        path = "/root/blocks/%d" % self.blocks
+        self.machine.write(path, commands)
+        said = self.machine.sh("until [ -e %s.done ]; do sleep 0.2; done; cat %s.log" % (path, path),
+                               timeout=docker_engine.BUILD_S)
+        print("$ %s\n%s" % (commands.strip(), said[-1500:]), flush=True)
+        return said
+
+
+class Followed:
+    """The page on three machines, and what has to be true after its parts."""
+
+    def __init__(self, project, packages):
+        self.project = project
+        docker("network", "create", "--label", "com.docker.compose.project=" + project, project)
+        debian_machine.build(project, "python3")
+        self.machines = [debian_machine.Machine(project, "db%d" % i, "--network=" + project) for i in (1, 2, 3)]
+        if not all(m.booted for m in self.machines):
+            support.skip("systemd does not run in a container here")
+        self.first = self.machines[0]
+        debian_machine.let_in(self.machines)
+        docker("cp", packages, self.first.name + ":/root/packages")
+        self.first.write("/root/mail.py", MAIL)
+        docker("exec", "-d", self.first.name, "python3", "/root/mail.py")
+        self.terminal = Terminal(self.first)
+        self.addresses = [m.address() for m in self.machines]
+
+    def type(self, block):
+        addresses = "m1=%s m2=%s m3=%s\n" % tuple(self.addresses)
+        return self.terminal.type(block.replace(ADDRESSES, addresses))
+
+    def ctl(self, command):
+        return self.first.sh(". /root/quoral.env; quoralctl " + command)
+
+    def wait(self, what, script, seconds=60):
+        """Until the first machine says that it is so."""
+        end = time.monotonic() + seconds
+        while run("docker", "exec", self.first.name, "bash", "-c", script, check=False)[0] != 0:
+            if time.monotonic() > end:
+                support.fail("%s: not within %d s" % (what, seconds))
+            time.sleep(1)
+
+
+def check_cluster(page):
+    if page.ctl("endpoint health 2>&1 | grep -c 'is healthy'") != "3":
+        support.fail("not all members are healthy")
+
+
+def check_users(page):
+    if page.ctl("auth status | head -1") != "Authentication Status: true":
+        support.fail("users are not enforced")
+    page.first.sh(". /root/quoral.env; ca=$QUORAL_CREDENTIALS/ca.crt; unset QUORAL_CREDENTIALS; "
+                  "! quoralctl --cacert $ca get /app/greeting 2>/dev/null")
+
+
+def check_started(page):
+    page.wait("the subscriber gets a progress notification", "grep -q K/app/ /root/packages/subscriber.log")
+    page.wait("the worker is registered", ". /root/quoral.env; quoralctl service list resize | grep -q 'w1.*ready'")
+
+
+def check_subscriber(page):
+    page.wait("the subscriber gets the change", "grep -q '/app/color.*blue' /root/packages/subscriber.log")
+
+
+def check_added(page):
+    """The key is accepted, although it has no user yet."""
+    page.wait("the members accept the new key", ". /root/quoral.env; quoralctl service list resize --credentials "
+              "/root/packages/certificates/billing --native-endpoints $m1:2381 2>&1 | grep -q 'permission denied'")
+
+
+def check_alerts(page):
+    query = "promtool query instant http://localhost:9090 'sum(up{job=\"quoral-etcd\"})' | grep '=> 3 '"
+    page.wait("Prometheus sees three members", query)
+
+
+def check_lost(page):
+    if page.ctl("get /app/greeting --print-value-only") != "again":
+        support.fail("two members do not serve")
+    page.wait("a mail about the lost member", "grep -q QuoralMemberDown /root/mails", ALERT_S)
+
+
+def check_restored(page):
+    check_cluster(page)
+    hashes = page.ctl("endpoint hashkv | cut -d, -f2 | sort -u | wc -l")
+    if hashes != "1":
+        support.fail("the restored members differ")
+    if page.ctl("get /app/greeting --print-value-only") != "again":
+        support.fail("the restored cluster has other content than the backup")
+
+
+# Whether the first member shows the certificate that was copied to it.
+RENEWED = """python3 -c '
+import ssl, sys
+shown = ssl.get_server_certificate((sys.argv[1], 2379))
+sys.exit(shown.split() != open("/etc/quoral/member.crt").read().split())' """
+
+
+def check_renewed(page):
+    page.first.sh("cmp /etc/quoral/member.crt /root/packages/certificates/m1/member.crt")
+    page.wait("the new certificate counts", RENEWED + page.addresses[0])
+    check_cluster(page)
+
+
+CHECKS = [("> ~/quoral.env", check_cluster), ("quoralctl auth enable", check_users),
+          ("worker.py &", check_started), ("tail subscriber.log", check_subscriber),
+          ("systemctl restart prometheus", check_alerts), ("systemctl stop quorald\nquoralctl", check_lost),
+          ("amtool", check_cluster), ("snapshot restore", check_restored), ("endpoint health ||", check_cluster),
+          ("do scp certificates", check_renewed), ("--clients billing", check_added),
+          ("member remove", check_cluster)]
+
+
+def follow(page):
+    """The seconds that typing took until the alerts were there, and how many blocks there are."""
+    begin = time.monotonic()
+    until_alerts = 0.0
+    left = list(CHECKS)
+    blocks = blocks_of_page()
+    for heading, block in blocks:
+        if "member remove" in block:  # the machine that does not come back has lost everything
+            page.machines[2].sh("systemctl stop quorald; rm -r /var/lib/quoral/m3 /etc/quoral/member.*")
+        page.type(block)
+        if heading == "Alerts":
+            until_alerts = time.monotonic() - begin
+        if left and left[0][0] in block:
+            left.pop(0)[1](page)
+    if left:
+        support.fail("the page has no block with %r" % left[0][0])
+    return until_alerts, len(blocks)
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--packages", required=True, help="what ./dev package has made")
+    options = parser.parse_args()
+    if not docker_engine.answers("docker", "info"):
+        support.skip("no Docker engine answers: the page was not followed")
+    docker_engine.remove_leftovers()
+    print(docker_engine.ensure_base_image(), flush=True)
+    directory = support.scratch("production")
+    project = docker_engine.PROJECT + str(os.getpid())
+    try:
+        for package in glob.glob(os.path.join(options.packages, "*.deb")):
+            shutil.copy(package, directory)
+        took, blocks = follow(Followed(project, directory))
+        support.count("docs/production.md: %d blocks; a cluster with users and alerts after %d s" % (blocks, took))
+    finally:
+        docker_engine.remove_project(project)
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,130 @@
+"""Debian's chromium without a window, for tests of the console. It reaches nothing but 127.0.0.1.
+
+Needs chromium, chromium-driver and python3-selenium.
+"""
+
+import os
+import time
+
+from harness import support
+
+WAIT_S = support.PATIENCE_S
+CHROMIUM = "/usr/bin/chromium"
+DRIVER = "/usr/bin/chromedriver"
+FLAGS = [
+    "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
+    "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-default-apps",
+    "--disable-extensions", "--disable-client-side-phishing-detection", "--disable-domain-reliability", "--no-pings",
+    "--metrics-recording-only", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+]
+
+
+class Browser:
+    """One tab. What a person does is done by what a person reads: texts, not the names of classes."""
+
+    def __init__(self, language="en"):
+        try:
+            from selenium import webdriver  # pylint: disable=import-outside-toplevel
+            from selenium.webdriver.chrome.service import Service  # pylint: disable=import-outside-toplevel
+        except ImportError:
+            support.skip("python3-selenium is not installed")
+        if not (os.access(CHROMIUM, os.X_OK) and os.access(DRIVER, os.X_OK)):
+            support.skip("chromium and chromium-driver are not installed")
+        options = webdriver.ChromeOptions()
+        options.binary_location = CHROMIUM
+        for flag in FLAGS + ["--lang=" + language]:
+            options.add_argument(flag)
+        options.add_experimental_option("prefs", {"intl.accept_languages": language})
+        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+        self.driver = webdriver.Chrome(service=Service(DRIVER), options=options)
+        self.driver.set_script_timeout(WAIT_S)
+        self.look(1280, 800)
+
+    def close(self):
+        self.driver.quit()
+
+    def look(self, width, height, scheme="light", scale=1):
+        """The size of the window, and whether the system is dark."""
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {
+            "width": width, "height": height, "deviceScaleFactor": scale, "mobile": width < 600})
+        self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {
+            "features": [{"name": "prefers-color-scheme", "value": scheme}]})
+
+    def open(self, url):
+        self.driver.get(url)
+
+    def block(self, *files):
+        """These do not come until others are blocked instead, or none."""
+        self.driver.execute_cdp_cmd("Network.enable", {})
+        self.driver.execute_cdp_cmd("Network.setBlockedURLs", {"urls": ["*/" + each for each in files]})
+
+    def hide(self, is_hidden=True):
+        """Another tab is in front of it; without a window there is no other way."""
+        self.run("Object.defineProperty(document, 'hidden', {value: arguments[0], configurable: true});"
+                 "document.dispatchEvent(new Event('visibilitychange'))", is_hidden)
+
+    def run(self, script, *arguments):
+        return self.driver.execute_script(script, *arguments)
+
+    def fetch(self, path, body, **more):
+        """(status, text) of a request that the page's own scripts make; (0, error) if it gets none."""
+        return tuple(self.driver.execute_async_script(
+            "const [path, body, more, done] = arguments;"
+            "fetch(path, {method: 'POST', body: JSON.stringify(body), ...more}).then("
+            "async (answer) => done([answer.status, await answer.text()]), (error) => done([0, String(error)]));",
+            path, body, more))
+
+    def text(self):
+        """What is to be read; escapes and all."""
+        return self.run("return document.body.innerText")
+
+    def wait(self, what, condition):
+        end = time.monotonic() + WAIT_S
+        while True:
+            found = condition()
+            if found:
+                return found
+            if time.monotonic() > end:
+                support.fail("the page still has not: %s\n%s\n%s" % (what, self.text(), self.state()))
+            time.sleep(0.02)
+
+    def state(self):
+        """Why a page may show nothing: scripts that did not come, errors in them, frames that are not drawn."""
+        return "%s\nlog: %s" % (self.driver.execute_async_script(
+            "const done = arguments[0], tell = (frames) => done([location.href, document.readyState,"
+            " document.visibilityState, frames, performance.getEntriesByType('resource').map((each) =>"
+            " [each.name, each.responseStatus, Math.round(each.responseEnd)].join(' '))]);"
+            "requestAnimationFrame(() => tell('draws')); setTimeout(tell, 5000, 'does not draw');"),
+            self.driver.get_log("browser"))
+
+    def see(self, *texts):
+        for text in texts:
+            self.wait(repr(text), lambda wanted=text: wanted in self.text())
+
+    def gone(self, text):
+        self.wait("lost " + repr(text), lambda: text not in self.text())
+
+    def press(self, text, within="body"):
+        """A button or a link, or a row of the tree, by its text: the first one in the part of the page."""
+        self.wait("a button " + text, lambda: self.run(
+            "const [text, within] = arguments;"
+            "const found = [...document.querySelectorAll(within)].flatMap((part) =>"
+            "    [...part.querySelectorAll('button, a, [role=treeitem]')])"
+            "    .find((each) => !each.disabled && (each.querySelector('bdi') || each).innerText.trim() === text);"
+            "if (found) found.click();"
+            "return Boolean(found);", text, within))
+
+    def field(self, label):
+        """By the name that a screen reader says."""
+        return self.wait("a field " + label, lambda: self.run(
+            "return [...document.querySelectorAll('input, textarea, select')].find((each) =>"
+            "    (each.ariaLabel || each.labels[0]?.firstChild.textContent || '') === arguments[0])", label))
+
+    def write(self, label, text):
+        control, null = "\ue009", "\ue000"
+        self.field(label).send_keys(control + "a" + null + text)  # instead of what was there
+
+    def errors(self):
+        """What the browser complains of, such as a broken Content-Security-Policy; not of answers that are errors."""
+        return [entry["message"] for entry in self.driver.get_log("browser")
+                if entry["level"] == "SEVERE" and "Failed to load resource" not in entry["message"]]

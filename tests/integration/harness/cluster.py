@@ -1,0 +1,125 @@
+"""A cluster of members of one program on loopback ports, for tests."""
+
+import os
+import signal
+
+import grpc
+
+from harness import resources, support
+
+# Long enough that a busy machine does not elect again in the middle of a test.
+TIMING = ["--heartbeat-interval=200", "--election-timeout=2000"]
+# For tests that fail with any election. Members start as fast, and need two seconds to replace a leader that has ended.
+CALM = ["--heartbeat-interval=200", "--election-timeout=10000"]
+STEP_S = support.PATIENCE_S  # for what members agree on: a leader, a configuration
+
+
+class Cluster:
+    """Members m0, m1, …: servers of support.Server. start() from the main thread only."""
+
+    def __init__(self, binary, directory, size=3, timing=None, extra=(), make=support.Server):
+        """Each member is make(binary, data_dir, label=name), and gets the flags in `extra`."""
+        self.binary, self.directory = binary, directory
+        self.timing = (TIMING if timing is None else timing) + list(extra)
+        self.make = make
+        self.rpc, _ = support.load_messages()
+        self.channels = {}
+        resources.defer(self.disconnect)
+        self.members = [self.new_server("m%d" % i) for i in range(size)]
+        initial = ",".join("%s=%s" % (m.label, m.peer_url) for m in self.members)
+        for member in self.members:
+            member.extra += self.flags(member, initial, "new")
+
+    def server_class(self, _name):
+        return self.make
+
+    def new_server(self, name):
+        return self.server_class(name)(self.binary, os.path.join(self.directory, name), label=name)
+
+    def flags(self, server, initial_cluster, state):
+        """Flags given twice: the last ones count."""
+        return self.timing + [
+            "--name=" + server.label,
+            "--advertise-client-urls=" + server.url,
+            "--initial-advertise-peer-urls=" + server.peer_url,
+            "--initial-cluster=" + initial_cluster,
+            "--initial-cluster-state=" + state,
+        ]
+
+    def start(self):
+        for member in self.members:
+            member.start(wait=False)
+        for member in self.members:
+            member.wait_ready(STEP_S)
+        return self
+
+    def disconnect(self):
+        while self.channels:
+            self.channels.popitem()[1].close()
+
+    def stop(self):
+        self.disconnect()
+        for member in self.members:
+            if member.process is not None:
+                member.process.send_signal(signal.SIGCONT)
+            member.stop()
+
+    # ---- questions, to one member each ----
+
+    def call(self, member, method, request, timeout=STEP_S):
+        """The answer's bytes. The channel may not have noticed yet that its member has been started again; who has less
+        time for that asks another one."""
+        if member.target not in self.channels:
+            self.channels[member.target] = support.Calls(member.target)
+        return self.channels[member.target].unary("etcdserverpb." + method)(
+            request.SerializeToString(), timeout=timeout, wait_for_ready=timeout >= STEP_S and member.alive())
+
+    def status(self, member):
+        return self.rpc.StatusResponse.FromString(
+            self.call(member, "Maintenance/Status", self.rpc.StatusRequest()))
+
+    def id_of(self, member):
+        return self.status(member).header.member_id
+
+    def list(self, member, linearizable=True):
+        """What this member says of all members, when it knows all changes so far. Otherwise what it knows; that needs no
+        leader."""
+        return self.rpc.MemberListResponse.FromString(
+            self.call(member, "Cluster/MemberList", self.rpc.MemberListRequest(linearizable=linearizable))).members
+
+    # ---- what is waited for ----
+
+    wait = staticmethod(support.wait_until)
+
+    def is_led_by(self, leader):
+        """All members that run take this one for the leader."""
+        wanted = self.id_of(leader)
+        return all(self.status(m).leader == wanted for m in self.members if m.alive())
+
+    def agree_on(self, leader):
+        self.wait("%s is the leader for all" % leader.label, lambda: self.is_led_by(leader))
+
+    def leader(self):
+        """The leader; waits until there is one."""
+        found = []
+
+        def there():
+            found[:] = [m for m in self.members if m.alive() and self.id_of(m) == self.status(m).leader]
+            return len(found) == 1
+
+        self.wait("there is a leader", there)
+        return found[0]
+
+    def lead(self, member):
+        """Makes this member the leader. A transfer may fail, or somebody else be elected meanwhile: then another try."""
+        def leads():
+            leader = self.leader()
+            if leader is not member:
+                request = self.rpc.MoveLeaderRequest(targetID=self.id_of(member))
+                try:
+                    self.call(leader, "Maintenance/MoveLeader", request)
+                except grpc.RpcError:
+                    return False
+            return self.is_led_by(member)
+
+        self.wait("%s leads" % member.label, leads)

@@ -1,0 +1,157 @@
+"""Pytest plugin: the fixtures that all integration tests share."""
+
+import itertools
+import os
+import re
+
+import pytest
+
+from harness import netns, resources, support
+from harness.client import Client, Ctl
+from harness.cluster import Cluster
+from harness.native_cluster import NativeCluster
+from harness.secured_cluster import SecuredCluster
+
+TSAN_TCP = "ignore_interceptors_accesses=1:suppressions=" + os.path.join(support.ROOT, "tests", "tsan_tcp.supp")
+
+
+class Build:
+    """The programs under test."""
+
+    def __init__(self, directory, server):
+        self.programs = directory
+        self.server = server or os.path.join(directory, "quorald")
+        self.ctl = os.path.join(directory, "quoralctl")
+        self.utl = os.path.join(directory, "quoralutl")
+        self.library = os.path.join(directory, "client", "native", "libquoral.so")
+        if not os.access(self.server, os.X_OK):
+            pytest.exit("%s does not exist; build it with ./dev build release" % self.server, returncode=2)
+        with open(os.path.join(directory, "CMakeCache.txt"), encoding="utf-8") as cache:
+            self.sanitizers = re.search("^QUORAL_SANITIZE:STRING=(.*)", cache.read(), re.M)[1]
+
+    def test_program(self, name):
+        """The path of a program that tests/integration/CMakeLists.txt builds."""
+        path = os.path.join(self.programs, "tests", "integration", name)
+        assert os.path.exists(path), path + " has not been built"
+        return path
+
+
+@pytest.fixture(scope="session")
+def build(pytestconfig):
+    return Build(pytestconfig.getoption("build"), pytestconfig.getoption("server"))
+
+
+@pytest.fixture(scope="session")
+def seed(pytestconfig):
+    return pytestconfig.getoption("seed")
+
+
+@pytest.fixture(scope="session")
+def scale(pytestconfig, build):
+    """scale(10, hunt=500, sanitizer=2) returns the amount of work that suits this run."""
+    def choose(normal, hunt=None, sanitizer=None):
+        if build.sanitizers:
+            return normal if sanitizer is None else sanitizer
+        return hunt if hunt is not None and pytestconfig.getoption("hunt") else normal
+
+    return choose
+
+
+def _scope():
+    environment, directory = dict(os.environ), os.getcwd()
+    try:
+        with resources.scope():
+            yield
+    finally:
+        os.environ.clear()
+        os.environ.update(environment)
+        os.chdir(directory)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _module_scope():
+    yield from _scope()
+
+
+@pytest.fixture(autouse=True)
+def _test_scope(request):
+    for _ in _scope():
+        tsan = request.node.get_closest_marker("tsan")
+        if tsan and tsan.kwargs.get("tcp"):
+            os.environ["TSAN_OPTIONS"] = TSAN_TCP
+        yield
+
+
+@pytest.fixture
+def directory():
+    """An empty directory on disk."""
+    return support.scratch("test")
+
+
+@pytest.fixture(scope="session")
+def new_member(build):
+    """new_member(*flags) starts a single member. Its data is in memory unless `data_dir` is given."""
+    numbers = itertools.count()
+
+    def new(*flags, binary=None, data_dir=None, zeromq=False, start=True, kind=support.Server):
+        data_dir = data_dir or os.path.join(support.scratch("member", in_memory=True), "data")
+        binary = binary or build.server
+        server = kind(binary, data_dir, extra=flags, label="%s-%d" % (os.path.basename(binary), next(numbers)))
+        if zeromq:
+            server.enable_zeromq()
+        return server.start() if start else server
+
+    return new
+
+
+@pytest.fixture(scope="session")
+def new_cluster(build):
+    """new_cluster(*flags) starts a cluster and waits for a leader. Its data is in memory unless `directory` is given.
+
+    `secured` is a list of prefixes: it enables TLS, CURVE and authentication, and lets the user `app` access them.
+    Other keywords (size, timing, make) are those of Cluster.
+    """
+    def new(*flags, binary=None, directory=None, zeromq=False, secured=None, start=True, **keywords):
+        arguments = (binary or build.server, directory or support.scratch("cluster", in_memory=True))
+        if secured is not None:
+            cluster = SecuredCluster(*arguments, prefixes=secured, extra=flags, **keywords)
+        else:
+            cluster = (NativeCluster if zeromq else Cluster)(*arguments, extra=flags, **keywords)
+        if start:
+            cluster.start().leader()
+        return cluster
+
+    return new
+
+
+@pytest.fixture
+def member(new_member):
+    """A running single member, with its ZeroMQ ports."""
+    return new_member(zeromq=True)
+
+
+@pytest.fixture
+def cluster(new_cluster):
+    """Three running members, with their ZeroMQ ports."""
+    return new_cluster(zeromq=True)
+
+
+@pytest.fixture
+def client(member):
+    """A gRPC client of `member`."""
+    return Client(member)
+
+
+@pytest.fixture
+def ctl(build, member):
+    """quoralctl, with `member` as its endpoint."""
+    return Ctl(build.ctl, member)
+
+
+@pytest.fixture
+def network():
+    """Moves the test into a new network namespace, where every port is free and no outside address is reachable.
+
+    List it before the fixtures that start members. The test runs in a child process (isolation.py).
+    """
+    return netns.Network()

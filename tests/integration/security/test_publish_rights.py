@@ -1,0 +1,504 @@
+"""Pub/sub with authentication: a subscriber with a CURVE key receives exactly what the key's user may read.
+
+Each check reads a subscriber's messages up to a marker that was written last, so "nothing else arrived" needs no
+waiting. XSUB sockets do not filter, and show everything that the server sends.
+
+    publish_rights.py --server build/release/quorald --ctl build/release/quoralctl --library libquoral.so
+                      [--part NAME] [--churn CONNECTIONS]
+"""
+
+import base64
+import contextlib
+import ctypes
+import json
+import os
+import re
+import shutil
+import signal
+import sys
+import threading
+import time
+import urllib.request
+
+import zmq
+
+from harness import released
+from harness import support
+from security.test_curve import Bytes, ClientOptions, Keys
+from harness.native_cluster import NativeCluster
+from harness.program import Program
+
+INTERVAL = "--native-progress-interval=100ms"
+RECONNECT = b"the permissions of a subscriber have changed"
+HINT = b"for example K/config/*"
+
+
+def encode(data):
+    return base64.b64encode(data).decode()
+
+
+class Site:
+    """A cluster with the users root, ada (reads /a/) and bob (reads /b/). The key `nobody` names no user."""
+
+    def __init__(self, options, directory, with_curve=True, size=1, flags=()):
+        self.keys = Keys(options.ctl, os.path.join(directory, "keys"))
+        self.with_curve, self.token = with_curve, None
+        self.keys.make("server", allow=False)
+        for name in ("root", "ada", "bob", "nobody"):
+            self.keys.make(name)
+        self.cluster = NativeCluster(options.server, directory, size)
+        for member in self.cluster.members:
+            member.extra += [INTERVAL, "--bcrypt-cost=4", *flags]
+            member.extra += self.keys.flags("server", "native") if with_curve else []
+        self.cluster.start()
+        self.member = self.cluster.members[0]
+        for name in ("root", "ada", "bob"):
+            self.call("auth/user/add", name=name, password=name)
+        self.call("auth/user/grant", user="root", role="root")
+        for name, prefix in (("ada", b"/a/"), ("bob", b"/b/")):
+            self.call("auth/role/add", name=name)
+            self.permit(name, prefix)
+            self.call("auth/user/grant", user=name, role=name)
+
+    def call(self, path, **body):
+        headers = {"Authorization": self.token} if self.token else {}
+        request = urllib.request.Request("%s/v3/%s" % (self.member.url, path), json.dumps(body).encode(), headers)
+        with urllib.request.urlopen(request, timeout=support.PATIENCE_S) as response:
+            return json.load(response)
+
+    def permit(self, role, prefix):
+        self.call("auth/role/grant", name=role,
+                  perm={"permType": "READ", "key": encode(prefix), "range_end": encode(prefix[:-1] + b"0")})
+
+    def enable(self):
+        self.call("auth/enable")
+        self.token = self.call("auth/authenticate", name="root", password="root")["token"]
+
+    def disable(self):
+        self.call("auth/disable")
+        self.token = None
+
+    def put(self, key, value=b""):
+        return int(self.call("kv/put", key=encode(key), value=encode(value))["header"]["revision"])
+
+    def published(self):
+        with urllib.request.urlopen(self.member.url + "/metrics") as page:
+            return next(float(line.split()[1]) for line in page
+                        if line.startswith(b"quoral_native_events_published_total "))
+
+
+class Subscriber:
+    """Remembers every message that it has received."""
+
+    def __init__(self, site, name, *subscriptions, kind=zmq.XSUB, member=None):
+        self.name, self.seen = name, []
+        self.socket = zmq.Context.instance().socket(kind)
+        self.socket.linger, self.socket.reconnect_ivl = 0, 10
+        if site.with_curve:
+            self.socket.curve_serverkey = site.keys.pair("server")[0]
+            self.socket.curve_publickey, self.socket.curve_secretkey = site.keys.pair(name)
+        self.socket.connect((member or site.member).publish)
+        for subscription in subscriptions:
+            self.subscribe(subscription)
+
+    def subscribe(self, subscription):
+        if self.socket.type == zmq.SUB:
+            self.socket.subscribe(subscription)
+        else:
+            self.socket.send(b"\1" + subscription)
+
+    def until(self, is_wanted):
+        end = time.monotonic() + support.PATIENCE_S
+        while self.socket.poll(max(0, end - time.monotonic()) * 1000) and time.monotonic() < end:
+            self.seen.append(self.socket.recv_multipart())
+            if is_wanted(self.seen[-1]):
+                return self.seen[-1]
+        return support.fail("%s waits in vain, after %r" % (self.name, self.seen[-5:]))
+
+    def expect(self, topic):
+        return self.until(lambda frames: frames[0] == topic)
+
+    def reach(self, topic, revision):
+        """Reads a plain subscription up to this revision."""
+        return self.until(lambda frames: frames[0] == topic and len(frames) > 2 and int(frames[2]) >= revision)
+
+    def topics(self):
+        return {frames[0] for frames in self.seen}
+
+    def has_seen(self, text):
+        return any(text in frame for frames in self.seen for frame in frames)
+
+    def close(self):
+        self.socket.close()
+
+
+def expect_change(site, subscriber, topic, key):
+    """The subscription is served: a change arrives as a message."""
+    subscriber.reach(topic, site.put(b"/other"))
+    assert subscriber.reach(topic, site.put(key, b"v"))[3:] == [b"put", key, b"v"]
+
+
+def expect_hints(site, ending=b""):
+    for subscription in (b"", b"/config/"):
+        with contextlib.closing(Subscriber(site, "ada", subscription, kind=zmq.SUB)) as newcomer:
+            assert HINT in newcomer.expect(subscription + ending)[1]
+
+
+# ---- what each key receives ----
+
+NOSY = {b"": b"!", b"K": b"K*!", b"K*": b"K*!", b"K/": b"K/*!", b"K/b/*": b"K/b/*!", b"K/a*": b"K/a*!",
+        b"K/a/*x": b"K/a/*x!", b"E": b"E\0\4", b"E/b/": b"E/b/\0\4", b"P/b/x\0\1": b"P/b/x\0\1\0\4", b"M": b"M\0\4",
+        b"ME/b/": b"ME/b/\0\4"}  # subscriptions that ada does not get, and the topics of their refusals
+
+
+def each_key_gets_its_own(site):
+    bob = Subscriber(site, "bob", b"K/b/*", b"E/b/", b"K/b/private/*", b"ME/b/hidden\0\2", b"K/b/broken")
+    root = Subscriber(site, "root", b"E/a/deeper/", b"E", b"K*")
+    bob.expect(b"K/b/*"), root.expect(b"K*")
+    ada = Subscriber(site, "ada", *NOSY, b"ME/b/\0\2", b"E/a/", b"K/a/*")
+    ordinary = Subscriber(site, "ada", b"K/a/*", kind=zmq.SUB)
+    ada.expect(b"K/a/*"), ordinary.expect(b"K/a/*")
+    stranger = Subscriber(site, "nobody", b"K/a/*", kind=zmq.SUB)
+    assert b'"nobody", which does not exist' in stranger.expect(b"K/a/*!")[1]
+    site.put(b"/b/x", b"classified")
+    site.put(b"/a/deeper/x", b"shared")
+    last = site.put(b"/a/last")
+    ada.reach(b"K/a/*", last), ordinary.reach(b"K/a/*", last), bob.reach(b"K/b/*", last), root.reach(b"K*", last)
+    ada.expect(b"ME/b/\0\2"), ada.until(lambda frames: frames[0] == b"E/a/\0\3" and len(frames) == 2)  # a mark
+    assert ada.topics() == {*NOSY.values(), b"ME/b/\0\2", b"E/a/\0\3", b"K/a/*"}, ada.topics()
+    assert ordinary.topics() == {b"K/a/*"} and ordinary.has_seen(b"shared")
+    assert not ada.has_seen(b"classified") and bob.has_seen(b"classified") and root.has_seen(b"classified")
+    assert not bob.has_seen(b"ada") and not root.has_seen(b"denied"), "a refusal went to another connection"
+    assert any(frames[0] == b"K/b/*!" and b'permission denied: this CURVE key belongs to the user "ada"' in frames[1]
+               for frames in ada.seen)
+    assert {frames[1] for frames in ada.seen if frames[0] == b"ME/b/\0\2"} == {b"\1\3"}  # only `closed`
+    assert [frames[1][3] for frames in ada.seen if frames[0] == b"E/a/\0\3" and len(frames) == 3] == [1, 1]  # links
+    for subscriber in (bob, root, ada, ordinary, stranger):
+        subscriber.close()
+
+
+def the_manual_subscribes(site):
+    with open(os.path.join(support.ROOT, "docs", "follow.md"), encoding="utf-8") as page:
+        source = re.search(r"```py\n(.*?)```", page.read(), re.S)[1]
+    for printed, actual in (("tcp://127.0.0.1:2382", site.member.publish), ('"server', '"%s/server' % site.keys.own),
+                            ('"worker', '"%s/ada' % site.keys.own)):
+        source = source.replace(printed, actual)
+    program = Program(sys.executable, "-c", source)
+    program.expect(r"K/config/\*!.*permission denied")
+    site.permit("ada", b"/config/")
+    program.expect(r"K/config/\*'")
+    site.put(b"/config/db", b"10.0.0.5")
+    program.expect("/config/db.*10.0.0.5")
+    program.process.kill()
+    program.process.wait()
+
+
+def unsubscribing_affects_one_connection(site):
+    staying, leaving = (Subscriber(site, "ada", b"K/a/*", b"K/a/*") for _ in range(2))
+    staying.expect(b"K/a/*"), leaving.expect(b"K/a/*")
+    for _ in range(2):
+        leaving.socket.send(b"\0K/a/*")
+    leaving.subscribe(b"K/a/last*")
+    leaving.expect(b"K/a/last*")
+    expect_change(site, staying, b"K/a/*", b"/a/after")
+    leaving.reach(b"K/a/last*", site.put(b"/a/last"))
+    assert not leaving.has_seen(b"/a/after")
+    staying.close(), leaving.close()
+
+
+def grants_reach_only_their_connections(site, connections):
+    """Subscribers that exit at once, and messages that are no subscriptions, make libzmq lose track of connections."""
+    def churn():
+        for _ in range(connections):
+            brief = Subscriber(site, "bob", b"K/b/*", b"K/a/*", *(b"K/b/%d*" % i for i in range(20)))
+            brief.socket.linger = 1000
+            brief.close()
+
+    for _ in range(1 + connections // 50):
+        ada, bob = Subscriber(site, "ada", b"K/a/*"), Subscriber(site, "bob", b"K/b/ready*")
+        ada.expect(b"K/a/*"), bob.expect(b"K/b/ready*")
+        site.member.pause()  # so that libzmq queues the following messages together
+        bob.socket.send(b"no subscription")
+        bob.subscribe(b"K/b/*")
+        ada.subscribe(b"K/a/more*")
+        for subscriber in (ada, bob):
+            subscriber.socket.poll(20)  # gives the I/O thread a moment; the checks hold without it, too
+        os.kill(site.member.process.pid, signal.SIGCONT)
+        bob.expect(b"K/b/*")
+        site.put(b"/b/x", b"classified")
+        ada.reach(b"K/a/more*", site.put(b"/a/more"))
+        assert ada.topics() == {b"K/a/*", b"K/a/more*"}, ada.topics()
+        ada.close(), bob.close()
+    for _ in range(1 + connections // 20):
+        bob = Subscriber(site, "bob", b"K/b/ready*")
+        bob.expect(b"K/b/ready*")
+        site.member.pause()  # libzmq frees this connection while its last subscriptions are still queued
+        for i in range(900):
+            bob.subscribe(b"K/b/%d*" % i)
+        bob.socket.close(linger=1000)
+        ada = Subscriber(site, "ada")
+        ada.socket.poll(20)
+        os.kill(site.member.process.pid, signal.SIGCONT)
+        site.put(b"/other")
+        later = [ada, *(Subscriber(site, "ada") for _ in range(3))]  # one of them may reuse its memory
+        for ada in later:
+            ada.subscribe(b"K/a/*")
+            ada.expect(b"K/a/*")
+        revision = site.put(b"/b/899", b"classified")
+        for ada in later:
+            ada.reach(b"K/a/*", revision)
+            assert ada.topics() == {b"K/a/*"}, ada.topics()
+            ada.close()
+    thread = threading.Thread(target=churn)
+    thread.start()
+    while thread.is_alive():
+        with contextlib.closing(Subscriber(site, "ada", b"K/a/*")) as ada:
+            ada.expect(b"K/a/*")
+            site.put(b"/b/x", b"classified")
+            ada.reach(b"K/a/*", site.put(b"/a/x"))
+            assert ada.topics() == {b"K/a/*"}, ada.topics()
+
+
+def part_grants(options, directory):
+    site = Site(options, directory)
+    try:
+        expect_hints(site)
+        site.enable()
+        each_key_gets_its_own(site)
+        unsubscribing_affects_one_connection(site)
+        expect_hints(site, b"!")
+        the_manual_subscribes(site)
+        grants_reach_only_their_connections(site, options.churn)
+    finally:
+        site.cluster.stop()
+
+
+# ---- permissions that change ----
+
+
+def expect_loss(site, ada, take_away):
+    """Nothing that is written after take_away() reaches the subscriber, and it is told why."""
+    expect_change(site, ada, b"K/a/*", b"/a/before")
+    take_away()
+    site.put(b"/a/x", b"classified")
+    assert b"permission denied" in ada.expect(b"K/a/*!")[1]
+    assert not ada.has_seen(b"classified")
+
+
+def part_changes(options, directory):
+    site = Site(options, directory)
+    try:
+        ada, bob = Subscriber(site, "ada", b"K/a/*"), Subscriber(site, "bob", b"K/b/*")
+        early = Subscriber(site, "bob", b"", b"K/a/*")
+        expect_loss(site, early, site.enable)
+        early.close()
+        expect_loss(site, ada, lambda: site.call("auth/user/revoke", name="ada", role="ada"))
+        site.call("auth/user/grant", user="ada", role="ada")
+        expect_loss(site, ada, lambda: site.call("auth/role/revoke", role="ada", key=encode(b"/a/"),
+                                                 range_end=encode(b"/a0")))
+        site.permit("ada", b"/a/")
+        expect_change(site, ada, b"K/a/*", b"/a/x")
+        site.permit("bob", b"/c/")  # affects no subscription
+        site.call("auth/user/add", name="carol", password="carol")
+        expect_change(site, bob, b"K/b/*", b"/b/x")
+        assert site.member.log_since_start().count(RECONNECT) == 4
+        os.rename(os.path.join(site.keys.allowed, "ada"), os.path.join(site.keys.allowed, "carol"))
+        assert b'"carol"' in ada.expect(b"K/a/*!")[1]
+        os.rename(os.path.join(site.keys.allowed, "carol"), os.path.join(site.keys.allowed, "ada"))
+        expect_loss(site, ada, lambda: site.call("auth/user/delete", name="ada"))
+        site.disable()
+        expect_change(site, ada, b"K/a/*", b"/a/x")
+        site.enable()
+        site.member.kill()
+        site.member.start()
+        site.token = None
+        site.token = site.call("auth/authenticate", name="root", password="root")["token"]
+        expect_change(site, bob, b"K/b/*", b"/b/x")
+        site.keys.revoke("bob")
+        while b"some are revoked" not in site.member.log_since_start():
+            site.put(b"/other")
+        with contextlib.closing(Subscriber(site, "root", b"K/b/*")) as root:
+            root.expect(b"K/b/*")
+            root.reach(b"K/b/*", site.put(b"/b/x", b"classified"))
+        site.put(b"/other")
+        while bob.socket.poll(0):
+            bob.until(bool)
+        assert not bob.has_seen(b"classified")
+        ada.close(), bob.close()
+    finally:
+        site.cluster.stop()
+
+
+def part_snapshot(options, directory):
+    """A follower learns from a snapshot that a role was revoked."""
+    site = Site(options, directory, size=3, flags=["--snapshot-count=10", "--snapshot-catchup-entries=5"])
+    try:
+        site.member = site.cluster.leader()
+        follower = next(member for member in site.cluster.members if member is not site.member)
+        site.enable()
+        ada = Subscriber(site, "ada", b"K/a/*", member=follower)
+        expect_change(site, ada, b"K/a/*", b"/a/before")
+        follower.pause()
+        for _ in range(100):  # more appends than the leader sends to a follower that does not acknowledge
+            site.put(b"/fill")
+        site.call("auth/user/revoke", name="ada", role="ada")
+        for _ in range(50):
+            site.put(b"/a/x", b"classified")
+        os.kill(follower.process.pid, signal.SIGCONT)
+        ada.expect(b"K/a/*!")
+        assert not ada.has_seen(b"classified")
+        assert b"installs a snapshot" in follower.log_since_start()
+        ada.close()
+    finally:
+        site.cluster.stop()
+
+
+# ---- without CURVE ----
+
+
+def part_closed(options, directory):
+    site = Site(options, directory, with_curve=False)
+    try:
+        expect_hints(site)
+        ada = Subscriber(site, "ada", b"K/a/*")
+        expect_change(site, ada, b"K/a/*", b"/a/before")
+        site.enable()
+        site.put(b"/a/x", b"classified")
+        assert b"--native-curve-secret-key" in ada.until(lambda frames: len(frames) == 2)[1]
+        expect_hints(site)
+        nosy = Subscriber(site, "bob", b"", b"K", b"K/a/", b"M", b"ME/", b"K/a/*x", b"K/n*")
+        nosy.expect(b"K/n*")
+        cache = Subscriber(site, "ada", b"E/a/", b"ME/a/\0", b"K/a/broken", b"/a/private")
+        assert cache.expect(b"ME/a/\0\2")[1].startswith(b"\1\3authentication is enabled")
+        ada.expect(b"K/a/*")
+        nosy.subscribe(b"K/last*")
+        nosy.expect(b"K/last*")
+        assert nosy.topics() == {b"", b"K", b"K/a/", b"M", b"K/a/*x", b"K/n*", b"K/last*"}, nosy.topics()
+        assert not ada.has_seen(b"classified")
+        ada.close(), nosy.close(), cache.close()
+    finally:
+        site.cluster.stop()
+
+
+# ---- watch caches ----
+
+PYTHON_CACHE = """
+import sys, quoral
+endpoint, server, public, secret, user = sys.argv[1:]
+with quoral.Client(endpoint, 60, server_key=server, public_key=public, secret_key=secret) as client:
+    if user: client.login(user, user)
+    caches = client.prefix("/a/"), client.prefix("/a/x"), client.key("/a/x")  # overlapping subscriptions
+    for line in sys.stdin: print("value", *{cache.wait(int(line), 60)["/a/x"].decode() for cache in caches}, flush=True)
+"""
+
+
+class PythonCache:
+    def __init__(self, source, site, key, user):
+        keys = [text.decode() for text in (site.keys.pair("server")[0], *site.keys.pair(key))]
+        self.program = Program(sys.executable, "-c", PYTHON_CACHE, site.member.native, *keys, user,
+                               PYTHONPATH=os.path.join(source, "client", "python", "src"), PYTHONDONTWRITEBYTECODE="1")
+
+    def expect(self, revision, value):
+        self.program.say("%d\n" % revision)
+        self.program.expect("^value %s$" % value.decode())
+
+    def close(self):
+        assert self.program.end() == 0
+
+
+class LibraryCache:
+    def __init__(self, path, site, key, user):
+        self.library = library = ctypes.CDLL(path)
+        for function in (library.quoral_client_new, library.quoral_client_login, library.quoral_cache_new):
+            function.restype = ctypes.c_void_p
+        library.quoral_cache_wait.restype = ctypes.c_bool
+        options = ClientOptions(endpoints=site.member.native.encode(), timeout_ms=60000)
+        options.server_key = site.keys.pair("server")[0]
+        options.public_key, options.secret_key = site.keys.pair(key)
+        self.client = ctypes.c_void_p(library.quoral_client_new(ctypes.byref(options), None))
+        if user:
+            result = ctypes.c_void_p(library.quoral_client_login(self.client, user.encode(), user.encode()))
+            assert library.quoral_result_code(result) == 0
+            library.quoral_result_destroy(ctypes.byref(result))
+        self.cache = ctypes.c_void_p(library.quoral_cache_new(self.client, Bytes(b"/a/", 3), None))
+
+    def expect(self, revision, _value):
+        assert self.library.quoral_cache_wait(self.cache, ctypes.c_int64(revision), 60000)
+
+    def close(self):
+        self.library.quoral_cache_destroy(ctypes.byref(self.cache))
+        self.library.quoral_client_destroy(ctypes.byref(self.client))
+
+
+def expect_caches_follow(site, caches):
+    for value in (b"one", b"large" * 4000, b"three"):
+        revision = site.put(b"/a/x", value)
+        for cache in caches:
+            cache.expect(revision, value)
+    revision = site.put(b"/other")  # only a mark, or the look after `closed`, reaches this revision
+    for cache in caches:
+        cache.expect(revision, b"three")
+
+
+def check_caches(site, kinds, uses_socket):
+    """With ada's key, and with bob's key but logged in as ada."""
+    for key, user in (("ada", ""), ("bob", "ada")):
+        caches = [kind(path, site, key, user) for kind, path in kinds]
+        expect_caches_follow(site, caches)
+        before = site.published()
+        expect_caches_follow(site, caches)
+        assert site.published() > before or not (uses_socket and key == "ada")
+        site.disable()
+        expect_caches_follow(site, caches)
+        site.enable()
+        expect_caches_follow(site, caches)
+        for cache in caches:
+            cache.close()
+
+
+def part_caches(options, directory):
+    site = Site(options, directory)
+    try:
+        site.enable()
+        check_caches(site, [(PythonCache, support.ROOT), (LibraryCache, options.library)], uses_socket=True)
+    finally:
+        site.cluster.stop()
+
+
+def part_released(options, directory):
+    kinds = []
+    for version in released.versions():
+        library = os.path.join(version.programs, "client", "native", "libquoral.so")
+        if version.name in ("0.5.0", "0.6.0"):
+            kinds += [(PythonCache, version.source)] * os.path.isdir(os.path.join(version.source, "client", "python"))
+            kinds += [(LibraryCache, library)] * os.path.exists(library)
+    assert kinds
+    site = Site(options, directory)
+    try:
+        site.enable()
+        check_caches(site, kinds, uses_socket=False)
+    finally:
+        site.cluster.stop()
+
+
+PARTS = {"grants": part_grants, "changes": part_changes, "snapshot": part_snapshot, "closed": part_closed,
+         "caches": part_caches, "released": part_released}
+
+
+def main():
+    parser = support.arguments(__doc__.splitlines()[0])
+    parser.add_argument("--ctl", required=True)
+    parser.add_argument("--library", required=True)
+    parser.add_argument("--part", action="append", choices=PARTS, help="default: all but `released`")
+    parser.add_argument("--churn", type=int, default=100, help="subscribers that exit right after subscribing")
+    options = support.parse(parser)
+    parts = options.part or [part for part in PARTS if part != "released"]
+    for part in parts:
+        directory = support.scratch("publish_rights", in_memory=True)
+        PARTS[part](options, directory)
+        shutil.rmtree(directory)
+    support.count("pub/sub with authentication: " + ", ".join(parts))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,244 @@
+"""A member that runs out of memory or threads logs one line and exits, and signals end it at any point of its start.
+
+    exhaustion.py --server build/release/quorald --programs build/release [--points N] [--part PART]
+
+inject_fault.c makes the Nth call of a kind fail or stall. Every thread and every mapping of a start is tried, and
+--points of its allocations. All starts of a part use one data directory, which must still be intact at the end.
+"""
+
+import ctypes
+import errno
+import itertools
+import json
+import os
+import platform
+import re
+import resource
+import shutil
+import signal
+import struct
+import sys
+
+from harness import support
+from harness.cluster import Cluster
+
+INJECTED = b"fault injected\n"
+CONSOLE_LINE = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z\tfatal\t\S+:\d+\t([^\t]+)\t(\{.*\})")
+
+rpc, _ = support.load_messages()
+
+
+class Server(support.Server):
+    def __init__(self, options, directory):
+        super().__init__(options.server, os.path.join(directory, "data"))
+        self.library = os.path.join(os.path.abspath(options.programs), "tests/integration/libinject_fault.so")
+        self.fault = None
+        self.prefix = []
+
+    def command(self):
+        """Only the server gets the fault, not the programs that start it."""
+        fault = ["env", "LD_PRELOAD=" + self.library, "INJECT_FAULT=" + self.fault] if self.fault else []
+        return self.prefix + fault + super().command()
+
+    def is_ready(self):
+        return support.READY[0] in self.log_since_start()
+
+    def is_injected(self):
+        return INJECTED in self.log_since_start()
+
+    def launch(self, fault=None):
+        """Returns when the server is ready, has met its fault, or has exited."""
+        self.fault = fault
+        self.start(wait=False)
+        Cluster.wait("%s: the server is ready or exits" % (fault or self.prefix),
+                     lambda: self.is_ready() or self.is_injected() or not self.alive())
+
+    def call(self, method, request):
+        calls = support.Calls(self.target)
+        try:
+            return calls.unary("etcdserverpb.KV/" + method)(request.SerializeToString(), timeout=support.PATIENCE_S)
+        finally:
+            calls.close()
+
+    def exit_status(self, what):
+        if not self.ends_within(support.PATIENCE_S):
+            support.fail("%s: the server hangs:\n%s" % (what, self.tail()))
+        status, self.process = self.process.returncode, None
+        return status
+
+
+def with_data(options, directory):
+    """A stopped server with a table, a record log and a WAL to replay."""
+    server = Server(options, directory)
+    server.extra = ["--snapshot-count=2"]
+    server.start()
+    for number in range(5):
+        server.call("Put", rpc.PutRequest(key=b"key%d" % number, value=b"value"))
+    Cluster.wait("the store is flushed", lambda: any(
+        name.endswith(".ldb") for name in os.listdir(os.path.join(server.data_dir, "member/store/1"))))
+    server.stop()
+    server.extra = []
+    return server
+
+
+def check_data(server):
+    server.prefix = []
+    server.launch()
+    found = rpc.RangeResponse.FromString(server.call("Range", rpc.RangeRequest(key=b"key", range_end=b"kez")))
+    if [kv.value for kv in found.kvs] != [b"value"] * 5:
+        support.fail("the data has changed: %s" % found)
+    server.stop()
+
+
+def fatal_lines(text, is_console):
+    """The (message, fields) of each line of level fatal in this format."""
+    if is_console:
+        return [(match[1], json.loads(match[2])) for match in map(CONSOLE_LINE.fullmatch, text.splitlines()) if match]
+    lines = [json.loads(line) for line in text.splitlines() if line.startswith('{"level":"fatal"')]
+    return [(line["msg"], line) for line in lines]
+
+
+def check_exit(server, what, causes, is_console=False, log_path=None):
+    status = server.exit_status(what)
+    text = server.log_since_start().decode()
+    if log_path:
+        with open(log_path, encoding="utf-8") as log:
+            text = log.read()
+    lines = fatal_lines(text, is_console)
+    if status != 1 or len(lines) != 1 or not lines[0][0].startswith(causes) or "remedy" not in lines[0][1]:
+        support.fail("%s: exit status %d, and the log ends with:\n%s" % (what, status, text[-1500:]))
+
+
+def sweep(server, kind, numbers, check):
+    """Injects the fault at each of these calls, until the start makes fewer. Returns how many were checked."""
+    for done, number in enumerate(numbers):
+        server.launch("%s %d" % (kind, number))
+        if not server.is_injected():
+            if not server.is_ready() or done == 0:
+                support.fail("%s was not injected:\n%s" % (server.fault, server.tail()))
+            server.stop()
+            return done
+        check(server.fault)
+    raise AssertionError("the numbers do not end")
+
+
+def allocation_numbers(options):
+    """About --points of them within the roughly 9,000 allocations of a start."""
+    return itertools.count(1, max(1, 9000 // options.points))
+
+
+def part_threads(options, directory):
+    """Includes the threads of CZMQ's actors, of libzmq, and of log rotation, whose failure must reach the file."""
+    server = with_data(options, directory)
+    log_path = os.path.join(directory, "rotated.log")
+    server.extra = ["--log-format=console", "--log-outputs=stderr," + log_path, "--enable-log-rotation"]
+
+    def check(fault):
+        check_exit(server, fault, "cannot create a thread", is_console=True, log_path=log_path)
+        os.remove(log_path)
+
+    done = sweep(server, "thread", itertools.count(1), check)
+    check_data(server)
+    return "%d threads" % done
+
+
+def part_mappings(options, directory):
+    server = with_data(options, directory)
+    done = sweep(server, "mmap", itertools.count(1), lambda fault: check_exit(server, fault, "out of memory"))
+    check_data(server)
+    return "%d mappings" % done
+
+
+def part_allocations(options, directory):
+    server = with_data(options, directory)
+    done = sweep(server, "alloc", allocation_numbers(options), lambda fault: check_exit(server, fault, "out of memory"))
+    check_data(server)
+    return "%d allocations" % done
+
+
+def part_limit(options, directory):
+    """The kernel's own refusals, without injection: ulimit -d rises until the member serves."""
+    server = with_data(options, directory)
+    for done, mib in enumerate(range(8, 1024, 24)):
+        server.prefix = ["prlimit", "--data=%d" % (mib << 20), "--"]
+        server.launch()
+        if server.is_ready():
+            break
+        check_exit(server, "%d MiB" % mib, ("out of memory", "cannot create a thread"))
+    if done == 0 or not server.is_ready():
+        support.fail("the limits do not cover a start: the last one was %d MiB" % mib)
+    server.stop()
+    check_data(server)
+    return "%d limits" % done
+
+
+def check_signal(server, what, number):
+    server.process.send_signal(number)
+    status = server.exit_status(what)
+    if status != 0 or b"received signal" not in server.log_since_start():
+        support.fail("%s: exit status %d after %s:\n%s" % (what, status, number.name, server.tail()))
+
+
+def part_signals(options, directory):
+    """The main thread stalls, as in a long replay or copy, at points all over the start."""
+    server = with_data(options, directory)
+    signals = itertools.cycle((signal.SIGTERM, signal.SIGINT))
+    done = sweep(server, "stall", allocation_numbers(options), lambda fault: check_signal(server, fault, next(signals)))
+    check_data(server)
+    cluster = Cluster(options.server, directory, size=2)
+    alone = Server(options, directory)
+    alone.data_dir, alone.extra = cluster.members[0].data_dir, cluster.members[0].extra
+    cluster.status(alone.start(wait=False))  # it responds, so its actors run
+    check_signal(alone, "waiting for a leader", signal.SIGTERM)
+    cluster.stop()
+    return "%d stalls" % done
+
+
+def refuse_affinity():
+    """A seccomp filter like systemd's SystemCallFilter=~@resources, for sched_setaffinity alone."""
+    number = {"x86_64": 203, "aarch64": 122}[platform.machine()]
+    load_number, jump_if_equal, ret = 0x20, 0x15, 0x06
+    instructions = [(load_number, 0, 0, 0), (jump_if_equal, 0, 1, number), (ret, 0, 0, 0x50000 | errno.EPERM),
+                    (ret, 0, 0, 0x7fff0000)]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *each) for each in instructions))
+    program = struct.pack("HP", len(instructions), ctypes.addressof(code))
+    set_no_new_privs, set_seccomp, mode_filter = 38, 22, 2
+    support.system_call("prctl", set_no_new_privs, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+    support.system_call("prctl", set_seccomp, ctypes.c_ulong(mode_filter), program)
+
+
+def part_affinity(options, directory):
+    """Threads that cannot be given their CPUs are no reason to hang or to exit."""
+    server = Server(options, directory)
+    server.in_child = [refuse_affinity]
+    server.start().stop()
+    server.in_child = []
+    server.fault = "cpuset 2"
+    server.start().stop()
+    if not server.is_injected():
+        support.fail("%s was not injected" % server.fault)
+    return "it serves"
+
+
+# "affinity" comes first, because it forks, which is not safe once gRPC has threads.
+PARTS = {"affinity": part_affinity, "threads": part_threads, "mappings": part_mappings,
+         "allocations": part_allocations, "limit": part_limit, "signals": part_signals}
+
+
+def main():
+    parser = support.arguments(__doc__.splitlines()[0])
+    parser.add_argument("--programs", required=True, help="build directory with libinject_fault.so")
+    parser.add_argument("--points", type=int, default=20, help="about how many allocations of a start are tried")
+    parser.add_argument("--part", choices=sorted(PARTS), action="append")
+    options = support.parse(parser)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    for part in options.part or PARTS:
+        directory = support.scratch("exhaustion", in_memory=True)
+        text = PARTS[part](options, directory)
+        shutil.rmtree(directory)
+        support.count("%s: %s" % (part, text))
+    sys.exit(0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,242 @@
+"""What `cmake --install` puts somewhere for programs that use libquoral: the header compiles as C and C++, the libraries link
+by pkg-config, shared and static, and show exactly the functions of the header. Programs start without being told where the
+library is. All of that where the tree was moved to after it was installed, and with DESTDIR.
+
+Then from an empty folder, as on a machine that has libzmq and jansson and nothing that only the server needs: a project
+fetches libquoral from a git URL, another one finds it where it was built alone and installed. Their programs use a server.
+
+    libquoral_install.py --build build/release
+"""
+
+import argparse
+import glob
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+from harness import support
+
+PROGRAM = r"""
+#include <quoral.h>
+#include <stdio.h>
+#include <stdlib.h>
+/* Names that the library uses inside must not be in the way of a program. */
+void *xmalloc(size_t size) { abort(); return malloc(size); }
+int main(void)
+{
+    char *error = NULL;
+    quoral_client_options_t options;
+    memset(&options, 0, sizeof options);
+    options.endpoints = "gopher://x:1";
+    quoral_client_t *client = quoral_client_new(&options, &error);
+    if (client) {
+        return 1;
+    }
+    printf("%s %s\n", quoral_version(), error);
+    free(error);
+    return 0;
+}
+"""
+
+# Somebody's project: its flags are strict, and its targets have names that Quoral's own build has as well.
+PROJECT = """
+cmake_minimum_required(VERSION 3.25)
+project(orders LANGUAGES C)
+add_compile_options(-Wall -Wextra -Wpedantic -Wconversion -Werror -fvisibility=hidden)
+%s
+add_executable(base basics.c)
+target_link_libraries(base PRIVATE quoral::quoral)
+add_executable(net basics.c)
+target_link_libraries(net PRIVATE quoral::quoral_static)
+"""
+FETCHED = """
+include(FetchContent)
+FetchContent_Declare(quoral GIT_REPOSITORY file://%s GIT_TAG main)
+FetchContent_MakeAvailable(quoral)
+"""
+FOUND = "find_package(quoral 0.6 REQUIRED)"
+SERVERS_HEADERS = ("czmq.h", "leveldb/c.h", "ldns/ldns.h", "nghttp2/nghttp2.h", "openssl/evp.h", "openssl/ssl.h",
+                   "protobuf-c/protobuf-c.h", "sha1.h", "yaml.h", "zlib.h")
+
+
+def run(*command, **more):
+    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, **more)
+    if done.returncode != 0:
+        support.fail("%s\nended with %d:\n%s" % (" ".join(command), done.returncode, done.stdout))
+    return done.stdout
+
+
+def public_text(directory):
+    """quoral.h, which is there, and what it includes; without comments."""
+    text = ""
+    for path in (os.path.join(directory, "quoral.h"), *glob.glob(os.path.join(directory, "quoral", "*.h"))):
+        with open(path, encoding="utf-8") as header:
+            text += re.sub(r"/\*.*?\*/", "", header.read(), flags=re.S)
+    return text
+
+
+def declared(directory):
+    """The functions of quoral.h."""
+    return set(re.findall(r"\b(quoral_\w+)\(", re.sub(r"static inline.*?^}", "", public_text(directory), flags=re.S | re.M)))
+
+
+def shown(library, *flags):
+    return {line.split()[-1].split("@")[0] for line in run("nm", "--defined-only", *flags, library).splitlines()
+            if len(line.split()) == 3}
+
+
+def check_places(build, directory):
+    """quoral.pc below a DESTDIR, and in a libdir of two levels (Debian's), finds the tree that it stands in."""
+    image = os.path.join(directory, "image")
+    run("cmake", "--install", build, "--component", "client", "--prefix", "/usr/local", env={**os.environ, "DESTDIR": image})
+    source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "native")
+    multiarch = os.path.join(directory, "multiarch")
+    run("cmake", "-DCMAKE_INSTALL_PREFIX=" + multiarch, "-Dlibdir=lib/some-linux-gnu", "-Dincludedir=include", "-Dversion=1",
+        "-Dtemplate=" + os.path.join(source, "quoral.pc.in"), "-P", os.path.join(source, "install_pc.cmake"))
+    for top, prefix in ((image, os.path.join(image, "usr", "local")), (multiarch, multiarch)):
+        (pc,) = [os.path.join(d, f) for d, _, files in os.walk(top) for f in files if f == "quoral.pc"]
+        for name, wanted in (("includedir", os.path.join(prefix, "include")), ("libdir", os.path.dirname(os.path.dirname(pc)))):
+            said = run("pkg-config", "--variable=" + name, pc).strip()
+            if os.path.normpath(said) != wanted:
+                support.fail("%s: %s is %s" % (pc, name, said))
+        if top == image:  # a program may run with a copy of the library alone
+            final = os.path.dirname(os.path.dirname(pc))[len(image):]
+            if "-Wl,-rpath," + final not in run("pkg-config", "--libs", pc).split():
+                support.fail("%s: programs do not look into %s" % (pc, final))
+
+
+def without_servers_libraries(directory):
+    """The environment of a machine where only libzmq and jansson are installed."""
+    packages, headers = os.path.join(directory, "packages"), os.path.join(directory, "headers")
+    os.mkdir(packages)
+    for name in ("libzmq", "jansson"):
+        folder = run("pkg-config", "--variable=pcfiledir", name).strip()
+        with open(os.path.join(folder, name + ".pc"), encoding="utf-8") as original, \
+                open(os.path.join(packages, name + ".pc"), "w", encoding="utf-8") as copy:
+            copy.writelines(line for line in original if not line.startswith("Requires.private"))
+    for name in SERVERS_HEADERS:
+        os.makedirs(os.path.dirname(os.path.join(headers, name)), exist_ok=True)
+        with open(os.path.join(headers, name), "w", encoding="utf-8") as out:
+            out.write("#error this machine has no %s\n" % name)
+    environment = {name: value for name, value in os.environ.items() if name not in ("LD_LIBRARY_PATH", "PKG_CONFIG_PATH")}
+    environment.update(PKG_CONFIG_LIBDIR=packages, CPATH=headers, CMAKE_GENERATOR="Ninja", GIT_CONFIG_GLOBAL=os.devnull)
+    if shutil.which("ccache"):
+        environment.update(CMAKE_C_COMPILER_LAUNCHER="ccache", CCACHE_BASEDIR=directory, CCACHE_NOHASHDIR="1")
+    return environment
+
+
+def make_repository(directory, environment):
+    """A git repository with the source as it is here, committed or not."""
+    repository = os.path.join(directory, "quoral.git")
+    for name in ("base", "client", "cmake", "messages", "net"):
+        shutil.copytree(os.path.join(support.ROOT, name), os.path.join(repository, name))
+    shutil.copy(os.path.join(support.ROOT, "CMakeLists.txt"), repository)
+    for command in (("init", "--quiet", "--initial-branch=main"), ("add", "."),
+                    ("-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "--quiet", "--message=all")):
+        run("git", "-C", repository, *command, env=environment)
+    return repository
+
+
+def build_project(directory, name, quoral, environment):
+    """Somebody's project, which gets libquoral in that way; returns its programs."""
+    project = os.path.join(directory, name)
+    os.mkdir(project)
+    shutil.copy(os.path.join(support.ROOT, "client", "examples", "basics.c"), project)
+    with open(os.path.join(project, "CMakeLists.txt"), "w", encoding="utf-8") as out:
+        out.write(PROJECT % quoral)
+    build = os.path.join(project, "build")
+    run("cmake", "-S", project, "-B", build, env=environment)
+    run("cmake", "--build", build, env=environment)
+    return [os.path.join(build, program) for program in ("base", "net")]
+
+
+def install_client(directory, repository, environment):
+    """Builds the client alone, installs it and moves it; returns where it is."""
+    build, prefix = os.path.join(directory, "alone"), os.path.join(directory, "opt")
+    # Not optimised: that takes most of the time.
+    run("cmake", "-S", repository, "-B", build, "-DQUORAL_CLIENT_ONLY=ON", "-DCMAKE_C_FLAGS_RELWITHDEBINFO=-O0",
+        env=environment)
+    run("cmake", "--build", build, env=environment)
+    run("cmake", "--install", build, "--prefix", prefix + "-staged", env=environment)
+    os.rename(prefix + "-staged", prefix)
+    return prefix
+
+
+def check_client_alone(quorald, directory):
+    """Programs that got libquoral by FetchContent, find_package and pkg-config, shared and static, use a server."""
+    environment = without_servers_libraries(directory)
+    repository = make_repository(directory, environment)
+    programs = build_project(directory, "fetches", FETCHED % repository, environment)
+    prefix = install_client(directory, repository, environment)
+    programs += build_project(directory, "finds", FOUND, {**environment, "CMAKE_PREFIX_PATH": prefix})
+    environment["PKG_CONFIG_PATH"] = os.path.join(prefix, "lib", "pkgconfig")
+    flags = run("pkg-config", "--cflags", "--libs", "quoral", env=environment).split()
+    programs.append(os.path.join(directory, "asks"))
+    run("cc", os.path.join(support.ROOT, "client", "examples", "basics.c"), "-o", programs[-1], *flags, env=environment)
+    native = "tcp://127.0.0.1:%d" % support.free_ports(1)[0]
+    server = support.Server(quorald, os.path.join(directory, "data"), ["--listen-native-urls=" + native])
+    try:
+        server.start()
+        for program in programs:
+            output = run(program, native, env=environment)
+            if "basics/a = 1" not in output:
+                support.fail("%s:\n%s" % (program, output))
+            shared = "libquoral.so" in run("readelf", "--dynamic", program)
+            if shared == program.endswith("/net"):
+                support.fail("%s has the wrong one of the libraries" % program)
+    finally:
+        server.stop()
+    return len(programs)
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--build", required=True)
+    options = parser.parse_args()
+    directory = support.scratch("install")
+    try:
+        prefix = os.path.join(directory, "prefix")
+        staged = os.path.join(directory, "stage", "usr", "local")
+        run("cmake", "--install", options.build, "--component", "client", "--prefix", staged)
+        os.rename(staged, prefix)  # as a package, or a copy, brings it to its place
+        check_places(options.build, directory)
+        (pc,) = [os.path.join(d, f) for d, _, files in os.walk(prefix) for f in files if f == "quoral.pc"]
+        libraries = os.path.dirname(os.path.dirname(pc))
+        wanted = declared(os.path.join(prefix, "include"))
+        for found, name in ((shown(os.path.join(libraries, "libquoral.so"), "-D"), "shared"),
+                            (shown(os.path.join(libraries, "libquoral.a"), "-g"), "static")):
+            if found != wanted:
+                support.fail("the %s library: %s" % (name, sorted(found ^ wanted)))
+        source = os.path.join(directory, "program.c")
+        with open(source, "w", encoding="utf-8") as out:
+            out.write(PROGRAM)
+        environment = {name: value for name, value in os.environ.items() if name != "LD_LIBRARY_PATH"}
+        environment["PKG_CONFIG_PATH"] = os.path.dirname(pc)
+
+        def ask(*questions):
+            return run("pkg-config", *questions, env=environment).split()
+
+        shared = ask("--cflags", "--libs", "quoral")
+        # Not --static: libquoral.a alone is meant, with the others as they usually are (docs/libquoral.md).
+        static = ask("--cflags", "quoral") + [ask("--variable=libdir", "quoral")[0] + "/libquoral.a"]
+        static += ask("--libs", "libzmq", "jansson") + ["-lpthread"]
+        for compiler, more, flags in (("cc", ["-std=c11"], shared), ("cc", ["-std=c11"], static),
+                                      ("c++", ["-x", "c++"], shared)):
+            program = os.path.join(directory, "program")
+            flags = flags + os.environ.get("QUORAL_LINK", "").split()
+            if shutil.which(compiler) is None:
+                support.skip("no " + compiler)
+            run(compiler, *more, "-Wall", "-Wextra", "-Wpedantic", "-Werror", source, "-o", program, *flags)
+            output = run(program, env=environment)
+            if output != '%s endpoint "gopher://x:1": the scheme is none of tcp, ipc and http\n' % output.split()[0]:
+                support.fail(output)
+        programs = check_client_alone(os.path.join(os.path.abspath(options.build), "quorald"), directory)
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+    print("ok: %d functions, %d programs with the client alone" % (len(wanted), programs))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,228 @@
+"""Sockets of libzmq's and plain ones at the port for requests: what ZeroMQ promises them, whoever is behind it.
+
+    native_strangers.py --server build/release/quorald
+"""
+
+import shutil
+import socket
+import struct
+import sys
+import time
+
+import native_client as nc
+from harness import support
+import zmq
+from zeromq.test_native import Native, check, equal, get, put
+
+rpc, kv = support.load_messages()
+MANY = 1000
+
+
+def answer(sock, timeout_ms=60000):
+    check(sock.poll(timeout_ms), "no answer")
+    return nc.Message(sock.recv_multipart())
+
+
+def header(command, call=0):
+    interval_ms = nc.PATIENT_MS if command == nc.HELLO else 0
+    return nc.HEADER.pack(b"QL", 1, command, 0, call, interval_ms, 0)
+
+
+def call(number):
+    return nc.HEADER.pack(b"QL", 1, nc.CALL, nc.END_FLAG, number, 0, 0)
+
+
+def a_name_belongs_to_one_connection(native):
+    first, second = (nc.Client(native.endpoint) for _ in range(2))
+    for client in (first, second):
+        client.socket.disconnect(native.endpoint)
+        client.socket.routing_id = b"worker"
+        client.socket.connect(native.endpoint)
+        if client is first:
+            first.hello()
+    second.send(nc.HELLO, 1)
+    check(not second.socket.poll(300), "the second of a name is heard")
+    put(first, b"named", b"1")
+    first.close(bye=False)
+    native.until_metric("quoral_native_clients", 0)
+    second.hello()
+    equal(get(second, b"named").kvs[0].value, b"1", "the second of a name, when the first is gone")
+    second.close()
+
+
+def req_and_router_connect(native):
+    """They are let in, as by any ROUTER. REQ puts an empty frame in front, which no message of ours has."""
+    req = zmq.Context.instance().socket(zmq.REQ)
+    req.linger = 0
+    before = native.metric("quoral_native_malformed_total")
+    req.connect(native.endpoint)
+    req.send(header(nc.HELLO))
+    native.until_metric("quoral_native_malformed_total", before + 1)
+    req.close()
+    router = zmq.Context.instance().socket(zmq.ROUTER)
+    router.linger = 0
+    router.setsockopt(zmq.CONNECT_ROUTING_ID, b"server")
+    router.connect(native.endpoint)
+    router.send_multipart([b"server", header(nc.HELLO, 7)])
+    check(router.poll(60000), "no answer to a ROUTER")
+    frames = router.recv_multipart()
+    equal((frames[0], nc.Message(frames[1:]).command), (b"server", nc.WELCOME), "the answer to a ROUTER")
+    router.close()
+
+
+def who_connects_again_says_hello_again(native):
+    client = native.client()
+    watch = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"again")).SerializeToString()
+    client.next_message(client.begin("etcdserverpb.Watch/Watch", watch, end=False))
+    native.until_metric("etcd_debugging_mvcc_watcher_total", 1)
+    client.socket.disconnect(native.endpoint)
+    client.socket.poll(50)  # libzmq closes the connection when the socket is used again
+    native.until_metric("etcd_debugging_mvcc_watcher_total", 0)  # long before three heartbeats are missing
+    client.socket.connect(native.endpoint)
+    client.send(nc.PING)
+    equal(answer(client.socket).argument, 9, "the answer on a new connection")
+    client.hello()
+    equal(get(client, b"none").count, 0, "a call after that")
+    client.close()
+
+
+def what_was_sent_last_is_done(native):
+    """A client that says what it wants and leaves."""
+    sock = zmq.Context.instance().socket(zmq.DEALER)
+    sock.connect(native.endpoint)
+    sock.send(header(nc.HELLO))
+    for i in range(20):
+        sock.send_multipart([call(i + 1), b"etcdserverpb.KV/Put",
+                             rpc.PutRequest(key=b"last/%02d" % i, value=b"1").SerializeToString()])
+    sock.close(linger=60000)
+    client = native.client()
+    end = time.monotonic() + 60
+    while get(client, b"last/", range_end=b"last0").count < 20:
+        check(time.monotonic() < end, "not all puts of a client that has left")
+    client.close()
+
+
+def heartbeats_of_libzmq_are_answered(native):
+    """One may be answered late by a busy machine. If none is answered, each connection ends after 400 ms."""
+    check(any(stays_connected(native) for _ in range(20)), "a client that sends PINGs is disconnected")
+
+
+def stays_connected(native):
+    sock = zmq.Context.instance().socket(zmq.DEALER)
+    sock.linger = 0
+    sock.setsockopt(zmq.HEARTBEAT_IVL, 100)
+    sock.setsockopt(zmq.HEARTBEAT_TIMEOUT, 400)
+    sock.setsockopt(zmq.HEARTBEAT_TTL, 1000)
+    monitor = sock.get_monitor_socket(zmq.EVENT_DISCONNECTED)
+    sock.connect(native.endpoint)
+    ended = monitor.poll(1200)
+    sock.disable_monitor()
+    sock.close()
+    return not ended
+
+
+def who_reads_nothing_delays_nobody(native):
+    helper = native.client()
+    put(helper, b"large", bytes(100000))
+    ask = rpc.RangeRequest(key=b"large").SerializeToString()
+    deaf = zmq.Context.instance().socket(zmq.DEALER)
+    deaf.linger = 0
+    deaf.rcvhwm = 1
+    deaf.rcvbuf = 4096
+    deaf.connect(native.endpoint)
+    deaf.send(header(nc.HELLO))
+    equal(answer(deaf).command, nc.WELCOME, "the first answer")
+    before = native.memory()
+    for i in range(1000):
+        deaf.send_multipart([call(i + 1), b"etcdserverpb.KV/Range", ask])
+    for _ in range(200):
+        equal(get(helper, b"large").count, 1, "another client meanwhile")
+    grown = native.memory() - before
+    check(grown < 64 << 20, "%d MiB more for a client that reads nothing" % (grown >> 20))
+    received = 0
+    while received < 160:  # 16 MiB: the window, which it does not acknowledge
+        message = answer(deaf)
+        if message.command == nc.DONE:
+            received += 1
+            equal((message.argument, message.octets), (0, (received - 1) * message.size), "an answer and its place")
+    deaf.close()
+    helper.close()
+
+
+def many_connections(native):
+    socks = [zmq.Context.instance().socket(zmq.DEALER) for _ in range(MANY)]
+    for sock in socks:
+        sock.linger = 0
+        sock.connect(native.endpoint)
+        sock.send(header(nc.HELLO))
+    for sock in socks:
+        equal(answer(sock).command, nc.WELCOME, "one of many")
+    native.until_metric("quoral_native_clients", MANY)
+    for i, sock in enumerate(socks):
+        sock.send_multipart([call(1), b"etcdserverpb.KV/Put",
+                             rpc.PutRequest(key=b"many/%d" % i, value=b"1").SerializeToString()])
+    for sock in socks:
+        while (message := answer(sock)).command == nc.PING:
+            pass
+        equal((message.command, message.argument), (nc.DONE, 0), "a put of many")
+        sock.close()
+    native.until_metric("quoral_native_clients", 0)
+
+
+def plain_sockets(native):
+    """Bytes as another library might send them."""
+    def dial():
+        return socket.create_connection(("127.0.0.1", native.request_port), 60)
+
+    def read(sock, count):
+        got = b""
+        while len(got) < count and (more := sock.recv(count - len(got))):
+            got += more
+        return got
+
+    with dial() as sock:  # ZMTP 2.0, as libzmq 3.2 speaks it
+        sock.sendall(b"\xff" + struct.pack(">Q", 1) + b"\x7f\x01\x05" + b"\0\0")
+        equal(read(sock, 14), b"\xff" + struct.pack(">Q", 1) + b"\x7f\x03\x06" + b"\0\0", "greeting in ZMTP 2.0")
+        sock.sendall(b"\0\x1c" + header(nc.HELLO))
+        answered = read(sock, 30)
+        equal((answered[:2], answered[5]), (b"\x01\x1c", nc.WELCOME), "WELCOME in ZMTP 2.0")
+    greeting = b"\xff" + struct.pack(">Q", 1) + b"\x7f\x03\x01" + b"NULL".ljust(20, b"\0") + bytes(32)
+    ready = b"\x05READY\x0bSocket-Type\0\0\0\x06DEALER"
+    with dial() as sock:  # byte by byte
+        for byte in greeting + b"\x04" + bytes([len(ready)]) + ready + b"\x04\x08\x04PING\0\0x":
+            sock.sendall(bytes([byte]))
+        equal(read(sock, 64), greeting, "greeting")
+        server = b"\x05READY\x0bSocket-Type\0\0\0\x06ROUTER\x08Identity\0\0\0\0"
+        equal(read(sock, 2 + len(server)), b"\x04" + bytes([len(server)]) + server, "READY, as libzmq's")
+        equal(read(sock, 8), b"\x04\x06\x04PONGx", "PONG")
+    with dial() as sock:
+        sock.sendall(b"GET / HTTP/1.1\r\n\r\n" + bytes(64))
+        equal(read(sock, 100)[11:], b"", "an answer to HTTP")
+
+
+TESTS = (a_name_belongs_to_one_connection, req_and_router_connect, who_connects_again_says_hello_again,
+         what_was_sent_last_is_done, heartbeats_of_libzmq_are_answered, who_reads_nothing_delays_nobody,
+         many_connections, plain_sockets)
+
+
+def main():
+    parser = support.arguments(__doc__)
+    parser.add_argument("--only", action="append", choices=[test.__name__ for test in TESTS])
+    options = support.parse(parser)
+    directory = support.scratch("strangers")
+    zmq.Context.instance().set(zmq.MAX_SOCKETS, 4 * MANY)
+    try:
+        native = Native(options, directory)
+        for test in TESTS:
+            if test.__name__ in (options.only or [test.__name__]):
+                begun = time.monotonic()
+                test(native)
+                print("%s: %.1f s" % (test.__name__, time.monotonic() - begun), flush=True)
+        equal(native.server.log_fatal(), [], "errors in the log")
+        native.server.stop()
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
