@@ -12,7 +12,7 @@ import time
 from harness import support
 from bench_fanout import Broken
 from harness.certificates import Authority
-from security.test_tls import LOCAL, TlsServer, client_flags, pair_flags
+from harness.tls_server import LOCAL, TlsServer, client_flags, pair_flags
 
 NAME = "TLS: "
 IDLE = NAME + "memory of an idle connection"

@@ -9,14 +9,13 @@ fetches libquoral from a git URL, another one finds it where it was built alone 
 """
 
 import argparse
-import glob
 import os
-import re
 import shutil
 import subprocess
 import sys
 
 from harness import support
+from harness.public_api import declared, run, shown
 
 PROGRAM = r"""
 #include <quoral.h>
@@ -59,32 +58,6 @@ FetchContent_MakeAvailable(quoral)
 FOUND = "find_package(quoral 0.6 REQUIRED)"
 SERVERS_HEADERS = ("czmq.h", "leveldb/c.h", "ldns/ldns.h", "nghttp2/nghttp2.h", "openssl/evp.h", "openssl/ssl.h",
                    "protobuf-c/protobuf-c.h", "sha1.h", "yaml.h", "zlib.h")
-
-
-def run(*command, **more):
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, **more)
-    if done.returncode != 0:
-        support.fail("%s\nended with %d:\n%s" % (" ".join(command), done.returncode, done.stdout))
-    return done.stdout
-
-
-def public_text(directory):
-    """quoral.h, which is there, and what it includes; without comments."""
-    text = ""
-    for path in (os.path.join(directory, "quoral.h"), *glob.glob(os.path.join(directory, "quoral", "*.h"))):
-        with open(path, encoding="utf-8") as header:
-            text += re.sub(r"/\*.*?\*/", "", header.read(), flags=re.S)
-    return text
-
-
-def declared(directory):
-    """The functions of quoral.h."""
-    return set(re.findall(r"\b(quoral_\w+)\(", re.sub(r"static inline.*?^}", "", public_text(directory), flags=re.S | re.M)))
-
-
-def shown(library, *flags):
-    return {line.split()[-1].split("@")[0] for line in run("nm", "--defined-only", *flags, library).splitlines()
-            if len(line.split()) == 3}
 
 
 def check_places(build, directory):
