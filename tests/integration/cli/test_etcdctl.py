@@ -14,7 +14,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import support
-from harness.ctl_script import Tool, compare, version_of
+from harness.ctl_script import Tool, compare, known, version_of
 
 
 def run_on_fresh(ctls, binaries):
@@ -49,22 +49,6 @@ def version_of_cached(ctl):
     if ctl not in VERSIONS:
         VERSIONS[ctl] = version_of(ctl)
     return VERSIONS[ctl]
-
-
-# What quoralctl does not have yet; it says so.
-NOT_OURS = {"alarm list"}
-
-
-# What it says beyond etcdctl of Quoral's members.
-OURS = re.compile(r',"QuoralVersion":"[^"]*","QuoralQuota":\d+')
-# And before an error: what is expected instead of a wrong value.
-HINT = re.compile(r'^Warning: ("|--write-out |the (transaction|members) ).*\n', re.MULTILINE)
-
-
-def known(results):
-    """Both tools' part of what they have printed."""
-    return [(step, code, OURS.sub("", out) if "endpoint status" in step else out, HINT.sub("", err))
-            for step, code, out, err in results if step not in NOT_OURS]
 
 
 def main():

@@ -291,3 +291,19 @@ def compare(name_a, result_a, name_b, result_b):
                 if x != y:
                     print("%s\n  %s: %r\n  %s: %r" % (what, name_a, x, name_b, y))
     return differences
+
+
+# What quoralctl does not have yet; it says so.
+NOT_OURS = {"alarm list"}
+
+
+# What it says beyond etcdctl of Quoral's members.
+OURS = re.compile(r',"QuoralVersion":"[^"]*","QuoralQuota":\d+')
+# And before an error: what is expected instead of a wrong value.
+HINT = re.compile(r'^Warning: ("|--write-out |the (transaction|members) ).*\n', re.MULTILINE)
+
+
+def known(results):
+    """Both tools' part of what they have printed."""
+    return [(step, code, OURS.sub("", out) if "endpoint status" in step else out, HINT.sub("", err))
+            for step, code, out, err in results if step not in NOT_OURS]
