@@ -1,0 +1,195 @@
+# The commands of ./dev that run tests and benchmarks; docs/testing.md describes them. ./dev sources this file.
+
+test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout python3-etcd3 python3-grpcio
+    python3-protobuf python3-zmq python3-yaml curl openssl iproute2 bind9-dnsutils)
+extended_packages=(clang libclang-rt-dev clang-format clang-tidy flake8 mypy spin python3-pip nghttp2-client etcd-client
+    e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables jq chromium chromium-driver python3-selenium
+    fonts-wqy-microhei haproxy nginx-light dnsmasq-base unbound prometheus)
+hunt_packages=(valgrind patroni python3-etcd postgresql debootstrap)
+bench_packages=(nghttp2-client wrk)
+
+export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
+export PYTHONDONTWRITEBYTECODE=1
+
+# Go 1.26 builds the reference etcd. Without Go 1.26, the tests use Debian's etcd.
+need_reference() {
+    local minor
+    minor=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null | sed -n 's/^go1\.\([0-9]*\).*/\1/p' || true)
+    if [[ -z $minor ]] || (( minor < 26 )); then
+        need etcd-server etcd-client
+    fi
+    tests/reference/build >/dev/null
+}
+
+# The container tests are skipped without a Docker engine.
+need_docker_tools() {
+    if docker info >/dev/null 2>&1; then
+        need "${image_packages[@]}"
+        docker compose version >/dev/null 2>&1 || need docker-compose
+    fi
+}
+
+# ---- steps and their summary ----
+
+begin_suite() {
+    suite=$1 logs=build/logs/$1 suite_start=$SECONDS
+    rm -rf "$logs"
+    mkdir -p "$logs"
+    : >"$logs/summary"
+}
+
+# Prints the counts in the log of ctest or pytest, if there are any.
+test_counts() {
+    sed -n -E 's/^[0-9]+% tests passed, ([0-9]+) tests failed out of ([0-9]+)$/\2 tests, \1 failed/p
+               s/^=* ?([0-9]+ (passed|failed|skipped|error).*) in [0-9.]+s.*/\1/p' "$1" | tail -1
+}
+
+# step NAME COMMAND...: runs the command, with its output in a log, and adds a line to the summary. A failure is recorded
+# rather than returned, so that it does not hide later ones. Exit code 77 means that the step cannot run on this machine.
+step() {
+    local name=$1 log=$logs/$1.log start=$SECONDS code=0 result=ok detail
+    shift
+    echo "$name: running (output: $log)"
+    echo "\$ ${*@Q}" >"$log"
+    "$@" >>"$log" 2>&1 </dev/null || code=$?
+    detail=$(test_counts "$log")
+    if (( code == 77 )); then
+        result=skipped detail=$(tail -1 "$log")
+    elif (( code != 0 )); then
+        result=FAILED
+        tail -n 2000 "$log"
+    fi
+    printf '%-8s%-28s%5d s  %s\n' "$result" "$name" $((SECONDS - start)) "$detail" | tee -a "$logs/summary"
+}
+
+has_failed() { grep -q '^FAILED' "$logs/summary"; }
+
+end_suite() {
+    say "./dev $suite: summary"
+    cat "$logs/summary"
+    sed -n -E 's/^SKIPPED \[([0-9]+)\] [^ ]+ /skipped (\1): /p
+               s/^\s+[0-9]+ - (.*) \(Skipped\)$/skipped: \1/p
+               s/^\s+[0-9]+ - (.* \((Failed|Timeout|SEGFAULT|Subprocess aborted|Not Run)\))/FAILED \1/p
+               /^(FAILED|ERROR) [^ ]+\.py/p' "$logs"/*.log
+    if has_failed; then
+        echo "FAILED after $((SECONDS - suite_start)) s; the logs are in $logs"
+        exit 1
+    fi
+    echo "passed in $((SECONDS - suite_start)) s"
+}
+
+# Tests cannot run after a failed build.
+end_suite_if_failed() { ! has_failed || end_suite; }
+
+compile() { cmake --preset "$1" && cmake --build --preset "$1" -j "$jobs" --target "${@:2}"; }
+
+run_ctest() { ctest --test-dir "build/$1" --output-on-failure --no-tests=error -j "$jobs" "${@:2}"; }
+
+# pytest_step NAME PRESET MARKERS [option...]. The tests wait more than they compute, so three share each core.
+pytest_step() {
+    local workers=$((jobs < 4 ? 3 * jobs : 12))
+    step "$1" /usr/bin/python3 -m pytest tests/integration -q -n "$workers" --build "build/$2" -m "$3" \
+        --times "$logs/$1.times" "${@:4}"
+}
+
+# Runs a function in the background. Its processes get only the CPU time that the tests leave unused.
+in_idle_time() {
+    (renice -n 19 -p "$BASHPID" >/dev/null; "$@") &
+}
+
+# ---- the commands ----
+
+not_in_test='^(ci|hunt|lint)$' # ctest labels
+
+cmd_check() {
+    need "${build_packages[@]}" "${test_packages[@]}"
+    begin_suite check
+    step build compile release all
+    end_suite_if_failed
+    step unit run_ctest release -LE "$not_in_test"
+    end_suite
+}
+
+cmd_test() {
+    need "${build_packages[@]}" "${test_packages[@]}"
+    need_reference
+    begin_suite test
+    step build compile release all
+    end_suite_if_failed
+    step unit run_ctest release -LE "$not_in_test"
+    pytest_step end-to-end release 'smoke and not hunt'
+    end_suite
+}
+
+build_sanitizers_and_lint() {
+    step build-asan compile asan all
+    step build-tsan compile tsan all
+    step lint run_ctest release -L '^lint$'
+}
+
+run_extended_ctests() {
+    step simulation-and-faults run_ctest release -L '^ci$'
+    step unit-asan run_ctest asan -LE '^hunt$'
+    step unit-tsan run_ctest tsan -LE '^hunt$'
+}
+
+cmd_test_extended() {
+    need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}"
+    need_docker_tools
+    need_reference
+    begin_suite test-extended
+    step build compile release all ci_programs
+    step build-released tests/released/build
+    end_suite_if_failed
+    in_idle_time build_sanitizers_and_lint
+    pytest_step integration release 'not smoke and not hunt'
+    wait
+    run_extended_ctests &
+    pytest_step integration-asan asan 'asan and not hunt'
+    pytest_step integration-tsan tsan 'tsan and not hunt'
+    wait
+    end_suite
+}
+
+hunt_searches() {
+    step "$1-searches" tests/hunt "$2"
+    step "$1-fuzzers" tests/fuzz/run 10
+}
+
+cmd_hunt() {
+    local minutes=${1:-60} round=0 seed
+    [[ $minutes =~ ^[0-9]+$ ]] || { echo "usage: ./dev hunt [minutes]" >&2; exit 2; }
+    need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
+    need_docker_tools
+    need_reference
+    begin_suite hunt
+    step build compile release all ci_programs
+    step build-asan compile asan all
+    step build-fuzz compile fuzz all
+    step build-released tests/released/build --all
+    end_suite_if_failed
+    step debian13 tests/systems/debian13
+    step arm64 tests/systems/arm64
+    step clang-tidy tests/tidy/clang_tidy.py --full
+    # At least one round. A round that has started is finished.
+    while (( round == 0 )) || { ! has_failed && (( SECONDS - suite_start < 10#$minutes * 60 )); }; do
+        round=$((round + 1)) seed=$((RANDOM * 32768 + RANDOM))
+        say "round $round, seed $seed"
+        in_idle_time hunt_searches "$round" "$seed"
+        pytest_step "$round-integration" release 'hunt or scaled' --hunt --seed "$seed"
+        pytest_step "$round-integration-asan" asan asan --seed "$seed"
+        wait
+    done
+    end_suite
+}
+
+cmd_bench() {
+    need "${build_packages[@]}" "${test_packages[@]}" "${bench_packages[@]}"
+    mkdir -p build
+    need_reference
+    build release all ci_programs
+    if [[ ${1:-} == timings ]]; then
+        exec /usr/bin/python3 tests/bench/timings.py "${@:2}"
+    fi
+    exec tests/bench/run "$@"
+}
