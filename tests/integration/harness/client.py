@@ -28,7 +28,8 @@ class Client:
 
     def call(self, method, request, timeout=support.PATIENCE_S):
         """Returns the parsed response. `method` is given as in "KV/Put"."""
-        response = symbol_database.Default().GetSymbol(request.DESCRIPTOR.full_name.removesuffix("Request") + "Response")
+        name = request.DESCRIPTOR.full_name.removesuffix("Request") + "Response"
+        response = symbol_database.Default().GetSymbol(name)
         package = request.DESCRIPTOR.file.package
         return response.FromString(self.calls.unary(package + "." + method)(
             request.SerializeToString(), timeout=timeout, wait_for_ready=True,

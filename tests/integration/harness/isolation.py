@@ -1,7 +1,7 @@
 """Pytest plugin: runs tests marked `isolated`, and those that use the network fixture, in a child pytest process.
 
-Entering a namespace cannot be undone for the threads that gRPC has started meanwhile, and some client libraries cannot be
-imported twice or side by side. Forking is no alternative, because gRPC does not survive a fork.
+Entering a namespace cannot be undone for the threads that gRPC has started meanwhile, and some client libraries cannot
+be imported twice or side by side. Forking is no alternative, because gRPC does not survive a fork.
 """
 
 import json

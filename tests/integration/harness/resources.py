@@ -1,7 +1,7 @@
 """Tracks what a test has started or created, so that it is cleaned up however the test ends.
 
-Each test has a scope, and so has each module, for the fixtures that its tests share. A resource belongs to the scope that
-is innermost when the resource is created. Outside pytest (the benchmarks) the caller cleans up.
+Each test has a scope, and so has each module, for the fixtures that its tests share. A resource belongs to the scope
+that is innermost when the resource is created. Outside pytest (the benchmarks) the caller cleans up.
 """
 
 import contextlib
