@@ -1,30 +1,24 @@
 """The README, followed from its first line to its last as a newcomer does: its commands are run as they stand there, its programs
 are saved, compiled and started, and what it says comes out. Its workers and those who look for them run side by side.
 
-    readme.py --server build/release/quorald --programs build/release
-
 All that happens in a world of its own: processes, a network, so that the README's ports are free, and a layer over
 the checkout and the home directory, so that whatever is written is gone at the end.
 """
 
 import base64
-import fcntl
 import json
 import os
 import re
 import shlex
 import signal
-import subprocess
-import sys
-import time
 
-from harness import support
-from harness.program import Program
+import pytest
+
+from harness import manual, support
+from harness.manual import SERVING, commands, sandboxed, sections
 
 README = os.path.join(support.ROOT, "README.md")
-LAYERS = "/dev/shm"  # where everything goes that is written
 LINES_MAX = 12  # of a worker, and of a program that looks for one
-SERVING = "ready to serve client requests"
 
 # What is not run here.
 LEFT_OUT = {"./dev test": "this test is a part of it"}
@@ -54,39 +48,14 @@ PRINTS = {
 }
 
 
-# ---- a world of its own ----
-
-
-def enter_world():
-    """Replaces this process by one that the arguments below lead to main()."""
-    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    if os.geteuid() != 0:
-        unshare.append("--map-root-user")
-    tried = subprocess.run([*unshare, "true"], stderr=subprocess.PIPE, text=True, check=False)
-    if tried.returncode != 0:
-        support.skip("no namespaces here: " + tried.stderr.strip())
-    os.execvp("unshare", [*unshare, sys.executable, *sys.argv, "--inside"])
-
-
-def put_layer_over(directory):
-    layer = os.path.join(LAYERS, directory.strip("/").replace("/", "-"))
-    for part in ("/new", "/work"):
-        os.makedirs(layer + part)
-    options = "userxattr,lowerdir=%s,upperdir=%s/new,workdir=%s/work" % (directory, layer, layer)
-    done = subprocess.run(["mount", "-t", "overlay", "readme", directory, "-o", options], stderr=subprocess.PIPE, text=True,
-                          check=False)
-    if done.returncode != 0:
-        support.skip("no layer over %s here: %s" % (directory, done.stderr.strip()))
-
-
-def furnish_world():
+@pytest.fixture
+def newcomer(build):
     """The addresses that the README names; layers over the directories that it writes to."""
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    for host in "123":
-        subprocess.run(["ip", "address", "add", "10.0.0.%s/24" % host, "dev", "lo"], check=True)
-    subprocess.run(["mount", "-t", "tmpfs", "readme", LAYERS], check=True)
-    put_layer_over(support.ROOT)
-    put_layer_over(os.path.expanduser("~"))
+    if build.programs != os.path.join(support.ROOT, "build", "release"):
+        support.skip("the README is about build/release")
+    manual.enter_sandbox("10.0.0.1", "10.0.0.2", "10.0.0.3")
+    manual.put_layer_over(support.ROOT)
+    manual.put_layer_over(os.path.expanduser("~"))
     os.chdir(support.ROOT)
     made_anew = "build/release/CMakeFiles/pkgRedirects"  # by CMake, each time
     try:
@@ -94,80 +63,30 @@ def furnish_world():
         os.mkdir(made_anew)
     except OSError as e:
         support.skip("layers over memory need Linux 6.6: %s" % e)
+    return Newcomer()
 
 
-# ---- who follows the README ----
-
-
-def sections(page=README):
-    """Those with code: (heading, [(the text before it, language, code) of each piece])."""
-    with open(page, encoding="utf-8") as text:
-        parts = re.split("^## (.*)\n", text.read(), flags=re.M)[1:]
-    for heading, text in zip(parts[0::2], parts[1::2]):
-        pieces = re.split("^ *```(.*)\n", text, flags=re.M)  # text, language, code, nothing, text, …
-        if len(pieces) > 1:
-            yield heading, list(zip(pieces[0::4], pieces[1::4], pieces[2::4]))
-
-
-def commands(text):
-    """Those of a block, without their comments."""
-    lines = text.replace("\\\n", "").splitlines()
-    return [re.sub(r"\s+", " ", re.sub(r"\s+# .*", "", line)).strip() for line in lines]
-
-
-class Newcomer:
-    """Types what the README says. What is exported in one terminal is in all."""
-
-    def __init__(self):
-        path = os.path.dirname(sys.executable) + ":" + os.environ["PATH"]  # Debian's Python has the modules
-        for name in support.NATIVE_OFF:
-            os.environ.pop(name, None)
-        self.environment = dict(os.environ, PATH=path, TMPDIR=LAYERS, PYTHONUNBUFFERED="1", ETCDCTL_COMMAND_TIMEOUT="60s")
-        self.running = {}
-        self.typed = set()
+class Newcomer(manual.Newcomer):
+    """Types what the README says."""
 
     def run(self, command, typed=""):
-        """To its end; returns what it prints."""
-        self.typed.add(command)
-        out, keep = os.pipe()
-        script = '%s\ncode=$?; env -0 >&%d; exit $code' % (command, keep)
-        done = subprocess.run(["bash", "-c", script], input=typed, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                              env=self.environment, pass_fds=[keep], timeout=120, check=False)
-        os.close(keep)
-        with open(out, encoding="utf-8") as variables:
-            self.environment = dict(v.split("=", 1) for v in variables.read().split("\0") if v)
-        if done.returncode != 0 or not re.search(PRINTS.get(command, ""), done.stdout, re.M):
-            support.fail("%s\nended with %d and printed\n%s" % (command, done.returncode, done.stdout))
-        return done.stdout
-
-    def start(self, command):
-        """One that goes on, in a terminal of its own."""
-        self.typed.add(command)
-        program = Program("bash", "-c", "exec 2>&1; exec " + command, **self.environment)
-        fcntl.fcntl(program.process.stdout, fcntl.F_SETPIPE_SZ, 1 << 20)  # nobody reads its log for a while
-        program.name = command
-        self.running[command] = program
-        return program
-
-    def stop(self, command):
-        """Ctrl-C."""
-        program = self.running.pop(command)
-        program.signal(signal.SIGINT)
-        program.wait()
+        printed = super().run(command, typed)
+        assert re.search(PRINTS.get(command, ""), printed, re.M), command
+        return printed
 
     def follow(self, text):
         """A block of commands, one after the other. What goes on is ended behind it, but for the cluster."""
         for command in commands(text):
             if command in LEFT_OUT:
-                self.typed.add(command)
                 print("left out: %s (%s)" % (command, LEFT_OUT[command]))
             elif command not in STAYS:
                 self.run(command, TYPED.get(command, ""))
             else:
                 program = self.start(command)
-                while command in MEANWHILE and not re.search(STAYS[command], program.read(), re.M):
-                    self.run(MEANWHILE[command])
-                program.expect(STAYS[command], 120)
+                if command in MEANWHILE:
+                    support.wait_until(command + " works", lambda: self.run(MEANWHILE[command]) and re.search(
+                        STAYS[command], program.read(), re.M))
+                program.expect(STAYS[command], manual.COMMAND_S)
                 if command != "./dev cluster":
                     self.stop(command)
 
@@ -262,31 +181,29 @@ def follow_machines(newcomer, blocks):
         support.fail("three members are not one cluster")
 
 
-SPECIAL = {"A worker and its discovery": follow_services, "On machines of its own": follow_machines}
+MACHINES = "On machines of its own"
+SPECIAL = {"A worker and its discovery": follow_services}
 
 
-def main():
-    parser = support.arguments(__doc__.split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    parser.add_argument("--inside", action="store_true", help="this process is in a world of its own already")
-    options = support.parse(parser)
-    if os.path.abspath(options.programs) != os.path.join(support.ROOT, "build", "release"):
-        support.skip("the README is about build/release")
-    if not options.inside:
-        enter_world()
-    furnish_world()
-    newcomer = Newcomer()
-    count = 0
-    for heading, blocks in sections():
-        begin = time.monotonic()
-        SPECIAL.get(heading, follow_all)(newcomer, blocks)
-        print("%s: %.0f s" % (heading, time.monotonic() - begin), flush=True)
-        count += len(blocks)
-    for command in {**LEFT_OUT, **STAYS, **MEANWHILE, **TYPED, **PRINTS}:
-        if command not in newcomer.typed:
-            support.fail("the README does not say any more: " + command)
-    support.count("README: %d pieces of code do what it says" % count)
+@sandboxed
+@pytest.mark.long
+def test_readme_works_from_the_first_command_on(newcomer):
+    """Each section builds on those before it."""
+    for heading, blocks in sections(README):
+        if heading != MACHINES:
+            SPECIAL.get(heading, follow_all)(newcomer, blocks)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@sandboxed
+def test_members_start_on_separate_machines(build, newcomer):
+    newcomer.run("export PATH=%s:$PATH" % build.programs)
+    follow_machines(newcomer, dict(sections(README))[MACHINES])
+
+
+@pytest.mark.smoke
+def test_readme_still_contains_the_expected_commands():
+    found = dict(sections(README))
+    assert set(SPECIAL) <= set(found)
+    printed = {command for blocks in found.values() for _, language, text in blocks if language == "sh"
+               for command in commands(text)}
+    assert {*LEFT_OUT, *STAYS, *MEANWHILE, *TYPED, *PRINTS} <= printed
