@@ -15,7 +15,8 @@ import time
 
 from harness import support
 from harness.cluster_load import PACE_S, SILENCE_S, Channel, ClusterLoad, ClusterWriter, until
-from harness.fastgrpc import Connection, Refused
+from harness.fastgrpc import Refused
+from harness.load import Worker
 
 rpc, kv = support.load_messages()
 
@@ -119,14 +120,13 @@ class Prober(TimedWriter):
                 return
 
 
-class Reader(threading.Thread):
+class Reader(Worker):
     """Reads what the writers overwrite, through one member, whatever happens to it."""
 
     def __init__(self, member, prefixes, seed):
-        super().__init__(daemon=True)
+        super().__init__()
         self.member, self.prefixes = member, prefixes
         self.rng = random.Random(seed)
-        self.stop = False
         self.reads = []
         self.refused = 0
 
@@ -134,7 +134,7 @@ class Reader(threading.Thread):
         pace = threading.Event()
         while not self.stop:
             try:
-                connection = Connection(self.member.host, self.member.port, SILENCE_S)
+                connection = self.connect(self.member.host, self.member.port, SILENCE_S)
             except OSError:
                 pace.wait(PACE_S)
                 continue
@@ -165,14 +165,13 @@ class Reader(threading.Thread):
         return True
 
 
-class Watcher(threading.Thread):
+class Watcher(Worker):
     """Watches everything through one member from the first revision on; goes on where it was when the stream ends."""
 
     def __init__(self, member):
-        super().__init__(daemon=True)
+        super().__init__()
         self.member = member
         self.history = []  # [(revision, [(type, key, value)])] without gap
-        self.stop = False
         self.stream = None
         self.streams = 0
         self.error = None
@@ -232,11 +231,13 @@ class Watcher(threading.Thread):
         self.history += new
         return True
 
-    def end(self):
-        self.stop = True
+    def interrupt(self):
         if self.stream is not None:
             self.stream.cancel()
-        self.join(SILENCE_S * 3)
+
+    def end(self):
+        if self.ident is not None:
+            self.abort()
 
 
 class Traffic(ClusterLoad):
@@ -258,12 +259,12 @@ class Traffic(ClusterLoad):
             reader.start()
         return super().__enter__()
 
-    def __exit__(self, *_):
+    def __exit__(self, kind=None, *_):
         for reader in self.readers:
             reader.stop = True
-        super().__exit__()
+        super().__exit__(kind)
         for reader in self.readers:
-            reader.join(SILENCE_S * 3)
+            reader.abort()
 
     def probed(self, members, moment):
         """When a write that began after the moment was first acknowledged by one of these members; waits for it."""

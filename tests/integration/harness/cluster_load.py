@@ -9,8 +9,8 @@ import threading
 import time
 import types
 
-from harness import support
-from harness.fastgrpc import Connection, Refused
+from harness import resources, support
+from harness.fastgrpc import Refused
 from harness.load import Ledger, Writer
 from harness.support import wait_until as until
 
@@ -41,6 +41,7 @@ class Member:
         self.name, self.port, self.host = name, port, host
         self.target = "%s:%d" % (host, port)
         self.channel = None
+        resources.defer(self.close)
 
     def call(self, method, request, answer, timeout=ANSWER_S, token=None):
         """The answer, or grpc.RpcError. A connection that failed is not used again: its member may be another now."""
@@ -142,7 +143,7 @@ class ClusterWriter(Writer):
     def run(self):
         while not self.stop:
             try:
-                connection = Connection(self.host, self.port, SILENCE_S)
+                connection = self.connect(self.host, self.port, SILENCE_S)
             except OSError:
                 self.pace.wait(PACE_S)
                 continue
@@ -167,10 +168,12 @@ class ClusterLoad:
             writer.start()
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, kind=None, *_):
         for writer in self.writers:
             writer.stop = True
         for writer in self.writers:
+            if kind is not None:
+                writer.abort()
             writer.join(STEP_S)
             if writer.is_alive():
                 support.fail("a writer does not end")

@@ -132,5 +132,12 @@ class Connection:
                 body = call[1]
                 done.append((call[0], bytes(body[5:]) if len(body) >= 5 else None))
 
+    def interrupt(self):
+        """Wakes a thread that is blocked on this connection; it gets an OSError."""
+        try:
+            self.sock.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass  # already closed
+
     def close(self):
         self.sock.close()

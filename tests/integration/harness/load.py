@@ -8,9 +8,11 @@ exactly one of the operations that were sent and not answered. Then the state, w
 import random
 import threading
 import time
+import weakref
 
+from harness import resources
 from harness.fastgrpc import Connection, Refused
-from harness.support import PATIENCE_S, Calls, fail, load_messages
+from harness.support import PATIENCE_S, Calls, fail, load_messages, wait_until
 
 rpc, kv = load_messages()
 
@@ -32,17 +34,49 @@ def ask(calls, method, request, answer):
             time.sleep(0.05)
 
 
-class Writer(threading.Thread):
+class Worker(threading.Thread):
+    """A thread that runs until `stop` is set, and is stopped when the test ends at the latest."""
+
+    def __init__(self):
+        super().__init__(daemon=True)
+        self.stop = False
+        self.connection = None
+
+    def start(self):
+        # A weak reference, so that a long test does not keep the records of all its finished writers.
+        resources.defer(lambda worker=weakref.ref(self): worker() and worker().abort())
+        super().start()
+
+    def connect(self, host, port, timeout):
+        self.connection = Connection(host, port, timeout)
+        return self.connection
+
+    def interrupt(self):
+        if self.connection is not None:
+            self.connection.interrupt()
+
+    def abort(self):
+        """Stops the thread without waiting for the responses that it expects."""
+        self.stop = True
+
+        def has_stopped():
+            self.interrupt()
+            self.join(0.1)
+            return not self.is_alive()
+
+        wait_until("a %s stops" % type(self).__name__, has_stopped, interval=0)
+
+
+class Writer(Worker):
     """One connection with many writes in flight, until the connection ends or stop is set."""
 
     def __init__(self, port, name, seed, inflight, value_bytes=(20, 200)):
-        super().__init__(daemon=True)
+        super().__init__()
         self.port = port
         self.prefix = name.encode() + b"/"
         self.rng = random.Random(seed)
         self.depth = inflight
         self.value_bytes = value_bytes
-        self.stop = False
         self.number = 0
         self.acked = []  # (revision, events)
         self.refused = 0
@@ -97,7 +131,7 @@ class Writer(threading.Thread):
 
     def run(self):
         try:
-            connection = Connection("127.0.0.1", self.port)
+            connection = self.connect("127.0.0.1", self.port, PATIENCE_S)
         except OSError as e:
             self.error = e
             return
@@ -125,6 +159,13 @@ class Load:
 
     def running(self):
         return any(w.is_alive() for w in self.writers)
+
+    def wait_for(self, count):
+        """Waits until this many writes have been acknowledged."""
+        wait_until("%d writes are acknowledged" % count, lambda: self.acked() >= count or not self.running(),
+                   interval=0.005)
+        if self.acked() < count:
+            fail("only %d of %d writes were acknowledged: %s" % (self.acked(), count, [w.error for w in self.writers]))
 
     def stop(self):
         for w in self.writers:
@@ -207,6 +248,13 @@ class Ledger:
             done.wait()
 
         stream = calls.stream("etcdserverpb.Watch/Watch")(requests(), timeout=60)
+        try:
+            return self.read_history(stream, current)
+        finally:
+            done.set()
+            stream.cancel()
+
+    def read_history(self, stream, current):
         found = []
         for data in stream:
             m = rpc.WatchResponse.FromString(data)
@@ -222,8 +270,6 @@ class Ledger:
                 found.append((e.kv.mod_revision, [e]))
             if found and found[-1][0] >= current:
                 break
-        done.set()
-        stream.cancel()
         return found
 
     def check_state(self, calls):
@@ -245,6 +291,7 @@ class Ledger:
     def tidy(self, target):
         """Deletes everything and compacts, so that long runs stay small; both are checked like other writes."""
         calls = Calls(target)
+        resources.defer(calls.close)
         keys = sorted(self.state)
         for at in range(0, len(keys), DELETE_AT_ONCE):
             end = keys[at + DELETE_AT_ONCE] if at + DELETE_AT_ONCE < len(keys) else b"\0"

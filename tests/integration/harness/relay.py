@@ -11,7 +11,7 @@ import collections
 import subprocess
 import sys
 
-from harness import support
+from harness import resources, support
 
 CHUNK_BYTES = 1 << 16
 WAITING_CHUNKS = 1024  # per direction; then the sender waits
@@ -103,6 +103,7 @@ class Process:
         self.process = support.spawn(
             [sys.executable, "-m", __name__] + ["%d=%s:%d" % (s.relay_port, s.host, s.peer_port) for s in servers],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=support.HERE)
+        resources.defer(self.stop)
         if self.process.stdout.readline() != "ready\n":
             support.fail("the relay does not start")
 
