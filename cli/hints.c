@@ -69,7 +69,7 @@ void hint_auth_management(FILE *err)
 void hint_versions(FILE *err)
 {
     fputs("Warning: a member runs an earlier version, which does not know this; upgrade all of "
-          "them first (\"endpoint status --cluster -w table\" shows their versions). If the "
-          "cluster was created a moment ago, just retry\n",
+          "them first (\"endpoint status --cluster -w table\" shows their versions). In a "
+          "new cluster, all members must have started once\n",
           err);
 }

@@ -504,6 +504,7 @@ static void end_of_turn(api_t *self)
     end_leaderless(self);
     self->again_us = self->now_us < self->again_us ? self->again_us : 0;
     api_refresh_members(self);
+    api_resume_level_waiters(self);
     api_run_composites(self);
     api_flush_publish(self);
     api_flush_proposals(self);
@@ -540,10 +541,9 @@ static uint64_t deadline(const void *state)
         return self->now_us; /* at once: there is something to read */
     }
     const call_t *first = call_heap_first(&self->heap);
-    uint64_t due_us = first ? first->due_us : DEADLINE_NONE;
-    due_us = earlier(due_us, self->leaderless_due_us);
+    uint64_t due_us = earlier(first ? first->due_us : DEADLINE_NONE, self->leaderless_due_us);
     due_us = earlier(due_us, earlier(api_again_deadline(self), api_lease_deadline(self)));
-    due_us = earlier(due_us, api_publish_deadline(self));
+    due_us = earlier(due_us, earlier(api_publish_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_composites_deadline(self));
     due_us = earlier(due_us, api_defragment_deadline(self));
     return self->stopped ? due_us : earlier(due_us, self->stop_due_us);

@@ -390,8 +390,8 @@ static bool needs_store(const api_t *self, const call_t *call)
 
 static bool must_wait(const api_t *self, const call_t *call)
 {
-    return api_methods[call->method].needs != NEEDS_NOTHING &&
-           (needs_store(self, call) || is_ahead(self, call));
+    return api_awaits_level(self, call) || (api_methods[call->method].needs != NEEDS_NOTHING &&
+                                            (needs_store(self, call) || is_ahead(self, call)));
 }
 
 bool api_holds(api_t *self, call_t *call, bytes_t **message_p)
@@ -447,6 +447,9 @@ static void take_held(api_t *self, uint64_t id)
     call->caller->held_count = call->caller->held_capacity = 0;
     if (is_stream) {
         api_clear_timeout(self, call);
+    }
+    if (call->list == &self->level_waiters) {
+        call_list_leave(call);
     }
     for (size_t i = 0; i < count; i++) {
         self->users.held_bytes -= bytes_len(messages[i]);

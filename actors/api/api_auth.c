@@ -61,6 +61,9 @@ static void encode_grant(const auth_request_t *asked, buf_t *out)
 
 void api_on_auth_change(api_t *self, call_t *call, request_t *request)
 {
+    if (!api_require_level(self, call, request, LEVEL_USERS)) {
+        return;
+    }
     buf_t plain = {0};
     if (call->method == METHOD_AUTH_ROLE_GRANT_PERMISSION) {
         encode_grant(&request->auth, &plain);

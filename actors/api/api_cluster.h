@@ -19,6 +19,8 @@ void api_refresh_members(api_t *self);
 void api_on_peer_status(api_t *self, const msg_peer_status_t *status);
 /* Is the member, or are enough voters for a quorum, reached since that time without a break? */
 bool api_reaches(const api_t *self, uint64_t member, uint64_t at_us);
+/* Since when all other members, learners included, have been reachable; DEADLINE_NONE if one is not. */
+uint64_t api_all_reached_since(const api_t *self);
 bool api_reaches_quorum(const api_t *self, uint64_t at_us);
 /* May the change be proposed? API_NONE, or why it would endanger the quorum. */
 api_error_t api_may_add(const api_t *self, bool is_learner);

@@ -163,6 +163,21 @@ bool api_reaches(const api_t *self, uint64_t member, uint64_t at_us)
     return is_reached(self, member, at_us);
 }
 
+uint64_t api_all_reached_since(const api_t *self)
+{
+    const Quoral__Configuration *applied = self->members.applied;
+    uint64_t latest_us = applied ? 0 : DEADLINE_NONE;
+    for (size_t i = 0; applied && i < applied->n_members; i++) {
+        uint64_t id = applied->members[i]->id;
+        uint64_t since_us = reached_since(self, id);
+        if (since_us == 0 && id != self->cfg.member_id) {
+            return DEADLINE_NONE;
+        }
+        latest_us = since_us > latest_us ? since_us : latest_us;
+    }
+    return latest_us;
+}
+
 /* ---- changes that could cost the quorum ---- */
 
 /* The new member counts as not started and not reached. From one member to two there is no other way. */

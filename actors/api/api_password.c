@@ -13,6 +13,7 @@
 #include "base/secret.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
+#include "messages/version.h"
 #include "store/auth_rows.h"
 #include "store/mvcc_auth.h"
 
@@ -148,6 +149,9 @@ static api_error_t check_password(slice_t password)
 /* UserAdd and UserChangePassword. */
 void api_on_new_password(api_t *self, call_t *call, request_t *request)
 {
+    if (!api_require_level(self, call, request, LEVEL_USERS)) {
+        return;
+    }
     slice_t options = request->auth.fields[3];
     bool is_new = call->method == METHOD_AUTH_USER_ADD;
     api_error_t error = check_password(request->auth.fields[2]);
@@ -167,6 +171,10 @@ void api_on_new_password(api_t *self, call_t *call, request_t *request)
 
 void api_on_authenticate(api_t *self, call_t *call, request_t *request)
 {
+    bool needs_entry = self->users.rights && !self->cfg.tokens.key; /* for a simple token */
+    if (needs_entry && !api_require_level(self, call, request, LEVEL_USERS)) {
+        return;
+    }
     new_job(call, &request->auth);
     api_read_soon(self, call, false);
 }

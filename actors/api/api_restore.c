@@ -10,11 +10,8 @@ int decode_restore(slice_t in, request_t *out)
 void api_on_restore(api_t *self, call_t *call, request_t *request)
 {
     const restoration_t *restore = &request->restore;
-    if (self->level < (restore->says_only ? LEVEL_RESTORE_KEYS : LEVEL_RESTORE)) {
-        api_fail(self, call, API_NOT_CAPABLE); /* some member does not know it yet */
-        return;
-    }
-    if (!api_may_restore(self, call, restore)) {
+    uint64_t level = restore->says_only ? LEVEL_RESTORE_KEYS : LEVEL_RESTORE;
+    if (!api_require_level(self, call, request, level) || !api_may_restore(self, call, restore)) {
         return;
     }
     api_clear_timeout(self, call); /* many keys take their time */

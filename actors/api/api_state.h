@@ -21,6 +21,7 @@
  *   api_status.c     Status and health; api_publish.c: the member's own
  *   api_repair.c     while the store is not to be read
  *   api_access.c     who makes a call, and may that be?
+ *   api_level.c      requests that need a feature level
  *   api_auth.c       users and roles; api_password.c: logins and new passwords
  *
  * A turn: the framing calls api_call_*, other actors' messages come through step; then the step
@@ -164,8 +165,9 @@ struct api {
     uint64_t applied_index, commit_index;
     uint64_t
         level; /* the feature level in force: an operation of the log above it must not be proposed */
-    alarm_types_t alarms; /* in force, as applied here */
-    size_t held_bytes;    /* of writes that wait to know whether these refuse them */
+    call_list_t level_waiters; /* calls whose requests are held until the level rises */
+    alarm_types_t alarms;      /* in force, as applied here */
+    size_t held_bytes;         /* of writes that wait to know whether these refuse them */
     api_room_t room;
     int64_t revision, compacted;
     shared_t *store;   /* NULL until RESTORED */
@@ -279,6 +281,16 @@ int api_read_rights(api_t *self) __attribute__((warn_unused_result));
 /* Another store, or APPLIED names another change of users or roles: it counts at once. */
 void api_on_users(api_t *self, uint64_t index);
 void api_access_deinit(api_t *self);
+
+/* ---- api_level.c ---- */
+/* Returns true if the cluster has this feature level. Otherwise the call has failed, or its request is held and will be
+ * passed to its handler again. */
+bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t level);
+/* Whether the call needs a level that the cluster does not have yet but is expected to reach. */
+bool api_awaits_level(const api_t *self, const call_t *call);
+/* End of a turn: resumes the calls whose wait is over. */
+void api_resume_level_waiters(api_t *self);
+uint64_t api_level_deadline(const api_t *self);
 
 /* ---- api_repair.c ---- */
 /* Does the state of the store forbid such a call? */

@@ -28,6 +28,9 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
         metrics_add(self->metrics, METRIC_NATIVE_BEHIND, 1);
         return API_BEHIND;
     }
+    if (call->list == &self->level_waiters) {
+        return API_TIMEOUT;
+    }
     if (call->caller && call->caller->held_count && self->store) {
         return API_INVALID_AUTH_TOKEN; /* its login is not in this cluster's log */
     }

@@ -51,10 +51,11 @@ struct call {
     uint64_t member_id;  /* that it is about */
     uint32_t
         held_op; /* a write that has to wait for a read index, and `request` is its; 0 = none */
-    uint64_t cost_bytes;  /* that it adds to the store */
-    uint64_t read_index;  /* reads run on a store that has applied it */
-    int64_t min_revision; /* and this, if it gets there soon; 0 = any will do */
-    bytes_t *request;     /* what `range` points into */
+    uint64_t cost_bytes;   /* that it adds to the store */
+    uint64_t needed_level; /* the feature level that its request needs */
+    uint64_t read_index;   /* reads run on a store that has applied it */
+    int64_t min_revision;  /* and this, if it gets there soon; 0 = any will do */
+    bytes_t *request;      /* what `range` points into */
     range_request_t range;
     lease_request_t lease;
     size_t unsent_bytes; /* streams: messages given to the sink and not reported sent */

@@ -286,6 +286,14 @@ void api_rig_compact(api_rig_t *self, int64_t revision)
     commit(self);
 }
 
+void api_rig_peers_level(api_rig_t *self, uint64_t level)
+{
+    msg_t *msg = msg_new(MSG_PEERS_LEVEL);
+    msg->u.peers_level.level = level;
+    core_test_send(&self->core, ACTOR_PEER, &msg);
+    api_rig_turn(self);
+}
+
 void api_rig_level(api_rig_t *self, uint64_t level)
 {
     mvcc_entry_begin(self->mvcc, ++self->index, RIG_TERM, 0);

@@ -74,6 +74,8 @@ void api_rig_put(api_rig_t *self, const char *key, const char *value);
 void api_rig_delete(api_rig_t *self, const char *key);
 void api_rig_compact(api_rig_t *self, int64_t revision);
 void api_rig_level(api_rig_t *self, uint64_t level);
+/* Reports the lowest feature level of the members' processes, and ends the turn. */
+void api_rig_peers_level(api_rig_t *self, uint64_t level);
 void api_rig_alarm(api_rig_t *self, alarm_t alarm, bool is_raised);
 void api_rig_applied(api_rig_t *self); /* tells api where the store is */
 

@@ -307,6 +307,8 @@ FIXTURE(NULL, NULL)
 TEST(below_their_level_none_can_be_raised)
 {
     api_rig_t *rig = api_rig_new_ready();
+    api_rig_level(rig, LEVEL_ALARMS - 1);
+    api_rig_peers_level(rig, LEVEL_ALARMS - 1);
     api_rig_expect_error(rig, ask(rig, ALARM_ACTIVATE, OTHER, ALARM_NOSPACE), API_NOT_CAPABLE);
     expect_alarms(rig, ask(rig, ALARM_GET, 0, ALARM_NONE), 0, 0);
     api_rig_free(&rig);

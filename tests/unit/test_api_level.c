@@ -4,6 +4,7 @@
 
 #include "base/xalloc.h"
 #include "messages/operations.h"
+#include "messages/version.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -17,14 +18,6 @@ static int teardown(void **state)
 {
     api_rig_free((api_rig_t **)state);
     return 0;
-}
-
-static void all_have(api_rig_t *rig, uint64_t level)
-{
-    msg_t *msg = msg_new(MSG_PEERS_LEVEL);
-    msg->u.peers_level.level = level;
-    core_test_send(&rig->core, ACTOR_PEER, &msg);
-    api_rig_turn(rig);
 }
 
 /* Its request id. */
@@ -77,17 +70,17 @@ FIXTURE(setup, teardown)
 TEST(the_leader_raises_it_once)
 {
     api_rig_t *rig = *state;
-    all_have(rig, 0);
+    api_rig_peers_level(rig, 0);
     expect_rest(rig);
-    all_have(rig, 1);
+    api_rig_peers_level(rig, 1);
     uint64_t request = expect_raise(rig, 1);
     api_rig_put(rig, "a", "1"); /* others' entries change nothing */
     api_rig_turn(rig);
     core_test_expect_nothing(&rig->core);
     apply_raise(rig, request, 1);
     expect_rest(rig);
-    all_have(rig, 0); /* one is set back, and comes again */
-    all_have(rig, 1);
+    api_rig_peers_level(rig, 0); /* one is set back, and comes again */
+    api_rig_peers_level(rig, 1);
     expect_rest(rig);
 }
 
@@ -95,7 +88,7 @@ TEST(a_follower_raises_it_when_it_leads)
 {
     api_rig_t *rig = *state;
     api_rig_role(rig, ROLE_FOLLOWER, 99);
-    all_have(rig, 1);
+    api_rig_peers_level(rig, 1);
     expect_rest(rig);
     api_rig_role(rig, ROLE_LEADER, RIG_MEMBER_ID);
     api_rig_turn(rig);
@@ -106,16 +99,16 @@ TEST(a_follower_raises_it_when_it_leads)
 TEST(refused_it_looks_again)
 {
     api_rig_t *rig = *state;
-    all_have(rig, 1);
+    api_rig_peers_level(rig, 1);
     refuse(rig, expect_raise(rig, 1), API_NOT_LEADER);
     core_test_expect_nothing(&rig->core);
     uint64_t due_us = api_ops.deadline(rig->api);
     assert_true(due_us > rig->core.now_us && due_us < rig->core.now_us + 1000000);
-    all_have(rig, 0);
+    api_rig_peers_level(rig, 0);
     rig->core.now_us = due_us;
     api_rig_turn(rig);
     expect_rest(rig);
-    all_have(rig, 1);
+    api_rig_peers_level(rig, 1);
     expect_raise(rig, 1);
 }
 
@@ -135,4 +128,108 @@ TEST(the_first_leader_of_a_restored_cluster_logs_its_level_before_the_version)
     assert_int_equal(operation_level(bytes_slice(version->u.propose.items[0].payload)), 0);
     msg_free(&version);
     api_rig_free(&rig);
+}
+
+/* ---- requests that need a level ---- */
+
+enum { OTHER = 99, SECOND_US = 1000 * 1000 };
+
+static void follow_other(api_rig_t *rig)
+{
+    const rig_member_t members[] = {
+        {.name = "m1", .peer_url = "http://127.0.0.1:2380"},
+        {.id = OTHER, .name = "m2", .peer_url = "http://127.0.0.1:2381"}};
+    api_rig_role(rig, ROLE_FOLLOWER, OTHER);
+    api_rig_members(rig, members, 2);
+    api_rig_turn(rig);
+    core_test_expect_nothing(&rig->core);
+}
+
+static uint64_t send_request(api_rig_t *rig, method_t method, slice_t request)
+{
+    uint64_t call = api_rig_begin(rig, method);
+    api_rig_send_bytes(rig, call, request.data, request.len);
+    api_rig_turn(rig);
+    return call;
+}
+
+static uint64_t add_role(api_rig_t *rig)
+{
+    return send_request(rig, METHOD_AUTH_ROLE_ADD, slice_str("\x0a\x01r"));
+}
+
+TEST(requests_wait_until_a_new_cluster_has_raised_its_level)
+{
+    api_rig_t *rig = *state;
+    follow_other(rig);
+    const uint64_t calls[] = {
+        add_role(rig),
+        send_request(rig, METHOD_AUTH_USER_ADD, slice_str("\x0a\x01u\x1a\x02\x08\x01")),
+        send_request(rig, METHOD_ALARM, slice_str("\x08\x01\x10\x63\x18\x01")),
+        send_request(rig, METHOD_NATIVE_RESTORE, slice_str("\x0a\x01/\x10\x01\x1a\x04\x0a\x02/k"))};
+    api_rig_peers_level(rig, FEATURE_LEVEL);
+    rig->core.now_us += 3 * SECOND_US;
+    api_rig_turn(rig);
+    core_test_expect_nothing(&rig->core);
+    api_rig_level(rig, FEATURE_LEVEL);
+    api_rig_turn(rig);
+    size_t proposed = 0;
+    while (proposed < 4) {
+        msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+        proposed += msg->u.propose.count;
+        msg_free(&msg);
+    }
+    for (size_t i = 0; i < 4; i++) {
+        api_rig_expect_open(rig, calls[i]);
+    }
+}
+
+TEST(a_request_is_refused_as_soon_as_a_member_turns_out_to_be_too_old)
+{
+    api_rig_t *rig = *state;
+    follow_other(rig);
+    uint64_t call = add_role(rig);
+    api_rig_expect_open(rig, call);
+    api_rig_peers_level(rig, LEVEL_USERS - 1);
+    api_rig_expect_error(rig, call, API_NOT_CAPABLE);
+    api_rig_expect_error(rig, add_role(rig), API_NOT_CAPABLE);
+    expect_rest(rig);
+}
+
+TEST(a_request_is_refused_if_a_member_stays_unreachable)
+{
+    api_rig_t *rig = *state;
+    follow_other(rig);
+    rig->core.now_us += 60 * SECOND_US;
+    uint64_t call = add_role(rig);
+    api_rig_expect_open(rig, call);
+    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + 2 * SECOND_US);
+    rig->core.now_us = api_ops.deadline(rig->api);
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, call, API_NOT_CAPABLE);
+    expect_rest(rig);
+}
+
+TEST(a_request_does_not_wait_for_a_connected_member_of_level_0)
+{
+    api_rig_t *rig = *state;
+    follow_other(rig);
+    msg_t *msg = msg_new(MSG_PEER_STATUS);
+    msg->u.peer_status =
+        (msg_peer_status_t){.member = OTHER, .is_active = true, .since_us = rig->core.now_us};
+    core_test_send(&rig->core, ACTOR_PEER, &msg);
+    rig->core.now_us += 60 * SECOND_US;
+    api_rig_expect_error(rig, add_role(rig), API_NOT_CAPABLE);
+}
+
+TEST(a_request_times_out_if_the_level_does_not_rise)
+{
+    api_rig_t *rig = *state;
+    follow_other(rig);
+    api_rig_peers_level(rig, FEATURE_LEVEL);
+    uint64_t call = add_role(rig);
+    rig->core.now_us = api_ops.deadline(rig->api);
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, call, API_TIMEOUT);
+    expect_rest(rig);
 }

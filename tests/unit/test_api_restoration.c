@@ -31,6 +31,7 @@ TEST(all_members_have_to_know_it)
 {
     api_rig_t *rig = api_rig_new_ready();
     api_rig_level(rig, LEVEL_RESTORE - 1);
+    api_rig_peers_level(rig, LEVEL_RESTORE - 1);
     api_rig_expect_error(rig, ask(rig, 1), API_NOT_CAPABLE);
     api_rig_level(rig, LEVEL_RESTORE);
     uint64_t call = ask(rig, 3 * LIMIT_REQUEST_BYTES); /* more than other requests may have */
@@ -54,6 +55,7 @@ TEST(a_field_that_some_do_not_know_is_not_proposed_to_them)
     buf_byte(&request, ONLY_CHANGES << 3); /* encoders leave out a zero, but may write it */
     buf_byte(&request, 0);
     api_rig_level(rig, LEVEL_RESTORE_KEYS - 1);
+    api_rig_peers_level(rig, LEVEL_RESTORE_KEYS - 1);
     uint64_t call = api_rig_begin(rig, METHOD_NATIVE_RESTORE);
     api_rig_send_bytes(rig, call, request.data, request.len);
     api_rig_turn(rig);
