@@ -1,41 +1,93 @@
-"""The released versions (tests/released), for tests that hold the new one against them."""
+"""The released versions (tests/released): their programs, and stored samples of their data.
 
+Samples need no git history and no compiler, and exist for every version. Programs are built from the git history on
+first use; without it, the test is skipped. Nothing is built at import, so tests are parametrized by name:
+
+    @pytest.mark.parametrize("name", released.NAMES)     with released.sample(name, directory)
+    @pytest.mark.parametrize("name", released.LIVE)      with released.version(name)
+"""
+
+import json
 import os
 import subprocess
 
-from harness import support
+import pytest
+
+from harness import contents, support
+
+HOME = os.path.join(support.ROOT, "tests", "released")
+
+with open(os.path.join(HOME, "versions"), encoding="utf-8") as _file:
+    LEVELS = {line.split()[0]: int(line.split()[2]) for line in _file if not line.startswith("#")}  # feature levels
+NAMES = list(LEVELS)  # oldest first
+OLDEST, NEWEST = NAMES[0], NAMES[-1]
+# .ci/run builds two versions. The oldest lacks every feature that mixed clusters must hold back, and the newest has
+# every flag, metric and function that must be kept. The others are built only by ./dev hunt.
+LIVE = [pytest.param(name, marks=[] if name in (OLDEST, NEWEST) else [pytest.mark.hunt]) for name in NAMES]
 
 
 class Version:
-    """One of them, built, with its sources. Its own tests lie there, too: they say what it promised."""
+    """A built version and its sources."""
 
     def __init__(self, name, directory):
         self.name = name
+        self.level = LEVELS[name]
         self.source = os.path.join(directory, "source")
         self.programs = os.path.join(directory, "build")
         self.server = os.path.join(self.programs, "quorald")
         self.ctl = os.path.join(self.programs, "quoralctl")
-        self.has_upkeep = name not in ("d9e30b3", "0.2.0")  # quotas, compaction, comparing stores
-        self.has_users = name not in ("d9e30b3", "0.2.0", "0.3.0", "0.4.0")
+        self.library = os.path.join(self.programs, "client", "native", "libquoral.so")
+        self.has_upkeep = self.level >= 2  # quotas, automatic compaction, consistency checks
+        self.has_users = self.level >= contents.LEVEL_USERS
 
 
-def versions(whole=False):
-    """All, the oldest first; whole: with all programs of each, not the server alone of those between the oldest and
-    the newest. The test is skipped where the history is missing that they are built from."""
-    command = [os.path.join(support.ROOT, "tests", "released", "build")] + (["--all"] if whole else [])
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, check=False)
+def version(name, *targets):
+    """Builds one version if necessary. With CMake targets, only those are built: version("0.6.0", "quoral") has the
+    sources and libquoral.so, and is cheap enough for .ci/run."""
+    done = subprocess.run([os.path.join(HOME, "build"), name, *targets], capture_output=True, text=True, check=False)
     if done.returncode == support.SKIPPED:
         support.skip(done.stderr.strip())
-    if done.returncode != 0:
-        support.fail(done.stderr)
-    return [Version(*line.split("=", 1)) for line in done.stdout.splitlines()]
+    assert done.returncode == 0, done.stderr
+    return Version(*done.stdout.strip().split("=", 1))
 
 
-def add_choice(parser):
-    parser.add_argument("--all-versions", action="store_true", help="not only the oldest and the newest")
+def built(everything=False):
+    """The oldest and the newest version, or all of them (for ./dev hunt); oldest first."""
+    return [version(name) for name in (NAMES if everything else (OLDEST, NEWEST))]
 
 
-def chosen(options):
-    """For tests that take a minute for each version."""
-    found = versions(options.all_versions)
-    return found if options.all_versions else [found[0], found[-1]]
+class Sample:
+    """The data directory of a single member, as a released server left it; see contents.write_sample.
+
+    Start it with the default identity of support.Server. contents.verify(member, sample.expected) checks everything.
+    `snapshot` is the path of a snapshot file with the same contents, or None.
+    """
+
+    def __init__(self, name, directory, state):
+        self.name = name
+        self.data_dir = os.path.join(directory, state)
+        with open(os.path.join(directory, "expected.json"), encoding="utf-8") as file:
+            self.expected = json.load(file)[state]
+        self.revision, self.compacted = self.expected["revision"], self.expected["compacted"]
+        snapshot = os.path.join(directory, "snapshot.db")
+        self.snapshot = snapshot if state == "killed" and os.path.exists(snapshot) else None
+
+    def keys(self, revision=None):
+        """All KeyValue messages, in key order, at the latest revision or at `self.compacted`."""
+        return contents.key_values(self.expected["keys"][str(revision or self.revision)])
+
+
+def sample_archive(name):
+    return os.path.join(HOME, "samples", name + ".tar.xz")
+
+
+def sample(name, directory, state="killed"):
+    """Unpacks a version's sample under `directory`.
+
+    "killed" has older data only in the store and the newest only in the write-ahead log; authentication is disabled.
+    "stopped" was shut down cleanly, with authentication enabled if the version supports it.
+    """
+    directory = os.path.join(directory, "sample-%s-%s" % (name, state))
+    os.makedirs(directory)
+    subprocess.run(["tar", "-xJf", sample_archive(name), "--no-same-owner", "-C", directory], check=True)
+    return Sample(name, directory, state)

@@ -1,0 +1,31 @@
+"""The stored data directory and snapshot of every released version open in this one, with nothing lost.
+
+The expected contents were recorded from the released server (tests/released/make-sample).
+"""
+
+import os
+import subprocess
+
+import pytest
+
+from harness import contents, released
+from harness.client import Client
+
+
+def open_twice(new_member, sample):
+    """The second start finds whatever the first one has migrated."""
+    member = new_member(data_dir=sample.data_dir, zeromq=True)
+    contents.verify(member, sample.expected)
+    assert member.terminate()[0] == 0
+    contents.verify_writable(contents.verify(member.start(), sample.expected), sample.revision)
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("name", released.NAMES)
+def test_data_directory_opens_after_a_crash(new_member, directory, name):
+    open_twice(new_member, released.sample(name, directory, "killed"))
+
+
+@pytest.mark.parametrize("name", released.NAMES)
+def test_data_directory_opens_after_a_clean_shutdown(new_member, directory, name):
+    open_twice(new_member, released.sample(name, directory, "stopped"))
