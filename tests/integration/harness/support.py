@@ -225,6 +225,12 @@ def reference():
     return values["reference"], values["etcd"], values["etcdctl"]
 
 
+def need_current_reference():
+    """Skips a test whose comparisons do not hold for Debian's etcd 3.4, the reference on machines without Go."""
+    if reference()[0].startswith("3.4"):
+        skip("the reference is etcd 3.4; Go 1.26 builds a current one")
+
+
 def reference_etcdutl():
     """The reference's etcdutl; the test is skipped without one."""
     if os.environ.get("QUORAL_REFERENCE_ETCD"):
