@@ -1,5 +1,6 @@
 """Pytest plugin: the fixtures that all integration tests share."""
 
+import importlib
 import itertools
 import os
 import re
@@ -146,6 +147,14 @@ def client(member):
 def ctl(build, member):
     """quoralctl, with `member` as its endpoint."""
     return Ctl(build.ctl, member)
+
+
+@pytest.fixture
+def quoral(monkeypatch):
+    """The Python client's package, imported from the sources."""
+    monkeypatch.syspath_prepend(os.path.join(support.ROOT, "client", "python", "src"))
+    importlib.import_module("quoral.aio")
+    return importlib.import_module("quoral")
 
 
 @pytest.fixture

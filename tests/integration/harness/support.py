@@ -20,6 +20,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 
 import pytest
 
@@ -403,6 +404,13 @@ class Server:
     def wait_for_log(self, text, holds=lambda entry: True):
         """Waits for a log line that contains the text and satisfies `holds`, and returns the last one, parsed."""
         return wait_until("%s logs %r" % (self.label, text), lambda: list(filter(holds, self.log_entries(text))))[-1]
+
+    def metric(self, name):
+        """The value of one series on the plain HTTP /metrics page. The name includes its labels."""
+        with urllib.request.urlopen(self.url + "/metrics", timeout=PATIENCE_S) as page:
+            lines = [line for line in page.read().decode().splitlines() if line.startswith(name + " ")]
+        assert lines, "%s has no metric %s" % (self.label, name)
+        return float(lines[0].split()[-1])
 
     def tail(self, lines=15):
         return b"\n".join(self.log_since_start().splitlines()[-lines:]).decode("utf-8", "replace")
