@@ -20,7 +20,7 @@ add_executable(client_load client_load.c)
 target_link_libraries(client_load PRIVATE quoral Threads::Threads)
 target_include_directories(client_load PRIVATE ${PROJECT_SOURCE_DIR})
 
-# Thousands of instances that follow a key, for tests/integration/applied.py.
+# Thousands of instances that follow a key, for timing_services.py.
 add_executable(applied_load applied_load.c)
 target_link_libraries(applied_load PRIVATE quoral)
 

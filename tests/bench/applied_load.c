@@ -1,4 +1,4 @@
-/* Many instances of a service that follow /config/, for tests/integration/applied.py --many.
+/* Many instances of a service that follow /config/, for timing_services.py.
  *
  *   applied_load ENDPOINTS SERVICE CLIENTS EACH     says "registered", and stays until its standard input ends */
 #include <stdio.h>

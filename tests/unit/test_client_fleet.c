@@ -1,5 +1,5 @@
 /* client_fleet: when suspicions end, by the client's own clock and the times of revisions. What it asks a member for,
- * tests/integration/services_suspect.py shows. */
+ * tests/integration/services/test_services_suspect.py shows. */
 #include "client/native/client_fleet.h"
 
 #include <stdlib.h>

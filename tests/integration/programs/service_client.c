@@ -1,5 +1,5 @@
 /* Users of a service: threads that choose an instance, ask it something over TCP (service_worker.c) and wait for the
- * answer, without a pause. For services.py.
+ * answer, without a pause. For test_services.py.
  *
  *   service_client ENDPOINTS SERVICE THREADS
  *

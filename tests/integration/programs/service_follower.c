@@ -1,4 +1,5 @@
-/* Instances of a service that work by the number below /config/value, each with a cache of its own. For applied.py.
+/* Instances of a service that work by the number below /config/value, each with a cache of its own.
+ * For test_applied.py.
  *
  *   service_follower ENDPOINTS SERVICE NAME COUNT TTL_S     instances NAME-0, NAME-1, …
  *

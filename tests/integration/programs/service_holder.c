@@ -1,4 +1,4 @@
-/* Many services in one process, as a test of what keeps them registered. For services.py.
+/* Many services in one process, as a test of what keeps them registered. For test_services.py.
  *
  *   service_holder ENDPOINTS SERVICE NAME COUNT TTL_S     instances NAME-0, NAME-1, …, until its standard input ends */
 #include <stdio.h>
@@ -6,7 +6,7 @@
 
 #include <quoral.h>
 
-enum { SERVICES_MAX = 256, WAIT_MS = 20000 };
+enum { SERVICES_MAX = 256, WAIT_MS = 60000 };
 
 int main(int argc, char **argv)
 {

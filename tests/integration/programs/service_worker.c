@@ -1,5 +1,5 @@
 /* An instance of a service as a careful program writes it: answers requests over TCP, one per connection, and leaves on
- * SIGTERM without failing any. For services.py.
+ * SIGTERM without failing any. For test_services.py.
  *
  *   service_worker INSTANCE PORT [ENDPOINTS SERVICE]   registers itself and drains; or leaves that to
  *                                                      `quoralctl service run`, and SIGTERM says that it is drained

@@ -1,10 +1,11 @@
-/* An instance that works on its shards of a service, and finds out if another one does so, too. For shards.py.
+/* An instance that works on its shards of a service, and finds out if another one does so, too. For test_shards.py.
  *
  *   shard_worker ENDPOINTS SERVICE INSTANCE SHARDS TTL_S   takes part by libquoral
  *   shard_worker ENDPOINTS SERVICE INSTANCE                inside `quoralctl service run --shards`: by files and SIGURG
  *
  * Working on a shard is to put "TOKEN INSTANCE" into /done/SERVICE/SHARD, in a transaction that compares the token.
  * What was there must be its own or have a lower token. A shard that is to be released is worked on a little longer.
+ * With HOLD_SHARDS in its environment it releases none before SIGUSR1 arrives.
  * It prints "late with token N" when a token is refused that is higher than those refused before.
  * When SIGTERM comes it drains, or has been drained; it ends with "written N refused N". */
 #include <errno.h>
@@ -20,7 +21,7 @@
 
 #include <quoral.h>
 
-enum { SHARDS_MAX = 1000, DRAIN_MS = 60000, FINISH = 4 };
+enum { SHARDS_MAX = 1000, DRAIN_MS = 60000, FINISH = 4, PAUSE_NS = 100000000 };
 
 typedef struct {
     int64_t token; /* 0: it is not ours */
@@ -41,11 +42,14 @@ typedef struct {
 
 static volatile sig_atomic_t is_told;
 static atomic_bool is_over;
+static atomic_bool is_holding;
 
 static void on_signal(int number)
 {
     if (number == SIGURG) {
         is_told = 1;
+    } else if (number == SIGUSR1) {
+        is_holding = false;
     } else {
         is_over = true;
     }
@@ -185,7 +189,7 @@ static void work_on_all(worker_t *self)
         pthread_mutex_lock(&self->lock);
         shard_t *item = &self->items[i];
         int64_t token = item->left == 1 ? 0 : item->token;
-        item->left -= item->left > 1;
+        item->left -= item->left > 1 && !is_holding;
         bool is_last = item->left == 1;
         pthread_mutex_unlock(&self->lock);
         if (token) {
@@ -195,7 +199,7 @@ static void work_on_all(worker_t *self)
             release(self, i, token);
         }
     }
-    nanosleep(&(struct timespec){.tv_nsec = 20000000}, NULL);
+    nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
 }
 
 /* ---- the service ---- */
@@ -237,6 +241,8 @@ int main(int argc, char **argv)
         return 2;
     }
     prctl(PR_SET_PDEATHSIG, SIGKILL); /* a test that fails leaves none behind */
+    is_holding = getenv("HOLD_SHARDS") != NULL;
+    signal(SIGUSR1, on_signal);
     signal(SIGURG, on_signal);
     signal(SIGTERM, on_signal);
     pthread_mutex_init(&worker.lock, NULL);
