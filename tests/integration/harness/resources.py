@@ -26,6 +26,16 @@ def scope():
         _scopes.pop()
 
 
+@contextlib.contextmanager
+def outer_scope():
+    """What a test creates inside this block belongs to its module, so that later tests can use it too."""
+    inner = _scopes.pop()
+    try:
+        yield
+    finally:
+        _scopes.append(inner)
+
+
 def defer(function, *arguments, **keywords):
     """Calls the function when the current scope ends. Deferred calls run in reverse order."""
     _scopes[-1].callback(function, *arguments, **keywords)
