@@ -6,6 +6,8 @@
 #if defined(__x86_64__)
 #include <nmmintrin.h>
 #include <wmmintrin.h>
+#elif defined(__AARCH64EL__)
+#include <sys/auxv.h>
 #endif
 
 /* clang-format off */
@@ -150,14 +152,43 @@ WITH_SSE42 static uint32_t crc32c_sse42(uint32_t crc, const void *data, size_t l
     }
     return ~rest;
 }
+#elif defined(__AARCH64EL__)
+/* Assembly, because clang before 16 declares the intrinsics only if the whole program may use the extension. */
+static uint32_t crc32c_arm64(uint32_t crc, const void *data, size_t len)
+{
+    const uint8_t *p = data;
+    uint32_t c = ~crc;
+    for (; len >= sizeof(uint64_t); len -= sizeof(uint64_t), p += sizeof(uint64_t)) {
+        uint64_t word;
+        memcpy(&word, p, sizeof word);
+        __asm__ volatile(".arch_extension crc\n\tcrc32cx %w0, %w0, %x1" : "+r"(c) : "r"(word));
+    }
+    for (; len > 0; len--, p++) {
+        __asm__ volatile(".arch_extension crc\n\tcrc32cb %w0, %w0, %w1" : "+r"(c) : "r"(*p));
+    }
+    return ~c;
+}
 #endif
+
+bool crc32c_is_accelerated(void)
+{
+#if defined(__x86_64__)
+    return __builtin_cpu_supports("sse4.2") && __builtin_cpu_supports("pclmul");
+#elif defined(__AARCH64EL__)
+    return (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0; /* optional in ARMv8.0 */
+#else
+    return false;
+#endif
+}
 
 uint32_t crc32c(uint32_t crc, const void *data, size_t len)
 {
+    if (crc32c_is_accelerated()) {
 #if defined(__x86_64__)
-    if (__builtin_cpu_supports("sse4.2") && __builtin_cpu_supports("pclmul")) {
         return crc32c_sse42(crc, data, len);
-    }
+#elif defined(__AARCH64EL__)
+        return crc32c_arm64(crc, data, len);
 #endif
+    }
     return crc32c_portable(crc, data, len);
 }

@@ -1,4 +1,5 @@
 /* CRC-32C against the vectors of RFC 3720 appendix B.4, and the fast way against the plain one. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/crc32c.h"
@@ -37,5 +38,25 @@ TEST(both_ways_agree_and_parts_join)
         assert_int_equal(whole, crc32c_portable(start, data + from, len));
         uint32_t part = crc32c(start, data + from, split);
         assert_int_equal(whole, crc32c(part, data + from + split, len - split));
+    }
+}
+
+TEST(instructions_match_the_portable_code_at_every_short_length_and_alignment)
+{
+    /* tests/systems/arm64 sets this, so that the test cannot pass by comparing the portable code with itself. */
+    if (getenv("QUORAL_EXPECT_CRC_INSTRUCTIONS")) {
+        assert_true(crc32c_is_accelerated());
+    }
+    uint8_t data[16 + 300];
+    prng_t prng = {.state = 2};
+    for (size_t i = 0; i < sizeof data; i++) {
+        data[i] = (uint8_t)prng_next(&prng);
+    }
+    for (size_t from = 0; from < 16; from++) {
+        for (size_t len = 0; len <= 300; len++) {
+            uint32_t start = (uint32_t)prng_next(&prng);
+            assert_int_equal(crc32c(start, data + from, len),
+                             crc32c_portable(start, data + from, len));
+        }
     }
 }
