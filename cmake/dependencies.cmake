@@ -1,4 +1,12 @@
-# Everything comes from Debian 12's packages. What is missing is named with the package that holds it.
+# Finds the libraries and tools that the build needs, and names the Debian package of each one that is missing.
+include(CheckCSourceCompiles)
+include(CheckSymbolExists)
+
+check_symbol_exists(__GLIBC__ features.h QUORAL_HAS_GLIBC)
+if(NOT CMAKE_SYSTEM_NAME STREQUAL "Linux" OR NOT QUORAL_HAS_GLIBC)
+    message(FATAL_ERROR "Quoral needs Linux with glibc 2.36 or later. Other C libraries, such as musl, are not supported.")
+endif()
+
 find_package(PkgConfig QUIET)
 set(missing "")
 
@@ -43,15 +51,83 @@ find_program(PROTOC_C protoc-c)
 if(NOT PROTOC_C)
     set(missing "${missing} protobuf-c-compiler")
 endif()
+if(NOT EXISTS /usr/share/nodejs/diff/lib/index.mjs) # embedded in the web console
+    set(missing "${missing} node-diff")
+endif()
 
 if(missing)
-    message(FATAL_ERROR "Missing packages. On Debian 12: apt-get install${missing}")
+    message(FATAL_ERROR "Missing packages. On Debian 12 or 13: apt-get install${missing}")
 endif()
 
 # LevelDB has no pkg-config file in Debian.
 add_library(leveldb_c INTERFACE)
 target_link_libraries(leveldb_c INTERFACE ${LEVELDB_LIBRARY})
 target_include_directories(leveldb_c SYSTEM INTERFACE ${LEVELDB_INCLUDE})
+
+# Sets `result` to whether a program that uses these functions compiles and links. Only success is cached, so that the
+# check is repeated after a library has been upgraded.
+function(has_functions result headers libraries functions)
+    list(TRANSFORM headers REPLACE "(.+)" "#include <\\1>\n")
+    list(TRANSFORM functions REPLACE "(.+)" "(void (*)(void))\\1,")
+    string(JOIN "" includes ${headers})
+    string(JOIN "" addresses ${functions})
+    string(MD5 key "${includes}${addresses}")
+    set(CMAKE_REQUIRED_QUIET ON)
+    set(CMAKE_REQUIRED_DEFINITIONS -D_GNU_SOURCE)
+    set(CMAKE_REQUIRED_INCLUDES ${LEVELDB_INCLUDE})
+    set(CMAKE_REQUIRED_LIBRARIES ${libraries})
+    check_c_source_compiles(
+        "${includes}void (*volatile used[])(void) = {${addresses}};\nint main(void) { return !used[0]; }" QUORAL_HAS_${key})
+    set(${result} ${QUORAL_HAS_${key}} PARENT_SCOPE)
+    if(NOT QUORAL_HAS_${key})
+        unset(QUORAL_HAS_${key} CACHE)
+    endif()
+endfunction()
+
+# need_functions(NAME ADVICE HEADERS ... LINK ... FUNCTIONS ...): adds a line to `lacking` if the library NAME does not
+# have all of them.
+function(need_functions name advice)
+    cmake_parse_arguments(arg "" "" "HEADERS;LINK;FUNCTIONS" ${ARGN})
+    has_functions(found "${arg_HEADERS}" "${arg_LINK}" "${arg_FUNCTIONS}")
+    if(found)
+        return()
+    endif()
+    set(absent "")
+    foreach(function ${arg_FUNCTIONS})
+        has_functions(found "${arg_HEADERS}" "${arg_LINK}" ${function})
+        if(NOT found)
+            list(APPEND absent "${function}()")
+        endif()
+    endforeach()
+    list(JOIN absent ", " absent)
+    set(lacking "${lacking}\n  ${name} lacks ${absent}. ${advice}" PARENT_SCOPE)
+endfunction()
+
+# A version number is not enough: distributions backport some functions and configure others out. These are the newest
+# and the optional functions that we call in each library.
+set(lacking "")
+need_functions(glibc "Version 2.36 or later is required."
+    HEADERS dlfcn.h fcntl.h link.h malloc.h pthread.h stdio.h string.h sys/random.h unistd.h LINK Threads::Threads
+    FUNCTIONS closefrom dl_iterate_phdr dlsym explicit_bzero getrandom gettid malloc_trim mallopt
+        pthread_attr_setaffinity_np pthread_setattr_default_np renameat2 sigabbrev_np sigdescr_np strerrordesc_np
+        sync_file_range)
+need_functions(glibc "Version 2.36 or later is required."
+    HEADERS sys/pidfd.h FUNCTIONS pidfd_open pidfd_send_signal)
+need_functions(libnghttp2 "Install version 1.57 or later, or one with the fix for CVE-2023-44487, such as Debian 12's."
+    HEADERS nghttp2/nghttp2.h LINK PkgConfig::NGHTTP2
+    FUNCTIONS nghttp2_option_set_stream_reset_rate_limit nghttp2_option_set_max_outbound_ack)
+need_functions(OpenSSL "Install OpenSSL 3.0 or later; LibreSSL and BoringSSL are not supported."
+    HEADERS openssl/evp.h openssl/ssl.h LINK PkgConfig::SSL PkgConfig::CRYPTO
+    FUNCTIONS BIO_s_secmem EVP_PKEY_Q_keygen EVP_PKEY_get_group_name OPENSSL_cipher_name SSL_get0_peer_certificate)
+need_functions(libcrypt "Install libxcrypt 4.4 or later."
+    HEADERS crypt.h LINK PkgConfig::CRYPT FUNCTIONS crypt_gensalt_rn crypt_r)
+need_functions(libzmq "Install version 4.3.4 or later."
+    HEADERS zmq.h LINK PkgConfig::ZMQ FUNCTIONS zmq_curve_public zmq_has zmq_msg_gets)
+need_functions(LevelDB "Install version 1.23 or later, with its C API."
+    HEADERS leveldb/c.h LINK ${LEVELDB_LIBRARY} FUNCTIONS leveldb_options_set_max_file_size)
+if(lacking)
+    message(FATAL_ERROR "Some libraries lack functions that Quoral needs:${lacking}")
+endif()
 
 find_program(CCACHE ccache)
 if(CCACHE AND NOT CMAKE_C_COMPILER_LAUNCHER)
