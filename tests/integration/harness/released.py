@@ -7,6 +7,7 @@ first use; without it, the test is skipped. Nothing is built at import, so tests
     @pytest.mark.parametrize("name", released.LIVE)      with released.version(name)
 """
 
+import functools
 import json
 import os
 import subprocess
@@ -41,6 +42,7 @@ class Version:
         self.has_users = self.level >= contents.LEVEL_USERS
 
 
+@functools.cache
 def version(name, *targets):
     """Builds one version if necessary. With CMake targets, only those are built: version("0.6.0", "quoral") has the
     sources and libquoral.so, and is cheap enough for .ci/run."""

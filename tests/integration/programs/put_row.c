@@ -1,5 +1,5 @@
-/* put_row STORE KEY VALUE: writes a row into a store that no server uses, key and value in hex. returned_rows.py plays
- * LevelDB with it, which gives back rows that were deleted. */
+/* put_row STORE KEY VALUE: writes a row into a store that no server uses. The key and value are in hex. Tests use it to
+ * damage stores, and to bring deleted rows back. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

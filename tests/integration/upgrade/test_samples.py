@@ -4,12 +4,12 @@ The expected contents were recorded from the released server (tests/released/mak
 """
 
 import os
-import subprocess
 
 import pytest
 
-from harness import contents, released
-from harness.client import Client
+from harness import contents, released, stores
+
+LEVEL_SNAPSHOT_FILES = 3
 
 
 def open_twice(new_member, sample):
@@ -29,3 +29,13 @@ def test_data_directory_opens_after_a_crash(new_member, directory, name):
 @pytest.mark.parametrize("name", released.NAMES)
 def test_data_directory_opens_after_a_clean_shutdown(new_member, directory, name):
     open_twice(new_member, released.sample(name, directory, "stopped"))
+
+
+@pytest.mark.parametrize("name", [name for name in released.NAMES if released.LEVELS[name] >= LEVEL_SNAPSHOT_FILES])
+def test_snapshot_file_is_restored(build, new_member, directory, name):
+    sample = released.sample(name, directory)
+    restored = os.path.join(directory, "restored")
+    stores.run(build.utl, "snapshot", "restore", sample.snapshot, "--data-dir", restored, *stores.IDENTITY)
+    # The file has etcd's format, which has no place for the details of changes.
+    expected = {name: value for name, value in sample.expected.items() if name != "details"}
+    contents.verify_writable(contents.verify(new_member(data_dir=restored), expected), sample.revision)

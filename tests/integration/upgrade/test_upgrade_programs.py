@@ -1,89 +1,99 @@
-"""Programs of the released versions go on to work: with the new server, with the new libquoral, compiled anew; and new
-programs with old servers.
+"""Released clients work with this server and this libquoral, and this version's clients work with released servers."""
 
-    upgrade_programs.py --server build/release/quorald --programs build/release [--part names|tools|library|…]
-
-What a program has to do is what the tests say that were released with it.
-"""
-
-import importlib.util
+import ast
 import os
 import re
-import shutil
-import subprocess
+import signal
 import sys
-import sysconfig
+import time
 import urllib.request
 
-from cli import test_etcdctl as etcdctl
-from harness import released
-from harness import support
-from zeromq.test_libquoral_install import declared, public_text, run, shown
-from harness.native_cluster import NativeCluster
+import grpc
+import pytest
+
+from harness import ctl_script, released, support
+from harness.client import Client, rpc
 from harness.program import Program
-
-EXAMPLES = "client/examples/"
-START_S = 120
-LEASE_S = 6
+from harness.public_api import declared, public_text, run, shown
 
 
-# ---- the server's own names ----
+@pytest.fixture(params=released.LIVE)
+def version(request):
+    return released.version(request.param)
 
 
-def names_of_server(binary, directory):
-    """Its flags; its metrics with their types."""
-    flags = re.findall(r"^  (--[\w-]+)", run(binary, "--help"), re.M)
-    server = support.Server(binary, directory).start()
-    try:
-        with urllib.request.urlopen(server.url + "/metrics", timeout=20) as page:
-            metrics = re.findall("^# TYPE (.*)$", page.read().decode(), re.M)
-    finally:
-        server.stop()
-    return flags + metrics
+def read(*path):
+    with open(os.path.join(*path), encoding="utf-8") as file:
+        return file.read()
 
 
-def part_names(options, version, directory):
-    """Command lines, configurations and dashboards have them."""
-    old = names_of_server(version.server, directory + "/old")
-    missing = set(old) - set(names_of_server(options.server, directory + "/new"))
-    if missing:
-        support.fail("the new server is without %s" % sorted(missing))
-    return "%d flags and metrics" % len(old)
+def write(path, text):
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(text)
+    return path
+
+
+# ---- the server ----
+
+
+def test_no_flag_is_removed(build, version):
+    old, new = (set(re.findall(r"^  (--[\w-]+)", run(each.server, "--help"), re.M)) for each in (version, build))
+    assert old and not old - new
+
+
+def test_no_metric_is_removed_or_changes_its_type(build, new_member, version):
+    def metrics(binary):
+        with urllib.request.urlopen(new_member(binary=binary).url + "/metrics", timeout=support.PATIENCE_S) as page:
+            return set(re.findall("^# TYPE (.*)$", page.read().decode(), re.M))
+
+    old = metrics(version.server)
+    assert old and not old - metrics(build.server)
+
+
+def test_released_protocol_tests_pass(build, directory):
+    """These tests of the ZeroMQ protocol were released with a client of their own. Every release up to 0.7.0 makes the
+    same assertions in these parts, but the earlier ones allow only a few seconds for each step."""
+    source = released.version("0.7.0", "quoral").source
+    tests = os.path.join(directory, "tests", "integration")
+    os.makedirs(tests)
+    os.symlink(os.path.join(source, "messages"), os.path.join(directory, "messages"))
+    for name in "native.py", "native_client.py", "support.py":
+        text = read(source, "tests", "integration", name)
+        write(os.path.join(tests, name), text.replace("timeout=10)", "timeout=%d)" % support.PATIENCE_S))
+    run(*support.dying_with_parent([sys.executable, os.path.join(tests, "native.py"), "--server", build.server,
+                                    "--part=calls", "--part=streams", "--part=errors"]))
 
 
 # ---- quoralctl ----
 
 
-def part_tools(options, version, directory):
-    """Both tools with both servers, each on an empty store: the same output and exit codes for all that
-    the old one knows."""
-    spec = importlib.util.spec_from_file_location(
-        "released_ctl_script", os.path.join(version.source, "tests/integration/ctl_script.py"))
-    script = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(script)
-    results = {}
-    for server, binary in (("old", version.server), ("new", options.server)):
-        for tool, ctl in (("old", version.ctl), ("new", options.programs + "/quoralctl")):
-            name = "the %s quoralctl with the %s server" % (tool, server)
-            member = support.Server(binary, "%s/%s-%s" % (directory, tool, server)).start()
-            try:
-                results[name] = etcdctl.known(script.Tool(ctl, member.target, True).run_all())
-            finally:
-                member.stop()
-    expected, *others = results
-    different = sum(script.compare(expected, results[expected], name, results[name]) for name in others)
-    if different:
-        support.fail("%d commands have another result" % different)
-    return "%d commands of quoralctl, old and new, with both servers" % len(results[expected])
+def released_commands(version):
+    """The command lines that the release's own tests ran."""
+    steps = re.search(r"^STEPS = (\[.*?^\])", read(version.source, "tests/integration/ctl_script.py"), re.S | re.M)
+    return ast.literal_eval(steps[1])
+
+
+def test_old_and_new_quoralctl_print_the_same_with_both_servers(build, new_member, version):
+    commands = released_commands(version)
+
+    def results(client, server):
+        member = new_member(binary=server.server)
+        tool = ctl_script.Tool(client.ctl, member.target, True)
+        return ctl_script.known([(command, *tool.run_step(command, stdin)) for command, stdin in commands])
+
+    expected = results(version, version)
+    assert results(version, build) == expected, "old quoralctl, new server"
+    assert results(build, version) == expected, "new quoralctl, old server"
+    assert results(build, build) == expected, "new quoralctl, new server"
 
 
 # ---- libquoral ----
 
 
-def names_of(directory):
-    """What the structures and enumerations of the quoral.h there consist of, as expressions that are numbers."""
-    for kind, body, name in re.findall(r"typedef (struct|enum) \{(.*?)\} (\w+);", public_text(directory), re.S):
-        if not body.lstrip().startswith("size_t size;"):  # such a structure says itself how large it is, and may grow
+def layout_expressions(include):
+    """Integer expressions for every enumerator, structure size and field of the quoral.h in this directory."""
+    for kind, body, name in re.findall(r"typedef (struct|enum) \{(.*?)\} (\w+);", public_text(include), re.S):
+        if not body.lstrip().startswith("size_t size;"):  # a structure that carries its size may grow
             yield "sizeof(%s)" % name
         if kind == "enum":
             yield from re.findall(r"\b(QUORAL_\w+)", body)
@@ -94,165 +104,154 @@ def names_of(directory):
             yield "sizeof(((%s *)0)->%s)" % (name, field)
 
 
-def numbers(names, include, directory):
-    """Their values with this header."""
-    source = os.path.join(directory, "numbers.c")
-    with open(source, "w", encoding="utf-8") as out:
-        out.write("#include <quoral.h>\n#include <stddef.h>\n#include <stdio.h>\nint main(void)\n{\n%s}\n" % "".join(
-            '    printf("%%s = %%ld\\n", "%s", (long)%s);\n' % (n, n) for n in names))
+def evaluate(expressions, include, directory):
+    lines = "".join('    printf("%%s = %%ld\\n", "%s", (long)%s);\n' % (each, each) for each in expressions)
+    source = write(os.path.join(directory, "layout.c"),
+                   "#include <quoral.h>\n#include <stddef.h>\n#include <stdio.h>\nint main(void)\n{\n%s}\n" % lines)
     run("cc", "-I", include, source, "-o", source[:-2])
     return run(source[:-2]).splitlines()
 
 
-def part_library(options, version, directory):
-    """The new library has all functions of the old header, and takes the same structures and numbers."""
+def test_no_library_function_is_removed(build, version):
+    old = declared(os.path.join(version.source, "client"))
+    assert old and not old - shown(build.library, "-D")
+
+
+def test_structures_and_enumerators_are_unchanged(version, directory):
     old, new = (os.path.join(root, "client") for root in (version.source, support.ROOT))
-    missing = declared(old) - shown(options.programs + "/client/native/libquoral.so", "-D")
-    if missing:
-        support.fail("the new libquoral is without %s" % sorted(missing))
-    names = list(names_of(old))
-    for before, now in zip(numbers(names, old, directory), numbers(names, new, directory)):
-        if before != now:
-            support.fail("programs that were compiled with the old quoral.h have %s; now %s" % (before, now))
-    return "%d functions and %d numbers of quoral.h" % (len(declared(old)), len(names))
+    expressions = list(layout_expressions(old))
+    assert expressions and evaluate(expressions, new, directory) == evaluate(expressions, old, directory)
 
 
 # ---- the example programs ----
 
 
-def compile_examples(options, version, directory):
-    """Their old sources with the new header and the new static library."""
-    os.makedirs(os.path.join(directory, EXAMPLES))
+def example(programs, name):
+    return os.path.join(programs, "client", "examples", "example_" + name)
+
+
+def check_c_examples(member, programs, **environment):
+    cache = Program(example(programs, "cache"), member.native, "basics/", **environment)
+    cache.expect("^fresh at revision 1$")
+    assert Program(example(programs, "basics"), member.native, **environment).wait() == 0
+    cache.expect("^2 put basics/a 1\n3 put basics/b 2\n4 put basics/a changed\n5 put basics/here now\n"
+                 "6 delete basics/a \n6 delete basics/b \n6 delete basics/here $")
+    assert cache.end() == 0
+    cache.expect("^at revision 6: 0 keys$")
+
+
+def test_old_programs_work_with_the_new_server(member, version):
+    check_c_examples(member, version.programs)
+
+
+def test_old_programs_work_with_the_new_shared_library(build, member, version):
+    path = {"LD_LIBRARY_PATH": os.path.dirname(build.library)}
+    assert build.library in run("ldd", example(version.programs, "cache"), env=dict(os.environ, **path))
+    check_c_examples(member, version.programs, **path)
+
+
+def test_old_sources_compile_and_work_with_the_new_static_library(build, member, version, directory):
+    os.makedirs(os.path.dirname(example(directory, "")))
     libraries = run("pkg-config", "--cflags", "--libs", "libzmq", "jansson").split() + ["-lpthread"]
-    for name in ("basics", "cache"):
-        run("cc", "-I", support.ROOT + "/client", "%s/%s%s.c" % (version.source, EXAMPLES, name),
-            "-o", "%s/%sexample_%s" % (directory, EXAMPLES, name),
-            options.programs + "/client/native/libquoral.a", *libraries)
+    for name in "basics", "cache":
+        run("cc", "-I", support.ROOT + "/client", "%s/client/examples/%s.c" % (version.source, name),
+            "-o", example(directory, name), build.programs + "/client/native/libquoral.a", *libraries)
+    check_c_examples(member, directory)
 
 
-def share_name(directory):
-    """Debian's python3-etcd has the name of the package that old tests and examples generate, and would come first.
-    Returns a PYTHONUSERBASE, whose packages come before Debian's: it makes all packages of this name one."""
-    base = os.path.join(directory, "user")
-    package = os.path.join(sysconfig.get_path("purelib", "posix_user", {"userbase": base}), "etcd")
-    os.makedirs(package)
-    with open(os.path.join(package, "__init__.py"), "w", encoding="utf-8") as out:
-        out.write("import pkgutil\n__path__ = pkgutil.extend_path(__path__, __name__)\n")
-    return base
+def test_new_programs_work_with_the_old_server(build, new_member, version):
+    check_c_examples(new_member(binary=version.server, zeromq=True), build.programs)
 
 
-def part_examples(options, version, directory):
-    """All at the same time: they wait a lot. Released tests cannot be changed, and in some a client has three seconds
-    to answer a heartbeat: so ctest runs nothing beside this part."""
-    compile_examples(options, version, directory)
-    shared = share_name(directory)
-    old, new = (os.path.join(root, "tests/integration") for root in (version.source, support.ROOT))
+def check_python_example(member, root, directory):
+    """Runs client/examples/native.py of the sources in `root`."""
+    protos = ["native.proto"] + ["etcd/%s.proto" % name for name in ("kv", "rpc")]
+    run("protoc", "-I", ".", "--python_out=" + directory, *protos, cwd=os.path.join(root, "messages"))
+    write(os.path.join(directory, "etcd", "__init__.py"), "")  # takes precedence over Debian's python3-etcd
+    source = read(root, "client/examples/native.py")
+    survives_lost_sessions = "def greet" in source
+    if not survives_lost_sessions:
+        # A pause of three seconds would end the earliest examples, so they ask for the longest heartbeat interval.
+        source, count = re.subn("flags, call_id, 0,", "flags, call_id, 60000 * (command == HELLO),", source)
+        assert count == 1
 
-    def examples(tests, server, programs):
-        return [tests + "/libquoral.py", "--server", server, "--programs", programs, "--part=examples"]
-
-    runs = {
-        "old programs, new server": examples(old, options.server, version.programs),
-        "old programs with the new library, new server": examples(old, options.server, version.programs),
-        "old programs compiled anew, new server": examples(old, options.server, directory),
-        "new programs, old server": examples(new, version.server, options.programs),
-        "old tests of the protocol, new server": [
-            old + "/native.py", "--server", options.server, "--part=calls", "--part=streams", "--part=errors"],
-    }
-
-    def start(name):
-        environment = dict(os.environ, PYTHONUSERBASE=shared)
-        if "with the new library" in name:
-            environment["LD_LIBRARY_PATH"] = options.programs + "/client/native"
-        with open(os.path.join(directory, name), "wb") as output:
-            return subprocess.Popen(support.dying_with_parent([sys.executable] + runs[name]), env=environment,
-                                    stdout=output, stderr=subprocess.STDOUT)
-
-    processes = {name: start(name) for name in runs}
-    failed = [name for name, process in processes.items() if process.wait() != 0]
-    for name in failed:
-        with open(os.path.join(directory, name), encoding="utf-8", errors="replace") as output:
-            print("%s:\n%s" % (name, output.read()))
-    if failed:
-        support.fail("; ".join(failed))
-    return "; ".join(runs)
-
-
-# ---- clients that stay ----
+    client = Client(member)
+    client.put("py/a", "1")
+    program = Program(sys.executable, "-u", write(os.path.join(directory, "example.py"), source), member.native, "py/")
+    program.expect("^2 {b'py/a': b'1'}$")
+    client.put("py/b", "2")
+    program.expect("^3 {b'py/a': b'1', b'py/b': b'2'}$")
+    client.put("other", "3")
+    client.put("py/large", "x" * 20000)  # too large to be published, so it is fetched from the history
+    program.expect("^5 {b'py/a': b'1', b'py/b': b'2', b'py/large': b'x{20000}'}$")
+    client.call("KV/Txn", rpc.TxnRequest(success=[
+        rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"py/b")),
+        rpc.RequestOp(request_put=rpc.PutRequest(key=b"py/a", value=b"4"))]))
+    program.expect("^6 {b'py/a': b'4', b'py/large': b'x{20000}'}$")
+    assert not re.search("^6 {b'py/a': b'1'", program.text, re.M), "part of a transaction was shown"
+    if survives_lost_sessions:
+        time.sleep(4)  # it has to answer heartbeats
+        client.put("py/large", "y" * 20000)
+        program.expect("^7 {b'py/a': b'4', b'py/large': b'y{20000}'}$")
+        program.signal(signal.SIGSTOP)
+        time.sleep(4)  # its session expires
+        client.put("py/large", "z" * 20000)
+        program.signal(signal.SIGCONT)
+        program.expect("^8 {b'py/a': b'4', b'py/large': b'z{20000}'}$")
 
 
-def part_services(options, version, directory):
-    """Workers and those who look for them, old ones and new ones, do not lose each other while all members are
-    upgraded; caches hear of every change, and of the end of a lease."""
-    members = NativeCluster(version.server, directory).start()
-    rpc = members.rpc
-    programs = []
+def test_old_python_example_works_with_the_new_server(member, version, directory):
+    check_python_example(member, version.source, directory)
 
-    def start(where, name, *arguments):
-        programs.append(Program("%s/%sexample_%s" % (where, EXAMPLES, name), members.native, *arguments))
-        return programs[-1]
 
+def test_new_python_example_works_with_the_old_server(new_member, version, directory):
+    check_python_example(new_member(binary=version.server, zeromq=True), support.ROOT, directory)
+
+
+# ---- clients during a rolling upgrade ----
+
+
+def put_with_short_lease(client, key):
+    """Returns whether the put came before the lease expired."""
     try:
-        members.leader()
-        caches = [start(where, "cache", "config/") for where in (version.programs, options.programs)]
-        finders = [start(where, "discover", "resize") for where in (version.programs, options.programs)]
-        for program in caches + finders:
-            program.expect("^fresh at")
-        for i, where in enumerate((version.programs, options.programs)):
-            start(where, "worker", "resize", "tcp://w:%d" % i)
-            for finder in finders:
-                finder.expect("^added .* tcp://w:%d ready" % i)
-        members.call(members.members[0], "Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=LEASE_S))
-        members.call(members.members[0], "KV/Put", rpc.PutRequest(key=b"config/leased", lease=7))
-        for member in members.members:
-            member.terminate(START_S)
-            members.channels.pop(member.target).close()
-            member.binary = options.server
-            member.start(timeout=START_S)
-            members.leader()
-            members.call(member, "KV/Put", rpc.PutRequest(key=b"config/last", value=member.label.encode()))
-            for cache in caches:
-                cache.expect("^[0-9]+ put config/last %s$" % member.label)
+        return client.put(key, lease=client.grant(4))
+    except grpc.RpcError as error:
+        assert error.code() == grpc.StatusCode.NOT_FOUND
+        return False
+
+
+def test_services_and_caches_continue_through_a_rolling_upgrade(build, new_cluster, version):
+    cluster = new_cluster(binary=version.server, zeromq=True, timing=["--election-timeout=4000"])
+    caches = [Program(example(each.programs, "cache"), cluster.native, "config/") for each in (version, build)]
+    finders = [Program(example(each.programs, "discover"), cluster.native, "resize") for each in (version, build)]
+    for program in caches + finders:
+        program.expect("^fresh at")
+    for i, each in enumerate((version, build)):
+        Program(example(each.programs, "worker"), cluster.native, "resize", "tcp://w:%d" % i)
         for finder in finders:
-            finder.say("\n")
-            finder.expect("^chosen tcp://w:")
-            if re.search("^(removed|changed)", finder.text, re.M):
-                support.fail("a worker was lost:\n" + finder.text)
-        lists = {run(ctl, "service", "list", "resize", "--native-endpoints=" + members.native)
-                 for ctl in (version.ctl, options.programs + "/quoralctl")}
-        if len(lists) != 1 or lists.pop().count(" ready ") != 2:
-            support.fail("quoralctl does not list both workers")
+            finder.expect("^added .* tcp://w:%d ready" % i)
+    client = Client(cluster.members[0])
+    support.wait_until("a leased key is written", lambda: put_with_short_lease(client, "config/leased"))
+
+    for member in cluster.members:
+        member.terminate()
+        cluster.disconnect()  # an idle channel would notice the shutdown only at its next call
+        member.binary = build.server
+        member.start()
+        cluster.agree_on(cluster.leader())
+        Client(member).put("config/last", member.label)
         for cache in caches:
-            cache.seen = 0  # the lease ends when it does
-            cache.expect("^[0-9]+ delete config/leased")
-            changes = re.findall("^[0-9]+ (?:put|delete) (.*)$", cache.text, re.M)
-            if cache.end() != 0 or len(changes) != 2 + len(members.members):
-                support.fail("a cache has told of other changes:\n" + cache.text)
-    finally:
-        for program in programs:
-            program.process.kill()
-        members.stop()
-    return "%d clients through the upgrade of %d members" % (len(programs), len(members.members))
+            cache.expect("^[0-9]+ put config/last %s$" % member.label)
 
-
-PARTS = {"names": part_names, "tools": part_tools, "library": part_library, "examples": part_examples,
-         "services": part_services}
-
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n")[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    released.add_choice(parser)
-    options = support.parse(parser)
-    options.programs = os.path.abspath(options.programs)
-    for version in released.chosen(options):
-        for part in options.part or PARTS:
-            directory = support.scratch("upgrade", in_memory=True)
-            text = PARTS[part](options, version, directory)
-            shutil.rmtree(directory)
-            support.count("programs of %s: %s" % (version.name, text))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    for finder in finders:
+        finder.say("\n")
+        finder.expect("^chosen tcp://w:")
+        assert not re.search("^(removed|changed)", finder.text, re.M), "a worker was lost"
+    old, new = (run(each.ctl, "service", "list", "resize", "--native-endpoints=" + cluster.native,
+                    "--command-timeout=%ds" % support.PATIENCE_S) for each in (version, build))
+    assert old == new and new.count(" ready ") == 2
+    for cache in caches:
+        cache.seen = 0  # the lease may have expired at any point of the upgrade
+        cache.expect("^[0-9]+ delete config/leased")
+        assert cache.end() == 0
+        assert len(re.findall("^[0-9]+ (put|delete) ", cache.text, re.M)) == 2 + len(cluster.members)
