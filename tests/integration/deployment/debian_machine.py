@@ -5,11 +5,10 @@ They need an engine that lets a container mount file systems; without one `boote
 
 import os
 import tempfile
-import time
 
 from deployment import docker_engine
-from harness import support
 from deployment.docker_engine import docker, run
+from harness import support
 
 BOOT_S = 300  # beside other tests
 # No power is cut here, and dpkg's syncs take minutes beside other tests. Without its keys ssh would fail at each
@@ -49,23 +48,26 @@ class Machine:
 
     def boots(self):
         """Whether systemd gets as far as units."""
-        end = time.monotonic() + BOOT_S
-        while time.monotonic() < end:
-            said = run("docker", "exec", self.name, "systemctl", "is-system-running", check=False)[1].strip()
-            if said in ("running", "degraded"):
-                return True
-            if docker("inspect", "-f", "{{.State.Running}}", self.name) != "true":
-                return False
-            time.sleep(0.5)
-        return False
+        def is_running():
+            return docker("inspect", "-f", "{{.State.Running}}", self.name) == "true"
+
+        def has_settled():
+            state = run("docker", "exec", self.name, "systemctl", "is-system-running", check=False)[1].strip()
+            return state in ("running", "degraded") or not is_running()
+
+        support.wait_until(self.name + " has booted", has_settled, BOOT_S, interval=1)
+        return is_running()
 
     def sh(self, script, **more):
         return docker("exec", self.name, "bash", "-euc", script, **more)
 
     def equal(self, script, wanted):
-        said = self.sh(script)
-        if said != wanted:
-            support.fail("%s\nsays %r, not %r" % (script, said, wanted))
+        assert self.sh(script) == wanted, script
+
+    def wait_until(self, what, script, seconds=support.PATIENCE_S, interval=1):
+        """Waits until the script succeeds."""
+        command = ("docker", "exec", self.name, "bash", "-c", script)
+        support.wait_until(what, lambda: run(*command, check=False)[0] == 0, seconds, interval)
 
     def write(self, path, text):
         """A file that appears whole."""

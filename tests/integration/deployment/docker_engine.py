@@ -4,6 +4,7 @@ Everything a test makes bears the name of its project, quoral-test-PID, and is r
 has left is removed by the next one. Nothing else of the engine is touched.
 """
 
+import functools
 import json
 import os
 import re
@@ -11,11 +12,11 @@ import shutil
 import subprocess
 import tempfile
 
-from harness import support
+from harness import resources, support
 
 DOCKER_DIR = os.path.join(support.ROOT, "docker")
-COMMAND_S = 120
-BUILD_S = 900
+COMMAND_S = 600  # these only end commands that hang
+BUILD_S = 3000
 PROJECT = "quoral-test-"
 TASKS = "-tasks"  # behind the project's name: its image of workers
 MACHINE = "-machine"  # the same: that of whole machines
@@ -55,6 +56,7 @@ def answers(*command):
     return shutil.which(command[0]) is not None and run(*command, check=False)[0] == 0
 
 
+@functools.cache
 def composes():
     """The Compose programs that are there, as lists of words."""
     found = []
@@ -107,6 +109,32 @@ def remove_leftovers():
             remove_project(project)
 
 
+class Logs:
+    """The logs of a project's containers. They are fetched only when a test has failed."""
+
+    def __init__(self, project):
+        self.label = project
+        self.path = os.path.join(support.scratch("containers"), "log")
+
+    @property
+    def log_path(self):
+        names = docker("ps", "-a", "--format", "{{.Names}}", "--filter",
+                       "label=com.docker.compose.project=" + self.label).split()
+        with open(self.path, "w", encoding="utf-8") as f:
+            for name in names:
+                lines = run("docker", "logs", "--tail=%d" % max(3, 39 // len(names)), name, check=False)[1].splitlines()
+                f.writelines("%s | %s\n" % (name, line) for line in lines)
+        return self.path
+
+
+def new_project():
+    """The name for everything that a test makes. All of it is removed after the test."""
+    name = PROJECT + str(os.getpid())
+    resources.defer(remove_project, name)
+    resources.add_server(Logs(name))
+    return name
+
+
 def build_image(tag, *what):
     docker("build", "-q", "--force-rm", "-t", tag, *what, timeout=BUILD_S)
 
@@ -153,7 +181,7 @@ class Project:
     SERVICES = ["quoral1", "quoral2", "quoral3"]
 
     def __init__(self, compose, file):
-        self.name = PROJECT + str(os.getpid())
+        self.name = new_project()
         self.compose = compose
         self.file = file
         self.environment = dict(os.environ, QUORAL_IMAGE=self.name, QUORAL_TASKS_IMAGE=self.name + TASKS)
@@ -203,33 +231,21 @@ class Project:
         build_programs()
         self.say("build", timeout=BUILD_S)
 
-    def logs(self, lines=20):
-        """For people, when a test has failed."""
-        return run(*self.compose, "-f", self.file, "-p", self.name, "logs", "--no-color", "--tail=%d" % lines,
-                   check=False, env=self.environment)[1][-12000:]
 
-    def remove(self):
-        remove_project(self.name)
+def need_engine(what):
+    if not answers("docker", "info"):
+        support.skip("no Docker engine answers: cannot test " + what)
+    remove_leftovers()
 
 
 def usable_compose(what):
     """The Compose program to use; ends the test as skipped where there is none, or no engine."""
-    if not answers("docker", "info"):
-        support.skip("no Docker engine answers: %s was not tested" % what)
-    found = composes()
-    if not found:
-        support.skip("neither `docker compose` nor docker-compose is installed: %s was not tested" % what)
-    remove_leftovers()
-    return found[0]
+    need_engine(what)
+    if not composes():
+        support.skip("neither `docker compose` nor docker-compose is installed: cannot test " + what)
+    return composes()[0]
 
 
 def project_of(name):
     """A project of this file below docker/, and what it needs."""
-    project = Project(usable_compose("docker/" + name), os.path.join(DOCKER_DIR, name))
-    for compose in composes():
-        for files in (["compose.yaml", "compose.tls.yaml", "compose.native.yaml"], ["compose.discovery.yaml"]):
-            run(*compose, *["-f" + os.path.join(DOCKER_DIR, file) for file in files], "config", "-q")
-        print("docker/compose*.yaml are valid for %s" % run(*compose, "version")[1].splitlines()[0], flush=True)
-    print("engine %s; used: %s" % (docker("version", "-f", "{{.Server.Version}}"), " ".join(project.compose)),
-          flush=True)
-    return project
+    return Project(usable_compose("docker/" + name), os.path.join(DOCKER_DIR, name))

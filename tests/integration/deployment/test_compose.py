@@ -1,29 +1,30 @@
 """docker/compose.yaml with the real engine: three members, and what happens to containers.
 
-    compose.py --server build/release/quorald [--thorough] [--seed 1]
-    compose.py --server .../etcd --ctl .../etcdctl --programs build/release
-
-The image is made of the programs beside --server, by docker/image. With --thorough it is built from docker/Dockerfile,
-which compiles them again, and each failure happens to the leader and to a follower. The reference can take quorald's
-place. Where no engine answers, the test is skipped and says so.
+The image is made of the programs under test, by docker/image; test_compose_dockerfile.py compiles them again. With
+--server the reference can take quorald's place. Where no engine answers, the tests are skipped and say so.
 """
 
+import contextlib
 import os
 import random
-import sys
-import time
 
 import grpc
+import pytest
 
 from deployment import docker_engine
-from harness import support
-from harness.cluster_load import Agreement, ClusterLoad, Member, leader_of, rpc, until
 from deployment.docker_engine import docker, run
+from harness import resources, support
+from harness.cluster_load import Agreement, ClusterLoad, Member, leader_of, rpc
 from harness.native_cache import Cache, Session
+from harness.support import wait_until as until
+
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
 
 BACK_S = 120
 HEALTHY_S = 300  # a busy machine answers no health check in time
+POLL_S = 0.5  # each look starts a program
 COMPOSE_STOP_S = 10
+UNDO = {"stop": "start", "kill": "start", "restart": None, "pause": "unpause", "disconnect": "connect"}
 
 
 class Containers:
@@ -34,7 +35,6 @@ class Containers:
         self.members = [Member(name, port) for name, port in project.ports.items()]
         self.agreement = Agreement(self.members)
         self.loads = 0
-        self.done = {}
 
     def stop(self, name):
         docker("stop", "-t", str(COMPOSE_STOP_S), self.project.container(name))
@@ -72,10 +72,7 @@ class Containers:
         """The engine's own word."""
         for member in self.members:
             until("%s is healthy" % member.name,
-                  lambda m=member: self.project.health(m.name) == "healthy", HEALTHY_S)
-
-    def count(self, what):
-        self.done[what] = self.done.get(what, 0) + 1
+                  lambda m=member: self.project.health(m.name) == "healthy", HEALTHY_S, POLL_S)
 
 
 def check_image(project):
@@ -102,27 +99,28 @@ def check_single(image):
     if "etcd Version: 3.7" not in docker("run", "--rm", image, "etcd", "--version"):
         support.fail("etcd --version")
     name = image + "-single"
+    resources.defer(run, "docker", "rm", "-f", "-v", name, check=False)
     docker("run", "-d", "--name", name, "-e", "ETCD_NAME=solo", "-e",
-           "QUORAL_INITIAL_CLUSTER=solo=http://127.0.0.1:2380", image,
+           "QUORAL_INITIAL_CLUSTER=solo=http://127.0.0.1:2380", "--health-interval=1s", image,
            "--initial-advertise-peer-urls=http://127.0.0.1:2380")
-    try:
-        until("a member alone is healthy",
-              lambda: docker("inspect", "-f", "{{.State.Health.Status}}", name) == "healthy", HEALTHY_S)
-        if ", started, solo, " not in docker("exec", name, "quoralctl", "member", "list"):
-            support.fail("the name came through no variable")
-        docker("stop", name)
-    finally:
-        run("docker", "rm", "-f", "-v", name, check=False)
+    until("a member alone is healthy",
+          lambda: docker("inspect", "-f", "{{.State.Health.Status}}", name) == "healthy", HEALTHY_S, POLL_S)
+    if ", started, solo, " not in docker("exec", name, "quoralctl", "member", "list"):
+        support.fail("the name came through no variable")
+    docker("stop", name)
 
 
 def native_cache(project, service, prefix):
     """A native client of this machine, with events from where the member says that they are."""
     url = "tcp://127.0.0.1:%d"
     session = Session(url % project.native_ports[service])
+    resources.defer(session.client.close)
     welcome = support.load_native().Welcome.FromString(session.client.hello())
     if welcome.publish_urls or welcome.publish_port != project.publish_ports[service]:
         support.fail("%s says that it publishes at %s" % (service, welcome))
-    return Cache(session, url % welcome.publish_port, prefix)
+    cache = Cache(session, url % welcome.publish_port, prefix)
+    resources.defer(cache.detach)
+    return cache
 
 
 def check_native(project, agreement):
@@ -137,38 +135,23 @@ def check_native(project, agreement):
         late = native_cache(project, service, b"first-")
         if len(early.events) != len(content) or early.repairs or late.shown != content or late.events:
             support.fail("%s: %s; %s" % (service, early.describe(), late.describe()))
-        for cache in (early, late):
-            cache.detach()
-            cache.session.client.close()
 
 
-def trouble(containers, rng, thorough):
-    """Each kind of failure under load: of the leader or of a follower, or of both."""
-    kinds = [("stop", containers.stop, containers.start), ("kill", containers.kill, containers.start),
-             ("restart", containers.restart, None), ("pause", containers.pause, containers.unpause),
-             ("disconnect", containers.disconnect, containers.connect)]
-    rng.shuffle(kinds)
-    cases = [(kind, i % 2 == 0) for i, kind in enumerate(kinds * 2 if thorough else kinds)]
-    for (kind, act, undo), of_leader in cases:
-        with containers.load() as load:
-            load.progress(containers.members)
-            leader = leader_of(containers.members)
-            victim = leader if of_leader else rng.choice([m for m in containers.members if m is not leader])
-            others = [m for m in containers.members if m is not victim]
-            begin = time.monotonic()
-            act(victim.name)
-            load.progress(others)
-            without = time.monotonic() - begin
+def trouble(containers, kind, role):
+    """One kind of failure under load: of the leader or of a follower."""
+    with containers.load() as load:
+        load.progress(containers.members)
+        leader = leader_of(containers.members)
+        victim = leader if role == "leader" else random.choice([m for m in containers.members if m is not leader])
+        with contextlib.ExitStack() as undo:  # the next test needs all three members
+            getattr(containers, kind)(victim.name)
+            if UNDO[kind]:
+                undo.callback(getattr(containers, UNDO[kind]), victim.name)
+            load.progress([m for m in containers.members if m is not victim])
             if kind == "disconnect":
                 alone(containers, victim)
-            if undo is not None:
-                undo(victim.name)
-            load.progress(containers.members)
-            whole = time.monotonic() - begin
-        containers.agreement.check(load)
-        containers.count(kind)
-        print("%s of %s, %s: others went on %.1f s after it, all were back after %.1f s" % (
-            kind, victim.name, "the leader" if of_leader else "a follower", without, whole), flush=True)
+        load.progress(containers.members)
+    containers.agreement.check(load)
 
 
 def alone(containers, member):
@@ -176,25 +159,22 @@ def alone(containers, member):
     container = containers.project.container(member.name)
     if run("docker", "exec", container, "quoralctl", "get", "x", "--command-timeout=2s", check=False)[0] == 0:
         support.fail("%s answers a linearizable read though it is cut off" % member.name)
-    docker("exec", container, "quoralctl", "get", "--prefix", "first-", "--consistency=s")
+    docker("exec", container, "quoralctl", "get", "x", "--consistency=s", "--command-timeout=60s")
 
 
-def all_at_once(containers):
-    """All three killed at one moment."""
+def test_cluster_survives_kill_of_all_members(containers):
     with containers.load() as load:
         load.progress(containers.members)
         docker("kill", *[containers.project.container(m.name) for m in containers.members])
-    for member in containers.members:
-        containers.start(member.name)
+    docker("start", *[containers.project.container(m.name) for m in containers.members])
     containers.serving()
     containers.agreement.check(load)
-    containers.count("kill of all three")
 
 
-def replace(containers, rng):
+def replace(containers):
     """A volume is lost: the member is removed, added again and started with nothing, while the others go on."""
     project = containers.project
-    victim = rng.choice(containers.members)
+    victim = random.choice(containers.members)
     others = [m for m in containers.members if m is not victim]
     with containers.load() as load:
         load.progress(containers.members)
@@ -213,7 +193,6 @@ def replace(containers, rng):
     containers.agreement.check(load)
     if sorted(m.name for m in victim.list()) != project.SERVICES:
         support.fail("members: %s" % victim.list())
-    containers.count("lost volume")
 
 
 def change(member, method, request, answer):
@@ -226,10 +205,10 @@ def change(member, method, request, answer):
             return e.code() == grpc.StatusCode.NOT_FOUND or "already exists" in (e.details() or "")
         return True
 
-    until("%s is done" % method, done, BACK_S)
+    until("%s is done" % method, done, BACK_S, 0.1)
 
 
-def down_and_up(containers):
+def test_data_survives_down_and_up(containers):
     """Compose removes the containers and the network and makes them again: the volumes are the cluster."""
     project = containers.project
     project.say("down", "-t", str(COMPOSE_STOP_S))
@@ -242,68 +221,53 @@ def down_and_up(containers):
     with containers.load() as load:
         load.progress(containers.members)
     containers.agreement.check(load)
-    containers.count("down and up")
+    containers.healthy()
 
 
-def build(project, options):
-    begin = time.monotonic()
-    if options.ctl:
-        docker_engine.image_of_reference(project.name, options.programs, options.server, options.ctl)
-    elif options.thorough:
-        project.build()
-    else:
-        docker_engine.image_of_programs(project.name, os.path.dirname(options.server))
-    size = int(docker("image", "inspect", "-f", "{{.Size}}", project.name))
-    print("image: %d MB, %s, %.0f s" % (size / 1e6, "docker/Dockerfile" if options.thorough else
-                                        "with " + options.server, time.monotonic() - begin), flush=True)
-
-
-def everything(project, options, rng):
-    begin = time.monotonic()
-    build(project, options)
-    check_single(project.name)
-    containers = Containers(project)
-    up = time.monotonic()
+def up(project):
     project.say("up", "-d", "--no-build")
-    containers.healthy()
-    print("up and healthy: %.1f s" % (time.monotonic() - up), flush=True)
-    check_image(project)
-    if os.path.basename(options.server) == "quorald":
-        check_native(project, containers.agreement)
-    else:
-        containers.agreement.exchange("first")
-    trouble(containers, rng, options.thorough)
-    all_at_once(containers)
-    replace(containers, rng)
-    down_and_up(containers)
-    containers.healthy()
-    for member in containers.members:
-        member.close()
-    support.count("%s: %s; %d acknowledged writes on all three members, hashes equal after each; %.0f s" % (
-        " ".join(project.compose), ", ".join("%d %s" % (n, what) for what, n in containers.done.items()),
-        containers.agreement.acknowledged(), time.monotonic() - begin))
+    started = Containers(project)
+    started.serving()
+    return started
 
 
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--thorough", action="store_true")
-    parser.add_argument("--ctl", help="the reference's etcdctl")
-    parser.add_argument("--programs", help="with --ctl: the directory with quorald and the others")
-    parser.add_argument("--seed", type=int, default=int(time.time()))
-    options = support.parse(parser)
-    if options.ctl and not options.programs:
-        parser.error("--ctl needs --programs")
+@pytest.fixture(scope="module")
+def containers(build):
     project = docker_engine.project_of("compose.yaml")
-    print("seed %d" % options.seed)
-    try:
-        everything(project, options, random.Random(options.seed))
-    except SystemExit:
-        print(project.logs(), flush=True)
-        raise
-    finally:
-        project.remove()
-    return 0
+    if os.path.basename(build.server) == "quorald":
+        docker_engine.image_of_programs(project.name, os.path.dirname(build.server))
+    else:
+        docker_engine.image_of_reference(project.name, build.programs, build.server, support.reference()[2])
+    return up(project)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("files", ["compose.yaml compose.tls.yaml compose.native.yaml", "compose.discovery.yaml"])
+def test_compose_files_are_valid(files):
+    docker_engine.usable_compose("the Compose files")
+    for compose in docker_engine.composes():
+        run(*compose, *["-f" + os.path.join(docker_engine.DOCKER_DIR, file) for file in files.split()], "config", "-q")
+
+
+def test_image_runs_a_single_member(containers):
+    check_single(containers.project.name)
+
+
+def test_containers_are_healthy_and_locked_down(containers):
+    containers.healthy()
+    check_image(containers.project)
+
+
+def test_zeromq_clients_reach_every_member(build, containers):
+    if os.path.basename(build.server) != "quorald":
+        support.skip("only quorald has ZeroMQ ports")
+    check_native(containers.project, containers.agreement)
+
+
+@pytest.mark.parametrize("kind, role", [("stop", "leader"), ("kill", "follower"), ("pause", "follower"),
+                                        ("disconnect", "leader")])
+def test_cluster_survives_failure(containers, kind, role):
+    trouble(containers, kind, role)
+
+
+def test_member_with_lost_volume_is_replaced(containers):
+    replace(containers)

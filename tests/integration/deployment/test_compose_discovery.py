@@ -1,19 +1,16 @@
-"""docker/compose.discovery.yaml with the real engine: what task_discovery.py does to processes, done to containers.
+"""docker/compose.discovery.yaml with the real engine: what test_task_discovery.py does to processes, done to containers.
 
-    compose_discovery.py --server build/release/quorald
-
-The images are made of the programs beside --server. Where no engine answers, the test is skipped and says so.
+The images are made of the programs under test. Where no engine answers, the test is skipped and says so.
 """
 
-import os
-import sys
-import time
+import pytest
 
 from deployment import docker_engine
-from harness import support
 from deployment.docker_engine import docker
 from harness.program import Program
 from harness.task_course import SERVICE, Course
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
 STOP_S = 20
 NAME_LEN = 12  # of a container's id, as its host name
@@ -98,39 +95,10 @@ class Containers:
                 texts.append(output.text)
         return "\n".join(texts)
 
-    def close(self):
-        for output in [self.dispatcher_output, *self.outputs.values()]:
-            output.process.kill()
 
-
-def everything(project, options):
-    programs = os.path.dirname(options.server)
-    begin = time.monotonic()
-    docker_engine.image_of_programs(project.name, programs)
-    docker_engine.image_of_programs(project.name + docker_engine.TASKS, programs, "tasks")
-    print("images: %.0f s" % (time.monotonic() - begin), flush=True)
-    begin = time.monotonic()
-    project.say("up", "-d", "--no-build")
-    world = Containers(project)
-    try:
-        result = Course(world).run()
-    finally:
-        world.close()
-    support.count("%s: %s; %.0f s" % (" ".join(project.compose), result, time.monotonic() - begin))
-
-
-def main():
-    options = support.parse(support.arguments(__doc__.splitlines()[0]))
+def test_no_task_is_lost_while_containers_come_and_go(build):
     project = docker_engine.project_of("compose.discovery.yaml")
-    try:
-        everything(project, options)
-    except SystemExit:
-        print(project.logs(), flush=True)
-        raise
-    finally:
-        project.remove()
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    docker_engine.image_of_programs(project.name, build.programs)
+    docker_engine.image_of_programs(project.name + docker_engine.TASKS, build.programs, "tasks")
+    project.say("up", "-d", "--no-build")
+    Course(Containers(project)).run()

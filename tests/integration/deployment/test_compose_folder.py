@@ -1,34 +1,33 @@
 """The folder that ./dev image makes, with nothing else: keys, members, an upgrade while a client works, a restore.
 
-    compose_folder.py --server build/release/quorald
-
 The members begin with the newest released version (tests/released). Without the history that it is built from, they
 begin with the same programs in an image of another name. Where no engine answers, the test is skipped and says so.
 """
 
 import os
 import re
-import shutil
-import subprocess
-import sys
 import threading
 import time
 
 import grpc
+import pytest
 import zmq
 import zmq.auth
 
 from deployment import docker_engine
-from harness import support
-from harness.cluster_load import rpc, until
 from deployment.docker_engine import docker, run
+from harness import released, resources, support
+from harness.client import rpc
 from harness.program import Program
+from harness.support import wait_until
+
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
 
 PAGE = os.path.join(support.ROOT, "docs", "containers.md")
+BUNDLE = os.path.join(docker_engine.DOCKER_DIR, "bundle")
 HEALTHY_S = 300  # a busy machine answers no health check in time
-UPGRADE_S = 300
-PAUSE_S = 0.01
-CALL_S = 10
+PAUSE_S = 0.02
+CALL_S = support.PATIENCE_S
 MEMBERS = 3
 
 
@@ -36,9 +35,10 @@ class Folder:
     """The project is called after the folder, as it is for users."""
 
     def __init__(self, compose, directory):
-        self.name = docker_engine.PROJECT + str(os.getpid())
+        self.name = docker_engine.new_project()
         self.compose = compose
         self.path = os.path.join(directory, self.name)
+        self.old = self.new = None  # the images
         self.ports = support.free_ports(3 * MEMBERS)
 
     def write_environment(self, **more):
@@ -53,15 +53,15 @@ class Folder:
 
     def manage(self, *arguments, cwd=None):
         """./quoral-compose"""
-        return run(os.path.join(self.path, "quoral-compose"), *arguments, timeout=UPGRADE_S, cwd=cwd or self.path)[1]
+        return run(os.path.join(self.path, "quoral-compose"), *arguments, cwd=cwd or self.path)[1]
 
     def containers(self):
         return docker("ps", "-aq", "--filter", "label=com.docker.compose.project=" + self.name).split()
 
     def wait_until_healthy(self):
         words = ["healthy"] * MEMBERS
-        until("all are healthy", lambda: docker(
-            "inspect", "-f", "{{.State.Health.Status}}", *self.containers()).split() == words, HEALTHY_S)
+        wait_until("all are healthy", lambda: docker(
+            "inspect", "-f", "{{.State.Health.Status}}", *self.containers()).split() == words, HEALTHY_S, interval=0.5)
 
     def read(self, *name):
         with open(os.path.join(self.path, *name), "rb") as f:
@@ -81,6 +81,7 @@ class Client(threading.Thread):
         self.channel = grpc.secure_channel("ipv4:" + members, credentials, options=[
             *support.Calls.OPTIONS, ("grpc.lb_policy_name", "round_robin"),
             ("grpc.ssl_target_name_override", "localhost")])
+        resources.defer(self.close)
         self.stop = False
         self.done = self.repeated = 0
         self.unanswered = []
@@ -126,88 +127,107 @@ class Client(threading.Thread):
         except (grpc.RpcError, ValueError) as error:
             self.error = error
 
-    def end(self):
+    def close(self):
         self.stop = True
-        self.join()
-        if self.error or len(self.unanswered) > MEMBERS:
-            support.fail("the client failed after %d writes: %s, %s" % (self.done, self.error, self.unanswered))
+        if self.is_alive():
+            self.join()
+        self.channel.close()
+
+    def wait_for_progress(self):
+        goal = self.done + 20
+        wait_until("the client makes progress", lambda: self.done > goal or self.error)
 
 
 def make_images(name, programs):
-    """(the image to begin with, the one to upgrade to)"""
+    """Returns the image to begin with, and the one to upgrade to."""
     old, new = name + ":old", name + ":new"
     docker_engine.image_of_programs(new, programs)
-    built = subprocess.run([os.path.join(support.ROOT, "tests", "released", "build")], stdout=subprocess.PIPE,
-                           stderr=subprocess.PIPE, text=True, check=False)
-    if built.returncode == 0:
-        version, directory = built.stdout.splitlines()[-1].split("=", 1)
-        docker_engine.image_of_programs(old, os.path.join(directory, "build"))
+    try:
+        docker_engine.image_of_programs(old, released.version(released.NEWEST).programs)
         docker_engine.extend_image(old, old, docker_engine.CLIENT_CHECK)
-        return old, new, version
-    docker_engine.extend_image(old, new, "LABEL quoral.test=old\n")
-    return old, new, "the same version"
+    except pytest.skip.Exception:
+        docker_engine.extend_image(old, new, "LABEL quoral.test=old\n")
+    return old, new
 
 
-def check_upgrade(folder, old, new):
-    """From an archive, while a client works; then all is in place for the next `up`."""
+@pytest.fixture(scope="module")
+def folder(build):
+    """The folder with its keys. No member has been started yet."""
+    made = Folder(docker_engine.usable_compose("the folder of ./dev image"), support.scratch("folder"))
+    made.old, made.new = make_images(made.name, build.programs)
+    run(BUNDLE, made.new, made.path)
+    made.write_environment()
+    made.manage("keys", "--address", "192.0.2.7", "worker", "a late worker", "root", "alice")
+    return made
+
+
+@pytest.fixture(scope="module")
+def upgrade(folder):
+    """Starts the old version, and upgrades it from the archive. Returns the client that has worked meanwhile."""
+    folder.write_environment(QUORAL_IMAGE=folder.old)
+    docker("image", "rm", folder.new)
+    folder.say("up", "-d")
+    folder.wait_until_healthy()
     client = Client(folder)
     client.start()
-    until("the client works", lambda: client.done > 20 or client.error)
-    print(folder.manage("upgrade", new.replace(":", "-") + ".tar.gz"), flush=True)
-    done = client.done
-    until("the client works on", lambda: client.done > done + 20 or client.error)
-    client.end()
-    images = docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split()
-    if images != [new] * MEMBERS or old in folder.say("config"):
-        support.fail("after the upgrade: %s" % images)
+    client.wait_for_progress()
+    print(folder.manage("upgrade", folder.new.replace(":", "-") + ".tar.gz"))
+    client.wait_for_progress()
+    client.close()
     return client
 
 
-def check_restore(folder):
-    """All members begin anew with a backup, and without what was written after it."""
-    client = Client(folder)
-    client.put(b"before", b"1")
-    elsewhere = os.path.dirname(folder.path)  # that is where the file's name begins
-    folder.manage("backup", "now.db", cwd=elsewhere)
-    client.put(b"after", b"1")
-    if "-20" not in folder.manage("backups"):
-        support.fail("no member has made a backup by itself")
-    folder.manage("restore", "now.db", cwd=elsewhere)
-    folder.wait_until_healthy()
-    if (client.get(b"before"), client.get(b"after")) != (b"1", None):
-        support.fail("restored: before %s, after %s" % (client.get(b"before"), client.get(b"after")))
+def test_bundle_accepts_an_image_name_with_a_registry(folder, directory):
+    stored = "store/" + folder.new  # no registry is contacted
+    docker("tag", folder.new, stored)
+    resources.defer(docker, "image", "rm", stored)
+    run(BUNDLE, stored, directory)
+    assert folder.new.replace(":", "-") + ".tar.gz" in os.listdir(directory)
 
 
-def make_keys(folder):
-    """Before the first start; and again, which makes new ones of the same kind, for the same addresses."""
-    folder.manage("keys", "--address", "192.0.2.7", "worker", "a late worker", "root", "alice")
+def test_renewed_keys_keep_their_addresses_and_clients(folder):
     before = folder.read("certificates", "quoral1", "member.crt")
     folder.manage("keys", "worker")
     member = os.path.join(folder.path, "certificates", "quoral1")
-    if folder.read(member, "member.crt") == before:
-        support.fail("there are no new certificates")
-    if "192.0.2.7" not in run("openssl", "x509", "-noout", "-text", "-in", os.path.join(member, "member.crt"))[1]:
-        support.fail("the second certificate is not for the address that the first one was for")
-    known = sorted(os.listdir(os.path.join(member, "native-clients")))
-    if known != ["a late worker", "alice", "root", "worker"]:
-        support.fail("native clients: %s" % known)
+    assert folder.read(member, "member.crt") != before
+    assert "192.0.2.7" in run("openssl", "x509", "-noout", "-text", "-in", os.path.join(member, "member.crt"))[1]
+    assert sorted(os.listdir(os.path.join(member, "native-clients"))) == ["a late worker", "alice", "root", "worker"]
 
 
-def check_native(folder, programs):
-    """A client with the keys that were made gets in, another one does not."""
-    command = [os.path.join(programs, "quoralctl"), "service", "list", "--command-timeout=5s",
-               "--native-endpoints=tcp://127.0.0.1:%d" % folder.ports[MEMBERS]]
+def test_upgrade_does_not_interrupt_a_client(folder, upgrade):
+    assert upgrade.error is None
+    assert len(upgrade.unanswered) <= MEMBERS
+    assert docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split() == [folder.new] * MEMBERS
+    assert folder.old not in folder.say("config")
+
+
+@pytest.mark.usefixtures("upgrade")
+def test_restore_returns_all_members_to_a_backup(folder):
+    client = Client(folder)
+    client.put(b"before", b"1")
+    elsewhere = os.path.dirname(folder.path)  # file names are relative to the caller's directory
+    folder.manage("backup", "now.db", cwd=elsewhere)
+    client.put(b"after", b"1")
+    wait_until("a member has made a scheduled backup", lambda: "-20" in folder.manage("backups"))
+    folder.manage("restore", "now.db", cwd=elsewhere)
+    folder.wait_until_healthy()
+    assert (client.get(b"before"), client.get(b"after")) == (b"1", None)
+
+
+@pytest.mark.usefixtures("upgrade")
+def test_zeromq_port_requires_the_generated_keys(build, folder):
+    command = [build.ctl, "service", "list", "--native-endpoints=tcp://127.0.0.1:%d" % folder.ports[MEMBERS]]
     keys = os.path.join(folder.path, "certificates", "worker")
-    run(*command, "--native-curve-secret-key=" + os.path.join(keys, "native_secret"),
+    run(*command, "--command-timeout=%ds" % CALL_S, "--native-curve-secret-key=" + os.path.join(keys, "native_secret"),
         "--native-curve-server-key=" + os.path.join(keys, "native-server"))
-    if run(*command, check=False)[0] == 0:
-        support.fail("a native client gets in without a key")
+    assert run(*command, "--command-timeout=2s", check=False)[0] != 0
 
 
 def subscribe(folder, prefix):
     """A plain SUB socket on this machine with the keys of alice. It returns once the subscription is active."""
     keys = os.path.join(folder.path, "certificates", "alice")
     socket = zmq.Context.instance().socket(zmq.SUB)
+    resources.defer(socket.close)
     socket.linger, socket.rcvtimeo = 0, 1000 * support.PATIENCE_S
     socket.curve_publickey, socket.curve_secretkey = zmq.auth.load_certificate(keys + "/native_secret")
     socket.curve_serverkey, _ = zmq.auth.load_certificate(keys + "/native-server")
@@ -218,69 +238,26 @@ def subscribe(folder, prefix):
     return socket
 
 
-def check_worker_and_subscriber(folder):
-    """The commands of the page: authentication is enabled, and subscribers see a worker come and go."""
+@pytest.mark.usefixtures("upgrade")
+def test_subscribers_see_a_worker_come_and_go(build, folder):
+    """The commands of the page: they enable authentication, and start a worker and a subscriber."""
     with open(PAGE, encoding="utf-8") as f:
         *setup, watch, register = (line.split() for line in re.findall(r"^\./quoral-compose (ctl .*)$", f.read(), re.M))
-    for words in setup:
-        folder.manage(*words)
+    # Each call of the script starts Compose and a container, so most of the setup goes to the published ports.
+    root = [build.ctl, "--credentials=" + os.path.join(folder.path, "certificates", "root"),
+            "--endpoints=https://127.0.0.1:%d" % folder.ports[0], "--command-timeout=%ds" % CALL_S]
+    folder.manage(*setup[0])
+    for words in setup[1:]:
+        assert words[:2] == ["ctl", "root"]
+        run(*root, *words[2:])
+    resources.defer(run, *root, "auth", "disable")  # for the other tests
     script = os.path.join(folder.path, "quoral-compose")
-    with subscribe(folder, "/services/resize/") as plain:
-        subscriber, worker = Program(script, *watch), Program(script, *register)
-        try:
-            subscriber.expect("^added w1 ")
-            until("the SUB socket gets the registration", lambda: b"/services/resize/w1" in plain.recv_multipart())
-            worker.process.terminate()
-            subscriber.expect("^removed w1")
-        finally:
-            for program in (worker, subscriber):
-                program.process.terminate()
-                program.wait()
-
-
-def everything(folder, programs):
-    begin = time.monotonic()
-    old, new, version = make_images(folder.name, programs)
-    bundle = os.path.join(docker_engine.DOCKER_DIR, "bundle")
-    stored = "store/" + new  # as for a registry, which is not asked
-    docker("tag", new, stored)
-    run(bundle, stored, folder.path)
-    docker("image", "rm", stored)
-    run(bundle, new, folder.path)
-    folder.write_environment()
-    make_keys(folder)
-    folder.write_environment(QUORAL_IMAGE=old)
-    docker("image", "rm", new)
-    images = time.monotonic()
-    folder.say("up", "-d")
-    folder.wait_until_healthy()
-    up = time.monotonic()
-    client = check_upgrade(folder, old, new)
-    upgraded = time.monotonic()
-    check_restore(folder)
-    check_native(folder, programs)
-    check_worker_and_subscriber(folder)
-    support.count("%s: from %s to this one under %d writes, %d of them without an answer, %d reads repeated; restored; "
-                  "%.0f s for images, %.0f to start, %.0f for the upgrade, %.0f for the rest" % (
-                      " ".join(folder.compose), version, client.done, len(client.unanswered), client.repeated,
-                      images - begin, up - images, upgraded - up, time.monotonic() - upgraded))
-
-
-def main():
-    options = support.parse(support.arguments(__doc__.splitlines()[0]))
-    directory = support.scratch("folder")
-    folder = Folder(docker_engine.usable_compose("the folder of ./dev image"), directory)
-    try:
-        everything(folder, os.path.dirname(options.server))
-    except SystemExit:
-        for container in folder.containers():
-            print(docker("logs", "--tail", "20", container), flush=True)
-        raise
-    finally:
-        docker_engine.remove_project(folder.name)
-        shutil.rmtree(directory)
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    plain = subscribe(folder, "/services/resize/")
+    subscriber, worker = Program(script, *watch), Program(script, *register)
+    for program in (subscriber, worker):  # killing `docker run` would leave its container running
+        resources.defer(program.wait)
+        resources.defer(program.process.terminate)
+    subscriber.expect("^added w1 ")
+    wait_until("the SUB socket gets the registration", lambda: b"/services/resize/w1" in plain.recv_multipart())
+    worker.process.terminate()
+    subscriber.expect("^removed w1")

@@ -1,8 +1,6 @@
 """What of docker/ can be tested without an engine: the entry point, what quoral-compose leaves behind, and that the
 image is built from all it needs.
 
-    entrypoint.py
-
 What the entry point adds to the command line and the environment of a container, and what it leaves alone: quorald is
 a program here that prints how it was called. For quoral-compose the engine is a script, whose members are all well.
 """
@@ -12,10 +10,12 @@ import re
 import shutil
 import stat
 import subprocess
-import sys
-import tempfile
 
-from harness import support
+import pytest
+
+from harness import manual, support
+
+pytestmark = pytest.mark.smoke
 
 ENTRYPOINT = os.path.join(support.ROOT, "docker", "entrypoint")
 SHOW = """#!/bin/sh
@@ -93,40 +93,52 @@ find quoral? -prune -perm -001 -exec find {} -name member.key ! -user 2379 \\; >
 """
 
 
-def check_compose(directory):
-    """It works beside what users have there: a file .env with secrets, images of a registry with a port."""
-    def manage(*arguments, image="quoral"):
+@pytest.fixture
+def manage(directory):
+    """Runs quoral-compose beside what users have there: a file .env with secrets."""
+    def run(*arguments, image="quoral"):
         done = subprocess.run([directory + "/quoral-compose", *arguments], stdout=subprocess.PIPE, text=True,
-                              stderr=subprocess.STDOUT, check=False, cwd=directory, timeout=60,
+                              stderr=subprocess.STDOUT, check=False, cwd=directory,
                               env={"PATH": directory + ":/usr/bin:/bin", "QUORAL_IMAGE": image,
-                                   "QUORAL_UPGRADE_SECONDS": "20"})
+                                   "QUORAL_UPGRADE_SECONDS": str(support.PATIENCE_S)})
         return done.returncode, done.stdout
 
     shutil.copy(COMPOSE, directory)
     for name, text in (("docker", ENGINE), ("quoralutl", MAKE_KEYS), ("chown", CHANGE_OWNER)):
-        with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
-            f.write(text)
-            os.fchmod(f.fileno(), 0o755)
-    settings = os.path.join(directory, ".env")
-    with open(settings, "w", encoding="utf-8") as f:
+        manual.save(os.path.join(directory, name), text)
+    with open(os.path.join(directory, ".env"), "w", encoding="utf-8") as f:
         f.write("PASSWORD=x\n")
         os.fchmod(f.fileno(), 0o600)
+    return run
+
+
+def test_keys_keep_the_env_file_private_and_complete(manage, directory):
+    settings = os.path.join(directory, ".env")
     keys = manage("keys")
     with open(settings, encoding="utf-8") as f:
-        text = f.read()
-    if "PASSWORD=x\nCOMPOSE_FILE=" not in text or stat.S_IMODE(os.stat(settings).st_mode) != 0o600:
-        support.fail("after %s others may read, or have lost, what is in .env:\n%s" % (keys, text))
-    keys = manage("keys")
-    if os.geteuid() == 0 and (keys[0] != 0 or os.path.getsize(os.path.join(directory, "exposed")) > 0):
-        support.fail("while keys are renewed, others than members may read them: %s" % (keys,))
+        assert "PASSWORD=x\nCOMPOSE_FILE=" in f.read(), keys
+    assert stat.S_IMODE(os.stat(settings).st_mode) == 0o600
+
+
+def test_member_keys_stay_private_while_they_are_renewed(manage, directory):
+    support.need_root("changing the owner of files")
+    manage("keys")
+    code, said = manage("keys")
+    assert code == 0, said
+    assert os.path.getsize(os.path.join(directory, "exposed")) == 0
+
+
+def test_backup_refuses_a_directory(manage, directory):
+    os.mkdir(os.path.join(directory, "certificates"))
     code, said = manage("backup", "certificates")
-    if code != 1 or "certificates is a directory" not in said or os.path.exists(directory + "/certificates.part"):
-        support.fail("a backup in place of a directory: %d, %s" % (code, said))
-    for image in ("localhost:5000/quoral", "localhost:5000/quoral:1"):
-        code, said = manage("upgrade", image, image=image)
-        if code != 0 or "tag old localhost:5000/quoral:previous\n" not in said:
-            support.fail("the way back from %s: %d, %s" % (image, code, said))
-        os.unlink(os.path.join(directory, "upgraded"))
+    assert code == 1 and "certificates is a directory" in said
+    assert not os.path.exists(directory + "/certificates.part")
+
+
+@pytest.mark.parametrize("image", ["localhost:5000/quoral", "localhost:5000/quoral:1"])
+def test_upgrade_tags_the_previous_image_of_a_registry_with_a_port(manage, image):
+    code, said = manage("upgrade", image, image=image)
+    assert code == 0 and "tag old localhost:5000/quoral:previous\n" in said
 
 
 POSTRM = os.path.join(support.ROOT, "docker", "debian", "quoral-server.postrm")
@@ -140,15 +152,17 @@ find /var/lib/quoral -type f
 """
 
 
-def check_purge():
+def test_purge_succeeds_with_a_mounted_data_directory():
     """Data may lie on a disk of their own, which stays mounted: the package goes all the same."""
+    if subprocess.run(["unshare", "--mount", "true"], check=False).returncode != 0:
+        support.skip("cannot create a mount namespace (root is needed)")
     done = subprocess.run(["unshare", "--mount", "sh", "-c", PURGE, "sh", POSTRM], check=False, text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     if done.returncode != 0 or done.stdout:
         support.fail("the purge of the package ends with %d: %s" % (done.returncode, done.stdout + done.stderr))
 
 
-def check_packages():
+def test_dockerfile_installs_all_build_packages():
     """./dev and the Dockerfile build the same programs. The image has no tests."""
     with open(os.path.join(support.ROOT, "dev"), encoding="utf-8") as f:
         lists = re.findall(r"(?s)^(?:build|image)_packages=\((.*?)\)", f.read(), re.M)
@@ -159,27 +173,13 @@ def check_packages():
         support.fail("docker/Dockerfile does not install %s" % sorted(missing))
 
 
-def main():
-    check_packages()
-    if os.geteuid() == 0:
-        check_purge()
-    with tempfile.TemporaryDirectory(prefix="quoral-entrypoint-") as directory:
-        for name in ("quorald", "quoralctl", "etcdctl"):
-            with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
-                f.write(SHOW)
-                os.fchmod(f.fileno(), 0o755)
-        for arguments, environment, command, added in CASES:
-            done = subprocess.run(["sh", ENTRYPOINT] + arguments.split(), check=False, text=True,
-                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                  env=dict(environment, PATH=directory + ":/usr/bin:/bin"))
-            lines = done.stdout.splitlines()
-            given = {"%s=%s" % pair for pair in environment.items()}
-            if done.returncode != 0 or lines[:1] != [command] or set(lines[1:]) != given | added:
-                support.fail("%r with %s gives %d and\n%s" % (arguments, environment, done.returncode, done.stdout))
-        check_compose(directory)
-    print("%d ways to start a container" % len(CASES))
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("arguments, environment, command, added", CASES,
+                         ids=[" ".join([*case[1], *case[0].split()]).replace(" ", "_") or "nothing" for case in CASES])
+def test_entrypoint_adds_only_missing_settings(directory, arguments, environment, command, added):
+    for name in ("quorald", "quoralctl", "etcdctl"):
+        manual.save(os.path.join(directory, name), SHOW)
+    lines = subprocess.run(["sh", ENTRYPOINT] + arguments.split(), check=True, text=True, stdout=subprocess.PIPE,
+                           stderr=subprocess.STDOUT,
+                           env=dict(environment, PATH=directory + ":/usr/bin:/bin")).stdout.splitlines()
+    assert lines[:1] == [command]
+    assert set(lines[1:]) == {"%s=%s" % pair for pair in environment.items()} | added

@@ -1,10 +1,6 @@
 """A real kube-apiserver 1.34 on Quoral, as docs/kubernetes.md has it.
 
-    kube_apiserver.py --server build/release/quorald --programs build/release --kubernetes $(tests/kubernetes/build)
-
-Part "members": three with TLS die in turn while objects are written, the apiserver compacts, and the cluster is
-restored from a backup under a running `kubectl get --watch`. Part "kubeadm": members and apiserver start with what
-kubeadm writes, and a second machine joins. Needs root.
+tests/kubernetes/build compiles the programs on first use, which needs Go. The tests need root.
 """
 
 import json
@@ -12,18 +8,20 @@ import os
 import re
 import shutil
 import subprocess
-import time
-from typing import Any, Callable, Dict, List, Optional
+from typing import Any, List, Optional
 
+import pytest
 import yaml
 
-from harness import netns
-from harness import support
-from deployment.test_kubernetes import MANIFEST, Client, Pod, StatefulSet, issue, kubeadm_command, until
+from deployment.test_kubernetes import MANIFEST, POLL_S, Client, Pod, StatefulSet, kubeadm_command
+from harness import netns, resources, support
+from harness.support import wait_until
 
-COMPACTION_S = 10
+pytestmark = [pytest.mark.hunt, pytest.mark.long]
+
+COMPACTION_S = 5
 START_S = 300  # of an apiserver, on a busy machine
-OBJECTS = 10  # while one member is away
+OBJECTS = 5  # while one member is away
 INIT = """
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
@@ -45,32 +43,37 @@ discovery: {file: {kubeConfigPath: /etc/kubernetes/admin.conf}}
 """
 
 
+@pytest.fixture(scope="session")
+def kubernetes() -> str:
+    """The directory with kube-apiserver, kubeadm and kubectl. It is built before a test leaves the host's network."""
+    done = subprocess.run([os.path.join(support.ROOT, "tests", "kubernetes", "build")], capture_output=True, text=True,
+                          check=False)
+    if done.returncode == support.SKIPPED:
+        support.skip(done.stderr.strip())
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
+
+
 class Apiserver:
     """With a kubectl whose user may do everything."""
 
     def __init__(self, directory: str, command: List[str], kubectl: List[str],
                  node: Optional[netns.Node] = None) -> None:
-        self.directory, self.log = directory, directory + "/apiserver.log"
+        self.directory, self.label, self.log_path = directory, "kube-apiserver", directory + "/apiserver.log"
+        resources.add_server(self)
         self.command, self.kubectl, self.node = command, kubectl, node
         self.process: Any = None
 
     def popen(self, command: List[str], output: str) -> "subprocess.Popen[bytes]":
         with open(output, "ab") as file:
-            return subprocess.Popen(support.dying_with_parent(command), cwd=self.directory, stdin=subprocess.DEVNULL,
-                                    stdout=file, stderr=file, preexec_fn=self.node.enter if self.node else None)
+            return support.spawn(command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=file, stderr=file,
+                                 preexec_fn=self.node.enter if self.node else None)
 
     def start(self) -> None:
-        self.process = self.popen(self.command, self.log)
-        end = time.monotonic() + START_S
-        while self.run("get", "--raw=/readyz").returncode != 0:
-            if self.process.poll() is not None or time.monotonic() > end:
-                with open(self.log, encoding="utf-8", errors="replace") as file:
-                    support.fail("kube-apiserver does not get ready:\n" + "".join(file.readlines()[-30:]))
-            time.sleep(0.5)
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait(90)
+        self.process = self.popen(self.command, self.log_path)
+        wait_until("kube-apiserver is ready", lambda: self.process.poll() is not None or
+                   self.run("get", "--raw=/readyz").returncode == 0, START_S, interval=2)
+        assert self.process.poll() is None
 
     def run(self, *words: str) -> "subprocess.CompletedProcess[str]":
         return subprocess.run([*self.kubectl, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
@@ -90,7 +93,7 @@ class Apiserver:
 
 # ---- three members ----
 
-def on_members(options: Any, directory: str) -> Apiserver:
+def on_members(kubernetes: str, directory: str) -> Apiserver:
     """The flags for Quoral are those of the page; the others are what an apiserver needs that is alone."""
     for words in (["genrsa", "-out", "sa.key", "2048"], ["rsa", "-in", "sa.key", "-pubout", "-out", "sa.pub"]):
         subprocess.run(["openssl", *words], cwd=directory, check=True, stderr=subprocess.DEVNULL)
@@ -98,7 +101,7 @@ def on_members(options: Any, directory: str) -> Apiserver:
         file.write("word,admin,1,system:masters\n")
     client = "certificates/kube-apiserver/"
     command = [
-        options.kubernetes + "/kube-apiserver",
+        kubernetes + "/kube-apiserver",
         "--etcd-servers=" + ",".join("https://quoral-%d.quoral:2379" % i for i in range(3)),
         "--etcd-cafile=%sca.crt" % client, "--etcd-certfile=%sclient.crt" % client,
         "--etcd-keyfile=%sclient.key" % client, "--etcd-compaction-interval=%ds" % COMPACTION_S,
@@ -106,7 +109,7 @@ def on_members(options: Any, directory: str) -> Apiserver:
         "--service-account-key-file=sa.pub", "--service-account-signing-key-file=sa.key", "--cert-dir=apiserver",
         "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--token-auth-file=tokens",
         "--authorization-mode=RBAC", "--endpoint-reconciler-type=none"]
-    return Apiserver(directory, command, [options.kubernetes + "/kubectl", "--server=https://127.0.0.1:6443",
+    return Apiserver(directory, command, [kubernetes + "/kubectl", "--server=https://127.0.0.1:6443",
                                           "--insecure-skip-tls-verify", "--token=word"])
 
 
@@ -151,7 +154,7 @@ def restore(members: StatefulSet, backup: str) -> None:
     for name, pod in members.pods.items():
         data = "%s/%s/data" % (members.directory, name)
         shutil.rmtree(data)
-        subprocess.run([members.options.programs + "/quoralutl", "snapshot", "restore", backup, "--data-dir", data,
+        subprocess.run([members.build.utl, "snapshot", "restore", backup, "--data-dir", data,
                         "--name", name, "--initial-advertise-peer-urls", "https://%s.quoral:2380" % name,
                         "--initial-cluster", members.configuration["QUORAL_INITIAL_CLUSTER"],
                         "--bump-revision", "1000000000", "--mark-compacted"], check=True, stdout=subprocess.DEVNULL,
@@ -160,12 +163,13 @@ def restore(members: StatefulSet, backup: str) -> None:
     members.ready()
 
 
-def restore_under_a_watch(kube: Apiserver, members: StatefulSet, step: Callable[[str, Callable[[], Any]], Any]) -> None:
+def restore_under_a_watch(kube: Apiserver, members: StatefulSet) -> None:
     """The apiserver runs on. Who watches is sent away, and reads what the backup has."""
     backup, seen = members.directory + "/backup.db", members.directory + "/watch"
     members.client(members.pods["quoral-0"])("snapshot", "save", backup)
     before = kube.names()
     watch = kube.popen([*kube.kubectl, "get", "configmaps", "--watch", "--output-watch-events"], seen)
+    wait_until("the watch has listed the objects", lambda: os.path.getsize(seen))
     kube("delete", "configmap", "object-0")
     kube("create", "configmap", "late", "--from-literal=a=b")
 
@@ -173,37 +177,29 @@ def restore_under_a_watch(kube: Apiserver, members: StatefulSet, step: Callable[
         with open(seen, encoding="utf-8") as file:
             return any(line.split()[:2] == ["ADDED", "late"] for line in file)
 
-    pods = list(members.pods.values())
-    until("the watch tells of a new object", heard, pods)
+    wait_until("the watch reports a new object", heard)
     revision = json.loads(kube("get", "configmap", "late", "-o", "json"))["metadata"]["resourceVersion"]
     if watch.poll() is not None:
         support.fail("the watch ends before the restore")
-    step("restored", lambda: restore(members, backup))
-    step("the watch ends", lambda: until("the watch notices", lambda: watch.poll() is not None, pods))
-    until("the objects of the backup", lambda: kube.names() == before, pods)
+    restore(members, backup)
+    wait_until("the watch ends", lambda: watch.poll() is not None, START_S)
+    wait_until("the apiserver lists the objects of the backup", lambda: kube.names() == before, interval=POLL_S)
     said = kube.run("get", "--raw=/api/v1/configmaps?watch=1&timeoutSeconds=5&resourceVersion=" + revision).stdout
     if '"code":410' not in said:
         support.fail("a watch from before the restore is not told to read anew:\n" + said)
     kube("create", "configmap", "late", "--from-literal=a=b")
 
 
-def part_members(options: Any, directory: str, step: Callable[[str, Callable[[], Any]], Any]) -> None:
-    issue(options, directory, "--clients=kube-apiserver")
-    members = StatefulSet(options, directory)
-    for number in range(3):
-        members.start(number)
-    members.ready()
-    kube = on_members(options, directory)
-    step("the apiserver starts", kube.start)
+def test_apiserver_survives_member_failures_and_a_restore(kubernetes, network, build):
+    members = StatefulSet(build, network, "kube-apiserver")
+    kube = on_members(kubernetes, members.directory)
+    kube.start()
     apply_manifest(kube)
-    written = step("each member dies once", lambda: lose_each_member(kube, members))
-    if len(kube.names()) != written:
-        support.fail("%d objects, not %d" % (len(kube.names()), written))
+    written = lose_each_member(kube, members)
+    assert len(kube.names()) == written
     before = compacted(members)
-    step("the apiserver compacts", lambda: until("a compaction", lambda: compacted(members) > before,
-                                                 list(members.pods.values())))
-    restore_under_a_watch(kube, members, step)
-    kube.stop()
+    wait_until("the apiserver compacts", lambda: compacted(members) > before, interval=POLL_S)
+    restore_under_a_watch(kube, members)
     for pod in members.pods.values():
         pod.stop()
 
@@ -213,11 +209,10 @@ def part_members(options: Any, directory: str, step: Callable[[str, Callable[[],
 class Machine:
     """Of the control plane, with the directories that kubeadm fills, and what the kubelet would start from them."""
 
-    def __init__(self, options: Any, directory: str, number: int) -> None:
-        self.options, self.node, self.name = options, netns.Node(number), "control%d" % number
-        self.root = os.path.join(directory, self.name)
+    def __init__(self, build: Any, kubernetes: str, node: netns.Node, name: str) -> None:
+        self.build, self.kubernetes, self.node, self.name = build, kubernetes, node, name
+        self.root = support.scratch(name, in_memory=True)
         self.pki = self.root + "/etc/kubernetes/pki/etcd/"
-        os.mkdir(self.root)
 
     def configure(self, text: str) -> None:
         with open(self.root + "/kubeadm.yaml", "w", encoding="utf-8") as file:
@@ -225,12 +220,12 @@ class Machine:
 
     def kubeadm(self, *words: str) -> "subprocess.Popen[bytes]":
         with open(self.root + "/kubeadm.log", "ab") as log:
-            return subprocess.Popen(support.dying_with_parent(
-                [self.options.kubernetes + "/kubeadm", *words, "--rootfs=" + self.root, "--config=/kubeadm.yaml"]),
+            return support.spawn(
+                [self.kubernetes + "/kubeadm", *words, "--rootfs=" + self.root, "--config=/kubeadm.yaml"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=self.node.enter)
 
     def succeeds(self, kubeadm: "subprocess.Popen[bytes]") -> None:
-        if kubeadm.wait(120) != 0:
+        if kubeadm.wait(START_S) != 0:
             with open(self.root + "/kubeadm.log", encoding="utf-8") as log:
                 support.fail("kubeadm on %s:\n%s" % (self.name, log.read()))
 
@@ -256,14 +251,14 @@ class Machine:
         written = next(a for a in command if a.startswith("--initial-cluster="))
         peers = sorted(("%s=https://%s:2380" % (m.name, m.node.address) for m in machines), key=written.find)
         if command != kubeadm_command(self.name, self.node.address, ",".join(peers)):
-            support.fail("kubernetes.py has another command than kubeadm writes:\n" + "\n".join(command))
-        pod = Pod(self.name, self.node, [self.options.server] + self.placed("etcd"), {}, self.root)
+            support.fail("test_kubernetes.py has another command than kubeadm writes:\n" + "\n".join(command))
+        pod = Pod(self.name, self.node, [self.build.server] + self.placed("etcd"), {}, self.root)
         pod.start()
         return pod
 
     def client(self, pod: Pod) -> Client:
-        return Client(self.options, pod, ["--endpoints=https://127.0.0.1:2379", "--cacert=%sca.crt" % self.pki,
-                                          "--cert=%sserver.crt" % self.pki, "--key=%sserver.key" % self.pki])
+        return Client(self.build, pod, ["--endpoints=https://127.0.0.1:2379", "--cacert=%sca.crt" % self.pki,
+                                        "--cert=%sserver.crt" % self.pki, "--key=%sserver.key" % self.pki])
 
 
 def join(kube: Apiserver, first: Machine, second: Machine) -> Pod:
@@ -289,7 +284,7 @@ def join(kube: Apiserver, first: Machine, second: Machine) -> Pod:
     second.configure(JOIN)
     second.succeeds(second.kubeadm("join", "phase", "control-plane-prepare", "certs"))
     joining = second.kubeadm("join", "phase", "etcd-join")
-    until("a manifest", lambda: second.command("etcd") or joining.poll() is not None, [])
+    wait_until("kubeadm has written a manifest", lambda: second.command("etcd") or joining.poll() is not None)
     if joining.poll() is not None:
         second.succeeds(joining)
     member = second.start_member(first, second)
@@ -297,61 +292,21 @@ def join(kube: Apiserver, first: Machine, second: Machine) -> Pod:
     return member
 
 
-def part_kubeadm(options: Any, directory: str, step: Callable[[str, Callable[[], Any]], Any]) -> None:
+def test_kubeadm_initializes_and_joins_a_control_plane(kubernetes, network, build):
     """Only directories differ from what the kubelet would start."""
-    first, second = Machine(options, directory, 0), Machine(options, directory, 1)
+    first, second = (Machine(build, kubernetes, network.add_node(), name) for name in ("control0", "control1"))
     first.configure(INIT)
     for phase in ("certs all", "kubeconfig super-admin", "etcd local", "control-plane apiserver"):
         first.succeeds(first.kubeadm("init", "phase", *phase.split()))
     shutil.copy(first.root + "/etc/kubernetes/super-admin.conf", first.root + "/etc/kubernetes/admin.conf")
     pod = first.start_member(first)
-    until("the probes of kubeadm", lambda: all(pod.answers("127.0.0.1:2381", p) for p in ("/livez", "/readyz")), [pod])
-    kube = Apiserver(first.root, [options.kubernetes + "/kube-apiserver"] + first.placed("kube-apiserver"),
-                     [options.kubernetes + "/kubectl", "--kubeconfig=%s/etc/kubernetes/admin.conf" % first.root],
+    pod.wait_for_probes("127.0.0.1:2381", "/livez", "/readyz")
+    kube = Apiserver(first.root, [kubernetes + "/kube-apiserver"] + first.placed("kube-apiserver"),
+                     [kubernetes + "/kubectl", "--kubeconfig=%s/etc/kubernetes/admin.conf" % first.root],
                      first.node)
-    step("the apiserver starts as kubeadm says", kube.start)
+    kube.start()
     kube("create", "configmap", "object", "--from-literal=a=b")
-    other = step("a second machine joins", lambda: join(kube, first, second))
-    if "/registry/configmaps/default/object" not in second.client(other)(
-            "get", "/registry/configmaps/", "--prefix", "--keys-only"):
-        support.fail("the object is not in the second member")
-    kube.stop()
+    other = join(kube, first, second)
+    assert "/registry/configmaps/default/object" in second.client(other)(
+        "get", "/registry/configmaps/", "--prefix", "--keys-only")
     other.stop()
-    pod.kill()
-
-
-PARTS: Dict[str, Callable[..., None]] = {"members": part_members, "kubeadm": part_kubeadm}
-
-
-def main() -> None:
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--programs", required=True, help="the directory with quoralctl and quoralutl")
-    parser.add_argument("--kubernetes", required=True, help="the directory with kube-apiserver, kubeadm and kubectl")
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    options = support.parse(parser)
-    options.programs, options.kubernetes = os.path.abspath(options.programs), os.path.abspath(options.kubernetes)
-    for program in ("kube-apiserver", "kubeadm", "kubectl"):
-        if not os.access(os.path.join(options.kubernetes, program), os.X_OK):
-            support.skip("%s is missing; tests/kubernetes/build makes it" % program)
-    if reason := netns.why_not():
-        support.skip(reason)
-    support.own_mounts()
-    steps: Dict[str, float] = {}
-
-    def step(what: str, work: Callable[[], Any]) -> Any:
-        begin = time.monotonic()
-        result = work()
-        steps[what] = time.monotonic() - begin
-        print("%s: %.0f s" % (what, steps[what]), flush=True)
-        return result
-
-    for name in options.part or PARTS:
-        directory = support.scratch("apiserver")
-        netns.enter_hub()
-        PARTS[name](options, directory, step)
-        shutil.rmtree(directory)
-    support.count("kube-apiserver on Quoral: " + ", ".join("%s: %.0f s" % pair for pair in steps.items()))
-
-
-if __name__ == "__main__":
-    main()

@@ -1,7 +1,5 @@
 """Members as Kubernetes starts them: the static pods of kubeadm, and docker/kubernetes/quoral.yaml.
 
-    kubernetes.py --server build/release/quorald --programs build/release [--part NAME]
-
 Commands, variables and probes are those of the manifests; each pod has an address of its own (netns.py), and the
 names that a headless service gives. Only directories differ. Needs root.
 """
@@ -10,19 +8,19 @@ import os
 import re
 import shutil
 import subprocess
-import time
-from typing import Any, Callable, Dict, List, Optional, Tuple
+from typing import Any, Dict, List, Optional
 
+import pytest
 import yaml
 
-from harness import netns
-from harness import support
+from harness import netns, resources, support
 from harness.certificates import Authority
+from harness.support import wait_until
 
 MANIFEST = os.path.join(support.ROOT, "docker", "kubernetes", "quoral.yaml")
 CLIENTS = os.path.join(support.ROOT, "docker", "kubernetes", "clients.yaml")
 PAGE = os.path.join(support.ROOT, "docs", "kubernetes.md")
-WAIT_S = support.PATIENCE_S
+POLL_S = 0.3  # each poll starts a process
 PKI = "/etc/kubernetes/pki/etcd"
 
 
@@ -32,15 +30,15 @@ class Pod:
     def __init__(self, name: str, node: netns.Node, command: List[str], variables: Dict[str, str],
                  directory: str) -> None:
         self.name, self.node, self.command, self.variables = name, node, command, variables
-        self.log = os.path.join(directory, name + ".log")
+        self.label, self.log_path = name, os.path.join(directory, name + ".log")
+        resources.add_server(self)
         self.process: Optional["subprocess.Popen[bytes]"] = None
 
     def start(self) -> None:
         clean = {k: v for k, v in os.environ.items() if not k.startswith(("QUORAL", "ETCD"))}
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(
-                support.dying_with_parent(self.command), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                env=dict(clean, **self.variables), preexec_fn=self.node.enter)
+        with open(self.log_path, "ab") as log:
+            self.process = support.spawn(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                         env=dict(clean, **self.variables), preexec_fn=self.node.enter)
 
     def kill(self) -> None:
         if self.process:
@@ -51,12 +49,12 @@ class Pod:
     def stop(self) -> None:
         if self.process:
             self.process.terminate()
-            if self.process.wait(WAIT_S) != 0:
+            if self.process.wait(support.PATIENCE_S) != 0:
                 support.fail("%s ends with %d\n%s" % (self.name, self.process.returncode, self.tail()))
             self.process = None
 
     def tail(self) -> str:
-        with open(self.log, encoding="utf-8", errors="replace") as log:
+        with open(self.log_path, encoding="utf-8", errors="replace") as log:
             return "".join(log.readlines()[-12:])
 
     def answers(self, address: str, path: str) -> bool:
@@ -70,14 +68,9 @@ class Pod:
             return False
         return 200 <= int(code) < 400
 
-
-def until(what: str, condition: Callable[[], Any], pods: List[Pod]) -> Any:
-    end = time.monotonic() + WAIT_S
-    while not (found := condition()):
-        if time.monotonic() > end:
-            support.fail("%s: not within %d s\n%s" % (what, WAIT_S, "\n".join(p.name + "\n" + p.tail() for p in pods)))
-        time.sleep(0.1)
-    return found
+    def wait_for_probes(self, address: str, *paths: str) -> None:
+        wait_until("%s answers %s" % (self.name, ", ".join(paths)),
+                   lambda: all(self.answers(address, path) for path in paths), interval=POLL_S)
 
 
 def hosts(directory: str, addresses: Dict[str, str]) -> None:
@@ -87,14 +80,15 @@ def hosts(directory: str, addresses: Dict[str, str]) -> None:
     with open(path, "w", encoding="utf-8") as file:
         file.write("127.0.0.1 localhost\n" + "".join("%s %s\n" % (a, name) for name, a in addresses.items()))
     if is_new:
+        support.own_mounts()
         subprocess.run(["mount", "--bind", path, "/etc/hosts"], check=True)
 
 
 class Client:
     """quoralctl, as it runs in a member's container."""
 
-    def __init__(self, options: Any, pod: Pod, flags: List[str]) -> None:
-        self.command = [os.path.join(options.programs, "quoralctl"), *flags]
+    def __init__(self, build: Any, pod: Pod, flags: List[str]) -> None:
+        self.command = [build.ctl, "--dial-timeout=60s", "--command-timeout=60s", *flags]
         self.pod = pod
 
     def __call__(self, *words: str) -> str:
@@ -111,7 +105,7 @@ class Client:
                 if "unhealthy cluster" in str(error) or "in sync with leader" in str(error):
                     return ""
                 raise
-        return str(until(" ".join(words), done, [self.pod]))
+        return str(wait_until(" ".join(words), done, interval=POLL_S))
 
     def id_of(self, peer_url: str) -> str:
         """A member has no name yet before it has started."""
@@ -134,9 +128,9 @@ def kubeadm_command(name: str, address: str, cluster: str) -> List[str]:
             "--watch-progress-notify-interval=5s"]
 
 
-def kubeadm_pod(options: Any, directory: str, authority: Authority, number: int, cluster: str) -> Pod:
+def kubeadm_pod(build: Any, network: netns.Network, authority: Authority, name: str, cluster: str) -> Pod:
     """A machine of the control plane, with the certificates that kubeadm makes."""
-    node, name = netns.Node(number), "control%d" % number
+    node, directory = network.add_node(), authority.directory
     place = os.path.join(directory, name)
     os.mkdir(place)
     for who in ("server", "peer"):
@@ -148,54 +142,47 @@ def kubeadm_pod(options: Any, directory: str, authority: Authority, number: int,
     cluster += "%s=https://%s:2380" % (name, node.address)
     command = [a.replace(PKI, place).replace("/var/lib/etcd", place + "/data")
                for a in kubeadm_command(name, node.address, cluster)]
-    return Pod(name, node, [options.server] + command[1:], {}, directory)
+    return Pod(name, node, [build.server] + command[1:], {}, directory)
 
 
-def part_kubeadm(options: Any, directory: str) -> None:
+def test_kubeadm_pods_form_a_cluster(network, build):
     """kubeadm init, and kubeadm join of a second control plane."""
-    authority = Authority(directory, "etcd-ca")
-    first = kubeadm_pod(options, directory, authority, 0, "")
+    authority = Authority(support.scratch("kubeadm", in_memory=True), "etcd-ca")
+    first = kubeadm_pod(build, network, authority, "control0", "")
     first.start()
-    until("the probes of kubeadm", lambda: all(first.answers("127.0.0.1:2381", p) for p in ("/livez", "/readyz")),
-          [first])
+    first.wait_for_probes("127.0.0.1:2381", "/livez", "/readyz")
     probe = authority.issue("kube-etcd-healthcheck-client", usage="clientAuth")
     tls = ["--cacert=" + authority.cert, "--cert=" + probe.cert, "--key=" + probe.key]
-    client = Client(options, first, ["--endpoints=https://%s:2379" % first.node.address, *tls])
+    client = Client(build, first, ["--endpoints=https://%s:2379" % first.node.address, *tls])
     client("put", "/registry/a", "b")
-    try:
-        Client(options, first, ["--endpoints=https://127.0.0.1:2379", tls[0]])("get", "/registry/a")
-        support.fail("a client without a certificate is let in")
-    except RuntimeError:
-        pass
+    with pytest.raises(RuntimeError):  # without a certificate
+        Client(build, first, ["--endpoints=https://127.0.0.1:2379", tls[0]])(
+            "get", "/registry/a", "--dial-timeout=1s", "--command-timeout=1s")
 
     one = "%s=https://%s:2380," % (first.name, first.node.address)
-    second = kubeadm_pod(options, directory, authority, 1, one)
+    second = kubeadm_pod(build, network, authority, "control1", one)
     url = "https://%s:2380" % second.node.address
     client.changes("member", "add", second.name, "--learner", "--peer-urls=" + url)
     second.start()
-    until("the new member is ready or learns", lambda: second.answers("127.0.0.1:2381", "/livez"), [first, second])
+    second.wait_for_probes("127.0.0.1:2381", "/livez")
     client.changes("member", "promote", client.id_of(url))
-    until("it is ready", lambda: second.answers("127.0.0.1:2381", "/readyz"), [first, second])
-    if "\nb" not in Client(options, second, ["--endpoints=https://127.0.0.1:2379", *tls])("get", "/registry/a"):
-        support.fail("the second member lacks what was written")
+    second.wait_for_probes("127.0.0.1:2381", "/readyz")
+    assert "\nb" in Client(build, second, ["--endpoints=https://127.0.0.1:2379", *tls])("get", "/registry/a")
     second.stop()
-    first.kill()
 
 
 # ---- the StatefulSet ----
 
-def issue(options: Any, directory: str, *more: str) -> None:
-    """One certificate for all pods."""
-    names = ",".join(["quoral"] + ["quoral-%d.quoral" % i for i in range(5)])
-    subprocess.run([options.programs + "/quoralutl", "certificates", "quoral=" + names,
-                    "--dir=" + directory + "/certificates", *more], check=True, stdout=subprocess.DEVNULL)
-
-
 class StatefulSet:
     """Does with its pods what the controller and the kubelet do."""
 
-    def __init__(self, options: Any, directory: str) -> None:
-        self.options, self.directory = options, directory
+    def __init__(self, build: Any, network: netns.Network, clients: str) -> None:
+        """Starts three pods, which share one certificate. The clients get certificates too."""
+        self.build, self.network = build, network
+        self.directory = support.scratch("kubernetes", in_memory=True)
+        names = ",".join(["quoral"] + ["quoral-%d.quoral" % i for i in range(5)])
+        subprocess.run([build.utl, "certificates", "quoral=" + names, "--dir=" + self.directory + "/certificates",
+                        "--clients=" + clients], check=True, stdout=subprocess.DEVNULL)
         with open(MANIFEST, encoding="utf-8") as file:
             found = {d["kind"]: d for d in yaml.safe_load_all(file)}
         self.configuration: Dict[str, str] = found["ConfigMap"]["data"]
@@ -204,13 +191,14 @@ class StatefulSet:
         self.container = self.set["spec"]["template"]["spec"]["containers"][0]
         self.pods: Dict[str, Pod] = {}
         self.addresses: Dict[str, str] = {}
-        self.nodes = 0
+        for number in range(3):
+            self.start(number)
+        self.ready()
 
     def start(self, number: int) -> Pod:
         """Each time at another address."""
         name = "%s-%d" % (self.set["metadata"]["name"], number)
-        node = netns.Node(self.nodes)
-        self.nodes += 1
+        node = self.network.add_node()
         place = os.path.join(self.directory, name)
         os.makedirs(place, exist_ok=True)
         variables = dict(self.configuration)
@@ -226,7 +214,7 @@ class StatefulSet:
 
         if {m["mountPath"] for m in self.container["volumeMounts"]} != set(mounts):
             support.fail("the manifest has other mounts")
-        pod = Pod(name, node, [self.options.server] + [expand(a) for a in self.container["args"]],
+        pod = Pod(name, node, [self.build.server] + [expand(a) for a in self.container["args"]],
                   {key: expand(value) for key, value in variables.items()}, self.directory)
         self.addresses["%s.%s" % (name, self.service)] = node.address
         hosts(self.directory, self.addresses)
@@ -234,67 +222,58 @@ class StatefulSet:
         pod.start()
         return pod
 
-    def probe(self, pod: Pod, kind: str) -> bool:
-        action = self.container[kind]["httpGet"]
-        port = next(p["containerPort"] for p in self.container["ports"] if p["name"] == action["port"])
-        return pod.answers("%s:%d" % (pod.node.address, port), action["path"])
-
     def ready(self) -> None:
+        ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
         for pod in self.pods.values():
             for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
-                until("%s of %s" % (kind, pod.name), lambda p=pod, k=kind: self.probe(p, k), list(self.pods.values()))
+                action = self.container[kind]["httpGet"]
+                pod.wait_for_probes("%s:%d" % (pod.node.address, ports[action["port"]]), action["path"])
 
     def client(self, pod: Pod) -> Client:
-        return Client(self.options, pod, [])
+        return Client(self.build, pod, [])
 
 
 def start_client(pods: StatefulSet, deployment: Any) -> Pod:
     """A pod of clients.yaml, with the directory of app as its secret."""
     name, container = deployment["metadata"]["name"], deployment["spec"]["template"]["spec"]["containers"][0]
-    node = netns.Node(pods.nodes)
-    pods.nodes += 1
+    node = pods.network.add_node()
     fields = {"metadata.name": name + "-1", "status.podIP": node.address}
     mount, secret = container["volumeMounts"][0]["mountPath"], pods.directory + "/certificates/app"
     variables = {item["name"]: item["value"].replace(mount, secret) if "value" in item
                  else fields[item["valueFrom"]["fieldRef"]["fieldPath"]] for item in container["env"]}
     arguments = [re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], a) for a in container["args"]]
-    pod = Pod(name, node, [os.path.join(pods.options.programs, *container["command"]), *arguments], variables,
+    pod = Pod(name, node, [os.path.join(pods.build.programs, *container["command"]), *arguments], variables,
               pods.directory)
     pod.start()
     return pod
 
 
-def check_clients(pods: StatefulSet) -> None:
-    """The page's commands enable authentication, and then the subscriber sees the worker come and go."""
+def test_worker_and_subscriber_pods_find_each_other(network, build):
+    """The commands of docs/kubernetes.md enable authentication first."""
+    pods = StatefulSet(build, network, "root,app")
     client = pods.client(pods.pods["quoral-0"])
     with open(PAGE, encoding="utf-8") as file:
         for line in re.findall(r"^\$ctl (.*)$", file.read(), re.M):
             client(*line.split())
-    if "Status: true" not in client("auth", "status"):
-        support.fail("the page does not enable authentication")
+    assert "Status: true" in client("auth", "status")
     with open(CLIENTS, encoding="utf-8") as file:
-        worker, subscriber = both = [start_client(pods, d) for d in yaml.safe_load_all(file)]
-    until("the subscriber sees the worker", lambda: "added worker-1 " + worker.node.address in subscriber.tail(), both)
+        worker, subscriber = [start_client(pods, deployment) for deployment in yaml.safe_load_all(file)]
+    wait_until("the subscriber sees the worker", lambda: "added worker-1 " + worker.node.address in subscriber.tail())
     worker.stop()
-    until("the subscriber sees the worker leave", lambda: "removed worker-1" in subscriber.tail(), both)
-    if "no events" in subscriber.tail():
-        support.fail("the subscriber cannot reach the publish port:\n" + subscriber.tail())
+    wait_until("the subscriber sees the worker leave", lambda: "removed worker-1" in subscriber.tail())
+    assert "no events" not in subscriber.tail(), "the subscriber cannot reach the publish port"
     subscriber.stop()
 
 
-def part_statefulset(options: Any, directory: str) -> None:
-    """It starts; a volume is lost; there is a fourth member; a pod comes back at another address; clients run."""
-    issue(options, directory, "--clients=root,app")
-    pods = StatefulSet(options, directory)
-    for number in range(3):
-        pods.start(number)
-    pods.ready()
+def test_statefulset_replaces_adds_and_moves_members(network, build):
+    """A volume is lost, a fourth member is added, and a pod comes back at another address."""
+    pods = StatefulSet(build, network, "root")
     client = pods.client(pods.pods["quoral-0"])
     client("put", "greeting", "hello")
 
     pods.configuration["QUORAL_INITIAL_CLUSTER_STATE"] = "existing"
     pods.pods["quoral-1"].stop()
-    shutil.rmtree(directory + "/quoral-1")
+    shutil.rmtree(pods.directory + "/quoral-1")
     client.changes("member", "remove", client.id_of("https://quoral-1.quoral:2380"))
     client.changes("member", "add", "quoral-1", "--peer-urls=https://quoral-1.quoral:2380")
     pods.start(1)
@@ -309,34 +288,4 @@ def part_statefulset(options: Any, directory: str) -> None:
     pods.start(2)
     pods.ready()
     for pod in pods.pods.values():
-        if pods.client(pod)("get", "greeting", "--print-value-only").strip() != "hello":
-            support.fail(pod.name + " lacks what was written")
-    check_clients(pods)
-    for pod in pods.pods.values():
-        pod.kill()
-
-
-PARTS: Dict[str, Callable[[Any, str], None]] = {"kubeadm": part_kubeadm, "statefulset": part_statefulset}
-
-
-def main() -> None:
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--programs", required=True, help="the directory with quoralctl and quoralutl")
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    options = support.parse(parser)
-    options.programs = os.path.abspath(options.programs)
-    if reason := netns.why_not():
-        support.skip(reason)
-    support.own_mounts()
-    said: List[Tuple[str, float]] = []
-    for name in options.part or PARTS:
-        begin, directory = time.monotonic(), support.scratch("kubernetes", in_memory=True)
-        netns.enter_hub()
-        PARTS[name](options, directory)
-        shutil.rmtree(directory)
-        said.append((name, time.monotonic() - begin))
-    support.count("as Kubernetes starts members: " + ", ".join("%s %.0f s" % pair for pair in said))
-
-
-if __name__ == "__main__":
-    main()
+        assert pods.client(pod)("get", "greeting", "--print-value-only") == "hello\n", pod.name

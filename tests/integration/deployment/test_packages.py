@@ -1,23 +1,21 @@
 """The Debian packages in a clean Debian 12: installed, upgraded, removed and purged. Data survives all but the purge.
 
-    packages.py --packages build/package
-
 Needs a Docker engine, since packages are installed for a whole system.
 """
 
-import argparse
-import glob
 import os
 import re
 import shutil
-import sys
-import time
 
-from deployment import debian_machine
-from deployment import docker_engine
-from harness import support
+import pytest
+
+from deployment import debian_machine, docker_engine
 from deployment.docker_engine import run
+from harness import support
 
+pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+GET = "quoralctl --endpoints 127.0.0.1:2379 --command-timeout=60s get greeting --print-value-only"
 NAMES = ["libquoral-dev", "libquoral0", "python3-quoral", "quoral-client", "quoral-server"]
 INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "
 EXPOSURE_MAX = 1.5  # of 10, as `systemd-analyze security` counts
@@ -80,7 +78,7 @@ def higher_versions(packages, into):
         version = re.search(r"^Version: (.*)$", text, re.M)[1]
         with open(control, "w", encoding="utf-8") as f:
             f.write(text.replace(version, version + "+next"))
-        run("dpkg-deb", "--root-owner-group", "-b", tree, into)
+        run("dpkg-deb", "--root-owner-group", "-Znone", "-b", tree, into)
         shutil.rmtree(tree)
 
 
@@ -95,14 +93,29 @@ class Machine(debian_machine.Machine):
         return self.sh(SERVE % (command, script))
 
 
-def new_machine(project, directory):
+@pytest.fixture(scope="module")
+def debian(packages):
+    """A machine with these packages in /packages/first, and the same with a higher version in /packages/next."""
+    directory = support.scratch("packages")
+    for below in ("first", "next"):
+        os.mkdir(os.path.join(directory, below))
+    for package in packages:
+        shutil.copy(package, os.path.join(directory, "first"))
+    higher_versions(packages, os.path.join(directory, "next"))
+    project = docker_engine.new_project()
     debian_machine.build(project, "bash-completion", "fish", "python3", "zsh")
     volume = "--volume=%s:/packages:ro" % directory
-    machine = Machine(project, "booted", volume)
-    if machine.booted:
-        return machine
-    print("systemd does not run in a container here: the unit was not started", flush=True)
-    return Machine(project, "plain", volume, command=("sleep", "infinity"))
+    started = Machine(project, "booted", volume)
+    return started if started.booted else Machine(project, "plain", volume, command=("sleep", "infinity"))
+
+
+@pytest.fixture
+def machine(debian):
+    """The same machine with the packages newly installed, and one key stored."""
+    debian.sh(INSTALL + "/packages/first/*.deb", timeout=docker_engine.BUILD_S)
+    debian.serve("quoralctl --endpoints 127.0.0.1:2379 --command-timeout=60s put greeting hello")
+    yield debian
+    debian.sh("dpkg --purge " + " ".join(NAMES))
 
 
 def check_installed(machine):
@@ -113,101 +126,54 @@ def check_installed(machine):
     machine.sh("quoralutl version; quorald --version; python3 -c 'import quoral.aio'")
 
 
-def wait(machine, script, wanted, seconds=30):
-    """Until it prints this."""
-    end = time.monotonic() + seconds
-    while (said := machine.sh(script + " || true")) != wanted:
-        if time.monotonic() > end:
-            support.fail("%s\nsays %r, not %r" % (script, said, wanted))
-        time.sleep(0.2)
+def test_all_packages_are_built(packages):
+    assert sorted(os.path.basename(path).split("_")[0] for path in packages) == NAMES
 
 
-def check_unit(machine):
-    """The service as systemd runs it: ready when it serves, restarted after a crash, and clear about mistakes."""
+def test_systemd_runs_the_service(machine):
+    """It is ready when it serves, is restarted after a crash, and reports mistakes in its configuration."""
+    if not machine.booted:
+        support.skip("systemd does not run in a container here")
     state = "systemctl show quorald --value -p "
     machine.equal("systemctl is-active quorald; systemctl is-enabled quorald", "active\nenabled")
-    machine.sh("systemctl restart quorald; quoralctl --endpoints 127.0.0.1:2379 endpoint health --command-timeout=1s")
+    # No retry: the port must be open, and the member ready, as soon as systemctl returns.
+    machine.sh("systemctl restart quorald; exec 3<>/dev/tcp/127.0.0.1/2379; "
+               r"printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3; head -1 <&3 | grep ' 200 '")
     machine.sh("kill -9 $(%s MainPID)" % state)
-    wait(machine, state + "NRestarts", "1")
-    wait(machine, "systemctl is-active quorald", "active")
+    machine.wait_until("systemd has restarted the service", state + "NRestarts | grep -x 1")
+    machine.wait_until("the service is active again", "systemctl is-active quorald")
     exposure = float(machine.sh("systemd-analyze security quorald --no-pager | "
                                 "sed -n 's/.*exposure level.*: \\([0-9.]*\\) .*/\\1/p'"))
-    if exposure > EXPOSURE_MAX:
-        support.fail("systemd-analyze security gives it %s" % exposure)
+    assert exposure <= EXPOSURE_MAX
     machine.sh("cp /etc/quoral/quorald.yaml /root/before.yaml; echo 'cert-file: x' >> /etc/quoral/quorald.yaml; "
                "! systemctl restart quorald 2>/dev/null")
     mistake = "there is no key .cert-file. at the top level"
-    wait(machine, state + "StatusText | grep -c '%s'" % mistake, "1")
+    machine.wait_until("the status names the mistake", state + "StatusText | grep '%s'" % mistake)
     machine.sh("cat /root/before.yaml > /etc/quoral/quorald.yaml; systemctl reset-failed quorald; "
                "systemctl restart quorald")
-    print("systemd: ready when it serves, restarted after a crash; exposure %s" % exposure, flush=True)
 
 
-def check_completion(machine):
-    """Real shells on a terminal, which complete what is typed."""
+def test_shells_complete_commands(machine):
     machine.write("/root/complete.py", COMPLETE)
     for shell in ("bash", "zsh", "fish"):
         machine.equal("python3 /root/complete.py " + shell,
                       "DID: quoralctl endpoint overview\nDID: quoralutl certificates --clients")
-    print("bash, fish and zsh complete", flush=True)
 
 
-def check(machine):
-    get = "quoralctl --endpoints 127.0.0.1:2379 get greeting --print-value-only"
-    machine.sh("apt-get update -qq; " + INSTALL + "/packages/first/*.deb", timeout=docker_engine.BUILD_S)
+def test_data_survives_upgrade_and_removal_but_not_purge(machine):
     check_installed(machine)
-    machine.serve("quoralctl --endpoints 127.0.0.1:2379 put greeting hello")
-    check_completion(machine)
-    if machine.booted:
-        check_unit(machine)
     machine.sh("echo '# mine' >> /etc/quoral/quorald.yaml")
-    print("installed: serves", flush=True)
 
     machine.sh(INSTALL + "/packages/next/*.deb", timeout=docker_engine.BUILD_S)
     machine.equal("dpkg-query -W -f '${Version}\\n' %s | grep -c +next" % " ".join(NAMES), str(len(NAMES)))
     machine.equal("tail -1 /etc/quoral/quorald.yaml", "# mine")
     check_installed(machine)
-    if machine.serve(get) != "hello":
-        support.fail("the upgrade has lost data")
-    print("upgraded: data and configuration are there", flush=True)
+    assert machine.serve(GET) == "hello"
 
     machine.sh("apt-get remove -y -qq quoral-server")
     machine.equal("ls /usr/bin/quorald 2>/dev/null || tail -1 /etc/quoral/quorald.yaml", "# mine")
     machine.sh(INSTALL + "/packages/next/quoral-server_*.deb")
-    if machine.serve(get) != "hello":
-        support.fail("removing the package has removed data")
-    print("removed and installed again: data is there", flush=True)
+    assert machine.serve(GET) == "hello"
 
     machine.sh("apt-get purge -y -qq " + " ".join(NAMES))
     machine.equal("find / -xdev -path /proc -prune -o -path /packages -prune -o -name '*quoral*' -print", "")
-    print("purged: nothing is left", flush=True)
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--packages", required=True, help="what ./dev package has made")
-    options = parser.parse_args()
-    packages = [p for p in glob.glob(os.path.join(options.packages, "*.deb")) if "-dbgsym_" not in p]
-    names = sorted(os.path.basename(p).split("_")[0] for p in packages)
-    if names != NAMES:
-        support.fail("%s has the packages %s" % (options.packages, names))
-    if not docker_engine.answers("docker", "info"):
-        support.skip("no Docker engine answers: the packages were not installed")
-    print(docker_engine.ensure_base_image(), flush=True)
-    directory = support.scratch("packages")
-    project = docker_engine.PROJECT + str(os.getpid())
-    try:
-        for below in ("first", "next"):
-            os.mkdir(os.path.join(directory, below))
-        for package in packages:
-            shutil.copy(package, os.path.join(directory, "first"))
-        higher_versions(packages, os.path.join(directory, "next"))
-        check(new_machine(project, directory))
-    finally:
-        docker_engine.remove_project(project)
-        shutil.rmtree(directory, ignore_errors=True)
-    print("ok")
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,25 +1,29 @@
 """Patroni keeps two PostgreSQL servers through the JSON gateway of three members, while each of these is killed in
 turn: the primary stays, and takes writes. Then the primary dies, and the other one takes over with every row.
 
-    patroni.py --server build/release/quorald
-
 Needs Debian's patroni, python3-etcd and postgresql.
 """
 
+import contextlib
 import glob
 import json
 import os
 import shutil
 import signal
 import subprocess
-import sys
 import time
 import urllib.error
 import urllib.request
 
-from harness import support
-from harness.cluster import Cluster
+import pytest
 
+from harness import resources, support
+from harness.support import wait_until
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long]
+
+START_S = 300
+POLL_S = 0.5
 USER = "postgres"  # PostgreSQL does not run as root
 CONFIGURATION = """
 scope: pair
@@ -27,7 +31,7 @@ name: %(name)s
 restapi: {listen: '127.0.0.1:%(api)d', connect_address: '127.0.0.1:%(api)d'}
 etcd3: {hosts: [%(hosts)s]}
 bootstrap:
-  dcs: {ttl: 20, loop_wait: 1, retry_timeout: 3, postgresql: {parameters: {max_connections: 20, shared_buffers: 16MB}}}
+  dcs: {ttl: 20, loop_wait: 1, retry_timeout: 9, postgresql: {parameters: {max_connections: 20, shared_buffers: 16MB}}}
   initdb: [{encoding: UTF8}, data-checksums]
 postgresql:
   listen: 127.0.0.1:%(port)d
@@ -45,7 +49,8 @@ class Node:
     """A PostgreSQL server, and the Patroni that looks after it."""
 
     def __init__(self, name, directory, programs, hosts):
-        self.name, self.directory, self.process = name, os.path.join(directory, name), None
+        self.label, self.directory = name, os.path.join(directory, name)
+        self.log_path = self.directory + ".log"
         self.api, self.port = support.free_ports(2)
         os.mkdir(self.directory, 0o700)
         with open(self.directory + "/patroni.yml", "w", encoding="utf-8") as file:
@@ -55,16 +60,16 @@ class Node:
         if os.geteuid() == 0:
             shutil.chown(self.directory, USER, USER)
             self.command = ["setpriv", "--reuid", USER, "--regid", USER, "--clear-groups"] + self.command
-
-    def start(self):
-        with open(self.directory + ".log", "ab") as log:
+        with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                                             cwd=self.directory, start_new_session=True)
+        resources.add_server(self)
+        resources.defer(self.stop)
 
     def state(self):
         """What Patroni says of it; {} = nothing."""
         try:
-            with urllib.request.urlopen("http://127.0.0.1:%d/patroni" % self.api, timeout=5) as answer:
+            with urllib.request.urlopen("http://127.0.0.1:%d/patroni" % self.api, timeout=support.PATIENCE_S) as answer:
                 return json.load(answer)
         except urllib.error.HTTPError as error:  # 503: PostgreSQL does not run
             return json.load(error)
@@ -77,7 +82,7 @@ class Node:
     def sql(self, text):
         """The first value, or None: it did not work."""
         ended = subprocess.run(["psql", "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres", "-Atqc", text],
-                               env=dict(os.environ, PGCONNECT_TIMEOUT="5"), stdout=subprocess.PIPE,
+                               env=dict(os.environ, PGCONNECT_TIMEOUT="60"), stdout=subprocess.PIPE,
                                stderr=subprocess.DEVNULL, text=True, check=False)
         return ended.stdout.strip() if ended.returncode == 0 else None
 
@@ -89,14 +94,12 @@ class Node:
         except (OSError, ValueError):
             postgres = None
         for pid in [self.process.pid] + [postgres] * bool(postgres):
-            try:
+            with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-            except ProcessLookupError:
-                pass
         self.process.wait()
 
     def stop(self):
-        if self.process and self.process.poll() is None:
+        if self.process.poll() is None:
             self.process.terminate()
             try:
                 self.process.wait(20)
@@ -104,76 +107,32 @@ class Node:
                 self.kill()
 
 
-def wait(what, condition, seconds, nodes):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            logs = []
-            for node in nodes:
-                with open(node.directory + ".log", encoding="utf-8", errors="replace") as file:
-                    logs.append(file.read()[-1500:])
-            support.fail("%s: not within %d s\n%s" % (what, seconds, "\n----\n".join(logs)))
-        time.sleep(0.2)
-
-
-def kill_members(cluster, primary, nodes):
-    """Each dies once; Patroni has to go on with the others, and must not change its mind."""
-    rows = 0
-    for member in cluster.members:
-        member.kill()
-        since = time.time()
-        # Both have read and written at a member that is alive, several times.
-        wait("Patroni without " + member.label,
-             lambda: all(n.state().get("dcs_last_seen", 0) > since + 4 for n in nodes), 60, nodes)
-        if not primary.is_primary():
-            support.fail("%s is not the primary any more after the death of %s" % (primary.name, member.label))
-        rows += 1
-        if primary.sql("insert into kept values (%d) returning n" % rows) != str(rows):
-            support.fail("%s takes no writes after the death of %s" % (primary.name, member.label))
-        member.start()
-    return rows
-
-
-def run(cluster, nodes):
-    for node in nodes:
-        node.start()
-    wait("a primary", lambda: any(n.is_primary() for n in nodes), 90, nodes)
-    primary = next(n for n in nodes if n.is_primary())
-    other = next(n for n in nodes if n is not primary)
-    primary.sql("create table kept (n int)")
-    wait("a replica", lambda: other.sql("select count(*) from kept") == "0", 90, nodes)
-    rows = kill_members(cluster, primary, nodes)
-    wait("replication", lambda: other.sql("select count(*) from kept") == str(rows), 30, nodes)
-    begin = time.monotonic()
-    primary.kill()
-    wait("another primary", other.is_primary, 90, nodes)
-    took = time.monotonic() - begin
-    if other.sql("insert into kept values (0); select count(*) from kept") != str(rows + 1):
-        support.fail("rows are missing after the failover, or it takes none")
-    return took
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    options = support.parse(parser)
+@pytest.fixture
+def nodes(cluster):
     programs = sorted(glob.glob("/usr/lib/postgresql/*/bin"))
     has_client = subprocess.run(["/usr/bin/python3", "-c", "import etcd; etcd.Client"], stderr=subprocess.DEVNULL,
                                 check=False).returncode == 0
     if not programs or not shutil.which("patroni") or not has_client:
         support.skip("patroni, python3-etcd or postgresql is not installed")
-    directory = support.scratch("patroni")
+    directory = support.scratch("patroni", in_memory=True)
     os.chmod(directory, 0o755)
-    cluster = Cluster(options.server, directory).start()
-    nodes = [Node(name, directory, programs[-1], [m.target for m in cluster.members]) for name in ("a", "b")]
-    try:
-        took = run(cluster, nodes)
-    finally:
-        for node in nodes:
-            node.stop()
-        cluster.stop()
-    shutil.rmtree(directory)
-    support.count("Patroni: the primary outlived each member, and was replaced %.0f s after its death" % took)
+    return [Node(name, directory, programs[-1], [m.target for m in cluster.members]) for name in ("a", "b")]
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_primary_outlives_each_member_and_is_replaced_when_it_dies(cluster, nodes):
+    primary = wait_until("there is a primary", lambda: next(filter(Node.is_primary, nodes), None), START_S, POLL_S)
+    (replica,) = set(nodes) - {primary}
+    wait_until("the table is created", lambda: primary.sql("create table kept (n int)") is not None, interval=POLL_S)
+    wait_until("there is a replica", lambda: replica.sql("select count(*) from kept") == "0", START_S, POLL_S)
+    for row, member in enumerate(cluster.members):
+        member.kill()
+        since = time.time()
+        wait_until("Patroni has used the other members for several seconds",
+                   lambda: all(node.state().get("dcs_last_seen", 0) > since + 4 for node in nodes), interval=POLL_S)
+        assert primary.is_primary()
+        assert primary.sql("insert into kept values (%d) returning n" % row) == str(row)
+        member.start()
+    wait_until("all rows are replicated", lambda: replica.sql("select count(*) from kept") == "3", interval=POLL_S)
+    primary.kill()
+    wait_until("the replica takes over", replica.is_primary, START_S, POLL_S)
+    assert replica.sql("insert into kept values (0); select count(*) from kept") == "4"

@@ -1,34 +1,28 @@
 """The three members of docker/Procfile, started by foreman and by `./dev cluster`.
 
-    procfile.py --server build/release/quorald [--part all|foreman|cluster]
-
-The lines of the Procfile are what users paste, so they are tested as they are, with their ports. Two such tests on one
-machine wait for each other.
+The lines of the Procfile are what users paste, so they are tested as they are, with their ports, in a sandbox.
 """
 
-import contextlib
-import fcntl
 import os
 import re
 import shutil
 import signal
 import socket
 import subprocess
-import sys
-import time
 
-from harness import support
-from harness.cluster_load import Agreement, ClusterLoad, Member, rpc, until
+import pytest
+
+from harness import manual, resources, support
+from harness.cluster_load import Agreement, ClusterLoad, Member, rpc
+from harness.support import wait_until as until
 
 PROCFILE = os.path.join(support.ROOT, "docker", "Procfile")
 NAMES = {"etcd1": "infra1", "etcd2": "infra2", "etcd3": "infra3"}
 PORTS = {"infra1": 12379, "infra2": 22379, "infra3": 32379}
 ALL_PORTS = [12379, 12380, 22379, 22380, 32379, 32380]
-TURN_S = 600  # to wait for another test
-# As in docker/cluster. The reference takes seven seconds when all of its members stop at once.
-STOP_S = 40
+DATA = os.path.join(manual.SCRATCH, "data")
 
-# What issue and documentation promise, character by character; its two sisters differ in the numbers.
+# What the documentation promises, character by character; its two sisters differ in the numbers.
 LINE = ("etcd1: quorald --name infra1 --listen-client-urls http://127.0.0.1:12379 --advertise-client-urls "
         "http://127.0.0.1:12379 --listen-peer-urls http://127.0.0.1:12380 --initial-advertise-peer-urls "
         "http://127.0.0.1:12380 --initial-cluster-token etcd-cluster-1 --initial-cluster "
@@ -36,7 +30,8 @@ LINE = ("etcd1: quorald --name infra1 --listen-client-urls http://127.0.0.1:1237
         "--initial-cluster-state new --enable-pprof --logger=zap --log-outputs=stderr")
 
 
-def check_lines():
+@pytest.mark.smoke
+def test_procfile_has_the_documented_lines():
     sisters = [LINE]
     for n in (2, 3):
         head, tail = LINE.split(" --initial-cluster ")
@@ -55,17 +50,22 @@ def refused(port):
 class Runner:
     """A program that runs the Procfile: its processes, its output, the members' ports."""
 
-    def __init__(self, command, directory, environment):
-        self.command, self.environment = command, environment
-        self.log_path = os.path.join(directory, "runner.log")
-        self.directory = directory
+    def __init__(self, *command):
+        self.command, self.label = command, command[0]
+        self.log_path = os.path.join(manual.SCRATCH, "runner.log")
         self.process = None
+        resources.add_server(self)
 
-    def start(self):
+    def start(self, three):
+        """Waits until these members serve."""
         with open(self.log_path, "ab") as log:
             self.log_from = log.tell()
-            self.process = subprocess.Popen(support.dying_with_parent(self.command), cwd=self.directory,
-                                            env=self.environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL, start_new_session=True)
+            self.process = support.spawn(self.command, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                                         start_new_session=True)
+        for member in three:
+            until("%s serves" % member.name, lambda m=member: self.process.poll() is not None or m.serves())
+        assert self.process.poll() is None
+        return self
 
     def output(self):
         with open(self.log_path, "rb") as log:
@@ -78,42 +78,27 @@ class Runner:
             os.killpg(self.process.pid, signal_number)
         else:
             self.process.send_signal(signal_number)
-        try:
-            code = self.process.wait(STOP_S)
-        except subprocess.TimeoutExpired:
-            support.fail("the runner does not end:\n" + self.output()[-3000:])
+        code = self.process.wait(support.PATIENCE_S)
         self.process = None
         until("nobody listens", lambda: all(refused(p) for p in ALL_PORTS))
         return code
 
-    def stop(self):
-        """For the end of a test, whatever the state. The members die with their parent (wrapped())."""
-        if self.process is not None:
-            os.killpg(self.process.pid, signal.SIGKILL)
-            self.process.wait()
 
-
-def wrapped(server, directory):
-    """A directory for PATH, with a quorald that does not outlive the runner, should the test be killed."""
-    path = os.path.join(directory, "bin")
-    os.mkdir(path)
-    with open(os.path.join(path, "quorald"), "w", encoding="utf-8") as f:
-        f.write('#!/bin/sh\nexec setpriv --pdeathsig KILL "%s" "$@"\n' % server)
-        os.fchmod(f.fileno(), 0o755)
-    return path
-
-
-def members():
+@pytest.fixture
+def three(build):
+    """The members, not started yet. The sandbox ends whatever a test leaves running."""
+    manual.enter_sandbox()
+    os.symlink(build.server, "quorald")
+    os.environ.update(PATH=manual.SCRATCH + ":" + os.environ["PATH"])
     return [Member(name, port) for name, port in PORTS.items()]
 
 
-def wait_serving(runner, all_members):
-    """./dev looks first whether all is built."""
-    end = time.monotonic() + 300
-    for member in all_members:
-        while not member.serves():
-            if runner.process.poll() is not None or time.monotonic() > end:
-                support.fail("%s does not serve:\n%s" % (member.name, runner.output()[-5000:]))
+@pytest.fixture
+def runner(three):
+    """What `./dev cluster` runs after it has built the programs; test_readme.py runs it through ./dev."""
+    os.environ["QUORAL_CLUSTER_DIR"] = DATA
+    expect(say("restart", "infra1"), 1, "nothing to start it in")
+    return Runner(os.path.join(support.ROOT, "docker", "cluster")).start(three)
 
 
 def check_listed(all_members):
@@ -122,45 +107,31 @@ def check_listed(all_members):
               lambda m=member: sorted(x.name for x in m.list()) == sorted(PORTS))
 
 
-def under_foreman(options, directory):
-    if shutil.which("foreman") is None:
-        support.skip("no foreman (Debian's ruby-foreman): the Procfile was not run")
-    environment = dict(os.environ, PATH=wrapped(options.server, directory) + ":" + os.environ["PATH"])
-    runner = Runner(["foreman", "start", "-f", PROCFILE, "-d", directory], directory, environment)
-    three = members()
+@manual.sandboxed
+def test_foreman_runs_the_procfile(three):
+    support.need_programs("foreman")
+    foreman = Runner("foreman", "start", "-f", PROCFILE, "-d", manual.SCRATCH).start(three)
     agreement = Agreement(three)
-    try:
-        runner.start()
-        wait_serving(runner, three)
-        check_listed(three)
-        with ClusterLoad(three, "f", 1) as load:
-            load.progress(three)
-        agreement.check(load)
-        runner.end(signal.SIGTERM)
-        for name in PORTS:
-            if not os.path.isdir(os.path.join(directory, name + ".etcd")):
-                support.fail("%s has not stored anything in %s.etcd" % (name, name))
-        # Again: the members know each other, and everything is there.
-        runner.start()
-        wait_serving(runner, three)
-        agreement.compare()
-        agreement.exchange("again")
-        with ClusterLoad(three, "g", 2) as load:
-            load.progress(three)
-        agreement.check(load)
-        runner.end(signal.SIGINT, everybody=True)
-    finally:
-        runner.stop()
-        for member in three:
-            member.close()
-    version = subprocess.run(["foreman", "version"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
-    support.count("docker/Procfile under foreman %s: started twice, %d acknowledged writes on all three members" % (
-        version, agreement.acknowledged()))
+    check_listed(three)
+    with ClusterLoad(three, "f", 1) as load:
+        load.progress(three)
+    agreement.check(load)
+    foreman.end(signal.SIGTERM)
+    for name in PORTS:
+        assert os.path.isdir(name + ".etcd")
+    # Again: the members know each other, and everything is there.
+    foreman.start(three)
+    agreement.compare()
+    agreement.exchange("again")
+    with ClusterLoad(three, "g", 2) as load:
+        load.progress(three)
+    agreement.check(load)
+    foreman.end(signal.SIGINT, everybody=True)
 
 
-def by_hand(command, environment, *arguments):
+def say(*arguments):
     """What a user says in a second terminal; (exit code, output)."""
-    done = subprocess.run(command + list(arguments), env=environment, stdin=subprocess.DEVNULL, timeout=STOP_S + 10,
+    done = subprocess.run([os.path.join(support.ROOT, "dev"), "cluster", *arguments], stdin=subprocess.DEVNULL,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     return done.returncode, done.stdout
 
@@ -170,8 +141,13 @@ def expect(got, code, pattern):
         support.fail("expected exit code %d and %r, got %d and:\n%s" % (code, pattern, got[0], got[1]))
 
 
-def rolling(runner, say, three, agreement):
-    """Stops and restarts each member under load, and checks what the script says."""
+@manual.sandboxed
+@pytest.mark.smoke
+def test_members_are_stopped_and_restarted_under_load(runner, three):
+    check_listed(three)
+    assert os.stat(DATA).st_mode & 0o777 == 0o700
+    agreement = Agreement(three)
+    agreement.exchange("first")
     with ClusterLoad(three, "c", 3) as load:
         load.progress(three)
         for process, name in NAMES.items():
@@ -185,10 +161,8 @@ def rolling(runner, say, three, agreement):
             expect(say("restart", process), 0, r"^%s restarted \(process \d+\) and serves$" % process)
             load.progress(three)
         # A member that runs is stopped first.
-        before = runner.output().count("infra2 ended with ")
         expect(say("restart", "infra2"), 0, "infra2 restarted")
-        if runner.output().count("infra2 ended with ") != before + 1:
-            support.fail("restart did not end the member first:\n" + runner.output()[-2000:])
+        until("restart has ended the member first", lambda: runner.output().count("infra2 ended with ") == 2)
         load.progress(three)
     agreement.check(load)
     expect(say("stop", "infra4"), 1, "no member infra4 .*infra1 infra2 infra3")
@@ -201,110 +175,45 @@ def rolling(runner, say, three, agreement):
             support.fail("no log of %s:\n%s" % (name, runner.output()[-2000:]))
 
 
-def back_again(say, three, data):
+@manual.sandboxed
+@pytest.mark.usefixtures("runner")
+def test_removed_member_is_added_again(three):
     """A removed member comes back as docs/recovery.md says, and a restart that is in vain says why."""
     first, back = three[0], three[2]
     url = "http://127.0.0.1:%d" % (back.port + 1)
     wanted = next(m.ID for m in first.list() if m.name == back.name)
     expect(say("stop", back.name), 0, "stopped")
-    first.call("Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=wanted), rpc.MemberRemoveResponse)
+    # Not before the others have been connected for a while.
+    until("%s is removed" % back.name, lambda: first.tries(
+        "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=wanted), rpc.MemberRemoveResponse) or len(first.list()) == 2,
+        interval=0.2)
     in_vain = "%s was started and has ended: .*permanently removed from the cluster%%s.*existing" % back.name
     expect(say("restart", back.name), 1, in_vain % "; to bring it back, add it again")
-    shutil.rmtree(os.path.join(data, back.name + ".etcd"))
-    # Not before the others have been connected for a while.
+    shutil.rmtree(os.path.join(DATA, back.name + ".etcd"))
     until("%s is added" % back.name, lambda: first.tries(
-        "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[url]), rpc.MemberAddResponse))
+        "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[url]), rpc.MemberAddResponse) or len(first.list()) == 3,
+        interval=0.2)
     expect(say("restart", back.name), 1, in_vain % " and then added again")
     expect(say("restart", back.name, "--initial-cluster-state=exist"), 1, "has ended: .*initial-cluster-state")
     expect(say("restart", back.name, "--initial-cluster-state=existing"), 0, "and serves$")
 
 
-def by_dev_cluster(options, directory):
-    script = [os.path.join(support.ROOT, "docker", "cluster")]
-    dev = [os.path.join(support.ROOT, "dev"), "cluster"]
-    environment = dict(os.environ, QUORAL_CLUSTER_DIR=os.path.join(directory, "data"),
-                       PATH=wrapped(options.server, directory) + ":" + os.environ["PATH"])
-    # ./dev runs what the release preset has built; the server of another build is given to the script behind it.
-    through_dev = options.server == os.path.join(support.ROOT, "build", "release", "quorald")
-    runner = Runner(dev if through_dev else script, directory, environment)
-    three = members()
+@manual.sandboxed
+def test_cluster_survives_stopping_all_members(runner, three):
+    """One by one, while the foreground stays; then with Ctrl-C."""
     agreement = Agreement(three)
-
-    def say(*arguments):
-        return by_hand(dev, environment, *arguments)
-
-    try:
-        expect(say("restart", "infra1"), 1, "nothing to start it in")
-        runner.start()
-        wait_serving(runner, three)
-        check_listed(three)
-        mode = os.stat(environment["QUORAL_CLUSTER_DIR"]).st_mode & 0o777
-        if mode != 0o700:
-            support.fail("others may read what the members keep: the directory has the mode %o" % mode)
-        agreement.exchange("first")
-        rolling(runner, say, three, agreement)
-        back_again(say, three, environment["QUORAL_CLUSTER_DIR"])
-        # All stopped one by one: the foreground stays, and starts them again.
-        for name in PORTS:
-            expect(say("stop", name), 0, "stopped")
-        alone = say("restart", "infra1", "--election-timeout=500")
-        expect(alone, 0, "found no leader.*http://127.0.0.1:22380: Connection refused")
-        expect(alone, 0, "serves as soon as there is a leader$")
-        for name in ("infra2", "infra3"):
-            expect(say("restart", name), 0, "and serves$")
-        agreement.compare()
-        for signal_number, everybody in ((signal.SIGINT, True), (signal.SIGTERM, False)):
-            code = runner.end(signal_number, everybody)
-            if code != 0:
-                support.fail("exit code %d:\n%s" % (code, runner.output()[-2000:]))
-            if everybody:
-                runner.start()
-                wait_serving(runner, three)
-                agreement.compare()
-    finally:
-        runner.stop()
-        for member in three:
-            member.close()
-    support.count("./dev cluster%s: stop and restart of each member under load, %d acknowledged writes on all three "
-                  "members" % ("" if through_dev else "'s script", agreement.acknowledged()))
-
-
-@contextlib.contextmanager
-def turn():
-    """The ports are fixed: one test after the other."""
-    os.makedirs(support.cache_dir(), exist_ok=True)
-    with open(os.path.join(support.cache_dir(), "procfile.lock"), "w", encoding="utf-8") as lock:
-        end = time.monotonic() + TURN_S
-        while True:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            except BlockingIOError:
-                if time.monotonic() > end:
-                    support.fail("another test has had the ports for %d s" % TURN_S)
-                time.sleep(0.2)
-        for port in ALL_PORTS:
-            if not refused(port):
-                support.fail("somebody listens on port %d, which a line of docker/Procfile needs" % port)
-        yield
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--part", default="all", choices=["all", "foreman", "cluster"])
-    options = support.parse(parser)
-    check_lines()
-    directory = support.scratch("procfile")
-    with turn():
-        for part, run in (("cluster", by_dev_cluster), ("foreman", under_foreman)):
-            if options.part in ("all", part):
-                begin = time.monotonic()
-                os.mkdir(os.path.join(directory, part))
-                run(options, os.path.join(directory, part))
-                print("%s: %.0f s" % (part, time.monotonic() - begin), flush=True)
-    shutil.rmtree(directory)
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    agreement.exchange("first")
+    for name in PORTS:
+        expect(say("stop", name), 0, "stopped")
+    alone = say("restart", "infra1", "--election-timeout=500")
+    expect(alone, 0, "found no leader.*http://127.0.0.1:22380: Connection refused")
+    expect(alone, 0, "serves as soon as there is a leader$")
+    expect(say("restart", "infra2"), 0, "infra2 restarted")  # the first election may take any time
+    until("two members serve", three[1].serves)
+    expect(say("restart", "infra3"), 0, "and serves$")
+    agreement.compare()
+    assert runner.end(signal.SIGINT, everybody=True) == 0
+    runner.start(three)
+    agreement.compare()
+    assert three[2].get(b"first-infra1") == b"through infra1"
+    assert runner.end(signal.SIGTERM) == 0

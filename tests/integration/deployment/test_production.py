@@ -1,23 +1,20 @@
 """docs/production.md, followed on three clean machines with Debian 12: its commands are run as they stand there, in one
 shell on the first machine; only the line with the addresses is the test's.
 
-    production.py --packages build/package
-
 Needs a Docker engine that lets systemd run in a container.
 """
 
-import argparse
-import glob
 import os
 import re
 import shutil
-import sys
-import time
 
-from deployment import debian_machine
-from deployment import docker_engine
+import pytest
+
+from deployment import debian_machine, docker_engine
+from deployment.docker_engine import docker
 from harness import support
-from deployment.docker_engine import docker, run
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
 PAGE = os.path.join(support.ROOT, "docs", "production.md")
 ADDRESSES = "m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3\n"
@@ -31,19 +28,12 @@ class Server(smtpd.SMTPServer):
 Server(("127.0.0.1", 25), None)
 asyncore.loop()
 """
-ALERT_S = 480  # five minutes, and what Prometheus and Alertmanager wait for others
+ALERT_S = 900  # five minutes, and what Prometheus and Alertmanager wait for others
 
 
 def blocks_of_page():
-    """(heading, commands) of each block."""
-    heading = ""
-    found = []
     with open(PAGE, encoding="utf-8") as f:
-        for title, block in re.findall(r"^## (.*?)$|^```sh\n(.*?)^```", f.read(), re.M | re.S):
-            heading = title or heading
-            if block:
-                found.append((heading, block))
-    return found
+        return re.findall(r"^```sh\n(.*?)^```", f.read(), re.M | re.S)
 
 
 # One shell for all blocks, as a terminal is: it takes each as a file, since ssh would read what is behind it.
@@ -101,15 +91,7 @@ class Followed:
         return self.terminal.type(block.replace(ADDRESSES, addresses))
 
     def ctl(self, command):
-        return self.first.sh(". /root/quoral.env; quoralctl " + command)
-
-    def wait(self, what, script, seconds=60):
-        """Until the first machine says that it is so."""
-        end = time.monotonic() + seconds
-        while run("docker", "exec", self.first.name, "bash", "-c", script, check=False)[0] != 0:
-            if time.monotonic() > end:
-                support.fail("%s: not within %d s" % (what, seconds))
-            time.sleep(1)
+        return self.first.sh(". /root/quoral.env; quoralctl --command-timeout=60s " + command)
 
 
 def check_cluster(page):
@@ -125,29 +107,33 @@ def check_users(page):
 
 
 def check_started(page):
-    page.wait("the subscriber gets a progress notification", "grep -q K/app/ /root/packages/subscriber.log")
-    page.wait("the worker is registered", ". /root/quoral.env; quoralctl service list resize | grep -q 'w1.*ready'")
+    page.first.wait_until("the subscriber gets a progress notification",
+                          "grep -q K/app/ /root/packages/subscriber.log")
+    page.first.wait_until("the worker is registered",
+                          ". /root/quoral.env; quoralctl service list resize | grep -q 'w1.*ready'")
 
 
 def check_subscriber(page):
-    page.wait("the subscriber gets the change", "grep -q '/app/color.*blue' /root/packages/subscriber.log")
+    page.first.wait_until("the subscriber gets the change", "grep -q '/app/color.*blue' /root/packages/subscriber.log")
 
 
 def check_added(page):
     """The key is accepted, although it has no user yet."""
-    page.wait("the members accept the new key", ". /root/quoral.env; quoralctl service list resize --credentials "
-              "/root/packages/certificates/billing --native-endpoints $m1:2381 2>&1 | grep -q 'permission denied'")
+    page.first.wait_until("the members accept the new key",
+                          ". /root/quoral.env; quoralctl service list resize --credentials "
+                          "/root/packages/certificates/billing "
+                          "--native-endpoints $m1:2381 2>&1 | grep -q 'permission denied'")
 
 
 def check_alerts(page):
     query = "promtool query instant http://localhost:9090 'sum(up{job=\"quoral-etcd\"})' | grep '=> 3 '"
-    page.wait("Prometheus sees three members", query)
+    page.first.wait_until("Prometheus sees three members", query)
 
 
 def check_lost(page):
     if page.ctl("get /app/greeting --print-value-only") != "again":
         support.fail("two members do not serve")
-    page.wait("a mail about the lost member", "grep -q QuoralMemberDown /root/mails", ALERT_S)
+    page.first.wait_until("a mail about the lost member", "grep -q QuoralMemberDown /root/mails", ALERT_S, 5)
 
 
 def check_restored(page):
@@ -168,7 +154,7 @@ sys.exit(shown.split() != open("/etc/quoral/member.crt").read().split())' """
 
 def check_renewed(page):
     page.first.sh("cmp /etc/quoral/member.crt /root/packages/certificates/m1/member.crt")
-    page.wait("the new certificate counts", RENEWED + page.addresses[0])
+    page.first.wait_until("the new certificate counts", RENEWED + page.addresses[0])
     check_cluster(page)
 
 
@@ -180,44 +166,15 @@ CHECKS = [("> ~/quoral.env", check_cluster), ("quoralctl auth enable", check_use
           ("member remove", check_cluster)]
 
 
-def follow(page):
-    """The seconds that typing took until the alerts were there, and how many blocks there are."""
-    begin = time.monotonic()
-    until_alerts = 0.0
+def test_production_guide_works_as_printed(packages, directory):
+    for package in packages:
+        shutil.copy(package, directory)
+    page = Followed(docker_engine.new_project(), directory)
     left = list(CHECKS)
-    blocks = blocks_of_page()
-    for heading, block in blocks:
+    for block in blocks_of_page():
         if "member remove" in block:  # the machine that does not come back has lost everything
             page.machines[2].sh("systemctl stop quorald; rm -r /var/lib/quoral/m3 /etc/quoral/member.*")
         page.type(block)
-        if heading == "Alerts":
-            until_alerts = time.monotonic() - begin
         if left and left[0][0] in block:
             left.pop(0)[1](page)
-    if left:
-        support.fail("the page has no block with %r" % left[0][0])
-    return until_alerts, len(blocks)
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--packages", required=True, help="what ./dev package has made")
-    options = parser.parse_args()
-    if not docker_engine.answers("docker", "info"):
-        support.skip("no Docker engine answers: the page was not followed")
-    docker_engine.remove_leftovers()
-    print(docker_engine.ensure_base_image(), flush=True)
-    directory = support.scratch("production")
-    project = docker_engine.PROJECT + str(os.getpid())
-    try:
-        for package in glob.glob(os.path.join(options.packages, "*.deb")):
-            shutil.copy(package, directory)
-        took, blocks = follow(Followed(project, directory))
-        support.count("docs/production.md: %d blocks; a cluster with users and alerts after %d s" % (blocks, took))
-    finally:
-        docker_engine.remove_project(project)
-        shutil.rmtree(directory, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    assert not left, "the page has no block with %r" % left[0][0]

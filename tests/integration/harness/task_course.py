@@ -1,5 +1,5 @@
 """What happens to the workers and the dispatcher of client/examples/task_*.c, and what must be true of it; the same for
-processes (task_discovery.py) and for containers (compose_discovery.py).
+processes (test_task_discovery.py) and for containers (test_compose_discovery.py).
 
 A world starts and ends them. Names are those of instances. What it has to offer:
 
@@ -24,12 +24,13 @@ import json
 import re
 
 from harness import support
-from harness.cluster_load import until
+from harness.support import wait_until as until
 
 SERVICE = "tasks"
 TTL_S = 5
 DRAIN_S = 3
-STEP_S = 60
+STEP_S = support.PATIENCE_S
+POLL_S = 0.2  # where each look starts a program
 TENANTS = 16  # of task_reports.c
 
 COUNTS = ("made", "done", "open", "repeated", "duplicates", "refused", "wrong")
@@ -104,7 +105,7 @@ class Course:
         self.progress("done", 100)
         self.tell("two left")
         self.recurring_tasks()
-        return self.end(killed)
+        self.end(killed)
 
     def silence(self, hung, killed):
         """One does nothing for a while, another one never again. What they had is done by others."""
@@ -165,14 +166,14 @@ class Course:
 
     def recurring_tasks(self):
         """They follow a change of the configuration, and go on when a worker dies."""
-        until("each tenant has a report", lambda: len(self.reports()) == TENANTS, STEP_S)
-        self.world.ctl("put", "/config/reports/period_ms", "100", "--applied-by=reports", "--timeout=30s")
+        until("each tenant has a report", lambda: len(self.reports()) == TENANTS, STEP_S, POLL_S)
+        self.world.ctl("put", "/config/reports/period_ms", "100", "--applied-by=reports", "--timeout=%ds" % STEP_S)
         until("all say that they keep to it",
-              lambda: all("every 100 ms" in log for log in self.world.reporters()), STEP_S)
+              lambda: all("every 100 ms" in log for log in self.world.reporters()), STEP_S, POLL_S)
         self.world.kill_reporter()
         before = self.reports()
         until("each tenant has another report", lambda: all(
-            count > before[tenant] for tenant, count in self.reports().items()), STEP_S)
+            count > before[tenant] for tenant, count in self.reports().items()), STEP_S, POLL_S)
         self.tell("one that writes reports killed")
 
     def end(self, killed):
@@ -190,5 +191,5 @@ class Course:
         most = known + next(sent for name, event, sent in self.events() if (name, event) == (killed, "gone"))
         if answers > most:
             support.fail("%d tasks were answered, workers did %d at most" % (answers, most))
-        return "%d tasks, none lost, none sent to a drained worker; %d repeated, %d answered twice: %s" % (
-            counts["made"], counts["repeated"], counts["duplicates"], ", ".join(self.told))
+        support.count("%d tasks, none lost, none sent to a drained worker; %d repeated, %d answered twice: %s" % (
+            counts["made"], counts["repeated"], counts["duplicates"], ", ".join(self.told)))

@@ -1,183 +1,175 @@
-"""Strangers find services: dig, resolvers that forward the zone, curl, Python, nginx and Prometheus. All in a network
-of the test's own, where the machine's resolver cannot be reached.
-
-    find_services.py --server build/release/quorald
-"""
+"""Finding services without a library (docs/discovery.md): dig, resolvers that forward the zone, curl, Python, nginx and
+Prometheus."""
 
 import http.server
+import itertools
 import json
 import os
+import pathlib
 import re
-import shutil
 import socket
 import subprocess
 import threading
-import time
+import types
 
-from harness import netns
-from harness import support
+import pytest
 
-CHECKS = [0]
-WAIT_S = support.PATIENCE_S
-DNS = "127.0.0.1:8053"  # as docs/discovery.md has it
+from harness import manual, resources, support
+from harness.client import Client, Ctl
+from harness.support import wait_until
+from services.world import POLL_S
+
+PAGE = os.path.join(support.ROOT, "docs", "discovery.md")
 DNSMASQ, UNBOUND = "127.0.0.1", "127.0.0.2"
 HOSTS = ["127.0.1.1", "127.0.1.2"]
 PORT = 8080
-PROGRAMS = {"dig": "bind9-dnsutils", "dnsmasq": "dnsmasq-base", "unbound": "unbound", "curl": "curl",
-            "nginx": "nginx-light", "promtool": "prometheus", "ip": "iproute2"}
 
 
-def until(what, condition):
-    """The condition's first result that says yes."""
-    end = time.monotonic() + WAIT_S
-    while True:
-        result = condition()
-        if result:
-            CHECKS[0] += 1
-            return result
-        if time.monotonic() > end:
-            support.fail("not within %d s: %s" % (WAIT_S, what))
+def output(*command, **keywords):
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False, **keywords).stdout
 
 
-def check(what, condition, found):
-    CHECKS[0] += 1
-    if not condition:
-        support.fail("%s: %s" % (what, found))
+def example(language, text):
+    """The page's code block in this language that contains the text."""
+    return next(code for _, blocks in manual.sections(PAGE) for _, found, code in blocks
+                if found == language and text in code)
 
 
-def output(*command, **more):
-    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False, **more).stdout
+class Dig:
+    def __init__(self, host, port=53):
+        support.need_programs("dig")
+        self.host, self.port = host, port
+
+    def __call__(self, *words):
+        return output("dig", "@" + self.host, "-p", str(self.port), "+time=20", *words)
+
+    def short(self, *words):
+        return sorted(self("+short", *words).splitlines())
+
+    def status(self, *words):
+        return re.search(r"status: (\w+)|$", self(*words))[1]
+
+    def wait_for(self, expected, *words):
+        wait_until("dig %s answers %s" % (" ".join(words), expected), lambda: self.short(*words) == expected,
+                   interval=POLL_S)
 
 
-def examples(language):
-    """The blocks of a language in the page about this."""
-    with open(os.path.join(support.ROOT, "docs", "discovery.md"), encoding="utf-8") as page:
-        parts = page.read().split("```")
-    return [part.partition("\n")[2] for part in parts[1::2] if part.partition("\n")[0] == language]
+class Registry:
+    """A member that serves DNS, with the service `web` registered."""
+
+    def __init__(self, build, new_member, dns_port):
+        self.member = new_member("--listen-dns=127.0.0.1:%d" % dns_port, "--dns-ttl=1s", "--bcrypt-cost=4")
+        self.client, self.ctl = Client(self.member), Ctl(build.ctl, self.member)
+        self.dig = Dig("127.0.0.1", dns_port)
+        for i, host in enumerate(HOSTS):
+            self.put("web/i%d" % i, "http://%s:%d" % (host, PORT), metadata={"zone": "z%d" % i})
+        self.dig.wait_for(HOSTS, "web.service.quoral")
+
+    def put(self, instance, address, lease=0, **fields):
+        self.client.put("/services/" + instance, json.dumps({"address": address, **fields}), lease=lease)
+
+    def put_many(self, count, **fields):
+        for i in range(count):
+            self.put("many/i%d" % i, "10.0.0.%d:1" % i, **fields)
+
+    def restart(self, *flags):
+        assert self.member.terminate()[0] == 0
+        self.member.extra += flags
+        self.member.start()
+
+    def enable_authentication(self):
+        """The user prom may read only the service `web`."""
+        for command in ("user add root:pw", "user grant-role root root", "role add watcher",
+                        "role grant-permission watcher read /services/web/ --prefix", "user add prom:secret",
+                        "user grant-role prom watcher", "auth enable"):
+            self.ctl(*command.split())
+
+    def targets(self, path, *words):
+        """The HTTP status, and the targets or the error."""
+        support.need_programs("curl")
+        printed = output("curl", "-sS", "-w", "\n%{http_code}", *words, self.member.url + "/v3/targets" + path)
+        body, _, code = printed.rpartition("\n")
+        return int(code), [t for group in json.loads(body) for t in group["targets"]] if code == "200" else body
 
 
-class World:
-    def __init__(self, server, directory):
-        self.directory = directory
-        self.bin = os.path.dirname(server)
-        self.processes = []
-        self.server = support.Server(server, directory + "/data", extra=["--listen-dns=" + DNS, "--dns-ttl=1s"])
-        self.environment = dict(os.environ, PATH=self.bin + ":" + os.environ["PATH"],
-                                ETCDCTL_ENDPOINTS=self.server.target)
-
-    def ctl(self, *words):
-        out = subprocess.run(["quoralctl", *words], env=self.environment, stdout=subprocess.PIPE,
-                             stderr=subprocess.STDOUT, text=True, check=False)
-        check("quoralctl " + words[0], out.returncode == 0, out.stdout)
-        return out.stdout
-
-    def put(self, instance, address, **more):
-        self.ctl("put", "/services/" + instance, json.dumps(dict(address=address, **more)))
-
-    def begin(self, *command):
-        log = open(os.path.join(self.directory, os.path.basename(command[0]) + ".log"), "wb")
-        self.processes.append(subprocess.Popen(support.dying_with_parent(command), stdout=log, stderr=log))
-        log.close()
-
-    def write(self, name, text):
-        path = os.path.join(self.directory, name)
-        with open(path, "w", encoding="utf-8") as file:
-            file.write(text)
-        return path
-
-    def end(self):
-        for process in self.processes:
-            process.kill()
-            process.wait()
-        self.server.stop()
+@pytest.fixture
+def registry(build, new_member):
+    return Registry(build, new_member, support.free_ports(1)[0])
 
 
-def dig(*words, server=DNS):
-    host, _, port = server.partition(":")
-    return output("dig", "@" + host, "-p", port or "53", "+time=10", "+tries=1", *words)
+# ---- DNS ----
+
+@pytest.mark.smoke
+def test_dns_answers_with_the_ready_instances(registry):
+    dig = registry.dig
+    assert dig.short("i1.web.service.quoral", "TXT") == ['"instance=i1" "address=http://127.0.1.2:8080" "zone=z1"']
+    assert dig.short("+tcp", "web.service.quoral") == HOSTS
+    assert [dig.status(name) for name in ("nobody.service.quoral", "service.quoral", "example.com")] == [
+        "NXDOMAIN", "NOERROR", "REFUSED"]
+    registry.put("web/i0", "http://%s:%d" % (HOSTS[0], PORT), state="draining")
+    dig.wait_for(HOSTS[1:], "web.service.quoral")
 
 
-def short(*words, server=DNS):
-    return sorted(dig("+short", *words, server=server).splitlines())
+def test_large_answer_is_truncated_over_udp_and_complete_over_tcp(registry):
+    registry.put_many(60)
+    wait_until("all instances are listed", lambda: len(registry.dig.short("many.service.quoral", "TXT")) == 60)
+    assert "flags: qr aa tc" in registry.dig("+ignore", "many.service.quoral", "TXT")
 
 
-def status(*words):
-    return re.search(r"status: (\w+)|$", dig(*words)).group(1)
-
-
-# ---- the parts ----
-
-def run_examples(world):
-    """The page's commands, as printed."""
-    commands = [b for b in examples("sh") if "dig" in b][0]
-    until("the page's commands work", lambda: output("bash", "-ec", commands, env=world.environment).splitlines() ==
-          ["OK", "127.0.0.1", "0 2 8080 web-1.resize.service.quoral."])
-
-
-def ask_directly(world):
-    for i, host in enumerate(HOSTS):
-        world.put("web/i%d" % i, "http://%s:%d" % (host, PORT), metadata={"zone": "z%d" % i})
-    until("both are there", lambda: short("web.service.quoral") == HOSTS)
-    check("text", short("i1.web.service.quoral", "TXT") ==
-          ['"instance=i1" "address=http://127.0.1.2:8080" "zone=z1"'], short("i1.web.service.quoral", "TXT"))
-    check("TCP", short("+tcp", "web.service.quoral") == HOSTS, short("+tcp", "web.service.quoral"))
-    for name, code in (("nobody.service.quoral", "NXDOMAIN"), ("service.quoral", "NOERROR"),
-                       ("example.com", "REFUSED")):
-        check(name, status(name) == code, dig(name))
-    with support_many(world, 60):
-        until("all by TCP", lambda: len(short("many.service.quoral", "TXT")) == 60)
-        cut = dig("+ignore", "many.service.quoral", "TXT")
-        check("UDP says that there is more", re.search(r"flags: qr aa tc", cut), cut)
-
-
-class support_many:
-    """A service with many instances, registered in one transaction."""
-
-    def __init__(self, world, count, note=""):
-        more = {"metadata": {"note": note}} if note else {}
-        puts = "\n".join("put /services/many/i%d '%s'" % (i, json.dumps({"address": "10.0.0.%d:1" % i, **more}))
-                         for i in range(count))
-        self.world = world
-        subprocess.run(["quoralctl", "txn"], input="\n%s\n\n\n" % puts, text=True, check=True, env=world.environment,
-                       stdout=subprocess.DEVNULL)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.world.ctl("del", "--prefix", "/services/many/")
-
-
-def silent_connections():
-    """Who connects and says nothing keeps nobody out."""
-    silent = []
-    host, port = DNS.split(":")
+def test_idle_tcp_connections_do_not_block_dns(registry):
     for _ in range(150):
-        silent.append(socket.create_connection((host, int(port)), WAIT_S))
-    until("TCP among silent connections", lambda: short("+tcp", "web.service.quoral") == HOSTS)
-    for connection in silent:
-        connection.close()
+        resources.defer(socket.create_connection((registry.dig.host, registry.dig.port), support.PATIENCE_S).close)
+    registry.dig.wait_for(HOSTS, "+tcp", "web.service.quoral")
 
 
-def start_resolvers(world):
-    blocks = examples("")
-    forward = [b for b in blocks if b.startswith("server=")][0]
+@pytest.mark.smoke
+def test_dns_offers_suspects_until_a_successor_registers(registry):
+    hosts = HOSTS + ["127.0.1.3"]
+    for i, host in enumerate(hosts):
+        registry.put("lost/i%d" % i, host + ":1", lease=registry.client.grant(3))
+    wait_until("the leases have expired", lambda: not registry.client.range("/services/lost/", prefix=True).kvs)
+    suspects = ["1 1 1 i%d.lost.service.quoral." % i for i in range(3)]
+    registry.dig.wait_for(suspects, "lost.service.quoral", "SRV")
+    registry.restart()  # it must find them in the history
+    registry.dig.wait_for(suspects, "lost.service.quoral", "SRV")
+    assert registry.dig.short("lost.service.quoral") == hosts
+    registry.put("lost/new", "127.0.1.4:1")
+    registry.dig.wait_for(["0 1 1 new.lost.service.quoral."], "lost.service.quoral", "SRV")
+
+
+def test_dns_is_refused_with_authentication_unless_it_is_allowed(registry):
+    registry.enable_authentication()
+    wait_until("DNS is refused", lambda: registry.dig.status("web.service.quoral") == "REFUSED")
+    registry.restart("--dns-without-login")
+    registry.dig.wait_for(HOSTS, "web.service.quoral")
+
+
+# ---- resolvers and their users ----
+
+def write(name, text):
+    path = pathlib.Path(name).absolute()
+    path.write_text(text, encoding="utf-8")
+    return str(path)
+
+
+def start_daemon(*command):
+    log_path = os.path.abspath(command[0] + ".log")
+    with open(log_path, "wb") as log:
+        support.spawn(command, stdout=log, stderr=log)
+    resources.add_server(types.SimpleNamespace(label=command[0], log_path=log_path))
+
+
+def start_resolvers():
     own = ("no-resolv\nno-hosts\nbind-interfaces\nuser=root\nlog-facility=-\npid-file=%s/pid\nlisten-address=%s\n"
-           % (world.directory, DNSMASQ))
-    world.begin("dnsmasq", "--keep-in-foreground", "--conf-file=" + world.write("dnsmasq.conf", own + forward))
+           % (os.getcwd(), DNSMASQ))
+    path = write("dnsmasq.conf", own + example("", "server="))
+    start_daemon("dnsmasq", "--keep-in-foreground", "--conf-file=" + path)
     own = ('server:\n    interface: %s\n    directory: "%s"\n    chroot: ""\n    username: ""\n    pidfile: ""\n'
-           "    use-syslog: no\nremote-control:\n    control-enable: no\n" % (UNBOUND, world.directory))
-    forward = [b for b in blocks if "forward-zone:" in b][0]
-    world.begin("unbound", "-d", "-c", world.write("unbound.conf", own + forward))
-    for resolver in (DNSMASQ, UNBOUND):
-        until("through " + resolver, lambda r=resolver: short("web.service.quoral", server=r) == HOSTS)
-        found = short("_web._tcp.service.quoral", "SRV", server=resolver)
-        check("SRV", found == ["0 1 8080 i%d.web.service.quoral." % i for i in range(2)], found)
-        found = short("i1.web.service.quoral", server=resolver)
-        check("a target's address", found == HOSTS[1:], found)
+           "    use-syslog: no\nremote-control:\n    control-enable: no\n" % (UNBOUND, os.getcwd()))
+    start_daemon("unbound", "-d", "-c", write("unbound.conf", own + example("", "forward-zone:")))
 
 
-class Page(http.server.BaseHTTPRequestHandler):
+class AddressPage(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200)
         self.end_headers()
@@ -187,138 +179,106 @@ class Page(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def use_it(world):
-    """Programs that ask the system's resolver, and nginx, which asks the member itself."""
+def start_web_servers():
     for host in HOSTS:
-        server = http.server.ThreadingHTTPServer((host, PORT), Page)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-    url = "http://web.service.quoral:%d/" % PORT
-    check("curl", output("curl", "-sS", url) in HOSTS, output("curl", "-sS", url))
-    found = {address[4][0] for address in socket.getaddrinfo("web.service.quoral", PORT, type=socket.SOCK_STREAM)}
-    check("getaddrinfo", found == set(HOSTS), found)
-    location = [b for b in examples("nginx")][0].replace("resize", "web")
-    config = ("daemon off;\nmaster_process off;\nerror_log stderr;\npid %s/nginx.pid;\nevents {}\n"
-              "http {\n    access_log off;\n"
-              "    server {\n        listen 127.0.0.1:8000;\n%s    }\n}\n" % (world.directory, location))
-    world.begin("nginx", "-p", world.directory, "-e", "stderr", "-c", world.write("nginx.conf", config))
+        server = http.server.ThreadingHTTPServer((host, PORT), AddressPage)
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        resources.defer(server.server_close)
+        resources.defer(server.shutdown)
+
+
+@pytest.fixture
+def sandbox(build, new_member):
+    """A registry on the page's port. The system's resolver is at DNSMASQ, and nothing outside is reachable."""
+    support.need_root("resolvers and nginx")
+    manual.enter_sandbox()
+    subprocess.run(["mount", "--bind", write("resolv.conf", "nameserver %s\n" % DNSMASQ), "/etc/resolv.conf"],
+                   check=True)
+    return Registry(build, new_member, 8053)
+
+
+@manual.sandboxed
+def test_programs_find_services_through_dnsmasq_and_unbound(sandbox):
+    support.need_programs("dnsmasq", "unbound", "curl")
+    start_resolvers()
+    for dig in (Dig(DNSMASQ), Dig(UNBOUND)):
+        dig.wait_for(HOSTS, "web.service.quoral")
+        assert dig.short("_web._tcp.service.quoral", "SRV") == ["0 1 8080 i%d.web.service.quoral." % i for i in (0, 1)]
+        assert dig.short("i1.web.service.quoral") == HOSTS[1:]
+    start_web_servers()
+    assert output("curl", "-sS", "http://web.service.quoral:%d/" % PORT) in HOSTS
+    assert {found[4][0] for found in socket.getaddrinfo("web.service.quoral", PORT)} == set(HOSTS)
+    sandbox.put("web/i0", "http://%s:%d" % (HOSTS[0], PORT), state="draining")
+    Dig(DNSMASQ).wait_for(HOSTS[1:], "web.service.quoral")
+
+
+@manual.sandboxed
+def test_dig_and_nginx_examples_work_as_printed(build, sandbox):
+    support.need_programs("nginx", "curl")
+    newcomer = manual.Newcomer(build.programs)
+    newcomer.environment["ETCDCTL_ENDPOINTS"] = sandbox.member.target
+    wait_until("the page's commands work", lambda: newcomer.run(example("sh", "dig")).splitlines() == [
+        "OK", "127.0.0.1", "0 2 8080 web-1.resize.service.quoral."])
+    start_web_servers()
+    configuration = ("daemon off;\nmaster_process off;\nerror_log stderr;\npid nginx.pid;\nevents {}\n"
+                     "http {\n    access_log off;\n    server {\n        listen 127.0.0.1:8000;\n%s    }\n}\n"
+                     % example("nginx", "resolver").replace("resize", "web"))
+    start_daemon("nginx", "-p", os.getcwd(), "-e", "stderr", "-c", write("nginx.conf", configuration))
     served = set()
-    until("nginx reaches both", lambda: served.add(output("curl", "-s", "http://127.0.0.1:8000/")) or
-          served >= set(HOSTS))
-    world.put("web/i0", "http://%s:%d" % (HOSTS[0], PORT), state="draining")
-    until("who drains is not named", lambda: short("web.service.quoral") == HOSTS[1:])
-    until("nor by a resolver", lambda: short("web.service.quoral", server=DNSMASQ) == HOSTS[1:])
+    wait_until("nginx has reached both instances",
+               lambda: served.add(output("curl", "-s", "http://127.0.0.1:8000/")) or served >= set(HOSTS))
 
 
-def targets(world, *words, path="/v3/targets"):
-    """(HTTP's status, the targets)"""
-    out = output("curl", "-sS", "-w", "\n%{http_code}", *words, world.server.url + path)
-    body, _, code = out.rpartition("\n")
-    return int(code), [t for group in json.loads(body) for t in group["targets"]] if code == "200" else body
+# ---- Prometheus ----
+
+WEB_TARGETS = ["%s:%d" % (host, PORT) for host in HOSTS] + ["127.0.1.3:9100"]
 
 
-def prometheus(world, told, login=""):
-    """Prometheus is told all of this with the page's configuration. It looks for a second, which may be too short."""
-    config = [b for b in examples("yaml") if "http_sd_configs" in b][0]
-    config = config.replace("127.0.0.1:2379", world.server.target)
-    config = config.replace("/v3/targets\n", "/v3/targets\n" + login)
-    path = world.write("prometheus.yml", config)
-
-    def is_told():
-        out = output("promtool", "check", "service-discovery", "--timeout=1s", path, "quoral", stderr=subprocess.STDOUT)
-        return all(text in out for text in told)
-
-    until("Prometheus is told", is_told)
+@pytest.fixture
+def monitored(registry):
+    """The registry with a draining instance, and one whose metrics have an address of their own."""
+    registry.put("web/i0", "http://%s:%d" % (HOSTS[0], PORT), state="draining")
+    registry.put("web/i2", "ipc:///run/web", metadata={"metrics": "127.0.1.3:9100"})
+    wait_until("the targets are listed", lambda: registry.targets("/web") == (200, WEB_TARGETS))
+    return registry
 
 
-def tell_prometheus(world):
-    world.put("web/i2", "ipc:///run/web", metadata={"metrics": "127.0.1.3:9100"})
-    expected = ["%s:%d" % (host, PORT) for host in HOSTS] + ["127.0.1.3:9100"]
-    until("targets of one service", lambda: targets(world, path="/v3/targets/web") == (200, expected))
-    check("no service, no targets", targets(world, path="/v3/targets/nobody") == (200, []), targets(world))
-    prometheus(world, [*expected, 'state": "draining"'])
-    with support_many(world, 100, "x" * 5000):  # a list of many pieces
-        expected = sorted("10.0.0.%d:1" % i for i in range(100))
-        until("a long list", lambda: len(targets(world, path="/v3/targets/many")[1]) == len(expected))
-        for version in ("--http1.1", "--http2-prior-knowledge"):
-            code, found = targets(world, version, "--compressed", path="/v3/targets/many")
-            check("a long list by " + version, (code, sorted(found)) == (200, expected), found)
+@pytest.mark.smoke
+def test_targets_list_the_instances_of_a_service(monitored):
+    assert monitored.targets("") == (200, WEB_TARGETS)
+    assert monitored.targets("/nobody") == (200, [])
 
 
-def lose_all(world):
-    """Whose leases have ended at once are still offered, also by a member that was not there."""
-    rpc, _ = support.load_messages()
-    calls = support.Calls(world.server.target)
-    hosts = HOSTS + ["127.0.1.3"]
-    for i, host in enumerate(hosts):  # not by quoralctl: it may take longer to start than the lease lives
-        calls.unary("etcdserverpb.Lease/LeaseGrant")(rpc.LeaseGrantRequest(TTL=3, ID=i + 1).SerializeToString())
-        calls.unary("etcdserverpb.KV/Put")(rpc.PutRequest(
-            key=b"/services/lost/i%d" % i, value=json.dumps({"address": host + ":1"}).encode(),
-            lease=i + 1).SerializeToString())
-    calls.close()
-    suspects = ["1 1 1 i%d.lost.service.quoral." % i for i in range(3)]
-    until("all are suspect", lambda: short("lost.service.quoral", "SRV") == suspects)
-    check("the member stops", world.server.terminate()[0] == 0, world.server.tail())
-    world.server.start()
-    until("all are suspect to a member that has just started", lambda: short("lost.service.quoral", "SRV") == suspects)
-    check("where they were", short("lost.service.quoral") == hosts, short("lost.service.quoral"))
-    world.put("lost/new", "127.0.1.4:1")
-    until("a successor replaces them", lambda: short("lost.service.quoral", "SRV") == [
-        "0 1 1 new.lost.service.quoral."])
+def test_long_target_list_is_complete_over_both_http_versions(registry):
+    registry.put_many(100, metadata={"note": "x" * 5000})
+    expected = sorted("10.0.0.%d:1" % i for i in range(100))
+    wait_until("all instances are listed", lambda: len(registry.targets("/many")[1]) == len(expected))
+    for version in ("--http1.1", "--http2-prior-knowledge"):
+        code, found = registry.targets("/many", version, "--compressed")
+        assert (code, sorted(found)) == (200, expected)
 
 
-def with_users(world):
-    """What users protect, nobody is told who has not logged in."""
-    for words in (["user", "add", "root:pw"], ["user", "grant-role", "root", "root"], ["role", "add", "watcher"],
-                  ["role", "grant-permission", "watcher", "read", "/services/web/", "--prefix"],
-                  ["user", "add", "prom:secret"], ["user", "grant-role", "prom", "watcher"], ["auth", "enable"]):
-        world.ctl(*words)
-    until("DNS is refused", lambda: status("web.service.quoral") == "REFUSED")
-    for what, words, path, code in (
-            ("nobody", [], "", 401), ("a wrong password", ["-u", "prom:x"], "/web", 401),
-            ("a wrong token", ["-H", "Authorization: Bearer x.1"], "/web", 401),
-            ("too much", ["-u", "prom:secret"], "", 403), ("a user", ["-u", "prom:secret"], "/web", 200),
-            ("root", ["-u", "root:pw"], "", 200)):
-        found = targets(world, *words, path="/v3/targets" + path)
-        check(what, found[0] == code, found)
-    prometheus(world, ["127.0.1.3:9100"], "        basic_auth: {username: root, password: pw}\n")
-    check("the member stops", world.server.terminate()[0] == 0, world.server.tail())
-    world.server.extra.append("--dns-without-login")
-    world.server.start()
-    until("DNS without login", lambda: short("web.service.quoral") == HOSTS[1:])
+def test_targets_require_read_permission(registry):
+    registry.enable_authentication()
+    for path, words, code in (("", [], 401), ("/web", ["-u", "prom:x"], 401),
+                              ("/web", ["-H", "Authorization: Bearer x.1"], 401), ("", ["-u", "prom:secret"], 403),
+                              ("/web", ["-u", "prom:secret"], 200), ("", ["-u", "root:pw"], 200)):
+        assert registry.targets(path, *words)[0] == code, (path, words)
 
 
-def main():
-    options = support.parse(support.arguments(__doc__))
-    if os.geteuid() != 0:
-        support.skip("a network of its own needs root")
-    for program, package in PROGRAMS.items():
-        if not shutil.which(program):
-            support.skip("%s is missing; on Debian 12: apt-get install %s" % (program, package))
-    try:
-        support.system_call("unshare", netns.CLONE_NEWNET)
-        support.own_mounts()
-    except (OSError, subprocess.CalledProcessError) as e:
-        support.skip("no network of its own here: %s" % e)
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    directory = support.scratch("find", in_memory=True)
-    world = World(options.server, directory)
-    try:
-        resolv = world.write("resolv.conf", "nameserver %s\n" % DNSMASQ)
-        subprocess.run(["mount", "--bind", resolv, "/etc/resolv.conf"], check=True)
-        world.server.start()
-        run_examples(world)
-        ask_directly(world)
-        silent_connections()
-        start_resolvers(world)
-        use_it(world)
-        tell_prometheus(world)
-        lose_all(world)
-        with_users(world)
-    finally:
-        world.end()
-    shutil.rmtree(directory)
-    support.count("%d answers to dig, dnsmasq, unbound, curl, nginx and Prometheus" % CHECKS[0])
+@pytest.mark.parametrize("login", ["", "        basic_auth: {username: root, password: pw}\n"],
+                         ids=["open", "password"])
+def test_prometheus_discovers_the_targets(monitored, directory, login):
+    support.need_programs("promtool")
+    if login:
+        monitored.enable_authentication()
+    configuration = example("yaml", "http_sd_configs").replace("127.0.0.1:2379", monitored.member.target)
+    path = write(directory + "/prometheus.yml", configuration.replace("/v3/targets\n", "/v3/targets\n" + login))
+    seconds = itertools.count(1)  # promtool always runs for its whole timeout, which a busy machine may exceed
 
+    def has_discovered():
+        printed = output("promtool", "check", "service-discovery", "--timeout=%ds" % next(seconds), path, "quoral",
+                         stderr=subprocess.STDOUT)
+        return all(text in printed for text in [*WEB_TARGETS, 'state": "draining"'])
 
-if __name__ == "__main__":
-    main()
+    wait_until("Prometheus has discovered all targets", has_discovered)

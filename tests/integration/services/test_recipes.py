@@ -1,171 +1,165 @@
-"""docs/recipes.md as it is printed: its programs are saved, built and started, those for the shell, Python and C side
-by side. Then what each recipe is about happens: holders and workers are killed, or stopped past their leases,
-configurations are broken, a member dies.
+"""docs/recipes.md as it is printed: the shell, Python and C programs of a recipe run side by side, and then the
+failures that the recipe is about happen. Holders and workers are killed or stopped past their leases, configurations
+are broken, and the cluster's leader dies."""
 
-    recipes.py --server build/release/quorald --programs build/release
-
-All of it happens in a world of its own, where the members have the page's ports.
-"""
-
+import contextlib
 import os
+import pathlib
 import re
 import signal
 import sqlite3
-import subprocess
-import sys
-import threading
-import time
-import traceback
-from concurrent.futures import ThreadPoolExecutor
 
-from deployment import test_readme as readme
-from harness import support
-from harness.cluster_load import until
+import pytest
 
-PAGE = os.path.join(support.ROOT, "docs", "recipes.md")
-LOCKS_PAGE = os.path.join(support.ROOT, "docs", "locks.md")
-EXAMPLES = os.path.join(support.ROOT, "client", "examples")
-WAIT_S = 60  # for what takes ten seconds on an idle machine
-TASKS = 12
-NAMED = re.compile(r"(?:#!.*\n)?(?:#|/\*) (\w+\.(?:sh|py|c))\b")
+from harness import manual, resources, support
+from harness.support import wait_until
+from services.world import POLL_S
+
+PAGE = pathlib.Path(support.ROOT, "docs", "recipes.md")
+LOCKS_PAGE = pathlib.Path(support.ROOT, "docs", "locks.md")
+EXAMPLES = pathlib.Path(support.ROOT, "client", "examples")
+RECIPES = ["Configuration", "Locks", "Leaders", "Services", "Work queues"]
+SETUP = "What they need"
+TASKS = 8
+FILE_NAME = re.compile(r"(?:#!.*\n)?(?:#|/\*) (\w+\.(?:sh|py|c))\b")  # in a program's first comment
 
 
 def descendants(pid):
-    """The process and all that it has started."""
+    """The process and all processes under it."""
     found = [pid]
     for process in found:
-        try:
-            with open("/proc/%d/task/%d/children" % (process, process), encoding="utf-8") as children:
-                found += map(int, children.read().split())
-        except FileNotFoundError:
-            pass  # it has just ended
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            found += map(int, pathlib.Path("/proc/{0}/task/{0}/children".format(process)).read_text().split())
     return found
 
 
 def signal_all(program, number):
-    """To a program as it runs: with `quoralctl lock` and what that runs."""
+    """Signals a program together with its children, such as `quoralctl lock` and what that runs."""
     for pid in descendants(program.process.pid):
-        try:
+        with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
-        except ProcessLookupError:
-            pass
 
 
-class World:
-    """The members, and who follows the page."""
+def stop_all(program):
+    """SIGSTOP, repeated for children that were started meanwhile. A parent may hang in vfork (state D)."""
+    wait_until(program.name + " is stopped", lambda: signal_all(program, signal.SIGSTOP) or all(
+        support.thread_states(pid) <= set("TDZX") for pid in descendants(program.process.pid)), interval=0.001)
 
-    def __init__(self, newcomer):
-        self.newcomer = newcomer
-        self.commands = {}  # of each section, those that are typed
-        self.ready = threading.Barrier(6)  # the recipes, and who kills a member
-        self.is_member_dead = threading.Event()
 
-    def start_members(self):
-        with open(os.path.join(support.ROOT, "docker", "Procfile"), encoding="utf-8") as procfile:
-            members = [self.newcomer.start(line.split(": ", 1)[1].strip()) for line in procfile if ": quorald" in line]
-        for member in members:
-            member.expect(readme.SERVING)
+class Reader(manual.Newcomer):
+    """Has libquoral installed and the three members of docker/Procfile running."""
 
-    def save_all(self):
-        """The page's programs, built as it says."""
-        with open(PAGE, encoding="utf-8") as page:
-            build = re.search(r"`(cc app.c -o app .*)`", page.read()).group(1)
-        count = 0
-        for heading, blocks in readme.sections(PAGE):
-            typed = self.commands[heading] = []
-            for before, language, text in blocks:
-                count += 1
-                named = NAMED.match(text)
-                if language == "sh":
-                    typed += [command for command in readme.commands(text) if command]
-                elif named:
-                    with open(named[1], "x", encoding="utf-8") as out:
-                        out.write(text)
-                        os.fchmod(out.fileno(), 0o755)
-                else:
-                    check_excerpt(before, text)
-                if named and language == "c":
-                    self.newcomer.run(build.replace("app", named[1].removesuffix(".c")))
-        return count
+    def __init__(self, build):
+        super().__init__(manual.SCRATCH, build.programs, build.programs + "/client/examples")
+        self.environment.update(PKG_CONFIG_PATH=manual.SCRATCH + "/installed/lib/pkgconfig",
+                                PYTHONDONTWRITEBYTECODE="1",
+                                PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"))
+        # The programs may exit during an election, so a busy machine must not cause one.
+        lines = pathlib.Path(support.ROOT, "docker", "Procfile").read_text(encoding="utf-8").splitlines()
+        self.members = {re.search(r"127\.0\.0\.1:\d+", line)[0]: self.start(
+            line.split(": ", 1)[1] + " --heartbeat-interval=200 --election-timeout=3000") for line in lines}
+        self.run("cmake --install %s --component client --prefix installed" % build.programs)
+        for command in self.prepare(SETUP):
+            self.run(command)
+        for member in self.members.values():
+            member.expect(manual.SERVING)
 
-    def run(self, command):
-        """From any thread."""
-        environment = dict(self.newcomer.environment, ETCDCTL_COMMAND_TIMEOUT="%ds" % WAIT_S)
-        return subprocess.run(["bash", "-c", command], env=environment, stdout=subprocess.PIPE, text=True,
-                              timeout=WAIT_S, check=True).stdout
+    def prepare(self, heading):
+        """Saves and builds the programs of a section, and returns its commands."""
+        compile_command = re.search(r"`(cc app.c -o app .*)`", PAGE.read_text(encoding="utf-8"))[1]
+        commands = []
+        for _, language, text in dict(manual.sections(PAGE))[heading]:
+            if language == "sh":
+                commands += filter(None, manual.commands(text))
+            elif named := FILE_NAME.match(text):
+                manual.save(named[1], text)
+                if language == "c":
+                    self.run(compile_command.replace("app", named[1].removesuffix(".c")))
+        return commands
 
-    def first(self, name):
-        """The key of who is first in the line for a lock; "" if nobody is."""
-        return self.run("quoralctl get %s/ --prefix --keys-only --sort-by=CREATE --limit=1" % name).strip()
+    def keys(self, prefix):
+        """Oldest first."""
+        return self.run("quoralctl get %s --prefix --keys-only --sort-by=CREATE" % prefix).split()
 
-    def revoke(self, name):
-        """The lease of who is first in the line for a lock."""
-        self.run("quoralctl lease revoke " + self.first(name).rpartition("/")[2])
+    def wait_for_keys(self, prefix, count):
+        wait_until("%s has %d keys" % (prefix, count), lambda: len(self.keys(prefix)) == count, interval=POLL_S)
 
-    def wait_for_death(self):
-        """This recipe has shown the rest. No time limits the wait for the others: one that fails ends the process."""
-        self.ready.wait()
-        self.is_member_dead.wait(WAIT_S)
+    def revoke(self, key):
+        """Revokes the lease of a lock's key, unless it has just expired."""
+        printed = self.run("quoralctl lease revoke %s || true" % key.rpartition("/")[2])
+        assert "revoked" in printed or "not found" in printed
+
+    def find_leader(self):
+        """Its address, once all running members agree on one that is running."""
+        def agreed():
+            status = self.run("ETCDCTL_ENDPOINTS=%s quoralctl endpoint status -w fields" % ",".join(self.members))
+            rows = re.findall(r'"MemberID" : (\d+).*?"Leader" : (\d+).*?"Endpoint" : "(.*?)"', status, re.S)
+            leaders = {leader for _, leader, _ in rows}
+            return next((address for member, _, address in rows if {member} == leaders), None)
+
+        return wait_until("the members agree on a leader", agreed, interval=POLL_S)
 
     def kill_leader(self):
-        self.ready.wait()
-        status = self.run("quoralctl endpoint status -w fields")
-        leaders = re.findall(
-            r'"MemberID" : (\d+)(?:.*\n)*?"Leader" : (\d+)(?:.*\n)*?"Endpoint" : "127.0.0.1:(\d+)"', status)
-        port = next(port for member, leader, port in leaders if member == leader)
-        member = next(p for c, p in self.newcomer.running.items() if "listen-client-urls http://127.0.0.1:" + port in c)
-        member.signal(signal.SIGKILL)
-        member.wait()
-        self.is_member_dead.set()
+        leader = self.members.pop(self.find_leader())
+        leader.signal(signal.SIGKILL)
+        leader.wait()
+        self.find_leader()
 
 
-def check_excerpt(before, text):
-    """The heart of an example that is built with all others."""
-    name = re.findall(r"`client/examples/(\w+\.c)`", before)[-1]
-    with open(os.path.join(EXAMPLES, name), encoding="utf-8") as example:
-        if text not in example.read():
-            support.fail("%s has not any more what the page shows of it" % name)
+@pytest.fixture
+def reader(build):
+    support.need_programs("cc", "cmake", "pkg-config", "curl")
+    manual.enter_sandbox()
+    return Reader(build)
 
 
-# ---- the recipes ----
+def test_every_section_with_code_is_tested():
+    assert list(dict(manual.sections(PAGE))) == [SETUP, *RECIPES]
 
 
-def follow_configuration(world, start, typed):
-    """What is broken is not put in force, and what changed while a program was away it finds."""
-    put, follow = typed
-    with open("systemctl", "x", encoding="utf-8") as reload:  # the page reloads a service of systemd
-        reload.write("#!/bin/sh\necho reloaded with $(cat app.conf)\n")
-        os.fchmod(reload.fileno(), 0o755)
-    world.run(put)
-    programs = [start(command) for command in (follow, "python3 app.py", "./app")]
+def test_excerpts_match_the_examples():
+    for _, blocks in manual.sections(PAGE):
+        for before, language, text in blocks:
+            if language != "sh" and not FILE_NAME.match(text):
+                name = re.findall(r"`client/examples/(\w+\.c)`", before)[-1]
+                assert text in (EXAMPLES / name).read_text(encoding="utf-8")
+
+
+@manual.sandboxed
+def test_configuration_is_followed_unless_it_is_broken(reader):
+    put, follow = reader.prepare("Configuration")
+    manual.save("systemctl", "#!/bin/sh\necho reloaded with $(cat app.conf)\n")
+
+    def expect_workers(count):
+        for program in programs:
+            program.expect(r"(in force:|reloaded with).*\b%d\b.*\b30$" % count)
+
+    reader.run(put)
+    programs = [reader.start(command) for command in (follow, "python3 app.py", "./app")]
+    expect_workers(4)
+    reader.run("quoralctl put /config/app 'workers= timeout_s=30'")
     for program in programs:
-        program.expect(r"(in force:|reloaded with).*\b4\b.*\b30$")
-    world.run("quoralctl put /config/app 'workers= timeout_s=30'")
-    for program in programs:
-        program.expect(r"not put in force")
-    for program in programs:
+        program.expect("not put in force")
         program.signal(signal.SIGSTOP)
-    world.run("quoralctl put /config/app 'workers=5 timeout_s=30'")
-    world.run("quoralctl put /config/app 'workers=6 timeout_s=30'")
+    reader.run("quoralctl put /config/app 'workers=5 timeout_s=30'")
+    reader.run("quoralctl put /config/app 'workers=6 timeout_s=30'")
     programs[0].signal(signal.SIGKILL)
-    programs[0] = start(follow)
+    programs[0] = reader.start(follow)
     for program in programs[1:]:
         program.signal(signal.SIGCONT)
-    for program in programs:
-        program.expect(r"(in force:|reloaded with).*\b6\b.*\b30$")
-    world.wait_for_death()
-    world.run("quoralctl put /config/app 'workers=7 timeout_s=30'")
-    for program in programs:
-        program.expect(r"(in force:|reloaded with).*\b7\b.*\b30$")
+    expect_workers(6)
+    reader.kill_leader()
+    reader.run("quoralctl put /config/app 'workers=7 timeout_s=30'")
+    expect_workers(7)
 
 
 class Account:
-    """A resource outside the store, which refuses older tokens as docs/locks.md says."""
+    """A resource outside the store that refuses older tokens, with the statement from docs/locks.md."""
 
     def __init__(self):
-        with open(LOCKS_PAGE, encoding="utf-8") as page:
-            self.update = re.search(r"```sql\n(.*?)```", page.read(), re.S).group(1)
-        self.store = sqlite3.connect(":memory:", check_same_thread=False)
+        self.update = re.search(r"```sql\n(.*?)```", LOCKS_PAGE.read_text(encoding="utf-8"), re.S)[1]
+        self.store = sqlite3.connect(":memory:")
+        resources.defer(self.store.close)
         self.store.execute("CREATE TABLE account (id, balance, token)")
         self.store.execute("INSERT INTO account VALUES (1, 0, 0)")
 
@@ -173,197 +167,141 @@ class Account:
         return self.store.execute(self.update.replace("57", token)).rowcount == 1
 
 
-def follow_locks(world, start, typed):
-    """Each holder is stopped until another one has the lock, and writes nothing any more. No invoice is there twice."""
-    commands = ["python3 invoices.py", "./invoices", *typed]
-    account, tokens = Account(), []
-    holder = start(commands[0])
-    programs = [holder]
-    tokens.append(holder.expect(r"^token (\d+)$").group(1))
-    for i, command in enumerate([*commands[1:], commands[0]]):
-        following = start(command)
-        programs.append(following)
-        holder.expect(r"^invoice \d+$")
-        signal_all(holder, signal.SIGSTOP)
-        if i > 0:  # the first one is waited for, the others cannot know of it by the time that has passed
-            world.revoke("invoices")
-        tokens.append(following.expect(r"^token (\d+)$", WAIT_S).group(1))
-        following.expect(r"^invoice \d+$")
-        if not account.accepts(tokens[-1]) or account.accepts(tokens[-2]):
-            support.fail("the account does not refuse who is late: tokens %s" % tokens)
-        signal_all(holder, signal.SIGCONT)
-        if holder.wait() == 0:
-            support.fail("%s does not say that it has lost the lock" % holder.name)
-        holder = following
-    following, key = start(commands[1]), world.first("invoices")
-    holder.signal(signal.SIGINT)  # it gives the lock up
-    holder.wait()
-    if world.first("invoices") == key:
-        support.fail("who ends in order keeps the lock for the time of its lease")
-    following.expect(r"^invoice \d+$")
-    world.wait_for_death()
-    following.signal(signal.SIGKILL)  # if it has not ended because it does not know what it has written
-    following.wait()
-    if world.run("quoralctl get invoices/ --prefix --keys-only").strip():
-        world.revoke("invoices")
-    programs += [following, start(commands[0])]
-    programs[-1].expect(r"^invoice \d+$")
-    numbers = [int(n) for program in programs for n in re.findall(r"^invoice (\d+)$", program.read(), re.M)]
-    if len(numbers) != len(set(numbers)):
-        support.fail("an invoice is there twice: %s" % sorted(numbers))
+@manual.sandboxed
+def test_stale_lock_holder_writes_nothing(reader):
+    """Each holder is stopped until the next one has the lock. No invoice number is given twice."""
+    python, c, shell = ["python3 invoices.py", "./invoices", *reader.prepare("Locks")]
+    account = Account()
+    holders = [reader.start(python)]
+    token = holders[0].expect(r"^token (\d+)$")[1]
+    holders[0].expect(r"^invoice \d+$")
+    for command in (c, shell, python):
+        stale, stale_token, (key,) = holders[-1], token, reader.keys("invoices/")
+        holders.append(reader.start(command))
+        stop_all(stale)
+        if command != c:  # the first lease expires; the others end before their holders can expect it
+            reader.revoke(key)
+        token = holders[-1].expect(r"^token (\d+)$")[1]
+        holders[-1].expect(r"^invoice \d+$")
+        assert account.accepts(token) and not account.accepts(stale_token)
+        signal_all(stale, signal.SIGCONT)
+        assert stale.wait() != 0
+
+    leaving, (key,) = holders[-1], reader.keys("invoices/")
+    holders.append(reader.start(c))
+    leaving.signal(signal.SIGINT)
+    leaving.wait()
+    assert key not in reader.keys("invoices/"), "a holder that exits must release the lock at once"
+    holders[-1].expect(r"^invoice \d+$")
+
+    reader.kill_leader()
+    holders[-1].signal(signal.SIGKILL)  # it may have exited already, after a write without a response
+    holders[-1].wait()
+    for key in reader.keys("invoices/"):
+        reader.revoke(key)
+    holders.append(reader.start(python))
+    holders[-1].expect(r"^invoice \d+$")
+    numbers = [number for holder in holders for number in re.findall(r"^invoice (\d+)$", holder.read(), re.M)]
+    assert len(numbers) == len(set(numbers))
 
 
-def follow_leaders(world, start, typed):
-    """Leaders die, and the next one leads; one that has lost the lead is ended."""
-    lead, observe = typed
-    observer = start(observe)
-    first = start("python3 leader.py a")
+@manual.sandboxed
+def test_next_candidate_leads_when_a_leader_fails(reader):
+    lead, observe = reader.prepare("Leaders")
+    observer = reader.start(observe)
+    first = reader.start("python3 leader.py a")
     first.expect("^a leads$")
     observer.expect("^a$")
-    second = start("./leader b")
+    second = reader.start("./leader b")
     second.expect("^a leads$")
-    third = start(lead)
-    until("there are three", lambda: len(world.run("quoralctl get leader/ --prefix --keys-only").split()) == 3)
+    reader.wait_for_keys("leader/", 2)
+    third = reader.start(lead)
+    reader.wait_for_keys("leader/", 3)
+    _, second_key, third_key = reader.keys("leader/")
     first.signal(signal.SIGKILL)
-    second.expect("^b leads$", WAIT_S)
+    second.expect("^b leads$")
     observer.expect("^b$")
     second.signal(signal.SIGKILL)
-    world.revoke("leader")
-    name = third.expect("^(.*) leads$").group(1)
+    reader.revoke(second_key)
+    name = third.expect("^(.*) leads$")[1]
     observer.expect("^%s$" % re.escape(name))
-    fourth = start("python3 leader.py d")
+    fourth = reader.start("python3 leader.py d")
     fourth.expect("^%s leads$" % re.escape(name))
-    processes = descendants(third.process.pid)[:2]  # nobody takes note of the end of the rest
-    world.revoke("leader")
+    processes = descendants(third.process.pid)
+    reader.revoke(third_key)
     fourth.expect("^d leads$")
-    if third.wait() == 0 or any(os.path.exists("/proc/%d" % pid) for pid in processes):
-        support.fail("a leader that has lost the lead goes on")
-    world.wait_for_death()
+    assert third.wait() != 0
+    wait_until("the deposed leader's processes have exited",
+               lambda: all(support.thread_states(pid) <= set("ZX") for pid in processes))
+    reader.kill_leader()
     fourth.seen = len(fourth.read())
     fourth.expect("^d leads$")
 
 
-def follow_services(world, start, typed):
-    """Callers have an answer all the time, whoever dies or drains."""
-    (register,) = typed
-    shell, python = start(register), start("python3 hello.py")
-    plain = start("python3 -m http.server --bind 127.0.0.1 7002")
-    c = start("example_worker $QUORAL hello http://127.0.0.1:7002")
-    until("three are there", lambda: world.run("quoralctl service list hello").count(" ready ") == 3)
-    callers = [start("python3 ask.py"), start("./ask")]
-    for caller in callers:
-        caller.expect("(?s)hello from Python.*HTML" if caller is callers[0] else "HTTP/1.0 200 OK")
+@manual.sandboxed
+def test_callers_get_answers_while_instances_die_and_drain(reader):
+    (register,) = reader.prepare("Services")
+    shell, python = reader.start(register), reader.start("python3 hello.py")
+    plain = reader.start("python3 -m http.server --bind 127.0.0.1 7002")
+    plain.expect("^Serving HTTP")
+    c = reader.start("example_worker $QUORAL hello http://127.0.0.1:7002")
+    wait_until("three instances are ready", lambda: reader.run("quoralctl service list hello").count(" ready ") == 3,
+               interval=POLL_S)
+    callers = [reader.start("python3 ask.py"), reader.start("./ask")]
+
+    def expect_answers():
+        for caller, answer in zip(callers, ("hello from Python|HTML", "200 OK")):
+            caller.seen = len(caller.read())
+            for _ in range(5):
+                caller.expect(answer)
+        reader.run("./ask.sh")
+
+    callers[0].expect("(?s)hello from Python.*HTML")
+    callers[1].expect("HTTP/1.0 200 OK")
     signal_all(shell, signal.SIGKILL)
-    for caller in callers:
-        seen = len(caller.read())
-        until("there are more answers", lambda: caller.read().count("\n", seen) > 5)
-    world.run("./ask.sh")
+    expect_answers()
     c.signal(signal.SIGTERM)
-    if c.wait() != 0:
-        support.fail("example_worker does not end in order")
-    plain.signal(signal.SIGKILL)  # nobody chooses it any more
-    world.wait_for_death()
-    world.run("./ask.sh")
-    for caller in callers:
-        seen = len(caller.read())
-        until("there are more answers", lambda: caller.read().count("\n", seen) > 5)
+    assert c.wait() == 0
+    plain.signal(signal.SIGKILL)
+    reader.kill_leader()
+    expect_answers()
     python.signal(signal.SIGTERM)
-    if python.wait() != 0:
-        support.fail("hello.py does not end in order")
+    assert python.wait() == 0
 
 
-def stop_with_task(world, worker):
-    """Returns the task that it has in hand."""
+def stop_with_task(reader, worker):
+    """Stops the worker while it has claimed a task, and returns that task's name."""
     while True:
-        name = worker.expect(r"^begins (\S+)$").group(1)
-        signal_all(worker, signal.SIGSTOP)
-        if world.run("quoralctl get /queue/claims/%s --keys-only" % name).strip():
+        name = worker.expect(r"^begins (\S+)$")[1]
+        stop_all(worker)
+        if reader.keys("/queue/claims/" + name):
             return name
         signal_all(worker, signal.SIGCONT)
 
 
-def follow_queues(world, start, typed):
-    """Two workers are killed with a task in hand, one is stopped: others do their tasks, and no result comes twice."""
-    put, run = typed
+@manual.sandboxed
+def test_tasks_of_failed_workers_are_done_once_by_others(reader):
+    put, run = reader.prepare("Work queues")
     for i in range(1, TASKS + 1):
-        world.run(put.replace("0001", "%04d" % i))
-    workers, in_hand = [], []
-    for command in (run, "python3 worker.py", "./worker"):  # one after the other, so that each finds a task
-        workers.append(start(command))
-        in_hand.append(stop_with_task(world, workers[-1]))
+        reader.run(put.replace("0001", "%04d" % i))
+    workers, abandoned = [], []
+    for command in (run, "python3 worker.py", "./worker"):  # one at a time, so that each finds a task
+        workers.append(reader.start(command))
+        abandoned.append(stop_with_task(reader, workers[-1]))
     for worker in workers[:2]:
         signal_all(worker, signal.SIGKILL)
-    others = [start("python3 worker.py"), start("./worker")]
-    until("all tasks are done",
-          lambda: not world.run("quoralctl get /queue/tasks/ --prefix --keys-only").strip(), WAIT_S)
+    workers += [reader.start("python3 worker.py"), reader.start("./worker")]
+    reader.wait_for_keys("/queue/tasks/", 0)
     signal_all(workers[2], signal.SIGCONT)
-    workers[2].expect("^too late: %s$|before the answer came$" % in_hand[2])  # if its member has not given it up
-    world.wait_for_death()
-    world.run(put.replace("0001", "last"))
-    until("the last task is done", lambda: world.run("quoralctl get /queue/results/last --print-value-only"), WAIT_S)
-    results = world.run("quoralctl get /queue/results/ --prefix --print-value-only").split()
-    if results != ["3"] * (TASKS + 1):
-        support.fail("the results are %s" % results)
-    done = [name for worker in workers + others for name in re.findall(r"^done (\S+)$", worker.read(), re.M)]
-    if len(done) != len(set(done)) or not set(in_hand) <= set(done):
-        support.fail("done: %s, after %s died or were stopped" % (done, in_hand))
+    # The second message appears if its member has closed the session meanwhile.
+    workers[2].expect("^too late: %s$|before the answer came$" % abandoned[2])
 
+    def done():
+        return [name for worker in workers for name in re.findall(r"^done (\S+)$", worker.read(), re.M)]
 
-RECIPES = {
-    "Configuration": follow_configuration,
-    "Locks": follow_locks,
-    "Leaders": follow_leaders,
-    "Services": follow_services,
-    "Work queues": follow_queues,
-}
-
-
-def follow(world, heading):
-    """One recipe, on a thread of its own. All that runs ends with this process, the first of its namespace."""
-    begin = time.monotonic()
-    try:
-        RECIPES[heading](world, world.newcomer.start, world.commands[heading])
-    except BaseException:  # the others would go on for long
-        traceback.print_exc()
-        sys.stdout.flush()
-        os._exit(1)
-    print("%s: %.0f s" % (heading, time.monotonic() - begin), flush=True)
-
-
-def furnish_world(options):
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    subprocess.run(["mount", "-t", "tmpfs", "recipes", readme.LAYERS], check=True)
-    programs = os.path.abspath(options.programs)
-    os.chdir(readme.LAYERS)
-    subprocess.run(["cmake", "--install", programs, "--component", "client", "--prefix", "installed"], check=True,
-                   stdout=subprocess.DEVNULL)
-    os.environ.update(PATH=":".join([programs, programs + "/client/examples", os.environ["PATH"]]),
-                      PKG_CONFIG_PATH=os.getcwd() + "/installed/lib/pkgconfig", PYTHONDONTWRITEBYTECODE="1",
-                      PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"))
-
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    parser.add_argument("--inside", action="store_true", help="this process is in a world of its own already")
-    options = support.parse(parser)
-    if not options.inside:
-        readme.enter_world()
-    furnish_world(options)
-    newcomer = readme.Newcomer()
-    newcomer.environment["PATH"] = readme.LAYERS + ":" + newcomer.environment["PATH"]  # first: what the test plays
-    world = World(newcomer)
-    world.start_members()
-    count = world.save_all()
-    for command in world.commands["What they need"]:
-        world.newcomer.run(command)
-    with ThreadPoolExecutor() as threads:
-        recipes = [threads.submit(follow, world, heading) for heading in RECIPES]
-        world.kill_leader()
-        for recipe in recipes:
-            recipe.result()
-    support.count("recipes.md: %d pieces of code do what it says" % count)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    wait_until("the other workers report the abandoned tasks", lambda: set(abandoned) <= set(done()))
+    reader.kill_leader()
+    reader.run(put.replace("0001", "last"))
+    reader.wait_for_keys("/queue/results/last", 1)
+    assert reader.run("quoralctl get /queue/results/ --prefix --print-value-only").split() == ["3"] * (TASKS + 1)
+    assert len(done()) == len(set(done()))

@@ -1,41 +1,36 @@
-"""What happens to an instance when something beside it does not work: its client knows a learner, its runner is killed,
-its health check takes long, its program expects no signal, the cluster is restored.
-
-    service_run.py --server build/release/quorald --programs build/release [--part learner|killed|health|…]
-"""
+"""`quoralctl service run` when something around it goes wrong: an endpoint is a learner, the runner is killed, a health
+check is slow, the program expects no signal, or the cluster is restored."""
 
 import os
+import pathlib
 import re
 import shutil
-import subprocess
-import time
+import sys
+
+import pytest
 
 from harness import support
-from harness.native_cluster import NativeCluster
-from harness.program import WAIT_S, python_program
-from services.test_services import World
+from harness.client import rpc
+from harness.program import python_program
+from harness.support import wait_until
+from services.world import LONG_TTL_S, NOT_APPLIED, POLL_S, World
 
-TTL_S = 5
-NOT_APPLIED = 7  # exit code
-
-
-def run(world, name, *arguments, endpoints=None):
-    """A `service run` whose errors are read as well."""
-    return world.run("/bin/sh", "-c", 'exec "$@" 2>&1', "sh", world.ctl, "service", "run", "--native-endpoints=" +
-                     (endpoints or world.members.native), "--name=run", "--addr=" + name, "--instance=" + name,
-                     "--ttl=%d" % TTL_S, *arguments)
+SLEEP = ("--", "sleep", "1000000")
 
 
-def names(world):
-    return {kv.key.decode().rpartition("/")[2] for kv in world.keys(b"/services/run/")}
+@pytest.fixture
+def world(build, new_cluster):
+    return World(build, new_cluster("--native-progress-interval=100ms", zeromq=True, size=1))
 
 
-# ---- learner ----
+def run(world, name, *arguments, ttl=LONG_TTL_S, **keywords):
+    return world.service("run", "--name=run", "--addr=" + name, "--instance=" + name, "--ttl=%d" % ttl, *arguments,
+                         **keywords)
+
 
 def add_learner(members):
-    """It is no member of `members`, so nobody is told of it by that."""
+    """It is not added to `members.members`, so programs learn of it only from their endpoints."""
     learner = members.new_server("learner")
-    rpc = members.rpc
     members.call(members.members[0], "Cluster/MemberAdd",
                  rpc.MemberAddRequest(peerURLs=[learner.peer_url], isLearner=True))
     initial = ",".join("%s=%s" % (m.label, m.peer_url) for m in members.members + [learner])
@@ -43,184 +38,144 @@ def add_learner(members):
     return learner.start()
 
 
-def part_learner(world):
-    """Whichever member its client tries first, an instance gets registered."""
+def test_instance_registers_although_an_endpoint_is_a_learner(world):
     learner = add_learner(world.members)
-    try:
-        alone = run(world, "alone", "--", "sleep", "1000000", endpoints=learner.native)
-        alone.expect("^instance alone of run is refused: etcdserver: rpc not supported for learner$")
-        first = [run(world, "i%d" % i, "--", "sleep", "1000000", endpoints=learner.native + "," + world.members.native)
-                 for i in range(6)]  # one of two endpoints is drawn: all six begin with the voter once in 64 runs
-        for i, program in enumerate(first):
-            program.expect("^i%d registered$" % i)
-        holder = world.run(python_program("service_holder"), learner.native + "," + world.members.native, "run", "py",
-                           "1", str(TTL_S))
-        world.members.wait("all are registered", lambda: names(world) == {"i%d" % i for i in range(6)} | {"py-0"})
-        holder.end()
-    finally:
-        learner.stop()
+    alone = run(world, "alone", *SLEEP, endpoints=learner.native)
+    alone.expect("^instance alone of run is refused: etcdserver: rpc not supported for learner$")
+    both = learner.native + "," + world.members.native
+    names = ["i%d" % i for i in range(6)]  # each tries a random endpoint first
+    runners = [run(world, name, *SLEEP, endpoints=both) for name in names]
+    world.run(python_program("service_holder"), both, "run", "py", "1", str(LONG_TTL_S))
+    for name, runner in zip(names, runners):
+        runner.expect("^%s registered$" % name)
+    wait_until("all are registered", lambda: world.names("/services/run/") == {*names, "py-0"})
 
 
-# ---- killed ----
-
-def state_of(pid):
-    """Of a process: "" if there is none."""
-    return "".join(support.thread_states(pid)).replace("Z", "")
-
-
-def part_killed(world):
-    """The program of a runner that is killed ends, whether it wants to or not, before the lease does."""
-    programs = {"polite": "echo $$; exec sleep 1000000",
-                "deaf": "trap '' TERM; echo $$; exec sleep 1000000",  # it keeps that over exec
-                "other user": "echo $$; exec setpriv --reuid=65534 sleep 1000000"}
-
-    def outlives(name, script):
-        runner = world.run(world.ctl, "service", "run", "--native-endpoints=" + world.members.native, "--name=run",
-                           "--addr=a", "--ttl=%d" % TTL_S, "--", "sh", "-c", script)
-        pid = int(runner.expect(r"^\d+$").group(0))
-        runner.process.kill()
-        begin = time.monotonic()
-        world.members.wait("%s has ended" % name, lambda: not state_of(pid))
-        return time.monotonic() - begin
-
-    limit_s = TTL_S * 2 / 3
-    for name, script in programs.items():
-        seconds = support.within(limit_s, lambda n=name, s=script: outlives(n, s))
-        if seconds > limit_s:
-            support.fail("%s has ended after %.1f s" % (name, seconds))
+def kill_runner(world, script, ttl):
+    """Kills the runner of a script that prints its pid. Returns the runner, and a function that tells if the script's
+    process has exited."""
+    runner = world.service("run", "--name=run", "--addr=a", "--ttl=%d" % ttl, "--", "sh", "-c", script)
+    pid = int(runner.expect(r"^\d+$")[0])
+    wait_until("the instance is registered", lambda: " registered\n" in runner.read())
+    runner.process.kill()
+    return runner, lambda: not support.thread_states(pid) - {"Z", "X"}
 
 
-# ---- health ----
-
-def check_ignored(world):
-    """Who starts a runner may ignore SIGCHLD, as `trap '' CHLD` does: it still hears that its program has ended."""
-    runner = world.run("env", "--ignore-signal=CHLD", world.ctl, "service", "run", "--native-endpoints=" +
-                       world.members.native, "--name=run", "--addr=a", "--", "sh", "-c", "exit 3")
-    if runner.wait() != 3:
-        support.fail("the exit code of a program is not told:\n" + runner.text)
+def test_program_gets_sigterm_when_its_runner_is_killed(world):
+    runner, has_exited = kill_runner(world, "trap 'echo terminated; exit' TERM; echo $$; while sleep 0.1; do :; done",
+                                     LONG_TTL_S)
+    wait_until("the program has exited", has_exited)
+    assert "terminated\n" in runner.read()
 
 
-def part_health(world):
-    """A check may take longer than the pause between two; one that hangs has failed, and so has one that fails as often
-    as was said."""
-    check_ignored(world)
+def test_program_that_survives_sigterm_is_killed_before_its_lease_expires(world):
+    scripts = ["trap '' TERM; echo $$; exec sleep 1000000"]
+    if os.geteuid() == 0:  # changing the user clears the signal that the kernel sends when the parent exits
+        scripts.append("exec setpriv --reuid=65534 sh -c 'echo $$; exec sleep 1000000'")
+    for _, has_exited in [kill_runner(world, script, LONG_TTL_S) for script in scripts]:
+        wait_until("the program has exited", has_exited)
+    assert len(world.keys("/services/run/")) == len(scripts)
 
-    def start(name, command, *arguments):
-        return run(world, name, "--health=" + command, *arguments, "--", "sleep", "1000000")
 
-    slow = start("slow", "sleep 1.3")
-    strict = start("strict", "sleep 1.3", "--health-interval=1s")
-    trouble = os.path.join(world.directory, "trouble")
-    check = "test ! -e " + trouble
-    patient = start("patient", check, "--health-interval=200ms", "--health-timeout=60s", "--health-retries=5")
-    hanging = start("hanging", check + " || sleep 100", "--health-interval=100ms", "--health-timeout=500ms")
+def test_exit_code_is_passed_on_although_sigchld_is_ignored(world):
+    runner = world.run("env", "--ignore-signal=CHLD", world.build.ctl, "service", "run",
+                       "--native-endpoints=" + world.members.native, "--name=run", "--addr=a", "--",
+                       "sh", "-c", "exit 3")
+    assert runner.wait() == 3
+
+
+def test_health_check_is_limited_by_the_interval_only_if_that_is_the_only_flag(world):
+    default = run(world, "default", "--health=sleep 1.3", *SLEEP)
+    strict = run(world, "strict", "--health=sleep 1.3", "--health-interval=1s", *SLEEP)
+    checks = run(world, "checks", "--health=sleep 0.3; echo checked >&2", "--health-interval=100ms",
+                 "--health-timeout=60s", *SLEEP)
     strict.expect(r"^strict is not registered: the health command fails \(no end within 1s\)$")
-    for program in (slow, patient, hanging):
-        program.expect("registered$")
-    begin = time.monotonic()
-    with open(trouble, "w", encoding="ascii"):
-        pass
-    hanging.expect(r"^hanging is unready: the health command fails \(no end within 500ms\)$")
-    patient.expect(r"^patient is unready: the health command fails \(exit status 1\)$")
-    if time.monotonic() - begin < 0.8:
-        support.fail("one failed check is enough, of five")
-    os.unlink(trouble)
-    for program in (patient, hanging):
-        program.expect("is ready: the health command succeeds$")
-    if "unready" in slow.read():
-        support.fail("a check of 1.3 s has failed:\n" + slow.text)
+    default.expect("^default registered$")
+    checks.expect("^checks registered$")
+    for _ in range(2):
+        checks.expect("^checked$")
+    assert "fails" not in checks.read()
 
 
-# ---- signals ----
+@pytest.mark.smoke
+def test_instance_is_unready_after_the_given_number_of_failed_checks(world, directory):
+    trouble = pathlib.Path(directory, "trouble")
+    runner = run(world, "patient", "--health=test ! -e {0} || {{ echo >> {0}; false; }}".format(trouble),
+                 "--health-interval=100ms", "--health-timeout=60s", "--health-retries=5", *SLEEP)
+    runner.expect("^patient registered$")
+    trouble.touch()
+    runner.expect(r"^patient is unready: the health command fails \(exit status 1\)$")
+    assert trouble.read_text().count("\n") >= 5
+    wait_until("the key says so", lambda: b'"unready"' in world.keys("/services/run/")[0].value)
+    # A check that is under way may create the file again.
+    wait_until("the instance is ready again", lambda: trouble.unlink(missing_ok=True) or
+               "is ready: the health command succeeds\n" in runner.read())
 
-def part_signals(world):
-    """A program that only reads the file of its shards is not ended by the signal that tells of them. With a trap for
-    its end bash has a handler for SIGHUP, which ends it."""
+
+def test_hanging_health_check_counts_as_failed(world, directory):
+    trouble = pathlib.Path(directory, "trouble")
+    runner = run(world, "hanging", "--health=test ! -e %s || sleep 100" % trouble, "--health-interval=100ms",
+                 "--health-timeout=500ms", *SLEEP)
+    runner.expect("^hanging registered$")
+    trouble.touch()
+    runner.expect(r"^hanging is unready: the health command fails \(no end within 500ms\)$")
+    trouble.unlink()
+    runner.expect("is ready: the health command succeeds$")
+
+
+def test_shards_signal_does_not_end_a_program_that_ignores_shards(world, directory):
+    """With an EXIT trap, bash has a handler for SIGHUP that would end it."""
     script = """trap : EXIT; until [ -s "$QUORAL_SHARDS" ]; do sleep 0.05; done
         sleep 0.5; echo alive; exec sleep 1000"""
-    reader = run(world, "reader", "--shards=4", "--shards-release=1ms", "--drain=0s", "--", "bash", "-c", script)
+    reader = run(world, "reader", "--shards=4", "--shards-release=1ms", "--drain=0s", "--", "bash", "-c", script,
+                 TMPDIR=directory)
     reader.expect("^alive$")
     reader.process.terminate()
     reader.wait()
 
 
-# ---- restored ----
-
-# Works for ever by what it has read first.
-STUBBORN = """
-"$CTL" get /config/value -w fields | sed -n 's/^"Revision" : //p' > "$QUORAL_APPLIED"
+# These programs keep working with the first value that they have read.
+STUBBORN_SHELL = """
+"$CTL" get /config/value --command-timeout=60s -w fields | sed -n 's/^"Revision" : //p' > "$QUORAL_APPLIED"
 exec sleep 1000000
 """
 STUBBORN_PYTHON = """
 import sys, time, quoral
 client = quoral.Client(sys.argv[1])
 config = client.prefix("/config/").wait()
-service = client.service("back", "a", instance="py", ttl=5, follows=[config], applies_itself=True)
+service = client.service("run", "a", instance="py", ttl=5, follows=[config], applies_itself=True)
 service.applied(config.revision)
 time.sleep(1000000)
 """
 
 
-def part_restored(world):
-    """The cluster is restored from a backup, whose revisions are lower. What an instance has said of the later ones
-    does not count for those that get the same numbers now."""
-    member, backup = world.members.members[0], os.path.join(world.directory, "backup")
+def test_reports_from_before_a_restore_do_not_count_for_reused_revisions(world, directory):
+    member, backup = world.members.members[0], os.path.join(directory, "backup")
 
-    def ctl(*arguments):
-        return subprocess.run([world.ctl, "--endpoints=" + member.url, *arguments], stdout=subprocess.PIPE, text=True,
-                              check=False, timeout=WAIT_S)
-
-    def write_others():
-        world.keys(b"/services/back/")  # the channel is there again
+    def advance_revision():
         for i in range(30):
-            world.members.call(member, "KV/Put", world.members.rpc.PutRequest(key=b"other%d" % i))
+            world.put("other%d" % i, "")
 
-    ctl("put", "/config/value", "0")
+    def wait_for_reports():
+        wait_until("both instances have reported", lambda: re.match(
+            r"b [1-9]\d*\npy [1-9]\d*\n", world.ctl.run("service", "applied", "run").stdout), interval=POLL_S)
+
+    world.put("/config/value", "0")
     member.kill()
     shutil.copytree(member.data_dir, backup)
     member.start()
-    write_others()
-    program = world.run("env", "CTL=" + world.ctl, "ETCDCTL_ENDPOINTS=" + member.url, world.ctl, "service", "run",
-                        "--native-endpoints=" + member.native, "--name=back", "--addr=a", "--instance=b",
-                        "--ttl=%d" % TTL_S, "--follow=/config/", "--", "sh", "-c", STUBBORN)
-    python_program("")  # it finds the package
-    world.run("/usr/bin/python3", "-c", STUBBORN_PYTHON, member.native)
-    have_reported = re.compile(r"b [1-9]\d*\npy [1-9]\d*\n")
-    NativeCluster.wait("both have reported", lambda: have_reported.match(ctl("service", "applied", "back").stdout))
+    advance_revision()
+    run(world, "b", "--follow=/config/", "--", "sh", "-c", STUBBORN_SHELL, ttl=5, CTL=world.build.ctl,
+        ETCDCTL_ENDPOINTS=member.url)
+    world.run(sys.executable, "-c", STUBBORN_PYTHON, member.native,
+              PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"), PYTHONDONTWRITEBYTECODE="1")
+    wait_for_reports()
     member.kill()
     shutil.rmtree(member.data_dir)
     shutil.copytree(backup, member.data_dir)
     member.start()
-    world.keys(b"/services/back/")
-    # The value is the same, so they need not say anything again.
-    NativeCluster.wait("both have reported again",
-                       lambda: have_reported.match(ctl("service", "applied", "back").stdout))
-    changed = ctl("put", "/config/value", "1", "--applied-by=back", "--timeout=1s")
-    write_others()
-    revision = changed.stdout.split()[1].rstrip(":")
-    late = ctl("service", "applied", "back", "--rev=" + revision, "--timeout=2s")
-    if late.returncode != NOT_APPLIED or "applied by 0 of 2" not in late.stdout:
-        support.fail("they work by the old value, and have applied the new one: %s, %s" % (changed, late))
-    program.process.kill()
-
-
-PARTS = {"learner": part_learner, "killed": part_killed, "health": part_health, "signals": part_signals,
-         "restored": part_restored}
-
-
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--programs", required=True, help="the build directory")
-    parser.add_argument("--part", choices=PARTS, action="append", help="all when not given")
-    options = support.parse(parser)
-    directory = support.scratch("service-run", in_memory=True)
-    world = World(options, directory, size=1)
-    world.members.members[0].extra.append("--native-progress-interval=100ms")  # caches notice things sooner
-    with world:
-        for part in options.part or PARTS:
-            PARTS[part](world)
-    shutil.rmtree(directory)
-
-
-if __name__ == "__main__":
-    main()
+    wait_for_reports()  # the value is unchanged, so the programs need not report again
+    changed = world.ctl.run("put", "/config/value", "1", "--applied-by=run", "--timeout=100ms")
+    advance_revision()
+    late = world.ctl.run("service", "applied", "run", "--rev=" + changed.stdout.split()[1].rstrip(":"), "--timeout=2s")
+    assert late.returncode == NOT_APPLIED and "applied by 0 of 2" in late.stdout

@@ -1,8 +1,5 @@
 """Services in the long run: whatever happens to leases, keys, clients or the whole cluster, every live service is registered
-again within one TTL; and instances that drain are restarted, one after the other, under requests of which none fails.
-
-    services.py --server build/release/quorald --programs build/release [--part again|drain]
-                [--pause SECONDS] [--away SECONDS] [--rounds N] [--secured]
+again; and instances that drain are restarted, one after the other, under requests of which none fails.
 """
 
 import json
@@ -10,71 +7,26 @@ import os
 import random
 import shutil
 import signal
-import ssl
-import sys
 import time
-import urllib.request
 
-import grpc
+import pytest
 
 from harness import support
-from harness.native_cluster import NativeCluster
-from harness.program import WAIT_S, Program, python_program
-from harness.secured_cluster import SecuredCluster
+from harness.client import rpc
+from harness.cluster import Cluster
+from harness.support import equal, wait_until
+from services.world import LONG_TTL_S, World
 
-# Elections are meant to happen; a busy machine must not call for them all the time.
-TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
+SMOKE = [pytest.param("c", marks=pytest.mark.smoke), "python", "secured"]
+ALL = ["c", "python", "secured"]
+FEW = ["c", pytest.param("secured", marks=pytest.mark.hunt)]
 
 
-class World:
-    """A cluster, and programs that use it; all end with the test."""
-
-    def __init__(self, options, directory, size=3):
-        self.options, self.directory = options, directory
-        self.ctl = os.path.join(options.programs, "quoralctl")
-        if vars(options).get("secured"):
-            self.members = SecuredCluster(options.server, directory, size, TIMING, ["/services/", "/subscribers/"])
-        else:
-            self.members = NativeCluster(options.server, directory, size, TIMING)
-        self.programs = []
-
-    def __enter__(self):
-        self.members.start().leader()
-        return self
-
-    def __exit__(self, *_):
-        for program in self.programs:
-            program.process.kill()
-            program.process.wait()
-        self.members.stop()
-
-    def run(self, *command):
-        self.programs.append(Program(*command, **self.members.environment()))
-        return self.programs[-1]
-
-    def test_program(self, name):
-        """With libquoral, or with the Python client, where the test has that option."""
-        if vars(self.options).get("python"):
-            return python_program(name)
-        return os.path.join(self.options.programs, "tests/integration", name)
-
-    def service(self, command, *arguments):
-        return self.run(self.ctl, "service", command, "--native-endpoints=" + self.members.native, *arguments)
-
-    def keys(self, prefix, timeout=WAIT_S):
-        """The values below it, by the rest of the key, as any member that answers has them."""
-        request = self.members.rpc.RangeRequest(key=prefix, range_end=prefix[:-1] + b"0")
-        end = time.monotonic() + timeout
-        while True:
-            for member in self.members.members:
-                try:
-                    answer = self.members.call(member, "KV/Range", request, timeout=0.5)
-                    return self.members.rpc.RangeResponse.FromString(answer).kvs
-                except grpc.RpcError:
-                    pass
-            if time.monotonic() > end:
-                support.fail("no member answers")
-            time.sleep(0.01)
+@pytest.fixture
+def world(request, build, new_cluster):
+    """With libquoral, with the Python client, or with libquoral and TLS, CURVE and authentication."""
+    secured = ["/services/", "/subscribers/"] if request.param == "secured" else None
+    return World(build, new_cluster(zeromq=True, secured=secured), python=request.param == "python")
 
 
 class View:
@@ -97,20 +49,7 @@ class View:
         return {name for name, state in self.instances.items() if state == "ready"}
 
     def wait(self, names):
-        NativeCluster.wait("the subscriber knows all instances: %s" % sorted(names ^ self.ready()),
-                           lambda: self.ready() == names)
-
-
-def is_healthy(member, credentials=None):
-    tls = None
-    if credentials:
-        tls = ssl.create_default_context(cafile=credentials + "/ca.crt")
-        tls.load_cert_chain(credentials + "/client.crt", credentials + "/client.key")
-    try:
-        with urllib.request.urlopen(member.url + "/health", timeout=0.2, context=tls) as answer:
-            return answer.status == 200
-    except OSError:
-        return False
+        wait_until("the subscriber knows exactly these instances: %s" % sorted(names), lambda: self.ready() == names)
 
 
 # ---- registered again ----
@@ -123,26 +62,25 @@ PREFIX, SUBSCRIBERS = b"/services/again/", b"/subscribers/again/"
 class Again:
     """Services of several kinds that hold out, and what is done to them."""
 
-    def __init__(self, world):
-        self.world, self.members = world, world.members
-        self.before = self.copy_data("before")  # a backup in which nobody has registered
+    def __init__(self, world, ttl=TTL_S):
+        self.world, self.members, self.ttl = world, world.members, ttl
         self.names = set()
         self.holders = []
         for i in range(HOLDERS):
             self.names |= {"h%d-%d" % (i, j) for j in range(EACH)}
             self.holders.append(world.run(world.test_program("service_holder"), self.members.native, "again",
-                                          "h%d" % i, str(EACH), str(TTL_S)))
+                                          "h%d" % i, str(EACH), str(ttl)))
         self.runners = [self.runner("run", "run%d" % i, "--", "sleep", "1000000") for i in range(2)]
         self.runners += [self.runner("register", "register%d" % i) for i in range(2)]
         self.view = View(world, "again")
-        self.rng = random.Random(world.options.seed)
-        self.slowest = {}
-        self.back("at first", time.monotonic(), WAIT_S)
+        for holder in self.holders:
+            holder.expect("^registered$")
+        self.back()
 
     def runner(self, command, name, *program):
         self.names.add(name)
         return self.world.service(command, "--name=again", "--addr=" + name, "--instance=" + name,
-                                  "--ttl=%d" % TTL_S, *program)
+                                  "--ttl=%d" % self.ttl, *program)
 
     # ---- what is there ----
 
@@ -154,112 +92,14 @@ class Again:
                 found.add(name)
         return found
 
-    def back(self, after, since, limit=None):
-        """All must be registered this long after it was possible."""
-        limit = limit or TTL_S + self.world.options.slack
-        while True:
-            missing = self.names - self.registered()
-            took = time.monotonic() - since
-            if took > limit:
-                support.fail("%s: %d services are not back after %.1f s, among them %s" % (
-                    after, len(missing), took, sorted(missing)[:5]))
-            if not missing:
-                break
-            time.sleep(0.01)
-        self.slowest[after] = took
+    def back(self):
+        """tests/bench/timing_services.py measures how long this takes."""
+        wait_until("all services are registered", lambda: self.registered() == self.names, interval=0.1)
         self.view.wait(self.names)
-
-    # ---- what happens ----
-
-    def copy_data(self, name):
-        """The data of all members as they are when the cluster stops; it starts again."""
-        copy = os.path.join(self.world.directory, name)
-        self.kill()
-        os.mkdir(copy)
-        for member in self.members.members:
-            shutil.copytree(member.data_dir, os.path.join(copy, member.label))
-        self.serve()
-        return copy
-
-    def kill(self):
-        for member in self.members.members:
-            member.kill()
-
-    def serve(self):
-        """Starts all members; returns the moment from which on the cluster serves: a member answers a linearizable read."""
-        for member in self.members.members:
-            member.start(wait=False)
-        credentials = self.members.environment().get("QUORAL_CREDENTIALS")
-        NativeCluster.wait("the cluster serves", lambda: any(is_healthy(m, credentials) for m in self.members.members))
-        return time.monotonic()
-
-    def keys_by_hand(self):
-        """Each key is deleted or written over by somebody."""
-        for name in self.names:
-            key = PREFIX + name.encode()
-            if self.rng.random() < 0.5:
-                self.members.call(self.members.members[0], "KV/DeleteRange", self.members.rpc.DeleteRangeRequest(key=key))
-            else:
-                self.members.call(self.members.members[0], "KV/Put", self.members.rpc.PutRequest(key=key, value=b"{}"))
-        self.back("keys deleted and written over", time.monotonic())
-
-    def leases_revoked(self):
-        for lease in {kv.lease for kv in self.world.keys(PREFIX)}:
-            self.members.call(self.members.members[0], "Lease/LeaseRevoke", self.members.rpc.LeaseRevokeRequest(ID=lease))
-        self.back("leases revoked", time.monotonic())
-
-    def clients_stopped(self):
-        """For several TTLs, in which the cluster is restarted and all leases expire."""
-        clients = self.holders + self.runners
-        for client in clients:
-            client.signal(signal.SIGSTOP)
-        end = time.monotonic() + self.world.options.pause
-        self.kill()
-        self.serve()
-        NativeCluster.wait("all leases have expired", lambda: not self.registered())
-        self.view.wait(set())
-        time.sleep(max(0, end - time.monotonic()))
-        for client in clients:
-            client.signal(signal.SIGCONT)
-        self.back("clients stopped for %g s, cluster restarted" % self.world.options.pause, time.monotonic())
-
-    def cluster_restarted(self):
-        """Away for longer than a TTL; the leases live on, and so they must: nothing is registered anew."""
-        before = {kv.key: kv.mod_revision for kv in self.world.keys(PREFIX)}
-        self.kill()
-        time.sleep(max(self.world.options.away, TTL_S + 1))
-        self.back("cluster away for longer than a TTL", self.serve())
-        time.sleep(TTL_S)  # what would have been lost meanwhile
-        after = {kv.key: kv.mod_revision for kv in self.world.keys(PREFIX)}
-        if after != before:
-            support.fail("a restart of the cluster changed registrations: %s, then %s" % (before, after))
-
-    def cluster_restored(self):
-        """From a backup, in which there are neither keys nor leases."""
-        self.kill()
-        time.sleep(self.world.options.away)
-        for member in self.members.members:
-            shutil.rmtree(member.data_dir)
-            shutil.copytree(os.path.join(self.before, member.label), member.data_dir)
-        self.back("cluster restored from a backup", self.serve())
-
-    def cluster_replaced(self):
-        """By an empty one, with another id."""
-        before = self.members.status(self.members.members[0]).header.cluster_id
-        self.kill()
-        time.sleep(self.world.options.away)
-        for member in self.members.members:
-            shutil.rmtree(member.data_dir)
-            member.extra.append("--initial-cluster-token=another")
-        self.back("cluster replaced by another", self.serve())
-        if self.members.status(self.members.members[0]).header.cluster_id == before:
-            support.fail("it is the same cluster: the test shows nothing")
-        if self.world.options.secured:  # the new cluster has no users yet
-            self.members.enable_authentication()
 
     def end(self):
         """Every subscriber that announces itself is back as well; who ends in order leaves nothing behind."""
-        NativeCluster.wait("the subscriber has announced itself again", lambda: len(self.world.keys(SUBSCRIBERS)) == 1)
+        wait_until("the subscriber has announced itself again", lambda: len(self.world.keys(SUBSCRIBERS)) == 1)
         again = 0
         for holder in self.holders:
             equal(holder.end(), 0)
@@ -271,60 +111,130 @@ class Again:
         self.view.wait(set())
         self.view.program.signal(signal.SIGTERM)
         equal(self.view.program.wait(), 0)
-        equal(list(self.world.keys(PREFIX)) + list(self.world.keys(SUBSCRIBERS)), [])
+        equal(self.world.keys(PREFIX) + self.world.keys(SUBSCRIBERS), [])
         return again
 
 
-def test_again(options, directory):
-    with World(options, directory) as world:
-        again = Again(world)
-        for _ in range(options.rounds):
-            again.keys_by_hand()
-            again.leases_revoked()
-            if not options.brief:
-                again.clients_stopped()
-        if not options.brief:
-            again.cluster_restarted()
-        again.cluster_restored()
-        if not options.brief:
-            again.cluster_replaced()
-        times = again.end()
-    if times < (2 if options.brief else 4) * HOLDERS * EACH:
-        support.fail("services were lost and registered again only %d times" % times)
-    slowest = {what: took for what, took in again.slowest.items() if what != "at first"}
-    support.count("%d services of %d processes, TTL %d s, all registered again after %s; the slowest took %.2f s" % (
-        len(again.names), HOLDERS + len(again.runners), TTL_S,
-        ", ".join("%s %.2f s" % item for item in slowest.items()), max(slowest.values())))
+def kill(members):
+    for member in members.members:
+        member.kill()
+
+
+def restart(members):
+    Cluster.start(members)  # without the setup of a new secured cluster
+
+
+@pytest.mark.parametrize("world", SMOKE, indirect=True)
+def test_services_register_again_after_keys_or_leases_are_removed(world):
+    again = Again(world)
+    for name in sorted(again.names):
+        if random.random() < 0.5:
+            world.call("KV/DeleteRange", rpc.DeleteRangeRequest(key=PREFIX + name.encode()))
+        else:
+            world.put(PREFIX + name.encode(), "{}")
+    again.back()
+    for lease in {kv.lease for kv in world.keys(PREFIX)}:
+        world.call("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease))
+    again.back()
+    assert again.end() >= 2 * HOLDERS * EACH
+
+
+@pytest.mark.parametrize("world", FEW, indirect=True)
+def test_stopped_clients_register_again(world, scale):
+    """They are stopped while the cluster is restarted and all leases expire."""
+    again = Again(world)
+    clients = again.holders + again.runners
+    for client in clients:
+        client.signal(signal.SIGSTOP)
+    kill(world.members)
+    restart(world.members)
+    wait_until("all leases have expired", lambda: not again.registered(), interval=0.1)
+    again.view.wait(set())
+    time.sleep(scale(0, hunt=60))
+    for client in clients:
+        client.signal(signal.SIGCONT)
+    again.back()
+    assert again.end() >= HOLDERS * EACH
+
+
+@pytest.mark.parametrize("world", FEW, indirect=True)
+def test_registrations_survive_an_outage_longer_than_their_ttl(world, scale):
+    """The leases live on, and so they must: nothing is registered anew."""
+    again = Again(world, ttl=5)
+    before = {kv.key: kv.mod_revision for kv in world.keys(PREFIX)}
+    kill(world.members)
+    time.sleep(scale(again.ttl + 1, hunt=20))
+    restart(world.members)
+    # When this lease has expired, so has every one that was not renewed after the restart.
+    lease = rpc.LeaseGrantResponse.FromString(world.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=again.ttl + 3)))
+    world.call("KV/Put", rpc.PutRequest(key=b"/timer", lease=lease.ID))
+    wait_until("a lease that nobody renews has expired", lambda: not world.keys("/timer"), interval=0.2)
+    again.back()
+    equal({kv.key: kv.mod_revision for kv in world.keys(PREFIX)}, before)
+    again.end()
+
+
+@pytest.mark.parametrize("world", ALL, indirect=True)
+def test_services_register_again_after_a_restore(world, scale):
+    """From a backup, in which there are neither keys nor leases."""
+    backup = support.scratch("backup", in_memory=True)
+    kill(world.members)
+    for member in world.members.members:
+        shutil.copytree(member.data_dir, os.path.join(backup, member.label))
+    restart(world.members)
+    again = Again(world)
+    kill(world.members)
+    time.sleep(scale(0, hunt=10))
+    for member in world.members.members:
+        shutil.rmtree(member.data_dir)
+        shutil.copytree(os.path.join(backup, member.label), member.data_dir)
+    restart(world.members)
+    again.back()
+    assert again.end() >= HOLDERS * EACH
+
+
+@pytest.mark.parametrize("world", FEW, indirect=True)
+def test_services_register_again_in_a_new_cluster(world):
+    """An empty one, with another id."""
+    again, members = Again(world), world.members
+    before = members.status(members.members[0]).header.cluster_id
+    kill(members)
+    for member in members.members:
+        shutil.rmtree(member.data_dir)
+        member.extra.append("--initial-cluster-token=another")
+    members.start()  # a secured cluster gets its users again
+    again.back()
+    assert members.status(members.members[0]).header.cluster_id != before
+    assert again.end() >= HOLDERS * EACH
 
 
 # ---- drained ----
 
-INSTANCES, INSTANCES_BRIEF, CLIENTS, THREADS = 20, 5, 3, 4
+CLIENTS = 3
 LEAST = 50  # requests while one instance is restarted
 SLOW = 5  # in each so many restarts one client is stopped, and does not hear of the drain before it goes on
-STOPPED_S = 1
+STOPPED_S = 0.5
 
 
 class Rolling:
     """Instances that are restarted under requests. Every other one is a program that knows nothing of services and has
     `quoralctl service run` around it."""
 
-    def __init__(self, world):
+    def __init__(self, world, instances, threads):
         self.world = world
-        self.worker = os.path.join(world.options.programs, "tests/integration/service_worker")
+        self.worker = world.build.test_program("service_worker")
         self.registering_worker = world.test_program("service_worker")
-        instances = INSTANCES_BRIEF if world.options.brief else INSTANCES
         self.ports = dict(zip(("i%d" % i for i in range(instances)), support.free_ports(instances)))
         self.workers = {}
         self.view = View(world, "rolling")
         for name in self.ports:
             self.start(name)
         self.view.wait(set(self.ports))
-        self.clients = [world.run(world.test_program("service_client"), world.members.native, "rolling", str(THREADS))
+        self.clients = [world.run(world.test_program("service_client"), world.members.native, "rolling", str(threads))
                         for _ in range(CLIENTS)]
-        NativeCluster.wait("the clients have announced themselves",
-                           lambda: len(world.keys(b"/subscribers/rolling/")) == CLIENTS + 1)
-        NativeCluster.wait("requests flow", lambda: self.counts()["answered"] > LEAST)
+        wait_until("the clients have announced themselves",
+                   lambda: len(world.keys(b"/subscribers/rolling/")) == CLIENTS + 1)
+        wait_until("requests flow", lambda: self.counts()["answered"] > LEAST)
 
     def start(self, name):
         port = self.ports[name]
@@ -334,8 +244,9 @@ class Rolling:
                                                 "rolling")
         else:
             self.workers[name] = self.world.service(
-                "run", "--name=rolling", "--addr=127.0.0.1:%d" % port, "--instance=" + name, "--ttl=5", "--drain=60s",
-                "--health=%s check %d" % (self.worker, port), "--health-interval=500ms", "--", *program)
+                "run", "--name=rolling", "--addr=127.0.0.1:%d" % port, "--instance=" + name, "--drain=60s",
+                "--ttl=%d" % LONG_TTL_S, "--health=%s check %d" % (self.worker, port), "--health-interval=300ms",
+                "--health-timeout=60s", "--", *program)
 
     def counts(self):
         """Of all clients, so far."""
@@ -348,41 +259,30 @@ class Rolling:
         return sums
 
     def restart(self, name):
-        """Returns how many seconds it took."""
         worker = self.workers[name]
         worker.expect("^asked$")  # clients choose at random, and the drain of one that nobody asks shows nothing
         before = self.counts()["answered"]
-        begin = time.monotonic()
         if int(name[1:]) % SLOW == 0:
-            self.drain_unheard(worker, self.clients[int(name[1:]) // SLOW % CLIENTS])
+            self.drain_unheard(name, self.clients[int(name[1:]) // SLOW % CLIENTS])
         else:
             worker.signal(signal.SIGTERM)
         equal(worker.wait(), 0)
         worker.expect(r"^answered \d+$")
-        NativeCluster.wait("%s is gone" % name, lambda: name not in self.view.ready())
+        wait_until("%s is gone" % name, lambda: name not in self.view.ready())
         self.start(name)
-        NativeCluster.wait("%s is back" % name, lambda: name in self.view.ready())
-        took = time.monotonic() - begin
-        NativeCluster.wait("requests go on", lambda: self.counts()["answered"] > before + LEAST)
-        return took
+        wait_until("%s is back" % name, lambda: name in self.view.ready())
+        wait_until("requests go on", lambda: self.counts()["answered"] > before + LEAST)
 
-    @staticmethod
-    def drain_unheard(worker, client):
+    def drain_unheard(self, name, client):
         """A client that is stopped may have chosen the instance just before: it must be waited for."""
+        worker = self.workers[name]
         client.signal(signal.SIGSTOP)
         worker.signal(signal.SIGTERM)
+        wait_until("%s drains" % name, lambda: name not in self.view.ready())
         time.sleep(STOPPED_S)
         if worker.process.poll() is not None:
             support.fail("an instance has left before a subscriber that announced itself knew of it")
         client.signal(signal.SIGCONT)
-
-    def without_drain(self, name):
-        """The other way round: who is killed is chosen for as long as its lease lives, and that is counted."""
-        before = self.counts()
-        self.workers.pop(name).process.kill()
-        NativeCluster.wait("requests to one that was killed fail", lambda: failed(self.counts()) > failed(before))
-        NativeCluster.wait("the killed one is gone", lambda: name not in self.view.ready())
-        return failed(self.counts()) - failed(before)
 
     def end(self):
         for client in self.clients:
@@ -391,58 +291,31 @@ class Rolling:
             worker.signal(signal.SIGTERM)
         for worker in self.workers.values():
             equal(worker.wait(), 0)
-        equal(list(self.world.keys(b"/services/rolling/")), [])
+        equal(self.world.keys(b"/services/rolling/"), [])
 
 
 def failed(counts):
     return sum(counts.values()) - counts["answered"]
 
 
-def test_drain(options, directory):
-    with World(options, directory) as world:
-        rolling = Rolling(world)
-        restarts = []
-        for _ in range(options.rounds):
-            restarts += [rolling.restart(name) for name in rolling.ports]
-        counts = rolling.counts()
-        if failed(counts):
-            support.fail("requests failed: %s" % counts)
-        control = rolling.without_drain("i1")
-        rolling.end()
-    support.count("rolling restart of %d instances, %d restarts of %.1f s at most, under requests of %d clients: %d answered, 0 "
-                  "failed; without a drain, one kill: %d failed" % (
-                      len(rolling.ports), len(restarts), max(restarts), CLIENTS * THREADS, counts["answered"], control))
+@pytest.mark.parametrize("world", SMOKE, indirect=True)
+def test_no_request_fails_during_a_rolling_restart(world, scale):
+    rolling = Rolling(world, instances=scale(6, hunt=20), threads=scale(2, hunt=4))
+    for _ in range(scale(1, hunt=2)):
+        for name in rolling.ports:
+            rolling.restart(name)
+    counts = rolling.counts()
+    assert not failed(counts), counts
+    rolling.end()
 
 
-def equal(got, expected):
-    if got != expected:
-        support.fail("got %r, expected %r" % (got, expected))
-
-
-PARTS = {"again": test_again, "drain": test_drain}
-
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n")[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    parser.add_argument("--part", choices=PARTS)
-    parser.add_argument("--python", action="store_true", help="programs with the Python client")
-    parser.add_argument("--secured", action="store_true", help="with TLS, CURVE and authentication")
-    parser.add_argument("--brief", action="store_true", help="fewer instances, and less that happens to them")
-    parser.add_argument("--pause", type=float, default=3 * TTL_S, help="seconds for which clients are stopped")
-    parser.add_argument("--away", type=float, default=2, help="seconds for which the whole cluster is away")
-    parser.add_argument("--slack", type=float, default=0, help="seconds beyond a TTL that a busy machine may take")
-    parser.add_argument("--rounds", type=int, default=1)
-    parser.add_argument("--seed", type=int, default=1)
-    options = support.parse(parser)
-    for part in [options.part] if options.part else PARTS:
-        directory = support.scratch("services", in_memory=True)
-        try:
-            PARTS[part](options, directory)
-        finally:
-            shutil.rmtree(directory, ignore_errors=True)
-    print("ok")
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("world", ALL, indirect=True)
+def test_requests_to_a_killed_instance_fail_until_its_lease_expires(world):
+    """This also shows that the clients of the test above count failures."""
+    rolling = Rolling(world, instances=2, threads=1)
+    rolling.workers.pop("i1").process.kill()
+    wait_until("requests to the killed instance fail", lambda: failed(rolling.counts()))
+    while rolling.clients:
+        equal(rolling.clients.pop().end(), 0)
+    rolling.view.wait({"i0"})
+    rolling.end()

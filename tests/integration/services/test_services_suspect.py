@@ -1,144 +1,112 @@
-"""A mistake does not empty a service: the agents of twenty instances are cut off at once, and all leases expire, while
-the programs go on working. Clients go on finding them, also one that starts in the middle of it; who had drained or
-been removed by hand before is never found again; and who registers again is ready at once. A successor
-replaces the remaining suspects.
-
-    services_suspect.py --server build/release/quorald --programs build/release
-"""
+"""A mass expiry does not empty a service: the agents of all instances are stopped at once, while their programs keep
+working."""
 
 import json
-import shutil
 import signal
-import subprocess
-import time
 import urllib.request
 
 from harness import support
-from harness.native_cluster import NativeCluster
-from harness.program import WAIT_S
-from services.test_services import World, equal
+from harness.support import wait_until
+from services.world import LONG_TTL_S, POLL_S, World
 
-TTL_S = 4  # all have to expire within one TTL, also if the leader stands still for a moment
-INSTANCES = 20
-GONE = ("drained", "deleted")
-DELETED_TTL_S = 60  # its lease must not end before it is deleted
-SHORT, SHORT_S = 3, 6  # so many instances are suspect for so long only
-LONG_S = 280  # the others: longer than the test may take
-LEAST = 200  # requests that are answered while all instances are suspect
+TTL_S = 4  # all leases must expire within one TTL, even if the leader pauses for a moment
+REMOVED = ("drained", "deleted")
+SHORT, SHORT_S = 2, 6  # this many instances are suspects for only this long
+LONG_S = 3600
+REQUESTS = 100  # that each client must complete while all instances are suspects
 
 
-class Fleet:
+class Instances:
     """Programs that answer requests, each with an agent that registers it."""
 
-    def __init__(self, world):
+    def __init__(self, world, count):
         self.world = world
-        self.names = ["i%02d" % i for i in range(INSTANCES)]
-        self.ports = dict(zip((*self.names, *GONE), support.free_ports(INSTANCES + len(GONE))))
-        self.agents = {name: self.start(name) for name in self.ports}
-        for name, agent in self.agents.items():
-            agent.expect("^%s registered$" % name)
+        self.names = ["i%02d" % i for i in range(count)]
+        ports = dict(zip((*self.names, *REMOVED), support.free_ports(count + len(REMOVED))))
+        for name, port in ports.items():
+            world.run(world.test_program("service_worker"), name, str(port))
+        for port in ports.values():
+            wait_until("the worker listens", lambda: world.run(
+                world.test_program("service_worker"), "check", str(port)).wait() == 0)
+        self.agents = {name: self.register(name, port) for name, port in ports.items()}
         self.watch = world.service("watch", "mass", "-w", "json")
-        NativeCluster.wait("the watch knows all", lambda: all(self.told(name) for name in self.ports))
-        self.client = self.new_client()
+        wait_until("the watch has seen all instances", lambda: all(map(self.events, ports)))
 
-    def start(self, name):
-        address = "127.0.0.1:%d" % self.ports[name]
-        self.world.run(self.world.test_program("service_worker"), name, str(self.ports[name]))
-        suspect_s = SHORT_S if name in self.names[:SHORT] else LONG_S
-        return self.world.run("/bin/sh", "-c", 'exec "$@" 2>&1', "sh", self.world.ctl, "service", "register",
-                              "--native-endpoints=" + self.world.members.native, "--name=mass", "--instance=" + name,
-                              "--addr=" + address, "--ttl=%d" % (DELETED_TTL_S if name == "deleted" else TTL_S),
-                              "--drain=100ms", "--suspect-for=%ds" % suspect_s)
+    def register(self, name, port):
+        return self.world.service(
+            "register", "--name=mass", "--instance=" + name, "--addr=127.0.0.1:%d" % port, "--drain=100ms",
+            "--ttl=%d" % (LONG_TTL_S if name in REMOVED else TTL_S),
+            "--suspect-for=%ds" % (SHORT_S if name in self.names[:SHORT] else LONG_S))
 
     def new_client(self):
         return self.world.run(self.world.test_program("service_client"), self.world.members.native, "mass", "2")
 
-    def counts(self, client):
-        client.say("\n")
-        return json.loads(client.expect("^{.*}$").group(0))
+    def wait_for_list(self, expected):
+        """Until a new client sees exactly these states."""
+        wait_until("the list is %s" % expected, lambda: expected == {
+            one["instance"]: one["state"] for one in self.world.service_json("list", "mass")}, interval=POLL_S)
 
-    def list(self):
-        """As somebody sees it who asks now."""
-        listed = subprocess.run([self.world.ctl, "service", "list", "mass", "-w", "json", "--native-endpoints=" +
-                                 self.world.members.native], stdout=subprocess.PIPE, check=True, timeout=WAIT_S)
-        return {instance["instance"]: instance["state"] for instance in json.loads(listed.stdout)}
-
-    def wait(self, expected):
-        NativeCluster.wait("the list is %s" % expected, lambda: self.list() == expected)
-
-    def remove_some(self):
-        """In each way that is meant to last."""
-        for name in GONE:
-            self.agents[name].signal(signal.SIGSTOP if name == "deleted" else signal.SIGTERM)
-        self.world.service("deregister", "mass", "deleted").wait()
-        self.wait({name: "ready" for name in self.names})
-
-    def cut_off(self):
-        for name in self.names:
-            self.agents[name].signal(signal.SIGSTOP)
-        NativeCluster.wait("all leases have expired", lambda: not self.world.keys(b"/services/mass/"))
-
-    def told(self, name):
-        """What `service watch` has said of it: events, states and reasons."""
+    def events(self, name):
+        """What `service watch` has reported about an instance: (event, state, reason)."""
         whole = self.watch.read().rpartition("\n")[0]
         lines = [json.loads(line) for line in whole.splitlines() if line.startswith("{")]
         return [(line["event"], line["state"], line.get("reason")) for line in lines if line.get("instance") == name]
 
-
-def metric(member, name):
-    with urllib.request.urlopen(member.url + "/metrics", timeout=WAIT_S) as page:
-        return sum(float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(name))
+    def wait_for_event(self, name, *event):
+        wait_until("the last event of %s is %s" % (name, event), lambda: self.events(name)[-1] == event)
 
 
-def suspicions(world, fleet):
-    fleet.remove_some()
-    fleet.cut_off()
-    since = time.monotonic()
-    NativeCluster.wait("all are suspect", lambda: all(
-        any(state == "suspect" for _, state, _ in fleet.told(name)) for name in fleet.names))
-    newcomer = fleet.new_client()
-    before = fleet.counts(fleet.client)["answered"]
-    for client, least in ((fleet.client, before + LEAST), (newcomer, LEAST)):
-        NativeCluster.wait("requests go on", lambda c=client, n=least: fleet.counts(c)["answered"] >= n)
-        counts = fleet.counts(client)
-        if sum(counts.values()) != counts["answered"]:
-            support.fail("requests failed: %s" % counts)
-    back = fleet.names[-1]
-    fleet.agents[back].signal(signal.SIGCONT)
-    fleet.wait({name: "ready" if name == back else "suspect" for name in fleet.names[SHORT:]})
-    if time.monotonic() - since > LONG_S:
-        support.fail("this machine is too slow to tell: the other suspicions may be over as well")
-    # The watch and each member come to it by themselves, so they may be later than the list.
-    for name, last in ((back, ("changed", "ready", None)), (fleet.names[0], ("removed", "suspect", "expired"))):
-        NativeCluster.wait("the watch says %s of %s" % (last, name), lambda n=name, e=last: fleet.told(n)[-1] == e)
-    equal([fleet.told(name)[-1][::2] for name in GONE],
-          [("removed", "drained"), ("removed", "removed by hand")])
-    NativeCluster.wait("the metrics tell of it", lambda: all(
-        metric(member, "quoral_service_mass_expiries_total") for member in world.members.members))
-    successor(world, fleet, back)
-    return len(fleet.names)
+def outcomes(client):
+    client.say("\n")
+    return json.loads(client.expect("^{.*}$")[0])
 
 
-def successor(world, fleet, back):
-    """A new instance registers long before the suspects' own time is over."""
+def assert_requests_succeed(client):
+    goal = outcomes(client)["answered"] + REQUESTS
+    wait_until("requests are answered", lambda: outcomes(client)["answered"] >= goal)
+    assert {outcome for outcome, count in outcomes(client).items() if count} == {"answered"}
+    assert client.end() == 0
+
+
+def mass_expiries(member):
+    with urllib.request.urlopen(member.url + "/metrics", timeout=support.PATIENCE_S) as page:
+        return sum(float(line.split()[-1]) for line in page.read().decode().splitlines()
+                   if line.startswith("quoral_service_mass_expiries_total"))
+
+
+def test_instances_that_expire_together_stay_as_suspects(build, cluster, scale):
+    world = World(build, cluster)
+    instances = Instances(world, scale(8, hunt=20))
+    names, agents = instances.names, instances.agents
+    old_client = instances.new_client()
+
+    # Instances that were removed on purpose never become suspects.
+    agents["drained"].signal(signal.SIGTERM)
+    agents["deleted"].signal(signal.SIGSTOP)
+    assert world.service("deregister", "mass", "deleted").wait() == 0
+    instances.wait_for_list(dict.fromkeys(names, "ready"))
+
+    for name in names:
+        agents[name].process.send_signal(signal.SIGSTOP)
+    wait_until("all leases have expired", lambda: not world.keys("/services/mass/"), interval=0.1)
+    wait_until("all instances have become suspects", lambda: all(
+        any(state == "suspect" for _, state, _ in instances.events(name)) for name in names))
+    for client in (old_client, instances.new_client()):
+        assert_requests_succeed(client)
+    wait_until("every member has counted the mass expiry", lambda: all(map(mass_expiries, cluster.members)))
+
+    # An instance that returns is ready at once, and does not replace the others. Short suspicions time out.
+    back = names[-1]
+    agents[back].signal(signal.SIGCONT)
+    instances.wait_for_event(back, "changed", "ready", None)
+    instances.wait_for_event(names[0], "removed", "suspect", "expired")
+    instances.wait_for_list({name: "ready" if name == back else "suspect" for name in names[SHORT:]})
+    assert [instances.events(name)[-1][::2] for name in REMOVED] == [("removed", "drained"),
+                                                                     ("removed", "removed by hand")]
+
+    # A successor replaces the remaining suspects.
     world.service("register", "--name=mass", "--instance=new", "--addr=127.0.0.1:1", "--suspect-for=2m")
-    fleet.wait({back: "ready", "new": "ready"})
-    NativeCluster.wait("the watch drops them", lambda: fleet.told(fleet.names[SHORT])[-1][0] == "removed")
-    new = subprocess.run([world.ctl, "get", "/services/mass/new", "--print-value-only", "--endpoints=" +
-                          world.members.members[0].target], stdout=subprocess.PIPE, check=True, timeout=WAIT_S)
-    equal(json.loads(new.stdout).get("suspect_ms"), 120000)  # explicit, although it is the default
-
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n")[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    options = support.parse(parser)
-    directory = support.scratch("suspect", in_memory=True)
-    with World(options, directory) as world:
-        count = suspicions(world, Fleet(world))
-    shutil.rmtree(directory)
-    support.count("%d instances that expired at once, found by an old client and a new one" % count)
-
-
-if __name__ == "__main__":
-    main()
+    instances.wait_for_list({back: "ready", "new": "ready"})
+    wait_until("the watch drops the suspects", lambda: instances.events(names[SHORT])[-1][0] == "removed")
+    (successor,) = world.keys("/services/mass/new")
+    assert json.loads(successor.value).get("suspect_ms") == 120000  # explicit, although it is the default

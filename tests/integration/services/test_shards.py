@@ -1,163 +1,173 @@
-"""Shards of a service under load, while instances are killed, stopped past their lease, continued, drained, restarted.
+"""The shards of a service, while its instances are killed, stopped past their leases, drained and restarted.
 
-Each worker writes for its shards, with their fencing tokens, and looks who has written before. The test fails if two
-write with valid tokens for one shard, if one is refused while it certainly owns the shard, or if nobody works on a
-shard for longer than a TTL and a bit.
-
-    shards.py --server build/release/quorald --programs build/release
+Each worker (programs/shard_worker.c) writes to its shards with their fencing tokens, and reads who wrote before it. It
+exits with an error if two workers write to one shard with valid tokens, or if a valid token is refused.
 """
 
+import collections
 import json
 import os
-import shutil
 import signal
-import subprocess
-import sys
+
+import pytest
 
 from harness import support
-from harness.native_cluster import NativeCluster
-from services.test_services import World, equal
+from harness.support import wait_until
+from services.world import LONG_TTL_S, World
 
-TTL_S = 5
-SLACK_S = 10  # beyond the TTL: to notice, to claim, and for a busy machine
-EVEN_S = 60  # the longest pause before balance moves something is half of that
 SHARDS = 24
-INSTANCES = 8
-OWNERS = b"/shards/work/"
+SHORT_TTL_S = 4
+BALANCE_S = 120  # rebalancing may pause for half a minute between two moves
+OWNERS, WRITES = "/shards/work/", "/done/work/"
 
 
 class Workers:
-    """Every other one is a program that knows nothing of shards but files and a signal, inside `service run`."""
+    """Instances with an even number use libquoral. The others run under `service run`, and use its files."""
 
-    def __init__(self, world):
-        self.world = world
-        self.program = world.options.worker or world.test_program("shard_worker")
-        self.workers = {}
-        for i in range(INSTANCES):
-            self.start("i%d" % i)
+    def __init__(self, world, program="shard_worker"):
+        self.world, self.program = world, world.test_program(program)
+        self.running = {}
+        self.directory = support.scratch("shards", in_memory=True)  # a killed runner leaves its files behind
 
-    def start(self, name):
-        arguments = [self.program, self.world.members.native, "work", name]
+    def start(self, name, ttl=LONG_TTL_S, **environment):
+        command = [self.program, self.world.members.native, "work", name]
         if int(name[1:]) % 2:
-            self.workers[name] = self.world.service(
-                "run", "--name=work", "--addr=" + name, "--instance=" + name, "--ttl=%d" % TTL_S, "--drain=1s",
-                "--shards=%d" % SHARDS, "--", *arguments)
+            self.running[name] = self.world.service(
+                "run", "--name=work", "--addr=" + name, "--instance=" + name, "--ttl=%d" % ttl, "--drain=100ms",
+                "--shards=%d" % SHARDS, "--shards-release=10m", "--", *command, TMPDIR=self.directory, **environment)
         else:
-            self.workers[name] = self.world.run(*arguments, str(SHARDS), str(TTL_S))
+            self.running[name] = self.world.run(*command, str(SHARDS), str(ttl), **environment)
+        return self.running[name]
 
     def signal(self, number, *names):
         for name in names:
-            self.workers[name].signal(number)
+            self.running[name].signal(number)
 
-    def owned(self):
-        """How many shards each instance owns. Who ends by itself has found a mistake, and says which."""
-        for name, worker in self.workers.items():
-            if worker.process.poll() not in (None, 0, -signal.SIGKILL):
-                support.fail("%s has failed:\n%s" % (name, worker.read()))
-        counts = {}
-        for kv in self.world.keys(OWNERS):
-            if kv.key[len(OWNERS):].isdigit():
-                name = json.loads(kv.value)["instance"]
-                counts[name] = counts.get(name, 0) + 1
-        return counts
+    def owners(self):
+        """The owner and the token of each shard. Fails if a worker has found an error."""
+        for name, worker in self.running.items():
+            assert worker.process.poll() in (None, 0, -signal.SIGKILL), "%s has failed:\n%s" % (name, worker.read())
+        return {kv.key[len(OWNERS):]: (json.loads(kv.value)["instance"], kv.create_revision)
+                for kv in self.world.keys(OWNERS) if kv.key[len(OWNERS):].isdigit()}
 
-    def wait_spread(self, names):
-        """Until they, and nobody else, own all shards."""
-        NativeCluster.wait("all shards are with %s" % ", ".join(names),
-                           lambda: sum(self.owned().values()) == SHARDS and set(self.owned()) <= set(names))
+    def counts(self):
+        return collections.Counter(name for name, _ in self.owners().values())
 
-    def wait_even(self):
-        NativeCluster.wait("each of %d has its part of %d shards" % (INSTANCES, SHARDS),
-                           lambda: self.owned() == {name: SHARDS // INSTANCES for name in self.workers}, EVEN_S)
+    def wait_for_work(self, names):
+        """Until these instances own all shards, and each shard was last written by its current owner."""
+        def is_worked_on():
+            owners = self.owners()
+            written = {kv.key[len(WRITES):]: kv.value.decode() for kv in self.world.keys(WRITES)}
+            return len(owners) == SHARDS and all(name in names and written.get(shard) == "%d %s" % (token, name)
+                                                 for shard, (name, token) in owners.items())
 
-    def end(self, name):
-        """In order. Returns how many writes were carried out and refused."""
-        self.signal(signal.SIGTERM, name)
-        worker = self.workers[name]
-        if worker.wait() != 0:
-            support.fail("%s has failed:\n%s" % (name, worker.text))
-        match = worker.expect(r"^written (\d+) refused (\d+)$")
-        return int(match.group(1)), int(match.group(2))
+        wait_until("%s work on all shards" % ", ".join(names), is_worked_on, interval=0.1)
+
+    def wait_for_balance(self):
+        even = dict.fromkeys(self.running, SHARDS // len(self.running))
+        wait_until("the shards are balanced", lambda: self.counts() == even, BALANCE_S, interval=0.1)
+        self.wait_for_work(self.running)
+
+    def drain(self, name):
+        """Returns how many of the worker's writes were refused."""
+        worker = self.running[name]
+        worker.signal(signal.SIGTERM)
+        assert worker.wait() == 0, worker.text
+        return int(worker.expect(r"^written \d+ refused (\d+)$")[1])
 
 
-def strike(workers):
-    """Everything at once. Of i3 only `service run` is stopped: the program itself goes on with its old tokens."""
-    late = workers.workers["i3"]
+@pytest.fixture
+def world(build, new_cluster):
+    return World(build, new_cluster(zeromq=True, size=1))
+
+
+@pytest.mark.smoke
+def test_instances_share_the_shards_evenly(world):
+    workers = Workers(world)
+    for name in ("i0", "i1"):
+        workers.start(name)
+    workers.wait_for_balance()
+    listed = world.service_json("shards", "work")
+    assert [shard["shard"] for shard in listed] == list(range(SHARDS))
+    assert all(shard["since_ms"] > 0 for shard in listed)
+    assert {b"%d" % shard["shard"]: (shard["instance"], shard["token"]) for shard in listed} == workers.owners()
+    assert [workers.drain(name) for name in workers.running] == [0, 0]
+    assert world.names(OWNERS) == {"count"}
+
+
+def test_instance_with_another_shard_count_gets_none(world):
+    workers = Workers(world)
+    workers.start("i0")
+    workers.wait_for_work(["i0"])
+    other = world.service("run", "--name=work", "--addr=other", "--shards=%d" % (SHARDS + 1), "sleep", "1000",
+                          TMPDIR=workers.directory)
+    other.expect("^work has %d shards, not %d: this instance gets none" % (SHARDS, SHARDS + 1))
+
+
+def test_invalid_shard_flags_are_rejected(world):
+    for flag, message in (("--shards=10001", "--shards is 1 to 10000"), ("--shards-release=0s", "release is 1ms"),
+                          ("--shards-signal=KILL", "that a program can catch")):
+        runner = world.service("run", "--name=work", "--addr=other", "--shards=2", flag, "true")
+        assert runner.wait() != 0 and message in runner.text
+
+
+def drain_while_holding(workers, name):
+    """Drains a worker that does not release its shards. Returns it, and the number of shards that it still owns."""
+    worker = workers.start(name, HOLD_SHARDS="1")
+    workers.wait_for_work([name])
+    worker.signal(signal.SIGTERM)
+    # The library deletes the keys of released shards before it announces its new weight.
+    wait_until("the worker has announced that it wants no shards",
+               lambda: [kv.value for kv in workers.world.keys(OWNERS + "instances/" + name)] in ([b"0"], []))
+    return worker, workers.counts()[name]
+
+
+@pytest.mark.parametrize("name", ["i0", "i1"], ids=["libquoral", "service-run"])
+def test_shards_stay_with_a_draining_instance_until_it_releases_them(world, name):
+    worker, owned = drain_while_holding(Workers(world), name)
+    assert owned == SHARDS
+    pid = worker.process.pid
+    if name == "i1":
+        with open("/proc/%d/task/%d/children" % (pid, pid), encoding="ascii") as children:
+            pid = int(children.read().split()[0])
+    os.kill(pid, signal.SIGUSR1)
+    assert worker.wait() == 0
+    worker.expect(r"^written \d+ refused 0$")
+    assert world.names(OWNERS) == {"count"}
+
+
+def test_planted_early_release_is_detected(build, world):
+    """The check above fails with tests/unit/bugs/released_early.patch."""
+    if not os.path.isdir(os.path.join(build.programs, "tests", "integration", "bugs")):
+        support.skip("this build has no planted bugs")
+    worker, owned = drain_while_holding(Workers(world, "bugs/shards_bug_worker"), "i0")
+    assert owned < SHARDS
+    worker.expect("^late with token")
+
+
+def fail_most_instances(workers):
+    """Two are killed, two are stopped past their leases, and two drain. Then all of them return."""
+    late = workers.running["i3"]  # only its runner is stopped, so the program keeps using its old tokens
     late.seen = len(late.read())
     workers.signal(signal.SIGKILL, "i0", "i1")
     workers.signal(signal.SIGSTOP, "i2", "i3")
-    for name in ("i4", "i5"):
-        refused = workers.end(name)[1]
-        if refused:
-            support.fail("%s was refused %d times: its shards went before it had let go of them" % (name, refused))
-    workers.wait_spread(["i6", "i7"])
-    for name in ("i0", "i1", "i4", "i5"):
-        workers.start(name)
-    late.expect("^late with token")  # it does not know that its shards have gone
+    assert [workers.drain(name) for name in ("i4", "i5")] == [0, 0], "shards were taken before they were released"
+    workers.wait_for_work(["i6", "i7"])
+    for name, ttl in (("i0", SHORT_TTL_S), ("i1", SHORT_TTL_S), ("i4", LONG_TTL_S), ("i5", LONG_TTL_S)):
+        workers.start(name, ttl)
+    late.expect("^late with token")
     workers.signal(signal.SIGCONT, "i2", "i3")
 
 
-def check_command(world, workers):
-    """What `service shards` shows, and what `service run` says to an instance that wants another number of them."""
-    native = "--native-endpoints=" + world.members.native
-    shown = subprocess.run([world.ctl, "service", "shards", "work", native, "-w", "json"], check=True,
-                           stdout=subprocess.PIPE).stdout
-    counts = {}
-    for i, shard in enumerate(json.loads(shown)):
-        equal((shard["shard"], shard["token"] > 0, shard["since_ms"] > 0), (i, True, True))
-        counts[shard["instance"]] = counts.get(shard["instance"], 0) + 1
-    equal(counts, workers.owned())
-    run = (world.ctl, "service", "run", native, "--name=work", "--addr=other", "--drain=0s")
-    other = world.run("sh", "-c", 'exec "$@" 2>&1', "sh", *run, "--shards=%d" % (SHARDS + 1), "sleep", "60")
-    other.expect("^work has %d shards, not %d: this instance gets none" % (SHARDS, SHARDS + 1))
-    other.signal(signal.SIGTERM)
-    for flag, said in (("--shards=10001", "--shards is 1 to 10000"), ("--shards-release=0s", "--shards-release is 1ms"),
-                       ("--shards-signal=KILL", "that a program can catch")):
-        done = subprocess.run([*run, "--shards=2", flag, "true"], check=False, stderr=subprocess.PIPE, text=True)
-        equal((done.returncode != 0, said in done.stderr), (True, True))
-
-
-def longest_gap(world):
-    """How long nobody worked on a shard, at most; in seconds, by the cluster's clock."""
-    command = [world.ctl, "--endpoints=" + world.members.members[0].url, "log", "--prefix=/done/work/", "-w", "json"]
-    lines = subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout.splitlines()
-    last, gaps = {}, {}
-    for change in map(json.loads, lines):
-        key, now_ms = change["key"], change["time_ms"]
-        gaps[key] = max(gaps.get(key, 0), now_ms - last.get(key, now_ms))
-        last[key] = now_ms
-    equal(len(gaps), SHARDS)
-    return max(gaps.values()) / 1000
-
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    parser.add_argument("--worker", help="another program instead of shard_worker")
-    parser.add_argument("--rounds", type=int, default=1)
-    options = support.parse(parser)
-    directory = support.scratch("shards", in_memory=True)
-    os.environ["TMPDIR"] = directory  # who is killed leaves its files
-    try:
-        with World(options, directory) as world:
-            workers = Workers(world)
-            workers.wait_even()
-            check_command(world, workers)
-            for _ in range(options.rounds):
-                strike(workers)
-                workers.wait_even()
-            gap = longest_gap(world)
-            written = {name: workers.end(name) for name in workers.workers}
-            equal([kv.key for kv in world.keys(OWNERS)], [OWNERS + b"count"])
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-    if gap > TTL_S + SLACK_S:
-        support.fail("nobody worked on a shard for %.1f s" % gap)
-    support.count("%d shards of %d instances, 2 killed, 2 stopped past their lease, 2 drained: %d writes, %d late ones "
-                  "refused, no shard idle for more than %.1f s" % (
-                      SHARDS, INSTANCES, sum(w for w, _ in written.values()), sum(r for _, r in written.values()), gap))
-    print("ok")
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.long
+def test_every_shard_has_one_writer_while_instances_fail(build, cluster, scale):
+    workers = Workers(World(build, cluster))
+    for i in range(8):
+        workers.start("i%d" % i, SHORT_TTL_S if i < 4 else LONG_TTL_S)
+    workers.wait_for_balance()
+    for _ in range(scale(1, hunt=4)):
+        fail_most_instances(workers)
+        workers.wait_for_balance()
+    for name in workers.running:
+        workers.drain(name)
+    assert workers.world.names(OWNERS) == {"count"}

@@ -1,19 +1,16 @@
 """Discovery at work, with processes: three members, workers that `quoralctl service run` registers, and a dispatcher
 that spreads tasks over them; workers come, go, hang and die, the whole cluster is restarted. The same with containers:
-compose_discovery.py.
-
-    task_discovery.py --server build/release/quorald --programs build/release
+test_compose_discovery.py.
 """
 
 import os
-import shutil
 import signal
-import subprocess
-import time
+
+import pytest
 
 from harness import support
-from harness.native_cluster import NativeCluster
-from harness.program import WAIT_S, Program
+from harness.client import Ctl
+from harness.program import Program
 from harness.task_course import DRAIN_S, SERVICE, TTL_S, Course
 
 RATE = 200
@@ -39,12 +36,11 @@ class Worker(Program):
 class Processes:
     """The world of task_course.py."""
 
-    def __init__(self, options, directory):
-        self.quoralctl = os.path.join(options.programs, "quoralctl")
-        self.example = os.path.join(options.programs, "client/examples/example_")
-        self.members = NativeCluster(options.server, directory).start()
+    def __init__(self, build, cluster):
+        self.quoralctl = build.ctl
+        self.example = os.path.join(build.programs, "client/examples/example_")
+        self.members = cluster
         self.endpoints = "--native-endpoints=" + self.members.native
-        self.members.leader()
         self.workers = {}
         self.dispatcher = Program(self.example + "task_dispatcher", self.members.native, SERVICE, str(RATE))
         self.writers = [Program(self.example + "task_reports", self.members.native, "reports", "r%d" % i)
@@ -98,9 +94,7 @@ class Processes:
             member.start(wait=False)
 
     def ctl(self, *arguments):
-        endpoints = "--endpoints=" + ",".join(member.url for member in self.members.members)
-        return subprocess.run([self.quoralctl, endpoints, *arguments], check=True, timeout=WAIT_S,
-                              stdout=subprocess.PIPE, text=True).stdout
+        return Ctl(self.quoralctl, *self.members.members)(*arguments)
 
     def reporters(self):
         return [writer.read() for writer in self.writers]
@@ -120,28 +114,7 @@ class Processes:
             worker.wait()
         return "".join(worker.read() for worker in self.workers.values())
 
-    def close(self):
-        for program in [self.dispatcher, *self.writers, *self.workers.values()]:
-            program.process.kill()
-        self.members.stop()
 
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    options = support.parse(parser)
-    directory = support.scratch("discovery", in_memory=True)
-    begin = time.monotonic()
-    try:
-        world = Processes(options, directory)
-        try:
-            result = Course(world).run()
-        finally:
-            world.close()
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-    support.count("%s; %.0f s" % (result, time.monotonic() - begin))
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.long
+def test_no_task_is_lost_while_workers_come_and_go(build, cluster):
+    Course(Processes(build, cluster)).run()

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Users of a service, as service_client.c, with the Python client. For services.py.
+"""Users of a service, as service_client.c, with the Python client. For test_services.py.
 
 Threads choose an instance, ask it something over TCP and wait for the answer, without a pause.
 

@@ -3,8 +3,8 @@
 
     service_follower.py ENDPOINTS SERVICE NAME COUNT TTL_S     instances NAME-0, NAME-1, …
 
-For applied.py. Prints "registered INSTANCE NUMBER" whenever one is registered as ready: by which number it works then.
-For each line of its standard input prints "works by NUMBER", the lowest that any of them has.
+For test_applied.py. Prints "registered INSTANCE NUMBER" whenever one is registered as ready: by which number it works
+then. For each line of its standard input prints "works by NUMBER", the lowest that any of them has.
 """
 
 import sys

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Many services in one process, as service_holder.c, with the Python client. For services.py.
+"""Many services in one process, as service_holder.c, with the Python client. For test_services.py.
 
     service_holder.py ENDPOINTS SERVICE NAME COUNT TTL_S     instances NAME-0, NAME-1, …, until its standard input ends
 """

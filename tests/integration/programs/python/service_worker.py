@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""An instance of a service, as service_worker.c, with the Python client. For services.py.
+"""An instance of a service, as service_worker.c, with the Python client. For test_services.py.
 
 It answers requests over TCP, one per connection, and leaves on SIGTERM without failing any.
 
