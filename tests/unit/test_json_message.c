@@ -1,4 +1,5 @@
-/* Messages as JSON and back. Whether etcd does the same is shown by tests/integration/json_differential.py. */
+/* Messages as JSON and back. tests/integration/api/test_json_differential.py compares the
+ * result with etcd's. */
 #include <etcd/auth_names.pb-c.h>
 #include <etcd/rpc.pb-c.h>
 #include <native.pb-c.h>

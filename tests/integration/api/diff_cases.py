@@ -1,7 +1,7 @@
 """Named cases of the differential test: corners that the random script does not reach, and what it once found.
 
-Each case sends its requests to both servers through the pair, which compares every answer. They run in this order on
-fresh servers; the first ones need that.
+Each case sends its requests to both servers through the pair, which compares every answer. Cases share one pair of
+servers, except those marked fresh_case.
 """
 
 import time
@@ -9,11 +9,11 @@ import time
 import grpc
 
 from api.diff_canon import clean_text, rpc
-from api.diff_pair import SHORT_TTL, Answer, result_of, show
+from api.diff_pair import SHORT_TTL, result_of, show
 from api.diff_watch import PATIENCE, WatchStream
 
 CASES = []
-FRESH_CASES = []  # those among them that need fresh servers
+FRESH_CASES = []  # those among them that need fresh servers, or leave them unusable for other cases
 ALL = {"key": b"\0", "range_end": b"\0"}
 LIMIT = 1572864  # --max-request-bytes
 MESSAGE_LIMIT = LIMIT + 512 * 1024
@@ -123,10 +123,11 @@ class Watching:
                    all(len(s.events.get(i, ())) >= n for i, n in events.items()))
         a, b = self.streams
         end = time.monotonic() + PATIENCE
-        while a.events != b.events and time.monotonic() < end:  # those of watchers that are not counted here
+        # Events of watchers that are not counted here may still be arriving.
+        while (unequal := a.events != b.events) and time.monotonic() < end:
             time.sleep(0.005)
-        self.pair.count("watch case", Answer("OK", "", b""))
-        if a.controls != b.controls or a.events != b.events or len(a.controls) != controls or a.problems or b.problems:
+        self.pair.count()
+        if a.controls != b.controls or unequal or len(a.controls) != controls or a.problems or b.problems:
             self.pair.differ("watch case, %d answers and %s events expected" % (controls, events), None, *[
                 "%s %s %s %s" % ([show(m) for m in s.controls],
                                  {k: [e[:3] for e in v] for k, v in s.events.items()}, s.problems,
@@ -136,7 +137,7 @@ class Watching:
         for s in self.streams:
             s.wait(lambda: False)
         a, b = self.streams
-        self.pair.count("watch case", Answer("OK", "", b""))
+        self.pair.count()
         texts = [s.ended and (s.ended.code, s.ended.text) for s in (a, b)]
         if texts[0] != texts[1] or texts[0] is None:
             self.pair.differ("end of the watch stream", None, *map(str, texts))
@@ -148,7 +149,7 @@ class Watching:
 
 # ---- needs a fresh store ----
 
-@case
+@fresh_case
 def compact_on_a_fresh_store(c):
     c.compact(-1)
     c.compact(2)
@@ -158,7 +159,7 @@ def compact_on_a_fresh_store(c):
     c.compact(1)
 
 
-@case
+@fresh_case
 def reads_on_a_fresh_store(c):
     for revision in (-5, 0, 1, 2, 2 ** 63 - 1):
         c.get(**ALL, revision=revision)
@@ -557,6 +558,7 @@ def watch_prev_kv_and_order_in_a_txn(c):
 def watch_prev_kv_of_a_key_changed_twice_in_a_txn(c):
     """The duplicate check lets an open-ended delete follow a put (an accident that Quoral shares): prev_kv is what the
     key was before the transaction."""
+    c.delete(b"twice/", b"\0")  # the keys of other cases
     start = c.revision() + 1
     live = Watching(c.pair)
     live.send(create_request=rpc.WatchCreateRequest(key=b"twice/", range_end=b"\0", prev_kv=True))
@@ -707,7 +709,7 @@ def streams_that_get_garbage(c):
             except grpc.RpcError as e:
                 got.append((e.code().name, clean_text(e.details())))
             answers.append(got)
-        c.pair.count("LeaseKeepAlive (raw)", Answer("OK", "", b""))
+        c.pair.count()
         if answers[0] != answers[1]:
             c.pair.differ("LeaseKeepAlive", data, *map(str, answers))
 
@@ -720,7 +722,7 @@ def wrong_number_of_messages(c):
         for data in ([], [one, one]):
             answers = [result_of(calls.channel.stream_unary("/" + method).future(iter(data)))
                        for calls in (c.pair.a, c.pair.b)]
-            c.pair.count("unary with %d messages" % len(data), answers[0])
+            c.pair.count()
             if [(x.code, x.text) for x in answers][0] != [(x.code, x.text) for x in answers][1]:
                 c.pair.differ("%s with %d messages" % (method, len(data)), None,
                               *["%s %s" % (x.code, x.text) for x in answers])

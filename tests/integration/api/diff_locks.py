@@ -1,16 +1,14 @@
 """Named cases of the differential test about locks and elections."""
 
-import time
-
 from api.diff_canon import METHODS, Canon, rpc
-from api.diff_cases import LIMIT, case
+from api.diff_cases import LIMIT, case, fresh_case
 from api.diff_pair import show
+from harness import support
 
 from etcd import election_pb2, lock_pb2  # pylint: disable=import-error,wrong-import-order  # diff_canon has made them
 
 LOCK = "v3lockpb.Lock/"
 ELECTION = "v3electionpb.Election/"
-PATIENCE = 60
 LEASES = (0x1a, 0x2b, -5)
 
 
@@ -49,7 +47,7 @@ class Locks:
     def __init__(self, c):
         self.c, self.pair = c, c.pair
         for lease in LEASES:
-            c.grant(100, lease)
+            c.grant(10000, lease)
 
     def close(self):
         for lease in LEASES:
@@ -84,13 +82,8 @@ class Locks:
         """Both servers have so many keys there."""
         request = rpc.RangeRequest(key=prefix, range_end=prefix[:-1] + bytes([prefix[-1] + 1]), count_only=True)
         for calls in (self.pair.a, self.pair.b):
-            end = time.monotonic() + PATIENCE
-            while rpc.RangeResponse.FromString(calls.unary("etcdserverpb.KV/Range")(
-                    request.SerializeToString())).count != count:
-                if time.monotonic() > end:
-                    self.pair.differ("keys below %r" % prefix, request, "as many as", str(count))
-                    return
-                time.sleep(0.01)
+            support.wait_until("there are %d keys under %r" % (count, prefix), lambda: rpc.RangeResponse.FromString(
+                calls.unary("etcdserverpb.KV/Range")(request.SerializeToString())).count == count)
 
 
 @case
@@ -128,7 +121,7 @@ def a_client_that_stops_waiting_leaves_the_line(c):
     locks.close()
 
 
-@case
+@fresh_case
 def locks_of_strange_names_and_dead_leases(c):
     locks = Locks(c)
     for name in (b"", b"\xff\0/", b"y" * LIMIT):
@@ -182,7 +175,8 @@ def observers_of_an_election(c):
     """Each value is waited for, since etcd leaves some out when they come faster."""
     locks = Locks(c)
     request = election_pb2.LeaderRequest(name=b"o").SerializeToString()
-    streams = [calls.server_stream(ELECTION + "Observe")(request, timeout=30) for calls in (c.pair.a, c.pair.b)]
+    streams = [calls.server_stream(ELECTION + "Observe")(request, timeout=support.PATIENCE_S)
+               for calls in (c.pair.a, c.pair.b)]
 
     def expect():
         told = [election_pb2.LeaderResponse.FromString(next(stream)) for stream in streams]
@@ -202,7 +196,7 @@ def observers_of_an_election(c):
     expect()
     locks.took(second)
     locks.close()  # nobody leads
-    c.grant(100, a)
+    c.grant(10000, a)
     locks.took(locks.campaign(b"o", a, b"three"))
     expect()
     for stream in streams:

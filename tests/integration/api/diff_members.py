@@ -40,7 +40,7 @@ class Members:
         futures = [calls.unary(method).future(request.SerializeToString())
                    for calls, request in zip((self.pair.a, self.pair.b), requests)]
         answers = [result_of(f) for f in futures]
-        self.pair.count(method.split("/")[1], answers[0])
+        self.pair.count()
         self.pair.compare(method, requests[0], *answers)
         return answers
 
@@ -163,9 +163,9 @@ def hashes_of_the_keys(c):
         c.raw("etcdserverpb.Maintenance/MoveLeader", data)
 
 
-@case
+@fresh_case
 def the_second_voter(c):
-    """The last case: the cluster needs both from then on, and one never starts."""
+    """The cluster needs both from then on, and one never starts."""
     m = Members(c)
     m.add("voter", [NOWHERE], learner=False)
     c.pair.call(CLUSTER + "MemberList", rpc.MemberListRequest())

@@ -1,19 +1,19 @@
 """Two servers and one client: each request goes to both, each pair of answers is compared."""
 
+import contextlib
 import time
 
 import grpc
 from google.protobuf import text_format
 
-from harness import support
+from harness import resources, support
 from api.diff_canon import METHODS, Canon, clean_text, rpc
 
-MAX_SHOWN = 20
 SHORT_TTL = 1.5  # seconds: a lease with the smallest TTL there is, 2 s, still lives
 
 
-class Diverged(Exception):
-    """The two stores are not equal any more: nothing after this can be compared."""
+class Diverged(AssertionError):
+    """The two servers have answered differently."""
 
 
 class Answer:
@@ -58,20 +58,37 @@ def collect_stream(iterator):
     return Answer("OK", "", total.SerializeToString())
 
 
-class Pair:
-    """The two servers, the counters, and the report."""
+def wait_for_storage_version(calls):
+    """A new etcd serves before it has set the version of its storage, and until then reports an older one."""
+    def is_set():
+        status = rpc.StatusResponse.FromString(
+            calls.unary("etcdserverpb.Maintenance/Status")(b"", timeout=support.PATIENCE_S))
+        return status.version.startswith("3.4") or status.storageVersion.startswith("3.7")
 
-    def __init__(self, target_a, target_b, seed=0, max_differences=10):
-        self.targets = (target_a, target_b)
-        self.a, self.b = support.Calls(target_a), support.Calls(target_b)
+    support.wait_until("the storage version is set", is_set)
+
+
+def start_both(new_member, *flags):
+    """Starts the reference etcd and the server under test with the same flags, and returns them in this order."""
+    servers = [new_member(*flags, binary=binary, start=False).start(wait=False)
+               for binary in (support.reference()[1], None)]
+    for server in servers:
+        server.wait_ready(support.PATIENCE_S)
+        with contextlib.closing(support.Calls(server.target)) as calls:
+            wait_for_storage_version(calls)
+    return servers
+
+
+class Pair:
+    """A client of two servers. The first difference between their answers raises Diverged."""
+
+    def __init__(self, server_a, server_b):
+        self.targets = (server_a.target, server_b.target)
+        self.a, self.b = (support.Calls(target) for target in self.targets)
         self.canon_a, self.canon_b = Canon(), Canon()
-        self.seed = seed
         self.ops = 0
-        self.kinds = {}
-        self.errors = {}
-        self.differences = 0
-        self.max_differences = max_differences
         self.lease_ids = {}  # id that a chose -> id that b chose
+        resources.defer(self.close)
 
     def close(self):
         self.a.close()
@@ -80,19 +97,11 @@ class Pair:
     # ---- reporting ----
 
     def differ(self, what, request, answer_a, answer_b):
-        self.differences += 1
-        print("\n--- difference %d: seed %d, op %d: %s" % (self.differences, self.seed, self.ops, what))
-        print("request: " + show(request))
-        print("reference: " + answer_a)
-        print("server:    " + answer_b, flush=True)
-        if self.differences >= self.max_differences:
-            raise Diverged("%d differences" % self.differences)
+        raise Diverged("operation %d: %s\nrequest: %s\nreference: %s\nserver:    %s" % (
+            self.ops, what, show(request), answer_a, answer_b))
 
-    def count(self, kind, answer):
+    def count(self):
         self.ops += 1
-        self.kinds[kind] = self.kinds.get(kind, 0) + 1
-        if not answer.ok:
-            self.errors[answer.text] = self.errors.get(answer.text, 0) + 1
 
     # ---- calls ----
 
@@ -109,7 +118,7 @@ class Pair:
         method, request, call_a, call_b = sent
         take = collect_stream if method.endswith("/RangeStream") else result_of
         answer_a, answer_b = take(call_a), take(call_b)
-        self.count(method.split("/")[1] + ("" if not isinstance(request, bytes) else " (raw)"), answer_a)
+        self.count()
         return answer_a, self.compare(method, request, answer_a, answer_b)
 
     def call(self, method, request):
@@ -119,7 +128,7 @@ class Pair:
         """As call, but what only time may have made different is no difference: not compared after `end` (monotonic)."""
         _, _, call_a, call_b = self.send(method, request)
         answer_a, answer_b = result_of(call_a), result_of(call_b)
-        self.count(method.split("/")[1], answer_a)
+        self.count()
         if time.monotonic() < end:
             self.compare(method, request, answer_a, answer_b)
 
@@ -151,9 +160,6 @@ class Pair:
         kind, response, canonical = METHODS.get(method, (None, None, None))
         if (a.code, a.text) != (b.code, b.text):
             self.differ(method, request, show_answer(a, response), show_answer(b, response))
-            if a.ok or b.ok:
-                self.check_revision(response, a, b)
-            return response.FromString(a.data) if a.ok and response else None
         if not a.ok or response is None:
             if a.data != b.data:
                 self.differ(method, request, repr(a.data), repr(b.data))
@@ -163,7 +169,6 @@ class Pair:
             message_b = response.FromString(b.data)
         except Exception as e:  # pylint: disable=broad-except
             self.differ(method, request, show(original), "not a message: %s %r" % (e, b.data))
-            return original
         message_a = response.FromString(a.data)
         if isinstance(request, bytes):
             try:
@@ -175,24 +180,13 @@ class Pair:
         if message_a != message_b or \
                 message_a.SerializeToString(deterministic=True) != message_b.SerializeToString(deterministic=True):
             self.differ(method, request, show(message_a), show(message_b))
-            self.check_revision(response, a, b)
         return original
-
-    def check_revision(self, response, a, b):
-        """After a difference: goes on only if the two stores can still be equal."""
-        if response is None or not (a.ok and b.ok):
-            if response in (rpc.PutResponse, rpc.DeleteRangeResponse, rpc.TxnResponse, rpc.CompactionResponse,
-                            rpc.LeaseGrantResponse, rpc.LeaseRevokeResponse, None):
-                raise Diverged("one server did what the other refused")
-            return
-        if response.FromString(a.data).header.revision != response.FromString(b.data).header.revision:
-            raise Diverged("the revisions differ")
 
 
 def show(message):
     if message is None:
         return "-"
-    text = repr(message) if isinstance(message, (bytes, str)) else \
+    text = repr(message) if isinstance(message, (bytes, str, list)) else \
         text_format.MessageToString(message, as_one_line=True)
     return text if len(text) < 4000 else text[:4000] + " … (%d characters)" % len(text)
 

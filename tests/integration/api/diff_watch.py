@@ -14,9 +14,10 @@ import grpc
 
 from api.diff_canon import clean_text, kv, rpc
 from api.diff_pair import Answer, show
+from harness import resources, support
 
 WATCH = "etcdserverpb.Watch/Watch"
-PATIENCE = 60.0  # seconds until a missing answer counts as missing
+PATIENCE = support.PATIENCE_S  # seconds until a missing answer counts as missing
 
 
 class WatchStream:
@@ -36,6 +37,7 @@ class WatchStream:
         self.ended = None
         self.thread = threading.Thread(target=self.read, daemon=True)
         self.thread.start()
+        resources.defer(self.close)
 
     def send(self, **request):
         self.requests.put(rpc.WatchRequest(**request).SerializeToString())
@@ -107,7 +109,7 @@ class WatchStream:
     def close(self):
         self.requests.put(None)
         self.call.cancel()
-        self.thread.join(PATIENCE)
+        self.thread.join()
 
 
 class Recorder:
@@ -169,13 +171,12 @@ class WatchSession:
         self.watchers = {}
         self.dead = set()
         self.has_past = False  # watchers that may still catch up
-        self.broken = False
+        self.has_asked_twice = False  # a second progress answer may still arrive
 
     def both(self, condition):
         return [s.wait(lambda s=s: condition(s)) for s in (self.a, self.b)]
 
     def fault(self, what, request=None):
-        self.broken = True
         self.pair.differ("Watch: " + what, request, self.describe(self.a), self.describe(self.b))
 
     @staticmethod
@@ -188,12 +189,9 @@ class WatchSession:
         """Waits until both have that many answers, and compares the newest."""
         if self.both(lambda s: len(s.controls) >= count) != [True, True]:
             self.fault("an answer is missing", request)
-            return None
         a, b = self.a.controls[count - 1], self.b.controls[count - 1]
         if a != b:
             self.pair.differ("Watch", request, show(a), show(b))
-            if (a.created, a.canceled, a.watch_id) != (b.created, b.canceled, b.watch_id):
-                self.broken = True
         return a
 
     def random_create(self):
@@ -230,9 +228,9 @@ class WatchSession:
                 s.may_fragment.update(range(-10, 200))
                 s.may_fragment.add(m.watch_id)
             s.send(create_request=m)
-        self.pair.count("watch create", Answer("OK", "", b""))
+        self.pair.count()
         created = self.next_control(m, count)
-        if created is None or created.canceled or not created.created:
+        if created.canceled or not created.created:
             return created
         if 0 < m.start_revision < self.script.compacted:
             self.next_control(m, count + 1)
@@ -252,18 +250,18 @@ class WatchSession:
         m = rpc.WatchCancelRequest(watch_id=watch_id)
         for s in (self.a, self.b):
             s.send(cancel_request=m)
-        self.pair.count("watch cancel", Answer("OK", "", b""))
+        self.pair.count()
         if watch_id in self.watchers:
             self.next_control(m, count)
             del self.watchers[watch_id]
 
     def progress(self):
         """A progress request is answered if all watchers have caught up. etcd needs up to 100 ms to notice that one
-        has, so it is asked again until it says so; where no answer may come, a short wait has to do."""
+        has, so that is waited for first; where no answer may come, a short wait has to do."""
         self.checkpoint()
         revision = self.script.revision
-        self.pair.count("watch progress", Answer("OK", "", b""))
-        if self.dead:
+        self.pair.count()
+        if self.dead or self.has_asked_twice:
             return
         expected = self.watchers and all(w.start <= revision + 1 for w in self.watchers.values())
         # A watcher from now starts at current + 1 and counts as caught up; one for current + 1 asked as a future
@@ -271,11 +269,13 @@ class WatchSession:
         for s in (self.a, self.b):
             s.progress = 0
         if expected and all(w.request.start_revision <= revision for w in self.watchers.values()):
+            self.settle()
             for name, s in (("reference", self.a), ("server", self.b)):
-                for _ in range(100):
+                for _ in range(int(PATIENCE)):
                     s.send(progress_request=rpc.WatchProgressRequest())
-                    if s.wait(lambda s=s: s.progress, 0.05):
+                    if s.wait(lambda s=s: s.progress >= revision, 1):
                         break
+                    self.has_asked_twice = True
                 if s.progress != revision:
                     self.fault("progress answer of the %s is %d, not %d" % (name, s.progress, revision))
         elif not expected and not self.script.old:
@@ -289,9 +289,10 @@ class WatchSession:
         """Before a compaction: a watcher from the past that still catches up (etcd looks after those every 100 ms) may or
         may not be cancelled by it."""
         self.checkpoint()
-        end = time.monotonic() + PATIENCE
-        while self.has_past and time.monotonic() < end:
-            self.has_past = any(late_watchers(target) for target in self.pair.targets)
+        if self.has_past:
+            for target in self.pair.targets:
+                support.wait_until("all watchers have caught up", lambda t=target: not late_watchers(t), interval=0.05)
+            self.has_past = False
 
     def nothing(self):
         """A request without content is ignored."""
@@ -300,8 +301,6 @@ class WatchSession:
 
     def checkpoint(self):
         """Waits until each watcher has what it must have seen, and compares."""
-        if self.broken:
-            return
         record = self.recorder.upto(self.script.revision)
         for watch_id, w in self.watchers.items():
             while w.position < len(record):
@@ -310,7 +309,6 @@ class WatchSession:
             if self.both(lambda s, i=watch_id, w=w: len(s.events[i]) >= w.expected) != [True, True]:
                 self.fault("watcher %d: %d events expected, %d and %d came" % (
                     watch_id, w.expected, len(self.a.events[watch_id]), len(self.b.events[watch_id])), w.request)
-                return
             seen_a, seen_b = self.a.events[watch_id], self.b.events[watch_id]
             if seen_a != seen_b or len(seen_a) != w.expected:
                 self.show_events(watch_id, w, seen_a, seen_b)
@@ -326,7 +324,6 @@ class WatchSession:
             return "%d events, at %d: %s" % (len(seen), i,
                                              show(kv.Event.FromString(seen[i][3])) if i < len(seen) else "none")
 
-        self.broken = True
         self.pair.differ("Watch: events of watcher %d (%d expected)" % (watch_id, w.expected), w.request,
                          text(seen_a), text(seen_b))
 
@@ -341,7 +338,7 @@ class WatchSession:
 
 def hammer(calls, canon, threads, rounds, name):
     """A put acknowledged before a watch from now is never delivered by it; the next one always is. Other clients
-    write to the same key and to others meanwhile. Returns the number of rounds; problems are in the list."""
+    write to the same key and to others meanwhile. Returns the problems."""
     problems = []
     stop = threading.Event()
 
@@ -402,4 +399,4 @@ def hammer(calls, canon, threads, rounds, name):
         t.join()
     stop.set()
     disturber.join()
-    return threads * rounds, problems
+    return problems

@@ -1,8 +1,6 @@
-"""The self-test of cluster_history.py: a history that keeps to the rules, and lies about it. See selftest.py."""
+"""The self-test of cluster_history.py: a history that keeps to the rules, and lies about it. See test_selftest.py."""
 
-from harness import support
-from harness.cluster_history import NEVER, Read, Watcher, check_order
-from harness.cluster_load import Member, rpc
+from harness.cluster_history import NEVER, Read, check_order
 
 KEYS = 8
 STEPS = 400
@@ -103,19 +101,6 @@ ORDER_LIES = [lie_stale_read, lie_reads_go_back, lie_read_of_the_future, lie_val
               lie_beyond_the_end]
 
 
-def check_orders(rng):
-    for _ in range(20):
-        problem = Story(rng).check()
-        if problem:
-            support.fail("the order is as it should be, but: " + problem)
-        for lie in ORDER_LIES:
-            story = Story(rng)
-            lie(story, rng)
-            if not story.check():
-                support.fail("the check of the order does not see %s" % lie.__name__)
-    return len(ORDER_LIES)
-
-
 # Revisions of the events of two responses, and whether a watch from revision 2 on may bring them.
 WATCHES = [
     ([[2, 2, 3], [4]], True),
@@ -126,17 +111,3 @@ WATCHES = [
     ([[2, 3], [3]], False),  # twice, or a revision in two parts
     ([[2, 3, 2], [4]], False),
 ]
-
-
-def check_gaps():
-    for responses, right in WATCHES:
-        watcher = Watcher(Member("m", 1))
-        for revisions in responses:
-            message = rpc.WatchResponse()
-            for revision in revisions:
-                message.events.add().kv.mod_revision = revision
-            if not watcher.take(message):
-                break
-        if (watcher.error is None) != right:
-            support.fail("a watch with the revisions %s: %s" % (responses, watcher.error))
-    return sum(not right for _, right in WATCHES)

@@ -3,13 +3,14 @@
 Each step is asked of both. What differs by nature is masked: ids of leases, revisions' positions in the log, and the
 order in which etcd lists alarms."""
 
-import shutil
-import subprocess
-import time
 import urllib.error
 import urllib.request
 
-from harness import support
+import pytest
+
+from api.diff_pair import start_both
+from harness import resources, support
+from harness.client import Client, Ctl
 
 RPC, _ = support.load_messages()
 GET, ACTIVATE, DEACTIVATE = 0, 1, 2
@@ -69,6 +70,7 @@ class Asked:
     def __init__(self, server):
         self.server = server
         self.calls = support.Calls(server.target)
+        resources.defer(self.calls.close)
         self.answers = []
 
     def call(self, step):
@@ -99,88 +101,49 @@ class Asked:
         self.answers.append("metrics %s" % sorted(line for line in lines if not line.endswith(" 0")))
 
 
-def ask_all(binary, label):
-    directory = support.scratch("alarms", in_memory=True)
-    server = support.Server(binary, directory + "/data", label=label).start()
-    asked = Asked(server)
-    try:
-        wait_until_alarms_are_known(asked)
+@pytest.fixture
+def both(new_member):
+    support.need_current_reference()
+    return start_both(new_member)
+
+
+def test_calls_and_pages_answer_as_in_etcd(both):
+    reference, ours = map(Asked, both)
+    for asked in (reference, ours):
         for alarms in ROUNDS:
             for step in alarms + WRITES:
                 asked.call(step)
             for path in PAGES:
                 asked.page(path)
             asked.gauge()
-        for _ in range(2):  # etcd's metric counts both, so it is not asked for any more
-            asked.call(alarm(ACTIVATE, ME, NOSPACE))
-        server.kill()  # an alarm outlives it
-        server.start()
-        asked.calls.close()
-        asked.calls = support.Calls(server.target)
-        asked.call(alarm(GET))
-        asked.call(WRITES[0])
-        return asked.answers
-    finally:
-        asked.calls.close()
-        server.stop()
-        shutil.rmtree(directory)
+    assert ours.answers == reference.answers
 
 
-def wait_until_alarms_are_known(asked):
-    """A cluster of Quoral's begins without them, and has them once it has agreed that all members know them."""
-    end = time.monotonic() + support.PATIENCE_S
-    while True:
-        asked.call(alarm(ACTIVATE, 99, 9))
-        if "not capable" not in asked.answers[-1]:
-            break
-        if time.monotonic() > end:
-            support.fail("no alarm can be raised: " + asked.answers[-1])
-        time.sleep(0.01)
-    asked.call(alarm(DEACTIVATE, 99, 9))
-    asked.answers.clear()
+def test_alarm_survives_a_crash(both):
+    answers = []
+    for server in both:
+        before = Asked(server)
+        for _ in range(2):
+            before.call(alarm(ACTIVATE, ME, NOSPACE))
+        server.kill()
+        after = Asked(server.start())
+        after.call(alarm(GET))
+        after.call(WRITES[0])
+        answers.append(before.answers + after.answers)
+    assert answers[1] == answers[0]
+    assert "database space exceeded" in answers[1][-1]
 
 
-def run_ctl(etcdctl, server, line):
-    done = subprocess.run([etcdctl, "--endpoints=" + server.target] + line.split(), stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, text=True, timeout=support.PATIENCE_S)
-    return done.returncode, done.stdout, done.stderr
-
-
-def check_etcdctl(binary, etcdctl):
-    directory = support.scratch("alarms", in_memory=True)
-    server = support.Server(binary, directory + "/data").start()
-    asked = Asked(server)
-    try:
-        wait_until_alarms_are_known(asked)
-        asked.call(alarm(ACTIVATE, ME, NOSPACE))
-        listed = "memberID:%d alarm:NOSPACE" % ME
-        for line, code, want in [("alarm list", 0, listed), ("endpoint health", 1, "Active Alarm(s): NOSPACE"),
-                                 ("endpoint status -w json", 0, listed), ("put a b", 1, "database space exceeded"),
-                                 ("del a", 0, "0"), ("alarm disarm", 0, listed), ("alarm list", 0, ""),
-                                 ("put a b", 0, "OK"), ("endpoint health", 0, "is healthy")]:
-            got, out, err = run_ctl(etcdctl, server, line)
-            text = " ".join((out + err).split())
-            if got != code or want not in text or (not want and text):
-                support.fail("etcdctl %s: %d %s" % (line, got, text))
-    finally:
-        asked.calls.close()
-        server.stop()
-        shutil.rmtree(directory)
-
-
-def main():
-    options = support.parse(support.arguments(__doc__.splitlines()[0]))
-    _, etcd, etcdctl = support.reference()
-    expected = ask_all(etcd, "reference")
-    got = ask_all(options.server, "server")
-    differences = [pair for pair in zip(expected, got) if pair[0] != pair[1]]
-    for want, answer in differences:
-        print("reference: %s\nserver:    %s\n" % (want, answer))
-    if differences or len(expected) != len(got):
-        support.fail("%d of %d answers differ" % (len(differences), len(expected)))
-    check_etcdctl(options.server, etcdctl)
-    support.count("%d answers about alarms as etcd's" % len(got))
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.smoke
+def test_etcdctl_lists_and_disarms_an_alarm(member):
+    support.need_current_reference()
+    Client(member).call(*alarm(ACTIVATE, ME, NOSPACE)[:2])
+    etcdctl = Ctl(support.reference()[2], member)
+    listed = "memberID:%d alarm:NOSPACE" % ME
+    for line, code, want in [("alarm list", 0, listed), ("endpoint health", 1, "Active Alarm(s): NOSPACE"),
+                             ("endpoint status -w json", 0, listed), ("put a b", 1, "database space exceeded"),
+                             ("del a", 0, "0"), ("alarm disarm", 0, listed), ("alarm list", 0, ""),
+                             ("put a b", 0, "OK"), ("endpoint health", 0, "is healthy")]:
+        done = etcdctl.run(*line.split())
+        text = " ".join((done.stdout + done.stderr).split())
+        assert done.returncode == code and (want in text if want else not text), "etcdctl %s: %s" % (line, text)

@@ -1,24 +1,21 @@
 """Random changes of users and roles, and what these users then may do, on the reference etcd and the server under test.
 
-    auth_differential.py --server build/release/quorald [--seed 1 --ops 1500] [--json]
-
-All answers are compared: errors, lists of users and roles, permissions, keys, revisions. With even seeds tokens are
-signed. With --json the server under test is asked through its JSON gateway.
+All answers are compared: errors, lists of users and roles, permissions, keys and revisions.
 """
 
 import http.client
 import json
+import pathlib
 import random
-import shutil
-import sys
-import time
 
 import grpc
+import pytest
 from google.protobuf import json_format
 
 from api import json_paths
-from harness import support
 from api.diff_canon import rpc
+from api.diff_pair import start_both
+from harness import resources, support
 
 from etcd import auth_pb2 as auth  # pylint: disable=import-error,wrong-import-order  # diff_canon has made it
 
@@ -34,9 +31,9 @@ AGAIN = ("etcdserver: revision of auth store is old", "etcdserver: invalid auth 
 class Side:
     """One server, and the tokens of its users."""
 
-    def __init__(self, binary, directory, label, flags):
-        self.server = support.Server(binary, directory + "/" + label, ["--bcrypt-cost=4"] + flags, label).start()
-        self.calls = support.Calls(self.server.target)
+    def __init__(self, server):
+        self.calls = support.Calls(server.target)
+        resources.defer(self.calls.close)
         self.tokens = {}
 
     def call(self, method, request, user=None, token=None):
@@ -44,7 +41,7 @@ class Side:
         token = token or self.tokens.get(user)
         try:
             data = self.calls.unary("etcdserverpb." + method)(
-                request.SerializeToString(), timeout=30, metadata=[("token", token)] if token else [])
+                request.SerializeToString(), timeout=support.PATIENCE_S, metadata=[("token", token)] if token else [])
         except grpc.RpcError as error:
             return error.code().name, error.details(), None
         return "OK", "", data
@@ -55,10 +52,6 @@ class Side:
         self.tokens[user] = auth.AuthenticateResponse.FromString(data).token if data else None
         return code, text
 
-    def stop(self):
-        self.calls.close()
-        self.server.stop()
-
 
 class JsonSide(Side):
     """The same calls through the JSON gateway."""
@@ -66,9 +59,10 @@ class JsonSide(Side):
     CODES = {code.value[0]: code.name for code in grpc.StatusCode}
     PATHS = {found[0]: (path, found[1], found[2]) for path, found in json_paths.PATHS.items()}
 
-    def __init__(self, *arguments):
-        super().__init__(*arguments)
-        self.connection = http.client.HTTPConnection(self.server.host, self.server.client_port, timeout=30)
+    def __init__(self, server):
+        super().__init__(server)
+        self.connection = http.client.HTTPConnection(server.host, server.client_port, timeout=support.PATIENCE_S)
+        resources.defer(self.connection.close)
 
     def call(self, method, request, user=None, token=None):
         token = token or self.tokens.get(user)
@@ -83,7 +77,7 @@ class JsonSide(Side):
         return "OK", "", json_format.Parse(body, answer()).SerializeToString()
 
 
-class Test:
+class Comparison:
     """Both servers get the same requests by the same users."""
 
     def __init__(self, sides, seed):
@@ -254,35 +248,19 @@ class Test:
         self.as_user("KV/Range", rpc.RangeRequest(key=b"\0", range_end=b"\0"), rpc.RangeResponse, None)
 
 
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--ops", type=int, default=1500)
-    parser.add_argument("--json", action="store_true")
-    options = support.parse(parser)
-    _, etcd, _ = support.reference()
-    directory = support.scratch("auth", in_memory=True)
-    flags = []
-    if options.seed % 2 == 0:
-        with open(directory + "/key", "w") as file:
-            file.write("a secret that both servers know: 0123456789")
-        flags = ["--auth-token=jwt,sign-method=HS256,priv-key=%s/key,ttl=10m" % directory]
-    sides = []
-    begin = time.monotonic()
-    try:
-        sides.append(Side(etcd, directory, "reference", flags))
-        sides.append((JsonSide if options.json else Side)(options.server, directory, "server", flags))
-        test = Test(sides, options.seed)
-        test.run(options.ops)
-    finally:
-        for side in sides:
-            side.stop()
-    shutil.rmtree(directory)
-    support.count("users and roles: %d operations, %d allowed, %d kinds of errors, %.0f s: no differences" % (
-        test.ops, test.allowed, len(test.errors), time.monotonic() - begin))
-    if not options.ops / 10 < test.allowed < options.ops * 9 / 10 or len(test.errors) < 10:
-        support.fail("too much or too little was allowed to show anything: %s" % test.errors)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("side, tokens", [(Side, "simple"), (Side, "jwt"), (JsonSide, "simple"),
+                                          pytest.param(JsonSide, "jwt", marks=pytest.mark.hunt)],
+                         ids=["grpc", "grpc-jwt", "json", "json-jwt"])
+def test_random_users_and_roles(new_member, directory, seed, scale, side, tokens):
+    support.need_current_reference()
+    flags = ["--bcrypt-cost=4", "--auth-token-ttl=36000"]
+    if tokens == "jwt":
+        key = pathlib.Path(directory, "key")
+        key.write_text("a secret that both servers know: 0123456789")
+        flags.append("--auth-token=jwt,sign-method=HS256,priv-key=%s,ttl=10h" % key)
+    reference, server = start_both(new_member, *flags)
+    comparison = Comparison([Side(reference), side(server)], seed)
+    ops = scale(1000, hunt=4000) if (side, tokens) == (Side, "simple") else scale(600, hunt=1500)
+    comparison.run(ops)
+    assert ops / 10 < comparison.allowed < ops * 9 / 10, "too much or too little was allowed to show anything"
+    assert len(comparison.errors) >= 10

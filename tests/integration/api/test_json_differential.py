@@ -1,7 +1,5 @@
 """Random requests to the JSON gateways of the reference etcd and of the server under test: status, header fields and
 every value of the answers must be the same, and in the same order.
-
-    json_differential.py --server build/release/quorald [--seed 1 --ops 4000]
 """
 
 import base64
@@ -9,17 +7,14 @@ import http.client
 import json
 import random
 import re
-import shutil
 import socket
-import sys
-import time
 
-import wsproto
-from wsproto import events
+import pytest
 
-from harness import support
+from api.diff_pair import start_both
 from api.json_paths import ALIASES, PATHS, STREAMS
 from api.json_random import Writer
+from harness import resources, support
 
 HEADERS = ("Content-Type", "WWW-Authenticate", "Access-Control-Allow-Origin")
 # Without changes that nobody has meant: a member that does not exist, a lease that ends soon.
@@ -36,13 +31,15 @@ USERS = [None, "root", "ada", "eve", "nobody"]
 class Side:
     """One server's gateway."""
 
-    def __init__(self, binary, directory, label):
-        self.server = support.Server(binary, directory + "/" + label, ["--bcrypt-cost=4"], label).start()
+    def __init__(self, server):
+        self.server = server
         self.connection = self.connect()
         self.tokens = {"nobody": "no.token"}
 
     def connect(self):
-        return http.client.HTTPConnection(self.server.host, self.server.client_port, timeout=support.PATIENCE_S)
+        connection = http.client.HTTPConnection(self.server.host, self.server.client_port, timeout=support.PATIENCE_S)
+        resources.defer(connection.close)
+        return connection
 
     def ask(self, path, text, user=None, method="POST", fields=()):
         headers = dict(fields)
@@ -68,6 +65,7 @@ class Side:
 
     def messages(self, path, texts, enough):
         """The same over a WebSocket: its first answer, and the messages."""
+        wsproto, events = pytest.importorskip("wsproto"), pytest.importorskip("wsproto.events")
         client = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)
         said, parts = [], []
         address = (self.server.host, self.server.client_port)
@@ -91,18 +89,15 @@ class Side:
                     break
         return 101, said
 
-    def stop(self):
-        self.connection.close()
-        self.server.stop()
-
 
 def canonical(value, sort):
     """Objects as lists of pairs: their order counts."""
     if isinstance(value, list) and value and isinstance(value[0], tuple):
         found = []
+        granted = int(dict(value).get("grantedTTL", 0))
         for name, inner in value:
-            if name == "TTL" and isinstance(inner, str):
-                inner = str(int(inner) // 100)
+            if name == "TTL" and granted and isinstance(inner, str) and 0 <= granted - int(inner) < 3600:
+                inner = "remaining"
             found.append((name, "own" if name in OWN else canonical(inner, sort and name == "kvs")))
         return found
     if isinstance(value, list):
@@ -133,7 +128,7 @@ def answer_of(found, sort):
     return status, headers, value
 
 
-class Test:
+class Comparison:
     """Both sides get the same."""
 
     def __init__(self, sides, seed):
@@ -190,22 +185,6 @@ class Test:
             if status == 401 and user in ("root", "ada", "eve"):
                 self.login()
 
-    # ---- what is not random ----
-
-    def paths(self):
-        for path in ["/v3/nothing", "/v3/", "/v3/kv/range/", "/v3/kv", "/v3/kv/rangestream", "/v3beta/x"]:
-            self.ask(path, "{}")
-        for method in ["GET", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"]:
-            self.ask("/v3/kv/range", "", method=method)
-            self.ask("/v3/watch", "", method=method)
-        self.ask("/v3/maintenance/hashkv", "{}")  # later etcd answers with sums that it has kept
-        self.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Content-Type": "text/plain"})
-        self.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Timeout": "5S"})
-        self.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Timeout": "x"})
-        self.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Metadata-hasleader": "true"})
-        self.ask("/v3/kv/put", json.dumps({"key": "YQ==", "value": base64.b64encode(b"x" * 1600000).decode()}))
-        self.ask("/v3/kv/put", json.dumps({"key": "YQ==", "value": base64.b64encode(b"x" * 2200000).decode()}))
-
     def stream(self, path, text, enough, take):
         found = []
         for side in self.sides:
@@ -214,99 +193,101 @@ class Test:
             found.append((status, kind, take([canonical(v, False) for v in values])))
         self.compare("%s: %s" % (path, text), found)
 
-    def sockets(self):
-        """Streams over WebSockets. A call that is none gets no answer from etcd before the client has closed."""
-        for path, texts, count in [
-                ("watch", ['{"create_request":{"key":"YQ==","watch_id":7}}', '{"create_request":{"key":"Yg=="}}'], 2),
-                ("lease/keepalive", ['{"ID":"77"}', '{"ID":', '78}'], 2), ("nothing", ["{}"], 1)]:
-            found = []
-            for side in self.sides:
-                status, said = side.messages("/v3/" + path, texts, lambda said, count=count: len(said) == count)
-                found.append((status, [canonical(json.loads(one, object_pairs_hook=list), False) for one in said]))
-            self.compare("WebSocket for %s: %s" % (path, texts), found)
 
-    def watches(self):
-        """History up to a last key. How it is cut into answers is not compared."""
-        def events(lines):
-            said = [dict(line).get("result", line) for line in lines]
-            return [e for one in said for e in dict(one).get("events", [])], [k for k, _ in said[0]]
-        self.ask("/v3/kv/put", '{"key":"emVuaXRo","value":"ZW5k"}')
-        for _ in range(12):
-            create = {"key": "YQ==", "range_end": "ew==", "start_revision": self.first,
-                      "prev_kv": self.rng.random() < 0.5, "filters": self.rng.choice([[], ["NODELETE"]])}
-            self.stream("watch", json.dumps({"create_request": create}),
-                        lambda lines: lines and "ZW5k" in lines[-1], events)
-        bad = {"key": "Yg==", "range_end": "YQ=="}
-        self.stream("watch", json.dumps({"create_request": bad}), len, lambda lines: lines)
-
-    def others(self):
-        """Leases, locks and elections, one after the other."""
-        one = lambda lines: lines  # noqa: E731
-        self.ask("/v3/lease/grant", '{"ID":"77","TTL":"10000"}')
-        self.stream("lease/keepalive", '{"ID":"77"} {"ID":78}', lambda lines: len(lines) == 2, one)
-        self.ask("/v3/lock/lock", '{"name":"bG9jaw==","lease":77}')
-        self.ask("/v3/lock/unlock", '{"key":"bG9jay80ZA=="}')
-        self.ask("/v3/lock/lock", '{"name":"bG9jaw==","lease":79}')
-        self.ask("/v3/election/leader", '{"name":"ZWxlY3Rpb24="}')
-        _, bodies = self.ask("/v3/election/campaign", '{"name":"ZWxlY3Rpb24=","lease":77,"value":"dg=="}')
-        self.stream("election/observe", '{"name":"ZWxlY3Rpb24="}', len, one)
-        leader = json.loads(bodies[0])["leader"]
-        self.ask("/v3/election/leader", '{"name":"ZWxlY3Rpb24="}')
-        self.ask("/v3/election/proclaim", json.dumps({"leader": leader, "value": "dw=="}))
-        self.ask("/v3/election/resign", json.dumps({"leader": leader}))
-        self.ask("/v3/election/resign", "{}")
-        self.stream("maintenance/snapshot", "{}", len, lambda lines: [name for name, _ in dict(lines[0])["result"]])
-
-    def users(self):
-        permission = {"permType": "READWRITE", "key": "YQ==", "range_end": "Yg=="}
-        for path, value in [("user/add", {"name": "root", "password": "pw"}),
-                            ("user/add", {"name": "ada", "password": "pw"}),
-                            ("user/add", {"name": "eve", "password": "pw"}),
-                            ("role/add", {"name": "r1"}),
-                            ("role/grant", {"name": "r1", "perm": permission}),
-                            ("user/grant", {"user": "root", "role": "root"}),
-                            ("user/grant", {"user": "ada", "role": "r1"}),
-                            ("enable", {}), ("status", {}),
-                            ("authenticate", {"name": "ada", "password": "wrong"})]:
-            self.ask("/v3/auth/" + path, json.dumps(value))
-        self.login()
-
-    def run(self, ops):
-        self.paths()
-        self.random_part(ops * 2 // 3, [None])
-        _, bodies = self.ask("/v3/kv/put", '{"key":"YQ==","value":"Yg=="}')
-        self.first = json.loads(bodies[0])["header"]["revision"]
-        self.random_part(100, [None])
-        self.others()
-        self.sockets()
-        self.watches()
-        self.users()
-        self.random_part(ops // 3, USERS)
+@pytest.fixture
+def both(new_member, seed):
+    support.need_current_reference()
+    servers = start_both(new_member, "--bcrypt-cost=4", "--auth-token-ttl=36000")
+    return Comparison([Side(server) for server in servers], seed)
 
 
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--ops", type=int, default=4000)
-    options = support.parse(parser)
-    _, etcd, _ = support.reference()
-    directory = support.scratch("json", in_memory=True)
-    begin = time.monotonic()
-    sides = []
-    try:
-        sides.append(Side(etcd, directory, "reference"))
-        sides.append(Side(options.server, directory, "server"))
-        test = Test(sides, options.seed)
-        test.run(options.ops)
-    finally:
-        for side in sides:
-            side.stop()
-    shutil.rmtree(directory)
-    support.count("JSON gateways: %d requests, %d served, %d kinds of errors, %.0f s: no differences" % (
-        test.ops, test.fine, len(test.errors), time.monotonic() - begin))
-    if test.fine < test.ops / 4 or len(test.errors) < 20:
-        support.fail("too few requests were served, or refused, to show anything: %s" % test.errors)
+def test_unknown_paths_methods_headers_and_large_bodies(both):
+    for path in ["/v3/nothing", "/v3/", "/v3/kv/range/", "/v3/kv", "/v3/kv/rangestream", "/v3beta/x"]:
+        both.ask(path, "{}")
+    for method in ["GET", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"]:
+        both.ask("/v3/kv/range", "", method=method)
+        both.ask("/v3/watch", "", method=method)
+    both.ask("/v3/maintenance/hashkv", "{}")  # later etcd answers with sums that it has kept
+    both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Content-Type": "text/plain"})
+    both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Timeout": "5S"})
+    both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Timeout": "x"})
+    both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Metadata-hasleader": "true"})
+    both.ask("/v3/kv/put", json.dumps({"key": "YQ==", "value": base64.b64encode(b"x" * 1600000).decode()}))
+    both.ask("/v3/kv/put", json.dumps({"key": "YQ==", "value": base64.b64encode(b"x" * 2200000).decode()}))
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.smoke
+def test_leases_locks_elections_and_snapshot(both):
+    both.ask("/v3/lease/grant", '{"ID":"77","TTL":"10000"}')
+    both.stream("lease/keepalive", '{"ID":"77"} {"ID":78}', lambda lines: len(lines) == 2, list)
+    both.ask("/v3/lock/lock", '{"name":"bG9jaw==","lease":77}')
+    both.ask("/v3/lock/unlock", '{"key":"bG9jay80ZA=="}')
+    both.ask("/v3/lock/lock", '{"name":"bG9jaw==","lease":79}')
+    both.ask("/v3/election/leader", '{"name":"ZWxlY3Rpb24="}')
+    _, bodies = both.ask("/v3/election/campaign", '{"name":"ZWxlY3Rpb24=","lease":77,"value":"dg=="}')
+    both.stream("election/observe", '{"name":"ZWxlY3Rpb24="}', len, list)
+    leader = json.loads(bodies[0])["leader"]
+    both.ask("/v3/election/leader", '{"name":"ZWxlY3Rpb24="}')
+    both.ask("/v3/election/proclaim", json.dumps({"leader": leader, "value": "dw=="}))
+    both.ask("/v3/election/resign", json.dumps({"leader": leader}))
+    both.ask("/v3/election/resign", "{}")
+    # etcd leaves out remaining_bytes if its snapshot fits into one chunk.
+    both.ask("/v3/kv/put", json.dumps({"key": "YQ==", "value": base64.b64encode(b"x" * 100000).decode()}))
+    both.stream("maintenance/snapshot", "{}", len, lambda lines: [name for name, _ in dict(lines[0])["result"]])
+
+
+def test_streams_over_websockets(both):
+    """Streams over WebSockets. A call that is none gets no answer from etcd before the client has closed."""
+    both.ask("/v3/lease/grant", '{"ID":"77","TTL":"10000"}')
+    for path, texts, count in [
+            ("watch", ['{"create_request":{"key":"YQ==","watch_id":7}}', '{"create_request":{"key":"Yg=="}}'], 2),
+            ("lease/keepalive", ['{"ID":"77"}', '{"ID":', '78}'], 2), ("nothing", ["{}"], 1)]:
+        found = []
+        for side in both.sides:
+            status, said = side.messages("/v3/" + path, texts, lambda said, count=count: len(said) == count)
+            found.append((status, [canonical(json.loads(one, object_pairs_hook=list), False) for one in said]))
+        both.compare("WebSocket for %s: %s" % (path, texts), found)
+
+
+def compare_watches(both, first):
+    """History up to a last key. How it is cut into answers is not compared."""
+    def events(lines):
+        said = [dict(line).get("result", line) for line in lines]
+        return [e for one in said for e in dict(one).get("events", [])], [k for k, _ in said[0]]
+    both.ask("/v3/kv/put", '{"key":"emVuaXRo","value":"ZW5k"}')
+    for _ in range(12):
+        create = {"key": "YQ==", "range_end": "ew==", "start_revision": first,
+                  "prev_kv": both.rng.random() < 0.5, "filters": both.rng.choice([[], ["NODELETE"]])}
+        both.stream("watch", json.dumps({"create_request": create}),
+                    lambda lines: lines and "ZW5k" in lines[-1], events)
+    bad = {"key": "Yg==", "range_end": "YQ=="}
+    both.stream("watch", json.dumps({"create_request": bad}), len, lambda lines: lines)
+
+
+def enable_authentication(both):
+    permission = {"permType": "READWRITE", "key": "YQ==", "range_end": "Yg=="}
+    for path, value in [("user/add", {"name": "root", "password": "pw"}),
+                        ("user/add", {"name": "ada", "password": "pw"}),
+                        ("user/add", {"name": "eve", "password": "pw"}),
+                        ("role/add", {"name": "r1"}),
+                        ("role/grant", {"name": "r1", "perm": permission}),
+                        ("user/grant", {"user": "root", "role": "root"}),
+                        ("user/grant", {"user": "ada", "role": "r1"}),
+                        ("enable", {}), ("status", {}),
+                        ("authenticate", {"name": "ada", "password": "wrong"})]:
+        both.ask("/v3/auth/" + path, json.dumps(value))
+    both.login()
+
+
+def test_random_requests_and_their_history(both, scale):
+    both.random_part(scale(1000, hunt=8000), [None])
+    _, bodies = both.ask("/v3/kv/put", '{"key":"YQ==","value":"Yg=="}')
+    both.random_part(100, [None])
+    compare_watches(both, json.loads(bodies[0])["header"]["revision"])
+    assert both.fine >= both.ops / 4 and len(both.errors) >= 20, "too few were served, or refused, to show anything"
+
+
+def test_random_requests_with_authentication(both, scale):
+    both.random_part(100, [None])
+    enable_authentication(both)
+    both.random_part(scale(500, hunt=4000), USERS)

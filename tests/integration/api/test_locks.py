@@ -1,34 +1,32 @@
 """One lock, three members, many clients that wait for it at once, while holders die and members change.
 
-    locks.py --server build/release/quorald [--clients 200]
-
 Every client has a lease and asks one member for the lock; when that member goes, it asks another one with the same
 lease. One that gets the lock writes its fencing token into the store that the lock protects, which refuses tokens that
 are not the newest. Then it unlocks, or it dies: its lease ends, and it writes once more, late. Never may two hold the
 lock, tokens must grow, and the store must refuse each late write.
 """
 
-import os
 import queue
 import random
-import shutil
 import signal
-import sys
-import time
 
 import grpc
+import pytest
 
-from harness import support
-from harness.cluster import Cluster
+from harness import resources, support
+from harness.cluster import CALM
+from harness.support import PATIENCE_S, wait_until
 
 rpc, _ = support.load_messages()
 from etcd import election_pb2, lock_pb2  # noqa: E402  pylint: disable=import-error,wrong-import-position
 
-TTL_S = 600
-PATIENCE_S = 60
+TTL_S = 36000
 NAME = b"the/lock"
 PROTECTED = b"protected"
 ELECTION = "v3electionpb.Election/"
+RETRIED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN)  # after a change of leader
+
+pytestmark = pytest.mark.asan
 
 
 class Client:
@@ -39,6 +37,7 @@ class Client:
         self.lease = 1000 + number
         self.member = world.members[number % len(world.members)]
         self.call = None
+        self.first_start = self.member.starts  # None once it has had to ask again
         self.token = 0
 
     def ask(self):
@@ -51,7 +50,20 @@ class Client:
         """Of the members that run."""
         alive = [m for m in self.world.members if m.alive() and m is not self.member]
         self.member = random.choice(alive)
+        self.first_start = None
         self.ask()
+
+    def give_up(self):
+        """Returns whether it was still waiting."""
+        if not self.call.cancel():
+            return False
+        if self.first_start != self.member.starts:
+            # Its key is from an earlier call, and perhaps no member has seen the call that was cancelled.
+            self.world.revoke(self.lease)
+        key = rpc.RangeRequest(key=b"%s/%x" % (NAME, self.lease))
+        wait_until("the key of a client that gave up is deleted",
+                   lambda: not self.world.kv("KV/Range", key, rpc.RangeResponse).count)
+        return True
 
 
 class World:
@@ -67,22 +79,39 @@ class World:
         key = (member.label, member.starts)
         if key not in self.channels:
             self.channels[key] = support.Calls(member.target)
+            resources.defer(self.channels[key].close)
         return self.channels[key]
 
-    def kv(self, method, request, response):
-        """At any member that answers; what is sent here may be done twice."""
-        end = time.monotonic() + PATIENCE_S
-        while True:
+    def kv(self, method, request, response, when_repeated=None):
+        """Tries the members in turn, so a request may be applied twice; `when_repeated` is its error then."""
+        answers = []
+
+        def is_answered():
             for member in self.members:
-                if not member.alive():
-                    continue
                 try:
-                    data = self.calls(member).unary("etcdserverpb." + method)(request.SerializeToString(), timeout=5)
-                    return response.FromString(data)
-                except grpc.RpcError as e:
-                    if time.monotonic() > end:
-                        support.fail("%s: %s" % (method, e.details()))
-            time.sleep(0.05)
+                    answers.append(self.calls(member).unary("etcdserverpb." + method)(
+                        request.SerializeToString(), timeout=PATIENCE_S))
+                    return True
+                except grpc.RpcError as error:
+                    if error.details() == when_repeated:
+                        return True
+                    assert error.code() in RETRIED, error
+            return False
+
+        wait_until("a member answers " + method, is_answered)
+        return response.FromString(b"".join(answers))
+
+    def grant(self, lease):
+        self.kv("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=TTL_S, ID=lease), rpc.LeaseGrantResponse,
+                "etcdserver: lease already exists")
+
+    def revoke(self, lease):
+        self.kv("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse,
+                "etcdserver: requested lease not found")
+
+    def wait_for_keys(self, name, count):
+        keys = rpc.RangeRequest(key=name + b"/", range_end=name + b"0", count_only=True)
+        wait_until("the lock has %d keys" % count, lambda: self.kv("KV/Range", keys, rpc.RangeResponse).count == count)
 
     def write_protected(self, token):
         """The store that the lock protects takes nothing from those with an older token than it has seen."""
@@ -111,10 +140,7 @@ class World:
             self.kv("KV/DeleteRange", rpc.DeleteRangeRequest(key=key), rpc.DeleteRangeResponse)
             self.counts["unlocked"] += 1
             return None
-        try:
-            self.kv("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=client.lease), rpc.LeaseRevokeResponse)
-        except grpc.RpcError:
-            pass
+        self.revoke(client.lease)
         self.counts["died"] += 1
         return client
 
@@ -149,7 +175,7 @@ def take_turns(world, clients, shake_every):
             waiting.discard(client)
             continue
         if call.exception() is not None:
-            if call.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN):
+            if call.code() not in RETRIED:
                 support.fail("client %d: %s %r" % (client.number, call.code(), call.details()))
             world.counts["asked again"] += 1
             client.ask_another()
@@ -164,8 +190,8 @@ def take_turns(world, clients, shake_every):
         if held % shake_every == 0:
             shake(world, held // shake_every)
         if held % 10 == 0:
-            tired = random.choice([c for c in waiting if c is not client] or [None])
-            if tired is not None and tired.call.cancel():
+            tired = random.choice([c for c in clients if c in waiting and c is not client] or [None])
+            if tired is not None and tired.give_up():
                 world.counts["gave up"] += 1
         waiting.discard(client)
         if not world.done.empty():
@@ -186,61 +212,77 @@ def check_nobody_else(world, client):
         world.done.put(item)
 
 
-def outlive(world):
-    """One that waits does not notice that its member has had no leader for longer than any request may take. One
-    that has asked for a leader is told, and keeps its place."""
+def test_one_holder_at_a_time_while_leaders_change(new_cluster, scale):
+    world = World(new_cluster(timing=CALM))
+    count, shakes = scale((80, 3), hunt=(300, 9), sanitizer=(40, 3))
+    world.kv("KV/Put", rpc.PutRequest(key=PROTECTED, value=b"%020d" % 0), rpc.PutResponse)
+    clients = [Client(world, i) for i in range(count)]
+    for client in clients:
+        world.grant(client.lease)
+    for client in clients:
+        client.ask()
+    world.wait_for_keys(NAME, count)
+    held = take_turns(world, clients, count // (shakes + 1))
+    world.wait_for_keys(NAME, 0)
+    support.count("%d of %d clients held the lock: %s" % (held, count, world.counts))
+
+
+def test_waiters_keep_their_place_while_there_is_no_leader(new_cluster):
+    """A waiter does not notice that its member has had no leader for longer than any request may take. One that has
+    asked for a leader gets an error, and keeps its place."""
+    world = World(new_cluster())
     leader = world.cluster.leader()
     others = [m for m in world.members if m is not leader]
-    calls = world.calls(leader).unary("v3lockpb.Lock/Lock")
-    for lease in (1, 2, 5, 6):
-        world.kv("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=TTL_S, ID=lease), rpc.LeaseGrantResponse)
-    held = lock_pb2.LockResponse.FromString(calls(lock_pb2.LockRequest(name=b"long", lease=1).SerializeToString()))
-    waits = calls.future(lock_pb2.LockRequest(name=b"long", lease=2).SerializeToString())
-    line = rpc.RangeRequest(key=b"long/", range_end=b"long0", count_only=True)
+    lock = world.calls(leader).unary("v3lockpb.Lock/Lock")
 
     def join(lease, count, **more):
-        call = calls.future(lock_pb2.LockRequest(name=b"long", lease=lease).SerializeToString(), **more)
-        Cluster.wait("%d are in the line" % count, lambda: world.kv("KV/Range", line, rpc.RangeResponse).count == count)
+        call = lock.future(lock_pb2.LockRequest(name=b"long", lease=lease).SerializeToString(), **more)
+        world.wait_for_keys(b"long", count)
         return call
 
-    Cluster.wait("two are in the line", lambda: world.kv("KV/Range", line, rpc.RangeResponse).count == 2)
+    def key_of(call):
+        return lock_pb2.LockResponse.FromString(call.result(timeout=PATIENCE_S)).key
+
+    def unlock(key):
+        world.kv("KV/DeleteRange", rpc.DeleteRangeRequest(key=key), rpc.DeleteRangeResponse)
+
+    for lease in (1, 2, 5, 6):
+        world.grant(lease)
+    held = key_of(join(1, 1))
+    waits = join(2, 2)
     wants_leader = join(5, 3, metadata=(("hasleader", "true"),))
     last = join(6, 4)
     for member in others:
         member.pause()
-    try:
-        world.calls(leader).unary("etcdserverpb.KV/Range")(line.SerializeToString())
-        support.fail("the member reads without the others")
-    except grpc.RpcError as e:
-        if e.code() != grpc.StatusCode.UNAVAILABLE:
-            support.fail("a read without the others: %s" % e)
+    with pytest.raises(grpc.RpcError) as read:
+        world.calls(leader).unary("etcdserverpb.KV/Range")(rpc.RangeRequest(key=b"a").SerializeToString())
+    assert read.value.code() == grpc.StatusCode.UNAVAILABLE
+    told = wants_leader.exception(timeout=PATIENCE_S)
+    assert (told.code(), told.details()) == (grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
     for member in others:
         member.process.send_signal(signal.SIGCONT)
     world.cluster.leader()
-    if waits.done():
-        support.fail("the call that waits has ended: %s" % waits.exception())
-    world.kv("KV/DeleteRange", rpc.DeleteRangeRequest(key=held.key), rpc.DeleteRangeResponse)
-    if lock_pb2.LockResponse.FromString(waits.result(timeout=PATIENCE_S)).key != b"long/2":
-        support.fail("the wrong one holds the lock")
-    told = wants_leader.exception(timeout=PATIENCE_S)
-    if (told.code(), told.details()) != (grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader"):
-        support.fail("one that wants a leader is told %s" % told)
-    world.kv("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"long/2"), rpc.DeleteRangeResponse)
-    again = calls(lock_pb2.LockRequest(name=b"long", lease=5).SerializeToString(), timeout=PATIENCE_S)
-    if lock_pb2.LockResponse.FromString(again).key != b"long/5" or last.done():
-        support.fail("one that was sent away has lost its place")
-    last.cancel()
+    assert not waits.done(), waits.exception()
+    unlock(held)
+    assert key_of(waits) == b"long/2"
+    unlock(b"long/2")
+    assert key_of(join(5, 2)) == b"long/5"
+    assert not last.done()
 
 
-def observe_slowly(world):
-    """An observer that does not read is left out of what it would not take, and then sees the present value."""
+class FixedWindowCalls(support.Calls):
+    """gRPC otherwise enlarges its receive window according to the speed that it measures."""
+
+    OPTIONS = support.Calls.OPTIONS + [("grpc.http2.bdp_probe", 0)]
+
+
+def test_slow_observer_skips_values_and_sees_the_last(member, client):
     values = 40
-    calls = world.calls(world.cluster.leader())
-    world.kv("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=TTL_S, ID=3), rpc.LeaseGrantResponse)
-    leader = election_pb2.CampaignResponse.FromString(calls.unary(ELECTION + "Campaign")(
-        election_pb2.CampaignRequest(name=b"slow", lease=3, value=b"0").SerializeToString())).leader
-    stream = calls.server_stream(ELECTION + "Observe")(
-        election_pb2.LeaderRequest(name=b"slow").SerializeToString(), timeout=PATIENCE_S)
+    calls = FixedWindowCalls(member.target)
+    resources.defer(calls.close)
+    campaign = election_pb2.CampaignRequest(name=b"slow", lease=client.grant(TTL_S), value=b"0")
+    leader = client.call("Election/Campaign", campaign).leader
+    stream = calls.server_stream(ELECTION + "Observe")(election_pb2.LeaderRequest(name=b"slow").SerializeToString())
     seen = []
 
     def read():
@@ -248,49 +290,7 @@ def observe_slowly(world):
 
     read()
     for i in range(1, values + 1):
-        calls.unary(ELECTION + "Proclaim")(election_pb2.ProclaimRequest(
-            leader=leader, value=b"%d " % i + b"x" * 10 ** 6).SerializeToString())
+        client.call("Election/Proclaim", election_pb2.ProclaimRequest(leader=leader, value=b"%d " % i + b"x" * 10 ** 6))
     while seen[-1] != values:
         read()
-    if seen != sorted(set(seen)) or len(seen) > values / 2:
-        support.fail("a slow observer sees %s" % seen)
-    stream.cancel()
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--clients", type=int, default=200)
-    parser.add_argument("--shakes", type=int, default=6, help="how often the leader changes")
-    parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(10 ** 6))
-    options = support.parse(parser)
-    random.seed(options.seed)
-    print("seed %d" % options.seed, flush=True)
-    directory = support.scratch("locks", in_memory=True)
-    cluster = Cluster(options.server, os.path.join(directory))
-    try:
-        cluster.start()
-        world = World(cluster)
-        world.kv("KV/Put", rpc.PutRequest(key=PROTECTED, value=b"%020d" % 0), rpc.PutResponse)
-        clients = [Client(world, i) for i in range(options.clients)]
-        for client in clients:
-            world.kv("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=TTL_S, ID=client.lease), rpc.LeaseGrantResponse)
-        begin = time.monotonic()
-        for client in clients:
-            client.ask()
-        held = take_turns(world, clients, max(1, options.clients // (options.shakes + 1)))
-        seconds = time.monotonic() - begin
-        # The last one that gave up may have been the last in the line: nobody has waited for its key to go.
-        line = rpc.RangeRequest(key=NAME + b"/", range_end=NAME + b"0")
-        Cluster.wait("no key is left behind", lambda: not world.kv("KV/Range", line, rpc.RangeResponse).count)
-        outlive(world)
-        observe_slowly(world)
-        support.count("locks: %d of %d clients held the lock one after the other in %.0f s; %s" % (
-            held, options.clients, seconds,
-            ", ".join("%s %d" % item for item in world.counts.items())))
-    finally:
-        cluster.stop()
-        shutil.rmtree(directory)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    assert seen == sorted(set(seen)) and len(seen) <= values / 2

@@ -1,30 +1,29 @@
 """The tests' own test: each of these lies must be caught. Everything runs against the reference, which does not lie;
 the lie is told between it and the checker.
-
-    selftest.py
 """
 
+import copy
 import random
-import shutil
-import sys
+import types
 
-from api import diff_pair
+import pytest
+
 from api import diff_watch
-from harness import load
 from harness import support
 from api.diff_canon import rpc
+from api.diff_cases import Both
 from api.diff_pair import Answer, Diverged, Pair
-from api.test_differential import run_script, wait_for_storage_version
+from api.diff_script import Script
+from api.selftest_history import ORDER_LIES, WATCHES, Story
+from harness.cluster_history import Watcher
+from harness.cluster_load import Member
 from harness.load import Ledger, Load
-from api.selftest_history import check_gaps, check_orders
+
+pytestmark = pytest.mark.xdist_group("selftest")
 
 
-class Caught(Exception):
-    pass
-
-
-def catch(text):
-    raise Caught(text)
+def each_lie(lies):
+    return pytest.mark.parametrize("lie", lies, ids=lambda lie: lie.__name__)
 
 
 # ---- the ledger of the crash tests: what the load remembers is changed, as if the server had done otherwise ----
@@ -83,32 +82,30 @@ LEDGER_LIES = [lie_revision, lie_swapped, lie_value, lie_twice, lie_lost, lie_ne
                lie_delete]
 
 
-def check_ledger(etcd, rng):
-    load.fail = catch
-    caught = 0
-    for lie in [None] + LEDGER_LIES:
-        directory = support.scratch("selftest", in_memory=True)
-        server = support.Server(etcd, directory + "/data").start()
-        try:
-            work = Load(server.client_port, "s", 1, writers=1).start()
-            while work.acked() < 600:
-                pass
-            work.stop()
-            work.join()
-            if lie:
-                lie(work.writers[0], rng)
-            try:
-                Ledger().check(server.target, work)
-                if lie:
-                    support.fail("the ledger does not see %s" % lie.__name__)
-            except Caught as e:
-                if not lie:
-                    support.fail("the ledger sees what is not there: %s" % e)
-                caught += 1
-        finally:
-            server.stop()
-            shutil.rmtree(directory)
-    return caught
+@pytest.fixture(scope="module")
+def loaded(new_member):
+    """A reference server, and the load that has written to it."""
+    server = new_member(binary=support.reference()[1])
+    work = Load(server.client_port, "s", 1, writers=1).start()
+    work.wait_for(600)
+    work.stop()
+    work.join()
+    return server, work
+
+
+def test_ledger_accepts_the_truth(loaded):
+    server, work = loaded
+    Ledger().check(server.target, work)
+
+
+@each_lie(LEDGER_LIES)
+def test_ledger_catches(loaded, seed, lie):
+    server, work = loaded
+    writer = copy.copy(work.writers[0])
+    writer.acked = list(writer.acked)
+    lie(writer, random.Random(seed))
+    with pytest.raises(pytest.fail.Exception, match="revision|acknowledged"):
+        Ledger().check(server.target, types.SimpleNamespace(writers=[writer]))
 
 
 # ---- the comparison: one answer of the second server is changed on its way ----
@@ -186,58 +183,27 @@ ANSWER_LIES = [drop_a_record, change_a_value, swap_two_records, change_the_count
                another_member, another_text, another_code]
 
 
-def run_pair(etcd, ops, prepare):
-    """A short script on two reference servers after prepare(pair); returns the number of differences."""
-    directory = support.scratch("selftest", in_memory=True)
-    servers = [support.Server(etcd, directory + "/a"), support.Server(etcd, directory + "/b")]
-    pair = None
-    try:
-        for s in servers:
-            s.start(wait=False)
-        for s in servers:
-            s.wait_ready(30)
-        pair = Pair(servers[0].target, servers[1].target, 1, 1)
-        for calls in (pair.a, pair.b):
-            wait_for_storage_version(calls)
-        prepare(pair)
-        try:
-            run_script(pair, 1, ops, False)
-        except Diverged:
-            pass
-        return pair.differences
-    finally:
-        if pair:
-            pair.close()
-        for s in servers:
-            s.stop()
-        shutil.rmtree(directory)
+@pytest.fixture(scope="module")
+def references(new_member):
+    return [new_member(binary=support.reference()[1]) for _ in range(2)]
 
 
-def check_answers(etcd):
-    caught = 0
-    for lie in ANSWER_LIES:
-        told = [0]
+@pytest.fixture
+def pair(references):
+    return Pair(*references)
 
-        def prepare(pair, lie=lie, told=told):
-            original = pair.compare
 
-            def compare(method, request, a, b):
-                wanted = not b.ok if lie in (another_text, another_code) else \
-                    b.ok and method == "etcdserverpb.KV/Range" and pair.ops > 300
-                if wanted and not told[0]:
-                    changed = lie(b)
-                    if changed:
-                        told[0] = 1
-                        b = changed
-                return original(method, request, a, b)
-
-            pair.compare = compare
-
-        found = run_pair(etcd, 1500, prepare)
-        if not told[0] or not found:
-            support.fail("the comparison does not see %s (told %d)" % (lie.__name__, told[0]))
-        caught += 1
-    return caught
+@each_lie(ANSWER_LIES)
+def test_comparison_catches(pair, lie):
+    both = Both(pair)
+    both.put(b"a")
+    both.put(b"b")
+    key = b"" if lie in (another_text, another_code) else b"a"  # an empty key is an error
+    both.get(key, b"c")
+    compare = pair.compare
+    pair.compare = lambda method, request, a, b: compare(method, request, a, lie(b))
+    with pytest.raises(Diverged):
+        both.get(key, b"c")
 
 
 # ---- watches: one response of the second server is changed on its way ----
@@ -275,55 +241,60 @@ WATCH_LIES = [lose_an_event, double_an_event, change_an_event, header_too_small,
               marked_as_fragment]
 
 
-def check_watches(etcd):
-    diff_watch.PATIENCE = 10.0  # some lies show as what does not come
-    original = diff_watch.WatchStream.take
-    caught = 0
-    for lie in WATCH_LIES:
-        told = [0]
+@each_lie(WATCH_LIES)
+def test_watch_comparison_catches(pair, monkeypatch, lie):
+    script = Script(None)
+    session = diff_watch.WatchSession(pair, script, diff_watch.Recorder(pair.a, pair.canon_a))
+    session.create(rpc.WatchCreateRequest(key=b"watched"))
 
-        def take(self, m, lie=lie, told=told):
-            # The second server's streams come second; the recorder is the first of all.
-            if self.canon is take.victim and m.events and not told[0] and \
-                    (lie is not marked_as_fragment or m.watch_id not in self.may_fragment):
-                told[0] = 1
-                lie(m)
-            original(self, m)
+    def write():
+        script.revision = Both(pair).put(b"watched").header.revision
 
-        def prepare(pair, take=take):
-            take.victim = pair.canon_b
+    write()
+    session.checkpoint()
+    told = []
+    take = session.b.take
 
-        diff_watch.WatchStream.take = take
-        try:
-            found = run_pair(etcd, 1500, prepare)
-        finally:
-            diff_watch.WatchStream.take = original
-        if not told[0] or not found:
-            support.fail("the comparison does not see %s (told %d)" % (lie.__name__, told[0]))
-        caught += 1
-    return caught
+    def take_a_lie(m):
+        lie(m)
+        take(m)
+        told.append(m)
+
+    session.b.take = take_a_lie
+    write()
+    assert session.b.wait(lambda: told)
+    assert session.a.wait(lambda: len(session.a.events[0]) == 2)
+    session.recorder.upto(script.revision)
+    monkeypatch.setattr(diff_watch, "PATIENCE", 0.01)  # everything has arrived, and some lies show as a missing event
+    with pytest.raises(Diverged):
+        session.checkpoint()
 
 
-def main():
-    _, etcd, _ = support.reference()
+# ---- the history of a cluster ----
+
+
+def test_order_check_accepts_the_truth(seed):
+    rng = random.Random(seed)
+    for _ in range(10):
+        assert not Story(rng).check()
+
+
+@each_lie(ORDER_LIES)
+def test_order_check_catches(lie):
     rng = random.Random(1)
-    say = diff_pair.Pair.differ
-
-    def quietly(self, *_):
-        self.differences += 1
-        raise Diverged("caught")
-
-    diff_pair.Pair.differ = quietly
-    try:
-        answers, watches = check_answers(etcd), check_watches(etcd)
-    finally:
-        diff_pair.Pair.differ = say
-    ledger = check_ledger(etcd, rng)
-    orders, gaps = check_orders(rng), check_gaps()
-    support.count("lies caught: %d in answers, %d in watches, %d in the ledger, %d in the order of a cluster's history, "
-                  "%d in its watches" % (answers, watches, ledger, orders, gaps))
-    sys.exit(0)
+    for _ in range(10):
+        story = Story(rng)
+        lie(story, rng)
+        assert story.check()
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("responses, is_right", WATCHES, ids=str)
+def test_watcher_notices_gaps_and_duplicates(responses, is_right):
+    watcher = Watcher(Member("m", 1))
+    for revisions in responses:
+        message = rpc.WatchResponse()
+        for revision in revisions:
+            message.events.add().kv.mod_revision = revision
+        if not watcher.take(message):
+            break
+    assert (watcher.error is None) == is_right, watcher.error

@@ -4,9 +4,10 @@ Needs chromium, chromium-driver and python3-selenium.
 """
 
 import os
-import time
 
-from harness import support
+import pytest
+
+from harness import resources, support
 
 WAIT_S = support.PATIENCE_S
 CHROMIUM = "/usr/bin/chromium"
@@ -15,6 +16,7 @@ FLAGS = [
     "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-default-apps",
     "--disable-extensions", "--disable-client-side-phishing-detection", "--disable-domain-reliability", "--no-pings",
+    "--force-prefers-reduced-motion", "--disable-features=SpareRendererForSitePerProcess,Translate,OptimizationHints",
     "--metrics-recording-only", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
 
@@ -34,14 +36,21 @@ class Browser:
         options.binary_location = CHROMIUM
         for flag in FLAGS + ["--lang=" + language]:
             options.add_argument(flag)
+        options.add_argument("--user-data-dir=" + support.scratch("browser", in_memory=True))
         options.add_experimental_option("prefs", {"intl.accept_languages": language})
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         self.driver = webdriver.Chrome(service=Service(DRIVER), options=options)
+        resources.defer(self.driver.quit)
         self.driver.set_script_timeout(WAIT_S)
         self.look(1280, 800)
 
-    def close(self):
-        self.driver.quit()
+    def reset(self):
+        """Prepares the tab for the next test. Each test has its own ports, and so its own storage, but cookies are
+        shared between ports."""
+        self.open("about:blank")
+        self.block()
+        self.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
+        self.errors()
 
     def look(self, width, height, scheme="light", scale=1):
         """The size of the window, and whether the system is dark."""
@@ -76,17 +85,15 @@ class Browser:
 
     def text(self):
         """What is to be read; escapes and all."""
-        return self.run("return document.body.innerText")
+        return self.run("return document.body?.innerText ?? ''")
 
     def wait(self, what, condition):
-        end = time.monotonic() + WAIT_S
-        while True:
-            found = condition()
-            if found:
-                return found
-            if time.monotonic() > end:
-                support.fail("the page still has not: %s\n%s\n%s" % (what, self.text(), self.state()))
-            time.sleep(0.02)
+        """As support.wait_until, but shows the page if the wait fails. Polling a browser is expensive."""
+        try:
+            return support.wait_until("the page has " + what, condition, interval=0.1)
+        except pytest.fail.Exception:
+            print("%s\n%s" % (self.text(), self.state()))
+            raise
 
     def state(self):
         """Why a page may show nothing: scripts that did not come, errors in them, frames that are not drawn."""
@@ -98,8 +105,15 @@ class Browser:
             self.driver.get_log("browser"))
 
     def see(self, *texts):
-        for text in texts:
-            self.wait(repr(text), lambda wanted=text: wanted in self.text())
+        missing = list(texts)
+
+        def has_shown_all():
+            shown = self.text()
+            while missing and missing[0] in shown:
+                del missing[0]
+            return not missing
+
+        self.wait(", ".join(map(repr, texts)), has_shown_all)
 
     def gone(self, text):
         self.wait("lost " + repr(text), lambda: text not in self.text())

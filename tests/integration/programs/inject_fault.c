@@ -1,5 +1,5 @@
-/* A library for LD_PRELOAD that makes one call in quorald fail or stall. exhaustion.py sets INJECT_FAULT to
- * "KIND N", which selects the Nth call of that kind:
+/* A library for LD_PRELOAD that makes one call in quorald fail or stall. test_exhaustion.py sets
+ * INJECT_FAULT to "KIND N", which selects the Nth call of that kind:
  *
  *   alloc    malloc, calloc or realloc fails, in any thread
  *   mmap     mmap fails with ENOMEM

@@ -1,9 +1,7 @@
 """A member that runs out of memory or threads logs one line and exits, and signals end it at any point of its start.
 
-    exhaustion.py --server build/release/quorald --programs build/release [--points N] [--part PART]
-
 inject_fault.c makes the Nth call of a kind fail or stall. Every thread and every mapping of a start is tried, and
---points of its allocations. All starts of a part use one data directory, which must still be intact at the end.
+a sample of its allocations. All starts of a test use one data directory, which must still be intact at the end.
 """
 
 import ctypes
@@ -13,25 +11,22 @@ import json
 import os
 import platform
 import re
-import resource
-import shutil
 import signal
 import struct
-import sys
+
+import pytest
 
 from harness import support
-from harness.cluster import Cluster
+from harness.client import Client
 
 INJECTED = b"fault injected\n"
 CONSOLE_LINE = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z\tfatal\t\S+:\d+\t([^\t]+)\t(\{.*\})")
 
-rpc, _ = support.load_messages()
-
 
 class Server(support.Server):
-    def __init__(self, options, directory):
-        super().__init__(options.server, os.path.join(directory, "data"))
-        self.library = os.path.join(os.path.abspath(options.programs), "tests/integration/libinject_fault.so")
+    def __init__(self, build):
+        super().__init__(build.server, os.path.join(support.scratch("exhaustion", in_memory=True), "data"))
+        self.library = build.test_program("libinject_fault.so")
         self.fault = None
         self.prefix = []
 
@@ -50,15 +45,8 @@ class Server(support.Server):
         """Returns when the server is ready, has met its fault, or has exited."""
         self.fault = fault
         self.start(wait=False)
-        Cluster.wait("%s: the server is ready or exits" % (fault or self.prefix),
-                     lambda: self.is_ready() or self.is_injected() or not self.alive())
-
-    def call(self, method, request):
-        calls = support.Calls(self.target)
-        try:
-            return calls.unary("etcdserverpb.KV/" + method)(request.SerializeToString(), timeout=support.PATIENCE_S)
-        finally:
-            calls.close()
+        support.wait_until("%s: the server is ready or exits" % (fault or self.prefix),
+                           lambda: self.is_ready() or self.is_injected() or not self.alive(), interval=0.005)
 
     def exit_status(self, what):
         if not self.ends_within(support.PATIENCE_S):
@@ -67,14 +55,16 @@ class Server(support.Server):
         return status
 
 
-def with_data(options, directory):
+@pytest.fixture
+def server(build):
     """A stopped server with a table, a record log and a WAL to replay."""
-    server = Server(options, directory)
+    server = Server(build)
     server.extra = ["--snapshot-count=2"]
-    server.start()
+    client = Client(server.start())
     for number in range(5):
-        server.call("Put", rpc.PutRequest(key=b"key%d" % number, value=b"value"))
-    Cluster.wait("the store is flushed", lambda: any(
+        client.put("key%d" % number, "value")
+    client.calls.close()
+    support.wait_until("the store is flushed", lambda: any(
         name.endswith(".ldb") for name in os.listdir(os.path.join(server.data_dir, "member/store/1"))))
     server.stop()
     server.extra = []
@@ -84,10 +74,7 @@ def with_data(options, directory):
 def check_data(server):
     server.prefix = []
     server.launch()
-    found = rpc.RangeResponse.FromString(server.call("Range", rpc.RangeRequest(key=b"key", range_end=b"kez")))
-    if [kv.value for kv in found.kvs] != [b"value"] * 5:
-        support.fail("the data has changed: %s" % found)
-    server.stop()
+    assert [kv.value for kv in Client(server).range("key", prefix=True).kvs] == [b"value"] * 5
 
 
 def fatal_lines(text, is_console):
@@ -110,26 +97,27 @@ def check_exit(server, what, causes, is_console=False, log_path=None):
 
 
 def sweep(server, kind, numbers, check):
-    """Injects the fault at each of these calls, until the start makes fewer. Returns how many were checked."""
+    """Injects the fault at each of these calls, until the start makes fewer."""
     for done, number in enumerate(numbers):
         server.launch("%s %d" % (kind, number))
         if not server.is_injected():
             if not server.is_ready() or done == 0:
                 support.fail("%s was not injected:\n%s" % (server.fault, server.tail()))
             server.stop()
-            return done
+            return
         check(server.fault)
     raise AssertionError("the numbers do not end")
 
 
-def allocation_numbers(options):
-    """About --points of them within the roughly 9,000 allocations of a start."""
-    return itertools.count(1, max(1, 9000 // options.points))
+@pytest.fixture
+def allocations(scale, seed):
+    """A sample of the roughly 9,000 allocations of a start. Each seed gives another one."""
+    step = 9000 // scale(15, hunt=80)
+    return itertools.count(1 + (seed - 1) % step, step)
 
 
-def part_threads(options, directory):
+def test_failure_of_each_thread_is_one_log_line(server, directory):
     """Includes the threads of CZMQ's actors, of libzmq, and of log rotation, whose failure must reach the file."""
-    server = with_data(options, directory)
     log_path = os.path.join(directory, "rotated.log")
     server.extra = ["--log-format=console", "--log-outputs=stderr," + log_path, "--enable-log-rotation"]
 
@@ -137,28 +125,23 @@ def part_threads(options, directory):
         check_exit(server, fault, "cannot create a thread", is_console=True, log_path=log_path)
         os.remove(log_path)
 
-    done = sweep(server, "thread", itertools.count(1), check)
+    sweep(server, "thread", itertools.count(1), check)
     check_data(server)
-    return "%d threads" % done
 
 
-def part_mappings(options, directory):
-    server = with_data(options, directory)
-    done = sweep(server, "mmap", itertools.count(1), lambda fault: check_exit(server, fault, "out of memory"))
+def test_failure_of_each_mapping_is_one_log_line(server):
+    sweep(server, "mmap", itertools.count(1), lambda fault: check_exit(server, fault, "out of memory"))
     check_data(server)
-    return "%d mappings" % done
 
 
-def part_allocations(options, directory):
-    server = with_data(options, directory)
-    done = sweep(server, "alloc", allocation_numbers(options), lambda fault: check_exit(server, fault, "out of memory"))
+def test_failure_of_an_allocation_is_one_log_line(server, allocations):
+    sweep(server, "alloc", allocations, lambda fault: check_exit(server, fault, "out of memory"))
     check_data(server)
-    return "%d allocations" % done
 
 
-def part_limit(options, directory):
+@pytest.mark.smoke
+def test_memory_limit_that_is_too_low_is_one_log_line(server):
     """The kernel's own refusals, without injection: ulimit -d rises until the member serves."""
-    server = with_data(options, directory)
     for done, mib in enumerate(range(8, 1024, 24)):
         server.prefix = ["prlimit", "--data=%d" % (mib << 20), "--"]
         server.launch()
@@ -169,7 +152,6 @@ def part_limit(options, directory):
         support.fail("the limits do not cover a start: the last one was %d MiB" % mib)
     server.stop()
     check_data(server)
-    return "%d limits" % done
 
 
 def check_signal(server, what, number):
@@ -179,19 +161,19 @@ def check_signal(server, what, number):
         support.fail("%s: exit status %d after %s:\n%s" % (what, status, number.name, server.tail()))
 
 
-def part_signals(options, directory):
+def test_signal_ends_a_stalled_start(server, allocations):
     """The main thread stalls, as in a long replay or copy, at points all over the start."""
-    server = with_data(options, directory)
     signals = itertools.cycle((signal.SIGTERM, signal.SIGINT))
-    done = sweep(server, "stall", allocation_numbers(options), lambda fault: check_signal(server, fault, next(signals)))
+    sweep(server, "stall", allocations, lambda fault: check_signal(server, fault, next(signals)))
     check_data(server)
-    cluster = Cluster(options.server, directory, size=2)
-    alone = Server(options, directory)
-    alone.data_dir, alone.extra = cluster.members[0].data_dir, cluster.members[0].extra
+
+
+def test_signal_ends_a_member_that_waits_for_a_leader(build, new_cluster):
+    cluster = new_cluster(size=2, start=False)
+    alone = Server(build)
+    alone.extra = cluster.members[0].extra
     cluster.status(alone.start(wait=False))  # it responds, so its actors run
     check_signal(alone, "waiting for a leader", signal.SIGTERM)
-    cluster.stop()
-    return "%d stalls" % done
 
 
 def refuse_affinity():
@@ -207,38 +189,14 @@ def refuse_affinity():
     support.system_call("prctl", set_seccomp, ctypes.c_ulong(mode_filter), program)
 
 
-def part_affinity(options, directory):
-    """Threads that cannot be given their CPUs are no reason to hang or to exit."""
-    server = Server(options, directory)
+@pytest.mark.isolated  # it forks, which is not safe once gRPC has threads
+def test_member_serves_when_it_may_not_set_affinity(build):
+    server = Server(build)
     server.in_child = [refuse_affinity]
-    server.start().stop()
-    server.in_child = []
+    server.start()
+
+
+def test_member_serves_when_its_cpuset_changes_during_the_start(build):
+    server = Server(build)
     server.fault = "cpuset 2"
-    server.start().stop()
-    if not server.is_injected():
-        support.fail("%s was not injected" % server.fault)
-    return "it serves"
-
-
-# "affinity" comes first, because it forks, which is not safe once gRPC has threads.
-PARTS = {"affinity": part_affinity, "threads": part_threads, "mappings": part_mappings,
-         "allocations": part_allocations, "limit": part_limit, "signals": part_signals}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--programs", required=True, help="build directory with libinject_fault.so")
-    parser.add_argument("--points", type=int, default=20, help="about how many allocations of a start are tried")
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    options = support.parse(parser)
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    for part in options.part or PARTS:
-        directory = support.scratch("exhaustion", in_memory=True)
-        text = PARTS[part](options, directory)
-        shutil.rmtree(directory)
-        support.count("%s: %s" % (part, text))
-    sys.exit(0)
-
-
-if __name__ == "__main__":
-    main()
+    assert server.start().is_injected()

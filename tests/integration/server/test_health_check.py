@@ -1,105 +1,102 @@
-"""`quorald --health`, the health check of the image: it answers, whoever the member lets in.
-
-    health_check.py --server build/release/quorald --ctl build/release/quoralctl"""
+"""`quorald --health`, the health check of the image: it gets an answer whichever clients the member admits."""
 
 import json
 import os
-import shutil
 import socket
 import subprocess
-import sys
 
-from harness import support
+import pytest
+
+from harness import resources, support
 from harness.certificates import Authority
+from harness.client import Ctl
 
-SOCKET = {"HEALTH_SOCKET": "quoral-test-%d" % os.getpid()}
+
+@pytest.fixture(autouse=True)
+def health_socket():
+    os.environ["HEALTH_SOCKET"] = "quoral-test-%d" % os.getpid()
 
 
 class Server(support.Server):
     """One that has read a file: flags and variables do not count."""
 
+    url_scheme = "https"
+
     def command(self):
         return [self.binary, "--config-file=" + self.extra[0]]
 
-    def environment(self):
-        return dict(os.environ, **SOCKET)
+
+def ask(build):
+    """Returns the exit status and the output."""
+    done = subprocess.run([build.server, "--health"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                          check=False)
+    return done.returncode, done.stdout
 
 
-def ask(server, variables, wanted):
-    """With this exit code; what it prints."""
-    environment = {name: value for name, value in os.environ.items() if name not in SOCKET}
-    done = subprocess.run([server, "--health"], env=dict(environment, **variables), stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, text=True, timeout=30, check=False)
-    if done.returncode != wanted:
-        support.fail("--health ends with %d and says %s" % (done.returncode, done.stdout))
-    return done.stdout
+def wait_until_healthy(build):
+    """The check gives up after four seconds, which a busy machine may exceed."""
+    def answer():
+        status, text = ask(build)
+        return "does not answer" not in text and (status, json.loads(text))
+
+    assert support.wait_until("the member answers", answer) == (0, {"health": "true", "reason": ""})
 
 
-def occupy():
-    """As many connections to a member that hangs as there is room for: those of earlier checks stay, too."""
-    name = "\0%s-%d" % (SOCKET["HEALTH_SOCKET"], os.stat("/proc/self/ns/mnt").st_ino)
-    held = []
+def fill_backlog():
+    """Connects to a member that hangs until its backlog is full, as repeated checks do."""
+    name = "\0%s-%d" % (os.environ["HEALTH_SOCKET"], os.stat("/proc/self/ns/mnt").st_ino)
     while True:
-        held.append(socket.socket(socket.AF_UNIX))
-        held[-1].setblocking(False)
+        connection = socket.socket(socket.AF_UNIX)
+        resources.defer(connection.close)
+        connection.setblocking(False)
         try:
-            held[-1].connect(name)
+            connection.connect(name)
         except BlockingIOError:
-            return held
+            return
 
 
 def write_configuration(server, authority):
     """Only those get in who show a certificate. The member's own is none for clients."""
     own = authority.issue("member", "IP:127.0.0.1", usage="serverAuth")
-    url = "https://" + server.target
+    url, peer_url = server.url, "http://127.0.0.1:%d" % server.peer_port
     with open(server.extra[0], "w", encoding="utf-8") as f:
         json.dump({"data-dir": server.data_dir, "listen-client-urls": url, "advertise-client-urls": url,
-                   "listen-peer-urls": server.listen_peer_url,
-                   "initial-advertise-peer-urls": server.peer_url, "initial-cluster": "default=" + server.peer_url,
+                   "listen-peer-urls": peer_url,
+                   "initial-advertise-peer-urls": peer_url, "initial-cluster": "default=" + peer_url,
                    "listen-native-urls": "none", "listen-publish-urls": "none",
                    "client-transport-security": {"cert-file": own.cert, "key-file": own.key, "client-cert-auth": True,
                                                  "trusted-ca-file": authority.cert}}, f)
 
 
-def enforce_users(server, ctl, authority):
+def test_check_explains_that_it_needs_the_variable(build):
+    del os.environ["HEALTH_SOCKET"]
+    status, text = ask(build)
+    assert status == 1 and "HEALTH_SOCKET is not set" in text
+
+
+def test_check_fails_without_a_member(build):
+    status, text = ask(build)
+    assert status == 1 and "no member serves" in text
+
+
+@pytest.mark.smoke
+def test_check_needs_no_certificate_and_no_user(build, new_member, directory):
+    server = new_member(os.path.join(directory, "quorald.json"), kind=Server, start=False)
+    authority = Authority(directory, "ca")
+    write_configuration(server, authority)
+    server.start()
+    wait_until_healthy(build)
     root = authority.issue("root")
+    ctl = Ctl(build.ctl, server, flags=["--cacert=" + authority.cert, "--cert=" + root.cert, "--key=" + root.key])
     for line in ("user add root --no-password", "user grant-role root root", "auth enable"):
-        done = subprocess.run([ctl, "--endpoints=https://" + server.target, "--cacert=" + authority.cert,
-                               "--cert=" + root.cert, "--key=" + root.key, *line.split()],
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-        if done.returncode != 0:
-            support.fail("%s: %s" % (line, done.stdout))
+        ctl(*line.split())
+    wait_until_healthy(build)
 
 
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--ctl", required=True)
-    options = support.parse(parser)
-    directory = support.scratch("health")
-    server = Server(options.server, os.path.join(directory, "data"), [os.path.join(directory, "quorald.json")])
-    try:
-        authority = Authority(directory, "ca")
-        write_configuration(server, authority)
-        if "HEALTH_SOCKET is not set" not in ask(options.server, {}, 1):
-            support.fail("nobody is told what it is for")
-        ask(options.server, SOCKET, 1)  # nobody is there
-        server.start()
-        if json.loads(ask(options.server, SOCKET, 0)) != {"health": "true", "reason": ""}:
-            support.fail("it does not say that it is healthy")
-        enforce_users(server, options.ctl, authority)
-        ask(options.server, SOCKET, 0)
-        server.pause()
-        if "does not answer" not in ask(options.server, SOCKET, 1):
-            support.fail("a member that hangs is not told from one that is gone")
-        held = occupy()
-        if "does not answer" not in ask(options.server, SOCKET, 1):
-            support.fail("with %d checks before, a member that hangs is taken for one that is gone" % len(held))
-    finally:
-        server.stop()
-        shutil.rmtree(directory)
-    print("healthy behind certificates and users")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("is_backlog_full", [False, True], ids=["first_check", "full_backlog"])
+def test_check_reports_a_member_that_hangs(build, new_member, is_backlog_full):
+    new_member().pause()
+    if is_backlog_full:
+        fill_backlog()
+    status, text = ask(build)
+    assert status == 1 and "does not answer" in text

@@ -1,7 +1,5 @@
 """What operators meet: ports for HTTP and metrics, the log's rotation, slow requests in the log, etcd's sample file.
 
-    operator_surface.py --server build/release/quorald [--part ports]
-
 Where etcd's behaviour is the measure, the reference gets the same flags and requests, and the answers are compared.
 """
 
@@ -14,37 +12,14 @@ import os
 import re
 import shutil
 import socket
-import sys
-import time
+
+import pytest
 
 from harness import support
+from harness.client import Client
+from harness.support import wait_until
 
 rpc, _ = support.load_messages()
-CHECKS = [0]
-
-
-def check(condition, text):
-    CHECKS[0] += 1
-    if not condition:
-        support.fail(text)
-
-
-def call(target, method, request, response=None, timeout=60):
-    """A unary call; the answer as bytes, or decoded."""
-    calls = support.Calls(target)
-    try:
-        answer = calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=timeout)
-        return response.FromString(answer) if response else answer
-    finally:
-        calls.close()
-
-
-def wait_until(condition, what, seconds=60.0):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            support.fail("not within %g s: %s" % (seconds, what))
-        time.sleep(0.02)
 
 
 # ---- ports ----
@@ -57,7 +32,7 @@ HEADERS = ("Content-Type", "Allow", "X-Content-Type-Options", "Access-Control-Al
 
 def ask(port, method, path):
     """What the page is, as far as two servers can agree on it; None = no HTTP there."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=support.PATIENCE_S)
     try:
         connection.request(method, path)
         answer = connection.getresponse()
@@ -75,7 +50,7 @@ def ask(port, method, path):
 
 def answer_to_grpc(port):
     """HTTP/2 is for gRPC alone: how does the server answer the beginning of a connection?"""
-    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+    with socket.create_connection(("127.0.0.1", port), timeout=support.PATIENCE_S) as connection:
         connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
         try:
             answer = connection.recv(1000)
@@ -84,62 +59,57 @@ def answer_to_grpc(port):
     return "settings" if answer[3:4] == b"\4" else answer.split(b"\r\n")[0].decode()
 
 
-def part_ports(options, directory):
-    """gRPC, HTTP and metrics on ports of their own: each serves what it serves in etcd, and nothing else."""
-    version, etcd, _ = support.reference()
-    found = []
+def survey_ports(new_member, binary=None):
+    """Starts a server with three ports, and returns what each answers to PAGES and to gRPC."""
+    http_port, metrics_port = support.free_ports(2)
+    server = new_member("--listen-client-http-urls=http://127.0.0.1:%d" % http_port,
+                        "--listen-metrics-urls=http://127.0.0.1:%d" % metrics_port, binary=binary)
 
-    def has_settled(port):
-        """A fresh etcd serves before it has settled the version of its storage, and until then shows an older one."""
-        versions = json.loads(ask(port, "GET", "/version")[2])
-        return versions["storage"] == versions["etcdcluster"]
+    def has_settled():
+        """A new etcd serves before it has set the version of its storage, and until then reports an older one."""
+        answer = ask(http_port, "GET", "/version")
+        versions = answer and json.loads(answer[2])
+        return versions and versions["storage"] == versions["etcdcluster"]
 
-    for i, binary in enumerate((options.server, etcd)):
-        if i == 1 and version.startswith("3.4"):
-            break  # it has no --listen-client-http-urls
-        http_port, metrics_port = support.free_ports(2)
-        server = support.Server(binary, "%s/%d" % (directory, i), extra=[
-            "--listen-client-http-urls=http://127.0.0.1:%d" % http_port,
-            "--listen-metrics-urls=http://127.0.0.1:%d" % metrics_port]).start()
-        ports = {"client": server.client_port, "http": http_port, "metrics": metrics_port}
-        wait_until(lambda: has_settled(http_port), "the versions are settled")  # pylint: disable=W0640
-        pages = {(name, method, path): ask(port, method, path)
-                 for name, port in ports.items() for method, path in PAGES}
-        found.append((pages, {name: answer_to_grpc(port) for name, port in ports.items()}))
-        server.stop()
-    pages, answers = found[0]
+    wait_until("the storage version is set", has_settled)
+    wait_until("the port for metrics is open", lambda: ask(metrics_port, "GET", "/livez"))
+    ports = {"client": server.client_port, "http": http_port, "metrics": metrics_port}
+    pages = {(name, method, path): ask(port, method, path) for name, port in ports.items() for method, path in PAGES}
+    return pages, {name: answer_to_grpc(port) for name, port in ports.items()}
+
+
+@pytest.mark.smoke
+def test_separate_ports_serve_what_they_serve_in_etcd(new_member):
+    pages, answers = survey_ports(new_member)
     http1_alone = "HTTP/1.1 505 HTTP Version Not Supported"  # so quoralctl can say what is wrong about the port
-    check(answers == {"client": "settings", "http": http1_alone, "metrics": http1_alone},
-          "gRPC is answered with %s" % answers)
-    check(pages["http", "GET", "/version"][0] == 200 and pages["metrics", "GET", "/version"][0] == 404,
-          "which port has /version")
-    check(pages["client", "GET", "/health"] is None, "HTTP on a port for gRPC alone")
-    if len(found) > 1:
-        check([port for port, answer in found[1][1].items() if answer == "settings"] == ["client"],
-              "the reference answers gRPC with %s" % found[1][1])
-        for page, answer in pages.items():
-            check(answer == found[1][0][page], "%s: %s, reference %s" % (page, answer, found[1][0][page]))
+    assert answers == {"client": "settings", "http": http1_alone, "metrics": http1_alone}
+    assert (pages["http", "GET", "/version"][0], pages["metrics", "GET", "/version"][0]) == (200, 404)
+    assert pages["client", "GET", "/health"] is None
+    version, etcd, _ = support.reference()
+    if not version.startswith("3.4"):  # it has no --listen-client-http-urls
+        their_pages, their_answers = survey_ports(new_member, etcd)
+        assert [port for port, answer in their_answers.items() if answer == "settings"] == ["client"]
+        assert pages == their_pages
 
 
 # ---- slow requests ----
 
-def slow_requests(target):
+def slow_requests(server):
     """Those that etcd describes, and one that it only names."""
+    client = Client(server)
     put = rpc.PutRequest(key=b"a\x01\"k", value=b"secret", lease=0)
-    call(target, "KV/Put", put)
-    call(target, "KV/Range", rpc.RangeRequest(key=b"a", range_end=b"b", limit=7, keys_only=True))
-    call(target, "KV/Txn", rpc.TxnRequest(
+    client.call("KV/Put", put)
+    client.call("KV/Range", rpc.RangeRequest(key=b"a", range_end=b"b", limit=7, keys_only=True))
+    client.call("KV/Txn", rpc.TxnRequest(
         compare=[rpc.Compare(target=rpc.Compare.VALUE, key=b"x", value=b"secret")],
         success=[rpc.RequestOp(request_put=put)],
         failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=b"y")), rpc.RequestOp(request_put=put)]))
-    call(target, "KV/DeleteRange", rpc.DeleteRangeRequest(key=b"a", range_end=b"b"))
-    call(target, "Lease/LeaseLeases", rpc.LeaseLeasesRequest())
+    client.call("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"a", range_end=b"b"))
+    client.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest())
 
 
 def stats_in(server):
-    lines = server.log_since_start().rpartition(b"\n")[0].splitlines()  # the last one may be half written
-    entries = [json.loads(line) for line in lines if b'"request stats"' in line]
-    return [entry for entry in entries if entry["msg"] == "request stats"]
+    return [entry for entry in server.log_entries("request stats") if entry["msg"] == "request stats"]
 
 
 def plain_text(content):
@@ -148,33 +118,33 @@ def plain_text(content):
     return re.sub(" +", " ", content).replace(" >", ">").strip()
 
 
-def part_slow(options, directory):
-    """Requests above --warning-unary-request-duration are logged as in etcd, without values; others are not."""
+def logged_requests(new_member, binary=None):
+    server = new_member("--warning-unary-request-duration=1ns", binary=binary)
+    before = len(stats_in(server))
+    slow_requests(server)
+    wait_until("five requests are logged", lambda: len(stats_in(server)) >= before + 5)
+    assert b"secret" not in server.log_since_start()
+    return stats_in(server)[before:]
+
+
+@pytest.mark.smoke
+def test_slow_requests_are_logged_as_in_etcd_without_values(new_member):
+    logged = logged_requests(new_member)
+    for ours in logged:
+        assert ours["level"] == "warn" and ours["remote"].startswith("127.0.0.1:")
+        assert re.fullmatch(r"[0-9.]+(µs|ms|s)", ours["time spent"]) and ours["start time"] <= ours["ts"]
     version, etcd, _ = support.reference()
-    found = []
-    servers = [support.Server(binary, "%s/%d" % (directory, i), extra=["--warning-unary-request-duration=1ns"]).start()
-               for i, binary in enumerate([options.server] if version.startswith("3.4") else [options.server, etcd])]
-    for server in servers:
-        before = len(stats_in(server))
-        slow_requests(server.target)
-        wait_until(lambda: len(stats_in(server)) >= before + 5, "five lines")  # pylint: disable=W0640
-        found.append(stats_in(server)[before:])
-        check(b"secret" not in server.log_since_start(), "a value is in the log")
-        server.stop()
-    for k, ours in enumerate(found[0]):
-        check(ours["level"] == "warn" and ours["remote"].startswith("127.0.0.1:") and
-              re.fullmatch(r"[0-9.]+(µs|ms|s)", ours["time spent"]) and ours["start time"] <= ours["ts"],
-              "a slow request: %s" % ours)
-        for theirs in found[1][k:k + 1]:
-            check(set(ours) == set(theirs), "fields %s, reference %s" % (sorted(ours), sorted(theirs)))
-            for field in ("response type", "request count", "request size", "response count"):
-                check(ours[field] == theirs[field], "%s: %s, reference %s" % (field, ours, theirs))
-            check(plain_text(ours["request content"]) == plain_text(theirs["request content"]),
-                  "%s, reference %s" % (ours["request content"], theirs["request content"]))
-    quiet = support.Server(options.server, directory + "/quiet", extra=["--warning-unary-request-duration=1h"]).start()
-    slow_requests(quiet.target)
-    check(not stats_in(quiet), "fast requests are logged")
-    quiet.stop()
+    for ours, theirs in zip(logged, [] if version.startswith("3.4") else logged_requests(new_member, etcd)):
+        assert set(ours) == set(theirs)
+        for field in ("response type", "request count", "request size", "response count"):
+            assert ours[field] == theirs[field], field
+        assert plain_text(ours["request content"]) == plain_text(theirs["request content"])
+
+
+def test_fast_requests_are_not_logged(new_member):
+    server = new_member("--warning-unary-request-duration=1h")
+    slow_requests(server)
+    assert not stats_in(server)
 
 
 # ---- rotation ----
@@ -190,58 +160,55 @@ def lines_of(path):
         return file.read().splitlines()
 
 
-def part_rotation(options, directory):
+@pytest.mark.smoke
+def test_log_is_rotated_compressed_and_pruned(new_member, directory):
     """The file and stderr get the same lines, over kill -9 and restarts, whatever becomes of the file meanwhile."""
     logs = directory + "/logs"
     path = logs + "/quoral.log"
-    server = support.Server(options.server, directory + "/data", extra=[
-        "--warning-unary-request-duration=1ns", "--enable-log-rotation", "--log-outputs=stderr," + path,
-        '--log-rotation-config-json={"maxsize": 1, "compress": true}'])
+    server = new_member("--warning-unary-request-duration=1ns", "--enable-log-rotation", "--log-outputs=stderr," + path,
+                        '--log-rotation-config-json={"maxsize": 1, "compress": true}', start=False)
 
     def old(suffix=""):
         return sorted(glob.glob(logs + "/quoral-*.log" + suffix))
 
     for _ in range(3):
-        server.start()
-        for i in range(60):  # each line has about 80 KB
-            call(server.target, "KV/Put", rpc.PutRequest(key=b"%d" % i + b"\xff" * 16000, value=b"v"))
+        client = Client(server.start())
+        for i in range(25):  # each line has about 80 KB
+            client.put(b"%d" % i + b"\xff" * 16000)
+        # kill -9 in the middle of a write would leave half a line on stderr.
+        wait_until("all puts are logged", lambda: len(stats_in(server)) == 25)
         server.kill()
     server.start()
-    wait_until(lambda: len(old(".gz")) >= 10 and not old(), "old files are compressed")
+    wait_until("old files are compressed", lambda: len(old(".gz")) >= 4 and not old())
     server.terminate()
     names = old(".gz")
     form = r"quoral-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}\.log\.gz"
-    check(all(re.fullmatch(form, os.path.basename(name)) for name in names),
-          "names of old files: %s" % names)
+    assert all(re.fullmatch(form, os.path.basename(name)) for name in names), names
     files = [lines_of(name) for name in names + [path]]
     sizes = [sum(len(line) + 1 for line in lines) for lines in files]
-    check(max(sizes) <= 1 << 20, "files of 1 MiB have %s bytes" % sizes)
+    assert max(sizes) <= 1 << 20, "files of 1 MiB have %s bytes" % sizes
     in_files = collections.Counter(line for lines in files for line in lines)
     with open(server.log_path, "rb") as log:
         on_stderr = collections.Counter(line for line in log.read().splitlines())
-    check(not on_stderr - in_files, "lines that are not in the files: %s" % [
-        line[:200] for line in (on_stderr - in_files)])
+    assert [line[:200] for line in on_stderr - in_files] == []
     # Old files go when there are more than wanted; what is no log of ours stays.
     with open(logs + "/quoral-notes.log", "w", encoding="utf-8") as notes:
         notes.write("mine")
     server.extra[-1] = '--log-rotation-config-json={"maxsize": 1, "maxbackups": 2}'
     server.start()
-    wait_until(lambda: len(old(".gz")) == 2, "old files are removed")
-    check(old(".gz") == names[-2:] and old() == [logs + "/quoral-notes.log"], "which files stay: %s" % os.listdir(logs))
-    server.stop()
+    wait_until("old files are removed", lambda: len(old(".gz")) == 2)
+    assert old(".gz") == names[-2:] and old() == [logs + "/quoral-notes.log"], "which files stay: %s" % os.listdir(logs)
 
 
-def part_moved(options, directory):
+def test_log_file_can_be_copied_and_truncated(new_member, directory):
     """Without rotation logrotate's copytruncate works: the next line is at the beginning of the emptied file."""
     path = directory + "/quoral.log"
-    server = support.Server(options.server, directory + "/data", extra=[
-        "--warning-unary-request-duration=1ns", "--log-outputs=stderr," + path]).start()
+    server = new_member("--warning-unary-request-duration=1ns", "--log-outputs=stderr," + path)
     shutil.copy(path, path + ".1")
     os.truncate(path, 0)
-    call(server.target, "KV/Put", rpc.PutRequest(key=b"a"))
-    wait_until(lambda: b"\n" in read(path), "a line in the emptied file")
-    check(all(json.loads(line) for line in lines_of(path)), "lines in the emptied file")
-    server.stop()
+    Client(server).put("a")
+    wait_until("the emptied file has a line", lambda: b"\n" in read(path))
+    assert all(json.loads(line) for line in read(path).split(b"\n")[:-1])
 
 
 # ---- etcd's sample file ----
@@ -307,40 +274,15 @@ tls-max-version: 'TLS1.3'
 """
 
 
-def part_sample(options, directory):
-    """A configuration file with every key of etcd's sample starts a server."""
-    server = support.Server(options.server, directory + "/data")
+def test_every_key_of_etcds_sample_file_is_accepted(build, new_member, directory):
+    server = new_member(start=False)
     server.client_port = support.free_port_row(4)[0]  # with a file no variable counts, so it takes the native ports too
     path = directory + "/etcd.conf.yml"
     with open(path, "w", encoding="utf-8") as file:
         file.write(SAMPLE % {"data": server.data_dir, "peer": server.peer_port, "client": server.client_port})
-    server.command = lambda: [options.server, "--config-file=" + path]
-    server.start()
-    call(server.target, "KV/Put", rpc.PutRequest(key=b"a", value=b"1"))
-    answer = call(server.target, "Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)
-    check([member.name for member in answer.members] == ["sample"], "members: %s" % answer)
-    check(ask(server.client_port, "GET", "/debug/actors")[0] == 200, "enable-pprof")
-    levels = {entry["level"] for entry in stats_in(server)}
-    check("debug" in levels, "at the level debug each request is logged: %s" % levels)
-    server.stop()
-
-
-PARTS = {"ports": part_ports, "slow": part_slow, "rotation": part_rotation, "moved": part_moved, "sample": part_sample}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    options = support.parse(parser)
-    for part in options.part or PARTS:
-        directory = support.scratch("operator")
-        before = CHECKS[0]
-        PARTS[part](options, directory)
-        shutil.rmtree(directory)
-        print("%s: %d checks passed" % (part, CHECKS[0] - before), flush=True)
-    support.count("operators: %d checks passed" % CHECKS[0])
-    sys.exit(0)
-
-
-if __name__ == "__main__":
-    main()
+    server.command = lambda: [build.server, "--config-file=" + path]
+    client = Client(server.start())
+    client.put("a")
+    assert [member.name for member in client.call("Cluster/MemberList", rpc.MemberListRequest()).members] == ["sample"]
+    assert ask(server.client_port, "GET", "/debug/actors")[0] == 200, "enable-pprof"
+    server.wait_for_log("request stats", lambda entry: entry["level"] == "debug")

@@ -1,7 +1,5 @@
 """Starting: command line, environment, configuration file, locks, foreign data, identity, systemd.
 
-    start_up.py --server build/release/quorald [--part lock]
-
 Where etcd's behaviour is the measure, the reference runs the same command lines and exit codes are compared.
 """
 
@@ -14,38 +12,27 @@ import shutil
 import socket
 import stat
 import subprocess
-import sys
-import time
 import urllib.error
 import urllib.request
 
-from harness import support
+import pytest
+
+from harness import resources, support
+from harness.client import Client
+from harness.support import PATIENCE_S, check
 
 rpc, _ = support.load_messages()
-CHECKS = [0]
-
-
-def check(condition, text):
-    CHECKS[0] += 1
-    if not condition:
-        support.fail(text)
 
 
 def put(server, key=b"a", value=b"1"):
-    calls = support.Calls(server.target)
-    answer = calls.unary("etcdserverpb.KV/Put")(rpc.PutRequest(key=key, value=value).SerializeToString(), timeout=60)
-    calls.close()
-    return rpc.PutResponse.FromString(answer).header
+    return Client(server).call("KV/Put", rpc.PutRequest(key=key, value=value)).header
 
 
 def get(server, key=b"a"):
-    calls = support.Calls(server.target)
-    answer = calls.unary("etcdserverpb.KV/Range")(rpc.RangeRequest(key=key).SerializeToString(), timeout=60)
-    calls.close()
-    return rpc.RangeResponse.FromString(answer)
+    return Client(server).range(key)
 
 
-def run(binary, arguments, directory, env=None, timeout=60):
+def run(binary, arguments, directory, env=None, timeout=PATIENCE_S):
     """(exit code or None if it serves, output). Started in the directory, so that a default data dir lands there."""
     process = subprocess.Popen(support.dying_with_parent([binary] + arguments), stdout=subprocess.PIPE,
                                stderr=subprocess.STDOUT, cwd=directory, env=dict(os.environ, **(env or {})),
@@ -62,7 +49,7 @@ def ends_badly(server, words, what):
     """Starts it, expects an end with a non-zero code and one of the words in the log."""
     server.start(wait=False)
     try:
-        code = server.process.wait(60)
+        code = server.process.wait(PATIENCE_S)
     except subprocess.TimeoutExpired:
         text = server.tail()
         server.stop()
@@ -73,15 +60,21 @@ def ends_badly(server, words, what):
     check(any(w in text.lower() for w in words), "%s: none of %s in its output:\n%s" % (what, words, server.tail()))
 
 
-def part_lock(options, directory):
-    """One process per data directory and per port. A start that finds a port taken makes no member: the corrected one,
-    here with another token, begins the cluster that it is told to."""
-    first = support.Server(options.server, directory + "/data").start()
-    header = put(first)
-    second = support.Server(options.server, directory + "/data", label="second")
+@pytest.mark.smoke
+def test_second_process_on_a_data_directory_is_refused(new_member, directory):
+    first = new_member()
+    put(first)
+    second = new_member(data_dir=first.data_dir, start=False)
     second.log_path = directory + "/second.log"
     ends_badly(second, ("lock", "in use", "another"), "a second process on the data directory")
-    third = support.Server(options.server, directory + "/other", label="third")
+    check(get(first).count == 1, "the first server after the other tried")
+
+
+def test_start_on_a_taken_port_leaves_no_member_behind(new_member):
+    """The corrected start, here with another token, begins the cluster that it is told to."""
+    first = new_member()
+    header = put(first)
+    third = new_member(start=False)
     own_ports = third.client_port, third.peer_port
     taken = "127.0.0.1:%d" % first.client_port
     for client_port, peer_port, extra in (
@@ -94,13 +87,10 @@ def part_lock(options, directory):
     third.extra = ["--initial-cluster-token=corrected"]
     third.start()
     check(put(third).cluster_id != header.cluster_id, "a failed start has left a member behind")
-    third.stop()
     check(get(first).count == 1, "the first server after the others tried")
-    first.stop()
 
 
-def part_foreign(options, directory):
-    """A real etcd's data directory is refused and stays as it is."""
+def test_data_directory_of_etcd_is_refused_and_left_alone(build, directory):
     _, etcd, _ = support.reference()
     other = support.Server(etcd, directory + "/etcd").start()
     put(other)
@@ -110,13 +100,12 @@ def part_foreign(options, directory):
         return {p: os.stat(p).st_size for p in glob.glob(directory + "/etcd/**", recursive=True) if os.path.isfile(p)}
 
     before = contents()
-    ours = support.Server(options.server, directory + "/etcd", label="server")
+    ours = support.Server(build.server, directory + "/etcd", label="server")
     ours.log_path = directory + "/ours.log"
     ends_badly(ours, ("etcd",), "a data directory of etcd")
     check(contents() == before, "the foreign directory was changed: %s, before %s" % (contents(), before))
     other.start()
     check(get(other).count == 1, "etcd on its directory afterwards")
-    other.stop()
 
 
 def check_first_line(server):
@@ -129,9 +118,10 @@ def check_first_line(server):
           "listen-native-urls" not in starting[0], "the log's line about what starts: %s" % starting)
 
 
-def part_identity(options, directory):
+@pytest.mark.smoke
+def test_existing_data_wins_over_bootstrap_flags(build, directory):
     """Existing data wins over the bootstrap flags, even over a template's; the directory is private and has member/."""
-    server = support.Server(options.server, directory + "/data").start()
+    server = support.Server(build.server, directory + "/data").start()
     header = put(server)
     check_first_line(server)
     check(stat.S_IMODE(os.stat(directory + "/data").st_mode) == 0o700, "mode of the data directory")
@@ -148,55 +138,56 @@ def part_identity(options, directory):
     check((again.header.cluster_id, again.header.member_id) == (header.cluster_id, header.member_id),
           "ids after a restart with other bootstrap flags")
     check(again.count == 1, "data after a restart")
-    server.stop()
+
+
+def test_wal_dir_holds_the_log_and_is_required_afterwards(build, directory):
     wal = directory + "/wal"
-    split = support.Server(options.server, directory + "/split", extra=["--wal-dir=" + wal]).start()
+    split = support.Server(build.server, directory + "/split", extra=["--wal-dir=" + wal]).start()
     put(split)
     check(os.listdir(wal), "files in --wal-dir")
     split.kill()
     split.start()
     check(get(split).count == 1, "data after kill -9 with --wal-dir")
     split.kill()
-    code, text = run(options.server, [], directory + "/split", {"ETCD_DATA_DIR": "."})
+    code, text = run(build.server, [], directory + "/split", {
+        "ETCD_DATA_DIR": ".", "ETCD_LISTEN_CLIENT_URLS": split.url, "ETCD_ADVERTISE_CLIENT_URLS": split.url,
+        "ETCD_LISTEN_PEER_URLS": split.listen_peer_url})
     check(code == 1 and "there is no log in" in text, "a start without the log: %r %s" % (code, text))
     split.start()
     check(get(split).count == 1, "data after a start without the log")
-    split.stop()
 
 
-def part_command_line(options, directory):
-    """Exit codes of wrong command lines are etcd's."""
+WRONG_COMMAND_LINES = [
+    (["--no-such-flag"], {}), (["-no-such-flag=1"], {}), (["word"], {}), (["--name"], {}), (["--help"], {}),
+    (["-h"], {}), (["--version"], {}), (["--heartbeat-interval=x"], {}), (["--pre-vote=maybe"], {}),
+    (["--listen-client-urls=localhost:1"], {}), (["--listen-client-urls=http://127.0.0.1:1"], {}),
+    (["--listen-client-urls=http://example.com:2379", "--advertise-client-urls=http://example.com:2379"], {}),
+    (["--initial-cluster-state=old"], {}), (["--heartbeat-interval=500", "--election-timeout=1000"], {}),
+    (["--election-timeout=PATIENCE_S000"], {}), (["--log-format=xml"], {}),
+    (["--logger=capnslog"], {}), (["--config-file=/nonexistent"], {}), (["--name=a"], {"ETCD_NAME": "b"}),
+    (["--auto-compaction-mode=sometimes"], {}), (["--initial-cluster=other=http://localhost:2380"], {}),
+    ([], {"ETCD_HEARTBEAT_INTERVAL": "x"}),
+    (["--snapshot-count=-1"], {}), (["--max-txn-ops=abc"], {})]
+
+
+@pytest.mark.parametrize("arguments, env", WRONG_COMMAND_LINES,
+                         ids=[" ".join([*env, *arguments]) for arguments, env in WRONG_COMMAND_LINES])
+def test_exit_code_is_etcds(build, arguments, env):
     version, etcd, _ = support.reference()
-    lines = [(["--no-such-flag"], {}), (["-no-such-flag=1"], {}), (["word"], {}), (["--name"], {}), (["--help"], {}),
-             (["-h"], {}), (["--version"], {}), (["--heartbeat-interval=x"], {}), (["--pre-vote=maybe"], {}),
-             (["--listen-client-urls=localhost:1"], {}), (["--listen-client-urls=http://127.0.0.1:1"], {}),
-             (["--listen-client-urls=http://example.com:2379", "--advertise-client-urls=http://example.com:2379"], {}),
-             (["--initial-cluster-state=old"], {}), (["--heartbeat-interval=500", "--election-timeout=1000"], {}),
-             (["--election-timeout=60000"], {}), (["--log-format=xml"], {}),
-             (["--logger=capnslog"], {}), (["--config-file=/nonexistent"], {}), (["--name=a"], {"ETCD_NAME": "b"}),
-             (["--auto-compaction-mode=sometimes"], {}), (["--initial-cluster=other=http://localhost:2380"], {}),
-             ([], {"ETCD_HEARTBEAT_INTERVAL": "x"}),
-             (["--snapshot-count=-1"], {}), (["--max-txn-ops=abc"], {})]
-    for arguments, env in lines:
-        codes, texts = [], []
-        for i, binary in enumerate((etcd, options.server)):
-            where = "%s/cl%d" % (directory, i)
-            shutil.rmtree(where, ignore_errors=True)
-            os.mkdir(where)
-            code, text = run(binary, arguments, where, env)
-            codes.append(code)
-            texts.append(text)
-        if version.startswith("3.4"):
-            codes[0] = codes[1]  # other flags, other codes: only that it ends is checked
-        check(codes[0] == codes[1] and codes[1] is not None, "%s %s: exit code %s, reference %s\n%s\n--- reference:\n%s" % (
-            arguments, env, codes[1], codes[0], texts[1][-1500:], texts[0][-1500:]))
-        check(texts[1].strip() != "", "%s: no word" % arguments)
-    _, text = run(options.server, ["--version"], directory)
-    check("etcd Version: 3.7.1" in text.splitlines(), "--version: %r" % text)
+    code, text = run(build.server, arguments, support.scratch("start", in_memory=True), env)
+    assert code is not None and text.strip()
+    if not version.startswith("3.4"):  # other flags, other codes: only that it ends is checked
+        their_code, their_text = run(etcd, arguments, support.scratch("start", in_memory=True), env)
+        assert code == their_code, "%s\n--- reference:\n%s" % (text[-1500:], their_text[-1500:])
 
 
-def part_sources(options, directory):
-    """Environment, configuration file, and what systemd is told."""
+def test_version_names_the_etcd_version(build, directory):
+    assert "etcd Version: 3.7.1" in run(build.server, ["--version"], directory)[1].splitlines()
+
+
+@pytest.mark.parametrize("source", [pytest.param("environment", marks=pytest.mark.smoke),
+                                    pytest.param("--config-file", marks=pytest.mark.smoke), "ETCD_CONFIG_FILE"])
+def test_configuration_is_read_and_systemd_is_notified(build, new_member, directory, source):
     client, peer, _, _ = support.free_port_row(4)  # with a file no variable counts, so it takes the native ports too
     urls = {"listen-client-urls": "http://127.0.0.1:%d" % client, "advertise-client-urls": "http://127.0.0.1:%d" % client,
             "listen-peer-urls": "http://127.0.0.1:%d" % peer, "initial-advertise-peer-urls": "http://127.0.0.1:%d" % peer,
@@ -206,48 +197,37 @@ def part_sources(options, directory):
         f.write("".join("%s: %s\n" % item for item in dict(urls, **{"data-dir": directory + "/from-file"}).items()))
     env = {"ETCD_" + k.upper().replace("-", "_"): v for k, v in
            dict(urls, **{"data-dir": directory + "/from-env"}).items()}
-    notify_path = directory + "/notify"
-    for name, arguments, more, data in (
-            ("environment", [], env, "/from-env"),
-            ("--config-file", ["--config-file=" + path], {"ETCD_DATA_DIR": directory + "/ignored"}, "/from-file"),
-            ("ETCD_CONFIG_FILE", ["--name=ignored"], {"ETCD_CONFIG_FILE": path}, "/from-file")):
-        notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        notify.bind(notify_path)
-        notify.settimeout(60)
-        with open(directory + "/sources.log", "wb") as log:
-            process = subprocess.Popen(support.dying_with_parent([options.server] + arguments), stdout=log, stderr=log,
-                                       cwd=directory, env=dict(os.environ, NOTIFY_SOCKET=notify_path, **more))
-        try:
-            try:
-                told = notify.recv(2000)
-                while told.startswith(b"STATUS="):  # warnings, for `systemctl status`
-                    told = notify.recv(2000)
-            except socket.timeout:
-                told = b"nothing"
-            with open(directory + "/sources.log", "rb") as log:
-                text = log.read().decode("utf-8", "replace")
-            check(told.startswith(b"READY=1"), "%s: systemd is told %r\n%s" % (name, told, text[-2000:]))
-            server = support.Server(options.server, directory + data)
-            server.client_port = client
-            put(server)
-            check(os.path.isdir(directory + data), "%s: data directory" % name)
-        finally:
-            process.kill()
-            process.wait()
-            notify.close()
-            os.unlink(notify_path)
+    arguments, more, data = {
+        "environment": ([], env, "/from-env"),
+        "--config-file": (["--config-file=" + path], {"ETCD_DATA_DIR": directory + "/ignored"}, "/from-file"),
+        "ETCD_CONFIG_FILE": (["--name=ignored"], {"ETCD_CONFIG_FILE": path}, "/from-file")}[source]
+    notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    resources.defer(notify.close)
+    notify.bind(directory + "/notify")
+    notify.settimeout(PATIENCE_S)
+    os.chdir(directory)
+    os.environ.update(more, NOTIFY_SOCKET=directory + "/notify")
+    server = new_member(start=False)
+    server.client_port = client
+    server.command = lambda: [build.server] + arguments
+    server.start(wait=False)
+    told = notify.recv(2000)
+    while told.startswith(b"STATUS="):  # warnings, for `systemctl status`
+        told = notify.recv(2000)
+    check(told.startswith(b"READY=1"), "systemd is told %r" % told)
+    put(server)
+    check(os.path.isdir(directory + data), "data directory")
     check(not os.path.exists(directory + "/ignored"), "a configuration file makes the environment ignored")
 
 
-def part_damage(options, directory):
-    """A log that is damaged in its middle is refused, and the message names file and offset."""
-    server = support.Server(options.server, directory + "/data").start()
-    for i in range(2000):
-        if i % 500 == 0:
-            put(server, b"k%d" % i, b"x" * 10000)
-        put(server, b"a", b"x" * 100)
+def test_log_damaged_in_the_middle_is_refused_with_file_and_offset(new_member):
+    server = new_member()
+    client = Client(server)
+    client.put("k", b"x" * 10000)
+    for _ in range(100):
+        client.put("a", b"x" * 100)
     server.kill()
-    logs = sorted(glob.glob(directory + "/data/member/wal/*"), key=os.path.getsize)
+    logs = sorted(glob.glob(server.data_dir + "/member/wal/*"), key=os.path.getsize)
     check(logs, "no log files in member/wal")
     with open(logs[-1], "r+b") as f:
         data = f.read(1 << 16)
@@ -256,14 +236,11 @@ def part_damage(options, directory):
         f.seek(at + 30)
         f.write(b"Y")
     server.start(wait=False)
-    end = time.monotonic() + 60
-    while server.alive() and time.monotonic() < end and not any(r in server.log_since_start() for r in support.READY):
-        time.sleep(0.02)
+    support.wait_until("the server exits or is ready", lambda: not server.alive() or server.log_entries("ready to serve"))
     check(not server.alive(), "it starts on a damaged log:\n%s" % server.tail())
     text = server.log_since_start().decode("utf-8", "replace")
     check(os.path.basename(logs[-1]) in text and "offset" in text.lower(),
           "the damage is not named by file and offset:\n%s" % server.tail())
-    server.process = None
 
 
 ACTORS = {"election", "replicator", "wal_writer", "applier", "keeper", "lease", "watch", "peer", "grpc_gateway",
@@ -291,44 +268,40 @@ def may_lower_nice():
         return False
 
 
-def part_threads(options, directory):
-    """Each actor's thread bears its name; the WAL writer's comes first where that is permitted, else it serves as well."""
-    server = support.Server(options.server, directory + "/data").start()
-    found = threads(server.process.pid)
-    check(ACTORS <= set(found), "names of threads: %s" % sorted(found))
+def test_threads_have_their_actors_names_and_the_wal_writer_has_priority(new_member):
+    pid = new_member().process.pid
+    support.wait_until("each actor has named its thread", lambda: ACTORS <= set(threads(pid)))
+    found = threads(pid)
     first = os.nice(0) - (10 if may_lower_nice() else 0)
     check(all(nice == (first if name == "wal_writer" else os.nice(0)) for name, nice in found.items()),
           "nice values: %s" % found)
-    server.stop()
-    if os.geteuid() == 0:
-        plain = directory + "/plain"
-        with open(plain, "w", encoding="utf-8") as f:
-            f.write('#!/bin/sh\nexec setpriv --bounding-set -sys_nice --pdeathsig KILL "%s" "$@"\n' %
-                    os.path.abspath(options.server))
-        os.chmod(plain, 0o755)
-        server = support.Server(plain, directory + "/data").start()
-        check(set(threads(server.process.pid).values()) == {os.nice(0)}, "nice values without the privilege")
-        put(server)
-        server.stop()
+
+
+def test_member_serves_without_the_privilege_to_raise_priority(new_member):
+    support.need_root("dropping a capability")
+    os.environ["QUORAL_WRAP"] = "setpriv --bounding-set -sys_nice --pdeathsig KILL"
+    server = new_member()
+    check(set(threads(server.process.pid).values()) == {os.nice(0)}, "nice values without the privilege")
+    put(server)
 
 
 def page(port, path):
     """The status and the text of one page."""
     try:
-        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, path), timeout=60) as answer:
+        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, path), timeout=PATIENCE_S) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as e:
         return e.code, e.read().decode()
 
 
-def part_kubeadm(options, directory):
+def test_command_line_of_kubeadm(build, new_member):
     """The command line of kubeadm's static pod, but for TLS: metrics and probes on the client port + 2."""
     client, peer, metrics, _ = support.free_port_row(4)
     client_url, peer_url = "http://127.0.0.1:%d" % client, "http://127.0.0.1:%d" % peer
-    server = support.Server(options.server, directory + "/data")
+    server = new_member(start=False)
     server.client_port = client
     server.command = lambda: [
-        options.server, "--advertise-client-urls=" + client_url, "--data-dir=" + server.data_dir,
+        build.server, "--advertise-client-urls=" + client_url, "--data-dir=" + server.data_dir,
         "--feature-gates=InitialCorruptCheck=true", "--initial-advertise-peer-urls=" + peer_url,
         "--initial-cluster=node=" + peer_url,
         "--listen-client-urls=" + client_url, "--listen-metrics-urls=http://127.0.0.1:%d" % metrics,
@@ -341,20 +314,19 @@ def part_kubeadm(options, directory):
         check(page(metrics, path)[0] == 200, "%s on the port for metrics: %s" % (path, page(metrics, path)))
     check("etcd_server_has_leader 1" in page(metrics, "/metrics")[1], "metrics on their own port")
     check(page(metrics, "/version")[0] == 404, "the port for metrics serves nothing else")
-    with socket.create_connection(("127.0.0.1", metrics), timeout=60) as grpc:
+    with socket.create_connection(("127.0.0.1", metrics), timeout=PATIENCE_S) as grpc:
         grpc.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         check(grpc.recv(1000).startswith(b"HTTP/1.1 505 "), "gRPC is let in on the port for metrics")
     check(b"--listen-metrics-urls asks for port %d" % metrics in server.log_since_start(),
           "nothing says where native clients are served:\n" + server.tail())
-    server.stop()
 
 
 def said_on(directory, command, terminal):
     """What it says until it ends, on a terminal or into a file."""
     ours, theirs = pty.openpty() if terminal else os.pipe()
     path = directory + "/bin:" + os.environ["PATH"]
-    process = subprocess.Popen(support.dying_with_parent([directory + "/dev"] + command), stdin=subprocess.DEVNULL,
-                               stdout=theirs, stderr=theirs, env=dict(os.environ, PATH=path))
+    process = support.spawn([directory + "/dev"] + command, stdin=subprocess.DEVNULL, stdout=theirs, stderr=theirs,
+                            env=dict(os.environ, PATH=path))
     os.close(theirs)
     text = b""
     with contextlib.suppress(OSError):  # the end of a terminal
@@ -363,11 +335,11 @@ def said_on(directory, command, terminal):
             if any(ready in text for ready in support.READY):
                 process.terminate()
     os.close(ours)
-    process.wait(60)
+    process.wait(PATIENCE_S)
     return text.decode()
 
 
-def part_terminal(options, directory):
+def test_dev_logs_for_people_on_a_terminal(build, directory):
     """On a terminal ./dev shows a log for people. What it would build is there: nothing is built."""
     for path, text in {"bin/cmake": "", "bin/dpkg-query": "echo installed",
                        "docker/cluster": 'echo "format: ${QUORAL_LOG_FORMAT:-}"'}.items():
@@ -377,7 +349,7 @@ def part_terminal(options, directory):
         os.chmod(directory + "/" + path, 0o755)
     shutil.copy(os.path.join(support.ROOT, "dev"), directory)
     os.makedirs(directory + "/build/release")
-    os.symlink(options.server, directory + "/build/release/quorald")
+    os.symlink(build.server, directory + "/build/release/quorald")
     client, peer = support.free_ports(2)
     flags = ["--listen-client-urls=http://127.0.0.1:%d" % client, "--advertise-client-urls=http://127.0.0.1:%d" % client,
              "--listen-peer-urls=http://127.0.0.1:%d" % peer]
@@ -386,27 +358,3 @@ def part_terminal(options, directory):
         check(('"msg":"starting"' if is_json else "\tstarting\t") in text, "./dev run %s: %s" % (more, text))
     check("format: console" in said_on(directory, ["cluster", "stop"], True), "./dev cluster on a terminal")
     check("format: \n" in said_on(directory, ["cluster", "stop"], False), "./dev cluster into a file")
-
-
-PARTS = {"lock": part_lock, "foreign": part_foreign, "identity": part_identity, "command_line": part_command_line,
-         "sources": part_sources, "damage": part_damage,
-         "threads": part_threads, "kubeadm": part_kubeadm,
-         "terminal": part_terminal}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    options = support.parse(parser)
-    for part in options.part or PARTS:
-        directory = support.scratch("start")
-        before = CHECKS[0]
-        PARTS[part](options, directory)
-        shutil.rmtree(directory)
-        print("%s: %d checks passed" % (part, CHECKS[0] - before), flush=True)
-    support.count("starting: %d checks passed" % CHECKS[0])
-    sys.exit(0)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,14 +1,9 @@
-"""The commands of docs/http.md for the JSON gateway, run as they stand there; only the address is the test's.
-
-    http_docs.py --server build/release/quorald
-"""
+"""The commands of docs/http.md for the JSON gateway, run as they stand there; only the address is the test's."""
 
 import json
 import os
 import re
-import shutil
 import subprocess
-import sys
 
 from harness import support
 
@@ -33,29 +28,13 @@ def script(lines, target):
         yield "echo; echo '%s'" % END
 
 
-def main():
-    options = support.parse(support.arguments(__doc__.splitlines()[0]))
-    if not shutil.which("jq"):
-        support.skip("jq is not installed")
+def test_documented_gateway_commands_succeed(member):
+    support.need_programs("curl", "jq")
     lines = commands()
-    directory = support.scratch("docs", in_memory=True)
-    server = support.Server(options.server, directory + "/data").start()
-    try:
-        said = subprocess.run(["bash", "-c", "\n".join(script(lines, server.target))], stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, timeout=5 * support.PATIENCE_S, check=True).stdout
-    finally:
-        server.stop()
+    said = subprocess.run(["bash", "-c", "\n".join(script(lines, member.target))], stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT, text=True, check=True).stdout
     answers = said.split(END)[:-1]
+    assert len(answers) == len(lines) >= 30
     for line, answer in zip(lines, answers):
-        if line.startswith("token="):
-            continue
-        if not answer.strip().startswith("{") or "code" in json.loads(answer):
-            support.fail("%s\n%s" % (line, answer))
-    if len(answers) != len(lines) or len(lines) < 30:
-        support.fail("%d commands, and %d answers" % (len(lines), len(answers)))
-    shutil.rmtree(directory)
-    support.count("docs/http.md: %d commands" % len(lines))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        if not line.startswith("token="):
+            assert answer.strip().startswith("{") and "code" not in json.loads(answer), line

@@ -1,36 +1,29 @@
 """/v3/events: clients that do nothing but follow have the right map at each of their ids, while they lose their
 connections, read slowly or come too late, members are killed and the history is compacted.
-
-    http_events.py --server build/release/quorald --writes 3000
 """
 
 import base64
+import contextlib
 import json
+import os
 import random
 import re
-import shutil
+import signal
 import socket
 import subprocess
 import threading
-import time
-import urllib.request
 
-from harness import support
-from harness.cluster import Cluster
+import pytest
+
+from harness import resources, support
+from harness.cluster import CALM
+from web.gateway import post
 
 rpc, _ = support.load_messages()
 
 PREFIX = b"/e/"
 KEYS = 40
 FOLLOWERS = 6
-END_S = support.PATIENCE_S
-CHECKS = [0]
-
-
-def check(condition, text):
-    CHECKS[0] += 1
-    if not condition:
-        support.fail(text)
 
 
 class Stream:
@@ -39,15 +32,17 @@ class Stream:
     def __init__(self, target, query, last_id="", receive_bytes=None, token=""):
         host, port = target.rsplit(":", 1)
         self.socket = socket.socket()
+        resources.defer(self.socket.close)
         if receive_bytes:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
-        self.socket.settimeout(END_S)
+        self.socket.settimeout(support.PATIENCE_S)
         self.socket.connect((host, int(port)))
         head = "GET /v3/events?%s HTTP/1.0\r\n" % query
         head += "Last-Event-ID: %s\r\n" % last_id if last_id else ""
         head += "Authorization: %s\r\n" % token if token else ""
         self.socket.sendall(head.encode() + b"\r\n")
         self.file = self.socket.makefile("rb")
+        resources.defer(self.file.close)
         self.status = int(self.file.readline().split()[1])
         while self.file.readline().strip():
             pass
@@ -104,7 +99,10 @@ class Writer:
                 self.cluster.call(self.member, "KV/DeleteRange", rpc.DeleteRangeRequest(key=key)))
             self.state.pop(key, None)
             self.note(answer.header.revision)
-            return
+        else:
+            self.put()
+
+    def put(self):
         # Now and then a revision that comes in pieces; and bytes that are no text.
         many = 40 if self.revision % 100 == 50 else self.random.randrange(1, 4)
         size = 15000 if many == 40 else self.random.randrange(60)
@@ -133,9 +131,21 @@ class Follower(threading.Thread):
         self.seen = []  # (revision, hash of the map)
         self.resets, self.connections, self.pieces = {}, 0, 0
         self.last = None  # the last revision there will be
+        self.stopped = threading.Event()
+        self.stream = None
+        resources.defer(self.stop)
+
+    def stop(self):
+        def has_stopped():
+            with contextlib.suppress(OSError, AttributeError):
+                self.stream.socket.shutdown(socket.SHUT_RDWR)
+            return not self.is_alive()
+
+        self.stopped.set()
+        support.wait_until("a follower stops", has_stopped)
 
     def is_done(self):
-        return self.last is not None and self.id == str(self.last)
+        return self.stopped.is_set() or self.id == str(self.last)
 
     def follow(self, stream, events):
         for self.id, said in stream:
@@ -145,7 +155,7 @@ class Follower(threading.Thread):
                 if said.get("reset"):
                     self.resets[said["reset"]] = self.resets.get(said["reset"], 0) + 1
                 if not said.get("more"):
-                    check(self.id == str(said["revision"]), "%s has the id %s" % (said["revision"], self.id))
+                    assert self.id == str(said["revision"])
                     self.seen.append((said["revision"], hash(frozenset(self.state.items()))))
             events -= 1
             if self.is_done() or events <= 0:
@@ -153,8 +163,8 @@ class Follower(threading.Thread):
 
     def fall_behind(self):
         behind = self.writer.revision + 400
-        while self.writer.revision < behind and self.last is None:
-            time.sleep(0.01)
+        while self.writer.revision < behind and self.last is None and not self.stopped.is_set():
+            self.stopped.wait(0.02)
 
     def run(self):
         while not self.is_done():
@@ -163,9 +173,10 @@ class Follower(threading.Thread):
             member = self.random.choice([m for m in self.cluster.members if m.alive()])
             is_slow = self.random.random() < 0.2
             try:
-                stream = Stream(member.target, "prefix=/e/", self.id, 4096 if is_slow else None)
+                stream = self.stream = Stream(member.target, "prefix=/e/", self.id, 4096 if is_slow else None)
             except (OSError, IndexError, ValueError):
-                continue  # it is being killed
+                self.stopped.wait(0.02)  # it is being killed, or is starting
+                continue
             self.connections += 1
             if is_slow:
                 self.fall_behind()
@@ -177,66 +188,88 @@ class Follower(threading.Thread):
             stream.close()
 
 
-def check_followers(cluster, writes, seed):
+@pytest.mark.smoke
+def test_stream_starts_with_the_state_follows_and_resumes(member, client):
+    def next_event(stream):
+        return next((event_id, said) for event_id, said in stream if said)
+
+    state = {}
+    client.put("/e/a", "1")
+    stream = Stream(member.target, "prefix=/e/")
+    _, said = next_event(stream)
+    apply(state, said)
+    assert (said["reset"], state) == ("start", {b"/e/a": b"1"})
+    revision = client.put("/e/b", b"\xff")
+    last_id, said = next_event(stream)
+    apply(state, said)
+    assert (last_id, state) == (str(revision), {b"/e/a": b"1", b"/e/b": b"\xff"})
+
+    client.delete("/e/a")
+    _, said = next_event(Stream(member.target, "prefix=/e/", last_id))
+    apply(state, said)
+    assert (said.get("reset"), state) == (None, {b"/e/b": b"\xff"})
+
+    client.put("/e/c", "2")
+    client.compact(client.put("/e/c", "3"))
+    _, said = next_event(Stream(member.target, "prefix=/e/", last_id))
+    apply(state, said)
+    assert (said["reset"], state) == ("compacted", {b"/e/b": b"\xff", b"/e/c": b"3"})
+
+
+def test_followers_have_the_right_map_through_faults(new_cluster, seed, scale):
+    cluster = new_cluster(timing=CALM)
     leader = cluster.leader()
     writer = Writer(cluster, leader, seed)
     followers = [Follower(cluster, writer, seed + i, i % 3 == 0) for i in range(FOLLOWERS)]
     others = [m for m in cluster.members if m is not leader]
     for follower in followers:
         follower.start()
-    for i in range(writes):
+
+    def has_covered_everything():
+        return any("compacted" in f.resets for f in followers) and any(f.pieces for f in followers)
+
+    writes, i = scale(900, hunt=4000), 0
+    while i < writes or not has_covered_everything():
+        assert i < writes + 20000, "no follower came too late, or no revision came in pieces"
         writer.write()
         if i % 300 == 299:
             cluster.call(leader, "KV/Compact", rpc.CompactionRequest(revision=writer.revision - 1))
         if i % 1000 == 500:
             for member in others:  # the one that was killed before may still be on its way
-                member.wait_ready(END_S)
+                member.wait_ready(support.PATIENCE_S)
             others[0].kill()
         if i % 1000 == 800:
             others[0].start(wait=False)
             others.reverse()
+        i += 1
     for follower in followers:
-        follower.last = writer.revision
-    end = time.monotonic() + END_S
+        follower.last = writer.revision + 1
+    writer.put()
     for follower in followers:
-        follower.join(max(0, end - time.monotonic()))
-        check(not follower.is_alive(), "a follower is at %s, not at %d" % (follower.id, writer.revision))
-        check(follower.state == writer.state, "a follower ends with another map")
+        follower.join(support.PATIENCE_S)
+        assert not follower.is_alive(), "a follower is at %s, not at %d" % (follower.id, writer.revision)
+        assert follower.state == writer.state
         for revision, content in follower.seen:
-            check(writer.maps.get(revision) in (content, None), "a follower has another map at %d" % revision)
-    resets = sum(f.resets.get("compacted", 0) for f in followers)
-    check(resets > 0, "nobody came too late")
-    check(sum(f.pieces for f in followers) > 0, "no revision came in pieces")
-    support.count("%d events to %d followers in %d connections, %d times with the state after a compaction" % (
-        sum(len(f.seen) for f in followers), FOLLOWERS, sum(f.connections for f in followers), resets))
+            assert writer.maps.get(revision) in (content, None), "a follower has another map at %d" % revision
 
 
-def check_docs(member):
-    """The commands of docs/http.md run as printed."""
+def test_documented_commands_print_a_key(member, client):
+    support.need_programs("curl", "jq")
+    client.put("/services/api/1", "up")
     with open(support.ROOT + "/docs/http.md", encoding="utf-8") as f:
         commands = [c for c in re.findall(r"```sh\n(.*?)```", f.read(), re.S) if "/v3/events" in c]
-    check(len(commands) >= 2, "docs/http.md has %d commands for events" % len(commands))
+    assert len(commands) >= 2
     for command in commands:
-        run = subprocess.Popen(["sh", "-c", command.replace("127.0.0.1:2379", member.target)],
-                               stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        line = run.stdout.readline()
-        while b"/services/api" not in line:
-            check(line, "%s says nothing of the key" % command)
-            line = run.stdout.readline()
-        run.stdout.close()  # the next event ends the pipe
-        run.terminate()
-        run.wait()
+        with subprocess.Popen(["sh", "-c", command.replace("127.0.0.1:2379", member.target)], stdout=subprocess.PIPE,
+                              stderr=subprocess.DEVNULL, start_new_session=True) as run:
+            try:
+                assert any(b"/services/api" in line for line in run.stdout), command
+            finally:
+                os.killpg(run.pid, signal.SIGKILL)  # the whole pipeline
 
 
-def post(member, path, request, token=""):
-    """A call by the JSON gateway."""
-    asked = urllib.request.Request(member.url + "/v3/" + path, json.dumps(request).encode(), {"Authorization": token})
-    with urllib.request.urlopen(asked, timeout=END_S) as answer:
-        return json.load(answer)
-
-
-def check_rights(member):
-    """A stream has its user's rights, and ends with them."""
+def test_stream_has_its_users_permissions_and_ends_with_them(new_member):
+    member = new_member("--bcrypt-cost=4")
     keys = {"key": base64.b64encode(PREFIX).decode(), "range_end": base64.b64encode(b"/e0").decode()}
     for path, request in (
             ("user/add", {"name": "root", "password": "r"}), ("user/grant", {"user": "root", "role": "root"}),
@@ -246,36 +279,11 @@ def check_rights(member):
         post(member, "auth/" + path, request)
     root, ann = (post(member, "auth/authenticate", {"name": name, "password": name[0]})["token"]
                  for name in ("root", "ann"))
-    check(Stream(member.target, "prefix=/e/").status == 401, "a stream without a token")
-    check(Stream(member.target, "prefix=/e/", token="x.1").status == 401, "a stream with a wrong token")
-    check(Stream(member.target, "prefix=/f/", token=ann).status == 403, "a stream of keys without a right")
+    assert Stream(member.target, "prefix=/e/").status == 401
+    assert Stream(member.target, "prefix=/e/", token="x.1").status == 401
+    assert Stream(member.target, "prefix=/f/", token=ann).status == 403
     stream = Stream(member.target, "prefix=/e/", token="Bearer " + ann)
-    check(stream.status == 200, "a stream with a right to the keys: %d" % stream.status)
-    check(next(iter(stream))[1]["reset"] == "start", "it begins with the state")
+    assert stream.status == 200
+    assert next(iter(stream))[1]["reset"] == "start"
     post(member, "auth/role/revoke", dict(keys, role="reader"), root)
-    check(b": etcdserver: permission denied\n" in list(stream.file), "a stream whose user has lost the right")
-
-
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--writes", type=int, default=3000)
-    parser.add_argument("--seed", type=int, default=random.randrange(10 ** 6))
-    options = support.parse(parser)
-    print("seed %d" % options.seed)
-    directory = support.scratch("http-events", in_memory=True)
-    cluster = Cluster(options.server, directory)
-    try:
-        cluster.start()
-        check_followers(cluster, options.writes, options.seed)
-        leader = cluster.leader()
-        cluster.call(leader, "KV/Put", rpc.PutRequest(key=b"/services/api/1", value=b"up"))
-        check_docs(leader)
-        check_rights(leader)
-    finally:
-        cluster.stop()
-    shutil.rmtree(directory)
-    support.count("%d checks of /v3/events" % CHECKS[0])
-
-
-if __name__ == "__main__":
-    main()
+    assert b": etcdserver: permission denied\n" in list(stream.file)

@@ -1,9 +1,4 @@
-"""The alert rules and the dashboard of docker/monitoring in a real Prometheus that watches three members.
-
-    monitoring.py --server build/release/quorald --ctl build/release/quoralctl
-
-Every panel gets data, every alert's expression finds its series, and the only alert is the one that was made.
-"""
+"""The alert rules and the dashboard of docker/monitoring in a real Prometheus that watches three members."""
 
 import json
 import os
@@ -14,8 +9,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-from harness import support
-from harness.cluster import Cluster
+from harness import resources, support
+from harness.cluster import CALM
 
 FOLDER = os.path.join(support.ROOT, "docker", "monitoring")
 RULES = ["cluster.rules.yml", "quoral.rules.yml"]
@@ -37,6 +32,10 @@ grpc_server_handling_seconds_bucket{grpc_type="unary",grpc_method!="",le!=""} pr
 """.split()
 
 
+def wait_until(what, condition):
+    return support.wait_until(what, condition, interval=0.25)  # queries are expensive
+
+
 def page(name):
     with open(os.path.join(FOLDER, name), encoding="utf-8") as file:
         return file.read()
@@ -54,20 +53,19 @@ class Prometheus:
             config = config.replace(printed, member.target)
         with open(os.path.join(directory, "prometheus.yml"), "w", encoding="utf-8") as file:
             file.write(config)
-        self.process = None
+        self.label, self.log_path = "prometheus", os.path.join(directory, "prometheus.log")
+        resources.add_server(self)
 
     def start(self):
-        with open(os.path.join(self.directory, "prometheus.log"), "wb") as log:
-            self.process = subprocess.Popen(
-                support.dying_with_parent(["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data",
-                                           "--web.listen-address=127.0.0.1:%d" % self.port]),
-                cwd=self.directory, stdout=log, stderr=log)
+        with open(self.log_path, "wb") as log:
+            support.spawn(["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data",
+                           "--web.listen-address=127.0.0.1:%d" % self.port], cwd=self.directory, stdout=log, stderr=log)
 
     def ask(self, path, **arguments):
         """The answer's data; None while it does not answer yet."""
         url = "http://127.0.0.1:%d/api/v1/%s?%s" % (self.port, path, urllib.parse.urlencode(arguments))
         try:
-            with urllib.request.urlopen(url, timeout=60) as answer:
+            with urllib.request.urlopen(url, timeout=support.PATIENCE_S) as answer:
                 return json.load(answer)["data"]
         except urllib.error.HTTPError as error:
             if error.code == 503:  # it is starting
@@ -77,47 +75,35 @@ class Prometheus:
             return None
 
     def rules(self):
-        found = []
-
-        def there():
-            found[:] = [self.ask("rules")]
-            return found[0]
-
-        Cluster.wait("Prometheus answers", there)
-        return [rule for group in found[0]["groups"] for rule in group["rules"]]
+        found = wait_until("Prometheus answers", lambda: self.ask("rules"))
+        return [rule for group in found["groups"] for rule in group["rules"]]
 
     def has_data(self, expression):
         answer = self.ask("query", query=expression)
         return bool(answer and answer["result"])
 
-    def stop(self):
-        if self.process is not None:
-            self.process.kill()
-            self.process.wait()
+
+def test_rules_pass_promtool():
+    support.need_programs("promtool")
+    for words in (["check", "rules", *RULES], ["test", "rules", "rules.test.yml"]):
+        done = subprocess.run(["promtool", *words], cwd=FOLDER, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
 
 
-def begin_check():
-    """promtool on the rules, beside the rest."""
-    return subprocess.Popen("promtool check rules %s && promtool test rules rules.test.yml" % " ".join(RULES),
-                            shell=True, cwd=FOLDER, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-
-
-def list_members(options, member, directory):
+def list_members(build, member, directory):
     """members.json, by the command that the manual has for it."""
     with open(os.path.join(support.ROOT, "docs", "operations.md"), encoding="utf-8") as manual:
         command = re.search(r"```sh\n(quoralctl member list.*?)```", manual.read(), re.S)[1]
-    environment = dict(os.environ, ETCDCTL_ENDPOINTS=member.target,
-                       PATH=os.path.dirname(options.ctl) + ":" + os.environ["PATH"])
-    subprocess.run(command, shell=True, cwd=directory, env=environment, check=True, timeout=60)
+    environment = dict(os.environ, ETCDCTL_ENDPOINTS=member.target, ETCDCTL_DIAL_TIMEOUT="60s",
+                       ETCDCTL_COMMAND_TIMEOUT="60s",
+                       PATH=os.path.dirname(build.ctl) + ":" + os.environ["PATH"])
+    subprocess.run(command, shell=True, cwd=directory, env=environment, check=True)
 
 
-def check_names():
-    """The alerts that the manual speaks of."""
+def test_alerts_named_in_the_manual_exist():
     with open(os.path.join(support.ROOT, "docs", "operations.md"), encoding="utf-8") as manual:
         named = set(re.findall(r"`(Quoral\w+)`", manual.read()))
-    missing = named - set(re.findall(r"alert: (\w+)", "".join(map(page, RULES))))
-    if missing or not named:
-        support.fail("docs/operations.md names alerts that are not there: %s" % missing)
+    assert named and named <= set(re.findall(r"alert: (\w+)", "".join(map(page, RULES))))
 
 
 def panels():
@@ -134,62 +120,34 @@ def check_data(prometheus):
         wanted += [("alert " + alert["name"], selector) for selector in METRIC.findall(alert["query"])]
     wanted += [("etcd's own", selector) for selector in ETCDS]
     for what, expression in wanted:
-        Cluster.wait("%s has data: %s" % (what, expression), lambda e=expression: prometheus.has_data(e))
-    return len(wanted), len(alerts)
+        wait_until("%s has data: %s" % (what, expression), lambda e=expression: prometheus.has_data(e))
 
 
 def check_alerts(prometheus):
-    """All are evaluated. The one that was made is there, and no other."""
-    def found():
+    """All rules are evaluated. The alert that was provoked fires, and no other."""
+    def firing():
         rules = prometheus.rules()
-        sick = [(r["name"], r["lastError"]) for r in rules if r["health"] == "err"]
-        if sick:
-            support.fail("alerts with errors: %s" % sick)
-        return {r["name"] for r in rules if r["state"] == "firing"}
+        assert not [(r["name"], r["lastError"]) for r in rules if r["health"] == "err"]
+        return all(r["health"] == "ok" for r in rules) and {r["name"] for r in rules if r["state"] == "firing"}
 
-    Cluster.wait("the alarm is told", lambda: "QuoralAlarm" in found())
-    if found() != {"QuoralAlarm"}:
-        support.fail("alerts without a reason: %s" % found())
+    wait_until("the alarm's alert fires", lambda: "QuoralAlarm" in (firing() or ()))
+    assert firing() == {"QuoralAlarm"}
 
 
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--ctl", required=True, type=os.path.abspath)
-    options = support.parse(parser)
-    for program in ("prometheus", "promtool", "jq"):
-        if not shutil.which(program):
-            support.skip("%s is not installed" % program)
-    check_names()
+def test_panels_and_alerts_have_data_in_prometheus(build, new_cluster):
+    support.need_programs("prometheus", "jq")
     directory = support.scratch("monitoring", in_memory=True)
-    checks = begin_check()
-    cluster = Cluster(options.server, directory)
-    for member in cluster.members:
-        member.extra.append("--metrics=extensive")
+    cluster = new_cluster("--metrics=extensive", timing=CALM, start=False)
     os.mkdir(directory + "/backups")
     cluster.members[0].extra += ["--backup-dir=" + directory + "/backups", "--backup-interval=1s"]
     prometheus = Prometheus(directory, cluster.members)
-    try:
-        cluster.start()
-        leader = cluster.leader()
-        service = json.dumps({"address": "127.0.0.1:%d" % prometheus.port}).encode()
-        cluster.call(leader, "KV/Put", cluster.rpc.PutRequest(key=b"/services/watcher/one", value=service))
-        cluster.call(leader, "Maintenance/Alarm", cluster.rpc.AlarmRequest(action=1, alarm=1))
-        list_members(options, leader, directory)
-        prometheus.start()
-        cluster.wait("it watches three members, and itself as a service", lambda: prometheus.has_data(
-            'count(up{cluster="quoral"} == 1) == 3 and on () up{service="watcher", name="one"} == 1'))
-        expressions, alerts = check_data(prometheus)
-        check_alerts(prometheus)
-        said = checks.communicate(timeout=100)[0]
-        if checks.returncode:
-            support.fail("promtool\n" + said)
-    finally:
-        checks.kill()
-        prometheus.stop()
-        cluster.stop()
-    shutil.rmtree(directory)
-    support.count("%d expressions of the dashboard and %d alerts have data in Prometheus" % (expressions, alerts))
-
-
-if __name__ == "__main__":
-    main()
+    leader = cluster.start().leader()
+    service = json.dumps({"address": "127.0.0.1:%d" % prometheus.port}).encode()
+    cluster.call(leader, "KV/Put", cluster.rpc.PutRequest(key=b"/services/watcher/one", value=service))
+    cluster.call(leader, "Maintenance/Alarm", cluster.rpc.AlarmRequest(action=1, alarm=1))
+    list_members(build, leader, directory)
+    prometheus.start()
+    wait_until("Prometheus scrapes three members, and itself as a service", lambda: prometheus.has_data(
+        'count(up{cluster="quoral"} == 1) == 3 and on () up{service="watcher", name="one"} == 1'))
+    check_data(prometheus)
+    check_alerts(prometheus)
