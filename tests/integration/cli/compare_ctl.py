@@ -1,8 +1,5 @@
-#!/usr/bin/env python3
 """Runs quoralctl and the reference etcdctl with the same commands against the same server and
 compares what they print (stdout and stderr, byte for byte) and their exit codes.
-
-    compare_ctl.py --ctl build/release/quoralctl --reference PATH/etcdctl --endpoint 127.0.0.1:2379
 
 A scenario is a list of steps. Each tool runs the whole scenario on an emptied store; then the
 results are compared step by step. What cannot be equal is mapped: revisions become relative to the
@@ -11,21 +8,24 @@ program's name becomes CTL. The reference's log lines (zap's JSON on stderr) are
 answer to wrong flags only the first line counts, since the help text is our own.
 """
 
-import argparse
 import os
 import re
 import select
 import signal
-import socket
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cli import ctl_scenarios
+import grpc
 
-STEP_TIMEOUT_S = 60
-WATCH_TIMEOUT_S = 60
+from harness import support
+from harness.client import rpc
+from harness.ctl_script import growing_timeouts
+
+STEP_TIMEOUT_S = 2 * support.PATIENCE_S
+WATCH_TIMEOUT_S = support.PATIENCE_S
+# The comparison makes revisions relative; a store at a revision far from small numbers keeps it from taking others for
+# revisions.
+HEAD_START = 1500
 REVISION_WINDOW = 1000  # revisions a scenario may add
 # etcdctl prints the raw gRPC error when gRPC or the server notices the deadline before etcdctl's own context does
 # (ContextError in clientv3). The description depends on which of them was first.
@@ -34,18 +34,15 @@ SERVERS_DEADLINE = re.compile("rpc error: code = DeadlineExceeded desc = "
 
 # What quoralctl says besides: which server does not answer and why, and what is expected instead of a wrong value.
 HINTS = rb'Warning: ("|--write-out |\S+:\d+: |the transaction |the members |users are |a range )'
+# An endpoint that `endpoint status`, `hashkv` or `health` reports as failed.
+LATE = rb'127\.0\.0\.1:\d+(?= \(| is unhealthy|","health":false)'
 
 
-class Unheard:
-    """An address whose port is taken and not listened on, as long as this process lives."""
-
-    def __init__(self):
-        self.socket = socket.socket()
-        self.socket.bind(("127.0.0.1", 0))
-        self.target = "127.0.0.1:%d" % self.socket.getsockname()[1]
-
-
-DEAD = Unheard()
+def advance(client):
+    put = client.calls.unary("etcdserverpb.KV/Put")
+    for _ in range(HEAD_START // 50):
+        for future in [put.future(rpc.PutRequest(key=b"start").SerializeToString()) for _ in range(50)]:
+            future.result()
 
 
 class Tool:
@@ -56,17 +53,19 @@ class Tool:
         self.name = os.path.basename(path)
         self.endpoint = endpoint
 
-    def command(self, args, with_endpoint=True):
+    def command(self, args, with_endpoint=True, env=None):
+        """The default timeout is too short for a busy machine. A step's own flag comes later, and overrides this."""
         endpoint = ["--endpoints", self.endpoint] if with_endpoint else []
-        return [self.path] + endpoint + args
+        patience = [] if "ETCDCTL_COMMAND_TIMEOUT" in (env or {}) else ["--command-timeout=%ds" % support.PATIENCE_S]
+        return [self.path] + endpoint + patience + args
 
     def environment(self, extra):
         env = {k: v for k, v in os.environ.items() if not re.match("(ETCD|QUORAL)", k)}
-        env.update(extra or {})
+        env.update(extra or {}, GOMAXPROCS="1", GOGC="off")  # etcdctl starts faster
         return env
 
     def run(self, args, stdin=b"", env=None, with_endpoint=True):
-        done = subprocess.run(self.command(args, with_endpoint), input=stdin, capture_output=True,
+        done = subprocess.run(self.command(args, with_endpoint, env), input=stdin, capture_output=True,
                               env=self.environment(env), timeout=STEP_TIMEOUT_S, check=False)
         return done.stdout, done.stderr, done.returncode
 
@@ -112,6 +111,7 @@ class Mapper:
     def __init__(self, base):
         self.base = base
         self.leases = {}
+        self.hex = False  # the step has --hex
 
     def lease(self, value):
         if value == 0:
@@ -135,9 +135,10 @@ class Mapper:
         text = re.sub(r'(?<=notify: )(\d+)', lambda m: self.relative(int(m.group(1))), text)
         text = re.sub(r'(?<=REVISION=)(\d+)', lambda m: self.relative(int(m.group(1))), text)
         text = re.sub(r'(?<=raftIndex":)\d+|(?<=raftAppliedIndex":)\d+', "INDEX", text)
+        # Decimal ids first: a random one may have 16 digits, too.
+        decimal = '(?:"lease"|"id"|"ID"):' + ('' if self.hex else '|"Lease" : |"ID" : ')
+        text = re.sub(r'(%s)(\d{10,})' % decimal, lambda m: m.group(1) + self.decimal_id(int(m.group(2))), text)
         text = re.sub(r'\b[0-9a-f]{16}\b', lambda m: self.hex_id(m.group(0)), text)
-        text = re.sub(r'((?:"lease"|"id"|"ID"):|"Lease" : |"ID" : )(\d{15,})',
-                      lambda m: m.group(1) + self.decimal_id(int(m.group(2))), text)
         text = re.sub(r'[0-9.]+(µs|ms|s)(?=["\s)]|$)', "TIME", text)
         text = re.sub(r'(?<=keys\(\[)[^]]*|(?<="keys":\[)[^]]*',
                       lambda m: " ".join(sorted(re.split("[ ,]", m.group(0)))), text)
@@ -191,37 +192,34 @@ def without_logs(stderr):
     return b"\n".join(l for l in lines if not re.match(rb'\{"level"|' + HINTS, l))
 
 
-def current_revision(reference):
-    out, err, code = reference.run(["get", "a", "-w", "json"])
-    if code != 0:
-        sys.exit(f"the server at {reference.endpoint} does not answer: {err.decode()}")
-    return int(re.search(rb'"revision":(\d+)', out).group(1))
+def empty_store(client):
+    """Returns the revision."""
+    for lease in client.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest()).leases:
+        try:
+            client.call("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease.ID))
+        except grpc.RpcError as error:
+            assert error.code() == grpc.StatusCode.NOT_FOUND  # it has just expired
+    return client.delete("", prefix=True).header.revision
 
 
-def empty_store(reference):
-    reference.run(["del", "", "--prefix"])
-    for line in reference.run(["lease", "list"])[0].split(b"\n")[1:]:
-        if line:
-            reference.run(["lease", "revoke", line.decode()])
-
-
-def fill_in(text, base, leases, tool):
+def fill_in(text, base, leases, tool, dead):
     text = re.sub(r"\{rev\+(\d+)\}", lambda m: str(base + int(m.group(1))), text)
     text = re.sub(r"\{lease(\d+)\}", lambda m: leases[int(m.group(1)) - 1], text)
-    return text.replace("{endpoint}", tool.endpoint).replace("{dead}", DEAD.target)
+    return text.replace("{endpoint}", tool.endpoint).replace("{dead}", dead)
 
 
 class Run:
     """One tool going through one scenario."""
 
-    def __init__(self, tool, base):
+    def __init__(self, tool, base, dead):
         self.tool = tool
+        self.dead = dead
         self.base = base
         self.mapper = Mapper(base)
         self.leases = []
 
     def fill(self, text):
-        return fill_in(text, self.base, self.leases, self.tool)
+        return fill_in(text, self.base, self.leases, self.tool, self.dead)
 
     def execute(self, step):
         """(stdout, stderr without logs, exit code) as they come."""
@@ -231,9 +229,20 @@ class Run:
         if "lines" in step:
             out, err, code = self.tool.run_until(args, stdin, env, step["lines"],
                                                  step.get("stderr_lines", 0))
+        elif "answers" in step:
+            out, err, code = self.run_with_silent_endpoint(args, step)
         else:
             out, err, code = self.tool.run(args, stdin, env, step.get("endpoint", True))
         return out, without_logs(err), code
+
+    def run_with_silent_endpoint(self, args, step):
+        """The command waits out its timeout, so that starts short. It grows if a working endpoint has missed it."""
+        for timeout in growing_timeouts():
+            out, err, code = self.tool.run(["--command-timeout=" + timeout] + args, b"", {}, step.get("endpoint", True))
+            late = set(re.findall(LATE, out + without_logs(err)))
+            if not late & {target.encode() for target in self.fill(step["answers"]).split(",")}:
+                break
+        return out, err, code
 
     def learn(self, out):
         """Remembers the names of what a step has made."""
@@ -243,7 +252,10 @@ class Run:
 
     def step(self, step):
         tool, mapper = self.tool, self.mapper
+        mapper.hex = "--hex" in step["args"]
+        begin = time.monotonic()
         out, err, code = self.execute(step)
+        print("%5.2f s %s %.100r: %s %.100r" % (time.monotonic() - begin, tool.name, step["args"], code, err))
         self.learn(out)
         if step.get("usage"):
             err = err.split(b"\n")[0]
@@ -256,65 +268,43 @@ class Run:
         return mapped, mapper.text(err, tool.name), code
 
 
-def run_both(ctl, reference, scenario):
+def in_turn(runs, step):
+    """Sizes and log positions can change in the background. A difference counts only if the reference reports the same
+    before and after our tool."""
+    theirs = runs[1].step(step)
+    while True:
+        ours = runs[0].step(step)
+        if ours == theirs:
+            return ours, theirs
+        before, theirs = theirs, runs[1].step(step)
+        if before == theirs:
+            return ours, theirs
+
+
+def run_both(tools, new_run, scenario):
     """Step by step in turn when nothing is written, so that both see the very same server."""
-    empty_store(reference)
-    base = current_revision(reference)
     if scenario[0].get("in_turn"):
-        runs = Run(ctl, base), Run(reference, base)
-        pairs = [(runs[0].step(s), runs[1].step(s)) for s in scenario]
-        return [p[0] for p in pairs], [p[1] for p in pairs]
-    run = Run(ctl, base)
-    ours = [run.step(step) for step in scenario]
-    empty_store(reference)
-    run = Run(reference, current_revision(reference))
-    return ours, [run.step(step) for step in scenario]
+        runs = [new_run(tool) for tool in tools]
+        return list(zip(*[in_turn(runs, step) for step in scenario]))
+    return [[run.step(step) for step in scenario] for run in map(new_run, tools)]
 
 
 def is_wanted(step, other, of_quoral):
-    """Must the results differ? quoralctl shows what Quoral's members say of themselves, too (see ctl_own.py)."""
+    """Must the results differ? quoralctl shows what Quoral's members say of themselves, too (see test_ctl_own.py)."""
     is_status = re.search("(^| )en(dpoint)?( --cluster)? s.* (json|table)", " ".join(step.get("args", [])))
     return "differs" in step or bool(of_quoral and is_status and "3.7." in other[0])
 
 
-def compare(name, scenario, ours, theirs, verbose, of_quoral=False):
-    """How many steps have different results, which are printed."""
-    differences = 0
+def compare(scenario, ours, theirs, of_quoral):
+    """Fails the test if steps have different results."""
+    report = []
     for step, mine, other in zip(scenario, ours, theirs):
         title = " ".join(step.get("args", ["(no command)"]))
-        if verbose:
-            print(f"{name}: {title!r}: {other}")
         if "timeout" in (mine[2], other[2]):
-            print(f"TIMEOUT {name}: {title}: {mine}")
+            report.append(f"TIMEOUT {title}: {mine}")
         if (mine != other) != is_wanted(step, other, of_quoral):
-            differences += 1
-            print(f"DIFFERENT {name}: {title}")
+            report.append(f"DIFFERENT {title}")
             for what, a, b in zip(("stdout", "stderr", "exit"), mine, other):
                 if a != b:
-                    print(f"  {what}  ours: {a!r}\n  {what} etcdctl: {b!r}")
-    return differences
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--ctl", required=True, help="quoralctl")
-    parser.add_argument("--reference", required=True, help="etcdctl 3.7")
-    parser.add_argument("--endpoint", default="127.0.0.1:2379", help="a server whose contents may be lost")
-    parser.add_argument("--of-quoral", action="store_true", help="the server is Quoral's")
-    parser.add_argument("--only", help="scenarios whose name contains this")
-    parser.add_argument("--verbose", action="store_true", help="print the result of every step")
-    options = parser.parse_args()
-    ctl = Tool(os.path.abspath(options.ctl), options.endpoint)
-    reference = Tool(options.reference, options.endpoint)
-    differences = steps = 0
-    for name, scenario in ctl_scenarios.scenarios():
-        if not options.only or options.only in name:
-            ours, theirs = run_both(ctl, reference, scenario)
-            differences += compare(name, scenario, ours, theirs, options.verbose, options.of_quoral)
-            steps += len(scenario)
-    print(f"{steps} commands compared, {differences} different")
-    return 1 if differences or not steps else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+                    report.append(f"  {what}  ours: {a!r}\n  {what} etcdctl: {b!r}")
+    support.check(not report, "\n".join(report))

@@ -1,4 +1,4 @@
-"""The commands about clusters that quoralctl_cluster.py runs with both tools.
+"""The commands about clusters that test_quoralctl_cluster.py runs with both tools.
 
 A step is that of ctl_scenarios.py, with
   at                  the endpoints: names separated by commas; without it m0, which leads when a scenario begins
@@ -29,12 +29,12 @@ def questions():
         a("endpoint", "hashkv", "--rev=2"), a("endpoint", "hashkv", "--rev", "1", at="m1,m2"),
         a("endpoint", "hashkv", "--rev=99999999", at=ALL), a("endpoint", "hashkv", "--rev=99999999", "-w", "json"),
         a("endpoint", "hashkv", "--rev=-1"), a("endpoint", "hashkv", "extra"), a("endpoint", "hash"),
-        a("--command-timeout=1s", "endpoint", "hashkv", at="dead,m1"),
-        a("--command-timeout=1s", "endpoint", "hashkv", "-w", "table", at="m1,dead"),
-        a("--command-timeout=300ms", "endpoint", "hashkv", "-w", "json", at="dead"),
-        a("--command-timeout=300ms", "endpoint", "hashkv", "-w", "fields", "--cluster", at="dead"),
-        a("--command-timeout=1s", "endpoint", "status", "-w", "json", at="m2,dead"),
-        a("--command-timeout=1s", "endpoint", "health", at="dead,m0,m2", any_order=True),
+        a("endpoint", "hashkv", at="dead,m1", answers="m1"),
+        a("endpoint", "hashkv", "-w", "table", at="m1,dead", answers="m1"),
+        a("--command-timeout=50ms", "endpoint", "hashkv", "-w", "json", at="dead"),
+        a("--command-timeout=50ms", "endpoint", "hashkv", "-w", "fields", "--cluster", at="dead"),
+        a("endpoint", "status", "-w", "json", at="m2,dead", answers="m2"),
+        a("endpoint", "health", at="dead,m0,m2", answers="m0,m2", any_order=True),
     ]
     yield "members of a cluster", [
         step for at in ("m0", "m1") for step in each_format("member", "list", at=at, in_turn=True)
@@ -60,7 +60,7 @@ def questions():
         ["move-leader", "1234", "-w", "json"], ["move-leader", "1234", "-w", "xml"],
     ]] + [
         a("move-leader", "{m1}", at="m1"), a("move-leader", "{m1}", at="m1,m2"),
-        a("--command-timeout=1s", "move-leader", "{m1}", at="dead,m0"), a("move-leader", "1234", at=ALL),
+        a("--command-timeout=100ms", "move-leader", "{m1}", at="dead,m0"), a("move-leader", "1234", at=ALL),
     ] + [a(*args, usage=True) for args in [
         ["member", "add", "x", "--learner=maybe"], ["member", "add", "-x"], ["endpoint", "hashkv", "--rev=x"],
         ["move-leader", "--force"], ["member", "remove", "-1"],
@@ -137,24 +137,25 @@ def failures():
     yield "a member that hangs", [a("put", "k", "v"), {"pause": "m1"}] + [
         a(*args, at=at) for args in some + alone for at in ("m1,m2", "m2,m1,m0")
     ] + [
-        a("--command-timeout=1s", "endpoint", "health", at=ALL, any_order=True),
-        a("--command-timeout=1s", "endpoint", "hashkv", at="m1,m2"),
-        a("--command-timeout=1s", "get", "k", at="m1"), a("--command-timeout=1s", "put", "k", "w", at="m1"),
+        a("endpoint", "health", at=ALL, answers="m0,m2", any_order=True),
+        a("endpoint", "hashkv", at="m1,m2", answers="m2"),
+        a("--command-timeout=100ms", "get", "k", at="m1"), a("--command-timeout=100ms", "put", "k", "w", at="m1"),
         a("get", "k"), {"resume": "m1"},
     ]
     yield "a member without the others", [
         a("put", "k", "v"), a("move-leader", "{m1}", at=ALL), {"kill": "m1"}, {"kill": "m2"},
         # Until it has noticed, it says that it knows a leader.
         a("endpoint", "status", "-w", "fields", until_out="etcdserver: no leader"),
-    ] + [a("--command-timeout=500ms", *args, at="m0") for args in some] + [
+    ] + [a("--command-timeout=200ms", *args, at="m0") for args in some] + [
         # What is answered gets no short time, which a busy machine might overrun.
-        a(*args, at="m0") for args in [*alone, ["endpoint", "hashkv"], ["member", "list", "--consistency=s"]]
+        a(*args, at="m0") for args in [*alone, ["endpoint", "hashkv"], ["member", "list", "--consistency=s"],
+                                       ["member", "add", "x", "--peer-urls={x1}"], ["move-leader", "{m1}"]]
     ] + [
-        a("--command-timeout=500ms", *args, at="m1,m0") for args in some[:2]
+        a("--command-timeout=200ms", *args, at="m1,m0") for args in some[:2]
     ] + [
-        a("--command-timeout=500ms", *args, at="m0") for args in [
-            ["endpoint", "health"], ["endpoint", "health", "-w", "json"], ["member", "add", "x", "--peer-urls={x1}"],
-            ["member", "remove", "{m1}"], ["move-leader", "{m1}"], ["lease", "grant", "10"]]
+        a("--command-timeout=200ms", *args, at="m0") for args in [
+            ["endpoint", "health"], ["endpoint", "health", "-w", "json"],
+            ["member", "remove", "{m1}"], ["lease", "grant", "10"]]
     ] + [
         a("watch", "k", lines=9, stderr_lines=1), {"restart": "m1"}, {"restart": "m2"},
         a("get", "k", at="m0"), a("get", "k", at=ALL),

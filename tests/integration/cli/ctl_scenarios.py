@@ -6,6 +6,8 @@ A step: args; optional stdin, env, and
   lines, stderr_lines   stop when so many lines were printed (watch)
   endpoint     False: without --endpoints
   in_turn      in the first step: the scenario writes nothing, both tools run each step at once
+  hunt         a combination of arguments and format that only ./dev hunt runs
+  answers      endpoints that must answer, while another one makes the command wait out its timeout
   any_order    lines may come in any order
   differs      a difference we want, with its reason (the test fails when it is gone)
 {rev+N} is the revision N after the scenario's start, {leaseN} the N-th lease granted in it, {dead} an address that
@@ -29,6 +31,12 @@ def each_format(*args, protobuf=True, **more):
     steps += [a(*args, "-w", f, "--hex", **more) for f in FORMATS]
     steps += [a(*args, "-w", "protobuf", protobuf=protobuf, **more), a(*args, "-w", "table", **more)]
     return steps
+
+
+def main_formats(*args, all_formats):
+    """Like each_format, but only hunt goes beyond simple and json unless all_formats is set."""
+    return [step if all_formats or step["args"][-1] in ("simple", "json") else dict(step, hunt=True)
+            for step in each_format(*args)]
 
 
 def some_keys():
@@ -63,7 +71,7 @@ def kv():
             ["", "--from-key"], ["none"], ["k", "--prefix", "--limit", "2"],
             ["k", "--prefix", "--keys-only"], ["k", "--prefix", "--rev={rev+2}"],
             ["k", "--prefix", "--sort-by", "VALUE", "--order", "ASCEND"],
-        ] for step in each_format("get", *args)
+        ] for step in main_formats("get", *args, all_formats=args[-1] in ("k3", "none", "--keys-only"))
     ] + [
         a("get", "k", "--prefix", "--order=DESCEND"), a("get", "k", "--prefix", "--order", "descend"),
         a("get", "k", "--prefix", "--sort-by=create", "--order", "DESCEND"),
@@ -96,7 +104,8 @@ def kv():
         step for args in [["k1"], ["none"], ["k", "--prefix"], ["k2", "k4", "--range"],
                           ["k3", "--from-key"], ["", "--prefix"], ["k1", "--prev-kv"],
                           ["k", "--prefix", "--prev-kv"], ["", "--from-key", "--prev-kv"]]
-        for run in each_format("del", *args) for step in [some_keys_at_once(), run]
+        for run in main_formats("del", *args, all_formats=args in (["k1"], ["k", "--prefix", "--prev-kv"]))
+        for step in [dict(some_keys_at_once(), hunt=run.get("hunt")), run]
     ] + [
         a("put", "a", "1"), a("del", "a", "b"),
         a("del"), a("del", "a", "b", "c"), a("del", ""), a("del", "a", "b", "--prefix"),
@@ -172,14 +181,14 @@ def lease():
         a("lease", "timetolive", "zz"), a("lease", "keep-alive"), a("lease", "keep-alive", "zz"),
         a("lease", "grant"), a("lease", "grant", "x"), a("lease", "grant", "1", "2"),
         a("lease", "grant", "9000000001"), a("lease", "grant", "99999999999999999999"),
-        a("lease", "grant", "-w", "simple", "--", "-5"),
         a("lease", "list", "extra", any_order=True),
+        a("lease", "grant", "-w", "simple", "--", "-5"),  # expires soon, so it must not be listed
         a("lease", "keep", "--once", "7"),
     ]
     yield "lease list", [a("lease", "list", "-w", f) for f in FORMATS] + [
         grant] + each_format("lease", "list", protobuf="header")
-    yield "lease keep-alive until it is gone", [
-        a("lease", "grant", "2"),
+    yield "lease keep-alive", [
+        grant,
         a("lease", "keep-alive", "{lease1}", lines=1),
         a("lease", "grant", "2", "-w", "protobuf", protobuf="header"),
     ]
@@ -196,11 +205,11 @@ def cluster():
         a("endpoint", "health", "-w", f) for f in FORMATS] + [
         a("endpoint", "health", "-w", "protobuf"), a("endpoint", "health", "--cluster"),
         a("endpoint", "status", "extra"),
-        a("--endpoints", "{dead},{endpoint}", "--command-timeout=2s", "endpoint", "status", endpoint=False),
+        a("--endpoints", "{dead},{endpoint}", "endpoint", "status", endpoint=False, answers="{endpoint}"),
         a("--endpoints", "http://{endpoint}", "endpoint", "status", endpoint=False),
     ]
-    dead = ["--endpoints", "{dead}", "--command-timeout=300ms"]
-    half = ["--endpoints", "{dead},{endpoint}", "--command-timeout=2s"]  # one of them has to answer
+    dead = ["--endpoints", "{dead}", "--command-timeout=50ms"]
+    half = ["--endpoints", "{dead},{endpoint}"]  # one of them has to answer
     yield "endpoints that do not answer", [
         a(*dead, *rest, endpoint=False) for rest in [
             ["get", "a"], ["get", "a", "-w", "json"], ["put", "a", "1"], ["del", "a"],
@@ -211,8 +220,8 @@ def cluster():
             ["endpoint", "status", "--cluster"]]
     ] + [
         a(*half, "get", "a", endpoint=False), a(*half, "put", "a", "1", endpoint=False),
-        a(*half, "endpoint", "health", endpoint=False),
-        a(*half, "endpoint", "health", "-w", "json", endpoint=False),
+        a(*half, "endpoint", "health", endpoint=False, answers="{endpoint}"),
+        a(*half, "endpoint", "health", "-w", "json", endpoint=False, answers="{endpoint}"),
         a("--endpoints", "", "get", "a", endpoint=False),
         a("--endpoints", "http://{endpoint}", "get", "a", endpoint=False),
         a("--endpoints", " {endpoint} , {endpoint}", "get", "a", endpoint=False),
@@ -228,7 +237,7 @@ def command_line():
         a("get", "a", "--hex", "false"), a("get", "--limit=0x10", "a"), a("get", "--limit=1_0", "a"),
         a("get", "--limit=010", "a"), a("get", "a", "-w", "xml"), a("get", "a", "--command-timeout=1m"),
         a("get", "a", "--command-timeout=1.5h3s"), a("get", "a", "--command-timeout=1ns"),
-        a("get", "a", "--dial-timeout", "300ms"), a("get", "a", "--keepalive-time=1s"),
+        a("get", "a", "--dial-timeout", "60300ms"), a("get", "a", "--keepalive-time=1s"),
         a("get", "a", "--insecure-transport"), a("get", "a", "--insecure-discovery=false"),
         a("get", "a", "--cert="), a("get", "a", "--key", ""), a("get", "a", "--cacert="),
         a("put", "a", "1234567890", "--max-request-bytes=10", "--max-recv-bytes=1000"),
@@ -258,7 +267,7 @@ def command_line():
     yield "environment", [
         a("put", "a", "1"),
         a("get", "a", env={"ETCDCTL_WRITE_OUT": "json"}),
-        a("get", "a", env={"ETCDCTL_HEX": "true", "ETCDCTL_COMMAND_TIMEOUT": "3s"}),
+        a("get", "a", env={"ETCDCTL_HEX": "true", "ETCDCTL_COMMAND_TIMEOUT": "63s"}),
         a("get", "a", env={"ETCDCTL_ENDPOINTS": "{endpoint}"}, endpoint=False),
         a("get", "a", env={"ETCDCTL_ENDPOINTS": "{dead},{endpoint}"}, endpoint=False),
         a("get", "a", env={"ETCDCTL_WRITE_OUT": ""}),

@@ -1,183 +1,161 @@
-"""quoralctl log and undo on a running server: what keys have gone through, and one revision put back.
-
-    ctl_history.py --server build/release/quorald --ctl build/release/quoralctl
-"""
+"""quoralctl log and undo: showing the history of keys, and reverting one revision."""
 
 import base64
 import json
 import re
-import shutil
-import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
-from harness import support
+import pytest
 
-RPC, _ = support.load_messages()
-GAP_S = 1.3  # between changes that --since tells apart
-
-
-class Cluster:
-    """A server, asked through gRPC, and quoralctl."""
-
-    def __init__(self, options, directory):
-        self.ctl_path = options.ctl
-        self.server = support.Server(options.server, directory + "/data", ["--bcrypt-cost=4"]).start()
-        self.calls = support.Calls(self.server.target)
-
-    def ask(self, method, request, answer):
-        return answer.FromString(self.calls.unary("etcdserverpb." + method)(request.SerializeToString(), timeout=30))
-
-    def put(self, key, value):
-        return self.ask("KV/Put", RPC.PutRequest(key=key, value=value), RPC.PutResponse).header.revision
-
-    def txn(self, *operations):
-        """(key, value) puts, (key,) deletes."""
-        txn = RPC.TxnRequest()
-        for key, *value in operations:
-            if value:
-                txn.success.add().request_put.CopyFrom(RPC.PutRequest(key=key, value=value[0]))
-            else:
-                txn.success.add().request_delete_range.key = key
-        return self.ask("KV/Txn", txn, RPC.TxnResponse).header.revision
-
-    def keys(self):
-        answer = self.ask("KV/Range", RPC.RangeRequest(key=b"\0", range_end=b"\0"), RPC.RangeResponse)
-        return {kv.key: kv.value for kv in answer.kvs}
-
-    def ctl(self, *words, code=0, text=""):
-        done = subprocess.run([self.ctl_path, "--endpoints", self.server.target, *words],
-                              capture_output=True, text=True, check=False, timeout=60, input=text)
-        if done.returncode != code:
-            support.fail("%s ended with %d:\n%s%s" % (words, done.returncode, done.stdout[-500:], done.stderr))
-        return done.stdout if code == 0 else done.stderr
+from harness.client import rpc
 
 
-def expect(found, wanted):
-    if found != wanted:
-        support.fail("found  %r\nwanted %r" % (found, wanted))
+@pytest.fixture
+def member(new_member):
+    server = new_member("--bcrypt-cost=4")
+    server.wait_for_log("feature level has risen")  # times and users are recorded from then on
+    return server
 
 
-def look(cluster):
-    """The log of keys. Returns its last revision."""
-    first = cluster.put(b"/a/x", b"12345")
-    cluster.put(b"/ab", b"")
-    cluster.put(b"/a/x", b"123")
-    last = cluster.txn((b"/a/x",), (b"/a/\n\x1b[2J", b"\xff" * 300))
-    lines = cluster.ctl("log", "--prefix", "/a/").splitlines()
-    times = [line.split(" ", 1)[0] for line in lines]
-    expect([line.split(" ", 1)[1] for line in lines], [
-        '%d - - PUT "/a/x" - -> 5' % first, '%d - - PUT "/a/x" 5 -> 3' % (first + 2),
-        '%d - - DELETE "/a/x" 3 -> -' % last, '%d - - PUT "/a/\\n\\x1b[2J" - -> 300' % last])
-    expect(all(re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", at) for at in times), True)
-    expect(times, sorted(times))
-    expect(len(cluster.ctl("log", "/a/x").splitlines()), 3)
-    found = [json.loads(line) for line in cluster.ctl("log", "--prefix=/a/", "-w", "json").splitlines()]
-    expect(abs(found[0].pop("time_ms") - time.time() * 1000) < 60000, True)
-    expect(found[0], {"revision": first, "type": "PUT", "key": base64.b64encode(b"/a/x").decode(), "bytes_after": 5})
-    cluster.ctl("log", code=128)
-    cluster.ctl("log", "/a/x", "-w", "table", code=4)
-    return last
+def txn(client, *operations):
+    """Applies (key, value) as a put and (key,) as a delete. Returns the revision."""
+    request = rpc.TxnRequest()
+    for key, *value in operations:
+        if value:
+            request.success.add().request_put.CopyFrom(rpc.PutRequest(key=key, value=value[0]))
+        else:
+            request.success.add().request_delete_range.key = key
+    return client.call("KV/Txn", request).header.revision
 
 
-def look_back(cluster, revision):
-    """--since, and history whose beginning is compacted."""
-    time.sleep(0.2)
-    between = time.time()
-    time.sleep(GAP_S)
-    cluster.put(b"/a/late", b"")
-    cluster.put(b"/a/late", b"1")
-    took = GAP_S
-    while took >= GAP_S:  # quoralctl counts back from when it runs, which may be later
+def keys(client):
+    return {kv.key: kv.value for kv in client.range("", prefix=True).kvs}
+
+
+def error_of(ctl, *words, code=1):
+    done = ctl.run(*words)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stderr
+
+
+def write_changes(client):
+    """Returns the first and the last revision."""
+    first = client.put("/a/x", "12345")
+    client.put("/ab", "")
+    client.put("/a/x", "123")
+    return first, txn(client, (b"/a/x",), (b"/a/\n\x1b[2J", b"\xff" * 300))
+
+
+@pytest.mark.smoke
+def test_log_shows_each_change(client, ctl):
+    begin_ms = time.time() * 1000
+    first, last = write_changes(client)
+    times, changes = zip(*[line.split(" ", 1) for line in ctl("log", "--prefix", "/a/").splitlines()])
+    assert changes == ('%d - - PUT "/a/x" - -> 5' % first, '%d - - PUT "/a/x" 5 -> 3' % (first + 2),
+                       '%d - - DELETE "/a/x" 3 -> -' % last, '%d - - PUT "/a/\\n\\x1b[2J" - -> 300' % last)
+    assert all(re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", at) for at in times)
+    assert list(times) == sorted(times)
+    assert len(ctl("log", "/a/x").splitlines()) == 3
+    found = [json.loads(line) for line in ctl("log", "--prefix=/a/", "-w", "json").splitlines()]
+    assert begin_ms - 1000 < found[0].pop("time_ms") < time.time() * 1000 + 1000
+    assert found[0] == {"revision": first, "type": "PUT", "key": base64.b64encode(b"/a/x").decode(), "bytes_after": 5}
+
+
+def test_wrong_arguments_are_rejected(ctl):
+    error_of(ctl, "log", code=128)
+    error_of(ctl, "log", "/a/x", "-w", "table", code=4)
+    error_of(ctl, "undo", "0", code=128)
+
+
+def test_log_since_omits_older_changes(client, ctl):
+    # quoralctl counts back from the moment it runs, so the gap must be longer than the time it takes to start.
+    for gap_s in (0.5, 2, 8, 32):
+        key = "/gap/%g" % gap_s
+        client.put(key, "old")
+        time.sleep(0.2)
+        between = time.time()
+        time.sleep(gap_s)
+        recent = [client.put(key, ""), client.put(key, "1")]
         begin = time.time()
-        lines = cluster.ctl("log", "--prefix=", "--since=%dms" % ((begin - between) * 1000)).splitlines()
-        took = time.time() - begin
-    expect(len(lines), 2)
-    expect(len(cluster.ctl("log", "--prefix=", "--since=1h").splitlines()), 7)
-    cluster.ask("KV/Compact", RPC.CompactionRequest(revision=revision, physical=True), RPC.CompactionResponse)
-    lines = cluster.ctl("log", "--prefix=", "--since=1h").splitlines()
-    expect(len(lines), 4)
-    expect(lines[0].split(" ", 1)[1], '%d - - DELETE "/a/x" ? -> -' % revision)
+        lines = ctl("log", key, "--since=%dms" % ((begin - between) * 1000)).splitlines()
+        if time.time() - begin < gap_s - 0.2:
+            break
+    assert [int(line.split()[1]) for line in lines] == recent
+    assert len(ctl("log", key, "--since=1h").splitlines()) == 3
 
 
-def undo(cluster):
-    """One revision, whatever else has changed since; nothing at all if it was one of its keys."""
-    cluster.txn((b"/u/1", b"one"), (b"/u/2", b"two"))
-    before = cluster.keys()
-    revision = cluster.txn((b"/u/1", b"1"), (b"/u/2",), (b"/u/3", b"3"))
-    after = cluster.keys()
-    cluster.put(b"/u/other", b"")
-    expect(cluster.ctl("undo", str(revision), "--dry-run"), 'PUT "/u/1"\nPUT "/u/2"\nDELETE "/u/3"\n')
-    expect(cluster.keys(), {**after, b"/u/other": b""})
-    expect(cluster.ctl("undo", str(revision)).splitlines()[3], "undone in revision %d" % (revision + 2))
-    expect(cluster.keys(), {**before, b"/u/other": b""})
-    expect(cluster.ctl("undo", str(revision + 2)).splitlines()[3], "undone in revision %d" % (revision + 3))
-    expect(cluster.keys(), {**after, b"/u/other": b""})
-    error = cluster.ctl("undo", str(revision), code=1)
-    expect('revision %d has changed "/u/1" since: nothing was undone' % (revision + 2) in error, True)
-    # Gone and back and gone again: it is another key since.
-    revision = cluster.txn((b"/u/3",))
-    cluster.put(b"/u/3", b"new")
-    cluster.txn((b"/u/3",))
-    cluster.ctl("undo", str(revision), code=1)
-    expect("there is no revision" in cluster.ctl("undo", str(revision + 100), code=1), True)
-    expect("has changed no such key" in cluster.ctl("undo", str(revision), "--prefix=/x", code=1), True)
-    cluster.ctl("undo", "0", code=128)
+def test_log_starts_at_the_compacted_revision(client, ctl):
+    _, last = write_changes(client)
+    client.put("/a/late")
+    assert len(ctl("log", "--prefix=", "--since=1h").splitlines()) == 6
+    client.compact(last, physical=True)
+    lines = ctl("log", "--prefix=", "--since=1h").splitlines()
+    assert len(lines) == 3
+    assert lines[0].split(" ", 1)[1] == '%d - - DELETE "/a/x" ? -> -' % last
 
 
-def undo_in_a_crowd(cluster):
-    """Others write other keys all the time."""
-    revision = cluster.txn((b"/c/1", b"1"), (b"/c/9", b"9"))
+@pytest.mark.smoke
+def test_undo_reverts_one_revision(client, ctl):
+    txn(client, (b"/u/1", b"one"), (b"/u/2", b"two"))
+    before = keys(client)
+    revision = txn(client, (b"/u/1", b"1"), (b"/u/2",), (b"/u/3", b"3"))
+    after = keys(client)
+    client.put("/u/other", "")
+    assert ctl("undo", str(revision), "--dry-run") == 'PUT "/u/1"\nPUT "/u/2"\nDELETE "/u/3"\n'
+    assert keys(client) == {**after, b"/u/other": b""}
+    assert ctl("undo", str(revision)).splitlines()[3] == "undone in revision %d" % (revision + 2)
+    assert keys(client) == {**before, b"/u/other": b""}
+    assert ctl("undo", str(revision + 2)).splitlines()[3] == "undone in revision %d" % (revision + 3)
+    assert keys(client) == {**after, b"/u/other": b""}
+    error = error_of(ctl, "undo", str(revision))
+    assert 'revision %d has changed "/u/1" since: nothing was undone' % (revision + 2) in error
+
+
+def test_undo_refuses_a_key_that_was_recreated_and_deleted_again(client, ctl):
+    client.put("/u/3")
+    revision = txn(client, (b"/u/3",))
+    client.put("/u/3", "new")
+    client.delete("/u/3")
+    assert "nothing was undone" in error_of(ctl, "undo", str(revision))
+
+
+def test_undo_reports_when_there_is_nothing_to_revert(client, ctl):
+    revision = client.put("/u/1")
+    assert "there is no revision" in error_of(ctl, "undo", str(revision + 100))
+    assert "has changed no such key" in error_of(ctl, "undo", str(revision), "--prefix=/x")
+
+
+def test_undo_succeeds_while_other_keys_are_written(client, ctl):
+    revision = txn(client, (b"/c/1", b"1"), (b"/c/9", b"9"))
     is_over = threading.Event()
 
     def write():
-        cluster.put(b"/c/5", b"")
-        while not is_over.wait(0.02):
-            cluster.put(b"/c/5", b"")
+        client.put("/c/5")
+        while not is_over.wait(0.002):
+            client.put("/c/5")
 
-    writer = threading.Thread(target=write)
-    writer.start()
-    try:
-        cluster.ctl("undo", str(revision))
-    finally:
-        is_over.set()
-        writer.join()
-    expect([key for key in cluster.keys() if key.startswith(b"/c/")], [b"/c/5"])
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            ctl("undo", str(revision))
+        finally:
+            is_over.set()
+        writer.result()
+    assert list(keys(client)) == [b"/c/5"]
 
 
-def look_who(cluster):
-    """Who it was, once there are users; and undo is for those who may change all of it."""
+def test_log_names_users_and_undo_needs_permission_for_every_key(ctl):
     for line in ("user add root:pw", "user grant-role root root", "user add eve:pw", "role add r",
                  "role grant-permission r readwrite /w/1", "user grant-role eve r", "auth enable"):
-        cluster.ctl(*line.split())
-    cluster.ctl("--user=eve:pw", "put", "/w/1", "x")
-    cluster.ctl("--user=root:pw", "txn", code=0, text='\nput /w/1 y\nput /w/2 y\n\n\n')
-    lines = cluster.ctl("--user=eve:pw", "log", "/w/1").splitlines()
-    expect([re.sub(r":\d+$", "", " ".join(line.split(" ")[2:4])) for line in lines],
-           ["eve 127.0.0.1", "root 127.0.0.1"])
-    revision = lines[1].split(" ")[1]
-    expect("permission denied" in cluster.ctl("--user=eve:pw", "log", "--prefix=/w/", code=1), True)
-    expect("permission denied" in cluster.ctl("--user=eve:pw", "undo", revision, code=1), True)
-    cluster.ctl("--user=root:pw", "undo", revision)
-    expect(cluster.ctl("--user=root:pw", "get", "--prefix", "/w/"), "/w/1\nx\n")
-
-
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--ctl", required=True)
-    options = support.parse(parser)
-    directory = support.scratch("ctl-history-", in_memory=True)
-    cluster = Cluster(options, directory)
-    try:
-        look_back(cluster, look(cluster))
-        undo(cluster)
-        undo_in_a_crowd(cluster)
-        look_who(cluster)
-    finally:
-        cluster.server.stop()
-    shutil.rmtree(directory)
-    print("ctl_history: ok")
-
-
-if __name__ == "__main__":
-    main()
+        ctl(*line.split())
+    ctl("--user=eve:pw", "put", "/w/1", "x")
+    ctl("--user=root:pw", "txn", stdin="\nput /w/1 y\nput /w/2 y\n\n\n")
+    lines = [line.split(" ") for line in ctl("--user=eve:pw", "log", "/w/1").splitlines()]
+    assert [(line[2], re.sub(r":\d+$", "", line[3])) for line in lines] == [("eve", "127.0.0.1"), ("root", "127.0.0.1")]
+    revision = lines[1][1]
+    assert "permission denied" in error_of(ctl, "--user=eve:pw", "log", "--prefix=/w/")
+    assert "permission denied" in error_of(ctl, "--user=eve:pw", "undo", revision)
+    ctl("--user=root:pw", "undo", revision)
+    assert ctl("--user=root:pw", "get", "--prefix", "/w/") == "/w/1\nx\n"

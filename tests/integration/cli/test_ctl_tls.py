@@ -1,98 +1,44 @@
-"""quoralctl does with TLS what the reference's etcdctl does: the same flags and variables, endpoints and errors.
+"""quoralctl handles TLS as etcdctl does: the same flags, variables, endpoint schemes and errors.
 
-    ctl_tls.py --server build/release/quorald --ctl build/release/quoralctl [--of server]
-
-Both tools run the same commands against servers that differ in their certificates: the reference etcd, or with
---of server the server under test. What quoralctl says besides is checked, too.
+Both tools run the same commands against servers with different certificates, once with the reference etcd and once with
+the server under test. quoralctl's additional warnings are checked too.
 """
 
 import os
 import re
-import shutil
 import subprocess
-import sys
-import time
-from concurrent.futures import ThreadPoolExecutor
-from typing import Dict, List, NamedTuple, Optional, Tuple
+from typing import NamedTuple, Optional
 
-from harness import support
-from harness.certificates import Authority, Pair
+import pytest
+
+from harness import stores, support
+from harness.certificates import Authority
+from harness.client import Client
+from harness.ctl_script import growing_timeouts
 from harness.program import Program
 
-TIMEOUT_S = support.PATIENCE_S
 LOG_LINE = re.compile(r'^\{"level".*\n', re.MULTILINE)
 WARNING = re.compile(r"^Warning: (.*)\n", re.MULTILINE)
-PATH = re.compile(r"^Error: \S+/\S+: ", re.MULTILINE)  # quoralctl says which file it is
+PATH = re.compile(r"^Error: \S+/\S+: ", re.MULTILINE)  # only quoralctl names the file
 TOOK = re.compile(r"took = \S+")
-
-
-class Server(support.Server):
-    """With a certificate, unless there is none."""
-
-    def __init__(self, binary: str, directory: str, name: str, pair: Optional[Pair], *flags: str) -> None:
-        extra = list(flags)
-        if pair:
-            extra += ["--cert-file=" + pair.cert, "--key-file=" + pair.key]
-        super().__init__(binary, os.path.join(directory, name), extra, label=name)
-        self.scheme = "https" if pair else "http"
-
-    @property
-    def url(self) -> str:
-        return self.scheme + "://" + self.target
+LOCALHOST = "DNS:localhost,IP:127.0.0.1"
 
 
 class Case(NamedTuple):
-    """One command, and what quoralctl says besides what etcdctl says."""
+    """A command, and the warning that only quoralctl prints. A command with a warning fails."""
 
     command: str
     warning: str = ""
-    variables: Optional[Dict[str, str]] = None
+    variables: Optional[dict] = None
 
 
-class World:
-    """The certificates, and the servers that show them."""
-
-    def __init__(self, binary: str, directory: str) -> None:
-        self.ca = Authority(directory, "ca")
-        self.other = Authority(directory, "other")
-        self.client = self.ca.issue("alice")
-        self.foreign = self.other.issue("mallory")
-        here = self.ca.issue("here", "DNS:localhost,IP:127.0.0.1")
-        self.servers = {
-            "plain": Server(binary, directory, "plain", None),
-            "tls": Server(binary, directory, "tls", here),
-            "strict": Server(binary, directory, "strict", here, "--client-cert-auth",
-                             "--trusted-ca-file=" + self.ca.cert),
-            "elsewhere": Server(binary, directory, "elsewhere",
-                                self.ca.issue("elsewhere", "DNS:a.example,IP:10.9.9.9")),
-            "nameless": Server(binary, directory, "nameless", self.ca.issue("127.0.0.1")),
-            "expired": Server(binary, directory, "expired", self.ca.issue("expired", "IP:127.0.0.1", days=-1)),
-        }
-        for server in self.servers.values():
-            server.start(wait=False)
-        for server in self.servers.values():
-            server.wait_ready(60)
-
-    def names(self) -> Dict[str, str]:
-        """What the commands below are written with."""
-        names = {name: server.target for name, server in self.servers.items()}
-        return dict(names, ca="--cacert=" + self.ca.cert, other="--cacert=" + self.other.cert,
-                    alice="--cert=%s --key=%s" % self.client, mallory="--cert=%s --key=%s" % self.foreign,
-                    cert=self.client.cert, key=self.client.key, foreign_key=self.foreign.key, ca_file=self.ca.cert,
-                    port=str(self.servers["tls"].client_port), other_port=str(self.servers["elsewhere"].client_port))
-
-    def stop(self) -> None:
-        for server in self.servers.values():
-            server.stop()
-
-
-GET = "get a --command-timeout={patience} --endpoints="
+GET = "get a --endpoints="
 UNKNOWN = "tls: failed to verify certificate: x509: certificate signed by unknown authority"
 ONLY_TLS = "answers, but only with TLS"
 NO_TLS = "answers, but without TLS"
 
 CASES = [
-    # Which endpoints have TLS, and by which flags.
+    # Which endpoints and flags select TLS.
     Case(GET + "https://{tls} {ca}"),
     Case(GET + "{tls} {ca}"),
     Case(GET + "HTTP://{plain} {ca}"),
@@ -107,7 +53,7 @@ CASES = [
     Case(GET + "{plain} --insecure-transport=false", NO_TLS),
     Case(GET + "https://{tls},{strict} {ca} {alice}"),
     Case(GET + "http://{plain},{tls} {ca}"),
-    # Whom the client trusts.
+    # The client verifies the server.
     Case(GET + "https://{tls}", UNKNOWN),
     Case(GET + "https://{tls} {other}", UNKNOWN),
     Case(GET + "https://{elsewhere} {ca}", "certificate is valid for 10.9.9.9, not 127.0.0.1"),
@@ -115,7 +61,7 @@ CASES = [
     Case(GET + "https://{elsewhere} {ca} --insecure-skip-tls-verify"),
     Case(GET + "https://{nameless} {ca}", "because it doesn't contain any IP SANs"),
     Case(GET + "https://{expired} {ca}", "certificate has expired or is not yet valid"),
-    # Whom the server trusts.
+    # The server verifies the client.
     Case(GET + "https://{strict} {ca} {alice}"),
     Case(GET + "https://{strict} {ca}", "tls: certificate required (--cert or --credentials names one)"),
     Case(GET + "https://{strict} {ca} {mallory}", "remote error: tls: unknown certificate authority"),
@@ -136,97 +82,96 @@ CASES = [
     Case(GET + "https://{tls}", UNKNOWN, {"CACERT": ""}),
     # Other commands.
     Case("put a b {ca} {alice} --endpoints=https://{strict}"),
-    Case("member list --command-timeout=2s {ca} --endpoints=https://{strict}", "certificate required"),
-    Case("lease grant 9 --command-timeout=2s {ca} --endpoints=https://{strict}", "certificate required"),
-    Case("endpoint health --command-timeout=2s {ca} --endpoints=http://{plain},https://{tls},https://{strict}",
-         "certificate required"),
+    Case("member list {ca} --endpoints=https://{strict}", "certificate required"),
+    Case("lease grant 9 {ca} --endpoints=https://{strict}", "certificate required"),
+    Case("endpoint health {ca} --endpoints=http://{plain},https://{tls},https://{strict}", "certificate required"),
     Case("lock l echo held {ca} {alice} --endpoints=https://{strict}"),
     Case("make-mirror {tls} --dest-cert={cert} --endpoints={plain}"),
     Case("make-mirror {tls} --dest-cacert=/no/such/file --endpoints={plain}"),
 ]
 
 
-def run(tool: str, case: Case, names: Dict[str, str]) -> Tuple[int, str, str]:
-    environment = {k: v for k, v in os.environ.items() if not re.match("ETCD|QUORAL|SSL_CERT", k)}
+def tls_member(new_member, pair, *flags, binary=None):
+    server = new_member("--cert-file=" + pair.cert, "--key-file=" + pair.key, *stores.QUICK_START, *flags,
+                        binary=binary, start=False)
+    server.extra.append("--listen-client-urls=https://" + server.target)
+    return server
+
+
+@pytest.fixture(scope="module", params=["quorald", "etcd"])
+def names(request, new_member, etcd):
+    """Starts the servers, and yields the values of the placeholders in CASES."""
+    binary = etcd if request.param == "etcd" else None
+    directory = support.scratch("certificates", in_memory=True)
+    ca, other = Authority(directory, "ca"), Authority(directory, "other")
+    alice, mallory, here = ca.issue("alice"), other.issue("mallory"), ca.issue("here", LOCALHOST)
+    settings = {"tls": [here], "strict": [here, "--client-cert-auth", "--trusted-ca-file=" + ca.cert],
+                "elsewhere": [ca.issue("elsewhere", "DNS:a.example,IP:10.9.9.9")], "nameless": [ca.issue("127.0.0.1")],
+                "expired": [ca.expiring("expired", "IP:127.0.0.1", since_s=7200, left_s=-3600)]}
+    servers = {name: tls_member(new_member, *setting, binary=binary) for name, setting in settings.items()}
+    servers["plain"] = new_member(*stores.QUICK_START, binary=binary, start=False)
+    for server in servers.values():
+        server.start(wait=False)
+    for server in servers.values():
+        server.wait_ready(support.PATIENCE_S)
+    yield dict({name: server.target for name, server in servers.items()},
+               ca="--cacert=" + ca.cert, other="--cacert=" + other.cert, alice="--cert=%s --key=%s" % alice,
+               mallory="--cert=%s --key=%s" % mallory, cert=alice.cert, key=alice.key, foreign_key=mallory.key,
+               ca_file=ca.cert, port=servers["tls"].client_port, other_port=servers["elsewhere"].client_port)
+    for server in servers.values():
+        server.stop()
+
+
+def run(tool, case, names, timeout):
+    environment = {k: v for k, v in os.environ.items() if not k.startswith("SSL_CERT")}
     for name, value in (case.variables or {}).items():
         environment["ETCDCTL_" + name] = value.format(**names)
-    done = subprocess.run([tool, *case.command.format(**names).split()], capture_output=True, text=True,
-                          env=environment, timeout=TIMEOUT_S, stdin=subprocess.DEVNULL, check=False)
-    # Endpoints come in the order of their answers.
-    out = "".join(sorted(TOOK.sub("took", done.stdout).splitlines(True)))
+    done = subprocess.run([tool, "--command-timeout=" + timeout, *case.command.format(**names).split()],
+                          capture_output=True, text=True, env=environment, stdin=subprocess.DEVNULL, check=False)
+    out = "".join(sorted(TOOK.sub("took", done.stdout).splitlines(True)))  # endpoints answer in any order
     return done.returncode, out, LOG_LINE.sub("", done.stderr)
 
 
-def compare(ctl: str, etcdctl: str, case: Case, names: Dict[str, str]) -> str:
-    """Empty, or what is wrong. Who gets no answer waits as long as he may."""
-    names = dict(names, patience="2s" if case.warning else "20s")
-    code, out, err = run(ctl, case, names)
-    theirs = run(etcdctl, case, names)
-    warnings = "\n".join(WARNING.findall(err))
-    ours = code, out, PATH.sub("Error: ", WARNING.sub("", err))
-    if ours != theirs:
-        return "%s\n  quoralctl: %s\n  etcdctl:   %s" % (case.command, ours, theirs)
-    if case.warning not in warnings or (warnings and not case.warning):
-        return "%s\n  warns: %r, not %r; %s" % (case.command, warnings, case.warning, err)
-    return ""
+def case_id(case):
+    return re.sub(r"\W+", "_", " ".join([case.command.removeprefix(GET), *(case.variables or ())])).strip("_")
 
 
-def expect(ctl: str, arguments: List[str], text: str) -> None:
-    done = subprocess.run([ctl, *arguments], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-    if done.returncode != 0 or text not in done.stdout:
-        support.fail("%s: %d\n%s%s" % (" ".join(arguments), done.returncode, done.stdout, done.stderr))
+@pytest.mark.xdist_group("ctl_tls")
+@pytest.mark.parametrize("case", CASES, ids=case_id)
+def test_same_result_as_etcdctl(build, etcdctl, names, case):
+    # A failing command waits out its timeout, which must be long enough for the handshakes.
+    for timeout in growing_timeouts() if case.warning else ["%ds" % support.PATIENCE_S]:
+        code, out, err = run(build.ctl, case, names, timeout)
+        warnings = "\n".join(WARNING.findall(err))
+        ours = code, out, PATH.sub("Error: ", WARNING.sub("", err))
+        theirs = run(etcdctl, case, names, timeout)
+        if ours == theirs and case.warning in warnings:
+            break
+    assert ours == theirs
+    assert case.warning in warnings if case.warning else not warnings
 
 
-def renewed_certificates(ctl: str, world: World) -> None:
-    """A watch and a mirror go on when all certificates are of another CA, whose files have taken the places of the old
-    ones."""
-    strict, plain = world.servers["strict"], world.servers["plain"]
-    # From the first revision on: nobody says when a watch "from now" has begun, and the mirror may be faster.
-    watch = Program(ctl, "--endpoints", strict.url, "--cacert", world.ca.cert, "--cert", world.client.cert,
-                    "--key", world.client.key, "watch", "--prefix", "/r/", "--rev=1")
-    mirror = Program(ctl, "--endpoints", plain.url, "make-mirror", "--prefix=/r/", "--dest-cacert", world.ca.cert,
-                     "--dest-cert", world.client.cert, "--dest-key", world.client.key, strict.url)
-    put = ["--endpoints", plain.url, "put"]
-    expect(ctl, [*put, "/r/1", "before"], "OK")
+@pytest.mark.parametrize("of", [pytest.param("quorald", marks=pytest.mark.smoke), "etcd"])
+def test_watch_and_mirror_reload_replaced_certificates(build, new_member, directory, of):
+    """All files are replaced with those of a new CA while the server is down."""
+    def issue_all():
+        ca = Authority(directory, "ca")
+        return ca.cert, ca.issue("here", LOCALHOST), ca.issue("alice")
+
+    binary = support.reference()[1] if of == "etcd" else None
+    ca, here, alice = issue_all()
+    strict = tls_member(new_member, here, "--client-cert-auth", "--trusted-ca-file=" + ca, binary=binary).start()
+    plain = new_member(*stores.QUICK_START, binary=binary)
+    url, client = "https://" + strict.target, Client(plain)
+    # The watch starts at the first revision, because the mirror may write before the watch is established.
+    watch = Program(build.ctl, "--endpoints", url, "--cacert", ca, "--cert", alice.cert, "--key", alice.key,
+                    "watch", "--prefix", "/r/", "--rev=1")
+    Program(build.ctl, "--endpoints", plain.url, "--command-timeout=%ds" % support.PATIENCE_S, "make-mirror",
+            "--prefix=/r/", "--dest-cacert", ca, "--dest-cert", alice.cert, "--dest-key", alice.key, url)
+    client.put("/r/1", "before")
     watch.expect("before")
     strict.kill()
-    directory = os.path.dirname(world.ca.cert)
-    new = Authority(directory, "ca")
-    new.issue("here", "DNS:localhost,IP:127.0.0.1")
-    new.issue("alice")
+    issue_all()
     strict.start()
-    expect(ctl, [*put, "/r/2", "after"], "OK")
+    client.put("/r/2", "after")
     watch.expect("after")
-    for program in (watch, mirror):
-        program.process.kill()
-        program.wait()
-
-
-def main() -> None:
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--ctl", required=True)
-    parser.add_argument("--of", choices=["reference", "server"], default="reference", help="whose servers")
-    options = support.parse(parser)
-    _, etcd, etcdctl = support.reference()
-    ctl = os.path.abspath(options.ctl)
-    directory = support.scratch("ctl-tls", in_memory=True)
-    world = None
-    try:
-        world = World(etcd if options.of == "reference" else options.server, directory)
-        names = world.names()
-        begin = time.monotonic()
-        with ThreadPoolExecutor(4) as pool:
-            wrong = [text for text in pool.map(lambda case: compare(ctl, etcdctl, case, names), CASES) if text]
-        print("%d commands in %.0f s" % (len(CASES), time.monotonic() - begin))
-        print("\n".join(wrong))
-        renewed_certificates(ctl, world)
-        support.count("quoralctl with TLS: %d commands compared, %d different" % (len(CASES), len(wrong)))
-    finally:
-        if world:
-            world.stop()
-        shutil.rmtree(directory)
-    sys.exit(1 if wrong else 0)
-
-
-if __name__ == "__main__":
-    main()

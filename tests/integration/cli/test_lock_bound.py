@@ -1,105 +1,154 @@
-"""`quoralctl lock --stop-when-lost`: what the command has started ends before the lock is free, the command ends with
-the lock's key, and nothing waits for a terminal.
-
-    lock_bound.py --server build/release/quorald --ctl build/release/quoralctl
-"""
+"""quoralctl lock with a command: what happens to the command when the lock is lost, mostly with --stop-when-lost."""
 
 import os
 import pty
-import shutil
 import signal
 import subprocess
 
-from harness import support
-from harness.program import Program
+import pytest
 
-# The shell in front ends with the first signal; its child when the file is gone.
-SLOW_TO_END = """(trap 'echo told' TERM; echo started; while [ -e "$0" ]; do sleep 0.05; done; echo finished); :"""
+from cli.processes import has_exited, with_errors
+from harness import resources, support
+from harness.client import rpc
+from harness.support import wait_until
 
-
-class Ctl:
-    def __init__(self, path, server):
-        self.words = [path, "--endpoints=" + server.target]
-
-    def output(self, *arguments):
-        return subprocess.run([*self.words, *arguments], stdout=subprocess.PIPE, text=True, check=True,
-                              timeout=support.PATIENCE_S).stdout
-
-    def bound(self, name, ttl_s, *script):
-        return [*self.words, "lock", "--ttl=%d" % ttl_s, "--stop-when-lost", name, "--", "sh", "-c", *script]
+# The outer shell exits at the first signal. Its child runs until the file is removed.
+SLOW_TO_EXIT = """(trap 'echo told' TERM; echo started; while [ -e "$0" ]; do sleep 0.05; done; echo finished); :"""
+# Reports SIGTERM, but keeps running.
+STUBBORN = "trap 'echo told' TERM; echo started $$; while :; do sleep 0.1; done"
+# A short lease can expire before its command starts, and a command has only a fifth of the TTL to report SIGTERM. If
+# the machine is too slow for that, a test moves on to the next TTL.
+TTLS_S = (3, 12, 48)
 
 
-def with_errors(command):
-    return Program("sh", "-c", 'exec "$@" 2>&1', "sh", *command)
+def bound(ctl, name, ttl_s, *script, flags=()):
+    return [*ctl.command, "lock", "--ttl=%d" % ttl_s, "--stop-when-lost", *flags, name, "--", "sh", "-c", *script]
 
 
-def children_are_waited_for(ctl, directory):
+def started(holder):
+    """The words that the command printed when it started, or None if the lease expired before that."""
+    wait_until("the command starts", lambda: holder.process.poll() is not None or "\n" in holder.read())
+    words = holder.read().partition("\n")[0].split()
+    return words[1:] if words[:1] == ["started"] else None
+
+
+def test_lock_is_held_until_all_children_have_exited(client, ctl, directory):
     gate = os.path.join(directory, "gate")
     with open(gate, "wb"):
         pass
-    holder = with_errors(ctl.bound("children", 60, SLOW_TO_END, gate))
+    holder = with_errors(*bound(ctl, "children", 60, SLOW_TO_EXIT, gate))
     holder.expect("^started$")
     holder.signal(signal.SIGTERM)
     holder.expect("^told$")
-    try:
+    with pytest.raises(subprocess.TimeoutExpired):
         holder.process.wait(1)
-        support.fail("the lock is given up while a child of the command works:\n" + holder.read())
-    except subprocess.TimeoutExpired:
-        pass
-    if not ctl.output("get", "--prefix", "children/"):
-        support.fail("the lock's key is gone while a child of the command works")
+    assert client.range("children/", prefix=True).kvs
     os.remove(gate)
     holder.expect("^finished$")
     holder.wait()
-    if ctl.output("get", "--prefix", "children/"):
-        support.fail("the lock is not given up after all have ended")
+    assert not client.range("children/", prefix=True).kvs
 
 
-def ends_with_its_key(ctl, server):
-    """Also if its first process has ended well, and its token has ended with its member's process."""
+def test_command_is_stopped_when_its_key_is_deleted(member, ctl):
+    """Even though its first process has exited successfully, and a restart has invalidated the holder's token."""
+    member.wait_for_log("feature level has risen")
     for words in ("user add root:secret", "user grant-role root root", "auth enable"):
-        ctl.output(*words.split())
-    ctl.words.append("--user=root:secret")
-    holder = with_errors(ctl.bound("deleted", 20, "echo $ETCD_LOCK_KEY; sleep infinity &"))
-    key = holder.expect("^(deleted/.*)\n").group(1)
-    server.kill()
-    server.start()
-    ctl.output("del", key)
+        ctl(*words.split())
+    ctl.command.append("--user=root:secret")
+    holder = with_errors(*bound(ctl, "deleted", 30, "echo $ETCD_LOCK_KEY; sleep infinity &"))
+    key = holder.expect("^(deleted/.*)\n")[1]
+    member.kill()
+    member.start()
+    ctl("del", key)
     holder.expect("^Warning: the lock's key is gone, so the command was ended$")
-    if holder.wait() == 0:
-        support.fail("a command that was ended counts as a success")
+    assert holder.wait() != 0
 
 
-def is_refused_the_terminal(ctl, script):
+@pytest.mark.parametrize("script", ["read password </dev/tty", "(sleep 0.3; trap '' TERM; read password </dev/tty) &"],
+                         ids=["command", "child_that_ignores_sigterm"])
+def test_reading_from_the_terminal_stops_the_command(client, ctl, script):
     ours, theirs = pty.openpty()
-    command = ["setsid", "--ctty", "--wait", *ctl.bound("terminal", 60, script)]
-    done = subprocess.run(command, stdin=theirs, stderr=subprocess.PIPE, text=True, timeout=support.PATIENCE_S,
-                          check=False)
-    os.close(ours)
-    os.close(theirs)
-    if done.returncode == 0 or "cannot use the terminal" not in done.stderr:
-        support.fail("a command that reads from the terminal ends with %d: %s" % (done.returncode, done.stderr))
-    if ctl.output("get", "--prefix", "terminal/"):
-        support.fail("the lock is not given up")
+    resources.defer(os.close, ours)
+    resources.defer(os.close, theirs)
+    done = subprocess.run(["setsid", "--ctty", "--wait", *bound(ctl, "terminal", 60, script)], stdin=theirs,
+                          stderr=subprocess.PIPE, text=True, timeout=support.PATIENCE_S, check=False)
+    assert done.returncode != 0 and "cannot use the terminal" in done.stderr
+    assert not client.range("terminal/", prefix=True).kvs
 
 
-def main():
-    parser = support.arguments(__doc__.split("\n\n")[0])
-    parser.add_argument("--ctl", required=True)
-    options = support.parse(parser)
-    directory = support.scratch("lock-bound", in_memory=True)
-    server = support.Server(options.server, os.path.join(directory, "member"))
-    try:
-        ctl = Ctl(os.path.abspath(options.ctl), server.start())
-        children_are_waited_for(ctl, directory)
-        for script in ("read password </dev/tty", "(sleep 0.3; trap '' TERM; read password </dev/tty) &"):
-            is_refused_the_terminal(ctl, script)
-        ends_with_its_key(ctl, server)
-    finally:
-        server.stop()
-        shutil.rmtree(directory)
-    print("ok")
+def test_value_is_stored_and_the_command_gets_the_fencing_token(client, ctl):
+    script = "echo started $QUORAL_LOCK_TOKEN; exec sleep infinity"
+    token, = started(with_errors(*bound(ctl, "strict", 60, script, flags=["--value=me"])))
+    assert [(kv.value, kv.create_revision) for kv in client.range("strict/", prefix=True).kvs] == [(b"me", int(token))]
 
 
-if __name__ == "__main__":
-    main()
+def test_command_is_stopped_when_the_server_does_not_answer(member, ctl):
+    for ttl_s in TTLS_S:
+        holder = with_errors(*bound(ctl, "silent%d" % ttl_s, ttl_s, STUBBORN))
+        words = started(holder)
+        if not words:
+            continue
+        member.pause()
+        wait_until("the command is killed", lambda: has_exited(int(words[0])))
+        member.process.send_signal(signal.SIGCONT)
+        assert holder.wait() != 0
+        assert "killed" in holder.text and "could not be renewed" in holder.text
+        if "told\n" in holder.text:
+            break
+    assert "told\n" in holder.text
+
+
+def test_command_is_stopped_before_the_next_holder_while_quoralctl_is_suspended(client, ctl):
+    """Ctrl-Z suspends quoralctl, but does not reach the command."""
+    was_told_first = False
+    for ttl_s in TTLS_S:
+        name = "frozen%d" % ttl_s
+        holder = with_errors(*bound(ctl, name, ttl_s, STUBBORN))
+        words = started(holder)
+        if not words:
+            continue
+        holder.signal(signal.SIGSTOP)
+        wait_until("the lock is free", lambda: not client.range(name + "/", prefix=True).kvs)
+        was_told_first = "told\n" in holder.read()
+        wait_until("the command is killed", lambda: has_exited(int(words[0])))
+        holder.signal(signal.SIGCONT)
+        assert holder.wait() != 0
+        if was_told_first:
+            break
+    assert was_told_first
+
+
+def test_command_gets_sigterm_at_once_when_quoralctl_is_killed(ctl):
+    holder = with_errors(*bound(ctl, "orphan", 3600, STUBBORN))
+    resources.defer(os.killpg, os.getpgid(int(started(holder)[0])), signal.SIGKILL)
+    holder.process.kill()
+    wait_until("the command gets SIGTERM", lambda: "told\n" in holder.read())
+
+
+def test_command_is_killed_after_quoralctl_was_killed(ctl):
+    for ttl_s in TTLS_S:
+        holder = with_errors(*bound(ctl, "orphan%d" % ttl_s, ttl_s, STUBBORN))
+        words = started(holder)
+        if words:
+            break
+    holder.process.kill()
+    wait_until("the command is killed", lambda: has_exited(int(words[0])))
+
+
+def test_without_the_flag_a_command_outlives_its_lease_and_quoralctl_stays_idle(client, ctl, directory):
+    gate = os.path.join(directory, "gate")
+    os.mkfifo(gate)
+    script = "echo started $ETCD_LOCK_KEY; cat %s; sleep 3; exit 3" % gate
+    for ttl_s in TTLS_S:
+        holder = with_errors(*ctl.command, "lock", "--ttl=%d" % ttl_s, "lost", "--", "sh", "-c", script)
+        words = started(holder)
+        if words:
+            break
+    ctl.run("lease", "revoke", words[0].rpartition("/")[2])
+    assert not client.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest()).leases
+    with open(gate, "wb"):
+        pass
+    _, status, usage = os.wait4(holder.process.pid, 0)
+    holder.process.returncode = os.waitstatus_to_exitcode(status)
+    assert holder.process.returncode == 3
+    assert usage.ru_utime + usage.ru_stime < 0.3  # CPU time: a busy loop would use up to two seconds

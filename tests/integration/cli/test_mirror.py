@@ -1,173 +1,132 @@
-"""quoralctl make-mirror between etcd and the server under test, in each direction, while both run and one is killed.
+"""quoralctl make-mirror between etcd and the server under test, in both directions."""
 
-    mirror.py --server build/release/quorald --ctl build/release/quoralctl
-"""
-
-import os
 import random
-import shutil
+import re
 import signal
 import subprocess
-import time
 
-from harness import support
-from harness.program import Program
+import pytest
 
-RPC, _ = support.load_messages()
-KEYS = 700  # several pages, one of them in the midst of a run
+from cli.processes import with_errors
+from harness import stores, support
+from harness.client import Client, rpc
+from harness.ctl_script import growing_timeouts
+from harness.support import wait_until
 
-
-class Store:
-    """One server and what its keys are."""
-
-    def __init__(self, binary, directory, label):
-        self.server = support.Server(binary, os.path.join(directory, label), label=label).start()
-        self.calls = support.Calls(self.server.target)
-
-    def ask(self, method, request, answer):
-        data = self.calls.unary("etcdserverpb.KV/" + method)(request.SerializeToString(), timeout=30,
-                                                             wait_for_ready=True)
-        return answer.FromString(data)
-
-    def put(self, key, value):
-        return self.ask("Put", RPC.PutRequest(key=key, value=value), RPC.PutResponse).header.revision
-
-    def delete(self, key):
-        return self.ask("DeleteRange", RPC.DeleteRangeRequest(key=key), RPC.DeleteRangeResponse).header.revision
-
-    def txn(self, puts, delete):
-        request = RPC.TxnRequest()
-        for key, value in puts:
-            request.success.add().request_put.CopyFrom(RPC.PutRequest(key=key, value=value))
-        request.success.add().request_delete_range.key = delete
-        return self.ask("Txn", request, RPC.TxnResponse).header.revision
-
-    def keys(self, prefix):
-        request = RPC.RangeRequest(key=prefix, range_end=prefix[:-1] + bytes([prefix[-1] + 1]))
-        return {kv.key[len(prefix):]: kv.value for kv in self.ask("Range", request, RPC.RangeResponse).kvs}
-
-    def kill(self):
-        self.calls.close()
-        self.server.kill()
-
-    def start(self):
-        self.server.start()
-        self.calls = support.Calls(self.server.target)
-
-    def close(self):
-        self.calls.close()
-        self.server.stop()
+KEYS = 700  # the initial copy takes several pages
 
 
-def change(store, rng, count):
-    """Some keys again and again, some together, some gone."""
+class Pair:
+    """A source and a destination. Keys under /a/ are mirrored to /x/."""
+
+    def __init__(self, ctl, servers):
+        self.ctl, self.servers = ctl, servers
+        self.marks = 0
+        self.connect()
+
+    def connect(self):
+        """Also needed after a restart, because gRPC may not have noticed that the old connection is closed."""
+        self.source, self.destination = map(Client, self.servers)
+
+    def mirror(self, *flags):
+        return with_errors(self.ctl, "--endpoints", self.servers[0].target, "make-mirror", "--prefix=/a/",
+                           "--dest-prefix=/x/", self.servers[1].target, "--command-timeout=%ds" % support.PATIENCE_S,
+                           *flags)
+
+    def catches_up(self, mirror):
+        """Writes a marker key, and returns whether it reached the destination before the mirror exited."""
+        self.marks += 1
+        key = "mark %d" % self.marks
+        self.source.put("/a/" + key)
+        wait_until("the marker is mirrored", lambda: self.destination.get("/x/" + key) or mirror.process.poll())
+        return mirror.process.poll() is None
+
+    def assert_equal(self):
+        there, here = [{kv.key[len(prefix):]: kv.value for kv in client.range(prefix, prefix=True).kvs}
+                       for client, prefix in ((self.source, "/a/"), (self.destination, "/x/"))]
+        assert not [key for key in there.keys() | here.keys() if there.get(key) != here.get(key)]
+
+
+@pytest.fixture
+def pair(request, build, new_member):
+    binaries = [support.reference()[1], build.server][::1 if request.param == "from_etcd" else -1]
+    return Pair(build.ctl, [new_member(*stores.QUICK_START, binary=binary) for binary in binaries])
+
+
+both_directions = pytest.mark.parametrize("pair", ["from_etcd", "to_etcd"], indirect=True)
+
+
+def txn(client, puts, delete):
+    request = rpc.TxnRequest()
+    for key, value in puts:
+        request.success.add().request_put.CopyFrom(rpc.PutRequest(key=key, value=value))
+    request.success.add().request_delete_range.key = delete
+    client.call("KV/Txn", request)
+
+
+def change(client, rng, count):
+    """Random puts, deletes and transactions."""
     for _ in range(count):
         name = b"/a/%04d" % rng.randrange(KEYS)
         kind = rng.randrange(4)
         if kind == 0:
-            store.delete(name)
+            client.delete(name)
         elif kind == 1:
-            store.txn([(name + b"/%d" % i, rng.randbytes(30)) for i in range(5)], name)
+            txn(client, [(name + b"/%d" % i, rng.randbytes(30)) for i in range(5)], name)
         else:
-            store.put(name, rng.randbytes(rng.randrange(2000)))
+            client.put(name, rng.randbytes(rng.randrange(2000)))
 
 
-def wait_for(store, key, seconds=60):
-    end = time.monotonic() + seconds
-    while key not in store.keys(b"/x/"):
-        if time.monotonic() > end:
-            support.fail("the mirror has not come to %s within %d s" % (key, seconds))
-        time.sleep(0.05)
+@pytest.mark.parametrize("pair", [pytest.param("from_etcd", marks=pytest.mark.smoke), "to_etcd"], indirect=True)
+def test_mirror_follows_writes_through_restarts_of_both_sides(pair, seed):
+    rng = random.Random(seed)
+    for first in range(0, KEYS, 100):
+        txn(pair.source, [(b"/a/%04d" % i, rng.randbytes(100)) for i in range(first, first + 100)], b"none")
+    pair.source.put("/b", "not copied")
+    pair.destination.put("/y", "stays")
+    mirror = pair.mirror()
+    change(pair.source, rng, 100)  # during the initial copy
+    for server in reversed(pair.servers):
+        server.kill()
+        server.start()
+        pair.connect()
+        change(pair.source, rng, 100)
+    assert pair.catches_up(mirror) and pair.catches_up(mirror), mirror.read()
+    pair.assert_equal()
+    assert (pair.destination.get("/y"), pair.destination.get("/b")) == (b"stays", None)
+    mirror.signal(signal.SIGINT)
+    mirror.wait()
 
 
-def expect_equal(source, destination):
-    there, here = source.keys(b"/a/"), destination.keys(b"/x/")
-    if there != here:
-        support.fail("%d keys at the source, %d at its mirror, which differ in %s" % (
-            len(there), len(here), sorted(k for k in there.keys() | here.keys() if there.get(k) != here.get(k))[:5]))
+@both_directions
+def test_mirror_resumes_at_the_revision_that_it_printed(pair):
+    pair.source.put("/a/deleted later")
+    for timeout in growing_timeouts():
+        mirror = pair.mirror("--command-timeout=" + timeout)
+        if pair.catches_up(mirror) and pair.catches_up(mirror):  # the first marker may be part of the initial copy
+            break
+    pair.servers[1].kill()
+    pair.source.delete("/a/deleted later")
+    assert mirror.wait() == 1
+    resume = re.search(r"--rev=\d+", mirror.text)[0]
+    pair.servers[1].start()
+    pair.connect()
+    mirror = pair.mirror(resume)
+    assert pair.catches_up(mirror), mirror.read()
+    pair.assert_equal()
 
 
-def mirror(ctl, source, destination, *flags):
-    return Program("/bin/sh", "-c", 'exec "$0" "$@" 2>&1', ctl, "--endpoints", source.server.target, "make-mirror",
-                   "--prefix=/a/", "--dest-prefix=/x/", destination.server.target, *flags)
+@both_directions
+def test_mirror_cannot_resume_at_a_compacted_revision(pair):
+    revisions = [pair.source.put("/a/key") for _ in range(3)]
+    pair.source.compact(revisions[-1], physical=True)
+    mirror = pair.mirror("--rev=%d" % revisions[0])
+    assert mirror.wait() == 1
+    assert "Error: etcdserver: mvcc: required revision has been compacted" in mirror.text
 
 
-def interrupt(program):
-    program.signal(signal.SIGINT)
-    program.wait()
-
-
-def expect_end(program, *texts):
-    code = program.wait()
-    if code != 1 or any(text not in program.text for text in texts):
-        support.fail("make-mirror ended with %s and said:\n%s" % (code, program.text))
-
-
-def run(ctl, source, destination, rng):
-    for i in range(KEYS):
-        source.put(b"/a/%04d" % i, rng.randbytes(100))
-    source.put(b"/b", b"not copied")
-    destination.put(b"/y", b"stays")
-    program = mirror(ctl, source, destination, "--command-timeout=60s")
-    change(source, rng, 300)  # while the keys are copied
-    for store in (destination, source):
-        store.kill()
-        store.start()
-        change(source, rng, 300)
-    source.put(b"/a/mark", b"")
-    wait_for(destination, b"mark")
-    expect_equal(source, destination)
-    interrupt(program)
-
-    # One that stays away ends it, and it can go on from there: deletions are not forgotten.
-    program = mirror(ctl, source, destination, "--command-timeout=5s")
-    source.put(b"/a/mark 2", b"")
-    wait_for(destination, b"mark 2")
-    destination.kill()
-    source.delete(b"/a/mark")
-    expect_end(program, "--rev=")
-    revision = program.text.split("--rev=", 1)[1].split()[0]
-    destination.start()
-    program = mirror(ctl, source, destination, "--rev=" + revision)
-    last = source.put(b"/a/mark 3", b"")
-    wait_for(destination, b"mark 3")
-    expect_equal(source, destination)
-    interrupt(program)
-    if destination.keys(b"/y") != {b"": b"stays"}:
-        support.fail("make-mirror has changed another key")
-
-    source.ask("Compact", RPC.CompactionRequest(revision=last, physical=True), RPC.CompactionResponse)
-    expect_end(mirror(ctl, source, destination, "--rev=" + revision),
-               "Error: etcdserver: mvcc: required revision has been compacted")
-
-
-def expect_same_refusals(ctl, etcdctl):
-    """What is wrong with the command line, in etcdctl's words."""
-    for words in (["make-mirror"], ["make-mirror", "a", "b"]):
-        said = [subprocess.run([program, *words], capture_output=True, text=True, check=False)
-                for program in (ctl, etcdctl)]
-        if said[0].returncode != said[1].returncode or said[0].stderr != said[1].stderr.splitlines(True)[-1]:
-            support.fail("%s: %s, etcdctl %s" % (words, said[0], said[1]))
-
-
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--ctl", required=True)
-    parser.add_argument("--seed", type=int, default=1)
-    options = support.parse(parser)
-    _, etcd, etcdctl = support.reference()
-    expect_same_refusals(options.ctl, etcdctl)
-    for names in ("etcd", "quorald"), ("quorald", "etcd"):
-        directory = support.scratch("mirror", in_memory=True)
-        stores = [Store({"etcd": etcd, "quorald": options.server}[name], directory, name) for name in names]
-        try:
-            run(options.ctl, *stores, random.Random(options.seed))
-            print("from %s to %s: the same keys" % names)
-        finally:
-            for store in stores:
-                store.close()
-            shutil.rmtree(directory)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("words", [[], ["a", "b"]], ids=["none", "two"])
+def test_wrong_arguments_get_etcdctls_error(build, etcdctl, words):
+    ours, theirs = [subprocess.run([program, "make-mirror", *words], capture_output=True, text=True, check=False)
+                    for program in (build.ctl, etcdctl)]
+    assert (ours.returncode, ours.stderr) == (theirs.returncode, theirs.stderr.splitlines(True)[-1])

@@ -25,8 +25,8 @@ def test_every_member_reports_on_all(build, cluster):
 
     def is_complete(members):
         return sorted(members) == ["m0", "m1", "m2"] and all(
-            not member["missing"] and member["leader"] == members[cluster.leader().label]["id"] and member["figures"] and
-            member["version"] and member["keys"] == 10 for member in members.values()
+            not member["missing"] and member["leader"] == members[cluster.leader().label]["id"] and
+            member["figures"] and member["version"] and member["keys"] == 10 for member in members.values()
         ) and members[leader.label]["recent"]["writes"] == 10
 
     # A member that answers late counts as missing, and a follower may lag, but neither lasts.

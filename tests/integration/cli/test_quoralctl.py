@@ -1,71 +1,47 @@
 """quoralctl and the reference's etcdctl print the same, against the reference etcd and against the server under test.
 
-    quoralctl.py --server build/release/quorald --ctl build/release/quoralctl
-
-The scenarios are in ctl_scenarios.py, the comparison is compare_ctl.py. They wait a lot (timeouts of commands), so both
-servers are used at the same time.
+The scenarios are in ctl_scenarios.py, the comparison is compare_ctl.py.
 """
 
-import os
-import shutil
-import subprocess
-import sys
+import pytest
 
-from harness import support
+from cli import compare_ctl, ctl_scenarios
+from harness import stores, support
+from harness.client import Client
 
-# The comparison makes revisions relative; a store at a revision far from small numbers keeps it from taking others for
-# revisions.
-HEAD_START = 1500
+SCENARIOS = dict(ctl_scenarios.scenarios())
+# Their output describes the server itself. test_etcdctl.py covers the other commands against etcd.
+ALWAYS_WITH_ETCD = ("member", "endpoint")
 
-
-def advance(server):
-    rpc, _ = support.load_messages()
-    calls = support.Calls(server.target)
-    put = calls.unary("etcdserverpb.KV/Put")
-    for _ in range(HEAD_START // 50):
-        for future in [put.future(rpc.PutRequest(key=b"start").SerializeToString()) for _ in range(50)]:
-            future.result()
-    calls.close()
+pytestmark = pytest.mark.xdist_group("quoralctl")
 
 
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--ctl", required=True)
-    options = support.parse(parser)
-    _, etcd, etcdctl = support.reference()
-    failures = 0
-    directory = support.scratch("quoralctl", in_memory=True)
-    runs = []
-    try:
-        for label, binary in (("reference", etcd), ("server", options.server)):
-            server = support.Server(binary, os.path.join(directory, label), label=label)
-            # For `endpoint --cluster`, which goes where the member list says.
-            server.extra.append("--advertise-client-urls=" + server.url)
-            server.start()
-            runs.append([label, server, None])
-            advance(server)
-            with open(server.data_dir + ".compare", "wb") as out:
-                runs[-1][2] = subprocess.Popen(
-                    [sys.executable, os.path.join(support.HERE, "compare_ctl.py"), "--ctl", options.ctl,
-                     "--reference", etcdctl, "--endpoint", server.target]
-                    + ["--of-quoral"] * (label == "server"), stdout=out)
-        for label, server, process in runs:
-            failures += process.wait() != 0
-            with open(server.data_dir + ".compare", encoding="utf-8", errors="replace") as f:
-                text = f.read()
-            print(text)
-            support.count("quoralctl against the %s: %s" % (label, (text.splitlines() or ["nothing"])[-1]))
-            if not server.alive():
-                failures += 1
-                print("the %s ended:\n%s" % (label, server.tail()))
-    finally:
-        for _, server, process in runs:
-            if process and process.poll() is None:
-                process.kill()
-            server.stop()
-        shutil.rmtree(directory)
-    sys.exit(1 if failures else 0)
+def start(new_member, binary):
+    server = new_member("--bcrypt-cost=4", *stores.QUICK_START, binary=binary, start=False)
+    # For `endpoint --cluster`, which goes where the member list says.
+    server.extra.append("--advertise-client-urls=" + server.url)
+    compare_ctl.advance(Client(server.start()))
+    return server
 
 
-if __name__ == "__main__":
-    main()
+@pytest.fixture(scope="module")
+def shared(build, new_member, etcd):
+    return {"quorald": start(new_member, build.server), "etcd": start(new_member, etcd)}
+
+
+@pytest.mark.parametrize("of, name", [
+    pytest.param(of, name, id=of + "-" + name.replace(" ", "_"),
+                 marks=[pytest.mark.hunt] * (of == "etcd" and name not in ALWAYS_WITH_ETCD))
+    for of in ("quorald", "etcd") for name in SCENARIOS])
+def test_same_output_as_etcdctl(build, new_member, shared, etcdctl, of, name):
+    # A failure of this one may leave authentication enabled.
+    server = start(new_member, shared[of].binary) if name == "users" else shared[of]
+    if of == "quorald":
+        server.wait_for_log("feature level has risen")
+    scenario = [step for step in SCENARIOS[name] if of == "etcd" or not step.get("hunt")]
+    client, dead = Client(server), "127.0.0.1:%d" % support.free_ports(1)[0]
+    tools = [compare_ctl.Tool(path, server.target) for path in (build.ctl, etcdctl)]
+    results = compare_ctl.run_both(
+        tools, lambda tool: compare_ctl.Run(tool, compare_ctl.empty_store(client), dead), scenario)
+    compare_ctl.compare(scenario, *results, of == "quorald")
+    assert server.alive()

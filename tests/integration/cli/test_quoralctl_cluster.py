@@ -1,32 +1,32 @@
 """quoralctl and the reference's etcdctl print the same about a cluster of three members, and both survive its failures.
 
-    quoralctl_cluster.py --server build/release/quorald --ctl build/release/quoralctl [--of server] [--only NAME]
-
-The cluster is the reference's; with --of server it is the server under test's. The scenarios are in
-ctl_cluster_scenarios.py, the comparison is compare_ctl.py's. What else cannot be equal is mapped: the ids of added
-members become NEW1, NEW2 … in order of their appearance. Where a scenario changes something, so that the tools run one
-after the other, positions in the Raft log and terms are masked.
+The scenarios are in ctl_cluster_scenarios.py, the comparison is compare_ctl.py's. What else cannot be equal is mapped:
+the ids of added members become NEW1, NEW2 … in order of their appearance. Where a scenario changes something, so that
+the tools run one after the other, positions in the Raft log and terms are masked.
 """
 
 import os
 import re
 import shlex
-import shutil
 import signal
-import subprocess
-import sys
-import threading
+
+import grpc
+import pytest
 
 from cli import compare_ctl
 from cli import ctl_cluster_scenarios
 from harness import support
-from harness.cluster import TIMING, Cluster
-from cli.test_quoralctl import advance
+from harness.client import Client
+from harness.cluster import CALM, TIMING
+from harness.program import Program
 
-UNTIL_S = 40
-TRIES = 4
-URLS = 50  # that a scenario may use; their ports have four digits, other ports five
-TTL_S = 6  # keep-alive sends every third of it
+URLS = 42  # that a scenario may use
+TTL_S = 15  # keep-alive sends every third of it
+SCENARIOS = dict(ctl_cluster_scenarios.scenarios())
+# These need the check of reconfigurations, which makes a cluster wait for five seconds after each start of a member.
+STRICT = ("member add and remove", "a member without the others")
+# The other scenarios run against a cluster of etcd only in ./dev hunt.
+ALWAYS_WITH_ETCD = "move-leader"
 
 POSITIONS = re.compile(r'("raft_term"|"raftTerm"|"raftIndex"|"raftAppliedIndex"|"dbSize"|"dbSizeInUse"|"RaftTerm"|'
                        r'"RaftIndex"|"RaftAppliedIndex"|"DBSize"|"DBSizeInUse")( ?: ?)\d+')
@@ -35,21 +35,19 @@ POSITIONS = re.compile(r'("raft_term"|"raftTerm"|"raftIndex"|"raftAppliedIndex"|
 class World:
     """The cluster, and what the steps of a scenario do to it."""
 
-    def __init__(self, binary, directory):
-        self.cluster = Cluster(binary, directory).start()
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.client = Client(cluster.members[0])
         self.servers = {m.label: m for m in self.cluster.members}
         self.ids = {name: self.cluster.id_of(server) for name, server in self.servers.items()}
         self.new_ports = []  # for the clients and the peers of the member that is started
-        self.dead = compare_ctl.DEAD.target
+        self.dead = "127.0.0.1:%d" % support.free_ports(1)[0]
         self.added = []  # ids, in order of appearance
         self.starts = 0
-        self.runs = 0
-        self.wait_healthy()
+        self.unused_ports = []
 
     def wait_healthy(self):
         """Changes of the configuration are refused until all members have been connected for some seconds."""
-        import grpc  # pylint: disable=import-outside-toplevel
-
         request = self.cluster.rpc.MemberAddRequest(peerURLs=[self.cluster.members[1].peer_url])
 
         def healthy():
@@ -59,11 +57,11 @@ class World:
                 return "already exists" in e.details()
             return False
 
-        self.cluster.wait("the cluster is healthy", healthy, UNTIL_S)
+        self.cluster.wait("the cluster is healthy", healthy, interval=0.1)
 
     def begin(self):
         """Before each run of a scenario: nothing added, m0 leads. Each run has its own URLs: see the scenarios."""
-        self.runs += 1
+        self.unused_ports = sorted(support.free_ports(URLS))
         self.new_ports = support.free_ports(2)
         self.added = []
         self.cluster.lead(self.cluster.members[0])
@@ -82,7 +80,7 @@ class World:
         return text
 
     def unused_url(self, number):
-        return "http://127.0.0.1:%d" % (1000 + self.runs * URLS + number)
+        return "http://127.0.0.1:%d" % self.unused_ports[number]
 
     def learn(self):
         """From the member that has answered the command: scenarios add so many that there is no leader any more."""
@@ -104,25 +102,21 @@ class World:
         elif what == "kill":
             self.servers[name].kill()
         elif what == "restart":
-            self.servers[name].start(UNTIL_S)
+            self.servers[name].start()
             self.cluster.agree_on(self.cluster.leader())
 
     def start_new(self, environment):
         self.starts += 1
         server = support.Server(self.cluster.binary, os.path.join(self.cluster.directory, "new%d" % self.starts))
         server.client_port, server.peer_port = self.new_ports
-        server.extra = TIMING + ["--advertise-client-urls=" + server.url] + [
+        server.extra = self.cluster.timing + ["--advertise-client-urls=" + server.url] + [
             "--%s=%s" % (name[len("ETCD_"):].lower().replace("_", "-"), value) for name, value in environment.items()]
-        self.servers["new"] = server.start(UNTIL_S)
+        self.servers["new"] = server.start()
 
     def stop_new(self):
         server = self.servers.pop("new", None)
         if server:
             server.stop()
-
-    def stop(self):
-        self.stop_new()
-        self.cluster.stop()
 
 
 class Mapper(compare_ctl.Mapper):
@@ -137,7 +131,9 @@ class Mapper(compare_ctl.Mapper):
                 text = text.replace(form % member, form.split("%")[0] + "NEW%d" % (i + 1))
         for port, name in zip(self.world.new_ports, ("CLIENTS", "PEERS")):
             text = text.replace("127.0.0.1:%d" % port, name)
-        return re.sub(r"http://127\.0\.0\.1:(\d{4})\b", lambda m: "URL%d" % (int(m.group(1)) % URLS), text)
+        for number in range(URLS):
+            text = text.replace(self.world.unused_url(number), "URL%d" % number)
+        return text
 
     def text(self, data, tool_name):
         text = self.names(data.decode("utf-8", "backslashreplace"))
@@ -169,7 +165,7 @@ class Mapper(compare_ctl.Mapper):
 
 class Run(compare_ctl.Run):
     def __init__(self, tool, base, world, exact):
-        super().__init__(tool, base)
+        super().__init__(tool, base, world.dead)
         self.world = world
         self.mapper = Mapper(base, world, exact)
         self.environment = {}
@@ -179,6 +175,8 @@ class Run(compare_ctl.Run):
 
     def execute(self, step):
         self.tool.endpoint = self.world.endpoints(step.get("at", "m0"))
+        if "answers" in step:
+            step = dict(step, answers=self.world.endpoints(step["answers"]))
         result = []
 
         def done():
@@ -186,7 +184,7 @@ class Run(compare_ctl.Run):
             again = step.get("until", "\0").encode() in result[1] or step.get("until_out", "").encode() not in result[0]
             return not again
 
-        self.world.cluster.wait("%s answers" % step["args"], done, UNTIL_S)
+        self.world.cluster.wait("%s answers" % step["args"], done, interval=0.2)
         return result
 
     def learn(self, out):
@@ -217,121 +215,62 @@ def sort_objects(text):
     return "\n".join(sorted(text.split("\n")))
 
 
-def run_both(world, tools, reference, scenario):
-    def fresh(tool, exact):
+@pytest.mark.parametrize("of, name", [
+    pytest.param(of, name, id=of + "-" + name.replace(",", "").replace(" ", "_"),
+                 marks=[pytest.mark.hunt] * (of == "etcd" and name != ALWAYS_WITH_ETCD) +
+                 [pytest.mark.long] * (name in STRICT))
+    for of in ("quorald", "etcd") for name in SCENARIOS])
+def test_same_output_as_etcdctl(build, new_cluster, etcd, etcdctl, of, name):
+    scenario = SCENARIOS[name]
+    world = World(new_cluster("--strict-reconfig-check=%s" % str(name in STRICT).lower(),
+                              binary=etcd if of == "etcd" else None,
+                              timing=TIMING if name == "a member without the others" else CALM))
+    if not scenario[0].get("in_turn"):  # otherwise both tools see the same revisions
+        compare_ctl.advance(world.client)
+    world.wait_healthy()
+
+    def new_run(tool):
         world.begin()
-        reference.endpoint = world.endpoints("m0")
-        compare_ctl.empty_store(reference)
-        return Run(tool, compare_ctl.current_revision(reference), world, exact)
+        return Run(tool, compare_ctl.empty_store(world.client), world, bool(scenario[0].get("in_turn")))
 
-    def in_turn(runs, step):
-        """Sizes and places in the log may change by themselves between one tool and the other, but not always."""
-        for _ in range(TRIES):
-            results = [run.step(step) for run in runs]
-            if results[0] == results[1]:
-                break
-        return results
-
-    if scenario[0].get("in_turn"):
-        runs = [fresh(tool, True) for tool in tools]
-        return list(zip(*[in_turn(runs, step) for step in scenario]))
-    return [[run.step(step) for step in scenario] for run in (fresh(tool, False) for tool in tools)]
+    tools = [compare_ctl.Tool(path, None) for path in (build.ctl, etcdctl)]
+    compare_ctl.compare(scenario, *compare_ctl.run_both(tools, new_run, scenario), of == "quorald")
 
 
-class Follower:
-    """A command that goes on until it is stopped."""
-
-    def __init__(self, tool, args):
-        self.name = "%s %s" % (tool.name, args[0])
-        self.process = subprocess.Popen(tool.command(args), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                        stderr=subprocess.DEVNULL, env=tool.environment(None))
-        self.lines = []
-        self.reader = threading.Thread(target=lambda: self.lines.extend(self.read()), daemon=True)
-        self.reader.start()
-
-    def read(self):
-        for line in self.process.stdout:
-            yield line.decode().rstrip("\n")
-
-    def stop(self):
-        self.process.kill()
-        self.process.wait()
-        self.reader.join()
-
-
-def follow_through_failures(world, tools):
-    """A watch and a keep-alive on m1 and m2 go on while one of them after the other is killed. How many do not."""
-    cluster, rpc = world.cluster, world.cluster.rpc
-    leader = cluster.members[0]
+@pytest.mark.parametrize("of", ["quorald", pytest.param("etcd", marks=pytest.mark.hunt)])
+def test_watch_and_keep_alive_survive_failures(build, new_cluster, etcd, etcdctl, of):
+    """A watch and a keep-alive on m1 and m2 go on while one of them after the other is killed."""
+    world = World(new_cluster(binary=etcd if of == "etcd" else None, timing=CALM))
     world.begin()
-    lease = rpc.LeaseGrantResponse.FromString(
-        cluster.call(leader, "Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=TTL_S))).ID
-    begin = cluster.status(leader).header.revision + 1
+    lease = world.client.grant(TTL_S)
+    begin = world.client.status().header.revision + 1
     watches, leases = [], []
-    for tool in tools:
-        tool.endpoint = world.endpoints("m1,m2")
-        watches.append(Follower(tool, ["watch", "--prefix", "follow/", "--rev=%d" % begin]))
-        leases.append(Follower(tool, ["lease", "keep-alive", "%x" % lease]))
+    for path in (build.ctl, etcdctl):
+        tool = compare_ctl.Tool(path, world.endpoints("m1,m2"))
+        watches.append(Program(*tool.command(["watch", "--prefix", "follow/", "--rev=%d" % begin])))
+        leases.append(Program(*tool.command(["lease", "keep-alive", "%x" % lease])))
     expected = []
 
     def put_and_wait(key):
-        cluster.call(leader, "KV/Put", rpc.PutRequest(key=key.encode(), value=b"x"))
+        world.client.put(key, "x")
         expected.extend(["PUT", key, "x"])
-        renewed = [len(f.lines) for f in leases]
-        cluster.wait("watches show " + key, lambda: all(len(f.lines) >= len(expected) for f in watches), UNTIL_S)
-        cluster.wait("leases are renewed after " + key,
-                     lambda: all(len(f.lines) > n for f, n in zip(leases, renewed)), UNTIL_S)
+        renewed = [len(lines(f)) for f in leases]
+        support.wait_until("watches show " + key, lambda: all(len(lines(f)) >= len(expected) for f in watches))
+        support.wait_until("leases are renewed after " + key,
+                           lambda: all(len(lines(f)) > n for f, n in zip(leases, renewed)))
 
     put_and_wait("follow/both")
     for name in ("m1", "m2"):
         world.act({"kill": name}, None)
         put_and_wait("follow/without " + name)
         world.act({"restart": name}, None)
-    wrong = 0
-    for follower in watches + leases:
-        follower.stop()
-        lines = expected if follower in watches else \
-            ["lease %016x keepalived with TTL(%d)" % (lease, TTL_S)] * len(follower.lines)
-        if follower.lines != lines:
-            wrong += 1
-            print("DIFFERENT %s through failures: %r" % (follower.name, follower.lines))
-    return wrong
+    for follower in watches:
+        assert lines(follower) == expected
+    for follower in leases:
+        assert set(lines(follower)) == {"lease %016x keepalived with TTL(%d)" % (lease, TTL_S)}
 
 
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--ctl", required=True)
-    parser.add_argument("--of", choices=["reference", "server"], default="reference", help="whose cluster it is")
-    parser.add_argument("--only", default="", help="scenarios whose name contains this")
-    parser.add_argument("--verbose", action="store_true", help="print the result of every step")
-    options = support.parse(parser)
-    version, etcd, etcdctl = support.reference()
-    if not version.startswith("3.7"):
-        support.skip("the reference is etcd %s, whose etcdctl prints other things" % version)
-    tools = [compare_ctl.Tool(path, None) for path in (os.path.abspath(options.ctl), etcdctl)]
-    reference = compare_ctl.Tool(etcdctl, None)
-    directory = support.scratch("quoralctl-cluster", in_memory=True)
-    differences = steps = 0
-    world = None
-    try:
-        world = World(etcd if options.of == "reference" else options.server, directory)
-        advance(world.cluster.members[0])
-        for name, scenario in ctl_cluster_scenarios.scenarios():
-            if options.only in name:
-                ours, theirs = run_both(world, tools, reference, scenario)
-                differences += compare_ctl.compare(name, scenario, ours, theirs, options.verbose, options.of == "server")
-                steps += sum("args" in step for step in scenario)
-        if options.only in "through failures":
-            differences += follow_through_failures(world, tools)
-            steps += 2
-    finally:
-        if world:
-            world.stop()
-        shutil.rmtree(directory)
-    support.count("quoralctl against the %s's cluster: %d commands compared, %d different" %
-                  (options.of, steps, differences))
-    sys.exit(1 if differences or not steps else 0)
-
-
-if __name__ == "__main__":
-    main()
+def lines(program):
+    """The complete lines that it has printed."""
+    program.read()
+    return program.text.split("\n")[:-1]

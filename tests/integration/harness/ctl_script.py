@@ -155,6 +155,15 @@ KEY_LISTS = [
 ]
 
 
+def growing_timeouts():
+    """Values of --command-timeout for a command that always waits it out, but must get something done before then. The
+    caller stops at the first one that was long enough, so a busy machine only makes the test slower."""
+    milliseconds = 250
+    while milliseconds < 2000 * PATIENCE_S:
+        yield "%dms" % milliseconds
+        milliseconds *= 4
+
+
 class Tool:
     """One etcdctl and one server."""
 
@@ -184,7 +193,8 @@ class Tool:
         env = dict(os.environ, GOMAXPROCS="1")
         if not self.new:
             env["ETCDCTL_API"] = "3"
-        command = [self.ctl, "--endpoints=" + self.target]
+        command = [self.ctl, "--endpoints=" + self.target, "--dial-timeout=%ds" % PATIENCE_S,
+                   "--command-timeout=%ds" % PATIENCE_S]
         if words[0] == "watch":
             number = next(w for w in words if w.isdigit())
             words.remove(number)

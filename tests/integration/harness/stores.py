@@ -11,6 +11,8 @@ EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 # The flags of `snapshot restore` that match the identity of a support.Server.
 IDENTITY = ["--name=default", "--initial-cluster=default=http://localhost:2380",
             "--initial-advertise-peer-urls=http://localhost:2380"]
+# A single etcd waits for up to one election timeout before it elects itself.
+QUICK_START = ["--heartbeat-interval=20", "--election-timeout=100"]
 
 
 class History:
@@ -90,9 +92,8 @@ def run(*command, code=0):
 
 
 def start_etcd(directory, name="etcd", flags=()):
-    """Starts the reference etcd. It waits for part of its election timeout at each start, so that is short."""
-    extra = ["--heartbeat-interval=10", "--election-timeout=1000", *flags]
-    return support.Server(support.reference()[1], os.path.join(directory, name), extra, label=name).start()
+    """Starts the reference etcd."""
+    return support.Server(support.reference()[1], os.path.join(directory, name), [*QUICK_START, *flags], name).start()
 
 
 def save(server, path):
@@ -106,6 +107,18 @@ def etcd_from(snapshot, directory, name="restored-etcd"):
     """Starts the reference etcd on a snapshot that its own etcdutl has restored."""
     run(support.reference_etcdutl(), "snapshot", "restore", snapshot, "--data-dir", os.path.join(directory, name))
     return start_etcd(directory, name)
+
+
+def quorald_from(build, source, directory, name, *flags):
+    """Starts the server under test on what quoralutl has restored from a snapshot or from a data directory of etcd."""
+    server = support.Server(build.server, os.path.join(directory, name), label=name)
+    run(build.utl, "snapshot", "restore", source, "--data-dir", server.data_dir, *IDENTITY, *flags)
+    return server.start()
+
+
+def identity(member):
+    """The flags of `snapshot restore` that match a member of a Cluster."""
+    return [flag for flag in member.extra if flag.startswith(tuple(own.split("=")[0] + "=" for own in IDENTITY))]
 
 
 def events(client, first, last):
