@@ -123,8 +123,9 @@ class Prober(TimedWriter):
 class Reader(Worker):
     """Reads what the writers overwrite, through one member, whatever happens to it."""
 
-    def __init__(self, member, prefixes, seed):
+    def __init__(self, member, prefixes, seed, pause_s=READ_PAUSE_S):
         super().__init__()
+        self.pause_s = pause_s
         self.member, self.prefixes = member, prefixes
         self.rng = random.Random(seed)
         self.reads = []
@@ -140,7 +141,7 @@ class Reader(Worker):
                 continue
             try:
                 while not self.stop:
-                    pace.wait(READ_PAUSE_S if self.read(connection) else PACE_S)
+                    pace.wait(self.pause_s if self.read(connection) else PACE_S)
             except (OSError, Refused):
                 pace.wait(PACE_S)
             connection.close()
@@ -241,17 +242,21 @@ class Watcher(Worker):
 
 
 class Traffic(ClusterLoad):
-    """A writer and a reader on each member; with probes, a prober too."""
+    """A writer and a reader on each member; with probes, a prober too. `slowdown` divides the rate of requests, and
+    the number of writes that progress() waits for."""
 
     WRITER = TimedWriter
 
-    def __init__(self, members, name, seed, probes=False):
+    def __init__(self, members, name, seed, probes=False, slowdown=1):
         super().__init__(members, name, seed)
+        self.slowdown = slowdown
+        for writer in self.writers:
+            writer.PAUSES_S = (writer.PAUSES_S[0] * slowdown, PACE_S)
         self.probers = []
         if probes:
             self.probers = [Prober(m, "%s.%s.probe" % (name, m.name), seed * 10 + i) for i, m in enumerate(members)]
         prefixes = [hot_prefix(w) for w in self.writers]
-        self.readers = [Reader(m, prefixes, seed * 10 + i) for i, m in enumerate(members)]
+        self.readers = [Reader(m, prefixes, seed * 10 + i, READ_PAUSE_S * slowdown) for i, m in enumerate(members)]
         self.writers += self.probers
 
     def __enter__(self):
@@ -265,6 +270,13 @@ class Traffic(ClusterLoad):
         super().__exit__(kind)
         for reader in self.readers:
             reader.abort()
+
+    def progress(self, members, count=30):
+        """Also waits until each of the members has served a read at some time."""
+        super().progress(members, -(-count // self.slowdown))
+        for reader in self.readers:
+            if reader.member in members:
+                until("a read through %s" % reader.member.name, lambda r=reader: r.reads)
 
     def probed(self, members, moment):
         """When a write that began after the moment was first acknowledged by one of these members; waits for it."""

@@ -84,7 +84,7 @@ class Member:
 
     def put(self, key, value):
         """The revision it made."""
-        return self.call("KV/Put", rpc.PutRequest(key=key, value=value), rpc.PutResponse).header.revision
+        return self.call("KV/Put", rpc.PutRequest(key=key, value=value), rpc.PutResponse, STEP_S).header.revision
 
     def get(self, key, serializable=False):
         """The value, or None."""

@@ -3,7 +3,9 @@
 They are mounted in a private mount namespace, so a test that uses them must be marked `isolated`.
 """
 
+import fcntl
 import os
+import struct
 import subprocess
 
 from harness import resources, support
@@ -13,8 +15,10 @@ IMAGE_BYTES = 2 << 30  # sparse
 FILE_SYSTEMS = {
     "ext4": (["mkfs.ext4", "-q", "-F"], "loop"),
     "xfs": (["mkfs.xfs", "-q", "-f"], "loop,nouuid"),
-    "btrfs": (["mkfs.btrfs", "-q", "-f"], "loop"),
+    "btrfs": (["mkfs.btrfs", "-q", "-f"], "loop,commit=300"),  # no background commit while the image is copied
 }
+# EXT4_IOC_SHUTDOWN and XFS_IOC_GOINGDOWN, with the flag that flushes neither data nor the journal
+SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 
 _has_own_mounts = False
 
@@ -95,8 +99,21 @@ class Disk:
             self.mounted = False
 
     def cut(self):
-        copy = self.image + ".copy"
-        run("cp", "--sparse=always", self.image, copy)
-        self.unmount()  # this flushes the rest into the old image, which is then discarded
-        os.rename(copy, self.image)
+        """Shuts the file system down, as xfstests does, and mounts it again.
+
+        Btrfs has no such ioctl, so its image is copied while mounted. That is safe only because it never overwrites
+        data in place: on ext4 or XFS, writeback during the copy could produce a state that no power cut can.
+        """
+        if self.kind == "btrfs":
+            copy = self.image + ".copy"
+            run("cp", "--sparse=always", self.image, copy)
+            self.unmount()  # this flushes the rest into the old image, which is then discarded
+            os.rename(copy, self.image)
+        else:
+            root = os.open(self.mount_point, os.O_RDONLY)
+            try:
+                fcntl.ioctl(root, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+            finally:
+                os.close(root)
+            self.unmount()
         self.mount()

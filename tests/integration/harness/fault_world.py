@@ -1,7 +1,11 @@
-"""A cluster under load and under observation, for the parts of cluster_faults.py."""
+"""A cluster under load and under observation, for the fault tests (clusters/test_*_faults.py) and the upgrade tests.
+
+A writer with unique values, a reader and a resuming watcher run on each member throughout every fault. Afterwards no
+acknowledged write is lost, the history is linearizable (cluster_history.py), all watchers have seen the same events
+without a gap, and all members have the same hash and the same member list.
+"""
 
 import signal
-import statistics
 import time
 
 from harness import support
@@ -10,7 +14,7 @@ from harness.cluster_history import Observer, Traffic
 from harness.cluster_load import Agreement, Member, leader_of, until
 from harness.load import Ledger
 
-# etcd's defaults, and its users': recovery is measured in them.
+# The default election timeout.
 ELECTION_S = 1.0
 START_S = 60
 
@@ -19,15 +23,18 @@ class Servers(Cluster):
     """Members with etcd's timing, each a server that `make` gives."""
 
     def __init__(self, options, directory, size, make, extra):
-        self.make = make
+        self.make_named = make
         super().__init__(options.server, directory, size=size, timing=list(extra))
 
     def new_server(self, name):
-        return self.make(name) if self.make else super().new_server(name)
+        return self.make_named(name) if self.make_named else super().new_server(name)
 
 
 class World:
-    """As a context: starts the cluster, and at the end checks that nobody ended by itself and stops it."""
+    """As a context: starts the cluster, and at the end checks that nobody ended by itself and stops it.
+
+    `options` has `server` (the program) and `rng`, and optionally `slowdown` (see Traffic).
+    """
 
     def __init__(self, options, directory, size=3, make=None, extra=()):
         self.options = options
@@ -56,9 +63,6 @@ class World:
             self.cluster.stop()
         for member in self.members.values():
             member.close()
-        if kind is not None:
-            for server in self.cluster.members:
-                print("---- %s:\n%s" % (server.label, server.tail(8)), flush=True)
 
     # ---- who is there ----
 
@@ -145,7 +149,7 @@ class World:
     def traffic(self, servers=None, probes=False):
         self.loads += 1
         return Traffic(self.of(servers or self.members), "L%d" % self.loads,
-                       self.options.rng.randrange(2 ** 32), probes)
+                       self.options.rng.randrange(2 ** 32), probes, getattr(self.options, "slowdown", 1))
 
     def book(self, traffic):
         """What an ended load has written and read is part of the history from now on. A fault without a load shows
@@ -179,10 +183,6 @@ def process_state(server):
     """As in /proc: R, S, D, T, …"""
     with open("/proc/%d/stat" % server.process.pid, encoding="ascii", errors="replace") as f:
         return f.read().rpartition(")")[2].split()[0]
-
-
-def spread(times):
-    return "median %.2f s (%.2f to %.2f)" % (statistics.median(times), min(times), max(times))
 
 
 def pause(seconds):

@@ -70,13 +70,14 @@ class Worker(threading.Thread):
 class Writer(Worker):
     """One connection with many writes in flight, until the connection ends or stop is set."""
 
-    def __init__(self, port, name, seed, inflight, value_bytes=(20, 200)):
+    def __init__(self, port, name, seed, inflight, value_bytes=(20, 200), limit=None):
         super().__init__()
         self.port = port
         self.prefix = name.encode() + b"/"
         self.rng = random.Random(seed)
         self.depth = inflight
         self.value_bytes = value_bytes
+        self.limit = limit  # stops after this many writes
         self.number = 0
         self.acked = []  # (revision, events)
         self.refused = 0
@@ -126,6 +127,7 @@ class Writer(Worker):
                 path, request, events = self.operation()
                 self.sent[self.number] = events
                 connection.submit(path, request.SerializeToString(), self.number)
+                self.stop = self.stop or self.number == self.limit
             for number, message in connection.pump():
                 self.answered(number, message)
 
@@ -145,8 +147,8 @@ class Writer(Worker):
 class Load:
     """Several writers on one server."""
 
-    def __init__(self, port, name, seed, writers=2, inflight=64, value_bytes=(20, 200)):
-        self.writers = [Writer(port, "%s.%d" % (name, i), seed * 10 + i, inflight, value_bytes)
+    def __init__(self, port, name, seed, writers=2, inflight=64, value_bytes=(20, 200), limit=None):
+        self.writers = [Writer(port, "%s.%d" % (name, i), seed * 10 + i, inflight, value_bytes, limit)
                         for i in range(writers)]
 
     def start(self):
@@ -176,6 +178,14 @@ class Load:
             w.join(timeout)
             if w.is_alive():
                 fail("a writer does not end: the server neither answers nor closes")
+
+
+def write(server, name, count, **keywords):
+    """Makes exactly `count` writes, all of which must be acknowledged. Returns the finished Load."""
+    load = Load(server.client_port, name, count, writers=1, limit=count, **keywords).start()
+    load.wait_for(count)
+    load.join()
+    return load
 
 
 class Ledger:
@@ -213,6 +223,14 @@ class Ledger:
         for w in load.writers:
             for events in w.sent.values():
                 unanswered[events[0][:2] + (events[0][2],)] = events
+        self.replay(calls, current, acked, unanswered)
+        if acked:
+            fail("%d acknowledged writes are not in the history, the first %s" % (len(acked), sorted(acked.items())[0]))
+        # An unanswered write can still be applied during the check.
+        while (later := self.check_state(calls)) is not None:
+            self.replay(calls, later, acked, unanswered)
+
+    def replay(self, calls, current, acked, unanswered):
         for revision, events in self.history(calls, current):
             plain = [(e.type, e.kv.key, e.kv.value) for e in events]
             expected = acked.pop(revision, None)
@@ -230,10 +248,7 @@ class Ledger:
                     self.state[key] = (value, revision)
                 else:
                     self.state.pop(key, None)
-        if acked:
-            fail("%d acknowledged writes are not in the history, the first %s" % (len(acked), sorted(acked.items())[0]))
-        self.base = current
-        self.check_state(calls)
+            self.base = revision
 
     def history(self, calls, current):
         """[(revision, events)] after base up to current; fails on gaps."""
@@ -273,10 +288,13 @@ class Ledger:
         return found
 
     def check_state(self, calls):
+        """Compares all keys. If the server has moved beyond `base`, returns its revision instead."""
         seen = 0
         key = b"\0"
         while True:
             m = ask(calls, "KV/Range", rpc.RangeRequest(key=key, range_end=b"\0", limit=5000), rpc.RangeResponse)
+            if m.header.revision > self.base:
+                return m.header.revision
             for k in m.kvs:
                 if self.state.get(k.key) != (k.value, k.mod_revision):
                     fail("key %r is %r at %d, the history gives %r" % (
@@ -287,6 +305,7 @@ class Ledger:
             key = m.kvs[-1].key + b"\0"
         if seen != len(self.state):
             fail("%d keys stored, the history gives %d" % (seen, len(self.state)))
+        return None
 
     def tidy(self, target):
         """Deletes everything and compacts, so that long runs stay small; both are checked like other writes."""

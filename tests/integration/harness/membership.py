@@ -40,6 +40,41 @@ def ends(server, text, code=None):
     assert code in (None, status), "%s exited with %d" % (server.label, status)
 
 
+def starts_receiving_snapshot(cluster, server, revision):
+    """Starts a member that may be behind. Returns True as soon as a snapshot begins to arrive, or False if the member
+    reaches this revision without one."""
+    def is_receiving():
+        assert server.alive(), server.label + " has exited"
+        return log_has(server, "a snapshot is being received")
+
+    def has_caught_up():
+        return log_has(server, "ready to serve") and cluster.status(server).header.revision >= revision
+
+    disconnect(cluster, server)
+    server.start(wait=False)
+    support.wait_until(server.label + " receives a snapshot or has caught up",
+                       lambda: is_receiving() or has_caught_up(), interval=0.002)
+    return is_receiving()
+
+
+def synchronize(cluster):
+    """Waits until every running member has applied all changes so far."""
+    for member in cluster.members:
+        if member.alive():
+            request = rpc.RangeRequest(key=b"x")
+            support.wait_until(member.label + " is up to date", lambda: _succeeds(cluster, member, "KV/Range", request))
+
+
+def _succeeds(cluster, member, method, request):
+    try:
+        cluster.call(member, method, request)
+        return True
+    except grpc.RpcError as error:
+        if error.code() != grpc.StatusCode.UNAVAILABLE:
+            raise
+        return False
+
+
 def change(cluster, method, request):
     """Calls MemberAdd, MemberPromote or MemberRemove, and retries while the cluster or the learner is not ready.
 
