@@ -1,36 +1,28 @@
-"""Members that were restored from different snapshots notice it without any flag, and never serve the minority's data.
-
-    restore_mismatch.py --server build/release/quorald --programs build/release [--case CASE | --all]
+"""Members that were restored from different snapshots detect it without any flag, and never serve the minority's data.
 
 In each case two members are restored alike and the third one differently. The odd member starts first, together with
 one of the others, so that it takes part in the first quorum. A read is sent to it at once, and must return the
 majority's data, or an error. The third member breaks the tie, and the odd one is resynchronized.
 """
 
-import os
-import shutil
-import subprocess
-import sys
 import urllib.request
 
 import grpc
+import pytest
 
-from harness import support
-from harness.cluster import Cluster
+from harness import stores, support
+from harness.client import Client, rpc
+from harness.support import wait_until
 
-TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
-MISMATCH = b"were restored from different snapshots"
-LEASE = 7
-
-rpc, _ = support.load_messages()
-EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
+MISMATCH = "were restored from different snapshots"
+EVERYTHING = rpc.RangeRequest(serializable=True, **stores.EVERYTHING)
 
 
 def bump(by):
     return ["--bump-revision=%d" % by, "--mark-compacted"]
 
 
-# What the majority and the odd member are restored from: a snapshot of make_snapshots, and options.
+# The snapshot and the restore options of the majority, and those of the odd member.
 CASES = {
     "older": (["more"], ["first"]),
     "newer": (["first"], ["more"]),
@@ -40,112 +32,73 @@ CASES = {
     "options": (["more"] + bump(1000), ["more"] + bump(2000)),
     "revision": (["more"], ["more", "--revision=5"]),
 }
-DEFAULT_CASES = ("bumped", "lease")
+ALWAYS = ("bumped", "lease")
 
 
-def make_snapshots(options, directory):
+@pytest.fixture
+def snapshots(client, ctl, directory):
     """Four snapshots of one server, each after a further change."""
-    source = Cluster(options.server, directory, size=1).start()
-    server = source.members[0]
-
-    def put(numbers):
-        for number in numbers:
-            source.call(server, "KV/Put", rpc.PutRequest(key=b"key%d" % number, value=b"value"))
-
     changes = {
-        "first": lambda: put(range(3)),
-        "lease": lambda: source.call(server, "Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=LEASE, TTL=5000)),
-        "more": lambda: put(range(2, 6)),
-        "compacted": lambda: source.call(server, "KV/Compact", rpc.CompactionRequest(revision=6, physical=True)),
+        "first": lambda: [client.put("key%d" % i) for i in range(3)],
+        "lease": lambda: client.grant(5000, ID=7),
+        "more": lambda: [client.put("key%d" % i) for i in range(2, 6)],
+        "compacted": lambda: client.compact(6, physical=True),
     }
+    paths = {name: "%s/%s.db" % (directory, name) for name in changes}
     for name, change in changes.items():
         change()
-        subprocess.run([os.path.join(options.programs, "quoralctl"), "--endpoints", server.target, "snapshot", "save",
-                        os.path.join(directory, name + ".db")], check=True, capture_output=True)
-    source.stop()
-
-
-def restore(options, snapshots, member, source):
-    identity = [f for f in member.extra if f.startswith(("--name=", "--initial-cluster=", "--initial-advertise-peer"))]
-    subprocess.run([os.path.join(options.programs, "quoralutl"), "snapshot", "restore", "--data-dir", member.data_dir,
-                    os.path.join(snapshots, source[0] + ".db")] + source[1:] + identity,
-                   check=True, capture_output=True)
+        ctl("snapshot", "save", paths[name])
+    return paths
 
 
 def data_of(response):
-    parsed = rpc.RangeResponse.FromString(response)
-    return parsed.header.revision, list(parsed.kvs)
+    return response.header.revision, list(response.kvs)
 
 
-def state_of(cluster, member):
-    leases = rpc.LeaseLeasesResponse.FromString(cluster.call(member, "Lease/LeaseLeases", rpc.LeaseLeasesRequest()))
-    hashed = rpc.HashKVResponse.FromString(cluster.call(member, "Maintenance/HashKV", rpc.HashKVRequest()))
-    return data_of(cluster.call(member, "KV/Range", EVERYTHING)), list(leases.leases), hashed.compact_revision
+def state_of(member):
+    client = Client(member)
+    return (data_of(client.call("KV/Range", EVERYTHING)),
+            list(client.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest()).leases),
+            client.call("Maintenance/HashKV", rpc.HashKVRequest()).compact_revision)
 
 
 def has_leader(member):
-    """The Status call would wait until the member serves."""
+    """Asks for the metrics, because a Status call would wait until the member is ready."""
     with urllib.request.urlopen(member.url + "/metrics", timeout=support.PATIENCE_S) as page:
         return b"\netcd_server_has_leader 1" in page.read()
 
 
-def run_case(options, snapshots, directory, case):
-    cluster = Cluster(options.server, directory, timing=TIMING)
+@pytest.mark.parametrize("case", [pytest.param(c, marks=[pytest.mark.hunt] * (c not in ALWAYS)) for c in CASES])
+def test_odd_member_is_resynchronized(build, new_cluster, snapshots, case):
+    cluster = new_cluster(start=False)
     odd, first, last = cluster.members
     for member in cluster.members:
-        restore(options, snapshots, member, CASES[case][member is odd])
+        name, *flags = CASES[case][member is odd]
+        stores.run(build.utl, "snapshot", "restore", snapshots[name], "--data-dir", member.data_dir, *flags,
+                   *stores.identity(member))
     odd.start(wait=False)
-    early = support.Calls(odd.target)
-    early_read = early.unary("etcdserverpb.KV/Range").future(EVERYTHING.SerializeToString(), wait_for_ready=True)
+    early_read = Client(odd).calls.unary("etcdserverpb.KV/Range").future(EVERYTHING.SerializeToString(),
+                                                                         wait_for_ready=True)
     first.start(wait=False)
     for member in (odd, first):
-        cluster.wait("%s reports the mismatch" % member.label, lambda m=member: MISMATCH in m.log_since_start())
-    cluster.wait("the two elect a leader", lambda: has_leader(odd))
-    if any(support.READY[0] in member.log_since_start() for member in (odd, first)):
-        support.fail("%s: a member serves although no majority agrees with it" % case)
+        member.wait_for_log(MISMATCH)
+    wait_until("the two elect a leader", lambda: has_leader(odd))
+    for member in (odd, first):
+        assert support.READY[0] not in member.log_since_start(), "it serves although no majority agrees with it"
     last.start(wait=False)
     for member in cluster.members:
         member.wait_ready(support.PATIENCE_S)
 
-    states = [state_of(cluster, member) for member in cluster.members]
-    if states.count(states[0]) != len(states):
-        support.fail("%s: the members differ: %s" % (case, states))
+    states = [state_of(member) for member in cluster.members]
+    assert states == [states[1]] * 3
     try:
-        if data_of(early_read.result(support.PATIENCE_S)) != states[0][0]:
-            support.fail("%s: the odd member has served its own data" % case)
+        assert data_of(rpc.RangeResponse.FromString(early_read.result(support.PATIENCE_S))) == states[1][0]
     except grpc.RpcError:
         pass  # clients fail over to another member
-    early.close()
-    for member in cluster.members:
-        if (b"installs a snapshot" in member.log_since_start()) != (member is odd):
-            support.fail("%s: the wrong store was replaced:\n%s" % (case, member.tail(40)))
+    assert [member for member in cluster.members if member.log_entries("installs a snapshot")] == [odd]
 
     # The check is not repeated: after a restart the member serves reads without a quorum, as any other does.
-    cluster.call(first, "KV/Put", rpc.PutRequest(key=b"later", value=b"value"))
+    Client(first).put("later")
     first.terminate()
     cluster.stop()
-    cluster.channels.clear()
-    cluster.call(first.start(wait=False), "KV/Range", EVERYTHING)
-    cluster.stop()
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--programs", required=True, help="build directory with quoralctl and quoralutl")
-    parser.add_argument("--case", choices=sorted(CASES), action="append")
-    parser.add_argument("--all", action="store_true", help="run every case")
-    options = support.parse(parser)
-    cases = list(CASES) if options.all else options.case or DEFAULT_CASES
-    snapshots = support.scratch("mismatch", in_memory=True)
-    make_snapshots(options, snapshots)
-    for case in cases:
-        directory = support.scratch("mismatch", in_memory=True)
-        run_case(options, snapshots, directory, case)
-        shutil.rmtree(directory)
-    shutil.rmtree(snapshots)
-    support.count("a member restored from other data is found and resynchronized: %s" % ", ".join(cases))
-    sys.exit(0)
-
-
-if __name__ == "__main__":
-    main()
+    Client(first.start(wait=False)).call("KV/Range", EVERYTHING)

@@ -1,5 +1,5 @@
 /* Has the log of an etcd's data directory more than its database?  etcd_log DATA_DIR
- * Prints "equal", "ahead" or "damaged", the last entry of both, and why. quoralutl.py compares that with etcd. */
+ * Prints "equal", "ahead" or "damaged", the last entry of both, and why. test_quoralutl.py checks that with etcd. */
 #include <stdio.h>
 #include <stdlib.h>
 
