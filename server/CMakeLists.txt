@@ -20,6 +20,6 @@ target_link_libraries(quorald PRIVATE server_shell)
 set_target_properties(quorald PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 install(TARGETS quorald RUNTIME COMPONENT programs)
 
-add_executable(quorald_man man/main.c)
+add_executable(quorald_man EXCLUDE_FROM_ALL man/main.c)
 target_link_libraries(quorald_man PRIVATE server)
 quoral_man(quorald.8 programs COMMAND quorald_man DEPENDS quorald_man)

@@ -8,8 +8,7 @@ endif()
 quoral_library(native_client net PkgConfig::JANSSON)
 target_link_libraries(native_client_shell PUBLIC PkgConfig::ZMQ Threads::Threads)
 
-file(GLOB quoral_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
-add_library(quoral SHARED ${quoral_sources})
+add_library(quoral SHARED $<TARGET_OBJECTS:native_client> $<TARGET_OBJECTS:native_client_shell>)
 target_link_libraries(quoral PRIVATE quoral_flags net PkgConfig::JANSSON PkgConfig::ZMQ Threads::Threads)
 
 set(own_archives native_client native_client_shell)

@@ -1,9 +1,10 @@
-# Benchmarks are built, so that they do not rot, and run by hand.
+# Benchmarks are run by hand. CI builds them, so that they keep compiling.
 file(GLOB benches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/bench_*.c)
 foreach(source ${benches})
     get_filename_component(name ${source} NAME_WE)
     add_executable(${name} ${source})
     target_link_libraries(${name} PRIVATE grpc_gateway test_support)
+    ci_program(${name})
 endforeach()
 
 # The load generator of ./dev bench.
@@ -27,3 +28,5 @@ target_link_libraries(applied_load PRIVATE quoral)
 # TLS: handshakes, and connections that do nothing.
 add_executable(tls_load tls_load.c)
 target_link_libraries(tls_load PRIVATE tls_shell)
+
+ci_program(load native_load client_load tls_load)

@@ -1,13 +1,12 @@
-# The store on the real LevelDB under merges that never stop. What a sanitizer sees is worth a shorter run.
+# The store on the real LevelDB under merges that never stop. Sanitizer and debug builds get a shorter run.
 add_executable(churn churn.c)
 target_link_libraries(churn PRIVATE test_support)
 if(QUORAL_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
-    set(churn_entries 6000)
+    ci_test(churn churn --entries 6000)
 else()
-    set(churn_entries 40000)
+    ci_test(churn churn --entries 40000)
+    hunt_test(churn $<TARGET_FILE:churn> --seed @SEED@ --entries 100000)
 endif()
-add_test(NAME churn COMMAND churn --entries ${churn_entries} --seconds 240)
-set_tests_properties(churn PROPERTIES TIMEOUT 300)
 if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()

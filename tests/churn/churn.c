@@ -3,16 +3,20 @@
  * are merged; restarts that fall back to what was flushed. Again and again both must hold the same rows, all columns,
  * and every reader must still see what it saw first.
  *
- *   churn [--seed N] [--entries N] [--seconds N] [--level-2-from ENTRY] [--until-different]
+ *   churn [--seed N] [--entries N] [--level-2-from ENTRY] [--lockstep] [--until-different]
  *
  * Long keys and short values: a table holds few rows then, and many keys lie where one table ends and the next begins,
  * which is where merges have gone wrong.
  * --level-2-from: the feature level rises there, and records go to the record log. By default at 5000.
+ * --lockstep: waits for LevelDB's background work after each batch, so that a seed gives the same merges each time.
  * --until-different: for planted bugs: succeeds if a difference is found. */
+#include <fcntl.h>
+#include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/prng.h"
 #include "base/xalloc.h"
@@ -30,8 +34,6 @@ enum {
     COMPARE_EVERY = 3000, /* entries */
     READERS = 3,          /* each stays for up to READER_ENTRIES */
     READER_ENTRIES = 9000,
-    MERGE_CHANCE =
-        10, /* one span in so many is followed by one that LevelDB would not have made yet */
     RESTART_CHANCE = 400, /* one span in so many is followed by one */
     RECORD_FILE_BYTES = 256 << 10,
     WRITE_BUFFER =
@@ -58,7 +60,7 @@ typedef struct {
     prng_t prng;      /* for what is no part of an entry */
     reader_t readers[READERS];
     uint64_t comparisons, restarts, rows, replayed;
-    bool wants_difference;
+    bool wants_difference, in_lockstep;
 } churn_t;
 
 static void check(const side_t *side, int rc, const char *what)
@@ -147,6 +149,48 @@ static void finish_compaction(const side_t *side)
     }
 }
 
+/* ---- lockstep ---- */
+
+/* Whether a thread is running, ready to run or waiting for the disk. `path` is its stat file in /proc. */
+static bool is_busy(const char *path)
+{
+    char text[128] = "";
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false; /* it has exited */
+    }
+    ssize_t len = read(fd, text, sizeof text - 1);
+    close(fd);
+    const char *name_end = len > 0 ? strrchr(text, ')') : NULL;
+    return name_end && name_end[2] != 'S';
+}
+
+static bool other_threads_sleep(void)
+{
+    glob_t threads = {0};
+    size_t busy = 0;
+    (void)glob("/proc/self/task/*/stat", GLOB_NOSORT, NULL, &threads);
+    for (size_t i = 0; i < threads.gl_pathc; i++) {
+        busy += is_busy(threads.gl_pathv[i]);
+    }
+    globfree(&threads);
+    return busy <= 1;
+}
+
+/* LevelDB has no call that waits for its merges. Two looks are needed, since one can miss work that passes from one
+ * thread to another. */
+static void wait_for_background(const churn_t *self)
+{
+    for (int quiet = 0; self->in_lockstep && quiet < 2;) {
+        if (other_threads_sleep()) {
+            quiet++;
+        } else {
+            quiet = 0;
+            usleep(500);
+        }
+    }
+}
+
 /* ---- the store on the disk ---- */
 
 static void open_disk(churn_t *self)
@@ -168,12 +212,14 @@ static void restart(churn_t *self)
     mvcc_destroy(&self->disk.mvcc);
     kv_close(&self->disk.kv);
     open_disk(self);
+    wait_for_background(self);
     uint64_t index = mvcc_current(self->disk.mvcc)->applied_index;
     self->replayed += self->entries - index;
     while (index < self->entries) {
         apply(&self->disk, self->seed, ++index);
         if (index % SPAN_ENTRIES == 0 || index == self->entries) {
             commit(&self->disk);
+            wait_for_background(self);
         }
     }
     self->restarts++;
@@ -279,6 +325,7 @@ static bool compare(churn_t *self)
 {
     finish_compaction(&self->disk);
     finish_compaction(&self->memory);
+    wait_for_background(self);
     self->comparisons++;
     bool same = readers_are_same(self, kv_latest(self->disk.kv), kv_latest(self->memory.kv));
     for (size_t i = 0; same && i < READERS;
@@ -302,15 +349,17 @@ static uint64_t seconds(void)
     return (uint64_t)now.tv_sec;
 }
 
-static bool run(churn_t *self, uint64_t entries, uint64_t until)
+static bool run(churn_t *self, uint64_t entries)
 {
-    while (self->entries < entries && seconds() < until) {
+    while (self->entries < entries) {
         uint64_t index = ++self->entries;
         apply(&self->disk, self->seed, index);
         apply(&self->memory, self->seed, index);
         if (index % SPAN_ENTRIES == 0) {
+            wait_for_background(self); /* reads can start a merge, too */
             commit(&self->disk);
             commit(&self->memory);
+            wait_for_background(self);
             if (prng_below(&self->prng, RESTART_CHANCE) == 0) {
                 for (size_t i = 0; i < READERS; i++) {
                     if (!end_reader(self, &self->readers[i])) {
@@ -355,6 +404,7 @@ int main(int argc, char **argv)
     churn_t self = {.seed = number(argc, argv, "--seed", 1), .path = tmpdir_new()};
     for (int i = 1; i < argc; i++) {
         self.wants_difference = self.wants_difference || strcmp(argv[i], "--until-different") == 0;
+        self.in_lockstep = self.in_lockstep || strcmp(argv[i], "--lockstep") == 0;
     }
     self.prng.state = ~self.seed;
     level_2_entry = number(argc, argv, "--level-2-from", 5000);
@@ -366,8 +416,7 @@ int main(int argc, char **argv)
     }
     open_disk(&self);
     uint64_t begin = seconds();
-    bool same = run(&self, number(argc, argv, "--entries", UINT64_MAX),
-                    begin + number(argc, argv, "--seconds", 60));
+    bool same = run(&self, number(argc, argv, "--entries", 40000));
     printf("COUNT: %" PRIu64 " entries in %" PRIu64 " s, %" PRIu64 " comparisons of %" PRIu64
            " rows in all, %" PRIu64 " restarts (%" PRIu64 " entries again): %s\n",
            self.entries, seconds() - begin, self.comparisons, self.rows, self.restarts,

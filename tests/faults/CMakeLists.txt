@@ -10,10 +10,9 @@ set(every 15)
 if(QUORAL_SANITIZE)
     set(every 60) # they take several times as long
 endif()
-add_test(NAME faults.store COMMAND store_faults --every ${every})
+ci_test(faults.store store_faults --every ${every})
 # What LevelDB alone would take for a missing store.
-add_test(NAME faults.current COMMAND store_faults --part start --call access)
-set_tests_properties(faults.store faults.current PROPERTIES TIMEOUT 180)
+ci_test(faults.current store_faults --part start --call access)
 if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()

@@ -1,30 +1,32 @@
-# The deterministic simulator: whole clusters, virtual time, faults from a seed. What sanitizers see is worth
-# fewer seeds; ./dev hunt runs as many as time allows.
+# The deterministic simulator: whole clusters, virtual time, faults from a seed.
 file(GLOB sim_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/sim_*.c)
 add_library(sim_objects OBJECT ${sim_sources})
 target_link_libraries(sim_objects PUBLIC test_support native_client)
 add_executable(sim $<TARGET_OBJECTS:sim_objects>)
 target_link_libraries(sim PRIVATE test_support native_client)
+
+# Each mode changes what happens in a seed, so each has its own run:
+#   --history      members compact automatically
+#   --instances    instances of a service take a share of the steps
+#   --unattended   a long run in which nobody administers the cluster
+add_test(NAME sim.short COMMAND sim --seeds 15)
+set_tests_properties(sim.short PROPERTIES TIMEOUT ${TEST_TIMEOUT})
 if(QUORAL_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
-    set(sim_seeds 60)
-    set(sim_history_seeds 10)
-    set(sim_instances_seeds 10)
-    set(sim_long_seeds 1)
+    ci_test(sim.history sim --first 16 --seeds 5 --history 1000)
+    ci_test(sim.instances sim --first 21 --seeds 5 --instances)
+    ci_test(sim.unattended sim --seeds 1 --unattended --seconds 600)
+    hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 20)
 else()
-    set(sim_seeds 350)
-    set(sim_history_seeds 40)
-    set(sim_instances_seeds 60)
-    set(sim_long_seeds 4)
+    # With 100 seeds or more, the simulator also checks that each kind of fault has occurred.
+    ci_test(sim.seeds sim --first 16 --seeds 200)
+    ci_test(sim.history sim --seeds 30 --history 1000)
+    ci_test(sim.instances sim --seeds 40 --instances)
+    ci_test(sim.unattended sim --seeds 2 --unattended --seconds 1800)
+    hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 400)
+    hunt_test(sim.history $<TARGET_FILE:sim> --first @SEED@ --seeds 60 --history 1000)
+    hunt_test(sim.instances $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --instances)
+    hunt_test(sim.unattended $<TARGET_FILE:sim> --first @SEED@ --seeds 1 --unattended --seconds 14400)
 endif()
-add_test(NAME sim.seeds COMMAND sim --seeds ${sim_seeds} --steps 3000)
-set_tests_properties(sim.seeds PROPERTIES TIMEOUT 600)
-# History that ends by itself: another run, since it changes what happens in each seed.
-add_test(NAME sim.history COMMAND sim --seeds ${sim_history_seeds} --history 1000)
-# Instances of a service, which take a share of each seed's steps.
-add_test(NAME sim.instances COMMAND sim --seeds ${sim_instances_seeds} --instances)
-# Half an hour each, without anybody who looks after the cluster; ./dev hunt has days.
-add_test(NAME sim.unattended COMMAND sim --seeds ${sim_long_seeds} --unattended --seconds 1800)
-set_tests_properties(sim.history sim.instances sim.unattended PROPERTIES TIMEOUT 600)
 if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()

@@ -14,12 +14,16 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#ifdef __clang_analyzer__
+#include "tests/support/analyzer_asserts.h"
+#endif
+
 /* The function below it has the argument `void **state`, which the fixture has filled. */
 #define TEST(name)                                                                                 \
     static void name(void **state);                                                                \
     __attribute__((constructor)) static void register_##name(void)                                 \
     {                                                                                              \
-        test_add(#name, name);                                                                     \
+        test_add(__FILE__, #name, name);                                                           \
     }                                                                                              \
     static void name(__attribute__((unused)) void **state)
 
@@ -29,11 +33,17 @@
 #define FIXTURE_OF(set_up, tear_down, line)                                                        \
     __attribute__((constructor)) static void fixture_of_line_##line(void)                          \
     {                                                                                              \
-        test_fixture(set_up, tear_down);                                                           \
+        test_fixture(__FILE__, set_up, tear_down);                                                 \
     }
 
-void test_add(const char *name, CMUnitTestFunction function);
-void test_fixture(CMFixtureFunction set_up, CMFixtureFunction tear_down);
+void test_add(const char *file, const char *name, CMUnitTestFunction function);
+void test_fixture(const char *file, CMFixtureFunction set_up, CMFixtureFunction tear_down);
+
+/* Whether the tests of this program come from more than one file. */
+int test_has_several_modules(void);
+
+/* Drops all tests but those of test_<module>.c, and returns how many are left. */
+size_t test_select_module(const char *module);
 
 /* Runs them; for a program with a main() of its own. The arguments are run once, before and after all tests.
  * Returns what main returns. */

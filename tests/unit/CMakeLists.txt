@@ -1,11 +1,21 @@
-if(CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
-    add_compile_options(-O1) # -O3 would take these programs longer to compile than it saves them
-endif()
+compile_quickly()
 
-# One program per module: test_<module>.c, run by ctest as unit.<module>.
-file(GLOB unit_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
-set(timeout 600) # for what hangs: on a busy machine, or with a sanitizer, they take up to ten times as long
-foreach(source ${unit_tests})
+# ctest runs test_<module>.c as unit.<module>. To save 230 links, most modules share the program unit_tests, and
+# test_<module> is a symbolic link to it. These modules have a program of their own, because they define main() or
+# replace functions of the product (tests/support/fake_api.h).
+set(separate_modules
+    console curve_shell directory_feed exchange gateway h2_conn h2_limits http1 keeper kv_leveldb_tables native_parts
+    native_sessions pages_events pages_json pages_targets peer_join peer_shell runtime)
+set(libraries
+    election replicator wal_writer lease applier keeper upkeep backup watch api grpc_gateway zmq_gateway runtime server
+    utl cli client native_client etcd_files tls_shell test_support wal_writer_shell grpc_gateway_shell curve_shell
+    peer_shell runtime_shell server_shell client_shell)
+
+add_executable(unit_tests ../support/test_main.c virtual_clock.c)
+target_link_options(unit_tests PRIVATE LINKER:--wrap=clock_gettime,--wrap=nanosleep,--wrap=poll)
+target_link_libraries(unit_tests PRIVATE ${libraries})
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
+foreach(source ${sources})
     if(QUORAL_SANITIZE MATCHES "thread")
         # Cores and what they are made of have no threads, which tests/tidy checks: there is nothing to find.
         file(STRINGS ${source} threaded REGEX "_shell\\.h|kv_leveldb|pthread|czmq|zmq\\.h" LIMIT_COUNT 1)
@@ -14,23 +24,29 @@ foreach(source ${unit_tests})
         endif()
     endif()
     get_filename_component(name ${source} NAME_WE)
-    string(REPLACE "test_" "" module ${name})
-    add_executable(${name} ${source})
-    target_link_libraries(${name} PRIVATE
-        election replicator wal_writer lease applier keeper upkeep backup watch api grpc_gateway zmq_gateway runtime server utl cli client native_client etcd_files tls_shell test_support)
-    foreach(shell wal_writer_shell store_shell grpc_gateway_shell curve_shell peer_shell runtime_shell server_shell client_shell)
-        if(TARGET ${shell})
-            target_link_libraries(${name} PRIVATE ${shell})
+    string(REGEX REPLACE "^test_" "" module ${name})
+    if(module IN_LIST separate_modules)
+        if(IS_SYMLINK ${CMAKE_CURRENT_BINARY_DIR}/${name})
+            file(REMOVE ${CMAKE_CURRENT_BINARY_DIR}/${name})
         endif()
-    endforeach()
-    add_test(NAME unit.${module} COMMAND ${name})
-    set_tests_properties(unit.${module} PROPERTIES TIMEOUT ${timeout})
+        add_executable(${name} ${source})
+        target_link_libraries(${name} PRIVATE ${libraries})
+        add_test(NAME unit.${module} COMMAND ${name})
+    else()
+        target_sources(unit_tests PRIVATE ${source})
+        file(CREATE_LINK unit_tests ${CMAKE_CURRENT_BINARY_DIR}/${name} SYMBOLIC)
+        add_test(NAME unit.${module} COMMAND unit_tests ${module})
+    endif()
+    set_tests_properties(unit.${module} PROPERTIES TIMEOUT ${TEST_TIMEOUT})
 endforeach()
 # __FILE__ would not do: with ccache's base_dir it is relative, or another tree's.
-if(TARGET test_options)
-    target_compile_definitions(test_options PRIVATE SOURCE_DIRECTORY="${PROJECT_SOURCE_DIR}")
-endif()
+set_source_files_properties(test_options.c PROPERTIES COMPILE_DEFINITIONS SOURCE_DIRECTORY="${PROJECT_SOURCE_DIR}")
 set_tests_properties(unit.peer_shell unit.peer_join unit.curve_shell unit.tls_relay PROPERTIES ENVIRONMENT "${TSAN_TCP}")
+
+if(NOT QUORAL_SANITIZE)
+    hunt_test(salvage env "QUORAL_SEEDS=@SEED@ 60" $<TARGET_FILE:unit_tests> salvage)
+    hunt_test(client_shards env "QUORAL_SEEDS=@SEED@ 1000" $<TARGET_FILE:unit_tests> client_shards)
+endif()
 
 # What quoral.h promises of wrong arguments, for all functions that it declares. They wait for nothing: ThreadSanitizer would
 # only slow them down.
@@ -42,12 +58,15 @@ elseif(NOT QUORAL_SANITIZE MATCHES "thread")
     add_custom_command(OUTPUT ${null_arguments}
         COMMAND ${QUORAL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/null_arguments.py ${headers} ${null_arguments}
         DEPENDS null_arguments.py ${headers} VERBATIM)
-    add_executable(null_arguments null_arguments.c ${null_arguments})
+    add_custom_target(null_arguments_calls DEPENDS ${null_arguments})
+    add_dependencies(generated_headers null_arguments_calls)
+    add_executable(null_arguments null_arguments.c)
+    add_dependencies(null_arguments null_arguments_calls)
     target_include_directories(null_arguments PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
     target_link_libraries(null_arguments PRIVATE quoral)
     target_compile_options(null_arguments PRIVATE -Wall -Wextra -Werror)
     add_test(NAME unit.null_arguments COMMAND null_arguments)
-    set_tests_properties(unit.null_arguments PROPERTIES TIMEOUT ${timeout})
+    set_tests_properties(unit.null_arguments PROPERTIES TIMEOUT ${TEST_TIMEOUT})
 endif()
 
 if(NOT QUORAL_SANITIZE MATCHES "thread")
@@ -55,13 +74,13 @@ if(NOT QUORAL_SANITIZE MATCHES "thread")
         add_executable(${name} ${name}.c)
         target_link_libraries(${name} PRIVATE quoral test_support PkgConfig::ZMQ)
         add_test(NAME unit.${name} COMMAND ${name})
-        set_tests_properties(unit.${name} PROPERTIES TIMEOUT ${timeout})
+        set_tests_properties(unit.${name} PROPERTIES TIMEOUT ${TEST_TIMEOUT})
     endforeach()
 endif()
 add_executable(libquoral_async libquoral_async.c)
 target_link_libraries(libquoral_async PRIVATE quoral test_support PkgConfig::ZMQ)
 add_test(NAME unit.libquoral_async COMMAND libquoral_async)
-set_tests_properties(unit.libquoral_async PROPERTIES TIMEOUT ${timeout} ENVIRONMENT "${TSAN_TCP}")
+set_tests_properties(unit.libquoral_async PROPERTIES TIMEOUT ${TEST_TIMEOUT} ENVIRONMENT "${TSAN_TCP}")
 if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()

@@ -1,4 +1,4 @@
-add_executable(quoralctl_man main.c)
+add_executable(quoralctl_man EXCLUDE_FROM_ALL main.c)
 target_link_libraries(quoralctl_man PRIVATE utl)
 foreach(program quoralctl quoralutl)
     quoral_man(${program}.1 programs COMMAND quoralctl_man ${program} DEPENDS quoralctl_man)

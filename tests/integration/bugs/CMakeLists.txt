@@ -11,3 +11,4 @@ planted_sources(${PROJECT_SOURCE_DIR}/tests/unit/bugs/released_early.patch ${CMA
 add_executable(shards_bug_worker ${patched} ${CMAKE_CURRENT_SOURCE_DIR}/../programs/shard_worker.c)
 target_include_directories(shards_bug_worker PRIVATE ${PROJECT_SOURCE_DIR}/client)
 target_link_libraries(shards_bug_worker PRIVATE native_client_shell)
+ci_program(shards_bug_worker)

@@ -1,28 +1,20 @@
-# Planted bugs, to show that the simulator bites: README.md has the table. Each NAME.patch says what it breaks, by which
-# rule that must be found and within how many seeds; sim_bug_NAME is the simulator with the patched files in front of the
-# product's libraries, run with the Options that the patch names. A patch that no longer applies fails the build: plant the
-# bug again (git diff makes such files).
-add_custom_target(sim_bugs ALL)
+# Planted bugs that the simulator must find; README.md lists them. sim_bug_NAME is the simulator with the patched files
+# linked ahead of the product's libraries. A patch that no longer applies fails the build: plant the bug again.
+add_compile_options(-O1 -g1)
+add_link_options(-Wl,--strip-debug) # halves the time of these links
 file(GLOB patches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.patch)
 foreach(patch ${patches})
+    planted_program(${patch} sim_bug $<TARGET_OBJECTS:sim_objects> test_support native_client)
     get_filename_component(name ${patch} NAME_WE)
-    planted_header(${patch} Rule rule)
-    planted_header(${patch} Seeds seeds)
-    planted_header(${patch} First first)
+    planted_header(${patch} Seed seed)
     planted_header(${patch} Options options)
     separate_arguments(options)
-    if(NOT rule OR NOT seeds MATCHES "^[0-9]+$")
-        message(FATAL_ERROR "${patch} must say 'Rule: REGEX' and 'Seeds: N'")
+    if(NOT seed MATCHES "^[0-9]+$")
+        message(FATAL_ERROR "${patch} must say 'Seed: N'")
     endif()
-    if(NOT first)
-        set(first 1)
-    endif()
-    planted_sources(${patch} ${CMAKE_CURRENT_BINARY_DIR}/${name} patched)
-    add_executable(sim_bug_${name} EXCLUDE_FROM_ALL ${patched} $<TARGET_OBJECTS:sim_objects>)
-    target_link_libraries(sim_bug_${name} PRIVATE test_support native_client)
-    add_dependencies(sim_bugs sim_bug_${name})
-    add_test(NAME sim.bug.${name}
-        COMMAND sim_bug_${name} --bug ${name} --rule ${rule} --first ${first} --seeds ${seeds} ${options})
-    set_tests_properties(sim.bug.${name} PROPERTIES TIMEOUT 300)
+    set(arguments --bug ${name} --rule ${rule} ${options})
+    ci_test(sim.bug.${name} ${program} ${arguments} --seed ${seed})
+    # The search ends at the first seed that finds the bug. The rarest bugs take about 100.
+    hunt_test(sim.bug.${name} $<TARGET_FILE:${program}> ${arguments} --first @SEED@ --seeds 5000)
 endforeach()
-add_test(NAME sim.failure COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/failure.sh $<TARGET_FILE:sim_bug_span_without_overlay>)
+ci_test(sim.failure ${CMAKE_CURRENT_SOURCE_DIR}/failure.sh $<TARGET_FILE:sim_bug_span_without_overlay>)

@@ -1,8 +1,10 @@
-# Planted bugs, to show that test_client_shards bites: shards_bug_NAME is that test with the patched files in front of
-# libquoral. What it prints has to match the patch's Rule.
+# Planted bugs that test_client_shards must find with its fixed seeds. shards_bug_NAME is that test with the patched
+# files linked ahead of libquoral, and its output has to match the patch's Rule.
+add_library(shards_test_objects OBJECT EXCLUDE_FROM_ALL ../test_client_shards.c)
+target_link_libraries(shards_test_objects PRIVATE native_client test_support)
 file(GLOB patches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.patch)
 foreach(patch ${patches})
-    planted_program(${patch} shards_bug ${CMAKE_CURRENT_SOURCE_DIR}/../test_client_shards.c native_client test_support)
-    add_test(NAME unit.${program} COMMAND ${program})
-    set_tests_properties(unit.${program} PROPERTIES TIMEOUT 120 PASS_REGULAR_EXPRESSION "${rule}")
+    planted_program(${patch} shards_bug $<TARGET_OBJECTS:shards_test_objects> native_client test_support)
+    ci_test(unit.${program} ${program})
+    set_tests_properties(unit.${program} PROPERTIES PASS_REGULAR_EXPRESSION "${rule}")
 endforeach()
