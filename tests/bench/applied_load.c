@@ -38,6 +38,7 @@ int main(int argc, char **argv)
     load_t *load = calloc(clients + 1, sizeof *load);
     if (clients < 1 || each < 1 || !load) {
         fprintf(stderr, "usage: %s ENDPOINTS SERVICE CLIENTS EACH\n", argv[0]);
+        free(load);
         return 2;
     }
     for (size_t i = 0; i < clients; i++) {
@@ -47,12 +48,12 @@ int main(int argc, char **argv)
         if (!quoral_service_wait(load[i / each].services[i % each], QUORAL_SERVICE_REGISTERED,
                                  WAIT_MS)) {
             fprintf(stderr, "applied_load: %s\n", quoral_error());
-            return 1;
+            exit(1);
         }
     }
     printf("registered\n");
     fflush(stdout);
     while (getchar() != EOF) {
     }
-    return 0; /* the keys go with their leases, as does the cluster */
+    exit(0); /* the keys go with their leases, as does the cluster */
 }

@@ -186,6 +186,9 @@ static int compare(const void *a, const void *b)
 static void print(run_t *run, int64_t begin_ns)
 {
     double seconds = (double)(now_ns() - begin_ns) / 1e9;
+    if (run->count == 0) {
+        die("no handshake has finished");
+    }
     qsort(run->all_us, run->count, sizeof *run->all_us, compare);
     printf("{\"requests\": %zu, \"per_second\": %.1f, \"p50_us\": %" PRIu32 ", \"p99_us\": %" PRIu32
            "}\n",

@@ -118,6 +118,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     while (json_method_at(count)) {
         count++;
     }
+    assert(count > 0);
     if (len < 2) {
         return 0;
     }

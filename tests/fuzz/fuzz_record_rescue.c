@@ -86,7 +86,8 @@ static void check_rows(io_t *io, const row_t *rows, size_t count, slice_t before
         assert(is_found ? is_untouched : !is_untouched || has_bad_length);
         size_t length_at = row->offset + offsetof(record_row_t, len);
         has_bad_length |= length_at + sizeof(uint32_t) <= after.len &&
-                          memcmp(before.data + length_at, after.data + length_at, sizeof(uint32_t));
+                          memcmp(before.data + length_at, after.data + length_at,
+                                 sizeof(uint32_t)) != 0;
         if (is_found) {
             assert(slice_equal(value, row->value));
             is_found = record_rescue_next(rescue, from, &at, &value);

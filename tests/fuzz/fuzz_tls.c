@@ -52,6 +52,7 @@ static void greet(const world_t *self, slice_t changes, buf_t *bytes)
     tls_session_t *client = tls_session_connect(self->at_client, "a", TLS_HTTP2);
     slice_t hello = tls_session_output(client);
     buf_append(bytes, hello.data, hello.len);
+    assert(bytes->len > 0);
     for (; changes.len >= CHANGE_BYTES; changes = slice_skip(changes, CHANGE_BYTES)) {
         size_t at = ((size_t)changes.data[0] << 8 | changes.data[1]) % bytes->len;
         bytes->data[at] = changes.data[2];

@@ -64,8 +64,8 @@ static fixture_t fixture_new(void)
     self.scratch = xasprintf("%s/scratch", self.root);
     assert_int_equal(kv_leveldb_open(&self.kv, &(kv_leveldb_cfg_t){.path = self.path}, &self.error),
                      0);
-    for (uint8_t round = 1; round <= FLUSHES; round++) {
-        write_round(self.kv, round);
+    for (int round = 1; round <= FLUSHES; round++) {
+        write_round(self.kv, (uint8_t)round);
         assert_int_equal(kv_flush(self.kv), 0);
     }
     write_round(self.kv, FLUSHES + 1);

@@ -40,7 +40,8 @@ TEST(a_range_has_its_arguments_and_the_count)
 TEST(of_a_value_only_the_size_is_told)
 {
     buf_t request = {0};
-    buf_field_bytes(&request, 1, slice("k\x01\xff\n\"\xe2\x80\xae", 8));
+    const uint8_t key[] = {'k', 0x01, 0xff, '\n', '"', 0xe2, 0x80, 0xae}; /* ends in U+202E */
+    buf_field_bytes(&request, 1, slice(key, sizeof key));
     buf_field_bytes(&request, 2, slice_str("secret"));
     buf_field_u64(&request, 3, UINT64_MAX);
     expect(METHOD_PUT, buf_slice(&request), slice("", 0),

@@ -179,8 +179,8 @@ TEST(messages_come_whole_however_they_are_cut)
     zmtp_write_frame(&all, ZMTP_MORE, slice(NULL, 0));
     zmtp_write_frame(&all, ZMTP_MORE, slice(NULL, 0));
     zmtp_write_frame(&all, 0, slice(NULL, 0));
-    for (char digit = '1'; digit <= '6'; digit++) {
-        zmtp_write_frame(&all, digit < '6' ? ZMTP_MORE : 0, slice(&digit, 1));
+    for (const char *digit = "123456"; *digit; digit++) {
+        zmtp_write_frame(&all, digit[1] ? ZMTP_MORE : 0, slice(digit, 1));
         zmtp_write_command(&all, "PING", slice("\0\1", 2));
     }
     zmtp_write_frame(&all, 0, slice(large, sizeof large));

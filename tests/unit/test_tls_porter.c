@@ -125,7 +125,7 @@ FIXTURE(set_up, tear_down)
 
 static void assert_open(fixture_t *f)
 {
-    tls_guest_t guests[2];
+    tls_guest_t guests[2] = {0};
     size_t taken = 0;
     uint8_t room[2000];
     meet(f, "store.example", guests);
@@ -218,7 +218,7 @@ TEST(who_says_goodbye_at_once_is_mostly_gone)
 TEST(both_ends_say_why_a_certificate_is_refused)
 {
     fixture_t *f = *state;
-    tls_guest_t guests[2];
+    tls_guest_t guests[2] = {0};
     meet(f, "other.example", guests);
     assert_false(guests[0].is_open || guests[1].is_open);
     assert_string_equal(guests[0].error, "remote error: tls: bad certificate");

@@ -84,7 +84,7 @@ static int open_server(fixture_t *f, const char *names, bool may_be_plain, const
 {
     char *error = NULL;
     url_t url = {.scheme = "https", .host = "127.0.0.1", .port = "0"};
-    struct sockaddr_in address;
+    struct sockaddr_in address = {0};
     socklen_t len = sizeof address;
     int fd = listen_on(&url, false, &error);
     assert_true(fd >= 0 && getsockname(fd, (struct sockaddr *)&address, &len) == 0);

@@ -19,9 +19,9 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-void *__libc_malloc(size_t size);
-void *__libc_calloc(size_t count, size_t size);
-void *__libc_realloc(void *old, size_t size);
+void *libc_malloc(size_t size) __asm__("__libc_malloc");
+void *libc_calloc(size_t count, size_t size) __asm__("__libc_calloc");
+void *libc_realloc(void *old, size_t size) __asm__("__libc_realloc");
 
 static atomic_long calls;
 static atomic_bool has_threads;
@@ -55,17 +55,17 @@ static bool allocation_fails(void)
 
 void *malloc(size_t size)
 {
-    return size > 0 && allocation_fails() ? NULL : __libc_malloc(size);
+    return size > 0 && allocation_fails() ? NULL : libc_malloc(size);
 }
 
 void *calloc(size_t count, size_t size)
 {
-    return count > 0 && size > 0 && allocation_fails() ? NULL : __libc_calloc(count, size);
+    return count > 0 && size > 0 && allocation_fails() ? NULL : libc_calloc(count, size);
 }
 
 void *realloc(void *old, size_t size)
 {
-    return size > 0 && allocation_fails() ? NULL : __libc_realloc(old, size);
+    return size > 0 && allocation_fails() ? NULL : libc_realloc(old, size);
 }
 
 void *mmap64(void *address, size_t len, int protection, int flags, int fd, off64_t offset)
