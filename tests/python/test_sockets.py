@@ -1,5 +1,6 @@
 """What the Python client says of a port that is not a member's request socket."""
 
+import contextlib
 import socket
 import threading
 import unittest
@@ -24,11 +25,13 @@ def is_reason(expected: str, port: int) -> bool:
 
 
 def answer_as_http(listener: socket.socket) -> None:
-    """To whatever comes; the connection stays open."""
-    peer, _ = listener.accept()
-    with peer:
-        while peer.recv(4096):
-            peer.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+    """Answers whatever comes and keeps the connection open. On a slow machine the client may give up and reconnect."""
+    with contextlib.suppress(OSError):  # the listener is closed
+        while True:
+            peer, _ = listener.accept()
+            with peer, contextlib.suppress(ConnectionError):
+                while peer.recv(4096):
+                    peer.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
 
 
 class TestReasons(unittest.TestCase):

@@ -14,7 +14,7 @@
 #include "native.pb-c.h"
 #include "tests/support/test.h"
 
-enum { WAIT_MS = 30000, CALLS = 500, OPEN_MAX = 10000 };
+enum { WAIT_MS = 60000, CALLS = 500, OPEN_MAX = 10000 };
 
 /* ---- a member ---- */
 
@@ -125,8 +125,11 @@ static void stop(member_t *self)
 
 static quoral_client_t *new_client(const char *endpoint)
 {
-    quoral_client_t *client = quoral_client_new(
-        &(quoral_client_options_t){.endpoints = endpoint, .timeout_ms = WAIT_MS}, NULL);
+    quoral_client_options_t options = {.endpoints = endpoint,
+                                       .timeout_ms = WAIT_MS,
+                                       .dial_timeout_ms = WAIT_MS,
+                                       .heartbeat_ms = WAIT_MS};
+    quoral_client_t *client = quoral_client_new(&options, NULL);
     assert_non_null(client);
     return client;
 }

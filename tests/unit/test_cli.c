@@ -9,6 +9,7 @@
 #include "cli/cli.h"
 #include "cli/service_health.h"
 #include "tests/support/test.h"
+#include "tests/unit/virtual_clock.h"
 
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
 
@@ -226,6 +227,8 @@ static char *with_dead(const char *text, const char *address)
     fclose(out);
     return result;
 }
+
+FIXTURE(virtual_clock_set_up, virtual_clock_tear_down)
 
 TEST(errors_have_their_text_and_code)
 {

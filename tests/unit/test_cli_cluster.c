@@ -1,9 +1,6 @@
-/* cli against several endpoints: scripted servers answer on unix sockets, in a thread of their own,
- * and whole command lines are run against them. */
+/* cli against several endpoints: scripted servers answer on unix sockets, whenever the client
+ * polls, and whole command lines are run against them. */
 #include <errno.h>
-#include <poll.h>
-#include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +12,7 @@
 #include "cli/cli.h"
 #include "tests/support/h2_server.h"
 #include "tests/support/test.h"
+#include "tests/unit/virtual_clock.h"
 
 enum { SERVERS_MAX = 3, CONNECTIONS_MAX = 16, RULES_MAX = 4, BYTES_MAX = 256 };
 
@@ -45,14 +43,11 @@ typedef struct {
     size_t rules_n;
     connection_t connections[CONNECTIONS_MAX];
     size_t n;
-    atomic_size_t calls;
+    size_t calls;
 } server_t;
 
 static server_t servers[SERVERS_MAX];
 static size_t servers_n;
-static pthread_t thread;
-static atomic_bool stopping;
-static int wake[2];
 
 /* ---- the servers ---- */
 
@@ -99,7 +94,7 @@ static bool ends_with(const char *text, const char *end)
     return size >= strlen(end) && strcmp(text + size - strlen(end), end) == 0;
 }
 
-/* Runs in the thread, so it says nothing to cmocka: what has no rule is not answered. */
+/* A call without a rule is not answered. */
 static void answer(server_t *self, h2_server_t *h2, h2_server_stream_t *stream)
 {
     for (size_t i = 0; i < self->rules_n; i++) {
@@ -107,7 +102,7 @@ static void answer(server_t *self, h2_server_t *h2, h2_server_stream_t *stream)
         if (!ends_with(stream->path, rule->path)) {
             continue;
         }
-        atomic_fetch_add(&self->calls, 1);
+        self->calls++;
         if (rule->reset != 0) {
             h2_server_reset(h2, stream, rule->reset);
             return;
@@ -154,19 +149,10 @@ static void serve(server_t *self, connection_t *connection)
 
 static void serve_all(void)
 {
-    struct pollfd fds[1 + SERVERS_MAX * (1 + CONNECTIONS_MAX)] = {
-        {.fd = wake[0], .events = POLLIN}};
-    nfds_t n = 1;
     for (size_t i = 0; i < servers_n; i++) {
-        fds[n++] = (struct pollfd){.fd = servers[i].listener, .events = POLLIN};
-        for (size_t k = 0; k < servers[i].n; k++) {
-            fds[n++] = (struct pollfd){.fd = servers[i].connections[k].fd, .events = POLLIN};
-        }
-    }
-    (void)poll(fds, n, -1);
-    for (size_t i = 0; i < servers_n; i++) {
-        int fd = accept4(servers[i].listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        if (fd >= 0 && servers[i].n < CONNECTIONS_MAX) {
+        int fd = -1;
+        while (servers[i].n < CONNECTIONS_MAX &&
+               (fd = accept4(servers[i].listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
             servers[i].connections[servers[i].n++] =
                 (connection_t){.fd = fd, .h2 = h2_server_new()};
         }
@@ -178,28 +164,14 @@ static void serve_all(void)
     }
 }
 
-static void *server_thread(void *arg)
-{
-    while (!atomic_load(&stopping)) {
-        serve_all();
-    }
-    return arg;
-}
-
 static void start_servers(void)
 {
-    atomic_store(&stopping, false);
-    assert_int_equal(pipe(wake), 0);
-    assert_int_equal(pthread_create(&thread, NULL, server_thread, NULL), 0);
+    virtual_clock_start(serve_all);
 }
 
 static void stop_servers(void)
 {
-    atomic_store(&stopping, true);
-    assert_int_equal(write(wake[1], "x", 1), 1);
-    pthread_join(thread, NULL);
-    close(wake[0]);
-    close(wake[1]);
+    virtual_clock_stop();
     for (size_t i = 0; i < servers_n; i++) {
         for (size_t k = 0; k < servers[i].n; k++) {
             if (servers[i].connections[k].fd >= 0) {
@@ -263,7 +235,7 @@ static void expect(const char *line, int code, const char *out, const char *err)
 
 static size_t calls(size_t server)
 {
-    return atomic_load(&servers[server].calls);
+    return servers[server].calls;
 }
 
 /* Members have the ids 1, 2, … as the servers' places. */

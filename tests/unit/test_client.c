@@ -6,7 +6,6 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
@@ -14,6 +13,7 @@
 #include "client/grpc_connection_shell.h"
 #include "tests/support/h2_server.h"
 #include "tests/support/test.h"
+#include "tests/unit/virtual_clock.h"
 
 enum { TURNS_MAX = 5000, CONNECTIONS_MAX = 16 };
 
@@ -295,6 +295,8 @@ static size_t calls_of(const server_t *server)
     return calls;
 }
 
+FIXTURE(virtual_clock_set_up, virtual_clock_tear_down)
+
 TEST(an_endpoint_that_hangs_delays_nothing)
 {
     cluster_t cluster;
@@ -409,21 +411,16 @@ TEST(a_reset_at_the_deadline_is_the_deadline)
 {
     cluster_t cluster;
     probe_t probe;
-    struct timespec begin;
-    struct timespec now;
     cluster_start(&cluster, 1, 100);
     expect_call(&cluster, "connect");
     cluster.servers[0].leaves_open = true;
-    clock_gettime(CLOCK_MONOTONIC, &begin);
     start(cluster.client, &probe, "x", 1000);
     some_turns(cluster.client, &cluster.servers[0]);
     assert_int_equal(calls_of(&cluster.servers[0]), 2);
     h2_server_t *h2 = cluster.servers[0].connections[0].h2;
     h2_server_reset(h2, &h2->streams[1], NGHTTP2_CANCEL);
     server_turn(&cluster.servers[0]);
-    do {
-        clock_gettime(CLOCK_MONOTONIC, &now);
-    } while ((now.tv_sec - begin.tv_sec) * 1000 + (now.tv_nsec - begin.tv_nsec) / 1000000 < 1001);
+    poll(NULL, 0, 1001);
     run(cluster.client, cluster.servers, 1, &probe);
     assert_int_equal(probe.code, GRPC_DEADLINE_EXCEEDED);
     assert_string_equal(probe.message, "context deadline exceeded");
@@ -463,7 +460,7 @@ TEST(without_a_server_deadlines_pass)
     grpc_client_t *client = new_client(endpoints, 1);
     probe_t late;
     probe_t now;
-    start(client, &late, "x", 1000); /* so that a slow machine does not see both end at once */
+    start(client, &late, "x", 1000);
     start(client, &now, "x", 0);
     run(client, NULL, 0, &late);
     assert_true(now.done < late.done);

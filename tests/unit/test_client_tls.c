@@ -12,6 +12,7 @@
 #include "tests/support/certificates.h"
 #include "tests/support/h2_server.h"
 #include "tests/support/test.h"
+#include "tests/unit/virtual_clock.h"
 
 enum { TURNS_MAX = 20000, LONG_BYTES = 300000 };
 
@@ -322,6 +323,8 @@ static void world_end(world_t *self)
     identity_deinit(&self->client);
     identity_deinit(&self->foreign);
 }
+
+FIXTURE(virtual_clock_set_up, virtual_clock_tear_down)
 
 TEST(calls_of_any_size_go_through_tls)
 {

@@ -19,6 +19,7 @@
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
+enum { PATIENCE_MS = 60000 }; /* only ends a test that hangs */
 enum { CONNECTIONS_MAX = 3 };
 
 static _Atomic bool is_without_ipv6;
@@ -386,12 +387,12 @@ static void assert_echo(fixture_t *f)
     assert_memory_equal(stream->body.data, "\0\0\0\0\5hello", 10);
 }
 
-/* Until the other side closes; at most a few seconds. */
+/* Waits until the other side closes. */
 static bool is_closed(int fd)
 {
     uint8_t buffer[4096];
     struct pollfd item = {.fd = fd, .events = POLLIN};
-    while (poll(&item, 1, 5000) == 1) {
+    while (poll(&item, 1, PATIENCE_MS) == 1) {
         if (recv(fd, buffer, sizeof buffer, 0) <= 0) {
             return true;
         }
@@ -493,7 +494,7 @@ TEST(stopping_says_goaway)
     assert_echo(f);
     runtime_stop(f->runtime);
     f->stop_asked = true;
-    f->client.patience_ms = 2000;
+    f->client.patience_ms = PATIENCE_MS;
     h2_peer_pump(f->peer); /* until the gateway closes: nothing is in progress */
     assert_true(f->peer->goaway);
     assert_int_equal(f->peer->goaway_code, NGHTTP2_NO_ERROR);
@@ -688,7 +689,7 @@ static void assert_answered_after_goodbye(fixture_t *f)
         shutdown(f->client.fd, SHUT_WR);
     }
     buf_deinit(&asked);
-    f->client.patience_ms = 5000;
+    f->client.patience_ms = PATIENCE_MS;
     for (size_t more = 1; more > 0; len += more) {
         more = read_some(f);
     }
@@ -709,7 +710,7 @@ TEST(who_says_goodbye_with_its_request_is_answered)
     shake_hands(f, TLS_HTTP1);
     tls_session_write(f->client.tls, slice_str("GET /version HTTP/1.1\r\nHost: x\r\n\r\n"));
     send_tls(&f->client);
-    f->client.patience_ms = 5000;
+    f->client.patience_ms = PATIENCE_MS;
     assert_true(read_some(f) > 0); /* the porter has let it in */
     assert_answered_after_goodbye(f);
 }

@@ -21,7 +21,7 @@
 #include "tests/support/peer_sample.h"
 #include "tests/support/test.h"
 
-enum { LONG_US = 20000000 };
+enum { LONG_US = 120000000 }; /* a timeout that no test reaches, unless it hangs */
 
 /* What a member says, at first and after it has been asked `later` times. */
 typedef struct {
@@ -214,7 +214,7 @@ static void assert_nobody(const join_question_t *question)
 
 TEST(silence_ends_in_time)
 {
-    const char *const urls[] = {closed_url(), "http://nobody.test:1"};
+    const char *const urls[] = {closed_url(), "http://nobody..test:1"};
     assert_nobody(&(join_question_t){.urls = urls, .count = 2, .timeout_us = 300000});
     assert_nobody(&(join_question_t){.urls = urls, .count = 0, .timeout_us = LONG_US});
     const char *const bad[] = {"https://127.0.0.1:1", "http://", "nonsense"};
@@ -265,16 +265,20 @@ TEST(it_says_who_is_there_and_why_others_are_not)
     char mute_url[64];
     int mute = open_mute(mute_url, sizeof mute_url);
     begin(&member, (script_t){.cluster_id = 77, .index = {5}});
-    const char *const urls[] = {member.url, closed_url(), "http://nobody.test:1",
+    /* A name with an empty label fails to resolve without a query to a name server. */
+    const char *const urls[] = {member.url, closed_url(), "http://nobody..test:1",
                                 mute_url,   "unixs:///x", "unix:///nobody/there"};
     static const char *const expected[] = {"",
                                            "Connection refused",
-                                           "nobody.test cannot be resolved: ",
+                                           "nobody..test cannot be resolved: ",
                                            "it can be connected to but does not answer",
                                            "only http, https and unix can be connected to",
                                            "No such file or directory"};
     enum { COUNT = sizeof urls / sizeof *urls };
-    assert_true(finds(urls, COUNT, expected, 500000) || finds(urls, COUNT, expected, LONG_US));
+    /* The mute port uses up the whole timeout, so it is only as long as this machine needs. */
+    for (uint64_t timeout_us = 250000; !finds(urls, COUNT, expected, timeout_us); timeout_us *= 4) {
+        assert_true(timeout_us < LONG_US / 2);
+    }
     close(mute);
     end(&member);
 }

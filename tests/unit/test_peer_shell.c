@@ -139,7 +139,7 @@ static rig_t *start(const char *path)
                       .configuration = members,
                       .configuration_is_committed = true,
                       .heartbeat_us = 100000,
-                      .election_timeout_us = 1000000};
+                      .election_timeout_us = WAIT_MS * 1000};
     runtime_cfg_t runtime_cfg = {.id = ACTOR_PEER,
                                  .ops = &peer_ops,
                                  .core = peer_new(&cfg, &rig->metrics, &rig->by_member),
@@ -424,7 +424,7 @@ TEST(a_member_that_comes_back_is_found_again)
     zsock_set_linger(rig->router, 0);
     zsock_set_rcvtimeo(rig->router, WAIT_MS);
     int port = -1;
-    for (int tries = 0; port < 0 && tries < 1000;
+    for (int tries = 0; port < 0 && tries < WAIT_MS / 10;
          tries++) { /* the old one closes in its own time */
         port = zsock_bind(rig->router, "%s", endpoint);
         zclock_sleep(port < 0 ? 10 : 0);

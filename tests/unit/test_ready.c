@@ -52,7 +52,7 @@ TEST(no_message_is_lost)
             assert_int_equal(zmq_send(zsock_resolve(out), "", 0, 0), 0);
         }
         if (taken < sent) {
-            assert_int_equal(ready_poll(&one, 1, 10000), 1);
+            assert_int_equal(ready_poll(&one, 1, 60000), 1);
         }
     }
     assert_int_equal(taken, sent);

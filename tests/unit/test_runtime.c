@@ -99,8 +99,8 @@ TEST(questions_are_answered_in_order_between_threads)
     runtime_connect(replicator);
     runtime_start(replicator);
     runtime_start(gateway);
-    for (int tries = 0; tries < 10000 && !atomic_load(&asker.done); tries++) {
-        zclock_sleep(1); /* main has no mailbox to wait on; the bound is ten seconds */
+    for (int tries = 0; tries < 60000 && !atomic_load(&asker.done); tries++) {
+        zclock_sleep(1); /* main has no mailbox to wait on; the bound is a minute */
     }
     runtime_stop(gateway);
     runtime_stop(replicator);
