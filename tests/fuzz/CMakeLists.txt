@@ -1,9 +1,11 @@
-if(CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
-    add_compile_options(-O1) # -O3 would take these programs longer to compile than it saves them
+# fuzz_<x>.c defines LLVMFuzzerTestOneInput. With QUORAL_FUZZ (preset fuzz, clang) each becomes a libFuzzer program,
+# which ./run starts. In other builds, the test fuzz.<x> replays corpus/<x>.txt and a fixed set of random inputs.
+compile_quickly()
+add_custom_target(fuzzers)
+if(NOT QUORAL_FUZZ)
+    add_library(fuzz_replay OBJECT replay.c)
+    target_link_libraries(fuzz_replay PRIVATE base)
 endif()
-
-# fuzz_<x>.c defines LLVMFuzzerTestOneInput. With QUORAL_FUZZ (preset fuzz, clang) each becomes a
-# libFuzzer program; otherwise the same code runs over a fixed set of inputs as test fuzz.<x>.
 file(GLOB fuzzers CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/fuzz_*.c)
 foreach(source ${fuzzers})
     get_filename_component(name ${source} NAME_WE)
@@ -12,10 +14,12 @@ foreach(source ${fuzzers})
         target_compile_options(${name} PRIVATE -fsanitize=fuzzer)
         target_link_options(${name} PRIVATE -fsanitize=fuzzer)
     else()
-        add_executable(${name} ${source} replay.c)
+        add_executable(${name} ${source} $<TARGET_OBJECTS:fuzz_replay>)
         string(REPLACE "fuzz_" "" module ${name})
-        add_test(NAME fuzz.${module} COMMAND ${name})
-        set_tests_properties(fuzz.${module} PROPERTIES TIMEOUT 120)
+        add_test(NAME fuzz.${module} COMMAND ${name} --corpus ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${module}.txt)
+        set_tests_properties(fuzz.${module} PROPERTIES TIMEOUT ${TEST_TIMEOUT})
     endif()
-    target_link_libraries(${name} PRIVATE grpc_gateway zmq_gateway native_client render api curve wal_writer server store test_support etcd_files tls)
+    target_link_libraries(${name} PRIVATE
+        grpc_gateway zmq_gateway native_client render api curve wal_writer server store test_support etcd_files tls)
+    add_dependencies(fuzzers ${name})
 endforeach()

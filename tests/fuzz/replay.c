@@ -1,17 +1,20 @@
-/* Runs a fuzz target without libFuzzer: over the files named on the command line, or else over a
- * fixed set of pseudo-random inputs. */
+/* Runs a fuzz target without libFuzzer.
+ *
+ *   fuzz_NAME FILE...         each file is one input
+ *   fuzz_NAME --corpus FILE   the inputs of a packed corpus (see tests/fuzz/run), then a fixed set of random ones */
 #include <assert.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/base64.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
-enum { INPUTS = 3000, INPUT_BYTES_MAX = 600, FILE_BYTES_MAX = 1 << 20 };
+enum { INPUTS = 1000, INPUT_BYTES_MAX = 600, FILE_BYTES_MAX = 1 << 20 };
 
 static void run(const uint8_t *data, size_t len)
 {
@@ -38,15 +41,39 @@ static int run_file(const char *path)
     return 0;
 }
 
-int main(int argc, char **argv)
+/* Each line holds one input in base64, optionally followed by a space and a comment. */
+static int run_corpus(const char *path)
 {
-    for (int i = 1; i < argc; i++) {
-        if (run_file(argv[i]) != 0) {
-            return 1;
-        }
+    FILE *file = fopen(path, "r");
+    if (!file) {
+        perror(path);
+        return 1;
     }
+    char *line = NULL;
+    size_t capacity = 0;
+    int rc = 0;
+    for (size_t number = 1; rc == 0 && getline(&line, &capacity, file) > 0; number++) {
+        buf_t input = {0};
+        (void)fprintf(stderr, "%s:%zu\n", path,
+                      number); /* after a crash, the last one is the cause */
+        rc = base64_decode(slice(line, strcspn(line, " \n")), &input);
+        if (rc < 0) {
+            (void)fprintf(stderr, "this line is not base64\n");
+        } else if (input.len > 0) {
+            run(input.data, input.len);
+        }
+        buf_deinit(&input);
+    }
+    free(line);
+    fclose(file);
+    return rc < 0;
+}
+
+static void run_random(void)
+{
     prng_t prng = {.state = 1};
-    for (int i = 0; argc == 1 && i < INPUTS; i++) {
+    (void)fprintf(stderr, "%d random inputs\n", INPUTS);
+    for (int i = 0; i < INPUTS; i++) {
         uint8_t data[INPUT_BYTES_MAX];
         size_t len = prng_below(&prng, sizeof data);
         /* Half of them of small bytes, which commands and lengths are made of. */
@@ -55,6 +82,23 @@ int main(int argc, char **argv)
             data[at] = (uint8_t)prng_below(&prng, bound);
         }
         run(data, len);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    bool has_corpus = argc == 3 && strcmp(argv[1], "--corpus") == 0;
+    if (has_corpus && run_corpus(argv[2]) != 0) {
+        return 1;
+    }
+    if (has_corpus || argc == 1) {
+        run_random();
+        return 0;
+    }
+    for (int i = 1; i < argc; i++) {
+        if (run_file(argv[i]) != 0) {
+            return 1;
+        }
     }
     return 0;
 }
