@@ -1,20 +1,4 @@
-# Rules that no compiler checks.
-# What .clang-tidy names, of the part below; all of it takes minutes: `./dev hunt`.
-# It needs the command lines of a build with clang.
-find_program(RUN_CLANG_TIDY run-clang-tidy)
-if(NOT CMAKE_C_COMPILER_ID MATCHES "Clang")
-    # The preset asan has it.
-elseif(NOT RUN_CLANG_TIDY)
-    skipped_test(tidy.clang "clang-tidy is not installed")
-else()
-    add_test(NAME tidy.clang
-        COMMAND ${RUN_CLANG_TIDY} -quiet -j 2 -p ${PROJECT_BINARY_DIR}
-            "^${PROJECT_SOURCE_DIR}/(messages|actors/http|actors/grpc_gateway)/[^/]*\\.c$"
-        WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
-    set_tests_properties(tidy.clang PROPERTIES TIMEOUT 600 PROCESSORS 2)
-endif()
-
-# What follows finds the same in every build.
+# Rules that no compiler checks. They find the same in every build.
 if(QUORAL_SANITIZE)
     return()
 endif()
@@ -24,15 +8,24 @@ if(TIDY_PYTHON)
     add_test(NAME tidy.rules
         COMMAND ${TIDY_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
 else()
-    skipped_test(tidy.rules "python3 is not installed")
+    skipped_test(tidy.rules "python3 is not installed" lint)
 endif()
 
 find_program(FLAKE8 flake8)
 find_program(MYPY mypy)
 if(TIDY_PYTHON AND FLAKE8 AND MYPY)
-    add_test(NAME tidy.python COMMAND ${TIDY_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/python.py ${PROJECT_SOURCE_DIR})
+    add_test(NAME tidy.python COMMAND ${TIDY_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/python.py)
 else()
-    skipped_test(tidy.python "flake8 or mypy is not installed")
+    skipped_test(tidy.python "flake8 or mypy is not installed" lint)
+endif()
+
+find_program(CLANG_TIDY clang-tidy)
+if(TIDY_PYTHON AND CLANG_TIDY)
+    add_test(NAME tidy.clang
+        COMMAND ${TIDY_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/clang_tidy.py --build ${PROJECT_BINARY_DIR})
+    set_tests_properties(tidy.clang PROPERTIES TIMEOUT 3600 COST 300) # the longest test starts first
+else()
+    skipped_test(tidy.clang "clang-tidy is not installed" lint)
 endif()
 
 find_program(CLANG_FORMAT clang-format)
@@ -44,7 +37,7 @@ if(CLANG_FORMAT)
     add_test(NAME tidy.format COMMAND ${CLANG_FORMAT} --dry-run -Werror ${formatted}
         WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
 else()
-    skipped_test(tidy.format "clang-format is not installed")
+    skipped_test(tidy.format "clang-format is not installed" lint)
 endif()
 
 # The second ./dev run must not compile everything again.
@@ -52,3 +45,6 @@ if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
     add_test(NAME tidy.configured_again COMMAND ${CMAKE_COMMAND} -D source=${PROJECT_SOURCE_DIR}
         -D build=${CMAKE_CURRENT_BINARY_DIR}/configured_again -P ${CMAKE_CURRENT_SOURCE_DIR}/configured_again.cmake)
 endif()
+
+get_directory_property(lint_tests TESTS)
+set_tests_properties(${lint_tests} PROPERTIES LABELS lint)

@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""Runs clang-tidy on every C file and header that is not listed in older.txt, or on the named files.
+
+Each header is checked as a file of its own, so it must include what it uses. The build may be one for gcc or clang.
+It must be configured, and its generated headers must exist (the target generated_headers).
+"""
+import argparse
+import concurrent.futures
+import json
+import os
+import pathlib
+import re
+import shlex
+import subprocess
+import sys
+
+from files import ROOT, newer_files
+
+# The path-sensitive analyzer gives up on a function after this many states. Its default is 225,000, with which the
+# whole run takes about six times as long.
+BOUNDED_NODES = 10000
+FINDING = re.compile(r"^(\S+?):\d+:\d+: (?:warning|error|fatal error): ", re.M)
+
+
+def preprocessor_flags(command: str) -> list[str]:
+    flags, words = [], iter(shlex.split(command))
+    for word in words:
+        if word == "-isystem":
+            flags += [word, next(words)]
+        elif word.startswith(("-I", "-D", "-std=")):
+            flags.append(word)
+    return flags
+
+
+def read_flags(build: pathlib.Path) -> dict[pathlib.Path, list[str]]:
+    """Returns the flags of each source file. A file that is compiled several times keeps its first flags."""
+    flags: dict[pathlib.Path, list[str]] = {}
+    for entry in json.loads((build / "compile_commands.json").read_text(encoding="utf-8")):
+        path = pathlib.Path(entry["file"]).resolve()
+        if path not in flags:
+            flags[path] = preprocessor_flags(entry["command"])
+    return flags
+
+
+def flags_of(path: pathlib.Path, flags: dict[pathlib.Path, list[str]]) -> list[str]:
+    """Headers, and sources that this build leaves out, get the flags of the unit tests, which can include anything."""
+    return flags.get(path) or flags[ROOT / "tests/unit/test_runtime.c"] + [f"-I{ROOT}/client"]
+
+
+def check(name: str, flags: list[str], is_bounded: bool, older: set[pathlib.Path]) -> str:
+    """Returns the findings, or an empty string."""
+    bound = ["-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={BOUNDED_NODES}"] if is_bounded else []
+    done = subprocess.run(["clang-tidy", "--quiet", name, "--", "-x", "c", "-w", *flags, *bound],
+                          cwd=ROOT, capture_output=True, text=True, errors="replace", check=False)
+    starts = list(FINDING.finditer(done.stdout))
+    if done.returncode != 0 and (not starts or done.returncode < 0):
+        return f"{name}: clang-tidy exited with status {done.returncode}\n{done.stdout}{done.stderr}"
+    # A path of the analyzer can end in an inline function of an older header.
+    ends = [match.start() for match in starts[1:]] + [len(done.stdout)]
+    return "".join(done.stdout[match.start():end] for match, end in zip(starts, ends)
+                   if (ROOT / match[1]).resolve() not in older or "[clang-diagnostic-error]" in done.stdout)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("files", nargs="*", type=pathlib.Path)
+    parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build/release", help="default: build/release")
+    parser.add_argument("--full", action="store_true", help="do not bound the analyzer, except in tests/")
+    parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)))
+    options = parser.parse_args()
+
+    names = [os.path.relpath(path.resolve(), ROOT) for path in options.files] or newer_files(".c", ".h")
+    older = {ROOT / name for name in (ROOT / "tests/tidy/older.txt").read_text(encoding="utf-8").split()}
+    older -= {ROOT / name for name in names}
+    flags = read_flags(options.build)
+
+    def check_file(name: str) -> str:
+        return check(name, flags_of(ROOT / name, flags), not options.full or name.startswith("tests/"), older)
+
+    failed = 0
+    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
+        for findings in pool.map(check_file, names):
+            print(findings, end="", flush=True)
+            failed += bool(findings)
+    print(f"COUNT: clang-tidy: {len(names)} files, {failed} with findings")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
