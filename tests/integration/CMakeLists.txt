@@ -17,6 +17,10 @@ if(NOT QUORAL_SANITIZE)
     target_compile_definitions(inject_fault PRIVATE _GNU_SOURCE)
     target_compile_options(inject_fault PRIVATE -Wall -Wextra -Werror)
 endif()
+# test_space.py preloads it into the server.
+add_library(past_clock MODULE programs/past_clock.c)
+target_compile_definitions(past_clock PRIVATE _GNU_SOURCE)
+target_compile_options(past_clock PRIVATE -Wall -Wextra -Werror)
 # test_quoralutl.py asks it about directories of etcd.
 add_executable(etcd_log programs/etcd_log.c)
 target_link_libraries(etcd_log PRIVATE etcd_files)

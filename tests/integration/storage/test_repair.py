@@ -1,265 +1,200 @@
-"""A row of one member's store is changed behind its back, under load. The others find it out, and it mends itself.
+"""A row of one member's store is changed while the cluster is under load. The member is found to have diverged, and is
+resynchronized from a snapshot.
 
-    repair.py --server build/release/quorald --programs build/release [--part check|leader|killed|start|alone]
-
-Once the member has said that it cannot be read, nothing wrong is read from it any more. Writes go on all the time, and
-none that was acknowledged is lost. Afterwards the stores are equal, and the bad one is kept with the name of the key.
+Once the member has refused a read, it never returns the wrong value again. No acknowledged write is lost. Afterwards
+the stores are equal, and the bad one is kept together with the name of the key.
 """
 
+import itertools
 import json
 import os
 import re
-import shutil
-import subprocess
-import sys
-import threading
+import signal
 import time
 import urllib.request
 
-from harness import support
-from harness.cluster import Cluster
-from backup.test_quoralutl import tables
+import grpc
+import pytest
+
+from harness import membership, resources, stores, support
+from harness.client import Client, rpc
+from harness.cluster_load import Member
+from harness.load import Worker
+from harness.support import wait_until
 
 KEY, GOOD, BAD = b"ch\nanged", b"good", b"damaged"
+VALUE = b"v" * 100
 TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
-REPAIR_S = 60
-
-rpc, _ = support.load_messages()
+PERIODIC_CHECK = "--corrupt-check-time=1s"
 
 
-def get(calls, key, serializable=True):
-    """The value; None = there is no such key."""
-    request = rpc.RangeRequest(key=key, serializable=serializable).SerializeToString()
-    answer = rpc.RangeResponse.FromString(calls.unary("etcdserverpb.KV/Range")(request, timeout=60))
-    return answer.kvs[0].value if answer.kvs else None
+def connect(server):
+    return Member(server.label, server.client_port)
 
 
-class Load(threading.Thread):
-    """Puts to members that are not touched, from one to the next when one does not answer."""
+class Writer(Worker):
+    """Puts new keys through each of the servers in turn."""
 
-    def __init__(self, members):
-        super().__init__(daemon=True)
-        self.calls = [support.Calls(m.target) for m in members]
-        self.acknowledged, self.longest_s = [], 0.0
-        self.ends = False
+    def __init__(self, servers):
+        super().__init__()
+        self.members = [connect(server) for server in servers]
+        self.acknowledged = set()
         self.start()
 
     def run(self):
-        last = time.monotonic()
-        number = 0
-        while not self.ends:
-            number += 1
+        for number, member in enumerate(itertools.cycle(self.members)):
+            if self.stop:
+                return
             key = b"load%d" % number
-            request = rpc.PutRequest(key=key, value=b"v" * 100).SerializeToString()
-            try:
-                self.calls[number % len(self.calls)].unary("etcdserverpb.KV/Put")(request, timeout=5)
-            except Exception:  # pylint: disable=broad-except
-                continue
-            self.acknowledged.append(key)
-            self.longest_s = max(self.longest_s, time.monotonic() - last)
-            last = time.monotonic()
-
-    def finish(self):
-        self.ends = True
-        self.join()
+            if member.tries("KV/Put", rpc.PutRequest(key=key, value=VALUE), rpc.PutResponse):
+                self.acknowledged.add(key)
+            time.sleep(0.02)
 
 
-class Reader(threading.Thread):
-    """Reads the key from the member that is damaged, as long as that takes."""
+class Reader(Worker):
+    """Keeps reading the damaged key, and counts the wrong values that come after the first refusal."""
 
-    def __init__(self, member, must_be_right):
-        super().__init__(daemon=True)
-        self.member = member
-        self.was_refused = must_be_right
-        self.wrong, self.wrong_later, self.right, self.refusals = 0, 0, 0, 0
-        self.ends = False
+    def __init__(self, server, must_be_right):
+        super().__init__()
+        self.calls = support.Calls(server.target)
+        resources.defer(self.calls.close)
+        self.must_be_right = must_be_right
+        self.wrong = 0
         self.start()
 
     def run(self):
-        calls = support.Calls(self.member.target)
-        while not self.ends:
+        request = rpc.RangeRequest(key=KEY, serializable=True).SerializeToString()
+        while not self.stop:
             try:
-                value = get(calls, KEY)
-                self.right += value == GOOD
-                self.wrong += value != GOOD
-                self.wrong_later += value != GOOD and self.was_refused
-            except Exception as error:  # pylint: disable=broad-except
-                if "unhealthy cluster" in str(error):
-                    self.refusals += 1
-                    self.was_refused = True
-            time.sleep(0.002)
-
-    def finish(self):
-        self.ends = True
-        self.join()
+                answer = rpc.RangeResponse.FromString(self.calls.unary("etcdserverpb.KV/Range")(request, timeout=5))
+                self.wrong += self.must_be_right and [kv.value for kv in answer.kvs] != [GOOD]
+            except grpc.RpcError as error:
+                self.must_be_right |= "unhealthy cluster" in error.details()
+            time.sleep(0.005)
 
 
-def store_of(member):
-    return os.path.join(member.data_dir, "member", "store")
+class Damaged:
+    """A cluster under load. `target` is a stopped member whose store has a wrong value for KEY."""
+
+    def __init__(self, build, cluster):
+        self.build, self.cluster = build, cluster
+        leader = cluster.leader()
+        revision = connect(leader).ask("KV/Put", rpc.PutRequest(key=KEY, value=GOOD), rpc.PutResponse).header.revision
+        leader.wait_for_log("feature level has risen")
+        self.target = next(member for member in cluster.members if member is not leader)
+        self.store = os.path.join(self.target.data_dir, "member", "store")
+        self.writer = Writer([member for member in cluster.members if member is not self.target])
+        self.wait_until_flushed(revision)  # otherwise a start would apply the put again and undo the damage
+        membership.kill(cluster, self.target)
+        kv = rpc.RangeResponse().kvs.add(create_revision=2, mod_revision=2, version=1, value=BAD)
+        self.put_row(b"K" + KEY, b"\0" + kv.SerializeToString())
+
+    def wait_until_flushed(self, revision):
+        """The first new table may belong to a flush that began earlier."""
+        wait_until("the target has the key", lambda: self.cluster.status(self.target).header.revision >= revision)
+        for _ in range(2):
+            before = stores.tables(self.store)
+            wait_until("the target is flushed", lambda: stores.tables(self.store) - before)
+
+    def put_row(self, key, value):
+        with open(os.path.join(self.store, "CURRENT"), encoding="ascii") as current:
+            generation = os.path.join(self.store, current.read().strip())
+        stores.run(self.build.test_program("put_row"), generation, key.hex(), value.hex())
+
+    def is_repaired(self):
+        return os.path.isdir(os.path.join(self.store, "1.kept"))
+
+    def repairs_since_start(self):
+        with urllib.request.urlopen(self.target.url + "/metrics", timeout=support.PATIENCE_S) as page:
+            return int(re.search(rb"^quoral_repairs_total (\d+)", page.read(), re.M)[1])
+
+    def expect_repair(self, reader, repairs=(1,)):
+        wait_until("the target has another store", self.is_repaired)
+        self.target.wait_ready(support.PATIENCE_S)
+        member = connect(self.target)
+        wait_until("the target serves again", member.serves)
+        assert member.get(KEY) == GOOD
+        wait_until("the metric counts the repair", lambda: self.repairs_since_start() in repairs)
+        self.writer.abort()
+        reader.abort()
+        assert reader.wrong == 0
+
+        answer = member.ask("KV/Range", rpc.RangeRequest(key=b"load", range_end=b"loae"), rpc.RangeResponse)
+        assert self.writer.acknowledged <= {kv.key for kv in answer.kvs if kv.value == VALUE}
+        revision = answer.header.revision
+        for server in self.cluster.members:
+            client = Client(server)
+            wait_until(server.label + " has caught up", lambda: client.status().header.revision >= revision)
+        assert len({connect(server).hash(revision) for server in self.cluster.members}) == 1
+
+        with open(os.path.join(self.store, "1.kept", "differing-keys.jsonl"), encoding="utf-8") as lines:
+            listed = [json.loads(line) for line in lines]
+        assert (listed[0]["key"].encode(), listed[-1]["differing-keys"]) == (KEY, 1)
 
 
-def put_row(options, member, key, value):
-    with open(os.path.join(store_of(member), "CURRENT"), encoding="ascii") as current:
-        store = os.path.join(store_of(member), current.read().strip())
-    program = os.path.join(options.programs, "tests/integration/put_row")
-    subprocess.run([program, store, key.hex(), value.hex()], check=True)
+@pytest.fixture
+def damage(build, new_cluster):
+    return lambda *flags: Damaged(build, new_cluster("--snapshot-count=20", *flags, timing=TIMING))
 
 
-def damage(options, member):
-    """The row that leads to the key's value, with another value in it."""
-    kv = rpc.RangeResponse().kvs.add(create_revision=2, mod_revision=2, version=1, value=BAD)
-    put_row(options, member, b"K" + KEY, b"\0" + kv.SerializeToString())
+@pytest.mark.smoke
+def test_periodic_check_repairs_a_follower(damage):
+    damaged = damage(PERIODIC_CHECK)
+    reader = Reader(damaged.target, must_be_right=False)
+    damaged.target.start(wait=False)
+    damaged.expect_repair(reader)
 
 
-def wait_until_flushed(cluster, member):
-    """All that it has applied so far. The first new table may be of a flush that began earlier."""
-    revision = cluster.status(cluster.members[0]).header.revision
-    cluster.wait("%s has the key" % member.label, lambda: cluster.status(member).header.revision >= revision)
-    for _ in range(2):
-        before = tables(store_of(member))
-        cluster.wait("%s is flushed" % member.label, lambda old=before: not tables(store_of(member)) <= old)
+def test_diverged_leader_hands_over_and_is_repaired(damage):
+    """Only leaders compare the stores, and only the target is configured to."""
+    damaged = damage()
+    damaged.target.extra.append(PERIODIC_CHECK)
+    reader = Reader(damaged.target, must_be_right=False)
+    damaged.target.start()
 
-
-def begin(options, directory, flags):
-    cluster = Cluster(options.server, directory, timing=TIMING)
-    for member in cluster.members:
-        member.extra += flags + ["--snapshot-count=20"]
-    cluster.start()
-    cluster.call(cluster.members[0], "KV/Put", rpc.PutRequest(key=KEY, value=GOOD))
-    leader = cluster.leader()
-    cluster.wait("the feature level has risen", lambda: b"feature level has risen" in leader.log_since_start())
-    target = next(m for m in cluster.members if m is not leader)
-    load = Load([m for m in cluster.members if m is not target])
-    wait_until_flushed(cluster, target)  # else a start applies the put again, over the damage
-    cluster.channels.pop(target.target).close()
-    target.stop()
-    damage(options, target)
-    return cluster, target, load
-
-
-def is_mended(member):
-    return os.path.isdir(os.path.join(store_of(member), "1.kept"))
-
-
-def repairs_told(member):
-    """In its metrics; they count since the start."""
-    with urllib.request.urlopen(member.url + "/metrics", timeout=20) as page:
-        return int(re.search(rb"^quoral_repairs_total (\d+)", page.read(), re.M)[1])
-
-
-def finish(cluster, target, load, reader, repairs=(1,)):
-    cluster.wait("%s has another store" % target.label, lambda: is_mended(target), REPAIR_S)
-    target.wait_ready(REPAIR_S)
-    calls = support.Calls(target.target)
-    cluster.wait("%s serves again" % target.label, lambda: can_read(calls))
-    if repairs_told(target) not in repairs:
-        support.fail("%d repairs are counted" % repairs_told(target))
-    load.finish()
-    reader.finish()
-    for key in load.acknowledged:
-        if get(calls, key, serializable=False) != b"v" * 100:
-            support.fail("an acknowledged write is lost: %r" % key)
-    hashes = {hash_of(cluster, m) for m in cluster.members}
-    if len(hashes) != 1:
-        support.fail("the stores differ: %s" % hashes)
-    if reader.wrong_later:
-        support.fail("%d wrong reads after the member knew" % reader.wrong_later)
-    with open(os.path.join(store_of(target), "1.kept", "differing-keys.jsonl"), encoding="utf-8") as lines:
-        listed = [json.loads(line) for line in lines]
-    if listed[0]["key"].encode() != KEY or listed[-1]["differing-keys"] != 1:
-        support.fail("the list of keys is %s" % listed)
-    cluster.stop()
-    return "%d writes, the longest wait %.2f s; %d wrong reads before, %d refusals, %d right reads" % (
-        len(load.acknowledged), load.longest_s, reader.wrong, reader.refusals, reader.right)
-
-
-def can_read(calls):
-    try:
-        return get(calls, KEY, serializable=False) == GOOD
-    except Exception:  # pylint: disable=broad-except
+    def has_handed_over():
+        if membership.log_has(damaged.target, "hands the leadership over"):
+            return True
+        move = rpc.MoveLeaderRequest(targetID=damaged.cluster.id_of(damaged.target))
+        leader = damaged.cluster.leader()
+        if leader is not damaged.target:
+            members[leader].tries("Maintenance/MoveLeader", move, rpc.MoveLeaderResponse)
         return False
 
-
-def hash_of(cluster, member):
-    revision = cluster.status(cluster.members[0]).header.revision
-    cluster.wait("all have applied the last write", lambda: cluster.status(member).header.revision >= revision)
-    answer = cluster.call(member, "Maintenance/HashKV", rpc.HashKVRequest(revision=revision))
-    return rpc.HashKVResponse.FromString(answer).hash
+    members = {server: connect(server) for server in damaged.cluster.members}
+    wait_until("the target leads, and hands over", has_handed_over, interval=0.1)
+    damaged.expect_repair(reader)
 
 
-def part_check(options, directory):
-    cluster, target, load = begin(options, directory, ["--corrupt-check-time=2s"])
-    reader = Reader(target, False)
-    target.start(wait=False)
-    return finish(cluster, target, load, reader)
-
-
-def part_leader(options, directory):
-    """It leads when it is found out: leaders compare, and no other one is told to."""
-    cluster, target, load = begin(options, directory, [])
-    target.extra.append("--corrupt-check-time=1s")
-    reader = Reader(target, False)
-    target.start()
-    cluster.lead(target)
-    text = finish(cluster, target, load, reader)
-    if b"hands the leadership over" not in target.log_since_start():
-        support.fail("it did not lead when it was found out: the test shows nothing")
-    return text
-
-
-def part_killed(options, directory):
-    """kill -9 at any time of the repair."""
-    cluster, target, load = begin(options, directory, ["--corrupt-check-time=1s"])
-    reader = Reader(target, False)
-    kills = 0
-    while not is_mended(target) and kills < 40:
-        target.start(wait=False)
+@pytest.mark.asan
+def test_repair_survives_kills_at_any_time(damage):
+    damaged = damage(PERIODIC_CHECK)
+    reader = Reader(damaged.target, must_be_right=False)
+    for kills in range(20):
+        damaged.target.start(wait=False)
         time.sleep(0.3 + 0.13 * kills)
-        target.kill()
-        kills += 1
-    target.start(wait=False)
-    return "%d kills; %s" % (kills, finish(cluster, target, load, reader, (0, 1)))
+        assert damaged.target.kill() == -signal.SIGKILL
+        if damaged.is_repaired():
+            break
+    damaged.target.start(wait=False)
+    damaged.expect_repair(reader, repairs=(0, 1))
 
 
-def part_start(options, directory):
-    """It asks the others before it serves, and shows nothing wrong at all."""
-    cluster, target, load = begin(options, directory, ["--feature-gates=InitialCorruptCheck=true"])
-    reader = Reader(target, True)
-    target.start(wait=False)
-    return finish(cluster, target, load, reader)
+def test_initial_check_never_serves_the_wrong_value(damage):
+    damaged = damage("--feature-gates=InitialCorruptCheck=true")
+    reader = Reader(damaged.target, must_be_right=True)
+    damaged.target.start(wait=False)
+    damaged.expect_repair(reader)
 
 
-def part_alone(options, directory):
-    """The third member is lost while this one is being repaired: only the leader's store is left."""
-    cluster, target, load = begin(options, directory, [])
-    put_row(options, target, b"Mdiffers", b"\1")  # it has found out before it was stopped
-    leader = cluster.leader()
-    lost = next(m for m in cluster.members if m not in (leader, target))
-    lost.kill()
-    reader = Reader(target, True)
-    target.start(wait=False)
-    cluster.wait("%s has another store" % target.label, lambda: is_mended(target), REPAIR_S)
+def test_repair_uses_the_leaders_store_when_the_third_member_is_lost(damage):
+    damaged = damage()
+    damaged.put_row(b"Mdiffers", b"\1")  # as if it had been found to differ before it stopped
+    leader = damaged.cluster.leader()
+    lost = next(member for member in damaged.cluster.members if member not in (leader, damaged.target))
+    membership.kill(damaged.cluster, lost)
+    reader = Reader(damaged.target, must_be_right=True)
+    damaged.target.start(wait=False)
+    wait_until("the target has another store", damaged.is_repaired)
     lost.start()
-    return finish(cluster, target, load, reader)
-
-
-PARTS = {
-    "check": part_check, "leader": part_leader, "killed": part_killed, "start": part_start, "alone": part_alone,
-}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--programs", required=True, help="build directory with put_row")
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    options = support.parse(parser)
-    for part in options.part or PARTS:
-        directory = support.scratch("repair")
-        text = PARTS[part](options, directory)
-        shutil.rmtree(directory)
-        support.count("%s: %s" % (part, text))
-    sys.exit(0)
-
-
-if __name__ == "__main__":
-    main()
+    damaged.expect_repair(reader)

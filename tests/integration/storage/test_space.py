@@ -1,109 +1,81 @@
-"""History ends by itself, and its room comes back.
-
-    space.py --server build/release/quorald [--part compaction|room|defragment]
-
-compaction: three members compact by time, under load. Nothing younger than the retention goes, and another leader or a
-restart of all does not begin the period anew. room: the directory shrinks after a compaction without another write, and
-the metric says so. defragment: etcdctl's defrag, of one member and of all.
-"""
+"""History is compacted automatically, and its disk space is reclaimed."""
 
 import os
 import re
-import shutil
-import subprocess
-import threading
 import time
 import urllib.request
 
-from harness import support
-from harness.cluster import Cluster
+import pytest
 
-PERIOD_S = 10
+from harness import membership, support
+from harness.client import Client, Ctl, rpc
+from harness.cluster import CALM
+from harness.support import wait_until
+
 MB = 1000000
+ONE_HOUR = "--auto-compaction-retention=1h"
 
 
-class Writer(threading.Thread):
-    """A put every now and then through whoever takes it; knows when each revision was asked for."""
-
-    def __init__(self, cluster, asked=None):
-        super().__init__(daemon=True)
-        self.cluster = cluster
-        self.asked = asked or {}
-        self.stopped = threading.Event()
-        self.start()
-
-    def end(self):
-        self.stopped.set()
-        self.join()
-
-    def run(self):
-        rpc = self.cluster.rpc
-        turn = 0
-        while not self.stopped.wait(0.05):
-            turn += 1
-            member = self.cluster.members[turn % len(self.cluster.members)]
-            asked = time.monotonic()
-            try:
-                answer = self.cluster.call(member, "KV/Put", rpc.PutRequest(key=b"key%d" % (turn % 10), value=b"v"), 5)
-            except Exception:  # pylint: disable=broad-except
-                continue  # it was stopped, or has no leader
-            self.asked[rpc.PutResponse.FromString(answer).header.revision] = asked
+def compacted(client):
+    return client.call("Maintenance/HashKV", rpc.HashKVRequest()).compact_revision
 
 
-def compacted(cluster, member):
-    answer = cluster.call(member, "Maintenance/HashKV", cluster.rpc.HashKVRequest())
-    return cluster.rpc.HashKVResponse.FromString(answer).compact_revision
+@pytest.mark.smoke
+def test_periodic_compaction_keeps_what_is_younger_than_the_retention(new_cluster):
+    retention_s = 1
+    cluster = new_cluster("--auto-compaction-retention=%ds" % retention_s, timing=CALM)
+    clients = [Client(member) for member in cluster.members]
+    sent, compactions = {}, set()  # revision -> when its put was sent; compacted revisions
+
+    def has_compacted_twice():
+        client, now = clients[len(sent) % len(clients)], time.monotonic()
+        sent[client.put("key%d" % (len(sent) % 10))] = now
+        revision = compacted(client)
+        if revision in sent:
+            assert time.monotonic() - sent[revision] >= retention_s
+            compactions.add(revision)
+        return len(compactions) >= 2
+
+    wait_until("there have been two compactions", has_compacted_twice, interval=0.05)
 
 
-def wait_for_next(cluster, writer, seconds, what):
-    """The next compaction has to come by then. Returns when it was seen."""
-    member = cluster.leader()
-    before = compacted(cluster, member)
-    found = []
-
-    def there():
-        found[:] = [compacted(cluster, member)]
-        return found[0] > before
-
-    cluster.wait("there is a compaction %s" % what, there, seconds)
-    now = time.monotonic()
-    age = now - writer.asked.get(found[0], 0)
-    if age < PERIOD_S:
-        support.fail("revision %d is compacted after %.1f s" % (found[0], age))
-    return now
-
-
-def test_compaction(options, directory):
-    cluster = Cluster(options.server, directory)
+@pytest.fixture
+def old_history(build, new_cluster):
+    """A stopped cluster whose history is three hours old, and the last revision of that history."""
+    os.environ["LD_PRELOAD"] = build.test_program("libpast_clock.so")
+    cluster = new_cluster(timing=CALM)
+    del os.environ["LD_PRELOAD"]
     for member in cluster.members:
-        member.extra.append("--auto-compaction-retention=%ds" % PERIOD_S)
-    writer = None
-    try:
-        cluster.start()
-        writer = Writer(cluster)
-        wait_for_next(cluster, writer, 4 * PERIOD_S, "at all")
-        time.sleep(PERIOD_S / 2)
-        cluster.lead(next(m for m in cluster.members if m is not cluster.leader()))
-        wait_for_next(cluster, writer, 0.9 * PERIOD_S, "soon after another leader")
-        time.sleep(PERIOD_S / 3)
-        writer.end()
-        for member in cluster.members:
-            cluster.channels.pop(member.target).close()
-            member.kill()
-        cluster.start()
-        writer = Writer(cluster, writer.asked)
-        wait_for_next(cluster, writer, 0.9 * PERIOD_S, "soon after a restart of all")
-        support.count("%d revisions, compacted by time" % len(writer.asked))
-    finally:
-        if writer:
-            writer.end()
-        cluster.stop()
+        member.wait_for_log("feature level has risen")  # earlier revisions have no time
+    revisions = [membership.put(cluster, cluster.members[0], b"old") for _ in range(5)]
+    membership.kill(cluster, *cluster.members)
+    return cluster, revisions[-1]
 
 
-# ---- room ----
+def test_retention_period_continues_after_a_restart(old_history):
+    """If the period began again, the first compaction would come after an hour."""
+    cluster, last_old = old_history
+    for member in cluster.members:
+        member.extra.append(ONE_HOUR)
+    client = Client(cluster.start().leader())
+    wait_until("the old history is compacted", lambda: compacted(client) == last_old)
 
 
-def bytes_of(path):
+def test_retention_period_continues_with_a_new_leader(old_history):
+    """Only the leader's retention counts, and at first the leader has none."""
+    cluster, last_old = old_history
+    leader = cluster.start().leader()
+    successor = next(member for member in cluster.members if member is not leader)
+    membership.kill(cluster, successor)
+    successor.extra.append(ONE_HOUR)
+    client = Client(successor.start())
+    client.put("new")
+    assert compacted(client) < last_old
+    cluster.lead(successor)
+    wait_until("the old history is compacted", lambda: compacted(client) == last_old)
+
+
+def allocated_bytes(path):
     total = 0
     for root, _, names in os.walk(path):
         for name in names:
@@ -115,75 +87,33 @@ def bytes_of(path):
 
 
 def metric(server, name):
-    with urllib.request.urlopen(server.url + "/metrics", timeout=30) as page:
-        text = page.read().decode()
-    found = re.search("^%s (.*)$" % name, text, re.MULTILINE)
-    return float(found.group(1)) if found else None
+    with urllib.request.urlopen(server.url + "/metrics", timeout=support.PATIENCE_S) as page:
+        return float(re.search("^%s (.*)$" % name, page.read().decode(), re.M)[1])
 
 
-def fill(cluster, member, values):
-    """The same few keys again and again; returns the last revision."""
-    rpc = cluster.rpc
-    answer = b""
-    for i in range(values):
-        answer = cluster.call(member, "KV/Put", rpc.PutRequest(key=b"key%d" % (i % 5), value=os.urandom(100000)))
-    return rpc.PutResponse.FromString(answer).header.revision
+def overwrite(client, count):
+    """Writes large values to the same few keys. Returns the last revision."""
+    return [client.put("key%d" % (i % 5), os.urandom(100000)) for i in range(count)][-1]
 
 
-def test_room(options, directory):
-    cluster = Cluster(options.server, directory, size=1).start()
-    try:
-        member = cluster.members[0]
-        store = os.path.join(member.data_dir, "member", "store")
-        revision = fill(cluster, member, 300)
-        if bytes_of(store) < 25 * MB:
-            support.fail("history takes no room: %d bytes" % bytes_of(store))
-        cluster.call(member, "KV/Compact", cluster.rpc.CompactionRequest(revision=revision))
-        cluster.wait("the directory shrinks", lambda: bytes_of(store) < 3 * MB, 60)
-        cluster.wait("the metric says so", lambda: metric(member, "etcd_mvcc_db_total_size_in_bytes") < 3 * MB)
-    finally:
-        cluster.stop()
+@pytest.mark.smoke
+def test_directory_shrinks_after_a_compaction_without_further_writes(member, client):
+    store = os.path.join(member.data_dir, "member", "store")
+    revision = overwrite(client, 300)
+    assert allocated_bytes(store) >= 25 * MB
+    client.compact(revision)
+    wait_until("the directory shrinks", lambda: allocated_bytes(store) < 3 * MB)
+    wait_until("the metric shrinks", lambda: metric(member, "etcd_mvcc_db_total_size_in_bytes") < 3 * MB)
 
 
-# ---- on request ----
-
-
-def test_defragment(options, directory):
-    _, _, ctl = support.reference()
-    cluster = Cluster(options.server, directory).start()
-    try:
-        member = cluster.members[0]
-        answer = cluster.call(member, "Maintenance/Defragment", cluster.rpc.DefragmentRequest())
-        if answer != b"":
-            support.fail("etcd answers without a header, not %r" % answer)
-        fill(cluster, cluster.leader(), 20)
-        for flags, count in (([], 1), (["--cluster"], 3)):
-            run = subprocess.run([ctl, "--command-timeout=60s", "--endpoints", member.target, "defrag"] + flags,
-                                 check=False, timeout=300, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-            if run.returncode != 0 or run.stdout.count("Finished defragmenting etcd member") != count:
-                support.fail("etcdctl defrag %s: %d\n%s" % (flags, run.returncode, run.stdout))
-        times = metric(member, "etcd_disk_backend_defrag_duration_seconds_count")
-        if times != 3 or metric(member, "etcd_disk_defrag_inflight") != 0:
-            support.fail("the metrics tell of %s times" % times)
-    finally:
-        cluster.stop()
-
-
-PARTS = {"compaction": test_compaction, "room": test_room, "defragment": test_defragment}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--part", action="append", choices=list(PARTS))
-    options = support.parse(parser)
-    for part in options.part or PARTS:
-        directory = support.scratch("space")
-        try:
-            PARTS[part](options, directory)
-        finally:
-            shutil.rmtree(directory)
-        print("passed: " + part, flush=True)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.smoke
+def test_etcdctl_defragments_one_member_or_all(new_cluster):
+    cluster = new_cluster(timing=CALM)
+    member = cluster.members[0]
+    assert cluster.call(member, "Maintenance/Defragment", rpc.DefragmentRequest()) == b"", "etcd sends no header"
+    overwrite(Client(member), 20)
+    etcdctl = Ctl(support.reference()[2], member)
+    assert etcdctl("defrag").count("Finished defragmenting etcd member") == 1
+    assert etcdctl("defrag", "--cluster").count("Finished defragmenting etcd member") == 3
+    assert metric(member, "etcd_disk_backend_defrag_duration_seconds_count") == 3
+    assert metric(member, "etcd_disk_defrag_inflight") == 0
