@@ -10,7 +10,7 @@ import time
 import zmq
 
 from harness import support
-from harness.native_client import DONE, PING, Client, Lost, Refused
+from harness.native_client import DONE, PING, Client, Lost, Refused, new_socket
 
 OUT_OF_RANGE, UNAVAILABLE = 11, 14
 MAX = 0xFFFFFFFF  # as sub: behind every change of its revision
@@ -93,8 +93,7 @@ class Cache:
         """Goes to a member, without a snapshot: what is missing shows as a hole."""
         self.detach()
         self.session = session
-        self.socket = zmq.Context.instance().socket(zmq.SUB)
-        self.socket.linger = 0
+        self.socket = new_socket(zmq.SUB)
         self.socket.subscribe(b"M" + self.subscription + b"\0\2")
         self.socket.subscribe(self.subscription)
         self.socket.connect(publish_url)

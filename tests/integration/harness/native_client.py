@@ -3,17 +3,41 @@
 One thread; whoever waits for an answer answers the server's PINGs meanwhile. Needs python3-zmq.
 """
 
+import contextlib
 import itertools
 import struct
 import time
 
 import zmq
 
+from harness import resources, support
+
 HELLO, CALL, DATA, END, CANCEL, PING, PONG, BYE = range(1, 9)
 WELCOME, REPLY, DONE, ERROR = range(0x81, 0x85)
 END_FLAG, REQUIRE_LEADER = 1, 2
 PATIENT_MS = 60000  # the longest interval of heartbeats: a test is not held to answer them in time
 HEADER = struct.Struct(">2sBBB3xQIQ")
+
+
+def new_socket(kind):
+    """A ZeroMQ socket that is closed after the test at the latest."""
+    socket = zmq.Context.instance().socket(kind)
+    socket.linger = 0
+    resources.defer(socket.close, 0)
+    return socket
+
+
+def monitor(socket, events=zmq.EVENT_ALL):
+    """The socket that receives these events of another one."""
+    receiver = socket.get_monitor_socket(events)
+
+    def close():
+        if not socket.closed:
+            socket.disable_monitor()  # or libzmq's I/O thread would block on the next event
+        receiver.close(0)
+
+    resources.defer(close)
+    return receiver
 
 
 class Lost(Exception):
@@ -46,8 +70,7 @@ class Client:
 
     def __init__(self, endpoint, heartbeat_ms=PATIENT_MS, acknowledge=True, curve=None):
         """`heartbeat_ms`: 0 = the server's. `curve`: the own pair (public, secret) and the server's public key."""
-        self.socket = zmq.Context.instance().socket(zmq.DEALER)
-        self.socket.linger = 0
+        self.socket = new_socket(zmq.DEALER)
         if curve:
             self.socket.curve_publickey, self.socket.curve_secretkey = curve[0]
             self.socket.curve_serverkey = curve[1]
@@ -106,6 +129,14 @@ class Client:
             self.socket.linger = 30000
             self.send(BYE)
         self.socket.close()
+
+    @contextlib.contextmanager
+    def losing_connection(self):
+        """Waits at the end of the block until libzmq has noticed that the connection is closed."""
+        events = monitor(self.socket, zmq.EVENT_DISCONNECTED)
+        yield
+        assert events.poll(support.PATIENCE_S * 1000), "the connection is still open"
+        self.socket.disable_monitor()
 
     # ---- calls ----
 

@@ -23,3 +23,17 @@ def pair_flags(pair):
 def client_flags(authority, pair=None):
     """The flags of etcdctl and quoralctl for a CA and, optionally, a client certificate."""
     return ["--cacert=" + authority.cert] + (["--cert=" + pair[0], "--key=" + pair[1]] if pair else [])
+
+
+class PeerTlsServer(support.Server):
+    """A member whose peer URL uses TLS. Its client URL does not."""
+
+    @property
+    def listen_peer_url(self):
+        return "https://%s:%d" % (self.host, self.peer_port)
+
+
+def peer_flags(pair, trusted=None):
+    """The server's flags for its peer certificate and key and, optionally, the file of trusted CAs."""
+    flags = ["--peer-cert-file=" + pair[0], "--peer-key-file=" + pair[1]]
+    return flags + (["--peer-trusted-ca-file=" + trusted] if trusted else [])

@@ -1,119 +1,87 @@
-"""One directory from `quoralutl certificates` authenticates one user over TLS and CURVE, in every client.
-
-    credentials.py --server build/release/quorald --programs build/release
-"""
+"""One directory from `quoralutl certificates` authenticates one user over TLS and CURVE, in every client."""
 
 import os
-import shutil
+import pathlib
 import subprocess
-import sys
+
+import pytest
 
 from harness import support
 from harness.program import Program, python_program
-from harness.secured_cluster import SecuredCluster
+from harness.support import wait_until
 
 
-def expect(what, found, wanted):
-    if wanted not in found:
-        support.fail("%s: expected %r in:\n%s" % (what, wanted, found))
+class AdjacentPorts(support.Server):
+    """Also reserves the default ZeroMQ ports, so that no other test listens there."""
+
+    def __init__(self, *arguments, **keywords):
+        super().__init__(*arguments, **keywords)
+        self.client_port = support.free_port_row(4)[0]
 
 
-def check_one_identity(members):
-    """The certificate and the CURVE key of a directory have the same permissions."""
-    expect("TLS", members.ctl("put", "/services/a/note", "1", user="app")[1], "OK")
-    expect("TLS", members.ctl("put", "/services/b/note", "1", user="app")[1], "permission denied")
-    members.administer("del", "/services/a/note")
-    if members.ctl("service", "list", "a", user="app")[0] != 0:
-        support.fail("app cannot list its service over CURVE")
-    expect("CURVE", members.ctl("service", "list", "b", user="app")[1], "permission denied")
+@pytest.fixture
+def secured(new_cluster):
+    return new_cluster(size=1, secured=["/services/a/"], make=AdjacentPorts)
 
 
-def check_libraries(members, programs):
-    """libquoral, Python and quoralctl need nothing but the environment variable."""
-    environment = members.environment()
-    holders = [Program(program, members.native, "a", name, "1", "30", **environment) for name, program in (
-        ("c", os.path.join(programs, "tests/integration/service_holder")), ("py", python_program("service_holder")))]
-    watch = Program(os.path.join(programs, "quoralctl"), "service", "watch", "a",
-                    "--endpoints=" + members.members[0].url, **environment)
-    members.wait("both instances are registered", lambda: all(n in watch.read() for n in ("c-0", "py-0")))
+@pytest.mark.smoke
+def test_certificate_and_curve_key_have_the_same_permissions(secured):
+    assert secured.ctl("put", "/services/a/note", "1", user="app") == (0, "OK\n")
+    assert "permission denied" in secured.ctl("put", "/services/b/note", "1", user="app")[1]
+    secured.administer("del", "/services/a/note")
+    assert secured.ctl("service", "list", "a", user="app")[0] == 0
+    assert "permission denied" in secured.ctl("service", "list", "b", user="app")[1]
+
+
+def test_clients_need_only_the_environment_variable(build, secured):
+    environment = secured.environment()
+    holders = [Program(program, secured.native, "a", name, "1", "600", **environment) for name, program in (
+        ("c", build.test_program("service_holder")), ("py", python_program("service_holder")))]
+    watch = Program(build.ctl, "service", "watch", "a", "--endpoints=" + secured.members[0].url,
+                    "--command-timeout=%ds" % support.PATIENCE_S, **environment)
+    wait_until("both instances are registered", lambda: all(name in watch.read() for name in ("c-0", "py-0")))
     watch.process.terminate()
-    if [watch.wait()] + [holder.end() for holder in holders] != [0, 0, 0]:
-        support.fail("a client exited with an error")
+    assert [watch.wait()] + [holder.end() for holder in holders] == [0, 0, 0]
 
 
-def check_python_option(members):
-    sys.path.insert(0, os.path.join(support.ROOT, "client", "python", "src"))
-    import quoral  # pylint: disable=import-outside-toplevel
-
-    with quoral.Client(members.native, support.PATIENCE_S, credentials=members.credentials("app")) as client:
+def test_credentials_option_of_the_python_client(secured, quoral):
+    with quoral.Client(secured.native, support.PATIENCE_S, credentials=secured.credentials("app")) as client:
         client.get("/services/a/x")
-    for options, wanted in (({"credentials": members.credentials("m0")}, "m0/native-server: no such file"),
-                            ({"credentials": members.credentials("app"), "server_key": "x"}, "not both")):
-        try:
-            quoral.Client(members.native, **options).close()
-            support.fail("accepted: %s" % options)
-        except quoral.Error as error:
-            expect("Python", str(error), wanted)
+    with pytest.raises(quoral.Error, match="m0/native-server: no such file"):
+        quoral.Client(secured.native, credentials=secured.credentials("m0")).close()
+    with pytest.raises(quoral.Error, match="not both"):
+        quoral.Client(secured.native, credentials=secured.credentials("app"), server_key="x").close()
 
 
-def check_added_and_revoked(members):
-    """Running members pick up a new client, and drop a revoked one, from the list of keys."""
-    def lists():
-        return members.ctl("service", "list", "a", "--command-timeout=2s", user="late")
-
-    members.issue("--clients=late")
-    members.wait("the new key connects, but has no user yet", lambda: "permission denied" in lists()[1])
-    members.administer("user", "add", "late", "--no-password")
-    members.administer("user", "grant-role", "late", "app")
-    members.wait("the new client can list its service", lambda: lists()[0] == 0)
-    path = members.credentials("native-clients.keys")
-    with open(path, encoding="utf-8") as file:
-        kept = [line for line in file if not line.endswith(" late\n")]
-    with open(path, "w", encoding="utf-8") as file:
-        file.writelines(kept)
-    members.issue("--clients=root")
-    members.wait("the revoked key is refused", lambda: "refuses this client's key" in lists()[1])
+def test_missing_file_in_the_directory_is_named(build, secured):
+    assert "m0/client.crt: No such file" in secured.ctl("get", "a", user="m0")[1]
+    done = subprocess.run([build.test_program("gap_load"), secured.native, "1", "1"], stdin=subprocess.DEVNULL,
+                          env=dict(os.environ, **secured.environment("m0")), capture_output=True, text=True,
+                          check=False)
+    assert "m0/native-server: No such file" in done.stderr
 
 
-def check_closed_ports(members):
-    """Without CURVE keys, the member's log and quoralctl both say why the ZeroMQ ports are closed."""
-    member = members.members[0]
+def test_running_member_picks_up_added_and_revoked_clients(secured):
+    def list_service():
+        return secured.ctl("service", "list", "a", "--command-timeout=1s", user="late")
+
+    secured.issue("--clients=late")
+    wait_until("the new key connects, but has no user yet", lambda: "permission denied" in list_service()[1])
+    secured.administer("user", "add", "late", "--no-password")
+    secured.administer("user", "grant-role", "late", "app")
+    wait_until("the new client can list its service", lambda: list_service()[0] == 0)
+    keys = pathlib.Path(secured.credentials("native-clients.keys"))
+    keys.write_bytes(b"".join(line for line in keys.read_bytes().splitlines(True) if not line.endswith(b" late\n")))
+    secured.issue("--clients=root")
+    wait_until("the revoked key is refused", lambda: "refuses this client's key" in list_service()[1])
+
+
+def test_closed_zeromq_ports_are_explained(secured):
+    member = secured.members[0]
     member.kill()
     member.extra = [a for a in member.extra if not a.startswith(("--native-", "--listen-native", "--listen-publish"))]
     for name in support.NATIVE_OFF:
         del os.environ[name]
-    member.start()
-    expect("the log", member.log_since_start().decode(), "the ZeroMQ publish port is closed: clients use TLS")
-    expect("quoralctl", members.ctl("service", "list", "a", user="app")[1], "only if it has CURVE keys")
-
-
-def check_wrong_directory(members, programs):
-    expect("quoralctl", members.ctl("get", "a", user="m0")[1], "m0/client.crt: No such file")
-    done = subprocess.run([os.path.join(programs, "tests/integration/gap_load"), members.native, "1", "1"],
-                          env=dict(os.environ, **members.environment("m0")), stdin=subprocess.DEVNULL,
-                          stderr=subprocess.PIPE, text=True, check=False)
-    expect("libquoral", done.stderr, "m0/native-server: No such file")
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    options = support.parse(parser)
-    directory = support.scratch("credentials", in_memory=True)
-    members = SecuredCluster(options.server, directory, size=1, prefixes=["/services/a/"])
-    try:
-        members.start()
-        check_one_identity(members)
-        check_libraries(members, options.programs)
-        check_python_option(members)
-        check_wrong_directory(members, options.programs)
-        check_added_and_revoked(members)
-        check_closed_ports(members)
-    finally:
-        members.stop()
-        shutil.rmtree(directory, ignore_errors=True)
-    print("ok")
-
-
-if __name__ == "__main__":
-    main()
+    member.start().wait_for_log("the ZeroMQ publish port is closed: clients use TLS")
+    wait_until("quoralctl gives the reason", lambda: "only if it has CURVE keys" in secured.ctl(
+        "service", "list", "a", "--command-timeout=1s", user="app")[1])

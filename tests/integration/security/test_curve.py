@@ -1,90 +1,35 @@
 """CURVE between real members, with pyzmq and plain sockets as those who should not get in: a cluster elects, writes and
 sends snapshots under CURVE; strangers, plain clients and old protocols are refused; keys come and go while it runs;
-broken, duplicated and secret files among the allowed keys are skipped; who has no key is told so.
-
-    curve.py --server build/release/quorald --ctl build/release/quoralctl
-             --library build/release/client/native/libquoral.so [--part NAME]
-
-Needs python3-zmq."""
+broken, duplicated and secret files among the allowed keys are skipped; who has no key is told so."""
 
 import ctypes
-import json
 import os
 import re
-import shutil
 import socket
 import subprocess
-import sys
 import threading
 import time
-import urllib.request
 
-from harness import support
-from harness import native_client
+import pytest
+import zmq
+import zmq.utils.monitor
+
+from harness import native_client, resources, support
 from harness.cluster import CALM, Cluster
-from clusters.test_cluster_start import change
+from harness.membership import change
+from harness.native_client import monitor, new_socket
 from harness.program import Program
+from security.curve_keys import Bytes, ClientOptions, Keys
 
-try:
-    import zmq
-    import zmq.auth
-    import zmq.utils.monitor
-except ImportError:
-    support.skip("python3-zmq is not installed")
-
-ALLOWED_S = 60  # for what the members notice: they look once a second
+ALLOWED_S = support.PATIENCE_S  # for what the members notice: they look once a second
 CATCHUP = 20
 
 
 # ---- keys ----
 
-class Keys:
-    """Pairs made by quoralctl keygen, and the directory of those that are allowed."""
-
-    def __init__(self, ctl, directory):
-        self.ctl, self.own, self.allowed = ctl, os.path.join(directory, "own"), os.path.join(directory, "allowed")
-        os.makedirs(self.own)
-        os.makedirs(self.allowed)
-
-    def make(self, name, peer_url=None, allow=True):
-        path = os.path.join(self.own, name)
-        subprocess.run([self.ctl, "keygen", path] + (["--peer-urls=" + peer_url] if peer_url else []),
-                       check=True, stdout=subprocess.DEVNULL)
-        if os.stat(path + "_secret").st_mode & 0o777 != 0o600:
-            support.fail("others may read a secret key")
-        if allow:
-            self.allow(name)
-        return path
-
-    def allow(self, name):
-        with open(os.path.join(self.own, name), "rb") as f:
-            self.write(name, f.read())
-
-    def write(self, name, content):
-        """Appears whole, as it should be done: the members may look at any moment."""
-        new = os.path.join(self.allowed, ".new")
-        with open(new, "wb") as f:
-            f.write(content)
-        os.rename(new, os.path.join(self.allowed, name))
-
-    def revoke(self, name):
-        os.unlink(os.path.join(self.allowed, name))
-
-    def flags(self, name, side="peer"):
-        return ["--%s-curve-secret-key=%s_secret" % (side, os.path.join(self.own, name)),
-                "--%s-curve-allowed-keys=%s" % (side, self.allowed)]
-
-    def pair(self, name):
-        """(public, secret), as pyzmq reads the files."""
-        return zmq.auth.load_certificate(os.path.join(self.own, name + "_secret"))
-
-    def public(self, name):
-        return zmq.auth.load_certificate(os.path.join(self.own, name))[0]
-
-
-def curve_cluster(options, directory, timing=None):
-    cluster = Cluster(options.server, directory, timing=timing)
-    keys = Keys(options.ctl, directory)
+def curve_cluster(build, directory):
+    cluster = Cluster(build.server, directory, timing=CALM)
+    keys = Keys(build.ctl, directory)
     for member in cluster.members:
         keys.make(member.label, member.peer_url)
         member.plain = list(member.extra)
@@ -99,13 +44,12 @@ class Client:
 
     def __init__(self, member, keys=None, server_key=None, port=None, kind=zmq.DEALER):
         self.kind = kind
-        self.socket = zmq.Context.instance().socket(kind)
-        self.socket.linger = 0
+        self.socket = new_socket(kind)
         self.socket.immediate = 1
         if keys:
             self.socket.curve_publickey, self.socket.curve_secretkey = keys
             self.socket.curve_serverkey = server_key
-        self.monitor = self.socket.get_monitor_socket()
+        self.monitor = monitor(self.socket)
         self.socket.connect("tcp://127.0.0.1:%d" % (port or member.peer_port))
 
     def event(self, *wanted, seconds=ALLOWED_S):
@@ -166,15 +110,7 @@ QUIET_S = 60  # members log the same again after that
 
 def log_lines(member, text):
     """The log's lines with this message since the member's start."""
-    found = []
-    for line in member.log_since_start().splitlines():
-        try:
-            entry = json.loads(line)
-        except ValueError:
-            continue
-        if entry.get("msg") == text:
-            found.append(entry)
-    return found
+    return [entry for entry in member.log_entries(text) if entry["msg"] == text]
 
 
 def wait_log(member, text, seconds=ALLOWED_S, **fields):
@@ -184,17 +120,8 @@ def wait_log(member, text, seconds=ALLOWED_S, **fields):
     Cluster.wait("%s logs \"%s\" %s" % (member.label, text, fields), there, seconds)
 
 
-def metric(member, name):
-    with urllib.request.urlopen(member.url + "/metrics", timeout=10) as page:
-        for line in page.read().decode().splitlines():
-            if line.startswith(name + " "):
-                return int(float(line.split()[-1]))
-    support.fail("no metric " + name)
-    return None
-
-
 def wait_metric(member, name, value):
-    Cluster.wait("%s of %s is %d" % (name, member.label, value), lambda: metric(member, name) == value, ALLOWED_S)
+    Cluster.wait("%s of %s is %d" % (name, member.label, value), lambda: member.metric(name) == value, ALLOWED_S)
 
 
 REFUSED = 'quoral_curve_connections_total{domain="peer",result="refused"}'
@@ -217,6 +144,7 @@ class Load(threading.Thread):
         self.done = 0
         self.error = None
         self.start()
+        resources.defer(self.stop)
 
     def run(self):
         put = self.calls.unary("etcdserverpb.KV/Put")
@@ -228,14 +156,17 @@ class Load(threading.Thread):
                 self.error = str(error)
                 return
             self.done += 1
+            time.sleep(0.005)
 
-    def end(self):
+    def stop(self):
         self.stopping = True
         self.join(ALLOWED_S)
         self.calls.close()
+
+    def end(self):
+        self.stop()
         if self.error:
             support.fail("a put failed: " + self.error)
-        return self.done
 
 
 def put(cluster, member, count=1, size=10):
@@ -258,9 +189,9 @@ def others(cluster, leader):
 
 # ---- parts ----
 
-def part_cluster(options, directory):
+def test_cluster_replicates_and_grows_under_curve(build, directory):
     """Elects, writes, replaces a leader, sends a snapshot; a new member joins once its key is there."""
-    cluster, keys = curve_cluster(options, directory)
+    cluster, keys = curve_cluster(build, directory)
     cluster.start()
     leader = cluster.leader()
     follower = others(cluster, leader)[0]
@@ -271,19 +202,15 @@ def part_cluster(options, directory):
     put(cluster, leader, CATCHUP * 10, 20000)
     follower.start()
     caught_up(cluster, follower, leader)
-    with open(follower.log_path, "rb") as log:
-        if b"installs a snapshot" not in log.read():
-            support.fail("no snapshot was installed: the test shows nothing")
+    follower.wait_for_log("installs a snapshot")
     leader.kill()
     left = cluster.leader()
     put(cluster, left, 10)
     leader.start()
     caught_up(cluster, leader, left)
-    if any(metric(m, REFUSED) for m in cluster.members):
+    if any(m.metric(REFUSED) for m in cluster.members):
         support.fail("a member was refused")
     join(cluster, keys, left)
-    cluster.stop()
-    return "a cluster under CURVE"
 
 
 def join(cluster, keys, leader):
@@ -294,7 +221,7 @@ def join(cluster, keys, leader):
     initial = ",".join("%s=%s" % (m.label, m.peer_url) for m in cluster.members + [new])
     new.extra = cluster.flags(new, initial, "existing") + keys.flags("m3")
     new.start(wait=False)
-    if new.process.wait(30) != 1:
+    if new.process.wait(ALLOWED_S) != 1:
         support.fail("a member joined without an allowed key:\n" + new.tail())
     new.process = None
     if not any("the other side does not allow this key" in line for line in new.log_fatal()):
@@ -305,7 +232,7 @@ def join(cluster, keys, leader):
     new.start()
     cluster.members.append(new)
     caught_up(cluster, new, leader)
-    if not all(metric(m, REFUSED) for m in cluster.members[:3]):
+    if not all(m.metric(REFUSED) for m in cluster.members[:3]):
         support.fail("not all members counted the one they refused")
 
 
@@ -313,7 +240,7 @@ def zmtp2_is_refused(member):
     """Protocols from before there were mechanisms: the connection is closed, nothing is accepted."""
     signature = b"\xff\0\0\0\0\0\0\0\1\x7f"
     for greeting in (signature + b"\1\5" + b"\0\0", b"\1\0" + b"\6\0hello"):  # ZMTP 2.0 as DEALER; ZMTP 1.0
-        with socket.create_connection(("127.0.0.1", member.peer_port), timeout=10) as connection:
+        with socket.create_connection(("127.0.0.1", member.peer_port), timeout=ALLOWED_S) as connection:
             connection.sendall(greeting)
             try:
                 while connection.recv(1000):
@@ -324,9 +251,15 @@ def zmtp2_is_refused(member):
                 support.fail("an old protocol is not refused")
 
 
-def part_strangers(options, directory):
+def connect_until_logged(connect, member, text):
+    """The side that notices the mismatch first closes the connection, and the other side may not learn the reason."""
+    Cluster.wait("%s logs %r" % (member.label, text),
+                 lambda: connect().refused_without_curve() or log_lines(member, text), interval=0.1)
+
+
+def test_peers_without_an_allowed_key_are_refused(build, directory):
     """Who has no allowed key gets in nowhere, and both sides say why. A plain member and one with CURVE find no way."""
-    cluster, keys = curve_cluster(options, directory)
+    cluster, keys = curve_cluster(build, directory)
     cluster.start()
     leader = cluster.leader()
     member, other = others(cluster, leader)
@@ -334,9 +267,9 @@ def part_strangers(options, directory):
     public = keys.public("stranger").decode()
     Client(member, keys.pair("stranger"), keys.public(member.label)).refused(zmq.EVENT_HANDSHAKE_FAILED_AUTH, 400)
     wait_log(member, "refused a connection", public_key=public, address="127.0.0.1", error="key is not allowed")
-    if metric(member, REFUSED) == 0:  # there are more if it has come back before it was closed
+    if member.metric(REFUSED) == 0:  # there are more if it has come back before it was closed
         support.fail("a refused connection is not counted")
-    failed = metric(member, FAILED)
+    failed = member.metric(FAILED)
     zmtp2_is_refused(member)
     wrong = Client(member, keys.pair(other.label), keys.public("stranger"))
     wrong.event(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL)
@@ -345,15 +278,12 @@ def part_strangers(options, directory):
     begin = time.monotonic()
     for _ in range(20):
         Client(member).refused_without_curve()
-    Cluster.wait("failed handshakes are counted", lambda: metric(member, FAILED) >= failed + 20, ALLOWED_S)
-    # Whoever sees it first closes the connection; the other side may then see no more than that.
-    wait_log(member, "refused a connection without CURVE")
+    Cluster.wait("failed handshakes are counted", lambda: member.metric(FAILED) >= failed + 20, ALLOWED_S)
+    connect_until_logged(lambda: Client(member), member, "refused a connection without CURVE")
     if len(log_lines(member, "refused a connection without CURVE")) > 1 + (time.monotonic() - begin) // QUIET_S:
         support.fail("the same is logged again and again")
     plain_member(cluster, member, other, leader)
     Client(member, keys.pair(other.label), keys.public(member.label)).let_in()
-    cluster.stop()
-    return "strangers"
 
 
 def plain_member(cluster, member, other, leader):
@@ -377,7 +307,7 @@ def plain_member(cluster, member, other, leader):
 
 def metric_when_up(member, name):
     Cluster.wait(member.label + " shows its metrics", lambda: is_up(member))
-    return metric(member, name)
+    return member.metric(name)
 
 
 def is_up(member):
@@ -388,9 +318,9 @@ def is_up(member):
         return False
 
 
-def part_live(options, directory):
+def test_peer_keys_are_added_revoked_and_rotated_under_load(build, directory):
     """Keys come and go under load: nobody else notices."""
-    cluster, keys = curve_cluster(options, directory, CALM)
+    cluster, keys = curve_cluster(build, directory)
     cluster.start()
     leader = cluster.leader()
     term = cluster.status(leader).raftTerm
@@ -410,13 +340,11 @@ def part_live(options, directory):
         wait_metric(other, REVOKED, 1)
     revoke_member(cluster, keys, member, leader)
     rotate_member(cluster, keys, member, leader)
-    done = load.end()
+    load.end()
     if cluster.status(leader).raftTerm != term:
         support.fail("changes of keys made an election: term %d, then %d" % (term, cluster.status(leader).raftTerm))
     for other in others(cluster, leader):
         caught_up(cluster, other, leader)
-    cluster.stop()
-    return "keys added and revoked during %d puts" % done
 
 
 def revoke_member(cluster, keys, member, leader):
@@ -455,8 +383,7 @@ class Subscriber:
     """A SUB socket, and a thread of ZeroMQ's own that connects again."""
 
     def __init__(self, port, keys, server_key, subscription):
-        self.socket = zmq.Context.instance().socket(zmq.SUB)
-        self.socket.linger = 0
+        self.socket = new_socket(zmq.SUB)
         self.socket.curve_publickey, self.socket.curve_secretkey = keys
         self.socket.curve_serverkey = server_key
         self.socket.subscribe(subscription)
@@ -470,15 +397,15 @@ class Subscriber:
 
 
 class NativeSide:
-    def __init__(self, options, directory):
+    def __init__(self, build, directory):
         self.rpc, _ = support.load_messages()
-        self.keys = Keys(options.ctl, directory)
+        self.keys = Keys(build.ctl, directory)
         self.request_port, self.publish_port = support.free_ports(2)
         self.keys.make("server", allow=False)
         for name in ("alice", "bob"):
             self.keys.make(name)
         self.server_key = self.keys.public("server")
-        self.server = support.Server(options.server, os.path.join(directory, "data"), [
+        self.server = support.Server(build.server, os.path.join(directory, "data"), [
             "--listen-native-urls=tcp://127.0.0.1:%d" % self.request_port,
             "--listen-publish-urls=tcp://127.0.0.1:%d" % self.publish_port] + self.keys.flags("server", "native"))
         self.server.start()
@@ -486,7 +413,7 @@ class NativeSide:
     def client(self, name):
         endpoint = "tcp://127.0.0.1:%d" % self.request_port
         client = native_client.Client(endpoint, curve=(self.keys.pair(name), self.server_key))
-        client.socket.sndtimeo = 5000  # who was refused has no connection that takes anything
+        client.socket.sndtimeo = ALLOWED_S * 1000  # a refused client cannot send
         return client
 
     def kind(self, port):
@@ -500,30 +427,36 @@ class NativeSide:
 
     def put_again(self, client, key, value):
         """As a client does when its session is gone."""
-        end = time.monotonic() + ALLOWED_S
-        while time.monotonic() < end:
+        def is_written():
             try:
-                self.put(client, key, value)
-                return
-            except (native_client.Lost, AssertionError):
-                client.hello()
-        support.fail("a client does not find its way back")
+                client.hello(timeout=2)
+            except native_client.Lost:
+                return False
+            self.put(client, key, value)
+            return True
+
+        Cluster.wait("the client finds its way back", is_written)
 
     def get(self, client, key):
         answer = client.call("etcdserverpb.KV/Range", self.rpc.RangeRequest(key=key), self.rpc.RangeResponse)
         return answer.kvs[0].value if answer.kvs else None
 
 
-def plain_publisher(side):
+@pytest.fixture
+def side(build, directory):
+    return NativeSide(build, directory)
+
+
+def test_curve_subscriber_of_a_member_without_keys_is_refused(side):
     """The same server without keys: who subscribes with CURVE gets nowhere, and both sides say why."""
     server = side.server
+    server.kill()
     server.extra = server.extra[:2]
     server.start()
-    side.knock("alice", side.publish_port).refused_without_curve()
+    connect_until_logged(lambda: side.knock("alice", side.publish_port), server,
+                         "refused a connection with CURVE, for which there is no key here")
     wait_log(server, "refused a connection with CURVE, for which there is no key here", address="127.0.0.1")
-    if metric(server, "quoral_native_handshakes_failed_total") < 1:
-        support.fail("who comes with CURVE is not counted")
-    server.stop()
+    Cluster.wait("the failure is counted", lambda: server.metric("quoral_native_handshakes_failed_total") >= 1)
 
 
 def plain_changes(side, client):
@@ -542,18 +475,24 @@ def plain_changes(side, client):
 NATIVE_REFUSED = 'quoral_curve_connections_total{domain="native",result="refused"}'
 
 
-def part_native(options, directory):
-    """Native clients: who has no key gets nowhere, on either socket; a revoked one is out, the others come back."""
-    side = NativeSide(options, directory)
+@pytest.mark.smoke
+def test_only_clients_with_an_allowed_key_are_served(side):
     keys, server = side.keys, side.server
     keys.make("stranger", allow=False)
     for port in (side.request_port, side.publish_port):
         Client(None, port=port, kind=side.kind(port)).refused_without_curve()
         side.knock("stranger", port).refused(zmq.EVENT_HANDSHAKE_FAILED_AUTH, 400)
-    if metric(server, NATIVE_REFUSED) < 2:
+    if server.metric(NATIVE_REFUSED) < 2:
         support.fail("refused clients are not counted")
     Cluster.wait("failed handshakes are counted",
-                 lambda: metric(server, "quoral_native_handshakes_failed_total") >= 2, ALLOWED_S)
+                 lambda: server.metric("quoral_native_handshakes_failed_total") >= 2, ALLOWED_S)
+    alice = side.client("alice")
+    alice.hello()
+    plain_changes(side, alice)
+
+
+def test_revoked_client_is_disconnected_and_the_others_return(side):
+    keys, server = side.keys, side.server
     alice, bob = side.client("alice"), side.client("bob")
     alice.hello()
     bob.hello()
@@ -563,13 +502,13 @@ def part_native(options, directory):
     side.put(bob, b"b1", b"before")
     if b"before" not in subscriber.next_value():
         support.fail("another event than that of the put")
-    plain_changes(side, alice)
     bobs = side.knock("bob", side.publish_port)
     bobs.let_in()
-    keys.revoke("bob")
+    with alice.losing_connection(), bob.losing_connection():
+        keys.revoke("bob")
     bobs.event(zmq.EVENT_DISCONNECTED)
     bobs.refused(zmq.EVENT_HANDSHAKE_FAILED_AUTH, 400)
-    bob.patience_s = 5
+    bob.patience_s, bob.socket.sndtimeo = 0.5, 500
     try:
         side.put(bob, b"b1", b"after")
         support.fail("who has a revoked key still writes")
@@ -582,27 +521,24 @@ def part_native(options, directory):
     if side.get(alice, b"b1") != b"before":
         support.fail("who has a revoked key has written")
     keys.allow("bob")
-    Cluster.wait("the key is back", lambda: metric(server, 'quoral_curve_allowed_keys{domain="native"}') == 2)
+    Cluster.wait("the key is back", lambda: server.metric('quoral_curve_allowed_keys{domain="native"}') == 2)
     bob.close(bye=False)
     bob = side.client("bob")
     bob.hello()
     side.put(bob, b"b1", b"again")
     wait_metric(server, "quoral_native_clients", 2)  # no old sessions are left
     time.sleep(6)  # longer than a registration lingers
-    if metric(server, "quoral_native_registrations") != 1:
-        support.fail("the subscriber's registration is gone")
+    wait_metric(server, "quoral_native_registrations", 1)
     code, _ = server.terminate()
     if code != 0:
         support.fail("the server ended with %d" % code)
-    plain_publisher(side)
-    return "native clients"
 
 
 def side_event(side, alice, subscriber):
     """Puts until the subscriber hears of it: it may be on its way back, and says what it wants when it is asked."""
     end = time.monotonic() + ALLOWED_S
     while time.monotonic() < end:
-        side.put_again(alice, b"a2", b"last")
+        side.put(alice, b"a2", b"last")
         if subscriber.socket.poll(200):
             return subscriber.next_value()
     return b""
@@ -610,22 +546,10 @@ def side_event(side, alice, subscriber):
 
 # ---- libquoral ----
 
-class Bytes(ctypes.Structure):
-    """quoral_bytes_t"""
-    _fields_ = [("data", ctypes.c_char_p), ("size", ctypes.c_size_t)]
-
-
-class ClientOptions(ctypes.Structure):
-    """quoral_client_options_t"""
-    _fields_ = [("endpoints", ctypes.c_char_p), ("timeout_ms", ctypes.c_uint32), ("dial_timeout_ms", ctypes.c_uint32),
-                ("heartbeat_ms", ctypes.c_uint32), ("server_key", ctypes.c_char_p), ("public_key", ctypes.c_char_p),
-                ("secret_key", ctypes.c_char_p), ("on_log", ctypes.c_void_p), ("log_arg", ctypes.c_void_p)]
-
-
 class LibraryClient:
     """A client of libquoral.so."""
 
-    def __init__(self, path, side, name=None, timeout_ms=2000):
+    def __init__(self, path, side, name=None, timeout_ms=500):
         self.library = ctypes.CDLL(path)
         self.library.quoral_client_new.restype = ctypes.c_void_p
         self.library.quoral_put.restype = ctypes.c_void_p
@@ -639,6 +563,7 @@ class LibraryClient:
         self.handle = ctypes.c_void_p(self.library.quoral_client_new(ctypes.byref(options), None))
         if not self.handle:
             support.fail("libquoral takes no such options")
+        resources.defer(self.close)
 
     def put(self):
         """Whether it was done."""
@@ -656,14 +581,11 @@ class LibraryClient:
         self.library.quoral_client_destroy(ctypes.byref(self.handle))
 
 
-def part_libquoral(options, directory):
+def test_libquoral_reports_why_it_is_refused(build, side):
     """The C library under CURVE: refused, let in once its key is there, refused again; each time it says why."""
-    if not options.library:
-        return "libquoral: not given"
-    side = NativeSide(options, directory)
     side.keys.make("carol", allow=False)
-    alice = LibraryClient(options.library, side, "alice", timeout_ms=ALLOWED_S * 1000)
-    carol, plain = LibraryClient(options.library, side, "carol"), LibraryClient(options.library, side)
+    alice = LibraryClient(build.library, side, "alice", timeout_ms=ALLOWED_S * 1000)
+    carol, plain = LibraryClient(build.library, side, "carol"), LibraryClient(build.library, side)
     if not alice.put():
         support.fail("an allowed key is not served: " + alice.text)
     Cluster.wait("another key is refused", lambda: carol.is_refused("refuses this client's key"), ALLOWED_S)
@@ -672,13 +594,9 @@ def part_libquoral(options, directory):
     Cluster.wait("the new key is served", carol.put, ALLOWED_S)
     side.keys.revoke("carol")
     Cluster.wait("the revoked key is refused", lambda: carol.is_refused("refuses this client's key"), ALLOWED_S)
-    if metric(side.server, 'quoral_curve_revoked_keys_total{domain="native"}') != 1:
+    if side.server.metric('quoral_curve_revoked_keys_total{domain="native"}') != 1:
         support.fail("a revoked key is not counted")
     Cluster.wait("the others are served again", alice.put, ALLOWED_S)
-    for client in (alice, carol, plain):
-        client.close()
-    side.server.stop()
-    return "libquoral"
 
 
 # ---- quoralctl service ----
@@ -686,9 +604,8 @@ def part_libquoral(options, directory):
 class ServiceCtl:
     """`quoralctl service` as the holder of a key, by flags or by the environment."""
 
-    def __init__(self, options, side):
-        self.ctl, self.side = options.ctl, side
-        self.programs = []
+    def __init__(self, build, side):
+        self.ctl, self.side = build.ctl, side
 
     def paths(self, name, server="server"):
         own = self.side.keys.own
@@ -705,8 +622,8 @@ class ServiceCtl:
     def refuse(self, paths, error, *arguments):
         """Nobody lets it in, and it says why. That takes a handshake: a busy machine may need longer for it than the
         first time that the command has."""
-        for seconds in (1, 10, 60):
-            done = self.run(paths, (arguments[0], "--command-timeout=%ds" % seconds) + arguments[1:], {})
+        for seconds in (0.3, 2, 10, 60):
+            done = self.run(paths, (arguments[0], "--command-timeout=%gs" % seconds) + arguments[1:], {})
             if done.returncode != 1 or error in done.stderr:
                 break
         if done.returncode != 1 or error not in done.stderr:
@@ -714,7 +631,7 @@ class ServiceCtl:
 
     def output(self, paths, *arguments, code=0, error="", **environment):
         """What it prints; fails unless it ends with that code and says that."""
-        done = self.run(paths, arguments, environment)
+        done = self.run(paths, (arguments[0], "--command-timeout=%ds" % ALLOWED_S) + arguments[1:], environment)
         if done.returncode != code or error not in done.stderr or (not error and done.stderr):
             support.fail("service %s ended with %d and said: %s" % (" ".join(arguments), done.returncode, done.stderr))
         return done.stdout
@@ -722,13 +639,12 @@ class ServiceCtl:
     def start(self, paths, *arguments):
         """One that goes on; its output and what it says of errors come together."""
         command = ["sh", "-c", 'exec "$@" 2>&1', "sh"] + self.command(arguments, paths)
-        self.programs.append(Program(*command))
-        return self.programs[-1]
+        return Program(*command)
 
 
-def wrong_key_files(side, ctl):
+def test_quoralctl_reports_invalid_key_files(build, side):
     """What is wrong with a file is said at once, whatever the command."""
-    own = side.keys.own
+    ctl, own = ServiceCtl(build, side), side.keys.own
     with open(os.path.join(own, "alice_secret"), encoding="ascii") as f:
         mixed = f.read().replace(side.keys.public("alice").decode(), side.keys.public("bob").decode())
     with open(os.path.join(own, "mixed_secret"), "w", encoding="ascii") as f:
@@ -751,14 +667,12 @@ def wrong_key_files(side, ctl):
     os.chmod(os.path.join(own, "bob_secret"), 0o600)
 
 
-def part_quoralctl(options, directory):
+def test_quoralctl_service_commands_under_curve(build, side):
     """Every command of `quoralctl service` under CURVE; who is refused is told why, also by what goes on for ever."""
-    side = NativeSide(options, directory)
-    ctl = ServiceCtl(options, side)
+    ctl = ServiceCtl(build, side)
     alice, carol = ctl.paths("alice"), ctl.paths("carol")
     side.keys.make("carol", allow=False)
     plain = {"endpoints": alice["endpoints"]}
-    wrong_key_files(side, ctl)
     refused = "the server refuses this client's key"
     for arguments in (["list"], ["list", "web"], ["drain", "web", "one"], ["deregister", "web", "one"]):
         ctl.refuse(carol, refused, *arguments)
@@ -766,10 +680,10 @@ def part_quoralctl(options, directory):
     ctl.refuse(ctl.paths("alice", server="bob"), "no agreement on security", "list")
     watch = ctl.start(alice, "watch", "web")
     watch.expect("^fresh at")
-    late = ctl.start(carol, "register", "--name=web", "--addr=tcp://w:2", "--instance=late")
+    late = ctl.start(carol, "register", "--name=web", "--addr=tcp://w:2", "--instance=late", "--ttl=600")
     late.expect("^not connected: .*" + refused)
-    one = ctl.start(alice, "run", "--name=web", "--addr=tcp://w:1", "--instance=one", "--drain=0s", "--ttl=3",
-                    "--", "sleep", "60")
+    one = ctl.start(alice, "run", "--name=web", "--addr=tcp://w:1", "--instance=one", "--drain=0s",
+                    "--", "sleep", "600")
     watch.expect("^added one")
     side.keys.allow("carol")
     watch.expect("^added late")
@@ -781,15 +695,11 @@ def part_quoralctl(options, directory):
     ctl.output(alice, "drain", "web", "one")
     watch.expect("^removed one")
     one.wait()
-    for program in ctl.programs:
-        program.process.kill()
-    side.server.stop()
-    return "quoralctl service"
 
 
-def part_files(options, directory):
+def test_invalid_key_files_are_skipped(build, directory):
     """What is no certificate is named once, skipped, and harms nobody. Without the directory the keys stay."""
-    cluster, keys = curve_cluster(options, directory)
+    cluster, keys = curve_cluster(build, directory)
     cluster.start()
     leader = cluster.leader()
     bad = os.path.join(keys.allowed, "bad-")
@@ -811,10 +721,6 @@ def part_files(options, directory):
         wait_log(member, "skipped a certificate file", file="m2_secret",
                  error="it holds a secret key, which does not belong here")
         wait_log(member, "skipped a certificate file", file="bad-empty", error="it is empty")
-    time.sleep(4)  # several looks
-    for member in cluster.members:
-        if len(log_lines(member, "skipped a certificate file")) != 9:
-            support.fail("each file should be named once:\n" + member.tail(30))
     # The first of two with one key goes: the second counts, and nobody is revoked.
     keys.revoke("m1")
     for member in cluster.members:
@@ -826,21 +732,23 @@ def part_files(options, directory):
         wait_log(member, "cannot read the allowed keys: those read before stay in force")
     put(cluster, leader, 5)
     Client(leader, keys.pair("m2"), keys.public(leader.label)).let_in()
+    # The members have scanned the directory several times by now.
+    for member in cluster.members:
+        if len(log_lines(member, "skipped a certificate file")) != 9:
+            support.fail("each file should be named once:\n" + member.tail(30))
     os.rename(keys.allowed + "-away", keys.allowed)
-    if any(metric(m, REVOKED) for m in cluster.members):
+    if any(m.metric(REVOKED) for m in cluster.members):
         support.fail("a key was revoked")
     follower = others(cluster, leader)[0]
     follower.kill()
     put(cluster, leader, 5)
     follower.start()  # with all the bad files there
     caught_up(cluster, follower, leader)
-    cluster.stop()
-    return "bad files"
 
 
-def part_start(options, directory):
+def test_invalid_keys_are_reported_at_startup(build, directory):
     """What is wrong with the keys of a member is said at its start."""
-    keys = Keys(options.ctl, directory)
+    keys = Keys(build.ctl, directory)
     keys.make("a")
     keys.make("b")
     own = os.path.join(keys.own, "a_secret")
@@ -861,38 +769,12 @@ def part_start(options, directory):
          "its public key does not belong to its secret key"),
     ]
     for flags, text in cases:
-        server = support.Server(options.server, os.path.join(directory, "data"), flags)
+        server = support.Server(build.server, os.path.join(directory, "data"), flags)
         server.start(wait=False)
-        code = server.process.wait(30)
+        code = server.process.wait(ALLOWED_S)
         log = server.log_since_start().decode()
         if code != 1 or text not in log:
             support.fail("%s ended with %d and said:\n%s" % (flags, code, log))
-    again = subprocess.run([options.ctl, "keygen", os.path.join(keys.own, "a")], capture_output=True, text=True)
+    again = subprocess.run([build.ctl, "keygen", os.path.join(keys.own, "a")], capture_output=True, text=True)
     if again.returncode != 1 or not re.search("File exists", again.stderr):
         support.fail("keygen overwrites a key: " + again.stderr)
-    return "%d wrong starts" % len(cases)
-
-
-PARTS = {"start": part_start, "cluster": part_cluster, "strangers": part_strangers, "live": part_live,
-         "files": part_files, "native": part_native, "libquoral": part_libquoral,
-         "quoralctl": part_quoralctl}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--ctl", default=os.environ.get("QUORALCTL"), help="quoralctl")
-    parser.add_argument("--library", default=os.environ.get("QUORAL_LIBRARY"), help="libquoral.so")
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    options = support.parse(parser)
-    if not options.ctl:
-        parser.error("give --ctl or set QUORALCTL")
-    for name in options.part or PARTS:
-        directory = support.scratch("curve", in_memory=True)
-        begin = time.monotonic()
-        said = PARTS[name](options, directory)
-        shutil.rmtree(directory)
-        support.count("curve: %s, %.0f s" % (said, time.monotonic() - begin))
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -2,31 +2,29 @@
 
 Each check reads a subscriber's messages up to a marker that was written last, so "nothing else arrived" needs no
 waiting. XSUB sockets do not filter, and show everything that the server sends.
-
-    publish_rights.py --server build/release/quorald --ctl build/release/quoralctl --library libquoral.so
-                      [--part NAME] [--churn CONNECTIONS]
 """
 
 import base64
+import concurrent.futures
 import contextlib
 import ctypes
 import json
 import os
 import re
-import shutil
 import signal
 import sys
-import threading
 import time
 import urllib.request
 
+import pytest
 import zmq
 
-from harness import released
-from harness import support
-from security.test_curve import Bytes, ClientOptions, Keys
+from harness import released, resources, support
+from harness.cluster import CALM
+from harness.native_client import new_socket
 from harness.native_cluster import NativeCluster
 from harness.program import Program
+from security.curve_keys import Bytes, ClientOptions, Keys
 
 INTERVAL = "--native-progress-interval=100ms"
 RECONNECT = b"the permissions of a subscriber have changed"
@@ -40,13 +38,13 @@ def encode(data):
 class Site:
     """A cluster with the users root, ada (reads /a/) and bob (reads /b/). The key `nobody` names no user."""
 
-    def __init__(self, options, directory, with_curve=True, size=1, flags=()):
-        self.keys = Keys(options.ctl, os.path.join(directory, "keys"))
+    def __init__(self, build, directory, with_curve=True, size=1, flags=()):
+        self.keys = Keys(build.ctl, os.path.join(directory, "keys"))
         self.with_curve, self.token = with_curve, None
         self.keys.make("server", allow=False)
         for name in ("root", "ada", "bob", "nobody"):
             self.keys.make(name)
-        self.cluster = NativeCluster(options.server, directory, size)
+        self.cluster = NativeCluster(build.server, directory, size, timing=CALM if size > 1 else None)
         for member in self.cluster.members:
             member.extra += [INTERVAL, "--bcrypt-cost=4", *flags]
             member.extra += self.keys.flags("server", "native") if with_curve else []
@@ -82,9 +80,13 @@ class Site:
         return int(self.call("kv/put", key=encode(key), value=encode(value))["header"]["revision"])
 
     def published(self):
-        with urllib.request.urlopen(self.member.url + "/metrics") as page:
-            return next(float(line.split()[1]) for line in page
-                        if line.startswith(b"quoral_native_events_published_total "))
+        return self.member.metric("quoral_native_events_published_total")
+
+
+@pytest.fixture
+def site(build, directory):
+    """Authentication is still disabled."""
+    return Site(build, directory)
 
 
 class Subscriber:
@@ -92,8 +94,8 @@ class Subscriber:
 
     def __init__(self, site, name, *subscriptions, kind=zmq.XSUB, member=None):
         self.name, self.seen = name, []
-        self.socket = zmq.Context.instance().socket(kind)
-        self.socket.linger, self.socket.reconnect_ivl = 0, 10
+        self.socket = new_socket(kind)
+        self.socket.reconnect_ivl = 10
         if site.with_curve:
             self.socket.curve_serverkey = site.keys.pair("server")[0]
             self.socket.curve_publickey, self.socket.curve_secretkey = site.keys.pair(name)
@@ -151,7 +153,9 @@ NOSY = {b"": b"!", b"K": b"K*!", b"K*": b"K*!", b"K/": b"K/*!", b"K/b/*": b"K/b/
         b"ME/b/": b"ME/b/\0\4"}  # subscriptions that ada does not get, and the topics of their refusals
 
 
-def each_key_gets_its_own(site):
+@pytest.mark.smoke
+def test_each_key_receives_only_what_its_user_may_read(site):
+    site.enable()
     bob = Subscriber(site, "bob", b"K/b/*", b"E/b/", b"K/b/private/*", b"ME/b/hidden\0\2", b"K/b/broken")
     root = Subscriber(site, "root", b"E/a/deeper/", b"E", b"K*")
     bob.expect(b"K/b/*"), root.expect(b"K*")
@@ -173,11 +177,10 @@ def each_key_gets_its_own(site):
                for frames in ada.seen)
     assert {frames[1] for frames in ada.seen if frames[0] == b"ME/b/\0\2"} == {b"\1\3"}  # only `closed`
     assert [frames[1][3] for frames in ada.seen if frames[0] == b"E/a/\0\3" and len(frames) == 3] == [1, 1]  # links
-    for subscriber in (bob, root, ada, ordinary, stranger):
-        subscriber.close()
 
 
-def the_manual_subscribes(site):
+def test_subscriber_in_the_manual(site):
+    site.enable()
     with open(os.path.join(support.ROOT, "docs", "follow.md"), encoding="utf-8") as page:
         source = re.search(r"```py\n(.*?)```", page.read(), re.S)[1]
     for printed, actual in (("tcp://127.0.0.1:2382", site.member.publish), ('"server', '"%s/server' % site.keys.own),
@@ -189,11 +192,10 @@ def the_manual_subscribes(site):
     program.expect(r"K/config/\*'")
     site.put(b"/config/db", b"10.0.0.5")
     program.expect("/config/db.*10.0.0.5")
-    program.process.kill()
-    program.process.wait()
 
 
-def unsubscribing_affects_one_connection(site):
+def test_unsubscribing_affects_one_connection(site):
+    site.enable()
     staying, leaving = (Subscriber(site, "ada", b"K/a/*", b"K/a/*") for _ in range(2))
     staying.expect(b"K/a/*"), leaving.expect(b"K/a/*")
     for _ in range(2):
@@ -203,18 +205,20 @@ def unsubscribing_affects_one_connection(site):
     expect_change(site, staying, b"K/a/*", b"/a/after")
     leaving.reach(b"K/a/last*", site.put(b"/a/last"))
     assert not leaving.has_seen(b"/a/after")
-    staying.close(), leaving.close()
 
 
-def grants_reach_only_their_connections(site, connections):
-    """Subscribers that exit at once, and messages that are no subscriptions, make libzmq lose track of connections."""
-    def churn():
-        for _ in range(connections):
-            brief = Subscriber(site, "bob", b"K/b/*", b"K/a/*", *(b"K/b/%d*" % i for i in range(20)))
-            brief.socket.linger = 1000
-            brief.close()
+def test_malformed_subscription_gets_a_hint(site):
+    expect_hints(site)
+    site.enable()
+    expect_hints(site, b"!")
 
-    for _ in range(1 + connections // 50):
+
+# ---- situations in which libzmq loses track of which connection has sent a subscription ----
+
+
+def test_grant_after_a_message_that_is_no_subscription(site, scale):
+    site.enable()
+    for _ in range(scale(3, hunt=100)):
         ada, bob = Subscriber(site, "ada", b"K/a/*"), Subscriber(site, "bob", b"K/b/ready*")
         ada.expect(b"K/a/*"), bob.expect(b"K/b/ready*")
         site.member.pause()  # so that libzmq queues the following messages together
@@ -229,7 +233,11 @@ def grants_reach_only_their_connections(site, connections):
         ada.reach(b"K/a/more*", site.put(b"/a/more"))
         assert ada.topics() == {b"K/a/*", b"K/a/more*"}, ada.topics()
         ada.close(), bob.close()
-    for _ in range(1 + connections // 20):
+
+
+def test_grant_for_a_connection_that_is_already_closed(site, scale):
+    site.enable()
+    for _ in range(scale(6, hunt=250)):
         bob = Subscriber(site, "bob", b"K/b/ready*")
         bob.expect(b"K/b/ready*")
         site.member.pause()  # libzmq frees this connection while its last subscriptions are still queued
@@ -249,28 +257,25 @@ def grants_reach_only_their_connections(site, connections):
             ada.reach(b"K/a/*", revision)
             assert ada.topics() == {b"K/a/*"}, ada.topics()
             ada.close()
-    thread = threading.Thread(target=churn)
-    thread.start()
-    while thread.is_alive():
-        with contextlib.closing(Subscriber(site, "ada", b"K/a/*")) as ada:
-            ada.expect(b"K/a/*")
-            site.put(b"/b/x", b"classified")
-            ada.reach(b"K/a/*", site.put(b"/a/x"))
-            assert ada.topics() == {b"K/a/*"}, ada.topics()
 
 
-def part_grants(options, directory):
-    site = Site(options, directory)
-    try:
-        expect_hints(site)
-        site.enable()
-        each_key_gets_its_own(site)
-        unsubscribing_affects_one_connection(site)
-        expect_hints(site, b"!")
-        the_manual_subscribes(site)
-        grants_reach_only_their_connections(site, options.churn)
-    finally:
-        site.cluster.stop()
+def test_grants_while_subscribers_come_and_go(site, scale):
+    def churn():
+        for _ in range(scale(100, hunt=5000)):
+            brief = Subscriber(site, "bob", b"K/b/*", b"K/a/*", *(b"K/b/%d*" % i for i in range(20)))
+            brief.socket.close(linger=1000)
+
+    site.enable()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        churning, is_last = pool.submit(churn), False
+        while not is_last:
+            is_last = churning.done()
+            with contextlib.closing(Subscriber(site, "ada", b"K/a/*")) as ada:
+                ada.expect(b"K/a/*")
+                site.put(b"/b/x", b"classified")
+                ada.reach(b"K/a/*", site.put(b"/a/x"))
+                assert ada.topics() == {b"K/a/*"}
+        churning.result()
 
 
 # ---- permissions that change ----
@@ -285,99 +290,90 @@ def expect_loss(site, ada, take_away):
     assert not ada.has_seen(b"classified")
 
 
-def part_changes(options, directory):
-    site = Site(options, directory)
-    try:
-        ada, bob = Subscriber(site, "ada", b"K/a/*"), Subscriber(site, "bob", b"K/b/*")
-        early = Subscriber(site, "bob", b"", b"K/a/*")
-        expect_loss(site, early, site.enable)
-        early.close()
-        expect_loss(site, ada, lambda: site.call("auth/user/revoke", name="ada", role="ada"))
-        site.call("auth/user/grant", user="ada", role="ada")
-        expect_loss(site, ada, lambda: site.call("auth/role/revoke", role="ada", key=encode(b"/a/"),
-                                                 range_end=encode(b"/a0")))
-        site.permit("ada", b"/a/")
-        expect_change(site, ada, b"K/a/*", b"/a/x")
-        site.permit("bob", b"/c/")  # affects no subscription
-        site.call("auth/user/add", name="carol", password="carol")
-        expect_change(site, bob, b"K/b/*", b"/b/x")
-        assert site.member.log_since_start().count(RECONNECT) == 4
-        os.rename(os.path.join(site.keys.allowed, "ada"), os.path.join(site.keys.allowed, "carol"))
-        assert b'"carol"' in ada.expect(b"K/a/*!")[1]
-        os.rename(os.path.join(site.keys.allowed, "carol"), os.path.join(site.keys.allowed, "ada"))
-        expect_loss(site, ada, lambda: site.call("auth/user/delete", name="ada"))
-        site.disable()
-        expect_change(site, ada, b"K/a/*", b"/a/x")
-        site.enable()
-        site.member.kill()
-        site.member.start()
-        site.token = None
-        site.token = site.call("auth/authenticate", name="root", password="root")["token"]
-        expect_change(site, bob, b"K/b/*", b"/b/x")
-        site.keys.revoke("bob")
-        while b"some are revoked" not in site.member.log_since_start():
-            site.put(b"/other")
-        with contextlib.closing(Subscriber(site, "root", b"K/b/*")) as root:
-            root.expect(b"K/b/*")
-            root.reach(b"K/b/*", site.put(b"/b/x", b"classified"))
-        site.put(b"/other")
-        while bob.socket.poll(0):
-            bob.until(bool)
-        assert not bob.has_seen(b"classified")
-        ada.close(), bob.close()
-    finally:
-        site.cluster.stop()
+def test_subscribers_follow_changes_of_permissions(site):
+    ada, bob = Subscriber(site, "ada", b"K/a/*"), Subscriber(site, "bob", b"K/b/*")
+    early = Subscriber(site, "bob", b"", b"K/a/*")
+    expect_loss(site, early, site.enable)
+    early.close()
+    expect_loss(site, ada, lambda: site.call("auth/user/revoke", name="ada", role="ada"))
+    site.call("auth/user/grant", user="ada", role="ada")
+    expect_loss(site, ada, lambda: site.call("auth/role/revoke", role="ada", key=encode(b"/a/"),
+                                             range_end=encode(b"/a0")))
+    site.permit("ada", b"/a/")
+    expect_change(site, ada, b"K/a/*", b"/a/x")
+    site.permit("bob", b"/c/")  # affects no subscription
+    site.call("auth/user/add", name="carol", password="carol")
+    expect_change(site, bob, b"K/b/*", b"/b/x")
+    assert site.member.log_since_start().count(RECONNECT) == 4
+    os.rename(os.path.join(site.keys.allowed, "ada"), os.path.join(site.keys.allowed, "carol"))
+    assert b'"carol"' in ada.expect(b"K/a/*!")[1]
+    os.rename(os.path.join(site.keys.allowed, "carol"), os.path.join(site.keys.allowed, "ada"))
+    expect_loss(site, ada, lambda: site.call("auth/user/delete", name="ada"))
+    site.disable()
+    expect_change(site, ada, b"K/a/*", b"/a/x")
 
 
-def part_snapshot(options, directory):
+def test_subscriber_resumes_after_a_restart_until_its_key_is_revoked(site):
+    site.enable()
+    bob = Subscriber(site, "bob", b"K/b/*")
+    expect_change(site, bob, b"K/b/*", b"/b/x")
+    site.member.kill()
+    site.member.start()
+    site.token = None
+    site.token = site.call("auth/authenticate", name="root", password="root")["token"]
+    expect_change(site, bob, b"K/b/*", b"/b/x")
+    site.keys.revoke("bob")
+    site.member.wait_for_log("some are revoked")
+    with contextlib.closing(Subscriber(site, "root", b"K/b/*")) as root:
+        root.expect(b"K/b/*")
+        root.reach(b"K/b/*", site.put(b"/b/x", b"classified"))
+    site.put(b"/other")
+    while bob.socket.poll(0):
+        bob.until(bool)
+    assert not bob.has_seen(b"classified")
+
+
+def test_revocation_arrives_in_a_snapshot(build, directory):
     """A follower learns from a snapshot that a role was revoked."""
-    site = Site(options, directory, size=3, flags=["--snapshot-count=10", "--snapshot-catchup-entries=5"])
-    try:
-        site.member = site.cluster.leader()
-        follower = next(member for member in site.cluster.members if member is not site.member)
-        site.enable()
-        ada = Subscriber(site, "ada", b"K/a/*", member=follower)
-        expect_change(site, ada, b"K/a/*", b"/a/before")
-        follower.pause()
-        for _ in range(100):  # more appends than the leader sends to a follower that does not acknowledge
-            site.put(b"/fill")
-        site.call("auth/user/revoke", name="ada", role="ada")
-        for _ in range(50):
-            site.put(b"/a/x", b"classified")
-        os.kill(follower.process.pid, signal.SIGCONT)
-        ada.expect(b"K/a/*!")
-        assert not ada.has_seen(b"classified")
-        assert b"installs a snapshot" in follower.log_since_start()
-        ada.close()
-    finally:
-        site.cluster.stop()
+    site = Site(build, directory, size=3, flags=["--snapshot-count=10", "--snapshot-catchup-entries=5"])
+    site.member = site.cluster.leader()
+    follower = next(member for member in site.cluster.members if member is not site.member)
+    site.enable()
+    ada = Subscriber(site, "ada", b"K/a/*", member=follower)
+    expect_change(site, ada, b"K/a/*", b"/a/before")
+    follower.pause()
+    for _ in range(100):  # more appends than the leader sends to a follower that does not acknowledge
+        site.put(b"/fill")
+    site.call("auth/user/revoke", name="ada", role="ada")
+    for _ in range(50):
+        site.put(b"/a/x", b"classified")
+    os.kill(follower.process.pid, signal.SIGCONT)
+    ada.expect(b"K/a/*!")
+    assert not ada.has_seen(b"classified")
+    follower.wait_for_log("installs a snapshot")
 
 
 # ---- without CURVE ----
 
 
-def part_closed(options, directory):
-    site = Site(options, directory, with_curve=False)
-    try:
-        expect_hints(site)
-        ada = Subscriber(site, "ada", b"K/a/*")
-        expect_change(site, ada, b"K/a/*", b"/a/before")
-        site.enable()
-        site.put(b"/a/x", b"classified")
-        assert b"--native-curve-secret-key" in ada.until(lambda frames: len(frames) == 2)[1]
-        expect_hints(site)
-        nosy = Subscriber(site, "bob", b"", b"K", b"K/a/", b"M", b"ME/", b"K/a/*x", b"K/n*")
-        nosy.expect(b"K/n*")
-        cache = Subscriber(site, "ada", b"E/a/", b"ME/a/\0", b"K/a/broken", b"/a/private")
-        assert cache.expect(b"ME/a/\0\2")[1].startswith(b"\1\3authentication is enabled")
-        ada.expect(b"K/a/*")
-        nosy.subscribe(b"K/last*")
-        nosy.expect(b"K/last*")
-        assert nosy.topics() == {b"", b"K", b"K/a/", b"M", b"K/a/*x", b"K/n*", b"K/last*"}, nosy.topics()
-        assert not ada.has_seen(b"classified")
-        ada.close(), nosy.close(), cache.close()
-    finally:
-        site.cluster.stop()
+def test_authentication_without_curve_stops_publishing(build, directory):
+    site = Site(build, directory, with_curve=False)
+    expect_hints(site)
+    ada = Subscriber(site, "ada", b"K/a/*")
+    expect_change(site, ada, b"K/a/*", b"/a/before")
+    site.enable()
+    site.put(b"/a/x", b"classified")
+    assert b"--native-curve-secret-key" in ada.until(lambda frames: len(frames) == 2)[1]
+    expect_hints(site)
+    nosy = Subscriber(site, "bob", b"", b"K", b"K/a/", b"M", b"ME/", b"K/a/*x", b"K/n*")
+    nosy.expect(b"K/n*")
+    cache = Subscriber(site, "ada", b"E/a/", b"ME/a/\0", b"K/a/broken", b"/a/private")
+    assert cache.expect(b"ME/a/\0\2")[1].startswith(b"\1\3authentication is enabled")
+    ada.expect(b"K/a/*")
+    nosy.subscribe(b"K/last*")
+    nosy.expect(b"K/last*")
+    assert nosy.topics() == {b"", b"K", b"K/a/", b"M", b"K/a/*x", b"K/n*", b"K/last*"}, nosy.topics()
+    assert not ada.has_seen(b"classified")
 
 
 # ---- watch caches ----
@@ -416,6 +412,8 @@ class LibraryCache:
         options.server_key = site.keys.pair("server")[0]
         options.public_key, options.secret_key = site.keys.pair(key)
         self.client = ctypes.c_void_p(library.quoral_client_new(ctypes.byref(options), None))
+        self.cache = ctypes.c_void_p()
+        resources.defer(self.close)
         if user:
             result = ctypes.c_void_p(library.quoral_client_login(self.client, user.encode(), user.encode()))
             assert library.quoral_result_code(result) == 0
@@ -456,49 +454,16 @@ def check_caches(site, kinds, uses_socket):
             cache.close()
 
 
-def part_caches(options, directory):
-    site = Site(options, directory)
-    try:
-        site.enable()
-        check_caches(site, [(PythonCache, support.ROOT), (LibraryCache, options.library)], uses_socket=True)
-    finally:
-        site.cluster.stop()
+def test_watch_caches_work_with_authentication(build, site):
+    site.enable()
+    check_caches(site, [(PythonCache, support.ROOT), (LibraryCache, build.library)], uses_socket=True)
 
 
-def part_released(options, directory):
-    kinds = []
-    for version in released.versions():
-        library = os.path.join(version.programs, "client", "native", "libquoral.so")
-        if version.name in ("0.5.0", "0.6.0"):
-            kinds += [(PythonCache, version.source)] * os.path.isdir(os.path.join(version.source, "client", "python"))
-            kinds += [(LibraryCache, library)] * os.path.exists(library)
-    assert kinds
-    site = Site(options, directory)
-    try:
-        site.enable()
-        check_caches(site, kinds, uses_socket=False)
-    finally:
-        site.cluster.stop()
-
-
-PARTS = {"grants": part_grants, "changes": part_changes, "snapshot": part_snapshot, "closed": part_closed,
-         "caches": part_caches, "released": part_released}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--ctl", required=True)
-    parser.add_argument("--library", required=True)
-    parser.add_argument("--part", action="append", choices=PARTS, help="default: all but `released`")
-    parser.add_argument("--churn", type=int, default=100, help="subscribers that exit right after subscribing")
-    options = support.parse(parser)
-    parts = options.part or [part for part in PARTS if part != "released"]
-    for part in parts:
-        directory = support.scratch("publish_rights", in_memory=True)
-        PARTS[part](options, directory)
-        shutil.rmtree(directory)
-    support.count("pub/sub with authentication: " + ", ".join(parts))
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("name", [pytest.param("0.5.0", marks=pytest.mark.hunt), "0.6.0"])
+def test_released_watch_caches_work_with_authentication(site, name):
+    version = released.version(name, "quoral")
+    kinds = [(LibraryCache, version.library)]
+    if os.path.isdir(os.path.join(version.source, "client", "python")):
+        kinds.append((PythonCache, version.source))
+    site.enable()
+    check_caches(site, kinds, uses_socket=False)
