@@ -92,6 +92,12 @@ static bool is_command(flag_t flag)
     return flag == FLAG_VERSION || flag == FLAG_PRINT_WIRING || flag == FLAG_HEALTH;
 }
 
+/* A variable of client programs, which are often started from the same shell as the server. */
+static bool is_for_clients(const char *name)
+{
+    return strcmp(name, "QUORAL_CREDENTIALS") == 0;
+}
+
 /* What no flag explains, and what the command line hides. */
 static int check_variable(const flag_set_t *flags, const char *variable, options_t *self)
 {
@@ -109,7 +115,9 @@ static int check_variable(const flag_set_t *flags, const char *variable, options
     if (is_command(flag)) {
         options_note(self, LEVEL_WARN, "cannot set special environment variable", fields);
     } else if (flag == FLAG_COUNT) {
-        options_note(self, LEVEL_WARN, "unrecognized environment variable", fields);
+        if (!is_for_clients(full)) {
+            options_note(self, LEVEL_WARN, "unrecognized environment variable", fields);
+        }
     } else if (*value && flags->values[flag].is_set) {
         code = fail(self,
                     "conflicting environment variable is shadowed by corresponding command-line "
