@@ -1,5 +1,6 @@
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/xalloc.h"
 #include "client/native/client_fleet.h"
@@ -32,6 +33,7 @@ struct quoral_discovery {
     int64_t announced;                   /* a revision; 0: none yet */
     bool has_drainers;     /* the revision that is being told has instances that began to drain */
     int64_t last_drainers; /* the last revision that had some; 0: none, or it has been announced */
+    char refusal[CLIENT_REFUSAL_BYTES]; /* why the announcement was refused, as last logged */
 };
 
 /* ---- instances ---- */
@@ -351,6 +353,26 @@ static void mind_fleet(quoral_discovery_t *self, uint64_t now_us, uint64_t *dead
     }
 }
 
+/* Logs why the server refuses the announcement, once for each reason. */
+static void log_refusal(quoral_discovery_t *self)
+{
+    quoral_client_t *client = self->object.client;
+    const char *refusal = client_registration_refusal(self->announcement);
+    if (self->object.is_dead || !client->on_log || strcmp(refusal, self->refusal) == 0) {
+        return;
+    }
+    snprintf(self->refusal, sizeof self->refusal, "%s", refusal);
+    if (refusal[0]) {
+        char *line = xasprintf("cannot announce this subscriber under /subscribers/%s/, so "
+                               "draining instances will not wait for it: %s",
+                               self->name, refusal);
+        client_object_enter(&self->object);
+        client->on_log(client->log_arg, line);
+        client_object_leave(&self->object);
+        free(line);
+    }
+}
+
 void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
 {
     client_list_t *list = &self->discoveries;
@@ -359,6 +381,7 @@ void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *d
         mind_fleet(discovery, now_us, deadline_us);
         if (discovery->announcement) {
             client_registration_step(discovery->announcement, self->session, now_us);
+            log_refusal(discovery);
             uint64_t next_us = client_registration_deadline(discovery->announcement, now_us);
             *deadline_us = next_us < *deadline_us ? next_us : *deadline_us;
         }

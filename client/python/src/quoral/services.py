@@ -327,6 +327,7 @@ class Discovery(Closing):
         self._announcement = Registration(_instance.subscribers(name) + secrets.token_hex(8).encode(),
                                           ANNOUNCE_TTL) if announce else None
         self._announced = -1
+        self._refusal = ""  # why the announcement was refused, as last logged
         self._awaited = 0  # somebody who drains waits for this revision
         self._drainers: Dict[str, int] = {}  # of the revision that is being told, and the last one before they began
         self._unheard: Dict[str, int] = {}  # the same of those for whom a callback has failed
@@ -365,6 +366,12 @@ class Discovery(Closing):
             announcement.set(b"%d" % heard)
             self._announced = heard
 
+    def _log_refusal(self, refusal: str) -> None:
+        if refusal and refusal != self._refusal:
+            logger.warning("cannot announce this subscriber under /subscribers/%s/, so draining instances will not "
+                           "wait for it: %s", self.name, refusal)
+        self._refusal = refusal
+
     def _turn(self, now: float) -> float:
         deadline = math.inf
         if not self._is_closed:
@@ -376,6 +383,7 @@ class Discovery(Closing):
         if self._announcement:
             self._announce(self._announcement)
             self._announcement.step(self._engine.session, now)
+            self._log_refusal(self._announcement.refusal)
             deadline = min(deadline, self._announcement.deadline(now))
         return deadline
 
