@@ -103,21 +103,27 @@ static uint32_t port_of(const Quoral__MemberResponse *member, const grpc_endpoin
     return is_first ? (uint32_t)strtoul(client->port, NULL, 10) + 2 : member->native_port;
 }
 
-/* Prints why TLS failed; otherwise the user would see only that the fallback ZeroMQ port refuses connections.
- * For endpoints from the command line, wait_for_servers() has already printed it. */
-static void report_tls_failure(cli_t *cli, const grpc_client_t *grpc)
+/* Why endpoints did not report a ZeroMQ port. */
+typedef struct {
+    bool wants_login, is_closed, tls_failed;
+} obstacles_t;
+
+/* Returns whether TLS failed, and prints why. For endpoints from the command line, wait_for_servers() has already
+ * printed it. */
+static bool report_tls_failure(cli_t *cli, const grpc_client_t *grpc)
 {
     grpc_trouble_t trouble;
-    if (environment_value(cli->env, "ENDPOINTS")[0] != '\0' &&
-        grpc_client_trouble(grpc, 0, &trouble) && strstr(trouble.reason, "tls: ") != NULL) {
+    bool has_failed =
+        grpc_client_trouble(grpc, 0, &trouble) && strcasestr(trouble.reason, "tls") != NULL;
+    if (has_failed && environment_value(cli->env, "ENDPOINTS")[0] != '\0') {
         trouble_tell(cli, grpc);
     }
+    return has_failed;
 }
 
 /* Where the member that serves this client endpoint serves native clients; NULL: it does not say, or *code_p is an exit
  * code. */
-static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login, bool *is_closed,
-                            int *code_p)
+static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obstacles, int *code_p)
 {
     grpc_endpoint_t client;
     grpc_client_t *grpc = product_connect(&cli->tls, endpoint, ASK_MS);
@@ -126,13 +132,13 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, bool *wants_login,
     }
     *code_p = login_try(cli, grpc, ASK_MS); /* while users are enforced only they are told */
     Quoral__MemberResponse *member =
-        *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, wants_login) : NULL;
-    report_tls_failure(cli, grpc);
+        *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, &obstacles->wants_login) : NULL;
+    obstacles->tls_failed |= report_tls_failure(cli, grpc);
     grpc_client_destroy(&grpc);
     int rc = grpc_endpoint_parse(endpoint, &client);
     char *native = NULL;
     uint32_t port = rc == 0 && member ? port_of(member, &client) : 0;
-    *is_closed |= rc == 0 && member && port == 0;
+    obstacles->is_closed |= rc == 0 && member && port == 0;
     if (port > 0) {
         const char *host = client.unix_socket ? "localhost" : client.host;
         native = xasprintf(strchr(host, ':') ? "tcp://[%s]:%u" : "tcp://%s:%u", host, port);
@@ -157,21 +163,24 @@ static void add_new(strings_t *list, const char *endpoint)
 static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, int *code_p)
 {
     strings_t learnt = {0};
-    bool wants_login = false;
-    bool is_closed = false;
+    obstacles_t obstacles = {0};
     for (size_t i = 0; i < endpoints->n && *code_p == EXIT_DONE; i++) {
-        char *native = learn_endpoint(cli, endpoints->items[i], &wants_login, &is_closed, code_p);
+        char *native = learn_endpoint(cli, endpoints->items[i], &obstacles, code_p);
         if (native) {
             add_new(&learnt, native);
         }
         free(native);
     }
-    if (learnt.n == 0 && wants_login) {
+    if (learnt.n == 0 && obstacles.wants_login) {
         hint_login(cli->err);
-    } else if (learnt.n == 0 && is_closed) {
+    } else if (learnt.n == 0 && obstacles.is_closed) {
         fputs("Warning: the members' ZeroMQ ports are closed, and their logs say why. A member "
               "with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
               cli->err);
+    } else if (learnt.n == 0 && obstacles.tls_failed && *code_p == EXIT_DONE) {
+        *code_p = cli_fail(cli, EXIT_BAD_CONNECTION,
+                           "the TLS handshake with the members failed; check --credentials (or "
+                           "--cacert, --cert and --key) and the endpoints");
     }
     char *list = xstrdup("");
     for (size_t i = 0; i < learnt.n; i++) {
