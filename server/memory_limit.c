@@ -71,6 +71,12 @@ size_t memory_limit_response_bytes(uint64_t memory_bytes)
     return bytes < LIMIT_RESPONSE_BYTES_MAX ? bytes : LIMIT_RESPONSE_BYTES_MAX;
 }
 
+size_t memory_limit_read_bytes(uint64_t memory_bytes)
+{
+    uint64_t bytes = memory_bytes / 4;
+    return bytes < LIMIT_ANSWER_BYTES ? bytes : LIMIT_ANSWER_BYTES;
+}
+
 size_t memory_limit_snapshot_log_bytes(uint64_t memory_bytes)
 {
     uint64_t bytes = memory_bytes / 4;

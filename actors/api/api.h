@@ -44,6 +44,7 @@ typedef struct {
     size_t client_url_count;
     size_t max_request_bytes;
     size_t max_txn_ops;
+    size_t read_bytes;           /* for all responses under construction; 0 = LIMIT_ANSWER_BYTES */
     uint64_t request_timeout_us; /* 5 s + 2 x election timeout */
     uint64_t progress_notify_us; /* --watch-progress-notify-interval */
     bool handling_times;         /* --metrics=extensive */

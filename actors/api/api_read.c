@@ -24,7 +24,7 @@ void api_read_soon(api_t *self, call_t *call, bool serializable)
 bool api_charge(api_t *self, size_t before, size_t after)
 {
     self->answer_bytes = self->answer_bytes - before + after;
-    return self->answer_bytes <= LIMIT_ANSWER_BYTES;
+    return self->answer_bytes <= (self->cfg.read_bytes ? self->cfg.read_bytes : LIMIT_ANSWER_BYTES);
 }
 
 void api_read_activate(api_t *self, call_t *call)

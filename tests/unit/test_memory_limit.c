@@ -73,6 +73,13 @@ TEST(the_default_response_size_follows_the_memory_limit)
     assert_int_equal(memory_limit_response_bytes(UINT64_MAX), 1 << 30);
 }
 
+TEST(the_memory_for_reads_follows_the_memory_limit)
+{
+    assert_int_equal(memory_limit_read_bytes(256 << 20), 64 << 20);
+    assert_int_equal(memory_limit_read_bytes(1 << 30), 256 << 20);
+    assert_int_equal(memory_limit_read_bytes(UINT64_MAX), 256 << 20);
+}
+
 TEST(the_log_kept_for_a_snapshot_follows_the_memory_limit)
 {
     assert_int_equal(memory_limit_snapshot_log_bytes(256 << 20), 128 << 20);
