@@ -51,7 +51,8 @@ class SecuredCluster(NativeCluster):
         for side in ("--", "--peer-"):
             server.extra += [side + "cert-file=%s/member.crt" % own, side + "key-file=%s/member.key" % own,
                              side + "trusted-ca-file=%s/ca.crt" % own, side + "client-cert-auth"]
-        server.extra += ["--native-curve-secret-key=%s/native_secret" % own,
+        server.extra += ["--peer-cert-allowed-hostname=member.quoral",  # client certificates do not have this name
+                         "--native-curve-secret-key=%s/native_secret" % own,
                          "--native-curve-allowed-keys=%s/native-clients.keys" % own]
         return server
 

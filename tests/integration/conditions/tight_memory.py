@@ -1,0 +1,70 @@
+"""Limits the memory of a member: with a cgroup if one can be created, and otherwise with RLIMIT_DATA."""
+
+import contextlib
+import os
+import pathlib
+import tempfile
+
+from harness import resources
+
+LIMIT_BYTES = 256 << 20
+CGROUPS = pathlib.Path("/sys/fs/cgroup")
+
+
+def own_cgroup():
+    """Returns the directory of this process's memory cgroup, and its version."""
+    lines = pathlib.Path("/proc/self/cgroup").read_text().splitlines()
+    paths = {controllers: path.lstrip("/") for _, controllers, path in (line.split(":", 2) for line in lines)}
+    if "memory" in paths:
+        return CGROUPS / "memory" / paths["memory"], 1
+    return CGROUPS / paths.get("", ""), 2
+
+
+class CgroupLimit:
+    """A cgroup below the current one. Unlike an rlimit, it also counts the page cache and socket buffers."""
+
+    def __init__(self):
+        parent, self.version = own_cgroup()
+        if self.version == 2 and "memory" not in (parent / "cgroup.subtree_control").read_text().split():
+            raise OSError("the memory controller is not enabled for the children of %s" % parent)
+        self.path = pathlib.Path(tempfile.mkdtemp(prefix="quoral-", dir=parent))
+        resources.defer(self.path.rmdir)
+        limit, swap, swap_bytes = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", LIMIT_BYTES),
+                                   2: ("memory.max", "memory.swap.max", 0)}[self.version]
+        (self.path / limit).write_text(str(LIMIT_BYTES))
+        if (self.path / swap).exists():
+            (self.path / swap).write_text(str(swap_bytes))
+        self.wrapper = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.path / "cgroup.procs")]
+
+    def counters(self, name):
+        return {key: int(value) for key, value in map(str.split, (self.path / name).read_text().splitlines())}
+
+    def assert_applies_to(self, pid):
+        assert str(pid) in (self.path / "cgroup.procs").read_text().split()
+        if self.version == 1:
+            times_reached = sum(int(path.read_text()) for path in (
+                self.path / "memory.failcnt", self.path / "memory.memsw.failcnt") if path.exists())
+            kills = self.counters("memory.oom_control").get("oom_kill", 0)
+        else:
+            events = self.counters("memory.events")
+            times_reached, kills = events["max"], events["oom_kill"]
+        assert kills == 0
+        assert times_reached > 0, "the member and its page cache never reached the limit"
+
+
+class ResourceLimit:
+    # The stacks of all threads count in full.
+    wrapper = ["prlimit", "--data=%d" % LIMIT_BYTES, "--stack=%d" % (1 << 20), "--"]
+
+    @staticmethod
+    def assert_applies_to(pid):
+        limits = pathlib.Path("/proc/%d/limits" % pid).read_text().splitlines()
+        assert next(line for line in limits if line.startswith("Max data size")).split()[3] == str(LIMIT_BYTES)
+
+
+def new_limit():
+    """Create it before the member, so that it is removed after the member has stopped."""
+    if not os.environ.get("QUORAL_TEST_NO_CGROUP"):
+        with contextlib.suppress(OSError):
+            return CgroupLimit()
+    return ResourceLimit()
