@@ -1,48 +1,45 @@
 """A follower that is too far behind gets the leader's store: while it runs, with watches open on it; and while it is killed
 again and again in the middle of it. Afterwards all stores are equal.
-
-    snapshot_install.py --server build/release/quorald [--part paused|killed] [--rounds N]
 """
 
 import os
-import queue
 import random
-import shutil
 import signal
-import sys
-import threading
 import time
 
-from harness import support
-from harness.cluster import Cluster
+import pytest
+
+from harness import membership, support
+from harness.client import rpc
+from harness.cluster import CALM
+from harness.cluster_load import Member
+from harness.load import Worker
 
 CATCHUP = 20  # entries that the leader keeps for followers
 KEYS = 40
+FLAGS = ["--snapshot-catchup-entries=%d" % CATCHUP, "--snapshot-count=200"]
 
 
-class Watch(threading.Thread):
+class Watch(Worker):
     """Everything that happens, as one member tells it."""
 
-    def __init__(self, rpc, member):
-        super().__init__(daemon=True)
-        self.rpc = rpc
+    def __init__(self, member):
+        super().__init__()
         self.events = []
         self.ended = None
-        self.requests = queue.Queue()
         self.calls = support.Calls(member.target)
-        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", prev_kv=True)
-        self.requests.put(rpc.WatchRequest(create_request=create).SerializeToString())
-        self.created = threading.Event()
+        create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", prev_kv=True))
+        self.stream = self.calls.stream("etcdserverpb.Watch/Watch")(iter([create.SerializeToString()]))
+        assert rpc.WatchResponse.FromString(next(self.stream)).created
         self.start()
-        if not self.created.wait(30):
-            support.fail("a watch on %s is not created" % member.label)
+
+    def interrupt(self):
+        self.calls.close()
 
     def run(self):
         try:
-            stream = self.calls.stream("etcdserverpb.Watch/Watch")(iter(self.requests.get, None))
-            for data in stream:
-                answer = self.rpc.WatchResponse.FromString(data)
-                self.created.set()
+            for data in self.stream:
+                answer = rpc.WatchResponse.FromString(data)
                 if answer.canceled:
                     self.ended = "cancelled, compacted at %d" % answer.compact_revision
                     return
@@ -55,30 +52,23 @@ class Watch(threading.Thread):
 class Writer:
     """Puts through the leader, and what a watch must tell of them."""
 
-    def __init__(self, cluster, leader):
-        self.cluster, self.leader = cluster, leader
+    def __init__(self, leader):
+        self.leader = Member(leader.label, leader.client_port)
         self.expected = []
         self.last = {}
 
     def put(self, count, size):
-        rpc = self.cluster.rpc
         for _ in range(count):
             key = b"key%d" % random.randrange(KEYS)
             value = os.urandom(size)
-            answer = self.cluster.call(self.leader, "KV/Put", rpc.PutRequest(key=key, value=value))
-            revision = rpc.PutResponse.FromString(answer).header.revision
+            revision = self.leader.ask("KV/Put", rpc.PutRequest(key=key, value=value), rpc.PutResponse).header.revision
             self.expected.append((revision, key, value, self.last.get(key, 0)))
             self.last[key] = revision
 
 
-def begin(options, directory):
-    cluster = Cluster(options.server, directory)
-    for member in cluster.members:
-        member.extra += ["--snapshot-catchup-entries=%d" % CATCHUP, "--snapshot-count=200"]
-    cluster.start()
+def roles(cluster):
     leader = cluster.leader()
-    follower = next(m for m in cluster.members if m is not leader)
-    return cluster, leader, follower
+    return leader, next(m for m in cluster.members if m is not leader)
 
 
 def revision(cluster, member):
@@ -86,23 +76,18 @@ def revision(cluster, member):
 
 
 def caught_up(cluster, follower, leader):
-    cluster.wait("%s has caught up" % follower.label, lambda: revision(cluster, follower) == revision(cluster, leader), 60)
+    cluster.wait("%s has caught up" % follower.label, lambda: revision(cluster, follower) == revision(cluster, leader))
 
 
 def hash_of(cluster, member):
-    answer = cluster.rpc.HashKVResponse.FromString(
-        cluster.call(member, "Maintenance/HashKV", cluster.rpc.HashKVRequest()))
+    answer = rpc.HashKVResponse.FromString(cluster.call(member, "Maintenance/HashKV", rpc.HashKVRequest()))
     return answer.hash, answer.hash_revision, answer.compact_revision
 
 
 def check_equal(cluster):
     """Without a revision HashKV answers for what a member has applied: any of them may be behind the last write."""
-    leader = cluster.leader()
-    for member in cluster.members:
-        caught_up(cluster, member, leader)
-    hashes = [hash_of(cluster, member) for member in cluster.members]
-    if len(set(hashes)) != 1:
-        support.fail("the stores differ: %s" % hashes)
+    membership.synchronize(cluster)
+    assert len({hash_of(cluster, member) for member in cluster.members}) == 1
 
 
 def generations(member):
@@ -114,78 +99,51 @@ def installed(member):
         return log.read().count(b"installs a snapshot")
 
 
-def part_paused(options, directory):
-    """It stops for a while and finds that the leader's log begins behind it. The watch misses nothing, gets nothing twice."""
-    cluster, leader, follower = begin(options, directory)
-    watch = Watch(cluster.rpc, follower)
-    writer = Writer(cluster, leader)
-    for _ in range(options.rounds):
+@pytest.mark.smoke
+def test_watch_misses_nothing_while_its_member_installs_a_snapshot(new_cluster, scale):
+    """The follower stops for a while and finds that the leader's log begins behind it."""
+    cluster = new_cluster(*FLAGS, timing=CALM)
+    leader, follower = roles(cluster)
+    watch = Watch(follower)
+    writer = Writer(leader)
+
+    def fall_behind_and_catch_up():
         follower.pause()
         writer.put(CATCHUP * 10, 2000)
         follower.process.send_signal(signal.SIGCONT)
         writer.put(30, 20)
         caught_up(cluster, follower, leader)
         cluster.wait("the watch has told of everything",
-                     lambda: watch.ended or len(watch.events) >= len(writer.expected), 60)
-        if watch.ended:
-            support.fail("the watch ended: " + watch.ended)
-        if watch.events != writer.expected:
-            different = next(p for p in zip(watch.events, writer.expected) if p[0] != p[1])
-            support.fail("the watch told of %s@%d, expected %s@%d" %
-                         (different[0][1], different[0][0], different[1][1], different[1][0]))
+                     lambda: watch.ended or len(watch.events) >= len(writer.expected))
+        assert not watch.ended
+        assert watch.events == writer.expected
+        return installed(follower)
+
+    for snapshots in range(scale(2, hunt=10)):
+        cluster.wait("another snapshot is installed", lambda: fall_behind_and_catch_up() > snapshots)
     check_equal(cluster)
-    count = installed(follower)
-    if count == 0:
-        support.fail("no snapshot was installed: the test shows nothing")
     cluster.wait("old generations are gone", lambda: len(generations(follower)) == 1)
-    cluster.stop()
-    return "%d snapshots under an open watch, %d events" % (count, len(watch.events))
 
 
-def part_killed(options, directory):
+def test_member_is_killed_while_it_installs_a_snapshot(new_cluster, scale):
     """kill -9 at any time while it receives and installs: what it comes back with is whole."""
-    cluster, leader, follower = begin(options, directory)
-    writer = Writer(cluster, leader)
-    kills = 0
-    for _ in range(options.rounds):
-        cluster.channels.pop(follower.target).close()
-        follower.kill()
+    cluster = new_cluster(*FLAGS, timing=[])  # a failed transfer is retried after an election timeout
+    leader, follower = roles(cluster)
+    writer = Writer(leader)
+
+    for _ in range(scale(3, hunt=10)):
+        membership.kill(cluster, follower)
         writer.put(CATCHUP * 10, 5000)
-        for _ in range(4):
-            follower.start(wait=False)
-            time.sleep(random.uniform(0.05, 0.8))
-            if not follower.alive():
-                support.fail("it ends by itself:\n" + follower.tail())
-            follower.kill()
+        kills = 0
+        for latest_s in (0.003, 0.01, 0.03, 0.1):
+            if not membership.starts_receiving_snapshot(cluster, follower, writer.expected[-1][0]):
+                break
+            time.sleep(random.uniform(0, latest_s))
+            assert follower.kill() == -signal.SIGKILL
             kills += 1
+        assert kills > 0, "no snapshot was needed: the test shows nothing"
+        membership.disconnect(cluster, follower)
+        follower.stop()
         follower.start()
-        caught_up(cluster, follower, leader)
         check_equal(cluster)
     cluster.wait("old generations are gone", lambda: len(generations(follower)) == 1)
-    count = installed(follower)
-    if count == 0:
-        support.fail("no snapshot was installed: the test shows nothing")
-    cluster.stop()
-    return "%d kills, %d snapshots" % (kills, count)
-
-
-PARTS = {"paused": part_paused, "killed": part_killed}
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--part", choices=sorted(PARTS), action="append")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seed", type=int, default=1)
-    options = support.parse(parser)
-    random.seed(options.seed)
-    for part in options.part or PARTS:
-        directory = support.scratch("snapshot")
-        text = PARTS[part](options, directory)
-        shutil.rmtree(directory)
-        support.count("%s: %s" % (part, text))
-    sys.exit(0)
-
-
-if __name__ == "__main__":
-    main()

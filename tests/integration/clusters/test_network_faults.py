@@ -1,62 +1,54 @@
 """The network between members fails; clients reach every member all the time. Each member lives in a namespace of its own
 (netns.py)."""
 
-import os
 import subprocess
 import time
 
+import pytest
+
 from harness import netns
 from harness import support
-from harness.fault_world import ELECTION_S, World, pause, spread
+from harness.cluster import CALM
+from harness.cluster_load import rpc, until
+from harness.fault_world import ELECTION_S, World, pause
 
 STEPS = 12  # of a storm of cuts
-
-
-why_not = netns.why_not
-NODES = []  # they outlive the parts
 
 
 class Net:
     """A world whose members have nodes."""
 
-    def __init__(self, options, directory, size=3):
-        if not NODES:
-            netns.enter_hub()
-        self.lost = 0  # packets
+    def __init__(self, network, options, directory, size=3):
         self.world = World(options, directory, size=size, make=lambda name: netns.PlacedServer(
-            self.node(int(name[1:])), options.server, directory + "/" + name, name))
-
-    def node(self, number):
-        while len(NODES) <= number:
-            NODES.append(netns.Node(len(NODES)))
-        NODES[number].heal()
-        return NODES[number]
+            network.add_node(), options.server, directory + "/" + name, name))
 
     def cut(self, some, others):
         netns.cut([s.node for s in some], [s.node for s in others])
 
+    def wait_for_loss(self):
+        def has_lost(node):
+            rules = node.run("iptables", "-w", "-n", "-v", "-x", "-L", netns.CHAIN).splitlines()[2:]
+            return any(int(rule.split()[0]) for rule in rules)
+
+        until("a packet is lost", lambda: any(has_lost(s.node) for s in self.world.servers()), interval=0.1)
+
     def heal(self):
-        lost = sum(server.node.heal() for server in self.world.servers())
-        if not lost:
-            support.fail("no packet was lost")
-        self.lost += lost
-
-    def report(self, title):
-        self.world.report("%s, %d packets lost" % (title, self.lost))
+        self.wait_for_loss()
+        for server in self.world.servers():
+            server.node.heal()
 
 
-def part_partition(options, directory):
-    """The leader alone, a follower alone, everybody alone, and two that both hear the third but not each other."""
-    net = Net(options, directory)
-    times = []
+@pytest.mark.long
+def test_members_are_partitioned(network, options, directory):
+    """The leader alone, a follower alone, everybody alone."""
+    net = Net(network, options, directory)
     with net.world as world:
         with world.traffic(probes=True) as traffic:
             for _ in range(options.rounds):
                 leader = world.leader()
                 others = world.servers(leader)
                 net.cut([leader], others)
-                moment = time.monotonic()
-                times.append(traffic.probed(world.of(others), moment) - moment)
+                traffic.probed(world.of(others), time.monotonic())
                 traffic.progress(world.of(others))
                 net.heal()
                 traffic.progress(traffic.by_member)
@@ -71,41 +63,39 @@ def part_partition(options, directory):
                 first, second, third = world.servers()
                 net.cut([first], [second, third])
                 net.cut([second], [third])
-                pause(2 * ELECTION_S)
-                acked = traffic.acked()
-                pause(ELECTION_S)
-                if traffic.acked() != acked:
+                moment = time.monotonic()
+                pause(3 * ELECTION_S)
+                if any(writer.first_after(moment) for writer in traffic.writers):
                     support.fail("writes are acknowledged while no two members hear each other")
                 net.heal()
                 traffic.progress(traffic.by_member)
         world.verify(traffic)
+
+
+def test_follower_that_cannot_reach_the_leader_causes_no_election(network, options, directory):
+    """Both hear the third member. Only the follower has a short election timeout, so only it can cause an election."""
+    net = Net(network, options, directory)
+    leader, third, follower = net.world.cluster.members
+    leader.extra += CALM
+    third.extra += CALM
+    with net.world as world:
+        world.lead(leader)
+        term = world.term(leader)
         with world.traffic() as traffic:
-
-            def elections():
-                leader, follower = world.leader(), world.follower()
-                both = world.servers(follower)
-                term = world.term(leader)
-                net.cut([leader], [follower])
-                pause(2 * ELECTION_S)
-                traffic.progress(world.of(both))
-                risen = world.term(leader) - term
-                net.heal()
-                traffic.progress(traffic.by_member)
-                return risen
-
-            for _ in range(options.rounds):
-                risen = support.within(1, elections)
-                if risen > 1 and not options.measure_only:
-                    support.fail("%d elections because one follower does not hear the leader" % risen)
+            traffic.progress(traffic.by_member, 10)
+            net.cut([leader], [follower])
+            until("the follower has lost the leader", lambda: world.members[follower].status().leader == 0)
+            pause(2 * ELECTION_S)
+            traffic.progress(world.of([leader, third]))
+            net.heal()
+            traffic.progress(traffic.by_member)
+        assert [world.term(server) for server in world.servers()] == [term] * 3
         world.verify(traffic)
-        net.report("partitions: 4 kinds, %d times" % options.rounds)
-    support.count("cluster faults: leader cut off: writes again after %s; election timeout %g s" % (
-        spread(times), ELECTION_S))
 
 
-def part_one_way(options, directory):
+def test_packets_are_lost_in_one_direction(network, options, directory):
     """Packets get lost in one direction: the leader's, those to the leader, and a follower's."""
-    net = Net(options, directory)
+    net = Net(network, options, directory)
     with net.world as world:
         with world.traffic() as traffic:
             for _ in range(options.rounds):
@@ -121,12 +111,11 @@ def part_one_way(options, directory):
                     net.heal()
                     traffic.progress(traffic.by_member)
         world.verify(traffic)
-        net.report("loss in one direction: 4 kinds, %d times" % options.rounds)
 
 
-def part_loss(options, directory):
+def test_leader_is_killed_on_lossy_links(network, options, directory):
     """Five of a hundred packets between members are lost; the leader is killed meanwhile."""
-    net = Net(options, directory)
+    net = Net(network, options, directory)
     with net.world as world:
         with world.traffic() as traffic:
             for _ in range(options.rounds):
@@ -141,12 +130,11 @@ def part_loss(options, directory):
                 net.heal()
                 traffic.progress(traffic.by_member)
         world.verify(traffic)
-        net.report("5 %% of the packets lost, leader killed meanwhile, %d times" % options.rounds)
 
 
-def part_storm(options, directory):
+def test_links_fail_and_heal_at_random(network, options, directory):
     """Links are cut one by one and healed in another order, in a cluster of five."""
-    net = Net(options, directory, size=5)
+    net = Net(network, options, directory, size=5)
     rng = options.rng
     with net.world as world:
         with world.traffic() as traffic:
@@ -158,42 +146,34 @@ def part_storm(options, directory):
                     pause(rng.random() * 0.5)
                 nodes = [s.node for s in world.servers()]
                 rng.shuffle(nodes)
-                lost = 0
+                net.wait_for_loss()
                 for node in nodes:
-                    lost += node.heal()
+                    node.heal()
                     pause(rng.random() * 0.5)
-                if not lost:
-                    support.fail("no packet was lost")
-                net.lost += lost
                 traffic.progress(traffic.by_member)
         world.verify(traffic)
-        net.report("storm of %d cuts in a cluster of five, %d times" % (STEPS, options.rounds))
 
 
-def part_locks(options, directory):
+def test_lock_passes_between_clients_while_a_member_is_partitioned(build, network, options, directory):
     """A follower is cut off, and the lock goes on from one `quoralctl lock` to the next: none stays at that member."""
-    net = Net(options, directory)
+    net = Net(network, options, directory)
     count = 7  # each connects to all members, and uses them in turn
     gate = directory + "/gate"
     script = "while [ ! -e %s ]; do sleep 0.1; done; echo $ETCD_LOCK_REV" % gate
     with net.world as world:
-        command = [os.path.join(os.path.dirname(options.server), "quoralctl"),
-                   "--endpoints", ",".join(server.target for server in world.servers())]
-        lock = command + ["lock", "--ttl=20", "x", "--", "sh", "-c", script]
-        clients = [subprocess.Popen(lock, stdout=subprocess.PIPE) for _ in range(count)]  # pylint: disable=R1732
-        while subprocess.check_output(command + ["get", "x/", "--prefix", "--keys-only"]).count(b"x/") < count:
-            pause(0.1)
+        # No lease expires while the test waits: each client has to release the lock itself.
+        lock = [build.ctl, "--endpoints", ",".join(server.target for server in world.servers()),
+                "--dial-timeout=%ds" % support.PATIENCE_S, "lock", "--ttl=300", "x", "--", "sh", "-c", script]
+        clients = [support.spawn(lock, stdout=subprocess.PIPE) for _ in range(count)]
+        member = world.members[world.leader()]
+        keys = rpc.RangeRequest(key=b"x/", range_end=b"x0")
+        until("all clients are in the queue", lambda: member.ask("KV/Range", keys, rpc.RangeResponse).count == count)
         follower = world.follower()
         net.cut([follower], world.servers(follower))
         pause(2 * ELECTION_S)
         with open(gate, "w", encoding="ascii"):
             pass
-        tokens = [client.communicate(timeout=60)[0] for client in clients]
+        tokens = [client.communicate(timeout=support.PATIENCE_S)[0] for client in clients]
         if len(set(tokens)) != count or b"" in tokens:
             support.fail("holders of a lock have the tokens %s" % tokens)
         net.heal()
-    support.count("cluster faults: a lock went through %d clients while a member was cut off" % count)
-
-
-PARTS = {"partition": part_partition, "one-way": part_one_way, "loss": part_loss, "storm": part_storm,
-         "locks": part_locks}

@@ -1,13 +1,13 @@
 """Members that come and go for good."""
 
 import shutil
-import time
 
-from harness import support
-from harness.cluster_load import ANSWER_S, STEP_S, until
+import grpc
+import pytest
+
+from harness import membership
+from harness.cluster_load import ANSWER_S, until
 from harness.fault_world import START_S, World
-
-END_S = support.PATIENCE_S  # until the process of a removed member has ended
 
 
 class Change:
@@ -19,8 +19,6 @@ class Change:
         self.rpc = world.cluster.rpc
 
     def listed(self, through):
-        import grpc  # pylint: disable=import-outside-toplevel
-
         try:
             return {m.ID: m for m in self.world.members[through].list()}
         except grpc.RpcError as e:
@@ -29,21 +27,22 @@ class Change:
 
     def until_listed(self, what, through, call, request, answer, condition):
         """Calls through a member until its list fulfils the condition."""
-        import grpc  # pylint: disable=import-outside-toplevel
-
-        end = time.monotonic() + STEP_S
         self.refusal = None
-        while True:
+
+        def is_listed():
             members = self.listed(through)
             if members is not None and condition(members):
                 return members
-            if time.monotonic() > end:
-                support.fail("%s: not within %g s: %s" % (what, STEP_S, self.refusal))
             try:
                 self.world.members[through].call("Cluster/" + call, request, answer, timeout=ANSWER_S)
             except grpc.RpcError as e:
                 self.refusal = e.details()
-                time.sleep(0.05)  # between two tries of a call that is refused
+            return None
+
+        try:
+            return until(what, is_listed, interval=0.05)
+        finally:
+            print("%s: the last refusal was: %s" % (what, self.refusal))
 
     def add(self, through, server, learner=False):
         """Starts the server as a new member; a learner is promoted when it has caught up."""
@@ -70,19 +69,18 @@ class Change:
     def remove_running(self, through, server):
         """The process of a removed member ends by itself."""
         self.remove(through, self.world.members[server].status().header.member_id, server.label)
-        end = time.monotonic() + END_S
-        while server.alive():
-            if time.monotonic() > end:
-                support.fail("%s still runs %g s after its removal:\n%s" % (server.label, END_S, server.tail()))
-            time.sleep(0.02)
-        server.process.wait()
-        server.process = None
+        membership.ends(server, membership.REMOVED)
         self.world.farewell(server)
 
 
-def part_replace(options, directory):
+def flags(options):
+    """The strict check delays each change by five seconds."""
+    return [] if options.is_hunt else [membership.NOT_STRICT]
+
+
+def test_member_is_replaced(options, directory):
     """A member's disk is lost: removed, added anew with another id, and it gets everything from the others."""
-    with World(options, directory) as world:
+    with World(options, directory, extra=flags(options)) as world:
         change = Change(world)
         for number in range(2 * options.rounds):
             with world.traffic() as traffic:
@@ -100,12 +98,12 @@ def part_replace(options, directory):
             with world.traffic() as after:
                 after.progress(after.by_member)
             world.verify(after, traffic)
-        world.report("a member replaced %d times" % (2 * options.rounds))
 
 
-def part_grow(options, directory):
+@pytest.mark.long
+def test_cluster_grows_and_shrinks(options, directory):
     """From one member to three and five, as voters and as learners, and back to one; leaders leave, too."""
-    with World(options, directory, size=1) as world:
+    with World(options, directory, size=1, extra=flags(options)) as world:
         change = Change(world)
         for _ in range(options.rounds):
             for number in range(1, 5):
@@ -126,7 +124,3 @@ def part_grow(options, directory):
                     change.remove_running(through, victim)
                     traffic.progress(world.of(world.servers()))
                 world.verify(traffic)
-        world.report("one member to five and back %d times" % options.rounds)
-
-
-PARTS = {"replace": part_replace, "grow": part_grow}
