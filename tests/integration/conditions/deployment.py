@@ -13,6 +13,7 @@ from conditions import tight_memory
 from conditions.slow_link import SlowLink
 from harness import cluster, support
 from harness.client import Client, Ctl, rpc
+from harness.contents import auth, call_auth
 from harness.secured_cluster import RootCalls
 
 SECURED, SLOW_LINK, TIGHT_MEMORY, RESTARTS = CONDITIONS = ("secured", "slow_link", "tight_memory", "restarts")
@@ -112,8 +113,8 @@ class Deployment:
         is_secured = SECURED in self.conditions
         client = Client(member, RootCalls(member.target, self.credentials("root")) if is_secured else None)
         if self.root_password:
-            login = rpc.AuthenticateRequest(name="root", password=self.root_password)
-            client.token = client.call("Auth/Authenticate", login).token
+            login = auth.AuthRequest(name="root", second=self.root_password)
+            client.token = call_auth(client, "Authenticate", login, auth.AuthenticateResponse).token
         return client
 
     def revisions(self, prefix, member=None, **fields):

@@ -7,7 +7,8 @@ import sys
 import pytest
 
 from harness import support
-from harness.client import Ctl
+from harness.client import Client, Ctl
+from harness.contents import auth, call_auth
 
 pytestmark = pytest.mark.xdist_group("secured_messages")
 
@@ -29,7 +30,7 @@ def test_users_can_be_added_as_soon_as_a_new_cluster_is_ready(build, new_cluster
     early = Ctl(build.ctl, second).run("role", "add", "early")
     assert "not capable" in early.stderr and "all members must have started once" in early.stderr
     last.start()
-    cluster.call(last, "Auth/RoleAdd", cluster.rpc.AuthRoleAddRequest(name="app"))
+    call_auth(Client(last), "RoleAdd", auth.AuthRequest(name="app"))
 
 
 def test_the_server_ignores_the_credentials_variable_of_clients(new_member):

@@ -42,14 +42,13 @@ class CgroupLimit:
     def assert_applies_to(self, pid):
         assert str(pid) in (self.path / "cgroup.procs").read_text().split()
         if self.version == 1:
-            times_reached = sum(int(path.read_text()) for path in (
-                self.path / "memory.failcnt", self.path / "memory.memsw.failcnt") if path.exists())
+            was_reached = int((self.path / "memory.max_usage_in_bytes").read_text()) > 0.99 * LIMIT_BYTES
             kills = self.counters("memory.oom_control").get("oom_kill", 0)
         else:
             events = self.counters("memory.events")
-            times_reached, kills = events["max"], events["oom_kill"]
+            was_reached, kills = events["max"] > 0, events["oom_kill"]
         assert kills == 0
-        assert times_reached > 0, "the member and its page cache never reached the limit"
+        assert was_reached, "the member and its page cache never reached the limit"
 
 
 class ResourceLimit:
