@@ -1,4 +1,4 @@
-/* Caches of libquoral on overlapping prefixes, held against the store while somebody else (gaps.py) writes and lets
+/* Caches of libquoral on overlapping prefixes, held against the store while test_gaps.py writes and lets
  * things fail:
  *
  *   - At every mark, and at least once per CHECK_US, a copy of the map is compared with Range at its revision: keys,

@@ -1,4 +1,4 @@
-/* A libquoral client for slow_clients.py. It reads its CURVE keys from QUORAL_CREDENTIALS, if that is set.
+/* A libquoral client for test_slow_clients.py. It reads its CURVE keys from QUORAL_CREDENTIALS, if that is set.
  *
  *   slow_client ENDPOINT transfer BYTES KEYS TTL_S HEARTBEAT_MS
  *       Puts a value of BYTES, then reads and caches the KEYS under /big/, while it keeps a service registered.

@@ -1,16 +1,13 @@
 """Plain changes, for programs that have a ZeroMQ binding and nothing else.
 
-frames: what a subscriber gets, octet by octet. python, go, node: the programs of docs/follow.md, and those of
-client/examples/follow, which follow a cluster whose members are killed, while they are stopped and miss what happens.
-
-    follow.py --server build/release/quorald --part frames --part python
+These tests check the frames, the programs in docs/follow.md, and the examples in client/examples/follow.
 """
 
 import base64
 import http.server
 import json
 import os
-import queue
+import pathlib
 import re
 import shutil
 import signal
@@ -19,16 +16,18 @@ import sys
 import threading
 import urllib.request
 
+import pytest
 import zmq
 
-from harness import support
-from harness.cluster import Cluster
-from zeromq.test_native_events import Store
+from harness import resources, support
+from harness.cluster import CALM
+from harness.native_client import new_socket
 from harness.program import Program
+from zeromq.store import Store
 
 PAGE = os.path.join(support.ROOT, "docs", "follow.md")
 EXAMPLES = os.path.join(support.ROOT, "client", "examples", "follow")
-STAND_IN = os.path.join(support.HERE, "node", "zeromq")
+STAND_IN = os.path.join(support.HERE, "programs", "node", "zeromq")
 PREFIX = b"/config/"
 MARKS_MS = 200
 
@@ -43,9 +42,14 @@ class Member(support.Server):
                        "--native-progress-interval=%dms" % MARKS_MS]
 
 
-class Members(Cluster):
-    def server_class(self, _name):
-        return Member
+@pytest.fixture
+def member(new_member):
+    return new_member(kind=Member)
+
+
+@pytest.fixture
+def store(member):
+    return Store(member)
 
 
 # ---- frames ----
@@ -56,8 +60,7 @@ class Subscriber:
 
     def __init__(self, member, subscription):
         self.subscription = subscription
-        self.socket = zmq.Context.instance().socket(zmq.SUB)
-        self.socket.linger = 0
+        self.socket = new_socket(zmq.SUB)
         self.socket.rcvtimeo = support.PATIENCE_S * 1000
         self.socket.connect("tcp://127.0.0.1:%d" % member.publish_port)
         self.socket.subscribe(subscription)
@@ -77,7 +80,8 @@ def text(revision):
     return b"%d" % revision
 
 
-def changes_come_as_frames(member, store):
+@pytest.mark.smoke
+def test_changes_arrive_as_frames(member, store):
     first = store.put(b"/a/x", b"before")
     subscriber, everything = Subscriber(member, b"K/a/*"), Subscriber(member, b"K*")
     assert subscriber.next() == everything.next() == 2 * [text(first)]
@@ -97,7 +101,7 @@ def changes_come_as_frames(member, store):
     assert narrow.change() == [text(both), text(last), b"put", b"/a/\0*%", b""]
 
 
-def what_is_too_large_shows_as_missing(member, store):
+def test_large_value_shows_as_a_gap(member, store):
     subscriber = Subscriber(member, b"Klarge*")
     before = subscriber.next()[1]
     large = store.put(b"large", bytes(20000))
@@ -106,11 +110,11 @@ def what_is_too_large_shows_as_missing(member, store):
     assert frames == 2 * [text(large)], frames
 
 
-def who_subscribes_to_nothing_is_told_so(member, _store):
+def test_malformed_subscription_gets_a_hint(member):
     assert Subscriber(member, b"K/a/").next() == [b"a subscription is K, the beginning of the keys, and a * at the end"]
 
 
-def users_end_it(member, _store):
+def test_enabling_authentication_ends_the_subscription(member):
     subscriber = Subscriber(member, b"K/a/*")
     subscriber.next()
     for path, body in (("user/add", {"name": "root", "password": "secret"}),
@@ -121,139 +125,118 @@ def users_end_it(member, _store):
     assert len(frames) == 1 and b"--native-curve-secret-key" in frames[0], frames
 
 
-def part_frames(options, directory):
-    member = Member(options.server, os.path.join(directory, "one")).start()
-    store = Store(member.target)
-    try:
-        for case in (changes_come_as_frames, what_is_too_large_shows_as_missing, who_subscribes_to_nothing_is_told_so,
-                     users_end_it):
-            case(member, store)
-    finally:
-        member.stop()
-
-
 # ---- programs ----
 
 
-def printed(language, member):
-    """The programs in that language on the page, with the ports of a member."""
-    with open(PAGE, encoding="utf-8") as file:
-        programs = re.findall(r"```%s\n(.*?)```" % language, file.read(), re.S)
-    assert programs, language
-    return [program.replace("127.0.0.1:2382", "127.0.0.1:%d" % member.publish_port)
-            .replace("127.0.0.1:2379", member.target) for program in programs]
+def python_command(directory, source):
+    (directory / "follow.py").write_text(source, encoding="utf-8")
+    return [sys.executable, str(directory / "follow.py")]
 
 
-# Each returns commands: for the page's programs, and for the example.
-
-
-def python_programs(directory, page):
-    for i, program in enumerate(page):
-        with open("%s/%d.py" % (directory, i), "w", encoding="utf-8") as file:
-            file.write(program)
-    return ([[sys.executable, "%s/%d.py" % (directory, i)] for i in range(len(page))],
-            [sys.executable, os.path.join(EXAMPLES, "follow.py")])
-
-
-def go_programs(directory, page):
-    if not shutil.which("go"):
-        support.skip("go is not installed")
+def go_command(directory, source):
+    support.need_programs("go")
     shutil.copytree(EXAMPLES, directory, dirs_exist_ok=True)
     if subprocess.run(["go", "mod", "download"], cwd=directory, check=False).returncode != 0:
-        support.skip("go has no module for ZeroMQ")
-    commands = []
-    for name, program in [*enumerate(page), ("follow", None)]:
-        if program:
-            with open("%s/follow.go" % directory, "w", encoding="utf-8") as file:
-                file.write(program)
-        else:
-            shutil.copy(os.path.join(EXAMPLES, "follow.go"), directory)
-        commands.append(["%s/%s" % (directory, name)])
-        subprocess.run(["go", "build", "-o", *commands[-1]], cwd=directory, check=True)
-    return commands[:-1], commands[-1]
+        support.skip("Go cannot download the module for ZeroMQ")
+    (directory / "follow.go").write_text(source, encoding="utf-8")
+    subprocess.run(["go", "build", "-o", "follow"], cwd=directory, check=True)
+    return [str(directory / "follow")]
 
 
-def node_programs(directory, page):
-    """Without the package there is a SUB socket of the test's own in its place."""
-    if not shutil.which("node"):
-        support.skip("node is not installed")
-    modules = os.path.join(directory, "node_modules")
-    os.makedirs(modules)
-    found = subprocess.run(["node", "-p", "require.resolve('zeromq/package.json')"], stdout=subprocess.PIPE,
-                           stderr=subprocess.DEVNULL, text=True, check=False).stdout.strip()
-    os.symlink(os.path.dirname(found) if found else STAND_IN, os.path.join(modules, "zeromq"))
-    for i, program in enumerate(page):
-        with open("%s/%d.mjs" % (directory, i), "w", encoding="utf-8") as file:
-            file.write(program)
-    shutil.copy(os.path.join(EXAMPLES, "follow.mjs"), directory)
-    return [["node", "%s/%d.mjs" % (directory, i)] for i in range(len(page))], ["node", directory + "/follow.mjs"]
+def node_command(directory, source):
+    """If the package zeromq is not installed, a minimal SUB socket stands in for it."""
+    support.need_programs("node")
+    found = subprocess.run(["node", "-p", "require.resolve('zeromq/package.json')"], capture_output=True, text=True,
+                           check=False).stdout.strip()
+    (directory / "node_modules").mkdir()
+    (directory / "node_modules" / "zeromq").symlink_to(os.path.dirname(found) if found else STAND_IN)
+    (directory / "follow.mjs").write_text(source, encoding="utf-8")
+    return ["node", str(directory / "follow.mjs")]
 
 
-LANGUAGES = {"python": (python_programs, "python"), "go": (go_programs, "go"), "node": (node_programs, "js")}
+# The language of a code block -> the function that builds a program, and the example's file.
+LANGUAGES = {"python": (python_command, "follow.py"), "go": (go_command, "follow.go"),
+             "js": (node_command, "follow.mjs")}
 
 
-def expect_what_the_page_says(program, store):
-    program.expect("K/config/|{}")  # the first message, or the map that it leads to
-    store.put(b"/config/db", b"10.0.0.5")
-    program.expect("/config/db.*10.0.0.5")
-    store.delete(b"/config/db")
-    program.expect("delete.*/config/db|{}")
-    program.process.kill()
-    program.process.wait()
+def command_for(language, source):
+    return LANGUAGES[language][0](pathlib.Path(support.scratch("follow")), source)
 
 
-def content(store, revision=0):
-    """Below the prefix, and at which revision that is."""
-    request = store.rpc.RangeRequest(key=PREFIX, range_end=b"/config0", revision=revision)
-    answer = store.call("KV/Range", request, store.rpc.RangeResponse)
-    return answer.header.revision, {kv.key.decode(): kv.value.decode() for kv in answer.kvs}
+@pytest.fixture(scope="module", params=[
+    pytest.param(language, marks=pytest.mark.xdist_group("follow-" + language)) for language in LANGUAGES])
+def example(request):
+    """The command that runs the example in one language."""
+    source = pathlib.Path(EXAMPLES, LANGUAGES[request.param][1]).read_text(encoding="utf-8")
+    return command_for(request.param, source)
 
 
-def expect_equal(program, store):
-    """It comes to the store's content, and all that it shows on the way has been there at that revision."""
-    _, last = content(store)
-    shown = None
-    while shown != last:
-        revision, text = program.expect(r"^(\d+) (.*)\n").groups()
-        shown = json.loads(text)
-        _, expected = content(store, int(revision))
-        assert shown == expected, "%s at %s: %s instead of %s" % (program.name, revision, shown, expected)
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_programs_in_the_manual(member, store, language):
+    sources = re.findall(r"```%s\n(.*?)```" % language, pathlib.Path(PAGE).read_text(encoding="utf-8"), re.S)
+    assert sources
+    for source in sources:
+        source = source.replace("127.0.0.1:2382", "127.0.0.1:%d" % member.publish_port)
+        program = Program(*command_for(language, source.replace("127.0.0.1:2379", member.target)))
+        program.expect("K/config/|{}")  # the first message, or the map that it leads to
+        store.put(b"/config/db", b"10.0.0.5")
+        program.expect("/config/db.*10.0.0.5")
+        store.delete(b"/config/db")
+        program.expect("delete.*/config/db|{}")
+        program.process.kill()
 
 
-def follow_through_faults(program, members, stores):
-    first, second, _ = members.members
+def test_example_follows_a_cluster_through_failures(new_cluster, example):
+    cluster = new_cluster(make=Member, timing=CALM)
+    stores = [Store(member) for member in cluster.members]
+    history = {}  # revision -> contents; the program may print a revision again after it has been compacted
+
+    def read(store, revision=0):
+        response = store.range(PREFIX, prefix=True, revision=revision)
+        contents = {kv.key.decode(): kv.value.decode() for kv in response.kvs}
+        return history.setdefault(revision or response.header.revision, contents)
+
+    def expect_equal(store):
+        """The program reaches the store's contents, and everything that it prints is correct for its revision."""
+        last, shown = read(store), None
+        while shown != last:
+            match = program.expect(r"^(\d+) (.*)\n")
+            revision, shown = int(match[1]), json.loads(match[2])
+            assert shown == (history[revision] if revision in history else read(store, revision))
+
+    stores[0].put(b"/config/a", b"before it began")
+    program = Program(*example, PREFIX.decode(), *(member.target for member in cluster.members))
+    expect_equal(stores[0])
     for i in range(100):
         stores[i % 3].txn((b"/config/a", None), (b"/config/%d" % (i % 5), b"%d" % i), (b"/other", b""))
-        stores[i % 2].put(b"/config/a", "\u00fc".encode())
+        stores[i % 2].put(b"/config/a", "\u00fc")
     stores[0].put(b"/config/b", b"")
-    expect_equal(program, stores[0])
-    first.kill()
-    members.leader()
-    stores[1].put(b"/config/d", b"while the first member is away")
-    expect_equal(program, stores[1])
+    expect_equal(stores[0])
+    cluster.members[0].kill()
+    cluster.agree_on(cluster.leader())
+    stores[1].put(b"/config/d", b"while the first member is down")
+    expect_equal(stores[1])
     program.signal(signal.SIGSTOP)
-    second.kill()
-    members.members[2].kill()
-    for member in members.members:
-        member.start(wait=False)
-    for member in members.members:
-        member.wait_ready(support.PATIENCE_S)
+    for member in cluster.members[1:]:
+        member.kill()
+    cluster.start().agree_on(cluster.leader())
     stores[0].delete(b"/config/b")
     stores[0].compact(stores[0].put(b"/config/c", b"while the program was stopped"))
     program.signal(signal.SIGCONT)
-    expect_equal(program, stores[0])
-    stores[1].put(b"/config/e", b"and on")
-    expect_equal(program, stores[1])
+    expect_equal(stores[0])
+    stores[1].put(b"/config/e", b"afterwards")
+    expect_equal(stores[1])
     assert program.process.poll() is None
 
 
 class Keys(http.server.BaseHTTPRequestHandler):
-    """One key at a revision, as a member's JSON gateway has it; or, once for each None, no answer."""
-    answers = queue.SimpleQueue()
+    """Imitates a member's JSON gateway. The server's `answers` are (revision, value), or None for a failure; the last
+    one is repeated."""
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
-        answer = self.answers.get()
+        answers = self.server.answers
+        answer = answers.pop(0) if len(answers) > 1 else answers[0]
         self.send_response(200 if answer else 503)
         self.end_headers()
         if answer:
@@ -264,63 +247,21 @@ class Keys(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def read_again_after_a_failure(command):
-    """The only message that tells that a store has been replaced comes when no member answers."""
+def test_example_reads_again_after_a_failure(example):
+    """The only message which says that the store has been replaced arrives while no member responds."""
     client_port, _, _, publish_port = support.free_port_row(4)
     member = http.server.HTTPServer(("127.0.0.1", client_port), Keys)
-    threading.Thread(target=member.serve_forever, daemon=True).start()
-    publisher = zmq.Context.instance().socket(zmq.XPUB)
+    member.answers = [(15, b"old"), None, (8, b"new")]
+    resources.defer(member.server_close)
+    threading.Thread(target=member.serve_forever, args=(0.05,)).start()
+    resources.defer(member.shutdown)
+    publisher = new_socket(zmq.XPUB)
+    publisher.rcvtimeo = support.PATIENCE_S * 1000
     publisher.bind("tcp://127.0.0.1:%d" % publish_port)
-    program = Program(*command, PREFIX.decode(), "127.0.0.1:%d" % client_port)
-    for answer in ((15, b"old"), None, (8, b"new")):
-        Keys.answers.put(answer)
+    program = Program(*example, PREFIX.decode(), "127.0.0.1:%d" % client_port)
     publisher.recv()
     publisher.send_multipart([b"K" + PREFIX + b"*!", b"a notice, which must not end the program"])
     for after, revision in ((15, 15), (2 ** 63 - 1, 8), (8, 8)):
         publisher.send_multipart([b"K" + PREFIX + b"*", text(after), text(revision)])
     program.expect("^15 .*old")
     program.expect("^8 .*new")
-    program.process.kill()
-    program.process.wait()
-    publisher.close(0)
-    member.shutdown()
-    member.server_close()
-
-
-def part_programs(language, options, directory):
-    make, fence = LANGUAGES[language]
-    members = Members(options.server, directory)
-    programs = os.path.join(directory, "programs")
-    os.makedirs(programs)
-    page, example = make(programs, printed(fence, members.members[0]))
-    members.start()
-    stores = [Store(member.target) for member in members.members]
-    try:
-        for command in page:
-            expect_what_the_page_says(Program(*command), stores[0])
-        stores[0].put(b"/config/a", b"before it began")
-        program = Program(*example, PREFIX.decode(), *(member.target for member in members.members))
-        expect_equal(program, stores[0])
-        follow_through_faults(program, members, stores)
-        program.process.kill()
-        read_again_after_a_failure(example)
-    finally:
-        members.stop()
-
-
-def main():
-    parser = support.arguments(__doc__.splitlines()[0])
-    parser.add_argument("--part", action="append", choices=["frames", *LANGUAGES], required=True)
-    options = support.parse(parser)
-    for part in options.part:
-        directory = support.scratch("follow", in_memory=True)
-        if part == "frames":
-            part_frames(options, directory)
-        else:
-            part_programs(part, options, directory)
-        shutil.rmtree(directory)
-    support.count("plain changes: " + ", ".join(options.part))
-
-
-if __name__ == "__main__":
-    main()

@@ -6,22 +6,18 @@ publications go and which loses some of them, the last of revisions and of prefi
 members are killed and started again, stopped and continued, the programs with the caches as well, and caches are made
 to move to members that lag behind.
 
-    gaps.py --server build/release/quorald --programs build/release [--seconds 22] [--caches 100] [--seed 1]
-            [--secured]
-
-With --rule the caches are of a libquoral with a planted bug, which must be found: bugs/README.md.
+The planted bugs of bugs/README.md are searched for in the same way.
 """
 
 import collections
 import json
-import os
 import random
-import re
-import shutil
 import signal
 import time
+import types
 
 import grpc
+import pytest
 
 from harness import cluster
 from harness import relay
@@ -29,11 +25,10 @@ from harness import support
 from harness.native_cluster import NativeCluster
 from harness.program import Program, python_program
 from harness.secured_cluster import SecuredCluster
+from zeromq import planted_bugs
 
 PROBES = 5
 HUNT_S = 500  # for a planted bug: chance shows it, the slowest after 15 s on average
-RATE = 10000  # changes per second
-PYTHON_RATE = 300
 PROGRESS_MS = 500
 PEER_DELAY_S = 0.3  # of a member that lags: below the election timeout
 POLL_S = 0.05
@@ -105,18 +100,16 @@ class World:
         self.rng = random.Random(options.seed)
         self.faults = collections.Counter()
         if options.secured:
-            self.cluster = SecuredGapCluster(options.server, directory, timing=TIMING, prefixes=["g/", "x"])
+            self.cluster = SecuredGapCluster(options.build.server, directory, timing=TIMING, prefixes=["g/", "x"])
         else:
-            self.cluster = GapCluster(options.server, directory, timing=TIMING)
+            self.cluster = GapCluster(options.build.server, directory, timing=TIMING)
         self.members = self.cluster.members
         self.peers = relay.Process(self.members[2:])
-        self.programs = []
         self.probes = []
 
     def program(self, name, *arguments, user="app", **variables):
-        path = os.path.join(self.options.programs, "tests/integration", name)
-        self.programs.append(Program(path, *(str(a) for a in arguments), **self.cluster.environment(user), **variables))
-        return self.programs[-1]
+        path = self.options.build.test_program(name)
+        return Program(path, *(str(a) for a in arguments), **self.cluster.environment(user), **variables)
 
     def start(self):
         options = self.options
@@ -131,13 +124,6 @@ class World:
         self.load = self.program("gap_load", self.cluster.native, options.rate, options.seed, user="root")  # compacts
         self.relay.say("lose\n")
         self.relay.expect("^losing$")
-
-    def stop(self):
-        for program in self.programs:
-            if program.process.poll() is None:
-                program.process.kill()
-        self.cluster.stop()
-        self.peers.stop()
 
     # ---- what happens: generators that yield the seconds until they go on ----
 
@@ -301,25 +287,18 @@ def report(options, found):
                   "by up to {lag_ms} ms; {compactions} compactions".format(**found))
 
 
-def hunt(options, world):
-    """A planted bug: it has to show, as the difference that it makes."""
-    begin = time.monotonic()
-    try:
-        world.start()
-        world.run(HUNT_S)
-    except Different as e:
-        match = re.search("^DIFFERENT: (.*(?:%s).*)$" % options.rule, str(e), re.M)
-        if not match:
-            raise
-        support.count("%s is found after %.1f s: %s" % (
-            os.path.basename(options.caches_program), time.monotonic() - begin, match.group(1)))
-        return
-    support.fail("the planted bug is not found")
+def new_world(build, seed, caches, rate, caches_program="gap_caches", secured=False):
+    """`rate` is the highest number of changes per second."""
+    options = types.SimpleNamespace(build=build, seed=seed, caches=caches, rate=rate, caches_program=caches_program,
+                                    secured=secured)
+    return World(options, support.scratch("gaps", in_memory=True))
 
 
-def test(options, world):
+def expect_no_gaps(world, seconds):
+    """The run lasts until every kind of fault has happened, and for at least `seconds`."""
+    options = world.options
     world.start()
-    world.run(options.seconds)
+    world.run(seconds)
     world.heal()
     load, caches, losses = world.settle()
     found = collections.Counter(world.faults)
@@ -331,32 +310,27 @@ def test(options, world):
     report(options, found)
 
 
-def main():
-    parser = support.arguments(__doc__.split("\n\n")[0])
-    parser.add_argument("--programs", required=True, help="the build directory")
-    parser.add_argument("--seconds", type=int, default=22, help="of load")
-    parser.add_argument("--caches", type=int, default=100)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--python", action="store_true", help="the caches are of the Python client; fewer changes")
-    parser.add_argument("--secured", action="store_true", help="with TLS, CURVE and authentication")
-    parser.add_argument("--caches-program", help="instead of gap_caches: one with a planted bug")
-    parser.add_argument("--rule", help="and the difference that it has to make")
-    options = support.parse(parser)
-    options.rate = PYTHON_RATE if options.python else RATE
-    probes = os.path.join(options.programs, "tests/integration/gap_caches")
-    probes = python_program("gap_caches") if options.python else probes
-    options.caches_program = os.path.abspath(options.caches_program or probes)
-    directory = support.scratch("gaps", in_memory=True)
-    world = World(options, directory)
-    try:
-        (hunt if options.rule else test)(options, world)
-    except Different as e:
-        support.fail(str(e))
-    finally:
-        world.stop()
-        shutil.rmtree(directory, ignore_errors=True)
-    print("ok")
+@pytest.mark.long
+@pytest.mark.asan
+def test_libquoral_caches_equal_the_store(build, seed, scale):
+    world = new_world(build, seed, scale(40, hunt=100, sanitizer=15), scale(2000, hunt=10000, sanitizer=1000))
+    expect_no_gaps(world, scale(0, hunt=60))
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.long
+def test_python_caches_equal_the_store(build, seed):
+    expect_no_gaps(new_world(build, seed, 10, 300, python_program("gap_caches")), 0)
+
+
+@pytest.mark.long
+def test_caches_equal_the_store_with_tls_curve_and_authentication(build, seed, scale):
+    expect_no_gaps(new_world(build, seed, 10, scale(1000, hunt=10000), secured=True), scale(0, hunt=20))
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("bug", planted_bugs.NAMES)
+def test_random_faults_find_the_planted_bug(build, seed, bug):
+    world = new_world(build, seed, 40, 10000, planted_bugs.program(build, bug))
+    with pytest.raises(Different, match=planted_bugs.difference(bug)):
+        world.start()
+        world.run(HUNT_S)

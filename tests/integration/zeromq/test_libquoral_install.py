@@ -4,15 +4,12 @@ library is. All of that where the tree was moved to after it was installed, and 
 
 Then from an empty folder, as on a machine that has libzmq and jansson and nothing that only the server needs: a project
 fetches libquoral from a git URL, another one finds it where it was built alone and installed. Their programs use a server.
-
-    libquoral_install.py --build build/release
 """
 
-import argparse
 import os
 import shutil
-import subprocess
-import sys
+
+import pytest
 
 from harness import support
 from harness.public_api import declared, run, shown
@@ -60,11 +57,11 @@ SERVERS_HEADERS = ("czmq.h", "leveldb/c.h", "ldns/ldns.h", "nghttp2/nghttp2.h", 
                    "protobuf-c/protobuf-c.h", "sha1.h", "yaml.h", "zlib.h")
 
 
-def check_places(build, directory):
+def test_pkg_config_file_finds_its_tree(build, directory):
     """quoral.pc below a DESTDIR, and in a libdir of two levels (Debian's), finds the tree that it stands in."""
     image = os.path.join(directory, "image")
-    run("cmake", "--install", build, "--component", "client", "--prefix", "/usr/local", env={**os.environ, "DESTDIR": image})
-    source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "native")
+    run("cmake", "--install", build.programs, "--component", "client", "--prefix", "/usr/local", env={**os.environ, "DESTDIR": image})
+    source = os.path.join(support.ROOT, "client", "native")
     multiarch = os.path.join(directory, "multiarch")
     run("cmake", "-DCMAKE_INSTALL_PREFIX=" + multiarch, "-Dlibdir=lib/some-linux-gnu", "-Dincludedir=include", "-Dversion=1",
         "-Dtemplate=" + os.path.join(source, "quoral.pc.in"), "-P", os.path.join(source, "install_pc.cmake"))
@@ -137,79 +134,65 @@ def install_client(directory, repository, environment):
     return prefix
 
 
-def check_client_alone(quorald, directory):
-    """Programs that got libquoral by FetchContent, find_package and pkg-config, shared and static, use a server."""
+def expect_working(programs, member, environment):
+    for program in programs:
+        assert "basics/a = 1" in run(program, member.native, env=environment), program
+        assert ("libquoral.so" in run("readelf", "--dynamic", program)) != program.endswith("/net"), program
+
+
+def test_project_fetches_the_client_from_git(member, directory):
+    support.need_programs("git", "cmake", "ninja")
     environment = without_servers_libraries(directory)
     repository = make_repository(directory, environment)
-    programs = build_project(directory, "fetches", FETCHED % repository, environment)
-    prefix = install_client(directory, repository, environment)
-    programs += build_project(directory, "finds", FOUND, {**environment, "CMAKE_PREFIX_PATH": prefix})
+    expect_working(build_project(directory, "fetches", FETCHED % repository, environment), member, environment)
+
+
+def test_client_built_alone_is_found_by_cmake_and_pkg_config(member, directory):
+    support.need_programs("git", "cmake", "ninja")
+    environment = without_servers_libraries(directory)
+    prefix = install_client(directory, make_repository(directory, environment), environment)
+    programs = build_project(directory, "finds", FOUND, {**environment, "CMAKE_PREFIX_PATH": prefix})
     environment["PKG_CONFIG_PATH"] = os.path.join(prefix, "lib", "pkgconfig")
     flags = run("pkg-config", "--cflags", "--libs", "quoral", env=environment).split()
     programs.append(os.path.join(directory, "asks"))
     run("cc", os.path.join(support.ROOT, "client", "examples", "basics.c"), "-o", programs[-1], *flags, env=environment)
-    native = "tcp://127.0.0.1:%d" % support.free_ports(1)[0]
-    server = support.Server(quorald, os.path.join(directory, "data"), ["--listen-native-urls=" + native])
-    try:
-        server.start()
-        for program in programs:
-            output = run(program, native, env=environment)
-            if "basics/a = 1" not in output:
-                support.fail("%s:\n%s" % (program, output))
-            shared = "libquoral.so" in run("readelf", "--dynamic", program)
-            if shared == program.endswith("/net"):
-                support.fail("%s has the wrong one of the libraries" % program)
-    finally:
-        server.stop()
-    return len(programs)
+    expect_working(programs, member, environment)
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--build", required=True)
-    options = parser.parse_args()
-    directory = support.scratch("install")
-    try:
-        prefix = os.path.join(directory, "prefix")
-        staged = os.path.join(directory, "stage", "usr", "local")
-        run("cmake", "--install", options.build, "--component", "client", "--prefix", staged)
-        os.rename(staged, prefix)  # as a package, or a copy, brings it to its place
-        check_places(options.build, directory)
-        (pc,) = [os.path.join(d, f) for d, _, files in os.walk(prefix) for f in files if f == "quoral.pc"]
-        libraries = os.path.dirname(os.path.dirname(pc))
-        wanted = declared(os.path.join(prefix, "include"))
-        for found, name in ((shown(os.path.join(libraries, "libquoral.so"), "-D"), "shared"),
-                            (shown(os.path.join(libraries, "libquoral.a"), "-g"), "static")):
-            if found != wanted:
-                support.fail("the %s library: %s" % (name, sorted(found ^ wanted)))
-        source = os.path.join(directory, "program.c")
-        with open(source, "w", encoding="utf-8") as out:
-            out.write(PROGRAM)
-        environment = {name: value for name, value in os.environ.items() if name != "LD_LIBRARY_PATH"}
-        environment["PKG_CONFIG_PATH"] = os.path.dirname(pc)
+@pytest.fixture
+def libraries(build, directory):
+    """Installs libquoral, moves the tree to `directory`/prefix as a package would, and returns its library folder."""
+    prefix, staged = os.path.join(directory, "prefix"), os.path.join(directory, "stage", "usr", "local")
+    run("cmake", "--install", build.programs, "--component", "client", "--prefix", staged)
+    os.rename(staged, prefix)
+    (pc,) = [os.path.join(d, f) for d, _, files in os.walk(prefix) for f in files if f == "quoral.pc"]
+    return os.path.dirname(os.path.dirname(pc))
 
-        def ask(*questions):
-            return run("pkg-config", *questions, env=environment).split()
 
-        shared = ask("--cflags", "--libs", "quoral")
+def test_libraries_export_exactly_the_functions_of_the_header(libraries, directory):
+    wanted = declared(os.path.join(directory, "prefix", "include"))
+    assert shown(os.path.join(libraries, "libquoral.so"), "-D") == wanted
+    assert shown(os.path.join(libraries, "libquoral.a"), "-g") == wanted
+
+
+@pytest.mark.parametrize("compiler, linking", [
+    pytest.param("cc", "shared", marks=pytest.mark.smoke), ("cc", "static"), ("c++", "shared")])
+def test_program_builds_with_pkg_config(libraries, directory, compiler, linking):
+    support.need_programs(compiler)
+    source, program = os.path.join(directory, "program.c"), os.path.join(directory, "program")
+    with open(source, "w", encoding="utf-8") as out:
+        out.write(PROGRAM)
+    os.environ.pop("LD_LIBRARY_PATH", None)
+    os.environ["PKG_CONFIG_PATH"] = os.path.join(libraries, "pkgconfig")
+
+    def ask(*questions):
+        return run("pkg-config", *questions).split()
+
+    flags = ask("--cflags", "--libs", "quoral")
+    if linking == "static":
         # Not --static: libquoral.a alone is meant, with the others as they usually are (docs/libquoral.md).
-        static = ask("--cflags", "quoral") + [ask("--variable=libdir", "quoral")[0] + "/libquoral.a"]
-        static += ask("--libs", "libzmq", "jansson") + ["-lpthread"]
-        for compiler, more, flags in (("cc", ["-std=c11"], shared), ("cc", ["-std=c11"], static),
-                                      ("c++", ["-x", "c++"], shared)):
-            program = os.path.join(directory, "program")
-            flags = flags + os.environ.get("QUORAL_LINK", "").split()
-            if shutil.which(compiler) is None:
-                support.skip("no " + compiler)
-            run(compiler, *more, "-Wall", "-Wextra", "-Wpedantic", "-Werror", source, "-o", program, *flags)
-            output = run(program, env=environment)
-            if output != '%s endpoint "gopher://x:1": the scheme is none of tcp, ipc and http\n' % output.split()[0]:
-                support.fail(output)
-        programs = check_client_alone(os.path.join(os.path.abspath(options.build), "quorald"), directory)
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-    print("ok: %d functions, %d programs with the client alone" % (len(wanted), programs))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        flags = ask("--cflags", "quoral") + [ask("--variable=libdir", "quoral")[0] + "/libquoral.a"]
+        flags += ask("--libs", "libzmq", "jansson") + ["-lpthread"]
+    run(compiler, *(["-std=c11"] if compiler == "cc" else ["-x", "c++"]), "-Wall", "-Wextra", "-Wpedantic", "-Werror",
+        source, "-o", program, *flags, *os.environ.get("QUORAL_LINK", "").split())
+    assert run(program).split(" ", 1)[1] == 'endpoint "gopher://x:1": the scheme is none of tcp, ipc and http\n'

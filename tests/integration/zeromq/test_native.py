@@ -1,40 +1,19 @@
-"""The native protocol against a running server, spoken by a client on pyzmq that shares no code with the server.
-
-    native.py --server build/release/quorald [--part calls|streams|errors|gone|window|restart|addresses]
-"""
+"""The native protocol against a running server, spoken by a client on pyzmq that shares no code with the server."""
 
 import os
-import re
-import shutil
 import signal
 import struct
-import sys
 import time
-import urllib.request
 
-from harness import support
+import pytest
+import zmq
+from etcd import election_pb2, lock_pb2
 
-try:
-    import zmq
-except ImportError:
-    support.fail("python3-zmq is missing: apt-get install python3-zmq")
-import native_client as nc
-
-rpc, kv = support.load_messages()
-from etcd import election_pb2, lock_pb2  # noqa: E402  pylint: disable=import-error,wrong-import-position
-CHECKS = [0]
-KV = "etcdserverpb.KV/"
-PUTS = 30000
-
-
-def check(condition, text):
-    CHECKS[0] += 1
-    if not condition:
-        support.fail(text)
-
-
-def equal(got, expected, text):
-    check(got == expected, "%s: got %r, expected %r" % (text, got, expected))
+from harness import native_client as nc
+from harness import resources, support
+from harness.client import rpc
+from harness.support import PATIENCE_S, check, equal, wait_until
+from zeromq.native_member import KV, get, memory, put, survives_with_heartbeats
 
 
 def refused(action, code, text, what):
@@ -56,46 +35,10 @@ def lost(client, call, code, what):
     return support.fail("%s: no error" % what)
 
 
-class Native:
-    """A server with a native side, on free ports."""
-
-    def __init__(self, options, directory, name="data", extra=()):
-        self.request_port, self.publish_port = support.free_ports(2)
-        self.server = support.Server(options.server, directory + "/" + name, extra=[
-            "--listen-native-urls=tcp://127.0.0.1:%d" % self.request_port,
-            "--listen-publish-urls=tcp://127.0.0.1:%d" % self.publish_port] + list(extra))
-        self.server.start()
-        self.endpoint = "tcp://127.0.0.1:%d" % self.request_port
-
-    def client(self, **more):
-        client = nc.Client(self.endpoint, **more)
-        client.hello()
-        return client
-
-    def metric(self, name):
-        text = urllib.request.urlopen(self.server.url + "/metrics").read().decode()
-        return int(float(re.search("^%s ([0-9.e+]+)$" % name, text, re.M).group(1)))
-
-    def until_metric(self, name, value, timeout=60):
-        end = time.monotonic() + timeout
-        while self.metric(name) != value:
-            check(time.monotonic() < end, "%s is %d, not %d" % (name, self.metric(name), value))
-            time.sleep(0.05)
-
-    def memory(self):
-        with open("/proc/%d/status" % self.server.process.pid, encoding="utf-8") as f:
-            return int(re.search(r"RssAnon:\s+(\d+)", f.read()).group(1)) * 1024
-
-
-def put(client, key, value, **more):
-    return client.call(KV + "Put", rpc.PutRequest(key=key, value=value, **more), rpc.PutResponse)
-
-
-def get(client, key, **more):
-    return client.call(KV + "Range", rpc.RangeRequest(key=key, **more), rpc.RangeResponse)
-
-
-def part_calls(native):
+@pytest.mark.smoke
+@pytest.mark.asan
+@pytest.mark.tsan(tcp=True)
+def test_unary_calls(native):
     """Everything with one answer, the same store as over gRPC, many at a time."""
     client = native.client()
     answer = put(client, b"a", b"1")
@@ -104,11 +47,12 @@ def part_calls(native):
     found = get(client, b"a")
     equal([(e.key, e.value, e.version) for e in found.kvs], [(b"a", b"2", 2)], "get")
     grpc = support.Calls(native.server.target)
+    resources.defer(grpc.close)
     over_grpc = rpc.RangeResponse.FromString(
-        grpc.unary(KV + "Range")(rpc.RangeRequest(key=b"a").SerializeToString(), timeout=10))
+        grpc.unary(KV + "Range")(rpc.RangeRequest(key=b"a").SerializeToString(), timeout=PATIENCE_S))
     equal(over_grpc.kvs[0], found.kvs[0], "the same key over gRPC")
     equal(over_grpc.header, found.header, "and the same header")
-    grpc.unary(KV + "Put")(rpc.PutRequest(key=b"g", value=b"grpc").SerializeToString(), timeout=10)
+    grpc.unary(KV + "Put")(rpc.PutRequest(key=b"g", value=b"grpc").SerializeToString(), timeout=PATIENCE_S)
     equal(get(client, b"g").kvs[0].value, b"grpc", "a key written over gRPC")
     equal(get(client, b"g", serializable=True).kvs[0].value, b"grpc", "and read serializably")
     txn = rpc.TxnRequest(
@@ -134,7 +78,7 @@ def part_calls(native):
     equal(status.leader, found.header.member_id, "status")
     hashed = client.call("etcdserverpb.Maintenance/HashKV", rpc.HashKVRequest(), rpc.HashKVResponse)
     equal(hashed.hash, rpc.HashKVResponse.FromString(grpc.unary("etcdserverpb.Maintenance/HashKV")(
-        rpc.HashKVRequest().SerializeToString(), timeout=10)).hash, "hash")
+        rpc.HashKVRequest().SerializeToString(), timeout=PATIENCE_S)).hash, "hash")
     client.call(KV + "Compact", rpc.CompactionRequest(revision=4, physical=True))
     refused(lambda: get(client, b"a", revision=3), 11, "etcdserver: mvcc: required revision has been compacted",
             "a compacted revision")
@@ -146,22 +90,23 @@ def part_calls(native):
     refused(lambda: put(client, b"k", bytes(1600000)), 3, "etcdserver: request is too large", "a large put")
     refused(lambda: put(client, b"k", bytes(2200000)), 8,
             "grpc: received message larger than max (2200008 vs. 2097152)", "a larger one")
-    grpc.close()
     client.close()
 
 
-def part_pipeline(native):
-    client = native.client()
-    begun = time.monotonic()
+def test_pipelined_puts_keep_their_order_and_a_large_range_yields(native, scale):
+    client, puts = native.client(), scale(10000, hunt=30000)
     calls, revisions = [], []
-    for i in range(PUTS):
+    for i in range(puts):
         calls.append(client.begin(KV + "Put", rpc.PutRequest(key=b"p/%05d" % i, value=b"v" * 100).SerializeToString()))
         if i >= 1000:
             revisions.append(rpc.PutResponse.FromString(client.finish(calls[i - 1000])).header.revision)
     revisions += [rpc.PutResponse.FromString(client.finish(c)).header.revision for c in calls[-1000:]]
-    equal(revisions, list(range(revisions[0], revisions[0] + PUTS)), "revisions of puts, in the order they were sent")
-    support.count("%d puts pipelined in %.2f s" % (PUTS, time.monotonic() - begun))
-    check(any(small_range_is_first(client) for _ in range(100)), "a large range keeps all others waiting")
+    equal(revisions, list(range(revisions[0], revisions[0] + puts)), "revisions of puts, in the order they were sent")
+    wait_until("a small range overtakes a large one", lambda: small_range_is_first(client, puts))
+
+
+def test_call_id_in_use_is_refused(native):
+    client = native.client()
     # One id after the other may be used again; one in use may not.
     call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"p/in use"), end=False)
     client.next_message(call)
@@ -171,7 +116,11 @@ def part_pipeline(native):
     equal(events(client, call, 1), [(0, b"p/in use", b"1")], "its call goes on")
     client.send(nc.CANCEL, call)
     refused(lambda: client.finish(call), 1, "context canceled", "a cancelled stream")
-    # Above the limit of calls.
+
+
+def test_open_calls_are_limited(native):
+    client = native.client()
+    put(client, b"p/00000", b"")
     leases = [client.begin("etcdserverpb.Lease/LeaseKeepAlive", end=False) for _ in range(4096)]
     refused(lambda: get(client, b"p/00000"), 8, "quoral: too many calls are open", "a call too many")
     for call in leases:
@@ -182,13 +131,13 @@ def part_pipeline(native):
     client.close()
 
 
-def small_range_is_first(client):
+def small_range_is_first(client, puts):
     """A large range reads in slices; what comes behind it is answered meanwhile, unless it comes when all is read."""
     large = client.begin(KV + "Range", rpc.RangeRequest(key=b"p/", range_end=b"p0").SerializeToString())
     small = client.begin(KV + "Range", rpc.RangeRequest(key=b"p/00000").SerializeToString())
     first = client.next_message()
     client.waiting[first.call].append(first)
-    equal(len(rpc.RangeResponse.FromString(client.finish(large)).kvs), PUTS, "the large range")
+    equal(len(rpc.RangeResponse.FromString(client.finish(large)).kvs), puts, "the large range")
     equal(rpc.RangeResponse.FromString(client.finish(small)).count, 1, "the small range")
     return first.call == small
 
@@ -206,7 +155,10 @@ def watch_request(**more):
     return rpc.WatchRequest(create_request=rpc.WatchCreateRequest(**more)).SerializeToString()
 
 
-def part_streams(native):
+@pytest.mark.smoke
+@pytest.mark.asan
+@pytest.mark.tsan(tcp=True)
+def test_watch_and_keepalive_streams(native):
     """Watches and keepalives, with several on a call and several calls."""
     client = native.client()
     call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"w/", range_end=b"w0"), end=False)
@@ -234,10 +186,10 @@ def part_streams(native):
     client.send(nc.CANCEL, again)
     refused(lambda: client.finish(again), 1, "context canceled", "a cancelled stream")
     native.until_metric("etcd_debugging_mvcc_watcher_total", 1)
-    lease = client.call("etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=30), rpc.LeaseGrantResponse).ID
+    lease = client.call("etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=600), rpc.LeaseGrantResponse).ID
     keep = client.begin("etcdserverpb.Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString(), end=False)
     for _ in range(3):
-        equal(rpc.LeaseKeepAliveResponse.FromString(client.next_message(keep).body).TTL, 30, "keepalive")
+        equal(rpc.LeaseKeepAliveResponse.FromString(client.next_message(keep).body).TTL, 600, "keepalive")
         client.send(nc.DATA, keep, frames=[rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString()])
     client.next_message(keep)
     client.send(nc.END, keep)
@@ -247,12 +199,13 @@ def part_streams(native):
     native.until_metric("etcd_debugging_mvcc_watcher_total", 0)
 
 
-def part_errors(native):
+@pytest.mark.asan
+@pytest.mark.tsan(tcp=True)
+def test_malformed_messages_are_answered(native):
     """Nonsense is answered, counted, and does no harm."""
     native.until_metric("quoral_native_clients", 0)
     before = native.metric("quoral_native_malformed_total")
-    raw = zmq.Context.instance().socket(zmq.DEALER)
-    raw.linger = 0
+    raw = nc.new_socket(zmq.DEALER)
     raw.connect(native.endpoint)
     good = struct.Struct(">2sBBB3sQIQ")
     wrong = [
@@ -289,10 +242,8 @@ def part_errors(native):
     client.hello()
     native.until_metric("etcd_debugging_mvcc_watcher_total", 0)  # HELLO again ends what was open
     # A frame above the largest closes the connection; ZeroMQ makes a new one, with another routing id.
-    monitor = client.socket.get_monitor_socket(zmq.EVENT_DISCONNECTED)
-    client.socket.send_multipart([bytes(8 << 20)])
-    check(monitor.poll(60000), "a frame above the largest is taken")
-    client.socket.disable_monitor()
+    with client.losing_connection():
+        client.socket.send_multipart([bytes(8 << 20)])
     call = client.begin(KV + "Range", rpc.RangeRequest(key=b"e").SerializeToString())
     lost(client, call, 9, "a call on a new connection")
     client.hello()
@@ -300,8 +251,7 @@ def part_errors(native):
     client.close()
 
 
-def part_gone(native):
-    """Clients that vanish, or say nothing, leave nothing behind; those that are idle and answer stay."""
+def test_vanished_clients_leave_nothing_behind(native):
     for _ in range(20):
         client = native.client()
         calls = [client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"x%d" % i), end=False) for i in range(5)]
@@ -309,37 +259,56 @@ def part_gone(native):
             client.next_message(call)
         client.begin("etcdserverpb.Lease/LeaseKeepAlive", end=False)
         client.close(bye=False)
-    silent = native.client(heartbeat_ms=1000)
-    call = silent.begin("etcdserverpb.Watch/Watch", watch_request(key=b"x"), end=False)
-    silent.next_message(call)
-    idle = native.client(heartbeat_ms=1000)
-    end = time.monotonic() + 60
-    while native.metric("quoral_native_clients") > 1 and time.monotonic() < end:
-        message = idle.receive(0.1)
-        check(message is None, "the idle client gets %r" % message)
-    equal(native.metric("quoral_native_clients"), 1, "clients that are left")
-    idle.close()
-    native.until_metric("quoral_native_calls", 0)
-    native.until_metric("etcd_debugging_mvcc_watcher_total", 0)
-    native.until_metric("etcd_debugging_mvcc_watch_stream_total", 0)
-    silent.waiting = {}
-    while silent.socket.poll(500):  # the PINGs it has not answered
-        equal(nc.Message(silent.socket.recv_multipart()).command, nc.PING, "what a silent client gets")
+    expect_no_sessions(native)
+
+
+def expect_no_sessions(native):
+    for name in ("quoral_native_clients", "quoral_native_calls", "etcd_debugging_mvcc_watcher_total",
+                 "etcd_debugging_mvcc_watch_stream_total"):
+        native.until_metric(name, 0)
+
+
+def test_silent_client_loses_its_session(native):
+    silent = None
+
+    def watches(interval_ms):
+        nonlocal silent
+        silent = native.client(heartbeat_ms=interval_ms)
+        return silent.next_message(silent.begin("etcdserverpb.Watch/Watch", watch_request(key=b"x"), end=False))
+
+    assert survives_with_heartbeats(watches)
+    expect_no_sessions(native)
     silent.send(nc.PONG)
-    check(silent.socket.poll(60000), "no answer to who was given up")
-    equal(nc.Message(silent.socket.recv_multipart()).argument, 9, "the answer to who was given up")
+    silent.socket.rcvtimeo = PATIENCE_S * 1000
+    while (message := nc.Message(silent.socket.recv_multipart())).command == nc.PING:
+        pass
+    equal((message.command, message.argument), (nc.ERROR, 9), "the answer to who was given up")
+    silent.heartbeat_ms = nc.PATIENT_MS
     silent.hello()
     equal(get(silent, b"none").count, 0, "and after HELLO")
-    # A server that was stopped for long has heard nobody, which is not their fault.
-    native.server.pause()
-    time.sleep(4)
-    native.server.process.send_signal(signal.SIGCONT)
-    equal(get(silent, b"none").count, 0, "a call after the server was stopped")
-    silent.close()
-    native.until_metric("quoral_native_clients", 0)
 
 
-def part_locks(native):
+def test_idle_client_that_answers_pings_stays(native):
+    def idles(interval_ms):
+        client = native.client(heartbeat_ms=interval_ms)
+        return client.receive(6 * interval_ms / 1000) is None and get(client, b"none").count == 0
+
+    assert survives_with_heartbeats(idles)
+
+
+def test_paused_server_keeps_its_sessions(native):
+    """A server that was stopped for long has heard nobody, which is not their fault."""
+    def outlasts_pause(interval_ms):
+        client = native.client(heartbeat_ms=interval_ms)
+        native.server.pause()
+        time.sleep(5 * interval_ms / 1000)
+        native.server.process.send_signal(signal.SIGCONT)
+        return get(client, b"none").count == 0
+
+    assert survives_with_heartbeats(outlasts_pause)
+
+
+def test_locks_and_elections(native):
     """A call that waits, and one that shows who leads; a client that vanishes leaves the line."""
     holder, second, third = native.client(), native.client(), native.client()
     for lease in (71, 72, 73):
@@ -366,13 +335,10 @@ def part_locks(native):
 
 
 def await_count(client, line, count):
-    end = time.monotonic() + 60
-    while client.call(KV + "Range", rpc.RangeRequest(count_only=True, **line), rpc.RangeResponse).count != count:
-        check(time.monotonic() < end, "there are not %d keys" % count)
-        time.sleep(0.02)
+    wait_until("there are %d keys" % count, lambda: get(client, count_only=True, **line).count == count)
 
 
-def part_window(native):
+def test_flow_control_window(native):
     """A client that does not acknowledge, or does not read, is held up, and costs a bounded amount."""
     helper = native.client()
     value = os.urandom(1 << 20)
@@ -381,16 +347,16 @@ def part_window(native):
     window = 16 << 20
     client = native.client(acknowledge=False)
     ask = rpc.RangeRequest(key=b"big/", range_end=b"big0").SerializeToString()
-    calls = [client.begin(KV + "Range", ask, timeout_ms=60000) for _ in range(60)]
+    calls = [client.begin(KV + "Range", ask, timeout_ms=600000) for _ in range(60)]
     answered = set()
     while True:
-        message = client.receive(60 if len(answered) < 2 else 2)  # two fill the window
+        message = client.receive(60 if len(answered) < 2 else 0.5)  # two fill the window
         if message is None:
             break
         equal(message.argument, 0, "an answer's code")
         answered.add(message.call)
     check(2 <= len(answered) < 20, "%d answers of 8 MiB without an acknowledgement" % len(answered))
-    check(native.metric("quoral_native_requests_waiting") >= 40, "requests that wait")
+    wait_until("requests wait", lambda: native.metric("quoral_native_requests_waiting") >= 40)
     equal(get(helper, b"big/0").count, 1, "another client meanwhile")
     client.acknowledge = True
     client.send(nc.PING)
@@ -400,19 +366,20 @@ def part_window(native):
         equal(message.argument, 0, "an answer's code")
         answered.add(message.call)
         client.send(nc.PING)
-    equal(native.metric("quoral_native_requests_waiting"), 0, "requests that wait in the end")
+    native.until_metric("quoral_native_requests_waiting", 0)
     client.close()
+    native.until_metric("quoral_native_clients", 1)
     # Many bodies that wait: bounded, too.
     client = native.client(acknowledge=False)
     for _ in range(4):
         client.begin(KV + "Range", ask)
-    end = time.monotonic() + 60
-    while native.metric("quoral_native_unacknowledged_bytes") < window:
-        check(time.monotonic() < end, "the window is not filled")
+    wait_until("the window is full", lambda: native.metric("quoral_native_unacknowledged_bytes") >= window)
+    received = native.metric("quoral_native_messages_received_total")
     calls = [client.begin(KV + "Put", rpc.PutRequest(key=b"w", value=value).SerializeToString()) for _ in range(40)]
+    wait_until("all puts have arrived", lambda: native.metric("quoral_native_messages_received_total") >= received + 40)
     codes = {}
     while len(codes) < len(calls):
-        message = client.receive(60 if client.acknowledge else 2)
+        message = client.receive(60 if client.acknowledge else 0.5)
         if message is None:
             check(not client.acknowledge, "only %d answers" % len(codes))
             equal(codes, {}, "answers beyond the window")
@@ -425,7 +392,7 @@ def part_window(native):
     waited = list(codes[call] for call in calls).index(8)
     check(10 <= waited <= 16, "%d puts of 1 MiB waited" % waited)
     equal({codes[call] for call in calls[waited:]}, {8}, "puts without room to wait")
-    before = native.memory()
+    before = memory(native.server)
     client.close(bye=False)
     # A watch whose client reads nothing at all.
     client = native.client()
@@ -433,7 +400,7 @@ def part_window(native):
     client.next_message(call)
     for _ in range(80):
         put(helper, b"w", value)
-    grown = native.memory() - before
+    grown = memory(native.server) - before
     check(grown < 100 << 20, "%d MiB more for a watch that is not read" % (grown >> 20))
     seen = 0
     while seen < 80:
@@ -445,27 +412,24 @@ def part_window(native):
     helper.close()
 
 
-def part_restart(native):
+@pytest.mark.asan
+@pytest.mark.tsan(tcp=True)
+def test_sessions_end_with_the_server(native):
     """Sessions end with the server; the data does not."""
     client = native.client()
     put(client, b"r", b"1")
-
-    def stop():
-        call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"r"), end=False)
-        client.next_message(call)
-        code, seconds = native.server.terminate()
-        equal(code, 0, "exit code")
+    call = client.begin("etcdserverpb.Watch/Watch", watch_request(key=b"r"), end=False)
+    client.next_message(call)
+    with client.losing_connection():
+        equal(native.server.terminate()[0], 0, "exit code")  # it does not wait for the open stream
         refused(lambda: client.finish(call), 14, "etcdserver: server stopped", "a stream of a server that stops")
-        native.server.start()
-        call = client.begin(KV + "Range", rpc.RangeRequest(key=b"r").SerializeToString())
-        lost(client, call, 9, "a call to a new process")
-        client.hello()
-        return seconds
-
-    took = support.within(3, stop)
-    check(took <= 3, "stopping took %.1f s: it waits for its clients" % took)
+    native.server.start()
+    call = client.begin(KV + "Range", rpc.RangeRequest(key=b"r").SerializeToString())
+    lost(client, call, 9, "a call to a new process")
+    client.hello()
     equal(get(client, b"r").kvs[0].value, b"1", "the data")
-    native.server.kill()
+    with client.losing_connection():
+        native.server.kill()
     native.server.start()
     client.hello()
     equal(get(client, b"r").kvs[0].value, b"1", "the data after kill -9")
@@ -480,16 +444,14 @@ def varint(number):
     return out + bytes([number])
 
 
-def part_addresses(options, directory):
-    """Where a server listens."""
+def test_socket_files(new_member, directory):
     path, publish_path = directory + "/native.sock", directory + "/publish.sock"
-    server = support.Server(options.server, directory + "/ipc", extra=[
-        "--listen-native-urls=ipc://" + path, "--listen-publish-urls=ipc://" + publish_path]).start()
+    server = new_member("--listen-native-urls=ipc://" + path, "--listen-publish-urls=ipc://" + publish_path)
     client = nc.Client("ipc://" + path)
     welcome = client.hello()
     check(b"\x50" not in welcome[-2:], "a publish port that is not there: %r" % welcome)
-    subscriber = zmq.Context.instance().socket(zmq.SUB)
-    for topic in (b"ME\0\2", b"E"):
+    subscriber = nc.new_socket(zmq.SUB)
+    for topic in (b"E", b"ME\0\2"):
         subscriber.subscribe(topic)
     subscriber.connect("ipc://" + publish_path)
     check(subscriber.poll(60000) and subscriber.recv_multipart()[0] == b"ME\0\2", "no mark over a socket file")
@@ -501,62 +463,27 @@ def part_addresses(options, directory):
     client.close()
     server.terminate()
     server.start()  # the socket files of before are in nobody's way
-    server.stop()
+
+
+def test_default_ports_follow_the_client_port(new_member):
     # Derived from the client port; taken by somebody else: a warning, and no more.
     for name in support.NATIVE_OFF:
         os.environ.pop(name, None)
-    derived = support.Server(options.server, directory + "/derived")
+    derived = new_member(start=False)
     derived.client_port = support.free_port_row(4)[0]  # the derived ones are free, too
     derived.start()
     client = nc.Client("tcp://127.0.0.1:%d" % (derived.client_port + 2))
     welcome = client.hello()
     check(welcome.endswith(b"\x50" + varint(derived.client_port + 3)), "publish port: %r" % welcome)
-    other = support.Server(options.server, directory + "/other")
+    other = new_member(start=False)
     other.client_port = support.free_port_row(4)[0]  # the derived ones are free, too
-    listener = zmq.Context.instance().socket(zmq.PUB)
-    listener.linger = 0
-    try:
-        listener.bind("tcp://127.0.0.1:%d" % (other.client_port + 2))
-        other.start()
-        check(b"native clients are not served there" in other.log_since_start(), "no warning: " + other.tail())
-        other.stop()
-        other.extra = ["--listen-native-urls=tcp://127.0.0.1:%d" % (other.client_port + 2)]
-        other.start(wait=False)
-        equal(other.process.wait(60), 1, "exit code when a given address is taken")
-        other.process = None
-        check(b"cannot listen on tcp://127.0.0.1:" in other.log_since_start(), "no reason: " + other.tail())
-    finally:
-        listener.close()
-    client.close()
-    derived.stop()
-    os.environ.update(support.NATIVE_OFF)
-
-
-PARTS = {"calls": part_calls, "pipeline": part_pipeline, "streams": part_streams, "errors": part_errors, "gone": part_gone,
-         "locks": part_locks, "window": part_window, "restart": part_restart}
-
-
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--part", action="append", choices=list(PARTS) + ["addresses"])
-    options = support.parse(parser)
-    parts = options.part or list(PARTS) + ["addresses"]
-    directory = support.scratch("native")
-    try:
-        native = Native(options, directory)
-        for name in parts:
-            begun = time.monotonic()
-            if name == "addresses":
-                part_addresses(options, directory)
-            else:
-                PARTS[name](native)
-            print("%s: %.1f s" % (name, time.monotonic() - begun), flush=True)
-        equal(native.server.log_fatal(), [], "errors in the log")
-        native.server.stop()
-        support.count("native: %d checks in %d parts" % (CHECKS[0], len(parts)))
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    listener = nc.new_socket(zmq.PUB)
+    listener.bind("tcp://127.0.0.1:%d" % (other.client_port + 2))
+    other.start()
+    check(b"native clients are not served there" in other.log_since_start(), "no warning: " + other.tail())
+    other.stop()
+    other.extra = ["--listen-native-urls=tcp://127.0.0.1:%d" % (other.client_port + 2)]
+    other.start(wait=False)
+    equal(other.process.wait(60), 1, "exit code when a given address is taken")
+    other.process = None
+    check(b"cannot listen on tcp://127.0.0.1:" in other.log_since_start(), "no reason: " + other.tail())

@@ -3,25 +3,23 @@ bounds, and who reads again sees what it has missed.
 
 The subscribers speak ZMTP over plain sockets, so that one can be held exactly where it is: a ZeroMQ library would
 go on reading for a program that does not.
-
-    native_fanout.py --server build/release/quorald [--readers N] [--stalled N]
 """
 
 import itertools
-import re
 import resource
 import selectors
-import shutil
 import socket
 import struct
 import threading
 import time
-import urllib.request
+
+import pytest
 
 from harness import native_cache
 from harness import support
+from harness.client import Client, rpc
+from zeromq.native_member import memory
 
-rpc, _ = support.load_messages()
 MIB = 1 << 20
 BACKLOG_BYTES = 128 * MIB  # messages/limits.h
 VALUE = b"v" * 16000       # as large as an event may be to go along
@@ -125,23 +123,12 @@ class Subscriber:
 
 
 class Member(support.Server):
-    def __init__(self, binary, data_dir):
+    def __init__(self, *arguments, **keywords):
+        super().__init__(*arguments, **keywords)
         self.publish_port, = support.free_ports(1)
-        super().__init__(binary, data_dir, extra=["--listen-publish-urls=tcp://127.0.0.1:%d" % self.publish_port])
-        self.calls = None
-
-    def metric(self, name):
-        text = urllib.request.urlopen(self.url + "/metrics").read().decode()
-        return int(float(re.search("^%s ([0-9.e+]+)$" % name, text, re.M).group(1)))
-
-    def memory(self):
-        with open("/proc/%d/status" % self.process.pid, encoding="utf-8") as f:
-            return int(re.search(r"RssAnon:\s+(\d+)", f.read()).group(1)) * 1024
-
-    def put(self, key, value):
-        request = rpc.PutRequest(key=key, value=value)
-        answer = self.calls.unary("etcdserverpb.KV/Put")(request.SerializeToString(), timeout=60)
-        return rpc.PutResponse.FromString(answer).header.revision
+        self.extra.append("--listen-publish-urls=tcp://127.0.0.1:%d" % self.publish_port)
+        self.client = Client(self)
+        self.put = self.client.put
 
 
 def flood(member, events, numbers):
@@ -151,7 +138,7 @@ def flood(member, events, numbers):
         for _ in range(PER_TXN):
             put = txn.success.add().request_put
             put.key, put.value = b"/bulk/%d" % (next(numbers) % 1000), VALUE
-        member.calls.unary("etcdserverpb.KV/Txn")(txn.SerializeToString(), timeout=60)
+        member.client.call("KV/Txn", txn)
 
 
 class Subscribers:
@@ -200,17 +187,22 @@ def put_while(member, readers, events, numbers):
     times = []
     while thread.is_alive() or len(times) < 20:
         times.append(readers.put_and_wait(member, len(times)))
+        time.sleep(0.01)
     thread.join()
     return sorted(times)
 
 
-def run(member, options):
+@pytest.mark.isolated
+def test_stalled_subscribers_delay_nobody_and_cost_bounded_memory(new_member, scale):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    reader_count, stalled_count = scale(100, hunt=5000), scale(50, hunt=500)
+    member = new_member(kind=Member)
     numbers = itertools.count()
-    readers = Subscribers(member.publish_port, options.readers, native_cache.subscription(KEY, exact=True))
+    readers = Subscribers(member.publish_port, reader_count, native_cache.subscription(KEY, exact=True))
     # Log, caches and write buffers are as large now as they get.
     before = put_while(member, readers, 8000, numbers)
-    base = member.memory()
-    stalled = Subscribers(member.publish_port, options.stalled, native_cache.subscription(b"/"), receive_bytes=4096)
+    base = memory(member)
+    stalled = Subscribers(member.publish_port, stalled_count, native_cache.subscription(b"/"), receive_bytes=4096)
     lively = {"at": 0.0}
 
     def stay():
@@ -222,14 +214,14 @@ def run(member, options):
     readers.meanwhile = stay
     beside = put_while(member, readers, 16000, numbers)
     readers.meanwhile = lambda: None
-    grown = member.memory() - base
+    grown = memory(member) - base
     dropped = member.metric("quoral_native_publications_dropped_total")
-    if member.metric("quoral_native_subscribers") != options.readers + options.stalled:
+    if member.metric("quoral_native_subscribers") != reader_count + stalled_count:
         support.fail("a stalled subscriber was given up though it answers")
-    if dropped < options.stalled * 1000:
+    if dropped < stalled_count * 1000:
         support.fail("only %d messages were dropped: the stalled subscribers are no burden" % dropped)
-    if grown > BACKLOG_BYTES + options.stalled * MIB // 4 + 32 * MIB:
-        support.fail("%d MiB more with %d stalled subscribers" % (grown // MIB, options.stalled))
+    if grown > BACKLOG_BYTES + stalled_count * MIB // 4 + 32 * MIB:
+        support.fail("%d MiB more with %d stalled subscribers" % (grown // MIB, stalled_count))
     if any(one.holes or one.events != len(before) + len(beside) for one in readers.all):
         support.fail("a subscriber that reads has lost an event: %s" % [one.events for one in readers.all])
     # Who reads again gets what waits, and a mark then tells what is missing and where the present is.
@@ -241,37 +233,10 @@ def run(member, options):
     if not stalled.all[0].holes:
         support.fail("messages were dropped, and a stalled subscriber sees no hole")
     stalled.close()
-    end = time.monotonic() + PROMPT_S
-    while member.metric("quoral_native_subscribers") != options.readers:
-        if time.monotonic() > end:
-            support.fail("subscribers that have hung up are still there")
-        readers.receive(0.05)
+    support.wait_until("subscribers that have hung up are gone",
+                       lambda: readers.receive(0) or member.metric("quoral_native_subscribers") == reader_count)
+    assert member.terminate()[0] == 0
     support.count("%d subscribers: events of %d puts after %.0f ms at the median and %.0f ms at most; beside %d that "
                   "do not read, of %d puts after %.0f and %.0f ms, %d messages dropped for those, %d MiB more" % (
-                      options.readers, len(before), 1e3 * before[len(before) // 2], 1e3 * before[-1], options.stalled,
+                      reader_count, len(before), 1e3 * before[len(before) // 2], 1e3 * before[-1], stalled_count,
                       len(beside), 1e3 * beside[len(beside) // 2], 1e3 * beside[-1], dropped, grown // MIB))
-
-
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--readers", type=int, default=400)
-    parser.add_argument("--stalled", type=int, default=50)
-    options = support.parse(parser)
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    directory = support.scratch("fanout", in_memory=True)
-    member = Member(options.server, directory + "/data").start()
-    try:
-        member.calls = support.Calls(member.target)
-        run(member, options)
-        code, _ = member.terminate()
-        if code != 0:
-            support.fail("the server ended with %d" % code)
-    finally:
-        member.stop()
-        shutil.rmtree(directory, ignore_errors=True)
-    print("ok")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,20 +1,17 @@
-"""Sockets of libzmq's and plain ones at the port for requests: what ZeroMQ promises them, whoever is behind it.
+"""The request port behaves like a ROUTER socket of libzmq, for other socket types and for raw ZMTP."""
 
-    native_strangers.py --server build/release/quorald
-"""
-
-import shutil
+import resource
 import socket
 import struct
-import sys
-import time
 
-import native_client as nc
-from harness import support
+import pytest
 import zmq
-from zeromq.test_native import Native, check, equal, get, put
 
-rpc, kv = support.load_messages()
+from harness import native_client as nc
+from harness.client import rpc
+from harness.support import check, equal, wait_until
+from zeromq.native_member import get, memory, put, survives_with_heartbeats
+
 MANY = 1000
 
 
@@ -32,7 +29,7 @@ def call(number):
     return nc.HEADER.pack(b"QL", 1, nc.CALL, nc.END_FLAG, number, 0, 0)
 
 
-def a_name_belongs_to_one_connection(native):
+def test_routing_id_belongs_to_one_connection(native):
     first, second = (nc.Client(native.endpoint) for _ in range(2))
     for client in (first, second):
         client.socket.disconnect(native.endpoint)
@@ -50,17 +47,15 @@ def a_name_belongs_to_one_connection(native):
     second.close()
 
 
-def req_and_router_connect(native):
+def test_req_and_router_sockets_can_connect(native):
     """They are let in, as by any ROUTER. REQ puts an empty frame in front, which no message of ours has."""
-    req = zmq.Context.instance().socket(zmq.REQ)
-    req.linger = 0
+    req = nc.new_socket(zmq.REQ)
     before = native.metric("quoral_native_malformed_total")
     req.connect(native.endpoint)
     req.send(header(nc.HELLO))
     native.until_metric("quoral_native_malformed_total", before + 1)
     req.close()
-    router = zmq.Context.instance().socket(zmq.ROUTER)
-    router.linger = 0
+    router = nc.new_socket(zmq.ROUTER)
     router.setsockopt(zmq.CONNECT_ROUTING_ID, b"server")
     router.connect(native.endpoint)
     router.send_multipart([b"server", header(nc.HELLO, 7)])
@@ -70,14 +65,18 @@ def req_and_router_connect(native):
     router.close()
 
 
-def who_connects_again_says_hello_again(native):
+def test_new_connection_needs_a_new_session(native):
     client = native.client()
     watch = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"again")).SerializeToString()
     client.next_message(client.begin("etcdserverpb.Watch/Watch", watch, end=False))
     native.until_metric("etcd_debugging_mvcc_watcher_total", 1)
     client.socket.disconnect(native.endpoint)
-    client.socket.poll(50)  # libzmq closes the connection when the socket is used again
-    native.until_metric("etcd_debugging_mvcc_watcher_total", 0)  # long before three heartbeats are missing
+
+    def is_canceled():
+        client.socket.poll(0)  # libzmq closes the connection when the socket is used again
+        return native.metric("etcd_debugging_mvcc_watcher_total") == 0
+
+    wait_until("the watch is canceled, before three heartbeats are missed", is_canceled)
     client.socket.connect(native.endpoint)
     client.send(nc.PING)
     equal(answer(client.socket).argument, 9, "the answer on a new connection")
@@ -86,9 +85,9 @@ def who_connects_again_says_hello_again(native):
     client.close()
 
 
-def what_was_sent_last_is_done(native):
+def test_calls_of_a_client_that_has_left_are_executed(native):
     """A client that says what it wants and leaves."""
-    sock = zmq.Context.instance().socket(zmq.DEALER)
+    sock = nc.new_socket(zmq.DEALER)
     sock.connect(native.endpoint)
     sock.send(header(nc.HELLO))
     for i in range(20):
@@ -96,48 +95,37 @@ def what_was_sent_last_is_done(native):
                              rpc.PutRequest(key=b"last/%02d" % i, value=b"1").SerializeToString()])
     sock.close(linger=60000)
     client = native.client()
-    end = time.monotonic() + 60
-    while get(client, b"last/", range_end=b"last0").count < 20:
-        check(time.monotonic() < end, "not all puts of a client that has left")
-    client.close()
+    wait_until("all puts are applied", lambda: get(client, b"last/", range_end=b"last0").count == 20)
 
 
-def heartbeats_of_libzmq_are_answered(native):
-    """One may be answered late by a busy machine. If none is answered, each connection ends after 400 ms."""
-    check(any(stays_connected(native) for _ in range(20)), "a client that sends PINGs is disconnected")
+def test_zmtp_heartbeats_are_answered(native):
+    def stays_connected(interval_ms):
+        sock = nc.new_socket(zmq.DEALER)
+        sock.heartbeat_ivl, sock.heartbeat_timeout = interval_ms // 2, 2 * interval_ms
+        sock.heartbeat_ttl = 5 * interval_ms
+        disconnections = nc.monitor(sock, zmq.EVENT_DISCONNECTED)
+        sock.connect(native.endpoint)
+        return not disconnections.poll(6 * interval_ms)
+
+    assert survives_with_heartbeats(stays_connected)
 
 
-def stays_connected(native):
-    sock = zmq.Context.instance().socket(zmq.DEALER)
-    sock.linger = 0
-    sock.setsockopt(zmq.HEARTBEAT_IVL, 100)
-    sock.setsockopt(zmq.HEARTBEAT_TIMEOUT, 400)
-    sock.setsockopt(zmq.HEARTBEAT_TTL, 1000)
-    monitor = sock.get_monitor_socket(zmq.EVENT_DISCONNECTED)
-    sock.connect(native.endpoint)
-    ended = monitor.poll(1200)
-    sock.disable_monitor()
-    sock.close()
-    return not ended
-
-
-def who_reads_nothing_delays_nobody(native):
+def test_client_that_does_not_read_delays_nobody(native):
     helper = native.client()
     put(helper, b"large", bytes(100000))
     ask = rpc.RangeRequest(key=b"large").SerializeToString()
-    deaf = zmq.Context.instance().socket(zmq.DEALER)
-    deaf.linger = 0
+    deaf = nc.new_socket(zmq.DEALER)
     deaf.rcvhwm = 1
     deaf.rcvbuf = 4096
     deaf.connect(native.endpoint)
     deaf.send(header(nc.HELLO))
     equal(answer(deaf).command, nc.WELCOME, "the first answer")
-    before = native.memory()
+    before = memory(native.server)
     for i in range(1000):
         deaf.send_multipart([call(i + 1), b"etcdserverpb.KV/Range", ask])
     for _ in range(200):
         equal(get(helper, b"large").count, 1, "another client meanwhile")
-    grown = native.memory() - before
+    grown = memory(native.server) - before
     check(grown < 64 << 20, "%d MiB more for a client that reads nothing" % (grown >> 20))
     received = 0
     while received < 160:  # 16 MiB: the window, which it does not acknowledge
@@ -149,10 +137,12 @@ def who_reads_nothing_delays_nobody(native):
     helper.close()
 
 
-def many_connections(native):
-    socks = [zmq.Context.instance().socket(zmq.DEALER) for _ in range(MANY)]
+@pytest.mark.isolated
+def test_many_connections(native):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    zmq.Context.instance().set(zmq.MAX_SOCKETS, 4 * MANY)
+    socks = [nc.new_socket(zmq.DEALER) for _ in range(MANY)]
     for sock in socks:
-        sock.linger = 0
         sock.connect(native.endpoint)
         sock.send(header(nc.HELLO))
     for sock in socks:
@@ -169,10 +159,10 @@ def many_connections(native):
     native.until_metric("quoral_native_clients", 0)
 
 
-def plain_sockets(native):
+def test_raw_zmtp(native):
     """Bytes as another library might send them."""
     def dial():
-        return socket.create_connection(("127.0.0.1", native.request_port), 60)
+        return socket.create_connection(("127.0.0.1", int(native.endpoint.rpartition(":")[2])), 60)
 
     def read(sock, count):
         got = b""
@@ -198,31 +188,3 @@ def plain_sockets(native):
     with dial() as sock:
         sock.sendall(b"GET / HTTP/1.1\r\n\r\n" + bytes(64))
         equal(read(sock, 100)[11:], b"", "an answer to HTTP")
-
-
-TESTS = (a_name_belongs_to_one_connection, req_and_router_connect, who_connects_again_says_hello_again,
-         what_was_sent_last_is_done, heartbeats_of_libzmq_are_answered, who_reads_nothing_delays_nobody,
-         many_connections, plain_sockets)
-
-
-def main():
-    parser = support.arguments(__doc__)
-    parser.add_argument("--only", action="append", choices=[test.__name__ for test in TESTS])
-    options = support.parse(parser)
-    directory = support.scratch("strangers")
-    zmq.Context.instance().set(zmq.MAX_SOCKETS, 4 * MANY)
-    try:
-        native = Native(options, directory)
-        for test in TESTS:
-            if test.__name__ in (options.only or [test.__name__]):
-                begun = time.monotonic()
-                test(native)
-                print("%s: %.1f s" % (test.__name__, time.monotonic() - begun), flush=True)
-        equal(native.server.log_fatal(), [], "errors in the log")
-        native.server.stop()
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,19 +1,19 @@
-"""The Python client as its users get it: installed with pip from a repository's subdirectory into an environment of its
-own, where docs/python.md and the examples are run; then programs that fork, just end, and have CURVE keys and users.
+"""The Python client in programs of its own: installation with pip, docs/python.md, the examples, fork and CURVE."""
 
-    python_client.py --server build/release/quorald --ctl build/release/quoralctl
-"""
-
+import importlib.util
 import os
+import pathlib
 import re
 import shutil
 import signal
-import subprocess
 import sys
 
+import pytest
+
 from harness import support
-from harness.native_cluster import NativeCluster
+from harness.cluster import CALM
 from harness.program import Program
+from harness.public_api import run
 
 PAGE = os.path.join(support.ROOT, "docs", "python.md")
 PRINTED = "tcp://127.0.0.1:2381"
@@ -24,7 +24,7 @@ FORK = """
 import os, quoral, sys
 client = quoral.Client(sys.argv[1])
 client.put("forked", "no")
-client.put("leased", "x", lease=client.lease(60))
+client.put("leased", "x", lease=client.lease(600))
 if not os.fork():
     try:
         client.put("forked", "yes")
@@ -62,16 +62,21 @@ print(prefix.wait(written.revision)["a/b"], prefix.counts.snapshots)
 """
 
 
-def run(*command, **more):
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200,
-                          check=False, **more)
-    if done.returncode != 0:
-        support.fail("%s ended with %d:\n%s" % (" ".join(command), done.returncode, done.stdout))
-    return done.stdout
+@pytest.fixture
+def python():
+    """An interpreter that imports the client from the sources."""
+    os.environ.update(PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"), PYTHONDONTWRITEBYTECODE="1")
+    return sys.executable
 
 
-def install(directory):
-    """Into a new environment that sees Debian's packages, without an index. Returns its Python."""
+@pytest.fixture(scope="module")
+def installed():
+    """The interpreter of a virtual environment into which pip has installed the client from a git repository."""
+    support.need_programs("git")
+    for module in ("pip", "wheel", "setuptools"):
+        if not importlib.util.find_spec(module):
+            support.skip("python3-%s is not installed" % module)
+    directory = support.scratch("python", in_memory=True)
     repository, environment = directory + "/repository", directory + "/environment"
     package = os.path.join(repository, "client", "python")
     shutil.copytree(os.path.join(support.ROOT, "client", "python"), package,
@@ -86,89 +91,59 @@ def install(directory):
     return python
 
 
-def follow_page(python, native, directory):
-    """All of its programs, one after the other, as one."""
-    with open(PAGE, encoding="utf-8") as file:
-        blocks = re.findall("^```python\n(.*?)^```$", file.read(), re.M | re.S)
-    said = run(python, "-c", "\n".join(blocks).replace(PRINTED, native), cwd=directory)
-    for line in SAYS:
-        if line not in said:
-            support.fail("docs/python.md: nobody says %r:\n%s" % (line, said))
-    return len(blocks)
+def code_blocks():
+    return re.findall("^```python\n(.*?)^```$", pathlib.Path(PAGE).read_text(encoding="utf-8"), re.M | re.S)
 
 
-def follow_examples(python, native):
-    """Two workers are asked until one has drained; then the other one is asked."""
+@pytest.mark.xdist_group("pip")
+def test_code_in_the_manual(installed, new_cluster, directory):
+    native = new_cluster(zeromq=True, timing=CALM).native
+    output = run(installed, "-c", "\n".join(code_blocks()).replace(PRINTED, native), cwd=directory)
+    assert [line for line in SAYS if line not in output] == [], output
+
+
+@pytest.mark.xdist_group("pip")
+def test_example_workers_drain_without_losing_a_request(installed, new_cluster):
+    python, native = installed, new_cluster(zeromq=True, timing=CALM).native
     examples = os.path.join(support.ROOT, "client", "python", "examples")
     addresses = ["tcp://127.0.0.1:%d" % port for port in support.free_ports(2)]
     workers = [Program(python, examples + "/worker.py", native, address) for address in addresses]
     asker, seen = Program(python, examples + "/ask.py", native), set()
-    while seen != set(addresses):
+
+    def both_have_answered():
         asker.say("hello\n")
-        seen.add(asker.expect("^(.*): HELLO$|^nobody").group(1) or "nobody")
-        seen.discard("nobody")
-    workers[0].signal(signal.SIGTERM)
-    while workers[0].process.poll() is None:
+        seen.add(asker.expect("^(.*): HELLO$|^nobody")[1])
+        return seen >= set(addresses)
+
+    def first_has_exited():
         asker.say("still\n")
         asker.expect("^(.*): STILL$")
+        return workers[0].process.poll() is not None
+
+    support.wait_until("both workers have answered", both_have_answered, interval=0.002)
+    workers[0].signal(signal.SIGTERM)
+    support.wait_until("the first worker has drained", first_has_exited, interval=0.002)
     asker.say("who\n")
     asker.expect("^%s: WHO$" % addresses[1])
     workers[1].signal(signal.SIGTERM)
-    for code in (workers[0].wait(), workers[1].wait(), asker.end()):
-        if code != 0:
-            support.fail("an example has ended with %d" % code)
+    assert (workers[0].wait(), workers[1].wait(), asker.end()) == (0, 0, 0)
 
 
-def check_security(python, options, directory):
-    """A member with CURVE keys, where users begin to be enforced while a prefix is followed."""
-    with open(PAGE, encoding="utf-8") as file:
-        connect = re.findall("^```python\n(.*?)^```$", file.read(), re.M | re.S)[-1]
-    keys, allowed = directory + "/keys", directory + "/allowed"
-    for path in (keys, allowed):
-        os.mkdir(path)
+@pytest.mark.smoke
+def test_forked_child_cannot_use_the_client_and_leases_end_with_the_program(python, member):
+    assert run(python, "-W", "ignore::DeprecationWarning", "-c", FORK, member.native) == "FAILED_PRECONDITION\nno\n"
+    assert run(python, "-c", LOOK, member.native) == "None\n"
+
+
+def test_cache_continues_when_authentication_is_enabled_under_curve(build, python, new_member, directory):
+    allowed = directory + "/allowed"
+    os.mkdir(allowed)
     for name in ("member", "somebody"):
-        run(options.ctl, "keygen", os.path.join(keys, name))
-    shutil.copy(keys + "/somebody", allowed)
-    port, publish = support.free_ports(2)
-    native = "tcp://127.0.0.1:%d" % port
-    server = support.Server(options.server, directory + "/secure", [
-        "--listen-native-urls=" + native, "--listen-publish-urls=tcp://127.0.0.1:%d" % publish,
-        "--native-curve-secret-key=%s/member_secret" % keys, "--native-curve-allowed-keys=" + allowed]).start()
-    try:
-        said = run(python, "-c", "import quoral\n" + connect.replace(PRINTED, native) + SECURE, keys + "/member",
-                   keys + "/somebody")
-    finally:
-        server.stop()
-    lines = [line for line in said.splitlines() if not line.startswith("a cache is refused: ")]
-    if lines != ["PERMISSION_DENIED", "INVALID_ARGUMENT", "b'c'", "b'd' 1"]:
-        support.fail("with keys and users:\n" + said)
-
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--ctl", required=True, help="quoralctl")
-    options = support.parse(parser)
-    for module in ("pip", "wheel", "zmq"):
-        if subprocess.run([sys.executable, "-c", "import " + module], capture_output=True, check=False).returncode:
-            support.skip("python3-%s is not installed" % module)
-    directory = support.scratch("python", in_memory=True)
-    cluster = NativeCluster(options.server, directory)
-    try:
-        cluster.start().leader()
-        python = install(directory)
-        blocks = follow_page(python, cluster.native, directory)
-        follow_examples(python, cluster.native)
-        if run(python, "-c", FORK, cluster.native).split() != ["FAILED_PRECONDITION", "no"]:
-            support.fail("a child uses its parent's client")
-        if run(python, "-c", LOOK, cluster.native) != "None\n":
-            support.fail("a program has ended, and its lease has not")
-        check_security(python, options, directory)
-    finally:
-        cluster.stop()
-        shutil.rmtree(directory, ignore_errors=True)
-    support.count("installed from a repository; %d pieces of docs/python.md and two examples run" % blocks)
-    print("ok")
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        run(build.ctl, "keygen", os.path.join(directory, name))
+    shutil.copy(directory + "/somebody", allowed)
+    member = new_member("--native-curve-secret-key=%s/member_secret" % directory,
+                        "--native-curve-allowed-keys=" + allowed, "--bcrypt-cost=4", zeromq=True)
+    output = run(python, "-c", "import quoral\n" + code_blocks()[-1].replace(PRINTED, member.native) + SECURE,
+                 directory + "/member", directory + "/somebody")
+    lines = [line for line in output.splitlines() if not line.startswith("a cache is refused: ")]
+    assert lines == ["PERMISSION_DENIED", "INVALID_ARGUMENT", "b'c'", "b'd' 1"]

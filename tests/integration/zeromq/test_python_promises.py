@@ -1,64 +1,41 @@
-"""What the Python client tells others of a program is true, also if its callbacks fail, it is slow to take what has
-happened, drops its client, or gives a wrong password.
-
-    python_promises.py --server build/release/quorald --ctl build/release/quoralctl
-"""
+"""What the Python client reports about a program stays true when its callbacks fail, when it is slow to consume
+events, when it drops its client, and when it logs in with a wrong password."""
 
 import asyncio
 import gc
 import json
-import logging
-import os
 import queue
-import shutil
-import subprocess
 import sys
 
-from harness import support
-from harness.cluster_load import until
-from harness.support import PATIENCE_S
+import pytest
 
-sys.path.insert(0, os.path.join(support.ROOT, "client", "python", "src"))
-try:
-    import quoral
-    import quoral.aio
-    from quoral import LockState, ServiceState, put
-except ModuleNotFoundError as missing:
-    if missing.name != "zmq":
-        raise
-    support.skip("python3-zmq is not installed")
+from harness import resources
+from harness.client import Ctl
+from harness.support import PATIENCE_S, wait_until
 
 NOT_APPLIED = 7
 LONG = 10 * PATIENCE_S  # of leases and windows: none of them ends by its time
 
 
 def expect(what, found, wanted=True):
-    if found != wanted:
-        support.fail("%s: %r, not %r" % (what, found, wanted))
+    assert found == wanted, what
 
 
 class Member:
     """The server, and a client that stands for all other programs."""
 
-    def __init__(self, options, directory):
-        self.program = options.ctl
-        self.native, publish = ("tcp://127.0.0.1:%d" % port for port in support.free_ports(2))
-        self.server = support.Server(options.server, directory + "/data", [
-            "--listen-native-urls=" + self.native, "--listen-publish-urls=" + publish,
-            "--native-progress-interval=100ms"])
+    def __init__(self, build, server, quoral):
+        self.server, self.quoral, self.ctl = server, quoral, Ctl(build.ctl, server)
         self.other = self.client()
+        resources.defer(self.other.close)
 
-    def client(self, kind=quoral.Client):
-        return kind(self.native, PATIENCE_S)
-
-    def ctl(self, *words):
-        return subprocess.run([self.program, "--endpoints", self.server.url, "--command-timeout=%ds" % PATIENCE_S,
-                               *words], capture_output=True, check=False).returncode
+    def client(self):
+        return self.quoral.Client(self.server.native, PATIENCE_S)
 
     def expect_applied(self, what, service, revision, wanted=True):
         """A report that must not come is given a moment; a longer one would only find more."""
         timeout = "%ds" % PATIENCE_S if wanted else "400ms"
-        code = self.ctl("service", "applied", service, "--rev", str(revision), "--timeout", timeout)
+        code = self.ctl.run("service", "applied", service, "--rev", str(revision), "--timeout", timeout).returncode
         expect(what + ": exit code", code, 0 if wanted else NOT_APPLIED)
 
     def wait_for_key(self, prefix):
@@ -82,9 +59,15 @@ class Member:
         return int(self.other.get_all("/subscribers/%s/" % name)[0].value)
 
 
+@pytest.fixture
+def member(build, new_member, quoral):
+    return Member(build, new_member("--native-progress-interval=100ms", "--bcrypt-cost=4", zeromq=True), quoral)
+
+
 # ---- callbacks that fail ----
 
-def check_failed_changes(member):
+@pytest.mark.smoke
+def test_change_whose_callback_failed_is_not_reported_as_applied(member, quoral):
     other, seen, revisions = member.other, [], queue.Queue()
 
     def on_change(change):
@@ -99,25 +82,25 @@ def check_failed_changes(member):
             pass
         return revision
 
-    other.txn([], [put("config/a", "{broken"), put("config/b", "1")])
+    other.txn([], [quoral.put("config/a", "{broken"), quoral.put("config/b", "1")])
     with member.client() as client:
         config = client.prefix("config/", on_change, revisions.put).wait()
         service = client.service("changes", "address", ttl=LONG, follows=[config])
         member.wait_for_key("/services/changes/")
-        write(put("config/b", "2"))
+        write(quoral.put("config/b", "2"))
         expect("told after a failure in the first snapshot", seen, [b"config/a", b"config/b", b"config/b"])
         expect("ready after a failure in the first snapshot", service.wait(timeout=0.2), False)
-        write(put("config/a", "1"))
+        write(quoral.put("config/a", "1"))
         expect("ready when it is mended", service.wait())
         seen.clear()
-        failed = write(put("config/a", "{broken"), put("config/b", "3"))
-        write(put("config/b", "4"))
+        failed = write(quoral.put("config/a", "{broken"), quoral.put("config/b", "3"))
+        write(quoral.put("config/b", "4"))
         expect("told after a failure", seen, [b"config/a", b"config/b", b"config/b"])
         member.expect_applied("after a mark and another key", "changes", failed, False)
-        member.expect_applied("when it is mended", "changes", write(put("config/a", "2")))
+        member.expect_applied("when it is mended", "changes", write(quoral.put("config/a", "2")))
 
 
-def check_failed_events(member):
+def test_drain_whose_callback_failed_is_not_announced(member):
     seen = queue.Queue()
 
     def on_event(event):
@@ -137,42 +120,60 @@ def check_failed_events(member):
 
 # ---- clients that are dropped or closed ----
 
-def check_dropped_clients(member):
+def test_lock_and_service_outlive_a_dropped_client(member, quoral):
     lock, service = member.client().lock("dropped", ttl=LONG), member.client().service("dropped", "address", ttl=LONG)
+    resources.defer(lock.close)
+    resources.defer(service.close)
     gc.collect()
     expect("held and registered without a client", lock.wait() and service.wait())
     expect("still held", member.other.txn([lock.guard]).succeeded)
     expect("still registered", len(member.other.get_all("/services/dropped/")), 1)
     lock.close()
-    expect("a closed lock", (lock.state, lock.token, lock.wait()), (LockState.LOST, 0, False))
+    expect("a closed lock", (lock.state, lock.token, lock.wait()), (quoral.LockState.LOST, 0, False))
     service.close()
     with member.other.lock("dropped") as next_one:
         expect("the next holder", next_one.wait())
 
 
-def check_close_in_callback(member):
+def test_client_can_be_closed_in_a_callback(member, quoral):
     client = member.client()
+    resources.defer(client.close)
     service = client.service("closed", "address", ttl=LONG)
     expect("registered", service.wait())
     client.prefix("stop", on_change=lambda change: client.close()).wait()
     member.other.put("stop", "")
-    expect("gone after close() in a callback", service.wait(ServiceState.GONE))
+    expect("gone after close() in a callback", service.wait(quoral.ServiceState.GONE))
     with member.other.prefix("/services/closed/") as keys:
-        until("its key is gone", lambda: not keys.wait(member.other.put("barrier", "").revision))
+        wait_until("its key is gone", lambda: not keys.wait(member.other.put("barrier", "").revision))
 
 
 # ---- asyncio ----
 
-async def check_views(member, client):
+def with_asyncio_client(coroutine):
+    """Turns coroutine(member, client, quoral) into a test."""
+    def test(member, quoral):
+        async def main():
+            async with quoral.aio.Client(member.server.native, PATIENCE_S) as client:
+                await coroutine(member, client, quoral)
+
+        asyncio.run(main())
+
+    return test
+
+
+@pytest.mark.smoke
+@with_asyncio_client
+async def test_views_show_one_revision(member, client, quoral):
     async with client.prefix("view/") as prefix:
-        await prefix.wait(member.other.txn([], [put("view/a", "1"), put("view/b", "1")]).revision)
+        await prefix.wait(member.other.txn([], [quoral.put("view/a", "1"), quoral.put("view/b", "1")]).revision)
         views = prefix.keys(), prefix.values(), prefix.items()
-        await prefix.wait(member.other.txn([], [put("view/a", "2"), quoral.delete("view/b")]).revision)
+        await prefix.wait(member.other.txn([], [quoral.put("view/a", "2"), quoral.delete("view/b")]).revision)
         expect("views of one revision", list(map(list, views)),
                [[b"view/a", b"view/b"], [b"1", b"1"], [(b"view/a", b"1"), (b"view/b", b"1")]])
 
 
-async def check_first_changes(member, client):
+@with_asyncio_client
+async def test_stream_opened_late_gets_the_first_change(member, client, quoral):
     member.other.put("first/a", "")
     prefix = client.prefix("first/")
     client._client.prefix("first/").wait().close()  # as if this thread had not run for so long
@@ -180,7 +181,8 @@ async def check_first_changes(member, client):
     expect("the first change", (await asyncio.wait_for(changes.__anext__(), PATIENCE_S)).key, b"first/a")
 
 
-async def check_untaken_events(member, client):
+@with_asyncio_client
+async def test_drain_is_announced_only_after_its_event_is_consumed(member, client, quoral):
     async with client.discover("untaken", announce=True) as discovery:
         events = discovery.events()
         service, revision = member.draining("untaken")
@@ -193,22 +195,24 @@ async def check_untaken_events(member, client):
         expect("when it is taken", (event.kind, event.reason), ("removed", quoral.Reason.DRAINED))
         service, _ = member.draining("untaken")
         del events
-        expect("gone when nobody has the stream", service.wait(ServiceState.GONE))
+        expect("gone when nobody has the stream", service.wait(quoral.ServiceState.GONE))
 
 
-async def check_untaken_changes(member, client):
+@with_asyncio_client
+async def test_half_a_revision_is_not_reported_as_applied(member, client, quoral):
     async with client.prefix("halves/") as config:
         changes = config.changes()
         service = client.service("halves", "address", ttl=LONG, follows=[config])
         service.applied(config.revision)
         expect("registered", await service.wait())
-        revision = member.other.txn([], [put("halves/a", ""), put("halves/b", "")]).revision
+        revision = member.other.txn([], [quoral.put("halves/a", ""), quoral.put("halves/b", "")]).revision
         for is_whole in (False, True):
             service.applied((await changes.__anext__()).revision)
             member.expect_applied("all of a revision" if is_whole else "half a revision", "halves", revision, is_whole)
 
 
-async def check_two_streams(member, client):
+@with_asyncio_client
+async def test_each_stream_must_finish_a_revision(member, client, quoral):
     """One revision changes two prefixes. What one task says counts neither for the other's work, nor for what that has
     left undone when it died."""
     async with client.prefix("two/a") as first, client.prefix("two/b") as second:
@@ -216,7 +220,7 @@ async def check_two_streams(member, client):
         service = client.service("two", "address", ttl=LONG, follows=[first, second])
         service.applied(max(first.revision, second.revision))
         expect("registered", await service.wait())
-        revision = member.other.txn([], [put("two/a", ""), put("two/b", "")]).revision
+        revision = member.other.txn([], [quoral.put("two/a", ""), quoral.put("two/b", "")]).revision
         await slow.__anext__()
         service.applied((await quick.__anext__()).revision)
         asking = asyncio.ensure_future(quick.__anext__())
@@ -229,55 +233,17 @@ async def check_two_streams(member, client):
         asking.cancel()
 
 
-def check_asyncio(member):
-    async def main():
-        async with member.client(quoral.aio.Client) as client:
-            for check in (check_views, check_first_changes, check_untaken_events, check_untaken_changes,
-                          check_two_streams):
-                await check(member, client)
-
-    asyncio.run(main())
-
-
 # ---- users ----
 
-def check_wrong_login(member):
+def test_failed_login_keeps_the_previous_user(member, quoral):
     for words in ("user add root:secret", "user grant-role root root", "auth enable"):
-        expect(words, member.ctl(*words.split()), 0)
+        member.ctl(*words.split())
     with member.client() as client:
         client.login("root", "secret")
-        try:
+        with pytest.raises(quoral.Error) as error:
             client.login("root", "guess")
-            support.fail("a wrong password is taken")
-        except quoral.Error as error:
-            expect("a wrong password", error.code, quoral.Code.INVALID_ARGUMENT)
+        assert error.value.code == quoral.Code.INVALID_ARGUMENT
         client.put("user", "root")
         member.server.terminate()
         member.server.start()
         expect("after a new connection", client.get("user").text, "root")
-
-
-CHECKS = (check_failed_changes, check_failed_events, check_dropped_clients, check_close_in_callback, check_asyncio,
-          check_wrong_login)
-
-
-def main():
-    parser = support.arguments(__doc__.split("\n\n", maxsplit=1)[0])
-    parser.add_argument("--ctl", required=True, help="quoralctl")
-    options = support.parse(parser)
-    logging.getLogger("quoral").setLevel(logging.CRITICAL)  # the failures are meant
-    directory = support.scratch("python-promises", in_memory=True)
-    member = Member(options, directory)
-    try:
-        member.server.start()
-        for check in CHECKS:
-            check(member)
-    finally:
-        member.other.close()
-        member.server.stop()
-        shutil.rmtree(directory, ignore_errors=True)
-    print("ok")
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Prefixes of the Python client, held against the store while somebody else (gaps.py) writes and lets things fail.
+"""Prefixes of the Python client, held against the store while test_gaps.py writes and lets things fail.
 
 As gap_caches.c does with libquoral: at marks, and at least twice per second, a snapshot is compared with Range at its
 revision; no revision goes back; and the changes that are told add up to the prefix, none being left out.

@@ -1,4 +1,4 @@
-// What follow.py's programs for Node use of the package zeromq, for machines that do not have it: a SUB socket that speaks
+// What test_follow.py's programs for Node use of the package zeromq, for machines that do not have it: a SUB socket that speaks
 // ZMTP 3.0 without CURVE (https://rfc.zeromq.org/spec/23/), and connects again.
 const net = require('node:net');
 

@@ -1,0 +1,9 @@
+import pytest
+
+from zeromq.native_member import Native
+
+
+@pytest.fixture
+def native(member):
+    yield Native(member)
+    assert member.log_fatal() == []
