@@ -165,7 +165,7 @@ def test_revoking_a_lease_with_300000_watched_keys(limited_cluster):
 @pytest.mark.hunt
 @pytest.mark.long
 def test_three_members_delete_2_gb_or_a_million_keys(limited_cluster, seed):
-    """Each case takes minutes, so the seed chooses one of the nine."""
+    """The nine cases are expensive, so the seed chooses one."""
     sizes = [(20000, 100000, 0), (1000000, 32, 0), (1000000, 32, LEASE)]
     cases = list(itertools.product(sizes, ["nothing", "unrelated", "range"]))
     size, watching = cases[seed % len(cases)]
