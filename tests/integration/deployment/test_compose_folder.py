@@ -177,12 +177,14 @@ def upgrade(folder):
     return client
 
 
-def test_bundle_accepts_an_image_name_with_a_registry(folder, directory):
-    stored = "store/" + folder.new  # no registry is contacted
-    docker("tag", folder.new, stored)
-    resources.defer(docker, "image", "rm", stored)
-    run(BUNDLE, stored, directory)
-    assert folder.new.replace(":", "-") + ".tar.gz" in os.listdir(directory)
+def test_bundle_accepts_an_image_name_with_a_registry(directory):
+    docker_engine.need_engine("docker/bundle")
+    name = "store/%s%d:1" % (docker_engine.PROJECT, os.getpid())  # an empty image; no registry is contacted
+    run("tar", "-cf", "empty.tar", "-T", os.devnull, cwd=directory)
+    docker("import", "empty.tar", name, cwd=directory)
+    resources.defer(docker, "image", "rm", name)
+    run(BUNDLE, name, directory)
+    assert name.removeprefix("store/").replace(":", "-") + ".tar.gz" in os.listdir(directory)
 
 
 def test_renewed_keys_keep_their_addresses_and_clients(folder):

@@ -37,7 +37,7 @@ def start_renderer(world, settle="0s"):
     """Its command prints the file. A file named `refuse` makes the check fail, and one named `fail` the command."""
     renderer = world.service("render", "names.tmpl", "names", "--at-most-every=100ms", "--settle=" + settle,
                              "--check=test ! -e refuse && grep -q . $NEW", "--",
-                             "sh", "-c", "cat names; echo; test ! -e fail")
+                             "sh", "-c", "test ! -e fail; code=$?; cat names; echo; exit $code")
     renderer.expect("^nobody$")
     return renderer
 

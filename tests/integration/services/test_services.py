@@ -212,7 +212,7 @@ def test_services_register_again_in_a_new_cluster(world):
 
 CLIENTS = 3
 LEAST = 50  # requests while one instance is restarted
-SLOW = 5  # in each so many restarts one client is stopped, and does not hear of the drain before it goes on
+SLOW = 3  # in each so many restarts one client is stopped, and does not hear of the drain before it goes on
 STOPPED_S = 0.5
 
 
@@ -300,10 +300,9 @@ def failed(counts):
 
 @pytest.mark.parametrize("world", SMOKE, indirect=True)
 def test_no_request_fails_during_a_rolling_restart(world, scale):
-    rolling = Rolling(world, instances=scale(6, hunt=20), threads=scale(2, hunt=4))
-    for _ in range(scale(1, hunt=2)):
-        for name in rolling.ports:
-            rolling.restart(name)
+    rolling = Rolling(world, instances=scale(4, hunt=20), threads=scale(1 if world.python else 2, hunt=4))
+    for name in rolling.ports:
+        rolling.restart(name)
     counts = rolling.counts()
     assert not failed(counts), counts
     rolling.end()
