@@ -12,6 +12,7 @@ import hashlib
 import json
 import os
 import random
+import re
 import shlex
 import shutil
 import signal
@@ -319,11 +320,17 @@ class Server:
         return self
 
     def clean_up(self):
-        """Fails the test if the server has crashed unnoticed."""
+        """Fails the test if the server has crashed unnoticed, or if a sanitizer has reported an error. The exit status
+        would show the latter, but it is lost when a server is killed."""
         code = self.process and self.process.poll()
         self.stop()
         if code in (-signal.SIGABRT, -signal.SIGSEGV, -signal.SIGBUS):
             fail("%s crashed with %s:\n%s" % (self.label, signal.Signals(-code).name, self.tail()))
+        if os.path.isfile(self.log_path):
+            with open(self.log_path, "rb") as log:
+                report = re.search(rb"(?:WARNING|ERROR): \w+Sanitizer.{0,8000}", log.read(), re.S)
+            if report:
+                fail("%s: %s" % (self.label, report[0].decode("utf-8", "replace")))
 
     @property
     def target(self):
