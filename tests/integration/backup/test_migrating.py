@@ -7,6 +7,8 @@ import os
 import re
 import subprocess
 
+import pytest
+
 from harness import support
 from harness.cluster import TIMING
 from harness.manual import commands, sections
@@ -80,6 +82,7 @@ def hashes(printed):
     return set(re.findall(r"^(?:(?:http://)?10\.0\.0\.\d:2379, )?(\d+), (\d+)(?:, \d+)?$", printed, re.M))
 
 
+@pytest.mark.long
 def test_from_etcd_to_quoral_and_back(network, build, directory, seed):
     support.reference_etcdutl()
     network.add_addresses("10.0.0.1/24", "10.0.0.2/24", "10.0.0.3/24")

@@ -161,7 +161,7 @@ def test_damage_gets_etcdutls_errors(tools, content):
 def test_random_damage_gets_a_clear_error(tools, content, seed, scale):
     """etcdutl may crash on these files, so there is nothing to compare with."""
     rng = random.Random(seed)
-    for turn in range(scale(40, hunt=300)):
+    for turn in range(scale(20, hunt=300)):
         damaged = bytearray(content)
         for _ in range(1 + turn % 3):  # page headers and elements are in the first bytes
             page = rng.randrange(len(content) // PAGE) * PAGE

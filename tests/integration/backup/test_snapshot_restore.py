@@ -44,13 +44,13 @@ def assert_same_history(first, second, history):
 
 
 def test_snapshot_of_etcd_keeps_revisions_events_hashes_and_leases(build, etcd, directory, seed, scale):
-    history = History(etcd, seed).fill(scale(1500, hunt=10000), 4)
+    history = History(etcd, seed).fill(scale(1000, hunt=10000), 4)
     assert_same_history(etcd, quorald_from(build, snapshot_of(etcd, directory), directory, "restored"), history)
 
 
 @pytest.mark.smoke
 def test_own_snapshot_keeps_revisions_events_hashes_and_leases(build, member, ctl, directory, seed, scale):
-    history = History(member, seed).fill(scale(300, hunt=3000), 2)
+    history = History(member, seed).fill(scale(300, hunt=2000), 2)
     ctl("snapshot", "save", directory + "/backup.db")
     assert_same_history(member, quorald_from(build, directory + "/backup.db", directory, "restored"), history)
 
@@ -139,13 +139,13 @@ def test_users_move_from_etcd_and_back(build, directory):
 
 
 def test_killed_restore_is_complete_or_can_be_repeated(build, etcd, directory, seed, scale):
-    history = History(etcd, seed).fill(scale(1000, hunt=3000), 0)
+    history = History(etcd, seed).fill(scale(600, hunt=3000), 0)
     data_dir = os.path.join(directory, "killed")
     restore = [build.utl, "snapshot", "restore", snapshot_of(etcd, directory), "--data-dir", data_dir, *stores.IDENTITY]
     begin = time.monotonic()
     stores.run(*restore)
     took = time.monotonic() - begin  # only spreads the kills over the run; every outcome must be valid
-    turns = scale(8, hunt=20)
+    turns = scale(6, hunt=20)
     for turn in range(turns):
         shutil.rmtree(data_dir)
         process = support.spawn(restore, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)

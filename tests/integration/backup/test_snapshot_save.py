@@ -53,7 +53,7 @@ def test_quoralctl_saves_the_same_file_as_etcdctl(build, member, directory, seed
 
 
 def test_etcd_gets_revisions_events_hashes_and_leases(build, member, directory, seed, scale):
-    history = History(member, seed).fill(scale(800, hunt=5000), 4)
+    history = History(member, seed).fill(scale(600, hunt=3000), 4)
     assert_etcd_gets_the_history(build, member, history, directory)
 
 

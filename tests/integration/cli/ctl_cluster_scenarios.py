@@ -13,7 +13,7 @@ ids of removed members are never taken again, so every `member add` has URLs of 
 mN, "new" (the one that was started) and "dead" (nobody listens).
 """
 
-from cli.ctl_scenarios import FORMATS, a, each_format
+from cli.ctl_scenarios import FORMATS, a, each_format, main_formats
 
 ALL = "m0,m1,m2"
 UNHEALTHY = "unhealthy cluster"
@@ -24,7 +24,7 @@ def questions():
     """Nothing changes: each step runs with one tool and then at once with the other."""
     yield "endpoints of a cluster", [a("put", "k", "v", in_turn=True)] + [
         step for group in (["endpoint"], ["endpoint", "--cluster"]) for name in ("status", "hashkv", "health")
-        for step in each_format(*group, name, at=ALL, any_order=name == "health")
+        for step in main_formats(*group, name, all_formats=len(group) == 1, at=ALL, any_order=name == "health")
     ] + [
         a("endpoint", "hashkv", "--rev=2"), a("endpoint", "hashkv", "--rev", "1", at="m1,m2"),
         a("endpoint", "hashkv", "--rev=99999999", at=ALL), a("endpoint", "hashkv", "--rev=99999999", "-w", "json"),
@@ -37,7 +37,8 @@ def questions():
         a("endpoint", "health", at="dead,m0,m2", answers="m0,m2", any_order=True),
     ]
     yield "members of a cluster", [
-        step for at in ("m0", "m1") for step in each_format("member", "list", at=at, in_turn=True)
+        step for at in ("m0", "m1") for step in main_formats("member", "list", all_formats=at == "m0", at=at,
+                                                             in_turn=True)
     ] + [a("member", "list", at=ALL), a("member", "list", "--consistency=s", at="m2")]
     yield "wrong arguments", [a(*args, in_turn=True) for args in [
         ["member", "add"], ["member", "add", "four"], ["member", "add", "four", "--peer-urls="],
@@ -79,7 +80,8 @@ def leadership():
 def membership():
     """Members that are never started: what does not need a running one."""
     yield "member add and remove", [
-        step for i, f in enumerate(FORMATS + ["table"]) for k, hex_ids in enumerate([[], ["--hex"]]) for step in [
+        dict(step, hunt=bool(hex_ids) and f in ("simple", "table"))
+        for i, f in enumerate(FORMATS + ["table"]) for k, hex_ids in enumerate([[], ["--hex"]]) for step in [
             a("member", "add", "four", "--learner", "--peer-urls={x%d},{x40}" % (10 + 2 * i + k), "-w", f, *hex_ids,
               members=True, until=UNHEALTHY),
             a("member", "update", "{new}", "--peer-urls={x41}", "-w", f, *hex_ids, members=True),

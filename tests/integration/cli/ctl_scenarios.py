@@ -6,7 +6,7 @@ A step: args; optional stdin, env, and
   lines, stderr_lines   stop when so many lines were printed (watch)
   endpoint     False: without --endpoints
   in_turn      in the first step: the scenario writes nothing, both tools run each step at once
-  hunt         a combination of arguments and format that only ./dev hunt runs
+  hunt         a combination of arguments and format that runs only against etcd, in ./dev hunt
   answers      endpoints that must answer, while another one makes the command wait out its timeout
   any_order    lines may come in any order
   differs      a difference we want, with its reason (the test fails when it is gone)
@@ -33,10 +33,10 @@ def each_format(*args, protobuf=True, **more):
     return steps
 
 
-def main_formats(*args, all_formats):
+def main_formats(*args, all_formats, **more):
     """Like each_format, but only hunt goes beyond simple and json unless all_formats is set."""
     return [step if all_formats or step["args"][-1] in ("simple", "json") else dict(step, hunt=True)
-            for step in each_format(*args)]
+            for step in each_format(*args, **more)]
 
 
 def some_keys():

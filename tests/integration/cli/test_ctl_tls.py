@@ -1,7 +1,7 @@
 """quoralctl handles TLS as etcdctl does: the same flags, variables, endpoint schemes and errors.
 
-Both tools run the same commands against servers with different certificates, once with the reference etcd and once with
-the server under test. quoralctl's additional warnings are checked too.
+Both tools run the same commands against servers with different certificates; ./dev hunt repeats this with the reference
+etcd as the server. quoralctl's additional warnings are checked too.
 """
 
 import os
@@ -98,7 +98,7 @@ def tls_member(new_member, pair, *flags, binary=None):
     return server
 
 
-@pytest.fixture(scope="module", params=["quorald", "etcd"])
+@pytest.fixture(scope="module", params=["quorald", pytest.param("etcd", marks=pytest.mark.hunt)])
 def names(request, new_member, etcd):
     """Starts the servers, and yields the values of the placeholders in CASES."""
     binary = etcd if request.param == "etcd" else None
@@ -124,6 +124,7 @@ def names(request, new_member, etcd):
 
 def run(tool, case, names, timeout):
     environment = {k: v for k, v in os.environ.items() if not k.startswith("SSL_CERT")}
+    environment.update(GOMAXPROCS="1", GOGC="off")  # etcdctl starts faster
     for name, value in (case.variables or {}).items():
         environment["ETCDCTL_" + name] = value.format(**names)
     done = subprocess.run([tool, "--command-timeout=" + timeout, *case.command.format(**names).split()],

@@ -221,7 +221,7 @@ def sort_objects(text):
                  [pytest.mark.long] * (name in STRICT))
     for of in ("quorald", "etcd") for name in SCENARIOS])
 def test_same_output_as_etcdctl(build, new_cluster, etcd, etcdctl, of, name):
-    scenario = SCENARIOS[name]
+    scenario = [step for step in SCENARIOS[name] if of == "etcd" or not step.get("hunt")]
     world = World(new_cluster("--strict-reconfig-check=%s" % str(name in STRICT).lower(),
                               binary=etcd if of == "etcd" else None,
                               timing=TIMING if name == "a member without the others" else CALM))

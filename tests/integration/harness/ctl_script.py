@@ -190,7 +190,7 @@ class Tool:
 
     def run_step(self, step, stdin):
         words = self.arguments(step[4:] if step.startswith("3.7:") else step)
-        env = dict(os.environ, GOMAXPROCS="1")
+        env = dict(os.environ, GOMAXPROCS="1", GOGC="off")
         if not self.new:
             env["ETCDCTL_API"] = "3"
         command = [self.ctl, "--endpoints=" + self.target, "--dial-timeout=%ds" % PATIENCE_S,
@@ -222,7 +222,7 @@ class Tool:
         out, end = b"", time.monotonic() + PATIENCE_S
         while time.monotonic() < end and process.poll() is None and (lines == 0 or out.count(b"\n") < lines):
             out += process.stdout.read() or b""
-            time.sleep(0.002)
+            time.sleep(0.01)
         missing = lines and out.count(b"\n") < lines
         if process.poll() is None:
             process.send_signal(signal.SIGINT)

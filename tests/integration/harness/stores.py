@@ -12,7 +12,7 @@ EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 IDENTITY = ["--name=default", "--initial-cluster=default=http://localhost:2380",
             "--initial-advertise-peer-urls=http://localhost:2380"]
 # A single etcd waits for up to one election timeout before it elects itself.
-QUICK_START = ["--heartbeat-interval=20", "--election-timeout=100"]
+QUICK_START = ["--heartbeat-interval=50", "--election-timeout=250"]
 
 
 class History:
