@@ -13,7 +13,7 @@ ids of removed members are never taken again, so every `member add` has URLs of 
 mN, "new" (the one that was started) and "dead" (nobody listens).
 """
 
-from cli.ctl_scenarios import FORMATS, a, each_format, main_formats
+from cli.ctl_scenarios import FORMATS, a, main_formats
 
 ALL = "m0,m1,m2"
 UNHEALTHY = "unhealthy cluster"
