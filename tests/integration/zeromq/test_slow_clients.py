@@ -83,18 +83,19 @@ class Member:
 @pytest.fixture(params=["plain", "curve"])
 def member(request, build, new_member):
     support.need_programs("ss")
-    server = new_member("--max-request-bytes=%d" % (12 * MB), zeromq=True, start=False)
+    # The election timeout also sets the request timeout (25 s) and the lowest TTL (15 s).
+    server = new_member("--max-request-bytes=%d" % (12 * MB), "--election-timeout=10000", zeromq=True, start=False)
     yield Member(build, server, request.param == "curve")
     assert server.alive()
 
 
-def transfer(member, language, upload_mb, others_mb, ttl_s, heartbeat_ms):
-    """Over 20 Mbit/s, a client uploads a value, then reads and caches it together with other data. Everything must
+def transfer(member, language, rate_mbit, upload_mb, others_mb, ttl_s, heartbeat_ms):
+    """Over a slow link, a client uploads a value, then reads and caches it together with other data. Everything must
     arrive intact and in parts, and its service must stay registered. Returns how often the snapshot timed out."""
     for i in range(others_mb):
         member.put([(b"/big/%d" % i, (bytes(range(251)) * 4000)[:MB])])
     run("ip link set lo mtu 1500")
-    run("tc qdisc add dev lo root tbf rate 20mbit burst 32k latency 50ms")
+    run("tc qdisc add dev lo root tbf rate %dmbit burst 32k latency 50ms" % rate_mbit)
     program = member.program(language, "transfer", upload_mb * MB, others_mb + 1, ttl_s, heartbeat_ms)
     for step in ("put", "read", r"cached after (\d+) timeouts"):
         line = program.expect(step, 5 * PATIENCE_S)
@@ -107,15 +108,16 @@ def transfer(member, language, upload_mb, others_mb, ttl_s, heartbeat_ms):
 @pytest.mark.parametrize("language", ["c", "python"])
 def test_large_values_cross_a_slow_link_in_parts(network, member, language):
     """No heartbeat or lease can expire here. test_native_parts.c and test_parts.py cover those in virtual time."""
-    transfer(member, language, upload_mb=2, others_mb=0, ttl_s=600, heartbeat_ms=nc.PATIENT_MS)
+    transfer(member, language, rate_mbit=20, upload_mb=2, others_mb=0, ttl_s=600, heartbeat_ms=nc.PATIENT_MS)
 
 
 @pytest.mark.hunt
 @pytest.mark.long
 @pytest.mark.parametrize("language", ["c", "python"])
 def test_long_transfers_do_not_starve_heartbeats_or_leases(network, member, language):
-    """The upload outlasts three default heartbeats. Each download also outlasts the TTL and a snapshot's timeout."""
-    assert transfer(member, language, upload_mb=10, others_mb=20, ttl_s=10, heartbeat_ms=0) == 0
+    """Each transfer takes at least 16 s, which outlasts three heartbeats, the TTL and a snapshot's timeout. The link is
+    slow and the timers are long, so that a busy machine cannot make them expire."""
+    assert transfer(member, language, rate_mbit=5, upload_mb=10, others_mb=1, ttl_s=15, heartbeat_ms=5000) == 0
 
 
 def test_blocked_and_paused_clients_catch_up_after_a_restart(member):
