@@ -36,7 +36,6 @@ def test_start_is_refused_without_the_newest_segment(new_member):
     assert revision(member.start()) == last
 
 
-@pytest.mark.smoke
 def test_start_after_a_clean_stop_is_refused_without_the_last_batch(new_member):
     member = new_member(*CALM)
     Client(member).put("k", "the last write")

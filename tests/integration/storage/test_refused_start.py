@@ -181,7 +181,6 @@ def test_damage_to_any_file_after_a_clean_stop_is_detected_or_harmless(new_membe
     damage_every_file(Copy(new_member, Original(new_member(*FLAGS), is_killed=False)), random.Random(seed))
 
 
-@pytest.mark.smoke
 def test_wrong_wal_dir_is_refused(copy):
     copy.server.extra.append("--wal-dir=" + os.path.dirname(copy.directory) + "/elsewhere/wal")
     copy.expect_refusal("--wal-dir may be wrong")
