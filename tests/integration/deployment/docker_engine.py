@@ -93,7 +93,6 @@ def remove_project(project):
         images = docker("image", "ls", "--format", "{{.Repository}}:{{.Tag}}", name).split()
         if images:
             run("docker", "image", "rm", "-f", *images, check=False)
-    prune_stages()
 
 
 def remove_leftovers():
