@@ -201,8 +201,8 @@ static bool is_kept_from(const api_t *self, const api_call_t *info)
     return self->members.is_learner && !api_methods[info->method].for_learners && !info->local;
 }
 
-/* Why a call may not even begin; API_NONE = it may. Clients give up a stream that was refused for want of a leader, so
- * that must not happen just because the member has only started. */
+/* Why a call may not even begin; API_NONE = it may. Clients give up a watch that was refused for want of a leader, so
+ * that must not happen just because the member has only started, or during an election. */
 static api_error_t check_begin(const api_t *self, const api_call_t *info)
 {
     if (self->stop_due_us != DEADLINE_NONE) {
@@ -214,7 +214,8 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
     if (api_keeps_from(self, info->method)) {
         return API_UNHEALTHY;
     }
-    if ((info->flags & CALL_REQUIRE_LEADER) && self->was_led && self->role.leader == 0) {
+    bool waits = info->method == METHOD_WATCH && self->leaderless_due_us != DEADLINE_NONE;
+    if ((info->flags & CALL_REQUIRE_LEADER) && self->was_led && self->role.leader == 0 && !waits) {
         return API_NO_LEADER;
     }
     return self->call_count >= LIMIT_CALLS ? API_TOO_MANY_REQUESTS : API_NONE;
@@ -391,8 +392,7 @@ static void on_role(api_t *self, const msg_role_t *role)
     self->role = *role;
     self->again_us = 0;
     api_look_at_transfers(self);
-    self->publish.done =
-        !self->cfg.publishes; /* a new leader may have the cluster's version to set */
+    self->publish.done = !self->cfg.publishes; /* a new leader may have to set the version */
     api_publish_check(self);
 }
 

@@ -380,16 +380,19 @@ TEST(calls_may_require_a_leader)
     api_rig_role(rig, ROLE_FOLLOWER, 0);
     api_rig_turn(rig);
     api_rig_expect_error(rig, begin(rig, METHOD_RANGE, CALL_REQUIRE_LEADER), API_NO_LEADER);
-    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER), API_NO_LEADER);
+    uint64_t during_election = begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER);
     api_rig_expect_open(rig, begin(rig, METHOD_WATCH, 0));
     /* Open streams live three election timeouts longer. */
     assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + 3000000);
     rig->core.now_us += 2999999;
     api_rig_turn(rig);
     api_rig_expect_open(rig, wants);
+    api_rig_expect_open(rig, during_election);
     rig->core.now_us += 1;
     api_rig_turn(rig);
     api_rig_expect_error(rig, wants, API_NO_LEADER);
+    api_rig_expect_error(rig, during_election, API_NO_LEADER);
+    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER), API_NO_LEADER);
     api_rig_expect_open(rig, indifferent);
     assert_int_equal(api_ops.deadline(rig->api), DEADLINE_NONE);
 }
@@ -425,7 +428,7 @@ TEST(a_new_member_lets_calls_wait_for_its_first_leader)
     api_rig_expect_open(rig, late);
     api_rig_expect_open(rig, keep_alive);
     api_rig_role(rig, ROLE_FOLLOWER, 0);
-    api_rig_expect_error(rig, begin(rig, METHOD_WATCH, CALL_REQUIRE_LEADER), API_NO_LEADER);
+    api_rig_expect_error(rig, begin(rig, METHOD_STATUS, CALL_REQUIRE_LEADER), API_NO_LEADER);
     api_rig_free(&rig);
 }
 
