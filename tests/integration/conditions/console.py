@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 
 from harness import resources, support
@@ -41,7 +42,7 @@ class Console:
 
     def __init__(self, deployment):
         self.deployment = deployment
-        self.sessions = set()  # (member, how often it has started): a login ends when its member restarts
+        self.has_logged_in = False
         if deployment.credentials():
             import_certificates(deployment.credentials())
             select_certificate_automatically()
@@ -62,15 +63,19 @@ class Console:
         self.page.write("Password", password)
         self.page.press("Log in", "form")
 
-    def open(self, member, key):
+    def open(self, member, key, value):
+        """Shows a key. A login is valid on all members, but a member may have forgotten it after a restart."""
         self.page.open("about:blank")
         self.page.open("%s/#/keys/%s" % (member.client_url, key))
-        if self.deployment.root_password and (member, member.starts) not in self.sessions:
-            if not self.sessions:
+        if self.deployment.root_password:
+            if not self.has_logged_in:
                 self.log_in("wrong")
                 self.page.see("authentication failed")
-            self.log_in(self.PASSWORD)
-            self.sessions.add((member, member.starts))
+            self.page.wait("the value or the login form", lambda: re.search("Password|" + value, self.page.text()))
+            if value not in self.page.text():
+                self.log_in(self.PASSWORD)
+                self.has_logged_in = True
+        self.page.see(value)
 
     def edit(self, member, key, text):
         self.page.open("%s/#/keys/%s" % (member.client_url, key))

@@ -424,8 +424,7 @@ def test_console_login(deployment, runner, new_writer):
 
     def visit(member):
         key, text = deployment.archive_keys()[0], "edit %d" % next(edits)
-        console.open(member, key)
-        console.page.see(deployment.value(key)[:64].decode())
+        console.open(member, key, deployment.value(key)[:64].decode())
         assert console.page.fetch("/v3/kv/range", {"key": "L2ZvcmJpZGRlbg=="})[0] == 403  # /forbidden
         console.edit(member, "/app/console/note", text)
         assert deployment.admin(member).get("/app/console/note") == text.encode()

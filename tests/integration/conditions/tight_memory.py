@@ -1,4 +1,7 @@
-"""Limits the memory of a member: with a cgroup if one can be created, and otherwise with RLIMIT_DATA."""
+"""Limits the memory of a member: with a cgroup if one can be created, and otherwise with RLIMIT_DATA.
+
+Set QUORAL_TEST_NO_CGROUP=1 to use RLIMIT_DATA in any case.
+"""
 
 import contextlib
 import os
