@@ -209,7 +209,7 @@ def test_unknown_paths_methods_headers_and_large_bodies(both):
         both.ask("/v3/watch", "", method=method)
     both.ask("/v3/maintenance/hashkv", "{}")  # later etcd answers with sums that it has kept
     both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Content-Type": "text/plain"})
-    both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Timeout": "5S"})
+    both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Timeout": "600S"})
     both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Timeout": "x"})
     both.ask("/v3/kv/range", '{"key":"YQ=="}', fields={"Grpc-Metadata-hasleader": "true"})
     both.ask("/v3/kv/put", json.dumps({"key": "YQ==", "value": base64.b64encode(b"x" * 1600000).decode()}))
@@ -290,4 +290,7 @@ def test_random_requests_and_their_history(both, scale):
 def test_random_requests_with_authentication(both, scale):
     both.random_part(100, [None])
     enable_authentication(both)
+    both.errors.clear()
     both.random_part(scale(500, hunt=4000), USERS)
+    assert all(side.tokens[user] for side in both.sides for user in ("root", "ada", "eve"))
+    assert any("permission denied" in error for error in both.errors), "no permission was enforced"

@@ -224,6 +224,7 @@ def test_one_holder_at_a_time_while_leaders_change(new_cluster, scale):
     world.wait_for_keys(NAME, count)
     held = take_turns(world, clients, count // (shakes + 1))
     world.wait_for_keys(NAME, 0)
+    assert world.counts["late writes refused"] > 0
     support.count("%d of %d clients held the lock: %s" % (held, count, world.counts))
 
 

@@ -5,8 +5,6 @@ one of the others, so that it takes part in the first quorum. A read is sent to 
 majority's data, or an error. The third member breaks the tie, and the odd one is resynchronized.
 """
 
-import urllib.request
-
 import grpc
 import pytest
 
@@ -62,12 +60,6 @@ def state_of(member):
             client.call("Maintenance/HashKV", rpc.HashKVRequest()).compact_revision)
 
 
-def has_leader(member):
-    """Asks for the metrics, because a Status call would wait until the member is ready."""
-    with urllib.request.urlopen(member.url + "/metrics", timeout=support.PATIENCE_S) as page:
-        return b"\netcd_server_has_leader 1" in page.read()
-
-
 @pytest.mark.parametrize("case", [pytest.param(c, marks=[pytest.mark.hunt] * (c not in ALWAYS)) for c in CASES])
 def test_odd_member_is_resynchronized(build, new_cluster, snapshots, case):
     cluster = new_cluster(start=False)
@@ -82,7 +74,8 @@ def test_odd_member_is_resynchronized(build, new_cluster, snapshots, case):
     first.start(wait=False)
     for member in (odd, first):
         member.wait_for_log(MISMATCH)
-    wait_until("the two elect a leader", lambda: has_leader(odd))
+    # A Status call would wait until the member is ready.
+    wait_until("the two elect a leader", lambda: odd.metric("etcd_server_has_leader"))
     for member in (odd, first):
         assert support.READY[0] not in member.log_since_start(), "it serves although no majority agrees with it"
     last.start(wait=False)

@@ -110,7 +110,7 @@ def test_data_directory_is_restored_only_after_a_clean_stop(build, directory, se
     # Without periodic commits, the last writes before the kill are only in the write-ahead log.
     etcd = stores.start_etcd(directory, flags=["--backend-batch-interval=1h"])
     history = History(etcd, seed).fill(200, 1)
-    refusal(build, etcd.data_dir, directory, "--timeout=100ms")
+    assert "is in use" in refusal(build, etcd.data_dir, directory, "--timeout=100ms")
     etcd.terminate()
     restored = quorald_from(build, etcd.data_dir, directory, "restored")
     history.connect(etcd.start())

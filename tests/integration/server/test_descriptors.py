@@ -203,6 +203,7 @@ def test_one_kind_gets_most_descriptors_and_keeps_nobody_out(build, kind):
             close(few)
     writer.begins_segment()
     writer.stop()
+    assert not writer.error
     close(inside)
     wait_until_closed(member)
     wait_until(kind + " are admitted again", lambda: is_admitted(member, kind))

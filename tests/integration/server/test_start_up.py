@@ -163,7 +163,7 @@ WRONG_COMMAND_LINES = [
     (["--listen-client-urls=localhost:1"], {}), (["--listen-client-urls=http://127.0.0.1:1"], {}),
     (["--listen-client-urls=http://example.com:2379", "--advertise-client-urls=http://example.com:2379"], {}),
     (["--initial-cluster-state=old"], {}), (["--heartbeat-interval=500", "--election-timeout=1000"], {}),
-    (["--election-timeout=PATIENCE_S000"], {}), (["--log-format=xml"], {}),
+    (["--election-timeout=60000"], {}), (["--log-format=xml"], {}),
     (["--logger=capnslog"], {}), (["--config-file=/nonexistent"], {}), (["--name=a"], {"ETCD_NAME": "b"}),
     (["--auto-compaction-mode=sometimes"], {}), (["--initial-cluster=other=http://localhost:2380"], {}),
     ([], {"ETCD_HEARTBEAT_INTERVAL": "x"}),
