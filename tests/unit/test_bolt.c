@@ -1,4 +1,5 @@
-/* Databases that are written, and read again. That etcd can read them too, integration.quoralutl shows. */
+/* Databases that are written, and read again.
+ * tests/integration/backup/test_snapshot_save.py checks that etcd can read them too. */
 #include <stdio.h>
 
 #include "base/prng.h"

@@ -1,5 +1,5 @@
-/* A store as etcd's database: what is in it, whatever the steps it was written in. That etcd can start from it,
- * integration.snapshot_save shows. */
+/* A store as etcd's database: what is in it, whatever the steps it was written in.
+ * tests/integration/backup/test_snapshot_save.py checks that etcd can start from it. */
 #include <membership.pb-c.h>
 #include <openssl/evp.h>
 #include <stdio.h>

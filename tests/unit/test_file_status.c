@@ -1,4 +1,5 @@
-/* Status and hash of histories that a seed makes. That the numbers are etcd's, integration.quoralutl shows. */
+/* Status and hash of histories that a seed makes.
+ * tests/integration/backup/test_quoralutl.py checks that the numbers match etcd's. */
 #include "store/etcd/file_status.h"
 
 #include <stdio.h>

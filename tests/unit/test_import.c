@@ -1,5 +1,5 @@
 /* etcd's files as stores: what is odd in them, and what is refused. Whole files of real servers are compared by
- * integration.snapshot_restore. */
+ * tests/integration/backup/test_snapshot_restore.py. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,4 +1,5 @@
-/* quoralutl: whole command lines. What it prints of files is compared with etcdutl in integration.quoralutl. */
+/* quoralutl: whole command lines. What it prints of files is compared with etcdutl in
+ * tests/integration/backup/test_quoralutl.py. */
 #include "cli/utl/utl.h"
 
 #include <openssl/pem.h>
