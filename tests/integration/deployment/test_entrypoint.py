@@ -166,6 +166,7 @@ def test_dockerfile_installs_all_build_packages():
     """./dev and the Dockerfile build the same programs. The image has no tests."""
     with open(os.path.join(support.ROOT, "dev"), encoding="utf-8") as f:
         lists = re.findall(r"(?s)^(?:build|image)_packages=\((.*?)\)", f.read(), re.M)
+    assert len(lists) == 2, "./dev no longer defines build_packages and image_packages"
     needed = set(" ".join(lists).split()) - {"libcmocka-dev", "patch"}
     with open(os.path.join(support.ROOT, "docker", "Dockerfile"), encoding="utf-8") as f:
         missing = needed - set(f.read().split())

@@ -106,7 +106,10 @@ def debian(packages):
     debian_machine.build(project, "bash-completion", "fish", "python3", "zsh")
     volume = "--volume=%s:/packages:ro" % directory
     started = Machine(project, "booted", volume)
-    return started if started.booted else Machine(project, "plain", volume, command=("sleep", "infinity"))
+    if not started.booted:
+        started = Machine(project, "plain", volume, command=("sleep", "infinity"))
+    started.sh("apt-get update -qq")  # the image's package lists may come from an old cached layer
+    return started
 
 
 @pytest.fixture

@@ -118,11 +118,12 @@ def test_every_section_with_code_is_tested():
 
 
 def test_excerpts_match_the_examples():
-    for _, blocks in manual.sections(PAGE):
-        for before, language, text in blocks:
-            if language != "sh" and not FILE_NAME.match(text):
-                name = re.findall(r"`client/examples/(\w+\.c)`", before)[-1]
-                assert text in (EXAMPLES / name).read_text(encoding="utf-8")
+    excerpts = [(before, text) for _, blocks in manual.sections(PAGE) for before, language, text in blocks
+                if language != "sh" and not FILE_NAME.match(text)]
+    assert excerpts
+    for before, text in excerpts:
+        name = re.findall(r"`client/examples/(\w+\.c)`", before)[-1]
+        assert text in (EXAMPLES / name).read_text(encoding="utf-8")
 
 
 @manual.sandboxed

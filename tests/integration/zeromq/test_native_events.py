@@ -454,7 +454,11 @@ def test_members_die_under_their_caches(cluster, seed, scale):
     def check(cache):
         if not homes[cache].alive():
             return
-        content, _ = stores[homes[cache]].content(cache, cache.revision)
+        try:
+            content, _ = stores[homes[cache]].content(cache, cache.revision)
+        except grpc.RpcError as error:
+            assert "future revision" in error.details()
+            return  # the cache has moved to a member that is still catching up
         compared[cache] += 1
         if content != cache.shown:
             support.fail("%r at revision %d: %r, store %r" % (cache.subscription, cache.revision, cache.shown, content))
@@ -499,8 +503,9 @@ def test_members_die_under_their_caches(cluster, seed, scale):
         victim.start()
     cluster.wait("the caches have caught up",
                  lambda: [turn(c) for c in caches] and all(c.revision >= revision for c in caches))
+    compared.clear()
     for cache in caches:
-        check(cache)
+        cluster.wait("the cache has been compared", lambda c=cache: check(c) or compared[c])
     assert moves >= 6
     assert all(cache.snapshots == 1 for cache in caches), [cache.describe() for cache in caches]
     support.count("6 caches moved %d times from members that died, without a snapshot" % moves)
