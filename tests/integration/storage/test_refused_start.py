@@ -130,7 +130,7 @@ class Copy:
                 return
             # Tables and finished record files are read on demand, so a flipped bit is found after the start.
             is_read_later = damaged and len(damaged) == len(intact) and (".ldb" in name or "records-" in name)
-            assert is_read_later or after == before, "the start was refused, but the directory has changed"
+            assert is_read_later, "the start was refused, but the directory has changed"
             found = read_all(self.server.start())
         assert found == self.original.data
         self.reset()

@@ -8,10 +8,8 @@ the stores are equal, and the bad one is kept together with the name of the key.
 import itertools
 import json
 import os
-import re
 import signal
 import time
-import urllib.request
 
 import grpc
 import pytest
@@ -104,17 +102,13 @@ class Damaged:
     def is_repaired(self):
         return os.path.isdir(os.path.join(self.store, "1.kept"))
 
-    def repairs_since_start(self):
-        with urllib.request.urlopen(self.target.url + "/metrics", timeout=support.PATIENCE_S) as page:
-            return int(re.search(rb"^quoral_repairs_total (\d+)", page.read(), re.M)[1])
-
     def expect_repair(self, reader, repairs=(1,)):
         wait_until("the target has another store", self.is_repaired)
         self.target.wait_ready(support.PATIENCE_S)
         member = connect(self.target)
         wait_until("the target serves again", member.serves)
         assert member.get(KEY) == GOOD
-        wait_until("the metric counts the repair", lambda: self.repairs_since_start() in repairs)
+        wait_until("the metric counts the repair", lambda: self.target.metric("quoral_repairs_total") in repairs)
         self.writer.abort()
         reader.abort()
         assert reader.wrong == 0

@@ -1,9 +1,7 @@
 """History is compacted automatically, and its disk space is reclaimed."""
 
 import os
-import re
 import time
-import urllib.request
 
 import pytest
 
@@ -86,11 +84,6 @@ def allocated_bytes(path):
     return total
 
 
-def metric(server, name):
-    with urllib.request.urlopen(server.url + "/metrics", timeout=support.PATIENCE_S) as page:
-        return float(re.search("^%s (.*)$" % name, page.read().decode(), re.M)[1])
-
-
 def overwrite(client, count):
     """Writes large values to the same few keys. Returns the last revision."""
     return [client.put("key%d" % (i % 5), os.urandom(100000)) for i in range(count)][-1]
@@ -103,7 +96,7 @@ def test_directory_shrinks_after_a_compaction_without_further_writes(member, cli
     assert allocated_bytes(store) >= 25 * MB
     client.compact(revision)
     wait_until("the directory shrinks", lambda: allocated_bytes(store) < 3 * MB)
-    wait_until("the metric shrinks", lambda: metric(member, "etcd_mvcc_db_total_size_in_bytes") < 3 * MB)
+    wait_until("the metric shrinks", lambda: member.metric("etcd_mvcc_db_total_size_in_bytes") < 3 * MB)
 
 
 @pytest.mark.smoke
@@ -115,5 +108,5 @@ def test_etcdctl_defragments_one_member_or_all(new_cluster):
     etcdctl = Ctl(support.reference()[2], member)
     assert etcdctl("defrag").count("Finished defragmenting etcd member") == 1
     assert etcdctl("defrag", "--cluster").count("Finished defragmenting etcd member") == 3
-    assert metric(member, "etcd_disk_backend_defrag_duration_seconds_count") == 3
-    assert metric(member, "etcd_disk_defrag_inflight") == 0
+    assert member.metric("etcd_disk_backend_defrag_duration_seconds_count") == 3
+    assert member.metric("etcd_disk_defrag_inflight") == 0

@@ -17,10 +17,6 @@ NOT_APPLIED = 7
 LONG = 10 * PATIENCE_S  # of leases and windows: none of them ends by its time
 
 
-def expect(what, found, wanted=True):
-    assert found == wanted, what
-
-
 class Member:
     """The server, and a client that stands for all other programs."""
 
@@ -36,7 +32,7 @@ class Member:
         """A report that must not come is given a moment; a longer one would only find more."""
         timeout = "%ds" % PATIENCE_S if wanted else "400ms"
         code = self.ctl.run("service", "applied", service, "--rev", str(revision), "--timeout", timeout).returncode
-        expect(what + ": exit code", code, 0 if wanted else NOT_APPLIED)
+        assert code == (0 if wanted else NOT_APPLIED), what + ": exit code"
 
     def wait_for_key(self, prefix):
         changes = queue.Queue()
@@ -47,7 +43,7 @@ class Member:
         """An instance, and the revision in which it has begun to drain, once a subscriber is known."""
         self.wait_for_key("/subscribers/%s/" % name)
         service = self.other.service(name, "address", ttl=LONG)
-        expect("registered", service.wait())
+        assert service.wait(), "registered"
         events = queue.Queue()
         with self.other.discover(name, on_event=events.put):
             events.get(timeout=PATIENCE_S)
@@ -88,14 +84,14 @@ def test_change_whose_callback_failed_is_not_reported_as_applied(member, quoral)
         service = client.service("changes", "address", ttl=LONG, follows=[config])
         member.wait_for_key("/services/changes/")
         write(quoral.put("config/b", "2"))
-        expect("told after a failure in the first snapshot", seen, [b"config/a", b"config/b", b"config/b"])
-        expect("ready after a failure in the first snapshot", service.wait(timeout=0.2), False)
+        assert seen == [b"config/a", b"config/b", b"config/b"], "told after a failure in the first snapshot"
+        assert not service.wait(timeout=0.2), "ready after a failure in the first snapshot"
         write(quoral.put("config/a", "1"))
-        expect("ready when it is mended", service.wait())
+        assert service.wait(), "ready when it is mended"
         seen.clear()
         failed = write(quoral.put("config/a", "{broken"), quoral.put("config/b", "3"))
         write(quoral.put("config/b", "4"))
-        expect("told after a failure", seen, [b"config/a", b"config/b", b"config/b"])
+        assert seen == [b"config/a", b"config/b", b"config/b"], "told after a failure"
         member.expect_applied("after a mark and another key", "changes", failed, False)
         member.expect_applied("when it is mended", "changes", write(quoral.put("config/a", "2")))
 
@@ -113,8 +109,8 @@ def test_drain_whose_callback_failed_is_not_announced(member):
         service, revision = member.draining("events")
         discovery.wait(member.other.put("elsewhere", "").revision)
         client.put("barrier", "")
-        expect("told", [seen.get(timeout=PATIENCE_S) for _ in range(2)], ["ready", "draining"])
-        expect("announced after a failure", member.announced("events") >= revision, False)
+        assert [seen.get(timeout=PATIENCE_S) for _ in range(2)] == ["ready", "draining"], "told"
+        assert member.announced("events") < revision, "announced after a failure"
         service.close()
 
 
@@ -125,24 +121,24 @@ def test_lock_and_service_outlive_a_dropped_client(member, quoral):
     resources.defer(lock.close)
     resources.defer(service.close)
     gc.collect()
-    expect("held and registered without a client", lock.wait() and service.wait())
-    expect("still held", member.other.txn([lock.guard]).succeeded)
-    expect("still registered", len(member.other.get_all("/services/dropped/")), 1)
+    assert lock.wait() and service.wait(), "held and registered without a client"
+    assert member.other.txn([lock.guard]).succeeded, "still held"
+    assert len(member.other.get_all("/services/dropped/")) == 1, "still registered"
     lock.close()
-    expect("a closed lock", (lock.state, lock.token, lock.wait()), (quoral.LockState.LOST, 0, False))
+    assert (lock.state, lock.token, lock.wait()) == (quoral.LockState.LOST, 0, False), "a closed lock"
     service.close()
     with member.other.lock("dropped") as next_one:
-        expect("the next holder", next_one.wait())
+        assert next_one.wait(), "the next holder"
 
 
 def test_client_can_be_closed_in_a_callback(member, quoral):
     client = member.client()
     resources.defer(client.close)
     service = client.service("closed", "address", ttl=LONG)
-    expect("registered", service.wait())
+    assert service.wait(), "registered"
     client.prefix("stop", on_change=lambda change: client.close()).wait()
     member.other.put("stop", "")
-    expect("gone after close() in a callback", service.wait(quoral.ServiceState.GONE))
+    assert service.wait(quoral.ServiceState.GONE), "gone after close() in a callback"
     with member.other.prefix("/services/closed/") as keys:
         wait_until("its key is gone", lambda: not keys.wait(member.other.put("barrier", "").revision))
 
@@ -168,8 +164,8 @@ async def test_views_show_one_revision(member, client, quoral):
         await prefix.wait(member.other.txn([], [quoral.put("view/a", "1"), quoral.put("view/b", "1")]).revision)
         views = prefix.keys(), prefix.values(), prefix.items()
         await prefix.wait(member.other.txn([], [quoral.put("view/a", "2"), quoral.delete("view/b")]).revision)
-        expect("views of one revision", list(map(list, views)),
-               [[b"view/a", b"view/b"], [b"1", b"1"], [(b"view/a", b"1"), (b"view/b", b"1")]])
+        assert list(map(list, views)) == [
+            [b"view/a", b"view/b"], [b"1", b"1"], [(b"view/a", b"1"), (b"view/b", b"1")]]
 
 
 @with_asyncio_client
@@ -178,7 +174,7 @@ async def test_stream_opened_late_gets_the_first_change(member, client, quoral):
     prefix = client.prefix("first/")
     client._client.prefix("first/").wait().close()  # as if this thread had not run for so long
     changes = prefix.changes()
-    expect("the first change", (await asyncio.wait_for(changes.__anext__(), PATIENCE_S)).key, b"first/a")
+    assert (await asyncio.wait_for(changes.__anext__(), PATIENCE_S)).key == b"first/a", "the first change"
 
 
 @with_asyncio_client
@@ -189,13 +185,13 @@ async def test_drain_is_announced_only_after_its_event_is_consumed(member, clien
         await discovery.wait(revision)
         for state in ("ready", "draining"):
             await client.put("barrier", "")
-            expect("announced before %s is taken" % state, member.announced("untaken") >= revision, False)
-            expect("the event", (await events.__anext__()).instance.state, state)
+            assert member.announced("untaken") < revision, "announced before %s is taken" % state
+            assert (await events.__anext__()).instance.state == state, "the event"
         event = await asyncio.wait_for(events.__anext__(), PATIENCE_S)
-        expect("when it is taken", (event.kind, event.reason), ("removed", quoral.Reason.DRAINED))
+        assert (event.kind, event.reason) == ("removed", quoral.Reason.DRAINED), "when it is taken"
         service, _ = member.draining("untaken")
         del events
-        expect("gone when nobody has the stream", service.wait(quoral.ServiceState.GONE))
+        assert service.wait(quoral.ServiceState.GONE), "gone when nobody has the stream"
 
 
 @with_asyncio_client
@@ -204,7 +200,7 @@ async def test_half_a_revision_is_not_reported_as_applied(member, client, quoral
         changes = config.changes()
         service = client.service("halves", "address", ttl=LONG, follows=[config])
         service.applied(config.revision)
-        expect("registered", await service.wait())
+        assert await service.wait(), "registered"
         revision = member.other.txn([], [quoral.put("halves/a", ""), quoral.put("halves/b", "")]).revision
         for is_whole in (False, True):
             service.applied((await changes.__anext__()).revision)
@@ -219,7 +215,7 @@ async def test_each_stream_must_finish_a_revision(member, client, quoral):
         quick, slow = first.changes(), second.changes()
         service = client.service("two", "address", ttl=LONG, follows=[first, second])
         service.applied(max(first.revision, second.revision))
-        expect("registered", await service.wait())
+        assert await service.wait(), "registered"
         revision = member.other.txn([], [quoral.put("two/a", ""), quoral.put("two/b", "")]).revision
         await slow.__anext__()
         service.applied((await quick.__anext__()).revision)
@@ -246,4 +242,4 @@ def test_failed_login_keeps_the_previous_user(member, quoral):
         client.put("user", "root")
         member.server.terminate()
         member.server.start()
-        expect("after a new connection", client.get("user").text, "root")
+        assert client.get("user").text == "root", "after a new connection"
