@@ -1,11 +1,13 @@
 # The commands of ./dev that run tests and benchmarks; docs/testing.md describes them. ./dev sources this file.
 
 test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout python3-etcd3 python3-grpcio
-    python3-protobuf python3-zmq python3-yaml curl openssl iproute2 bind9-dnsutils)
-extended_packages=(clang libclang-rt-dev clang-format clang-tidy flake8 mypy spin python3-pip nghttp2-client etcd-client
-    e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables jq chromium chromium-driver python3-selenium
-    fonts-wqy-microhei haproxy nginx-light dnsmasq-base unbound prometheus)
-hunt_packages=(valgrind patroni python3-etcd postgresql debootstrap)
+    python3-protobuf python3-zmq python3-yaml curl openssl iproute2 bind9-dnsutils xz-utils)
+extended_packages=(git g++ clang libclang-rt-dev clang-format clang-tidy flake8 mypy spin python3-pip python3-venv
+    python3-wheel python3-wsproto nodejs nghttp2-client etcd-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
+    jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
+    unbound prometheus)
+hunt_packages=(valgrind patroni python3-etcd postgresql debootstrap rsync)
+arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 bench_packages=(nghttp2-client wrk)
 
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
@@ -97,6 +99,11 @@ in_idle_time() {
     (renice -n 19 -p "$BASHPID" >/dev/null; "$@") &
 }
 
+# A background job that dies leaves its remaining steps out of the summary, so its death is a failure of its own.
+finish_background_job() {
+    wait $! || echo "FAILED  a background job exited with $?" >>"$logs/summary"
+}
+
 # ---- the commands ----
 
 not_in_test='^(ci|hunt|lint)$' # ctest labels
@@ -143,12 +150,17 @@ cmd_test_extended() {
     end_suite_if_failed
     in_idle_time build_sanitizers_and_lint
     pytest_step integration release 'not smoke and not hunt'
-    wait
+    finish_background_job
     run_extended_ctests &
     pytest_step integration-asan asan 'asan and not hunt'
     pytest_step integration-tsan tsan 'tsan and not hunt'
-    wait
+    finish_background_job
     end_suite
+}
+
+hunt_once() {
+    step arm64 tests/systems/arm64
+    step clang-tidy tests/tidy/clang_tidy.py --full
 }
 
 hunt_searches() {
@@ -160,6 +172,7 @@ cmd_hunt() {
     local minutes=${1:-60} round=0 seed
     [[ $minutes =~ ^[0-9]+$ ]] || { echo "usage: ./dev hunt [minutes]" >&2; exit 2; }
     need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
+    [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
     need_docker_tools
     need_reference
     begin_suite hunt
@@ -168,17 +181,18 @@ cmd_hunt() {
     step build-fuzz compile fuzz all
     step build-released tests/released/build --all
     end_suite_if_failed
+    in_idle_time hunt_once
+    pytest_step deployment release 'deployment and (hunt or scaled)' --hunt
     step debian13 tests/systems/debian13
-    step arm64 tests/systems/arm64
-    step clang-tidy tests/tidy/clang_tidy.py --full
+    finish_background_job
     # At least one round. A round that has started is finished.
     while (( round == 0 )) || { ! has_failed && (( SECONDS - suite_start < 10#$minutes * 60 )); }; do
         round=$((round + 1)) seed=$((RANDOM * 32768 + RANDOM))
         say "round $round, seed $seed"
         in_idle_time hunt_searches "$round" "$seed"
-        pytest_step "$round-integration" release 'hunt or scaled' --hunt --seed "$seed"
+        pytest_step "$round-integration" release 'not deployment and (hunt or scaled)' --hunt --seed "$seed"
         pytest_step "$round-integration-asan" asan asan --seed "$seed"
-        wait
+        finish_background_job
     done
     end_suite
 }

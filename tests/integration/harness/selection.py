@@ -30,6 +30,8 @@ def pytest_configure(config):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     for item in items:
+        if item.path.parent.name == "deployment":
+            item.add_marker("deployment")
         if "scale" in item.fixturenames:
             item.add_marker("scaled")
         if item.get_closest_marker("hunt") and not config.getoption("hunt"):
