@@ -47,6 +47,9 @@ for _name, _value in NATIVE_OFF.items():
 # The second one is what etcd 3.4 says.
 READY = (b"ready to serve client requests", b"serving client traffic insecurely")
 
+CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE)
+ERROR_REPORT = re.compile(rb"(?:(?:WARNING|ERROR): \w+Sanitizer|:\d+: runtime error:|: Assertion `).{0,8000}", re.S)
+
 
 def fail(text):
     """Ends the test as failed."""
@@ -310,6 +313,7 @@ class Server:
         self.log_path = data_dir.rstrip("/") + ".log"
         self.process = None
         self.starts = 0
+        self.crash_signal = None
         resources.add_server(self)
         resources.defer(self.clean_up)
 
@@ -320,15 +324,14 @@ class Server:
         return self
 
     def clean_up(self):
-        """Fails the test if the server has crashed unnoticed, or if a sanitizer has reported an error. The exit status
-        would show the latter, but it is lost when a server is killed."""
-        code = self.process and self.process.poll()
+        """Fails the test if the server has crashed unnoticed, or if a sanitizer or an assertion has reported an error.
+        The log is searched because a test may have killed or restarted the server since."""
         self.stop()
-        if code in (-signal.SIGABRT, -signal.SIGSEGV, -signal.SIGBUS):
-            fail("%s crashed with %s:\n%s" % (self.label, signal.Signals(-code).name, self.tail()))
+        if self.crash_signal:
+            fail("%s crashed with %s:\n%s" % (self.label, self.crash_signal.name, self.tail()))
         if os.path.isfile(self.log_path):
             with open(self.log_path, "rb") as log:
-                report = re.search(rb"(?:WARNING|ERROR): \w+Sanitizer.{0,8000}", log.read(), re.S)
+                report = ERROR_REPORT.search(log.read())
             if report:
                 fail("%s: %s" % (self.label, report[0].decode("utf-8", "replace")))
 
@@ -439,6 +442,8 @@ class Server:
         """kill -9, and wait for the end."""
         self.process.send_signal(signal.SIGKILL)
         code = self.process.wait()
+        if -code in CRASH_SIGNALS:
+            self.crash_signal = signal.Signals(-code)
         self.process = None
         return code
 
