@@ -53,6 +53,10 @@ set(TSAN_TCP "TSAN_OPTIONS=ignore_interceptors_accesses=1:suppressions=${CMAKE_C
 find_program(QUORAL_PYTHON NAMES python3 PATHS /usr/bin NO_DEFAULT_PATH)
 
 add_subdirectory(support)
+if(QUORAL_FUZZ)
+    add_subdirectory(fuzz)
+    return()
+endif()
 add_subdirectory(unit)
 add_subdirectory(integration)
 if(NOT QUORAL_SANITIZE)

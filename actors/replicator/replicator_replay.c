@@ -7,6 +7,7 @@
 
 #include "actors/replicator/replicator_state.h"
 
+/* NOLINTNEXTLINE(misc-redundant-expression): two independent limits that are equal at present */
 _Static_assert(LIMIT_REPORT_ENTRIES <= LIMIT_SPAN_ENTRIES && LIMIT_REPORT_BYTES <= LIMIT_SPAN_BYTES,
                "the applier reports its position within every full piece");
 

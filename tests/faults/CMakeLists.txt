@@ -1,4 +1,5 @@
-# Each system call of the store fails in turn: store_faults.c. Here some of them; ./dev hunt tries all.
+# Each system call of the store fails in turn: store_faults.c. CI tries a fixed sample of the calls, and each
+# round of ./dev hunt another, larger one.
 if(QUORAL_SANITIZE MATCHES "thread")
     return() # ThreadSanitizer needs the C library's functions for itself before the program begins
 endif()
@@ -7,9 +8,12 @@ target_link_libraries(store_faults_objects PRIVATE test_support)
 add_executable(store_faults $<TARGET_OBJECTS:store_faults_objects>)
 target_link_libraries(store_faults PRIVATE test_support store)
 set(every 15)
-if(QUORAL_SANITIZE)
-    set(every 60) # they take several times as long
+set(hunt_every 5)
+if(QUORAL_SANITIZE) # several times slower
+    set(every 90)
+    set(hunt_every 60)
 endif()
+hunt_test(faults $<TARGET_FILE:store_faults> --every ${hunt_every} --seed @SEED@)
 ci_test(faults.store store_faults --every ${every})
 # What LevelDB alone would take for a missing store.
 ci_test(faults.current store_faults --part start --call access)

@@ -1,7 +1,7 @@
 /* store_faults: each system call that the store makes fails in turn, under the real LevelDB, and nothing that was
  * called flushed may be missing afterwards.
  *
- *   store_faults [--part NAME] [--call FUNCTION] [--every N] [--finds]
+ *   store_faults [--part NAME] [--call FUNCTION] [--every N] [--seed N] [--finds]
  *
  * For each part (see `parts`), each way to fail and each n: a process starts as the product does, works on the store as
  * applier and keeper do, has its n-th call fail, goes on or stops as the product would, and dies without closing
@@ -9,8 +9,8 @@
  * must find an exact prefix of all batches, and in it everything that a flush has answered for. A part is over when the
  * n-th call is not made any more, three times: what runs in the background differs a little from time to time.
  *
- * --every N tries each N-th call only, --call those of one function. --finds is for planted bugs: something must be
- * found. */
+ * --every N tries each N-th call only, and --seed shifts which ones these are. --call tries the calls of one function.
+ * --finds is for planted bugs: something must be found. */
 #include <getopt.h>
 #include <inttypes.h>
 #include <stdarg.h>
@@ -515,7 +515,7 @@ static bool run_one(run_t *run, const part_t *part, const char *call, calls_way_
 
 typedef struct {
     const char *call;
-    uint64_t every;
+    uint64_t every, seed;
     bool finds;
     uint64_t runs, stopped, put_off;
 } tally_t;
@@ -532,7 +532,7 @@ static void run_part(run_t *run, const part_t *part, tally_t *tally)
     uint64_t calls = 0;
     for (int way = 0; way < CALLS_WAYS; way++) {
         /* Each way begins somewhere else, so that together they reach more calls. */
-        uint64_t at = 1 + (uint64_t)way * tally->every / CALLS_WAYS;
+        uint64_t at = 1 + (tally->seed + (uint64_t)way * tally->every / CALLS_WAYS) % tally->every;
         for (int misses = 0; misses < MISSES_MAX; at += tally->every) {
             bool struck = run_one(run, part, tally->call, (calls_way_t)way, at);
             misses = struck ? 0 : misses + 1;
@@ -555,6 +555,7 @@ int main(int argc, char **argv)
     static const struct option options[] = {{"part", required_argument, NULL, 'p'},
                                             {"call", required_argument, NULL, 'c'},
                                             {"every", required_argument, NULL, 'e'},
+                                            {"seed", required_argument, NULL, 's'},
                                             {"finds", no_argument, NULL, 'f'},
                                             {0}};
     tally_t tally = {.call = "", .every = 1};
@@ -564,6 +565,7 @@ int main(int argc, char **argv)
         case 'p': only = optarg; break;
         case 'c': tally.call = optarg; break;
         case 'e': tally.every = strtoull(optarg, NULL, 10); break;
+        case 's': tally.seed = strtoull(optarg, NULL, 10); break;
         case 'f': tally.finds = true; break;
         default: return 2;
         }
