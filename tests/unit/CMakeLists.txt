@@ -39,6 +39,9 @@ foreach(source ${sources})
     endif()
     set_tests_properties(unit.${module} PROPERTIES TIMEOUT ${TEST_TIMEOUT})
 endforeach()
+# These spend much of their time in their own models.
+set_source_files_properties(test_client_cache.c test_client_shards.c test_mvcc_load.c test_mvcc_mend.c
+    test_native_gaps.c test_record_log_model.c PROPERTIES COMPILE_OPTIONS -O1)
 # __FILE__ would not do: with ccache's base_dir it is relative, or another tree's.
 set_source_files_properties(test_options.c PROPERTIES COMPILE_DEFINITIONS SOURCE_DIRECTORY="${PROJECT_SOURCE_DIR}")
 set_tests_properties(unit.peer_shell unit.peer_join unit.curve_shell unit.tls_relay PROPERTIES ENVIRONMENT "${TSAN_TCP}")
