@@ -1,5 +1,6 @@
 /* login: a password typed at a terminal. */
 #include <pty.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,6 +24,7 @@ static int ask(const char *typed, int *terminal)
     char question[2] = "";
     pid_t child = forkpty(terminal, NULL, NULL, NULL);
     if (child == 0) {
+        (void)signal(SIGINT, SIG_DFL); /* a shell starts background jobs with it ignored */
         cli_t cli = {.in = stdin, .out = stdout, .err = stderr};
         char *line = login_ask(&cli, "?");
         _exit(line && strcmp(line, "secret") == 0 ? 7 : 1);
