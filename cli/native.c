@@ -103,6 +103,9 @@ static uint32_t port_of(const Quoral__MemberResponse *member, const grpc_endpoin
     return is_first ? (uint32_t)strtoul(client->port, NULL, 10) + 2 : member->native_port;
 }
 
+static const char TLS_FAILED[] = "the TLS handshake with the members failed; check --credentials "
+                                 "(or --cacert, --cert and --key) and the endpoints";
+
 /* Why endpoints did not report a ZeroMQ port. */
 typedef struct {
     bool wants_login, is_closed, tls_failed;
@@ -177,11 +180,8 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, int *code_p
         fputs("Warning: the members' ZeroMQ ports are closed, and their logs say why. A member "
               "with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
               cli->err);
-    } else if (learnt.n == 0 && obstacles.tls_failed && *code_p == EXIT_DONE) {
-        *code_p = cli_fail(cli, EXIT_BAD_CONNECTION,
-                           "the TLS handshake with the members failed; check --credentials (or "
-                           "--cacert, --cert and --key) and the endpoints");
     }
+    cli->native_tls_failed = learnt.n == 0 && obstacles.tls_failed;
     char *list = xstrdup("");
     for (size_t i = 0; i < learnt.n; i++) {
         char *longer = xasprintf("%s%s%s", list, i > 0 ? "," : "", learnt.items[i]);
@@ -237,9 +237,10 @@ static char *find_endpoints(cli_t *cli, int *code_p)
                 given);
         return xstrdup(given);
     }
-    *code_p = cli_fail(cli, EXIT_BAD_CONNECTION,
-                       "no member at --endpoints says where it serves native clients; name these "
-                       "addresses with --native-endpoints");
+    const char *no_port = "no member at --endpoints says where it serves native clients; name "
+                          "these addresses with --native-endpoints";
+    *code_p =
+        cli_fail(cli, EXIT_BAD_CONNECTION, "%s", cli->native_tls_failed ? TLS_FAILED : no_port);
     return NULL;
 }
 
@@ -338,6 +339,9 @@ quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key
         return result;
     }
     native_trouble_t trouble = trouble_tell_native(cli, cli->native_endpoints);
+    if (trouble != NATIVE_MAY_ANSWER && cli->native_tls_failed) {
+        fprintf(cli->err, "Warning: that address is only a fallback, because %s\n", TLS_FAILED);
+    }
     if (trouble != NATIVE_MAY_ANSWER && cli->native_is_learnt) {
         fprintf(cli->err,
                 "Warning: that is where the members themselves listen; if they have other "

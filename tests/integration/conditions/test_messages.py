@@ -52,14 +52,22 @@ def test_a_refused_announcement_is_logged(build, secured, directory, kind):
     assert "permission denied" in line
 
 
-@pytest.mark.parametrize("source", ["flag", "variable"])
-def test_a_service_command_ends_with_the_tls_failure(build, secured, source):
-    url = secured.members[0].url
-    command = [build.ctl, "service", "list", "resize", "--cacert=" + secured.credentials("ca.crt")]
-    if source == "flag":
-        command.append("--endpoints=" + url)
-    else:
-        os.environ["ETCDCTL_ENDPOINTS"] = url
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+def list_without_certificate(build, cluster, *flags):
+    return subprocess.run([build.ctl, "service", "list", "resize", "--cacert=" + cluster.credentials("ca.crt"), *flags],
+                          capture_output=True, text=True, check=False)
+
+
+def test_a_service_command_ends_with_the_tls_failure(build, secured):
+    done = list_without_certificate(build, secured, "--endpoints=" + secured.members[0].url)
     assert done.returncode == 2 and "tls: certificate required" in done.stderr
     assert done.stderr.splitlines()[-1].startswith("Error: the TLS handshake with the members failed")
+
+
+def test_endpoints_from_the_environment_fall_back_after_a_tls_failure(network, build, new_cluster, new_member):
+    """The variable may be meant for another cluster, so the default ZeroMQ port is still tried."""
+    other = new_cluster(secured=["/services/"], size=1)
+    os.environ["ETCDCTL_ENDPOINTS"] = other.members[0].url
+    done = list_without_certificate(build, other)
+    assert done.returncode != 0 and "only a fallback, because the TLS handshake with the members failed" in done.stderr
+    new_member("--listen-native-urls=tcp://127.0.0.1:2381")
+    assert list_without_certificate(build, other, "--command-timeout=%ds" % support.PATIENCE_S).returncode == 0
