@@ -91,10 +91,9 @@ typedef struct {
     size_t max_learners;
 
     size_t max_txn_ops, max_request_bytes;
-    size_t
-        read_bytes; /* memory for responses to reads, derived from the memory limit; 0 = the maximum */
     size_t max_response_bytes; /* 0 until options_load has derived it from the memory limit */
     size_t snapshot_log_bytes; /* likewise; it has no flag */
+    size_t read_bytes;         /* likewise: the memory for responses to reads */
     uint32_t max_concurrent_streams;
     uint64_t keepalive_min_us, keepalive_interval_us, keepalive_timeout_us; /* 0 = off */
     bool socket_reuse_port;

@@ -115,7 +115,7 @@ static void send_page(api_t *self, call_t *call, bool more)
 static bool charge(api_t *self, events_job_t *job)
 {
     size_t before = job->charged;
-    job->charged = job->out.capacity;
+    job->charged = job->out.len;
     return api_charge(self, before, job->charged);
 }
 

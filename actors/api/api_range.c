@@ -45,7 +45,7 @@ bool range_job_charge(api_t *self, range_job_t *job)
 {
     size_t before = job->charged;
     size_t held = job->cursor ? mvcc_cursor_held_bytes(job->cursor) : 0;
-    job->charged = job->out.capacity + held;
+    job->charged = job->out.len + held;
     return api_charge(self, before, job->charged);
 }
 

@@ -165,7 +165,7 @@ static bool charge(api_t *self, txn_job_t *job)
 {
     size_t before = job->charged;
     size_t held = job->cursor ? mvcc_cursor_held_bytes(job->cursor) : 0;
-    job->charged = job->range.capacity + job->responses.capacity + job->compare.kvs.capacity + held;
+    job->charged = job->range.len + job->responses.len + job->compare.kvs.len + held;
     return api_charge(self, before, job->charged);
 }
 

@@ -75,9 +75,17 @@ TEST(the_default_response_size_follows_the_memory_limit)
 
 TEST(the_memory_for_reads_follows_the_memory_limit)
 {
-    assert_int_equal(memory_limit_read_bytes(256 << 20), 64 << 20);
-    assert_int_equal(memory_limit_read_bytes(1 << 30), 256 << 20);
-    assert_int_equal(memory_limit_read_bytes(UINT64_MAX), 256 << 20);
+    assert_int_equal(memory_limit_read_bytes(128 << 20, 0), 32 << 20);
+    assert_int_equal(memory_limit_read_bytes(256 << 20, 0), 64 << 20);
+    assert_int_equal(memory_limit_read_bytes(300 << 20, 0), 108 << 20);
+    assert_int_equal(memory_limit_read_bytes(448 << 20, 0), 256 << 20);
+    assert_int_equal(memory_limit_read_bytes(UINT64_MAX, 0), 256 << 20);
+}
+
+TEST(a_high_response_limit_raises_the_memory_for_reads)
+{
+    assert_int_equal(memory_limit_read_bytes(256 << 20, 100 << 20), 100 << 20);
+    assert_int_equal(memory_limit_read_bytes(256 << 20, 1 << 30), 256 << 20);
 }
 
 TEST(the_log_kept_for_a_snapshot_follows_the_memory_limit)
