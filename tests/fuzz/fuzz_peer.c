@@ -25,6 +25,18 @@ static void check_entries(const peer_msg_t *msg)
     }
 }
 
+/* Whether the message, or a field that parses as one, holds a group. We skip groups, and protobuf-c rejects them. */
+static bool has_group(slice_t message)
+{
+    wire_field_t field;
+    while (wire_next(&message, &field) == 0) {
+        if (field.type == WIRE_GROUP || (field.type == 2 && has_group(field.data))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void check(const peer_frame_t *frame, const peer_msg_t *msg, slice_t bytes)
 {
     assert(msg->kind == frame->kind && msg->incarnation == frame->header.incarnation);
@@ -48,9 +60,11 @@ static void check(const peer_frame_t *frame, const peer_msg_t *msg, slice_t byte
     bytes_t *packed = peer_sample_pack(&frame->header, msg);
     assert(slice_equal(bytes_slice(written), bytes_slice(packed)));
     Quoral__PeerFrame *unpacked = quoral__peer_frame__unpack(NULL, bytes.len - 5, bytes.data + 5);
-    assert(unpacked);
-    assert(unpacked->from == frame->header.from && unpacked->term == msg->term);
-    quoral__peer_frame__free_unpacked(unpacked, NULL);
+    assert(unpacked || has_group(slice_skip(bytes, 5)));
+    if (unpacked) {
+        assert(unpacked->from == frame->header.from && unpacked->term == msg->term);
+        quoral__peer_frame__free_unpacked(unpacked, NULL);
+    }
     bytes_unref(&packed);
     bytes_unref(&twice);
     bytes_unref(&written);
