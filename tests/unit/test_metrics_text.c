@@ -304,7 +304,10 @@ TEST(test_versions_and_process)
         const char *line = strstr(text, start);
         assert_non_null(line);
         double value = strtod(line + strlen(start), NULL);
-        assert_true(value >= ranges[i].min && value <= ranges[i].max);
+        /* qemu-user emulates /proc/self/stat, and reports the memory sizes as 0. */
+        if (!(getenv("QUORAL_QEMU") && strstr(ranges[i].name, "memory_bytes"))) {
+            assert_true(value >= ranges[i].min && value <= ranges[i].max);
+        }
         free(start);
     }
     free(text);

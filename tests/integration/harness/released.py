@@ -9,6 +9,7 @@ first use; without it, the test is skipped. Nothing is built at import, so tests
 
 import functools
 import json
+import lzma
 import os
 import subprocess
 
@@ -91,5 +92,6 @@ def sample(name, directory, state="killed"):
     """
     directory = os.path.join(directory, "sample-%s-%s" % (name, state))
     os.makedirs(directory)
-    subprocess.run(["tar", "-xJf", sample_archive(name), "--no-same-owner", "-C", directory], check=True)
+    with lzma.open(sample_archive(name)) as archive:  # a minimal system has no xz program
+        subprocess.run(["tar", "-x", "--no-same-owner", "-C", directory], input=archive.read(), check=True)
     return Sample(name, directory, state)
