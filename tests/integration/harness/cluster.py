@@ -67,8 +67,7 @@ class Cluster:
     # ---- questions, to one member each ----
 
     def call(self, member, method, request, timeout=STEP_S):
-        """The answer's bytes. The channel may not have noticed yet that its member has been started again; who has less
-        time for that asks another one."""
+        """The answer's bytes. With the default timeout, the call waits for a member that is still starting."""
         if member.target not in self.channels:
             self.channels[member.target] = support.Calls(member.target)
         return self.channels[member.target].unary("etcdserverpb." + method)(

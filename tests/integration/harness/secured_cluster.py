@@ -13,15 +13,17 @@ from harness.native_cluster import NativeCluster
 class RootCalls(support.Calls):
     """gRPC calls over TLS, with the certificate in a client's directory."""
 
-    def __init__(self, target, credentials):  # pylint: disable=super-init-not-called
+    def __init__(self, target, credentials):
         def read(name):
             with open(os.path.join(credentials, name), "rb") as file:
                 return file.read()
 
-        tls = grpc.ssl_channel_credentials(read("ca.crt"), read("client.key"), read("client.crt"))
-        self.grpc = grpc
-        self.channel = grpc.secure_channel(target, tls, self.OPTIONS + [("grpc.ssl_target_name_override", "localhost")])
-        self.unary_calls = {}
+        super().__init__(target)
+        self.tls = grpc.ssl_channel_credentials(read("ca.crt"), read("client.key"), read("client.crt"))
+
+    def connect(self):
+        options = self.OPTIONS + [("grpc.ssl_target_name_override", "localhost")]
+        return grpc.secure_channel(self.target, self.tls, options)
 
 
 class SecuredCluster(NativeCluster):

@@ -5,6 +5,7 @@ protoc. The server under test is a parameter (--server), so that tests can also 
 itself; the reference comes from tests/reference/build.
 """
 
+import collections
 import ctypes
 import fcntl
 import glob
@@ -20,6 +21,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import urllib.request
 
@@ -296,6 +298,9 @@ def thread_states(pid):
     return states
 
 
+_starts = collections.Counter()  # how often a server was started at each client address
+
+
 class Server:
     """One member on free loopback ports. The advertised URLs are etcd's defaults, so that two servers have equal
     member and cluster ids. start() from the main thread only (the child dies with the thread that made it)."""
@@ -379,6 +384,7 @@ class Server:
     def start(self, timeout=PATIENCE_S, wait=True):
         assert self.process is None
         self.starts += 1
+        _starts[self.target] += 1
         with open(self.log_path, "ab") as log:
             self.log_from = log.tell()
             self.process = subprocess.Popen(dying_with_parent(self.command()), stdin=subprocess.DEVNULL, stdout=log,
@@ -503,15 +509,29 @@ class Calls:
         import grpc  # pylint: disable=import-outside-toplevel
 
         self.grpc = grpc
-        self.channel = grpc.insecure_channel(target, options=self.OPTIONS)
-        self.unary_calls = {}
+        self.target = target
+        self.channels = {}  # by the number of times that the server had been started
+        self.is_closed = False
+        self.lock = threading.Lock()
+
+    def connect(self):
+        return self.grpc.insecure_channel(self.target, options=self.OPTIONS)
+
+    @property
+    def channel(self):
+        """A new channel after each restart of the server. An idle channel does not notice that its connection was
+        closed, so its next call would fail."""
+        with self.lock:
+            if self.is_closed:
+                raise ValueError("the channel to %s is closed" % self.target)
+            starts = _starts[self.target]
+            if starts not in self.channels:
+                self.channels[starts] = self.connect()
+            return self.channels[starts]
 
     def unary(self, method):
         """The callable of a method given as Service/Method, e.g. etcdserverpb.KV/Put."""
-        call = self.unary_calls.get(method)
-        if call is None:
-            call = self.unary_calls[method] = self.channel.unary_unary("/" + method)
-        return call
+        return self.channel.unary_unary("/" + method)
 
     def server_stream(self, method):
         return self.channel.unary_stream("/" + method)
@@ -520,4 +540,7 @@ class Calls:
         return self.channel.stream_stream("/" + method)
 
     def close(self):
-        self.channel.close()
+        with self.lock:
+            self.is_closed = True
+        for channel in self.channels.values():
+            channel.close()
