@@ -85,7 +85,7 @@ end_suite_if_failed() { ! has_failed || end_suite; }
 
 compile() { cmake --preset "$1" && cmake --build --preset "$1" -j "$jobs" --target "${@:2}"; }
 
-run_ctest() { ctest --test-dir "build/$1" --output-on-failure --no-tests=error -j "$jobs" "${@:2}"; }
+run_ctest() { ctest --test-dir "build/$1" --output-on-failure --no-tests=error -j $((jobs + 1)) "${@:2}"; }
 
 # pytest_step NAME PRESET MARKERS [option...]. The tests wait more than they compute, so three share each core.
 pytest_step() {
@@ -178,7 +178,7 @@ cmd_hunt() {
     begin_suite hunt
     step build compile release all ci_programs
     step build-asan compile asan all
-    step build-fuzz compile fuzz all
+    step build-fuzz compile fuzz fuzzers
     step build-released tests/released/build --all
     end_suite_if_failed
     in_idle_time hunt_once
