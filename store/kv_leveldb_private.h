@@ -173,8 +173,11 @@ int store_merge(store_t *self);
 /* Begins to open every table, in a thread of its own, which store_tables_close ends. */
 void store_tables_open(store_t *self);
 void store_tables_close(store_t *self);
-/* leveldb_get has found nothing: KV_ABSENT, or < 0 when a table is missing. */
-int store_confirm_absent(store_t *self, slice_t key);
+/* Whether LevelDB has every table open. Only then does a leveldb_get that starts afterwards and finds nothing prove
+ * that the key is absent. */
+bool store_tables_are_open(store_t *self);
+/* Slower than leveldb_get, but reports a missing table. Returns 0, KV_ABSENT or < 0. */
+int store_get_by_seek(store_t *self, slice_t key, kv_value_t *value);
 /* How large new tables are to be, so that LevelDB can map all: at least `least` bytes. */
 size_t store_table_bytes(const kv_leveldb_cfg_t *cfg, size_t least);
 

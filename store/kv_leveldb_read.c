@@ -5,13 +5,17 @@
 int store_get_row(store_t *self, slice_t key, kv_value_t *value)
 {
     char *text = NULL;
+    bool is_miss_certain = store_tables_are_open(self); /* must be read before the get */
     value->data = (uint8_t *)leveldb_get(self->db, self->latest.options, (const char *)key.data,
                                          key.len, &value->len, &text);
     if (text) {
         *value = (kv_value_t){0};
         return store_fail(self, &text);
     }
-    return value->data ? 0 : store_confirm_absent(self, key);
+    if (value->data) {
+        return 0;
+    }
+    return is_miss_certain ? KV_ABSENT : store_get_by_seek(self, key, value);
 }
 
 int store_copy_appended(const kv_reader_t *reader, slice_t key, kv_value_t *value)

@@ -133,20 +133,24 @@ void store_tables_close(store_t *self)
     }
 }
 
-static bool is_all_kept_open(store_t *self)
+bool store_tables_are_open(store_t *self)
 {
-    return atomic_load_explicit(&self->tables_are_open, memory_order_relaxed) &&
+    return atomic_load_explicit(&self->tables_are_open, memory_order_acquire) &&
            atomic_load_explicit(&self->tables, memory_order_relaxed) <= self->open_tables;
 }
 
-int store_confirm_absent(store_t *self, slice_t key)
+int store_get_by_seek(store_t *self, slice_t key, kv_value_t *value)
 {
-    if (is_all_kept_open(self)) {
-        return KV_ABSENT;
-    }
     kv_iter_t *iter = store_iter_new(self, NULL, true);
     iter->ops->seek(iter, key);
-    int error = iter->ops->error(iter);
+    int rc = iter->ops->error(iter);
+    if (rc == 0 && iter->ops->valid(iter) && slice_equal(iter->ops->key(iter), key)) {
+        slice_t found = iter->ops->value(iter);
+        *value = (kv_value_t){.data = xmalloc(found.len + 1), .len = found.len};
+        memcpy(value->data, found.data, found.len);
+    } else if (rc == 0) {
+        rc = KV_ABSENT;
+    }
     kv_iter_destroy(&iter);
-    return error ? error : KV_ABSENT;
+    return rc;
 }

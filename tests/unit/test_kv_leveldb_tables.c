@@ -1,5 +1,7 @@
 /* kv_leveldb_tables: a store with more tables than LevelDB keeps open. It opens the others by name for each read. */
 #include <dirent.h>
+#include <dlfcn.h>
+#include <leveldb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -11,6 +13,23 @@
 
 /* LevelDB maps 1,000 tables and may take a fifth of the descriptors. */
 enum { TABLES = 1100, DESCRIPTORS = 100, KEPT_OPEN = 1000 + DESCRIPTORS / 5 };
+
+static bool next_get_finds_nothing;
+
+/* Can answer as LevelDB does when it fails to open a table. */
+char *leveldb_get(leveldb_t *db, const leveldb_readoptions_t *options, const char *key,
+                  size_t keylen, size_t *vallen, char **errptr)
+{
+    if (next_get_finds_nothing) {
+        next_get_finds_nothing = false;
+        *vallen = 0;
+        return NULL;
+    }
+    __typeof__(leveldb_get) *real;
+    void *symbol = dlsym(RTLD_NEXT, "leveldb_get");
+    memcpy(&real, &symbol, sizeof real);
+    return real(db, options, key, keylen, vallen, errptr);
+}
 
 static slice_t key_of(int number, char name[16])
 {
@@ -64,6 +83,28 @@ TEST(a_table_that_is_not_kept_open_is_missed)
         failed += rc < 0;
     }
     assert_int_equal(failed, TABLES - KEPT_OPEN);
+    kv_close(&kv);
+    tmpdir_destroy(&path);
+}
+
+/* A get can fail to open a removed table while another thread, which opened it earlier, is about to cache it. */
+TEST(a_key_is_found_if_its_table_is_opened_just_after_the_get)
+{
+    char *path = tmpdir_new_in_memory();
+    kv_leveldb_cfg_t cfg = {.path = path, .open_tables = KEPT_OPEN};
+    kv_t *kv = NULL;
+    char *error = NULL;
+    assert_int_equal(kv_leveldb_open(&kv, &cfg, &error), 0);
+    write_tables(kv);
+    char name[16];
+    kv_value_t value = {0};
+    next_get_finds_nothing = true;
+    assert_int_equal(kv_get(kv_latest(kv), key_of(7, name), &value), 0);
+    assert_false(next_get_finds_nothing);
+    assert_int_equal(value.len, 5);
+    assert_memory_equal(value.data, "value", 5);
+    kv_value_deinit(&value);
+    assert_int_equal(kv_get(kv_latest(kv), slice("00007x", 6), &value), KV_ABSENT);
     kv_close(&kv);
     tmpdir_destroy(&path);
 }
