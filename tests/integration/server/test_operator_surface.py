@@ -160,6 +160,9 @@ def lines_of(path):
         return file.read().splitlines()
 
 
+ROTATION_BYTES = (1 << 20) - 65536  # maxsize minus LIMIT_LOG_ROTATION_SLACK
+
+
 @pytest.mark.smoke
 def test_log_is_rotated_compressed_and_pruned(new_member, directory):
     """The file and stderr get the same lines, over kill -9 and restarts, whatever becomes of the file meanwhile."""
@@ -171,12 +174,19 @@ def test_log_is_rotated_compressed_and_pruned(new_member, directory):
     def old(suffix=""):
         return sorted(glob.glob(logs + "/quoral-*.log" + suffix))
 
+    def has_space():
+        try:
+            return os.path.getsize(path) < ROTATION_BYTES
+        except FileNotFoundError:  # renamed, and not created again yet
+            return False
+
     for _ in range(3):
         client = Client(server.start())
         for i in range(25):  # each line has about 80 KB
             client.put(b"%d" % i + b"\xff" * 16000)
-        # kill -9 in the middle of a write would leave half a line on stderr.
-        wait_until("all puts are logged", lambda: len(stats_in(server)) == 25)
+            # Rotation runs in the background, so the next line must wait for it.
+            wait_until("the put is logged", lambda: len(stats_in(server)) == i + 1, interval=0.002)
+            wait_until("a full file is rotated", has_space, interval=0.002)
         server.kill()
     server.start()
     wait_until("old files are compressed", lambda: len(old(".gz")) >= 4 and not old())
@@ -186,7 +196,9 @@ def test_log_is_rotated_compressed_and_pruned(new_member, directory):
     assert all(re.fullmatch(form, os.path.basename(name)) for name in names), names
     files = [lines_of(name) for name in names + [path]]
     sizes = [sum(len(line) + 1 for line in lines) for lines in files]
-    assert max(sizes) <= 1 << 20, "files of 1 MiB have %s bytes" % sizes
+    # The line that fills a file belongs to it, and one more may be on its way when the test sees the size.
+    longest = max(len(line) + 1 for lines in files for line in lines)
+    assert max(sizes) < (1 << 20) + 2 * longest and min(sizes[:-1]) >= ROTATION_BYTES, sizes
     in_files = collections.Counter(line for lines in files for line in lines)
     with open(server.log_path, "rb") as log:
         on_stderr = collections.Counter(line for line in log.read().splitlines())
