@@ -59,20 +59,28 @@ step() {
         result=skipped detail=$(tail -1 "$log")
     elif (( code != 0 )); then
         result=FAILED
-        tail -n 2000 "$log"
+        sed -E '/^ *Start +[0-9]+: |^ *[0-9]+\/[0-9]+ Test .* Passed /d' "$log" | cut -c 1-2000 | tail -n 2000
     fi
     printf '%-8s%-28s%5d s  %s\n' "$result" "$name" $((SECONDS - start)) "$detail" | tee -a "$logs/summary"
 }
 
 has_failed() { grep -q '^FAILED' "$logs/summary"; }
 
+failed_and_skipped_tests() {
+    sed -n -E 's/^SKIPPED \[([0-9]+)\] [^ ]+ /            \1 skipped: /p
+               s/^\s+[0-9]+ - (.*) \(Skipped\)$/            skipped: \1/p
+               s/^\s+[0-9]+ - (.* \((Failed|Timeout|SEGFAULT|Subprocess aborted|Not Run)\))/            \1/p
+               s/^(FAILED|ERROR) ([^ ]+\.py.{0,200}).*/            \2/p' "$1"
+}
+
 end_suite() {
     say "./dev $suite: summary"
-    cat "$logs/summary"
-    sed -n -E 's/^SKIPPED \[([0-9]+)\] [^ ]+ /skipped (\1): /p
-               s/^\s+[0-9]+ - (.*) \(Skipped\)$/skipped: \1/p
-               s/^\s+[0-9]+ - (.* \((Failed|Timeout|SEGFAULT|Subprocess aborted|Not Run)\))/FAILED \1/p
-               /^(FAILED|ERROR) [^ ]+\.py/p' "$logs"/*.log
+    local line name
+    while read -r line; do
+        echo "$line"
+        read -r _ name _ <<<"$line"
+        [[ ! -f $logs/$name.log ]] || failed_and_skipped_tests "$logs/$name.log"
+    done <"$logs/summary"
     if has_failed; then
         echo "FAILED after $((SECONDS - suite_start)) s; the logs are in $logs"
         exit 1

@@ -1,6 +1,7 @@
 #include "tests/support/test.h"
 
 #include <assert.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -55,6 +56,16 @@ size_t test_select_module(const char *module)
     }
     count = kept;
     return count;
+}
+
+bool test_name_matches(const char *pattern)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (fnmatch(pattern, tests[i].name, 0) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 int test_run(CMFixtureFunction set_up_all, CMFixtureFunction tear_down_all)

@@ -10,6 +10,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
@@ -44,6 +45,8 @@ int test_has_several_modules(void);
 
 /* Drops all tests but those of test_<module>.c, and returns how many are left. */
 size_t test_select_module(const char *module);
+/* Whether the name of any selected test matches this shell pattern. */
+bool test_name_matches(const char *pattern);
 
 /* Runs them; for a program with a main() of its own. The arguments are run once, before and after all tests.
  * Returns what main returns. */

@@ -24,6 +24,10 @@ int main(int argc, char **argv)
         }
     }
     if (next < argc) {
+        if (!test_name_matches(argv[next])) {
+            (void)fprintf(stderr, "no test matches \"%s\"\n", argv[next]);
+            return 2;
+        }
         cmocka_set_test_filter(argv[next]);
     }
     return test_run(NULL, NULL);

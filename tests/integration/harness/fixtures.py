@@ -26,7 +26,9 @@ class Build:
         self.utl = os.path.join(directory, "quoralutl")
         self.library = os.path.join(directory, "client", "native", "libquoral.so")
         if not os.access(self.server, os.X_OK):
-            pytest.exit("%s does not exist; build it with ./dev build release" % self.server, returncode=2)
+            advice = "--server needs a path" if server else "run ./dev build " + os.path.basename(directory)
+            pytest.exit("%s does not exist; %s" % (self.server, advice), returncode=2)
+        self.has_zeromq = not os.path.basename(self.server).startswith("etcd")
         with open(os.path.join(directory, "CMakeCache.txt"), encoding="utf-8") as cache:
             self.sanitizers = re.search("^QUORAL_SANITIZE:STRING=(.*)", cache.read(), re.M)[1]
 
@@ -126,15 +128,15 @@ def new_cluster(build):
 
 
 @pytest.fixture
-def member(new_member):
+def member(build, new_member):
     """A running single member, with its ZeroMQ ports."""
-    return new_member(zeromq=True)
+    return new_member(zeromq=build.has_zeromq)
 
 
 @pytest.fixture
-def cluster(new_cluster):
+def cluster(build, new_cluster):
     """Three running members, with their ZeroMQ ports."""
-    return new_cluster(zeromq=True)
+    return new_cluster(zeromq=build.has_zeromq)
 
 
 @pytest.fixture
