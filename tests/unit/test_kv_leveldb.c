@@ -279,8 +279,15 @@ TEST(appended_rows_survive_with_their_batch)
         kv_close(&kv);
     }
     assert_true(last > 5 * ROWS);
+    /* Disk space is reclaimed by a thread that a flush starts and that closing the store interrupts. */
     kv_t *kv = must_open(tmpdir);
-    assert_true(kv_size_bytes(kv) < 3 * ROWS * VALUE_BYTES + (1 << 20)); /* room comes back */
+    last = last_number(kv);
+    append_numbers(kv, last + 1, last + 2);
+    assert_int_equal(kv_flush(kv), 0);
+    for (int waited_ms = 0; kv_size_bytes(kv) >= 3 * ROWS * VALUE_BYTES + (1 << 20); waited_ms++) {
+        assert_true(waited_ms < 60000);
+        usleep(1000);
+    }
     kv_close(&kv);
 }
 
