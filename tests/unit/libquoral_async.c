@@ -456,6 +456,10 @@ TEST(time_and_connections_end_calls)
     assert_int_equal(quoral_call_async(client, "test/Hold", quoral_str(""), false, 1, &reply), 0);
     wait_for(&tally, 1);
     assert_int_equal(tally.codes[QUORAL_DEADLINE_EXCEEDED], 1);
+    /* The member handles calls in order: after this answer it has counted the first call, if that was sent. */
+    quoral_result_t *echo = quoral_call(client, "test/Echo", quoral_str(""), false, 0);
+    assert_true(quoral_result_is_ok(echo));
+    quoral_result_destroy(&echo);
     int before = atomic_load(&member.held); /* it may not have been sent in that time */
     assert_int_equal(begin(client, "test/Hold", 0, &reply), QUORAL_OK);
     wait_until_held(&member, before + 1);

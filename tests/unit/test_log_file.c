@@ -150,12 +150,14 @@ static size_t count_files(const fixture_t *f, const char *pattern)
 }
 
 /* Each round fills the file several times over. How often it is replaced meanwhile is the scheduler's affair, but in
- * the end it is. */
+ * the end it is. A round that is written entirely during the previous rotation does not trigger another one, so the
+ * wait keeps writing filler lines. */
 static void write_rounds(const fixture_t *f, size_t rounds)
 {
     for (size_t i = 1; i <= rounds; i++) {
         write_from_threads(f->log);
         for (int k = 0; k < 10000 && count_files(f, "*") <= i; k++) {
+            log_writef(f->log, LEVEL_INFO, LOG_HERE, "filler", "\"x\":\"%0*d\"", 200, k);
             usleep(10000);
         }
         assert_true(count_files(f, "*") > i);

@@ -328,13 +328,17 @@ static void look_at(lookout_t *lookout, uint64_t id, const char *url)
     bytes_unref(&urls);
 }
 
-static void assert_told(const told_t *told, const char *before, const char *url, const char *after)
+/* Whether the last line contains this text. With `must`, the test fails if it does not. */
+static bool is_told(const told_t *told, bool must, const char *before, const char *url,
+                    const char *after)
 {
     char *expected = xasprintf("%s%s%s", before, url, after);
-    if (!told->fields || !strstr(told->fields, expected)) {
+    bool is_there = told->fields && strstr(told->fields, expected);
+    if (must && !is_there) {
         fail_msg("%s is not in: %s", expected, told->fields);
     }
     free(expected);
+    return is_there;
 }
 
 TEST(who_finds_no_leader_is_told_whom_it_does_not_reach)
@@ -346,26 +350,32 @@ TEST(who_finds_no_leader_is_told_whom_it_does_not_reach)
     begin(&stranger, (script_t){.cluster_id = 78, .index = {5}});
     const char *own_url = closed_url();
     const char *dead_url = closed_url();
-    lookout_t *lookout = look_out(&told, own_url);
-    lookout_add_listener(lookout, "http://10.0.0.1:1");
-    lookout_add_listener(lookout, "http://10.0.0.2:1");
-    assert_false(lookout_is_due(lookout, 1));
-    assert_false(lookout_is_due(lookout, FIRST_US));
-    assert_true(lookout_is_due(lookout, 1 + FIRST_US));
-    look_at(lookout, 1, member.url);
-    look_at(lookout, 2, dead_url);
-    look_at(lookout, 3, stranger.url);
-    look_at(lookout, 4, member.url);
-    lookout_begin(lookout, 1 + FIRST_US);
-    lookout_destroy(&lookout);
-    assert_told(&told, "\"for\":\"5s\",\"reached\":\"", member.url, "\",");
-    assert_told(&told, "\"not-reached\":\"", dead_url, ": Connection refused; ");
-    assert_told(&told, "; ", stranger.url,
-                ": a member of another cluster is there (4e); " OTHER_CLUSTER_REMEDY);
-    assert_told(&told, "; ", member.url, ": another member is there (1)\"");
-    assert_told(&told, "\"own-peer-url\":\"", own_url,
-                ": Connection refused; the others look for this member there, but it listens on "
-                "http://10.0.0.1:1, http://10.0.0.2:1\"");
+    /* The lookout waits only a second for answers, so on a busy machine it may need several attempts. */
+    uint64_t end_us = clock_monotonic_us() + LONG_US / 2;
+    for (bool has_all = false; !has_all;) {
+        lookout_t *lookout = look_out(&told, own_url);
+        lookout_add_listener(lookout, "http://10.0.0.1:1");
+        lookout_add_listener(lookout, "http://10.0.0.2:1");
+        assert_false(lookout_is_due(lookout, 1));
+        assert_false(lookout_is_due(lookout, FIRST_US));
+        assert_true(lookout_is_due(lookout, 1 + FIRST_US));
+        look_at(lookout, 1, member.url);
+        look_at(lookout, 2, dead_url);
+        look_at(lookout, 3, stranger.url);
+        look_at(lookout, 4, member.url);
+        lookout_begin(lookout, 1 + FIRST_US);
+        lookout_destroy(&lookout);
+        bool must = clock_monotonic_us() >= end_us;
+        has_all =
+            is_told(&told, must, "\"for\":\"5s\",\"reached\":\"", member.url, "\",") &&
+            is_told(&told, must, "\"not-reached\":\"", dead_url, ": Connection refused; ") &&
+            is_told(&told, must, "; ", stranger.url,
+                    ": a member of another cluster is there (4e); " OTHER_CLUSTER_REMEDY) &&
+            is_told(&told, must, "; ", member.url, ": another member is there (1)\"") &&
+            is_told(&told, must, "\"own-peer-url\":\"", own_url,
+                    ": Connection refused; the others look for this member there, but it listens "
+                    "on http://10.0.0.1:1, http://10.0.0.2:1\"");
+    }
     free(told.fields);
     end(&member);
     end(&stranger);

@@ -581,9 +581,11 @@ static bool reaches(peer_shell_t *shell, const char *url, zsock_t *router)
     return arrived;
 }
 
-/* What a follower forwards to its leader is said once: it must not get lost while the leader's URL changes. */
-TEST(a_member_with_a_new_url_is_reached_at_the_old_one_meanwhile)
+/* Changes a member's URL and checks that the next frame goes to the old one. That is guaranteed only for REST_US
+ * (elders_shell.c). Returns false, without that check, if this thread was delayed for longer. */
+static bool check_url_change(void)
 {
+    enum { REST_US = 20000 };
     static metrics_t metrics;
     static peer_metrics_t by_member;
     char *old_url = NULL;
@@ -593,10 +595,12 @@ TEST(a_member_with_a_new_url_is_reached_at_the_old_one_meanwhile)
     peer_shell_t *shell = peer_shell_new(
         &(peer_shell_cfg_t){.metrics = &metrics, .by_member = &by_member, .log = no_log});
     assert_true(reaches(shell, old_url, old_router));
+    uint64_t start_us = clock_monotonic_us();
     link_to(shell, new_url);
     say_text(shell, "once");
+    bool is_in_time = clock_monotonic_us() - start_us < REST_US;
     zsock_set_rcvtimeo(old_router, WAIT_MS);
-    for (bool is_there = false; !is_there;) {
+    for (bool is_there = false; is_in_time && !is_there;) {
         zmsg_t *parts = zmsg_recv(old_router);
         assert_non_null(parts);
         is_there = zframe_streq(zmsg_last(parts), "once");
@@ -608,6 +612,16 @@ TEST(a_member_with_a_new_url_is_reached_at_the_old_one_meanwhile)
     zsock_destroy(&new_router);
     free(old_url);
     free(new_url);
+    return is_in_time;
+}
+
+/* What a follower forwards to its leader is said once: it must not get lost while the leader's URL changes. */
+TEST(a_member_with_a_new_url_is_reached_at_the_old_one_meanwhile)
+{
+    uint64_t end_us = clock_monotonic_us() + WAIT_MS * 1000;
+    while (!check_url_change()) {
+        assert_true(clock_monotonic_us() < end_us);
+    }
 }
 
 TEST(names_are_looked_up)

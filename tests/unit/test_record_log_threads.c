@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/prng.h"
 #include "store/record_log.h"
@@ -142,6 +143,10 @@ TEST(readers_see_each_frame_whole_while_files_come_and_go)
             assert_int_equal(record_log_sync(shared.log, &error), 0);
             atomic_store(&shared.flushed, frame);
         }
+    }
+    /* On a busy machine, no reader may have run yet. */
+    for (int waited_ms = 0; waited_ms < 60000 && atomic_load(&shared.views) == 0; waited_ms++) {
+        usleep(1000);
     }
     atomic_store(&shared.stop, true);
     for (size_t i = 0; i <= READERS; i++) {

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "net/tls_porter_shell.h"
 #include "tests/support/certificates.h"
@@ -301,12 +302,12 @@ TEST(the_oldest_that_says_nothing_makes_room)
     close(f->ends[1]);
 }
 
-/* One is silent, one in the middle, one refused, one open and not taken, and one may not have been looked at. */
-TEST(the_end_closes_all_connections)
+/* Destroys the porter and checks that it closes five connections: one is silent, one in mid-handshake, one refused, one
+ * open and not taken, and one may not have been looked at. Returns whether the porter still had all five. */
+static bool destroy_with_connections(fixture_t *f)
 {
     static const char *const words[] = {"", "\x16", "x", "GET /", ""};
     enum { COUNT = sizeof words / sizeof *words };
-    fixture_t *f = *state;
     tls_terms_t plain = f->server_terms;
     int ends[COUNT][2];
     char answer[100];
@@ -320,12 +321,24 @@ TEST(the_end_closes_all_connections)
             wait_for(tls_porter_fd(f->porter));
         }
     }
-    assert_int_equal(tls_porter_count(f->porter), COUNT);
+    bool has_all = tls_porter_count(f->porter) == COUNT;
     tls_porter_destroy(&f->porter);
     for (size_t i = 0; i < COUNT; i++) {
         read_to_the_end(ends[i][1], answer, sizeof answer);
         assert_string_equal(answer, "");
         close(ends[i][1]);
+    }
+    return has_all;
+}
+
+/* A refused connection expires after a second, so the test starts over if this thread was delayed for that long. */
+TEST(the_end_closes_all_connections)
+{
+    fixture_t *f = *state;
+    uint64_t end_us = clock_monotonic_us() + (PATIENCE_MS * UINT64_C(1000));
+    while (!destroy_with_connections(f)) {
+        assert_true(clock_monotonic_us() < end_us);
+        f->porter = tls_porter_new();
     }
     close(f->ends[0]);
     close(f->ends[1]);
