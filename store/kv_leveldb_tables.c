@@ -111,7 +111,8 @@ static void *open_tables(void *context)
 {
     store_t *self = context;
     char *tables = leveldb_property_value(self->db, "leveldb.sstables");
-    atomic_store(&self->tables, tables ? count_lines(tables) : 0);
+    size_t unset = 0; /* if a flush has stored a count meanwhile, that one is newer */
+    atomic_compare_exchange_strong(&self->tables, &unset, tables ? count_lines(tables) : 0);
     int error = tables ? open_all(self, tables) : 0;
     leveldb_free(tables);
     atomic_store(&self->tables_error, error);
