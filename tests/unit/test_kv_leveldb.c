@@ -355,11 +355,8 @@ TEST(small_rows_begin_memory_tables_too)
 static struct rlimit take_descriptors(void)
 {
     struct rlimit all;
-    int lowest = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    assert_true(lowest >= 0);
-    assert_int_equal(close(lowest), 0);
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &all), 0);
-    struct rlimit none = {.rlim_cur = (rlim_t)lowest, .rlim_max = all.rlim_max};
+    struct rlimit none = {.rlim_cur = 0, .rlim_max = all.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
     return all;
 }
