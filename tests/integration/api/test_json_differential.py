@@ -290,7 +290,7 @@ def test_random_requests_and_their_history(both, scale):
 def test_random_requests_with_authentication(both, scale):
     both.random_part(100, [None])
     enable_authentication(both)
+    assert all(side.tokens[user] for side in both.sides for user in ("root", "ada", "eve"))
     both.errors.clear()
     both.random_part(scale(500, hunt=4000), USERS)
-    assert all(side.tokens[user] for side in both.sides for user in ("root", "ada", "eve"))
     assert any("permission denied" in error for error in both.errors), "no permission was enforced"

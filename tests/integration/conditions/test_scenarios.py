@@ -333,6 +333,16 @@ def test_subscriber(deployment, runner, connect, new_writer):
     deployment.assert_conditions_held(runner)
 
 
+def without_rewrites(events):
+    """An instance repeats a put whose outcome is unknown, which discoveries report as a change to the same state."""
+    states, kept = {}, []
+    for name, kind, state in events:
+        if kind != "changed" or states.get(name) != state:
+            kept.append((name, kind, state))
+        states[name] = state
+    return kept
+
+
 @under_conditions()
 def test_service(deployment, runner, quoral, connect, new_writer):
     """An instance that keeps running is never removed, and discoveries see the whole life of the others."""
@@ -365,7 +375,8 @@ def test_service(deployment, runner, quoral, connect, new_writer):
     await_event("steady", "added", "ready")
     runner.run(Workload(register_and_drain, 2), writer.workload())
 
-    assert events == expected and watcher.seen() == expected
+    for seen in events, watcher.seen():
+        assert (without_rewrites(seen) if runner.restarts else seen) == expected
     assert discovery.choose().name == "steady" and steady.poll() is None
     assert deployment.quoralctl()("service", "list", "resize").split()[:3] == ["steady", "tcp://127.0.0.1:1", "ready"]
     writer.assert_stored()
