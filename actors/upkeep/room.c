@@ -130,6 +130,21 @@ static void explain(upkeep_t *self, uint64_t now_us, outbox_t *out)
     buf_deinit(&note);
 }
 
+/* The explanation is proposed as an activation, so it would bring back an alarm that was disarmed during the search. */
+static bool is_still_raised(upkeep_t *self, outbox_t *out)
+{
+    upkeep_view_t view;
+    alarms_t alarms = {0};
+    if (upkeep_open(self, &view, out) && mvcc_alarms(view.reader, &alarms) < 0) {
+        upkeep_fail(self, out);
+    }
+    const alarm_t *alarm = own_alarm(self, &alarms);
+    bool is_raised = alarm && alarm->by_server;
+    alarms_deinit(&alarms);
+    upkeep_close(&view);
+    return is_raised;
+}
+
 static void weigh(upkeep_t *self, uint64_t now_us, outbox_t *out)
 {
     int rc = mvcc_weigher_step(self->room.weigher);
@@ -138,7 +153,7 @@ static void weigh(upkeep_t *self, uint64_t now_us, outbox_t *out)
     }
     if (rc < 0) {
         upkeep_fail(self, out);
-    } else {
+    } else if (is_still_raised(self, out)) {
         explain(self, now_us, out);
     }
     stop_weighing(&self->room);

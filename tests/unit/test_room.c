@@ -226,6 +226,22 @@ TEST(a_store_at_its_quota_raises_it_and_says_why)
     rig_free(rig);
 }
 
+TEST(an_alarm_that_is_disarmed_before_it_is_explained_stays_disarmed)
+{
+    rig_t *rig = rig_new(100000);
+    const alarm_t alarm = {.member_id = ME, .type = ALARM_NOSPACE, .by_server = true};
+    put(rig, "/key", 10);
+    pass(rig, 10 * SECOND_US);
+    set_alarm(rig, &alarm, true);
+    rig->test.now_us = upkeep_ops.deadline(rig->test.core);
+    core_test_flush(&rig->test);
+    assert_int_equal(upkeep_ops.deadline(rig->test.core), 0); /* the search for prefixes has begun */
+    set_alarm(rig, &alarm, false);
+    pass(rig, 3 * SECOND_US);
+    expect(rig, 0, 0, 0);
+    rig_free(rig);
+}
+
 TEST(a_full_disk_is_like_a_full_quota_and_rests_before_it_ends)
 {
     rig_t *rig = rig_new(-1);

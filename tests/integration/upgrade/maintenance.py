@@ -83,7 +83,7 @@ def disarm(member):
         member.ask("Maintenance/Alarm", request, rpc.AlarmResponse)
 
 
-def check_quota(members):
+def check_quota(world, members):
     """Writes keys until the quota is exceeded, and deletes them. Automatic compaction then frees the space."""
     value = b"v" * (1 << 20)
     for i in range(4 * QUOTA_BYTES // len(value)):
@@ -95,6 +95,8 @@ def check_quota(members):
             break
     else:
         support.fail("the quota is not enforced")
+    # A member adds the reason to its alarm with a second activation, which could arrive just after a disarm.
+    world.leader().wait_for_log("largest prefixes")
     members[0].ask("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"ballast/", range_end=b"ballast0"),
                    rpc.DeleteRangeResponse)
 
@@ -114,7 +116,7 @@ def check_all(world, traffic):
     wait_until("the stores are compared", lambda: ARE_EQUAL in world.leader().log_since_start(), interval=0.1)
     check_no_alarms(world)
     check_keys(world, traffic)
-    check_quota(members)
+    check_quota(world, members)
     revision = put(members[0], b"last")
     for member in members:
         wait_until("%s has the last write" % member.name, lambda: member.get(b"large", serializable=True) == b"last")
