@@ -266,6 +266,8 @@ def compare_watches(both, first):
 
 def enable_authentication(both):
     permission = {"permType": "READWRITE", "key": "YQ==", "range_end": "Yg=="}
+    for name in "root", "ada", "eve":  # earlier random requests may have added them without a password
+        both.ask("/v3/auth/user/delete", json.dumps({"name": name}))
     for path, value in [("user/add", {"name": "root", "password": "pw"}),
                         ("user/add", {"name": "ada", "password": "pw"}),
                         ("user/add", {"name": "eve", "password": "pw"}),

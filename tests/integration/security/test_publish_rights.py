@@ -92,9 +92,9 @@ def site(build, directory):
 class Subscriber:
     """Remembers every message that it has received."""
 
-    def __init__(self, site, name, *subscriptions, kind=zmq.XSUB, member=None):
+    def __init__(self, site, name, *subscriptions, kind=zmq.XSUB, member=None, context=None):
         self.name, self.seen = name, []
-        self.socket = new_socket(kind)
+        self.socket = context.socket(kind) if context else new_socket(kind)
         self.socket.reconnect_ivl = 10
         if site.with_curve:
             self.socket.curve_serverkey = site.keys.pair("server")[0]
@@ -261,9 +261,13 @@ def test_grant_for_a_connection_that_is_already_closed(site, scale):
 
 def test_grants_while_subscribers_come_and_go(site, scale):
     def churn():
-        for _ in range(scale(100, hunt=5000)):
-            brief = Subscriber(site, "bob", b"K/b/*", b"K/a/*", *(b"K/b/%d*" % i for i in range(20)))
-            brief.socket.close(linger=1000)
+        # A context has at most 1,023 sockets, including those that linger. Ending it waits for them.
+        for _ in range(scale(1, hunt=50)):
+            with zmq.Context() as context:
+                for _ in range(100):
+                    brief = Subscriber(site, "bob", b"K/b/*", b"K/a/*", *(b"K/b/%d*" % i for i in range(20)),
+                                       context=context)
+                    brief.socket.close(linger=1000)
 
     site.enable()
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
