@@ -1,4 +1,4 @@
-/* quoral.h: libquoral, the client library of Quoral over ZeroMQ (docs/libquoral.md).
+/* quoral.h: libquoral, the client library of Quoral over ZeroMQ (docs/reference/libquoral.md).
  *
  * Calls with an answer, caches that equal the store at a revision, leases that keep themselves alive, services that
  * stay registered and are discovered. Programs include this header, which has one below quoral/ for each topic.

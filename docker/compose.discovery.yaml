@@ -19,7 +19,7 @@
 #       quoralctl put /config/reports/period_ms 100 --applied-by reports                    ends when all keep to it
 #
 # A killed worker is gone within its TTL of 5 s. If at least three, and more than half of the workers, expire together,
-# they stay as suspects for up to two minutes (docs/services.md, "When most expire at once").
+# they stay as suspects for up to two minutes (docs/guides/services.md, "When most expire at once").
 #
 # The programs are in client/examples: task_worker.c, which knows nothing of Quoral, task_dispatcher.c, task_reports.c.
 

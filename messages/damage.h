@@ -1,5 +1,5 @@
 /* damage: the advice that ends every error about data that cannot be read. Nothing is repaired in place
- * (docs/recovery.md). */
+ * (docs/guides/recovery.md). */
 #pragma once
 
 #define DAMAGE_REMEDY                                                                              \

@@ -102,7 +102,7 @@ typedef enum {
     X(DOWNGRADE_TARGET,     GRPC_INVALID_ARGUMENT,    "etcdserver: invalid downgrade target version") \
     X(UNKNOWN_METHOD,       GRPC_UNKNOWN,             "etcdserver: unknown method") \
     X(DOWNGRADE_MISSING,    GRPC_UNIMPLEMENTED, \
-      "quoral: there is no downgrade of the API; docs/upgrading.md says how to go back to an earlier version") \
+      "quoral: there is no downgrade of the API; docs/guides/upgrading.md says how to go back to an earlier version") \
     X(SUBSCRIPTION_MALFORMED, GRPC_INVALID_ARGUMENT,  "quoral: the subscription is malformed") \
     X(SUBSCRIPTION_REFUSED, GRPC_RESOURCE_EXHAUSTED,  "quoral: too many subscriptions are registered, or it is too long") \
     X(BEHIND,               GRPC_UNAVAILABLE,         "quoral: the store of this member is behind the requested revision") \

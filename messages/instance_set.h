@@ -1,4 +1,5 @@
-/* instance_set: tracks the instances of one service from the changes to its keys (docs/services.md). Pure; one owner.
+/* instance_set: tracks the instances of one service from the changes to its keys (docs/guides/services.md). Pure; one
+ * owner.
  *
  * A network fault can expire every lease within one TTL while the programs keep working. So when at least three
  * instances, and more than half of the ready ones, expire within one TTL, they stay in the set as suspects. For an

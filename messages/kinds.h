@@ -7,7 +7,7 @@
     /* every edge */ \
     X(CREDIT)            /* receiver to sender: what it has taken, so that more may come */ \
     X(STOP)              /* shell to core: finish what is in flight, then outbox_stopped() */ \
-    /* terms and votes: docs/CONSENSUS.md */ \
+    /* terms and votes: docs/internals/consensus.md */ \
     X(FENCE)             /* election to replicator: from now on refuse everything of lower terms */ \
     X(FENCED)            /* replicator to election: it does, and the log ends here */ \
     X(OPEN)              /* election to replicator: the term is on the disk, its appends may be taken */ \
@@ -59,7 +59,7 @@
     X(OVERVIEW_ASK)      /* gateways to maintenance: what do these members say of themselves? */ \
     X(OVERVIEW)          /* maintenance to gateways: that, of those who have answered */ \
     X(TRANSFER)          /* gateways to replicator: hand the leadership to this member */ \
-    /* snapshots between members: docs/CONSENSUS.md, "A snapshot" */ \
+    /* snapshots between members: docs/internals/consensus.md, "A snapshot" */ \
     X(SNAP_READ)         /* replicator to keeper: send the store to this member */ \
     X(SNAP_DONE)         /* keeper to replicator: it was sent, or failed */ \
     X(SNAP_TAKE)         /* replicator to keeper: receive a store from this member */ \

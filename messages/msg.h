@@ -1,7 +1,7 @@
 /* msg: what actors say to each other, as typed structs passed by reference.
  * Sending gives a message away, receiving borrows it for the step, keeping means moving parts out
  * (bytes_take, or taking an array and leaving NULL). msg_free releases whatever is still inside.
- * Pure; the rules behind each message are in docs/CONSENSUS.md and docs/ARCHITECTURE.md. */
+ * Pure; the rules behind each message are in docs/internals/consensus.md and docs/ARCHITECTURE.md. */
 #pragma once
 
 #include "base/bytes.h"
@@ -170,7 +170,7 @@ typedef struct {
     bytes_t *settled;  /* in doubt no more */
 } msg_settle_t;
 
-/* ---- snapshots between members (docs/CONSENSUS.md, "A snapshot") ----
+/* ---- snapshots between members (docs/internals/consensus.md, "A snapshot") ----
  * sender:   replicator SNAP_READ -> keeper, which streams and answers SNAP_DONE
  * receiver: SNAP_META comes to the replicator, which accepts it with SNAP_TAKE -> keeper; keeper builds a
  *           new generation and says SNAP_RECEIVED; replicator SNAP_MARK -> WAL; then SNAP_INSTALL ->
@@ -310,7 +310,7 @@ typedef struct {
     size_t id_count;
 } msg_lease_answer_t;
 
-/* REPORT: docs/services.md, "Who has applied a change". */
+/* REPORT: docs/guides/services.md, "Who has applied a change". */
 typedef struct {
     int64_t lease;
     int64_t revision;

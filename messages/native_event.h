@@ -1,4 +1,4 @@
-/* native_event: what goes over the publish socket of the native protocol (docs/protocol.md): topics,
+/* native_event: what goes over the publish socket of the native protocol (docs/reference/protocol.md): topics,
  * subscriptions, headers of events, marks, and the change inside an event. Pure; shared by server and
  * clients. Everything that is read is untrusted: checked, bounded, never allocated for.
  *

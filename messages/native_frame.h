@@ -1,5 +1,5 @@
-/* native_frame: the request messages of the native protocol, both directions (docs/protocol.md says what they mean).
- * Pure; the gateway and the client library share it. A message is one to three frames: a header of fixed
+/* native_frame: the request messages of the native protocol, both directions (docs/reference/protocol.md says what they
+ * mean). Pure; the gateway and the client library share it. A message is one to three frames: a header of fixed
  * size, then what its command brings along. Whatever comes from the wire is checked here. */
 #pragma once
 

@@ -1,5 +1,5 @@
 /* native_pace: limits how many bytes a sender has in flight, so that an urgent message does not queue for long behind
- * bulk data in socket buffers (docs/protocol.md, "Large messages and slow links"). Pure; embedded, one owner.
+ * bulk data in socket buffers (docs/reference/protocol.md, "Large messages and slow links"). Pure; embedded, one owner.
  *
  * The limit is what the receiver has confirmed in the last 250 to 500 ms. On a slow link, that bounds the queueing
  * delay to about half a second. On a fast link, the limit doubles with each round trip. */

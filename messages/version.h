@@ -5,7 +5,8 @@
 #define QUORAL_VERSION "0.8.0"
 
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
- * new belongs to a level and is used only once every member has it: docs/upgrading.md, which lists the levels. */
+ * new belongs to a level and is used only once every member has it: docs/guides/upgrading.md, which lists the
+ * levels. */
 #define FEATURE_LEVEL 7
 
 /* The level that a cluster reaches unless it uses lease checkpoints. Level 7 adds nothing else, so clusters that do not
@@ -14,8 +15,8 @@
 
 /* What begins with a level. */
 #define LEVEL_RECORD_LOG                                                                           \
-    2 /* the store keeps each record once, in the row of its log: docs/key_layout.md */
-#define LEVEL_REVISION_TIME 2 /* leaders say the time of each entry: docs/CONSENSUS.md */
+    2 /* the store keeps each record once, in the row of its log: docs/internals/key_layout.md */
+#define LEVEL_REVISION_TIME 2 /* leaders say the time of each entry: docs/internals/consensus.md */
 #define LEVEL_REPAIR        2 /* members compare their stores, and the log says whose is replaced */
 #define LEVEL_ALARMS        2 /* alarms, and with them quotas */
 #define LEVEL_RESTORE       3 /* keys are put back as they were, in one entry of the log */

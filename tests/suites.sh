@@ -1,7 +1,7 @@
-# The commands of ./dev that run tests and benchmarks; docs/testing.md describes them. ./dev sources this file.
+# The commands of ./dev that run tests and benchmarks; docs/internals/testing.md describes them. ./dev sources this file.
 
 test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout python3-etcd3 python3-grpcio
-    python3-protobuf python3-zmq python3-yaml curl openssl iproute2 bind9-dnsutils xz-utils)
+    python3-protobuf python3-zmq python3-yaml python3-markdown-it curl openssl iproute2 bind9-dnsutils xz-utils)
 extended_packages=(git g++ clang libclang-rt-dev clang-format clang-tidy flake8 mypy spin python3-pip python3-venv
     python3-wheel python3-wsproto nodejs nghttp2-client etcd-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base

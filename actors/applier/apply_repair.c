@@ -1,6 +1,6 @@
-/* Applies the entry that declares a member diverged from the majority (see docs/CONSENSUS.md). Every member records the
- * repair in its store. The diverged member applies no later entry and serves no reads until a snapshot replaces its
- * store. It also marks the store, so that this state survives a restart. */
+/* Applies the entry that declares a member diverged from the majority (see docs/internals/consensus.md). Every member
+ * records the repair in its store. The diverged member applies no later entry and serves no reads until a snapshot
+ * replaces its store. It also marks the store, so that this state survives a restart. */
 
 #include "actors/applier/applier_state.h"
 #include "messages/operations.h"

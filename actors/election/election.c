@@ -333,7 +333,7 @@ static void on_disk_ok(election_t *self, uint64_t now_us)
 
 /* A leader whose process has ended does not come back as one, so nobody has to wait an election timeout for it:
  * only as long as it takes to hear it, were the hint wrong, and a random time, so that not all stand at once.
- * The pre-vote asks whether the others miss it, too; who was wrong changes nothing (docs/CONSENSUS.md). */
+ * The pre-vote asks whether the others miss it, too; who was wrong changes nothing (docs/internals/consensus.md). */
 static void on_gone(election_t *self, uint64_t member, uint64_t now_us)
 {
     bool is_news = self->phase.state == IDLE && self->leader != 0 && self->leader == member &&

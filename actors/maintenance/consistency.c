@@ -1,6 +1,6 @@
 /* Schedules consistency checks. The leader asks its keeper to compare the members' stores every --corrupt-check-time,
  * and every --compact-hash-check-time if there was a compaction. If a majority agrees and one member differs, a log
- * entry orders that member's store to be replaced (see docs/CONSENSUS.md). */
+ * entry orders that member's store to be replaced (see docs/internals/consensus.md). */
 
 #include "actors/maintenance/maintenance_private.h"
 #include "base/deadline.h"

@@ -131,8 +131,8 @@ static void on_peer(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 /* ---- the core ---- */
 
 /* After a pause of this process others may have elected a leader long ago, and this one's messages wake up
- * in any order: it must not answer a single read before it has asked (docs/CONSENSUS.md). A follower that comes
- * much too late to find its leader silent has not listened: who asks it right away need not be told so. */
+ * in any order: it must not answer a single read before it has asked (docs/internals/consensus.md). A follower that
+ * comes much too late to find its leader silent has not listened: who asks it right away need not be told so. */
 static void mind_pause(replicator_t *self, uint64_t now_us, outbox_t *out)
 {
     uint64_t gap_us = now_us - self->now_us;

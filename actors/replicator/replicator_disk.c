@@ -1,5 +1,5 @@
 /* The log's way to the disk. A record says "replace everything from `first` on"
- * (docs/CONSENSUS.md, rule 4 and "An append"); its lsn, never an index, tells what has become durable. */
+ * (docs/internals/consensus.md, rule 4 and "An append"); its lsn, never an index, tells what has become durable. */
 #include <assert.h>
 
 #include "actors/replicator/replicator_state.h"

@@ -1,4 +1,4 @@
-/* The configuration in force: the newest in the log, committed or not (docs/CONSENSUS.md). */
+/* The configuration in force: the newest in the log, committed or not (docs/internals/consensus.md). */
 #include <assert.h>
 
 #include "actors/replicator/membership.h"

@@ -1,4 +1,4 @@
-/* Resynchronizes a member whose store has diverged from the majority (see docs/CONSENSUS.md).
+/* Resynchronizes a member whose store has diverged from the majority (see docs/internals/consensus.md).
  *
  * On the diverged member, the applier reports the divergence and stops applying. The replicator still accepts and
  * acknowledges appends. As a follower it freezes its commit index, so that a snapshot can be installed above it (Raft

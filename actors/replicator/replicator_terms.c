@@ -1,4 +1,4 @@
-/* Who may append in which term: docs/CONSENSUS.md, rules 1 to 3. */
+/* Who may append in which term: docs/internals/consensus.md, rules 1 to 3. */
 #include <assert.h>
 #include <inttypes.h>
 

@@ -1,7 +1,7 @@
 /* metrics: counters, gauges and histograms of one actor. Pure.
  * Each actor has a block of its own and is the only writer; the gateway reads all blocks with
  * relaxed loads and adds them up, so nobody waits for anybody. Names are etcd's;
- * docs/METRICS.md says what is measured. A metric is a line in one of the two lists. */
+ * docs/reference/metrics.md says what is measured. A metric is a line in one of the two lists. */
 #pragma once
 
 #include <stdatomic.h>
@@ -44,12 +44,12 @@
     X(COMPACT_REVISION,    GAUGE,   "etcd_debugging_mvcc_compact_revision", "", "The revision of the last compaction in store.") \
     X(AUTH_REVISION,       GAUGE,   "etcd_debugging_auth_revision", "", "How often users and roles have changed, from 1 on.") \
     X(KEYS,                GAUGE,   "etcd_debugging_mvcc_keys_total", "", "Total number of keys.") \
-    X(DOUBTFUL_KEYS,       GAUGE,   "quoral_doubtful_keys", "", "Keys that may have been deleted once and come back: docs/data_directory.md.") \
-    X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member's store differs from what most members have, and is being replaced: docs/recovery.md.") \
+    X(DOUBTFUL_KEYS,       GAUGE,   "quoral_doubtful_keys", "", "Keys that may have been deleted once and come back: docs/internals/data_directory.md.") \
+    X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member's store differs from what most members have, and is being replaced: docs/guides/recovery.md.") \
     X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "How often this member has replaced a store that differed from what most members have, since the start.") \
-    X(CHECK_EQUAL,         GAUGE,   "quoral_consistency_check_members", "result=\"equal\"", "The other members by their result in the last consistency check that this member ran: docs/recovery.md.") \
-    X(CHECK_DIFFERENT,     GAUGE,   "quoral_consistency_check_members", "result=\"different\"", "The other members by their result in the last consistency check that this member ran: docs/recovery.md.") \
-    X(CHECK_NOT_COMPARED,  GAUGE,   "quoral_consistency_check_members", "result=\"not_compared\"", "The other members by their result in the last consistency check that this member ran: docs/recovery.md.") \
+    X(CHECK_EQUAL,         GAUGE,   "quoral_consistency_check_members", "result=\"equal\"", "The other members by their result in the last consistency check that this member ran: docs/guides/recovery.md.") \
+    X(CHECK_DIFFERENT,     GAUGE,   "quoral_consistency_check_members", "result=\"different\"", "The other members by their result in the last consistency check that this member ran: docs/guides/recovery.md.") \
+    X(CHECK_NOT_COMPARED,  GAUGE,   "quoral_consistency_check_members", "result=\"not_compared\"", "The other members by their result in the last consistency check that this member ran: docs/guides/recovery.md.") \
     X(BACKUP_LAST,         GAUGE,   "quoral_backup_last_seconds", "", "When the newest backup that this member has made by itself was begun, in seconds since 1970. 0: there is none.") \
     X(BACKUP_BYTES,        GAUGE,   "quoral_backup_bytes", "", "Size of the last backup since the start.") \
     X(BACKUP_RESULT,       RESULT,  "quoral_backup_result", "", "1 if the last attempt at a backup since the start was successful, 0 if not.") \
@@ -70,7 +70,7 @@
     X(LEASES_EXPIRED,      COUNTER, "etcd_debugging_server_lease_expired_total", "", "The total number of expired leases.") \
     X(LEASE_CHECKPOINTS,   COUNTER, "quoral_lease_checkpoints_total", "", "Remaining TTLs of leases that were recorded.") \
     X(INSTANCES_EXPIRED,   COUNTER, "quoral_service_instances_expired_total", "", "Instances of services whose lease has expired.") \
-    X(SERVICES_EXPIRED,    COUNTER, "quoral_service_mass_expiries_total", "", "Mass expiries of a service's instances, which make them suspects: docs/services.md.") \
+    X(SERVICES_EXPIRED,    COUNTER, "quoral_service_mass_expiries_total", "", "Mass expiries of a service's instances, which make them suspects: docs/guides/services.md.") \
     X(CLIENT_SENT,         COUNTER, "etcd_network_client_grpc_sent_bytes_total", "", "The total number of bytes sent to grpc clients.") \
     X(CLIENT_RECEIVED,     COUNTER, "etcd_network_client_grpc_received_bytes_total", "", "The total number of bytes received from grpc clients.") \
     X(WATCH_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"watch\",Type=\"receive\"", "Streams ended because of a message that could not be received.") \

@@ -7,7 +7,7 @@
 #include "actors/runtime/outbox.h"
 
 /* Replicator and election drain their control mailbox first, so that a FENCE never waits behind
- * proposals (docs/CONSENSUS.md). Order holds only within one edge. */
+ * proposals (docs/internals/consensus.md). Order holds only within one edge. */
 typedef enum { MAILBOX_DATA, MAILBOX_CONTROL, MAILBOX_COUNT } mailbox_id_t;
 
 enum { WIRING_KINDS_MAX = 10 };

@@ -1,5 +1,5 @@
-/* service: instances of services under /services/<name>/<instance> (docs/services.md): who is there, who comes and
- * goes, and what an operator does about it. What registers is in service_run.c. */
+/* service: instances of services under /services/<name>/<instance> (docs/guides/services.md): who is there, who comes
+ * and goes, and what an operator does about it. What registers is in service_run.c. */
 #include "cli/service/service.h"
 
 #include <inttypes.h>

@@ -420,7 +420,7 @@ const command_t command_service_render = {
     .arguments = "TEMPLATE FILE [-- COMMAND [ARGUMENTS]]",
     .summary = "Rewrites a file whenever the instances of services change, and runs a command",
     .text =
-        "Fills the template (docs/services.md) with the instances, for proxies and other "
+        "Fills the template (docs/guides/services.md) with the instances, for proxies and other "
         "programs that know nothing of\n"
         "Quoral. The file is replaced whole or not at all, then COMMAND runs, as it does at the "
         "start. Instances\n"

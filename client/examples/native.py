@@ -1,4 +1,4 @@
-"""A prefix as a local map that equals the store, over plain ZeroMQ (docs/protocol.md). With python3-zmq, python3-protobuf and protoc:
+"""A prefix as a local map that equals the store, over plain ZeroMQ (docs/reference/protocol.md). With python3-zmq, python3-protobuf and protoc:
 export PYTHONPATH=$(mktemp -d); protoc -I messages --python_out=$PYTHONPATH messages/native.proto messages/etcd/*.proto; touch $PYTHONPATH/etcd/__init__.py
 python3 client/examples/native.py tcp://127.0.0.1:2381 PREFIX"""
 import itertools, struct, sys, zmq, native_pb2 as native, etcd.kv_pb2 as kv_pb2

@@ -1,4 +1,4 @@
-/* client_follow: tracks and reports the revision that a service instance has applied (docs/services.md, "Who has
+/* client_follow: tracks and reports the revision that a service instance has applied (docs/guides/services.md, "Who has
  * applied a change"). Pure; embedded in a registration.
  *
  *     ABSENT --key put at revision K--> APPEARED --applied up to K--> CAUGHT_UP

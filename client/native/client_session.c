@@ -14,7 +14,7 @@
 
 enum {
     FLIGHT_MAX = 4096,       /* what servers take */
-    SILENT_INTERVALS = 3,    /* docs/protocol.md, "Heartbeats" */
+    SILENT_INTERVALS = 3,    /* docs/reference/protocol.md, "Heartbeats" */
     PAUSE_FIRST_US = 100000, /* after all endpoints have failed in turn; doubles */
     PAUSE_MAX_US = 2000000,
     REFUSALS_IN_A_ROW = 3,      /* from one member: it has no leader, another one may */
@@ -280,7 +280,7 @@ static void on_error(client_session_t *self, const native_message_t *message, ui
     }
 }
 
-/* Whatever was sent before this message must be here; see "octets" in docs/protocol.md. */
+/* Whatever was sent before this message must be here; see "octets" in docs/reference/protocol.md. */
 static bool is_complete(const client_session_t *self, const native_header_t *header)
 {
     return header->octets == self->received;

@@ -1,5 +1,6 @@
 /* client_session: calls to one member of a cluster at a time, and to the next when that one fails. Pure: the sockets
- * are the shell's. One instance per client handle, owned by its thread. Speaks the requests of docs/protocol.md.
+ * are the shell's. One instance per client handle, owned by its thread. Speaks the requests of
+ * docs/reference/protocol.md.
  *
  * A *link* is one DEALER connected to one endpoint, with a number that is never used twice. client_session_link says
  * which one there should be; the shell makes it so, and tells the number with whatever comes from it.

@@ -1,6 +1,6 @@
 /* client_upload: splits large requests into PART messages and paces what a session sends, so that lease renewals and
- * heartbeats never queue behind much data (docs/protocol.md, "Large messages and slow links"). Pure; embedded in
- * client_session.
+ * heartbeats never queue behind much data (docs/reference/protocol.md, "Large messages and slow links"). Pure; embedded
+ * in client_session.
  *
  * The member does not acknowledge requests. The client sends a PING after each NATIVE_PART_BYTES instead, and the PONG
  * confirms that they have arrived. */

@@ -1,5 +1,5 @@
 # A three-member Quoral cluster for Kubernetes, with TLS for clients and peers, and CURVE for ZeroMQ clients. Set your
-# image's name before applying this file. docs/kubernetes.md covers its use and membership changes.
+# image's name before applying this file. docs/guides/kubernetes.md covers its use and membership changes.
 #
 # All members share the secret quoral-certificates. It holds the directory certificates/quoral that this command
 # creates:

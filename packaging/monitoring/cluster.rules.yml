@@ -1,6 +1,6 @@
 # Alerts that apply to any etcd-compatible cluster. Omit this file if you load etcd's own alerts (its mixin), which are
 # equivalent. Like those, these rules select jobs whose name contains "etcd". prometheus.yml labels each cluster.
-# docs/operations.md describes how to respond.
+# docs/guides/monitoring.md describes how to respond.
 groups:
   - name: cluster
     rules:

@@ -1,4 +1,4 @@
-# An example configuration for `./dev cluster`, using the rule files in this directory. See docs/operations.md.
+# An example configuration for `./dev cluster`, using the rule files in this directory. See docs/guides/monitoring.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

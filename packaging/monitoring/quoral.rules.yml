@@ -1,5 +1,5 @@
 # Alerts specific to Quoral: backups, unreclaimed disk space, watch caches and subscribers, services, and resynchronized
-# members. docs/operations.md describes how to respond, and docs/METRICS.md explains the metrics.
+# members. docs/guides/monitoring.md describes how to respond, and docs/reference/metrics.md explains the metrics.
 groups:
   - name: quoral-data
     rules:
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has refused logins, since too many had a wrong password"
 
-      # One or two expired instances count only if they set suspect_ms (docs/services.md).
+      # One or two expired instances count only if they set suspect_ms (docs/guides/services.md).
       - alert: QuoralServiceLost
         expr: increase(quoral_service_mass_expiries_total[15m]) > 0
         labels: {severity: critical}

@@ -1,5 +1,5 @@
 /* flag_table: every command-line flag of the API's server (3.7), with what this program makes of it.
- * The one place that knows names, types, defaults and help; docs/configuration.md says the same for
+ * The one place that knows names, types, defaults and help; docs/reference/configuration.md says the same for
  * readers. Pure.
  *
  * X(id, "name", type, "default", support, section, in_file, "detail", "help")

@@ -2,7 +2,7 @@
  * supplies the function that reads the file (options_shell.h has the real one).
  *
  * The syntax and the messages are etcd's, so that existing command lines and unit files work. An unsupported flag is
- * reported by name, never silently ignored. docs/configuration.md lists every flag. */
+ * reported by name, never silently ignored. docs/reference/configuration.md lists every flag. */
 #pragma once
 
 #include "actors/gateway/web/console/console.h"

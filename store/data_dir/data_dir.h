@@ -1,6 +1,6 @@
 /* data_dir: the layout of a member's data directory, its lock, and which generation of the store
  * is in force. Not pure: reads and writes through io. One owner, who may let two threads use it in turns
- * (store/data_dir/generations.h); docs/data_directory.md.
+ * (store/data_dir/generations.h); docs/internals/data_directory.md.
  *
  *   <data>/member/LOCK            locked while a process uses the directory; holds its process id
  *   <data>/member/wal/            the write-ahead log, unless it has a directory of its own

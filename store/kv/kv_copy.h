@@ -1,8 +1,8 @@
 /* kv_copy: incrementally copies all rows of one store into another, in key order. Pure; one owner.
  *
  * An interrupted copy resumes after the target's last key. This works because a store always recovers to an exact
- * prefix of its writes (docs/data_directory.md). The source must not change in between, except for deleted rows that
- * LevelDB resurrects (store/migrate/legacy_repair.h). */
+ * prefix of its writes (docs/internals/data_directory.md). The source must not change in between, except for deleted
+ * rows that LevelDB resurrects (store/migrate/legacy_repair.h). */
 #pragma once
 
 #include "store/kv/kv.h"

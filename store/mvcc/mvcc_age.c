@@ -1,4 +1,4 @@
-/* Timestamps never decrease from one revision to the next (docs/CONSENSUS.md), so binary search works. */
+/* Timestamps never decrease from one revision to the next (docs/internals/consensus.md), so binary search works. */
 #include "store/mvcc/mvcc_age.h"
 
 #include "store/mvcc/mvcc_internal.h"

@@ -91,7 +91,7 @@ static void on_stands(subscribers_t *self, subscriber_t *one)
 
 static void on_frame(subscribers_t *self, subscriber_t *one, uint8_t flags, slice_t body)
 {
-    enum { TOPIC, HEADER, CHANGE }; /* docs/protocol.md */
+    enum { TOPIC, HEADER, CHANGE }; /* docs/reference/protocol.md */
     slice_t value;
     if (flags & ZMTP_COMMAND) {
         on_command(self, one, body);

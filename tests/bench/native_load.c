@@ -1,4 +1,4 @@
-/* native_load: drives one server over the native protocol (docs/protocol.md) and prints one line of JSON.
+/* native_load: drives one server over the native protocol (docs/reference/protocol.md) and prints one line of JSON.
  *
  * native_load MODE ENDPOINT INFLIGHT REQUESTS [CLIENTS [KEYS]]     MODE: put or get; ENDPOINT: tcp://host:port
  *

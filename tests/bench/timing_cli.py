@@ -1,4 +1,4 @@
-"""How quickly `quoralctl lock --stop-when-lost` stops a command that ignores SIGTERM (docs/quoralctl.md)."""
+"""How quickly `quoralctl lock --stop-when-lost` stops a command that ignores SIGTERM (docs/reference/quoralctl.md)."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""The times that docs/services.md, docs/quoralctl.md and docs/BENCHMARKS.md state for services."""
+"""The times that docs/guides/services.md, docs/reference/quoralctl.md and docs/BENCHMARKS.md state for services."""
 
 import os
 import signal

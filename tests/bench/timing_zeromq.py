@@ -1,4 +1,4 @@
-"""Times that docs/protocol.md and docs/libquoral.md state."""
+"""Times that docs/reference/protocol.md and docs/reference/libquoral.md state."""
 
 import os
 import signal

@@ -1,5 +1,5 @@
 /* Fuzzes the plain change messages that programs without a client library subscribe to. Each simulated subscriber keeps
- * a copy of its keys according to the rule in docs/protocol.md. The input writes keys, drops messages, disconnects and
+ * a copy of its keys according to the rule in docs/reference/protocol.md. The input writes keys, drops messages, disconnects and
  * reconnects subscribers, and compacts the history. After each message, a copy must equal the store at the copy's
  * revision. Once no more messages are dropped, it must reach the latest revision. */
 #include <assert.h>
@@ -87,7 +87,7 @@ static void check(const world_t *world, size_t i)
     }
 }
 
-/* Applies a message to a subscriber's copy, according to the rule in docs/protocol.md. */
+/* Applies a message to a subscriber's copy, according to the rule in docs/reference/protocol.md. */
 static void follow(world_t *world, size_t i, const slice_t *frames, size_t count)
 {
     follower_t *follower = &world->followers[i];

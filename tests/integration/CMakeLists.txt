@@ -1,4 +1,4 @@
-# The programs that the integration tests start. The tests themselves run under pytest: docs/testing.md.
+# The programs that the integration tests start. The tests themselves run under pytest: docs/internals/testing.md.
 
 # For test_gaps.py: watch caches that are compared with the store, a load generator, and a relay that drops events.
 foreach(program gap_caches gap_load)

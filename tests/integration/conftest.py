@@ -1,4 +1,4 @@
-"""Entry point of the integration tests; docs/testing.md explains how to run and write them."""
+"""Entry point of the integration tests; docs/internals/testing.md explains how to run and write them."""
 
 import pytest
 

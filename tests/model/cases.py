@@ -95,7 +95,7 @@ CASES = [
     conf("allowed-alone-behind", ALONE + "ALONEBEHIND" + members(1, 2, 4), "the first of two commits what follows, too",
          full=True, slots=25),
 
-    # One rule off: Spin must find what breaks. The numbers are those of docs/CONSENSUS.md.
+    # One rule off: Spin must find what breaks. The numbers are those of docs/internals/consensus.md.
     off("NOFENCE", QUIET + "NOFENCE" + bounds(2, 1, 0), "S2", "no fence: vote first, tell the replicator later"),
     off("STALELEAD", QUIET + "STALELEAD" + bounds(2, 2, 0), "S2", "1: the fence does not end leadership"),
     off("OPENEARLY", E + "OPENEARLY" + bounds(2, 1, 1), "S7", "2: appends of a term that is not durable"),

@@ -16,7 +16,7 @@
  * A crash stops a whole member at any handler boundary: volatile state and inproc messages go, the disk
  * stays, the member comes back at once. (A long outage is the same as not being scheduled.)
  *
- * How to run it: check.py beside this file. What it shows: README.md; the rules: docs/CONSENSUS.md.
+ * How to run it: check.py beside this file. What it shows: README.md; the rules: docs/internals/consensus.md.
  *
  * Bounds: MAXT terms, MAXL log entries, MAXCRASH crashes in all; two records in flight to a disk.
  *

@@ -6,7 +6,7 @@
  *   sim_world.c     events in order of time, trace, failure
  *   sim_member.c    one member: its actors, mailboxes, disk, life and death
  *   sim_network.c   frames between members: delay, loss, duplication, reordering, partitions
- *   sim_consensus.c the rules of docs/CONSENSUS.md, checked on every message
+ *   sim_consensus.c the rules of docs/internals/consensus.md, checked on every message
  *   sim_reference.c what is committed, and what it means: the yardstick of all checks
  *   sim_clients.c   random requests, each answer checked
  *   sim_watch.c     watch streams, each event checked

@@ -1,4 +1,4 @@
-/* event_text: formats key changes as the server-sent events of /v3/events (docs/http.md). Pure; one owner.
+/* event_text: formats key changes as the server-sent events of /v3/events (docs/reference/http.md). Pure; one owner.
  *
  * Each event carries one revision, which is also its id. A large revision or a snapshot is split into several events,
  * and only the last one has that id, so a client that reconnects in between receives the whole revision again. A

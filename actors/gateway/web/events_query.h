@@ -1,4 +1,4 @@
-/* events_query: parses the parameters of a request for /v3/events (docs/http.md). Pure; one owner. */
+/* events_query: parses the parameters of a request for /v3/events (docs/reference/http.md). Pure; one owner. */
 #pragma once
 
 #include "base/buf.h"

@@ -1,5 +1,5 @@
-/* /v3/events (docs/http.md): streams key changes as server-sent events. A client that applies every event keeps a
- * correct copy of the keys across reconnects, member failures and compactions.
+/* /v3/events (docs/reference/http.md): streams key changes as server-sent events. A client that applies every event
+ * keeps a correct copy of the keys across reconnects, member failures and compactions.
  *
  *     SEEK      the client's revision is ahead of this store: find out whether we lag or the history was replaced
  *     SNAPSHOT  send all keys at one revision, because the client cannot resume from history

@@ -1,4 +1,4 @@
-/* /v3/targets (docs/discovery.md): lists services for Prometheus' http_sd. While authentication is enabled, the client
+/* /v3/targets (docs/guides/dns.md): lists services for Prometheus' http_sd. While authentication is enabled, the client
  * needs read permission for the services' keys. Prometheus can send a token, or a user name and password.
  *
  *     ANONYMOUS -> LOGIN (checks the password) -> AUTHORIZE (reads the keys) -> the list, once the directory is

@@ -1,6 +1,6 @@
-/* grants: decides what each subscriber may receive while authentication is enabled (docs/protocol.md, "Subscribing with
- * authentication"), and remembers the decisions so that they can be checked when permissions change. Pure; one per
- * native gateway, owned by its thread.
+/* grants: decides what each subscriber may receive while authentication is enabled (docs/reference/protocol.md,
+ * "Subscribing with authentication"), and remembers the decisions so that they can be checked when permissions change.
+ * Pure; one per native gateway, owned by its thread.
  *
  * The socket delivers a message to every connection that was granted a prefix of its topic. So a connection is never
  * granted the text that it sent, but only a complete topic that is no prefix of any other topic. */

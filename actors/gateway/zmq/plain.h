@@ -1,6 +1,6 @@
-/* plain: publishes changes in a text format for subscribers that have only a ZeroMQ binding (docs/protocol.md, "Plain
- * changes"). Pure; embedded in the publisher, which registers these subscriptions and schedules their progress
- * notifications like all others.
+/* plain: publishes changes in a text format for subscribers that have only a ZeroMQ binding
+ * (docs/reference/protocol.md, "Plain changes"). Pure; embedded in the publisher, which registers these subscriptions
+ * and schedules their progress notifications like all others.
  *
  *     subscription:  K prefix *
  *     message:       [subscription] [after] [revision] ([put] [key] [value] / [delete] [key] [])...

@@ -1,4 +1,4 @@
-/* publisher: what goes to the publish socket of the native protocol, and when (docs/protocol.md,
+/* publisher: what goes to the publish socket of the native protocol, and when (docs/reference/protocol.md,
  * "Events"): registrations by subscription, positions, events of whole revisions, marks. Pure; one per
  * native gateway, owned by its thread.
  *

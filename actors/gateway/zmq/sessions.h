@@ -1,5 +1,5 @@
-/* sessions: the clients of the native protocol and their calls (docs/protocol.md): greeting, heartbeats, calls over
- * the request core, windows. Messages in, messages out. Pure; one per native gateway, owned by its thread.
+/* sessions: the clients of the native protocol and their calls (docs/reference/protocol.md): greeting, heartbeats,
+ * calls over the request core, windows. Messages in, messages out. Pure; one per native gateway, owned by its thread.
  *
  * Each turn: what the socket has goes to sessions_input; sessions_tick looks at the time; the request core
  * is stepped; then sessions_output is asked until there is nothing more to send. */

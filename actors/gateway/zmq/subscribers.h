@@ -6,7 +6,7 @@
  * there once, and what goes to one socket in a turn goes in one system call. With CURVE the publish socket is libzmq's.
  *
  * What a subscriber does not take waits for it, up to LIMIT_NATIVE_PUBLISH_QUEUE publications, LIMIT_NATIVE_QUEUED for
- * all, and the bounds of the backlog; what comes then is lost for it, which it notices (docs/protocol.md).
+ * all, and the bounds of the backlog; what comes then is lost for it, which it notices (docs/reference/protocol.md).
  *
  * Connections and bytes are zmtp_server's: subscribers_server is what the shell feeds and asks. */
 #pragma once

@@ -1,4 +1,4 @@
-// Follow keeps a map that equals the store for a prefix, with nothing but ZeroMQ (docs/follow.md). With libzmq3-dev:
+// Follow keeps a map that equals the store for a prefix, with nothing but ZeroMQ (docs/guides/subscribe.md). With libzmq3-dev:
 //
 //	go run . /config/ 127.0.0.1:2379
 package main

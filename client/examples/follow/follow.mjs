@@ -1,4 +1,4 @@
-// A Map that equals the store for a prefix, with nothing but ZeroMQ (docs/follow.md). After `npm install zeromq`:
+// A Map that equals the store for a prefix, with nothing but ZeroMQ (docs/guides/subscribe.md). After `npm install zeromq`:
 // node follow.mjs /config/ 127.0.0.1:2379
 import { Subscriber } from 'zeromq';
 

@@ -1,4 +1,4 @@
-"""A dictionary that equals the store for a prefix, with nothing but ZeroMQ (docs/follow.md). With python3-zmq:
+"""A dictionary that equals the store for a prefix, with nothing but ZeroMQ (docs/guides/subscribe.md). With python3-zmq:
 python3 follow.py /config/ 127.0.0.1:2379"""
 import base64
 import json

@@ -1,4 +1,4 @@
-"""Follows docs/migrating.md on three simulated machines, running its commands exactly as they are printed.
+"""Follows docs/guides/migrating.md on three simulated machines, running its commands exactly as they are printed.
 
 The machines share a network namespace that has the page's addresses. The test stands in for systemctl.
 """
@@ -14,7 +14,7 @@ from harness.cluster import TIMING
 from harness.manual import commands, sections
 from harness.stores import History
 
-PAGE = os.path.join(support.ROOT, "docs", "migrating.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "migrating.md")
 MEMBERS = ",".join("m%d=http://10.0.0.%d:2380" % (i, i) for i in (1, 2, 3))
 
 

@@ -86,7 +86,7 @@ class Deployment:
         return self
 
     def restore(self, backup):
-        """Returns a new cluster under the same conditions, restored as docs/production.md describes."""
+        """Returns a new cluster under the same conditions, restored as docs/guides/production.md describes."""
         restored = Deployment(self.build, self.new_cluster, self.conditions, self.link)
         peers = ",".join("%s=%s" % (member.label, member.peer_url) for member in restored.members)
         for member in restored.members:

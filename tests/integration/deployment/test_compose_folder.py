@@ -23,7 +23,7 @@ from harness.support import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
 
-PAGE = os.path.join(support.ROOT, "docs", "containers.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "containers.md")
 BUNDLE = os.path.join(docker_engine.DOCKER_DIR, "bundle")
 HEALTHY_S = 300  # health checks can time out on a busy machine
 PAUSE_S = 0.02

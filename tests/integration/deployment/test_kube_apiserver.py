@@ -1,4 +1,4 @@
-"""A real kube-apiserver 1.34 runs on Quoral, set up as in docs/kubernetes.md.
+"""A real kube-apiserver 1.34 runs on Quoral, set up as in docs/guides/kubernetes.md.
 
 tests/kubernetes/build compiles the programs on first use, which needs Go. The tests need root.
 """
@@ -237,7 +237,7 @@ class Machine:
         with open(path, encoding="utf-8") as file:
             spec = yaml.safe_load(file)["spec"]
         if "runAsUser" in json.dumps(spec):
-            support.fail("kubeadm sets a user, and docs/kubernetes.md says that it does not")
+            support.fail("kubeadm sets a user, and docs/guides/kubernetes.md says that it does not")
         return list(spec["containers"][0]["command"])
 
     def placed(self, what: str) -> List[str]:

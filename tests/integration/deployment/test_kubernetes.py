@@ -19,7 +19,7 @@ from harness.support import wait_until
 
 MANIFEST = os.path.join(support.ROOT, "docker", "kubernetes", "quoral.yaml")
 CLIENTS = os.path.join(support.ROOT, "docker", "kubernetes", "clients.yaml")
-PAGE = os.path.join(support.ROOT, "docs", "kubernetes.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "kubernetes.md")
 POLL_S = 0.3  # each poll starts a process
 PKI = "/etc/kubernetes/pki/etcd"
 
@@ -249,7 +249,7 @@ def start_client(pods: StatefulSet, deployment: Any) -> Pod:
 
 
 def test_worker_and_subscriber_pods_find_each_other(network, build):
-    """The commands of docs/kubernetes.md enable authentication first."""
+    """The commands of docs/guides/kubernetes.md enable authentication first."""
     pods = StatefulSet(build, network, "root,app")
     client = pods.client(pods.pods["quoral-0"])
     with open(PAGE, encoding="utf-8") as file:

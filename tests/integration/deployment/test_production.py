@@ -1,4 +1,4 @@
-"""Follows docs/production.md on three clean Debian 12 machines. Its commands run verbatim in one shell on the first
+"""Follows docs/guides/production.md on three clean Debian 12 machines. Its commands run verbatim in one shell on the first
 machine; only the line that sets the addresses is replaced.
 
 Needs a Docker engine that lets systemd run in a container.
@@ -16,7 +16,7 @@ from harness import support
 
 pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
 
-PAGE = os.path.join(support.ROOT, "docs", "production.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "production.md")
 ADDRESSES = "m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3\n"
 # A mail server that receives the alerts that the page's configuration sends to this machine.
 MAIL = """

@@ -1,4 +1,4 @@
-"""A subscriber of the native protocol, written from docs/protocol.md alone with pyzmq and protobuf: a cache that
+"""A subscriber of the native protocol, written from docs/reference/protocol.md alone with pyzmq and protobuf: a cache that
 follows the rule of section 9. Messages can be dropped on their way in.
 
 One thread: nothing happens but in the calls.

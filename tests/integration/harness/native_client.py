@@ -1,4 +1,4 @@
-"""A client of the native protocol (docs/protocol.md) on pyzmq, written from that text alone: for tests.
+"""A client of the native protocol (docs/reference/protocol.md) on pyzmq, written from that text alone: for tests.
 
 One thread; whoever waits for an answer answers the server's PINGs meanwhile. Needs python3-zmq.
 """

@@ -182,7 +182,7 @@ def test_each_key_receives_only_what_its_user_may_read(site):
 
 def test_subscriber_in_the_manual(site):
     site.enable()
-    with open(os.path.join(support.ROOT, "docs", "follow.md"), encoding="utf-8") as page:
+    with open(os.path.join(support.ROOT, "docs", "guides", "subscribe.md"), encoding="utf-8") as page:
         source = re.search(r"```py\n(.*?)```", page.read(), re.S)[1]
     for printed, actual in (("tcp://127.0.0.1:2382", site.member.publish), ('"server', '"%s/server' % site.keys.own),
                             ('"worker', '"%s/ada' % site.keys.own)):

@@ -274,7 +274,7 @@ def test_files_are_rotated_without_a_failed_request(new_member, directory, expec
     expect_refused(server, client_flags(new, new_client), "revoked certificate")
 
 
-# ---- docs/security.md ----
+# ---- docs/guides/tls.md ----
 
 # The harness closes the ZeroMQ ports with these variables, and the manual's commands need them open.
 PROLOGUE = "set -e\nip link set lo up\nserver=\nunset QUORAL_LISTEN_NATIVE_URLS QUORAL_LISTEN_PUBLISH_URLS\n"
@@ -320,7 +320,7 @@ def test_commands_in_the_manual(build, directory):
     unshare = ["unshare", "--net", "--pid", "--fork", "--kill-child"] + (["--map-root-user"] if os.geteuid() else [])
     if subprocess.run(unshare + ["true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
         support.skip("cannot create network and PID namespaces")
-    manual = pathlib.Path(support.ROOT, "docs", "security.md").read_text(encoding="utf-8")
+    manual = pathlib.Path(support.ROOT, "docs", "guides", "tls.md").read_text(encoding="utf-8")
     blocks = re.findall("^```sh\n(.*?)^```", manual, flags=re.M | re.S)
     script, ready = PROLOGUE, support.READY[0].decode()
     for command in "".join(block for block in blocks if "…" not in block).replace("\\\n", "").splitlines():

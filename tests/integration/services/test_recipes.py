@@ -1,4 +1,4 @@
-"""docs/recipes.md as it is printed: the shell, Python and C programs of a recipe run side by side, and the test then
+"""docs/guides/recipes.md as it is printed: the shell, Python and C programs of a recipe run side by side, and the test then
 causes the failures that the recipe handles. Holders and workers are killed or stopped past their leases, configurations
 are broken, and the cluster's leader dies."""
 
@@ -15,8 +15,8 @@ from harness import manual, resources, support
 from harness.support import wait_until
 from services.world import POLL_S
 
-PAGE = pathlib.Path(support.ROOT, "docs", "recipes.md")
-LOCKS_PAGE = pathlib.Path(support.ROOT, "docs", "locks.md")
+PAGE = pathlib.Path(support.ROOT, "docs", "guides", "recipes.md")
+LOCKS_PAGE = pathlib.Path(support.ROOT, "docs", "guides", "locks.md")
 EXAMPLES = pathlib.Path(support.ROOT, "client", "examples")
 RECIPES = ["Configuration", "Locks", "Leaders", "Services", "Work queues"]
 SETUP = "What they need"
@@ -155,7 +155,7 @@ def test_configuration_is_followed_unless_it_is_broken(reader):
 
 
 class Account:
-    """A resource outside the store that refuses older tokens, with the statement from docs/locks.md."""
+    """A resource outside the store that refuses older tokens, with the statement from docs/guides/locks.md."""
 
     def __init__(self):
         self.update = re.search(r"```sql\n(.*?)```", LOCKS_PAGE.read_text(encoding="utf-8"), re.S)[1]

@@ -1,4 +1,4 @@
-"""`quoralctl service render`: the files that it writes, and Debian's HAProxy and nginx as in docs/services.md."""
+"""`quoralctl service render`: the files that it writes, and Debian's HAProxy and nginx as in docs/guides/services.md."""
 
 import collections
 import http.client
@@ -18,7 +18,7 @@ from harness.program import python_program
 from harness.support import wait_until
 from services.world import LONG_TTL_S, World
 
-PAGE = os.path.join(support.ROOT, "docs", "services.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "services.md")
 
 # ---- files ----
 

@@ -1,4 +1,4 @@
-"""docs/services.md: its commands and programs run as they are printed, and do what the page promises.
+"""docs/guides/services.md: its commands and programs run as they are printed, and do what the page promises.
 
 test_service_render.py follows the section about proxies.
 """
@@ -14,7 +14,7 @@ from harness import manual, support
 from harness.support import wait_until
 from services.world import POLL_S
 
-PAGE = os.path.join(support.ROOT, "docs", "services.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "services.md")
 SUSPECTS, SHARDS, APPLIED = "When most expire at once", "Shards", "Who has applied a change"
 SHARD_COUNT = 64
 

@@ -1,4 +1,4 @@
-"""Runs the JSON gateway commands in docs/http.md verbatim, except for the address."""
+"""Runs the JSON gateway commands in docs/reference/http.md verbatim, except for the address."""
 
 import json
 import os
@@ -7,7 +7,7 @@ import subprocess
 
 from harness import support
 
-PAGE = os.path.join(support.ROOT, "docs", "http.md")
+PAGE = os.path.join(support.ROOT, "docs", "reference", "http.md")
 PRINTED = "127.0.0.1:2379"
 END = "== end of a command =="
 

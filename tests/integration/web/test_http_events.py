@@ -261,7 +261,7 @@ def test_followers_have_the_right_map_through_faults(new_cluster, seed, scale):
 def test_documented_commands_print_a_key(member, client):
     support.need_programs("curl", "jq")
     client.put("/services/api/1", "up")
-    with open(support.ROOT + "/docs/http.md", encoding="utf-8") as f:
+    with open(support.ROOT + "/docs/reference/http.md", encoding="utf-8") as f:
         commands = [c for c in re.findall(r"```sh\n(.*?)```", f.read(), re.S) if "/v3/events" in c]
     assert len(commands) >= 2
     for command in commands:

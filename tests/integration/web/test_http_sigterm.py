@@ -209,30 +209,30 @@ def test_debug_vars_are_as_in_etcd(both):
 
 
 def documented():
-    """The patterns of names in docs/METRICS.md: (of what is there, of what is left out)."""
-    with open(os.path.join(support.ROOT, "docs", "METRICS.md")) as f:
+    """The patterns of names in docs/reference/metrics.md: (of what is there, of what is left out)."""
+    with open(os.path.join(support.ROOT, "docs", "reference", "metrics.md")) as f:
         text = f.read()
     there, left_out = [], []
     for section in re.split(r"^## ", text, flags=re.M):
         names = left_out if section.startswith(("Without a meaning", "Not yet")) else there
         names += re.findall(r"`([a-z0-9_*]+)(?:\{[a-z,_]+\})?`", section)
-    check(there and left_out, "no sections of docs/METRICS.md about what is there and what is not")
+    check(there and left_out, "no sections of docs/reference/metrics.md about what is there and what is not")
     return there, left_out
 
 
 def compare_families(ours, theirs):
-    """What only one of them has is in docs/METRICS.md, and what that names as left out is not here."""
+    """What only one of them has is in docs/reference/metrics.md, and what that names as left out is not here."""
     ours, theirs = ({re.sub("_(bucket|sum|count)$", "", name) for name in page} for page in (ours, theirs))
     there, left_out = documented()
 
     def is_in(name, patterns):
         return any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
     for name in sorted(theirs - ours):
-        check(is_in(name, left_out), "%s is neither there nor named in docs/METRICS.md as left out" % name)
+        check(is_in(name, left_out), "%s is neither there nor named in docs/reference/metrics.md as left out" % name)
     for name in sorted(ours - theirs):
-        check(is_in(name, there), "%s is not etcd's, and docs/METRICS.md says nothing of it" % name)
+        check(is_in(name, there), "%s is not etcd's, and docs/reference/metrics.md says nothing of it" % name)
     for name in sorted(ours):
-        check(not is_in(name, left_out), "docs/METRICS.md says that %s is left out, but it is there" % name)
+        check(not is_in(name, left_out), "docs/reference/metrics.md says that %s is left out, but it is there" % name)
 
 
 def alike(page, name):

@@ -92,7 +92,7 @@ def test_rules_pass_promtool():
 
 def list_members(build, member, directory):
     """Writes members.json with the command from the manual."""
-    with open(os.path.join(support.ROOT, "docs", "operations.md"), encoding="utf-8") as manual:
+    with open(os.path.join(support.ROOT, "docs", "guides", "monitoring.md"), encoding="utf-8") as manual:
         command = re.search(r"```sh\n(quoralctl member list.*?)```", manual.read(), re.S)[1]
     environment = dict(os.environ, ETCDCTL_ENDPOINTS=member.target, ETCDCTL_DIAL_TIMEOUT="60s",
                        ETCDCTL_COMMAND_TIMEOUT="60s",
@@ -101,7 +101,7 @@ def list_members(build, member, directory):
 
 
 def test_alerts_named_in_the_manual_exist():
-    with open(os.path.join(support.ROOT, "docs", "operations.md"), encoding="utf-8") as manual:
+    with open(os.path.join(support.ROOT, "docs", "guides", "monitoring.md"), encoding="utf-8") as manual:
         named = set(re.findall(r"`(Quoral\w+)`", manual.read()))
     assert named and named <= set(re.findall(r"alert: (\w+)", "".join(map(page, RULES))))
 

@@ -1,6 +1,6 @@
 """The plain change messages, which let a program watch keys with only a ZeroMQ binding.
 
-These tests check the frames, the programs in docs/follow.md, and the examples in client/examples/follow.
+These tests check the frames, the programs in docs/guides/subscribe.md, and the examples in client/examples/follow.
 """
 
 import base64
@@ -25,7 +25,7 @@ from harness.native_client import new_socket
 from harness.program import Program
 from zeromq.store import Store
 
-PAGE = os.path.join(support.ROOT, "docs", "follow.md")
+PAGE = os.path.join(support.ROOT, "docs", "guides", "subscribe.md")
 EXAMPLES = os.path.join(support.ROOT, "client", "examples", "follow")
 STAND_IN = os.path.join(support.HERE, "programs", "node", "zeromq")
 PREFIX = b"/config/"

@@ -190,7 +190,7 @@ def test_program_builds_with_pkg_config(libraries, directory, compiler, linking)
 
     flags = ask("--cflags", "--libs", "quoral")
     if linking == "static":
-        # Not --static: libquoral.a alone is meant, with the others as they usually are (docs/libquoral.md).
+        # Not --static: libquoral.a alone is meant, with the others as they usually are (docs/reference/libquoral.md).
         flags = ask("--cflags", "quoral") + [ask("--variable=libdir", "quoral")[0] + "/libquoral.a"]
         flags += ask("--libs", "libzmq", "jansson") + ["-lpthread"]
     run(compiler, *(["-std=c11"] if compiler == "cc" else ["-x", "c++"]), "-Wall", "-Wextra", "-Wpedantic", "-Werror",

@@ -1,4 +1,4 @@
-"""Gap-free caches over ZeroMQ: snapshots, events, marks and repairs, spoken as docs/protocol.md says by a subscriber
+"""Gap-free caches over ZeroMQ: snapshots, events, marks and repairs, spoken as docs/reference/protocol.md says by a subscriber
 written from it alone (native_cache.py), against running members.
 
 Messages are lost on the subscriber's side: at random, and on purpose the last of a revision, and the last of a prefix,

@@ -1,4 +1,4 @@
-"""The Python client in programs of its own: installation with pip, docs/python.md, the examples, fork and CURVE."""
+"""The Python client in programs of its own: installation with pip, docs/reference/python.md, the examples, fork and CURVE."""
 
 import importlib.util
 import os
@@ -15,7 +15,7 @@ from harness.cluster import CALM
 from harness.program import Program
 from harness.public_api import run
 
-PAGE = os.path.join(support.ROOT, "docs", "python.md")
+PAGE = os.path.join(support.ROOT, "docs", "reference", "python.md")
 PRINTED = "tcp://127.0.0.1:2381"
 SAYS = ["hello 2", "b'greeting' b'hello'", "True [", "changed: b'config/color'", "b'red' 1 ", "ALIVE",
         "written while held: True ", "tcp://127.0.0.1:5555 {'zone': 'a'}", "{b'config/color': b'blue'}"]

@@ -1,4 +1,4 @@
-/* Shows the native protocol's frames byte by byte as docs/protocol.md has them, that what is written is read
+/* Shows the native protocol's frames byte by byte as docs/reference/protocol.md has them, that what is written is read
  * again, and that everything else is told apart by what is wrong with it. */
 #include "messages/native_frame.h"
 #include "tests/support/test.h"

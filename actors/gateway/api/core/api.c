@@ -159,8 +159,8 @@ static void on_restored(api_t *self, msg_restored_t *restored)
     api_refresh_members(self);
 }
 
-/* The store has diverged and waits for a snapshot (docs/CONSENSUS.md). Until then the member cannot read it or learn
- * the result of a proposal, so clients must fail over. A proposal in flight may still be applied by the other
+/* The store has diverged and waits for a snapshot (docs/internals/consensus.md). Until then the member cannot read it
+ * or learn the result of a proposal, so clients must fail over. A proposal in flight may still be applied by the other
  * members. */
 static void on_repair(api_t *self)
 {

@@ -1,4 +1,4 @@
-/* Native/Snapshot, and what it shares with Native/Events (docs/protocol.md).
+/* Native/Snapshot, and what it shares with Native/Events (docs/reference/protocol.md).
  *
  * A snapshot is a RangeStream of what a subscription covers, with a header in every page. A serializable
  * one, and every repair, may ask for a store that has come to a revision: the client has seen it

@@ -1,4 +1,4 @@
-/* Native/Events (docs/protocol.md): what a subscriber has missed, from history. Read in slices, each from
+/* Native/Events (docs/reference/protocol.md): what a subscriber has missed, from history. Read in slices, each from
  * a view of its own, so that a stalled client pins nothing; pages stay below the largest request, but
  * for a single event that is larger. */
 #include <assert.h>

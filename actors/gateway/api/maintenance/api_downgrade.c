@@ -1,5 +1,5 @@
 /* Downgrade: in etcd, this prepares a cluster for members of the previous version. Quoral has no such mode: it
- * implements one version of the API, and rollbacks work differently (docs/upgrading.md). Invalid requests and
+ * implements one version of the API, and rollbacks work differently (docs/guides/upgrading.md). Invalid requests and
  * cancellations get etcd's responses. A request that etcd would accept is rejected. */
 #include "actors/gateway/api/maintenance/api_maintenance.h"
 #include "messages/field_numbers.h"

@@ -1,7 +1,7 @@
 """Python client for Quoral, a replicated key-value store.
 
 It offers reads, writes, transactions, watch caches, leases, locks and service discovery over ZeroMQ. Start with
-`quoral.Client`, or with `quoral.aio.Client` for asyncio. The manual is docs/python.md.
+`quoral.Client`, or with `quoral.aio.Client` for asyncio. The manual is docs/reference/python.md.
 """
 
 from ._fleet import Event, Instance, Reason

@@ -1,4 +1,4 @@
-"""Encodes and decodes the messages of the ZeroMQ protocol (docs/protocol.md, sections 3 and 9)."""
+"""Encodes and decodes the messages of the ZeroMQ protocol (docs/reference/protocol.md, sections 3 and 9)."""
 
 from __future__ import annotations
 

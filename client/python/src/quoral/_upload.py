@@ -1,5 +1,5 @@
 """Splits large requests into PART messages and paces what a session sends, so that lease renewals and heartbeats never
-queue behind much data (docs/protocol.md, "Large messages and slow links"). No I/O.
+queue behind much data (docs/reference/protocol.md, "Large messages and slow links"). No I/O.
 
 The member does not acknowledge requests. The client sends a PING after each PART_BYTES instead, and the PONG confirms
 that they have arrived. The client keeps no more bytes in flight than were confirmed in the last one or two periods.

@@ -264,7 +264,7 @@ TEST(a_needless_retransmission_does_not_cause_another)
     }
 }
 
-/* These are the lowest link speeds in docs/CONSENSUS.md. */
+/* These are the lowest link speeds in docs/internals/consensus.md. */
 TEST(each_chunk_must_arrive_within_the_silence_limit)
 {
     scenario_t scenario = {.keys = 3, .value_bytes = LIMIT_REQUEST_BYTES, .rate = MBIT / 2};

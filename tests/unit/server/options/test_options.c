@@ -928,10 +928,10 @@ TEST(test_help_names_every_flag)
     buf_deinit(&out);
 }
 
-/* docs/configuration.md has a line for each. */
+/* docs/reference/configuration.md has a line for each. */
 TEST(test_documentation_names_every_flag)
 {
-    FILE *file = fopen(SOURCE_DIRECTORY "/docs/configuration.md", "r");
+    FILE *file = fopen(SOURCE_DIRECTORY "/docs/reference/configuration.md", "r");
     assert_non_null(file);
     buf_t text = {0};
     for (size_t got = 1; got > 0;) {
@@ -944,7 +944,7 @@ TEST(test_documentation_names_every_flag)
     for (unsigned i = 0; i < FLAG_COUNT; i++) {
         char *line = xasprintf("\n| `--%s` | ", flag_info((flag_t)i)->name);
         if (!strstr((const char *)text.data, line)) {
-            fail_msg("docs/configuration.md lacks --%s", flag_info((flag_t)i)->name);
+            fail_msg("docs/reference/configuration.md lacks --%s", flag_info((flag_t)i)->name);
         }
         free(line);
     }

@@ -92,7 +92,7 @@ export function bytePieces(bytes, kept) {
     return runs.map((run) => (/^[\x20-\x7e]/.test(run) ? [run, false] : [escapes(run), true]));
 }
 
-/** Returns the subscription topic (docs/protocol.md) for a prefix or a single key, with previous values. */
+/** Returns the subscription topic (docs/reference/protocol.md) for a prefix or a single key, with previous values. */
 export function subscription(bytes, isKey) {
     return 'P' + bytes.replaceAll('\0', '\0\xff') + (isKey ? '\0\x01' : '');
 }

@@ -1,4 +1,4 @@
-/* Gaps: subscribers that follow the rule for caches (docs/protocol.md) either show the store as it was at the
+/* Gaps: subscribers that follow the rule for caches (docs/reference/protocol.md) either show the store as it was at the
  * revision they name, or know that they have missed something; whatever is lost on the way, whatever is
  * compacted, however often the publisher's own watcher is lost; and they all end up with the newest store.
  *
