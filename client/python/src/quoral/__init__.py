@@ -17,7 +17,7 @@ from .operations import (Deleted, Found, Operation, Outcome, Written, delete, de
                          txn)
 from .services import Discovery, Lease, Service
 
-__version__ = "0.8.0"
+__version__ = "0.8.1"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Found", "Instance", "KeyValue", "Lease",
     "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Prefix", "Reason", "Service", "ServiceState",
