@@ -1,6 +1,6 @@
 # Alerts that apply to any etcd-compatible cluster. Omit this file if you load etcd's own alerts (its mixin), which are
 # equivalent. Like those, these rules select jobs whose name contains "etcd". prometheus.yml labels each cluster.
-# docs/guides/monitoring.md describes how to respond.
+# docs/guides/monitoring.md lists the alerts and links to the remedies.
 groups:
   - name: cluster
     rules:
@@ -9,42 +9,42 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is unreachable"
 
       - alert: QuoralNoQuorum
         expr: sum by (job, cluster) (up{job=~".*etcd.*"}) <= count by (job, cluster) (up{job=~".*etcd.*"}) / 2
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: only {{ $value }} members answer, and more than half are needed for writes"
+          summary: "{{ $labels.cluster }}: only {{ $value }} members are reachable, but writes need a majority"
 
       - alert: QuoralNoLeader
         expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: it serves neither writes nor linearizable reads"
+          summary: "{{ $labels.instance }} has no leader and cannot serve writes or linearizable reads"
 
       - alert: QuoralLeaderChangesOften
         expr: max by (job, cluster) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) > 3
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $value | humanize }} changes of the leader in 15 minutes"
+          summary: "{{ $labels.cluster }}: {{ $value | humanize }} leader changes in the last 15 minutes"
 
       - alert: QuoralSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: one in a hundred syncs of the log takes {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: the 99th percentile of WAL fsync latency is {{ $value | humanizeDuration }}"
 
       - alert: QuoralSlowNetwork
         expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.2
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanizeDuration }} to member {{ $labels.To }} and back"
+          summary: "{{ $labels.instance }}: the 99th percentile of the round-trip time to member {{ $labels.To }} is {{ $value | humanizeDuration }}"
 
       - alert: QuoralSpaceRunsOut
         expr: |
@@ -53,13 +53,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the quota is used"
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the storage quota is in use"
 
       - alert: QuoralAlarm
         expr: max by (job, cluster, alarm_type) (etcd_debugging_server_alarms{job=~".*etcd.*"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: writes are refused, alarm {{ $labels.alarm_type }}"
+          summary: "{{ $labels.cluster }}: writes are rejected because the {{ $labels.alarm_type }} alarm is active"
 
       - alert: QuoralRequestsFail
         expr: |
@@ -69,4 +69,4 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the requests fail"
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of requests are failing"

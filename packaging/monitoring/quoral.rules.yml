@@ -1,5 +1,5 @@
 # Alerts specific to Quoral: backups, unreclaimed disk space, watch caches and subscribers, services, and resynchronized
-# members. docs/guides/monitoring.md describes how to respond, and docs/reference/metrics.md explains the metrics.
+# members. docs/guides/monitoring.md lists the alerts, and docs/reference/metrics.md explains the metrics.
 groups:
   - name: quoral-data
     rules:
@@ -9,7 +9,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot write its backup"
+          summary: "{{ $labels.instance }}: scheduled backups are failing"
 
       # Assumes a --backup-interval of at most one day.
       - alert: QuoralBackupOld
@@ -23,20 +23,20 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: its store differs from the others', and it does not get another one"
+          summary: "{{ $labels.instance }}: the member has diverged and has still not been resynchronized"
 
       # Fires for an hour, so that an operator investigates the cause.
       - alert: QuoralRepaired
         expr: increase(quoral_repairs_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} had a store that differed from the others', and has replaced it"
+          summary: "{{ $labels.instance }} had diverged and was resynchronized from a snapshot; check its disk and memory"
 
       - alert: QuoralDoubtfulKeys
         expr: quoral_doubtful_keys > 0
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} deleted keys may have come back"
+          summary: "{{ $labels.instance }}: {{ $value }} keys deleted under version 0.1.0 may have reappeared"
 
       # It is normal to have as many deleted bytes as live ones, plus 1 GiB while files are being rewritten.
       - alert: QuoralRoomNotReclaimed
@@ -46,7 +46,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B of deleted data do not go back to the disk"
+          summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B of disk space used by deleted data has not been reclaimed"
 
       - alert: QuoralHistoryGrows
         expr: |
@@ -56,14 +56,14 @@ groups:
             == etcd_debugging_mvcc_compact_revision{job=~".*etcd.*"} offset 1d
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: nobody has compacted for a day, and {{ $value | humanizePercentage }} of the quota is used"
+          summary: "{{ $labels.instance }}: no compaction for a day, and {{ $value | humanizePercentage }} of the storage quota is in use"
 
       - alert: QuoralUpgradeUnfinished
         expr: quoral_feature_level{of="process"} > ignoring (of) quoral_feature_level{of="cluster"}
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} waits for members with an earlier version, or has the gate LeaseCheckpoint while the leader does not"
+          summary: "{{ $labels.instance }}: another member still runs an older version, or the LeaseCheckpoint feature gate is enabled here but not on the leader"
 
   - name: quoral-clients
     rules:
@@ -73,7 +73,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: subscribers read more slowly than events come"
+          summary: "{{ $labels.instance }}: events are being dropped for slow subscribers"
 
       - alert: QuoralSubscriptionsRefused
         expr: |
@@ -81,14 +81,14 @@ groups:
             + increase(quoral_native_subscribers_refused_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has refused subscribers of events: there are too many, or they ask for nonsense"
+          summary: "{{ $labels.instance }} has rejected subscribers or subscriptions: over a limit, malformed, or without read permission"
 
       - alert: QuoralCachesReadAnew
         expr: increase(quoral_native_gap_repairs_compacted_total[15m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: what caches have missed is compacted, so they read everything anew"
+          summary: "{{ $labels.instance }}: watch caches are reloading all keys because the events they missed were compacted"
 
       - alert: QuoralConnectionsRefused
         expr: |
@@ -96,7 +96,7 @@ groups:
             + increase(quoral_peer_connections_refused_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses connections: it has no room, or they speak another protocol"
+          summary: "{{ $labels.instance }} is rejecting connections: a connection limit was reached, or clients use the wrong protocol"
 
       # A misconfigured member retries constantly, unlike a stray connection.
       - alert: QuoralMembersRefused
@@ -106,7 +106,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses another member: look at certificates, keys and clocks"
+          summary: "{{ $labels.instance }} has repeated handshake failures with another member; check certificates, CURVE keys and clocks"
 
       # Occasional refused handshakes are normal.
       - alert: QuoralCertificatesRefused
@@ -116,7 +116,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: most TLS handshakes of clients fail: look at certificates and clocks"
+          summary: "{{ $labels.instance }}: most client TLS handshakes are failing; check certificates and clocks"
 
       # Fires 14 days before expiry, or in the last fifth of the validity period if that is shorter.
       - alert: QuoralCertificateExpires
@@ -129,9 +129,9 @@ groups:
         expr: increase(quoral_logins_total{result="refused"}[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has refused logins, since too many had a wrong password"
+          summary: "{{ $labels.instance }} is throttling logins after too many wrong passwords"
 
-      # One or two expired instances count only if they set suspect_ms (docs/guides/services.md).
+      # One or two expired instances count only if they set suspect_ms (docs/concepts/services.md).
       - alert: QuoralServiceLost
         expr: increase(quoral_service_mass_expiries_total[15m]) > 0
         labels: {severity: critical}
@@ -142,4 +142,4 @@ groups:
         expr: quoral_directory_left_out > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: DNS and Prometheus do not see {{ $value }} instances"
+          summary: "{{ $labels.instance }}: {{ $value }} instances are missing from DNS and Prometheus service discovery because its memory limit was reached"

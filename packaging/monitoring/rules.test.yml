@@ -4,7 +4,7 @@ rule_files: [cluster.rules.yml, quoral.rules.yml]
 evaluation_interval: 5m
 
 tests:
-  - name: all is well
+  - name: a healthy cluster
     interval: 1m
     input_series:
       - {series: 'up{job="etcd", cluster="c", instance="m1"}', values: '1+0x120'}
@@ -60,7 +60,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="QuoralNoLeader"}', value: 1}]
-  - name: a leader every three minutes
+  - name: a leader change every three minutes
     interval: 1m
     input_series:
       - {series: 'etcd_server_leader_changes_seen_total{job="etcd", cluster="c", instance="m1"}', values: '0 0 1 1 1 2 2 2 3 3 3 4 4 4 5 5 5 6 6 6 7 7 7 8 8 8 9 9 9 10 10'}
@@ -88,7 +88,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="QuoralSlowNetwork"}', value: 1}]
-  - name: the quota is nearly used
+  - name: the quota is nearly exhausted
     interval: 1m
     input_series:
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '900+0x10'}
@@ -97,7 +97,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{alertname="QuoralSpaceRunsOut"}', value: 1}]
-  - name: without a quota none can be used
+  - name: no quota alert without a quota
     interval: 1m
     input_series:
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '900+0x10'}
@@ -123,7 +123,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="QuoralRequestsFail"}', value: 1}]
-  - name: clients ask for what does not exist
+  - name: NotFound errors are not failures
     interval: 1m
     input_series:
       - {series: 'grpc_server_handled_total{job="etcd", cluster="c", instance="m1", grpc_type="unary", grpc_method="LeaseRevoke", grpc_code="NotFound"}', values: '0+10x20'}
@@ -148,7 +148,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 28h
         exp_samples: [{labels: '{alertname="QuoralBackupOld"}', value: 1}]
-  - name: a member waits for another store
+  - name: a diverged member waits for a snapshot
     interval: 1m
     input_series:
       - {series: 'quoral_in_repair{job="etcd", cluster="c", instance="m1"}', values: '1+0x20'}
@@ -157,7 +157,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="QuoralInRepair"}', value: 1}]
-  - name: a member had it a while ago
+  - name: a member was recently resynchronized
     interval: 1m
     input_series:
       - {series: 'quoral_in_repair{job="etcd", cluster="c", instance="m1"}', values: '0+0x40'}
@@ -166,7 +166,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{alertname="QuoralRepaired"}', value: 1}]
-  - name: keys in doubt
+  - name: unverified keys
     interval: 1m
     input_series:
       - {series: 'quoral_doubtful_keys{job="etcd", cluster="c", instance="m1"}', values: '3+0x5'}
@@ -174,7 +174,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="QuoralDoubtfulKeys"}', value: 1}]
-  - name: deleted data stay on the disk
+  - name: disk space is not reclaimed
     interval: 1m
     input_series:
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", cluster="c", instance="m1"}', values: '3000000000+0x70'}
@@ -183,7 +183,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 70m
         exp_samples: [{labels: '{alertname="QuoralRoomNotReclaimed"}', value: 1}]
-  - name: nobody compacts
+  - name: no compaction for a day
     interval: 1m
     input_series:
       - {series: 'etcd_debugging_mvcc_compact_revision{job="etcd", cluster="c", instance="m1"}', values: '7+0x1500'}
@@ -202,7 +202,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 25h
         exp_samples: [{labels: '{alertname="QuoralUpgradeUnfinished"}', value: 1}]
-  - name: subscribers do not follow
+  - name: slow subscribers
     interval: 1m
     input_series:
       - {series: 'quoral_native_publications_dropped_total{job="etcd", cluster="c", instance="m1"}', values: '0+5x30'}
@@ -219,7 +219,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="QuoralSubscriptionsRefused"}', value: 1}]
-  - name: caches find no history
+  - name: watch caches miss compacted events
     interval: 1m
     input_series:
       - {series: 'quoral_native_gap_repairs_compacted_total{job="etcd", cluster="c", instance="m1"}', values: '0+1x30'}
@@ -227,7 +227,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{alertname="QuoralCachesReadAnew"}', value: 1}]
-  - name: no descriptors left
+  - name: no file descriptors left
     interval: 1m
     input_series:
       - {series: 'quoral_client_connections_refused_total{job="etcd", cluster="c", instance="m1"}', values: '0 0 9 9 9 9'}
@@ -257,7 +257,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="QuoralMembersRefused"}', value: 1}]
-  - name: a stranger at the port of members
+  - name: a stray connection to the peer port
     interval: 1m
     input_series:
       - {series: 'quoral_peer_tls_handshakes_total{job="etcd", cluster="c", instance="m1", result="refused"}', values: '0 3+0x15'}
@@ -275,7 +275,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="QuoralCertificatesRefused"}', value: 1}]
-  - name: somebody tries passwords
+  - name: password guessing
     interval: 1m
     input_series:
       - {series: 'quoral_logins_total{job="etcd", cluster="c", instance="m1", result="refused"}', values: '0+90x5'}
@@ -291,7 +291,7 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="QuoralServiceLost"}', value: 1}]
-  - name: more instances than there is room for
+  - name: service discovery reaches its memory limit
     interval: 1m
     input_series:
       - {series: 'quoral_directory_left_out{job="etcd", cluster="c", instance="m1"}', values: '12+0x5'}
