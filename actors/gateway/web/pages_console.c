@@ -13,7 +13,7 @@
 /* The Content-Security-Policy allows only the embedded files, and prevents text from being interpreted as markup. The
  * hash allows the inline script in index.html, which has to run even if the other scripts fail to load. */
 static const char policy[] =
-    "default-src 'none'; script-src 'self' 'sha256-R+pnZ3V4daip4dKDX0D75BiM9TV+g9zUvitBxKXaKM4='; "
+    "default-src 'none'; script-src 'self' 'sha256-MpwVaM9DgfRXBpKUR1EWYyvHapVyOmMDytrpSNvt08s='; "
     "style-src 'self'; img-src 'self'; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
     "require-trusted-types-for 'script'; trusted-types 'none'";

@@ -84,10 +84,10 @@ def test_bad_writes_are_undone_while_a_member_is_down(page, build):
     other.kill()
 
     page.open(looked_at.url)
-    page.see(other.label + " does not answer", "The cluster goes on.", "reached · " + other.url)
+    page.see(other.label + " is not responding", "The cluster is still available.", "reached · " + other.url)
     page.press("Keys")
     page.press("/app/")
-    page.see("Changes below", '"requests": 1000,', '"requests": 0,')
+    page.see("Changes in this folder", '"requests": 1000,', '"requests": 0,')
     page.press("Undo", "li:first-child")
     page.wait("undone", lambda: get(leader, "/app/limits") == '{"requests":1000,"burst":20}')
     clicked = page.wait("a button for the new change", lambda: page.run(SECOND_CLICK))
@@ -113,16 +113,16 @@ def test_member_without_a_leader_shows_what_it_has(page, build):
     page.see("Edit")
     for other in others:
         other.kill()
-    page.see("No leader: nothing can be written", "This is what the member has.")
+    page.see("No leader: writes are unavailable", "Showing the local data of this member")
     page.open("about:blank")
     page.open(looked_at.url + "/#/keys//app/limits")
-    page.see("This is what the member has.", '"requests": 1000,', "History")
+    page.see("Showing the local data of this member", '"requests": 1000,', "History")
     assert "Edit" not in page.text()
     for other in others:
         other.start(wait=False)
     page.see("Edit")
     page.press("Cluster")
-    page.see("All 3 members serve")
+    page.see("All 3 members are healthy")
 
 
 def test_page_reports_that_its_member_is_down_and_recovers(page, build):
@@ -131,25 +131,25 @@ def test_page_reports_that_its_member_is_down_and_recovers(page, build):
     looked_at = next(m for m in members.members if m is not leader)
     put(leader, "/app/limits", "value")
     page.open(looked_at.url)
-    page.see("All 3 members serve")
+    page.see("All 3 members are healthy")
     page.press("Keys")
     page.see("/app/")
     looked_at.kill()
-    page.see("This member does not answer", leader.label)
+    page.see("This member is not responding", leader.label)
     looked_at.start(wait=False)
-    page.gone("This member does not answer")
+    page.gone("This member is not responding")
     looked_at.wait_ready(support.PATIENCE_S)
     looked_at.pause()  # it hangs: its connections stay open, so no call fails
-    page.see("This member does not answer", leader.label)
+    page.see("This member is not responding", leader.label)
     looked_at.process.send_signal(signal.SIGCONT)
-    page.gone("This member does not answer")
+    page.gone("This member is not responding")
 
 
 def test_leadership_is_handed_over(page, build):
     members = start_cluster(build, CALM)
     leader = members.leader()
     page.open(leader.url)
-    page.see("All 3 members serve")
+    page.see("All 3 members are healthy")
     page.press("Make leader")
     page.wait("made another member the leader", lambda: members.leader() is not leader)
 
@@ -176,17 +176,17 @@ def test_key_is_created_edited_restored_and_deleted(page, server):
     page.write("Value", "mine")
     put(server, "/app/one", "theirs")
     page.press("Save")
-    page.see("Somebody else has changed this key meanwhile")
+    page.see("Not saved: another client has changed this key")
     assert get(server, "/app/one") == "theirs", "it was written over"
-    page.press("Write mine over it")
+    page.press("Overwrite")
     page.see("Saved.")
     assert get(server, "/app/one") == "mine", "it was not written"
 
-    page.press("Restore this", "li:last-child")
+    page.press("Restore", "li:last-child")
     page.wait("the first value", lambda: get(server, "/app/one") == "first\nsecond")
     page.press("Delete")
     page.press("Delete", "[role=alertdialog]")
-    page.see("There is no such key", "deleted")
+    page.see("Key not found", "deleted")
     assert get(server, "/app/one") is None, "it is still there"
     page.press("Undo", "li:first-child")
     page.wait("the key again", lambda: get(server, "/app/one") == "first\nsecond")
@@ -203,7 +203,7 @@ def test_empty_values_and_windows_line_ends(page, server):
     page.open(server.url + "/#/keys//app/two")
     page.see("Size\n4 B")
     page.press("Edit")
-    assert page.field("Value, as bytes in hexadecimal").get_attribute("value") == "61 0d 0a 62", "other bytes"
+    assert page.field("Value (hexadecimal bytes)").get_attribute("value") == "61 0d 0a 62", "other bytes"
     page.press("Save")
     page.see("Saved.")
     assert get(server, "/app/two") == "a\r\nb", "other line ends"
@@ -232,7 +232,7 @@ def test_live_resumes_from_now_after_a_compaction(page, server):
     for i in range(keys):
         put(server, "/large/%d" % i, "x" * each)
     page.open(server.url + "/#/live")
-    page.see("listening")
+    page.see("watching")
     put(server, "/app/a", "before it")
     page.see("before it")
     page.run(COUNT_BYTES)
@@ -254,7 +254,7 @@ def test_services_are_listed_and_drained(page, server):
     for name in ("w1", "w2"):
         value = {"address": "tcp://%s:5555" % name, "metadata": {"zone": "a"}}
         put(server, "/services/resize/" + name, json.dumps(value), lease)
-    page.see("2 of 2 ready", "tcp://w2:5555", " / 10 min", "came")
+    page.see("2 of 2 ready", "tcp://w2:5555", " / 10 min", "\nregistered\n")
     page.press("Drain")
     page.see("1 of 2 ready", "draining")
     drained = json.loads(get(server, "/services/resize/w1"))
@@ -263,25 +263,25 @@ def test_services_are_listed_and_drained(page, server):
     page.press("Access")
     page.see("%x" % lease, "/services/resize/w2")
     page.press("Revoke")
-    page.press("Yes: Revoke")
-    page.see("There are none.")
+    page.press("Confirm: Revoke")
+    page.see("No leases.")
     assert get(server, "/services/resize/w2") is None
 
 
 def test_live_shows_filters_and_pauses_changes(page, server):
     page.open(server.url)
     page.press("Live")
-    page.see("listening")
+    page.see("watching")
     put(server, "/app/a", "one")
     put(server, "/app/b", "two")
     page.see("/app/a", "two")
-    page.write("Find in key, value or user", "TWO")
+    page.write("Search keys, values and users", "TWO")
     page.gone("/app/a")
     page.press("Pause")
     put(server, "/app/c", "two again")
-    page.see("paused, 1 wait")
+    page.see("paused, 1 pending")
     assert "two again" not in page.text(), "it does not pause"
-    page.press("Go on")
+    page.press("Resume")
     page.see("two again")
     # A background tab releases its connection, because browsers allow only six per host, and still misses nothing.
     page.hide()
@@ -307,7 +307,7 @@ def register_short_lived_instance(server):
 def test_suspects_are_listed_until_a_successor_registers(page, server):
     register_short_lived_instance(server)
     page.open(server.url + "/#/services")
-    page.see("suspect", "lease expired", "ipc:///w3", "none is ready")
+    page.see("suspect", "lease expired", "ipc:///w3", "no ready instances")
     put(server, "/services/resize/w4", json.dumps({"address": "tcp://w4:5555"}))
     page.see("1 of 1 ready")
 
@@ -344,7 +344,7 @@ def test_expiry_between_history_read_and_stream_yields_a_suspect(page, server, s
     for index, action in steps:
         page.wait("history read %d" % index, lambda i=index: page.run("return window.reads.length") > i)
         page.run("window.reads[%d].%s()" % (index, action))
-    page.see("came")
+    page.see("Recent events", "\nregistered\n")
     page.run("window.allowsSuspects = true")
     page.see("suspect", "lease expired", "ipc:///w3")
 
@@ -358,7 +358,7 @@ def test_stored_markup_is_shown_as_text(page, server):
     post(server, "auth/role/add", {"name": HOSTILE})
     post(server, "auth/user/add", {"name": HOSTILE, "password": "x"})
     post(server, "auth/user/grant", {"user": HOSTILE, "role": HOSTILE})
-    for place, seen in {"keys//h/": HOSTILE, "services": name, "access": HOSTILE, "live": "listening"}.items():
+    for place, seen in {"keys//h/": HOSTILE, "services": name, "access": HOSTILE, "live": "watching"}.items():
         page.open("about:blank")
         page.open(server.url + "/#/" + place)
         page.see(seen)
@@ -411,7 +411,7 @@ def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     page.see("authentication failed, invalid user ID or password")
     page.write("Password", "secret")
     page.press("Log in", "form")
-    page.see("alice", "The member serves")
+    page.see("alice", "The member is healthy")
     cookie = next(each for each in page.driver.get_cookies() if each["name"].startswith("quoral-"))
     assert cookie["httpOnly"] and cookie["sameSite"] == "Strict"
     page.press("Keys")
@@ -425,7 +425,7 @@ def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     page.see("Saved.", "alice")
     assert page.fetch("/v3/kv/range", {"key": "L290aGVy"})[0] == 403, "she reads what is not hers"
     page.press("Access")
-    page.see("Users and roles are for those with the role root.")
+    page.see("You need the root role to view users and roles.")
     page.press("Log out")
     page.see("Log in")
     assert page.fetch("/v3/kv/range", {"key": "L2FwcC9vbmU="})[0] != 200, "she is still logged in"
@@ -532,17 +532,17 @@ def test_page_reloads_when_a_file_fails_to_load(page, server):
     for name in ("console.css", "app.js", "view.js"):
         page.block(name)
         page.open(server.url + "/#/keys//app/one")
-        page.see("A part of this page did not come.")
+        page.see("Part of this page failed to load.")
         if name == "app.js":
-            page.wait("a longer delay than at first", lambda: re.search(r"again in ([2-9]|\d\d) s", page.text()))
+            page.wait("a longer delay than at first", lambda: re.search(r"Retrying in ([2-9]|\d\d) s", page.text()))
         page.block()  # from now on the file may load automatically, before any click
-        page.run("[...document.querySelectorAll('button')].find((each) => each.innerText === 'Try now')?.click()")
+        page.run("[...document.querySelectorAll('button')].find((each) => each.innerText === 'Retry now')?.click()")
         page.see("History", "created")
         page.open("about:blank")
     # The diff module is loaded on demand.
     page.block("diff.js")
     page.open(server.url + "/#/keys//app/one")
-    page.see("That did not work")
+    page.see("The request failed")
     page.block()
     page.press("all", ".history")
     page.see("before")
@@ -573,6 +573,6 @@ def test_tree_loads_only_what_it_shows(page, new_member, scale):
     rows = page.run("return document.querySelectorAll('.row').length")
     assert rows < 100, "%d rows are drawn" % rows
     tree.send_keys("\ue011\ue015\ue014")  # Home, down, right
-    page.write("Keys that begin with…", "/folders/0007/")
+    page.write("Filter by prefix…", "/folders/0007/")
     page.wait("only what fits", lambda: page.run(
         "return document.querySelector('.rows')?.innerText.startsWith('00000014')"))
