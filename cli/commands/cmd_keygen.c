@@ -162,8 +162,9 @@ static int run_keygen(cli_t *cli, const strings_t *args)
         char text[CURVE_KEY_TEXT + 1];
         curve_key_encode(pair.public_key, text);
         fprintf(cli->out,
-                "public key %s\n%s: for whoever is to know it\n%s_secret: for its owner\n", text,
-                path, path);
+                "public key %s\n%s: public key (safe to share)\n%s_secret: secret key (keep it "
+                "private)\n",
+                text, path, path);
     }
     free(error);
     curve_certificate_deinit(&pair);

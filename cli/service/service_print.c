@@ -33,6 +33,7 @@ typedef struct {
     const char *reason; /* reason for the event, or "" */
     uint64_t time_ms;   /* 0 if unknown */
     bool is_suspect;
+    bool is_removed;
 } instance_line_t;
 
 static const char *state_of(const instance_line_t *line)
@@ -95,8 +96,10 @@ static void put_instance(json_writer_t *json, const instance_line_t *line)
 static void print_line(cli_t *cli, const instance_line_t *line)
 {
     const quoral_instance_t *instance = line->instance;
+    /* The last state of a removed instance would read as a contradiction: "removed ... ready". JSON keeps it. */
+    const char *state = line->is_removed ? "gone" : state_of(line);
     fprintf(cli->out, "%s%s%s %s %s weight=%u", line->event, line->event[0] ? " " : "",
-            instance->name, instance->address, state_of(line), instance->weight);
+            instance->name, instance->address, state, instance->weight);
     for (size_t i = 0; i < instance->metadata_n; i++) {
         fprintf(cli->out, " %s=%s", instance->metadata[i].name, instance->metadata[i].value);
     }
@@ -138,7 +141,8 @@ void service_print_event(cli_t *cli, quoral_event_t event, const quoral_instance
                             .reason = instance_set_reason_name(
                                 (instance_set_reason_t)quoral_discovery_reason(discovery)),
                             .time_ms = quoral_discovery_time_ms(discovery),
-                            .is_suspect = quoral_discovery_is_suspect(discovery)};
+                            .is_suspect = quoral_discovery_is_suspect(discovery),
+                            .is_removed = event == QUORAL_REMOVED};
     if (is_json(cli)) {
         json_writer_t *json = json_line_begin(cli->out);
         put_instance(json, &line);

@@ -175,7 +175,7 @@ def test_quoralctl_service_commands(build, single, directory):
     # The subscriber announces itself: the hundred seconds are not waited.
     one.signal(signal.SIGTERM)
     watch.expect("^changed one tcp://w:1 draining")
-    watch.expect("^removed one")
+    watch.expect(r"^removed one tcp://w:1 gone weight=1 zone=a \(drained\)$")
     one.expect("^got TERM$")
     equal(one.wait(), 7)
     # An operator drains it; the program is told after that.
@@ -192,7 +192,7 @@ def test_quoralctl_service_commands(build, single, directory):
     watch.expect("^added .* tcp://w:3 ready")
     os.remove(healthy)
     equal(three.wait(), 3)
-    watch.expect("^removed .* tcp://w:3")
+    watch.expect(r"^removed .* tcp://w:3 gone weight=1 \(left\)$")
     four = run("register", endpoints, "--name=web", "--addr=tcp://w:4", "--instance=four")
     watch.expect("^added four")
     equal(output("deregister", "web", "four"), "")
