@@ -5,6 +5,7 @@
 
 #include "base/xalloc.h"
 #include "base/go_quote.h"
+#include "messages/errors.h"
 #include "net/urls.h"
 
 void hint_values(FILE *err, const flags_t *flags, const char *name)
@@ -61,9 +62,16 @@ void hint_unhealthy(FILE *err)
 
 void hint_login(FILE *err)
 {
-    fputs("Warning: users are enforced here: say with --user who you are; an empty password logs "
-          "nobody in\n",
+    fputs("Warning: authentication is enabled, and you are not logged in; pass --user "
+          "NAME:PASSWORD\n",
           err);
+}
+
+void hint_login_if_needed(FILE *err, const char *error)
+{
+    if (strstr(error, api_error_text(API_USER_EMPTY))) {
+        hint_login(err);
+    }
 }
 
 void hint_auth_management(FILE *err)

@@ -19,6 +19,8 @@ void hint_partial_hash(FILE *err, const char *path);
 void hint_unhealthy(FILE *err);
 /* Explains that authentication is enabled and --user is required. */
 void hint_login(FILE *err);
+/* Calls hint_login if `error` contains the server's error for a client that is not logged in. */
+void hint_login_if_needed(FILE *err, const char *error);
 /* Lists the changes to users and roles that the server rejects. */
 void hint_auth_management(FILE *err);
 /* Explains that a feature needs all members to be upgraded. */

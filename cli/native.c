@@ -163,7 +163,8 @@ static void add_new(strings_t *list, const char *endpoint)
 }
 
 /* Those of all that say it, with commas between them. */
-static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, int *code_p)
+static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, bool *wants_login_p,
+                             int *code_p)
 {
     strings_t learnt = {0};
     obstacles_t obstacles = {0};
@@ -181,6 +182,7 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, int *code_p
               "with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
               cli->err);
     }
+    *wants_login_p = obstacles.wants_login;
     cli->native_tls_failed = learnt.n == 0 && obstacles.tls_failed;
     char *list = xstrdup("");
     for (size_t i = 0; i < learnt.n; i++) {
@@ -221,7 +223,8 @@ static char *find_endpoints(cli_t *cli, int *code_p)
     if (*code_p != EXIT_DONE) {
         return NULL;
     }
-    char *list = learn_endpoints(cli, endpoints, code_p);
+    bool wants_login = false;
+    char *list = learn_endpoints(cli, endpoints, &wants_login, code_p);
     if (*code_p == EXIT_DONE && list[0]) {
         cli->native_is_learnt = true;
         return list;
@@ -239,8 +242,10 @@ static char *find_endpoints(cli_t *cli, int *code_p)
     }
     const char *no_port = "no member at --endpoints says where it serves native clients; name "
                           "these addresses with --native-endpoints";
-    *code_p =
-        cli_fail(cli, EXIT_BAD_CONNECTION, "%s", cli->native_tls_failed ? TLS_FAILED : no_port);
+    const char *cause = wants_login              ? api_error_text(API_USER_EMPTY)
+                        : cli->native_tls_failed ? TLS_FAILED
+                                                 : no_port;
+    *code_p = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", cause);
     return NULL;
 }
 
@@ -250,6 +255,7 @@ static void on_log(void *arg, const char *line)
 {
     const cli_t *cli = arg;
     fprintf(cli->err, "%s\n", line);
+    hint_login_if_needed(cli->err, line);
 }
 
 /* --user. What goes on without a member logs in when there is one. 0 or an exit code. */
@@ -336,6 +342,7 @@ quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key
     now.timeout_ms = (uint32_t)(timeout_ms > 0 && timeout_ms < FIRST_MS ? timeout_ms : FIRST_MS);
     quoral_result_t *result = quoral_get(client, quoral_str(key), &now);
     if (quoral_result_code(result) != QUORAL_DEADLINE_EXCEEDED) {
+        hint_login_if_needed(cli->err, quoral_result_text(result));
         return result;
     }
     native_diagnosis_t trouble = diagnosis_print_native(cli, cli->native_endpoints);

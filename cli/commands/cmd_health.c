@@ -8,6 +8,7 @@
 #include "base/xalloc.h"
 #include "cli/commands/cluster.h"
 #include "cli/diagnosis.h"
+#include "cli/hints.h"
 
 static int64_t now_ns(void)
 {
@@ -207,6 +208,7 @@ static int run_health(cli_t *cli, const strings_t *args)
     }
     for (size_t i = 0; i < run.n; i++) {
         if (code == 0 && run.probes[i].error != NULL) {
+            hint_login_if_needed(cli->err, run.probes[i].error);
             code = cli_fail(cli, EXIT_ERROR, "unhealthy cluster");
         }
         grpc_client_destroy(&run.probes[i].client);

@@ -9,6 +9,7 @@
 #include "cli/commands/commands.h"
 #include "cli/environment.h"
 #include "cli/exec.h"
+#include "cli/hints.h"
 #include "cli/kv_requests.h"
 #include "cli/diagnosis.h"
 #include "cli/commands/watch_feed.h"
@@ -95,6 +96,7 @@ static void on_view(void *arg, const watch_view_t *view, const char *error)
         return;
     }
     if (error != NULL) {
+        hint_login_if_needed(cli->err, error);
         fprintf(cli->err, "watch was canceled (%s)\n", error);
     }
     if (is_progress(view)) {

@@ -50,7 +50,7 @@ static int list_instances(cli_t *cli, quoral_client_t *client, const char *name)
     int64_t timeout_ms = cli_command_timeout_ms(cli);
     int code = EXIT_DONE;
     if (!quoral_discovery_wait(discovery, revision, timeout_ms > 0 ? (uint32_t)timeout_ms : 0)) {
-        code = cli_fail(cli, EXIT_BAD_CONNECTION, "no member answered in time");
+        code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", quoral_error());
     } else {
         quoral_instances_t *all = quoral_discovery_instances(discovery);
         service_print_instances(cli, all);

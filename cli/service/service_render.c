@@ -302,7 +302,7 @@ static int wait_for(renderer_t *self, const rendered_service_t *service, const c
         code = cli_fail(self->cli, EXIT_ERROR, "%s", quoral_result_text(first));
     } else if (!quoral_discovery_wait(service->discovery, quoral_result_revision(first),
                                       (uint32_t)cli_command_timeout_ms(self->cli))) {
-        code = cli_fail(self->cli, EXIT_BAD_CONNECTION, "no member answered in time");
+        code = cli_fail(self->cli, EXIT_BAD_CONNECTION, "%s", quoral_error());
     }
     quoral_result_destroy(&first);
     return code;

@@ -201,12 +201,23 @@ uint32_t client_call_timeout_ms(const client_call_t *self, uint64_t now_us)
     return left_ms < UINT32_MAX ? (uint32_t)left_ms : UINT32_MAX;
 }
 
+const char *client_call_explanation(slice_t text)
+{
+    return slice_equal(text, slice_str(api_error_text(API_USER_EMPTY)))
+               ? " (authentication is enabled, and this client is not logged in)"
+               : "";
+}
+
 void client_call_refusal(const client_call_t *call, char out[CLIENT_REFUSAL_BYTES])
 {
-    bool is_refused = call->code == GRPC_PERMISSION_DENIED || call->code == GRPC_UNAUTHENTICATED ||
-                      call->code == GRPC_INVALID_ARGUMENT ||
+    /* Like etcd's, the lock and election services report a missing permission with the code UNKNOWN. */
+    bool is_denied = call->code == GRPC_UNKNOWN &&
+                     slice_equal(call->text, slice_str(api_error_text(API_PERMISSION_DENIED)));
+    bool is_refused = is_denied || call->code == GRPC_PERMISSION_DENIED ||
+                      call->code == GRPC_UNAUTHENTICATED || call->code == GRPC_INVALID_ARGUMENT ||
                       call->code == GRPC_RESOURCE_EXHAUSTED ||
                       client_call_needs_voter(call->code, call->text);
-    snprintf(out, CLIENT_REFUSAL_BYTES, "%.*s", is_refused ? (int)call->text.len : 0,
-             is_refused ? (const char *)call->text.data : "");
+    snprintf(out, CLIENT_REFUSAL_BYTES, "%.*s%s", is_refused ? (int)call->text.len : 0,
+             is_refused ? (const char *)call->text.data : "",
+             is_refused ? client_call_explanation(call->text) : "");
 }

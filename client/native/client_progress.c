@@ -1,6 +1,7 @@
 #include "client/native/client_progress.h"
 
 #include <assert.h>
+#include <string.h>
 
 #include "base/wire.h"
 #include "client/native/client_calls.h"
@@ -17,6 +18,8 @@ void client_progress_answered(client_progress_t *self, grpc_code_t code, slice_t
         self->is_poll_refused = false;
         buf_clear(&self->refusal);
         buf_append(&self->refusal, text.data, is_refused ? text.len : 0);
+        const char *explanation = client_call_explanation(text);
+        buf_append(&self->refusal, explanation, strlen(explanation));
     }
 }
 

@@ -400,24 +400,30 @@ void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t
     }
 }
 
-static void expire(client_session_t *self, client_call_t *call, uint64_t now_us)
+void client_session_timeout_text(const client_session_t *self, char text[CLIENT_TIMEOUT_TEXT_BYTES])
 {
-    bool is_sent = call->id != 0;
-    char text[REASON_BYTES + 64];
     char reason[REASON_BYTES] = "";
     if (self->reason[0]) {
         memcpy(reason, self->reason, sizeof reason);
     } else if (self->phase == DIALLING && self->seen[0]) {
         tell_reason(self, self->seen, reason);
     }
-    take_back(self, call);
     if (self->phase == UP) {
-        snprintf(text, sizeof text, "quoral: no answer in time from %.125s",
+        snprintf(text, CLIENT_TIMEOUT_TEXT_BYTES, "quoral: no answer in time from %.125s",
                  self->cfg.endpoints[self->link.endpoint]);
     } else {
-        snprintf(text, sizeof text, "quoral: no member could be reached in time%s%s%s",
-                 reason[0] ? " (" : "", reason, reason[0] ? ")" : "");
+        snprintf(text, CLIENT_TIMEOUT_TEXT_BYTES,
+                 "quoral: no member could be reached in time%s%s%s", reason[0] ? " (" : "", reason,
+                 reason[0] ? ")" : "");
     }
+}
+
+static void expire(client_session_t *self, client_call_t *call, uint64_t now_us)
+{
+    bool is_sent = call->id != 0;
+    char text[CLIENT_TIMEOUT_TEXT_BYTES];
+    client_session_timeout_text(self, text);
+    take_back(self, call);
     finish(call, GRPC_DEADLINE_EXCEEDED, slice_str(text), is_sent && !call->is_repeatable, now_us);
 }
 

@@ -97,3 +97,7 @@ uint64_t client_session_generation(const client_session_t *self);
 const client_session_counts_t *client_session_counts(const client_session_t *self);
 /* What went wrong last, and at which endpoint; empty: nothing did. */
 const char *client_session_reason(const client_session_t *self);
+enum { CLIENT_TIMEOUT_TEXT_BYTES = 464 };
+/* Writes the error message of a call that times out now. Without a connection, it includes the reason. */
+void client_session_timeout_text(const client_session_t *self,
+                                 char text[CLIENT_TIMEOUT_TEXT_BYTES]);

@@ -74,6 +74,9 @@ void client_signal(int fd);
 void client_unsignal(int fd);
 /* Under the lock, until `changed` or the time is over; false: it is over. */
 bool client_wait(quoral_client_t *self, uint64_t until_us);
+/* Sets quoral_error after a wait for `what` has timed out. It reports the cause if one is known: a missing connection,
+ * or the server's `refusal` of the object's requests ("" if there is none). Call it under the lock. */
+void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char *what);
 /* The cores have something new to do. */
 void client_wake(quoral_client_t *self);
 /* Under the lock. */

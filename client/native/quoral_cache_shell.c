@@ -1,4 +1,6 @@
 #include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -198,6 +200,27 @@ void client_caches_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadli
 
 /* ---- what programs ask ---- */
 
+/* Sets quoral_error to the reason why the cache has not reached `revision`. Call it under the lock. */
+static void explain_timeout(const quoral_cache_t *self, int64_t revision)
+{
+    const quoral_client_t *client = self->object.client;
+    const client_cache_t *cache = client_feed_cache(self->feed);
+    slice_t refusal = client_feed_refusal(self->feed);
+    char what[128] = "the watch cache to load";
+    if (client_cache_loaded(cache)) {
+        snprintf(what, sizeof what, "revision %" PRId64 "; the watch cache is at revision %" PRId64,
+                 revision, client_cache_revision(cache));
+    }
+    if (client_session_member(client->session) && !refusal.len && client->feeds.failures > 0) {
+        const char *url = client->feeds.link.url;
+        client_refuse("cannot receive watch events: %s%s%s",
+                      url[0] ? url : "the member has no pub/sub port", url[0] ? ": " : "",
+                      url[0] ? client->sockets.events_seen : "");
+    } else {
+        client_wait_failed(client, refusal, what);
+    }
+}
+
 bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_ms)
 {
     if (!self) {
@@ -212,6 +235,9 @@ bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_
     do {
         is_there = client_cache_loaded(cache) && client_cache_revision(cache) >= revision;
     } while (!is_there && may_wait && client_wait(client, until_us));
+    if (!is_there) {
+        explain_timeout(self, revision);
+    }
     pthread_mutex_unlock(&client->lock);
     return is_there;
 }

@@ -90,6 +90,21 @@ bool client_wait(quoral_client_t *self, uint64_t until_us)
     return true;
 }
 
+void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char *what)
+{
+    if (!client_session_member(self->session)) {
+        char text[CLIENT_TIMEOUT_TEXT_BYTES];
+        client_session_timeout_text(self->session, text);
+        client_refuse("%s", text + strlen("quoral: "));
+    } else if (refusal.len) {
+        client_refuse("the server rejected the request: %.*s", (int)refusal.len,
+                      (const char *)refusal.data);
+    } else {
+        client_refuse("timed out waiting for %s (connected to %s)", what,
+                      self->endpoints[client_session_link(self->session).endpoint]);
+    }
+}
+
 void client_list_add(client_list_t *list, void *item)
 {
     list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);
@@ -170,15 +185,15 @@ static void tell_events(quoral_client_t *self, uint64_t now_us)
     if (!self->on_log || !(is_missing || refusal.len) || now_us < self->tell_events_us) {
         return;
     }
-    char line[CLIENT_FEEDS_URL_BYTES + 128];
+    char line[CLIENT_FEEDS_URL_BYTES + 256];
     const char *url = self->feeds.link.url;
     if (refusal.len) {
-        snprintf(line, sizeof line, "a cache is refused: %.*s",
+        snprintf(line, sizeof line, "cannot watch keys: %.*s",
                  (int)(refusal.len < CLIENT_FEEDS_URL_BYTES ? refusal.len : CLIENT_FEEDS_URL_BYTES),
                  (const char *)refusal.data);
     } else {
-        snprintf(line, sizeof line, "no events for caches: %s%s%s",
-                 url[0] ? url : "the member does not publish any", url[0] ? ": " : "",
+        snprintf(line, sizeof line, "cannot receive watch events: %s%s%s",
+                 url[0] ? url : "the member has no pub/sub port", url[0] ? ": " : "",
                  url[0] ? self->sockets.events_seen : "");
     }
     self->tell_events_us = now_us + TELL_EVENTS_AGAIN_US;

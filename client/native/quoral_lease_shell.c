@@ -115,13 +115,22 @@ int64_t quoral_lease_wait(quoral_lease_t *self, uint32_t timeout_ms)
     while (self->lease.id == 0 && may_wait && client_wait(client, until_us)) {
     }
     int64_t id = self->lease.id;
+    if (id == 0) {
+        client_wait_failed(client, slice_str(self->calls.refusal), "the lease to be granted");
+    }
     pthread_mutex_unlock(&client->lock);
     return id;
 }
 
 int64_t quoral_lease_id(quoral_lease_t *self)
 {
-    return quoral_lease_wait(self, 0);
+    if (!self) {
+        return 0;
+    }
+    pthread_mutex_lock(&self->object.client->lock);
+    int64_t id = self->lease.id;
+    pthread_mutex_unlock(&self->object.client->lock);
+    return id;
 }
 
 quoral_lease_state_t quoral_lease_state(quoral_lease_t *self)

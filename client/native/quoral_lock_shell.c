@@ -100,11 +100,17 @@ static void notify_state(quoral_lock_t *self, uint64_t now_us)
     }
 }
 
+/* Returns why the server rejects the requests for the lock or its lease, or "". */
+static const char *refusal_of(const quoral_lock_t *self)
+{
+    return self->calls.refusal[0] ? self->calls.refusal : self->calls.lease.refusal;
+}
+
 /* Logs why the server rejects the lock's requests, once for each reason. */
 static void log_refusal(quoral_lock_t *self)
 {
     quoral_client_t *client = self->object.client;
-    const char *refusal = self->calls.refusal[0] ? self->calls.refusal : self->calls.lease.refusal;
+    const char *refusal = refusal_of(self);
     if (self->object.is_dead || !client->on_log || strcmp(refusal, self->refusal) == 0) {
         return;
     }
@@ -161,6 +167,10 @@ bool quoral_lock_wait(quoral_lock_t *self, quoral_lock_state_t state, uint32_t t
     while (state_of(self, client_now_us()) < state && may_wait && client_wait(client, until_us)) {
     }
     bool is_reached = state_of(self, client_now_us()) >= state;
+    if (!is_reached) {
+        client_wait_failed(client, slice_str(refusal_of(self)),
+                           state == QUORAL_LOCK_HELD ? "the lock" : "the lock's state to change");
+    }
     pthread_mutex_unlock(&client->lock);
     return is_reached;
 }

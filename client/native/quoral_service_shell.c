@@ -278,6 +278,18 @@ static bool wait_for(quoral_service_t *self, quoral_service_state_t state, uint3
     return has_reached(self, state);
 }
 
+/* Sets quoral_error to the reason why the instance has not reached a state. Call it under the lock. */
+static void explain_timeout(const quoral_service_t *self)
+{
+    if (state_of(self) == QUORAL_SERVICE_TAKEN) {
+        client_refuse("another process is registered as instance %s", self->instance);
+    } else {
+        client_wait_failed(self->object.client,
+                           slice_str(client_registration_refusal(self->registration)),
+                           "the instance's state to change");
+    }
+}
+
 bool quoral_service_wait(quoral_service_t *self, quoral_service_state_t state, uint32_t timeout_ms)
 {
     if (!self) {
@@ -285,6 +297,9 @@ bool quoral_service_wait(quoral_service_t *self, quoral_service_state_t state, u
     }
     pthread_mutex_lock(&self->object.client->lock);
     bool is_there = wait_for(self, state, timeout_ms);
+    if (!is_there) {
+        explain_timeout(self);
+    }
     pthread_mutex_unlock(&self->object.client->lock);
     return is_there;
 }

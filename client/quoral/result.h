@@ -61,8 +61,9 @@ typedef struct {
 QUORAL_API const char *quoral_version(void);
 
 /* Returns why the calling thread's last `_new` function returned NULL, or why its last `_async` function failed, for
- * example "address is missing". A successful `_new` resets it to "". The string belongs to the thread and is
- * overwritten by the next such call. */
+ * example "address is missing". After a wait for a cache, discovery, lease, lock or service has timed out, it returns
+ * the cause, such as a missing permission or an unreachable endpoint. A successful `_new` resets it to "". The string
+ * belongs to the thread and is overwritten by the next such call. */
 QUORAL_API const char *quoral_error(void);
 
 /* The outcome of a request or of a cache lookup. A result is immutable, and stays valid after its client is destroyed.

@@ -145,5 +145,5 @@ def test_cache_continues_when_authentication_is_enabled_under_curve(build, pytho
                         "--native-curve-allowed-keys=" + allowed, "--bcrypt-cost=4", zeromq=True)
     output = run(python, "-c", "import quoral\n" + code_blocks()[-1].replace(PRINTED, member.native) + SECURE,
                  directory + "/member", directory + "/somebody")
-    lines = [line for line in output.splitlines() if not line.startswith("a cache is refused: ")]
+    lines = [line for line in output.splitlines() if not line.startswith("cannot watch keys: ")]
     assert lines == ["PERMISSION_DENIED", "INVALID_ARGUMENT", "b'c'", "b'd' 1"]

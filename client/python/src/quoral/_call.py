@@ -11,8 +11,9 @@ from .errors import Code, Error
 FLIGHT_MAX = 4096  # the server's limit on concurrent calls
 OWN_SHARE = 16  # 1/OWN_SHARE of the concurrent calls is reserved for the library's own calls
 REPEAT_FIRST, REPEAT_MAX = 0.05, 1.0  # backoff before retrying a rejected read; doubles
-LOGIN_TEXTS = ("etcdserver: user name is empty", "etcdserver: invalid auth token",
-               "etcdserver: revision of auth store is old")
+NO_USER_TEXT = "etcdserver: user name is empty"
+LOGIN_TEXTS = (NO_USER_TEXT, "etcdserver: invalid auth token", "etcdserver: revision of auth store is old")
+DENIED_TEXT = "etcdserver: permission denied"  # the lock and election services send it with the code UNKNOWN
 AUTH_DISABLED_TEXT = "etcdserver: authentication is not enabled"
 LEARNER_TEXT = "etcdserver: rpc not supported for learner"  # the request had no effect
 
@@ -53,8 +54,8 @@ class Call:
     def refusal(self) -> str:
         """The server's message if the error will persist, such as a missing permission; otherwise ""."""
         refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)
-        is_refused = self.error and (self.error.code in refusals or self.error.text == LEARNER_TEXT)
-        return self.error.text if self.error and is_refused else ""
+        is_refused = self.error and (self.error.code in refusals or self.error.text in (LEARNER_TEXT, DENIED_TEXT))
+        return explained(self.error.text) if self.error and is_refused else ""
 
     def pause(self) -> float:
         return min(REPEAT_FIRST * (1 << min(self.refusals, 5)), REPEAT_MAX)
@@ -64,6 +65,13 @@ class Call:
         if self.deadline == math.inf or self.moves_deadline:
             return 0
         return min(max(1, math.ceil((self.deadline - now) * 1000)), 0xFFFFFFFF)
+
+
+def explained(text: str) -> str:
+    """Returns the server's error message, with an explanation if it is not clear by itself."""
+    if text == NO_USER_TEXT:
+        return text + " (authentication is enabled, and this client is not logged in)"
+    return text
 
 
 def may_be_done(code: Code, text: str) -> bool:

@@ -193,6 +193,26 @@ class Engine:
             return Error(Code.INTERNAL, "quoral: the client's thread has failed: " + self.failure, may_have_happened)
         return Error(Code.CANCELLED, "quoral: the client is closed", may_have_happened)
 
+    def why_late(self, refusal: str, what: str) -> Error:
+        """Returns the error for a wait for `what` that has timed out, with the cause if one is known.
+
+        The code is DEADLINE_EXCEEDED even after a refusal, because the object keeps retrying and may still succeed.
+        """
+        with self.lock:
+            if self.session.member is None:
+                text = self.session.timeout_text()
+            elif refusal:
+                text = "quoral: the server rejected the request: " + refusal
+            else:
+                text = "quoral: timed out waiting for %s (connected to %s)" % (what, self.session.link.endpoint)
+        return Error(Code.DEADLINE_EXCEEDED, text)
+
+    def events_problem(self) -> str:
+        """Describes the state of the connection that carries watch events."""
+        url = self.feeds.url
+        return "cannot receive watch events: " + (
+            "%s: %s" % (url, self.sockets.events_status) if url else "the member has no pub/sub port")
+
     def wake(self) -> None:
         """Wakes the thread. Takes no lock, so it is safe in signal handlers and finalizers."""
         if not self.is_woken and os.getpid() == self.pid:
@@ -440,10 +460,9 @@ class Engine:
             return
         self.log_events_at = now + EVENTS_LOG_INTERVAL
         if refusal:
-            logger.warning("a cache is refused: %s", refusal)
+            logger.warning("cannot watch keys: %s", refusal)
         else:
-            logger.warning("no events for caches: %s %s", self.feeds.url or "the member does not publish any",
-                           self.sockets.events_status)
+            logger.warning("%s", self.events_problem())
 
 
 class Pending(Future[T]):

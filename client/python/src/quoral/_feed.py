@@ -7,7 +7,7 @@ from typing import Callable, List, Optional, Tuple
 
 from . import _cache, _native, _pb, _wire
 from ._cache import Cache, Request
-from ._call import LEARNER_TEXT, Call
+from ._call import LEARNER_TEXT, Call, explained
 from ._native import SUB_MAX, Change, Member, Position, Progress
 from ._session import Session
 from .errors import Code, Error
@@ -96,7 +96,7 @@ class ProgressPoller:
         """Sets or clears `refusal` according to the result of a request. Transient errors leave it unchanged."""
         refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
         if error is None or error.code in refusals or error.text == LEARNER_TEXT:
-            self.refusal, self.is_poll_refused = error.text if error else "", False
+            self.refusal, self.is_poll_refused = explained(error.text) if error else "", False
 
     def _notify(self, revision: int, last: int, now: float) -> None:
         """Passes a progress notification to the cache, unless this member has already reported a later revision."""

@@ -175,12 +175,18 @@ class Prefix(Part, View):
         revision = _checks.whole("revision", revision)
         self._engine.wait(lambda: self._has_reached(revision) or self._is_closed, timeout)
         if not self._has_reached(revision):
-            if self._has_ended:
-                raise self._why_closed()
-            reason = self._feed.poller.refusal or self._engine.session.reason
-            raise Error(Code.DEADLINE_EXCEEDED, "quoral: revision %d has not come in time%s" % (
-                revision, " (%s)" % reason if reason else ""))
+            raise self._why_closed() if self._has_ended else self._why_late(revision)
         return self
+
+    def _why_late(self, revision: int) -> Error:
+        engine, refusal = self._engine, self._feed.poller.refusal
+        with engine.lock:
+            if engine.session.member and not refusal and engine.feeds.failures:
+                return Error(Code.DEADLINE_EXCEEDED, "quoral: " + engine.events_problem())
+            if not self._cache.is_loaded:
+                return engine.why_late(refusal, "the watch cache to load")
+            return engine.why_late(refusal, "revision %d; the watch cache is at revision %d" % (
+                revision, self._cache.revision))
 
     def _has_reached(self, revision: int) -> bool:
         return self._cache.is_loaded and self._cache.revision >= revision

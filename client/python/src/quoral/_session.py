@@ -275,15 +275,17 @@ class Session:
             maybe = self._withdraw(call)
             self._fail(call, Code.CANCELLED, "quoral: given up by the program", maybe, now)
 
+    def timeout_text(self) -> str:
+        """Returns the error message of a call that times out now. Without a connection, it includes the reason."""
+        if self.phase == UP:
+            return "quoral: no answer in time from " + self.link.endpoint
+        seen = "%s: %s" % (self.link.endpoint, self.seen) if self.seen else ""
+        reason = self.reason or seen
+        return "quoral: no member could be reached in time" + (" (%s)" % reason if reason else "")
+
     def _expire(self, call: Call, now: float) -> None:
         maybe = self._withdraw(call)
-        if self.phase == UP:
-            text = "quoral: no answer in time from " + self.link.endpoint
-        else:
-            seen = "%s: %s" % (self.link.endpoint, self.seen) if self.seen else ""
-            reason = self.reason or seen
-            text = "quoral: no member could be reached in time" + (" (%s)" % reason if reason else "")
-        self._fail(call, Code.DEADLINE_EXCEEDED, text, maybe, now)
+        self._fail(call, Code.DEADLINE_EXCEEDED, self.timeout_text(), maybe, now)
 
     def close(self, now: float) -> None:
         was_up = self.phase == UP

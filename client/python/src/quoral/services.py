@@ -16,7 +16,6 @@ from ._instance_set import InstanceSetFeed
 from ._lease import TTL_MAX, LeaseKeeper, LeaseState
 from ._prefix import Prefix
 from ._registration import Registration, ServiceState
-from .errors import Code, Error
 
 ANNOUNCE_TTL = 10
 HEALTH_MIN = 0.001  # the shortest sleep of the client's thread, in seconds
@@ -87,7 +86,7 @@ class Lease(Closing):
         """Blocks until the lease is granted, and returns its ID. Raises Error on timeout, or if it is closed first."""
         self._engine.wait(lambda: self.is_granted or self._is_closed, timeout)
         if not self.is_granted:
-            late = Error(Code.DEADLINE_EXCEEDED, "quoral: no lease was granted in time")
+            late = self._engine.why_late(self._keeper.refusal, "the lease to be granted")
             raise self._why_closed() if self._has_ended else late
         return self._keeper.id
 

@@ -328,7 +328,7 @@ TEST(a_client_says_that_no_events_come)
     void *server = new_server(context, ZMQ_ROUTER, NULL, endpoint);
     log_t log = {
         PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER,
-        "no events for caches: ipc:///nonexistent/events: cannot connect: refused, or unreachable",
+        "cannot receive watch events: ipc:///nonexistent/events: cannot connect: refused, or unreachable",
         false};
     quoral_client_options_t options = {.endpoints = endpoint, .on_log = on_log, .log_arg = &log};
     quoral_client_t *client = quoral_client_new(&options, NULL);

@@ -1,0 +1,170 @@
+"""A wait that times out reports its cause, in libquoral, the Python client and quoralctl."""
+
+import ctypes
+import os
+import subprocess
+import sys
+import time
+
+import pytest
+
+from harness import support
+from harness.client import Ctl
+from harness.program import Program
+from security.curve_keys import Bytes, ClientOptions, Keys
+
+NO_USER = "etcdserver: user name is empty"
+NOT_LOGGED_IN = "the server rejected the request: %s (authentication is enabled, and this client is not logged in)" % (
+    NO_USER)
+DENIED = "the server rejected the request: etcdserver: permission denied"
+UNREACHABLE = "no member could be reached in time ("
+HINT = "Warning: authentication is enabled, and you are not logged in; pass --user"
+WAIT_MS = 20
+LOCK_HELD, SERVICE_REGISTERED = 1, 2
+
+
+class ServiceOptions(ctypes.Structure):
+    """quoral_service_options_t; the remaining fields are zero."""
+    _fields_ = [("name", ctypes.c_char_p), ("instance", ctypes.c_char_p), ("address", ctypes.c_char_p),
+                ("rest", ctypes.c_char * 256)]
+
+
+class Library:
+    """A client of libquoral. `waits` has a function for each kind of object, which returns the error of a wait."""
+
+    def __init__(self, build, endpoint, keys, user):
+        self.library = ctypes.CDLL(build.library)
+        self.library.quoral_error.restype = ctypes.c_char_p
+        self.objects = []
+        client = self.new("client", ctypes.byref(ClientOptions(endpoint.encode(), 0, 0, 0, *keys)), None)
+        if user:
+            self.library.quoral_client_login.restype = ctypes.c_void_p
+            result = ctypes.c_void_p(self.library.quoral_client_login(client, user.encode(), b"word"))
+            self.library.quoral_result_destroy(ctypes.byref(result))
+        self.waits = {
+            "cache": self.waiter("cache", [client, Bytes(b"a/", 2), None], ctypes.c_int64(1)),
+            "discovery": self.waiter("discovery", [client, b"web", None], ctypes.c_int64(1)),
+            "lease": self.waiter("lease", [client, ctypes.c_int64(10), None]),
+            "lock": self.waiter("lock", [client, b"job", None], LOCK_HELD),
+            "service": self.waiter("service", [client, ctypes.byref(ServiceOptions(b"web", b"one", b"w:1"))],
+                                   SERVICE_REGISTERED)}
+
+    def new(self, kind, *arguments):
+        function = getattr(self.library, "quoral_%s_new" % kind)
+        function.restype = ctypes.c_void_p
+        handle = ctypes.c_void_p(function(*arguments))
+        assert handle, self.library.quoral_error()
+        self.objects.append((kind, handle))
+        return handle
+
+    def waiter(self, kind, arguments, *target):
+        handle = self.new(kind, *arguments)
+        function = getattr(self.library, "quoral_%s_wait" % kind)
+        function.restype = ctypes.c_int64 if kind == "lease" else ctypes.c_bool
+        return lambda: "" if function(handle, *target, WAIT_MS) else self.library.quoral_error().decode()
+
+    def close(self):
+        for kind, handle in reversed(self.objects):
+            getattr(self.library, "quoral_%s_destroy" % kind)(ctypes.byref(handle))
+
+
+class Python:
+    """The same for the Python client. Its locks and services return False from a wait, and log the cause."""
+
+    def __init__(self, build, endpoint, keys, user):
+        sys.path.insert(0, os.path.join(support.ROOT, "client", "python", "src"))
+        try:
+            import quoral
+        finally:
+            sys.path.pop(0)
+        self.quoral = quoral
+        names = ("server_key", "public_key", "secret_key")
+        self.client = quoral.Client(endpoint, **{name: key.decode() for name, key in zip(names, keys)})
+        if user:
+            self.client.login(user, "word")
+        self.waits = {"cache": self.waiter(self.client.prefix("a/")),
+                      "discovery": self.waiter(self.client.discover("web")),
+                      "lease": self.waiter(self.client.lease(10))}
+
+    def waiter(self, part):
+        def wait():
+            try:
+                part.wait(timeout=WAIT_MS / 1000)
+            except self.quoral.Error as error:
+                assert error.code == self.quoral.Code.DEADLINE_EXCEEDED  # programs wait again on this code
+                return error.text.removeprefix("quoral: ")
+            return ""
+        return wait
+
+    def close(self):
+        self.client.close()
+
+
+@pytest.fixture(params=[Library, Python])
+def connect(request, build):
+    clients = []
+
+    def new(endpoint, keys=(), user=None):
+        clients.append(request.param(build, endpoint, keys, user))
+        return clients[-1]
+
+    yield new
+    for client in clients:
+        client.close()
+
+
+@pytest.fixture
+def secured(build, new_member):
+    """A member with authentication enabled, and the user "nobody", who has no permissions."""
+    member = new_member("--bcrypt-cost=4", zeromq=True)
+    for line in ("user add root:word", "user add nobody:word", "user grant-role root root", "auth enable"):
+        Ctl(build.ctl, member)(*line.split())
+    return member
+
+
+def expect_cause(client, start, detail="", without=()):
+    """Repeats each wait until its error has the cause, which the client may not know at the first timeout."""
+    for kind, wait in client.waits.items():
+        end = time.monotonic() + support.PATIENCE_S
+        while kind not in without and not ((error := wait()).startswith(start) and detail in error):
+            assert time.monotonic() < end, "%s: %s" % (kind, error)
+
+
+def test_not_logged_in(connect, secured):
+    expect_cause(connect(secured.native), NOT_LOGGED_IN)
+
+
+def test_permission_denied(connect, secured):
+    expect_cause(connect(secured.native, user="nobody"), DENIED, without=["lease"])
+
+
+def test_python_logs_a_denied_lock(build, secured, caplog):
+    python = Python(build, secured.native, (), "nobody")
+    with python.client:
+        python.client.lock("job")
+        support.wait_until("the denial is logged",
+                           lambda: "lock job is refused: etcdserver: permission denied" in caplog.text)
+
+
+def test_no_reachable_endpoint(connect, directory):
+    expect_cause(connect("ipc://%s/nothing" % directory), UNREACHABLE, "cannot connect")
+
+
+def test_wrong_curve_key(connect, build, new_member, directory):
+    keys = Keys(build.ctl, directory)
+    keys.make("member")
+    keys.make("stranger", allow=False)
+    member = new_member(*keys.flags("member", "native"), zeromq=True)
+    expect_cause(connect(member.native, (keys.public("member"), *keys.pair("stranger"))), UNREACHABLE,
+                 "--native-curve-allowed-keys")
+
+
+def test_quoralctl_says_how_to_log_in(build, secured):
+    learned = Ctl(build.ctl, secured).command
+    direct = [build.ctl, "--native-endpoints=" + secured.native]
+    for command, line in ((learned, "service list web"), (direct, "service list web"), (learned, "watch a"),
+                          (learned, "endpoint health")):
+        done = subprocess.run([*command, *line.split()], capture_output=True, text=True, check=False)
+        assert done.returncode != 0 and HINT in done.stderr and NO_USER in done.stderr, (line, done.stderr)
+    for line in ("service watch web", "service register --name=web --addr=w:1"):
+        Program("sh", "-c", 'exec "$@" 2>&1', "sh", *direct, *line.split()).expect("^" + HINT)
