@@ -1,6 +1,7 @@
-# Prints quoral.h and what it includes as a page for `man`: comments become text, declarations stay as they are.
+# Prints the man page quoral.h(3). The first file is the introduction, in roff. The others are headers, whose comments
+# become text and whose declarations stay as they are.
 #
-#   awk -v version=0.6.0 -f man.awk quoral.h quoral/client.h quoral/calls.h
+#   awk -v version=0.6.0 -f man.awk man_intro.roff quoral/client.h quoral/calls.h
 
 function escaped(line) {
     gsub(/\\/, "\\e", line)
@@ -28,17 +29,19 @@ BEGIN {
     print ".SH SYNOPSIS\n.B #include <quoral.h>\n.sp\nLink with \\fI\\-lquoral\\fR.\n.SH DESCRIPTION\n.nh\n.ad l"
 }
 
+NR == FNR { print; next }
+
 # What only the compiler reads.
 /^#pragma|^#include|^#ifdef __cplusplus/ { if (/__cplusplus/) skip = 1; next }
 skip { if (/^#endif/) skip = 0; next }
 /^#define QUORAL_(API|MUST_USE)/ { next }
 
-# Sections: each header but the first, "/* quoral/lease.h: leases. */", and what it has itself, "/* ---- transactions ---- */".
-(FNR == 1 && NR > 1) || /^\/\* ---- .* ---- \*\/$/ {
+# A section starts at each header's first line, "/* quoral/lease.h: leases. */", and at "/* ---- transactions ---- */".
+FNR == 1 || /^\/\* ---- .* ---- \*\/$/ {
     show("")
     in_comment = !/\*\/$/
     sub(/^\/\* (----|quoral\/[a-z]+\.h:) /, ""); sub(/( ----|\.)( \*\/)?$/, "")
-    print ".SH " escaped($0)
+    print ".SH " escaped(toupper($0))
     next
 }
 

@@ -3,7 +3,7 @@
 # only what those use is.
 include(GNUInstallDirs)
 
-# quoral.h and what it includes, in the order of the page for `man`.
+# quoral.h and the headers that it includes, in the order of the man page.
 set(quoral_h ${PROJECT_SOURCE_DIR}/client/quoral.h)
 set(quoral_h_topics result client calls async cache lease lock service shards discovery)
 list(TRANSFORM quoral_h_topics REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/client/quoral/\\1.h")
@@ -55,7 +55,8 @@ install(FILES quoral-config.cmake quoral-needs.cmake ${CMAKE_CURRENT_BINARY_DIR}
 
 # Not where Quoral is a part of another project, which may have a target `man` of its own.
 if(COMMAND quoral_man)
+    set(man_sources ${PROJECT_SOURCE_DIR}/client/man_intro.roff ${quoral_h_topics})
     quoral_man(quoral.h.3 client
-        COMMAND awk -v version=${PROJECT_VERSION} -f ${PROJECT_SOURCE_DIR}/client/man.awk ${quoral_h} ${quoral_h_topics}
-        DEPENDS ${PROJECT_SOURCE_DIR}/client/man.awk ${quoral_h} ${quoral_h_topics})
+        COMMAND awk -v version=${PROJECT_VERSION} -f ${PROJECT_SOURCE_DIR}/client/man.awk ${man_sources}
+        DEPENDS ${PROJECT_SOURCE_DIR}/client/man.awk ${man_sources})
 endif()
