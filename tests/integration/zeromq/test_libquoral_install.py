@@ -11,8 +11,10 @@ import shutil
 
 import pytest
 
-from harness import support
+from harness import manual, support
 from harness.public_api import declared, run, shown
+
+PAGE = os.path.join(support.ROOT, "docs", "reference", "libquoral.md")
 
 PROGRAM = r"""
 #include <quoral.h>
@@ -122,15 +124,24 @@ def build_project(directory, name, quoral, environment):
     return [os.path.join(build, program) for program in ("base", "net")]
 
 
+def blocks(heading):
+    """Returns the code blocks in a section of the manual's page."""
+    return [code for _, _, code in dict(manual.sections(PAGE))[heading]]
+
+
+def run_script(script, directory, environment):
+    return run("bash", "-ec", script, cwd=directory, env=environment)
+
+
 def install_client(directory, repository, environment):
-    """Builds the client alone, installs it and moves it; returns where it is."""
-    build, prefix = os.path.join(directory, "alone"), os.path.join(directory, "opt")
+    """Builds and installs the client alone with the manual's commands, then moves it. Returns the new prefix."""
+    configure, *others = manual.commands(blocks("Install the library")[0])
     # Not optimised: that takes most of the time.
-    run("cmake", "-S", repository, "-B", build, "-DQUORAL_CLIENT_ONLY=ON", "-DCMAKE_C_FLAGS_RELWITHDEBINFO=-O0",
-        env=environment)
-    run("cmake", "--build", build, env=environment)
-    run("cmake", "--install", build, "--prefix", prefix + "-staged", env=environment)
-    os.rename(prefix + "-staged", prefix)
+    script = "\n".join([configure + " -DCMAKE_C_FLAGS_RELWITHDEBINFO=-O0", *others])
+    cache = os.environ.get("XDG_CACHE_HOME", os.path.expanduser("~/.cache"))  # keeps ccache's files in use
+    run_script(script, repository, {**environment, "HOME": directory, "XDG_CACHE_HOME": cache})
+    prefix = os.path.join(directory, "opt")
+    os.rename(os.path.join(directory, ".local"), prefix)
     return prefix
 
 
@@ -157,6 +168,23 @@ def test_client_built_alone_is_found_by_cmake_and_pkg_config(member, directory):
     programs.append(os.path.join(directory, "asks"))
     run("cc", os.path.join(support.ROOT, "client", "examples", "basics.c"), "-o", programs[-1], *flags, env=environment)
     expect_working(programs, member, environment)
+
+
+def test_program_in_the_manual(build, member, directory):
+    """Installs the library from the existing build, and links the page's program with it in both ways."""
+    dev_build, install = manual.commands(blocks("Install the library")[1])
+    # The tests' build is used instead of running this command, so only check that its target exists.
+    assert dev_build == "./dev build release libquoral"
+    run("ninja", "-C", build.programs, "-t", "query", "libquoral")
+    os.mkdir(os.path.join(directory, "build"))
+    os.symlink(build.programs, os.path.join(directory, "build", "release"))
+    program, shared, output = blocks("Write a program")
+    manual.save(os.path.join(directory, "hello.c"), program.replace("tcp://127.0.0.1:2381", member.native))
+    environment = {**os.environ, "HOME": directory}
+    environment.pop("LD_LIBRARY_PATH", None)
+    run_script(install, directory, environment)
+    static = blocks("Other ways to link")[0]
+    assert run_script(shared + "rm hello\n" + static + "./hello", directory, environment) == 2 * output
 
 
 @pytest.fixture
