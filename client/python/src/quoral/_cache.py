@@ -1,6 +1,6 @@
 """The state machine of a watch cache: a map of a prefix, or of one key, that equals the store at some revision.
 
-It does no I/O. docs/reference/protocol.md specifies the rules, and calls progress notifications "marks". In short:
+It does no I/O. docs/reference/protocol.md specifies the rules. In short:
 
 1. `position` is the point in the subscription's history up to which all events have been received. An event at or
    before it is a duplicate. A later event is accepted if its previous position is at or before it.

@@ -24,36 +24,36 @@ def refuse(text: str) -> Error:
 
 def whole(what: str, value: object, least: int = -INT64_MAX - 1, most: int = INT64_MAX) -> int:
     if isinstance(value, bool) or not isinstance(value, numbers.Integral) or not least <= int(value) <= most:
-        raise refuse("%s is %r, not a whole number between %d and %d" % (what, value, least, most))
+        raise refuse("%s is %r, but must be an integer between %d and %d" % (what, value, least, most))
     return int(value)
 
 
 def seconds(what: str, value: float, least: float = 0.0, most: float = math.inf) -> float:
     if isinstance(value, bool) or not isinstance(value, numbers.Real) or not least <= value <= most:
-        raise refuse("%s is %r, not a number of seconds between %g and %g" % (what, value, least, most))
+        raise refuse("%s is %r, but must be a number of seconds between %g and %g" % (what, value, least, most))
     return math.inf if value > FOREVER else float(max(value, -FOREVER))
 
 
 def text(what: str, value: object) -> str:
     """Accepts a string that can be encoded as UTF-8 and has no NUL, so that C programs can read it."""
     if not isinstance(value, str):
-        raise refuse("%s is of type %s, not a text" % (what, type(value).__name__))
+        raise refuse("%s is of type %s, but must be a string" % (what, type(value).__name__))
     if UNSENDABLE.search(value):
-        raise refuse("%s has a zero, or half a surrogate pair" % what)
+        raise refuse("%s must not contain NUL characters or surrogates" % what)
     return value
 
 
 def one(what: str, value: T, kind: type) -> T:
     is_one = isinstance(value, kind)
     if not is_one:
-        raise refuse("%s is of type %s, not %s" % (what, type(value).__name__, kind.__name__))
+        raise refuse("%s is of type %s, but must be of type %s" % (what, type(value).__name__, kind.__name__))
     return value
 
 
 def several(what: str, values: Iterable[T], kind: type) -> List[T]:
     if isinstance(values, Mapping):  # a Prefix passed instead of a list would iterate as its keys, initially none
-        raise refuse("%s is of type %s, not a list" % (what, type(values).__name__))
-    return [one("one of " + what, value, kind) for value in one(what, values, Iterable)]
+        raise refuse("%s is of type %s, but must be a list" % (what, type(values).__name__))
+    return [one("an element of " + what, value, kind) for value in one(what, values, Iterable)]
 
 
 def state(value: E, kind: Type[E]) -> E:
@@ -65,5 +65,5 @@ def callback(what: str, value: T) -> T:
     """Accepts None or a plain function. A coroutine would never be awaited, yet would count as completed."""
     is_plain = callable(value) and not inspect.iscoroutinefunction(value)
     if value is not None and not is_plain:
-        raise refuse("%s is not a plain function" % what)
+        raise refuse("%s must be a regular (not async) function" % what)
     return value

@@ -58,7 +58,7 @@ def call_back(what: str, callback: Callable[..., Any], *arguments: Any) -> bool:
     try:
         callback(*arguments)
     except BaseException:
-        logger.exception("a callback of %s has failed", what)
+        logger.exception("a callback of %s raised an exception", what)
         return False
     return True
 
@@ -177,12 +177,14 @@ class Engine:
     def check(self) -> None:
         """Raises in a forked child. Call it before taking the lock, which may be held forever there."""
         if os.getpid() != self.pid:
-            raise Error(Code.FAILED_PRECONDITION, "quoral: after a fork only the parent may go on using a client")
+            raise Error(Code.FAILED_PRECONDITION,
+                        "quoral: a client cannot be used after fork(); create a new one in the child process")
 
     def check_wait(self) -> None:
         self.check()
         if self.is_own_thread():
-            raise Error(Code.FAILED_PRECONDITION, "quoral: a callback cannot wait")
+            raise Error(Code.FAILED_PRECONDITION,
+                        "quoral: a callback cannot call a blocking method; use begin() or another thread")
 
     def limit(self, timeout: Optional[float]) -> float:
         """Returns the timeout in seconds. A negative one is valid, since it may be the remainder of another."""
@@ -277,7 +279,7 @@ class Engine:
                     is_repeatable=operation.is_read, yields=True)
         with self.lock:
             if len(self.open) >= OPEN_MAX or self.open_bytes + len(call.body) > OPEN_BYTES_MAX:
-                raise Error(Code.RESOURCE_EXHAUSTED, "quoral: too many calls have no result yet")
+                raise Error(Code.RESOURCE_EXHAUSTED, "quoral: too many outstanding requests; wait for some to complete")
             self.open_bytes += len(call.body)
             self.open[call] = notify
             self.post(lambda now: self.session.call(call, now))
@@ -355,7 +357,7 @@ class Engine:
                     pass
             except BaseException as error:
                 self.failure = repr(error)
-                logger.critical("the thread of a client has failed", exc_info=True)
+                logger.critical("the client's thread has failed", exc_info=True)
             finally:
                 self._end(clock())
 
@@ -427,7 +429,7 @@ class Engine:
             try:
                 step()
             except Exception:
-                logger.exception("a client could not end in order")
+                logger.exception("the client could not shut down cleanly")
         self.is_stopping = True
         self.parts.clear()
         self.jobs.clear()
@@ -494,7 +496,7 @@ def result_of(operation: Operation[T], call: Call) -> T:
     try:
         return operation.read(call.answer)
     except ValueError:
-        raise Error(Code.INTERNAL, "quoral: the answer cannot be read", not operation.is_read) from None
+        raise Error(Code.INTERNAL, "quoral: cannot decode the response", not operation.is_read) from None
 
 
 def complete_future(future: Future[T], operation: Operation[T], call: Call) -> None:

@@ -70,7 +70,7 @@ class Pages:
     def _position(part: bytes) -> Position:
         read = _wire.Message(part)
         if not 0 < read.number(_pb.NATIVE_POSITION_REVISION) <= _native.REVISION_MAX:
-            raise _wire.Malformed("a position without a revision")
+            raise _wire.Malformed("a position has no revision")
         return (read.number(_pb.NATIVE_POSITION_REVISION), read.number(_pb.NATIVE_POSITION_SUB))
 
 

@@ -38,12 +38,12 @@ def write(value: Value, follows: Tuple[List[str], List[str]] = ([], [])) -> byte
 def _text(text: str) -> None:
     text.encode()  # raises on a lone surrogate
     if "\0" in text:
-        raise ValueError("a text with a zero")
+        raise ValueError("a string contains a NUL character")
 
 
 def _object(pairs: List[Tuple[str, Any]]) -> Dict[str, Any]:
     if len({name for name, _ in pairs}) != len(pairs):
-        raise ValueError("a member comes twice")
+        raise ValueError("an object has a duplicate key")
     for name, value in pairs:
         _text(name)
         for item in value if isinstance(value, list) else [value]:
@@ -65,7 +65,7 @@ def _integer(text: str) -> int:
 
 
 def _constant(text: str) -> None:
-    raise ValueError("%s is no JSON" % text)
+    raise ValueError("%s is not valid JSON" % text)
 
 
 def _number(value: object, most: int) -> Optional[int]:

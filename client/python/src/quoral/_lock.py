@@ -157,7 +157,7 @@ def read_claim(answer: bytes) -> Tuple[bytes, int]:
     """Returns the lock's key and fencing token from a CampaignResponse."""
     leader = _wire.Message(_wire.Message(answer).delimited(_pb.CAMPAIGN_RESPONSE_LEADER))
     if not leader.delimited(_pb.LEADER_KEY_KEY) or not leader.number(_pb.LEADER_KEY_REV):
-        raise _wire.Malformed("a leader without a key")
+        raise _wire.Malformed("the leader has no key")
     return leader.delimited(_pb.LEADER_KEY_KEY), leader.number(_pb.LEADER_KEY_REV)
 
 

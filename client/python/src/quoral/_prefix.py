@@ -84,7 +84,7 @@ class Prefix(Part, View):
         super().__init__(engine)
         self.key, self.exact = to_bytes(key), exact
         if len(self.key) > KEY_BYTES_MAX or (exact and not self.key):
-            raise _checks.refuse("a key or prefix has at most 2000 octets, a key at least one")
+            raise _checks.refuse("a watched key must be 1 to 2000 bytes long, and a prefix at most 2000")
         self._on_change = _checks.callback("on_change", on_change)
         self._on_revision = _checks.callback("on_revision", on_revision)
         self._on_stale = _checks.callback("on_stale", on_stale)
@@ -147,7 +147,7 @@ class Prefix(Part, View):
         self._failures.record(self._before, keys, failed, is_complete, len(self._cache.map))
         # Only if a service follows this cache.
         if keys and self._failures.keys and self._resets and not self._is_closed:
-            logger.warning("revision %d is not applied: a callback has failed for %r, which has not changed since",
+            logger.warning("revision %d is not applied: a callback failed for key %r, which has not changed since",
                            changes.revision, next(iter(self._failures.keys)))
 
     def _leave(self, now: float) -> None:

@@ -123,7 +123,7 @@ class Stream(AsyncIterator[T], Generic[T]):
                 return item
         self.close()
         if backlog.dropped < math.inf:
-            raise Error(Code.RESOURCE_EXHAUSTED, "quoral: the program has not taken what happened in time")
+            raise Error(Code.RESOURCE_EXHAUSTED, "quoral: the stream overflowed because it was read too slowly")
         if self._engine.failure:
             raise self._engine.why_over()
         raise StopAsyncIteration

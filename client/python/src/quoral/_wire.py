@@ -45,7 +45,7 @@ def _read_varint(data: bytes, at: int) -> Tuple[int, int]:
                 break
             return value, at + 1
         shift += 7
-    raise Malformed("a number has no end")
+    raise Malformed("unterminated varint")
 
 
 class Message:
@@ -61,7 +61,7 @@ class Message:
             tag, at = (data[at], at + 1) if data[at] < 0x80 else _read_varint(data, at)
             field, kind = tag >> 3, tag & 7
             if not 0 < field <= FIELD_MAX:
-                raise Malformed("no field has this number")
+                raise Malformed("invalid field number")
             if kind == VARINT:
                 self.numbers[field], at = _read_varint(data, at)
             elif kind == BYTES:
@@ -71,9 +71,9 @@ class Message:
             elif kind in (FIXED64, FIXED32):
                 at += 8 if kind == FIXED64 else 4
             else:
-                raise Malformed("no field is of this kind")
+                raise Malformed("invalid wire type")
         if at != end:
-            raise Malformed("a field is cut off")
+            raise Malformed("truncated field")
 
     def number(self, field: int) -> int:
         return self.numbers.get(field, 0)

@@ -234,9 +234,9 @@ def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:
                 raise Error(Code.INVALID_ARGUMENT, "quoral: the port of endpoint %r is not between 1 and 65535" % text)
             found.append("tcp://" + rest)
         elif text:
-            raise Error(Code.INVALID_ARGUMENT, "quoral: endpoint %r is not like tcp://HOST:PORT or ipc://PATH" % text)
+            raise Error(Code.INVALID_ARGUMENT, "quoral: endpoint %r must be tcp://HOST:PORT or ipc://PATH" % text)
     if not 1 <= len(found) <= ENDPOINTS_MAX:
-        raise Error(Code.INVALID_ARGUMENT, "quoral: there are %d endpoints, not 1 to 64" % len(found))
+        raise Error(Code.INVALID_ARGUMENT, "quoral: expected 1 to 64 endpoints, got %d" % len(found))
     return found
 
 

@@ -31,7 +31,7 @@ class Lock(Closing):
                  on_state: Optional[Callable[[LockState], None]] = None):
         super().__init__(engine)
         if not 1 <= len(to_bytes(name)) <= NAME_MAX:
-            raise _checks.refuse("a lock's name has %d octets, not 1 to %d" % (len(to_bytes(name)), NAME_MAX))
+            raise _checks.refuse("the lock name has %d bytes, but must have 1 to %d" % (len(to_bytes(name)), NAME_MAX))
         self._keeper = LockKeeper(to_bytes(name), to_bytes(value), _checks.whole("ttl", ttl, 1, TTL_MAX))
         self._on_state = _checks.callback("on_state", on_state)
         self._notified_state, self._refusal = LockState.WAITING, ""

@@ -14,7 +14,7 @@ def to_bytes(text: Text) -> bytes:
     try:
         return text.encode() if isinstance(text, str) else text if type(text) is bytes else bytes(memoryview(text))
     except (TypeError, UnicodeEncodeError):
-        raise refuse("a key or value of type %s is neither bytes nor text for UTF-8" % type(text).__name__) from None
+        raise refuse("a key or value must be bytes or UTF-8 encodable text (got %s)" % type(text).__name__) from None
 
 
 octets = to_bytes  # earlier releases exposed it under this name

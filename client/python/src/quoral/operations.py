@@ -32,7 +32,7 @@ class Operation(Generic[T]):
 
     def __init__(self, method: str, body: bytes, read: Callable[[bytes], T], is_read: bool = False, kind: int = 0):
         if not 1 <= len(_checks.text("the method", method).encode()) <= METHOD_MAX:
-            raise _checks.refuse("the name of a method has 1 to %d octets" % METHOD_MAX)
+            raise _checks.refuse("the method name must be 1 to %d bytes long" % METHOD_MAX)
         self.method, self.body, self.read, self.is_read, self.kind = method, to_bytes(body), read, bool(is_read), kind
 
 
@@ -181,7 +181,7 @@ class Condition:
         self.body = body
 
     def __bool__(self) -> bool:
-        raise TypeError("a condition is for the cluster to judge: give it to a transaction")
+        raise TypeError("a condition has no truth value; pass it to txn() for the server to evaluate")
 
 
 class Subject:
@@ -199,7 +199,7 @@ class Subject:
             field = _pb.COMPARE_VERSION + self._target  # the operand fields are in the order of the targets
             operand = _wire.varint(field << 3) + _wire.varint(other)  # encoded even if it is 0
         else:
-            raise TypeError("%r cannot be compared with this" % (other,))
+            raise TypeError("cannot compare with %r: `value` takes str or bytes, other attributes take int" % (other,))
         return Condition(_wire.number(_pb.COMPARE_RESULT, relation) + _wire.number(_pb.COMPARE_TARGET, self._target)
                          + _wire.delimited(_pb.COMPARE_KEY, self._name) + operand)
 

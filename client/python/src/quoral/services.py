@@ -287,7 +287,7 @@ class Service(Closing):
 def check_name(what: str, name: str) -> str:
     """Validates the name of a service or an instance, and returns it."""
     if not _instance.is_name(_checks.text(what, name)):
-        raise refuse("%s is not 1 to 255 printable ASCII characters without a slash" % what)
+        raise refuse("%s must be 1 to 255 printable ASCII characters without a slash" % what)
     return name
 
 
@@ -295,18 +295,18 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
                 keys: Tuple[List[str], List[str]]) -> _instance.Value:
     """Validates and returns an instance's value. Other clients would silently ignore an invalid one."""
     if not 1 <= len(_checks.text("the address", address).encode()) <= ADDRESS_MAX:
-        raise refuse("the address is missing, or has more than %d octets" % ADDRESS_MAX)
+        raise refuse("the address must be 1 to %d bytes long" % ADDRESS_MAX)
     texts = {_checks.text("a name in metadata", name): _checks.text("metadata %r" % (name,), text)
              for name, text in _checks.one("metadata", metadata, Mapping).items()}
     size = sum(len(name.encode()) + len(text.encode()) for name, text in texts.items())
     if len(texts) > _instance.METADATA_MAX or size > METADATA_BYTES_MAX:
-        raise refuse("metadata has more than %d texts, or %d octets" % (_instance.METADATA_MAX, METADATA_BYTES_MAX))
+        raise refuse("metadata is limited to %d entries and %d bytes" % (_instance.METADATA_MAX, METADATA_BYTES_MAX))
     value = _instance.Value(address, texts, _checks.whole("weight", weight, 0, _instance.WEIGHT_MAX), "unready")
     if suspect is not None:
         seconds = _checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000)
         value = value._replace(suspect_ms=int(seconds * 1000), has_suspect_ms=True)
     if len(_instance.write(value._replace(state="draining"), keys)) > _instance.BYTES_MAX:
-        raise refuse("the instance has more than %d octets in JSON" % _instance.BYTES_MAX)
+        raise refuse("the instance's JSON value exceeds %d bytes" % _instance.BYTES_MAX)
     return value
 
 
@@ -315,19 +315,19 @@ def check_follows(engine: Engine, follows: Sequence[Prefix],
     """Validates `follows`. Returns the caches, and their prefixes and single keys as strings for the JSON value."""
     follows = _checks.several("follows", follows, Prefix)
     if len(follows) > FOLLOWS_MAX or (applies_itself and not follows):
-        raise refuse("an instance that follows keys follows 1 to %d prefixes" % FOLLOWS_MAX)
+        raise refuse("follows takes at most %d watch caches, and applies_itself requires at least one" % FOLLOWS_MAX)
     keys: Tuple[List[str], List[str]] = ([], [])
     for prefix in follows:
         if prefix._engine is not engine:
-            raise refuse("it can follow prefixes of the same client only")
+            raise refuse("the watch caches in follows must belong to the same client as the service")
         try:
             keys[prefix.exact].append(prefix.key.decode())
         except UnicodeDecodeError:
-            raise refuse("it cannot follow a key that is no text") from None
+            raise refuse("the keys in follows must be valid UTF-8 without NUL characters") from None
         if b"\0" in prefix.key:
-            raise refuse("it cannot follow a key that is no text")
+            raise refuse("the keys in follows must be valid UTF-8 without NUL characters")
     if sum(len(prefix.key) for prefix in follows) > FOLLOWS_BYTES_MAX:
-        raise refuse("what it follows has more than %d octets" % FOLLOWS_BYTES_MAX)
+        raise refuse("the keys in follows exceed %d bytes in total" % FOLLOWS_BYTES_MAX)
     return list(follows), keys
 
 
