@@ -496,7 +496,7 @@ def result_of(operation: Operation[T], call: Call) -> T:
     try:
         return operation.read(call.answer)
     except ValueError:
-        raise Error(Code.INTERNAL, "quoral: cannot decode the response", not operation.is_read) from None
+        raise Error(Code.INTERNAL, "quoral: the response is malformed", not operation.is_read) from None
 
 
 def complete_future(future: Future[T], operation: Operation[T], call: Call) -> None:

@@ -99,7 +99,7 @@ class Session:
             else:
                 lost.append(call)
         for call in reversed(lost):
-            self._fail(call, Code.UNAVAILABLE, "quoral: the connection was lost before the answer came", True, now)
+            self._fail(call, Code.UNAVAILABLE, "quoral: the connection was lost before the response arrived", True, now)
 
     @staticmethod
     def _fail(call: Call, code: Code, text: str, maybe: bool, now: float) -> None:
@@ -130,7 +130,7 @@ class Session:
             return
         answer = _native.read_answer(frames)
         if answer is None:
-            self._lose("what answers does not speak this version of the native protocol", now)
+            self._lose("the server does not support this version of Quoral's ZeroMQ protocol", now)
             return
         self.received_at = now
         if self.phase == UP:
@@ -143,7 +143,7 @@ class Session:
     def _welcome(self, body: bytes, now: float) -> None:
         member = _native.read_welcome(body)
         if member is None:
-            self._lose("the server's welcome cannot be read", now)
+            self._lose("the server's WELCOME message is malformed", now)
             return
         self.phase, self.member, self.is_learner, self.reason = UP, member, False, ""
         self.received = self.acknowledged = 0
@@ -156,7 +156,7 @@ class Session:
         if answer.command == _native.ERROR:
             self._on_error(answer, now)
         elif answer.byte_count != self.received:
-            self._lose("a message of the server got lost", now, stay=True)
+            self._lose("a message from the server was lost", now, stay=True)
         elif answer.command == _native.PING:
             self.controls.append((_native.PONG, 0))
         elif answer.command == _native.PONG:
@@ -208,9 +208,9 @@ class Session:
             self.move(now)
 
     def _on_error(self, answer: _native.Answer, now: float) -> None:
-        text = "the server says: " + answer.body.decode(errors="replace")
+        text = "the server reported an error: " + answer.body.decode(errors="replace")
         if answer.argument == _native.HELLO_FIRST:
-            text = "it does not know this client any more, as after a long silence"
+            text = "the server has dropped this client's session, for example after a long silence"
         call = self.calls.flight.get(answer.call)
         if answer.argument in (_native.HELLO_FIRST, _native.BAD_OCTETS):
             self._lose(text, now, stay=True)
@@ -273,7 +273,7 @@ class Session:
     def cancel(self, call: Call, now: float) -> None:
         if self.calls.has(call):
             maybe = self._withdraw(call)
-            self._fail(call, Code.CANCELLED, "quoral: given up by the program", maybe, now)
+            self._fail(call, Code.CANCELLED, "quoral: canceled by the application", maybe, now)
 
     def timeout_text(self) -> str:
         """Returns the error message of a call that times out now. Without a connection, it includes the reason."""
@@ -319,7 +319,7 @@ class Session:
         elif self.moving_until is not None and (not self.calls.flight_writes or now >= self.moving_until):
             self.calls.sort()
             self._lose("it is a learner, which does not serve clients until it is promoted" if self.is_learner
-                       else "the member did not serve", now)
+                       else "the member was unable to serve requests", now)
         elif (now >= max(self.received_at, self.pinged_at) + interval
               or self.received - self.acknowledged >= self.member.window // 4):
             self.controls.append((_native.PING, 0))

@@ -22,7 +22,8 @@ HANDSHAKE_SUCCEEDED = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
 REASONS = {
     int(zmq.EVENT_CLOSED): "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ ports only if "
                            "it has CURVE keys)",
-    int(zmq.EVENT_CONNECT_RETRIED): "cannot connect: the host name does not resolve, or there are no descriptors left",
+    int(zmq.EVENT_CONNECT_RETRIED): "cannot connect: the host name does not resolve, or the process is out of file "
+                                    "descriptors",
     DISCONNECTED: "connection lost",
     int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL): "no agreement on security, or another kind of port",
     int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL): "no agreement on security, or another kind of port",
@@ -30,8 +31,8 @@ REASONS = {
                                           "--native-curve-allowed-keys",
 }
 PROGRESS = {
-    CONNECTED: "connected, but ZeroMQ's greeting does not come: a member's client port (--listen-client-urls), another "
-               "server, or one that hangs",
+    CONNECTED: "connected, but no ZeroMQ greeting arrives; this may be a member's client port (--listen-client-urls), "
+               "another kind of server, or a hung one",
     HANDSHAKE_SUCCEEDED: "connected, but no answer to hello",
 }
 HANDSHAKE_FAILED = (int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL), int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL))
@@ -142,9 +143,9 @@ class Sockets:
             self.requests, self.unsent = None, None
             if link.number:
                 self.requests = self._open(zmq.DEALER, link.number, link.endpoint)
-                session.note_progress(link.number, "no connection yet, as when the host is down or behind a firewall")
+                session.note_progress(link.number, "no connection yet; the host may be down or behind a firewall")
                 if self.requests is None:
-                    session.broken(link.number, "there is no such address, or there are no sockets left", now)
+                    session.broken(link.number, "the address is invalid, or the process is out of sockets", now)
         if feeds.number != (self.events.number if self.events else 0):
             if self.events:
                 self.events.close()
@@ -212,6 +213,6 @@ class Sockets:
             event = self.events.monitor_event()
             if not event:
                 break
-            self.events_status = REASONS.get(event, "connected, but nothing comes")
+            self.events_status = REASONS.get(event, "connected, but no messages arrive")
             if event not in PROGRESS:
                 feeds.broken(self.events.number, now)
