@@ -20,6 +20,8 @@ from etcd import auth_pb2 as auth, kv_pb2  # harness.client has generated them
 LEVEL_DETAILS = 2
 LEVEL_ETCD_HASH = 3  # from this feature level on, HashKV returns the same sum in every version
 LEVEL_USERS = 4
+LEVEL_CHECKPOINTS = 7
+CHECKPOINT_AGE_S = 30  # how much of its TTL a lease has used up in a sample with checkpoints
 PASSWORDS = {"root": "secret", "alice": "word"}
 LEASE_TTL_S = 1000000
 # These keys, and no others, are attached to this lease.
@@ -97,6 +99,12 @@ def leases(client):
     return found
 
 
+def lease_age(client):
+    """How many seconds of its TTL the lease LEASE has used up."""
+    state = client.call("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=LEASE))
+    return state.grantedTTL - state.TTL
+
+
 def users(client):
     status = call_auth(client, "AuthStatus", response=auth.AuthStatusResponse)
 
@@ -167,6 +175,8 @@ def verify(member, expected):
         found["details"] = details(member, expected["compacted"]) if hasattr(member, "native") else expected["details"]
     for name, value in expected.items():
         assert found[name] == value, name
+    if expected["level"] >= LEVEL_CHECKPOINTS:  # without its checkpoint, the lease would start with its full TTL
+        assert lease_age(client) >= CHECKPOINT_AGE_S
     return client
 
 
@@ -250,6 +260,14 @@ def drop_first_segment(member):
                        lambda: client.call("KV/Txn", filler) and not os.path.exists(first), interval=0.1)
 
 
+def wait_for_checkpoint(member):
+    """Waits until the member has recorded that the lease LEASE is clearly older than CHECKPOINT_AGE_S."""
+    client = Client(member)
+    support.wait_until("the lease has aged", lambda: lease_age(client) > CHECKPOINT_AGE_S + 5, 120, 1)
+    before = member.metric("quoral_lease_checkpoints_total")
+    support.wait_until("a checkpoint", lambda: member.metric("quoral_lease_checkpoints_total") > before, 120, 1)
+
+
 def snapshot(client):
     """The bytes of a snapshot file, or None if the server is too old to make one."""
     try:
@@ -274,8 +292,12 @@ def write_sample(binary, level, directory):
     member = support.Server(binary, data, extra=["--snapshot-count=10"]).enable_zeromq()
     if level >= LEVEL_USERS:
         member.extra.append("--bcrypt-cost=4")
+    if level >= LEVEL_CHECKPOINTS:
+        member.extra.append("--feature-gates=LeaseCheckpoint=true")
     member.start()
     compacted = fill(member, level, rng)
+    if level >= LEVEL_CHECKPOINTS:
+        wait_for_checkpoint(member)
     drop_first_segment(member)
     member.terminate()
 
@@ -283,6 +305,8 @@ def write_sample(binary, level, directory):
     client = Client(member.start())
     tables = set(glob.glob(data + "/member/store/*/*.ldb"))
     write_changes(client, level, rng, 3)
+    if level >= LEVEL_CHECKPOINTS:
+        wait_for_checkpoint(member)  # one that is only in the write-ahead log
     descriptions = {"killed": describe(client, level, compacted)}
     if level >= LEVEL_DETAILS:
         descriptions["killed"]["details"] = details(member, compacted)

@@ -3,7 +3,7 @@
 Samples need no git history and no compiler, and exist for every version. Programs are built from the git history on
 first use; without it, the test is skipped. Nothing is built at import, so tests are parametrized by name:
 
-    @pytest.mark.parametrize("name", released.NAMES)     with released.sample(name, directory)
+    @pytest.mark.parametrize("name", released.SAMPLES)   with released.sample(name, directory)
     @pytest.mark.parametrize("name", released.LIVE)      with released.version(name)
 """
 
@@ -22,6 +22,9 @@ HOME = os.path.join(support.ROOT, "tests", "released")
 with open(os.path.join(HOME, "versions"), encoding="utf-8") as _file:
     LEVELS = {line.split()[0]: int(line.split()[2]) for line in _file if not line.startswith("#")}  # feature levels
 NAMES = list(LEVELS)  # oldest first
+# Sample name -> (version, feature level). Only clusters with lease checkpoints write format 8, so it has its own sample.
+SAMPLES = {name: (name, level) for name, level in LEVELS.items()}
+SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]
 # .ci/run builds two versions. The oldest lacks every feature that mixed clusters must hold back, and the newest has
 # every flag, metric and function that must be kept. The others are built only by ./dev hunt.
