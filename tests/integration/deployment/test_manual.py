@@ -83,3 +83,9 @@ def test_broken_links_are_found(tmp_path):
     (tmp_path / "a.c").write_text('/* docs/a.md, "The a\n * page"; docs/a.md, "Gone"; docs/c.md */')
     assert broken_links(str(tmp_path)) == [
         "a.c: docs/a.md#gone", "a.c: docs/c.md#", "docs/a.md: docs/a.md#gone", "docs/a.md: docs/b.png#"]
+
+
+def test_index_lists_every_page():
+    index = os.path.join(support.ROOT, "docs", "README.md")
+    pages = {path for path in files(os.path.dirname(index)) if path.endswith(".md")}
+    assert pages - {path for path, _ in links(index)} == {index}

@@ -1,209 +1,212 @@
-"""The README, followed from its first line to its last as a newcomer does: its commands are run as they stand there, its programs
-are saved, compiled and started, and what it says comes out. Its workers and those who look for them run side by side.
+"""Follows the README and the tutorial as a reader does, in several terminals, and checks the output that they show.
 
-All that happens in a world of its own: processes, a network, so that the README's ports are free, and a layer over
-the checkout and the home directory, so that whatever is written is gone at the end.
+The pages are the script. The text before a code block can contain these instructions:
+
+    terminal 2                      the following commands are typed there, until another terminal is mentioned
+    `COMMAND` in terminal 2         types a command
+    Ctrl-C in terminal 2            interrupts the command that runs there
+    `NAME.py`                       names the file for the next Python block
+
+A `text` block lists the next lines of output, in whichever terminal they appear.
 """
 
-import base64
-import json
 import os
+import pathlib
 import re
 import shlex
+import shutil
 import signal
+import urllib.request
 
+import markdown_it
 import pytest
 
-from harness import manual, support
-from harness.manual import SERVING, commands, sandboxed, sections
+from deployment import docker_engine
+from harness import manual, resources, support
+from harness.cluster_load import Member
+from harness.manual import SERVING, sandboxed
+from harness.program import Program
 
 README = os.path.join(support.ROOT, "README.md")
-LINES_MAX = 12  # of a worker, and of a program that looks for one
+TUTORIAL = os.path.join(support.ROOT, "docs", "tutorial.md")
+COMPOSE = "Run a cluster with Docker Compose"
+SERVERS = {r"\./dev run\b.*": 1, r"\./dev cluster": 3}  # command -> number of members
+RUNS_UNTIL_INTERRUPTED = r".* watch .*|python3 .*"
+VARIABLE = r"\b[0-9a-f]{15,16}\b|\d{4}-\d\d-\d\dT[\d:.]+Z"  # IDs and times
+INSTRUCTION = r"(?:`([^`]+)` in |(Ctrl-C) in )?[Tt]erminal (\d)"
 
-# What is not run here.
-LEFT_OUT = {"./dev test": "this test is a part of it"}
-# Commands that go on until they are ended, and the sign that they work.
-STAYS = {
-    "./dev run": SERVING,
-    "./dev cluster": "(?s)" + 3 * (".*" + SERVING),
-    "quoralctl watch --prefix greet": "^PUT\ngreeting\nnews$",
-}
-# Somebody else does it until that sign is there.
-MEANWHILE = {"quoralctl watch --prefix greet": "quoralctl put greeting news"}
-# What is typed into a command.
-TYPED = {"quoralctl txn -i": 'version("greeting") > "1"\n\nget greeting --rev=3\n\n\n'}
-# What the README says of a command, as a pattern for its output. All that are not here have only to end with 0.
-PRINTS = {
-    "quoralctl member list": r"^\w+, started, infra1, .*\n.* infra2, .*\n.* infra3, ",
-    "quoralctl put greeting again": "^OK$",
-    "./dev cluster stop infra1": "^infra1 stopped$",
-    "./dev cluster restart infra1": "^infra1 restarted",
-    "ETCDCTL_ENDPOINTS=127.0.0.1:12379 quoralctl get greeting": "^greeting\nagain$",
-    "quoralctl get greeting -w json": '"create_revision":2,"mod_revision":3,"version":2,',
-    "quoralctl get greeting --rev=2": "^greeting\nhello$",
-    "quoralctl lease grant 30": r"^lease \w+ granted with TTL\(30s\)$",
-    "quoralctl txn -i": "SUCCESS\n\ngreeting\nagain$",
-    "quoralctl endpoint status -w table": "(?s)127.0.0.1:12379 .*127.0.0.1:22379 .*127.0.0.1:32379 ",
-    "curl http://127.0.0.1:12379/health": '{"health":"true"',
-}
+
+def steps(page):
+    """Yields (heading, preceding text, language, code) for each code block."""
+    heading, text = "", ""
+    tokens = markdown_it.MarkdownIt().parse(pathlib.Path(page).read_text("utf-8"))
+    for previous, token in zip(tokens, tokens[1:]):
+        if previous.type == "heading_open":
+            heading = token.content
+        elif token.type == "inline":
+            text += token.content.replace("\n", " ") + " "
+        elif token.type == "fence":
+            yield heading, text, token.info, token.content
+            text = ""
+
+
+class Terminal(Program):
+    """A shell. After each command it prints a line with the exit status."""
+
+    def __init__(self, environment):
+        super().__init__("setsid", "bash", "-c", "exec 2>&1; exec bash", **environment)
+        resources.defer(os.killpg, self.process.pid, signal.SIGKILL)
+        self.say("trap : INT\n")
+        self.shown = 0  # how many lines of output the page has accounted for
+
+    def type(self, command):
+        # Workers log their state on stderr, at unpredictable moments.
+        command = re.sub(r" &$", " 2>/dev/null &", command, flags=re.M)
+        self.say("{ %s\n} </dev/null; echo \"[status $?]\"\n" % command)
+
+    def status(self):
+        return int(self.expect(r"\[status (\d+)\]$", manual.COMMAND_S).group(1))
+
+    def interrupt(self):
+        os.killpg(self.process.pid, signal.SIGINT)
+        self.status()
+
+    def lines(self):
+        return re.sub(VARIABLE, "*", self.read()).split("\n")[:-1]
+
+    def has_shown(self, expected):
+        """Whether the output has these lines, with none between them, after those that the page has already shown."""
+        lines = [(i, line) for i, line in enumerate(self.lines()) if i >= self.shown and line != "[status 0]"]
+        for start in range(len(lines)):
+            part = lines[start:start + len(expected)]
+            if [line for _, line in part] == expected:
+                self.shown = part[-1][0] + 1
+                return True
+        return False
+
+
+class Reader:
+    def __init__(self):
+        self.environment = manual.Newcomer().environment
+        self.terminals = {}
+        self.current = "1"
+
+    @property
+    def terminal(self):
+        if self.current not in self.terminals:
+            self.terminals[self.current] = Terminal(self.environment)
+        return self.terminals[self.current]
+
+    def follow(self, page_steps):
+        for _, text, language, code in page_steps:
+            self.obey(text, may_switch=language != "text")
+            if language == "python":
+                pathlib.Path(re.findall(r"`(\w+\.py)`", text)[-1]).write_text(code, "utf-8")
+            elif language == "text":
+                self.see(code)
+            else:
+                for command in re.findall(r"(?s:[^\n]*<<'END'.*?\nEND)|.+", code):
+                    self.run(re.sub(r"\s+# .*", "", command))
+
+    def obey(self, text, may_switch):
+        for command, interrupt, number in re.findall(INSTRUCTION, text):
+            back, self.current = self.current, number
+            if interrupt:
+                self.terminal.interrupt()
+            elif command:
+                self.run(command)
+            if not may_switch:
+                self.current = back
+
+    def run(self, command):
+        if command == "./dev test":  # it would start this test again
+            return
+        terminal = self.terminal
+        terminal.type(command)
+        members = [count for pattern, count in SERVERS.items() if re.fullmatch(pattern, command)]
+        if members:
+            for _ in range(members[0]):
+                terminal.expect(SERVING, manual.COMMAND_S)
+        elif command.startswith("python3 "):
+            wait_for_subscriptions(command.split()[1])
+        elif not re.fullmatch(RUNS_UNTIL_INTERRUPTED, command):
+            assert terminal.status() == 0, "%s failed:\n%s" % (command, terminal.text[-2000:])
+
+    def see(self, output):
+        expected = re.sub(VARIABLE, "*", output).splitlines()
+        try:
+            support.wait_until("a terminal shows:\n" + output,
+                               lambda: any(each.has_shown(expected) for each in self.terminals.values()))
+        except BaseException:
+            for number, each in self.terminals.items():
+                print("terminal %s:\n%s" % (number, each.text[-2000:]))
+            raise
+
+
+def wait_for_subscriptions(script):
+    """A person types the next command long after the subscriber has connected."""
+    for port in re.findall(r"\b\d?2382\b", pathlib.Path(script).read_text("utf-8")):
+        def is_subscribed(url="http://127.0.0.1:%d/metrics" % (int(port) - 3)):
+            with urllib.request.urlopen(url, timeout=support.PATIENCE_S) as page:
+                return re.search(r"^quoral_native_registrations 1$", page.read().decode(), re.M)
+
+        support.wait_until("the subscriber has reached port " + port, is_subscribed)
 
 
 @pytest.fixture
-def newcomer(build):
-    """The addresses that the README names; layers over the directories that it writes to."""
+def reader(build):
+    """A reader in a sandbox, whose changes to the checkout are discarded."""
     if build.programs != os.path.join(support.ROOT, "build", "release"):
-        support.skip("the README is about build/release")
-    manual.enter_sandbox("10.0.0.1", "10.0.0.2", "10.0.0.3")
+        support.skip("the README uses build/release")
+    manual.enter_sandbox()
     manual.put_layer_over(support.ROOT)
-    manual.put_layer_over(os.path.expanduser("~"))
     os.chdir(support.ROOT)
-    made_anew = "build/release/CMakeFiles/pkgRedirects"  # by CMake, each time
+    recreated = "build/release/CMakeFiles/pkgRedirects"  # CMake does this on every run
     try:
-        os.rmdir(made_anew)
-        os.mkdir(made_anew)
-    except OSError as e:
-        support.skip("layers over memory need Linux 6.6: %s" % e)
-    return Newcomer()
-
-
-class Newcomer(manual.Newcomer):
-    """Types what the README says."""
-
-    def run(self, command, typed=""):
-        printed = super().run(command, typed)
-        assert re.search(PRINTS.get(command, ""), printed, re.M), command
-        return printed
-
-    def follow(self, text):
-        """A block of commands, one after the other. What goes on is ended behind it, but for the cluster."""
-        for command in commands(text):
-            if command in LEFT_OUT:
-                print("left out: %s (%s)" % (command, LEFT_OUT[command]))
-            elif command not in STAYS:
-                self.run(command, TYPED.get(command, ""))
-            else:
-                program = self.start(command)
-                if command in MEANWHILE:
-                    support.wait_until(command + " works", lambda: self.run(MEANWHILE[command]) and re.search(
-                        STAYS[command], program.read(), re.M))
-                program.expect(STAYS[command], manual.COMMAND_S)
-                if command != "./dev cluster":
-                    self.stop(command)
-
-
-# ---- its sections ----
-
-
-def follow_all(newcomer, blocks):
-    """As they stand there."""
-    for _, language, text in blocks:
-        if language == "sh":
-            newcomer.follow(text)
-        else:
-            program = newcomer.start("python3 -c " + shlex.quote(text))
-            program.expect(r"^b'hello' ")
-            if program.wait() != 0:
-                support.fail("ended with an error:\n" + text)
-
-
-def save(before, language, text):
-    """A program, under the name that the README gives it; returns the command that starts it."""
-    name = re.findall(r"`(\w+\.(?:c|py))`", before)[-1]
-    with open(name, "x", encoding="utf-8") as out:
-        out.write(text)
-    return "python3 " + name if language == "python" else "./" + name.removesuffix(".c")
-
-
-def instance(newcomer, name):
-    """What is in its key, and its lease."""
-    answer = json.loads(newcomer.run("quoralctl get /services/resize/%s -w json" % name))
-    return json.loads(base64.b64decode(answer["kvs"][0]["value"])), answer["kvs"][0]["lease"]
-
-
-def follow_services(newcomer, blocks):
-    """Each worker is found by all who look, comes back when it is lost, and is not chosen any more from when it drains."""
-    programs = []
-    for before, language, text in blocks:
-        is_service = language != "sh" or text.startswith("quoralctl service")
-        if is_service and len(text.splitlines()) > LINES_MAX:
-            support.fail("more than %d lines:\n%s" % (LINES_MAX, text))
-        if not is_service:
-            newcomer.follow(text)
-        else:
-            programs.append(text if language == "sh" else save(before, language, text))
-    if len(programs) != 6:
-        support.fail("a worker and its discovery are not there in three languages")
-    workers, (watch, find, look) = programs[0::2], programs[1::2]
-    looker, watcher = newcomer.start(look), newcomer.start(watch)
-    watcher.expect("^fresh")
-    looker.expect(r"^\d+ nobody$")
-    leaving = []
-    for i, command in enumerate(workers):
-        address = "tcp://w%d:5555" % (i + 1)
-        worker = newcomer.start(command)
-        name = watcher.expect("^added (.*) %s ready" % address).group(1)
-        looker.expect(r"^\d+ %s$" % address)
-        if not re.fullmatch(r"connected to .*\n%s\n" % address, newcomer.run(find)):
-            support.fail("%s does not find %s" % (find, address))
-        value, lease = instance(newcomer, name)
-        if value["state"] != "ready":
-            support.fail("%s is %s" % (address, value))
-        newcomer.run("quoralctl lease revoke %x" % lease)
-        watcher.expect("^removed " + name)
-        watcher.expect("^added %s .* ready" % name)
-        looker.expect(r"^\d+ %s$" % address)
-        if i == 0:
-            worker.signal(signal.SIGTERM)
-        else:
-            worker.say("\n")
-        watcher.expect("^changed %s %s draining" % (name, address))
-        looker.expect(r"^\d+ nobody$")
-        leaving.append((worker, 0 if i else 128 + signal.SIGTERM))
-    for worker, code in leaving:
-        if worker.wait() != code:
-            support.fail("%s: ended with %d\n%s" % (worker.name, worker.process.returncode, worker.text))
-    if newcomer.run("quoralctl get --prefix /services/resize/"):
-        support.fail("a worker has gone, and its key has not")
-
-
-def follow_machines(newcomer, blocks):
-    """One member for the network; then three, of which the README shows the first."""
-    (one,), (first,) = [commands(text) for _, _, text in blocks]
-    newcomer.start(one).expect(SERVING)
-    newcomer.run("ETCDCTL_ENDPOINTS=10.0.0.1:2379 quoralctl put greeting hello")
-    newcomer.stop(one)
-    own, cluster = first.split(" --initial-cluster ")
-    members = [own.replace("m1", "m" + n).replace("10.0.0.1", "10.0.0." + n) + " --initial-cluster " + cluster for n in "123"]
-    for member in [newcomer.start(command) for command in members]:
-        member.expect(SERVING)
-    newcomer.run("ETCDCTL_ENDPOINTS=10.0.0.1:2379 quoralctl put greeting hello")
-    if newcomer.run("ETCDCTL_ENDPOINTS=10.0.0.3:2379 quoralctl get greeting") != "greeting\nhello\n":
-        support.fail("three members are not one cluster")
-
-
-MACHINES = "On machines of its own"
-SPECIAL = {"A worker and its discovery": follow_services}
+        os.rmdir(recreated)
+        os.mkdir(recreated)
+    except OSError as error:
+        support.skip("an overlay on tmpfs needs Linux 6.6: %s" % error)
+    shutil.rmtree("data", ignore_errors=True)  # only in the overlay: the pages start from an empty store
+    return Reader()
 
 
 @sandboxed
 @pytest.mark.long
-def test_readme_works_from_the_first_command_on(newcomer):
-    """Each section builds on those before it."""
-    for heading, blocks in sections(README):
-        if heading != MACHINES:
-            SPECIAL.get(heading, follow_all)(newcomer, blocks)
+def test_readme_subscriber_and_workers(reader):
+    reader.follow(step for step in steps(README) if step[0] != COMPOSE)
 
 
 @sandboxed
-def test_members_start_on_separate_machines(build, newcomer):
-    newcomer.run("export PATH=%s:$PATH" % build.programs)
-    follow_machines(newcomer, dict(sections(README))[MACHINES])
+@pytest.mark.long
+def test_tutorial(reader):
+    reader.follow(steps(TUTORIAL))
+
+
+@pytest.mark.long
+@pytest.mark.xdist_group("docker")
+def test_readme_compose_cluster(build, directory):
+    """Variables give the project its own name, ports and image. test_compose_dockerfile.py tests the image's build."""
+    project = docker_engine.project_of("compose.yaml")
+    docker_engine.image_of_programs(project.name, build.programs)
+    up, *rest = [step for step in steps(README) if step[0] == COMPOSE]
+    reader = Reader()
+    reader.environment.update(project.environment, COMPOSE_PROJECT_NAME=project.name)
+    reader.run("cd " + shlex.quote(support.ROOT))
+    # Compose reports its progress on stderr, and `exec` needs -T without a terminal.
+    reader.run('docker() { shift; [[ $1 == exec ]] && set -- exec -T "${@:2}" --command-timeout=60s; '
+               'command %s "$@" 2>>%s/log; }' % (" ".join(project.compose), directory))
+    reader.follow([up])
+    for name, port in project.ports.items():
+        support.wait_until(name + " is ready", Member(name, port).serves)
+    reader.follow(rest)
 
 
 @pytest.mark.smoke
-def test_readme_still_contains_the_expected_commands():
-    found = dict(sections(README))
-    assert set(SPECIAL) <= set(found)
-    printed = {command for blocks in found.values() for _, language, text in blocks if language == "sh"
-               for command in commands(text)}
-    assert {*LEFT_OUT, *STAYS, *MEANWHILE, *TYPED, *PRINTS} <= printed
+@pytest.mark.parametrize("page", [README, TUTORIAL], ids=os.path.basename)
+def test_chinese_page_has_the_same_commands(page):
+    def code(path):
+        return [(language, re.sub(r"\s+# .*", "", block), sorted(re.findall(r"`([^`]+)`", text)))
+                for _, text, language, block in steps(path)]
+
+    assert code(page.replace(".md", ".zh-CN.md")) == code(page)
