@@ -29,38 +29,38 @@
     X(PROMOTE_NOT_READY,   COUNTER, "etcd_server_learner_promote_failures", "Reason=\"etcdserver: can only promote a learner member which is in sync with leader\"", "The total number of failed learner promotions (likely learner not ready) while this member is leader.") \
     X(PROMOTE_NOT_LEARNER, COUNTER, "etcd_server_learner_promote_failures", "Reason=\"membership: can only promote a learner member\"", "The total number of failed learner promotions (likely learner not ready) while this member is leader.") \
     X(PROMOTE_NOT_FOUND,   COUNTER, "etcd_server_learner_promote_failures", "Reason=\"membership: ID not found\"", "The total number of failed learner promotions (likely learner not ready) while this member is leader.") \
-    X(PEER_NONSENSE,       COUNTER, "quoral_peer_nonsense_total", "", "Messages of other members dropped because no correct member sends them.") \
-    X(READ_INDEXES_SLOW,   COUNTER, "etcd_server_slow_read_indexes_total", "", "Read indexes that reads have timed out on, or that came when nobody waited any more.") \
-    X(SLOW_APPLY,          COUNTER, "etcd_server_slow_apply_total", "", "The total number of slow apply requests: turns of the applier over --warning-apply-duration.") \
+    X(PEER_NONSENSE,       COUNTER, "quoral_peer_nonsense_total", "", "Messages from other members that were dropped because they violate the protocol.") \
+    X(READ_INDEXES_SLOW,   COUNTER, "etcd_server_slow_read_indexes_total", "", "Read index requests that timed out, or whose reply arrived after the reads had given up.") \
+    X(SLOW_APPLY,          COUNTER, "etcd_server_slow_apply_total", "", "The total number of apply batches that took longer than --warning-apply-duration.") \
     X(SNAPSHOT_APPLYING,   GAUGE,   "etcd_server_snapshot_apply_in_progress_total", "", "1 if the server is applying the incoming snapshot. 0 if none.") \
     X(WAL_BYTES,           GAUGE,   "etcd_disk_wal_write_bytes_total", "", "Total number of bytes written in WAL.") \
     X(DEFRAG_INFLIGHT,     GAUGE,   "etcd_disk_defrag_inflight", "", "Whether or not defrag is active on the member. 1 means active, 0 means not.") \
-    X(OPEN_READS,          GAUGE,   "etcd_mvcc_db_open_read_transactions", "", "Snapshots of the store that reads hold open.") \
+    X(OPEN_READS,          GAUGE,   "etcd_mvcc_db_open_read_transactions", "", "Store snapshots currently held open by reads.") \
     X(RANGES,              COUNTER, "etcd_mvcc_range_total", "", "Total number of ranges seen by this member.") \
     X(PUTS,                COUNTER, "etcd_mvcc_put_total", "", "Total number of puts seen by this member.") \
     X(DELETES,             COUNTER, "etcd_mvcc_delete_total", "", "Total number of deletes seen by this member.") \
     X(TXNS,                COUNTER, "etcd_mvcc_txn_total", "", "Total number of txns seen by this member.") \
     X(REVISION,            GAUGE,   "etcd_debugging_mvcc_current_revision", "", "The current revision of store.") \
     X(COMPACT_REVISION,    GAUGE,   "etcd_debugging_mvcc_compact_revision", "", "The revision of the last compaction in store.") \
-    X(AUTH_REVISION,       GAUGE,   "etcd_debugging_auth_revision", "", "How often users and roles have changed, from 1 on.") \
+    X(AUTH_REVISION,       GAUGE,   "etcd_debugging_auth_revision", "", "The current auth revision. It starts at 1 and increases with each change to users or roles.") \
     X(KEYS,                GAUGE,   "etcd_debugging_mvcc_keys_total", "", "Total number of keys.") \
-    X(DOUBTFUL_KEYS,       GAUGE,   "quoral_doubtful_keys", "", "Keys that may have been deleted once and come back: docs/internals/data_directory.md.") \
-    X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member's store differs from what most members have, and is being replaced: docs/guides/recovery.md.") \
-    X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "How often this member has replaced a store that differed from what most members have, since the start.") \
-    X(CHECK_EQUAL,         GAUGE,   "quoral_consistency_check_members", "result=\"equal\"", "The other members by their result in the last consistency check that this member ran: docs/guides/recovery.md.") \
-    X(CHECK_DIFFERENT,     GAUGE,   "quoral_consistency_check_members", "result=\"different\"", "The other members by their result in the last consistency check that this member ran: docs/guides/recovery.md.") \
-    X(CHECK_NOT_COMPARED,  GAUGE,   "quoral_consistency_check_members", "result=\"not_compared\"", "The other members by their result in the last consistency check that this member ran: docs/guides/recovery.md.") \
-    X(BACKUP_LAST,         GAUGE,   "quoral_backup_last_seconds", "", "When the newest backup that this member has made by itself was begun, in seconds since 1970. 0: there is none.") \
-    X(BACKUP_BYTES,        GAUGE,   "quoral_backup_bytes", "", "Size of the last backup since the start.") \
-    X(BACKUP_RESULT,       RESULT,  "quoral_backup_result", "", "1 if the last attempt at a backup since the start was successful, 0 if not.") \
-    X(LOGINS,              COUNTER, "quoral_logins_total", "result=\"accepted\"", "Logins with a password: accepted, failed since it was wrong, and refused since there were too many such.") \
-    X(LOGINS_FAILED,       COUNTER, "quoral_logins_total", "result=\"failed\"", "Logins with a password: accepted, failed since it was wrong, and refused since there were too many such.") \
-    X(LOGINS_REFUSED,      COUNTER, "quoral_logins_total", "result=\"refused\"", "Logins with a password: accepted, failed since it was wrong, and refused since there were too many such.") \
-    X(PUT_BYTES,           GAUGE,   "etcd_debugging_mvcc_total_put_size_in_bytes", "", "Keys and values of all puts applied since the start, in bytes.") \
+    X(DOUBTFUL_KEYS,       GAUGE,   "quoral_doubtful_keys", "", "Keys that may have reappeared after being deleted: docs/internals/data_directory.md.") \
+    X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member has diverged from the majority and is being resynchronized: docs/guides/recovery.md.") \
+    X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "Completed resynchronizations of this member after it diverged from the majority.") \
+    X(CHECK_EQUAL,         GAUGE,   "quoral_consistency_check_members", "result=\"equal\"", "Number of other members with each result in the last consistency check that this member ran: docs/guides/recovery.md.") \
+    X(CHECK_DIFFERENT,     GAUGE,   "quoral_consistency_check_members", "result=\"different\"", "Number of other members with each result in the last consistency check that this member ran: docs/guides/recovery.md.") \
+    X(CHECK_NOT_COMPARED,  GAUGE,   "quoral_consistency_check_members", "result=\"not_compared\"", "Number of other members with each result in the last consistency check that this member ran: docs/guides/recovery.md.") \
+    X(BACKUP_LAST,         GAUGE,   "quoral_backup_last_seconds", "", "Start time of this member's newest scheduled backup, in seconds since the Unix epoch. 0 if there is none.") \
+    X(BACKUP_BYTES,        GAUGE,   "quoral_backup_bytes", "", "Size in bytes of the last scheduled backup since startup.") \
+    X(BACKUP_RESULT,       RESULT,  "quoral_backup_result", "", "1 if the last scheduled backup since startup succeeded, 0 if it failed.") \
+    X(LOGINS,              COUNTER, "quoral_logins_total", "result=\"accepted\"", "Password logins by result: accepted, failed (wrong password) or refused (too many failed attempts).") \
+    X(LOGINS_FAILED,       COUNTER, "quoral_logins_total", "result=\"failed\"", "Password logins by result: accepted, failed (wrong password) or refused (too many failed attempts).") \
+    X(LOGINS_REFUSED,      COUNTER, "quoral_logins_total", "result=\"refused\"", "Password logins by result: accepted, failed (wrong password) or refused (too many failed attempts).") \
+    X(PUT_BYTES,           GAUGE,   "etcd_debugging_mvcc_total_put_size_in_bytes", "", "Total size in bytes of the keys and values of all puts applied since startup.") \
     X(COMPACTED_ROWS,      COUNTER, "etcd_debugging_mvcc_db_compaction_keys_total", "", "Records removed by compaction.") \
-    X(COMPACTION_LAST,     TIME,    "etcd_debugging_mvcc_db_compaction_last", "", "When a compaction last finished its work, in seconds since 1970. 0 until the first since the start.") \
-    X(EVENTS,              COUNTER, "etcd_debugging_mvcc_events_total", "", "Events handed out to watchers, counted once for each watcher.") \
-    X(EVENTS_PENDING,      GAUGE,   "etcd_debugging_mvcc_pending_events_total", "", "Events that are on their way to clients of watches.") \
+    X(COMPACTION_LAST,     TIME,    "etcd_debugging_mvcc_db_compaction_last", "", "Time when the last compaction finished, in seconds since the Unix epoch. 0 if none has finished since startup.") \
+    X(EVENTS,              COUNTER, "etcd_debugging_mvcc_events_total", "", "Events sent to watchers, counted once for each watcher.") \
+    X(EVENTS_PENDING,      GAUGE,   "etcd_debugging_mvcc_pending_events_total", "", "Estimated number of events waiting to be sent to watchers.") \
     X(WATCHERS,            GAUGE,   "etcd_debugging_mvcc_watcher_total", "", "Total number of watchers.") \
     X(WATCH_STREAMS,       GAUGE,   "etcd_debugging_mvcc_watch_stream_total", "", "Total number of watch streams.") \
     X(WATCHERS_SLOW,       GAUGE,   "etcd_debugging_mvcc_slow_watcher_total", "", "Total number of unsynced slow watchers.") \
@@ -68,70 +68,70 @@
     X(LEASES_REVOKED,      COUNTER, "etcd_debugging_lease_revoked_total", "", "The total number of revoked leases.") \
     X(LEASES_RENEWED,      COUNTER, "etcd_debugging_lease_renewed_total", "", "The number of renewed leases seen by the leader.") \
     X(LEASES_EXPIRED,      COUNTER, "etcd_debugging_server_lease_expired_total", "", "The total number of expired leases.") \
-    X(LEASE_CHECKPOINTS,   COUNTER, "quoral_lease_checkpoints_total", "", "Remaining TTLs of leases that were recorded.") \
-    X(INSTANCES_EXPIRED,   COUNTER, "quoral_service_instances_expired_total", "", "Instances of services whose lease has expired.") \
+    X(LEASE_CHECKPOINTS,   COUNTER, "quoral_lease_checkpoints_total", "", "Lease checkpoints (remaining TTLs) applied by this member.") \
+    X(INSTANCES_EXPIRED,   COUNTER, "quoral_service_instances_expired_total", "", "Service instances whose lease expired.") \
     X(SERVICES_EXPIRED,    COUNTER, "quoral_service_mass_expiries_total", "", "Mass expiries of a service's instances, which make them suspects: docs/guides/services.md.") \
     X(CLIENT_SENT,         COUNTER, "etcd_network_client_grpc_sent_bytes_total", "", "The total number of bytes sent to grpc clients.") \
     X(CLIENT_RECEIVED,     COUNTER, "etcd_network_client_grpc_received_bytes_total", "", "The total number of bytes received from grpc clients.") \
-    X(WATCH_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"watch\",Type=\"receive\"", "Streams ended because of a message that could not be received.") \
-    X(LEASE_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"lease-keepalive\",Type=\"receive\"", "Streams ended because of a message that could not be received.") \
-    X(CONNECTIONS,         GAUGE,   "quoral_client_connections", "", "Client connections open.") \
-    X(CONNECTIONS_REFUSED, COUNTER, "quoral_client_connections_refused_total", "", "Connections of gRPC and HTTP clients that were closed at once: too many, or no descriptors for them.") \
-    X(PROTOCOL_ERRORS,     COUNTER, "quoral_client_protocol_errors_total", "", "Connections closed for what they sent.") \
+    X(WATCH_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"watch\",Type=\"receive\"", "Streams closed because a message could not be received.") \
+    X(LEASE_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"lease-keepalive\",Type=\"receive\"", "Streams closed because a message could not be received.") \
+    X(CONNECTIONS,         GAUGE,   "quoral_client_connections", "", "Open gRPC and HTTP client connections.") \
+    X(CONNECTIONS_REFUSED, COUNTER, "quoral_client_connections_refused_total", "", "gRPC and HTTP connections closed immediately because of the connection or file descriptor limit.") \
+    X(PROTOCOL_ERRORS,     COUNTER, "quoral_client_protocol_errors_total", "", "Client connections closed because of a protocol error or a flood.") \
     X(TLS_ACCEPTED,        COUNTER, "quoral_client_tls_handshakes_total", "result=\"accepted\"", "TLS handshakes of gRPC and HTTP clients.") \
     X(TLS_REFUSED,         COUNTER, "quoral_client_tls_handshakes_total", "result=\"refused\"", "TLS handshakes of gRPC and HTTP clients.") \
-    X(NATIVE_CLIENTS,      GAUGE,   "quoral_native_clients", "", "Clients of the native protocol.") \
-    X(NATIVE_LOST,         COUNTER, "quoral_native_clients_lost_total", "", "Native clients given up: silent for too long, gone, or not reading.") \
-    X(NATIVE_CONNECTIONS_REFUSED, COUNTER, "quoral_native_connections_refused_total", "", "Connections of native clients that were closed: no descriptors for them, too many, or no client of ZeroMQ.") \
-    X(NATIVE_CALLS,        GAUGE,   "quoral_native_calls", "", "Calls of native clients in progress.") \
-    X(NATIVE_WAITING,      GAUGE,   "quoral_native_requests_waiting", "", "Requests that wait for their native client to take its answers.") \
-    X(NATIVE_UNACKNOWLEDGED, GAUGE, "quoral_native_unacknowledged_bytes", "", "Octets of answers that native clients have not acknowledged.") \
-    X(NATIVE_RECEIVED,     COUNTER, "quoral_native_messages_received_total", "", "Messages of native clients.") \
-    X(NATIVE_SENT,         COUNTER, "quoral_native_messages_sent_total", "", "Messages to native clients.") \
-    X(NATIVE_MALFORMED,    COUNTER, "quoral_native_malformed_total", "", "Messages of native clients that were answered with an error of the protocol.") \
-    X(PEER_REFUSED,        COUNTER, "quoral_peer_messages_refused_total", "", "Messages of other members that were not for this one, or made no sense.") \
-    X(PEER_CONNECTIONS_REFUSED, COUNTER, "quoral_peer_connections_refused_total", "", "Connections to the peer port that were closed at once: no descriptors for them.") \
-    X(PEER_TLS_ACCEPTED,   COUNTER, "quoral_peer_tls_handshakes_total", "result=\"accepted\"", "TLS handshakes of members that have connected.") \
-    X(PEER_TLS_REFUSED,    COUNTER, "quoral_peer_tls_handshakes_total", "result=\"refused\"", "TLS handshakes of members that have connected.") \
-    X(CERTIFICATE_CLIENT,  GAUGE,   "quoral_certificate_expires_seconds", "domain=\"client\"", "When the server's certificate runs out, in seconds since 1970. 0: it has none.") \
-    X(CERTIFICATE_PEER,    GAUGE,   "quoral_certificate_expires_seconds", "domain=\"peer\"", "When the server's certificate runs out, in seconds since 1970. 0: it has none.") \
-    X(CERTIFICATE_CLIENT_DUE, GAUGE, "quoral_certificate_renewal_due", "domain=\"client\"", "1 in the last fifth of the certificate's time, 14 days at most: there should be another one.") \
-    X(CERTIFICATE_PEER_DUE, GAUGE,  "quoral_certificate_renewal_due", "domain=\"peer\"", "1 in the last fifth of the certificate's time, 14 days at most: there should be another one.") \
-    X(PEER_HANDSHAKES_FAILED, COUNTER, "quoral_peer_handshakes_failed_total", "", "Connections between members that came to nothing because one side has no CURVE, or another key.") \
-    X(NATIVE_HANDSHAKES_FAILED, COUNTER, "quoral_native_handshakes_failed_total", "", "Connections of native clients that came to nothing because one side has no CURVE, or another key.") \
-    X(CURVE_PEER_ALLOWED,  COUNTER, "quoral_curve_connections_total", "domain=\"peer\",result=\"allowed\"", "Connections whose CURVE key was asked for.") \
-    X(CURVE_NATIVE_ALLOWED,  COUNTER, "quoral_curve_connections_total", "domain=\"native\",result=\"allowed\"", "Connections whose CURVE key was asked for.") \
-    X(CURVE_PEER_REFUSED,  COUNTER, "quoral_curve_connections_total", "domain=\"peer\",result=\"refused\"", "Connections whose CURVE key was asked for.") \
-    X(CURVE_NATIVE_REFUSED,  COUNTER, "quoral_curve_connections_total", "domain=\"native\",result=\"refused\"", "Connections whose CURVE key was asked for.") \
-    X(CURVE_PEER_KEYS,     GAUGE,   "quoral_curve_allowed_keys", "domain=\"peer\"", "CURVE keys that are let in.") \
-    X(CURVE_NATIVE_KEYS,     GAUGE,   "quoral_curve_allowed_keys", "domain=\"native\"", "CURVE keys that are let in.") \
-    X(CURVE_PEER_SKIPPED,  GAUGE,   "quoral_curve_skipped_files", "domain=\"peer\"", "Files among the allowed keys that are skipped: broken, twice there, or secret.") \
-    X(CURVE_NATIVE_SKIPPED,  GAUGE,   "quoral_curve_skipped_files", "domain=\"native\"", "Files among the allowed keys that are skipped: broken, twice there, or secret.") \
-    X(CURVE_PEER_REVOKED,  COUNTER, "quoral_curve_revoked_keys_total", "domain=\"peer\"", "CURVE keys that were let in and are not any more.") \
-    X(CURVE_NATIVE_REVOKED,  COUNTER, "quoral_curve_revoked_keys_total", "domain=\"native\"", "CURVE keys that were let in and are not any more.") \
-    X(PEER_DROPPED,        COUNTER, "quoral_peer_messages_dropped_total", "", "Messages from or for other members that had nowhere to go.") \
-    X(NATIVE_SUBSCRIBERS,  GAUGE,   "quoral_native_subscribers", "", "Connections of the publish socket; with CURVE they are ZeroMQ's and not counted.") \
-    X(NATIVE_SUBSCRIBERS_REFUSED, COUNTER, "quoral_native_subscribers_refused_total", "", "Connections of the publish socket that were closed: no subscriber in ZMTP 3, too many of them, or too many subscriptions.") \
-    X(NATIVE_DROPPED,      COUNTER, "quoral_native_publications_dropped_total", "", "Messages that a subscriber has not got since it was too far behind, each for each; with CURVE not counted.") \
-    X(NATIVE_REGISTRATIONS, GAUGE,  "quoral_native_registrations", "", "Subscriptions that get positions and marks.") \
-    X(NATIVE_REGISTERED,   COUNTER, "quoral_native_registrations_total", "", "Subscriptions registered since the start.") \
-    X(NATIVE_REGISTRATIONS_REFUSED, COUNTER, "quoral_native_registrations_refused_total", "", "Subscriptions that get no positions: malformed, or over a limit.") \
-    X(NATIVE_PUBLISHED,    COUNTER, "quoral_native_events_published_total", "", "Events given to the publish socket.") \
-    X(NATIVE_OMITTED,      COUNTER, "quoral_native_events_omitted_total", "", "Of them, events published without their change, which is too large.") \
-    X(NATIVE_SKIPPED,      COUNTER, "quoral_native_events_skipped_total", "", "Events of revisions too large to be published: subscribers fetch them.") \
-    X(NATIVE_MARKS,        COUNTER, "quoral_native_marks_total", "", "Progress marks given to the publish socket.") \
-    X(NATIVE_SNAPSHOTS,    COUNTER, "quoral_native_snapshots_total", "", "Snapshots begun for caches.") \
-    X(NATIVE_REPAIRS,      COUNTER, "quoral_native_gap_repairs_total", "", "Gaps of subscribers that were filled from history.") \
-    X(NATIVE_REPAIRS_COMPACTED, COUNTER, "quoral_native_gap_repairs_compacted_total", "", "Gaps that could not be: the history is compacted.") \
-    X(NATIVE_BEHIND,       COUNTER, "quoral_native_behind_total", "", "Snapshots and repairs that this store was behind of for too long.") \
-    X(DIRECTORY_SERVICES,  GAUGE,   "quoral_directory_services", "", "Services that this member knows for DNS and /v3/targets; 0 while nobody asks.") \
-    X(DIRECTORY_LEFT_OUT,  GAUGE,   "quoral_directory_left_out", "", "Instances left out there, since there are too many.") \
-    X(DNS_NOERROR,         COUNTER, "quoral_dns_answers_total", "code=\"noerror\"", "Answers over DNS.") \
-    X(DNS_NXDOMAIN,        COUNTER, "quoral_dns_answers_total", "code=\"nxdomain\"", "Answers over DNS.") \
-    X(DNS_REFUSED,         COUNTER, "quoral_dns_answers_total", "code=\"refused\"", "Answers over DNS.") \
-    X(DNS_SERVFAIL,        COUNTER, "quoral_dns_answers_total", "code=\"servfail\"", "Answers over DNS.") \
-    X(DNS_MALFORMED,       COUNTER, "quoral_dns_answers_total", "code=\"malformed\"", "Answers over DNS.") \
-    X(DNS_TRUNCATED,       COUNTER, "quoral_dns_truncated_total", "", "Answers over UDP that were incomplete: clients ask again by TCP.") \
+    X(NATIVE_CLIENTS,      GAUGE,   "quoral_native_clients", "", "ZeroMQ clients that have a session.") \
+    X(NATIVE_LOST,         COUNTER, "quoral_native_clients_lost_total", "", "ZeroMQ sessions closed because the client timed out, disconnected or stopped reading.") \
+    X(NATIVE_CONNECTIONS_REFUSED, COUNTER, "quoral_native_connections_refused_total", "", "Connections to the ZeroMQ request port closed because of the connection or file descriptor limit, or because the client did not use ZeroMQ.") \
+    X(NATIVE_CALLS,        GAUGE,   "quoral_native_calls", "", "ZeroMQ calls in progress.") \
+    X(NATIVE_WAITING,      GAUGE,   "quoral_native_requests_waiting", "", "ZeroMQ requests waiting for their client to acknowledge earlier responses.") \
+    X(NATIVE_UNACKNOWLEDGED, GAUGE, "quoral_native_unacknowledged_bytes", "", "Response bytes that ZeroMQ clients have not acknowledged.") \
+    X(NATIVE_RECEIVED,     COUNTER, "quoral_native_messages_received_total", "", "Messages received from ZeroMQ clients.") \
+    X(NATIVE_SENT,         COUNTER, "quoral_native_messages_sent_total", "", "Messages sent to ZeroMQ clients.") \
+    X(NATIVE_MALFORMED,    COUNTER, "quoral_native_malformed_total", "", "Messages from ZeroMQ clients that were rejected with a protocol error.") \
+    X(PEER_REFUSED,        COUNTER, "quoral_peer_messages_refused_total", "", "Messages from other members that were rejected as misaddressed or invalid.") \
+    X(PEER_CONNECTIONS_REFUSED, COUNTER, "quoral_peer_connections_refused_total", "", "Connections to the peer port closed immediately because of the file descriptor limit.") \
+    X(PEER_TLS_ACCEPTED,   COUNTER, "quoral_peer_tls_handshakes_total", "result=\"accepted\"", "TLS handshakes of incoming peer connections.") \
+    X(PEER_TLS_REFUSED,    COUNTER, "quoral_peer_tls_handshakes_total", "result=\"refused\"", "TLS handshakes of incoming peer connections.") \
+    X(CERTIFICATE_CLIENT,  GAUGE,   "quoral_certificate_expires_seconds", "domain=\"client\"", "Expiry time of the member's TLS certificate, in seconds since the Unix epoch. 0 if there is no certificate.") \
+    X(CERTIFICATE_PEER,    GAUGE,   "quoral_certificate_expires_seconds", "domain=\"peer\"", "Expiry time of the member's TLS certificate, in seconds since the Unix epoch. 0 if there is no certificate.") \
+    X(CERTIFICATE_CLIENT_DUE, GAUGE, "quoral_certificate_renewal_due", "domain=\"client\"", "1 if the certificate should be renewed: during the last fifth of its lifetime, but at most the last 14 days.") \
+    X(CERTIFICATE_PEER_DUE, GAUGE,  "quoral_certificate_renewal_due", "domain=\"peer\"", "1 if the certificate should be renewed: during the last fifth of its lifetime, but at most the last 14 days.") \
+    X(PEER_HANDSHAKES_FAILED, COUNTER, "quoral_peer_handshakes_failed_total", "", "Peer handshakes that failed because one side does not use CURVE or has the wrong key.") \
+    X(NATIVE_HANDSHAKES_FAILED, COUNTER, "quoral_native_handshakes_failed_total", "", "ZeroMQ client handshakes that failed because one side does not use CURVE or has the wrong key.") \
+    X(CURVE_PEER_ALLOWED,  COUNTER, "quoral_curve_connections_total", "domain=\"peer\",result=\"allowed\"", "Connections allowed or refused based on their CURVE public key.") \
+    X(CURVE_NATIVE_ALLOWED,  COUNTER, "quoral_curve_connections_total", "domain=\"native\",result=\"allowed\"", "Connections allowed or refused based on their CURVE public key.") \
+    X(CURVE_PEER_REFUSED,  COUNTER, "quoral_curve_connections_total", "domain=\"peer\",result=\"refused\"", "Connections allowed or refused based on their CURVE public key.") \
+    X(CURVE_NATIVE_REFUSED,  COUNTER, "quoral_curve_connections_total", "domain=\"native\",result=\"refused\"", "Connections allowed or refused based on their CURVE public key.") \
+    X(CURVE_PEER_KEYS,     GAUGE,   "quoral_curve_allowed_keys", "domain=\"peer\"", "CURVE public keys currently allowed.") \
+    X(CURVE_NATIVE_KEYS,     GAUGE,   "quoral_curve_allowed_keys", "domain=\"native\"", "CURVE public keys currently allowed.") \
+    X(CURVE_PEER_SKIPPED,  GAUGE,   "quoral_curve_skipped_files", "domain=\"peer\"", "Allowed-key files that are skipped because they are invalid, duplicates or contain a secret key.") \
+    X(CURVE_NATIVE_SKIPPED,  GAUGE,   "quoral_curve_skipped_files", "domain=\"native\"", "Allowed-key files that are skipped because they are invalid, duplicates or contain a secret key.") \
+    X(CURVE_PEER_REVOKED,  COUNTER, "quoral_curve_revoked_keys_total", "domain=\"peer\"", "CURVE public keys removed from the allowed keys.") \
+    X(CURVE_NATIVE_REVOKED,  COUNTER, "quoral_curve_revoked_keys_total", "domain=\"native\"", "CURVE public keys removed from the allowed keys.") \
+    X(PEER_DROPPED,        COUNTER, "quoral_peer_messages_dropped_total", "", "Peer messages dropped because the member is unknown or unreachable, or an internal queue is full.") \
+    X(NATIVE_SUBSCRIBERS,  GAUGE,   "quoral_native_subscribers", "", "Connections to the ZeroMQ publish port. Not counted with CURVE.") \
+    X(NATIVE_SUBSCRIBERS_REFUSED, COUNTER, "quoral_native_subscribers_refused_total", "", "Connections to the ZeroMQ publish port closed because of the connection or subscription limit, or because the client is not a ZMTP 3 subscriber.") \
+    X(NATIVE_DROPPED,      COUNTER, "quoral_native_publications_dropped_total", "", "Messages dropped for slow subscribers, counted once for each subscriber. Not counted with CURVE.") \
+    X(NATIVE_REGISTRATIONS, GAUGE,  "quoral_native_registrations", "", "Registered subscriptions, which receive positions and progress notifications.") \
+    X(NATIVE_REGISTERED,   COUNTER, "quoral_native_registrations_total", "", "Subscriptions registered since startup.") \
+    X(NATIVE_REGISTRATIONS_REFUSED, COUNTER, "quoral_native_registrations_refused_total", "", "Subscriptions not registered because they are malformed, exceed a limit or lack read permission.") \
+    X(NATIVE_PUBLISHED,    COUNTER, "quoral_native_events_published_total", "", "Events published to ZeroMQ subscribers.") \
+    X(NATIVE_OMITTED,      COUNTER, "quoral_native_events_omitted_total", "", "Events published without their change because the change is too large.") \
+    X(NATIVE_SKIPPED,      COUNTER, "quoral_native_events_skipped_total", "", "Events not published because their revision is too large. Subscribers fetch them from history.") \
+    X(NATIVE_MARKS,        COUNTER, "quoral_native_marks_total", "", "Progress notifications published to ZeroMQ subscribers.") \
+    X(NATIVE_SNAPSHOTS,    COUNTER, "quoral_native_snapshots_total", "", "Snapshots started for watch caches.") \
+    X(NATIVE_REPAIRS,      COUNTER, "quoral_native_gap_repairs_total", "", "Subscriber gaps filled from history.") \
+    X(NATIVE_REPAIRS_COMPACTED, COUNTER, "quoral_native_gap_repairs_compacted_total", "", "Subscriber gaps that could not be filled because the history was compacted.") \
+    X(NATIVE_BEHIND,       COUNTER, "quoral_native_behind_total", "", "Snapshot and gap repair requests that failed because this member did not catch up in time.") \
+    X(DIRECTORY_SERVICES,  GAUGE,   "quoral_directory_services", "", "Services cached in memory for DNS and /v3/targets. 0 while neither is in use.") \
+    X(DIRECTORY_LEFT_OUT,  GAUGE,   "quoral_directory_left_out", "", "Instances omitted from DNS and /v3/targets because the cache is full.") \
+    X(DNS_NOERROR,         COUNTER, "quoral_dns_answers_total", "code=\"noerror\"", "DNS responses by response code.") \
+    X(DNS_NXDOMAIN,        COUNTER, "quoral_dns_answers_total", "code=\"nxdomain\"", "DNS responses by response code.") \
+    X(DNS_REFUSED,         COUNTER, "quoral_dns_answers_total", "code=\"refused\"", "DNS responses by response code.") \
+    X(DNS_SERVFAIL,        COUNTER, "quoral_dns_answers_total", "code=\"servfail\"", "DNS responses by response code.") \
+    X(DNS_MALFORMED,       COUNTER, "quoral_dns_answers_total", "code=\"malformed\"", "DNS responses by response code.") \
+    X(DNS_TRUNCATED,       COUNTER, "quoral_dns_truncated_total", "", "DNS responses truncated over UDP. Clients retry over TCP.") \
     X(LEVEL_KNOWN,         GAUGE,   "quoral_feature_level", "of=\"process\"", "The feature level that this process is ready to use, and the one that the cluster uses.") \
     X(LEVEL_IN_FORCE,      GAUGE,   "quoral_feature_level", "of=\"cluster\"", "The feature level that this process is ready to use, and the one that the cluster uses.") \
     X(HEALTH_SUCCESS,      COUNTER, "etcd_server_health_success", "", "The total number of successful health checks") \
@@ -155,11 +155,11 @@
 /* One operation: applied well or not, and as a request from its arrival to its answer. In each pair
  * the failures are the line after the successes (metrics_observe_outcome). */
 #define METRIC_APPLY(X, id, op) \
-    X(APPLY_##id, "etcd_server_apply_duration_seconds", "op=\"" op "\",success=\"true\",version=\"v3\"", "How long committed entries took to apply.", MICROS, 100, 20) \
-    X(APPLY_##id##_FAILED, "etcd_server_apply_duration_seconds", "op=\"" op "\",success=\"false\",version=\"v3\"", "How long committed entries took to apply.", MICROS, 100, 20)
+    X(APPLY_##id, "etcd_server_apply_duration_seconds", "op=\"" op "\",success=\"true\",version=\"v3\"", "Time to apply a committed entry.", MICROS, 100, 20) \
+    X(APPLY_##id##_FAILED, "etcd_server_apply_duration_seconds", "op=\"" op "\",success=\"false\",version=\"v3\"", "Time to apply a committed entry.", MICROS, 100, 20)
 #define METRIC_REQUEST(X, id, type) \
-    X(REQUEST_##id, "etcd_server_request_duration_seconds", "success=\"true\",type=\"" type "\"", "From a valid request to its answer.", MICROS, 1000, 14) \
-    X(REQUEST_##id##_FAILED, "etcd_server_request_duration_seconds", "success=\"false\",type=\"" type "\"", "From a valid request to its answer.", MICROS, 1000, 14)
+    X(REQUEST_##id, "etcd_server_request_duration_seconds", "success=\"true\",type=\"" type "\"", "Time from receiving a valid request to sending its response.", MICROS, 1000, 14) \
+    X(REQUEST_##id##_FAILED, "etcd_server_request_duration_seconds", "success=\"false\",type=\"" type "\"", "Time from receiving a valid request to sending its response.", MICROS, 1000, 14)
 
 /* X(id, "name", "labels or empty", "help", unit, first bucket, number of buckets, each twice the last).
  * Lines of one name stand together; those with labels show once they have observed something. Unit:
@@ -168,18 +168,18 @@
 #define METRIC_HISTOGRAMS(X) \
     X(WAL_FSYNC,  "etcd_disk_wal_fsync_duration_seconds", "", "The latency distributions of fsync called by WAL.", MICROS, 1000, 14) \
     X(WAL_WRITE,  "etcd_disk_wal_write_duration_seconds", "", "The latency distributions of write called by WAL.", MICROS, 1000, 14) \
-    X(COMMIT,     "etcd_disk_backend_commit_duration_seconds", "", "Time to write one span to the store.", MICROS, 1000, 14) \
-    X(DEFRAG, "etcd_disk_backend_defrag_duration_seconds", "", "Giving back the room of deleted rows on request.", MICROS, 100000, 13) \
-    X(BACKEND_SNAPSHOT, "etcd_disk_backend_snapshot_duration_seconds", "", "Reading the store for a snapshot, from its first row to its last.", MICROS, 10000, 17) \
-    X(SNAP_DB_FSYNC, "etcd_snap_db_fsync_duration_seconds", "", "The flush of a received snapshot.", MICROS, 1000, 14) \
-    X(SNAP_DB_SAVE, "etcd_snap_db_save_total_duration_seconds", "", "A received snapshot, from its first row until it is flushed.", MICROS, 100000, 10) \
-    X(COMPACTION_PAUSE, "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "", "One batch of a compaction, during which nothing is applied.", MILLIS, 1000, 13) \
-    X(COMPACTION_TOTAL, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "", "A compaction from its first batch to the end of its last.", MILLIS, 100000, 14) \
-    X(LEASE_TTL,  "etcd_debugging_lease_ttl_total", "", "Times to live of granted leases, in seconds.", PLAIN, 1, 24) \
-    X(HASH,       "etcd_mvcc_hash_duration_seconds", "", "From a request for the hash of the store to its answer.", MICROS, 10000, 15) \
-    X(HASH_REVISION, "etcd_mvcc_hash_rev_duration_seconds", "", "From a request for the hash at a revision to its answer.", MICROS, 10000, 15) \
-    X(RANGE,      "etcd_server_range_duration_seconds", "success=\"true\"", "How long ranges took to read from the store.", MICROS, 100, 20) \
-    X(RANGE_FAILED, "etcd_server_range_duration_seconds", "success=\"false\"", "How long ranges took to read from the store.", MICROS, 100, 20) \
+    X(COMMIT,     "etcd_disk_backend_commit_duration_seconds", "", "Time to write one batch of entries to the store.", MICROS, 1000, 14) \
+    X(DEFRAG, "etcd_disk_backend_defrag_duration_seconds", "", "Time to reclaim disk space for a Defragment request.", MICROS, 100000, 13) \
+    X(BACKEND_SNAPSHOT, "etcd_disk_backend_snapshot_duration_seconds", "", "Time to read the whole store for a snapshot.", MICROS, 10000, 17) \
+    X(SNAP_DB_FSYNC, "etcd_snap_db_fsync_duration_seconds", "", "Time to flush a received snapshot to disk.", MICROS, 1000, 14) \
+    X(SNAP_DB_SAVE, "etcd_snap_db_save_total_duration_seconds", "", "Time to receive a snapshot and flush it to disk.", MICROS, 100000, 10) \
+    X(COMPACTION_PAUSE, "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "", "Duration of one compaction batch, during which no entries are applied.", MILLIS, 1000, 13) \
+    X(COMPACTION_TOTAL, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "", "Total duration of a compaction.", MILLIS, 100000, 14) \
+    X(LEASE_TTL,  "etcd_debugging_lease_ttl_total", "", "TTLs of granted leases, in seconds.", PLAIN, 1, 24) \
+    X(HASH,       "etcd_mvcc_hash_duration_seconds", "", "Time to answer a Hash request.", MICROS, 10000, 15) \
+    X(HASH_REVISION, "etcd_mvcc_hash_rev_duration_seconds", "", "Time to answer a HashKV request.", MICROS, 10000, 15) \
+    X(RANGE,      "etcd_server_range_duration_seconds", "success=\"true\"", "Time to read a range from the store.", MICROS, 100, 20) \
+    X(RANGE_FAILED, "etcd_server_range_duration_seconds", "success=\"false\"", "Time to read a range from the store.", MICROS, 100, 20) \
     METRIC_APPLY(X, PUT, "Put") \
     METRIC_APPLY(X, DELETE_RANGE, "DeleteRange") \
     METRIC_APPLY(X, TXN, "Txn") \

@@ -16,39 +16,39 @@
 #define FLAG_TABLE(X) \
     X(NAME, "name", STRING, "default", ON, MEMBER, true, "", "Human-readable name for this member.") \
     X(DATA_DIR, "data-dir", STRING, "", ON, MEMBER, true, "", "Path to the data directory; ${name}.etcd when empty.") \
-    X(WAL_DIR, "wal-dir", STRING, "", ON, MEMBER, true, "", "Path to a directory of its own for the write-ahead log.") \
-    X(SNAPSHOT_COUNT, "snapshot-count", UINT, "10000", ON, MEMBER, true, "", "Number of entries between forced flushes of the store.") \
+    X(WAL_DIR, "wal-dir", STRING, "", ON, MEMBER, true, "", "Path to a separate directory for the write-ahead log.") \
+    X(SNAPSHOT_COUNT, "snapshot-count", UINT, "10000", ON, MEMBER, true, "", "Minimum number of log entries between forced flushes of the store.") \
     X(SNAPSHOT_CATCHUP, "snapshot-catchup-entries", UINT, "5000", ON, MEMBER, true, "", "Number of entries kept in memory for slow followers.") \
     X(HEARTBEAT, "heartbeat-interval", UINT, "100", ON, MEMBER, true, "", "Time (in milliseconds) of a heartbeat interval.") \
     X(ELECTION, "election-timeout", UINT, "1000", ON, MEMBER, true, "", "Time (in milliseconds) for an election to timeout.") \
-    X(TICK_ADVANCE, "initial-election-tick-advance", BOOL, "true", ON, MEMBER, true, "", "Whether a member that has just started and hears no leader stands for election early.") \
+    X(TICK_ADVANCE, "initial-election-tick-advance", BOOL, "true", ON, MEMBER, true, "", "Start an election early if no leader is found after startup.") \
     X(LISTEN_PEER, "listen-peer-urls", URLS, "http://localhost:2380", RULE, MEMBER, true, "", "List of URLs to listen on for peer traffic.") \
     X(LISTEN_CLIENT, "listen-client-urls", URLS, "http://localhost:2379", RULE, MEMBER, true, "", "List of URLs to listen on for client traffic, gRPC and HTTP.") \
-    X(LISTEN_NATIVE, "listen-native-urls", STRING, "", RULE, MEMBER, true, "", "List of URLs to listen on for native ZeroMQ clients; 'none' or empty for none. Left out: the first client URL's host, its port + 2.") \
-    X(LISTEN_PUBLISH, "listen-publish-urls", STRING, "", RULE, MEMBER, true, "", "List of URLs to publish events on for native ZeroMQ subscribers; 'none' or empty for none. Left out: the first client URL's host, its port + 3.") \
-    X(ADVERTISE_PUBLISH, "advertise-publish-urls", STRING, "", RULE, MEMBER, true, "", "List of URLs at which native clients find the published events, if not at the host they know.") \
-    X(NATIVE_PROGRESS, "native-progress-interval", DURATION, "1s", RULE, MEMBER, true, "", "Time between two progress marks of a subscription.") \
-    X(LISTEN_CLIENT_HTTP, "listen-client-http-urls", URLS, "", RULE, MEMBER, true, "", "List of URLs to listen on for HTTP only client traffic; --listen-client-urls is then for gRPC alone.") \
+    X(LISTEN_NATIVE, "listen-native-urls", STRING, "", RULE, MEMBER, true, "", "List of URLs to listen on for ZeroMQ requests; 'none' or empty closes the port. Defaults to the first client URL's host and its port + 2.") \
+    X(LISTEN_PUBLISH, "listen-publish-urls", STRING, "", RULE, MEMBER, true, "", "List of URLs to publish events on for ZeroMQ subscribers; 'none' or empty closes the port. Defaults to the first client URL's host and its port + 3.") \
+    X(ADVERTISE_PUBLISH, "advertise-publish-urls", STRING, "", RULE, MEMBER, true, "", "List of publish URLs to advertise to ZeroMQ clients. By default they use the host of their request connection.") \
+    X(NATIVE_PROGRESS, "native-progress-interval", DURATION, "1s", RULE, MEMBER, true, "", "Interval between progress notifications to ZeroMQ subscribers.") \
+    X(LISTEN_CLIENT_HTTP, "listen-client-http-urls", URLS, "", RULE, MEMBER, true, "", "List of URLs to listen on for HTTP only client traffic; --listen-client-urls then serves only gRPC.") \
     X(MAX_SNAPSHOTS, "max-snapshots", UINT, "5", INERT, MEMBER, true, "no snapshot files are kept", "Maximum number of snapshot files to retain.") \
-    X(MAX_WALS, "max-wals", UINT, "5", INERT, MEMBER, true, "log files go as soon as the store no longer needs them", "Maximum number of log files to retain.") \
+    X(MAX_WALS, "max-wals", UINT, "5", INERT, MEMBER, true, "WAL files are deleted as soon as the store no longer needs them", "Maximum number of WAL files to retain.") \
     X(MEMORY_MLOCK, "memory-mlock", BOOL, "false", INERT, MEMBER, true, "the store is LevelDB, not bbolt; to prevent swapping, set MemorySwapMax=0 in the systemd unit", "Keep all memory of the process in RAM.") \
-    X(QUOTA, "quota-backend-bytes", INT, "0", ON, MEMBER, true, "", "Size in bytes at which the store takes no more writes: 0 is 2 GiB, negative is no quota.") \
+    X(QUOTA, "quota-backend-bytes", INT, "0", ON, MEMBER, true, "", "Storage quota in bytes, above which writes are rejected (0 for 2 GiB, negative for no quota).") \
     X(FREELIST, "backend-bbolt-freelist-type", STRING, "map", INERT, MEMBER, true, "the store is LevelDB, not bbolt", "Freelist type of bbolt.") \
-    X(BATCH_INTERVAL, "backend-batch-interval", DURATION, "0", INERT, MEMBER, true, "the store is LevelDB, not bbolt", "Longest time before bbolt commits.") \
-    X(BATCH_LIMIT, "backend-batch-limit", INT, "0", INERT, MEMBER, true, "the store is LevelDB, not bbolt", "Most operations before bbolt commits.") \
+    X(BATCH_INTERVAL, "backend-batch-interval", DURATION, "0", INERT, MEMBER, true, "the store is LevelDB, not bbolt", "Maximum time before bbolt commits.") \
+    X(BATCH_LIMIT, "backend-batch-limit", INT, "0", INERT, MEMBER, true, "the store is LevelDB, not bbolt", "Maximum number of operations before bbolt commits.") \
     X(MAX_TXN_OPS, "max-txn-ops", UINT, "128", ON, MEMBER, true, "", "Maximum number of operations permitted in a transaction.") \
     X(MAX_REQUEST_BYTES, "max-request-bytes", UINT, "1572864", ON, MEMBER, true, "", "Maximum client request size in bytes the server will accept.") \
     X(MAX_RESPONSE_BYTES, "max-response-bytes", UINT, "0", ON, MEMBER, true, "", "Maximum size in bytes of the response to a write, and of one revision's events for a watcher without fragments; 0 derives it from the memory limit.") \
     X(MAX_STREAMS, "max-concurrent-streams", UINT32, "4294967295", ON, MEMBER, true, "", "Maximum concurrent streams that each client can open at a time.") \
-    X(KEEPALIVE_MIN, "grpc-keepalive-min-time", DURATION, "5s", ON, MEMBER, true, "", "Minimum interval between pings of a client (0 to allow any).") \
+    X(KEEPALIVE_MIN, "grpc-keepalive-min-time", DURATION, "5s", ON, MEMBER, true, "", "Minimum interval between a client's pings (0 for no minimum).") \
     X(KEEPALIVE_INTERVAL, "grpc-keepalive-interval", DURATION, "2h", ON, MEMBER, true, "", "How often an idle client is pinged (0 to disable).") \
-    X(KEEPALIVE_TIMEOUT, "grpc-keepalive-timeout", DURATION, "20s", ON, MEMBER, true, "", "Wait before closing a connection that does not answer a ping (0 to disable).") \
+    X(KEEPALIVE_TIMEOUT, "grpc-keepalive-timeout", DURATION, "20s", ON, MEMBER, true, "", "Time to wait for the reply to a ping before closing the connection (0 to disable).") \
     X(REUSE_PORT, "socket-reuse-port", BOOL, "false", ON, MEMBER, false, "", "Set SO_REUSEPORT on listeners.") \
     X(REUSE_ADDRESS, "socket-reuse-address", BOOL, "false", INERT, MEMBER, false, "listeners always set SO_REUSEADDR", "Set SO_REUSEADDR on listeners.") \
-    X(GATEWAY, "enable-grpc-gateway", BOOL, "true", ON, MEMBER, true, "", "Serve all calls as JSON below \"/v3/\" on the client URLs.") \
-    X(RAFT_READ, "raft-read-timeout", DURATION, "5s", INERT, MEMBER, false, "peers speak ZeroMQ, which has no such timeout", "Read timeout of peer connections.") \
-    X(RAFT_WRITE, "raft-write-timeout", DURATION, "5s", INERT, MEMBER, false, "peers speak ZeroMQ, which has no such timeout", "Write timeout of peer connections.") \
-    X(FEATURE_GATES, "feature-gates", GATES, "", RULE, MEMBER, true, "", "Feature gates, as A=true,B=false; CompactHashCheck, InitialCorruptCheck and LeaseCheckpoint take effect; those that tune etcd's internals get a warning.") \
+    X(GATEWAY, "enable-grpc-gateway", BOOL, "true", ON, MEMBER, true, "", "Serve the API as JSON under \"/v3/\" on the client URLs.") \
+    X(RAFT_READ, "raft-read-timeout", DURATION, "5s", INERT, MEMBER, false, "peer connections use ZeroMQ, which has no such timeout", "Read timeout of peer connections.") \
+    X(RAFT_WRITE, "raft-write-timeout", DURATION, "5s", INERT, MEMBER, false, "peer connections use ZeroMQ, which has no such timeout", "Write timeout of peer connections.") \
+    X(FEATURE_GATES, "feature-gates", GATES, "", RULE, MEMBER, true, "", "Feature gates, as A=true,B=false. CompactHashCheck, InitialCorruptCheck and LeaseCheckpoint take effect; gates that tune etcd's internals only log a warning.") \
     \
     X(ADVERTISE_PEER, "initial-advertise-peer-urls", URLS, "http://localhost:2380", ON, CLUSTERING, true, "", "List of this member's peer URLs to advertise to the rest of the cluster.") \
     X(INITIAL_CLUSTER, "initial-cluster", STRING, "default=http://localhost:2380", ON, CLUSTERING, true, "", "Initial cluster configuration for bootstrapping.") \
@@ -72,9 +72,9 @@
     X(DISCOVERY_SRV, "discovery-srv", STRING, "", RULE, CLUSTERING, true, "", "DNS srv domain used to bootstrap the cluster.") \
     X(DISCOVERY_SRV_NAME, "discovery-srv-name", STRING, "", RULE, CLUSTERING, true, "", "Suffix to the dns srv name queried when bootstrapping.") \
     X(STRICT_RECONFIG, "strict-reconfig-check", BOOL, "true", ON, CLUSTERING, true, "", "Reject reconfiguration requests that would cause quorum loss.") \
-    X(PRE_VOTE, "pre-vote", BOOL, "true", ON, CLUSTERING, true, "", "Ask for votes before raising the term.") \
-    X(COMPACTION_RETENTION, "auto-compaction-retention", STRING, "0", RULE, CLUSTERING, true, "", "How much history automatic compaction keeps: 1h, 30m, a number of hours or revisions; 0 means there is no such compaction.") \
-    X(COMPACTION_MODE, "auto-compaction-mode", STRING, "periodic", RULE, CLUSTERING, true, "", "What auto-compaction-retention counts: periodic (time) or revision.") \
+    X(PRE_VOTE, "pre-vote", BOOL, "true", ON, CLUSTERING, true, "", "Check that an election can be won before increasing the term (Raft pre-vote).") \
+    X(COMPACTION_RETENTION, "auto-compaction-retention", STRING, "0", RULE, CLUSTERING, true, "", "History that automatic compaction keeps: a duration such as 1h or 30m, or a number of hours or revisions (0 to disable).") \
+    X(COMPACTION_MODE, "auto-compaction-mode", STRING, "periodic", RULE, CLUSTERING, true, "", "How to interpret --auto-compaction-retention: periodic (time) or revision.") \
     X(V2_DEPRECATION, "v2-deprecation", CHOICE, "write-only", RULE, CLUSTERING, true, "write-only,write-only-skip-check,write-only-drop-data,gone", "Deprecated; the value is ignored.") \
     \
     X(CERT_FILE, "cert-file", STRING, "", RULE, SECURITY, false, "", "Path to the client server TLS cert file.") \
@@ -99,62 +99,62 @@
     X(CERT_VALIDITY, "self-signed-cert-validity", UINT, "1", RULE, SECURITY, true, "", "Validity of generated certificates, in years.") \
     X(PEER_CRL_FILE, "peer-crl-file", STRING, "", RULE, SECURITY, false, "", "Path to the peer certificate revocation list file.") \
     X(PEER_SKIP_SAN, "peer-skip-client-san-verification", BOOL, "false", RULE, SECURITY, false, "", "Skip verification of SAN field in client certificate for peer connections.") \
-    X(PEER_CURVE_SECRET, "peer-curve-secret-key", STRING, "", RULE, SECURITY, true, "", "Path to this member's CURVE certificate with the secret key: peers then speak CURVE and nothing else.") \
-    X(PEER_CURVE_ALLOWED, "peer-curve-allowed-keys", STRING, "", RULE, SECURITY, true, "", "Path to a directory with the CURVE certificates of all members; read again when it changes.") \
-    X(NATIVE_CURVE_SECRET, "native-curve-secret-key", STRING, "", RULE, SECURITY, true, "", "Path to the CURVE certificate with the secret key for native clients: they then have to speak CURVE.") \
-    X(NATIVE_CURVE_ALLOWED, "native-curve-allowed-keys", STRING, "", RULE, SECURITY, true, "", "Path to a directory with the CURVE certificates of native clients, or to a file that lists their keys; read again when it changes.") \
+    X(PEER_CURVE_SECRET, "peer-curve-secret-key", STRING, "", RULE, SECURITY, true, "", "Path to this member's CURVE secret key file. All peer connections must then use CURVE.") \
+    X(PEER_CURVE_ALLOWED, "peer-curve-allowed-keys", STRING, "", RULE, SECURITY, true, "", "Path to a directory with the CURVE public key files of all members; reloaded when it changes.") \
+    X(NATIVE_CURVE_SECRET, "native-curve-secret-key", STRING, "", RULE, SECURITY, true, "", "Path to the server's CURVE secret key file for ZeroMQ clients. All ZeroMQ clients must then use CURVE.") \
+    X(NATIVE_CURVE_ALLOWED, "native-curve-allowed-keys", STRING, "", RULE, SECURITY, true, "", "Path to a directory with the CURVE public key files of ZeroMQ clients, or to a file that lists their keys; reloaded when it changes.") \
     X(CIPHER_SUITES, "cipher-suites", STRINGS, "", RULE, SECURITY, true, "", "List of TLS cipher suites.") \
     X(TLS_MIN, "tls-min-version", STRING, "TLS1.2", RULE, SECURITY, true, "", "Minimum TLS version: TLS1.2, TLS1.3.") \
     X(TLS_MAX, "tls-max-version", STRING, "", RULE, SECURITY, true, "", "Maximum TLS version: TLS1.2, TLS1.3.") \
-    X(CORS, "cors", STRING, "", RULE, SECURITY, true, "", "List of origins whose pages may send requests, besides this server's own (* means all).") \
+    X(CORS, "cors", STRING, "", RULE, SECURITY, true, "", "List of other origins whose web pages may send requests (* means all).") \
     X(HOST_WHITELIST, "host-whitelist", STRINGS, "*", ON, SECURITY, true, "", "List of host names accepted in HTTP requests without TLS (* means all).") \
     \
-    X(AUTH_TOKEN, "auth-token", STRING, "simple", RULE, AUTH, true, "", "What users who have logged in show: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=5m.") \
-    X(BCRYPT_COST, "bcrypt-cost", UINT, "10", RULE, AUTH, true, "", "Cost of hashing passwords, 4 to 31: one more takes twice as long.") \
-    X(AUTH_TTL, "auth-token-ttl", UINT, "300", RULE, AUTH, true, "", "Life of a simple token after its last use, in seconds.") \
+    X(AUTH_TOKEN, "auth-token", STRING, "simple", RULE, AUTH, true, "", "Type of authentication token: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=5m.") \
+    X(BCRYPT_COST, "bcrypt-cost", UINT, "10", RULE, AUTH, true, "", "Cost factor for hashing passwords, 4 to 31. Each step doubles the time.") \
+    X(AUTH_TTL, "auth-token-ttl", UINT, "300", RULE, AUTH, true, "", "Lifetime of a simple token after its last use, in seconds.") \
     \
-    X(PPROF, "enable-pprof", BOOL, "false", ON, MONITORING, true, "", "Serve live diagnostics below \"/debug/\" on the client URLs.") \
-    X(CONSOLE, "console", CHOICE, "true", ON, MONITORING, true, "true,write,false", "The console at / of the client URLs: true is read-only until a user logs in, write lets everybody write who may, false is no console.") \
-    X(METRICS, "metrics", STRING, "basic", RULE, MONITORING, true, "", "Level of detail of metrics: basic, or extensive with the handling time of RPCs.") \
-    X(LISTEN_METRICS, "listen-metrics-urls", URLS, "", RULE, MONITORING, true, "", "List of URLs to listen on for metrics and health alone.") \
+    X(PPROF, "enable-pprof", BOOL, "false", ON, MONITORING, true, "", "Serve live diagnostics under \"/debug/\" on the client URLs.") \
+    X(CONSOLE, "console", CHOICE, "true", ON, MONITORING, true, "true,write,false", "Web console at / on the client URLs: true (read-only until a user logs in), write (also allows writes while authentication is disabled) or false (disabled).") \
+    X(METRICS, "metrics", STRING, "basic", RULE, MONITORING, true, "", "Level of detail of metrics: basic, or extensive to add a histogram of RPC handling times.") \
+    X(LISTEN_METRICS, "listen-metrics-urls", URLS, "", RULE, MONITORING, true, "", "List of additional URLs that serve only metrics and health checks.") \
     \
-    X(LOGGER, "logger", STRING, "zap", RULE, LOGGING, true, "", "Only 'zap': structured lines.") \
-    X(LOG_OUTPUTS, "log-outputs", STRINGS, "default", RULE, LOGGING, true, "", "List of stdout, stderr (= default) and file paths.") \
-    X(LOG_LEVEL, "log-level", LEVEL, "info", RULE, LOGGING, true, "debug,info,warn,warning,error,dpanic,panic,fatal", "debug, info, warn, error, panic, or fatal.") \
-    X(LOG_FORMAT, "log-format", STRING, "json", RULE, LOGGING, true, "", "json or console.") \
-    X(LOG_ROTATION, "enable-log-rotation", BOOL, "false", RULE, LOGGING, true, "", "Rotate the log file; --log-outputs names one.") \
-    X(LOG_ROTATION_JSON, "log-rotation-config-json", STRING, "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}", RULE, LOGGING, true, "", "How to rotate the log file: megabytes, days, number of old files, their names in local time, gzip.") \
-    X(WARN_UNARY, "warning-unary-request-duration", DURATION, "300ms", ON, LOGGING, true, "", "Time above which a request is logged.") \
+    X(LOGGER, "logger", STRING, "zap", RULE, LOGGING, true, "", "Logger type; only 'zap' (structured logging) is supported.") \
+    X(LOG_OUTPUTS, "log-outputs", STRINGS, "default", RULE, LOGGING, true, "", "List of log destinations: stdout, stderr (the default) and file paths.") \
+    X(LOG_LEVEL, "log-level", LEVEL, "info", RULE, LOGGING, true, "debug,info,warn,warning,error,dpanic,panic,fatal", "Log level: debug, info, warn, error, panic, or fatal.") \
+    X(LOG_FORMAT, "log-format", STRING, "json", RULE, LOGGING, true, "", "Log format: json or console.") \
+    X(LOG_ROTATION, "enable-log-rotation", BOOL, "false", RULE, LOGGING, true, "", "Rotate the log file; --log-outputs must contain exactly one file.") \
+    X(LOG_ROTATION_JSON, "log-rotation-config-json", STRING, "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}", RULE, LOGGING, true, "", "Log rotation settings: maxsize (MiB), maxage (days), maxbackups (files), localtime (in file names) and compress (gzip).") \
+    X(WARN_UNARY, "warning-unary-request-duration", DURATION, "300ms", ON, LOGGING, true, "", "Log a warning for unary requests that take longer than this.") \
     \
     X(TRACING, "enable-distributed-tracing", BOOL, "false", INERT, TRACING, true, "distributed tracing is not supported", "Enable distributed tracing.") \
     X(TRACING_ADDRESS, "distributed-tracing-address", STRING, "localhost:4317", INERT, TRACING, true, "distributed tracing is off", "Address of the collector.") \
     X(TRACING_SERVICE, "distributed-tracing-service-name", STRING, "etcd", INERT, TRACING, true, "distributed tracing is off", "Service name.") \
-    X(TRACING_INSTANCE, "distributed-tracing-instance-id", STRING, "", INERT, TRACING, true, "distributed tracing is off", "Instance id.") \
+    X(TRACING_INSTANCE, "distributed-tracing-instance-id", STRING, "", INERT, TRACING, true, "distributed tracing is off", "Instance ID.") \
     X(TRACING_RATE, "distributed-tracing-sampling-rate", INT, "0", INERT, TRACING, true, "distributed tracing is off", "Samples per million spans.") \
     \
-    X(CORRUPT_CHECK, "corrupt-check-time", DURATION, "0s", RULE, FEATURES, true, "", "Time between comparisons of all members' data, by the leader; 0: none.") \
-    X(COMPACT_HASH, "compact-hash-check-time", DURATION, "1m", RULE, FEATURES, true, "", "The same after compactions, if --feature-gates has CompactHashCheck=true.") \
-    X(COMPACTION_BATCH, "compaction-batch-limit", INT, "1000", ON, FEATURES, true, "", "Most revisions deleted in one batch of compaction (0 for the default).") \
-    X(COMPACTION_SLEEP, "compaction-sleep-interval", DURATION, "10ms", ON, FEATURES, true, "", "Pause between two batches of compaction (0 for the default).") \
-    X(WATCH_PROGRESS, "watch-progress-notify-interval", DURATION, "10m", ON, FEATURES, true, "", "Time between progress notifications of idle watches, at least 100ms.") \
-    X(WARN_APPLY, "warning-apply-duration", DURATION, "100ms", ON, FEATURES, true, "", "Time above which applying is logged and counted as slow.") \
-    X(BOOT_DEFRAG, "bootstrap-defrag-threshold-megabytes", UINT, "0", INERT, FEATURES, true, "LevelDB needs no defragmentation", "Defragment at start when this much would be freed.") \
-    X(LISTEN_DNS, "listen-dns", STRING, "", RULE, FEATURES, true, "", "List of host:port to answer DNS on, by UDP and TCP, for the services that are registered; none when empty.") \
-    X(DNS_ZONE, "dns-zone", STRING, "quoral", RULE, FEATURES, true, "", "Domain of these answers: NAME.service.ZONE.") \
-    X(DNS_TTL, "dns-ttl", DURATION, "5s", RULE, FEATURES, true, "", "How long they may be kept, in whole seconds.") \
-    X(DNS_OPEN, "dns-without-login", BOOL, "false", ON, FEATURES, true, "", "Answer DNS although users are enforced: everybody who reaches the address sees all services.") \
-    X(BACKUP_DIR, "backup-dir", STRING, "", RULE, FEATURES, true, "", "An existing directory, on another disk, for snapshot files that the member makes by itself; none when empty.") \
-    X(BACKUP_INTERVAL, "backup-interval", DURATION, "24h", RULE, FEATURES, true, "", "Time between two of them.") \
-    X(BACKUP_KEEP, "backup-keep", UINT, "7", RULE, FEATURES, true, "", "How many of them are kept; 0: all.") \
+    X(CORRUPT_CHECK, "corrupt-check-time", DURATION, "0s", RULE, FEATURES, true, "", "Interval between consistency checks, in which the leader compares the data of all members (0 to disable).") \
+    X(COMPACT_HASH, "compact-hash-check-time", DURATION, "1m", RULE, FEATURES, true, "", "Interval between consistency checks after compactions; requires --feature-gates=CompactHashCheck=true.") \
+    X(COMPACTION_BATCH, "compaction-batch-limit", INT, "1000", ON, FEATURES, true, "", "Maximum number of revisions deleted in one compaction batch (0 for the default).") \
+    X(COMPACTION_SLEEP, "compaction-sleep-interval", DURATION, "10ms", ON, FEATURES, true, "", "Pause between compaction batches (0 for the default).") \
+    X(WATCH_PROGRESS, "watch-progress-notify-interval", DURATION, "10m", ON, FEATURES, true, "", "Interval between progress notifications to idle watches, at least 100ms.") \
+    X(WARN_APPLY, "warning-apply-duration", DURATION, "100ms", ON, FEATURES, true, "", "Log a warning and count a slow apply when applying entries takes longer than this.") \
+    X(BOOT_DEFRAG, "bootstrap-defrag-threshold-megabytes", UINT, "0", INERT, FEATURES, true, "LevelDB needs no defragmentation", "Defragment at startup if this many megabytes would be freed.") \
+    X(LISTEN_DNS, "listen-dns", STRING, "", RULE, FEATURES, true, "", "List of host:port addresses to answer DNS queries for services on, over UDP and TCP (empty to disable).") \
+    X(DNS_ZONE, "dns-zone", STRING, "quoral", RULE, FEATURES, true, "", "DNS zone for services, which resolve as NAME.service.ZONE.") \
+    X(DNS_TTL, "dns-ttl", DURATION, "5s", RULE, FEATURES, true, "", "TTL of DNS records, in whole seconds.") \
+    X(DNS_OPEN, "dns-without-login", BOOL, "false", ON, FEATURES, true, "", "Answer DNS queries even when authentication is enabled. Anyone who can reach the address can then see all services.") \
+    X(BACKUP_DIR, "backup-dir", STRING, "", RULE, FEATURES, true, "", "Path to an existing directory for scheduled backups, preferably on another disk (empty to disable).") \
+    X(BACKUP_INTERVAL, "backup-interval", DURATION, "24h", RULE, FEATURES, true, "", "Interval between scheduled backups.") \
+    X(BACKUP_KEEP, "backup-keep", UINT, "7", RULE, FEATURES, true, "", "Number of scheduled backups to keep (0 to keep all).") \
     X(DISABLE_SPEEDUPS, "disable-speedups", BOOL, "false", ON, FEATURES, true, "", "Do not pin threads to cores, and do not cache getpid() and poll() for libzmq.") \
     X(MAX_LEARNERS, "max-learners", INT, "1", ON, FEATURES, true, "", "Maximum number of learners in the cluster.") \
-    X(DOWNGRADE_CHECK, "downgrade-check-time", DURATION, "5s", INERT, FEATURES, true, "no downgrade can be begun", "Time between checks of a downgrade.") \
+    X(DOWNGRADE_CHECK, "downgrade-check-time", DURATION, "5s", INERT, FEATURES, true, "the Downgrade API is not supported", "Interval between downgrade status checks.") \
     \
-    X(FORCE_NEW, "force-new-cluster", BOOL, "false", ON, UNSAFE, true, "", "Go on alone with the data that is there, dropping all other members.") \
-    X(NO_FSYNC, "unsafe-no-fsync", BOOL, "false", ON, UNSAFE, true, "", "Do not wait for the disk: a power cut loses acknowledged writes.") \
+    X(FORCE_NEW, "force-new-cluster", BOOL, "false", ON, UNSAFE, true, "", "Remove all other members and run as a one-member cluster with the existing data, to recover from quorum loss.") \
+    X(NO_FSYNC, "unsafe-no-fsync", BOOL, "false", ON, UNSAFE, true, "", "Disable fsync. A power failure can lose acknowledged writes.") \
     \
     X(CONFIG_FILE, "config-file", STRING, "", ON, PROGRAM, false, "", "Path to the configuration file; other flags and the environment are then ignored.") \
     X(VERSION, "version", BOOL, "false", ON, PROGRAM, false, "", "Print the version and exit.") \
-    X(PRINT_WIRING, "print-wiring", BOOL, "false", ON, PROGRAM, false, "", "Print who talks to whom as Graphviz and exit.") \
-    X(HEALTH, "health", BOOL, "false", ON, PROGRAM, false, "", "Say whether the member of this container is healthy, and exit.")
+    X(PRINT_WIRING, "print-wiring", BOOL, "false", ON, PROGRAM, false, "", "Print the actors and their connections in Graphviz format and exit.") \
+    X(HEALTH, "health", BOOL, "false", ON, PROGRAM, false, "", "Check the health of the member in this container and exit.")
 /* clang-format on */

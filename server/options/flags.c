@@ -117,18 +117,18 @@ char *flag_find_damage(flag_t flag, const char *text)
     const confusable_t *trap = first ? first : confusable_at_end(whole);
     if (trap && !(is_free && trap->kind == CONFUSABLE_DASH)) {
         return xasprintf("it %s %s",
-                         !is_free        ? "holds"
+                         !is_free        ? "contains"
                          : trap == first ? "begins with"
                                          : "ends with",
                          trap->name);
     }
     char last = whole.len ? text[whole.len - 1] : '\0';
     if (whole.len > 1 && (last == '"' || last == '\'') && text[0] == last) {
-        return xstrdup("it stands in quotation marks, which are part of the value here");
+        return xstrdup("it is enclosed in quotation marks, which are treated as part of the value");
     }
     if (!is_url && (last == '\r' || last == '\n')) {
-        return xasprintf("it ends with a %s, which is part of the value here",
-                         last == '\r' ? "carriage return (Windows line end)" : "line end");
+        return xasprintf("it ends with a %s, which is treated as part of the value",
+                         last == '\r' ? "carriage return (Windows line ending)" : "newline");
     }
     return NULL;
 }
@@ -148,7 +148,7 @@ char *flag_expected(flag_t flag)
     case FLAG_TYPE_INT: return xasprintf("a whole number%s", unit);
     case FLAG_TYPE_UINT:
     case FLAG_TYPE_UINT32: return xasprintf("a whole number%s, 0 or more", unit);
-    case FLAG_TYPE_DURATION: return xstrdup("a number with its unit, as 300ms or 1h30m");
+    case FLAG_TYPE_DURATION: return xstrdup("a duration with a unit, such as 300ms or 1h30m");
     case FLAG_TYPE_CHOICE:
     case FLAG_TYPE_LEVEL: return xasprintf("one of %s", info->detail);
     default: return NULL;

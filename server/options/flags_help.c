@@ -4,9 +4,8 @@
 #include "base/xalloc.h"
 #include "server/options/flags.h"
 
-const char flags_environment_text[] =
-    "Every flag can also be given by the environment: --data-dir as QUORAL_DATA_DIR or\n"
-    "ETCD_DATA_DIR.\n";
+const char flags_environment_text[] = "Flags can also be set with environment variables, such as "
+                                      "QUORAL_DATA_DIR or\nETCD_DATA_DIR for --data-dir.\n";
 
 void flags_print_usage(buf_t *out)
 {
@@ -25,13 +24,13 @@ void flags_print_usage(buf_t *out)
         "\n"
         "  quorald --config-file <path>\n"
         "    Read the configuration from a YAML or JSON file. Other flags and the environment\n"
-        "    are then ignored. Durations in the file are integers: nanoseconds.\n"
+        "    are then ignored. Durations in the file are integers, in nanoseconds.\n"
         "\n"
         "  quorald --print-wiring\n"
-        "    Show the actors and who talks to whom, as Graphviz.\n"
+        "    Show the actors and their connections in Graphviz format.\n"
         "\n"
         "  quorald --health\n"
-        "    Say whether the member of this container is healthy; else the exit code is 1.\n");
+        "    Check the health of the member in this container. Exits with 1 if it is unhealthy.\n");
 }
 
 const char *flag_section_title(flag_section_t section)
@@ -53,8 +52,8 @@ const char *flag_section_title(flag_section_t section)
 void flag_print_note(buf_t *out, const flag_info_t *info)
 {
     if (info->support == FLAG_SUPPORT_LATER) {
-        buf_text(out, "(Not supported: a new member does not start with it; a member that has data "
-                      "ignores it.)\n");
+        buf_text(out, "(Not supported: a new member refuses to start with this flag; an existing "
+                      "member ignores it.)\n");
     } else if (info->support == FLAG_SUPPORT_INERT) {
         buf_printf(out, "(Accepted without effect: %s.)\n", info->detail);
     }

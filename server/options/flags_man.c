@@ -27,14 +27,15 @@ static void print_flag(buf_t *out, const flag_info_t *info)
 
 void flags_print_man(buf_t *out)
 {
-    roff_begin(out, "quorald", 8, QUORAL_VERSION, "server of Quoral, a replicated key-value store");
+    roff_begin(out, "quorald", 8, QUORAL_VERSION,
+               "Quoral server, an etcd-compatible distributed key-value store");
     buf_t usage = {0};
     flags_print_usage(&usage);
     buf_byte(&usage, '\0');
     buf_text(out, ".SH SYNOPSIS\n");
     roff_text(out, (const char *)usage.data + strlen("Usage:\n\n"));
     buf_deinit(&usage);
-    buf_text(out, ".SH OPTIONS\nEach with its default.\n");
+    buf_text(out, ".SH OPTIONS\nEach flag is shown with its default value.\n");
     for (unsigned section = 0; section < FLAG_SECTION_COUNT; section++) {
         buf_printf(out, ".SS %s\n", flag_section_title((flag_section_t)section));
         for (unsigned i = 0; i < FLAG_COUNT; i++) {

@@ -171,11 +171,10 @@ static char *explain_stray(const char *stray)
     const confusable_t *trap = confusable_at_start(slice_str(stray));
     bool is_switch = strcmp(stray, "true") == 0 || strcmp(stray, "false") == 0;
     char *error = trap ? xasprintf("%s is not a valid flag: it begins with %s", quoted, trap->name)
-                  : is_switch
-                      ? xasprintf("%s is not a valid flag: such a value stands behind =, as in "
-                                  "--client-cert-auth=%s",
-                                  quoted, stray)
-                      : xasprintf("%s is not a valid flag", quoted);
+                  : is_switch ? xasprintf("%s is not a valid flag: attach a boolean value with =, "
+                                          "as in --client-cert-auth=%s",
+                                          quoted, stray)
+                              : xasprintf("%s is not a valid flag", quoted);
     free(quoted);
     return error;
 }

@@ -95,9 +95,9 @@ char *options_check_address_conflicts(const options_t *self)
             const url_t *url = &flags[i].urls->items[k];
             const char *flag = find_conflict(flags, i, url);
             if (flag) {
-                return xasprintf("--%s: cannot listen on %s: address already in use by this very "
-                                 "member, for --%s",
-                                 flags[i].flag, url->text, flag);
+                return xasprintf(
+                    "--%s: cannot listen on %s: address already in use by this member for --%s",
+                    flags[i].flag, url->text, flag);
             }
         }
     }
@@ -116,10 +116,9 @@ void options_disable_conflicting_defaults(options_t *self)
         const char *flag = url ? find_conflict(flags, LISTEN_FLAGS, url) : NULL;
         flag = url && !flag ? find_member(self, url) : flag;
         if (flag) {
-            text =
-                xasprintf("--%s asks for port %s, so ZeroMQ clients are not served there; "
-                          "set --listen-native-urls and --listen-publish-urls to other addresses",
-                          flag, url->port);
+            text = xasprintf("--%s uses port %s, so the default ZeroMQ ports stay closed; set "
+                             "--listen-native-urls and --listen-publish-urls to other addresses",
+                             flag, url->port);
         }
     }
     for (size_t i = 0; i < 2 && text; i++) {

@@ -50,7 +50,7 @@ static int refuse_unknown(slice_t name, char **message)
 {
     const confusable_t *trap = confusable_find(name);
     const char *meant = trap ? NULL : options_suggest_flag(name);
-    const char *hint = trap ? ": it holds " : meant ? ": did you mean --" : "";
+    const char *hint = trap ? ": it contains " : meant ? ": did you mean --" : "";
     const char *word = trap ? trap->name : meant ? meant : "";
     return refuse(xasprintf("flag provided but not defined: -%.*s%s%s", (int)name.len,
                             (const char *)name.data, hint, word),

@@ -52,13 +52,13 @@ static const char *read_ttl(const char *text, uint64_t *ttl_us)
         return "ttl must be a duration such as 600s";
     }
     *ttl_us = (uint64_t)ttl_ns / MICROSECOND_NS;
-    return ttl_ns > 0 ? NULL : "ttl is not above 0";
+    return ttl_ns > 0 ? NULL : "ttl must be greater than 0";
 }
 
 static const char *take_values(auth_options_t *auth, token_option_t *options)
 {
     if (!options[SIGN_METHOD].value) {
-        return "it needs sign-method";
+        return "sign-method is required";
     }
     auth->sign_method = options[SIGN_METHOD].value;
     auth->secret_key = options[SECRET_KEY].value;

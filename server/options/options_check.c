@@ -66,9 +66,9 @@ static char *check_outputs(const check_t *self)
         more = rest[len] == ',';
         defaults += len == 7 && memcmp(rest, "default", 7) == 0;
         if (log->output_count == LIMIT_LOG_OUTPUTS) {
-            error = xasprintf("--log-outputs names more than %d outputs", LIMIT_LOG_OUTPUTS);
+            error = xasprintf("--log-outputs has more than %d outputs", LIMIT_LOG_OUTPUTS);
         } else if (len == 0) {
-            error = xstrdup("--log-outputs holds an empty name");
+            error = xstrdup("--log-outputs contains an empty name");
         } else {
             add_output(self->options, rest, len);
         }
@@ -291,7 +291,7 @@ static char *check_sizes(const check_t *self)
     uint64_t response =
         options_at_most(flags, FLAG_MAX_RESPONSE_BYTES, LIMIT_RESPONSE_BYTES_MAX, options);
     if (response > 0 && response < request) {
-        return xstrdup("--max-response-bytes must not be below --max-request-bytes");
+        return xstrdup("--max-response-bytes must be at least --max-request-bytes");
     }
     options->max_response_bytes = (size_t)response;
     options->max_request_bytes = (size_t)request;
@@ -417,10 +417,10 @@ static char *check_corruption(const check_t *self)
         options->compact_hash_check_us =
             ((uint64_t)after_compaction->integer + MICROSECOND_NS - 1) / MICROSECOND_NS;
     } else if (after_compaction->is_set) {
-        options_note(options, LEVEL_WARN,
-                     "--compact-hash-check-time does nothing without "
-                     "--feature-gates=CompactHashCheck=true",
-                     NULL);
+        options_note(
+            options, LEVEL_WARN,
+            "--compact-hash-check-time has no effect without --feature-gates=CompactHashCheck=true",
+            NULL);
     }
     return NULL;
 }
@@ -470,7 +470,7 @@ static char *set_identity(const check_t *self)
     const flag_value_t *cluster = value_of(self, FLAG_INITIAL_CLUSTER);
     options->name = xstrdup(text_of(self, FLAG_NAME));
     if (!*options->name) {
-        return xstrdup("--name must not be empty; left out, it is \"default\"");
+        return xstrdup("--name must not be empty; omit it to use \"default\"");
     }
     options->initial_cluster_token = xstrdup(text_of(self, FLAG_CLUSTER_TOKEN));
     if (strlen(options->name) > LIMIT_NAME_BYTES ||
@@ -529,19 +529,17 @@ static void set_switches(const check_t *self)
     options->socket_reuse_port = value_of(self, FLAG_REUSE_PORT)->yes;
     options->force_new_cluster = value_of(self, FLAG_FORCE_NEW)->yes;
     if (options->force_new_cluster) {
-        options_note(
-            options, LEVEL_WARN,
-            "UNSAFE: --force-new-cluster is set: all other members are dropped; take it away "
-            "for the next start",
-            NULL);
+        options_note(options, LEVEL_WARN,
+                     "UNSAFE: --force-new-cluster is set: all other members are dropped; remove "
+                     "the flag before the next start",
+                     NULL);
     }
     options->unsafe_no_fsync = value_of(self, FLAG_NO_FSYNC)->yes;
     if (options->unsafe_no_fsync) {
-        options_note(
-            options, LEVEL_WARN,
-            "UNSAFE: --unsafe-no-fsync is set: a power cut or a crash of the machine loses "
-            "writes that were acknowledged, and can break a cluster",
-            NULL);
+        options_note(options, LEVEL_WARN,
+                     "UNSAFE: --unsafe-no-fsync is set: a power failure or an operating system "
+                     "crash can lose acknowledged writes and break the cluster",
+                     NULL);
     }
 }
 

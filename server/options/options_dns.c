@@ -44,7 +44,7 @@ static char *check_addresses(const char *text, urls_t *out)
     reason = urls_check_bind(out);
     for (size_t i = 0; i < out->count && !reason; i++) {
         if (strtoul(out->items[i].port, NULL, 10) == 0) {
-            reason = xasprintf("%s names no port", out->items[i].text);
+            reason = xasprintf("%s has no port", out->items[i].text);
         }
     }
     char *error = reason ? xasprintf("--listen-dns: %s", reason) : NULL;

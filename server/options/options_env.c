@@ -152,7 +152,8 @@ static int put(flag_set_t *flags, flag_t flag, const char *value, char *const *e
         name = flag_env_name(flag, prefixes[1]);
     }
     if (is_etcd_name && lacks_its_feature(flags, flag)) {
-        options_note(self, LEVEL_WARN, "ignored environment variable: its feature is off",
+        options_note(self, LEVEL_WARN,
+                     "ignored environment variable: the feature that it configures is disabled",
                      LOG_FIELDS(log_text("environment-variable", name)));
         free(name);
         return 0;

@@ -230,15 +230,15 @@ char *options_key_explain(const char *section, const char *key, const key_guess_
     char *quoted = quoted_as_typed(key);
     buf_t text = {0};
     if (trap) {
-        buf_printf(&text, "the key %s holds %s", quoted, trap->name);
+        buf_printf(&text, "the key %s contains %s", quoted, trap->name);
     } else if (!place.key) {
         buf_printf(&text, "%s cannot be set in a configuration file", quoted);
     } else {
         buf_printf(&text, "there is no key %s ", quoted);
         append_section(&text, section);
         if (place.section == section) {
-            buf_printf(&text, ": it is written %s%s", place.key,
-                       *key == '-' ? ", without the dashes in front" : "");
+            buf_printf(&text, ": write it as %s%s", place.key,
+                       *key == '-' ? ", without the leading dashes" : "");
         } else {
             buf_text(&text, ": it belongs ");
             append_place(&text, key, place);

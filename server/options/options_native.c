@@ -72,14 +72,14 @@ static char *parse(flag_t flag, const char *text, urls_t *out)
     buf_deinit(&mapped);
     for (size_t i = 0; i < out->count && !error; i++) {
         if (url_is_encrypted(&out->items[i])) {
-            error = xasprintf("%s: TLS is not for ZeroMQ", out->items[i].text);
+            error = xasprintf("%s: the ZeroMQ ports support CURVE, not TLS", out->items[i].text);
         }
     }
     show_as_zmq(out);
     for (size_t i = 0; i < out->count && !error; i++) {
         const url_t *url = &out->items[i];
         if (!url_is_unix(url) && *url->port == '\0') {
-            error = xasprintf("%s names no port", url->text);
+            error = xasprintf("%s has no port", url->text);
         }
     }
     return error ? explain(flag, error) : NULL;

@@ -48,12 +48,12 @@ static char *check_urls(const peer_check_t *self)
         const url_t *url = &urls->items[i];
         bool is_encrypted = url_is_encrypted(url);
         if (is_encrypted && url_is_unix(url)) {
-            return xasprintf("--listen-peer-urls: %s: TLS between members is for https:// alone",
+            return xasprintf("--listen-peer-urls: %s: TLS between members requires an https:// URL",
                              url->text);
         }
         if (is_encrypted && options->peer_curve_secret_key) {
-            return xasprintf("--peer-curve-secret-key is for http:// peer URLs, and TLS encrypts "
-                             "what members say at %s: give one of them",
+            return xasprintf("--peer-curve-secret-key requires http:// peer URLs, but %s uses TLS: "
+                             "choose either CURVE or TLS",
                              url->text);
         }
         if (is_encrypted && !has_files) {
@@ -105,13 +105,13 @@ static char *check_members(const peer_check_t *self)
             continue;
         }
         if (is_given && tls->is_auto) {
-            return xasprintf("--%s and --peer-auto-tls exclude each other: nobody can verify the "
-                             "certificates that members make for themselves",
+            return xasprintf("--%s and --peer-auto-tls are mutually exclusive: self-signed "
+                             "certificates cannot be verified",
                              name);
         }
         if (is_given && i >= LISTS && !tls->verifies) {
             return xasprintf("--%s needs --peer-trusted-ca-file or --peer-client-cert-auth: "
-                             "without them members that connect show no certificate",
+                             "otherwise connecting members are not asked for a certificate",
                              name);
         }
     }

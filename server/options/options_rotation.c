@@ -46,7 +46,7 @@ char *options_check_rotation(const flag_set_t *flags, options_t *options)
                      LOG_FIELDS(log_slice("keys", buf_slice(&unknown))));
     }
     if (files == 0) {
-        warn(options, "--enable-log-rotation has no effect: --log-outputs names no file");
+        warn(options, "--enable-log-rotation has no effect: --log-outputs contains no file");
     }
     buf_deinit(&unknown);
     log->rotates = files == 1;

@@ -22,13 +22,13 @@ static bool is_unfilled(const char *text)
 static const char *find_suspicion(const char *text)
 {
     if (is_unfilled(text)) {
-        return "holds a placeholder that was not filled in";
+        return "contains an unexpanded placeholder";
     }
     if (strncmp(text, "~/", 2) == 0 || strchr(text, '$')) {
-        return "is taken as it is: only a shell replaces ~ and $";
+        return "is used literally: quorald does not expand ~ or $";
     }
     bool has_comment = strstr(text, " #") || strstr(text, " //");
-    return has_comment ? "is taken as it is, with what looks like a comment" : NULL;
+    return has_comment ? "is used literally, including what looks like a comment" : NULL;
 }
 
 static bool is_free_text(flag_t flag)
@@ -78,7 +78,7 @@ static void check_value(const flag_set_t *flags, flag_t flag, options_t *self)
     }
     char *quoted = quoted_as_typed(value);
     char *text = xasprintf("--%s %s %s%s", flag_info(flag)->name, quoted,
-                           suspicion ? suspicion : "is taken as it is: ", suspicion ? "" : damage);
+                           suspicion ? suspicion : "is used literally: ", suspicion ? "" : damage);
     options_note(self, LEVEL_WARN, text, NULL);
     if (has_harmful_placeholder(flags, flag)) {
         options_refuse_new(self, text);

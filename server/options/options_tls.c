@@ -171,8 +171,8 @@ static char *check_clients(const tls_check_t *self)
         self->flags->values[FLAG_CLIENT_CERT_AUTH].yes || *text_of(self, FLAG_TRUSTED_CA_FILE);
     for (size_t i = 0; i < sizeof lists / sizeof *lists && !tls->verifies; i++) {
         if (*text_of(self, lists[i])) {
-            return xasprintf("--%s needs --trusted-ca-file or --client-cert-auth: without them "
-                             "clients show no certificate",
+            return xasprintf("--%s needs --trusted-ca-file or --client-cert-auth: otherwise "
+                             "clients are not asked for a certificate",
                              flag_info(lists[i])->name);
         }
     }

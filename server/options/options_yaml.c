@@ -176,9 +176,9 @@ static void on_scalar(config_reader_t *self, flag_t flag, const char *key)
 static const char *expected_form_hint(flag_t flag)
 {
     if (flag == FLAG_INITIAL_CLUSTER) {
-        return ", but one text: name=url,name=url";
+        return "; use a single string: name=url,name=url";
     }
-    return flag_info(flag)->type == FLAG_TYPE_URLS ? ", but one text with commas" : "";
+    return flag_info(flag)->type == FLAG_TYPE_URLS ? "; use a single comma-separated string" : "";
 }
 
 static void on_list(config_reader_t *self, flag_t flag, const char *key)
@@ -200,7 +200,7 @@ static void on_list(config_reader_t *self, flag_t flag, const char *key)
         buf_byte(&joined, '\0');
         put(self, flag, key, (const char *)joined.data);
     } else if (type != YAML_SEQUENCE_END_EVENT && type != YAML_NO_EVENT) {
-        fail(self, self->event.line, xasprintf("%s must hold plain values only", key));
+        fail(self, self->event.line, xasprintf("%s must contain only scalar values", key));
     }
     buf_deinit(&joined);
 }
@@ -281,7 +281,7 @@ static char *next_key(config_reader_t *self)
     if (type != YAML_SCALAR_EVENT) {
         fail(self, self->event.line,
              xstrdup(type == YAML_MAPPING_START_EVENT
-                         ? "{{ }} stands for a value that was not filled in"
+                         ? "{{ }} is an unexpanded template placeholder"
                          : "a key must be a plain name"));
         return NULL;
     }
@@ -350,7 +350,7 @@ static void on_value(config_reader_t *self, const char *section, const char *key
     }
     drop_if_merged(self, flag);
     if (self->given[flag] != GIVEN_NOT) {
-        note_key(self, "key is there more than once in configuration file", section, key);
+        note_key(self, "duplicate key in configuration file", section, key);
     }
     const flag_value_t *value = &self->flags->values[flag];
     char *overridden = xstrdup(self->merge && value->is_set ? value->text : "");
@@ -480,7 +480,7 @@ static void read_document(config_reader_t *self)
         } else {
             free(cause);
             fail(self, self->event.line,
-                 xstrdup("the file must hold one mapping: lines of \"key: value\""));
+                 xstrdup("the file must contain one mapping: lines of \"key: value\""));
         }
     }
     (void)next_event(self);
@@ -509,10 +509,9 @@ static void check_file(config_reader_t *self)
                      "the configuration file sets nothing: all settings are defaults", NULL);
     }
     if (is_nested) {
-        options_refuse_new(
-            self->options,
-            xstrdup("it sets nothing: the settings have to stand at the top level, not "
-                    "inside of another key, as in a ConfigMap of Kubernetes"));
+        options_refuse_new(self->options,
+                           xstrdup("it sets nothing: settings must be at the top level, not nested "
+                                   "under another key as in a Kubernetes ConfigMap"));
     }
     if (self->discovery_line && !self->flags->values[FLAG_INITIAL_CLUSTER].is_set) {
         options_refuse_new(self->options, xasprintf("line %zu: discovery-config: " NO_DISCOVERY,

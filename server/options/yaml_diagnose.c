@@ -86,24 +86,23 @@ static char *explain(slice_t line, size_t number)
     }
     const confusable_t *trap = find_trap(rest);
     if (trap) {
-        return xasprintf("line %zu: there is %s, which means nothing to YAML", number, trap->name);
+        return xasprintf("line %zu: found %s, which is not YAML syntax", number, trap->name);
     }
     if (memchr(content.data, '\t', content.len - rest.len)) {
-        return xasprintf("line %zu: there is a tab before the text: YAML indents by blanks only",
+        return xasprintf("line %zu: found a tab in the indentation: YAML allows only spaces",
                          number);
     }
     if (begins_with(rest, "```")) {
-        return xasprintf("line %zu: there is a fence of Markdown (```)", number);
+        return xasprintf("line %zu: found a Markdown code fence (```)", number);
     }
     if (begins_with(rest, "//") || memmem(rest.data, rest.len, " //", 3)) {
         return xasprintf("line %zu: comments begin with #, not with // or /*", number);
     }
     if (lacks_space_after_colon(rest)) {
-        return xasprintf("line %zu: a blank must follow the colon behind a key", number);
+        return xasprintf("line %zu: the colon after a key must be followed by a space", number);
     }
     if (is_assignment(rest)) {
-        return xasprintf("line %zu: this is a variable of the environment, not a line of YAML "
-                         "(\"key: value\")",
+        return xasprintf("line %zu: this is an environment variable, not YAML (\"key: value\")",
                          number);
     }
     return NULL;

@@ -317,7 +317,7 @@ def test_command_line_of_kubeadm(build, new_member):
     with socket.create_connection(("127.0.0.1", metrics), timeout=PATIENCE_S) as grpc:
         grpc.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         check(grpc.recv(1000).startswith(b"HTTP/1.1 505 "), "gRPC is let in on the port for metrics")
-    check(b"--listen-metrics-urls asks for port %d" % metrics in server.log_since_start(),
+    check(b"--listen-metrics-urls uses port %d" % metrics in server.log_since_start(),
           "nothing says where native clients are served:\n" + server.tail())
 
 

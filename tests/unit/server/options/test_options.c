@@ -169,8 +169,8 @@ TEST(test_values)
     r = run("--force-new-cluster --watch-progress-notify-interval=1ms", "");
     assert_true(
         has_note(&r.options, LEVEL_WARN,
-                 "UNSAFE: --force-new-cluster is set: all other members are dropped; take it "
-                 "away for the next start"));
+                 "UNSAFE: --force-new-cluster is set: all other members are dropped; remove the "
+                 "flag before the next start"));
     assert_true(has_note(&r.options, LEVEL_WARN,
                          "--watch-progress-notify-interval: adjusting watch progress notify "
                          "interval to minimum period"));
@@ -235,8 +235,8 @@ static const struct {
     {"--snapshot-count=-1", "invalid value \"-1\" for flag -snapshot-count: parse error "
                             "(expected a whole number, 0 or more)\n"},
     {"--grpc-keepalive-min-time=5",
-     "invalid value \"5\" for flag -grpc-keepalive-min-time: parse error (expected a number "
-     "with its unit, as 300ms or 1h30m)\n"},
+     "invalid value \"5\" for flag -grpc-keepalive-min-time: parse error (expected a duration "
+     "with a unit, such as 300ms or 1h30m)\n"},
     {"--max-concurrent-streams=4294967296",
      "invalid value \"4294967296\" for flag -max-concurrent-streams: strconv.ParseUint: "
      "parsing "
@@ -249,18 +249,17 @@ static const struct {
      "b=http://y:1",
      "invalid value \"a=http://x:1,\xe2\x80\x8b"
      "b=http://y:1\" for flag -initial-cluster: it "
-     "holds a zero-width space (U+200B)\n"},
+     "contains a zero-width space (U+200B)\n"},
     {"--wal-dir='m1'",
-     "invalid value \"'m1'\" for flag -wal-dir: it stands in quotation marks, which "
-     "are part of the value here\n"},
+     "invalid value \"'m1'\" for flag -wal-dir: it is enclosed in quotation marks, which are "
+     "treated as part of the value\n"},
     {"--data-dir=m1\r",
-     "invalid value \"m1\\r\" for flag -data-dir: it ends with a carriage return "
-     "(Windows line end), which is part of the value here\n"},
+     "invalid value \"m1\\r\" for flag -data-dir: it ends with a carriage return (Windows line "
+     "ending), which is treated as part of the value\n"},
     {"--data\xe2\x80\x91"
      "dir=/d",
      "flag provided but not defined: -data\xe2\x80\x91"
-     "dir: it "
-     "holds a no-break hyphen (U+2011)\n"},
+     "dir: it contains a no-break hyphen (U+2011)\n"},
     {"--initial-cluster-state=foo", "invalid value \"foo\" for flag -initial-cluster-state: "
                                     "invalid value (expected one of new,existing)\n"},
     {"--initial-cluster-state ''", "invalid value \"\" for flag -initial-cluster-state: "
@@ -296,11 +295,11 @@ static const struct {
     const char *line, *error;
 } refusals[] = {
     {"stray", "\\\"stray\\\" is not a valid flag"},
-    {"--pre-vote true", "\\\"true\\\" is not a valid flag: such a value stands behind =, as in "
+    {"--pre-vote true", "\\\"true\\\" is not a valid flag: attach a boolean value with =, as in "
                         "--client-cert-auth=true"},
     {"\xe2\x80\x93name=m1",
      "\\\"\xe2\x80\x93name=m1\\\" is not a valid flag: it begins with an en dash (U+2013)"},
-    {"--name=", "--name must not be empty; left out, it is \\\"default\\\""},
+    {"--name=", "--name must not be empty; omit it to use \\\"default\\\""},
     {"--cipher-suites=foo", "--cipher-suites: unexpected TLS cipher suite \\\"foo\\\""},
     {"--tls-max-version=1.3",
      "--tls-max-version: unexpected TLS version \\\"1.3\\\" (must be one of: TLS1.2, TLS1.3)"},
@@ -327,7 +326,7 @@ static const struct {
     {"--log-format=foo", "--log-format: unknown log format: foo, supported values json, console"},
     {"--log-outputs=default,stdout",
      "--log-outputs: multi logoutput for \\\"default\\\" is not supported yet"},
-    {"--log-outputs=a,,b", "--log-outputs holds an empty name"},
+    {"--log-outputs=a,,b", "--log-outputs contains an empty name"},
     {"--listen-client-urls=http://foo.bar:1",
      "--listen-client-urls: expected IP in URL for binding (http://foo.bar:1)"},
     {"--listen-client-urls=http://127.0.0.1:1",
@@ -354,11 +353,11 @@ static const struct {
      "ClientKeyFile and ClientCertFile must both be present or both absent: key: , cert: x] "
      "(--client-key-file, --client-cert-file)"},
     {HTTPS " --cert-file=c --key-file=k --client-crl-file=x",
-     "--client-crl-file needs --trusted-ca-file or --client-cert-auth: without them clients show "
-     "no certificate"},
+     "--client-crl-file needs --trusted-ca-file or --client-cert-auth: otherwise clients are not "
+     "asked for a certificate"},
     {HTTPS " --cert-file=c --key-file=k --client-cert-allowed-hostname=x",
-     "--client-cert-allowed-hostname needs --trusted-ca-file or --client-cert-auth: without them "
-     "clients show no certificate"},
+     "--client-cert-allowed-hostname needs --trusted-ca-file or --client-cert-auth: otherwise "
+     "clients are not asked for a certificate"},
     {HTTPS " --auto-tls --self-signed-cert-validity=0",
      "selfSignedCertValidity is invalid,it should be greater than 0 (--self-signed-cert-validity)"},
     {"--discovery-fallback=proxy", "v2 proxy is deprecated, and --discovery-fallback can't be "
@@ -561,7 +560,7 @@ TEST(test_log_levels)
 
 TEST(test_members_compare_their_data_when_told)
 {
-    static const char idle[] = "--compact-hash-check-time does nothing without "
+    static const char idle[] = "--compact-hash-check-time has no effect without "
                                "--feature-gates=CompactHashCheck=true";
     result_of_t r = run("--compact-hash-check-time=10s", "");
     assert_int_equal(r.code, 0);
@@ -591,20 +590,20 @@ TEST(test_derived_addresses_yield)
     static const struct {
         const char *line, *claim;
     } cases[] = {
-        {"--listen-metrics-urls=http://127.0.0.1:2381", "--listen-metrics-urls asks for port 2381"},
-        {"--listen-metrics-urls=http://0.0.0.0:2382", "--listen-metrics-urls asks for port 2382"},
+        {"--listen-metrics-urls=http://127.0.0.1:2381", "--listen-metrics-urls uses port 2381"},
+        {"--listen-metrics-urls=http://0.0.0.0:2382", "--listen-metrics-urls uses port 2382"},
         {"--listen-client-urls=http://127.0.0.1:1,http://127.0.0.1:3 "
          "--advertise-client-urls=http://a:1",
-         "--listen-client-urls asks for port 3"},
+         "--listen-client-urls uses port 3"},
         {"--initial-cluster=default=http://localhost:2380,b=http://localhost:2382",
-         "--initial-cluster asks for port 2382"},
+         "--initial-cluster uses port 2382"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         result_of_t r = run(cases[i].line, "");
         assert_int_equal(r.code, 0);
         assert_int_equal(r.options.listen_native.count + r.options.listen_publish.count, 0);
         char *text =
-            xasprintf("%s, so ZeroMQ clients are not served there; set --listen-native-urls and "
+            xasprintf("%s, so the default ZeroMQ ports stay closed; set --listen-native-urls and "
                       "--listen-publish-urls to other addresses",
                       cases[i].claim);
         assert_true(has_note(&r.options, LEVEL_WARN, text));
@@ -623,8 +622,8 @@ TEST(test_derived_addresses_yield)
 TEST(test_two_flags_want_one_address)
 {
     result_of_t r = run("--listen-peer-urls=http://0.0.0.0:2379", "");
-    assert_error(&r, "--listen-peer-urls: cannot listen on http://0.0.0.0:2379: address already in "
-                     "use by this very member, for --listen-client-urls");
+    assert_error(&r, "--listen-peer-urls: cannot listen on http://0.0.0.0:2379: address already "
+                     "in use by this member for --listen-client-urls");
     done(&r);
     r = run("--listen-peer-urls=http://127.0.0.1:2379 --socket-reuse-port", "");
     assert_int_equal(r.code, 0);
@@ -646,11 +645,11 @@ TEST(test_native_refusals)
          "--listen-native-urls: expected IP in URL for binding (tcp://foo.bar:1) (expected "
          "tcp://host:port or ipc://path)"},
         {"--listen-publish-urls=tcp://127.0.0.1:",
-         "--listen-publish-urls: tcp://127.0.0.1: names no port (expected tcp://host:port or "
+         "--listen-publish-urls: tcp://127.0.0.1: has no port (expected tcp://host:port or "
          "ipc://path)"},
         {"--listen-publish-urls=https://127.0.0.1:1",
-         "--listen-publish-urls: https://127.0.0.1:1: TLS is not for ZeroMQ (expected "
-         "tcp://host:port or ipc://path)"},
+         "--listen-publish-urls: https://127.0.0.1:1: the ZeroMQ ports support CURVE, not TLS "
+         "(expected tcp://host:port or ipc://path)"},
         {"--advertise-publish-urls=tcp://:1",
          "--advertise-publish-urls: unexpected empty host (tcp://:1) (expected tcp://host:port or "
          "ipc://path)"},
@@ -664,8 +663,8 @@ TEST(test_native_refusals)
         {"--listen-dns=ns.example.com:53",
          "--listen-dns: expected IP in URL for binding (ns.example.com:53)"},
         {"--listen-dns=127.0.0.1:2380",
-         "--listen-dns: cannot listen on 127.0.0.1:2380: address already in use by this very "
-         "member, for --listen-peer-urls"},
+         "--listen-dns: cannot listen on 127.0.0.1:2380: address already in use by this member "
+         "for --listen-peer-urls"},
         {"--backup-dir=/b --backup-interval=10ms", "--backup-interval must be at least 1s"},
         {"--native-progress-interval=1ms",
          "--native-progress-interval must be between 10ms and 1h"},
@@ -778,8 +777,8 @@ TEST(test_environment_conflicts)
     done(&r);
     r = run("", "ETCD_DATA_DIR=\"m1\"");
     assert_error(
-        &r, "invalid value \\\"\\\\\\\"m1\\\\\\\"\\\" for ETCD_DATA_DIR: it stands in quotation "
-            "marks, which are part of the value here");
+        &r, "invalid value \\\"\\\\\\\"m1\\\\\\\"\\\" for ETCD_DATA_DIR: it is enclosed in "
+            "quotation marks, which are treated as part of the value");
     done(&r);
     r = run("--name=y", "ETCD_NAME=");
     assert_int_equal(r.code, 0);

@@ -124,21 +124,21 @@ TEST(test_bad_files)
     static const struct {
         const char *content, *error;
     } cases[] = {
-        {"foo", "line 1: the file must hold one mapping: lines of \\\"key: value\\\""},
-        {"- a", "line 1: the file must hold one mapping: lines of \\\"key: value\\\""},
+        {"foo", "line 1: the file must contain one mapping: lines of \\\"key: value\\\""},
+        {"- a", "line 1: the file must contain one mapping: lines of \\\"key: value\\\""},
         {"name: [a]", "line 1: name must not be a list"},
         {"listen-client-urls: [http://127.0.0.1:1]",
-         "line 1: listen-client-urls must not be a list, but one text with commas"},
-        {"name:m1", "line 1: a blank must follow the colon behind a key"},
+         "line 1: listen-client-urls must not be a list; use a single comma-separated string"},
+        {"name:m1", "line 1: the colon after a key must be followed by a space"},
         {"data-dir: /d\nwal-dir:/w\nname: m1",
-         "line 2: a blank must follow the colon behind a key"},
+         "line 2: the colon after a key must be followed by a space"},
         {"name: {a: b}", "line 1: name must not be a mapping"},
         {"initial-cluster: [a=http://a:1]",
-         "line 1: initial-cluster must not be a list, but one text: name=url,name=url"},
+         "line 1: initial-cluster must not be a list; use a single string: name=url,name=url"},
         {"initial-cluster:\n  a: http://a:1",
-         "line 2: initial-cluster must not be a mapping, but one text: name=url,name=url"},
+         "line 2: initial-cluster must not be a mapping; use a single string: name=url,name=url"},
         {"log-outputs: stderr", "line 1: log-outputs must be a list"},
-        {"log-outputs: [[a]]", "line 1: log-outputs must hold plain values only"},
+        {"log-outputs: [[a]]", "line 1: log-outputs must contain only scalar values"},
         {"name: x\nheartbeat-interval: '100'", "line 2: heartbeat-interval must be a whole number "
                                                "of milliseconds, 0 or more, without quotes"},
         {"heartbeat-interval: 1s",
@@ -174,7 +174,7 @@ TEST(test_checks_name_lines)
     static const struct {
         const char *content, *error;
     } cases[] = {
-        {"Name: ''", "line 1: name must not be empty; left out, it is \\\"default\\\""},
+        {"Name: ''", "line 1: name must not be empty; omit it to use \\\"default\\\""},
         {"heartbeat-interval: 50\n\nelection-timeout: 80",
          "line 3, line 1: election-timeout[80ms] should be at least as 5 times as "
          "heartbeat-interval[50ms]"},
@@ -189,8 +189,8 @@ TEST(test_checks_name_lines)
     result_of_t r = load(slice_str("initial-cluster: b=http://localhost:2380\nmax-wals: 7"));
     assert_int_equal(r.code, 0);
     assert_int_equal(count_notes(&r.options,
-                                 "configuration file c: line 2: max-wals has no effect: log files "
-                                 "go as soon as the store no longer needs them"),
+                                 "configuration file c: line 2: max-wals has no effect: WAL "
+                                 "files are deleted as soon as the store no longer needs them"),
                      1);
     bootstrap_t bootstrap;
     char *error = options_bootstrap(&r.options, NULL, &bootstrap);
@@ -216,9 +216,9 @@ TEST(test_files_of_something_else)
             1);
         bootstrap_t bootstrap;
         char *error = options_bootstrap(&r.options, NULL, &bootstrap);
-        assert_string_equal(error, "configuration file c: it sets nothing: the settings have to "
-                                   "stand at the top level, not inside of another key, as in a "
-                                   "ConfigMap of Kubernetes");
+        assert_string_equal(error, "configuration file c: it sets nothing: settings must be at "
+                                   "the top level, not nested under another key as in a "
+                                   "Kubernetes ConfigMap");
         free(error);
         bootstrap_deinit(&bootstrap);
         options_deinit(&r.options);
@@ -247,7 +247,7 @@ TEST(test_comments_of_other_languages)
 
 TEST(test_templates)
 {
-#define UNFILLED "{{ }} stands for a value that was not filled in"
+#define UNFILLED "{{ }} is an unexpanded template placeholder"
     assert_file_error(slice_str("data-dir: /d\nname: {{ name }}"), "line 2: " UNFILLED);
     assert_file_error(slice_str("name: {{ name }}-1"), "line 1: " UNFILLED);
     assert_file_error(slice_str("client-transport-security: {{ tls }}"), "line 1: " UNFILLED);
@@ -255,23 +255,23 @@ TEST(test_templates)
         const char *content, *doubt;
         bool is_unfilled;
     } cases[] = {
-        {"name: '{{ name }}'", "name \"{{ name }}\" holds a placeholder that was not filled in",
+        {"name: '{{ name }}'", "name \"{{ name }}\" contains an unexpanded placeholder",
          true},
-        {"data-dir: ${DATA}", "data-dir \"${DATA}\" holds a placeholder that was not filled in",
+        {"data-dir: ${DATA}", "data-dir \"${DATA}\" contains an unexpanded placeholder",
          true},
         {"initial-cluster-token: ${TOKEN}",
-         "initial-cluster-token \"${TOKEN}\" holds a placeholder that was not filled in", false},
-        {"data-dir: ~/x", "data-dir \"~/x\" is taken as it is: only a shell replaces ~ and $",
+         "initial-cluster-token \"${TOKEN}\" contains an unexpanded placeholder", false},
+        {"data-dir: ~/x", "data-dir \"~/x\" is used literally: quorald does not expand ~ or $",
          false},
         {"advertise-client-urls: http://$IP:1",
-         "advertise-client-urls \"http://$IP:1\" is taken as it is: only a shell replaces ~ and $",
+         "advertise-client-urls \"http://$IP:1\" is used literally: quorald does not expand ~ or $",
          false},
         {"initial-cluster-token: x${7a",
-         "initial-cluster-token \"x${7a\" is taken as it is: only a shell replaces ~ and $", false},
+         "initial-cluster-token \"x${7a\" is used literally: quorald does not expand ~ or $", false},
         {"name: 'm1 # first'",
-         "name \"m1 # first\" is taken as it is, with what looks like a comment", false},
+         "name \"m1 # first\" is used literally, including what looks like a comment", false},
         {"name: m1 // first",
-         "name \"m1 // first\" is taken as it is, with what looks like a comment", false},
+         "name \"m1 // first\" is used literally, including what looks like a comment", false},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         result_of_t r = load(slice_str(cases[i].content));
@@ -332,7 +332,7 @@ TEST(test_errors_name_the_line_to_look_at)
         {"name: a\r\n\r\npre-vote: maybe\r\n", "line 3: pre-vote must be true or false"},
         {"name: a\r\rpre-vote: maybe\r", "line 3: pre-vote must be true or false"},
         {"name: a\ndata_dir:\n  x\n\n",
-         "line 2: there is no key \\\"data_dir\\\" at the top level: it is written data-dir"},
+         "line 2: there is no key \\\"data_dir\\\" at the top level: write it as data-dir"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         assert_file_error(slice_str(cases[i].content), cases[i].error);
@@ -359,7 +359,7 @@ TEST(test_innocent_lines_are_not_named)
         /* The real cause is found after them, even if the parser fails much later. */
         {"initial-cluster-token: my\u201dcluster\nname: \"m1\u201d\n\ndata-dir: /d\nwal-dir: "
          "\"/w\"\n",
-         "line 2: there is a typographic quotation mark (U+201D), which means nothing to YAML"},
+         "line 2: found a typographic quotation mark (U+201D), which is not YAML syntax"},
         {"{\n\"initial-cluster-token\": \"my\u201dcluster\",\n// the first\n\"name\": \"m1\"\n}\n",
          "line 3: comments begin with #, not with // or /*"},
     };
@@ -380,8 +380,8 @@ TEST(test_letter_case_of_keys_does_not_matter)
             *c = (char)(*c >= 'a' && *c <= 'z' ? *c - 'a' + 'A' : *c);
         }
         if (info->in_file) {
-            const char *instead = i == FLAG_INITIAL_CLUSTER ? ", but one text: name=url,name=url"
-                                  : info->type == FLAG_TYPE_URLS ? ", but one text with commas"
+            const char *instead = i == FLAG_INITIAL_CLUSTER ? "; use a single string: name=url,name=url"
+                                  : info->type == FLAG_TYPE_URLS ? "; use a single comma-separated string"
                                                                  : "";
             char *error = xasprintf("line 1: %s must not be a mapping%s", info->name, instead);
             assert_file_error(slice_str(text), error);
@@ -411,7 +411,7 @@ TEST(test_documented_spelling_wins)
         assert_int_equal(r.code, 0);
         assert_string_equal(r.options.name, "right");
         assert_int_equal(
-            count_notes(&r.options, "key is there more than once in configuration file"), 1);
+            count_notes(&r.options, "duplicate key in configuration file"), 1);
         options_deinit(&r.options);
     }
 }
@@ -535,16 +535,16 @@ TEST(test_what_editors_spoil_is_named)
         {BYTES("name: m1\n\xc2\xa0"
                "data-dir: /d"),
          "line 2: the key \\\"\xc2\xa0"
-         "data-dir\\\" holds a no-break space (U+00A0)"},
+         "data-dir\\\" contains a no-break space (U+00A0)"},
         {BYTES("data-dir: /d\nname:\xc2\xa0m1\nwal-dir: /w"),
-         "line 2: there is a no-break space (U+00A0), which means nothing to YAML"},
+         "line 2: found a no-break space (U+00A0), which is not YAML syntax"},
         {BYTES("client-transport-security:\n\tcert-file: x"),
-         "line 2: there is a tab before the text: YAML indents by blanks only"},
-        {BYTES("```yaml\nname: m1\n```\n"), "line 1: there is a fence of Markdown (```)"},
+         "line 2: found a tab in the indentation: YAML allows only spaces"},
+        {BYTES("```yaml\nname: m1\n```\n"), "line 1: found a Markdown code fence (```)"},
         {BYTES("// the first\n{\"name\": \"m1\"}"),
          "line 1: comments begin with #, not with // or /*"},
         {BYTES("# sysconfig\nETCD_NAME=\"m1\"\nETCD_DATA_DIR=/d\n"),
-         "line 2: this is a variable of the environment, not a line of YAML (\\\"key: value\\\")"},
+         "line 2: this is an environment variable, not YAML (\\\"key: value\\\")"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         assert_file_error(cases[i].content, cases[i].error);

@@ -80,9 +80,9 @@ static void check_examples(const example_t *examples, size_t count, outcome_t ex
 TEST(keys_that_change_nothing_important_get_a_warning)
 {
     static const example_t examples[] = {
-        {PEER_TLS CA "  peer-client-cert-auth: true\n", "it is written client-cert-auth"},
-        {PEER_TLS "  peer-client-cert-auth: no\n", "it is written client-cert-auth"},
-        {PEER_TLS CA "  ca-file: a\n", "it is written trusted-ca-file"},
+        {PEER_TLS CA "  peer-client-cert-auth: true\n", "write it as client-cert-auth"},
+        {PEER_TLS "  peer-client-cert-auth: no\n", "write it as client-cert-auth"},
+        {PEER_TLS CA "  ca-file: a\n", "write it as trusted-ca-file"},
         {PEER_TLS "  log-level: debug\n", "it belongs at the top level"},
         {PEER_TLS "  force-new-cluster: false\n", "it belongs at the top level"},
         {PEER_TLS "  tls-min-version: TLS1.2\n", "it belongs at the top level"},
@@ -96,10 +96,10 @@ TEST(keys_that_change_nothing_important_get_a_warning)
         {"client-crl-file: x\n", "cannot be set in a configuration file"},
         {"name: a\nclient-transport-securty: {cert-file: }\n", "client-transport-security"},
         {"socket-reuse-port: true\n", "in socket-options, as reuse-port"},
-        {"election_timeout: 2000\n", "it is written election-timeout"},
-        {"--heartbeat-interval: 100\n", "without the dashes in front"},
-        {"listen_client_urls: http://127.0.0.1:1\n", "it is written listen-client-urls"},
-        {"data-dir: d\ndata_dir: d\n", "it is written data-dir"},
+        {"election_timeout: 2000\n", "write it as election-timeout"},
+        {"--heartbeat-interval: 100\n", "without the leading dashes"},
+        {"listen_client_urls: http://127.0.0.1:1\n", "write it as listen-client-urls"},
+        {"data-dir: d\ndata_dir: d\n", "write it as data-dir"},
         {"discovery-fallback: proxy\n", "cannot be set in a configuration file"},
         {"experimental-max-learners: 2\n", "\"did-you-mean\":\"max-learners\""},
         {"name: a\n---\nlog-level: debug\n", "log-level is in a second YAML document"},
@@ -112,7 +112,7 @@ TEST(keys_about_data_membership_or_security_stop_the_start)
 {
     static const example_t examples[] = {
         {PEER_TLS "  peer-client-cert-auth: true\n", "line 5: there is no key"},
-        {PEER_TLS "  ca-file: a\n", "it is written trusted-ca-file"},
+        {PEER_TLS "  ca-file: a\n", "write it as trusted-ca-file"},
         {PEER_TLS CA "  crl-file: x\n", "cannot be set in a configuration file"},
         {PEER_TLS "  tls-min-version: TLS1.3\n", "it belongs at the top level"},
         {PEER_TLS "  cipher-suites: [TLS_AES_128_GCM_SHA256]\n", "it belongs at the top level"},
@@ -127,18 +127,18 @@ TEST(keys_about_data_membership_or_security_stop_the_start)
         {CLIENT_HTTPS "client-transport-security:\ncert-file: x\n", "line 3: there is no key"},
         {PEER_HTTPS "client-transport-security:\n  peer-transport-security: {cert-file: x}\n",
          "it belongs at the top level"},
-        {"clientTransportSecurity: {certFile: x}\n", "it is written client-transport-security"},
-        {"client-transport-security: {cert_file: x}\n", "it is written cert-file"},
-        {"listen_client_urls: https://127.0.0.1:1\n", "it is written listen-client-urls"},
-        {"data_dir: /d\n", "it is written data-dir"},
-        {"data-dir: /d\ndata_dir: /e\n", "it is written data-dir"},
-        {"initial_cluster_state: existing\n", "it is written initial-cluster-state"},
-        {"listen_client_urls: unix://socket:1\n", "it is written listen-client-urls"},
-        {"listen_client_http_urls: http://127.0.0.1:1\n", "it is written listen-client-http-urls"},
-        {"enable_grpc_gateway: false\n", "it is written enable-grpc-gateway"},
-        {"advertise_client_urls: http://a:1\n", "it is written advertise-client-urls"},
-        {"discovery-srv: a\ndiscovery_srv_name: b\n", "it is written discovery-srv-name"},
-        {"name: a\ndiscovery_config: {token: t}\n", "it is written discovery-config"},
+        {"clientTransportSecurity: {certFile: x}\n", "write it as client-transport-security"},
+        {"client-transport-security: {cert_file: x}\n", "write it as cert-file"},
+        {"listen_client_urls: https://127.0.0.1:1\n", "write it as listen-client-urls"},
+        {"data_dir: /d\n", "write it as data-dir"},
+        {"data-dir: /d\ndata_dir: /e\n", "write it as data-dir"},
+        {"initial_cluster_state: existing\n", "write it as initial-cluster-state"},
+        {"listen_client_urls: unix://socket:1\n", "write it as listen-client-urls"},
+        {"listen_client_http_urls: http://127.0.0.1:1\n", "write it as listen-client-http-urls"},
+        {"enable_grpc_gateway: false\n", "write it as enable-grpc-gateway"},
+        {"advertise_client_urls: http://a:1\n", "write it as advertise-client-urls"},
+        {"discovery-srv: a\ndiscovery_srv_name: b\n", "write it as discovery-srv-name"},
+        {"name: a\ndiscovery_config: {token: t}\n", "write it as discovery-config"},
         {"discovery-config:\n  token:\n  data-dir: /d\n", "it belongs at the top level"},
         {PEER_TLS "  tls-min-version: TLSv1.3\n", "it belongs at the top level"},
         {PEER_TLS CA "  client-crl-file: x\n", "cannot be set in a configuration file"},
@@ -181,14 +181,14 @@ TEST(values_that_etcd_accepts_get_a_warning)
         {"ETCD_INITIAL_CLUSTER_TOKEN=\"t\"", "quotation marks"},
         {"ETCD_NAME=m1\r", "carriage return"},
         {"ETCD_PORT=tcp://10.0.0.1:2379 ETCD_SERVICE_HOST=10.0.0.1", "ETCD_SERVICE_HOST"},
-        {"ETCD_BACKUP_KEEP=3 ETCD_DNS_ZONE=example.test", "its feature is off"},
+        {"ETCD_BACKUP_KEEP=3 ETCD_DNS_ZONE=example.test", "the feature that it configures is disabled"},
         {"ETCD_BACKUP_DIR=/b ETCD_BACKUP_INTERVAL=3600", "ignored environment variable"},
     };
     check_examples(examples, sizeof examples / sizeof *examples, STARTS);
     static const example_t stopped[] = {
         {"QUORAL_BACKUP_KEEP=3", "need --backup-dir"},
         {"QUORAL_BACKUP_DIR=/b QUORAL_BACKUP_INTERVAL=3600", "QUORAL_BACKUP_INTERVAL"},
-        {"--peer-auto-tls --peer-client-cert-auth --initial-cluster=b=https://b:1", "exclude"},
+        {"--peer-auto-tls --peer-client-cert-auth --initial-cluster=b=https://b:1", "mutually exclusive"},
     };
     check_examples(stopped, sizeof stopped / sizeof *stopped, STOPS);
 }
@@ -280,7 +280,7 @@ TEST(aliases_and_merge_keys_are_expanded_as_in_etcd)
                      STARTS);
     assert_string_equal(options.peer_tls.certificate, "p");
     assert_string_equal(options.peer_tls.ca, "a");
-    assert_false(has_note(&options, LEVEL_WARN, "more than once"));
+    assert_false(has_note(&options, LEVEL_WARN, "duplicate key"));
     options_deinit(&options);
 }
 

@@ -104,7 +104,7 @@ TEST(http_can_have_a_port_of_its_own)
     options_deinit(&options);
     assert_refused(&options, RUN(&options, "--listen-client-http-urls=http://localhost:2379"),
                    "--listen-client-http-urls: cannot listen on http://localhost:2379: address "
-                   "already in use by this very member, for --listen-client-urls");
+                   "already in use by this member for --listen-client-urls");
     assert_refused(&options, RUN(&options, "--listen-client-http-urls=https://localhost:1"),
                    "TLS key/cert (--cert-file, --key-file) must be provided for client url "
                    "https://localhost:1 with HTTPS scheme");

@@ -52,7 +52,7 @@ static const struct {
     {PEER_HTTPS, "cannot listen on TLS for 127.0.0.1:1: KeyFile and CertFile are not presented "
                  "(--peer-key-file, --peer-cert-file)"},
     {"--listen-peer-urls=unixs://x --peer-auto-tls",
-     "--listen-peer-urls: unixs://x: TLS between members is for https:// alone"},
+     "--listen-peer-urls: unixs://x: TLS between members requires an https:// URL"},
     {PEER_HTTPS " --peer-cert-file=c",
      "KeyFile and CertFile must both be present[key: , cert: c] (--peer-key-file, "
      "--peer-cert-file)"},
@@ -64,19 +64,19 @@ static const struct {
      "AllowedCNs and AllowedHostnames are mutually exclusive (cns=[\\\"a\\\" \\\"b\\\"], "
      "hostnames=[\\\"c\\\"]) (--peer-cert-allowed-cn, --peer-cert-allowed-hostname)"},
     {PEER_TLS " --peer-cert-allowed-cn=a",
-     "--peer-cert-allowed-cn needs --peer-trusted-ca-file or --peer-client-cert-auth: without them "
-     "members that connect show no certificate"},
+     "--peer-cert-allowed-cn needs --peer-trusted-ca-file or --peer-client-cert-auth: otherwise "
+     "connecting members are not asked for a certificate"},
     {PEER_TLS " --peer-crl-file=a",
-     "--peer-crl-file needs --peer-trusted-ca-file or --peer-client-cert-auth: without them "
-     "members that connect show no certificate"},
+     "--peer-crl-file needs --peer-trusted-ca-file or --peer-client-cert-auth: otherwise "
+     "connecting members are not asked for a certificate"},
     {PEER_HTTPS " --peer-auto-tls --peer-client-cert-auth",
-     "--peer-client-cert-auth and --peer-auto-tls exclude each other: nobody can verify the "
-     "certificates that members make for themselves"},
+     "--peer-client-cert-auth and --peer-auto-tls are mutually exclusive: self-signed "
+     "certificates cannot be verified"},
     {PEER_HTTPS " --peer-auto-tls --self-signed-cert-validity=0",
      "selfSignedCertValidity is invalid,it should be greater than 0 (--self-signed-cert-validity)"},
     {PEER_TLS " --peer-curve-secret-key=k --peer-curve-allowed-keys=d",
-     "--peer-curve-secret-key is for http:// peer URLs, and TLS encrypts what members say at "
-     "https://127.0.0.1:1: give one of them"},
+     "--peer-curve-secret-key requires http:// peer URLs, but https://127.0.0.1:1 uses TLS: "
+     "choose either CURVE or TLS"},
 };
 
 TEST(flags_that_do_not_fit_are_refused)
