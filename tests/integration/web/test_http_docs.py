@@ -13,11 +13,11 @@ END = "== end of a command =="
 
 
 def commands():
-    """Returns the commands in the section's first code block."""
+    """Returns the commands in the section's shell blocks. An indented line continues the previous command."""
     with open(PAGE, encoding="utf-8") as file:
-        section = file.read().split("## The JSON gateway\n")[1]
-    block = re.search(r"```sh\n(.*?)```", section, re.S)[1]
-    return [line for line in block.splitlines() if line and not line.startswith("#")]
+        section = file.read().split("\n## JSON gateway\n")[1].split("\n## ")[0]
+    blocks = "".join(re.findall(r"```sh\n(.*?)```", section, re.S))
+    return [command for command in re.split(r"\n(?! )", blocks) if command and not command.startswith("#")]
 
 
 def script(lines, target):

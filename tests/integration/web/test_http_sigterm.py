@@ -214,7 +214,7 @@ def documented():
         text = f.read()
     there, left_out = [], []
     for section in re.split(r"^## ", text, flags=re.M):
-        names = left_out if section.startswith(("Without a meaning", "Not yet")) else there
+        names = left_out if section.startswith("etcd metrics that are not exported") else there
         names += re.findall(r"`([a-z0-9_*]+)(?:\{[a-z,_]+\})?`", section)
     check(there and left_out, "no sections of docs/reference/metrics.md about what is there and what is not")
     return there, left_out
