@@ -11,7 +11,7 @@ static quoral_result_t *need(quoral_result_t *result, const char *what)
 {
     if (!quoral_result_is_ok(result)) {
         printf("%s: %s%s\n", what, quoral_result_text(result),
-               quoral_result_may_have_happened(result) ? " (it may have happened all the same)"
+               quoral_result_may_have_happened(result) ? " (the request may have been applied)"
                                                        : "");
         exit(1);
     }
@@ -58,8 +58,9 @@ int main(int argc, char **argv)
     quoral_txn_get(txn, QUORAL_ELSE, quoral_str("basics/a"), NULL);
     for (int i = 0; i < 2; i++) {
         result = need(quoral_commit(client, txn, 0), "txn");
-        printf("    %s\n",
-               quoral_result_succeeded(result) ? "the condition held" : "somebody was faster:");
+        printf("    %s\n", quoral_result_succeeded(result)
+                               ? "the condition held"
+                               : "the condition failed; the current value is:");
         print_kvs(quoral_result_response(result, 0));
         quoral_result_destroy(&result);
     }

@@ -49,7 +49,7 @@ int main(int argc, char **argv)
         .on_event = on_event, .on_stale = on_stale, .announce = true};
     quoral_discovery_t *discovery = quoral_discovery_new(client, argv[2], &options);
     if (!discovery) {
-        fprintf(stderr, "that cannot be the name of a service\n");
+        fprintf(stderr, "%s\n", quoral_error());
         return 2;
     }
     for (int c = getchar(); c != EOF; c = getchar()) { /* each line: choose one */

@@ -14,19 +14,20 @@ enum { IN_FLIGHT_MAX = 256, LINE_MAX_BYTES = 65536 };
 static quoral_client_t *client;
 static quoral_queue_t *queue;
 static size_t in_flight;
-static unsigned long put;
+static unsigned long succeeded;
 static unsigned long failed;
 
 /* Input that has been read but not submitted yet. */
 static char input[LINE_MAX_BYTES];
 static size_t input_len;
 
-static void begin(const char *line, size_t len)
+/* Sends the put for one line, without waiting for its result. */
+static void submit(const char *line, size_t len)
 {
-    const char *blank = memchr(line, ' ', len);
-    size_t key_len = blank ? (size_t)(blank - line) : len;
+    const char *space = memchr(line, ' ', len);
+    size_t key_len = space ? (size_t)(space - line) : len;
     quoral_bytes_t key = {line, key_len};
-    quoral_bytes_t value = {blank ? blank + 1 : line, blank ? len - key_len - 1 : 0};
+    quoral_bytes_t value = {space ? space + 1 : line, space ? len - key_len - 1 : 0};
     /* This is returned with the result, to identify the request. */
     char *name = strndup(line, key_len);
     if (quoral_put_async(client, key, value, NULL,
@@ -37,12 +38,13 @@ static void begin(const char *line, size_t len)
     in_flight++;
 }
 
-static void begin_lines(void)
+/* Submits the complete lines in the input buffer, up to the limit of requests in flight. */
+static void submit_lines(void)
 {
     char *line = input;
     char *end = NULL;
     while (in_flight < IN_FLIGHT_MAX && (end = memchr(line, '\n', input_len))) {
-        begin(line, (size_t)(end - line));
+        submit(line, (size_t)(end - line));
         input_len -= (size_t)(end + 1 - line);
         line = end + 1;
     }
@@ -53,7 +55,7 @@ static void begin_lines(void)
 static bool read_input(void)
 {
     if (input_len == sizeof input) {
-        fprintf(stderr, "a line is too long\n");
+        fprintf(stderr, "an input line is longer than 64 KiB\n");
         exit(2);
     }
     ssize_t got = read(STDIN_FILENO, input + input_len, sizeof input - input_len);
@@ -65,13 +67,13 @@ static bool read_input(void)
     return got > 0;
 }
 
-static void take_results(void)
+static void collect_results(void)
 {
     void *name = NULL;
     quoral_result_t *result = NULL;
     while ((result = quoral_queue_next(queue, 0, &name))) {
         if (quoral_result_is_ok(result)) {
-            put++;
+            succeeded++;
         } else {
             failed++;
             fprintf(stderr, "%s: %s%s\n", (char *)name, quoral_result_text(result),
@@ -99,14 +101,14 @@ int main(int argc, char **argv)
             {.fd = is_open && in_flight < IN_FLIGHT_MAX ? STDIN_FILENO : -1, .events = POLLIN},
             {.fd = quoral_queue_fd(queue), .events = POLLIN}};
         poll(items, 2, -1);
-        take_results();
+        collect_results();
         if (items[0].revents) {
             is_open = read_input();
         }
-        begin_lines();
+        submit_lines();
     }
-    printf("%lu put, %lu failed\n", put, failed);
+    printf("%lu put, %lu failed\n", succeeded, failed);
     quoral_client_destroy(&client);
     quoral_queue_destroy(&queue);
-    return failed > 0;
+    return failed > 0 ? 1 : 0;
 }

@@ -111,7 +111,9 @@ static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t ev
         worker = NULL;
     }
     if (event != QUORAL_REMOVED) {
-        worker = worker ? worker : add_worker(self, instance);
+        if (!worker) {
+            worker = add_worker(self, instance);
+        }
         worker->state = instance->weight > 0 ? instance->state : QUORAL_UNREADY;
         worker->is_suspect = instance->weight > 0 && quoral_discovery_is_suspect(discovery);
         printf("%s %s at %s, %" PRIu64 " sent\n", worker->name,
@@ -193,9 +195,13 @@ static void tend_workers(dispatcher_t *self)
 /* The one with fewer tasks; of suspects only if nobody else has room. */
 static bool is_better(const worker_t *a, const worker_t *b)
 {
-    return a->is_suspect != b->is_suspect ? b->is_suspect
-           : a->on_way != b->on_way       ? a->on_way < b->on_way
-                                          : a->sent < b->sent;
+    if (a->is_suspect != b->is_suspect) {
+        return b->is_suspect;
+    }
+    if (a->on_way != b->on_way) {
+        return a->on_way < b->on_way;
+    }
+    return a->sent < b->sent;
 }
 
 /* Who is given the next task. NULL: all have enough. */
@@ -219,7 +225,8 @@ static void make_tasks(dispatcher_t *self, uint64_t now)
 {
     for (; self->next_us <= now; self->next_us += self->period_us) {
         if (self->open < OPEN_MAX && !self->is_finishing) {
-            self->tasks[self->open++] = (task_t){.id = ++self->made};
+            self->made++;
+            self->tasks[self->open++] = (task_t){.id = self->made};
         }
     }
 }
@@ -265,7 +272,10 @@ static int compare_ids(const void *id, const void *task)
 {
     uint64_t a = *(const uint64_t *)id;
     uint64_t b = ((const task_t *)task)->id;
-    return a < b ? -1 : a > b;
+    if (a == b) {
+        return 0;
+    }
+    return a < b ? -1 : 1;
 }
 
 static void finish(dispatcher_t *self, task_t *task)
@@ -301,7 +311,7 @@ static void on_answer(dispatcher_t *self, worker_t *worker, const char *text)
         }
     } else {
         self->wrong++;
-        printf("%s answers: %s\n", worker->name, text);
+        printf("%s sent an unexpected reply: %s\n", worker->name, text);
     }
 }
 
@@ -413,7 +423,7 @@ int main(int argc, char **argv)
         .on_event = on_event, .on_stale = on_stale, .arg = &self, .announce = true};
     quoral_discovery_t *discovery = quoral_discovery_new(client, argv[2], &options);
     if (!discovery) {
-        fprintf(stderr, "that cannot be the name of a service\n");
+        fprintf(stderr, "%s\n", quoral_error());
         return 2;
     }
     pthread_mutex_lock(&self.lock);

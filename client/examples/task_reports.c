@@ -25,7 +25,7 @@ enum { TENANTS = 16, PERIOD_MS = 500, PERIOD_MAX_MS = 60000, DRAIN_MS = 3000, TT
 /* The ownership of a tenant, as last reported to on_shard. */
 typedef struct {
     int64_t token; /* 0 if this worker does not own the tenant */
-    bool is_ending;
+    bool must_release;
 } claim_t;
 
 /* A tenant's last report. */
@@ -39,13 +39,25 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static claim_t claims[TENANTS]; /* protected by `lock` */
 static report_t reports[TENANTS];
 static atomic_int period_ms = PERIOD_MS;
-static volatile sig_atomic_t is_over;
-static unsigned written, late;
+static volatile sig_atomic_t should_stop;
+static unsigned written;
+static unsigned rejected;
 
-static void end(int number)
+static void on_signal(int number)
 {
     (void)number;
-    is_over = 1;
+    should_stop = 1;
+}
+
+/* Parses a decimal value. Values are not NUL-terminated. */
+static uint64_t parse_number(quoral_bytes_t value)
+{
+    if (value.len == 0) {
+        return 0;
+    }
+    char text[24];
+    snprintf(text, sizeof text, "%.*s", (int)value.len, (const char *)value.data);
+    return strtoull(text, NULL, 10);
 }
 
 /* ---- callbacks ---- */
@@ -55,10 +67,8 @@ static void on_config(void *arg, quoral_cache_t *cache, const quoral_change_t *c
 {
     (void)arg;
     (void)cache;
-    char text[16] = "";
-    snprintf(text, sizeof text, "%.*s", (int)change->kv.value.len,
-             change->kv.value.len ? (const char *)change->kv.value.data : "");
-    long wanted = change->deleted ? PERIOD_MS : strtol(text, NULL, 10);
+    /* A deleted key or an invalid value selects the default. */
+    uint64_t wanted = change->deleted ? 0 : parse_number(change->kv.value);
     period_ms = wanted > 0 && wanted <= PERIOD_MAX_MS ? (int)wanted : PERIOD_MS;
     printf("a report every %d ms\n", period_ms);
 }
@@ -70,7 +80,7 @@ static void on_shard(void *arg, quoral_shards_t *shards, quoral_shard_event_t ev
     (void)shards;
     pthread_mutex_lock(&lock);
     claims[shard] = (claim_t){.token = event == QUORAL_SHARD_LOST ? 0 : token,
-                              .is_ending = event == QUORAL_SHARD_RELEASE};
+                              .must_release = event == QUORAL_SHARD_RELEASE};
     pthread_mutex_unlock(&lock);
 }
 
@@ -87,11 +97,8 @@ static void read_report(quoral_client_t *client, const char *key, report_t *last
 {
     quoral_result_t *found = quoral_get(client, quoral_str(key), NULL);
     const quoral_kv_t *kv = quoral_result_kv(found, 0);
-    char text[24] = "";
-    snprintf(text, sizeof text, "%.*s", kv ? (int)kv->value.len : 0,
-             kv ? (const char *)kv->value.data : "");
     last->revision = kv ? kv->mod_revision : 0;
-    last->number = strtoull(text, NULL, 10);
+    last->number = kv ? parse_number(kv->value) : 0;
     last->token = quoral_result_is_ok(found) ? token : 0;
     quoral_result_destroy(&found);
 }
@@ -118,8 +125,11 @@ static void write_report(quoral_client_t *client, quoral_shards_t *shards, uint3
         last->revision = quoral_result_revision(result);
         written++;
     } else {
-        late += quoral_result_is_ok(result); /* after an error it may be written; read it again */
-        last->token = 0;
+        if (quoral_result_is_ok(result)) {
+            rejected++;
+        }
+        last->token =
+            0; /* read the report again: after an error, the write may have been applied */
     }
     quoral_result_destroy(&result);
     quoral_txn_destroy(&txn);
@@ -130,9 +140,11 @@ static void write_all(quoral_client_t *client, quoral_shards_t *shards)
     for (uint32_t i = 0; i < TENANTS; i++) {
         pthread_mutex_lock(&lock);
         claim_t claim = claims[i];
-        claims[i].token = claim.is_ending ? 0 : claim.token;
+        if (claim.must_release) {
+            claims[i].token = 0;
+        }
         pthread_mutex_unlock(&lock);
-        if (claim.token && claim.is_ending) {
+        if (claim.token && claim.must_release) {
             quoral_shards_release(shards, i, claim.token); /* no write is in progress here */
         } else if (claim.token) {
             write_report(client, shards, i, claim.token);
@@ -143,7 +155,7 @@ static void write_all(quoral_client_t *client, quoral_shards_t *shards)
 /* Writes reports until a signal arrives. */
 static void work(quoral_client_t *client, quoral_shards_t *shards)
 {
-    while (!is_over) {
+    while (!should_stop) {
         write_all(client, shards);
         int pause_ms = period_ms;
         nanosleep(&(struct timespec){.tv_sec = pause_ms / 1000,
@@ -159,10 +171,14 @@ int main(int argc, char **argv)
         return 2;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
-    signal(SIGTERM, end);
-    signal(SIGINT, end);
+    signal(SIGTERM, on_signal);
+    signal(SIGINT, on_signal);
     quoral_client_t *client =
         quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+    if (!client) {
+        fprintf(stderr, "%s\n", quoral_error());
+        return 2;
+    }
     quoral_cache_t *config =
         quoral_cache_new(client, quoral_str("/config/reports/period_ms"),
                          &(quoral_cache_options_t){.exact = true, .on_change = on_config});
@@ -172,6 +188,10 @@ int main(int argc, char **argv)
         &(quoral_service_options_t){
             .name = argv[2], .instance = argv[3], .address = argv[3], .ttl_s = TTL_S},
         &plan);
+    if (!service) {
+        fprintf(stderr, "%s\n", quoral_error());
+        return 2;
+    }
     quoral_shards_t *shards = quoral_shards_new(
         service, &(quoral_shards_options_t){.size = sizeof(quoral_shards_options_t),
                                             .count = TENANTS,
@@ -188,6 +208,6 @@ int main(int argc, char **argv)
     quoral_service_destroy(&service);
     quoral_cache_destroy(&config);
     quoral_client_destroy(&client);
-    printf("reports: %u written, %u too late\n", written, late);
+    printf("reports: %u written, %u too late\n", written, rejected);
     return 0;
 }

@@ -92,7 +92,8 @@ static void take(worker_t *self)
             answer(self, &task, text);
             self->refused++;
         } else if (rc == 0) {
-            self->tasks[(self->first + self->n++) % TASKS_MAX] = task;
+            self->tasks[(self->first + self->n) % TASKS_MAX] = task;
+            self->n++;
         }
     }
 }
@@ -117,7 +118,12 @@ static void run(worker_t *self, int signals)
     while (self->n > 0 || !self->is_leaving || now_ms() < self->end_ms) {
         zmq_pollitem_t items[] = {{.socket = self->socket, .events = ZMQ_POLLIN},
                                   {.fd = signals, .events = ZMQ_POLLIN}};
-        long wait_ms = self->n > 0 ? 0 : self->is_leaving ? REFUSE_MS / 10 : -1;
+        long wait_ms = -1;
+        if (self->n > 0) {
+            wait_ms = 0;
+        } else if (self->is_leaving) {
+            wait_ms = REFUSE_MS / 10;
+        }
         zmq_poll(items, self->is_leaving ? 1 : 2, wait_ms);
         take(self); /* before the signal: what has arrived by now was sent in good time */
         if (!self->is_leaving && (items[1].revents & ZMQ_POLLIN)) {

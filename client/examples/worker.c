@@ -46,7 +46,7 @@ int main(int argc, char **argv)
         .name = argv[2], .address = argv[3], .ttl_s = 10, .on_state = on_state};
     quoral_service_t *service = quoral_service_new(client, &options);
     if (!service) {
-        fprintf(stderr, "service or address cannot be used\n");
+        fprintf(stderr, "%s\n", quoral_error());
         return 2;
     }
     int signal_number = 0;

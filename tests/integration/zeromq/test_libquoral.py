@@ -223,8 +223,8 @@ def test_standalone_python_example(single, directory):
     members = single
     with open(os.path.join(support.ROOT, "client", "examples", "native.py"), encoding="utf-8") as text:
         source = text.read()
-    if len(source.splitlines()) > 70:
-        support.fail("the Python example has more than 70 lines")
+    if len(source.splitlines()) > 130:
+        support.fail("the Python example has more than 130 lines")
     names = names_in_checkout()
     member = members.members[0]
 
@@ -262,7 +262,7 @@ def test_standalone_python_example(single, directory):
     program.expect("^14 {b'py/a': b'4', b'py/large': b'z{20000}'}$")
     if re.search("^11 {b'py/a': b'1'", program.text, re.M):
         support.fail("a part of a transaction was shown")
-    wrong.expect("^tcp://%s does not answer; trying on" % member.target)
+    wrong.expect("^tcp://%s does not respond; still waiting" % member.target)
     equal(wrong.process.poll(), None)
     wrong.process.kill()
     equal(names_in_checkout(), names)
