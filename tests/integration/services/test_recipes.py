@@ -1,8 +1,10 @@
-"""docs/guides/recipes.md as it is printed: the shell, Python and C programs of a recipe run side by side, and the test then
-causes the failures that the recipe handles. Holders and workers are killed or stopped past their leases, configurations
-are broken, and the cluster's leader dies."""
+"""The guides with shell, Python and C programs, as they are printed. The programs of a guide run side by side, and the
+test then causes the failures that the guide handles. Holders and workers are killed or stopped past their leases,
+configurations are broken, and the cluster's leader dies."""
 
+import base64
 import contextlib
+import json
 import os
 import pathlib
 import re
@@ -15,11 +17,22 @@ from harness import manual, resources, support
 from harness.support import wait_until
 from services.world import POLL_S
 
-PAGE = pathlib.Path(support.ROOT, "docs", "guides", "recipes.md")
-LOCKS_PAGE = pathlib.Path(support.ROOT, "docs", "guides", "locks.md")
-EXAMPLES = pathlib.Path(support.ROOT, "client", "examples")
-RECIPES = ["Configuration", "Locks", "Leaders", "Services", "Work queues"]
-SETUP = "What they need"
+GUIDES = pathlib.Path(support.ROOT, "docs", "guides")
+SETUP, HEALTH, LANGUAGES = "Set up", "Add a health check", ["Shell", "Python", "C"]
+BUILD_LIBRARY = "./dev build release libquoral"
+# The sections with code that this file runs.
+SECTIONS = {
+    "services.md": [SETUP, *LANGUAGES, HEALTH],
+    "dynamic_configuration.md": ["Store the configuration", *LANGUAGES],
+    "locks.md": [*LANGUAGES, "Stale lock holders"],
+    "leader_election.md": LANGUAGES,
+    "work_queues.md": ["Add a task to the queue", *LANGUAGES],
+}
+TESTED_ELSEWHERE = {
+    "services.md": ["Keep instances listed during a network outage"],  # test_services_page.py
+    "dynamic_configuration.md": ["Wait until every instance has applied a change"],  # test_services_page.py
+    "work_queues.md": ["Dispatch tasks over ZeroMQ"],  # deployment/test_compose_discovery.py has the same steps
+}
 TASKS = 8
 FILE_NAME = re.compile(r"(?:#!.*\n)?(?:#|/\*) (\w+\.(?:sh|py|c))\b")  # in a program's first comment
 
@@ -46,36 +59,43 @@ def stop_all(program):
         support.thread_states(pid) <= set("TDZX") for pid in descendants(program.process.pid)), interval=0.001)
 
 
+def blocks(page, *headings):
+    sections = dict(manual.sections(GUIDES / page))
+    return [block for heading in headings for block in sections[heading]]
+
+
 class Reader(manual.Newcomer):
-    """A reader of the page, with libquoral installed and the three members of docker/Procfile running."""
+    """A reader of the guides, with libquoral installed and the three members of docker/Procfile running."""
 
     def __init__(self, build):
-        super().__init__(manual.SCRATCH, build.programs, build.programs + "/client/examples")
-        self.environment.update(PKG_CONFIG_PATH=manual.SCRATCH + "/installed/lib/pkgconfig",
-                                PYTHONDONTWRITEBYTECODE="1",
-                                PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"))
+        super().__init__(manual.SCRATCH, build.programs)
+        self.environment.update(HOME=manual.SCRATCH, PYTHONDONTWRITEBYTECODE="1")
+        os.mkdir("build")  # the parts of a clone that the setup uses
+        os.symlink(build.programs, "build/release")
+        os.symlink(os.path.join(support.ROOT, "client"), "client")
         # The programs may exit during an election, so a busy machine must not cause one.
         lines = pathlib.Path(support.ROOT, "docker", "Procfile").read_text(encoding="utf-8").splitlines()
         self.members = {re.search(r"127\.0\.0\.1:\d+", line)[0]: self.start(
             line.split(": ", 1)[1] + " --heartbeat-interval=200 --election-timeout=3000") for line in lines}
-        self.run("cmake --install %s --component client --prefix installed" % build.programs)
-        for command in self.prepare(SETUP):
-            self.run(command)
+        for command in self.prepare("services.md", SETUP):
+            if command not in ("./dev cluster", BUILD_LIBRARY):
+                self.run(command)
         for member in self.members.values():
             member.expect(manual.SERVING)
 
-    def prepare(self, heading):
-        """Saves and builds the programs of a section, and returns its commands."""
-        compile_command = re.search(r"`(cc app.c -o app .*)`", PAGE.read_text(encoding="utf-8"))[1]
+    def prepare(self, page, *headings):
+        """Saves and builds the programs of these sections (by default, all), and returns their other commands."""
         commands = []
-        for _, language, text in dict(manual.sections(PAGE))[heading]:
+        for before, language, text in blocks(page, *(headings or SECTIONS[page])):
             if language == "sh":
                 commands += filter(None, manual.commands(text))
-            elif named := FILE_NAME.match(text):
-                manual.save(named[1], text)
-                if language == "c":
-                    self.run(compile_command.replace("app", named[1].removesuffix(".c")))
-        return commands
+            elif language not in ("text", "sql"):
+                manual.save(FILE_NAME.match(text)[1], text)
+                commands += re.findall(r"`(cc .*?)`", before)
+        for command in commands:
+            if command.startswith("cc "):
+                self.run(command)
+        return [command for command in commands if not command.startswith("cc ")]
 
     def keys(self, prefix):
         """Returns the keys under the prefix, oldest first."""
@@ -113,34 +133,44 @@ def reader(build):
     return Reader(build)
 
 
-def test_every_section_with_code_is_tested():
-    assert list(dict(manual.sections(PAGE))) == [SETUP, *RECIPES]
+@pytest.mark.parametrize("page", SECTIONS)
+def test_every_section_with_code_is_tested(page):
+    assert list(dict(manual.sections(GUIDES / page))) == SECTIONS[page] + TESTED_ELSEWHERE.get(page, [])
 
 
-def test_excerpts_match_the_examples():
-    excerpts = [(before, text) for _, blocks in manual.sections(PAGE) for before, language, text in blocks
-                if language != "sh" and not FILE_NAME.match(text)]
-    assert excerpts
-    for before, text in excerpts:
-        name = re.findall(r"`client/examples/(\w+\.c)`", before)[-1]
-        assert text in (EXAMPLES / name).read_text(encoding="utf-8")
+@manual.sandboxed
+def test_library_builds_as_printed(build):
+    """The other tests use the library that is already built."""
+    if build.programs != os.path.join(support.ROOT, "build", "release"):
+        support.skip("the guide is about build/release")
+    assert BUILD_LIBRARY in manual.commands(blocks("services.md", SETUP)[-1][2])
+    manual.enter_sandbox()
+    manual.put_layer_over(support.ROOT)
+    os.chdir(support.ROOT)
+    recreated = "build/release/CMakeFiles/pkgRedirects"  # CMake recreates this directory on every run
+    try:
+        os.rmdir(recreated)
+        os.mkdir(recreated)
+    except OSError as error:
+        support.skip("overlays on tmpfs need Linux 6.6: %s" % error)
+    manual.Newcomer().run(BUILD_LIBRARY)
 
 
 @manual.sandboxed
 def test_configuration_is_followed_unless_it_is_broken(reader):
-    put, follow = reader.prepare("Configuration")
+    put, follow = reader.prepare("dynamic_configuration.md")
     manual.save("systemctl", "#!/bin/sh\necho reloaded with $(cat app.conf)\n")
 
     def expect_workers(count):
         for program in programs:
-            program.expect(r"(in force:|reloaded with).*\b%d\b.*\b30$" % count)
+            program.expect(r"(applied:|reloaded with).*\b%d\b.*\b30$" % count)
 
     reader.run(put)
     programs = [reader.start(command) for command in (follow, "python3 app.py", "./app")]
     expect_workers(4)
     reader.run("quoralctl put /config/app 'workers= timeout_s=30'")
     for program in programs:
-        program.expect("not put in force")
+        program.expect("rejected")
         program.signal(signal.SIGSTOP)
     reader.run("quoralctl put /config/app 'workers=5 timeout_s=30'")
     reader.run("quoralctl put /config/app 'workers=6 timeout_s=30'")
@@ -158,7 +188,7 @@ class Account:
     """A resource outside the store that refuses older tokens, with the statement from docs/guides/locks.md."""
 
     def __init__(self):
-        self.update = re.search(r"```sql\n(.*?)```", LOCKS_PAGE.read_text(encoding="utf-8"), re.S)[1]
+        self.update = re.search(r"```sql\n(.*?)```", (GUIDES / "locks.md").read_text(encoding="utf-8"), re.S)[1]
         self.store = sqlite3.connect(":memory:")
         resources.defer(self.store.close)
         self.store.execute("CREATE TABLE account (id, balance, token)")
@@ -171,7 +201,7 @@ class Account:
 @manual.sandboxed
 def test_stale_lock_holder_writes_nothing(reader):
     """Each holder is stopped until the next one has the lock. No invoice number is given twice."""
-    python, c, shell = ["python3 invoices.py", "./invoices", *reader.prepare("Locks")]
+    python, c, shell = ["python3 invoices.py", "./invoices", *reader.prepare("locks.md")]
     account = Account()
     holders = [reader.start(python)]
     token = holders[0].expect(r"^token (\d+)$")[1]
@@ -208,7 +238,7 @@ def test_stale_lock_holder_writes_nothing(reader):
 
 @manual.sandboxed
 def test_next_candidate_leads_when_a_leader_fails(reader):
-    lead, observe = reader.prepare("Leaders")
+    lead, observe = reader.prepare("leader_election.md")
     observer = reader.start(observe)
     first = reader.start("python3 leader.py a")
     first.expect("^a leads$")
@@ -239,41 +269,72 @@ def test_next_candidate_leads_when_a_leader_fails(reader):
     fourth.expect("^d leads$")
 
 
+def registration(reader, name):
+    """Returns the value of an instance's key, and its lease."""
+    (kv,) = json.loads(reader.run("quoralctl get /services/resize/%s -w json" % name))["kvs"]
+    return json.loads(base64.b64decode(kv["value"])), kv["lease"]
+
+
 @manual.sandboxed
-def test_callers_get_answers_while_instances_die_and_drain(reader):
-    (register,) = reader.prepare("Services")
-    shell, python = reader.start(register), reader.start("python3 hello.py")
-    plain = reader.start("python3 -m http.server --bind 127.0.0.1 7002")
-    plain.expect("^Serving HTTP")
-    c = reader.start("example_worker $QUORAL hello http://127.0.0.1:7002")
-    wait_until("three instances are ready", lambda: reader.run("quoralctl service list hello").count(" ready ") == 3,
-               interval=POLL_S)
-    callers = [reader.start("python3 ask.py"), reader.start("./ask")]
+def test_callers_get_answers_while_workers_join_drain_and_die(reader):
+    watch, shell, show, python_caller, python, c_caller, c, http = reader.prepare("services.md", *LANGUAGES, HEALTH)
+    watcher, callers = reader.start(watch), [reader.start(python_caller), reader.start(c_caller)]
+    reader.start(http)
+    reader.run("""quoralctl put /services/hello/dead '{"address":"http://127.0.0.1:7002"}'""")  # call.sh must retry
 
-    def expect_answers():
-        for caller, answer in zip(callers, ("hello from Python|HTML", "200 OK")):
+    def expect_from_callers(pattern, times=1):
+        for caller in callers:
             caller.seen = len(caller.read())
-            for _ in range(5):
-                caller.expect(answer)
-        reader.run("./ask.sh")
+        for caller in callers * times:
+            caller.expect(pattern)
 
-    callers[0].expect("(?s)hello from Python.*HTML")
-    callers[1].expect("HTTP/1.0 200 OK")
-    signal_all(shell, signal.SIGKILL)
-    expect_answers()
-    c.signal(signal.SIGTERM)
-    assert c.wait() == 0
-    plain.signal(signal.SIGKILL)
+    watcher.expect("^fresh")
+    callers[1].expect("^connected to ")
+    expect_from_callers("^no worker is ready$")
+    reader.wait_for_keys("/subscribers/resize/", 3)
+
+    # Each worker is found by all callers, registers again when it loses its lease, and is not chosen after it drains.
+    for command, exit_code in ((shell, 128 + signal.SIGTERM), (python, 0), (c, 0)):
+        address = command.split()[-1]
+        reply = r"^%s replied JOB \d+$" % address
+        worker = reader.start(command)
+        name = watcher.expect("^added (.*) %s ready" % address)[1]
+        expect_from_callers(reply)
+        assert reader.run(show) == "%s %s ready weight=1\n" % (name, address)
+        value, lease = registration(reader, name)
+        assert value["state"] == "ready"
+        reader.run("quoralctl lease revoke %x" % lease)
+        watcher.expect("^removed " + name)
+        watcher.expect("^added %s .* ready" % name)
+        expect_from_callers(reply)
+        worker.signal(signal.SIGTERM)
+        watcher.expect("^changed %s %s draining" % (name, address))
+        expect_from_callers("^no worker is ready$")
+        assert worker.wait() == exit_code
+        assert not reader.keys("/services/resize/")
+
+    # The callers retry while a dead worker is still listed, and keep working when the cluster's leader dies.
+    workers = [reader.start(command) for command in (shell, python, c)]
+    reader.wait_for_keys("/services/resize/", 3)
+    dead_address = shell.split()[-1]
+    _, lease = registration(reader, re.search(r"^(\S+) " + dead_address, reader.run(show), re.M)[1])
+    signal_all(workers[0], signal.SIGKILL)
+    expect_from_callers("(?s)^%s did not reply.* replied " % dead_address)
+    reader.run("quoralctl lease revoke %x || true" % lease)  # spares the callers more timeouts; it may have expired
+    assert "HTML" in reader.run("./call.sh")
+    workers[2].signal(signal.SIGINT)
+    assert workers[2].wait() == 0
     reader.kill_leader()
-    expect_answers()
-    python.signal(signal.SIGTERM)
-    assert python.wait() == 0
+    expect_from_callers(" replied ", 5)
+    assert "HTML" in reader.run("./call.sh")
+    workers[1].signal(signal.SIGINT)
+    assert workers[1].wait() == 0
 
 
 def stop_with_task(reader, worker):
     """Stops the worker while it has claimed a task, and returns that task's name."""
     while True:
-        name = worker.expect(r"^begins (\S+)$")[1]
+        name = worker.expect(r"^started (\S+)$")[1]
         stop_all(worker)
         if reader.keys("/queue/claims/" + name):
             return name
@@ -282,7 +343,7 @@ def stop_with_task(reader, worker):
 
 @manual.sandboxed
 def test_tasks_of_failed_workers_are_done_once_by_others(reader):
-    put, run = reader.prepare("Work queues")
+    put, run = reader.prepare("work_queues.md")
     for i in range(1, TASKS + 1):
         reader.run(put.replace("0001", "%04d" % i))
     workers, abandoned = [], []
@@ -295,7 +356,7 @@ def test_tasks_of_failed_workers_are_done_once_by_others(reader):
     reader.wait_for_keys("/queue/tasks/", 0)
     signal_all(workers[2], signal.SIGCONT)
     # The second message appears if its member has closed the session meanwhile.
-    workers[2].expect("^too late: %s$|before the answer came$" % abandoned[2])
+    workers[2].expect("^lost the claim on %s$|^request failed: .*the connection was lost before" % abandoned[2])
 
     def done():
         return [name for worker in workers for name in re.findall(r"^done (\S+)$", worker.read(), re.M)]

@@ -1,6 +1,6 @@
-"""docs/guides/services.md: its commands and programs run as they are printed, and do what the page promises.
+"""The parts of the manual about services that need only one member run as they are printed, and do what they promise.
 
-test_service_render.py follows the section about proxies.
+test_recipes.py follows the parts that need a cluster, and test_service_render.py the guide about proxies.
 """
 
 import os
@@ -14,13 +14,19 @@ from harness import manual, support
 from harness.support import wait_until
 from services.world import POLL_S
 
-PAGE = os.path.join(support.ROOT, "docs", "guides", "services.md")
-SUSPECTS, SHARDS, APPLIED = "When most expire at once", "Shards", "Who has applied a change"
+SUSPECTS = ("guides/services.md", "Keep instances listed during a network outage")
+SHARDS = ("guides/shards.md", "Run a sharded worker")
+APPLIED = ("guides/dynamic_configuration.md", "Wait until every instance has applied a change")
+PLAIN_KEYS = ("reference/service_keys.md", "Register without a library")
 SHARD_COUNT = 64
 
 
-def blocks(heading):
-    return [text for _, _, text in dict(manual.sections(PAGE))[heading]]
+def sections(page):
+    return dict(manual.sections(os.path.join(support.ROOT, "docs", page)))
+
+
+def blocks(page, heading):
+    return [text for _, _, text in sections(page)[heading]]
 
 
 @pytest.fixture
@@ -29,7 +35,7 @@ def newcomer(build):
     reader = manual.Newcomer(build.programs)
     reader.run("export ETCDCTL_ENDPOINTS=127.0.0.1:2379")
     reader.start("quorald --data-dir data").expect(manual.SERVING)
-    # With a known subscriber, a draining instance does not wait for its whole window.
+    # With an announced subscriber, a draining instance does not wait for its whole window.
     reader.start("quoralctl service watch resize --announce").expect("^fresh")
     return reader
 
@@ -47,12 +53,15 @@ def stop_worker(newcomer, worker):
 
 
 def test_every_section_with_code_is_tested():
-    assert set(dict(manual.sections(PAGE))) == {SUSPECTS, SHARDS, APPLIED, "Proxies"}
+    """test_recipes.py has the same check for the other two pages."""
+    for page, heading in (SHARDS, PLAIN_KEYS):
+        assert list(sections(page)) == [heading]
+    assert not sections("concepts/services.md")
 
 
 @manual.sandboxed
 def test_stopped_instance_becomes_a_suspect(newcomer):
-    (text,) = blocks(SUSPECTS)
+    (text,) = blocks(*SUSPECTS)
     watcher, worker = map(newcomer.start, manual.commands(text))
     watcher.expect("^added .* ready ")
     worker.signal(signal.SIGSTOP)
@@ -64,7 +73,7 @@ def test_stopped_instance_becomes_a_suspect(newcomer):
 
 @manual.sandboxed
 def test_shell_worker_writes_to_all_shards(newcomer):
-    commands, script = blocks(SHARDS)
+    script, commands = blocks(*SHARDS)
     start, show = manual.commands(commands)
     worker = start_worker(newcomer, start, script)
     wait_until("the worker has written to all shards", lambda: SHARD_COUNT == len(
@@ -75,11 +84,19 @@ def test_shell_worker_writes_to_all_shards(newcomer):
 
 @manual.sandboxed
 def test_write_waits_until_the_shell_worker_has_applied_it(newcomer):
-    example, start, script = blocks(APPLIED)
+    script, start, put, output = blocks(*APPLIED)
     worker = start_worker(newcomer, start.strip(), script)
     worker.expect("registered$")
     pathlib.Path("new.json").write_text("new", encoding="utf-8")
-    assert re.fullmatch(r"revision \d+: applied by 1 of 1\n", newcomer.run(re.match(r"\$ (.*)\n", example)[1]))
+    assert re.sub(r"revision \d+", "revision 48213", newcomer.run(put.strip())) == output
     # The script rewrites the file every five seconds, so it is empty for a moment.
     assert '"Value" : "new"' in wait_until("the file has content", pathlib.Path("resize.conf").read_text)
     stop_worker(newcomer, worker)
+
+
+@manual.sandboxed
+def test_instance_registers_without_a_library(newcomer):
+    (script,) = blocks(*PLAIN_KEYS)
+    manual.save("register.sh", "#!/bin/sh\n" + script)
+    newcomer.start("./register.sh").expect("keepalived")
+    assert newcomer.run("quoralctl service list resize").startswith("w1 tcp://10.0.0.7:5555 ready ")
