@@ -99,7 +99,9 @@ static char *range_request(const char *prefix)
     char *start = zarmour_encode(base64, zchunk_data(key), size);
     zchunk_data(key)[size - 1]++;
     char *end = zarmour_encode(base64, zchunk_data(key), size);
-    char *body = zsys_sprintf("{\"key\":\"%s\",\"range_end\":\"%s\"}", start, end);
+    json_t *request = json_pack("{s:s, s:s}", "key", start, "range_end", end);
+    char *body = json_dumps(request, 0);
+    json_decref(request);
     zstr_free(&start);
     zstr_free(&end);
     zchunk_destroy(&key);
@@ -154,7 +156,7 @@ static bool read_all(follower_t *self)
         }
         json_decref(response);
     }
-    zstr_free(&body);
+    free(body);
     return self->revision > 0;
 }
 
