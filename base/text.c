@@ -44,7 +44,7 @@ static const char *decode_utf16(slice_t text, bool is_little, buf_t *out)
         uint32_t unit = (uint32_t)text.data[i + is_little] << 8 | text.data[i + !is_little];
         bool is_low = unit >= 0xdc00 && unit < 0xe000;
         if (is_low != (high != 0)) {
-            return "it is damaged UTF-16";
+            return "the file contains invalid UTF-16";
         }
         if (unit >= 0xd800 && unit < 0xdc00) {
             high = unit;
@@ -53,7 +53,7 @@ static const char *decode_utf16(slice_t text, bool is_little, buf_t *out)
         put(out, high ? 0x10000 + ((high - 0xd800) << 10) + (unit - 0xdc00) : unit);
         high = 0;
     }
-    return high || text.len % 2 ? "it is UTF-16 and ends within a character" : NULL;
+    return high || text.len % 2 ? "the file is UTF-16 and ends in the middle of a character" : NULL;
 }
 
 const char *text_decode(slice_t content, buf_t *out)
@@ -64,7 +64,7 @@ const char *text_decode(slice_t content, buf_t *out)
     const char *error = NULL;
     buf_reserve(out, text.len + text.len / 2 + 1);
     if (encoding == UTF_32) {
-        return "it is UTF-32; save it as UTF-8";
+        return "the file is UTF-32; save it as UTF-8";
     }
     if (encoding == UTF_8) {
         buf_append(out, text.data, text.len);
@@ -72,7 +72,7 @@ const char *text_decode(slice_t content, buf_t *out)
         error = decode_utf16(text, encoding == UTF_16_LE, out);
     }
     if (!error && out->len > 0 && memchr(out->data, '\0', out->len)) {
-        error = "it is not text";
+        error = "the file is not text";
     }
     return error;
 }

@@ -14,9 +14,9 @@ static const char *forbidden_character(slice_t text)
         {"\xc2\x85", "a next-line character (U+0085)"},
         {"\xe2\x80\xa8", "a line separator (U+2028)"},
         {"\xe2\x80\xa9", "a paragraph separator (U+2029)"},
-        {"\xef\xbb\xbf", "a byte-order mark (U+FEFF) that is not the file's beginning"},
-        {"\xef\xbf\xbe", "a code that is no character (U+FFFE)"},
-        {"\xef\xbf\xbf", "a code that is no character (U+FFFF)"},
+        {"\xef\xbb\xbf", "a byte-order mark (U+FEFF) after the start of the file"},
+        {"\xef\xbf\xbe", "a Unicode noncharacter (U+FFFE)"},
+        {"\xef\xbf\xbf", "a Unicode noncharacter (U+FFFF)"},
     };
     for (size_t i = 0; i < sizeof list / sizeof *list; i++) {
         if (slice_starts_with(text, slice_str(list[i].utf8))) {

@@ -102,16 +102,16 @@ typedef enum {
     X(DOWNGRADE_TARGET,     GRPC_INVALID_ARGUMENT,    "etcdserver: invalid downgrade target version") \
     X(UNKNOWN_METHOD,       GRPC_UNKNOWN,             "etcdserver: unknown method") \
     X(DOWNGRADE_MISSING,    GRPC_UNIMPLEMENTED, \
-      "quoral: there is no downgrade of the API; docs/guides/upgrading.md says how to go back to an earlier version") \
+      "quoral: downgrading the API is not supported; see docs/guides/upgrading.md for how to roll back to an earlier version") \
     X(SUBSCRIPTION_MALFORMED, GRPC_INVALID_ARGUMENT,  "quoral: the subscription is malformed") \
     X(SUBSCRIPTION_REFUSED, GRPC_RESOURCE_EXHAUSTED,  "quoral: too many subscriptions are registered, or it is too long") \
     X(BEHIND,               GRPC_UNAVAILABLE,         "quoral: the store of this member is behind the requested revision") \
     X(TOO_MANY_ALARMS,      GRPC_RESOURCE_EXHAUSTED,  "quoral: too many alarms are active: disarm some of them first") \
-    X(ALARM_ACTION,         GRPC_INVALID_ARGUMENT,    "quoral: no such action on alarms") \
+    X(ALARM_ACTION,         GRPC_INVALID_ARGUMENT,    "quoral: unknown alarm action") \
     X(OVERTAKEN,            GRPC_ABORTED, \
-      "quoral: somebody has changed keys under the prefix meanwhile: nothing was restored") \
+      "quoral: keys under the prefix were modified concurrently: nothing was restored") \
     X(OVERTAKEN_BY_FAR,     GRPC_ABORTED, \
-      "quoral: there were more than a million revisions meanwhile: nothing was restored") \
+      "quoral: too many revisions (over a million) to check for concurrent changes: nothing was restored") \
     X(TOO_MANY_LOGINS,      GRPC_RESOURCE_EXHAUSTED,  "quoral: too many wrong passwords: try again in a few seconds") \
     X(TOKEN_UNSIGNED,       GRPC_UNKNOWN,             "auth: token signing attempted with verify-only key") \
     X(PASSWORD_TOO_LONG,    GRPC_UNKNOWN,             "bcrypt: password length exceeds 72 bytes") \

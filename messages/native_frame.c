@@ -51,16 +51,17 @@ const char *native_error_text(native_error_t error)
 {
     switch (error) {
     case NATIVE_OK: return "";
-    case NATIVE_BAD_HEADER: return "no header of the native protocol";
-    case NATIVE_BAD_VERSION: return "another version of the native protocol";
+    case NATIVE_BAD_HEADER: return "invalid ZeroMQ protocol header";
+    case NATIVE_BAD_VERSION: return "unsupported ZeroMQ protocol version";
     case NATIVE_BAD_COMMAND: return "unknown command";
-    case NATIVE_BAD_FLAGS: return "undefined flags or reserved octets";
+    case NATIVE_BAD_FLAGS: return "undefined flags or reserved bytes are set";
     case NATIVE_BAD_FRAMES: return "wrong number of frames for the command";
     case NATIVE_BAD_METHOD: return "malformed method name";
-    case NATIVE_BAD_CALL: return "the call id is in use, or 0";
+    case NATIVE_BAD_CALL: return "the call ID is 0 or already in use";
     case NATIVE_BAD_BODY: return "the body cannot be decoded";
     case NATIVE_HELLO_FIRST: return "hello first";
-    case NATIVE_BAD_OCTETS: return "the octets received do not fit those sent";
+    case NATIVE_BAD_OCTETS:
+        return "the count of bytes received is inconsistent with the bytes sent";
     case NATIVE_TOO_MANY: return "too many clients";
     }
     return "unknown error";

@@ -8,7 +8,7 @@
     REMOVED_MEMBER "; to bring it back, add it again with `member add`, then " REJOIN_START
 /* For a removed member that has since been added again with a new id. */
 #define REMOVED_AND_ADDED_REMEDY                                                                   \
-    REMOVED_MEMBER " and then added again, under another id: " REJOIN_START
+    REMOVED_MEMBER " and then added again with a different ID: " REJOIN_START
 
 #define LOST_LOG_REMEDY                                                                            \
     "its data directory is an old copy, or its disk has lost synced writes; "                      \
@@ -17,9 +17,10 @@
 
 /* The first bytes of a TLS handshake look like the greeting of an old ZeroMQ version. */
 #define MAYBE_TLS_REMEDY                                                                           \
-    "perhaps it is TLS: members look for https:// where this one listens on http://"
+    "the sender may be using TLS: check whether members connect with https:// while this one "     \
+    "listens on http://"
 
 #define OTHER_CLUSTER_REMEDY                                                                       \
-    "one of the two was first started with another --initial-cluster or --initial-cluster-token, " \
-    "or without --initial-cluster-state=existing; start that one again with an empty data "        \
-    "directory and the right flags"
+    "one of the two members was first started with a different --initial-cluster or "              \
+    "--initial-cluster-token, or without --initial-cluster-state=existing; restart that member "   \
+    "with an empty data directory and the correct flags"

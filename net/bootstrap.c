@@ -155,7 +155,7 @@ static bool has_duplicates(const bootstrap_t *self, size_t given)
 static char *check_size(const cluster_t *cluster)
 {
     if (cluster->count > LIMIT_MEMBERS) {
-        return xasprintf("--initial-cluster names more than %d members", LIMIT_MEMBERS);
+        return xasprintf("--initial-cluster lists more than %d members", LIMIT_MEMBERS);
     }
     size_t bytes = 0;
     for (size_t i = 0; i < cluster->count; i++) {

@@ -125,7 +125,7 @@ static char *take_unix(url_t *url, const char *rest)
 {
     const char *path = strncmp(rest, "//", 2) == 0 ? rest + 2 : rest;
     if (*path == '\0') {
-        return xasprintf("URL names no socket: %s", url->text);
+        return xasprintf("URL has no socket path: %s", url->text);
     }
     url->host = xstrdup(path);
     url->port = xstrdup("");
@@ -135,7 +135,7 @@ static char *take_unix(url_t *url, const char *rest)
 static char *parse_one(url_t *url)
 {
     if (has_control_or_blank(url->text)) {
-        return xasprintf("URL must not contain blanks or control characters: %s", url->text);
+        return xasprintf("URL must not contain spaces or control characters: %s", url->text);
     }
     slice_t text = slice_str(url->text);
     url_parts_t parts = url_split(text);

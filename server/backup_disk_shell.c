@@ -13,6 +13,8 @@ void backup_disk_warn(const data_disks_t *data, const char *backups, log_t *log)
 {
     if (backups && (is_same_disk(backups, data->store) || is_same_disk(backups, data->wal))) {
         log_write(log, LEVEL_WARN, LOG_HERE,
-                  "--backup-dir is on the disk of the data: whoever loses one loses both", NULL);
+                  "--backup-dir is on the same disk as the data: if that disk fails, the backups "
+                  "are lost too",
+                  NULL);
     }
 }

@@ -99,7 +99,7 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
     find_file((uintptr_t)info->si_addr, path);
     fatal_write(
         "server/bus_error_shell.c:" LOG_LINE_TEXT(__LINE__),
-        "a mapped file cannot be read: it was cut short, or its disk fails" DAMAGE_REMEDY,
+        "cannot read a memory-mapped file: it was truncated, or its disk is failing" DAMAGE_REMEDY,
         LOG_FIELDS(log_text("signal", "SIGBUS"), log_text("file", *path ? path : "unknown")));
     signal(number, SIG_DFL);
     if (info->si_code <= 0) { /* sent with kill(), so no access will be repeated */

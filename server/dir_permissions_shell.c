@@ -13,6 +13,6 @@ void dir_permissions_check(const char *flag, const char *dir, log_t *log)
     char mode[8];
     (void)snprintf(mode, sizeof mode, "%04o", (unsigned)found.st_mode & 07777);
     log_write(log, LEVEL_WARN, LOG_HERE,
-              "others than the owner can get at the data: give the directory the mode 0700",
+              "the directory is accessible to other users: restrict it with `chmod 0700`",
               LOG_FIELDS(log_text(flag, dir), log_text("mode", mode)));
 }

@@ -26,7 +26,8 @@ static char *make_name(struct sockaddr_un *name, socklen_t *size)
     const char *prefix = getenv("HEALTH_SOCKET");
     struct stat mounts;
     if (!prefix || !*prefix) {
-        return xstrdup("HEALTH_SOCKET is not set: this is for the health check of a container");
+        return xstrdup(
+            "HEALTH_SOCKET is not set: this health check only works in a container that sets it");
     }
     if (stat("/proc/self/ns/mnt", &mounts) != 0) {
         return xasprintf("/proc/self/ns/mnt: %s", strerror(errno));
@@ -35,7 +36,7 @@ static char *make_name(struct sockaddr_un *name, socklen_t *size)
     int len = snprintf(name->sun_path + 1, sizeof name->sun_path - 1, "%s-%ju", prefix,
                        (uintmax_t)mounts.st_ino);
     if (len >= (int)sizeof name->sun_path - 1) {
-        return xstrdup("HEALTH_SOCKET is too long for the name of a socket");
+        return xstrdup("HEALTH_SOCKET is too long for a socket name");
     }
     *size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
     return NULL;
@@ -64,7 +65,7 @@ int health_socket_listen(char **error_p)
     }
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0 || bind(fd, (const struct sockaddr *)&name, size) != 0 || listen(fd, BACKLOG) != 0) {
-        return fail(fd, error_p, "the socket for health checks");
+        return fail(fd, error_p, "cannot open the health check socket");
     }
     return fd;
 }
@@ -74,7 +75,7 @@ static char *query(char response[static RESPONSE_BYTES])
 {
     static const char request[] =
         "GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    static const char no_response[] = "the member does not answer";
+    static const char no_response[] = "the member does not respond";
     const struct timeval timeout = {.tv_sec = TIMEOUT_S};
     struct sockaddr_un name;
     socklen_t size = 0;
@@ -89,7 +90,7 @@ static char *query(char response[static RESPONSE_BYTES])
         connect(fd, (const struct sockaddr *)&name, size) != 0 ||
         send(fd, request, sizeof request - 1, MSG_NOSIGNAL) != sizeof request - 1) {
         (void)fail(fd, &error,
-                   errno == EAGAIN ? no_response : "no member serves in this container");
+                   errno == EAGAIN ? no_response : "no member is listening in this container");
         return error;
     }
     size_t len = 0;

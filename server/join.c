@@ -119,11 +119,11 @@ static const char *why_not(const bootstrap_t *named, const host_lookup_t *names,
 static char *advise(const bootstrap_t *named, bool is_added)
 {
     if (is_added) {
-        return xstrdup("--initial-cluster has to name exactly these");
+        return xstrdup("--initial-cluster must list exactly these members");
     }
     char *urls = urls_text(&named->own->urls);
-    char *advice = xasprintf("none of them has this member's peer URLs: add it first, with `member "
-                             "add %s --peer-urls=%s`",
+    char *advice = xasprintf("none of them has this member's peer URLs: add this member first, "
+                             "with `member add %s --peer-urls=%s`",
                              named->own->name, urls);
     free(urls);
     return advice;
@@ -133,13 +133,14 @@ char *join_match(const bootstrap_t *named, const host_lookup_t *names, slice_t c
                  uint64_t *member_id)
 {
     Quoral__Configuration *existing = unpack(configuration);
-    const char *why = existing ? why_not(named, names, existing) : "the answer cannot be decoded";
+    const char *why = existing ? why_not(named, names, existing) : "the response cannot be decoded";
     uint64_t id = join_find(named, names, configuration);
     char *error = NULL;
     if (why) {
         char *list = list_urls(named);
         char *members = existing ? list_members(existing) : xstrdup("unknown");
-        char *advice = existing ? advise(named, id != 0) : xstrdup("is it another version?");
+        char *advice = existing ? advise(named, id != 0)
+                                : xstrdup("the cluster may be running an incompatible version");
         error = xasprintf("error validating peerURLs %s: %s; the cluster's members are %s; %s",
                           list, why, members, advice);
         free(advice);

@@ -46,7 +46,7 @@ void metrics_page_text(const metrics_page_t *page, buf_t *out)
     say_info(out, "etcd_server_id",
              "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
              "server_id", id);
-    say_info(out, "quoral_version", "The product's own version, as label.", "version",
+    say_info(out, "quoral_version", "The version of Quoral, as a label.", "version",
              QUORAL_VERSION);
     say_gates(out, page->gates);
     metrics_text(out, page->blocks, page->block_count, page->epoch_us);

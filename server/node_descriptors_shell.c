@@ -45,9 +45,9 @@ static char *check(void)
     if (process_cfg.limit >= shares.limit_min) {
         return NULL;
     }
-    return xasprintf("the hard limit of open files is %" PRIu64
-                     ", and a member of a cluster of %zu needs %" PRIu64
-                     ": raise it (LimitNOFILE= of systemd, ulimit -Hn)",
+    return xasprintf("the hard limit on open files is %" PRIu64
+                     ", but a member of a cluster of %zu needs %" PRIu64
+                     ": raise the limit (LimitNOFILE= in systemd, or ulimit -Hn)",
                      process_cfg.limit, process_cfg.members, shares.limit_min);
 }
 

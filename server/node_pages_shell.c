@@ -144,10 +144,10 @@ static void wiring_text(buf_t *out)
 static void debug_text(void *context, const char *page, buf_t *out)
 {
     if (strcmp(page, "") == 0) {
-        append_text(out,
-                    xstrdup("/debug/actors  queues, credits, turns and busy share of each actor\n"
-                            "/debug/trace   the last messages that each actor has taken\n"
-                            "/debug/wiring  who talks to whom, as Graphviz\n"));
+        append_text(
+            out, xstrdup("/debug/actors  queues, credits, turns and utilization of each actor\n"
+                         "/debug/trace   the most recent messages that each actor received\n"
+                         "/debug/wiring  the message flow between actors, in Graphviz format\n"));
     } else if (strcmp(page, "actors") == 0) {
         actors_text(context, out);
     } else if (strcmp(page, "trace") == 0) {

@@ -192,7 +192,7 @@ static char *make_cores(node_t *self, cores_t *cores)
     uint64_t now_us = clock_unix_us();
     uint8_t secret_seed[AUTH_SEED_BYTES];
     if (getrandom(secret_seed, sizeof secret_seed, 0) != sizeof secret_seed) {
-        return xstrdup("this system has no random numbers for tokens");
+        return xstrdup("cannot generate authentication tokens: getrandom() failed");
     }
     self->data_disks =
         (data_disks_t){.store = self->options->data_dir, .wal = data_dir_wal(self->dir)};
@@ -252,7 +252,7 @@ static void on_serving(void *context)
     log_begun(self->log);
     char *error = notify_send(getenv("NOTIFY_SOCKET"), "READY=1\nSTATUS=");
     if (error) {
-        char *text = xasprintf("cannot tell the service manager: %s", error);
+        char *text = xasprintf("cannot notify the service manager: %s", error);
         log_write(self->log, LEVEL_WARN, LOG_HERE, text, NULL);
         free(text);
         free(error);

@@ -83,8 +83,8 @@ static char *make_pair(const tls_endpoint_t *endpoint, log_t *log, const char *c
                            S_IRUSR | S_IWUSR | S_IRGRP | S_IROTH);
     }
     if (!error) {
-        char *text =
-            xasprintf("made a certificate for %s: they cannot verify it", endpoint->others);
+        char *text = xasprintf("generated a self-signed certificate, which %s cannot verify",
+                               endpoint->others);
         warn_of(log, text, certificate_path);
         free(text);
     }
@@ -120,7 +120,7 @@ static void warn_of_mode(log_t *log, const char *path)
 {
     struct stat info;
     if (stat(path, &info) == 0 && (info.st_mode & S_IROTH)) {
-        warn_of(log, "everybody on this machine may read a secret key", path);
+        warn_of(log, "a secret key file is readable by all users on this machine", path);
     }
 }
 

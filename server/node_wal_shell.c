@@ -77,7 +77,7 @@ static char *check_initial_member(const bootstrap_t *bootstrap, const join_answe
     if (is_removed) {
         return xstrdup(is_added ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY);
     }
-    return is_added ? xasprintf("this member was added to a cluster that runs, as %" PRIx64
+    return is_added ? xasprintf("this member was added to a running cluster with ID %" PRIx64
                                 ": " REJOIN_START,
                                 added_id)
                     : NULL;
@@ -102,7 +102,7 @@ static char *check_not_bootstrapped(const node_wal_cfg_t *cfg, const bootstrap_t
     error = answer.cluster_id ? check_initial_member(bootstrap, &answer) : NULL;
     if (!error && answer.cluster_id && answer.cluster_id != bootstrap->cluster_id) {
         log_write(cfg->log, LEVEL_WARN, LOG_HERE,
-                  "the members of --initial-cluster that run belong to another cluster",
+                  "the running members in --initial-cluster belong to a different cluster",
                   LOG_FIELDS(log_hex("cluster-id", bootstrap->cluster_id),
                              log_hex("remote-cluster-id", answer.cluster_id),
                              log_text("remedy", OTHER_CLUSTER_REMEDY)));
@@ -122,7 +122,7 @@ static char *bootstrap_cluster(const node_wal_cfg_t *cfg, const bootstrap_t *boo
     wal_identity_t identity = {.cluster_id = bootstrap->cluster_id,
                                .member_id = bootstrap->own->id};
     wal_initial_t initial = wal_initial_cluster(identity, configuration);
-    error = create(cfg, &initial, "made a new member");
+    error = create(cfg, &initial, "initialized a new member");
     entries_deinit(&initial.entries);
     bytes_unref(&configuration);
     return error;
@@ -160,7 +160,7 @@ static char *query_cluster(const node_wal_cfg_t *cfg, const join_context_t *join
     free(urls);
     if (error) {
         char *text = xasprintf("cannot fetch cluster info from peer urls: %s%s", error,
-                               count ? "" : ": --initial-cluster names no member but this one");
+                               count ? "" : ": --initial-cluster lists only this member");
         free(error);
         return text;
     }
@@ -176,7 +176,7 @@ static char *create_joining(const node_wal_cfg_t *cfg, const join_answer_t *answ
     const wal_initial_t initial = {
         .identity = {.cluster_id = answer->cluster_id, .member_id = member_id},
         .configuration = configuration};
-    char *error = create(cfg, &initial, "made a member that joins a cluster");
+    char *error = create(cfg, &initial, "initialized a member to join an existing cluster");
     bytes_unref(&configuration);
     return error;
 }
@@ -272,10 +272,9 @@ static void log_already_initialized(const node_wal_cfg_t *cfg, const wal_recover
         cfg->options->has_initial_cluster && join_names_others(&named, configuration);
     char *members = join_members(configuration);
     log_write(cfg->log, is_other_cluster ? LEVEL_WARN : LEVEL_INFO, LOG_HERE,
-              is_other_cluster
-                  ? "already initialized as member before: --initial-cluster names other "
-                    "peer URLs and is ignored"
-                  : "already initialized as member before",
+              is_other_cluster ? "already initialized as member before: --initial-cluster lists "
+                                 "different peer URLs and is ignored"
+                               : "already initialized as member before",
               LOG_FIELDS(log_hex("member-id", recovered->identity.member_id),
                          log_hex("cluster-id", recovered->identity.cluster_id),
                          log_text("members", members)));
@@ -367,7 +366,7 @@ static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recov
     error = error ? error : reread(cfg->dir, recovered);
     error = error ? error : repair(cfg->dir, recovered);
     if (!error) {
-        log_write(cfg->log, LEVEL_WARN, LOG_HERE, "forced a new cluster of this member alone",
+        log_write(cfg->log, LEVEL_WARN, LOG_HERE, "forced a new cluster with only this member",
                   LOG_FIELDS(log_hex("member-id", recovered->identity.member_id),
                              log_u64("index", wal_recovered_last_index(recovered))));
     }

@@ -98,6 +98,6 @@ void signals_wait(log_t *log)
         log_signal(log, "received signal; shutting down", &info);
         return;
     }
-    log_write(log, LEVEL_INFO, LOG_HERE, "this member ends itself; shutting down",
+    log_write(log, LEVEL_INFO, LOG_HERE, "this member cannot continue; shutting down",
               LOG_FIELDS(log_text("reason", info.si_value.sival_ptr)));
 }

@@ -184,21 +184,20 @@ bool apply_entry(applier_t *self, const entry_t *entry, outbox_t *out)
     }
     if (rc == APPLY_DIFFERS_AGAIN) {
         self->failed = true;
-        outbox_fatal(out,
-                     "this member's store differs from what most members have, again after it was "
-                     "repaired: do not trust its disk and memory" DAMAGE_REMEDY);
+        outbox_fatal(out, "this member's store has diverged from the majority again after a "
+                          "repair: its disk or memory may be faulty" DAMAGE_REMEDY);
     } else if (rc == APPLY_LATER_VERSION) {
         self->failed = true;
         outbox_fatal(out,
                      "entry %" PRIu64 " of term %" PRIu64
-                     " raises the cluster's feature level above %d, which is all that this version "
-                     "knows: start a later one; nothing after it is applied",
+                     " raises the cluster's feature level above %d, the highest that this version "
+                     "supports: run a newer version; no further entries are applied",
                      entry->index, entry->term, FEATURE_LEVEL);
     } else if (rc > 0) {
         self->failed = true;
         outbox_fatal(out,
                      "entry %" PRIu64 " of term %" PRIu64
-                     " is not one that this version can apply; nothing after it is applied",
+                     " cannot be applied by this version; no further entries are applied",
                      entry->index, entry->term);
     } else if (rc < 0) {
         applier_fail(self, out, rc);

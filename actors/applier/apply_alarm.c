@@ -48,7 +48,8 @@ static int raise_alarm(applier_t *self, const alarm_t *alarm, answer_t *answer, 
     }
     if (rc == 0 && news != ALARM_UNCHANGED) {
         log_alarm(self,
-                  news == ALARM_IS_NEW ? "an alarm has been raised" : "an alarm has its reason",
+                  news == ALARM_IS_NEW ? "an alarm has been raised"
+                                       : "the reason for an alarm was updated",
                   alarm, out);
     }
     return rc;
@@ -60,7 +61,7 @@ static int end_alarm(applier_t *self, const alarm_t *alarm, answer_t *answer, ou
     int rc = mvcc_alarm_clear(self->mvcc, alarm, &ended, &self->alarms);
     if (rc == 0 && ended) {
         add_to_response(answer, alarm);
-        log_alarm(self, "an alarm has ended", alarm, out);
+        log_alarm(self, "an alarm has been cleared", alarm, out);
     }
     return rc;
 }

@@ -40,11 +40,10 @@ static void announce_repair(applier_t *self, outbox_t *out)
     applier_send_position(self, ACTOR_REPLICATOR, out);
     self->is_repair_told = true;
     metrics_set(self->metrics, METRIC_IN_REPAIR, 1);
-    outbox_log(
-        out, LEVEL_ERROR,
-        "this member's store differs from what most members have: it serves nothing until it "
-        "has got another one",
-        LOG_FIELDS(log_u64("applied-index", mvcc_current(self->mvcc)->applied_index)));
+    outbox_log(out, LEVEL_ERROR,
+               "this member's store has diverged from the majority: not serving clients until it "
+               "is resynchronized from a snapshot",
+               LOG_FIELDS(log_u64("applied-index", mvcc_current(self->mvcc)->applied_index)));
 }
 
 bool repair_withholds_store(applier_t *self, outbox_t *out)

@@ -56,7 +56,8 @@ void install_snapshot(applier_t *self, msg_snap_t *snap, outbox_t *out)
     int rc = open_received(shared_object(snap->store), &mvcc, &alarms, &users, &error);
     if (rc == 0 && (mvcc_current(mvcc)->applied_index != snap->index ||
                     (mvcc_current(mvcc)->revision < head->revision && !self->is_in_repair))) {
-        fail(self, out, snap, "it is not what was received");
+        fail(self, out, snap,
+             "the store's applied index or revision does not match the received snapshot");
     } else if (rc || generations_put_in_force(self->cfg.generations, snap->generation, snap->store,
                                               &error) != 0) {
         fail(self, out, snap, error);

@@ -30,7 +30,7 @@ static int resolve_rows(applier_t *self, slice_t list, bool is_returned, outbox_
             return rc;
         }
         if (deletion.key.len > 0 && logged++ < LOGGED_KEYS_MAX) {
-            outbox_log(out, LEVEL_WARN, "a deleted key had come back: it is deleted again",
+            outbox_log(out, LEVEL_WARN, "a deleted key had reappeared and was deleted again",
                        LOG_FIELDS(log_slice("key", deletion.key)));
         }
         if (deletion.lease) {

@@ -167,7 +167,7 @@ static slice_t hash_of(auth_t *self, const msg_auth_ask_t *ask)
 /* The limit on login attempts also bounds the rate of these lines. */
 static void log_failure(const msg_auth_ask_t *ask, outbox_t *out)
 {
-    outbox_log(out, LEVEL_WARN, "authentication failed: no such user, or another password",
+    outbox_log(out, LEVEL_WARN, "authentication failed: unknown user or wrong password",
                LOG_FIELDS(log_user(bytes_slice(ask->user)), log_remote(bytes_slice(ask->address))));
 }
 

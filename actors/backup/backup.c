@@ -89,7 +89,7 @@ static void fail(backup_t *self, const char *what, int rc, uint64_t now_us, outb
 {
     reset(self);
     char *text = rc ? xasprintf("%s: %s", what, strerror(-rc)) : xstrdup(what);
-    outbox_log(out, LEVEL_WARN, "no backup could be made; it is tried again",
+    outbox_log(out, LEVEL_WARN, "scheduled backup failed; will retry",
                LOG_FIELDS(log_text("directory", self->directory), log_text("error", text)));
     free(text);
     self->due_us = now_us + retry_delay_us(self);
@@ -172,7 +172,7 @@ static void begin(backup_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     if (differs) {
-        fail(self, "this member's store differs from what most members have", 0, now_us, out);
+        fail(self, "this member's store has diverged from the majority", 0, now_us, out);
         return;
     }
     if (head.revision == 1) { /* no key has ever been written */
@@ -186,7 +186,7 @@ static void begin(backup_t *self, uint64_t now_us, outbox_t *out)
     self->written = 0;
     int rc = io_open(self->cfg.io, self->temp_path, IO_WRITE | IO_CREATE | IO_EMPTY, &self->file);
     if (rc) {
-        fail(self, "the file cannot be made", rc, now_us, out);
+        fail(self, "cannot create the file", rc, now_us, out);
         return;
     }
     self->state = WRITING;
@@ -221,7 +221,7 @@ static void write_piece(backup_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     if (!has_disk_space(self)) {
-        fail(self, "there is too little room on the disk", 0, now_us, out);
+        fail(self, "not enough disk space", 0, now_us, out);
         return;
     }
     buf_t *piece = etcd_export_out(self->export);
@@ -236,7 +236,7 @@ static void write_piece(backup_t *self, uint64_t now_us, outbox_t *out)
         rc = io_sync(self->cfg.io, self->file);
     }
     if (rc) {
-        fail(self, "writing failed", rc, now_us, out);
+        fail(self, "cannot write the file", rc, now_us, out);
     } else if (done == 0) {
         begin_verification(self);
     }
@@ -256,7 +256,7 @@ static void finish(backup_t *self, uint64_t now_us, outbox_t *out)
     rc = rc ? rc : io_sync_dir(self->cfg.io, self->directory);
     free(path);
     if (rc) {
-        fail(self, "the file cannot get its name", rc, now_us, out);
+        fail(self, "cannot rename the file to its final name", rc, now_us, out);
         return;
     }
     free(self->temp_path);
@@ -265,7 +265,7 @@ static void finish(backup_t *self, uint64_t now_us, outbox_t *out)
     metrics_set(self->metrics, METRIC_BACKUP_LAST, from_s);
     metrics_set(self->metrics, METRIC_BACKUP_BYTES, self->written);
     metrics_set(self->metrics, METRIC_BACKUP_RESULT, METRIC_PASSED);
-    outbox_log(out, LEVEL_INFO, "a backup is complete",
+    outbox_log(out, LEVEL_INFO, "scheduled backup completed",
                LOG_FIELDS(log_text("file", name), log_u64("bytes", self->written),
                           log_i64("revision", self->revision),
                           log_u64("took-ms", metrics_elapsed_us(self->began_us, now_us) / 1000)));
@@ -295,7 +295,8 @@ static void check_piece(backup_t *self, uint64_t now_us, outbox_t *out)
     }
     free(piece);
     if (!is_good) {
-        fail(self, "what the disk gives back is not what was written", rc, now_us, out);
+        fail(self, "verification failed: the file on disk does not match what was written", rc,
+             now_us, out);
     } else if (left == 0) {
         finish(self, now_us, out);
     }

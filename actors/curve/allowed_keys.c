@@ -57,9 +57,10 @@ char *allowed_keys_add(allowed_keys_t *self, const char *file, slice_t content)
     char *error = curve_certificate_parse(content, &certificate);
     const allowed_key_t *known = error ? NULL : allowed_keys_find(self, certificate.public_key);
     if (!error && certificate.has_secret) {
-        error = xstrdup("it holds a secret key, which does not belong here");
+        error =
+            xstrdup("the file contains a secret key; only public keys belong in this directory");
     } else if (!error && known) {
-        error = xasprintf("its key is the one of %s", known->file);
+        error = xasprintf("the file contains the same key as %s", known->file);
     } else if (!error) {
         insert(self, file, &certificate);
     }

@@ -118,7 +118,7 @@ static void say_complaints(const curve_t *self, const curve_domain_t *domain)
 static void say_keys(const curve_t *self, const curve_domain_t *domain, size_t count, size_t lost)
 {
     say(self, lost ? LEVEL_WARN : LEVEL_INFO,
-        lost ? "loaded allowed keys; some are revoked: everybody has to connect again"
+        lost ? "loaded allowed keys; some were revoked, so all connections must be reestablished"
              : "loaded allowed keys",
         LOG_FIELDS(log_text("domain", domain->name), log_u64("keys", count),
                    log_u64("skipped-files", keys_dir_skipped(domain->dir)),
@@ -155,7 +155,8 @@ static void look(const curve_t *self, curve_domain_id_t id)
         adopt(self, id, &keys, false);
     }
     if (rc < 0 && !domain->cannot_look) {
-        say(self, LEVEL_ERROR, "cannot read the allowed keys: those read before stay in force",
+        say(self, LEVEL_ERROR,
+            "cannot read the allowed keys: the previously loaded keys remain in effect",
             LOG_FIELDS(log_text("domain", domain->name), log_text("error", error)));
     }
     domain->cannot_look = rc < 0;
@@ -339,7 +340,7 @@ static char *check_pair(const curve_certificate_t *own)
     char derived[CURVE_KEY_TEXT + 1] = "";
     char stated[CURVE_KEY_TEXT + 1];
     if (!own->has_secret) {
-        return xstrdup("it holds no secret key");
+        return xstrdup("the file contains no secret key");
     }
     curve_key_encode(own->secret_key, secret);
     curve_key_encode(own->public_key, stated);
@@ -347,7 +348,7 @@ static char *check_pair(const curve_certificate_t *own)
     explicit_bzero(secret, sizeof secret);
     return rc == 0 && strcmp(derived, stated) == 0
                ? NULL
-               : xstrdup("its public key does not belong to its secret key");
+               : xstrdup("the public key does not match the secret key");
 }
 
 /* With another member's key nobody connects to this one, and the others look for that one here. */
@@ -390,7 +391,7 @@ static char *load_own(const curve_t *self, curve_domain_id_t id)
     memcpy(domain->secret_key, own.secret_key, CURVE_KEY_BYTES);
     curve_certificate_deinit(&own);
     if (!error && (mode & 037)) { /* its group may read it, as in /etc/quoral */
-        say(self, LEVEL_WARN, "others than its owner may read or write a secret key",
+        say(self, LEVEL_WARN, "a secret key file is accessible to users other than its owner",
             LOG_FIELDS(log_text("file", path)));
     }
     if (error) {
@@ -439,7 +440,7 @@ static char *start_thread(curve_t *self)
 {
     self->zap = zsock_new(ZMQ_ROUTER);
     if (!self->zap || zmq_bind(zsock_resolve(self->zap), zap_address) != 0) {
-        return xasprintf("CURVE: cannot answer ZAP: %s", zmq_strerror(zmq_errno()));
+        return xasprintf("CURVE: cannot start the ZAP handler: %s", zmq_strerror(zmq_errno()));
     }
     self->actor = zactor_new(thread_main, self);
     assert(self->actor);

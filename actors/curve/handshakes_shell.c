@@ -60,13 +60,14 @@ static const char *explain_protocol(unsigned value, bool is_server, bool has_cur
     if (value == ZMQ_PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH) {
         if (is_server) {
             return has_curve ? "refused a connection without CURVE"
-                             : "refused a connection with CURVE, for which there is no key here";
+                             : "refused a connection with CURVE: no CURVE key is configured for "
+                               "this port";
         }
-        return has_curve ? "the other side does not speak CURVE" : "the other side demands CURVE";
+        return has_curve ? "the other side does not use CURVE" : "the other side requires CURVE";
     }
     if (value == ZMQ_PROTOCOL_ERROR_ZMTP_CRYPTOGRAPHIC) {
-        return is_server ? "refused a connection that was made for another server's key"
-                         : "the other side does not have the key that it was expected to have";
+        return is_server ? "refused a connection that expected a different server key"
+                         : "the other side does not have the expected key";
     }
     return NULL;
 }
@@ -81,9 +82,8 @@ bool handshakes_explain(unsigned event, unsigned value, handshakes_side_t side, 
     } else if (event == ZMQ_EVENT_HANDSHAKE_FAILED_AUTH && !is_server) {
         *text = "the other side does not allow this key";
     } else if (event == ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL && has_curve) {
-        *text =
-            "the other side closed the connection during the handshake: it may be stopping, have "
-            "another key than expected, or no CURVE";
+        *text = "the other side closed the connection during the handshake: it may be stopping, "
+                "have a different key, or not use CURVE";
     }
     return *text != NULL;
 }

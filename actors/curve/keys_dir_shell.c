@@ -173,7 +173,7 @@ static char *read_open(int fd, size_t bytes_max, buf_t *out, unsigned *mode)
         return xasprintf("open: %s", strerror(errno));
     }
     if (fstat(fd, &stat) != 0 || !S_ISREG(stat.st_mode)) {
-        return xstrdup("it is no regular file");
+        return xstrdup("not a regular file");
     }
     *mode = stat.st_mode & 07777;
     ssize_t got = 0;
@@ -235,7 +235,7 @@ static void read_all(int dir_fd, const listing_t *listing, const complaints_t *b
     }
     if (listing->has_more) {
         complain(complaints, before, "",
-                 xasprintf("more than %d files: the rest is not read", LIMIT_CURVE_FILES));
+                 xasprintf("more than %d files: the rest are ignored", LIMIT_CURVE_FILES));
     }
 }
 

@@ -54,7 +54,7 @@ zap_answer_t zap_decide(const slice_t *frames, size_t count, const zap_domain_t 
         return end(answer, "400", "unknown domain");
     }
     if (!is(frames[FRAME_MECHANISM], "CURVE")) {
-        return end(answer, "400", "only CURVE is let in");
+        return end(answer, "400", "only CURVE is allowed");
     }
     if (count != FRAMES || frames[FRAME_KEY].len != CURVE_KEY_BYTES) {
         return end(answer, "400", "malformed key");

@@ -88,8 +88,7 @@ int election_learn(election_t *self, const bytes_t *configuration, uint64_t inde
 {
     int rc = configuration_decode(&self->configuration, bytes_slice(configuration));
     if (rc) {
-        outbox_fatal(out,
-                     "the log holds a configuration at index %" PRIu64 " that cannot be decoded",
+        outbox_fatal(out, "the cluster configuration at log index %" PRIu64 " cannot be decoded",
                      index);
     }
     count_learner(self);
@@ -237,7 +236,8 @@ static void mind_disk(election_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     if (self->phase.state == LEADING) {
-        step_down(self, "stepped down: the log's disk does not answer", now_us, out);
+        step_down(self, "stepped down: the disk of the write-ahead log is not responding", now_us,
+                  out);
     } else if (campaigns(self)) {
         election_follow(self, now_us, out);
     }
@@ -399,7 +399,8 @@ static void on_deadline(election_t *self, uint64_t now_us, outbox_t *out)
     unsigned phase = self->phase.state;
     if (now_us >= self->deadline_us) {
         if (phase == LEADING) {
-            step_down(self, "stepped down: a quorum has been silent", now_us, out);
+            step_down(self, "stepped down: lost contact with a majority of the members", now_us,
+                      out);
         } else {
             on_timeout(self, now_us, out);
         }

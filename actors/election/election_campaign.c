@@ -124,7 +124,7 @@ void election_on_own_position(election_t *self, const msg_position_t *position, 
 
 static void lose(election_t *self, uint64_t now_us, outbox_t *out)
 {
-    outbox_log(out, LEVEL_INFO, "a majority refused its vote",
+    outbox_log(out, LEVEL_INFO, "a majority rejected this member's vote request",
                LOG_FIELDS(log_u64("term", self->ballot.term)));
     election_follow(self, now_us, out);
 }
@@ -209,6 +209,7 @@ void election_on_timeout_now(election_t *self, uint64_t member, const peer_msg_t
         self->disk_stalled || self->stopped) {
         return;
     }
-    outbox_log(out, LEVEL_INFO, "the leader hands over", LOG_FIELDS(log_u64("term", self->term)));
+    outbox_log(out, LEVEL_INFO, "starting an election for a leadership transfer",
+               LOG_FIELDS(log_u64("term", self->term)));
     fence_and_stand(self, true, out);
 }

@@ -105,7 +105,8 @@ static bool can_flush(const keeper_t *self)
 static void put_off_flush(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
     if (self->flush_again_us == 0) {
-        outbox_log(out, LEVEL_WARN, KEEPER_PUT_OFF "; until it can, the log keeps its segments",
+        outbox_log(out, LEVEL_WARN,
+                   KEEPER_PUT_OFF "; write-ahead log segments are kept until a flush succeeds",
                    LOG_FIELDS(log_u64("index", self->asked), log_u64("flushed", self->flushed)));
     }
     self->flush_again_us = now_us + LIMIT_FLUSH_AGAIN_US;
@@ -127,7 +128,7 @@ static void flush(keeper_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     if (self->flush_again_us != 0) {
-        outbox_log(out, LEVEL_INFO, "the store is flushed again",
+        outbox_log(out, LEVEL_INFO, "flushing the store has resumed",
                    LOG_FIELDS(log_u64("index", self->asked)));
     }
     self->flush_again_us = 0;

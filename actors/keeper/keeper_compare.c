@@ -38,8 +38,8 @@ void compare_deinit(keeper_t *self)
 
 static void fail_to_read(keeper_t *self, outbox_t *out)
 {
-    keeper_fail(self, out, "the store cannot be read to compare it", shared_object(self->store),
-                NULL);
+    keeper_fail(self, out, "cannot read the store for the consistency check",
+                shared_object(self->store), NULL);
 }
 
 /* ---- the verdict ---- */

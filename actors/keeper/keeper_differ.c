@@ -18,7 +18,7 @@ bool differ_has_disk_space(keeper_t *self, outbox_t *out)
     disk_space_t space;
     char *error = NULL;
     if (generations_space(self->cfg.generations, &space, &error) < 0) {
-        keeper_fail(self, out, "there is no place for a snapshot", NULL, error);
+        keeper_fail(self, out, "cannot prepare storage for a snapshot", NULL, error);
         return false;
     }
     uint64_t needed = kv_size_bytes(shared_object(self->store)) + SPARE_BYTES;
@@ -26,8 +26,8 @@ bool differ_has_disk_space(keeper_t *self, outbox_t *out)
     if (!has_space && !self->lacks_room) {
         outbox_log(
             out, LEVEL_ERROR,
-            "this member cannot be repaired: the store that differs is kept, and there is no "
-            "disk space for another one; it is tried again",
+            "this member cannot be repaired: not enough disk space for a new store next to the "
+            "diverged one, which is kept; will retry",
             LOG_FIELDS(log_u64("needed-bytes", needed), log_u64("free-bytes", space.free_bytes)));
     }
     self->lacks_room = !has_space;
@@ -66,7 +66,7 @@ static int keep_old_store(keeper_t *self, outbox_t *out)
     buf_deinit(&text);
     differ_end(receive);
     if (rc < 0) {
-        keeper_fail(self, out, "the store that differs cannot be kept", NULL, error);
+        keeper_fail(self, out, "cannot preserve the diverged store", NULL, error);
     }
     return rc;
 }

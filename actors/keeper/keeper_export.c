@@ -73,7 +73,7 @@ void export_work(keeper_t *self, size_t slot, outbox_t *out)
     export_budget_t budget = {.rows = LIMIT_HASH_SLICE_ROWS, .bytes = LIMIT_EXPORT_PIECE_BYTES};
     rc = rc ? rc : etcd_export_step(export->file, budget);
     if (rc < 0) {
-        keeper_fail(self, out, "the store cannot be read for a snapshot",
+        keeper_fail(self, out, "cannot read the store to create a snapshot",
                     shared_object(self->store), NULL);
     } else if (rc == 0) {
         send_piece(export, true, out);

@@ -159,8 +159,8 @@ void hash_work(keeper_t *self, uint64_t now_us, outbox_t *out)
     int rc = hashes->hasher ? 0 : begin(self);
     rc = rc ? rc : mvcc_hasher_step(hashes->hasher, LIMIT_HASH_SLICE_ROWS);
     if (rc < 0) {
-        keeper_fail(self, out, "the store cannot be read for its hash", shared_object(self->store),
-                    NULL);
+        keeper_fail(self, out, "cannot read the store to compute its hash",
+                    shared_object(self->store), NULL);
     } else if (rc != MVCC_MORE_WORK) {
         finish(self, (api_error_t)rc, now_us, out);
     }

@@ -103,7 +103,7 @@ static void begin(keeper_t *self, const msg_snap_t *take, uint64_t now_us, outbo
     char *error = NULL;
     if (generations_prepare(self->cfg.generations, &receive->generation, &receive->store, &error) !=
         0) {
-        keeper_fail(self, out, "there is no place for a snapshot", NULL, error);
+        keeper_fail(self, out, "cannot prepare storage for a snapshot", NULL, error);
         return;
     }
     receive->state = RECEIVE_CHUNKS;
@@ -242,7 +242,7 @@ static void put_off(receive_t *self, uint64_t now_us, outbox_t *out)
     if (self->state != RECEIVE_SEALING) {
         self->state = RECEIVE_SEALING;
         self->progress_us = now_us;
-        outbox_log(out, LEVEL_WARN, KEEPER_PUT_OFF "; a received snapshot waits for it",
+        outbox_log(out, LEVEL_WARN, KEEPER_PUT_OFF "; a received snapshot is waiting for the flush",
                    LOG_FIELDS(log_hex("member", self->member), log_u64("index", self->index)));
     }
     self->seal_us = now_us + LIMIT_FLUSH_AGAIN_US;
@@ -255,7 +255,7 @@ static void keep(keeper_t *self, uint64_t now_us, outbox_t *out)
     uint64_t sealing_us = metrics_clock_us(self->metrics, now_us);
     int rc = generations_seal(self->cfg.generations, receive->generation, receive->store, &error);
     if (rc < 0) {
-        keeper_fail(self, out, "a received snapshot cannot be kept", NULL, error);
+        keeper_fail(self, out, "cannot save a received snapshot", NULL, error);
         return;
     }
     if (rc > 0) {
@@ -273,7 +273,8 @@ static void complete(keeper_t *self, const peer_snap_chunk_t *last, outbox_t *ou
                     snapshot_writer_checksum(receive->writer) == last->checksum;
     snapshot_writer_destroy(&receive->writer);
     if (!is_whole || !is_sound(receive) || begin_mending(receive) != 0) {
-        reject(self, "a received snapshot is not what its sender announced", out);
+        reject(self, "a received snapshot is incomplete or does not match its checksum or metadata",
+               out);
         return;
     }
     receive->state = RECEIVE_MENDING;
@@ -284,10 +285,10 @@ static void say_mended(const receive_t *self, outbox_t *out)
 {
     const legacy_repair_result_t *found = self->mend ? legacy_repair_result(self->mend) : NULL;
     if (found && found->live + found->others + found->unverified > 0) {
-        outbox_log(out, LEVEL_WARN, "a received snapshot held deleted rows that had come back",
-                   LOG_FIELDS(log_u64("returned-keys", found->live),
-                              log_u64("other-rows", found->others),
-                              log_u64("doubtful-keys", found->unverified)));
+        outbox_log(
+            out, LEVEL_WARN, "a received snapshot contained deleted rows that had reappeared",
+            LOG_FIELDS(log_u64("returned-keys", found->live), log_u64("other-rows", found->others),
+                       log_u64("doubtful-keys", found->unverified)));
     }
 }
 
@@ -320,10 +321,10 @@ void receive_work(keeper_t *self, uint64_t now_us, outbox_t *out)
     }
     int rc = receive->mend ? legacy_repair_step(receive->mend, LIMIT_HASH_SLICE_ROWS) : 0;
     if (rc == KV_ECORRUPT) {
-        reject(self, "a received snapshot holds what no member writes", out);
+        reject(self, "a received snapshot contains invalid data", out);
     } else if (rc < 0) {
-        keeper_fail(self, out, "a received snapshot cannot be put right",
-                    shared_object(receive->store), NULL);
+        keeper_fail(self, out, "cannot repair a received snapshot", shared_object(receive->store),
+                    NULL);
     } else if (rc == 0) {
         mended(self, now_us, out);
     }
@@ -338,7 +339,7 @@ static bool check_space(keeper_t *self, size_t bytes, uint64_t now_us, outbox_t 
     disk_space_t space;
     char *error = NULL;
     if (generations_space(self->cfg.generations, &space, &error) < 0) {
-        keeper_fail(self, out, "there is no place for a snapshot", NULL, error);
+        keeper_fail(self, out, "cannot prepare storage for a snapshot", NULL, error);
         return false;
     }
     if (disk_space_leaves_half(space, bytes)) {
@@ -367,7 +368,7 @@ static void take_chunk(keeper_t *self, const peer_snap_chunk_t *chunk, uint64_t 
         return;
     }
     if (rc > 0) {
-        reject(self, "a received snapshot holds what no sender writes", out);
+        reject(self, "a received snapshot contains a malformed chunk", out);
         return;
     }
     receive->next_seq++;
@@ -409,11 +410,11 @@ void receive_tick(keeper_t *self, uint64_t now_us, outbox_t *out)
     bool is_silent = now_us - receive->progress_us >= LIMIT_SNAPSHOT_SILENCE_US;
     if (receive->state == RECEIVE_CHUNKS && is_silent) {
         outbox_log(
-            out, LEVEL_WARN, "a snapshot stopped coming",
+            out, LEVEL_WARN, "timed out while receiving a snapshot",
             LOG_FIELDS(log_hex("member", receive->member), log_u64("index", receive->index)));
         give_up(self);
     } else if (receive->state == RECEIVE_SEALING && is_silent) {
-        reject(self, "a received snapshot is given up: the store could not be flushed", out);
+        reject(self, "discarded a received snapshot: the store could not be flushed", out);
     } else if (receive->state == RECEIVE_SEALING && now_us >= receive->seal_us) {
         keep(self, now_us, out);
     }

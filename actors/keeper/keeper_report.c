@@ -78,9 +78,9 @@ static void log_difference(const compare_t *compare, const agreement_verdict_t *
 static const char *summary_of(agreement_t kind)
 {
     switch (kind) {
-    case AGREEMENT_EQUAL: return "the members' stores hold the same";
+    case AGREEMENT_EQUAL: return "the members' stores are consistent";
     case AGREEMENT_INCOMPLETE: return "a majority of the stores agree, but the check is incomplete";
-    default: return "too few members could be compared to say whether their stores are equal";
+    default: return "the consistency check is inconclusive: too few members could be compared";
     }
 }
 

@@ -152,7 +152,7 @@ void send_on_read(keeper_t *self, const msg_snap_t *read, uint64_t now_us, outbo
         rc = KV_ABSENT; /* not yet above what the member has */
     }
     if (rc < 0) {
-        keeper_fail(self, out, "the store cannot be read for a snapshot",
+        keeper_fail(self, out, "cannot read the store to create a snapshot",
                     shared_object(self->store), NULL);
     }
     if (rc) { /* not now: too many at a time, or there is nothing yet */
@@ -243,7 +243,7 @@ static void tick_one(keeper_t *self, send_t **send_p, uint64_t now_us, outbox_t 
 {
     send_t *send = *send_p;
     if (now_us - send->progress_us >= LIMIT_SNAPSHOT_SILENCE_US) {
-        finish(self, send_p, "a member does not take the snapshot it is sent", now_us, out);
+        finish(self, send_p, "timed out while sending a snapshot to a member", now_us, out);
         return;
     }
     if (awaits_answer(send) && now_us >= send->again_us && outbox_room(out, ACTOR_PEER)) {
@@ -334,7 +334,7 @@ void send_on_ack(keeper_t *self, uint64_t member, const peer_snap_ack_t *ack, ui
     }
     send_t *send = *send_p;
     if (ack->is_refused) {
-        finish(self, send_p, "a member refuses the snapshot it is sent", now_us, out);
+        finish(self, send_p, "a member rejected a snapshot", now_us, out);
         return;
     }
     /* After the installation, the receiver acknowledges whichever sequence number it is sent. */
@@ -369,7 +369,7 @@ void send_work(keeper_t *self, size_t slot, uint64_t now_us, outbox_t *out)
     send_t *send = self->sends[slot];
     buf_t chunk = {0};
     if (snapshot_reader_next(send->reader, &chunk, &send->is_read) != 0) {
-        keeper_fail(self, out, "the store cannot be read for a snapshot",
+        keeper_fail(self, out, "cannot read the store to create a snapshot",
                     shared_object(send->view.store), NULL);
     } else {
         send->window[send->read_seq++ % LIMIT_SNAPSHOT_WINDOW] = buf_bytes(&chunk);

@@ -176,8 +176,7 @@ struct keeper {
 };
 
 /* ---- keeper.c ---- */
-#define KEEPER_PUT_OFF                                                                             \
-    "the store could not begin a flush: no descriptor, no inode or no room on the disk"
+#define KEEPER_PUT_OFF "cannot flush the store: not enough disk space, inodes or file descriptors"
 /* The environment is broken. Takes `text`, which may be NULL: then why is the store's last error. */
 void keeper_fail(keeper_t *self, outbox_t *out, const char *what, const kv_t *kv, char *text);
 /* Of self->store, which is there. 0 or < 0. */

@@ -51,8 +51,8 @@ uint64_t unverified_deadline(const keeper_t *self)
 
 static void fail(keeper_t *self, outbox_t *out)
 {
-    keeper_fail(self, out, "the store cannot be read for doubtful rows", shared_object(self->store),
-                NULL);
+    keeper_fail(self, out, "cannot read the store to check unverified rows",
+                shared_object(self->store), NULL);
 }
 
 /* ---- queries from other members ---- */
@@ -132,7 +132,7 @@ static void log_divergence(unverified_query_t *self, uint64_t member, uint64_t r
 {
     if (!self->has_told_difference) {
         outbox_log(out, LEVEL_WARN,
-                   "this member and another one have come apart: one of them has to be replaced",
+                   "this member and another one have diverged: one of them must be replaced",
                    LOG_FIELDS(log_hex("remote-peer-id", member),
                               log_u64("revision", self->revision),
                               log_u64("remote-revision", revision)));
@@ -229,7 +229,8 @@ static void log_no_other_member(unverified_query_t *self, uint64_t count, outbox
     }
     json_write_close(&json, ']');
     outbox_log(out, LEVEL_WARN,
-               "keys may have been deleted and come back, and no other member knows",
+               "some keys may have reappeared after they were deleted, and no other member can "
+               "verify them",
                LOG_FIELDS(log_u64("keys", count), log_json("first", buf_slice(&names))));
     buf_deinit(&names);
     self->is_told = true;

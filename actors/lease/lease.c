@@ -188,7 +188,7 @@ static void mind_pause(lease_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     outbox_log(
-        out, LEVEL_WARN, "leases: paused for longer than an election timeout",
+        out, LEVEL_WARN, "lease processing was paused for longer than an election timeout",
         LOG_FIELDS(log_u64("pause-us", now_us - self->last_step_us), log_u64("term", self->term)));
     lease_fail_questions(self, out);
     self->suspended = true;

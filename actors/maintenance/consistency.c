@@ -23,7 +23,8 @@ static void propose_repair(maintenance_t *self, const msg_compared_t *compared, 
     (void)maintenance_propose(self, OP_REPAIR, buf_slice(&request), out);
     buf_deinit(&request);
     outbox_log(
-        out, LEVEL_ERROR, "a member's store differs from what most members have: it is replaced",
+        out, LEVEL_ERROR,
+        "a member's store has diverged from the majority: resynchronizing it from a snapshot",
         LOG_FIELDS(log_hex("member", compared->member), log_i64("revision", compared->revision),
                    log_u64("hash", compared->hash)));
 }
@@ -34,7 +35,7 @@ static void raise_alarm(maintenance_t *self, const msg_compared_t *compared, out
     const alarm_t alarm = {.member_id = compared->member,
                            .type = ALARM_CORRUPT,
                            .by_server = true,
-                           .note = slice_str("its data differ, and no majority agrees")};
+                           .note = slice_str("its data has diverged, and no majority agrees")};
     buf_t request = {0};
     alarm_request_append(&request, ALARM_ACTIVATE, &alarm);
     /* on failure, the next check retries */
@@ -42,7 +43,8 @@ static void raise_alarm(maintenance_t *self, const msg_compared_t *compared, out
     buf_deinit(&request);
     outbox_log(
         out, LEVEL_ERROR,
-        "the members' stores differ, and no majority agrees: choose which to keep",
+        "the members' stores differ, and no majority agrees: you must choose which member's data "
+        "to keep",
         LOG_FIELDS(log_hex("member", compared->member), log_i64("revision", compared->revision)));
 }
 

@@ -30,16 +30,14 @@ static void put_problem(buf_t *out, slice_t what, const char *remedy)
 static const char *remedy_of(const alarm_t *alarm)
 {
     if (alarm->type == ALARM_NOSPACE) {
-        return "Writes are refused. Delete what is not needed and compact, or restart the members "
-               "with a larger "
-               "--quota-backend-bytes. An alarm of the server ends a minute later, any with "
-               "`quoralctl alarm disarm`.";
+        return "Writes are refused. Delete unneeded keys and compact, or restart the members with "
+               "a larger --quota-backend-bytes. An alarm that the server raised clears "
+               "automatically a minute later; `quoralctl alarm disarm` clears any alarm.";
     }
     return alarm->type == ALARM_CORRUPT
                ? "All writes are refused. Compare the members with `quoralctl endpoint hashkv "
-                 "--cluster`, replace the "
-                 "one that differs, then `quoralctl alarm disarm`."
-               : "Somebody has raised it: `quoralctl alarm disarm` ends it.";
+                 "--cluster`, replace the diverged member, then run `quoralctl alarm disarm`."
+               : "A client raised this alarm. Clear it with `quoralctl alarm disarm`.";
 }
 
 /* Every member stores all alarms of the cluster, but reports only its own. */
@@ -70,17 +68,18 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
 {
     if (self->overview.role.leader == 0) {
         put_problem(out, slice_str("no leader"),
-                    "More than half of the members must run and reach each other.");
+                    "A majority of the members must be running and able to reach each other.");
     }
     if (sum(self, METRIC_IN_REPAIR)) {
         put_problem(
-            out, slice_str("its data differs from that of the others and is being replaced"),
-            "Nothing, unless it takes long: a leader and another member are needed for it.");
+            out, slice_str("its data has diverged from the majority and is being resynchronized"),
+            "No action is needed. If it takes long, check that the cluster has a leader and that "
+            "another member is running.");
     }
     if (sum(self, METRIC_BACKUP_RESULT) == METRIC_FAILED) {
         put_problem(
             out, slice_str("the last backup has failed"),
-            "The member's log has the reason; mostly --backup-dir is full or not writable.");
+            "See the member's log for the reason. Usually --backup-dir is full or not writable.");
     }
 }
 
@@ -107,7 +106,7 @@ static void put_certificates(const maintenance_t *self, uint64_t unix_us, buf_t 
             buf_text(&what, "has expired");
         }
         put_problem(out, buf_slice(&what),
-                    "Write new files in place of the old ones; no restart is needed.");
+                    "Replace the certificate and key files; no restart is needed.");
         buf_deinit(&what);
     }
 }
@@ -165,7 +164,7 @@ bytes_t *maintenance_own_overview(const maintenance_t *self, uint64_t now_us)
                   sum(self, METRIC_PROPOSALS_COMMITTED));
     if (self->store && put_store(self, &out)) {
         put_problem(&out, slice_str("its store cannot be read"),
-                    "The member's log has the reason.");
+                    "See the member's log for the reason.");
     }
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_KEYS, sum(self, METRIC_KEYS));
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_CONNECTIONS, sum(self, METRIC_CONNECTIONS));

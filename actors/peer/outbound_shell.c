@@ -129,7 +129,7 @@ static void log_unusable_url(const outbound_t *self, bool is_valid)
     handshakes->log(handshakes->log_context, LEVEL_WARN, ACTOR_PEER,
                     is_valid && self->env->curve
                         ? "no allowed CURVE certificate has this peer URL: cannot connect"
-                        : "a peer URL leads nowhere: nothing can be connected to there",
+                        : "cannot connect to a peer URL: its address is not usable",
                     LOG_FIELDS(log_hex("remote-peer-id", self->member), log_slice("url", url)));
 }
 

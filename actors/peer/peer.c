@@ -196,7 +196,7 @@ static void adopt(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     roster_t roster = {0};
     if (roster_decode(&roster, bytes_slice(self->configuration))) {
-        outbox_log(out, LEVEL_ERROR, "the log's configuration cannot be decoded",
+        outbox_log(out, LEVEL_ERROR, "the cluster configuration in the log cannot be decoded",
                    LOG_FIELDS(log_u64("index", self->configuration_index)));
         return;
     }

@@ -250,8 +250,8 @@ static void explain_silence(const round_t *self, char **why)
         if (asked->refusal) {
             why[i] = xstrdup(asked->refusal);
         } else if (asked->was_connected) {
-            why[i] = xstrdup("it can be connected to but does not answer: is this the peer URL of "
-                             "a member that runs?");
+            why[i] = xstrdup("connected, but got no response: check that this is the peer URL of a "
+                             "running member");
         } else {
             places[count] = i;
             unreached[count++].url = asked->url;
@@ -259,7 +259,8 @@ static void explain_silence(const round_t *self, char **why)
     }
     reach_try(unreached, count, self->question->names_are_ipv6, REACH_US);
     for (size_t i = 0; i < count; i++) {
-        why[places[i]] = unreached[i].why ? unreached[i].why : xstrdup("it did not answer in time");
+        why[places[i]] =
+            unreached[i].why ? unreached[i].why : xstrdup("timed out waiting for a response");
     }
     free(unreached);
     free(places);
@@ -306,9 +307,9 @@ static char *choose(const round_t *self, join_answer_t *answer)
         return nobody_answers(self);
     }
     if (best->answer.level > FEATURE_LEVEL) {
-        return xasprintf(
-            "the cluster of %s has feature level %llu and this version knows %d: start a later one",
-            best->url, (unsigned long long)best->answer.level, FEATURE_LEVEL);
+        return xasprintf("the cluster of %s is at feature level %llu, but this version only "
+                         "supports up to %d: run a newer version",
+                         best->url, (unsigned long long)best->answer.level, FEATURE_LEVEL);
     }
     *answer = best->answer;
     best->answer = (join_answer_t){0};

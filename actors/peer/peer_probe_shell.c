@@ -109,12 +109,12 @@ static char *describe_problem(const peer_probe_t *self, const probe_target_t *ta
         return xasprintf("%s: %s", target->url, found->why);
     }
     if (found->cluster_id != self->cluster_id) {
-        return xasprintf("%s: a member of another cluster is there (%" PRIx64
+        return xasprintf("%s: this URL belongs to a member of a different cluster (%" PRIx64
                          "); " OTHER_CLUSTER_REMEDY,
                          target->url, found->cluster_id);
     }
     if (found->member_id != target->member) {
-        return xasprintf("%s: another member is there (%" PRIx64 ")", target->url,
+        return xasprintf("%s: this URL belongs to a different member (%" PRIx64 ")", target->url,
                          found->member_id);
     }
     return NULL;

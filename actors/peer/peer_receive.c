@@ -51,10 +51,10 @@ static void refuse(peer_t *self, const peer_frame_t *frame, const char *why, uin
 
 static void refuse_level(peer_t *self, const peer_frame_t *frame, uint64_t now_us, outbox_t *out)
 {
-    char why[120];
+    char why[192];
     (void)snprintf(why, sizeof why,
-                   "its version has feature level %" PRIu64 " and the cluster %" PRIu64
-                   ": start a later one there",
+                   "the sender only supports feature level %" PRIu64
+                   ", but the cluster is at level %" PRIu64 ": upgrade that member",
                    frame->header.level, self->level);
     refuse(self, frame, why, now_us, out);
 }
@@ -62,7 +62,7 @@ static void refuse_level(peer_t *self, const peer_frame_t *frame, uint64_t now_u
 static void refuse_unreadable(peer_t *self, const peer_frame_t *frame, int rc, uint64_t now_us,
                               outbox_t *out)
 {
-    char why[120];
+    char why[192];
     (void)snprintf(why, sizeof why, "%s%s", peer_frame_error(rc),
                    rc == PEER_FRAME_VERSION ? "" : "; " MAYBE_TLS_REMEDY);
     refuse(self, frame, why, now_us, out);
@@ -241,7 +241,7 @@ static const char *check_header(const peer_t *self, const peer_frame_t *frame)
         return "the message is for another member";
     }
     if (frame->header.from == self->cfg.member_id) {
-        return "the sender has this member's id";
+        return "the sender has this member's ID";
     }
     return frame->header.incarnation ? NULL : peer_frame_error(PEER_FRAME_MALFORMED);
 }
@@ -296,7 +296,7 @@ static void receive(peer_t *self, const peer_frame_t *frame, size_t bytes, uint6
     }
     bool replaces = !why && link_is_replaced(link, frame->header.incarnation);
     if (!why && !link_admits(link, frame->header.incarnation)) {
-        why = "the sender has been restarted since";
+        why = "the sender has restarted since it sent this message";
     }
     if (why) {
         if (count_refusal(self, frame, why, now_us)) {

@@ -96,9 +96,9 @@ char *peer_socket_bind(zsock_t *router, const char *url, int fd)
 static char *bind_private(zsock_t *socket, int fd)
 {
     if (fd < 0) {
-        return xasprintf(
-            "cannot speak TLS: cannot open a local socket that is private to this process: %s",
-            strerror(errno));
+        return xasprintf("cannot set up peer TLS: cannot open a local socket that is private to "
+                         "this process: %s",
+                         strerror(errno));
     }
     void *handle = zsock_resolve(socket);
     pid_t self = getpid();

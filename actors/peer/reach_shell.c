@@ -53,7 +53,7 @@ static char *resolve_url(const char *text, bool names_are_ipv6, reach_address_t 
     urls_t urls = {0};
     char *why = urls_parse_each(&urls, &text, 1);
     if (!why && url_is_encrypted(&urls.items[0]) && url_is_unix(&urls.items[0])) {
-        why = xstrdup("only http, https and unix can be connected to");
+        why = xstrdup("only http, https and unix URLs are supported");
     }
     if (!why) {
         const url_t *url = &urls.items[0];
@@ -103,7 +103,7 @@ void reach_try(reach_t *items, size_t count, bool names_are_ipv6, uint64_t timeo
         polled[i].fd = -1;
         items[i].why = clock_poll_ms(end_us) > 0
                            ? resolve_url(items[i].url, names_are_ipv6, &target)
-                           : xstrdup("there was no time left to look for it");
+                           : xstrdup("timed out before this URL could be tried");
         if (!items[i].why) {
             polled[i] =
                 (struct pollfd){.fd = start_connect(&target, &items[i].why), .events = POLLOUT};
@@ -120,7 +120,7 @@ void reach_try(reach_t *items, size_t count, bool names_are_ipv6, uint64_t timeo
     }
     for (size_t i = 0; i < count; i++) {
         if (polled[i].fd >= 0) {
-            items[i].why = xstrdup("nothing there answers");
+            items[i].why = xstrdup("connection timed out");
             close(polled[i].fd);
         }
     }

@@ -124,7 +124,7 @@ static void on_peer(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
     case PEER_READ_FWD: replicator_on_read_forward(self, peer, out); break;
     case PEER_READ_FWD_AT: replicator_on_read_answer(self, peer, out); break;
     case PEER_SNAP_META: replicator_on_snap_meta(self, peer, out); break;
-    default: replicator_complain(self, peer, "a message that is not for the log", out);
+    default: replicator_complain(self, peer, "ignored a peer message of an unexpected kind", out);
     }
 }
 
@@ -143,7 +143,7 @@ static void mind_pause(replicator_t *self, uint64_t now_us, outbox_t *out)
     if (self->lead == 0 || gap_us <= self->cfg.election_timeout_us || replicator_is_quorum(self)) {
         return;
     }
-    outbox_log(out, LEVEL_WARN, "stopped leading: this process was paused",
+    outbox_log(out, LEVEL_WARN, "stepped down: this process was paused",
                LOG_FIELDS(log_u64("term", self->lead), log_u64("micros", gap_us)));
     replicator_report(self, MSG_RESIGNED, self->lead, self->cfg.member_id, out);
     replicator_stop_leading(self, out);

@@ -104,7 +104,7 @@ void replicator_check_stall(replicator_t *self, outbox_t *out)
         msg_t *msg = msg_new(MSG_DISK_STALL);
         msg->u.stall.age_us = age_us;
         outbox_put(out, ACTOR_ELECTION, &msg);
-        outbox_log(out, LEVEL_WARN, "the log's disk is slow",
+        outbox_log(out, LEVEL_WARN, "the disk of the write-ahead log is slow",
                    LOG_FIELDS(log_u64("oldest-write-age-us", age_us)));
     }
 }

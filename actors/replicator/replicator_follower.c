@@ -8,15 +8,16 @@
 
 /* No fault leads there, but a person can. */
 #define CONTRADICTION                                                                              \
-    "an append that contradicts what is committed: were all members restored from the same "       \
-    "backup?"
+    "received entries that conflict with committed entries: check that all members were restored " \
+    "from the same backup"
 
 /* ---- the leader ---- */
 
 bool replicator_heard_leader(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     if (self->lead || (self->leader && self->leader != peer->member)) {
-        replicator_complain(self, peer, "a second leader of this term", out); /* S1 */
+        replicator_complain(self, peer, "ignored a message from a second leader in the same term",
+                            out); /* S1 */
         return false;
     }
     bool is_new = self->leader == 0;
@@ -157,7 +158,7 @@ void replicator_on_append(replicator_t *self, const msg_peer_t *peer, outbox_t *
 {
     const peer_append_t *append = &peer->content->u.append;
     if (!is_sound(append, peer->content->term)) {
-        replicator_complain(self, peer, "an append that no leader can send", out);
+        replicator_complain(self, peer, "ignored an invalid append request", out);
         return;
     }
     if (!replicator_heard_leader(self, peer, out)) {

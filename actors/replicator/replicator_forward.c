@@ -256,7 +256,7 @@ void replicator_on_forward_reply(replicator_t *self, const msg_peer_t *peer, out
     bool is_taken = peer->content->kind == PEER_PROPOSE_ACK;
     bool is_error = reply->error > API_NONE && reply->error < API_ERRORS_COUNT;
     if (is_taken ? reply->index == 0 : !is_error) {
-        replicator_complain(self, peer, "an answer that says nothing", out);
+        replicator_complain(self, peer, "ignored an invalid response to a forwarded proposal", out);
         return;
     }
     if (reply->id > self->forward_id) {
@@ -312,7 +312,7 @@ void replicator_on_forward(replicator_t *self, const msg_peer_t *peer, outbox_t 
 {
     peer_propose_t *propose = &peer->content->u.propose;
     if (!is_sound(propose)) {
-        replicator_complain(self, peer, "a proposal that no member forwards", out);
+        replicator_complain(self, peer, "ignored an invalid forwarded proposal", out);
         return;
     }
     origin_t *origin = origin_of(self, peer->member, peer->content->incarnation);

@@ -324,7 +324,9 @@ static progress_t *heard(replicator_t *self, const msg_peer_t *peer, uint64_t ro
         return NULL; /* was removed */
     }
     if (round > self->round) {
-        replicator_complain(self, peer, "a member confirms what nobody asked for", out);
+        replicator_complain(self, peer,
+                            "ignored an acknowledgment of a heartbeat round that was never started",
+                            out);
         return NULL;
     }
     progress_heard(follower, peer->content->incarnation, self->now_us);
@@ -370,7 +372,8 @@ void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox
     if (!ack->ok) {
         on_refusal(self, follower, ack, out);
     } else if (ack->index > raft_log_last_index(&self->log)) {
-        replicator_complain(self, peer, "a member acknowledges what it can't have", out);
+        replicator_complain(self, peer,
+                            "ignored an acknowledgment of entries beyond the end of the log", out);
     } else {
         if (progress_acked(follower, ack->index)) {
             replicator_advance_commit(self);

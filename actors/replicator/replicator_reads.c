@@ -142,7 +142,7 @@ void replicator_on_read_answer(replicator_t *self, const msg_peer_t *peer, outbo
         return; /* given up meanwhile; to an earlier run of this member */
     }
     if ((unsigned)answer->error >= API_ERRORS_COUNT) {
-        replicator_complain(self, peer, "an error that nobody knows", out);
+        replicator_complain(self, peer, "ignored a read response with an unknown error", out);
         return;
     }
     self->answered_id = answer->id > self->answered_id ? answer->id : self->answered_id;

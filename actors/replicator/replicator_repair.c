@@ -60,7 +60,7 @@ static void send_snapshot(replicator_t *self, progress_t *follower, outbox_t *ou
                                .index = replicator_repair_index(follower)};
     follower->repair_id = msg->u.snap.id;
     outbox_log(
-        out, LEVEL_INFO, "a member that differs gets another store",
+        out, LEVEL_INFO, "resynchronizing a diverged member from a snapshot",
         LOG_FIELDS(log_hex("member", follower->member), log_u64("above", follower->repair_above)));
     outbox_put(out, ACTOR_KEEPER, &msg);
 }

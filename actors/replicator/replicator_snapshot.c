@@ -173,7 +173,7 @@ void replicator_on_snap_meta(replicator_t *self, const msg_peer_t *peer, outbox_
     const peer_snap_meta_t *meta = &peer->content->u.snap_meta;
     msg_snap_t *snap = &self->install.snap;
     if (!is_sound(meta, peer->content->term)) {
-        replicator_complain(self, peer, "a snapshot that no leader can send", out);
+        replicator_complain(self, peer, "ignored an invalid snapshot offer", out);
         return;
     }
     if (!replicator_heard_leader(self, peer, out)) {

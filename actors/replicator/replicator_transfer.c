@@ -47,7 +47,7 @@ static void begin(replicator_t *self, const progress_t *target, actor_id_t from,
     handover->req_id = req_id;
     handover->began_us = self->now_us;
     handover->told_us = 0;
-    outbox_log(out, LEVEL_INFO, "hands the leadership over",
+    outbox_log(out, LEVEL_INFO, "transferring leadership",
                LOG_FIELDS(log_u64("term", self->lead), log_hex("target", target->member)));
 }
 
@@ -168,7 +168,7 @@ static void give_up(replicator_t *self, outbox_t *out)
 {
     const handover_t *handover = &self->handover;
     if (handover->state == HANDOVER_ASKED) {
-        outbox_log(out, LEVEL_WARN, "the leadership was not taken over",
+        outbox_log(out, LEVEL_WARN, "leadership transfer timed out",
                    LOG_FIELDS(log_u64("term", self->lead), log_hex("target", handover->target)));
         refuse(self, handover->from, handover->req_id, API_TIMEOUT, out);
     }

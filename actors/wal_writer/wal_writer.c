@@ -393,7 +393,7 @@ static void start_write(wal_writer_t *self, outbox_t *out)
         if (self->position + size > self->segment_bytes) {
             segment_header = begin_segment(self, size);
             outbox_log(
-                out, LEVEL_INFO, "the log begins a new segment",
+                out, LEVEL_INFO, "started a new write-ahead log segment",
                 LOG_FIELDS(log_u64("sequence", self->segments[self->segment_count - 1].sequence),
                            log_u64("index", self->last_index)));
         }
@@ -426,13 +426,13 @@ static void start_write(wal_writer_t *self, outbox_t *out)
 static void note_room(wal_writer_t *self, bool lacks_room, outbox_t *out)
 {
     if (lacks_room && !self->lacks_room) {
-        outbox_log(
-            out, LEVEL_WARN,
-            "no room on the disk for the next segment of the log: when this one is full, the "
-            "node stops",
-            LOG_FIELDS(log_u64("bytes-left", self->segment_bytes - self->position)));
+        outbox_log(out, LEVEL_WARN,
+                   "not enough disk space for the next write-ahead log segment: this member will "
+                   "stop when the current segment is full",
+                   LOG_FIELDS(log_u64("bytes-left", self->segment_bytes - self->position)));
     } else if (self->lacks_room && !lacks_room) {
-        outbox_log(out, LEVEL_INFO, "the disk has room for the next segment of the log", NULL);
+        outbox_log(out, LEVEL_INFO,
+                   "there is enough disk space again for the next write-ahead log segment", NULL);
     }
     self->lacks_room = lacks_room;
 }
@@ -442,7 +442,7 @@ static void on_disk_done(wal_writer_t *self, msg_disk_done_t *done, outbox_t *ou
     assert(self->is_writing && done->id == self->write_id);
     self->is_writing = false;
     if (done->micros > SLOW_WRITE_US) {
-        outbox_log(out, LEVEL_WARN, "a write to the log was slow",
+        outbox_log(out, LEVEL_WARN, "a write to the write-ahead log was slow",
                    LOG_FIELDS(log_u64("micros", done->micros)));
     }
     note_room(self, done->lacks_room, out);

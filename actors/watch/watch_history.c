@@ -327,11 +327,11 @@ void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
     if (self->too_large > self->too_large_logged) { /* most clients only report a compaction */
         self->too_large_logged = self->too_large;
         outbox_log(out, LEVEL_WARN,
-                   "watchers were cancelled because a revision is larger than --max-response-bytes",
+                   "watchers were canceled because a revision is larger than --max-response-bytes",
                    LOG_FIELDS(log_i64("revision", self->too_large)));
     }
     if (rc < 0) {
-        outbox_fatal(out, "the store cannot be read for watchers: %s",
+        outbox_fatal(out, "cannot read the store for watchers: %s",
                      kv_error_or(kv, DAMAGE_MALFORMED));
     }
 }

@@ -190,12 +190,11 @@ char *http_access_reason(http_access_verdict_t verdict, const http_access_reques
     char *name = go_quoted(named.data, named.len);
     char *text =
         is_host
-            ? xasprintf(
-                  "the host name %s is not known here, which protects browsers from pages that "
-                  "pretend to be this server: use TLS, an address, or --host-whitelist",
-                  name)
-            : xasprintf("a page of another server (%s) has made your browser send this: --cors can "
-                        "allow it",
+            ? xasprintf("the host name %s is not allowed, as a protection against DNS rebinding: "
+                        "use TLS or an IP address, or add the name to --host-whitelist",
+                        name)
+            : xasprintf("cross-origin requests from %s are not allowed: add the origin to --cors "
+                        "to allow them",
                         name);
     free(name);
     return text;

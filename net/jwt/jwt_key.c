@@ -61,7 +61,7 @@ static char *read_keys(const jwt_method_t *method, slice_t secret_key, slice_t p
                        EVP_PKEY **secret_p, EVP_PKEY **public_p)
 {
     char *error =
-        secret_key.data || public_key.data ? NULL : xstrdup("it needs priv-key or pub-key");
+        secret_key.data || public_key.data ? NULL : xstrdup("priv-key or pub-key is required");
     if (secret_key.data) {
         error = name_option("priv-key", pem_read_signing_key(secret_key, secret_p));
     }
@@ -72,10 +72,10 @@ static char *read_keys(const jwt_method_t *method, slice_t secret_key, slice_t p
         return error;
     }
     if ((*secret_p && !fits(method, *secret_p)) || (*public_p && !fits(method, *public_p))) {
-        return xstrdup("the key is not of the kind that sign-method needs");
+        return xstrdup("the key type does not match sign-method");
     }
     bool is_pair = !*secret_p || !*public_p || EVP_PKEY_eq(*secret_p, *public_p) == 1;
-    return is_pair ? NULL : xstrdup("priv-key and pub-key do not belong together");
+    return is_pair ? NULL : xstrdup("priv-key and pub-key are not a key pair");
 }
 
 static char *fill(jwt_key_t *self, slice_t secret_key, slice_t public_key)
@@ -83,7 +83,8 @@ static char *fill(jwt_key_t *self, slice_t secret_key, slice_t public_key)
     if (self->method->family == JWT_HMAC) {
         self->signs = true;
         self->secret = secret_key.len ? secret_new(secret_key) : NULL;
-        return self->secret ? NULL : xstrdup("it needs priv-key, a file with the secret");
+        return self->secret ? NULL
+                            : xstrdup("priv-key is required: a file that contains the secret");
     }
     EVP_PKEY *secret = NULL;
     EVP_PKEY *public = NULL;
@@ -104,7 +105,7 @@ int jwt_key_new(jwt_key_t **self_p, const char *method, slice_t secret_key, slic
     atomic_init(&self->refs, 1);
     self->method = find_method(method);
     char *error =
-        self->method ? fill(self, secret_key, public_key) : xstrdup("there is no such sign-method");
+        self->method ? fill(self, secret_key, public_key) : xstrdup("unknown sign-method");
     if (error) {
         *error_p = error;
         jwt_key_unref(&self);

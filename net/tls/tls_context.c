@@ -159,7 +159,7 @@ static char *set_suites(SSL_CTX *ssl, const char *list)
     }
     char *text = buf_take_text(&names);
     if (SSL_CTX_set_cipher_list(ssl, text) != 1) {
-        error = xasprintf("none of the cipher suites %s is in this machine's OpenSSL", list);
+        error = xasprintf("this machine's OpenSSL supports none of the cipher suites %s", list);
     }
     ERR_clear_error();
     free(text);
@@ -224,7 +224,7 @@ tls_context_t *tls_context_new(const tls_cfg_t *cfg, char **error_p)
         .is_server = cfg->is_server,
         .allowed_names = xstrdup(cfg->allowed_names ? cfg->allowed_names : ""),
         .allowed_cns = xstrdup(cfg->allowed_cns ? cfg->allowed_cns : "")};
-    *error_p = self->ssl ? fill(self, cfg) : library_error("OpenSSL cannot start");
+    *error_p = self->ssl ? fill(self, cfg) : library_error("cannot initialize OpenSSL");
     if (*error_p) {
         tls_context_unref(&self);
     }

@@ -317,11 +317,11 @@ tls_context_t *tls_files_reload_and_log(tls_files_t *self, bool is_first, const 
     char *why = NULL;
     bool has_changed = tls_files_reload(self, &why);
     if (has_changed) {
-        log_about(log, context, false, "read the changed TLS files", of, "", NULL);
+        log_about(log, context, false, "reloaded the changed TLS files", of, "", NULL);
     }
     if ((has_changed || is_first) && tls_context_is_expired(self->context, time(NULL))) {
         log_about(log, context, true, "this server's certificate", of,
-                  " has expired: it is refused by those who verify it", NULL);
+                  " has expired: connections that verify it will fail", NULL);
     }
     if (why) {
         log_about(log, context, true, "cannot use a changed TLS file", of,

@@ -396,7 +396,8 @@ static void evict(tls_handshaker_t *self)
         handshake_t *next = handshake->next;
         char byte = 0;
         if (recv(handshake->stream.fd, &byte, 1, MSG_PEEK) < 0 && errno == EAGAIN) {
-            abandon(self, handshake, "tls: others needed the place before the handshake was over");
+            abandon(self, handshake,
+                    "tls: handshake aborted because too many handshakes are in progress");
             evictions--;
         }
         handshake = next;
@@ -423,8 +424,7 @@ static void expire(tls_handshaker_t *self)
     }
     while (self->running.first && self->running.first->due_us <= self->now_us) {
         handshake_t *handshake = self->running.first;
-        abandon(self, handshake,
-                handshake->stream.tls ? "tls: the handshake has taken too long" : NULL);
+        abandon(self, handshake, handshake->stream.tls ? "tls: handshake timed out" : NULL);
     }
 }
 

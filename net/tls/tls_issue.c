@@ -182,13 +182,13 @@ void tls_ca_generate(const char *common_name, unsigned days, buf_t *certificate,
 static const char *check_authority(const tls_ca_t *self)
 {
     if (X509_check_private_key(self->certificate, self->key) != 1) {
-        return "the key belongs to another certificate";
+        return "the key does not match the certificate";
     }
     if (!EVP_PKEY_can_sign(self->key)) {
-        return "a key of this kind signs nothing";
+        return "this type of key cannot be used for signing";
     }
     if (X509_check_ca(self->certificate) == 0) {
-        return "the certificate is not that of an authority";
+        return "the certificate is not a CA certificate";
     }
     return X509_cmp_current_time(X509_get0_notAfter(self->certificate)) < 0
                ? "the certificate has expired"

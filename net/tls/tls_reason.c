@@ -56,7 +56,7 @@ static const struct {
     {SSL_R_UNSUPPORTED_PROTOCOL, "tls: client offered only unsupported versions"},
     {SSL_R_VERSION_TOO_LOW, "tls: client offered only unsupported versions"},
     {SSL_R_EXCESSIVE_MESSAGE_SIZE,
-     "tls: handshake message is too large (a certificate chain may have 100 KiB)"},
+     "tls: handshake message is too large (a certificate chain is limited to 100 KiB)"},
     {SSL_R_NO_SHARED_CIPHER, "tls: no cipher suite supported by both client and server"},
     {SSL_R_NO_APPLICATION_PROTOCOL, "tls: client requested unsupported application protocols"},
 };

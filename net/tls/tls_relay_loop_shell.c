@@ -99,9 +99,9 @@ static const char *explain_missing_greeting(const tls_relay_t *self, const relay
         return error;
     }
     return self->now_us >= target->due_us
-               ? "it does not answer as a member does: is this a peer URL?"
-               : "it has closed the connection after the TLS handshake: its log says why, such as "
-                 "a certificate for another address";
+               ? "the server does not respond to the peer protocol: check that this is a peer URL"
+               : "the peer closed the connection after the TLS handshake: see its log for the "
+                 "reason, such as a certificate that is not valid for this member's address";
 }
 
 static void close_link(tls_relay_t *self, relay_link_t *link)
@@ -277,7 +277,7 @@ static void finish_outbound_handshake(tls_relay_t *self, relay_target_t *target,
             close_link(self, target->link);
         }
     } else {
-        fail(self, target, connection->error ? connection->error : "it has closed the connection",
+        fail(self, target, connection->error ? connection->error : "the peer closed the connection",
              true);
     }
 }

@@ -102,11 +102,12 @@ static const char *take_value(slice_t text, slice_t *value)
     if (text.len > 0 && (text.data[0] == '"' || text.data[0] == '\'')) {
         const uint8_t *end = memchr(text.data + 1, text.data[0], text.len - 1);
         if (!end) {
-            return "a quote without its end";
+            return "missing closing quote";
         }
         *value = slice(text.data + 1, (size_t)(end - text.data) - 1);
-        return is_end(skip_blanks(slice_skip(text, value->len + 2))) ? NULL
-                                                                     : "something behind a value";
+        return is_end(skip_blanks(slice_skip(text, value->len + 2)))
+                   ? NULL
+                   : "unexpected text after a value";
     }
     size_t len = 0;
     while (!is_end(slice_skip(text, len))) {
@@ -135,7 +136,7 @@ static const char *check_quotes(slice_t value)
 {
     const confusable_t *trap = confusable_at_start(value);
     return trap && trap->kind == CONFUSABLE_QUOTE
-               ? "typographic quotes around a value; plain ones are needed"
+               ? "typographic quotes around a value; use ASCII quotes"
                : NULL;
 }
 
@@ -150,14 +151,14 @@ static const char *on_key(reader_t *self, slice_t name, slice_t value)
     curve_certificate_t *out = self->out;
     if (is(name, "public-key")) {
         if (self->has_public) {
-            return "a second public key";
+            return "duplicate public key";
         }
         self->has_public = true;
         return take_key(value, out->public_key, "the public key is not 40 characters of Z85");
     }
     if (is(name, "secret-key")) {
         if (out->has_secret) {
-            return "a second secret key";
+            return "duplicate secret key";
         }
         out->has_secret = true;
         return take_key(value, out->secret_key, "the secret key is not 40 characters of Z85");
@@ -193,11 +194,11 @@ static size_t indent_of(slice_t line)
 static const char *why_no_name(slice_t text)
 {
     if (text.data[0] == '"') {
-        return "the line stands in quotes, as spreadsheets save text";
+        return "the whole line is in quotes; the file may have been saved by a spreadsheet";
     }
-    return text.data[0] >= 0x80 ? "it begins with a character that is not ASCII, perhaps a "
-                                  "non-breaking space"
-                                : "neither a section nor a name with a value";
+    return text.data[0] >= 0x80
+               ? "the line begins with a non-ASCII character, perhaps a non-breaking space"
+               : "expected a section name or name = value";
 }
 
 static const char *on_name(reader_t *self, size_t indent, slice_t name, slice_t value)
@@ -208,7 +209,7 @@ static const char *on_name(reader_t *self, size_t indent, slice_t name, slice_t 
     if (indent == 0) {
         self->section = name;
         if (is(name, "public-key") || is(name, "secret-key")) {
-            return "a key in no section: below \"curve\", indented by four blanks, is its place";
+            return "a key outside a section: put it under \"curve\", indented by four spaces";
         }
     }
     return NULL;
@@ -233,10 +234,10 @@ static const char *on_line(reader_t *self, slice_t line)
     }
     rest = skip_blanks(slice_skip(rest, len));
     if (!is_end(rest) && rest.data[0] != '=') {
-        return "neither a section nor a name with a value";
+        return "expected a section name or name = value";
     }
     if (indent_of(line) % INDENT != 0) {
-        return "sections are indented by four blanks";
+        return "indentation must be a multiple of four spaces";
     }
     if (!is_end(rest)) {
         error = take_value(slice_skip(rest, 1), &value);
@@ -269,8 +270,8 @@ static char *read_lines(reader_t *self, slice_t content)
         }
     }
     return self->has_public    ? NULL
-           : self->number == 0 ? xstrdup("it is empty")
-                               : xstrdup("it holds no public key");
+           : self->number == 0 ? xstrdup("the file is empty")
+                               : xstrdup("the file contains no public key");
 }
 
 char *curve_certificate_parse(slice_t content, curve_certificate_t *out)
@@ -330,10 +331,9 @@ void curve_certificate_print(const curve_certificate_t *self, bool with_secret, 
 {
     assert(!with_secret || self->has_secret);
     assert(curve_value_is_writable(self->name) && curve_value_is_writable(self->peer_urls));
-    buf_text(out,
-             with_secret
-                 ? "# ZeroMQ CURVE certificate with the SECRET key: for its owner alone.\n"
-                 : "# ZeroMQ CURVE public certificate: for everybody who is to know its owner.\n");
+    buf_text(out, with_secret
+                      ? "# ZeroMQ CURVE certificate with the SECRET key. Do not share this file.\n"
+                      : "# ZeroMQ CURVE public certificate. This file is safe to share.\n");
     buf_text(out, "\nmetadata\n");
     say_value(out, "name", self->name);
     say_value(out, "peer-urls", self->peer_urls);

@@ -30,7 +30,7 @@ static const char *parse_line(slice_t line, curve_key_list_t *list)
     }
     item.user = slice_skip(line, CURVE_KEY_TEXT + 1);
     if (!is_user(item.user)) {
-        return "a user name is up to 255 bytes of UTF-8 without control characters";
+        return "a user name must be at most 255 bytes of UTF-8 without control characters";
     }
     if (curve_key_list_find(list, item.key)) {
         return "this key is already listed";

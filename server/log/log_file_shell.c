@@ -102,8 +102,8 @@ static void replace(log_file_t *self, const struct stat *old)
     int fd =
         is_in_place && rename(self->path, rotated_path) != 0 ? -1 : open_replacement(self, old);
     if (fd < 0) {
-        log_warning(self, xasprintf("cannot rotate the log %s: %s; it grows on", self->path,
-                                    strerror(errno)));
+        log_warning(self, xasprintf("cannot rotate the log %s: %s; the file will keep growing",
+                                    self->path, strerror(errno)));
         if (is_in_place && access(self->path, F_OK) != 0) {
             (void)rename(rotated_path, self->path);
         }
@@ -289,7 +289,7 @@ char *log_file_open(const char *path, const log_rotation_t *rotation, log_file_t
     if (self->fd < 0 || fstat(self->fd, &info) != 0) {
         error = xasprintf("open %s: %s", path, strerror(errno));
     } else if (!S_ISREG(info.st_mode)) {
-        error = xasprintf("%s is no regular file: it cannot be rotated", path);
+        error = xasprintf("%s is not a regular file, so it cannot be rotated", path);
     }
     if (error) {
         destroy(self);

@@ -21,7 +21,7 @@ char *notify_send(const char *address, const char *state)
     }
     size_t len = strlen(address);
     if ((*address != '/' && *address != '@') || len >= sizeof name.sun_path) {
-        return xasprintf("%s is no address of a socket", address);
+        return xasprintf("%s is not a valid socket address", address);
     }
     memcpy(name.sun_path, address, len);
     if (*address == '@') {

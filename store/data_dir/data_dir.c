@@ -55,12 +55,11 @@ static int check_foreign(const data_dir_t *self, const char *path, char **error)
     }
     int outcome = 0;
     if (sign) {
-        *error =
-            xasprintf("%s: the data directory belongs to etcd (%s): Quoral has its own format "
-                      "and leaves it alone; choose another --data-dir. To have the data there: "
-                      "quoralutl snapshot restore %s --data-dir …, with the same --name and "
-                      "--initial-… flags",
-                      path, sign, path);
+        *error = xasprintf(
+            "%s: the data directory belongs to etcd (%s): Quoral uses a different format and has "
+            "not changed it; choose another --data-dir. To import the data, run: quoralutl "
+            "snapshot restore %s --data-dir …, with the same --name and --initial-… flags",
+            path, sign, path);
         outcome = DATA_DIR_FOREIGN;
     }
     free(database);
@@ -171,7 +170,8 @@ static int read_current(data_dir_t *self, char **error)
         return io_error(error, rc, "cannot read %s", self->current);
     }
     if (!parse_generation(text, '\n', &self->generation) || strchr(text, '\n') != text + len - 1) {
-        *error = xasprintf("%s: not the number of a generation" DAMAGE_REMEDY, self->current);
+        *error = xasprintf("%s: the file does not contain a valid generation number" DAMAGE_REMEDY,
+                           self->current);
         return DATA_DIR_CORRUPT;
     }
     self->store = generation_path(self, self->generation);
@@ -182,7 +182,7 @@ static int read_current(data_dir_t *self, char **error)
         return rc;
     }
     if (rc > 0) {
-        *error = xasprintf("%s names generation %" PRIu64 ", which is missing" DAMAGE_REMEDY,
+        *error = xasprintf("%s refers to generation %" PRIu64 ", which is missing" DAMAGE_REMEDY,
                            self->current, self->generation);
         return DATA_DIR_CORRUPT;
     }
@@ -208,7 +208,7 @@ static int check_no_data(const data_dir_t *self, char **error)
         }
         char *path = generation_path(self, generation);
         if (io_list(self->io, path, &inside, &inside_count) != 0 || inside_count > 0) {
-            *error = xasprintf("%s is missing, yet there is data in %s" DAMAGE_REMEDY,
+            *error = xasprintf("%s is missing, but there is data in %s" DAMAGE_REMEDY,
                                self->current, path);
             rc = DATA_DIR_CORRUPT;
         }
@@ -232,10 +232,10 @@ int data_dir_check_new(const data_dir_t *self, char **error)
     bool is_empty = false;
     int rc = dir_is_empty(self->io, self->store, &is_empty, error);
     if (rc == 0 && !is_empty) {
-        *error = xasprintf(
-            "there is no log in %s, yet there is a store in %s: --wal-dir may be wrong or its "
-            "disk not mounted, or the log is lost" DAMAGE_REMEDY,
-            self->wal, self->store);
+        *error =
+            xasprintf("there is no write-ahead log in %s, but there is a store in %s: --wal-dir is "
+                      "wrong, its disk is not mounted, or the log has been lost" DAMAGE_REMEDY,
+                      self->wal, self->store);
         return DATA_DIR_CORRUPT;
     }
     return rc;
@@ -257,7 +257,7 @@ int data_dir_limit(const data_dir_t *self, char **error)
     if (rc == 0) {
         rc = io_sync_dir(self->io, self->member);
     }
-    rc = rc < 0 ? io_error(error, rc, "cannot make %s", path) : 0;
+    rc = rc < 0 ? io_error(error, rc, "cannot create %s", path) : 0;
     free(path);
     return rc;
 }
@@ -303,10 +303,10 @@ int data_dir_find(const data_dir_t *self, uint64_t marked, char **path_p, char *
 {
     *path_p = NULL;
     if (marked != 0 && marked < self->generation) {
-        *error =
-            xasprintf("the log tells of a snapshot in generation %" PRIu64 ", but %s names %" PRIu64
-                      ": the log was damaged or does not belong to this store" DAMAGE_REMEDY,
-                      marked, self->current, self->generation);
+        *error = xasprintf("the write-ahead log refers to a snapshot in generation %" PRIu64
+                           ", but %s refers to generation %" PRIu64
+                           ": the log was damaged or does not belong to this store" DAMAGE_REMEDY,
+                           marked, self->current, self->generation);
         return DATA_DIR_CORRUPT;
     }
     if (self->is_store_missing && marked <= self->generation) {
@@ -314,8 +314,8 @@ int data_dir_find(const data_dir_t *self, uint64_t marked, char **path_p, char *
     }
     char *path = generation_path(self, marked ? marked : self->generation);
     if (marked > self->generation && dir_is_missing(self->io, path)) {
-        *error =
-            xasprintf("the log tells of a snapshot in %s, which is missing" DAMAGE_REMEDY, path);
+        *error = xasprintf(
+            "the write-ahead log refers to a snapshot in %s, which is missing" DAMAGE_REMEDY, path);
     } else if (migration_dir_is_copy(self->io, path)) {
         *error =
             xasprintf("%s is damaged: %s is an unfinished copy" DAMAGE_REMEDY, self->current, path);

@@ -56,5 +56,6 @@ int keep_or_remove(data_dir_t *self, const char *path, char **error)
 int data_dir_space(const data_dir_t *self, disk_space_t *space, char **error)
 {
     int rc = disk_space_measure(self->root, space);
-    return rc < 0 ? io_error(error, rc, "cannot ask for the free space of %s", self->root) : 0;
+    return rc < 0 ? io_error(error, rc, "cannot determine the free disk space for %s", self->root)
+                  : 0;
 }

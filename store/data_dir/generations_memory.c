@@ -65,7 +65,8 @@ static int memory_open(generations_t *base, uint64_t marked, shared_t **store_p,
 {
     memory_t *self = (memory_t *)base;
     if (marked != 0 && (marked < self->current || !find(self, marked))) {
-        *error = xasprintf("the log tells of generation %" PRIu64, marked);
+        *error = xasprintf("the write-ahead log refers to generation %" PRIu64 ", which is missing",
+                           marked);
         return DATA_DIR_CORRUPT;
     }
     self->current = marked ? marked : self->current;

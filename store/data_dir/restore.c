@@ -216,7 +216,7 @@ static char *fill_store(const member_restore_t *self, data_dir_t *dir)
         error = self->cfg->fill(self->cfg->context, shared_object(store));
         int rc = error ? 0 : generations_seal(generations, data_dir_generation(dir), store, &error);
         if (rc && !error) {
-            error = xstrdup("there is no room or no file descriptor left for the new store");
+            error = xstrdup("not enough disk space or file descriptors for the new store");
         }
         shared_unref(&store);
     }

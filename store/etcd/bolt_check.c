@@ -103,7 +103,7 @@ static void read_freelist(bolt_checker_t *self)
         return;
     }
     if (!bolt_page_bytes(self->bolt, id, &bytes)) {
-        stop_with_error(self, id, "there is no such page, but it should list the free ones");
+        stop_with_error(self, id, "the freelist page does not exist");
         return;
     }
     memcpy(&header, bytes.data, sizeof header);
@@ -114,7 +114,7 @@ static void read_freelist(bolt_checker_t *self)
         rest = slice_skip(rest, sizeof count);
     }
     if (header.flags != BOLT_FREELIST || count > rest.len / sizeof count) {
-        stop_with_error(self, id, "it should list the free pages, and does not");
+        stop_with_error(self, id, "not a valid freelist page");
         return;
     }
     memset(self->pages + id, REACHED, 1 + (size_t)header.overflow);
@@ -153,9 +153,9 @@ static void mark_reached(bolt_checker_t *self, uint64_t id, slice_t bytes)
 static bool read_node(bolt_checker_t *self, uint64_t id, slice_t bytes, bolt_node_t *node)
 {
     if (!bolt_node(bytes, node)) {
-        stop_with_error(self, id, "it is neither a branch nor a leaf");
+        stop_with_error(self, id, "neither a branch page nor a leaf page");
     } else if (node->count == 0 && (self->depth > 1 || !node->is_leaf)) {
-        stop_with_error(self, id, "it is empty");
+        stop_with_error(self, id, "the page is empty");
     }
     return !self->is_stopped;
 }
@@ -165,12 +165,12 @@ static void reach(bolt_checker_t *self, uint64_t id)
     bolt_node_t node;
     slice_t bytes;
     if (self->depth == BOLT_DEPTH_MAX) {
-        stop_with_error(self, id, "it lies too deep");
+        stop_with_error(self, id, "the tree is too deep");
         return;
     }
     self->stack[self->depth++] = id;
     if (!bolt_page_bytes(self->bolt, id, &bytes)) {
-        stop_with_error(self, id, "there is no such page");
+        stop_with_error(self, id, "the page does not exist");
     } else {
         mark_reached(self, id, bytes);
         if (read_node(self, id, bytes, &node) && !node.is_leaf) {
@@ -180,7 +180,7 @@ static void reach(bolt_checker_t *self, uint64_t id)
                 if (bolt_node_child(&node, i, &key, &child)) {
                     reach(self, child);
                 } else {
-                    stop_with_error(self, id, "a key is not within it");
+                    stop_with_error(self, id, "a key extends beyond the page");
                 }
             }
         }
@@ -240,7 +240,7 @@ static void check_rows(bolt_checker_t *self, uint64_t id, const bolt_node_t *nod
     for (size_t i = 0; i < node->count && !self->is_stopped; i++) {
         bolt_row_t row;
         if (!bolt_node_row(node, i, &row)) {
-            stop_with_error(self, id, "a row is not within it");
+            stop_with_error(self, id, "a row extends beyond the page");
             return;
         }
         check_key(self, id, i, true, row.key, bounds);
@@ -307,7 +307,7 @@ static void check_bucket(bolt_checker_t *self, const bolt_row_t *row, size_t nes
     key_bounds_t bounds = {0};
     bolt_bucket_list_t none = {0};
     if (!bolt_node(slice_skip(row->value, sizeof header), &node) || !node.is_leaf) {
-        stop_with_error(self, 0, "an inline bucket is no leaf");
+        stop_with_error(self, 0, "an inline bucket is not a leaf page");
         return;
     }
     check_rows(self, 0, &node, &bounds, &none);
@@ -319,7 +319,7 @@ static void check_tree(bolt_checker_t *self, uint64_t root, size_t nesting)
     key_bounds_t bounds = {0};
     bolt_bucket_list_t buckets = {0};
     if (nesting > BUCKET_NESTING_MAX) {
-        stop_with_error(self, root, "buckets within buckets are too many");
+        stop_with_error(self, root, "buckets are nested too deeply");
         return;
     }
     reach(self, root);

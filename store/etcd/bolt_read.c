@@ -44,7 +44,7 @@ int bolt_open(bolt_t *self, slice_t file, const char **why)
         return BOLT_MALFORMED;
     }
     if (meta.pages > file.len / meta.page_bytes) {
-        *why = "the file is shorter than the database in it: it was cut off";
+        *why = "the file is truncated: it is shorter than the database that it contains";
         return BOLT_MALFORMED;
     }
     *self = (bolt_t){.file = file,

@@ -75,7 +75,7 @@ static int scan_files(io_t *io, const char *dir, char *const *names, size_t coun
         free(path);
     }
     if (rc == 0 && !expected) {
-        *error = xasprintf("%s: there is no log", dir);
+        *error = xasprintf("%s: no write-ahead log found", dir);
         return ETCD_WAL_DAMAGED;
     }
     return rc;
@@ -98,8 +98,9 @@ int etcd_wal_compare(io_t *io, const char *dir, uint64_t applied, etcd_wal_t *ou
         return rc;
     }
     if (scan.last < applied) {
-        *error = xasprintf("%s: the log ends at entry %" PRIu64 ", and the database has %" PRIu64
-                           " already: they do not belong together",
+        *error = xasprintf("%s: the log ends at entry %" PRIu64
+                           ", but the database has already applied entry %" PRIu64
+                           ": they do not belong together",
                            dir, scan.last, applied);
         return ETCD_WAL_DAMAGED;
     }

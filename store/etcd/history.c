@@ -21,7 +21,8 @@ char *etcd_revision_check(slice_t key, etcd_revision_t *place)
     int64_t sub = (int64_t)read_be(key.data + 9, 8);
     return main < 0 || sub < 0
                ? xasprintf("negative revision: main=%" PRId64 " sub=%" PRId64, main, sub)
-               : xasprintf("invalid mark behind a revision: 0x%02x", key.data[ETCD_REVISION_BYTES]);
+               : xasprintf("invalid marker after a revision: 0x%02x",
+                           key.data[ETCD_REVISION_BYTES]);
 }
 
 char *etcd_compacted(const bolt_t *file, int64_t *revision)

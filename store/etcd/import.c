@@ -263,11 +263,12 @@ static char *set_revisions(etcd_import_t *self)
     int64_t latest = self->latest > self->compacted ? self->latest : self->compacted;
     latest = latest < 1 ? 1 : latest;
     if (self->cfg->revision > latest) {
-        return xasprintf("revision %" PRId64 " is a future one: the file ends at %" PRId64,
+        return xasprintf("revision %" PRId64
+                         " is a future revision: the file's history ends at %" PRId64,
                          self->cfg->revision, latest);
     }
     if (latest > REVISION_MAX || self->cfg->bump > (uint64_t)(REVISION_MAX - latest)) {
-        return xasprintf("the new revision would be above %" PRId64, REVISION_MAX);
+        return xasprintf("the new revision would exceed %" PRId64, REVISION_MAX);
     }
     out->revision = self->cfg->revision ? self->cfg->revision : latest;
     out->compacted = self->compacted;

@@ -39,14 +39,12 @@ static char *find_flaw(slice_t file, const char *path)
         return xasprintf("invalid database: %s is %s", path, kind);
     }
     if (bolt_ends_in_first_page(file)) {
-        return xasprintf("invalid database: %s is truncated: it was cut off after %zu bytes", path,
-                         file.len);
+        return xasprintf("invalid database: %s is truncated after %zu bytes", path, file.len);
     }
     uint64_t expected = bolt_expected_bytes(file);
     if (expected > file.len) {
-        return xasprintf("invalid database: %s is truncated: it was cut off after %zu of %" PRIu64
-                         " bytes",
-                         path, file.len, expected);
+        return xasprintf("invalid database: %s is truncated after %zu of %" PRIu64 " bytes", path,
+                         file.len, expected);
     }
     return NULL;
 }
@@ -64,9 +62,8 @@ int snapshot_file_open(snapshot_file_t *self, io_t *io, const char *path, char *
     }
     rc = io_lock(io, self->file);
     if (rc == -EWOULDBLOCK) {
-        *error = xasprintf("%s is in use: another process has it open for writing, as an etcd that "
-                           "runs has its database",
-                           path);
+        *error = xasprintf(
+            "%s is in use: another process, such as a running etcd, has it open for writing", path);
         snapshot_file_close(self);
         return SNAPSHOT_FILE_LOCKED;
     }
@@ -137,7 +134,7 @@ int snapshot_file_check_hash(const snapshot_file_t *self, char **error)
         return SNAPSHOT_FILE_REFUSED;
     }
     if (EVP_Digest(self->content.data, self->content.len, hash, NULL, EVP_sha256(), NULL) != 1) {
-        *error = xstrdup("libcrypto cannot make a SHA-256 sum");
+        *error = xstrdup("libcrypto cannot compute a SHA-256 checksum");
         return SNAPSHOT_FILE_REFUSED;
     }
     if (slice_equal(slice(hash, HASH_BYTES), self->hash)) {

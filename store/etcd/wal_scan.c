@@ -104,7 +104,8 @@ static bool may_change(slice_t request)
 static char *take_entry(wal_scan_t *self, uint64_t index, bool changes)
 {
     if (self->last && index > self->last + 1) {
-        return xasprintf("entry %" PRIu64 " comes after entry %" PRIu64, index, self->last);
+        return xasprintf("entries are missing: entry %" PRIu64 " follows entry %" PRIu64, index,
+                         self->last);
     }
     if (index <= self->missing) {
         self->missing = 0;
@@ -135,7 +136,7 @@ static char *take_record(wal_scan_t *self, const etcd_record_t *record)
         bool is_other = self->has_metadata && identity != self->identity;
         self->has_metadata = true;
         self->identity = identity;
-        return is_other ? xstrdup("it belongs to another member") : NULL;
+        return is_other ? xstrdup("the segment belongs to another member") : NULL;
     }
     if (!parse_numbers(record->data, numbers, &request)) {
         return xstrdup("a record cannot be read");
@@ -146,7 +147,7 @@ static char *take_record(wal_scan_t *self, const etcd_record_t *record)
                           !numbers[PB_ETCD_ENTRY_TYPE] && may_change(request));
     case RECORD_STATE: self->commit = numbers[PB_ETCD_HARD_STATE_COMMIT]; return NULL;
     case RECORD_SNAPSHOT: take_snapshot(self, numbers[PB_ETCD_WAL_SNAPSHOT_INDEX]); return NULL;
-    default: return xasprintf("there is no record of type %" PRIu64, record->type);
+    default: return xasprintf("unknown record type %" PRIu64, record->type);
     }
 }
 
@@ -204,7 +205,7 @@ static int next_record(wal_scan_t *self, slice_t *rest, size_t offset, bool is_l
     uint64_t padding = field >> 63 ? (field >> 56) & 7 : 0;
     slice_t content = slice_skip(*rest, FRAME_BYTES);
     if (len + padding > content.len) {
-        *why = is_last ? NULL : "a record is cut off";
+        *why = is_last ? NULL : "a record is truncated";
         return 1;
     }
     content.len = len + padding;
@@ -227,7 +228,7 @@ char *wal_scan_segment(wal_scan_t *self, slice_t bytes, bool is_last)
     while (!error && next_record(self, &rest, offset, is_last, &record, &why) == 0) {
         bool is_first = offset == 0;
         if (is_first != (record.type == RECORD_CRC)) {
-            error = xstrdup("checksums begin at a wrong place");
+            error = xstrdup("the record that starts the checksum chain is missing or misplaced");
         } else if (!is_first) {
             error = take_record(self, &record);
         }

@@ -95,7 +95,7 @@ int store_fail(store_t *self, char **text_p)
     char *cause = with_real_path(self, *text_p);
     bool is_named = strstr(cause, self->path) != NULL;
     char *text = xasprintf("%s%s%s%s%s", is_named ? "" : self->path, is_named ? "" : ": ", cause,
-                           is_lost ? " (the table is missing or was cut short)" : "",
+                           is_lost ? " (the table is missing or truncated)" : "",
                            is_lost || error == KV_ECORRUPT ? DAMAGE_REMEDY : "");
     kv_fail(&self->kv, text);
     free(text);

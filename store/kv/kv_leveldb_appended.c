@@ -171,7 +171,7 @@ static int fail(store_t *self, int rc, char *text)
 int store_end_damaged(store_t *self)
 {
     return fail(self, KV_ECORRUPT,
-                xasprintf("%s: the row that names the end of the record log is damaged%s",
+                xasprintf("%s: the row that stores the end position of the record log is damaged%s",
                           self->path, DAMAGE_REMEDY));
 }
 

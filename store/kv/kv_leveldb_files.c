@@ -34,7 +34,8 @@ static int check_current(const char *path, char **names, size_t count, bool *is_
     }
     if (has_table && !has_current) {
         *error_p = xasprintf(
-            "%s: there are tables but no file CURRENT that lists them" DAMAGE_REMEDY, path);
+            "%s: the directory contains tables, but its CURRENT file is missing" DAMAGE_REMEDY,
+            path);
         return KV_ECORRUPT;
     }
     *is_new = !has_current;

@@ -67,7 +67,7 @@ static int read_current(store_inventory_t *self, const char *path, char **error_
     }
     if (strlen(text) != len || strncmp(text, prefix, sizeof prefix - 1) != 0 ||
         file_number(text + sizeof prefix - 1, "\n") == 0) {
-        return damaged(path, "CURRENT", "it does not name a MANIFEST", error_p);
+        return damaged(path, "CURRENT", "it does not refer to a MANIFEST file", error_p);
     }
     text[len - 1] = '\0';
     self->manifest_name = xstrdup(text);
@@ -85,7 +85,7 @@ static int read_manifest(store_inventory_t *self, const char *path, char **error
     rc = rc || bytes == 0 ? rc : io_map(io, file, bytes, &data);
     (void)io_close(io, &file); /* nothing was written */
     if (rc == -ENOENT) {
-        *error_p = xasprintf("%s/CURRENT names %s, which is missing" DAMAGE_REMEDY, path,
+        *error_p = xasprintf("%s/CURRENT refers to %s, which is missing" DAMAGE_REMEDY, path,
                              self->manifest_name);
         return KV_ECORRUPT;
     }

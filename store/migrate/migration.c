@@ -63,16 +63,16 @@ static int check_disk_space(migration_t *self, const char *from, const char *to,
     uint64_t needed = SPARE_BYTES + (copied < self->bytes ? self->bytes - copied : 0);
     struct statvfs disk;
     if (statvfs(to, &disk) != 0) {
-        return io_error(error, -errno, "cannot ask for the free space of %s", to);
+        return io_error(error, -errno, "cannot determine the free disk space for %s", to);
     }
     uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
     if (free_bytes >= needed) {
         return 0;
     }
-    *error =
-        xasprintf("%s: this version copies the store once, at its first start, which needs %" PRIu64
-                  " MiB of free disk space; there are %" PRIu64 " MiB",
-                  from, needed / MIB + 1, free_bytes / MIB);
+    *error = xasprintf(
+        "%s: this version migrates the store by copying it at first startup, which needs %" PRIu64
+        " MiB of free disk space; only %" PRIu64 " MiB are available",
+        from, needed / MIB + 1, free_bytes / MIB);
     return -ENOSPC;
 }
 
@@ -99,9 +99,9 @@ static int open_database(const kv_leveldb_cfg_t *cfg, const kv_read_only_cfg_t *
 /* Errors such as a malformed record do not come from LevelDB, so kv_error does not describe them. */
 static const char *reason(int rc)
 {
-    return rc == KV_ECORRUPT ? "what it holds is damaged"
-           : rc == KV_LATER  ? "no descriptor, no inode or no room to flush it"
-                             : "input or output failed";
+    return rc == KV_ECORRUPT ? "its data is damaged"
+           : rc == KV_LATER  ? "not enough disk space, inodes or file descriptors to flush it"
+                             : "I/O error";
 }
 
 static bool is_report_due(migration_t *self)
@@ -122,7 +122,7 @@ static int copy_rows(migration_t *self, kv_t *from, kv_t *to, const char *to_pat
     while (rc == KV_COPY_MORE) {
         rc = kv_copy_step(copy, BATCH_BYTES);
         if (rc == KV_COPY_MORE && is_report_due(self)) {
-            report(self, false, "the store is being copied",
+            report(self, false, "copying the store",
                    LOG_FIELDS(log_u64("rows", kv_copy_rows(copy)),
                               log_u64("mib", dir_bytes(to_path) / MIB),
                               log_u64("of-mib", self->bytes / MIB)));
@@ -145,9 +145,8 @@ static void log_key(void *context, legacy_finding_t finding, slice_t key)
         return;
     }
     report(self, true,
-           finding == LEGACY_KEY_RESURRECTED
-               ? "a deleted key had come back: it is deleted again"
-               : "a key may be one that was deleted and has come back",
+           finding == LEGACY_KEY_RESURRECTED ? "a deleted key had reappeared and was deleted again"
+                                             : "a key may have reappeared after it was deleted",
            LOG_FIELDS(log_slice("key", key)));
 }
 
@@ -168,13 +167,14 @@ static int repair_rows(migration_t *self, kv_t *kv, char **error)
     while (rc == MVCC_MORE_WORK) {
         rc = legacy_repair_step(repair, STEP_ROWS);
         if (rc == MVCC_MORE_WORK && is_report_due(self)) {
-            report(self, false, "the copy of the store is being checked",
+            report(self, false, "checking the copy of the store",
                    LOG_FIELDS(log_u64("rows", legacy_repair_result(repair)->scanned)));
         }
     }
     if (rc == 0 && repair) {
         const legacy_repair_result_t *found = legacy_repair_result(repair);
-        report(self, found->live > 0 || found->unverified > 0, "the copy of the store is checked",
+        report(self, found->live > 0 || found->unverified > 0,
+               "finished checking the copy of the store",
                LOG_FIELDS(log_u64("returned-keys", found->live),
                           log_u64("other-rows", found->others),
                           log_u64("doubtful-keys", found->unverified)));
@@ -182,8 +182,8 @@ static int repair_rows(migration_t *self, kv_t *kv, char **error)
     legacy_repair_destroy(&repair);
     rc = rc ? rc : kv_flush(kv);
     if (rc) {
-        *error = xasprintf("the copy of the store cannot be put right: %s (%s)", reason(rc),
-                           kv_error(kv));
+        *error =
+            xasprintf("cannot repair the copy of the store: %s (%s)", reason(rc), kv_error(kv));
     }
     return rc;
 }
@@ -203,7 +203,8 @@ static int make_copy(migration_t *self, migration_dir_t dir, const char *to_path
     rc = rc ? rc : open_database(&from_cfg, &read_only, &from, error);
     rc = rc ? rc : open_database(&to_cfg, NULL, &to, error);
     if (rc == 0) {
-        report(self, false, "the store was written by an older version: it is copied once",
+        report(self, false,
+               "the store was written by an older version: migrating it with a one-time copy",
                LOG_FIELDS(log_u64("mib", self->bytes / MIB)));
         self->next_report_us = clock_monotonic_us() + REPORT_INTERVAL_US;
         rc = copy_rows(self, from, to, to_path, error);

@@ -19,11 +19,11 @@
 static char *explain(const mvcc_t *self, int rc)
 {
     if (self->head.level > FEATURE_LEVEL) {
-        return xasprintf(
-            "the store has feature level %llu and this version knows %d: start a later one",
-            (unsigned long long)self->head.level, FEATURE_LEVEL);
+        return xasprintf("the store is at feature level %llu, but this version only supports up to "
+                         "%d: run a newer version",
+                         (unsigned long long)self->head.level, FEATURE_LEVEL);
     }
-    char *malformed = xasprintf("the store's own records are malformed (%d)" DAMAGE_REMEDY, rc);
+    char *malformed = xasprintf("the store's metadata is malformed (%d)" DAMAGE_REMEDY, rc);
     char *text = xstrdup(kv_error_or(self->kv, malformed));
     free(malformed);
     return text;

@@ -246,7 +246,7 @@ static int truncate_partial_write(record_log_t *self, char **error)
     record_growing_t *growing = &self->growing;
     int rc = growing->has_partial_write ? io_cut(self->io, growing->file, growing->end) : 0;
     if (rc < 0) {
-        return io_error(error, rc, "cutting %s", growing->content->path);
+        return io_error(error, rc, "truncating %s", growing->content->path);
     }
     growing->has_partial_write = false;
     return 0;
@@ -420,7 +420,7 @@ int record_log_write(record_log_t *self, record_log_end_t *end, char **error)
     *end = self->end;
     if (self->failed || self->has_invalid_row) {
         *error = xasprintf("%s: %s", self->path,
-                           self->failed ? "syncing the record log has failed before"
+                           self->failed ? "an earlier sync of the record log failed"
                                         : "a row of the record log is too large or out of order");
         return self->failed ? self->failed : -EINVAL;
     }
@@ -453,7 +453,8 @@ int record_log_write(record_log_t *self, record_log_end_t *end, char **error)
 int record_log_sync(record_log_t *self, char **error)
 {
     if (self->failed) {
-        return io_error(error, self->failed, "syncing the record log in %s, before", self->path);
+        return io_error(error, self->failed, "an earlier sync of the record log in %s failed",
+                        self->path);
     }
     int rc = sync_finished(self, error);
     if (rc == 0 && self->growing.file) {

@@ -275,7 +275,7 @@ int record_file_finished(record_file_t **self_p, io_t *io, io_file_t *file, cons
     *self_p = NULL;
     int rc = io_size(io, file, &bytes);
     if (rc < 0) {
-        return io_error(error, rc, "asking for the size of %s", path);
+        return io_error(error, rc, "getting the size of %s", path);
     }
     if (bytes == 0) {
         return 0;

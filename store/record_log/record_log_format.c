@@ -28,13 +28,13 @@ const char *record_file_header_check(slice_t file)
 {
     const record_file_header_t *self = (const void *)file.data;
     if (file.len < sizeof *self) {
-        return "it is too short for a file of the record log";
+        return "it is too short to be a record log file";
     }
     if (self->magic != FILE_MAGIC) {
-        return "it is no file of the record log";
+        return "it is not a record log file";
     }
     if (self->version != RECORD_LOG_VERSION) {
-        return "it was written in a format that this version does not know";
+        return "it was written in a format that this version does not support";
     }
     return self->check == CHECK_AFTER(self) ? NULL : "its header's checksum is wrong";
 }

@@ -212,7 +212,7 @@ static const char *parse(record_list_t *self, slice_t file)
     slice_t rest = slice(file.data, file.len - sizeof *end);
     const record_list_header_t *header = take(&rest, sizeof *header);
     if (header->magic != LIST_MAGIC || header->version != RECORD_LOG_VERSION) {
-        return "it was written in a format that this version does not know";
+        return "it was written in a format that this version does not support";
     }
     self->frame = header->frame;
     self->generation = header->generation;

@@ -79,7 +79,7 @@ static int read_list(record_recovery_t *self)
     const char *reason;
     int rc = record_list_read(&self->list, log->io, log->path, &reason, self->error);
     if (rc == 0 && self->list.frame > self->end.frame) {
-        reason = "it is newer than the store beside it";
+        reason = "it is newer than the LevelDB database";
     }
     if (reason) {
         char *path = record_list_path(log->path);
@@ -121,7 +121,9 @@ static const char *check_rows(const record_file_t *content, const record_frame_t
     }
     const record_frame_end_t *frame_end =
         (const void *)(content->data + frame->offset + frame->bytes - sizeof *frame_end);
-    return offset == end && check == frame_end->check ? NULL : "a frame's parts are not of one";
+    return offset == end && check == frame_end->check
+               ? NULL
+               : "a frame's checksum does not match its contents";
 }
 
 static int read_frames(const record_recovery_t *self, record_file_t *content, uint64_t size,
@@ -165,7 +167,7 @@ static int reopen(const record_recovery_t *self, io_file_t *file, const char *pa
     uint64_t size;
     int rc = io_size(log->io, file, &size);
     if (rc < 0) {
-        return io_error(self->error, rc, "asking for the size of %s", path);
+        return io_error(self->error, rc, "getting the size of %s", path);
     }
     uint64_t capacity = size > log->file_bytes ? size : log->file_bytes;
     rc = record_file_growing(content_p, log->io, file, path, first_frame, capacity, self->error);
@@ -227,7 +229,7 @@ static int use_finished(const record_recovery_t *self, const record_file_name_t 
     } else if (rc == 0 &&
                (content->first_frame != found->first_frame || content->last_frame != last_frame ||
                 (dead && dead->groups > content->trailer->groups))) {
-        rc = damaged(self, path, "its trailer is of another file");
+        rc = damaged(self, path, "its trailer belongs to another file");
     }
     free(path);
     if (rc < 0) {
@@ -408,7 +410,7 @@ int record_log_make_writable(record_log_t *self, char **error)
         rc = rc || !growing->has_partial_write ? rc : io_cut(self->io, growing->file, growing->end);
         rc = rc ? rc : io_sync(self->io, growing->file);
         if (rc < 0) {
-            return io_error(error, rc, "cutting %s", growing->content->path);
+            return io_error(error, rc, "truncating %s", growing->content->path);
         }
         growing->has_partial_write = false;
     }
@@ -448,8 +450,8 @@ static int recover(record_recovery_t *self)
         suspect_list(self);
     }
     if (rc == 0 && record_position_compare(log->last, self->end.last) > 0) {
-        rc =
-            damaged(self, log->path, "the record log has more rows than the store beside it knows");
+        rc = damaged(self, log->path,
+                     "the record log has more rows than the LevelDB database expects");
     }
     return rc ? rc : replay_all_deletions(self);
 }

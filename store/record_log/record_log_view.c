@@ -38,8 +38,7 @@ record_log_end_t record_log_view_end(const record_log_view_t *self)
 
 static int damaged(const record_log_view_t *self, const record_file_t *file)
 {
-    return record_log_damaged(self->log, file->path, "a row or its place in the index is wrong",
-                              NULL);
+    return record_log_damaged(self->log, file->path, "a row or its index entry is invalid", NULL);
 }
 
 int record_log_get(const record_log_view_t *self, record_position_t at, slice_t *value)

@@ -160,7 +160,7 @@ int wal_create(io_t *io, const char *dir, const wal_initial_t *initial, char **e
     }
     free(found.items);
     if (found.count > 0 || found.end.sequence != 0) {
-        *error = xasprintf("%s already holds a log", dir);
+        *error = xasprintf("%s already contains a write-ahead log", dir);
         return WAL_PRESENT;
     }
     rc = io_make_dir(io, dir);
@@ -179,10 +179,11 @@ static int read_file(io_t *io, io_file_t *file, const char *path, uint8_t **data
     uint64_t size;
     int rc = io_size(io, file, &size);
     if (rc < 0) {
-        return io_error(error, rc, "asking for the size of %s", path);
+        return io_error(error, rc, "getting the size of %s", path);
     }
     if (size > LIMIT_WAL_FILE_BYTES) {
-        *error = xasprintf("%s: %" PRIu64 " bytes is more than a log segment ever has", path, size);
+        *error = xasprintf("%s: %" PRIu64 " bytes exceeds the maximum size of a log segment", path,
+                           size);
         return WAL_CORRUPT;
     }
     *data_p = xrealloc(*data_p, (size_t)size + 1);
@@ -314,7 +315,7 @@ int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered
     if (skipped < found.count) {
         rc = read_segments(io, dir, found.items + skipped, found.count - skipped, recovered, error);
     } else if (found.count > 0 || found.end.sequence == 0) {
-        *error = xasprintf("%s holds no log", dir);
+        *error = xasprintf("%s contains no write-ahead log", dir);
         rc = WAL_ABSENT;
     }
     free(found.items);

@@ -153,7 +153,8 @@ int wal_header_decode(slice_t file, wal_header_t *self, uint32_t *seed, size_t *
         return corrupt(reason, "this is not a segment header");
     }
     if (get_u32(in + AT_VERSION) != WAL_FORMAT_VERSION) {
-        return corrupt(reason, "the segment was written in a format this version does not know");
+        return corrupt(reason,
+                       "the segment was written in a format that this version does not support");
     }
     size_t size = get_u32(in + AT_HEADER_BYTES);
     size_t configuration_len = get_u32(in + AT_CONFIGURATION_LEN);
@@ -266,7 +267,8 @@ static int judge_bad_header(slice_t file, uint64_t offset, uint32_t seed, const 
     if (stops_here || has_zero_sector(file, offset, end)) {
         return WAL_TORN;
     }
-    return corrupt(reason, "the batch header is damaged, and not by an unfinished write");
+    return corrupt(reason,
+                   "the batch header is damaged in a way that an interrupted write cannot explain");
 }
 
 static bool batch_body_is_valid(const uint8_t *in, size_t records_len, uint32_t chain)
@@ -304,7 +306,8 @@ int wal_batch_decode(slice_t file, uint64_t offset, uint32_t seed, uint32_t *cha
         if (stops_here || has_zero_sector(file, offset, offset + size)) {
             return WAL_TORN;
         }
-        return corrupt(reason, "the batch is damaged, and not by an unfinished write");
+        return corrupt(reason,
+                       "the batch is damaged in a way that an interrupted write cannot explain");
     }
     *records = slice(in + WAL_BATCH_HEADER_BYTES, batch->records_len);
     *chain = get_u32(in + B_CRC);
@@ -384,7 +387,7 @@ uint8_t *wal_record_snapshot(uint8_t *out, const msg_snap_mark_t *mark, bool kee
 static int take_snapshot(const uint8_t *in, size_t len, wal_record_t *record, const char **reason)
 {
     if (len <= GENERATION_BYTES || len > GENERATION_BYTES + LIMIT_WAL_CONFIGURATION_BYTES) {
-        return corrupt(reason, "a snapshot record has no configuration of a possible length");
+        return corrupt(reason, "a snapshot record's configuration has an invalid length");
     }
     const uint8_t *body = in + WAL_RECORD_HEADER_BYTES;
     record->index = get_u64(in + R_INDEX);
@@ -405,7 +408,7 @@ static int take_details(slice_t details, wal_record_t *record, const char **reas
     while ((rc = wire_next(&details, &field)) == 0) {
         if (field.number != PB_WAL_ENTRY_DETAILS_TIME_MS || field.type != 0 || field.value == 0 ||
             field.value > LIMIT_TIME_MS) {
-            return corrupt(reason, "an entry has details that this version does not know");
+            return corrupt(reason, "an entry has details that this version does not support");
         }
         record->time_ms = field.value;
     }
@@ -419,7 +422,7 @@ static int take_entry(const uint8_t *in, size_t len, wal_record_t *record, const
         return corrupt(reason, "an entry is of an unknown type");
     }
     if (details > len || (details > 0) != (record->type == WAL_RECORD_ENTRY_DETAILS)) {
-        return corrupt(reason, "an entry's details have no possible length");
+        return corrupt(reason, "an entry's details have an invalid length");
     }
     const uint8_t *body = in + WAL_RECORD_HEADER_BYTES;
     record->type = WAL_RECORD_ENTRY;

@@ -113,11 +113,11 @@ static int continue_log(wal_recovered_t *self, const wal_header_t *header, wal_f
         return refuse(fault, 0, "the segment belongs to another member or cluster");
     }
     if (header->previous_end != self->position || header->previous_crc != self->chain) {
-        return refuse(fault, 0, "the segment does not continue the one before");
+        return refuse(fault, 0, "the segment does not continue from the previous one");
     }
     if (header->term != self->term || header->vote != self->vote || header->commit < self->commit ||
         header->lsn != self->lsn || (!self->is_partial && !same_log(self, header))) {
-        return refuse(fault, 0, "the segment header contradicts the segment before");
+        return refuse(fault, 0, "the segment header contradicts the previous segment");
     }
     if (self->is_partial) {
         begin_log(self, header);
@@ -190,7 +190,7 @@ static const char *take_entry(wal_recovered_t *self, const wal_record_t *record)
         return "an entry replaces a committed one";
     }
     if (record->term == 0 || record->term > self->term) {
-        return "an entry's term is above the member's";
+        return "an entry's term is zero or higher than the member's term";
     }
     if (record->entry_type == ENTRY_CONFIGURATION && record->payload.len == 0) {
         return "a configuration entry is empty";
@@ -211,7 +211,7 @@ static const char *take_entry(wal_recovered_t *self, const wal_record_t *record)
     }
     cut_entries(self, record->index);
     if (record->term < wal_recovered_last_term(self)) {
-        return "an entry's term is lower than that of the entry before";
+        return "an entry's term is lower than that of the previous entry";
     }
     add_entry(self, record);
     return NULL;
@@ -284,10 +284,10 @@ static const char *take_snapshot(wal_recovered_t *self, const wal_record_t *reco
         return "a snapshot replaces committed entries";
     }
     if (record->term == 0 || record->term > self->term) {
-        return "a snapshot's term is above the member's";
+        return "a snapshot's term is zero or higher than the member's term";
     }
     if (record->generation <= self->generation) {
-        return "the store's generation goes back";
+        return "the store's generation does not increase";
     }
     /* Below the base, or while the log can't be told: older segments are deleted, and this record would
      * have gone as well but for a crash. Then there is nothing to compare it with. */
@@ -314,7 +314,7 @@ static const char *take_snapshot(wal_recovered_t *self, const wal_record_t *reco
 static const char *take_hardstate(wal_recovered_t *self, const wal_record_t *record)
 {
     if (record->term < self->term) {
-        return "the member's term goes back";
+        return "the member's term decreases";
     }
     if (record->term == self->term && self->vote != 0 && record->vote != self->vote) {
         return "the member's vote changes within a term";
@@ -350,10 +350,10 @@ static const char *take_batch(wal_recovered_t *self, const wal_batch_t *batch, s
         return reason;
     }
     if (count != batch->records) {
-        return "the batch does not hold as many records as it says";
+        return "the number of records in the batch does not match its header";
     }
     if (batch->lsn < self->lsn) {
-        return "the log sequence number goes back";
+        return "the log sequence number decreases";
     }
     if (!self->is_partial && batch->commit > wal_recovered_last_index(self)) {
         return "the commit index is beyond the end of the log";
@@ -418,10 +418,10 @@ int wal_recover_segment(wal_recovered_t *self, slice_t file, uint64_t sequence, 
         return refuse(fault, 0, reason);
     }
     if (header.sequence != sequence) {
-        return refuse(fault, 0, "the segment is not the one its name says");
+        return refuse(fault, 0, "the segment's sequence number does not match its file name");
     }
     if (file.len < header.segment_bytes) {
-        return refuse(fault, file.len, "the file is shorter than when it was made");
+        return refuse(fault, file.len, "the file is shorter than when it was created");
     }
     if (contradicts_itself(&header)) {
         return refuse(fault, 0, "the segment header contradicts itself");

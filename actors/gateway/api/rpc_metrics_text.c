@@ -201,8 +201,8 @@ static void print_clients(buf_t *out, const rpc_metrics_t *const *blocks, size_t
         }
     }
     metrics_text_head(out, "etcd_server_client_requests_total", "counter",
-                      "Calls by what clients name as their version; \"unknown\" = they name none, "
-                      "\"other\" = there were too many before.");
+                      "Client requests by the API version that the client reports: \"unknown\" if "
+                      "it reports none, \"other\" once there are too many distinct versions.");
     for (unsigned i = 0; i < client_count; i++) {
         print_client(out, "unary", clients[i].version, clients[i].unary);
         print_client(out, "stream", clients[i].version, clients[i].stream);

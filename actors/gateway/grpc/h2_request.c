@@ -284,7 +284,7 @@ void h2_request_begin(h2_conn_t *conn, int32_t id, bool ended)
     }
     if (conn->site && conn->site->is_http_only) {
         h2_response_fail(conn, stream, GRPC_UNIMPLEMENTED,
-                         slice_str("there is no gRPC on this port, only HTTP"));
+                         slice_str("this port serves only HTTP, not gRPC"));
         return;
     }
     if (!conn->headers.is_call) {

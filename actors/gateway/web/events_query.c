@@ -25,7 +25,7 @@ static const char *read_keys(events_query_parser_t *self, slice_t name, bool is_
 {
     native_subscription_t read;
     if (self->has_keys) {
-        return "only one prefix or key at a time: open a stream for each";
+        return "only one prefix or key is allowed: open a separate stream for each";
     }
     if (is_exact && name.len == 0) {
         return "key is empty";
@@ -42,7 +42,7 @@ static const char *read_revision(events_query_parser_t *self, slice_t value)
     uint64_t revision = 0;
     bool is_now = slice_equal(value, slice_str("now"));
     if (!is_now && (!read_number(value, INT64_MAX, &revision) || revision == 0)) {
-        return "rev is the first revision that is wanted, from 1 on, or now";
+        return "rev must be a start revision (1 or higher) or now";
     }
     self->has_revision = true;
     self->out->next = (int64_t)revision;
@@ -63,20 +63,20 @@ static const char *read_pair(events_query_parser_t *self, slice_t name, slice_t 
     if (slice_equal(name, slice_str("prev"))) {
         self->out->with_previous = slice_equal(value, slice_str("true"));
         bool is_valid = self->out->with_previous || slice_equal(value, slice_str("false"));
-        return is_valid ? NULL : "prev is true or false";
+        return is_valid ? NULL : "prev must be true or false";
     }
     if (slice_equal(name, slice_str("cluster"))) {
         bool is_valid = read_number(value, UINT64_MAX, &self->out->cluster_id);
-        return is_valid ? NULL : "cluster is the cluster_id of an earlier event";
+        return is_valid ? NULL : "cluster must be the cluster_id of an earlier event";
     }
-    return "unknown parameter; there are prefix, key, rev, prev and cluster";
+    return "unknown parameter; valid parameters are prefix, key, rev, prev and cluster";
 }
 
 static const char *read_last_id(events_query_parser_t *self, slice_t last_id)
 {
     uint64_t revision = 0;
     if (!read_number(last_id, INT64_MAX - 1, &revision)) {
-        return "Last-Event-ID is none of this server";
+        return "Last-Event-ID is not a valid event ID";
     }
     self->has_revision = revision > 0;
     self->out->next = (int64_t)revision + 1;
@@ -98,7 +98,7 @@ const char *events_query_read(events_query_t *self, slice_t query, slice_t last_
         error = read_last_id(&parser, last_id);
     }
     if (!error && !parser.has_keys) {
-        error = "prefix or key is missing, as in /v3/events?prefix=/services/";
+        error = "prefix or key is required, for example /v3/events?prefix=/services/";
     }
     self->wants_snapshot = !parser.has_revision;
     return error;

@@ -7,7 +7,9 @@ void http1_open_websocket(http1_conn_t *self)
     exchange_t *x = &self->exchange;
     if (!websocket_accept(&x->fields, &x->response_fields)) {
         exchange_add_header(x, "Sec-WebSocket-Version", "13");
-        exchange_fail(x, 400, "400 Bad Request: a WebSocket of version 13 has a key");
+        exchange_fail(x, 400,
+                      "400 Bad Request: a WebSocket handshake requires Sec-WebSocket-Version 13 "
+                      "and a valid Sec-WebSocket-Key");
         return;
     }
     buf_t *out = byte_queue_end(&self->out);

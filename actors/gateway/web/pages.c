@@ -74,7 +74,8 @@ static bool require_root(exchange_t *x)
     api_t *api = pages_of(x)->env->api;
     if (!api_knows_users(api)) {
         exchange_respond_text(x, 503,
-                              "the member joins or starts, and does not know yet who may see this");
+                              "this member is still starting or joining the cluster and cannot "
+                              "check permissions yet");
         return false;
     }
     api_error_t error = api_check_root(api, page_token(x), x->client_name, x->now_us);

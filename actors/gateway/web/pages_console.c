@@ -104,8 +104,8 @@ void console_filter(exchange_t *x, bool is_browser)
         buf_deinit(&copy);
     }
     if (is_browser && !only_reads(x) && !may_write(pages)) {
-        static const char text[] = "the console is read-only: users are not enforced, and "
-                                   "--console=write is not given";
+        static const char text[] = "the console is read-only: to allow writes, enable "
+                                   "authentication or start the member with --console=write";
         buf_t body = {0};
         json_writer_t json = {.out = &body};
         json_write_open(&json, NULL, '{');
@@ -176,7 +176,8 @@ void page_console_session(exchange_t *x)
     api_error_t error =
         is_login ? api_find_user(pages_of(x)->env->api, token, NULL, x->now_us, &user) : API_NONE;
     if (x->is_cross_origin) {
-        exchange_respond_text(x, 403, "only the console itself may do that");
+        exchange_respond_text(x, 403,
+                              "cross-origin requests cannot log in to or out of the console");
     } else if (error || (is_login && user.len == 0)) {
         exchange_respond_text(x, 401, api_error_text(error ? error : API_USER_EMPTY));
     } else {

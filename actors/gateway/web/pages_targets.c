@@ -197,7 +197,7 @@ static void answer(exchange_t *x)
         exchange_begin(x, 200, "application/json");
         continue_response(x);
     } else if (x->now_us >= self->due_us || x->is_draining) {
-        exchange_respond_text(x, 503, "the services are not known yet");
+        exchange_respond_text(x, 503, "the list of services has not been loaded yet");
     } else if (!self->waiter.self_p) {
         directory_feed_wait(self->env->services, &self->waiter);
         exchange_set_timer(x, self->due_us);

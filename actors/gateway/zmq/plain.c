@@ -42,13 +42,12 @@ const char *plain_validate(slice_t subscription)
         return native_subscription_read(subscription, &read, NULL) ? PLAIN_HINT : NULL;
     }
     if (subscription.len < 2 || subscription.data[subscription.len - 1] != STAR) {
-        return "a subscription is K, the beginning of the keys, and a * at the end";
+        return "a subscription must consist of K, a key prefix and a final *";
     }
     slice_t prefix = slice(subscription.data + 1, subscription.len - 2);
     for (; prefix.len > 0; prefix = slice_skip(prefix, 1)) {
         if (prefix.data[0] == STAR || (prefix.data[0] == ESCAPE && !is_escape(prefix))) {
-            return "within a subscription * is written %2A, and % is written %25; nothing else is "
-                   "escaped";
+            return "in a key prefix, write * as %2A and % as %25; no other escapes are allowed";
         }
     }
     return NULL;

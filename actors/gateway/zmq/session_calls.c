@@ -261,8 +261,9 @@ static void take_request(sessions_t *self, session_t *session, session_request_t
         session_deliver(self, request);
     } else if (!session_wait(self, session, request)) {
         bytes_unref(&request->body);
-        end_call(self, request->call, GRPC_RESOURCE_EXHAUSTED,
-                 "quoral: too many requests wait for the client to take its answers");
+        end_call(
+            self, request->call, GRPC_RESOURCE_EXHAUSTED,
+            "quoral: too many requests are queued because the client is not reading its responses");
     }
 }
 

@@ -139,12 +139,11 @@ static void refuse(connection_kind_t kind)
                    log_u64("native-clients", admission.open[CONNECTION_NATIVE]),
                    log_u64("subscribers", admission.open[CONNECTION_SUBSCRIBER]),
                    log_u64("members", admission.open[CONNECTION_PEER]));
-    admission.cfg.log(
-        admission.cfg.log_context, LEVEL_WARN,
-        "too many connections for the limit of open files: new ones are refused until "
-        "others end; a "
-        "higher hard limit admits more (LimitNOFILE= of systemd, ulimit -Hn)",
-        fields);
+    admission.cfg.log(admission.cfg.log_context, LEVEL_WARN,
+                      "too many connections for the limit on open files: new connections are "
+                      "refused until others close; to allow more, raise the hard limit "
+                      "(LimitNOFILE= in systemd, or ulimit -Hn)",
+                      fields);
 }
 
 /* Requires the lock. */

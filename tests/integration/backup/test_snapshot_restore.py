@@ -101,7 +101,7 @@ def test_damaged_snapshots_are_refused(build, etcd, directory, seed):
         flipped[rng.randrange(len(flipped))] ^= 1 << rng.randrange(8)
         assert "expected sha256" in error_for(flipped)
     assert "snapshot missing hash but --skip-hash-check=false" in error_for(content[:-32])
-    assert "it was cut off" in error_for(content[:8192], "--skip-hash-check")
+    assert "is truncated after" in error_for(content[:8192], "--skip-hash-check")
     assert "invalid database" in error_for(b"some text", "--skip-hash-check")
     assert "invalid database" in error_for(b"", "--skip-hash-check")
 

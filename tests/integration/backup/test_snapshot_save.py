@@ -125,7 +125,7 @@ def test_stalled_clients_use_up_the_limit_but_do_not_block_writes(large, client,
         resources.defer(stream.cancel)
         next(stream)
     refused = ctl.run("snapshot", "save", path)
-    assert refused.returncode == REFUSED and "as many snapshots as it may" in refused.stderr
+    assert refused.returncode == REFUSED and "the maximum number of snapshots" in refused.stderr
     client.put("meanwhile")
     for stream in stalled:
         stream.cancel()
@@ -175,7 +175,7 @@ def scheduled(new_member, directory):
 @pytest.mark.smoke
 def test_scheduled_backups_are_rotated(build, scheduled):
     member, backups = scheduled
-    assert member.log_entries("--backup-dir is on the disk of the data")
+    assert member.log_entries("--backup-dir is on the same disk as the data")
     Client(member).put("key", "value")
     seen = set()
     wait_until("four backups were made", lambda: seen.update(backups_in(backups)) or len(seen) >= 4)

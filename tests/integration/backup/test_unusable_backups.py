@@ -40,7 +40,7 @@ def test_cause_is_named(build, member, directory, source):
                Ctl(build.ctl, member).command + ["restore", "--prefix=a", "--from"]]
     cases = {
         "is empty": b"",
-        "is truncated: it was cut off after 8224 of %d bytes" % (len(content) - 32): content[:8224],
+        "is truncated after 8224 of %d bytes" % (len(content) - 32): content[:8224],
         "is compressed with gzip": gzip.compress(content),
         "is compressed with bzip2": bz2.compress(content),
         "is compressed with xz": lzma.compress(content, preset=0),

@@ -38,7 +38,7 @@ def test_missing_members_are_reported(build, cluster):
     asked, hanging, down = cluster.members
     hanging.pause()
     wait_until("a paused member is missing",
-               lambda: re.search("not answered|cannot be", overview(build, asked)["m1"]["missing"]))
+               lambda: re.search("did not respond|cannot be", overview(build, asked)["m1"]["missing"]))
     hanging.process.send_signal(signal.SIGCONT)
     down.kill()
     wait_until("a killed member is missing", lambda: "cannot be reached" in overview(build, asked)["m2"]["missing"])
@@ -46,4 +46,4 @@ def test_missing_members_are_reported(build, cluster):
     wait_until("the last member reports that it has no leader",
                lambda: [problem["what"] for problem in overview(build, asked)["m0"]["problems"]] == ["no leader"])
     text = Ctl(build.ctl, asked)("endpoint", "overview")
-    assert re.search(r"^m2 +missing$", text, re.M) and "m0: no leader. More than half" in text
+    assert re.search(r"^m2 +missing$", text, re.M) and "m0: no leader. A majority" in text

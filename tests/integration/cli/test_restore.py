@@ -81,7 +81,7 @@ def test_concurrent_write_aborts_the_restore(client, ctl, seed):
     process.stdout.readline()
     client.put("/a/busy", "")
     _, error = process.communicate(timeout=support.PATIENCE_S)
-    assert process.returncode == 1 and "somebody has changed keys under the prefix meanwhile" in error
+    assert process.returncode == 1 and "keys under the prefix were modified concurrently" in error
     assert not differing(state(client)[1], {**before, b"/a/busy": (b"", 0)})
 
 

@@ -89,8 +89,8 @@ def test_joining_member_must_match_the_cluster(new_cluster):
         ("m0=%s" % dead, "cannot fetch cluster info from peer urls: could not retrieve cluster information from the "
                          "given URLs (%s: Connection refused)" % dead),
         (initial_cluster([first, second]),
-         "member count is unequal; the cluster's members are %s; none of them has this member's peer URLs: add it "
-         "first, with `member add n1 --peer-urls=%s`" % (listed, joiners[1].peer_url)),
+         "member count is unequal; the cluster's members are %s; none of them has this member's peer URLs: add "
+         "this member first, with `member add n1 --peer-urls=%s`" % (listed, joiners[1].peer_url)),
         (initial_cluster([first]), "unmatched member while checking PeerURLs")]
     for own, (initial, _) in zip(joiners, cases):  # at once, since each keeps asking for five seconds
         own.extra = cluster.flags(own, initial + "," + initial_cluster([own]), "existing")
@@ -113,7 +113,7 @@ def test_removed_member_is_told_each_step_of_rejoining(new_cluster):
     ends(back, REMOVED + "; to bring it back", code=1)
     change(cluster, "MemberAdd", rpc.MemberAddRequest(peerURLs=[back.peer_url]))
     back.start(wait=False)
-    ends(back, REMOVED + " and then added again, under another id: start it with an empty data directory and "
+    ends(back, REMOVED + " and then added again with a different ID: start it with an empty data directory and "
          "--initial-cluster-state=existing", code=1)
     back.extra += CALM + ["--initial-cluster-state=existing"]
     back.start()
@@ -123,7 +123,7 @@ def test_removed_member_is_told_each_step_of_rejoining(new_cluster):
     change(cluster, "MemberAdd", rpc.MemberAddRequest(peerURLs=[new.peer_url]))
     new.extra = cluster.flags(new, "%s,m3=%s" % (initial, new.peer_url), "new")
     new.start(wait=False)
-    ends(new, "this member was added to a cluster that runs", code=1)
+    ends(new, "this member was added to a running cluster", code=1)
     new.extra.append("--initial-cluster-state=existing")
     new.start()
 

@@ -48,7 +48,7 @@ def add_unreachable(cluster, learner):
     new = relay.RelayedServer(cluster.binary, os.path.join(cluster.directory, "new"), "new").enable_zeromq()
     membership.change(cluster, "MemberAdd", rpc.MemberAddRequest(peerURLs=[new.peer_url], isLearner=learner))
     new.extra += cluster.flags(new, initial_cluster(cluster.members + [new]), "existing")
-    new.start(wait=False).wait_for_log("made a member that joins a cluster")
+    new.start(wait=False).wait_for_log("initialized a member to join an existing cluster")
     return new
 
 

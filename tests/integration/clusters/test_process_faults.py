@@ -78,8 +78,8 @@ def test_leader_hands_over_on_sigterm(options, directory):
                 leader = world.leader()
                 term = world.term(leader)
                 assert leader.terminate()[0] == 0
-                handover, = leader.log_entries("hands the leadership over")
-                assert not membership.log_has(leader, "the leadership was not taken over")
+                handover, = leader.log_entries("transferring leadership")
+                assert not membership.log_has(leader, "leadership transfer timed out")
                 status = world.members[world.leader(world.servers(leader))].status()
                 assert (status.header.member_id, status.raftTerm) == (int(handover["target"], 16), term + 1)
                 world.restart(leader)

@@ -111,7 +111,7 @@ def join(cluster, name, learner=False):
     new.extra += cluster.flags(new, initial_cluster(cluster.members + [new]), "existing") + [NOT_STRICT]
     new.start(wait=False)
     if learner:
-        new.wait_for_log("made a member that joins a cluster")
+        new.wait_for_log("initialized a member to join an existing cluster")
         member_id = next(m.ID for m in cluster.list(cluster.leader()) if new.peer_url in m.peerURLs)
         change(cluster, "MemberPromote", rpc.MemberPromoteRequest(ID=member_id))
     new.wait_ready(support.PATIENCE_S)
@@ -125,6 +125,6 @@ def remove(cluster, member):
     cluster.members.remove(member)
     change(cluster, "MemberRemove", rpc.MemberRemoveRequest(ID=member_id))
     ends(member, REMOVED, code=0)
-    assert log_has(member, "this member ends itself") and not log_has(member, "received signal")
+    assert log_has(member, "this member cannot continue") and not log_has(member, "received signal")
     disconnect(cluster, member)
     cluster.leader()

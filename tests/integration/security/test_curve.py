@@ -273,7 +273,7 @@ def test_peers_without_an_allowed_key_are_refused(build, directory):
     zmtp2_is_refused(member)
     wrong = Client(member, keys.pair(other.label), keys.public("stranger"))
     wrong.event(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL)
-    wait_log(member, "refused a connection that was made for another server's key")
+    wait_log(member, "refused a connection that expected a different server key")
     wrong.close()
     begin = time.monotonic()
     for _ in range(20):
@@ -292,9 +292,9 @@ def plain_member(cluster, member, other, leader):
     member.kill()
     member.extra = member.plain
     member.start(wait=False)
-    wait_log(member, "the other side demands CURVE")
-    wait_log(member, "refused a connection with CURVE, for which there is no key here")
-    wait_log(leader, "the other side does not speak CURVE")
+    wait_log(member, "the other side requires CURVE")
+    wait_log(member, "refused a connection with CURVE: no CURVE key is configured for this port")
+    wait_log(leader, "the other side does not use CURVE")
     wait_log(other, "refused a connection without CURVE")
     if metric_when_up(member, FAILED) == 0:
         support.fail("a plain member counts no failed handshakes")
@@ -454,8 +454,8 @@ def test_curve_subscriber_of_a_member_without_keys_is_refused(side):
     server.extra = server.extra[:2]
     server.start()
     connect_until_logged(lambda: side.knock("alice", side.publish_port), server,
-                         "refused a connection with CURVE, for which there is no key here")
-    wait_log(server, "refused a connection with CURVE, for which there is no key here", address="127.0.0.1")
+                         "refused a connection with CURVE: no CURVE key is configured for this port")
+    wait_log(server, "refused a connection with CURVE: no CURVE key is configured for this port", address="127.0.0.1")
     Cluster.wait("the failure is counted", lambda: server.metric("quoral_native_handshakes_failed_total") >= 1)
 
 
@@ -717,10 +717,10 @@ def test_invalid_key_files_are_skipped(build, directory):
     for member in cluster.members:
         wait_metric(member, SKIPPED, 9)
         wait_metric(member, ALLOWED_KEYS, 3)
-        wait_log(member, "skipped a certificate file", file="twice", error="its key is the one of m1")
+        wait_log(member, "skipped a certificate file", file="twice", error="the file contains the same key as m1")
         wait_log(member, "skipped a certificate file", file="m2_secret",
-                 error="it holds a secret key, which does not belong here")
-        wait_log(member, "skipped a certificate file", file="bad-empty", error="it is empty")
+                 error="the file contains a secret key; only public keys belong in this directory")
+        wait_log(member, "skipped a certificate file", file="bad-empty", error="the file is empty")
     # The first of two with one key goes: the second counts, and nobody is revoked.
     keys.revoke("m1")
     for member in cluster.members:
@@ -729,7 +729,7 @@ def test_invalid_key_files_are_skipped(build, directory):
     put(cluster, leader, 5)
     os.rename(keys.allowed, keys.allowed + "-away")
     for member in cluster.members:
-        wait_log(member, "cannot read the allowed keys: those read before stay in force")
+        wait_log(member, "cannot read the allowed keys: the previously loaded keys remain in effect")
     put(cluster, leader, 5)
     Client(leader, keys.pair("m2"), keys.public(leader.label)).let_in()
     # The members have scanned the directory several times by now.
@@ -764,9 +764,9 @@ def test_invalid_keys_are_reported_at_startup(build, directory):
         (["--peer-curve-secret-key=/nowhere", "--peer-curve-allowed-keys=" + keys.allowed], "No such file"),
         (["--peer-curve-secret-key=" + own, "--peer-curve-allowed-keys=/nowhere"], "No such file"),
         (["--peer-curve-secret-key=" + os.path.join(keys.own, "a"), "--peer-curve-allowed-keys=" + keys.allowed],
-         "it holds no secret key"),
+         "the file contains no secret key"),
         (["--peer-curve-secret-key=" + os.path.join(keys.own, "mixed"), "--peer-curve-allowed-keys=" + keys.allowed],
-         "its public key does not belong to its secret key"),
+         "the public key does not match the secret key"),
     ]
     for flags, text in cases:
         server = support.Server(build.server, os.path.join(directory, "data"), flags)

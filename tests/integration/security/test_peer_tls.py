@@ -19,7 +19,7 @@ from harness.tls_clients import read
 from harness.tls_server import LOCAL, PeerTlsServer, client_flags, pair_flags, peer_flags
 
 HANDSHAKES = 'quoral_peer_tls_handshakes_total{result="%s"}'
-CLOSED = "it has closed the connection after the TLS handshake"
+CLOSED = "the peer closed the connection after the TLS handshake"
 
 # The name of a member that tries to join -> the error that the cluster logs, and the error that it logs itself.
 REFUSED = {
@@ -208,7 +208,7 @@ def test_cluster_moves_to_https_and_to_a_new_ca_under_load(new_cluster, director
     for member in cluster.members:
         restart(cluster, writer, member, "https")
         files.trust(new)
-    cluster.members[0].wait_for_log("read the changed TLS files for peers")
+    cluster.members[0].wait_for_log("reloaded the changed TLS files for peers")
     assert all(url.startswith("https://") for member in cluster.list(cluster.members[0]) for url in member.peerURLs)
     writer.stop()
     assert not writer.failures

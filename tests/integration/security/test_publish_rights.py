@@ -328,7 +328,7 @@ def test_subscriber_resumes_after_a_restart_until_its_key_is_revoked(site):
     site.token = site.call("auth/authenticate", name="root", password="root")["token"]
     expect_change(site, bob, b"K/b/*", b"/b/x")
     site.keys.revoke("bob")
-    site.member.wait_for_log("some are revoked")
+    site.member.wait_for_log("some were revoked")
     with contextlib.closing(Subscriber(site, "root", b"K/b/*")) as root:
         root.expect(b"K/b/*")
         root.reach(b"K/b/*", site.put(b"/b/x", b"classified"))

@@ -228,7 +228,7 @@ def test_member_writes_and_flushes_while_all_kinds_overflow(build, limit):
     for kind in KINDS:
         wait_until(kind + " are admitted again", lambda: is_admitted(member, kind))
     check_refusals_are_counted(member)
-    lines = member.log_since_start().count(b"too many connections for the limit of open files")
+    lines = member.log_since_start().count(b"too many connections for the limit on open files")
     assert 1 <= lines <= 10 + (time.monotonic() - member.began) // 6  # the line is repeated after a minute
     member.terminate()
     last = writer.puts - 1
@@ -239,7 +239,7 @@ def test_start_names_the_limit_that_it_needs(build):
     member = Member(build.server, 200).start(wait=False)
     assert member.process.wait(WAIT_S) == 1
     member.stop()
-    member.limit = int(re.search(rb"needs (\d+): raise it", member.log_since_start())[1])
+    member.limit = int(re.search(rb"needs (\d+): raise the limit", member.log_since_start())[1])
     member.start()
     for kind in KINDS:
         few = open_connections(member, kind, FEW)

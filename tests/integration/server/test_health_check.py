@@ -37,7 +37,7 @@ def wait_until_healthy(build):
     """The check gives up after four seconds, which a busy machine may exceed."""
     def answer():
         status, text = ask(build)
-        return "does not answer" not in text and (status, json.loads(text))
+        return "does not respond" not in text and (status, json.loads(text))
 
     assert support.wait_until("the member answers", answer) == (0, {"health": "true", "reason": ""})
 
@@ -76,7 +76,7 @@ def test_check_explains_that_it_needs_the_variable(build):
 
 def test_check_fails_without_a_member(build):
     status, text = ask(build)
-    assert status == 1 and "no member serves" in text
+    assert status == 1 and "no member is listening" in text
 
 
 @pytest.mark.smoke
@@ -99,4 +99,4 @@ def test_check_reports_a_member_that_hangs(build, new_member, is_backlog_full):
     if is_backlog_full:
         fill_backlog()
     status, text = ask(build)
-    assert status == 1 and "does not answer" in text
+    assert status == 1 and "does not respond" in text

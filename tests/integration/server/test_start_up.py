@@ -152,7 +152,7 @@ def test_wal_dir_holds_the_log_and_is_required_afterwards(build, directory):
     code, text = run(build.server, [], directory + "/split", {
         "ETCD_DATA_DIR": ".", "ETCD_LISTEN_CLIENT_URLS": split.url, "ETCD_ADVERTISE_CLIENT_URLS": split.url,
         "ETCD_LISTEN_PEER_URLS": split.listen_peer_url})
-    check(code == 1 and "there is no log in" in text, "a start without the log: %r %s" % (code, text))
+    check(code == 1 and "there is no write-ahead log in" in text, "a start without the log: %r %s" % (code, text))
     split.start()
     check(get(split).count == 1, "data after a start without the log")
 

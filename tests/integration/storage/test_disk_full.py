@@ -21,8 +21,8 @@ pytestmark = pytest.mark.isolated
 
 LARGE = (4000, 16000)  # bytes of a value
 SEGMENT = 16 << 20  # of the log
-WARNING = "no room on the disk for the next segment"
-PUT_OFF = b"the store could not begin a flush"
+WARNING = "not enough disk space for the next write-ahead log segment"
+PUT_OFF = b"cannot flush the store: not enough"
 FIRST, SECOND = "0000000000000001.wal", "0000000000000002.wal"
 WORDS = ("no space left on device", "disk full", "disk is full", "enospc")
 

@@ -183,7 +183,7 @@ def test_damage_to_any_file_after_a_clean_stop_is_detected_or_harmless(new_membe
 
 def test_wrong_wal_dir_is_refused(copy):
     copy.server.extra.append("--wal-dir=" + os.path.dirname(copy.directory) + "/elsewhere/wal")
-    copy.expect_refusal("--wal-dir may be wrong")
+    copy.expect_refusal("--wal-dir is wrong")
 
 
 def test_missing_store_is_refused(copy):

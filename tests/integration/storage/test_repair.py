@@ -147,7 +147,7 @@ def test_diverged_leader_hands_over_and_is_repaired(damage):
     damaged.target.start()
 
     def has_handed_over():
-        if membership.log_has(damaged.target, "hands the leadership over"):
+        if membership.log_has(damaged.target, "transferring leadership"):
             return True
         move = rpc.MoveLeaderRequest(targetID=damaged.cluster.id_of(damaged.target))
         leader = damaged.cluster.leader()

@@ -17,8 +17,9 @@ FLAGS = ["--auto-compaction-retention=%ds" % RETENTION_S, "--corrupt-check-time=
          "--feature-gates=InitialCorruptCheck=true", "--quota-backend-bytes=%d" % QUOTA_BYTES]
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
 CANNOT_COMPARE = b"too few members could be compared"
-ARE_EQUAL = b"the members' stores hold the same"
-FALSE_ALARMS = [b"the members' stores differ", b"store differs from what most members have",
+ARE_EQUAL = b"the members' stores are consistent"
+FALSE_ALARMS = [b"the members' stores differ", b"store has diverged from the majority",
+                b"store differs from what most members have",  # the text up to version 0.8.0
                 b"an alarm has been raised"]
 
 

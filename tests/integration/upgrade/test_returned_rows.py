@@ -64,7 +64,7 @@ def test_single_member_deletes_provably_stale_keys_and_reports_the_rest(build, n
     member.binary = build.server
     for _ in range(2):
         wait_for_keys(member.start(), {"old", "new", "last", "unknown"})
-        member.wait_for_log('no other member knows","keys":')
+        member.wait_for_log('no other member can verify them","keys":')
         member.terminate()
     Client(member.start()).delete("unknown")  # as the manual advises
     wait_for_keys(member, {"old", "new", "last"})

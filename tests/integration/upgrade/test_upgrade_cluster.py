@@ -26,8 +26,10 @@ WRITES = 15  # through each member, between two steps
 TIMING = ["--heartbeat-interval=100", "--election-timeout=3000"]
 # What released servers log about data that is too new for them.
 TOO_NEW = re.compile("is not one that this version can apply|the store's own records are malformed|"
+                     "cannot be applied by this version|the store's metadata is malformed|"
                      "a record has unknown flags|raises the cluster's feature level above")
-REFUSED = re.compile(rb'"refused a message from a peer".*its version has feature level [0-9] and the cluster [1-9]')
+REFUSED = re.compile(rb'"refused a message from a peer".*'
+                     rb'the sender only supports feature level [0-9], but the cluster is at level [1-9]')
 
 # A span of time, the member that was restarted in it (or None), and whether the leader changed.
 Phase = collections.namedtuple("Phase", "begin end member new_leader")

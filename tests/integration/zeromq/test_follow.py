@@ -111,7 +111,7 @@ def test_large_value_shows_as_a_gap(member, store):
 
 
 def test_malformed_subscription_gets_a_hint(member):
-    assert Subscriber(member, b"K/a/").next() == [b"a subscription is K, the beginning of the keys, and a * at the end"]
+    assert Subscriber(member, b"K/a/").next() == [b"a subscription must consist of K, a key prefix and a final *"]
 
 
 def test_enabling_authentication_ends_the_subscription(member):

@@ -41,24 +41,24 @@ TEST(test_everything_else_is_refused)
         slice_t content;
         const char *error;
     } cases[] = {
-        {BYTES("\xff\xfe\0\0a\0\0\0"), "it is UTF-32; save it as UTF-8"},
-        {BYTES("\0\0\xfe\xff\0\0\0a"), "it is UTF-32; save it as UTF-8"},
+        {BYTES("\xff\xfe\0\0a\0\0\0"), "the file is UTF-32; save it as UTF-8"},
+        {BYTES("\0\0\xfe\xff\0\0\0a"), "the file is UTF-32; save it as UTF-8"},
         {BYTES("\xff\xfe"
                "a"),
-         "it is UTF-16 and ends within a character"},
+         "the file is UTF-16 and ends in the middle of a character"},
         {BYTES("\xff\xfe\x3d\xd8"
                "a\0"),
-         "it is damaged UTF-16"},
-        {BYTES("\xff\xfe\x3d\xd8"), "it is UTF-16 and ends within a character"},
+         "the file contains invalid UTF-16"},
+        {BYTES("\xff\xfe\x3d\xd8"), "the file is UTF-16 and ends in the middle of a character"},
         {BYTES("a\r\n\xe4"), "line 2: the byte 0xE4 is not UTF-8: save the file as UTF-8"},
-        {BYTES("ab\0"), "it is not text"},
+        {BYTES("ab\0"), "the file is not text"},
         {BYTES("a\n\n\x7f"), "line 3: there is a control character (U+007F)"},
         {BYTES("a\xc2\x9f"), "line 1: there is a control character (U+009F)"},
         {BYTES("a\xe2\x80\xa8"), "line 1: there is a line separator (U+2028)"},
-        {BYTES("a\n\xef\xbf\xbf"), "line 2: there is a code that is no character (U+FFFF)"},
+        {BYTES("a\n\xef\xbf\xbf"), "line 2: there is a Unicode noncharacter (U+FFFF)"},
         {BYTES("a\n\xef\xbb\xbf"
                "b"),
-         "line 2: there is a byte-order mark (U+FEFF) that is not the file's beginning"},
+         "line 2: there is a byte-order mark (U+FEFF) after the start of the file"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         buf_t out = {0};

@@ -51,8 +51,8 @@ TEST(test_forms)
         {"http://u@a:1", "URL must not contain user information: http://u@a:1", 0, 0},
         {"http://a:x", "invalid port \":x\" in URL: http://a:x", 0, 0},
         {"http://a:65536", "invalid port \":65536\" in URL: http://a:65536", 0, 0},
-        {"http://a b:1", "URL must not contain blanks or control characters: http://a b:1", 0, 0},
-        {"unix:", "URL names no socket: unix:", 0, 0},
+        {"http://a b:1", "URL must not contain spaces or control characters: http://a b:1", 0, 0},
+        {"unix:", "URL has no socket path: unix:", 0, 0},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         urls_t urls = {0};

@@ -69,12 +69,12 @@ TEST(urls_tell_which_member_it_is)
         {"x", "x=http://a:2,x=http://a:1,y=http://b:1",
          "error validating peerURLs x=http://a:1,http://a:2,y=http://b:1: member count is unequal; "
          "the cluster's members are n=http://a:1,n=http://a:2,n=http://b:1,n=http://c:1; "
-         "--initial-cluster has to name exactly these",
+         "--initial-cluster must list exactly these members",
          0},
         {"x", "x=http://a:1,y=http://b:1,z=http://c:1",
          "error validating peerURLs y=http://b:1,z=http://c:1,x=http://a:1: unmatched member while "
          "checking PeerURLs; the cluster's members are n=http://a:1,n=http://a:2,n=http://b:1,"
-         "n=http://c:1; none of them has this member's peer URLs: add it first, with `member add x "
+         "n=http://c:1; none of them has this member's peer URLs: add this member first, with `member add x "
          "--peer-urls=http://a:1`",
          0},
     };

@@ -157,8 +157,7 @@ void api_write_resume(api_t *self, call_t *call)
 static void append_alarms(const alarms_t *alarms, buf_t *out)
 {
     const char name[] = "etcd_debugging_server_alarms";
-    metrics_text_head(out, name, "gauge",
-                      "The alarms in force, with the member that each is about.");
+    metrics_text_head(out, name, "gauge", "Active alarms, labeled with the affected member.");
     for (size_t i = 0; i < alarms->count; i++) {
         buf_t labels = {0};
         buf_text(&labels, "alarm_type=\"");
@@ -184,7 +183,7 @@ void api_space_metrics(api_t *self, buf_t *out)
         mvcc_alarms(self->view->reader, &alarms) ==
             0) { /* on errors, the next read stops the node */
         append_bytes(out, "etcd_server_quota_backend_bytes",
-                     "Quota of the store in bytes; -1 = there is none.", space.quota_bytes);
+                     "Storage quota in bytes, or -1 if there is no quota.", space.quota_bytes);
         append_bytes(out, "etcd_mvcc_db_total_size_in_bytes",
                      "Total size of the underlying database physically allocated in bytes.",
                      (int64_t)space.total_bytes);

@@ -5,9 +5,8 @@
 
 enum { POLL_US = 50000 };
 
-static const char no_space[] = "quoral: there is too little room on the disk (128 MiB have to stay "
-                               "free), or no descriptor, to "
-                               "defragment the whole store";
+static const char no_space[] = "quoral: not enough disk space (128 MiB must stay free) or file "
+                               "descriptors to defragment the whole store";
 
 /* As in etcd, only the client's own deadline limits the call. */
 void api_on_defragment(api_t *self, call_t *call, request_t *request)

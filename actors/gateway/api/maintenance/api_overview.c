@@ -47,7 +47,8 @@ static const char *why_missing(const api_t *self, const Quoral__ConfigurationMem
         return "it has never been started";
     }
     return api_reaches(self, member->id, UINT64_MAX)
-               ? "it has not answered within two seconds; versions before 0.6.0 do not"
+               ? "it did not respond within two seconds (versions before 0.6.0 do not support this "
+                 "request)"
                : "it cannot be reached";
 }
 

@@ -5,9 +5,8 @@
 #include "messages/field_numbers.h"
 #include "messages/version.h"
 
-static const char too_many[] =
-    "quoral: this member is sending as many snapshots as it may at a time; try again later, or "
-    "another member";
+static const char too_many[] = "quoral: this member is already sending the maximum number of "
+                               "snapshots; retry later or use another member";
 
 /* As in etcd, only the client's own deadline limits the call. */
 void api_on_snapshot(api_t *self, call_t *call, request_t *request)

@@ -37,13 +37,13 @@ static void append_backup_error(const api_t *self, buf_t *out)
     uint64_t last_s = metrics_get(backups, METRIC_BACKUP_LAST);
     uint64_t now_s = (self->now_us + self->cfg.unix_offset_us) / 1000000;
     buf_t text = {0};
-    buf_text(&text, "quoral: the last backup failed, and there is ");
+    buf_text(&text, "quoral: the last backup failed; ");
     if (last_s && last_s <= now_s) {
         char age[GO_DURATION_BYTES];
         go_format_duration((int64_t)(now_s - last_s) * 1000000000, age);
-        buf_printf(&text, "one from %s ago", age);
+        buf_printf(&text, "the newest backup is %s old", age);
     } else {
-        buf_text(&text, "none");
+        buf_text(&text, "no backup exists");
     }
     buf_field_bytes(out, PB_STATUS_RESPONSE_ERRORS, buf_slice(&text));
     buf_deinit(&text);

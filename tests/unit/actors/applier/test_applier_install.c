@@ -344,7 +344,7 @@ TEST(another_store_than_announced_stops_the_node)
         }
         shared_t *store = receive(rig, &generation, off == 0 ? SNAPSHOT_INDEX : SNAPSHOT_INDEX - 1);
         send_install(rig, store, generation);
-        expect_fatal(rig, "it is not what was received");
+        expect_fatal(rig, "the store's applied index or revision does not match the received snapshot");
         shared_unref(&store);
         rig_destroy(&rig);
     }

@@ -100,8 +100,8 @@ TEST(a_level_of_a_later_version_stops_the_applier)
     rig_send(rig);
     assert_string_equal(
         outbox_fatal_text(rig->test.outbox),
-        "entry 1 of term 3 raises the cluster's feature level above 7, which is all that "
-        "this version knows: start a later one; nothing after it is applied");
+        "entry 1 of term 3 raises the cluster's feature level above 7, the highest that this version supports: "
+        "run a newer version; no further entries are applied");
     assert_int_equal(level_of(rig), 0);
     rig_destroy(&rig);
 }
@@ -120,7 +120,7 @@ TEST(a_store_of_a_later_version_is_refused)
     char *error = NULL;
     assert_true(mvcc_new(&mvcc, kv, &error) < 0);
     assert_string_equal(
-        error, "the store has feature level 8 and this version knows 7: start a later one");
+        error, "the store is at feature level 8, but this version only supports up to 7: run a newer version");
     free(error);
     kv_close(&kv);
 }

@@ -186,6 +186,6 @@ TEST(a_member_that_diverges_again_stops)
     rig_drain(rig);
     add_repair(rig, RIG_MEMBER, 1);
     rig_send(rig);
-    assert_non_null(strstr(outbox_fatal_text(rig->test.outbox), "again after it was repaired"));
+    assert_non_null(strstr(outbox_fatal_text(rig->test.outbox), "again after a repair"));
     rig_destroy(&rig);
 }

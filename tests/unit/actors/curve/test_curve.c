@@ -62,9 +62,9 @@ TEST(what_is_no_public_certificate_is_skipped)
 {
     allowed_keys_t keys = {0};
     assert_null(add(&keys, "a", 1, "", false));
-    expect(add(&keys, "b", 1, "", false), "its key is the one of a");
-    expect(add(&keys, "c", 2, "", true), "it holds a secret key, which does not belong here");
-    expect(allowed_keys_add(&keys, "d", slice_str("nonsense")), "it holds no public key");
+    expect(add(&keys, "b", 1, "", false), "the file contains the same key as a");
+    expect(add(&keys, "c", 2, "", true), "the file contains a secret key; only public keys belong in this directory");
+    expect(allowed_keys_add(&keys, "d", slice_str("nonsense")), "the file contains no public key");
     assert_int_equal(keys.count, 1);
     allowed_keys_deinit(&keys);
 }
@@ -173,8 +173,8 @@ TEST(requests_that_make_no_sense_are_refused)
         {7, 0, slice_str(""), "500", "unknown version"},
         {7, 2, slice_str(""), "400", "unknown domain"},
         {7, 2, slice_str("peers"), "400", "unknown domain"},
-        {7, 5, slice_str("NULL"), "400", "only CURVE is let in"},
-        {6, 5, slice_str("PLAIN"), "400", "only CURVE is let in"},
+        {7, 5, slice_str("NULL"), "400", "only CURVE is allowed"},
+        {6, 5, slice_str("PLAIN"), "400", "only CURVE is allowed"},
         {7, 6, slice_str(""), "400", "malformed key"},
         {7, 6, slice_str("0123456789012345678901234567890"), "400", "malformed key"},
         {6, UNCHANGED, slice_str(""), "400", "malformed key"},

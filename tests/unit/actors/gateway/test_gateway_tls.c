@@ -59,6 +59,6 @@ static void assert_logged_at_start(int days, const char *expected)
 TEST(an_expired_certificate_is_logged_at_startup)
 {
     assert_logged_at_start(
-        -1, "this server's certificate has expired: it is refused by those who verify it\n");
+        -1, "this server's certificate has expired: connections that verify it will fail\n");
     assert_logged_at_start(5, "");
 }

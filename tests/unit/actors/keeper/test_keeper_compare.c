@@ -172,7 +172,7 @@ TEST(equal_stores_agree)
     assert_int_equal(cluster.compared->u.compared.hash, keeper_hash(cluster.members[0].store));
     expect(&cluster, AGREEMENT_EQUAL, 0);
     expect_metrics(&cluster, 2, 0, 0);
-    assert_true(has_logged(&cluster, "hold the same"));
+    assert_true(has_logged(&cluster, "are consistent"));
     end(&cluster);
 }
 
@@ -207,7 +207,7 @@ TEST(an_unresponsive_member_is_asked_again_and_then_left_out)
     expect_metrics(&cluster, 1, 0, 1);
     assert_true(
         has_logged(&cluster, "not compared \"member\":\"3\",\"reason\":\"it did not respond"));
-    assert_false(has_logged(&cluster, "hold the same"));
+    assert_false(has_logged(&cluster, "are consistent"));
     end(&cluster);
 }
 
@@ -295,7 +295,7 @@ TEST(extra_revisions_or_another_compaction_are_found_by_a_check_from_any_member)
             expect(&cluster, AGREEMENT_DIFFERS, 3);
         }
         expect_metrics(&cluster, 1, 1, 0);
-        assert_false(has_logged(&cluster, "hold the same"));
+        assert_false(has_logged(&cluster, "are consistent"));
         end(&cluster);
     }
 }

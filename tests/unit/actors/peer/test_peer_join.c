@@ -300,8 +300,8 @@ TEST(it_says_who_is_there_and_why_others_are_not)
     static const char *const expected[] = {"",
                                            "Connection refused",
                                            "nobody..test cannot be resolved: ",
-                                           "it can be connected to but does not answer",
-                                           "only http, https and unix can be connected to",
+                                           "connected, but got no response",
+                                           "only http, https and unix URLs are supported",
                                            "No such file or directory"};
     enum { COUNT = sizeof urls / sizeof *urls };
     /* The mute port uses up the whole timeout, so it is only as long as this machine needs. */
@@ -401,8 +401,8 @@ TEST(who_finds_no_leader_is_told_whom_it_does_not_reach)
             is_told(&told, must, "\"for\":\"5s\",\"reached\":\"", member.url, "\",") &&
             is_told(&told, must, "\"not-reached\":\"", dead_url, ": Connection refused; ") &&
             is_told(&told, must, "; ", stranger.url,
-                    ": a member of another cluster is there (4e); " OTHER_CLUSTER_REMEDY) &&
-            is_told(&told, must, "; ", member.url, ": another member is there (1)\"") &&
+                    ": this URL belongs to a member of a different cluster (4e); " OTHER_CLUSTER_REMEDY) &&
+            is_told(&told, must, "; ", member.url, ": this URL belongs to a different member (1)\"") &&
             is_told(&told, must, "\"own-peer-url\":\"", own_url,
                     ": Connection refused; other members connect to that URL, and this one listens "
                     "on http://10.0.0.1:1, http://10.0.0.2:1\"");

@@ -141,8 +141,8 @@ TEST(a_process_below_the_clusters_level_is_refused)
     peer_rig_expect_status(&test, 2, false);
     core_test_expect_nothing(&test);
     assert_non_null(strstr(peer_rig_last_refusal(&test),
-                           "\"remote-peer-id\":\"2\",\"error\":\"its version has feature level 0 "
-                           "and the cluster 1: start a later one there\""));
+                           "\"remote-peer-id\":\"2\",\"error\":\"the sender only supports feature level 0, "
+                           "but the cluster is at level 1: upgrade that member\""));
     assert_int_equal(metrics_get(&peer_rig_metrics, METRIC_PEER_REFUSED), 1);
     assert_int_equal(atomic_load(&peer_rig_by_member.members[0].received_failures), 1);
     peer_rig_send(&test, ACTOR_REPLICATOR, 2, PEER_HEARTBEAT); /* and nothing is sent to it */

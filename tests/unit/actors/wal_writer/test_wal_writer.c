@@ -537,7 +537,7 @@ TEST(without_room_the_segment_is_written_to_its_end)
     assert_int_equal(rc, -ENOSPC);
     assert_int_equal(rig.segments_begun, 1); /* asked for, and not made */
     assert_true(appended * 2000 > 65536 - 4000);
-    assert_int_equal(count_lines(&rig, LEVEL_WARN, "no room"), 1);
+    assert_int_equal(count_lines(&rig, LEVEL_WARN, "not enough disk space"), 1);
     wal_rig_crash(&rig, CRASH_LOSE);
     assert_int_equal(wal_rig_start(&rig), 0);
     wal_rig_deinit(&rig);
@@ -548,7 +548,7 @@ TEST(room_in_time_is_used)
     wal_rig_t rig;
     start(&rig, 1, 1 << 20);
     fault_io_limit(rig.disk, files_bytes(&rig) + 1000);
-    while (count_lines(&rig, LEVEL_WARN, "no room") == 0) {
+    while (count_lines(&rig, LEVEL_WARN, "not enough disk space") == 0) {
         append_one(&rig);
         assert_int_equal(rig.segments_begun, 0);
     }
@@ -556,7 +556,7 @@ TEST(room_in_time_is_used)
     size_t len;
     assert_null(fault_io_data(rig.disk, spare, &len)); /* others need the room */
     fault_io_limit(rig.disk, 0);
-    while (count_lines(&rig, LEVEL_INFO, "has room") == 0) {
+    while (count_lines(&rig, LEVEL_INFO, "enough disk space again") == 0) {
         append_one(&rig);
         assert_int_equal(rig.segments_begun, 0);
     }

@@ -284,7 +284,7 @@ TEST(a_key_that_only_agrees_on_others_is_no_authority)
     tls_ca_t *authority = NULL;
     char *error = tls_ca_new(pem_of(certificate_pem), pem_of(key_pem), &authority);
     assert_non_null(error);
-    assert_string_equal(error, "a key of this kind signs nothing");
+    assert_string_equal(error, "this type of key cannot be used for signing");
     free(error);
     X509_EXTENSION_free(is_authority);
     X509_free(certificate);

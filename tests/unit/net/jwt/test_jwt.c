@@ -159,14 +159,14 @@ TEST(keys_that_do_not_fit_are_refused)
     make_pem("RS256", &rsa);
     make_pem("RS256", &other);
     make_pem("ES384", &curve);
-    check_refusal("none", rsa.secret, NULL, "there is no such sign-method");
-    check_refusal("RS256", NULL, NULL, "it needs priv-key or pub-key");
-    check_refusal("HS256", NULL, rsa.public, "it needs priv-key, a file with the secret");
+    check_refusal("none", rsa.secret, NULL, "unknown sign-method");
+    check_refusal("RS256", NULL, NULL, "priv-key or pub-key is required");
+    check_refusal("HS256", NULL, rsa.public, "priv-key is required: a file that contains the secret");
     check_refusal("RS256", "x", NULL,
                   "priv-key: no private key found: the file has no -----BEGIN line");
     check_refusal("RS256", NULL, "x",
                   "pub-key: no public key found: the file has no -----BEGIN line");
-    check_refusal("RS256", curve.secret, NULL, "the key is not of the kind that sign-method needs");
-    check_refusal("ES256", NULL, curve.public, "the key is not of the kind that sign-method needs");
-    check_refusal("RS256", rsa.secret, other.public, "priv-key and pub-key do not belong together");
+    check_refusal("RS256", curve.secret, NULL, "the key type does not match sign-method");
+    check_refusal("ES256", NULL, curve.public, "the key type does not match sign-method");
+    check_refusal("RS256", rsa.secret, other.public, "priv-key and pub-key are not a key pair");
 }

@@ -631,7 +631,7 @@ TEST(a_chain_that_is_too_large_is_refused_by_name)
     for (int i = 1; i <= COPIES; i++) {
         chain[i] = f->root;
     }
-    expect_as(f, AS_CLIENT, chain, LIST(f->root), "a certificate chain may have 100 KiB");
+    expect_as(f, AS_CLIENT, chain, LIST(f->root), "a certificate chain is limited to 100 KiB");
 }
 
 TEST(control_characters_in_names_are_escaped_in_errors)

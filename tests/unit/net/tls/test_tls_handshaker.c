@@ -314,7 +314,7 @@ TEST(the_oldest_silent_connection_is_evicted)
         tls_handshake_result_t result = next_guest(f);
         assert_false(result.is_open);
         assert_ptr_equal(result.tag, &ends[i]);
-        assert_non_null(strstr(result.error, "others needed the place"));
+        assert_non_null(strstr(result.error, "too many handshakes are in progress"));
         tls_handshake_result_deinit(&result);
     }
     wait_count(f, 1);

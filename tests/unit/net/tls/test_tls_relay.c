@@ -427,7 +427,7 @@ TEST(a_certificate_for_another_address_is_refused)
     serve(f, "IP:127.0.0.1", false, NULL);
     assert_refused(f, &f->ca, "IP:10.9.9.9",
                    "\"error\":\"x509: certificate is valid for 10.9.9.9, not 127.0.0.1\"",
-                   "\"error\":\"it has closed the connection after the TLS handshake");
+                   "\"error\":\"the peer closed the connection after the TLS handshake");
     assert_logged(&f->server, "\"ip-addresses\":[\"10.9.9.9\"]");
 }
 
@@ -439,7 +439,7 @@ TEST(a_certificate_for_other_host_names_is_refused)
     assert_refused(
         f, &f->ca, "DNS:*.members.example",
         "tls: \\\"127.0.0.1\\\" does not match any of DNSNames [\\\"*.members.example\\\"]",
-        "\"error\":\"it has closed the connection after the TLS handshake");
+        "\"error\":\"the peer closed the connection after the TLS handshake");
 }
 
 TEST(a_certificate_for_names_that_no_host_has_is_refused)

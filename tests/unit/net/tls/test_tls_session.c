@@ -529,8 +529,8 @@ TEST(an_authority_that_cannot_sign_is_refused)
          "tls: failed to find any PEM data in certificate input: the file has no -----BEGIN line"},
         {buf_slice(&pems[0]), slice_str(""),
          "tls: failed to find any PEM data in key input: the file is empty"},
-        {buf_slice(&pems[0]), buf_slice(&pems[3]), "the key belongs to another certificate"},
-        {buf_slice(&pems[2]), buf_slice(&pems[3]), "the certificate is not that of an authority"},
+        {buf_slice(&pems[0]), buf_slice(&pems[3]), "the key does not match the certificate"},
+        {buf_slice(&pems[2]), buf_slice(&pems[3]), "the certificate is not a CA certificate"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         char *why = tls_ca_new(cases[i].certificate, cases[i].key, &authority);

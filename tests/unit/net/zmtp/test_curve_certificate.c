@@ -86,20 +86,20 @@ TEST(what_is_wrong_has_a_reason)
     static const struct {
         const char *file, *error;
     } cases[] = {
-        {"", "it is empty"},
-        {"metadata\n    name = \"x\"\n", "it holds no public key"},
+        {"", "the file is empty"},
+        {"metadata\n    name = \"x\"\n", "the file contains no public key"},
         {"curve\npublic-key = \"" TEXT "\"\n",
-         "line 2: a key in no section: below \"curve\", indented by four blanks, is its place"},
+         "line 2: a key outside a section: put it under \"curve\", indented by four spaces"},
         {"curve\n    public-key = \u201c" TEXT "\u201d\n",
-         "line 2: typographic quotes around a value; plain ones are needed"},
+         "line 2: typographic quotes around a value; use ASCII quotes"},
         {"curve\n    secret-key = \u00ab" TEXT "\u00bb\n",
-         "line 2: typographic quotes around a value; plain ones are needed"},
+         "line 2: typographic quotes around a value; use ASCII quotes"},
         {"metadata\n    peer-urls = \u201ehttp://10.0.0.1:2380\u201c\n",
-         "line 2: typographic quotes around a value; plain ones are needed"},
+         "line 2: typographic quotes around a value; use ASCII quotes"},
         {"curve\n\"    public-key = \"\"" TEXT "\"\"\"\n",
-         "line 2: the line stands in quotes, as spreadsheets save text"},
+         "line 2: the whole line is in quotes; the file may have been saved by a spreadsheet"},
         {"curve\n\u00a0\u00a0\u00a0\u00a0public-key = x\n",
-         "line 2: it begins with a character that is not ASCII, perhaps a non-breaking space"},
+         "line 2: the line begins with a non-ASCII character, perhaps a non-breaking space"},
         {"curve\n    public-key\n", "line 2: the public key is not 40 characters of Z85"},
         {"curve\n    public-key = \"short\"\n",
          "line 2: the public key is not 40 characters of Z85"},
@@ -108,14 +108,14 @@ TEST(what_is_wrong_has_a_reason)
         {"curve\n    public-key = \"#####WorldHelloWorldHelloWorldHelloWorld\"\n", /* above 2^32 */
          "line 2: the public key is not 40 characters of Z85"},
         {"curve\n    public-key = \"" TEXT "\"\n    public-key = \"" TEXT "\"\n",
-         "line 3: a second public key"},
+         "line 3: duplicate public key"},
         {"curve\n    public-key = \"" TEXT "\"\n    secret-key = \"\"\n",
          "line 3: the secret key is not 40 characters of Z85"},
-        {"curve\n    public-key = \"" TEXT "\n", "line 2: a quote without its end"},
-        {"curve\n    public-key = \"" TEXT "\" x\n", "line 2: something behind a value"},
-        {"curve\n  public-key = \"" TEXT "\"\n", "line 2: sections are indented by four blanks"},
-        {"curve\n \tpublic-key x\n", "line 2: neither a section nor a name with a value"},
-        {"-----BEGIN CERTIFICATE-----\n", "line 1: neither a section nor a name with a value"},
+        {"curve\n    public-key = \"" TEXT "\n", "line 2: missing closing quote"},
+        {"curve\n    public-key = \"" TEXT "\" x\n", "line 2: unexpected text after a value"},
+        {"curve\n  public-key = \"" TEXT "\"\n", "line 2: indentation must be a multiple of four spaces"},
+        {"curve\n \tpublic-key x\n", "line 2: expected a section name or name = value"},
+        {"-----BEGIN CERTIFICATE-----\n", "line 1: expected a section name or name = value"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         curve_certificate_t it;
@@ -147,7 +147,7 @@ static void expect_wide(bool is_little, bool has_mark)
     assert_string_equal(it.name, "m");
     curve_certificate_deinit(&it);
     char *error = curve_certificate_parse(slice(wide, len - 1), &it);
-    assert_string_equal(error, "it is UTF-16 and ends within a character");
+    assert_string_equal(error, "the file is UTF-16 and ends in the middle of a character");
     free(error);
     curve_certificate_deinit(&it);
 }
@@ -173,11 +173,11 @@ TEST(text_is_decoded)
         {"\xef\xbb\xbf\xc3\xa9", 5, "\u00e9", NULL},
         {"\xff\xfe\x3d\xd8"
          "a\0",
-         6, NULL, "it is damaged UTF-16"},
-        {"\xff\xfe\x00\xde", 4, NULL, "it is damaged UTF-16"},
-        {"\xff\xfe\x3d\xd8", 4, NULL, "it is UTF-16 and ends within a character"},
-        {"\xff\xfe\0\0a\0\0\0", 8, NULL, "it is UTF-32; save it as UTF-8"},
-        {"ab\0c", 4, NULL, "it is not text"},
+         6, NULL, "the file contains invalid UTF-16"},
+        {"\xff\xfe\x00\xde", 4, NULL, "the file contains invalid UTF-16"},
+        {"\xff\xfe\x3d\xd8", 4, NULL, "the file is UTF-16 and ends in the middle of a character"},
+        {"\xff\xfe\0\0a\0\0\0", 8, NULL, "the file is UTF-32; save it as UTF-8"},
+        {"ab\0c", 4, NULL, "the file is not text"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         buf_t out = {0};
@@ -200,7 +200,7 @@ TEST(bytes_that_are_no_text_are_refused)
     memset(large, '#', LIMIT_CURVE_FILE_BYTES + 1);
     curve_certificate_t it;
     char *error = curve_certificate_parse(slice(zero, sizeof zero), &it);
-    assert_string_equal(error, "it is not text");
+    assert_string_equal(error, "the file is not text");
     free(error);
     curve_certificate_deinit(&it);
     error = curve_certificate_parse(slice(large, LIMIT_CURVE_FILE_BYTES + 1), &it);

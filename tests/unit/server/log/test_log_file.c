@@ -321,6 +321,6 @@ TEST(only_regular_files_can_be_rotated)
     fixture_t *f = *state;
     snprintf(f->path, sizeof f->path, "/dev/null");
     char *error = log_open(&f->options, &f->log);
-    assert_string_equal(error, "/dev/null is no regular file: it cannot be rotated");
+    assert_string_equal(error, "/dev/null is not a regular file, so it cannot be rotated");
     free(error);
 }

@@ -79,6 +79,6 @@ TEST(test_nobody_asked)
     assert_null(notify_send(NULL, "READY=1"));
     assert_null(notify_send("", "READY=1"));
     char *error = notify_send("relative", "READY=1");
-    assert_string_equal(error, "relative is no address of a socket");
+    assert_string_equal(error, "relative is not a valid socket address");
     free(error);
 }

@@ -907,7 +907,7 @@ TEST(test_bootstrap_is_bounded)
     result_of_t r = run((const char *)line.data, "");
     bootstrap_t bootstrap;
     char *error = options_bootstrap(&r.options, NULL, &bootstrap);
-    assert_string_equal(error, "--initial-cluster names more than 64 members");
+    assert_string_equal(error, "--initial-cluster lists more than 64 members");
     free(error);
     bootstrap_deinit(&bootstrap);
     done(&r);

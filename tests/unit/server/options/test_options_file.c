@@ -528,7 +528,7 @@ TEST(test_what_editors_spoil_is_named)
         slice_t content;
         const char *error;
     } cases[] = {
-        {BYTES("\xff\xfe\0\0n\0\0\0"), "it is UTF-32; save it as UTF-8"},
+        {BYTES("\xff\xfe\0\0n\0\0\0"), "the file is UTF-32; save it as UTF-8"},
         {BYTES("name: a\n# f\xfcr\n"),
          "line 2: the byte 0xFC is not UTF-8: save the file as UTF-8"},
         {BYTES("name: a\n\x1a"), "line 2: there is a control character (U+001A)"},

@@ -341,8 +341,8 @@ TEST(a_store_without_a_log_is_not_one_of_a_new_member)
     char *table = in_top("member/store/1/000005.ldb");
     write_file(table, "x");
     assert_int_equal(data_dir_check_new(dir, &error), DATA_DIR_CORRUPT);
-    assert_non_null(strstr(error, "there is no log in"));
-    assert_non_null(strstr(error, "member/wal, yet there is a store in"));
+    assert_non_null(strstr(error, "there is no write-ahead log in"));
+    assert_non_null(strstr(error, "member/wal, but there is a store in"));
     free(error);
     free(table);
     data_dir_close(&dir);

@@ -179,20 +179,20 @@ TEST(damage_is_reported)
     begin(&writer);
     add_entry(&writer, 1, "a");
     add_entry(&writer, 3, "a");
-    expect_damage(&writer, true, "entry 3 comes after entry 1");
+    expect_damage(&writer, true, "entries are missing: entry 3 follows entry 1");
     begin(&writer);
     add_record(&writer, METADATA, slice_str("\x08\x05"));
-    expect_damage(&writer, true, "it belongs to another member");
+    expect_damage(&writer, true, "the segment belongs to another member");
     begin(&writer);
     add_entry(&writer, 1, "a");
     writer.bytes.data[writer.bytes.len - 8] ^= 1;
     expect_damage(&writer, true, "a record has a wrong checksum, at byte");
     add_entry(&writer, 1, "a");
-    expect_damage(&writer, true, "checksums begin at a wrong place");
+    expect_damage(&writer, true, "the record that starts the checksum chain is missing or misplaced");
     begin(&writer);
     add_entry(&writer, 1, "a");
     writer.bytes.len -= 8;
-    expect_damage(&writer, false, "a record is cut off");
+    expect_damage(&writer, false, "a record is truncated");
 }
 
 /* After a power failure, any subset of the last write's sectors may be on disk. */
@@ -248,7 +248,7 @@ TEST(the_log_continues_across_segments)
     char *dir = tmpdir_new();
     writer_t writer = {0};
     uint64_t last;
-    assert_int_equal(compare(dir, 1, &last, "there is no log"), ETCD_WAL_DAMAGED);
+    assert_int_equal(compare(dir, 1, &last, "no write-ahead log found"), ETCD_WAL_DAMAGED);
     for (uint64_t number = 7; number < 10; number++) { /* older ones were deleted */
         begin(&writer);
         add_entry(&writer, number, "a");

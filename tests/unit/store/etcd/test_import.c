@@ -178,7 +178,7 @@ TEST(an_earlier_revision_comes_with_the_history_before_it)
         {19, NULL},
         {20, NULL},
         {8, "revision 8 has been compacted: the file's history begins at 9"},
-        {21, "revision 21 is a future one: the file ends at 20"},
+        {21, "revision 21 is a future revision: the file's history ends at 20"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         sample_t sample = {0};
@@ -392,6 +392,6 @@ TEST(a_revision_too_close_to_overflow_is_rejected)
     sample_t sample = {0};
     add_change(&sample, 2, 0, "a", 2, 1);
     import(&sample, &(import_cfg_t){.bump = UINT64_MAX});
-    assert_string_equal(sample.error, "the new revision would be above 4611686018427387904");
+    assert_string_equal(sample.error, "the new revision would exceed 4611686018427387904");
     deinit(&sample);
 }

@@ -114,8 +114,8 @@ TEST(a_truncated_file_is_named_wherever_it_ends)
     for (size_t i = 0; i < sizeof lengths / sizeof *lengths; i++) {
         content.len = lengths[i];
         char *flaw = content.len < 80
-                         ? xasprintf("is truncated: it was cut off after %zu bytes", content.len)
-                         : xasprintf("is truncated: it was cut off after %zu of %zu bytes",
+                         ? xasprintf("is truncated after %zu bytes", content.len)
+                         : xasprintf("is truncated after %zu of %zu bytes",
                                      content.len, whole);
         expect_flaw(&content, flaw);
         free(flaw);

@@ -21,8 +21,8 @@ typedef struct {
 static void on_log(void *context, bool is_warning, const char *text, const log_field_t *fields)
 {
     member_t *self = context;
-    self->copied += strstr(text, "it is copied once") != NULL;
-    if (strstr(text, "it is deleted again")) {
+    self->copied += strstr(text, "one-time copy") != NULL;
+    if (strstr(text, "was deleted again")) {
         assert_true(is_warning);
         assert_string_equal(fields[0].name, "key");
         assert_true(slice_equal(slice(fields[0].data, fields[0].number), slice_str("lock")));

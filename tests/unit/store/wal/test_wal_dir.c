@@ -21,7 +21,7 @@ TEST(a_log_is_made_once)
     wal_rig_t rig;
     wal_rig_init(&rig, 1, 4096);
     assert_int_equal(wal_rig_start(&rig), WAL_ABSENT);
-    assert_non_null(strstr(rig.error, "holds no log"));
+    assert_non_null(strstr(rig.error, "contains no write-ahead log"));
     assert_int_equal(wal_rig_create(&rig), 0);
     wal_rig_crash(&rig, CRASH_LOSE); /* it is durable at once, its directory too */
     assert_int_equal(wal_rig_start(&rig), 0);
@@ -35,7 +35,7 @@ TEST(a_log_is_made_once)
     rig.error = NULL;
     assert_int_equal(wal_create(fault_io(rig.disk), WAL_RIG_DIR, &initial, &rig.error),
                      WAL_PRESENT);
-    assert_non_null(strstr(rig.error, "already holds a log"));
+    assert_non_null(strstr(rig.error, "already contains a write-ahead log"));
     wal_rig_deinit(&rig);
 }
 
@@ -255,7 +255,7 @@ TEST(an_exchanged_segment_is_refused)
     free(second);
     free(third);
     free(fourth);
-    expect_refusal(&rig, "0000000000000002.wal is corrupt at offset 0: the segment is not the one");
+    expect_refusal(&rig, "0000000000000002.wal is corrupt at offset 0: the segment's sequence number does not match");
 }
 
 TEST(damage_is_named_with_file_and_offset)
@@ -278,7 +278,7 @@ TEST(a_cut_segment_is_refused)
         char *path = wal_rig_segment(&rig, number);
         fault_io_cut(rig.disk, path, 4095);
         free(path);
-        expect_refusal(&rig, "the file is shorter than when it was made");
+        expect_refusal(&rig, "the file is shorter than when it was created");
     }
     wal_rig_t rig;
     make_segments(&rig);
@@ -297,7 +297,7 @@ TEST(a_newer_format_is_refused)
     uint8_t *data = fault_io_data(rig.disk, path, &len);
     data[8] = WAL_FORMAT_VERSION + 1;
     free(path);
-    expect_refusal(&rig, "a format this version does not know");
+    expect_refusal(&rig, "a format that this version does not support");
 }
 
 static void write_file(io_t *io, const char *path, slice_t data)

@@ -433,7 +433,7 @@ TEST(what_waits_is_bounded)
     acknowledge(rig, "a", native_octets(WINDOW));
     hear(rig, "a", NATIVE_PONG);
     hear_failed(rig, "a", 2, GRPC_RESOURCE_EXHAUSTED,
-                "quoral: too many requests wait for the client to take its answers");
+                "quoral: too many requests are queued because the client is not reading its responses");
     assert_int_equal(rig->api->count, 1);
     assert_int_equal(metric(rig, METRIC_NATIVE_WAITING), 0);
 }

@@ -207,10 +207,9 @@ TEST(an_invalid_subscription_gets_a_notice)
     publisher_rig_subscribe(rig, TEXT("K"));
     publisher_rig_subscribe(rig, TEXT("K/%2F*"));
     publisher_rig_turn(rig);
-    EXPECT(rig, "K/a|a subscription is K, the beginning of the keys, and a * at the end");
-    EXPECT(rig, "K|a subscription is K, the beginning of the keys, and a * at the end");
-    EXPECT(rig, "K/%2F*|within a subscription * is written %2A, and % is written %25; nothing "
-                "else is escaped");
+    EXPECT(rig, "K/a|a subscription must consist of K, a key prefix and a final *");
+    EXPECT(rig, "K|a subscription must consist of K, a key prefix and a final *");
+    EXPECT(rig, "K/%2F*|in a key prefix, write * as %2A and % as %25; no other escapes are allowed");
     assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_REGISTRATIONS), 0);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_REGISTRATIONS_REFUSED), 3);
     publisher_rig_subscribe(rig, TEXT("K/a*"));

@@ -35,7 +35,7 @@ static void on_log(void *context, log_level_t level, const char *text, const log
 {
     rig_t *rig = context;
     assert_int_equal(level, LEVEL_WARN);
-    assert_non_null(strstr(text, "limit of open files"));
+    assert_non_null(strstr(text, "limit on open files"));
     assert_string_equal(fields[0].name, "refused");
     assert_string_equal(fields[0].data, "native-clients");
     rig->lines++;
