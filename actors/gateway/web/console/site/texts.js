@@ -29,7 +29,7 @@ const TEXTS = {
     lost: ['This member is not responding', '此成员没有响应'],
     'lost-says': ['The data below may be out of date. The page reconnects automatically when the member is back.',
         '以下数据可能已过时。成员恢复后，页面会自动重连。'],
-    'old-says': ['Showing the local data of this member, which may be out of date. Editing is disabled.',
+    'old-says': ['Showing the local data of this member, which may be out of date. You cannot make changes.',
         '当前显示的是此成员的本地数据，可能已过时，且无法编辑。'],
     others: ['Open the console on another member:', '打开其他成员的控制台：'],
     failed: ['The request failed', '请求失败'],
