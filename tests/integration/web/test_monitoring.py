@@ -101,9 +101,13 @@ def list_members(build, member, directory):
 
 
 def test_alerts_named_in_the_manual_exist():
-    with open(os.path.join(support.ROOT, "docs", "guides", "monitoring.md"), encoding="utf-8") as manual:
-        named = set(re.findall(r"`(Quoral\w+)`", manual.read()))
-    assert named and named <= set(re.findall(r"alert: (\w+)", "".join(map(page, RULES))))
+    def alerts_in(name):
+        with open(os.path.join(support.ROOT, "docs", "guides", name), encoding="utf-8") as manual:
+            return set(re.findall(r"`(Quoral\w+)`", manual.read()))
+
+    alerts = set(re.findall(r"alert: (\w+)", "".join(map(page, RULES))))
+    assert alerts and alerts_in("monitoring.md") == alerts
+    assert alerts_in("troubleshooting.md") <= alerts
 
 
 def panels():
