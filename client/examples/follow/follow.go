@@ -1,7 +1,7 @@
 // Follow keeps an up-to-date copy of all keys under a prefix, using ZeroMQ and no Quoral library
 // (docs/guides/subscribe.md). On Debian, install libzmq3-dev. For a cluster, list the client address of every member.
 //
-//	go run . /config/ 127.0.0.1:2379
+//	go run follow.go /config/ 127.0.0.1:2379
 package main
 
 import (

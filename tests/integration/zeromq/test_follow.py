@@ -133,13 +133,23 @@ def python_command(directory, source):
     return [sys.executable, str(directory / "follow.py")]
 
 
+def c_command(directory, source):
+    """Builds the program with the command that the page gives."""
+    support.need_programs("cc", "pkg-config")
+    (directory / "follow.c").write_text(source, encoding="utf-8")
+    name = "follow" if "jansson" in source else "changes"
+    command = re.search(r"cc %s\.c [^`\n]*" % name, pathlib.Path(PAGE).read_text(encoding="utf-8"))[0]
+    subprocess.run(command.replace(name, "follow"), shell=True, cwd=directory, check=True)
+    return [str(directory / "follow")]
+
+
 def go_command(directory, source):
     support.need_programs("go")
     shutil.copytree(EXAMPLES, directory, dirs_exist_ok=True)
     if subprocess.run(["go", "mod", "download"], cwd=directory, check=False).returncode != 0:
         support.skip("Go cannot download the module for ZeroMQ")
     (directory / "follow.go").write_text(source, encoding="utf-8")
-    subprocess.run(["go", "build", "-o", "follow"], cwd=directory, check=True)
+    subprocess.run(["go", "build", "-o", "follow", "follow.go"], cwd=directory, check=True)
     return [str(directory / "follow")]
 
 
@@ -155,7 +165,7 @@ def node_command(directory, source):
 
 
 # The language of a code block -> the function that builds a program, and the example's file.
-LANGUAGES = {"python": (python_command, "follow.py"), "go": (go_command, "follow.go"),
+LANGUAGES = {"python": (python_command, "follow.py"), "c": (c_command, "follow.c"), "go": (go_command, "follow.go"),
              "js": (node_command, "follow.mjs")}
 
 
