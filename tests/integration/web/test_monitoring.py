@@ -93,7 +93,7 @@ def test_rules_pass_promtool():
 def list_members(build, member, directory):
     """Writes members.json with the command from the manual."""
     with open(os.path.join(support.ROOT, "docs", "guides", "monitoring.md"), encoding="utf-8") as manual:
-        command = re.search(r"```sh\n(quoralctl member list.*?)```", manual.read(), re.S)[1]
+        command = re.search(r"```sh\n *(quoralctl member list.*?)```", manual.read(), re.S)[1]
     environment = dict(os.environ, ETCDCTL_ENDPOINTS=member.target, ETCDCTL_DIAL_TIMEOUT="60s",
                        ETCDCTL_COMMAND_TIMEOUT="60s",
                        PATH=os.path.dirname(build.ctl) + ":" + os.environ["PATH"])
