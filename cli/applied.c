@@ -18,11 +18,11 @@ enum {
 
 const flag_def_t applied_flags[] = {
     {"applied-by", 0, FLAG_STRING, "",
-     "wait until every instance of this service works by what is written; the value @FILE is then "
-     "the content of that file"},
-    {"timeout", 0, FLAG_DURATION, "0s", "how long to wait for them; 0s is until they have"},
+     "wait until every instance of this service has applied the write; with this flag, a value of "
+     "@FILE is read from that file"},
+    {"timeout", 0, FLAG_DURATION, "0s", "how long to wait for --applied-by; 0s waits indefinitely"},
     {"allow-no-instances", 0, FLAG_BOOL, "false",
-     "it is no failure if the service has no instances"},
+     "with --applied-by, succeed even if the service has no instances"},
     {0},
 };
 
@@ -139,8 +139,8 @@ int applied_query(const applied_t *self, int64_t timeout_ms, Quoral__AppliedResp
             return EXIT_DONE;
         }
         if (reply.is_unknown) {
-            fputs("Warning: this server cannot say who has applied a change: it is etcd, or Quoral "
-                  "before 0.6.0\n",
+            fputs("Warning: this server cannot report which instances have applied a change: it is "
+                  "etcd, or Quoral older than 0.6.0\n",
                   self->cli->err);
         }
         if (!reply.answer && (is_over || !reply.is_late)) {
@@ -158,13 +158,13 @@ int applied_query(const applied_t *self, int64_t timeout_ms, Quoral__AppliedResp
 static void print_instance(FILE *out, const Quoral__AppliedInstance *instance)
 {
     if (instance->expired) {
-        fprintf(out, "%s has expired lately", instance->name);
+        fprintf(out, "%s expired recently", instance->name);
     } else if (instance->state == QUORAL__APPLIED_STATE__NOT_FOLLOWING) {
-        fprintf(out, "%s does not follow what has changed", instance->name);
+        fprintf(out, "%s does not follow the changed keys", instance->name);
     } else if (instance->revision == 0) {
-        fprintf(out, "%s has not reported anything", instance->name);
+        fprintf(out, "%s has not reported a revision", instance->name);
     } else {
-        fprintf(out, "%s is still at %" PRId64, instance->name, instance->revision);
+        fprintf(out, "%s is still at revision %" PRId64, instance->name, instance->revision);
     }
 }
 
@@ -200,7 +200,8 @@ static void print_unknown(FILE *out, const Quoral__AppliedResponse *answer)
 {
     if (answer->compacted) {
         fprintf(out,
-                "; it is not known who has expired lately, as revision %" PRId64 " is compacted",
+                "; recently expired instances are unknown, because revision %" PRId64
+                " has been compacted",
                 answer->compacted);
     }
     fputc('\n', out);
@@ -272,9 +273,9 @@ int applied_print(const applied_t *self, const Quoral__AppliedResponse *answer)
             const Quoral__AppliedInstance *instance = answer->instances[i];
             bool follows = instance->state != QUORAL__APPLIED_STATE__NOT_FOLLOWING;
             if (instance->expired) {
-                fprintf(self->cli->out, "%s has expired lately\n", instance->name);
+                fprintf(self->cli->out, "%s expired recently\n", instance->name);
             } else {
-                fprintf(self->cli->out, follows ? "%s %" PRId64 "\n" : "%s follows nothing\n",
+                fprintf(self->cli->out, follows ? "%s %" PRId64 "\n" : "%s follows no keys\n",
                         instance->name, instance->revision);
             }
         }
@@ -290,13 +291,13 @@ int applied_prepare(cli_t *cli, bool *is_wanted_p)
     const char *service = flags_string(&cli->flags, "applied-by");
     *is_wanted_p = flags_changed(&cli->flags, "applied-by");
     if (!*is_wanted_p && flags_changed(&cli->flags, "allow-no-instances")) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--allow-no-instances is for --applied-by");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--allow-no-instances requires --applied-by");
     }
     if (!*is_wanted_p) {
         return flags_changed(&cli->flags, "timeout")
                    ? cli_fail(cli, EXIT_BAD_ARGS,
-                              "--timeout is for --applied-by; the time for the "
-                              "write itself is --command-timeout")
+                              "--timeout requires --applied-by; to limit the write itself, use "
+                              "--command-timeout")
                    : EXIT_DONE;
     }
     if (!instance_is_name(service)) {
@@ -330,7 +331,9 @@ int applied_wait(applied_t *self, int64_t revision)
         code = applied_print(self, answer);
         quoral__applied_response__free_unpacked(answer, NULL);
     } else {
-        fprintf(cli->err, "revision %" PRId64 " is written; it is not known who has applied it\n",
+        fprintf(cli->err,
+                "revision %" PRId64
+                " was written, but it is unknown which instances have applied it\n",
                 revision);
     }
     applied_deinit(self);

@@ -55,12 +55,12 @@ char *atomic_file_init(atomic_file_t *self, const char *path)
     char *parent = xasprintf("%.*s.", (int)directory.len, (const char *)directory.data);
     char *error = NULL;
     if (!*path) {
-        error = xstrdup("the name of the file is empty");
+        error = xstrdup("the file name is empty");
     } else if (links == LINKS_MAX) {
         errno = ELOOP;
         error = errno_text(path);
     } else if (stat(self->path, &stat_of) == 0 && !S_ISREG(stat_of.st_mode)) {
-        error = xasprintf("%s is no regular file", path);
+        error = xasprintf("%s is not a regular file", path);
     } else if (access(parent, R_OK | W_OK | X_OK) != 0) {
         error = errno_text(parent);
     }

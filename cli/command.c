@@ -234,7 +234,7 @@ static void print_children(const command_t *command, command_group_t group, FILE
     for (size_t i = 0; command->children[i] != NULL; i++) {
         const command_t *child = command->children[i];
         if (child->group == group) {
-            fprintf(out, "  %-11s %s\n", child->name, child->summary);
+            fprintf(out, "  %-12s %s\n", child->name, child->summary);
         }
     }
 }
@@ -293,7 +293,7 @@ static void print_usage(const command_path_t *path, FILE *out)
         fprintf(out, "%s%s [flags]\n", command->arguments != NULL ? " " : "",
                 command->arguments != NULL ? command->arguments : "");
     }
-    static const flag_def_t help = {"help", 'h', FLAG_BOOL, "", "show this text"};
+    static const flag_def_t help = {"help", 'h', FLAG_BOOL, "", "show this help"};
     flags_t flags = {0};
     command_flags(path, NULL, &flags);
     const flag_def_t *defs[COMMAND_FLAGS_MAX] = {&help};
@@ -311,7 +311,7 @@ static void print_usage(const command_path_t *path, FILE *out)
 void command_print_usage(const command_path_t *path, FILE *out)
 {
     print_usage(path, out);
-    fprintf(out, "\"%s options\" lists the flags that every command takes.\n",
+    fprintf(out, "Run \"%s options\" to list the flags that apply to every command.\n",
             path->items[0]->name);
 }
 

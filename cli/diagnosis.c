@@ -17,11 +17,11 @@ static const struct {
     const char *reason; /* substring of the error */
     const char *before, *flag, *after;
 } remedies[] = {
-    {"signed by unknown authority", "is its CA in ", "cacert", " or --credentials?"},
-    {"certificate required", "", "cert", " or --credentials names one"},
-    {"unknown certificate authority", "it does not trust who has signed ", "cert", ""},
+    {"signed by unknown authority", "check that its CA is in ", "cacert", " or --credentials"},
+    {"certificate required", "", "cert", " or --credentials supplies a client certificate"},
+    {"unknown certificate authority", "the server does not trust the CA that signed ", "cert", ""},
     {"certificate is valid for ", "use an endpoint whose host is in the certificate", "", ""},
-    {"no application protocol", "is it a peer port, or another server?", "", ""},
+    {"no application protocol", "this may be a peer port or another kind of server", "", ""},
     {"any IP SANs", "use an endpoint whose host is in the certificate", "", ""},
 };
 
@@ -68,7 +68,7 @@ static const char *describe_port(const grpc_client_t *client, const char *port,
     bool has_trouble = grpc_client_trouble(client, 0, &trouble);
     *is_wrong_port_p = !has_trouble || trouble.is_hopeless;
     if (!has_trouble) {
-        return "answers, but it is a client port, which --endpoints is for";
+        return "answers, but it is a client port; pass it with --endpoints instead";
     }
     if (!trouble.is_zmtp) {
         return trouble.reason;
@@ -131,11 +131,11 @@ void diagnosis_check_leader_at(cli_t *cli, const char *endpoint)
     grpc_client_destroy(&client);
     if (rc == 0 && !state.has_leader) {
         fprintf(cli->err,
-                "Warning: %s: has no leader; it reaches too few members of its cluster, or "
-                "they are electing one\n",
+                "Warning: %s: has no leader; it cannot reach a majority of the members, or an "
+                "election is in progress\n",
                 endpoint);
     } else if (rc == 0 && state.is_joining) {
-        fprintf(cli->err, "Warning: %s: is still catching up with the cluster it has joined\n",
+        fprintf(cli->err, "Warning: %s: is still catching up after joining the cluster\n",
                 endpoint);
     }
 }

@@ -12,7 +12,8 @@ void hint_values(FILE *err, const flags_t *flags, const char *name)
 {
     const cli_flag_t *flag = flags_find(flags, name, strlen(name));
     char *quoted = go_quoted(flag->text, strlen(flag->text));
-    fprintf(err, "Warning: %s is no value of --%s (%s)\n", quoted, name, flag->def->usage);
+    fprintf(err, "Warning: %s is not a valid value for --%s (%s)\n", quoted, name,
+            flag->def->usage);
     free(quoted);
 }
 
@@ -24,7 +25,7 @@ void hint_scheme(FILE *err, const char *url)
     char *completed = xasprintf("http://%s", url + strspn(url, " "));
     char *error = url_check(completed);
     char *quoted = go_quoted(url, strlen(url));
-    fprintf(err, "Warning: %s is no peer URL; one is written as %s\n", quoted,
+    fprintf(err, "Warning: %s is not a valid peer URL; use the form %s\n", quoted,
             error == NULL ? completed : "http://HOST:PORT");
     free(quoted);
     free(error);
@@ -33,16 +34,15 @@ void hint_scheme(FILE *err, const char *url)
 
 void hint_comparison(FILE *err)
 {
-    fputs(
-        "Warning: the transaction has a wrong comparison; one is written as value(\"a\") = \"1\"\n",
-        err);
+    fputs("Warning: the transaction has an invalid comparison; use the form value(\"a\") = \"1\"\n",
+          err);
 }
 
 void hint_changed_file(FILE *err, const char *path)
 {
     fprintf(err,
-            "Warning: %s is damaged, or was changed after it was saved: \"etcdutl hashkv\" changes "
-            "the files that it reads\n",
+            "Warning: %s is damaged or was modified after it was saved; note that \"etcdutl "
+            "hashkv\" modifies the files that it reads\n",
             path);
 }
 
@@ -55,7 +55,7 @@ void hint_partial_hash(FILE *err, const char *path)
 
 void hint_unhealthy(FILE *err)
 {
-    fputs("Warning: the members must have been connected for 5 s; try again shortly, or see "
+    fputs("Warning: the members must have been connected for 5 seconds; retry shortly, or run "
           "\"endpoint health --cluster\"\n",
           err);
 }
@@ -76,15 +76,15 @@ void hint_login_if_needed(FILE *err, const char *error)
 
 void hint_auth_management(FILE *err)
 {
-    fputs("Warning: a range of keys ends after its first one, and root keeps its role while users "
-          "are enforced\n",
+    fputs("Warning: the end of a key range must sort after its start, and the user root and its "
+          "role cannot be removed while authentication is enabled\n",
           err);
 }
 
 void hint_versions(FILE *err)
 {
-    fputs("Warning: a member runs an earlier version, which does not know this; upgrade all of "
-          "them first (\"endpoint status --cluster -w table\" shows their versions). In a "
-          "new cluster, all members must have started once\n",
+    fputs("Warning: a member runs an older version that does not support this feature; upgrade all "
+          "members first (\"endpoint status --cluster -w table\" shows their versions). In a new "
+          "cluster, every member must have started once\n",
           err);
 }

@@ -15,37 +15,42 @@
     "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
 
 const flag_def_t kv_get_flags[] = {
-    {"consistency", 0, FLAG_STRING, "l", "l: linearizable, s: serializable, this member's state"},
-    {"order", 0, FLAG_STRING, "", "order of the results: ASCEND or DESCEND"},
-    {"sort-by", 0, FLAG_STRING, "", "what to sort by: CREATE, KEY, MODIFY, VALUE or VERSION"},
-    {"limit", 0, FLAG_INT, "0", "most keys to return (0: all)"},
-    {"prefix", 0, FLAG_BOOL, "false", "all keys that begin with the given one"},
-    {"from-key", 0, FLAG_BOOL, "false", "all keys from the given one on, by byte order"},
-    {"rev", 0, FLAG_INT, "0", "the state at this revision"},
-    {"keys-only", 0, FLAG_BOOL, "false", "no values"},
-    {"count-only", 0, FLAG_BOOL, "false", "only how many keys there are (with -w fields)"},
-    {"print-value-only", 0, FLAG_BOOL, "false", "print values without their keys (with -w simple)"},
-    {"min-create-rev", 0, FLAG_INT, "0", "leave out keys created before this revision"},
-    {"max-create-rev", 0, FLAG_INT, "0", "leave out keys created after this revision"},
-    {"min-mod-rev", 0, FLAG_INT, "0", "leave out keys last changed before this revision"},
-    {"max-mod-rev", 0, FLAG_INT, "0", "leave out keys last changed after this revision"},
-    {"stream", 0, FLAG_BOOL, "false", "read through the RangeStream call"},
+    {"consistency", 0, FLAG_STRING, "l",
+     "l (linearizable: always current) or s (serializable: needs no quorum, but may be stale)"},
+    {"order", 0, FLAG_STRING, "", "sort order: ASCEND or DESCEND"},
+    {"sort-by", 0, FLAG_STRING, "", "sort field: CREATE, KEY, MODIFY, VALUE or VERSION"},
+    {"limit", 0, FLAG_INT, "0", "maximum number of keys to return (0 means no limit)"},
+    {"prefix", 0, FLAG_BOOL, "false", "select all keys with the given prefix"},
+    {"from-key", 0, FLAG_BOOL, "false",
+     "select the given key and all keys that sort after it, in byte order"},
+    {"rev", 0, FLAG_INT, "0", "read the keys as they were at this revision"},
+    {"keys-only", 0, FLAG_BOOL, "false", "print only the keys, without values"},
+    {"count-only", 0, FLAG_BOOL, "false", "print only the number of keys (requires -w fields)"},
+    {"print-value-only", 0, FLAG_BOOL, "false",
+     "print only the values, without keys (requires -w simple)"},
+    {"min-create-rev", 0, FLAG_INT, "0", "omit keys created before this revision"},
+    {"max-create-rev", 0, FLAG_INT, "0", "omit keys created after this revision"},
+    {"min-mod-rev", 0, FLAG_INT, "0", "omit keys last modified before this revision"},
+    {"max-mod-rev", 0, FLAG_INT, "0", "omit keys last modified after this revision"},
+    {"stream", 0, FLAG_BOOL, "false", "receive the result in chunks, using the RangeStream call"},
     {0},
 };
 
 const flag_def_t kv_put_flags[] = {
-    {"lease", 0, FLAG_STRING, "0", "id (hexadecimal) of the lease to attach the key to"},
-    {"prev-kv", 0, FLAG_BOOL, "false", "print the key and value that were there before"},
+    {"lease", 0, FLAG_STRING, "0",
+     "attach the key to this lease (hexadecimal ID); the key is deleted when the lease expires"},
+    {"prev-kv", 0, FLAG_BOOL, "false", "also print the previous key and value"},
     {"ignore-value", 0, FLAG_BOOL, "false", "keep the current value"},
     {"ignore-lease", 0, FLAG_BOOL, "false", "keep the current lease"},
     {0},
 };
 
 const flag_def_t kv_del_flags[] = {
-    {"prefix", 0, FLAG_BOOL, "false", "all keys that begin with the given one"},
-    {"prev-kv", 0, FLAG_BOOL, "false", "print what was deleted"},
-    {"from-key", 0, FLAG_BOOL, "false", "all keys from the given one on, by byte order"},
-    {"range", 0, FLAG_BOOL, "false", "delete a range without the two seconds to think"},
+    {"prefix", 0, FLAG_BOOL, "false", "select all keys with the given prefix"},
+    {"prev-kv", 0, FLAG_BOOL, "false", "also print the deleted keys and values"},
+    {"from-key", 0, FLAG_BOOL, "false",
+     "select the given key and all keys that sort after it, in byte order"},
+    {"range", 0, FLAG_BOOL, "false", "delete a range without the two-second safety delay"},
     {0},
 };
 

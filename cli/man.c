@@ -65,7 +65,7 @@ void program_print_man(const program_t *program, const char *version, buf_t *out
     roff_begin(out, root->name, 1, version, summary);
     free(summary);
     buf_printf(out, ".SH SYNOPSIS\n.B %s\n.I command\n[flags]\n.SH DESCRIPTION\n", root->name);
-    roff_text(out, root->summary);
+    roff_text(out, root->text != NULL ? root->text : root->summary);
     for (int group = GROUP_NONE; group <= GROUP_UTILITY; group++) {
         print_group(root, (command_group_t)group, out);
     }

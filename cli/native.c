@@ -20,13 +20,12 @@
 
 const flag_def_t cli_native_flags[] = {
     {"native-endpoints", 0, FLAG_STRING, "127.0.0.1:2381",
-     "request sockets of members (--listen-native-urls); asked for at --endpoints if only those "
-     "are "
-     "given"},
+     "ZeroMQ addresses of the members (their --listen-native-urls); if you set only --endpoints, "
+     "the members there are asked for them"},
     {SECRET_FLAG, 0, FLAG_STRING, "",
-     "this client's CURVE certificate with the secret key (quoralctl keygen)"},
+     "file with this client's CURVE secret key, from `quoralctl keygen`"},
     {SERVER_FLAG, 0, FLAG_STRING, "",
-     "the CURVE certificate with the public key of the members' native sockets"},
+     "file with the CURVE public key of the members' ZeroMQ ports"},
     {0},
 };
 
@@ -41,7 +40,10 @@ static char *read_own(cli_t *cli, const char *path, client_credentials_t *keys)
         curve_key_encode(own.public_key, keys->public);
         curve_key_encode(own.secret_key, keys->secret);
         if (mode & 077) {
-            fprintf(cli->err, "Warning: others than its owner may read or write %s\n", path);
+            fprintf(cli->err,
+                    "Warning: the secret key file %s is accessible to other users; restrict it "
+                    "with chmod 600\n",
+                    path);
         }
     }
     curve_certificate_deinit(&own);
@@ -178,8 +180,8 @@ static char *learn_endpoints(cli_t *cli, const strings_t *endpoints, bool *wants
     if (learnt.n == 0 && obstacles.wants_login) {
         hint_login(cli->err);
     } else if (learnt.n == 0 && obstacles.is_closed) {
-        fputs("Warning: the members' ZeroMQ ports are closed, and their logs say why. A member "
-              "with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
+        fputs("Warning: the members' ZeroMQ ports are closed; see their logs for the reason. A "
+              "member with TLS opens them only if it has CURVE keys (--native-curve-secret-key)\n",
               cli->err);
     }
     *wants_login_p = obstacles.wants_login;
@@ -235,13 +237,13 @@ static char *find_endpoints(cli_t *cli, int *code_p)
     }
     if (is_variable) {
         fprintf(cli->err,
-                "Warning: no member at the environment's endpoints says where it serves native "
-                "clients; trying %s\n",
+                "Warning: no member at the endpoints from the environment reported a ZeroMQ port; "
+                "trying %s\n",
                 given);
         return xstrdup(given);
     }
-    const char *no_port = "no member at --endpoints says where it serves native clients; name "
-                          "these addresses with --native-endpoints";
+    const char *no_port = "no member at --endpoints reported a ZeroMQ port; pass the ZeroMQ "
+                          "addresses with --native-endpoints";
     const char *cause = wants_login              ? api_error_text(API_USER_EMPTY)
                         : cli->native_tls_failed ? TLS_FAILED
                                                  : no_port;
@@ -263,9 +265,9 @@ static int log_in(cli_t *cli, quoral_client_t *client, native_talk_t talk)
 {
     const login_t *who = &cli->login;
     if (flags_string(&cli->flags, "auth-jwt-token")[0]) {
-        fputs(
-            "Warning: --auth-jwt-token is not for ZeroMQ connections: --user and --password are\n",
-            cli->err);
+        fputs("Warning: --auth-jwt-token is ignored for ZeroMQ connections; use --user and "
+              "--password\n",
+              cli->err);
     }
     if (!who->user || !who->user[0] || !who->password[0]) {
         return EXIT_DONE;
@@ -351,9 +353,8 @@ quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key
     }
     if (trouble != NATIVE_MAY_ANSWER && cli->native_is_learnt) {
         fprintf(cli->err,
-                "Warning: that is where the members themselves listen; if they have other "
-                "ports from here, as containers have, name those with "
-                "--native-endpoints\n");
+                "Warning: the members reported these addresses; if their ports are mapped to "
+                "others, as with containers, pass the mapped addresses with --native-endpoints\n");
     }
     if (trouble == NATIVE_MAY_ANSWER && cli->native_is_learnt) {
         const strings_t *endpoints = flags_strings(&cli->flags, "endpoints");

@@ -94,7 +94,7 @@ static int run_version(cli_t *cli, const strings_t *args)
 
 const command_t command_version = {
     .name = "version",
-    .summary = "Prints the version of this program and of the API",
+    .summary = "Prints the program version and the API version",
     .group = GROUP_UTILITY,
     .run = run_version,
 };
@@ -115,7 +115,7 @@ static int run_options(cli_t *cli, const strings_t *args)
 
 const command_t command_options = {
     .name = "options",
-    .summary = "Lists the flags that every command takes",
+    .summary = "Lists the flags that apply to every command",
     .group = GROUP_UTILITY,
     .run = run_options,
 };
@@ -141,7 +141,7 @@ static int run_help(cli_t *cli, const strings_t *args)
 const command_t command_help = {
     .name = "help",
     .arguments = "[command]",
-    .summary = "Explains a command",
+    .summary = "Shows the help for a command",
     .group = GROUP_UTILITY,
     .run = run_help,
 };

@@ -42,9 +42,9 @@ int program_complete(struct cli *cli, const strings_t *args);
 #define COMMAND_COMPLETION(program)                                                                \
     {                                                                                              \
         .name = "completion", .arguments = "bash|zsh|fish|powershell",                             \
-        .summary = "Prints a script that teaches a shell the commands",                            \
+        .summary = "Prints a shell completion script",                                             \
         .text =                                                                                    \
-            "Prints a script that teaches a shell the commands and flags. To use it at once:\n\n"  \
+            "Prints a tab completion script. To load it into the current shell, run:\n\n"          \
             "  bash        source <(" program " completion bash)\n"                                \
             "  zsh         source <(" program " completion zsh)\n"                                 \
             "  fish        " program " completion fish | source\n"                                 \

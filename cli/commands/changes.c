@@ -91,7 +91,7 @@ int changes_read(cli_t *cli, const changes_query_t *wanted, int64_t *complete_p)
     if (cli_repeat(cli, cli->client, &call, &error) != 0) {
         bool is_unknown = strstr(error, "Unimplemented") != NULL;
         code = cli_fail(cli, EXIT_ERROR, "%s%s", error,
-                        is_unknown ? " (it is no member of Quoral)" : "");
+                        is_unknown ? " (this command needs a Quoral server)" : "");
         free(error);
     }
     buf_deinit(&subscription);

@@ -83,14 +83,24 @@ static int run_disarm(cli_t *cli, const strings_t *args)
 }
 
 static const command_t alarm_disarm = {
-    .name = "disarm", .summary = "Takes all alarms back", .run = run_disarm};
+    .name = "disarm",
+    .summary = "Clears all alarms",
+    .text =
+        "Clears all alarms, so that the cluster accepts writes again. Fix the cause first, or the\n"
+        "alarm is raised again.",
+    .run = run_disarm};
 static const command_t alarm_list = {
-    .name = "list", .summary = "Lists the alarms that members have raised", .run = run_list};
+    .name = "list", .summary = "Lists the active alarms", .run = run_list};
 static const command_t *const alarm_commands[] = {&alarm_disarm, &alarm_list, NULL};
 
 const command_t command_alarm = {
     .name = "alarm",
-    .summary = "Alarms: why the cluster refuses writes",
+    .summary = "Lists and clears alarms, which make the cluster reject writes",
+    .text =
+        "Lists and clears alarms. A member raises NOSPACE when its data exceeds the storage "
+        "quota,\n"
+        "and CORRUPT when its data has diverged from that of the other members. An active alarm\n"
+        "makes the cluster reject writes.",
     .group = GROUP_CLUSTER,
     .children = alarm_commands,
 };

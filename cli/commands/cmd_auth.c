@@ -102,16 +102,29 @@ static int run_status(cli_t *cli, const strings_t *args)
 }
 
 static const command_t auth_enable = {
-    .name = "enable", .summary = "From now on everybody has to log in", .run = run_enable};
+    .name = "enable",
+    .summary = "Enables authentication",
+    .text =
+        "Enables authentication. Clients must then log in, and can access only the keys that "
+        "their\n"
+        "roles permit. Create the user root first; it is granted the role root automatically.\n\n"
+        "  user add root\n"
+        "  auth enable",
+    .run = run_enable};
 static const command_t auth_disable = {
-    .name = "disable", .summary = "Everybody may do everything again", .run = run_disable};
+    .name = "disable",
+    .summary = "Disables authentication",
+    .text =
+        "Disables authentication, so that every client has full access. Users and roles are kept.\n"
+        "Run this command as a user with the role root.",
+    .run = run_disable};
 static const command_t auth_status = {
-    .name = "status", .summary = "Does everybody have to log in?", .run = run_status};
+    .name = "status", .summary = "Shows whether authentication is enabled", .run = run_status};
 static const command_t *const auth_commands[] = {&auth_enable, &auth_disable, &auth_status, NULL};
 
 const command_t command_auth = {
     .name = "auth",
-    .summary = "Whether it counts who makes a call",
+    .summary = "Enables or disables authentication",
     .group = GROUP_AUTH,
     .children = auth_commands,
 };

@@ -189,11 +189,11 @@ static int run_load(cli_session_t *session, load_cfg_t *load, load_result_t *res
 /* ---- check perf ---- */
 
 static const flag_def_t perf_flags[] = {
-    {"load", 0, FLAG_STRING, "s", "how much is written: s(mall), m(edium), l(arge) or xl (xLarge)"},
-    {"prefix", 0, FLAG_STRING, "/etcdctl-check-perf/", "of the keys that are written"},
-    {"auto-compact", 0, FLAG_BOOL, "false", "compact the store afterwards"},
-    {"auto-defrag", 0, FLAG_BOOL, "false", "defragment the endpoints afterwards"},
-    {"duration", 0, FLAG_DURATION, "1m0s", "how long to write (not in etcdctl)"},
+    {"load", 0, FLAG_STRING, "s", "workload size: s (small), m (medium), l (large) or xl (xLarge)"},
+    {"prefix", 0, FLAG_STRING, "/etcdctl-check-perf/", "prefix of the test keys"},
+    {"auto-compact", 0, FLAG_BOOL, "false", "compact the history after the test"},
+    {"auto-defrag", 0, FLAG_BOOL, "false", "defragment the endpoints after the test"},
+    {"duration", 0, FLAG_DURATION, "1m0s", "how long to write (etcdctl does not have this flag)"},
     {0},
 };
 
@@ -235,7 +235,7 @@ static int run_perf(cli_t *cli, const strings_t *args)
                        .key_size = 256,
                        .value_size = 1024};
     if (load.duration_ms <= 0) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--duration is at least 1ms");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--duration must be at least 1ms");
     }
     code = cli_session_begin(&session, cli, 0);
     code = code == EXIT_DONE ? check_prefix(cli, load.prefix) : code;
@@ -249,10 +249,10 @@ static int run_perf(cli_t *cli, const strings_t *args)
 /* ---- check datascale ---- */
 
 static const flag_def_t datascale_flags[] = {
-    {"load", 0, FLAG_STRING, "s", "how much is written: s(mall), m(edium), l(arge) or xl (xLarge)"},
-    {"prefix", 0, FLAG_STRING, "/etcdctl-check-datascale/", "of the keys that are written"},
-    {"auto-compact", 0, FLAG_BOOL, "false", "compact the store afterwards"},
-    {"auto-defrag", 0, FLAG_BOOL, "false", "defragment the endpoints afterwards"},
+    {"load", 0, FLAG_STRING, "s", "workload size: s (small), m (medium), l (large) or xl (xLarge)"},
+    {"prefix", 0, FLAG_STRING, "/etcdctl-check-datascale/", "prefix of the test keys"},
+    {"auto-compact", 0, FLAG_BOOL, "false", "compact the history after the test"},
+    {"auto-defrag", 0, FLAG_BOOL, "false", "defragment the endpoints after the test"},
     {0},
 };
 
@@ -322,14 +322,14 @@ static int run_datascale(cli_t *cli, const strings_t *args)
 static const command_t check_perf = {
     .name = "perf",
     .arguments = "[options]",
-    .summary = "Writes at a steady rate for a minute, and says whether the cluster keeps up",
+    .summary = "Writes at a fixed rate for a minute and reports whether the cluster keeps up",
     .flags = perf_flags,
     .run = run_perf,
 };
 static const command_t check_datascale = {
     .name = "datascale",
     .arguments = "[options]",
-    .summary = "Writes many keys, and shows the memory that they take at the first endpoint",
+    .summary = "Writes many keys and reports how much memory they use on the first endpoint",
     .flags = datascale_flags,
     .run = run_datascale,
 };
@@ -337,8 +337,10 @@ static const command_t *const check_commands[] = {&check_datascale, &check_perf,
 
 const command_t command_check = {
     .name = "check",
-    .summary = "What the cluster can do",
-    .text = "Writes keys below a prefix of their own, and deletes them afterwards.",
+    .summary = "Runs load tests against the cluster",
+    .text =
+        "Runs load tests against the cluster. The tests write keys under --prefix and delete them\n"
+        "afterwards.",
     .group = GROUP_UTILITY,
     .children = check_commands,
 };

@@ -146,12 +146,23 @@ static void print_zsh(const program_t *program, FILE *out)
 
 /* ---- fish ---- */
 
+/* Ends a `complete` line with its description. Help texts may contain characters that fish expands in quotes. */
+static void fish_description(const char *text, FILE *out)
+{
+    fputs(" -d \"", out);
+    for (; *text; text++) {
+        fprintf(out, "%s%c", strchr("\"$\\", *text) ? "\\" : "", *text);
+    }
+    fputs("\"\n", out);
+}
+
 static void fish_flags(const command_t *root, FILE *out, const char *condition,
                        const flag_def_t *defs)
 {
     for (; defs != NULL && defs->name != NULL; defs++) {
-        fprintf(out, "complete -c %s%s -l %s%s -d \"%s\"\n", root->name, condition, defs->name,
-                defs->kind == FLAG_BOOL ? "" : " -r", defs->usage);
+        fprintf(out, "complete -c %s%s -l %s%s", root->name, condition, defs->name,
+                defs->kind == FLAG_BOOL ? "" : " -r");
+        fish_description(defs->usage, out);
     }
 }
 
@@ -159,8 +170,9 @@ static void fish_children(const command_t *root, FILE *out, const char *conditio
                           const command_t *command)
 {
     for (size_t i = 0; command->children[i] != NULL; i++) {
-        fprintf(out, "complete -c %s -f -n \"%s\" -a %s -d \"%s\"\n", root->name, condition,
-                command->children[i]->name, command->children[i]->summary);
+        fprintf(out, "complete -c %s -f -n \"%s\" -a %s", root->name, condition,
+                command->children[i]->name);
+        fish_description(command->children[i]->summary, out);
     }
 }
 
@@ -265,7 +277,7 @@ int program_complete(cli_t *cli, const strings_t *args)
             return EXIT_DONE;
         }
     }
-    fputs("Warning: scripts are there for bash, zsh, fish and powershell\n", cli->err);
+    fputs("Warning: the supported shells are bash, zsh, fish and powershell\n", cli->err);
     return cli_fail(cli, EXIT_ERROR, "invalid argument \"%s\" for \"%s completion\"",
                     args->items[0], cli->program->root->name);
 }

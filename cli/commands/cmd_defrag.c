@@ -7,7 +7,8 @@
 #include "cli/commands/commands.h"
 
 static const flag_def_t defrag_flags[] = {
-    {"cluster", 0, FLAG_BOOL, "false", "all client URLs of the cluster's member list"},
+    {"cluster", 0, FLAG_BOOL, "false",
+     "use all members of the cluster instead of only --endpoints"},
     {0},
 };
 
@@ -72,7 +73,10 @@ static int run_defrag(cli_t *cli, const strings_t *args)
 
 const command_t command_defrag = {
     .name = "defrag",
-    .summary = "Gives back the room of what is deleted, at every endpoint of --endpoints",
+    .summary = "Reclaims the disk space of compacted history on each endpoint",
+    .text =
+        "Reclaims the disk space of compacted history on each member in --endpoints, while the\n"
+        "member keeps serving requests. Quoral also does this automatically after a compaction.",
     .group = GROUP_CLUSTER,
     .flags = defrag_flags,
     .run = run_defrag,

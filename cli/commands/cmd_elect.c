@@ -9,7 +9,7 @@
 #include "etcd/election.pb-c.h"
 
 static const flag_def_t elect_flags[] = {
-    {"listen", 'l', FLAG_BOOL, "false", "show the leaders instead"},
+    {"listen", 'l', FLAG_BOOL, "false", "print each leader instead of running for election"},
     {0},
 };
 
@@ -155,9 +155,15 @@ static int run_elect(cli_t *cli, const strings_t *args)
 const command_t command_elect = {
     .name = "elect",
     .arguments = "<election-name> [proposal]",
-    .summary = "Takes part in an election, or shows who leads",
-    .text = "Waits until it leads, prints its key and the proposal, and leads until it is\n"
-            "interrupted. With -l it shows each leader and what it proposes.",
+    .summary = "Runs for leader in a named election, or shows its leader",
+    .text =
+        "Elects one leader among the clients that use the same election name. The command waits\n"
+        "until it is elected, prints its key and the proposal (any text, such as its address), "
+        "and\n"
+        "stays the leader until it is interrupted. With -l, it only observes the election and\n"
+        "prints each leader's key and proposal.\n\n"
+        "  elect scheduler host-a\n"
+        "  elect -l scheduler",
     .group = GROUP_CONCURRENCY,
     .flags = elect_flags,
     .run = run_elect,

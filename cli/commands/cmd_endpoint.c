@@ -111,7 +111,7 @@ static int run_status(cli_t *cli, const strings_t *args)
 /* ---- hashkv ---- */
 
 static const flag_def_t hashkv_flags[] = {
-    {"rev", 0, FLAG_INT, "0", "the history up to this revision (0: all of it)"},
+    {"rev", 0, FLAG_INT, "0", "hash the history up to this revision (0 means the latest)"},
     {0},
 };
 
@@ -144,26 +144,31 @@ static int run_hashkv(cli_t *cli, const strings_t *args)
 /* ---- the family ---- */
 
 static const flag_def_t endpoint_flags[] = {
-    {"cluster", 0, FLAG_BOOL, "false", "all client URLs of the cluster's member list"},
+    {"cluster", 0, FLAG_BOOL, "false",
+     "use all members of the cluster instead of only --endpoints"},
     {0},
 };
 
 static const command_t endpoint_status = {
     .name = "status",
-    .summary = "Shows the state of every endpoint of --endpoints",
+    .summary = "Shows the version, database size and Raft state of each endpoint",
     .text =
-        "Shows the state of every endpoint of --endpoints. With -w simple the columns are:\n"
-        "endpoint, id, version, storage version, size of the database, size in use, percentage\n"
-        "not in use, quota, is leader, is learner, Raft term, Raft index, applied Raft index,\n"
-        "errors, version to downgrade to, downgrade enabled. \"version\" is that of the API; "
-        "members\n"
-        "of Quoral say their own and their true quota, which -w table and -w json show as well.",
+        "Shows the version, database size and Raft state of each member in --endpoints. Use -w\n"
+        "table for output with column headers.\n\n"
+        "With -w simple, the columns are: endpoint, ID, version, storage version, database size,\n"
+        "size in use, percentage not in use, quota, is leader, is learner, Raft term, Raft index,\n"
+        "applied Raft index, errors, downgrade target version, downgrade enabled.\n\n"
+        "\"version\" is the version of the etcd API. With -w table and -w json, Quoral members "
+        "also\n"
+        "report their own version and their effective quota.",
     .run = run_status};
 static const command_t endpoint_hashkv = {
     .name = "hashkv",
-    .summary = "Shows a hash over the history of all keys, which is equal on all members",
-    .text = "Shows a hash over the history of all keys up to a revision, which is equal on all\n"
-            "members. With -w simple the columns are: endpoint, hash, revision.",
+    .summary = "Prints a hash of the key history, for comparing members",
+    .text = "Prints a hash of the history of all keys up to a revision. Members with the same data "
+            "have\n"
+            "the same hash at the same revision. With -w simple, the columns are: endpoint, hash,\n"
+            "revision.",
     .flags = hashkv_flags,
     .run = run_hashkv};
 
@@ -173,7 +178,7 @@ static const command_t *const endpoint_commands[] = {
 
 const command_t command_endpoint = {
     .name = "endpoint",
-    .summary = "The servers themselves",
+    .summary = "Shows the health and status of individual members",
     .group = GROUP_CLUSTER,
     .shared_flags = endpoint_flags,
     .children = endpoint_commands,

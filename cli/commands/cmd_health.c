@@ -223,6 +223,11 @@ static int run_health(cli_t *cli, const strings_t *args)
     return code;
 }
 
-const command_t endpoint_health = {.name = "health",
-                                   .summary = "Asks every endpoint of --endpoints whether it works",
-                                   .run = run_health};
+const command_t endpoint_health = {
+    .name = "health",
+    .summary = "Checks whether each endpoint is healthy",
+    .text =
+        "Checks whether each member in --endpoints is healthy: it must complete a read that needs "
+        "a\n"
+        "quorum, and there must be no active alarm. The exit code is 1 if any member is unhealthy.",
+    .run = run_health};

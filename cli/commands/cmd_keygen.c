@@ -16,9 +16,9 @@
 #include "net/urls.h"
 
 static const flag_def_t keygen_flags[] = {
-    {"name", 0, FLAG_STRING, "", "name of the owner in the certificate; the file's when not given"},
+    {"name", 0, FLAG_STRING, "", "name to store in the key files; defaults to the file name"},
     {"peer-urls", 0, FLAG_STRING, "",
-     "for a member: the peer URLs that it advertises, separated by commas"},
+     "for a member's key pair: its advertised peer URLs, separated by commas"},
     {0},
 };
 
@@ -83,7 +83,8 @@ static char *make_pair(curve_certificate_t *pair)
                 curve_key_decode(slice_str(secret_text), pair->secret_key);
     explicit_bzero(secret_text, sizeof secret_text);
     pair->has_secret = done;
-    return done ? NULL : xstrdup("this machine's libzmq makes no CURVE keys");
+    return done ? NULL
+                : xstrdup("cannot generate a key pair: libzmq was built without CURVE support");
 }
 
 /* ---- arguments ---- */
@@ -127,10 +128,10 @@ static char *check_urls(cli_t *cli, const char *urls)
 static char *check(cli_t *cli, const char *name, const char *urls)
 {
     if (!curve_value_is_writable(name) || !curve_value_is_writable(urls)) {
-        return xstrdup("names and URLs in a certificate are visible ASCII without quotes");
+        return xstrdup("--name and --peer-urls must be printable ASCII without quotes");
     }
     if (strlen(name) > TEXT_MAX || strlen(urls) > TEXT_MAX) {
-        return xasprintf("names and URLs in a certificate have at most %d characters", TEXT_MAX);
+        return xasprintf("--name and --peer-urls must be at most %d characters long", TEXT_MAX);
     }
     return check_urls(cli, urls);
 }
@@ -174,10 +175,11 @@ static int run_keygen(cli_t *cli, const strings_t *args)
 const command_t command_keygen = {
     .name = "keygen",
     .arguments = "<file>",
-    .summary = "Makes a pair of CURVE keys, for ZeroMQ connections",
+    .summary = "Generates a CURVE key pair for encrypted ZeroMQ connections",
     .text =
-        "Writes <file>, the certificate with the public key, and <file>_secret, the one with the\n"
-        "secret key, which only its owner may read. Files that are there are not overwritten.",
+        "Generates a CURVE key pair, which encrypts and authenticates ZeroMQ connections. The\n"
+        "public key is written to <file>, and the secret key to <file>_secret, which only you can\n"
+        "read. Existing files are never overwritten.",
     .group = GROUP_UTILITY,
     .is_own = true,
     .flags = keygen_flags,

@@ -153,6 +153,15 @@ const command_t command_get = {
     .name = "get",
     .arguments = "[options] <key> [range_end]",
     .summary = "Reads a key or a range of keys",
+    .text = "Reads a key and prints the key and its value. With range_end, it reads all keys from "
+            "<key>\n"
+            "up to, but not including, range_end. It prints nothing if no key matches.\n\n"
+            "Every write creates a new revision of the store. Use --rev to read an earlier one, "
+            "and -w\n"
+            "json to see revision numbers.\n\n"
+            "  get greeting\n"
+            "  get --prefix /app/\n"
+            "  get greeting --rev 2",
     .group = GROUP_KV,
     .flags = kv_get_flags,
     .run = run_get,
@@ -205,10 +214,11 @@ const command_t command_put = {
     .arguments = "[options] <key> <value>",
     .summary = "Writes a key",
     .text =
-        "Writes a key. Without a value on the command line, the value is what comes on standard\n"
-        "input. A key or value that begins with '-' needs \"--\" before it:\n\n"
-        "  put <key> -- <value>\n"
-        "  put -- <key> <value>",
+        "Sets a key to a value, creating the key if necessary. If you omit the value, it is read\n"
+        "from standard input. Put \"--\" before a key or value that begins with '-'.\n\n"
+        "  put greeting hello\n"
+        "  put config < config.json\n"
+        "  put offset -- -5",
     .group = GROUP_KV,
     .flags = kv_put_flags,
     .shared_flags = applied_flags,
@@ -258,7 +268,13 @@ static int run_del(cli_t *cli, const strings_t *args)
 const command_t command_del = {
     .name = "del",
     .arguments = "[options] <key> [range_end]",
-    .summary = "Deletes a key or the keys of a range [key, range_end)",
+    .summary = "Deletes a key or a range of keys",
+    .text =
+        "Deletes a key and prints the number of deleted keys. With range_end, it deletes all keys\n"
+        "from <key> up to, but not including, range_end. Earlier values stay in the history until\n"
+        "it is compacted.\n\n"
+        "  del greeting\n"
+        "  del --prefix /app/",
     .group = GROUP_KV,
     .flags = kv_del_flags,
     .shared_flags = applied_flags,
@@ -268,7 +284,8 @@ const command_t command_del = {
 /* ---- compaction ---- */
 
 static const flag_def_t compaction_flags[] = {
-    {"physical", 0, FLAG_BOOL, "false", "wait until the old revisions are really removed"},
+    {"physical", 0, FLAG_BOOL, "false",
+     "wait until the old revisions have been removed from the database"},
     {0},
 };
 
@@ -307,7 +324,13 @@ static int run_compaction(cli_t *cli, const strings_t *args)
 const command_t command_compaction = {
     .name = "compaction",
     .arguments = "[options] <revision>",
-    .summary = "Forgets the history before a revision",
+    .summary = "Discards the history before a revision",
+    .text =
+        "Discards the history before a revision, to free disk space. Every write creates a new\n"
+        "revision, and old values are kept until they are compacted. Afterwards you cannot read "
+        "or\n"
+        "watch from an earlier revision. Current values are not affected.\n\n"
+        "To find the current revision, run \"endpoint status -w json\".",
     .group = GROUP_KV,
     .flags = compaction_flags,
     .run = run_compaction,

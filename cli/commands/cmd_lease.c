@@ -237,27 +237,33 @@ static int run_keep_alive(cli_t *cli, const strings_t *args)
 
 /* ---- the family ---- */
 
-static const command_t lease_grant = {.name = "grant",
-                                      .arguments = "<ttl>",
-                                      .summary = "Creates a lease of so many seconds",
-                                      .run = run_grant};
+static const command_t lease_grant = {
+    .name = "grant",
+    .arguments = "<ttl>",
+    .summary = "Creates a lease with a time to live (TTL) in seconds",
+    .text = "Creates a lease that expires after <ttl> seconds unless it is renewed, and prints its "
+            "ID.\n"
+            "Attach keys to it with \"put --lease\"; they are deleted when the lease expires.\n\n"
+            "  lease grant 60",
+    .run = run_grant};
 static const command_t lease_revoke = {.name = "revoke",
                                        .arguments = "<leaseID>",
                                        .summary =
-                                           "Ends a lease and deletes the keys attached to it",
+                                           "Revokes a lease and deletes the keys attached to it",
                                        .run = run_revoke};
 static const command_t lease_time_to_live = {.name = "timetolive",
                                              .arguments = "<leaseID> [options]",
-                                             .summary = "Shows how long a lease still has",
+                                             .summary = "Shows the remaining time of a lease",
                                              .flags = time_to_live_flags,
                                              .run = run_time_to_live};
 static const command_t lease_list = {
-    .name = "list", .summary = "Lists the leases there are", .run = run_list};
-static const command_t lease_keep_alive = {.name = "keep-alive",
-                                           .arguments = "[options] <leaseID>",
-                                           .summary = "Renews a lease until it is gone",
-                                           .flags = keep_alive_flags,
-                                           .run = run_keep_alive};
+    .name = "list", .summary = "Lists all leases", .run = run_list};
+static const command_t lease_keep_alive = {
+    .name = "keep-alive",
+    .arguments = "[options] <leaseID>",
+    .summary = "Renews a lease continuously, until interrupted or the lease is revoked",
+    .flags = keep_alive_flags,
+    .run = run_keep_alive};
 
 static const command_t *const lease_commands[] = {
     &lease_grant, &lease_keep_alive, &lease_list, &lease_revoke, &lease_time_to_live, NULL,
@@ -265,7 +271,14 @@ static const command_t *const lease_commands[] = {
 
 const command_t command_lease = {
     .name = "lease",
-    .summary = "Leases: time limits that keys can be attached to",
+    .summary = "Manages leases, which delete their keys when they expire",
+    .text =
+        "Manages leases. A lease is a timer with a time to live (TTL). When it expires or is\n"
+        "revoked, all keys attached to it are deleted. A client renews its lease to keep its keys\n"
+        "for as long as it is running.\n\n"
+        "  lease grant 60\n"
+        "  put --lease <leaseID> worker/1 online\n"
+        "  lease keep-alive <leaseID>",
     .group = GROUP_KV,
     .children = lease_commands,
 };

@@ -9,10 +9,10 @@
 #include "etcd/lock.pb-c.h"
 
 static const flag_def_t lock_flags[] = {
-    {"ttl", 0, FLAG_INT, "10", "seconds after which the lock of a client that has gone is free"},
-    {"value", 0, FLAG_STRING, "", "what `elect -l` shows of who holds it"},
+    {"ttl", 0, FLAG_INT, "10", "seconds until the lock is released if this client dies"},
+    {"value", 0, FLAG_STRING, "", "text that `elect -l` prints for the lock holder"},
     {"stop-when-lost", 0, FLAG_BOOL, "false",
-     "end the command before somebody else can have the lock, with all that it has started"},
+     "stop the command and its child processes before another client can acquire the lock"},
     {0},
 };
 
@@ -48,9 +48,9 @@ static int run_command(cli_session_t *session, const strings_t *args, ProtobufCB
     int code = is_bound ? cli_session_run_bound(session, key, token, argv, variables, n)
                         : cli_session_run(session, argv, variables, n);
     if (cli_session_is_lost(session)) {
-        (void)fputs(
-            "Warning: the lock was lost while the command ran: somebody else may have had it\n",
-            session->cli->err);
+        (void)fputs("Warning: the lock was lost while the command was running, so another client "
+                    "may have held it\n",
+                    session->cli->err);
     }
     free(argv);
     free(name);
@@ -150,7 +150,7 @@ static int run_lock(cli_t *cli, const strings_t *args)
                         "lock takes a lock name argument and an optional command to execute");
     }
     if (args->n == 1 && flags_bool(&cli->flags, "stop-when-lost")) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--stop-when-lost is for a command, and there is none");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--stop-when-lost requires a command to run");
     }
     int64_t ttl_s = flags_int(&cli->flags, "ttl");
     const char *value = flags_string(&cli->flags, "value");
@@ -166,11 +166,14 @@ static int run_lock(cli_t *cli, const strings_t *args)
 const command_t command_lock = {
     .name = "lock",
     .arguments = "<lockname> [exec-command arg1 arg2 …]",
-    .summary = "Holds a lock with a name",
+    .summary = "Acquires a named distributed lock",
     .text =
-        "Waits for the lock, prints its key, and holds it until it is interrupted. With a\n"
-        "command it holds the lock while that runs, with ETCD_LOCK_KEY and QUORAL_LOCK_TOKEN in\n"
-        "its environment, and ends with its exit code. Flags of the command go behind \"--\":\n\n"
+        "Waits for a named lock, prints its key, and holds the lock until interrupted. Only one\n"
+        "client holds a lock at a time.\n\n"
+        "If you give a command, the lock is held while the command runs, and quoralctl exits with\n"
+        "the command's exit code. The command's environment has the lock's key in ETCD_LOCK_KEY "
+        "and\n"
+        "a fencing token in QUORAL_LOCK_TOKEN. Put \"--\" before a command that has flags:\n\n"
         "  lock backup -- sh -c 'tar c data > backup.tar'",
     .group = GROUP_CONCURRENCY,
     .flags = lock_flags,

@@ -12,8 +12,10 @@
 #include "cli/print/json.h"
 
 static const flag_def_t log_flags[] = {
-    {"prefix", 0, FLAG_STRING, "", "instead of one key all that begin with this; \"\" are all"},
-    {"since", 0, FLAG_DURATION, "0s", "how far back; 0s: as far as there is history"},
+    {"prefix", 0, FLAG_STRING, "",
+     "show all keys with this prefix instead of one key; \"\" means all keys"},
+    {"since", 0, FLAG_DURATION, "0s",
+     "show only changes newer than this; 0s shows the whole history"},
     {0},
 };
 
@@ -145,7 +147,7 @@ static int run_log(cli_t *cli, const strings_t *args)
     bool has_prefix = flags_changed(&cli->flags, "prefix");
     int64_t since_ns = flags_duration_ns(&cli->flags, "since");
     if (args->n + has_prefix != 1 || since_ns < 0) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "log takes either a key or --prefix");
+        return cli_fail(cli, EXIT_BAD_ARGS, "log requires either a key or --prefix");
     }
     int code = cli_connect(cli);
     if (code != EXIT_DONE) {
@@ -171,12 +173,11 @@ static int run_log(cli_t *cli, const strings_t *args)
 const command_t command_log = {
     .name = "log",
     .arguments = "[KEY]",
-    .summary = "Shows what keys have gone through: when, by whom, how large",
+    .summary = "Shows the change history of a key or prefix",
     .text =
-        "Shows what keys have gone through, the oldest change first, as far as it is not "
-        "compacted:\n"
-        "time, revision, user and address if users were enforced, the key, and the bytes of its\n"
-        "value before and after.\n\n"
+        "Shows the change history of a key or prefix, oldest first, back to the last compaction.\n"
+        "Each line has the time, the revision, the user and client address (if authentication was\n"
+        "enabled), PUT or DELETE, the key, and the size of the value in bytes before and after.\n\n"
         "  log --prefix /app/ --since 2h",
     .group = GROUP_KV,
     .is_own = true,

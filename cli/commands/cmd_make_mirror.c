@@ -13,19 +13,19 @@
 enum { COUNT_MS = 30000 };
 
 static const flag_def_t make_mirror_flags[] = {
-    {"prefix", 0, FLAG_STRING, "", "copy the keys that begin with this"},
-    {"rev", 0, FLAG_INT, "0", "copy only the changes from this revision on"},
+    {"prefix", 0, FLAG_STRING, "", "copy only the keys with this prefix"},
+    {"rev", 0, FLAG_INT, "0", "skip the initial copy, and copy the changes from this revision on"},
     {"max-txn-ops", 0, FLAG_INT, "128",
-     "changes that one transaction makes, at most; 0: any number"},
-    {"dest-prefix", 0, FLAG_STRING, "", "what keys begin with there instead of the prefix"},
-    {"no-dest-prefix", 0, FLAG_BOOL, "false", "leave the prefix away there"},
-    {"dest-cert", 0, FLAG_STRING, "", "certificate to show to the destination"},
-    {"dest-key", 0, FLAG_STRING, "", "its key"},
-    {"dest-cacert", 0, FLAG_STRING, "", "file with the CAs that the destination is verified by"},
+     "maximum number of changes in one transaction; 0 means no limit"},
+    {"dest-prefix", 0, FLAG_STRING, "", "replace --prefix with this prefix in the destination"},
+    {"no-dest-prefix", 0, FLAG_BOOL, "false", "remove --prefix from the keys in the destination"},
+    {"dest-cert", 0, FLAG_STRING, "", "TLS client certificate file for the destination"},
+    {"dest-key", 0, FLAG_STRING, "", "private key file for --dest-cert"},
+    {"dest-cacert", 0, FLAG_STRING, "", "CA bundle for verifying the destination's certificate"},
     {"dest-insecure-transport", 0, FLAG_BOOL, "true",
-     "false: TLS to the destination also without these"},
-    {"dest-user", 0, FLAG_STRING, "", "user to log in as there: name[:password]"},
-    {"dest-password", 0, FLAG_STRING, "", "password of --dest-user"},
+     "set to false to use TLS for the destination even if no other TLS flag is given for it"},
+    {"dest-user", 0, FLAG_STRING, "", "log in to the destination as this user: name[:password]"},
+    {"dest-password", 0, FLAG_STRING, "", "password for --dest-user"},
     {0},
 };
 
@@ -81,7 +81,7 @@ static void on_view(void *arg, const watch_view_t *view, const char *error)
         self->revision = view->events[view->events_n - 1]->kv->mod_revision;
     } else if (self->code != EXIT_DONE) {
         fprintf(cli->err,
-                "Warning: all changes up to revision %lld are there; --rev=%lld goes on\n",
+                "Warning: all changes up to revision %lld were copied; resume with --rev=%lld\n",
                 (long long)self->revision, (long long)self->revision + 1);
     }
 }
@@ -172,10 +172,12 @@ static int run_make_mirror(cli_t *cli, const strings_t *args)
 const command_t command_make_mirror = {
     .name = "make-mirror",
     .arguments = "[options] <destination>",
-    .summary = "Copies the keys of one cluster into another one, as they change",
-    .text = "Copies the keys of --endpoints to the destination, and then each change, until it is\n"
-            "interrupted. Every 30 s it prints how many it has written.\n\n"
-            "  make-mirror --prefix /app/ 10.0.0.9:2379",
+    .summary = "Continuously copies keys to another cluster",
+    .text =
+        "Copies the keys from the cluster at --endpoints to the destination cluster, and then\n"
+        "copies every change until interrupted. Every 30 seconds, it prints the number of keys\n"
+        "written so far.\n\n"
+        "  make-mirror --prefix /app/ 10.0.0.9:2379",
     .group = GROUP_UTILITY,
     .flags = make_mirror_flags,
     .run = run_make_mirror,

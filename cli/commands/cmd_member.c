@@ -12,18 +12,22 @@
 #include "net/urls.h"
 
 static const flag_def_t peer_urls_flags[] = {
-    {"peer-urls", 0, FLAG_STRING, "", "URLs the other members reach it by, separated by commas"},
+    {"peer-urls", 0, FLAG_STRING, "",
+     "URLs at which the other members reach this member, separated by commas"},
     {0},
 };
 
 static const flag_def_t add_flags[] = {
-    {"peer-urls", 0, FLAG_STRING, "", "URLs the other members reach it by, separated by commas"},
-    {"learner", 0, FLAG_BOOL, "false", "add it as a learner, which has no vote until promoted"},
+    {"peer-urls", 0, FLAG_STRING, "",
+     "URLs at which the other members reach this member, separated by commas"},
+    {"learner", 0, FLAG_BOOL, "false",
+     "add the member as a learner, which does not vote until it is promoted"},
     {0},
 };
 
 static const flag_def_t list_flags[] = {
-    {"consistency", 0, FLAG_STRING, "l", "l: linearizable, s: serializable, what one member knows"},
+    {"consistency", 0, FLAG_STRING, "l",
+     "l (linearizable) or s (serializable: needs no quorum, but may be stale)"},
     {0},
 };
 
@@ -294,32 +298,43 @@ static const command_t member_add = {
     .arguments = "<memberName> [options]",
     .summary = "Adds a member to the cluster",
     .text =
-        "Adds a member to the cluster, which is to be started afterwards. With -w simple the\n"
-        "environment to start it with is printed, too. A learner gets the data and has no vote\n"
-        "until \"member promote\".\n\n"
+        "Adds a member to the cluster. Run this command first, and then start the new member with\n"
+        "the environment variables that it prints (with -w simple). A learner receives the data "
+        "but\n"
+        "does not vote until you run \"member promote\".\n\n"
         "  member add four --peer-urls=http://10.0.0.4:2380 --learner",
     .flags = add_flags,
     .run = run_add};
-static const command_t member_remove = {.name = "remove",
-                                        .arguments = "<memberID>",
-                                        .summary = "Removes a member from the cluster",
-                                        .run = run_remove};
-static const command_t member_update = {.name = "update",
-                                        .arguments = "<memberID> [options]",
-                                        .summary = "Tells the cluster new peer URLs of a member",
-                                        .flags = peer_urls_flags,
-                                        .run = run_update};
-static const command_t member_promote = {.name = "promote",
-                                         .arguments = "<memberID>",
-                                         .summary = "Gives a learner that has caught up a vote",
-                                         .run = run_promote};
-static const command_t member_list = {
-    .name = "list",
-    .summary = "Lists the members of the cluster",
-    .text = "Lists the members of the cluster. With -w simple the columns are: id, status, name,\n"
-            "peer URLs, client URLs, is learner.",
-    .flags = list_flags,
-    .run = run_list};
+static const command_t member_remove = {
+    .name = "remove",
+    .arguments = "<memberID>",
+    .summary = "Removes a member from the cluster",
+    .text = "Removes a member from the cluster permanently. To find its ID, run \"member list\".",
+    .run = run_remove};
+static const command_t member_update = {
+    .name = "update",
+    .arguments = "<memberID> [options]",
+    .summary = "Changes the peer URLs of a member",
+    .text =
+        "Changes the peer URLs of a member, which are the addresses at which the other members\n"
+        "reach it. To find its ID, run \"member list\".",
+    .flags = peer_urls_flags,
+    .run = run_update};
+static const command_t member_promote = {
+    .name = "promote",
+    .arguments = "<memberID>",
+    .summary = "Promotes a learner to a voting member",
+    .text = "Promotes a learner (a member that receives the data but does not vote) to a voting "
+            "member.\n"
+            "The command fails if the learner has not caught up with the leader yet.",
+    .run = run_promote};
+static const command_t member_list = {.name = "list",
+                                      .summary = "Lists the members of the cluster",
+                                      .text = "Lists the members of the cluster. With -w simple, "
+                                              "the columns are: ID, status, name, peer\n"
+                                              "URLs, client URLs, is learner.",
+                                      .flags = list_flags,
+                                      .run = run_list};
 
 static const command_t *const member_commands[] = {
     &member_add, &member_list, &member_promote, &member_remove, &member_update, NULL,
@@ -327,7 +342,7 @@ static const command_t *const member_commands[] = {
 
 const command_t command_member = {
     .name = "member",
-    .summary = "The members of the cluster",
+    .summary = "Lists, adds and removes members (the servers of the cluster)",
     .group = GROUP_CLUSTER,
     .children = member_commands,
 };

@@ -110,8 +110,12 @@ static int run_move_leader(cli_t *cli, const strings_t *args)
 const command_t command_move_leader = {
     .name = "move-leader",
     .arguments = "<transferee-member-id>",
-    .summary = "Makes another member the leader",
-    .text = "Makes another member the leader. The present leader must be among --endpoints.",
+    .summary = "Transfers leadership to another member",
+    .text = "Transfers leadership to another member, for example before you stop the leader. The "
+            "leader\n"
+            "is the member that orders all writes. --endpoints must include the current leader. To "
+            "find\n"
+            "member IDs, run \"member list\".",
     .group = GROUP_CLUSTER,
     .run = run_move_leader,
 };

@@ -212,9 +212,9 @@ static int run(cli_t *cli, const strings_t *args)
 
 const command_t endpoint_overview = {
     .name = "overview",
-    .summary = "Shows all members at a glance, and what is wrong with them",
-    .text =
-        "Shows all members at a glance, as the one that is asked knows them: who leads, how many\n"
-        "log entries each is behind, its size and quota, its rates and times of the last minute,\n"
-        "its last backup, and what is wrong with it. -w json has more, and the last ten minutes.",
+    .summary = "Shows a summary of all members and their problems",
+    .text = "Shows a summary of all members, as seen by the member that answers: role, version, "
+            "lag in\n"
+            "log entries, size and quota, request rates and latencies over the last minute, last\n"
+            "backup, and any problems. -w json adds more details and the last ten minutes.",
     .run = run};

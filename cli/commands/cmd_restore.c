@@ -12,10 +12,10 @@
 #include "cli/commands/restore_call.h"
 
 static const flag_def_t restore_flags[] = {
-    {"prefix", 0, FLAG_STRING, "", "the keys that begin with this; \"\" are all"},
-    {"rev", 0, FLAG_INT, "0", "put them back as they were at this revision"},
-    {"from", 0, FLAG_STRING, "", "put them back as this backup has them"},
-    {"dry-run", 0, FLAG_BOOL, "false", "only show what would change"},
+    {"prefix", 0, FLAG_STRING, "", "restore the keys with this prefix; \"\" means all keys"},
+    {"rev", 0, FLAG_INT, "0", "restore the keys to their state at this revision"},
+    {"from", 0, FLAG_STRING, "", "restore the keys from this snapshot file"},
+    {"dry-run", 0, FLAG_BOOL, "false", "show the changes without making them"},
     {0},
 };
 
@@ -166,9 +166,10 @@ static int plan(key_restore_t *self, const char *prefix, key_pages_t *then)
     key_pages_end(then);
     key_pages_end(&now);
     if (code == EXIT_DONE) {
-        fprintf(self->cli->out, "%zu to put back, %zu to delete, %zu as they were", self->put,
+        fprintf(self->cli->out, "%zu to restore, %zu to delete, %zu unchanged", self->put,
                 self->deleted, self->kept);
-        fprintf(self->cli->out, self->ended ? ", %zu left out: their leases have ended\n" : "\n",
+        fprintf(self->cli->out,
+                self->ended ? ", %zu skipped because their leases no longer exist\n" : "\n",
                 self->ended);
         fflush(self->cli->out);
     }
@@ -227,8 +228,9 @@ static int run_restore(cli_t *cli, const strings_t *args)
     int64_t revision = flags_int(&cli->flags, "rev");
     if (args->n != 0 || !flags_changed(&cli->flags, "prefix") || revision < 0 ||
         (revision != 0) == (backup[0] != 0)) {
-        return cli_fail(cli, EXIT_BAD_ARGS,
-                        "restore takes --prefix, and either --rev or --from; no arguments");
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "restore requires --prefix and either --rev or --from, and takes no arguments");
     }
     int code = restore_call_connect(cli);
     if (code != EXIT_DONE) {
@@ -239,8 +241,8 @@ static int run_restore(cli_t *cli, const strings_t *args)
                     : plan_from_backup(&run, prefix, backup);
     if (code == EXIT_DONE && run.bytes > LIMIT_RESTORE_BYTES) {
         code = cli_fail(cli, EXIT_ERROR,
-                        "these changes take %zu MiB, and one restore %d: take longer prefixes, one "
-                        "after the other",
+                        "the changes total %zu MiB, but one restore is limited to %d MiB: restore "
+                        "narrower prefixes one at a time",
                         run.bytes >> 20, LIMIT_RESTORE_BYTES >> 20);
     } else if (code == EXIT_DONE && run.request.n_changes && !flags_bool(&cli->flags, "dry-run")) {
         code = restore(&run);
@@ -251,11 +253,13 @@ static int run_restore(cli_t *cli, const strings_t *args)
 
 const command_t command_restore = {
     .name = "restore",
-    .summary = "Puts the keys under a prefix back as they were",
+    .summary = "Restores the keys under a prefix from an earlier revision or a backup",
     .text =
-        "Puts the keys under a prefix back as they were at a revision or as a backup has them,\n"
-        "and deletes those that were not there: all in one new revision, after it has shown what\n"
-        "changes. Nothing is done if somebody else writes under the prefix meanwhile.\n\n"
+        "Restores the keys under a prefix to their state at an earlier revision or in a snapshot\n"
+        "file, and deletes keys that did not exist then. It prints the changes and applies them\n"
+        "atomically, as one new revision. Nothing is changed if another client writes under the\n"
+        "prefix in the meantime.\n\n"
+        "To restore a whole cluster, use \"quoralutl snapshot restore\".\n\n"
         "  restore --prefix /app/ --rev 4711 --dry-run\n"
         "  restore --prefix /app/ --from backup.db",
     .group = GROUP_KV,

@@ -166,37 +166,50 @@ static int run_list(cli_t *cli, const strings_t *args)
 /* ---- the commands ---- */
 
 static const flag_def_t key_flags[] = {
-    {"prefix", 0, FLAG_BOOL, "false", "all keys that begin with this one"},
-    {"from-key", 0, FLAG_BOOL, "false", "this key and all behind it"},
+    {"prefix", 0, FLAG_BOOL, "false", "apply to all keys with this prefix"},
+    {"from-key", 0, FLAG_BOOL, "false", "apply to this key and all keys that sort after it"},
     {0},
 };
 
 static const command_t role_add = {
-    .name = "add", .arguments = "<role>", .summary = "Adds a role", .run = run_add};
+    .name = "add", .arguments = "<role>", .summary = "Creates a role", .run = run_add};
 static const command_t role_delete = {.name = "delete",
                                       .arguments = "<role>",
-                                      .summary = "Deletes a role, and takes it from all users",
+                                      .summary = "Deletes a role and revokes it from all users",
                                       .run = run_delete};
-static const command_t role_get = {
-    .name = "get", .arguments = "<role>", .summary = "Shows what a role permits", .run = run_get};
+static const command_t role_get = {.name = "get",
+                                   .arguments = "<role>",
+                                   .summary = "Shows the permissions of a role",
+                                   .run = run_get};
 static const command_t role_list = {.name = "list", .summary = "Lists all roles", .run = run_list};
 static const command_t role_grant = {.name = "grant-permission",
                                      .arguments =
                                          "[options] <role> read|write|readwrite <key> [end]",
-                                     .summary = "Permits a role to read or write keys",
+                                     .summary = "Grants a role read or write access to keys",
+                                     .text = "Grants a role read or write access to a key, to a "
+                                             "prefix, or to the keys from <key> up to,\n"
+                                             "but not including, [end].\n\n"
+                                             "  role grant-permission --prefix app readwrite /app/",
                                      .flags = key_flags,
                                      .run = run_grant};
-static const command_t role_revoke = {.name = "revoke-permission",
-                                      .arguments = "[options] <role> <key> [end]",
-                                      .summary = "Takes such a permission back",
-                                      .flags = key_flags,
-                                      .run = run_revoke};
+static const command_t role_revoke = {
+    .name = "revoke-permission",
+    .arguments = "[options] <role> <key> [end]",
+    .summary = "Revokes a permission from a role",
+    .text =
+        "Revokes a permission from a role. Specify the same key, range or prefix as when it was\n"
+        "granted.",
+    .flags = key_flags,
+    .run = run_revoke};
 static const command_t *const role_commands[] = {&role_add,   &role_delete, &role_get, &role_list,
                                                  &role_grant, &role_revoke, NULL};
 
 const command_t command_role = {
     .name = "role",
-    .summary = "Which keys users may read and write",
+    .summary = "Manages roles, which grant access to keys",
+    .text =
+        "Manages roles. A role is a named set of permissions to read or write keys. Assign it to\n"
+        "users with \"user grant-role\". Permissions take effect while authentication is enabled.",
     .group = GROUP_AUTH,
     .children = role_commands,
 };

@@ -58,7 +58,15 @@ static const command_t *const commands[] = {
 
 const command_t command_root = {
     .name = "quoralctl",
-    .summary = "The command line client of Quoral; talks to any server of the etcd v3 API.",
+    .summary = "The command-line client for Quoral; it works with any server that implements the "
+               "etcd v3 API.",
+    .text = "The command-line client for Quoral, a replicated key-value store. It works with any "
+            "server\n"
+            "that implements the etcd v3 API, and connects to 127.0.0.1:2379 unless you pass\n"
+            "--endpoints.\n\n"
+            "  quoralctl put greeting hello\n"
+            "  quoralctl get greeting\n"
+            "  quoralctl help get",
     .children = commands,
 };
 
@@ -67,8 +75,10 @@ const command_t command_root = {
 const program_t program_quoralctl = {
     .root = &command_root,
     .globals = cli_global_flags,
-    .globals_text = "Flags that every command takes. Each may also be set in the environment, as\n"
-                    "QUORALCTL_ or ETCDCTL_ and its name in capitals (ETCDCTL_WRITE_OUT=json).",
+    .globals_text =
+        "These flags apply to every command. You can also set each one with an environment "
+        "variable:\n"
+        "QUORALCTL_ or ETCDCTL_ followed by the flag's name in capitals (ETCDCTL_WRITE_OUT=json).",
 };
 
 int cli_run(char *const *argv, size_t argc, char *const *env, FILE *in, FILE *out, FILE *err)

@@ -80,7 +80,7 @@ static void on_message(void *arg, const uint8_t *message, size_t size)
     Etcdserverpb__SnapshotResponse *got =
         etcdserverpb__snapshot_response__unpack(NULL, size, message);
     if (!got || self->error) {
-        self->error = self->error ? self->error : xstrdup("the server's answer is malformed");
+        self->error = self->error ? self->error : xstrdup("the server's response is malformed");
     } else {
         self->version = self->version ? self->version : xstrdup(got->version);
         self->bytes += got->blob.len;
@@ -115,7 +115,7 @@ static void check(save_t *self)
             xasprintf("sha256 checksum not found [bytes: %llu]", (unsigned long long)self->bytes);
     } else if (!EVP_DigestFinal_ex(self->digest, hash, NULL) ||
                memcmp(hash, self->last, sizeof hash) != 0) {
-        self->error = xstrdup("the hash that the server has sent is not that of the snapshot");
+        self->error = xstrdup("the snapshot does not match the checksum that the server sent");
     }
 }
 
@@ -214,7 +214,9 @@ static int run_save(cli_t *cli, const strings_t *args)
     }
     bool to_output = strcmp(args->items[0], "-") == 0;
     if (to_output && isatty(fileno(cli->out))) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "a snapshot is not written to a terminal");
+        return cli_fail(
+            cli, EXIT_BAD_ARGS,
+            "cannot write a snapshot to a terminal; redirect the output or give a file name");
     }
     int code = cli_connect(cli);
     if (code != EXIT_DONE) {
@@ -250,7 +252,11 @@ static int run_save(cli_t *cli, const strings_t *args)
 static const command_t command_save = {
     .name = "save",
     .arguments = "FILE",
-    .summary = "Saves the store of one member as a file in etcd's format; - is standard output",
+    .summary = "Saves a backup of the store to a snapshot file",
+    .text =
+        "Saves a backup of the store to a snapshot file in etcd's format. --endpoints must name\n"
+        "exactly one member. If FILE is -, the snapshot is written to standard output.\n\n"
+        "  snapshot save backup.db",
     .run = run_save,
 };
 
@@ -258,7 +264,7 @@ static const command_t *const commands[] = {&command_save, NULL};
 
 const command_t command_snapshot = {
     .name = "snapshot",
-    .summary = "Saves snapshots; quoralutl looks at them and restores them",
+    .summary = "Saves backups; use quoralutl to inspect and restore them",
     .group = GROUP_CLUSTER,
     .children = commands,
 };

@@ -13,7 +13,7 @@
 #include "cli/commands/words.h"
 
 static const flag_def_t txn_flags[] = {
-    {"interactive", 'i', FLAG_BOOL, "false", "say what is asked for next"},
+    {"interactive", 'i', FLAG_BOOL, "false", "prompt for each part of the transaction"},
     {0},
 };
 
@@ -54,8 +54,8 @@ static int read_line(cli_t *cli, char **line_p)
         int error = errno;
         free(line);
         if (error == 0) {
-            fputs("Warning: the transaction is not complete: each of its three parts ends with an "
-                  "empty line, and each line with a line feed\n",
+            fputs("Warning: the transaction is incomplete: each of its three parts must end with "
+                  "an empty line, and each line with a newline\n",
                   cli->err);
         }
         return cli_fail(cli, EXIT_INVALID_INPUT, "%s", error != 0 ? strerror(error) : "EOF");
@@ -66,9 +66,9 @@ static int read_line(cli_t *cli, char **line_p)
                         "the transaction is not text; if it is UTF-16, save it as UTF-8");
     }
     if (!utf8_is_valid(slice((const uint8_t *)line, (size_t)size))) {
-        fputs("Warning: the transaction is not UTF-8; keys and values are taken as they stand "
-              "there\n",
-              cli->err);
+        fputs(
+            "Warning: the transaction is not valid UTF-8; keys and values are used byte for byte\n",
+            cli->err);
     }
     trim(line, (size_t)size);
     *line_p = line;
@@ -271,15 +271,19 @@ static int run_txn(cli_t *cli, const strings_t *args)
 const command_t command_txn = {
     .name = "txn",
     .arguments = "[options]",
-    .summary = "Applies several requests at once, depending on conditions",
-    .text = "Reads a transaction from standard input and applies it at once. It has three parts,\n"
-            "each ended by an empty line: conditions, requests to apply when all of them hold,\n"
-            "requests to apply otherwise.\n\n"
-            "  mod(\"key1\") > \"0\"\n\n"
-            "  put key1 \"it was there\"\n\n"
-            "  put key1 \"it is new\"\n"
-            "  get key2\n\n"
-            "Conditions compare version, create, mod, value or lease of a key by =, !=, < or >.",
+    .summary = "Runs a transaction: several requests, applied atomically if conditions hold",
+    .text =
+        "Reads a transaction from standard input and applies it atomically. It has three parts,\n"
+        "each followed by an empty line: the conditions, the requests to run if all conditions "
+        "are\n"
+        "true, and the requests to run otherwise.\n\n"
+        "  mod(\"key1\") > \"0\"\n\n"
+        "  put key1 \"key1 existed\"\n\n"
+        "  put key1 \"key1 is new\"\n"
+        "  get key2\n\n"
+        "A condition compares a property of a key using =, !=, < or >. The properties are value,\n"
+        "version (the number of writes since the key was created), create and mod (the revisions\n"
+        "that created and last modified it, or 0 if it does not exist), and lease.",
     .group = GROUP_KV,
     .flags = txn_flags,
     .shared_flags = applied_flags,

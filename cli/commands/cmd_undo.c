@@ -15,8 +15,8 @@
 #include "cli/commands/restore_call.h"
 
 static const flag_def_t undo_flags[] = {
-    {"prefix", 0, FLAG_STRING, "", "only keys that begin with this"},
-    {"dry-run", 0, FLAG_BOOL, "false", "only show what would change"},
+    {"prefix", 0, FLAG_STRING, "", "undo only the changes to keys with this prefix"},
+    {"dry-run", 0, FLAG_BOOL, "false", "show the changes without making them"},
     {0},
 };
 
@@ -118,8 +118,8 @@ static int check_revision(const undo_t *self)
     (void)key_pages_next(&page);
     int code = page.code;
     if (code == EXIT_DONE && page.range.revision < self->revision) {
-        code =
-            cli_fail(self->cli, EXIT_ERROR, "there is no revision %" PRId64 " yet", self->revision);
+        code = cli_fail(self->cli, EXIT_ERROR, "revision %" PRId64 " does not exist yet",
+                        self->revision);
     }
     key_pages_end(&page);
     return code;
@@ -137,10 +137,12 @@ static int read_revision(undo_t *self)
     int code = check_revision(self);
     code = code ? code : changes_read(self->cli, &wanted, NULL);
     if (code == EXIT_DONE && self->request.n_changes == 0) {
-        code = cli_fail(self->cli, EXIT_ERROR, "revision %" PRId64 " has changed no such key",
-                        self->revision);
+        code = cli_fail(self->cli, EXIT_ERROR,
+                        "revision %" PRId64 " did not change any matching key", self->revision);
     } else if (code == EXIT_DONE && self->has_unknown) {
-        code = cli_fail(self->cli, EXIT_ERROR, "what revision %" PRId64 " has changed is compacted",
+        code = cli_fail(self->cli, EXIT_ERROR,
+                        "cannot undo revision %" PRId64
+                        ": the history that it needs has been compacted",
                         self->revision);
     }
     return code;
@@ -164,7 +166,7 @@ static int check_later_changes(undo_t *self, const char *prefix)
     int code = changes_read(self->cli, &wanted, &self->request.unchanged_since);
     if (code == EXIT_DONE && self->changed) {
         code = cli_fail(self->cli, EXIT_ERROR,
-                        "revision %" PRId64 " has changed %s since: nothing was undone",
+                        "revision %" PRId64 " changed %s again, so nothing was undone",
                         self->changed_in, self->changed);
     }
     return code;
@@ -208,7 +210,7 @@ static int run_undo(cli_t *cli, const strings_t *args)
 {
     int64_t revision = 0;
     if (args->n != 1 || go_parse_int(args->items[0], 10, &revision) != NULL || revision < 1) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "undo takes one argument, a revision");
+        return cli_fail(cli, EXIT_BAD_ARGS, "undo requires one argument: the revision");
     }
     int code = restore_call_connect(cli);
     if (code != EXIT_DONE) {
@@ -229,11 +231,12 @@ static int run_undo(cli_t *cli, const strings_t *args)
 const command_t command_undo = {
     .name = "undo",
     .arguments = "REVISION",
-    .summary = "Puts back what one revision has changed",
-    .text = "Puts back what one revision has changed, as a new revision, after it has shown what "
-            "that is.\n"
-            "Nothing is done if one of these keys has changed since. A user who may not read all\n"
-            "keys gives the --prefix of those that it may.\n\n"
+    .summary = "Reverts the changes made by one revision",
+    .text = "Reverts the changes made by one revision (one write or transaction). It prints the "
+            "changes\n"
+            "and applies them as a new revision. Nothing is changed if any of the keys has been\n"
+            "modified since. If you cannot read all keys, pass a --prefix that you can read.\n\n"
+            "Use \"log\" to find the revision:\n\n"
             "  log --prefix /app/ --since 2h\n"
             "  undo 4711",
     .group = GROUP_KV,

@@ -200,22 +200,24 @@ static int run_list(cli_t *cli, const strings_t *args)
 
 #define INTERACTIVE                                                                                \
     {                                                                                              \
-        "interactive", 0, FLAG_BOOL, "true", "ask for the password; false: read a line"            \
+        "interactive", 0, FLAG_BOOL, "true",                                                       \
+            "prompt for the password; if false, read it from stdin"                                \
     }
 
 static const flag_def_t add_flags[] = {
     INTERACTIVE,
-    {"new-user-password", 0, FLAG_STRING, "", "the password, not asked for"},
-    {"no-password", 0, FLAG_BOOL, "false", "who this is, only a certificate can say"},
+    {"new-user-password", 0, FLAG_STRING, "", "password of the new user, instead of a prompt"},
+    {"no-password", 0, FLAG_BOOL, "false",
+     "create a user who can authenticate only with a TLS certificate or a CURVE key"},
     {0},
 };
 static const flag_def_t passwd_flags[] = {INTERACTIVE, {0}};
 static const flag_def_t get_flags[] = {
-    {"detail", 0, FLAG_BOOL, "false", "show what the roles permit as well"}, {0}};
+    {"detail", 0, FLAG_BOOL, "false", "also show the permissions of each role"}, {0}};
 
 static const command_t user_add = {.name = "add",
                                    .arguments = "<name or name:password> [options]",
-                                   .summary = "Adds a user",
+                                   .summary = "Creates a user",
                                    .flags = add_flags,
                                    .run = run_add};
 static const command_t user_delete = {
@@ -233,11 +235,11 @@ static const command_t user_passwd = {.name = "passwd",
                                       .run = run_passwd};
 static const command_t user_grant_role = {.name = "grant-role",
                                           .arguments = "<name> <role>",
-                                          .summary = "Gives a user a role",
+                                          .summary = "Grants a role to a user",
                                           .run = run_grant_role};
 static const command_t user_revoke_role = {.name = "revoke-role",
                                            .arguments = "<name> <role>",
-                                           .summary = "Takes a role from a user",
+                                           .summary = "Revokes a role from a user",
                                            .run = run_revoke_role};
 static const command_t *const user_commands[] = {&user_add,         &user_delete, &user_get,
                                                  &user_list,        &user_passwd, &user_grant_role,
@@ -245,7 +247,12 @@ static const command_t *const user_commands[] = {&user_add,         &user_delete
 
 const command_t command_user = {
     .name = "user",
-    .summary = "Who may log in, and with which roles",
+    .summary = "Manages users and their roles",
+    .text =
+        "Manages users. While authentication is enabled, clients log in as a user and can access\n"
+        "only the keys that the user's roles permit.\n\n"
+        "  user add alice\n"
+        "  user grant-role alice app",
     .group = GROUP_AUTH,
     .children = user_commands,
 };

@@ -20,11 +20,13 @@ static const char bad_conflict[] = "bad number of arguments (found conflicting e
 static const char bad_separator[] = "bad number of arguments (found separator --, but no commands)";
 
 static const flag_def_t watch_flags[] = {
-    {"interactive", 'i', FLAG_BOOL, "false", "read watches and \"progress\" line by line"},
-    {"prefix", 0, FLAG_BOOL, "false", "all keys that begin with the given one"},
-    {"rev", 0, FLAG_INT, "0", "begin with the changes of this revision"},
-    {"prev-kv", 0, FLAG_BOOL, "false", "print what a key was before the change, too"},
-    {"progress-notify", 0, FLAG_BOOL, "false", "print progress when nothing has changed for long"},
+    {"interactive", 'i', FLAG_BOOL, "false",
+     "read \"watch\" and \"progress\" commands from standard input"},
+    {"prefix", 0, FLAG_BOOL, "false", "watch all keys with the given prefix"},
+    {"rev", 0, FLAG_INT, "0", "start at this revision, replaying past changes first"},
+    {"prev-kv", 0, FLAG_BOOL, "false", "also print the key's previous value"},
+    {"progress-notify", 0, FLAG_BOOL, "false",
+     "print periodic progress notifications while nothing changes"},
     {0},
 };
 
@@ -379,14 +381,15 @@ static int run_watch(cli_t *cli, const strings_t *args)
 const command_t command_watch = {
     .name = "watch",
     .arguments = "[options] [key] [range_end] [--] [command …]",
-    .summary = "Prints changes of keys as they happen",
+    .summary = "Prints changes to keys as they happen",
     .text =
-        "Prints changes of a key, a range or a prefix as they happen. A command after \"--\" runs\n"
-        "for each change, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and\n"
-        "ETCD_WATCH_VALUE in its environment.\n\n"
+        "Prints changes to a key, a range or a prefix as they happen, until interrupted. A "
+        "command\n"
+        "after \"--\" is run for each change, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE,\n"
+        "ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment.\n\n"
         "  watch foo\n"
         "  watch --prefix foo -- sh -c 'echo $ETCD_WATCH_KEY'\n\n"
-        "With -i, lines \"watch …\" and \"progress\" are read from standard input.",
+        "With -i, it reads \"watch …\" and \"progress\" commands from standard input.",
     .group = GROUP_KV,
     .flags = watch_flags,
     .run = run_watch,

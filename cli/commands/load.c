@@ -260,8 +260,9 @@ static int raise_file_limit(const load_cfg_t *cfg, size_t endpoints)
     return limit.rlim_cur >= needed
                ? EXIT_DONE
                : cli_fail(cfg->cli, EXIT_ERROR,
-                          "%zu clients need %zu open files, and the limit is %llu", cfg->clients,
-                          needed, (unsigned long long)limit.rlim_cur);
+                          "%zu clients need %zu open files, but the limit is %llu; raise it with "
+                          "ulimit -n",
+                          cfg->clients, needed, (unsigned long long)limit.rlim_cur);
 }
 
 static int make_writers(load_t *self, const strings_t *endpoints)

@@ -125,13 +125,13 @@ static int await_group(bound_program_t *self, pid_t program)
 static const char *why_ended(const bound_program_t *self)
 {
     if (self->session->is_key_gone) {
-        return "the lock's key is gone";
+        return "the lock's key was deleted";
     }
     if (watchdog_has_fired(&self->watchdog) || cli_session_is_lost(self->session)) {
         return "the lease could not be renewed";
     }
     return watchdog_wants_terminal(&self->watchdog)
-               ? "with --stop-when-lost a command cannot use the terminal"
+               ? "a command run with --stop-when-lost cannot use the terminal"
                : NULL;
 }
 
@@ -154,7 +154,7 @@ int cli_session_run_bound(cli_session_t *self, ProtobufCBinaryData key, int64_t 
     const char *reason = why_ended(&bound);
     watchdog_end(&bound.watchdog);
     if (reason) {
-        fprintf(self->cli->err, "Warning: %s, so the command was ended\n", reason);
+        fprintf(self->cli->err, "Warning: %s, so the command was stopped\n", reason);
     }
     int code = end_code(self, error, status);
     return code == EXIT_DONE && reason ? EXIT_ERROR

@@ -20,14 +20,14 @@ int service_check_name(cli_t *cli, const char *what, const char *name)
         return EXIT_DONE;
     }
     return cli_fail(cli, EXIT_BAD_ARGS,
-                    "%s \"%s\" is not 1 to 255 printable characters without a slash", what, name);
+                    "%s \"%s\" must be 1 to 255 printable characters without a slash", what, name);
 }
 
 static int fail_with(cli_t *cli, quoral_result_t *result)
 {
     int code = cli_fail(
         cli, EXIT_ERROR, "%s%s", quoral_result_text(result),
-        quoral_result_may_have_happened(result) ? " (it may have happened all the same)" : "");
+        quoral_result_may_have_happened(result) ? " (the change may still have been applied)" : "");
     quoral_result_destroy(&result);
     return code;
 }
@@ -145,7 +145,8 @@ static int run_watch(cli_t *cli, const strings_t *args)
 
 static const flag_def_t watch_flags[] = {
     {"announce", 0, FLAG_BOOL, "false",
-     "instances that drain wait for this subscriber, and no longer"},
+     "register as a subscriber, so that a draining instance can exit as soon as all registered "
+     "subscribers have seen it drain"},
     {0},
 };
 
@@ -185,10 +186,10 @@ static bool change(cli_t *cli, quoral_client_t *client, const char *key, bool dr
     buf_t value = {0};
     bool is_over = true;
     if (!kv) {
-        *code_p = cli_fail(cli, EXIT_ERROR, "there is no such instance");
+        *code_p = cli_fail(cli, EXIT_ERROR, "the instance does not exist");
     } else if (drains &&
                instance_rewrite(&value, slice(kv->value.data, kv->value.len), INSTANCE_DRAINING)) {
-        *code_p = cli_fail(cli, EXIT_ERROR, "the value of %s is not that of an instance", key);
+        *code_p = cli_fail(cli, EXIT_ERROR, "the value of %s is not a valid instance record", key);
     } else {
         if (drains) {
             quoral_put_options_t options = {.lease = kv->lease};
@@ -221,7 +222,8 @@ static int change_instance(cli_t *cli, const strings_t *args, bool drains)
         while (!change(cli, client, key, drains, &code) && ++attempts < DRAIN_ATTEMPTS) {
         }
         if (attempts == DRAIN_ATTEMPTS) {
-            code = cli_fail(cli, EXIT_ERROR, "the instance changes all the time");
+            code = cli_fail(cli, EXIT_ERROR,
+                            "the instance kept changing during the update; retry the command");
         }
         free(key);
     }
@@ -245,12 +247,14 @@ static const command_t command_service_run = {
     .name = "run",
     .arguments = "--name=NAME --addr=ADDR [--] PROGRAM [ARGUMENTS]",
     .summary = "Runs a program as an instance of a service",
-    .text = "Starts the program, registers it once it is healthy, and keeps it registered. On "
-            "SIGTERM or SIGINT it\n"
-            "drains first: nobody chooses it any more. Then the program gets the signal. The exit "
-            "code is the\n"
-            "program's. An instance that an operator drains (service drain) ends in the same way.\n"
-            "If this command is killed, the program ends as well.",
+    .text =
+        "Starts a program and registers it as an instance of a service, so that clients can\n"
+        "discover its address. The instance is registered once the --health command succeeds (or\n"
+        "immediately, without one), and stays registered while the program runs.\n\n"
+        "On SIGTERM or SIGINT, the instance drains first: clients stop choosing it for new work.\n"
+        "Then the signal is forwarded to the program. \"service drain\" stops it in the same way.\n"
+        "The exit code is the program's. If quoralctl is killed, the program is stopped too.\n\n"
+        "  service run --name web --addr 10.0.0.7:8080 -- ./server --port 8080",
     .flags = service_run_flags,
     .shared_flags = service_shards_flags,
     .run = service_run,
@@ -258,41 +262,63 @@ static const command_t command_service_run = {
 static const command_t command_service_register = {
     .name = "register",
     .arguments = "--name=NAME --addr=ADDR",
-    .summary = "Registers an instance of a service until it is interrupted",
+    .summary = "Registers an instance of a service until interrupted",
+    .text =
+        "Registers an address as an instance of a service, so that clients can discover it, and\n"
+        "keeps it registered until interrupted. If this command dies, the instance expires after\n"
+        "--ttl seconds. To start a program as well, use \"service run\".\n\n"
+        "  service register --name web --addr 10.0.0.7:8080",
     .flags = service_run_flags,
     .run = service_run,
 };
 static const command_t command_service_drain = {
     .name = "drain",
     .arguments = "NAME INSTANCE",
-    .summary =
-        "Makes an instance drain: nobody chooses it any more, and it leaves when it has finished",
+    .summary = "Drains an instance: clients stop choosing it, and then it deregisters",
     .run = run_drain,
 };
 static const command_t command_service_deregister = {
     .name = "deregister",
     .arguments = "NAME INSTANCE",
-    .summary =
-        "Removes the key of an instance; one that is alive registers again, so drain it instead",
+    .summary = "Deletes the registration of a dead instance",
+    .text =
+        "Deletes the registration of a dead instance without waiting for it to expire. A running\n"
+        "instance registers again automatically; use \"service drain\" to remove it.",
     .run = run_deregister,
 };
 static const command_t command_service_list = {
     .name = "list",
     .arguments = "[NAME]",
-    .summary = "Lists the services, or the instances of one",
+    .summary = "Lists all services, or the instances of one service",
+    .text =
+        "Lists all services, or the instances of one service. Each instance is printed with its\n"
+        "name, address, state, weight and metadata.",
     .run = run_list,
 };
 static const command_t command_service_watch = {
     .name = "watch",
     .arguments = "NAME",
-    .summary = "Prints who comes and goes, in order and without gaps, until it is interrupted",
+    .summary = "Prints instances as they are added, changed and removed",
+    .text =
+        "Prints the current instances of a service, and then every change in order, until\n"
+        "interrupted. Each line has the event (added, changed or removed) and the instance's "
+        "name,\n"
+        "address, state, weight and metadata. A removed instance has the state \"gone\", followed\n"
+        "by the reason: left, drained, expired or removed by hand.\n\n"
+        "\"fresh\" means that the list is up to date. \"stale\" means that no member has "
+        "confirmed\n"
+        "it recently. Use -w json in scripts.",
     .flags = watch_flags,
     .run = run_watch,
 };
 static const command_t command_service_applied = {
     .name = "applied",
     .arguments = "NAME",
-    .summary = "Shows up to which revision each instance has applied what it follows",
+    .summary = "Shows which revision of its configuration each instance has applied",
+    .text =
+        "Shows which revision each instance of a service has applied of the keys that it follows\n"
+        "(see --follow of \"service run\"). With --rev, it waits until all instances have applied\n"
+        "that revision, and exits with code 7 if they have not.",
     .flags = service_applied_flags,
     .run = service_applied,
 };
@@ -307,7 +333,12 @@ static const command_t *const service_commands[] = {
 
 const command_t command_service = {
     .name = "service",
-    .summary = "Services: who works for them, and how they come and go",
+    .summary = "Registers and discovers the instances of services",
+    .text =
+        "Service discovery. A service is a name, such as \"web\", and its instances are the\n"
+        "processes that provide it. Each instance registers its address, and is removed\n"
+        "automatically when it stops renewing its registration. These commands use the members'\n"
+        "ZeroMQ port.",
     .group = GROUP_UTILITY,
     .is_own = true,
     .shared_flags = cli_native_flags,

@@ -12,10 +12,10 @@ enum { NS_PER_MS = 1000000 };
 const flag_def_t service_applied_flags[] = {
     {"rev", 0, FLAG_INT, "0", "wait until every instance has applied this revision"},
     {"changed", 0, FLAG_STRINGS, "",
-     "keys that have changed in it; who does not follow them has not applied it"},
-    {"timeout", 0, FLAG_DURATION, "0s", "how long to wait; 0s is until they have"},
+     "the keys changed in --rev; an instance that does not follow them has not applied it"},
+    {"timeout", 0, FLAG_DURATION, "0s", "how long to wait for --rev; 0s waits indefinitely"},
     {"allow-no-instances", 0, FLAG_BOOL, "false",
-     "it is no failure if the service has no instances"},
+     "with --rev, succeed even if the service has no instances"},
     {0},
 };
 
@@ -27,13 +27,13 @@ static int check(cli_t *cli, const strings_t *args)
                         "service applied command needs 1 argument: the service");
     }
     if (revision < 0) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--rev is a revision, and those are above 0");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--rev must be greater than 0");
     }
     if (revision == 0 && flags_changed(&cli->flags, "timeout")) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--timeout is for --rev");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--timeout requires --rev");
     }
     if (revision == 0 && flags_changed(&cli->flags, "allow-no-instances")) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--allow-no-instances is for --rev");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--allow-no-instances requires --rev");
     }
     return service_check_name(cli, "service", args->items[0]);
 }

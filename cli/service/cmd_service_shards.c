@@ -155,6 +155,10 @@ static int run(cli_t *cli, const strings_t *args)
 const command_t command_service_shards = {
     .name = "shards",
     .arguments = "NAME",
-    .summary = "Shows who owns the shards of a service, by which fencing token and since when",
+    .summary = "Shows which instance owns each shard of a service",
+    .text =
+        "Shows which instance owns each shard of a service, with its fencing token and the time\n"
+        "since when it has owned it. Shards divide a service's work among its instances (see\n"
+        "--shards of \"service run\").",
     .run = run,
 };

@@ -31,7 +31,7 @@ int service_follow_begin(service_follow_t *self, cli_t *cli, quoral_client_t *cl
     const strings_t *prefixes = flags_strings(&cli->flags, "follow");
     *self = (service_follow_t){.read_fd = -1, .write_fd = -1};
     if (prefixes->n > SERVICE_FOLLOW_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--follow names %zu prefixes, more than %d",
+        return cli_fail(cli, EXIT_BAD_ARGS, "--follow has %zu prefixes, but the maximum is %d",
                         prefixes->n, SERVICE_FOLLOW_MAX);
     }
     for (size_t i = 0; i < prefixes->n; i++) {
@@ -43,7 +43,7 @@ int service_follow_begin(service_follow_t *self, cli_t *cli, quoral_client_t *cl
     }
     return self->count == 0 || make_pipe(self)
                ? EXIT_DONE
-               : cli_fail(cli, EXIT_ERROR, "--follow: no pipe: %s", strerror(errno));
+               : cli_fail(cli, EXIT_ERROR, "--follow: cannot create a pipe: %s", strerror(errno));
 }
 
 bool service_follow_is_loaded(const service_follow_t *self)
@@ -71,7 +71,7 @@ static void take_line(service_follow_t *self, cli_t *cli, quoral_service_t *serv
     if (self->line_len && (go_parse_int(self->line, 10, &revision) || revision < 1)) {
         char *quoted = go_quoted(self->line, self->line_len);
         fprintf(cli->err,
-                "Warning: the program has written %s into QUORAL_APPLIED, which is no revision\n",
+                "Warning: the program wrote %s to QUORAL_APPLIED, which is not a revision number\n",
                 quoted);
         free(quoted);
     } else if (self->line_len) {
@@ -85,8 +85,8 @@ static void warn_unfinished(service_follow_t *self, cli_t *cli)
 {
     char *quoted = go_quoted(self->line, self->line_len);
     fprintf(cli->err,
-            "Warning: the program has written %s into QUORAL_APPLIED without a line break, and so "
-            "it does not count yet\n",
+            "Warning: the program wrote %s to QUORAL_APPLIED without a newline, so it has not "
+            "taken effect yet\n",
             quoted);
     free(quoted);
     self->has_warned = true;

@@ -24,13 +24,13 @@ int service_health_init(service_health_t *self, cli_t *cli)
                                            : flags_duration_ns(flags, "health-timeout") / NS_PER_MS,
                                .retries = flags_int(flags, "health-retries")};
     if (interval_ms < 1) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--health-interval is at least 1ms");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--health-interval must be at least 1ms");
     }
     if (self->timeout_ms < 1) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--health-timeout is at least 1ms");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--health-timeout must be at least 1ms");
     }
     if (self->retries < 1) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--health-retries is at least 1, not %" PRId64,
+        return cli_fail(cli, EXIT_BAD_ARGS, "--health-retries must be at least 1, not %" PRId64,
                         self->retries);
     }
     return EXIT_DONE;
@@ -48,7 +48,7 @@ static service_health_verdict_t verdict_of(service_health_t *self, int status)
     if (self->is_late) {
         char limit[GO_DURATION_BYTES];
         go_format_duration(self->timeout_ms * NS_PER_MS, limit);
-        snprintf(self->failure, sizeof self->failure, "no end within %s", limit);
+        snprintf(self->failure, sizeof self->failure, "timed out after %s", limit);
     } else if (code != 0) {
         snprintf(self->failure, sizeof self->failure, "exit status %d", code);
     } else {

@@ -21,7 +21,7 @@ void service_warn_of_format(const cli_t *cli)
 {
     const char *format = flags_string(&cli->flags, "write-out");
     if (strcmp(format, "simple") != 0 && strcmp(format, "json") != 0) {
-        fprintf(cli->err, "Warning: service %s prints nothing that -w %s could change\n",
+        fprintf(cli->err, "Warning: service %s has no output, so -w %s has no effect\n",
                 cli->command, format);
     }
 }

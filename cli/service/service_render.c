@@ -125,7 +125,7 @@ static void print_warnings(renderer_t *self, buf_t *left_out)
         line = end + 1;
     }
     if (*line) {
-        fputs("Warning: and others\n", self->cli->err);
+        fputs("Warning: further warnings are omitted\n", self->cli->err);
     }
     free(self->last_warnings);
     self->last_warnings = text;
@@ -156,8 +156,9 @@ static int check(renderer_t *self)
     char *error = supervisor_run(&self->supervisor, argv, variable, COMMAND_MS);
     free(variable);
     free(temporary);
-    return error ? warn_failure(self, "the check refuses the new file, the old one stays", error)
-                 : 0;
+    return error
+               ? warn_failure(self, "--check rejected the new file, so the old one is kept", error)
+               : 0;
 }
 
 /* Checks and installs the new text. Returns 0, or 1 if it failed or was interrupted. Failures are printed. */
@@ -181,9 +182,9 @@ static int replace(renderer_t *self, slice_t text)
         self->needs_reload = true;
     }
     if (!error && !ends) {
-        fprintf(self->cli->err, "%s is written\n", self->target.path);
+        fprintf(self->cli->err, "wrote %s\n", self->target.path);
     }
-    return error ? warn_failure(self, "the file stays as it is", error) : ends;
+    return error ? warn_failure(self, "the file was not updated", error) : ends;
 }
 
 static int run_command(renderer_t *self)
@@ -212,8 +213,8 @@ static int run_round(renderer_t *self, bool *did_p)
     take_view(self, &view);
     template_warn(self->template, view.items, &left_out);
     int rc = template_fill(self->template, view.items, &text, &left_out);
-    rc = rc ? warn_failure(self, "the file stays as it is",
-                           xstrdup("it would be longer than 64 MiB"))
+    rc = rc ? warn_failure(self, "the file was not updated",
+                           xstrdup("it would be larger than 64 MiB"))
             : replace(self, buf_slice(&text));
     print_warnings(self, &left_out);
     *did_p = rc != 0 || self->needs_reload;
@@ -322,13 +323,14 @@ static int serve_once(renderer_t *self)
 
 static const flag_def_t render_flags[] = {
     {"at-most-every", 0, FLAG_DURATION, "2s",
-     "the first change at once, then those of this time together"},
+     "minimum time between updates; the first change is applied immediately, and later ones are "
+     "batched"},
     {"check", 0, FLAG_STRING, "",
-     "command for the shell, with the new file's name in $NEW; unless it ends with 0, the old one "
-     "stays"},
+     "shell command that validates the new file, whose path is in $NEW; the old file is kept "
+     "unless it exits with 0"},
     {"settle", 0, FLAG_DURATION, "2s",
-     "how long after COMMAND has ended the old file may still be in use"},
-    {"once", 0, FLAG_BOOL, "false", "writes the file, runs COMMAND if it has changed, and ends"},
+     "how long the old file may remain in use after COMMAND exits"},
+    {"once", 0, FLAG_BOOL, "false", "write the file once, run COMMAND if it changed, and exit"},
     {0},
 };
 
@@ -369,12 +371,14 @@ static int read_arguments(renderer_t *self, const strings_t *args)
                         "service render command needs a template and the file to write");
     }
     if (self->pause_ms < 0 || self->reload_grace_ms < 0) {
-        return cli_fail(self->cli, EXIT_BAD_ARGS, "--at-most-every and --settle are not negative");
+        return cli_fail(self->cli, EXIT_BAD_ARGS,
+                        "--at-most-every and --settle must not be negative");
     }
     self->prints = strcmp(args->items[1], "-") == 0;
     if (self->prints && (!flags_bool(flags, "once") || args->n > 2)) {
-        return cli_fail(self->cli, EXIT_BAD_ARGS,
-                        "the file \"-\" is standard output, which needs --once and no command");
+        return cli_fail(
+            self->cli, EXIT_BAD_ARGS,
+            "the file \"-\" (standard output) requires --once and cannot be used with a command");
     }
     int code = read_template(self, args->items[0]);
     char *error =
@@ -418,13 +422,16 @@ static int run_render(cli_t *cli, const strings_t *args)
 const command_t command_service_render = {
     .name = "render",
     .arguments = "TEMPLATE FILE [-- COMMAND [ARGUMENTS]]",
-    .summary = "Rewrites a file whenever the instances of services change, and runs a command",
+    .summary = "Keeps a configuration file up to date with the instances of services",
     .text =
-        "Fills the template (docs/guides/services.md) with the instances, for proxies and other "
-        "programs that know nothing of\n"
-        "Quoral. The file is replaced whole or not at all, then COMMAND runs, as it does at the "
-        "start. Instances\n"
-        "that drain wait until it has ended.",
+        "Generates a file from a template and the current instances of services, and regenerates "
+        "it\n"
+        "whenever they change. Use it for proxies and other programs that cannot query Quoral.\n"
+        "docs/guides/proxies.md describes the template syntax.\n\n"
+        "The file is replaced atomically. COMMAND runs at startup and after each update, "
+        "typically\n"
+        "to reload the program. Draining instances wait until it has finished.\n\n"
+        "  service render haproxy.tmpl haproxy.cfg -- systemctl reload haproxy",
     .flags = render_flags,
     .run = run_render,
 };

@@ -30,29 +30,30 @@ enum {
 };
 
 const flag_def_t service_run_flags[] = {
-    {"name", 0, FLAG_STRING, "", "the service"},
-    {"addr", 0, FLAG_STRING, "", "where this instance is reached"},
-    {"instance", 0, FLAG_STRING, "", "name of the instance; a random one when not given"},
-    {"weight", 0, FLAG_INT, "1", "share of the work, 0 to 1000000"},
-    {"metadata", 0, FLAG_STRINGS, "", "NAME=VALUE, for whoever chooses"},
+    {"name", 0, FLAG_STRING, "", "name of the service (required)"},
+    {"addr", 0, FLAG_STRING, "", "address at which clients reach this instance (required)"},
+    {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
+    {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
+    {"metadata", 0, FLAG_STRINGS, "",
+     "NAME=VALUE pairs that clients can use to choose an instance"},
     {"ttl", 0, FLAG_INT, "10",
-     "seconds after which an instance is gone that does not say anything"},
+     "seconds until the instance expires if it stops renewing its registration"},
     {"health", 0, FLAG_STRING, "",
-     "command for the shell; registered and chosen while it ends with 0"},
-    {"health-interval", 0, FLAG_DURATION, "1s", "from one health check to the next"},
+     "shell command for the health check; the instance is ready while it exits with 0"},
+    {"health-interval", 0, FLAG_DURATION, "1s", "time between health checks"},
     {"health-timeout", 0, FLAG_DURATION, "5s",
-     "a health check that takes longer has failed; if only --health-interval is given, that is the "
-     "limit"},
+     "a health check fails if it takes longer than this; defaults to --health-interval if only "
+     "that is set"},
     {"health-retries", 0, FLAG_INT, "1",
-     "so many health checks have to fail in a row before the instance is unready"},
+     "consecutive failed health checks before the instance becomes unready"},
     {"drain", 0, FLAG_DURATION, "10s",
-     "how long to drain unless all subscribers that announce themselves know"},
+     "maximum time to drain; draining ends earlier once all announced subscribers have seen it"},
     {"suspect-for", 0, FLAG_DURATION, "2m",
-     "how long it is still offered after more than half of the service expired at once; 0: never. "
-     "Without this flag, at least three instances must have expired"},
+     "how long the instance stays listed as a suspect if more than half of the service expires at "
+     "once; 0 disables this. Without this flag, at least three instances must expire"},
     {"follow", 0, FLAG_STRINGS, "",
-     "prefixes of keys that the program works by; it writes the revision that it has applied, as a "
-     "line, into the file $QUORAL_APPLIED"},
+     "key prefixes that hold the program's configuration; the program reports each revision that "
+     "it has applied by writing it, as a line, to the file $QUORAL_APPLIED"},
     {0},
 };
 
@@ -280,7 +281,7 @@ static int check_suspicion(cli_t *cli, int64_t suspect_ms)
 {
     return suspect_ms >= 0 && suspect_ms <= INSTANCE_SUSPECT_MS_MAX
                ? EXIT_DONE
-               : cli_fail(cli, EXIT_BAD_ARGS, "--suspect-for is 0 to 24h");
+               : cli_fail(cli, EXIT_BAD_ARGS, "--suspect-for must be between 0 and 24h");
 }
 
 static int check_numbers(cli_t *cli, int64_t drain_ms)
@@ -288,15 +289,15 @@ static int check_numbers(cli_t *cli, int64_t drain_ms)
     int64_t weight = flags_int(&cli->flags, "weight");
     int64_t ttl_s = flags_int(&cli->flags, "ttl");
     if (weight < 0 || weight > INSTANCE_WEIGHT_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--weight is 0 to %d, not %" PRId64,
+        return cli_fail(cli, EXIT_BAD_ARGS, "--weight must be between 0 and %d, not %" PRId64,
                         INSTANCE_WEIGHT_MAX, weight);
     }
     if (ttl_s < 1 || ttl_s > LIMIT_KEPT_LEASE_TTL_S) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--ttl is 1 to %d seconds, not %" PRId64,
+        return cli_fail(cli, EXIT_BAD_ARGS, "--ttl must be between 1 and %d seconds, not %" PRId64,
                         LIMIT_KEPT_LEASE_TTL_S, ttl_s);
     }
     if (drain_ms < 0 || drain_ms > INT32_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--drain is 0 to 24 days");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--drain must be between 0 and 24 days");
     }
     return EXIT_DONE;
 }
@@ -307,7 +308,8 @@ static int check_metadata(cli_t *cli)
     for (size_t i = 0; i < texts->n; i++) {
         if (!strchr(texts->items[i], '=')) {
             char *quoted = go_quoted(texts->items[i], strlen(texts->items[i]));
-            int code = cli_fail(cli, EXIT_BAD_ARGS, "--metadata is NAME=VALUE, not %s", quoted);
+            int code = cli_fail(cli, EXIT_BAD_ARGS,
+                                "--metadata must have the form NAME=VALUE, not %s", quoted);
             free(quoted);
             return code;
         }
@@ -341,7 +343,8 @@ int service_run(cli_t *cli, const strings_t *args)
                         is_run ? "a program" : "no arguments");
     }
     if (!is_run && flags_changed(&cli->flags, "follow")) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--follow is for service run: here is no program");
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "--follow needs a program, so it works only with service run");
     }
     int code = check_texts(cli);
     code = code == EXIT_DONE ? check_numbers(cli, self.drain_ms) : code;

@@ -86,12 +86,12 @@ static bool make_files(service_shards_t *self)
 
 const flag_def_t service_shards_flags[] = {
     {"shards", 0, FLAG_INT, "0",
-     "number of shards of the service's work, of which the program gets its part; 0: none"},
+     "number of shards to divide among the service's instances; 0 disables sharding"},
     {"shards-signal", 0, FLAG_STRING, "URG",
-     "tells the program that its shards have changed; URG does no harm to one that does not expect "
-     "it; none: nothing does"},
+     "signal sent to the program when its shards change, or none; URG is harmless to a program "
+     "that does not handle it"},
     {"shards-release", 0, FLAG_DURATION, "10s",
-     "how long the program may finish its work on a shard that goes elsewhere"},
+     "how long the program may keep working on a shard that is being reassigned"},
     {0},
 };
 
@@ -112,15 +112,16 @@ static int check_flags(cli_t *cli, int64_t count, int64_t release_ms)
 {
     const char *signal_name = flags_string(&cli->flags, "shards-signal");
     if (count < 0 || count > SHARDS_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--shards is 1 to %d, not %" PRId64, SHARDS_MAX, count);
+        return cli_fail(cli, EXIT_BAD_ARGS, "--shards must be between 1 and %d, not %" PRId64,
+                        SHARDS_MAX, count);
     }
     if (release_ms < 1 || release_ms > INT32_MAX) {
-        return cli_fail(cli, EXIT_BAD_ARGS, "--shards-release is 1ms to 24 days");
+        return cli_fail(cli, EXIT_BAD_ARGS, "--shards-release must be between 1ms and 24 days");
     }
     if (strcmp(signal_name, "none") != 0 && !signal_of(signal_name)) {
         return cli_fail(cli, EXIT_BAD_ARGS,
-                        "--shards-signal is the name of a signal that a program can catch, such as "
-                        "HUP or USR1, or none");
+                        "--shards-signal must be a signal that a program can catch, such as HUP or "
+                        "USR1, or none");
     }
     return EXIT_DONE;
 }
@@ -144,9 +145,9 @@ int service_shards_new(cli_t *cli, service_shards_t **self_p)
     self->items = xcalloc(self->count, sizeof *self->items);
     pthread_mutex_init(&self->lock, NULL);
     *self_p = self;
-    return make_files(self)
-               ? EXIT_DONE
-               : cli_fail(cli, EXIT_ERROR, "cannot make %s: %s", self->directory, strerror(errno));
+    return make_files(self) ? EXIT_DONE
+                            : cli_fail(cli, EXIT_ERROR, "cannot create %s: %s", self->directory,
+                                       strerror(errno));
 }
 
 /* ---- libquoral callbacks ---- */

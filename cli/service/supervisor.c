@@ -50,7 +50,7 @@ char *supervisor_run(supervisor_t *self, char *const *argv, char *variable, int6
         if (is_late || self->stop_signals > 1) {
             kill(-pid, SIGKILL);
             (void)waitpid(pid, &status, 0);
-            return xasprintf(is_late ? "no end within %lld s" : "interrupted",
+            return xasprintf(is_late ? "timed out after %lld s" : "interrupted",
                              (long long)(timeout_ms / MS_PER_S));
         }
         supervisor_sleep(self, end_ms - cli_now_ms());

@@ -21,13 +21,15 @@ enum {
 };
 
 static const flag_def_t certificates_flags[] = {
-    {"dir", 0, FLAG_STRING, "certificates", "where the authority is, or is to be"},
+    {"dir", 0, FLAG_STRING, "certificates",
+     "output directory; a CA that is already there is reused"},
     {"clients", 0, FLAG_STRINGS, "",
-     "clients that get a certificate and a CURVE key; both authenticate the user of that name"},
-    {"days", 0, FLAG_INT, "365", "how long the certificates are valid; an authority is for 3650"},
+     "names of the clients; each gets a certificate and a CURVE key pair that authenticate the "
+     "user of that name"},
+    {"days", 0, FLAG_INT, "365",
+     "validity of the certificates in days; a new CA is valid for 3650 days"},
     {"quorald-yaml", 0, FLAG_BOOL, "false",
-     "writes quorald.yaml as well: of a new cluster of these members, installed from Debian's "
-     "packages"},
+     "also write each member's quorald.yaml, for a new cluster installed from the Debian packages"},
     {0},
 };
 
@@ -106,8 +108,8 @@ static char *make_authority(const certificates_job_t *self)
     error =
         error ? error : pki_write(self->dir, "ca.crt", PKI_MODE_PUBLIC, buf_slice(&certificate));
     if (!error) {
-        fprintf(self->cli->out,
-                "%s: a new authority: ca.crt, and ca.key, which signs: keep it safe\n", self->dir);
+        fprintf(self->cli->out, "%s: created a new CA: ca.crt, ca.key (keep ca.key secret)\n",
+                self->dir);
     }
     buf_deinit(&certificate);
     pki_wipe(&key);
@@ -119,8 +121,8 @@ static char *start_authority(const certificates_job_t *self, const char *certifi
                              const char *key_path)
 {
     return access(key_path, F_OK) == 0
-               ? xasprintf("%s is there, but not %s, the certificate that belongs to it: put it "
-                           "there, or remove the key if it has signed nothing",
+               ? xasprintf("%s exists, but its certificate %s does not: restore the certificate, "
+                           "or remove the key if it has never signed anything",
                            key_path, certificate_path)
                : make_authority(self);
 }
@@ -139,7 +141,7 @@ static char *find_authority(const certificates_job_t *self, buf_t *certificate,
     error = error ? error : pki_read(key_path, PEM_BYTES_MAX, &key);
     if (!error) {
         char *why = tls_ca_new(buf_slice(certificate), buf_slice(&key), authority_p);
-        error = why ? xasprintf("%s and ca.key cannot sign: %s", certificate_path, why) : NULL;
+        error = why ? xasprintf("cannot sign with %s and ca.key: %s", certificate_path, why) : NULL;
         free(why);
     }
     pki_wipe(&key);
@@ -159,11 +161,10 @@ static char *check_client(const char *name)
     for (size_t i = 0; i < text.len; i++) {
         is_valid = is_valid && (uint8_t)name[i] >= ' ' && name[i] != 0x7f;
     }
-    return is_valid
-               ? NULL
-               : xasprintf("\"%s\" cannot name a client here: up to %d bytes, without \"/\", and "
-                           "no dot first",
-                           name, TLS_COMMON_NAME_MAX);
+    return is_valid ? NULL
+                    : xasprintf("\"%s\" is not a valid client name: it must have at most %d bytes, "
+                                "contain no \"/\", and not start with a dot",
+                                name, TLS_COMMON_NAME_MAX);
 }
 
 /* A directory that served both a member and a client would give the members' secret key to the client. */
@@ -182,11 +183,11 @@ static char *check(const cli_t *cli, const members_yaml_t *members)
     int64_t days = flags_int(&cli->flags, "days");
     char *error = NULL;
     if (days < 1 || days > DAYS_MAX) {
-        return xasprintf("--days is from 1 to %d", DAYS_MAX);
+        return xasprintf("--days must be between 1 and %d", DAYS_MAX);
     }
     if (members->count + clients->n == 0) {
-        return xstrdup(
-            "whom for? Members are arguments, such as m1=10.0.0.1, and --clients names clients");
+        return xstrdup("no members or clients given: pass members as arguments, such as "
+                       "m1=10.0.0.1, or clients with --clients");
     }
     error = flags_bool(&cli->flags, "quorald-yaml") ? members_yaml_check(members) : NULL;
     for (size_t i = 0; i < members->count && !error; i++) {
@@ -197,7 +198,7 @@ static char *check(const cli_t *cli, const members_yaml_t *members)
         error = error ? error : check_directory(cli, clients->items[i], "member");
         for (size_t k = 0; k < members->count && !error; k++) {
             if (strcmp(clients->items[i], members->items[k].name) == 0) {
-                error = xasprintf("%s is a member and a client", clients->items[i]);
+                error = xasprintf("%s cannot be both a member and a client", clients->items[i]);
             }
         }
     }
@@ -244,20 +245,22 @@ static int run_certificates(cli_t *cli, const strings_t *args)
 const command_t command_certificates = {
     .name = "certificates",
     .arguments = "[<member>=<address>[,<address>...]...]",
-    .summary = "Creates TLS certificates and CURVE keys for members and clients, and a CA",
-    .text = "Makes an authority in --dir, or takes the one that is there, and has it sign a "
-            "certificate for\n"
-            "each member and client. Each finds its files in a directory of its name: ca.crt, and "
-            "member.crt\n"
-            "and member.key, or client.crt and client.key. What was there is replaced: so "
-            "certificates are renewed.\n\n"
-            "The directories also get CURVE keys for the ZeroMQ ports; existing keys are kept. A "
-            "client\n"
-            "needs only its directory: pass it with --credentials or QUORAL_CREDENTIALS. After "
-            "adding a\n"
-            "client, copy native-clients.keys to every member.\n\n"
-            "Addresses are names and IP addresses by which others reach the member. Without any, "
-            "its name is one.",
+    .summary = "Creates a CA, TLS certificates and CURVE keys for members and clients",
+    .text =
+        "Creates a certificate authority (CA) in --dir, or reuses the one that is there, and "
+        "signs\n"
+        "a certificate for each member and client. Each gets a directory with its name, "
+        "containing\n"
+        "ca.crt and either member.crt and member.key, or client.crt and client.key. Existing\n"
+        "certificates are replaced, so run the command again to renew them.\n\n"
+        "The directories also get CURVE keys for the ZeroMQ ports; existing CURVE keys are kept. "
+        "A\n"
+        "client needs only its directory: pass it with --credentials or QUORAL_CREDENTIALS. After\n"
+        "adding a client, copy native-clients.keys to every member.\n\n"
+        "A member's addresses are the host names and IP addresses at which others reach it. If "
+        "you\n"
+        "give none, its name is used as the host name.\n\n"
+        "  certificates m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3 --clients alice",
     .group = GROUP_FILES,
     .is_own = true,
     .flags = certificates_flags,

@@ -16,7 +16,7 @@
 enum { NS_PER_US = 1000, POLL_NS = 20000000 };
 
 static const flag_def_t defrag_flags[] = {
-    {"data-dir", 0, FLAG_STRING, "", "data directory of a member that does not run; required"},
+    {"data-dir", 0, FLAG_STRING, "", "data directory of a stopped member (required)"},
     {0},
 };
 
@@ -39,8 +39,10 @@ static char *check_member(const char *data_dir)
         return NULL;
     }
     return has_file(data_dir, "snap/db")
-               ? xstrdup("it belongs to etcd, whose own etcdutl defragments it")
-               : xasprintf("%s/member/store/CURRENT: there is no data of Quoral", data_dir);
+               ? xstrdup("this is an etcd data directory: use etcd's etcdutl to defragment it")
+               : xasprintf(
+                     "%s/member/store/CURRENT is missing: this is not a Quoral data directory",
+                     data_dir);
 }
 
 /* Opens the directory, waiting up to --timeout for a running member to stop. */
@@ -73,7 +75,7 @@ static char *open_verified(const data_dir_t *dir, kv_t **kv_p)
         return xstrdup(kv_error_or(*kv_p, DAMAGE_MALFORMED));
     }
     if (head.level > FEATURE_LEVEL) {
-        return xstrdup("a later version has written it: use the quoralutl of that version");
+        return xstrdup("the data was written by a newer version: use that version's quoralutl");
     }
     return kv_leveldb_make_writable(*kv_p, &error) ? error : NULL;
 }
@@ -87,8 +89,8 @@ static char *defragment(const data_dir_t *dir)
     int rc = migration_dir_is_migrated(data_dir_migration(dir), &is_migrated, &error);
     if (rc || !is_migrated) {
         return error ? error
-                     : xstrdup(
-                           "an old version has written it: start the member once, which renews it");
+                     : xstrdup("the data was written by an old version: start the member once to "
+                               "migrate it");
     }
     error = open_verified(dir, &kv);
     if (error || !kv) {
@@ -100,7 +102,8 @@ static char *defragment(const data_dir_t *dir)
         nanosleep(&pause, NULL);
     }
     if (rc == KV_NO_SPACE) {
-        error = xstrdup("there is too little room on the disk, or no descriptor, for a part of it");
+        error = xstrdup("part of the store could not be defragmented: not enough disk space or "
+                        "file descriptors");
     } else if (rc) {
         error = xstrdup(kv_error(kv));
     }
@@ -139,9 +142,10 @@ static int run_defrag(cli_t *cli, const strings_t *args)
 
 const command_t command_defrag_dir = {
     .name = "defrag",
-    .summary = "Gives back the room of what is deleted, in the data directory of a stopped member",
-    .text = "Gives back the room of what is deleted, in the data directory of a member that is\n"
-            "stopped. \"quoralctl defrag\" does it while the member runs and serves.",
+    .summary = "Reclaims disk space in the data directory of a stopped member",
+    .text =
+        "Reclaims the disk space of compacted history in the data directory of a stopped member.\n"
+        "For a running member, use \"quoralctl defrag\".",
     .group = GROUP_FILES,
     .flags = defrag_flags,
     .run = run_defrag,

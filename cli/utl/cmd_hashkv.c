@@ -3,7 +3,7 @@
 #include "store/etcd/file_status.h"
 
 static const flag_def_t hashkv_flags[] = {
-    {"rev", 0, FLAG_INT, "0", "last revision that counts; 0: the latest"},
+    {"rev", 0, FLAG_INT, "0", "hash the history up to this revision (0 means the latest)"},
     {0},
 };
 
@@ -38,11 +38,13 @@ static int run_hashkv(cli_t *cli, const strings_t *args)
 
 const command_t command_hashkv = {
     .name = "hashkv",
-    .arguments = "<file or data directory of etcd>",
-    .summary = "Shows the hash of the history in a file",
-    .text = "Shows the hash of the history in a snapshot, or in the data directory of an etcd\n"
-            "that does not run. It is what \"quoralctl endpoint hashkv\" shows of servers with\n"
-            "the same history. Nothing is changed.",
+    .arguments = "<snapshot file or etcd data directory>",
+    .summary = "Prints a hash of the key history in a snapshot file",
+    .text =
+        "Prints a hash of the key history in a snapshot file, or in the data directory of a "
+        "stopped\n"
+        "etcd. It equals the output of \"quoralctl endpoint hashkv\" for a server with the same\n"
+        "history. The input is not modified.",
     .group = GROUP_FILES,
     .flags = hashkv_flags,
     .run = run_hashkv,

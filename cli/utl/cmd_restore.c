@@ -19,23 +19,29 @@
 
 static const flag_def_t restore_flags[] = {
     {"bump-revision", 0, FLAG_INT, "0",
-     "how much higher than the file's the new revision is; with --mark-compacted"},
-    {"data-dir", 0, FLAG_STRING, "", "new data directory; NAME.etcd if not given"},
+     "raise the revision by this amount above the snapshot's; requires --mark-compacted"},
+    {"data-dir", 0, FLAG_STRING, "", "data directory to create; defaults to NAME.etcd"},
     {"disable-auth", 0, FLAG_BOOL, "false",
-     "whoever reaches the new cluster may do everything, also if the file has users enforced"},
+     "disable authentication in the new cluster, even if it is enabled in the snapshot; every "
+     "client then has full access"},
     {"initial-advertise-peer-urls", 0, FLAG_STRING, "http://localhost:2380",
-     "where the other members reach this one"},
-    {"initial-cluster", 0, FLAG_STRING, DEFAULT_CLUSTER, "the first members: name=url,name=url"},
-    {"initial-cluster-token", 0, FLAG_STRING, "etcd-cluster", "tells clusters apart"},
+     "URLs at which the other members reach this member"},
+    {"initial-cluster", 0, FLAG_STRING, DEFAULT_CLUSTER,
+     "all members of the new cluster: name=url,name=url"},
+    {"initial-cluster-token", 0, FLAG_STRING, "etcd-cluster",
+     "token that distinguishes this cluster from others"},
     {"initial-memory-map-size", 0, FLAG_INT, "0",
-     "for scripts that have it: the file is always mapped whole"},
+     "ignored; accepted for compatibility with etcdutl"},
     {"mark-compacted", 0, FLAG_BOOL, "false",
-     "compact all history, so that no watch goes on from before; with --bump-revision"},
-    {"name", 0, FLAG_STRING, "default", "of this member"},
-    {"revision", 0, FLAG_INT, "0", "restore the keys as they were at this revision; 0: the latest"},
+     "compact the whole history, so that watches cannot resume from an old revision; requires "
+     "--bump-revision"},
+    {"name", 0, FLAG_STRING, "default", "name of this member"},
+    {"revision", 0, FLAG_INT, "0",
+     "restore the keys as they were at this revision (0 means the latest)"},
     {"skip-hash-check", 0, FLAG_BOOL, "false",
-     "accept a file without a hash, or with a wrong one: a copy of a member's snap/db"},
-    {"wal-dir", 0, FLAG_STRING, "", "directory of the log; in --data-dir if not given"},
+     "accept a file with a missing or wrong checksum, such as a copy of an etcd member's snap/db"},
+    {"wal-dir", 0, FLAG_STRING, "",
+     "directory for the write-ahead log; defaults to a directory in --data-dir"},
     {0},
 };
 
@@ -66,8 +72,8 @@ static char *read_members(restore_job_t *self)
     const char *token = flags_string(flags, "initial-cluster-token");
     const char *cluster = flags_string(flags, "initial-cluster");
     if (!*name || strlen(name) > LIMIT_NAME_BYTES || strlen(token) > LIMIT_NAME_BYTES) {
-        return xasprintf("--name must not be empty, and neither it nor --initial-cluster-token "
-                         "longer than %d bytes",
+        return xasprintf("--name must not be empty, and --name and --initial-cluster-token must be "
+                         "at most %d bytes long",
                          LIMIT_NAME_BYTES);
     }
     char *error = urls_parse(&self->peer_urls, flags_string(flags, "initial-advertise-peer-urls"));
@@ -122,14 +128,13 @@ static char *check_log(const restore_job_t *self)
     char *dir = xasprintf("%s/member/wal", self->path);
     if (etcd_wal_compare(io_posix(), dir, applied, &log, &error) == ETCD_WAL_AHEAD) {
         free(error);
-        error = xasprintf(
-            "the log in %s has writes that the database has not: its last entry is %" PRIu64
-            ", that of the database %" PRIu64
-            ". Start that etcd once more, as it was started before, and take a snapshot:\n"
-            "  etcd --data-dir %s …\n"
-            "  etcdctl snapshot save backup.db\n"
-            "  quoralutl snapshot restore backup.db …",
-            dir, log.last, applied, self->path);
+        error = xasprintf("the write-ahead log in %s has writes that are not in the database: the "
+                          "log ends at entry %" PRIu64 ", the database at entry %" PRIu64
+                          ". Start that etcd again with its previous flags, and take a snapshot:\n"
+                          "  etcd --data-dir %s …\n"
+                          "  etcdctl snapshot save backup.db\n"
+                          "  quoralutl snapshot restore backup.db …",
+                          dir, log.last, applied, self->path);
     }
     free(dir);
     return error;
@@ -166,7 +171,7 @@ static void print_summary(const restore_job_t *self, const char *data_dir)
     FILE *err = self->cli->err;
     const imported_t *imported = &self->imported;
     if (imported->alarms_left_out) {
-        fprintf(err, "left out %zu alarms NOSPACE: they were about the old members' disks\n",
+        fprintf(err, "dropped %zu NOSPACE alarms, which applied to the old members' disks\n",
                 imported->alarms_left_out);
     }
     for (size_t i = 0; i < self->bootstrap.count; i++) {
@@ -239,16 +244,16 @@ static int run_restore(cli_t *cli, const strings_t *args)
 
 const command_t command_restore_dir = {
     .name = "restore",
-    .arguments = "<file or data directory of etcd>",
-    .summary = "Makes the data directory of a new cluster's member from a snapshot",
+    .arguments = "<snapshot file or etcd data directory>",
+    .summary = "Creates a data directory for a new cluster from a snapshot file",
     .text =
-        "Makes the data directory of a new cluster's member from what \"etcdctl snapshot save\" "
-        "has\n"
-        "written, or from the data directory of an etcd that was stopped. What it reads stays as "
-        "it\n"
-        "is. Start quorald with the same --name, --initial-… and directories then. For a cluster "
-        "of\n"
-        "several members do this for each of them, from the same file.",
+        "Creates the data directory for one member of a new cluster, from a snapshot file\n"
+        "(\"quoralctl snapshot save\" or \"etcdctl snapshot save\") or from the data directory of "
+        "a\n"
+        "stopped etcd. The input is not modified.\n\n"
+        "Afterwards, start quorald with the same --name, --initial-… flags and directories. For a\n"
+        "cluster of several members, run this command for each member, with the same file.\n\n"
+        "  snapshot restore backup.db --data-dir restored.etcd",
     .flags = restore_flags,
     .run = run_restore,
 };

@@ -79,8 +79,10 @@ static void print_unverified(void *context, legacy_finding_t finding, slice_t ke
 {
     if (finding == LEGACY_KEY_UNVERIFIED) {
         char *quoted = go_quoted(key.data, key.len);
-        fprintf(context, "doubtful: %s may be a deleted key that version 0.1.0 brought back\n",
-                quoted);
+        fprintf(
+            context,
+            "doubtful: %s may be a deleted key that reappeared because of a bug in version 0.1.0\n",
+            quoted);
         free(quoted);
     }
 }
@@ -128,9 +130,8 @@ static char *copy_store(salvage_t *self)
     const stopped_member_t *member = &self->member;
     self->damage = kv_rescue_damage(member->store);
     if (member->needs_repair && self->damage->gap_count > 0) {
-        return xstrdup(
-            "version 0.1.0 has written this store, and its deleted keys can only be told "
-            "from live ones while all of its tables are intact");
+        return xstrdup("this store was written by version 0.1.0, so its deleted keys can be "
+                       "distinguished from live ones only if all of its tables are intact");
     }
     mvcc_audit_t audit = {0};
     int rc = copy_rows(self);
@@ -174,12 +175,12 @@ static char *check_state(const salvage_t *self)
     rc = rc ? rc : repairs_is_diverged(kv_latest(self->copy), &differs);
     if (rc || differs) {
         return rc ? store_error(self, rc)
-                  : xstrdup("this member's store differs from those of the other members: "
-                            "salvage one of them");
+                  : xstrdup("this member has diverged from the other members: salvage one of them "
+                            "instead");
     }
     if (head.is_partial) {
-        return xasprintf("the store holds only a part of revision %" PRId64
-                         ", and the write-ahead log has lost the rest",
+        return xasprintf("the store holds only part of revision %" PRId64
+                         ", and the rest is missing from the write-ahead log",
                          head.revision + 1);
     }
     bool has_nothing = head.applied_index == 0 && self->member.is_log_cut;
@@ -260,7 +261,7 @@ static char *salvage(salvage_t *self, const salvage_output_t *output)
     if (!error) {
         fprintf(self->out, "Saved %" PRIu64 " keys at revision %" PRId64 " to %s. %s\n", audit.keys,
                 audit.head.revision, output->path,
-                self->has_losses ? "Some data is lost, as listed above." : "Nothing is lost.");
+                self->has_losses ? "Some data was lost, as listed above." : "Nothing was lost.");
     }
     return error;
 }
@@ -285,14 +286,16 @@ static int run_salvage(cli_t *cli, const strings_t *args)
 const command_t command_salvage = {
     .name = "salvage",
     .arguments = "<data directory> <new snapshot file>",
-    .summary = "Saves what is intact in the data directory of a stopped member as a snapshot",
-    .text = "Writes a snapshot of everything that can be proved intact in the data directory of\n"
-            "a stopped member, and lists what is lost. \"quoralutl snapshot restore\" makes a new\n"
-            "cluster from it. Nothing in the directory is changed. Without damage, this is an\n"
-            "offline backup.\n"
-            "\n"
-            "The exit status is 0 if nothing is lost, 2 if the snapshot was written but lacks\n"
-            "something, and 1 if no snapshot was written.",
+    .summary = "Recovers the intact data of a stopped member into a snapshot file",
+    .text =
+        "Writes all provably intact data from the data directory of a stopped member to a "
+        "snapshot\n"
+        "file, and lists what was lost. Use \"quoralutl snapshot restore\" to create a new "
+        "cluster\n"
+        "from that file. The directory is not modified. If it is undamaged, the result is an\n"
+        "offline backup.\n\n"
+        "The exit code is 0 if nothing was lost, 2 if the snapshot was written but is incomplete,\n"
+        "and 1 if no snapshot was written.",
     .group = GROUP_FILES,
     .is_own = true,
     .flags = stopped_member_flags,

@@ -31,11 +31,13 @@ static int run_status(cli_t *cli, const strings_t *args)
 
 static const command_t command_status = {
     .name = "status",
-    .arguments = "<file or data directory of etcd>",
-    .summary = "Shows hash, revision, number of keys, size and version of a snapshot",
-    .text = "Shows hash, revision, number of keys, size and storage version of a snapshot,\n"
-            "or of the database in the data directory of an etcd that does not run, after\n"
-            "checking that all of its pages are there. Nothing is changed.",
+    .arguments = "<snapshot file or etcd data directory>",
+    .summary = "Shows the hash, revision, key count, size and version of a snapshot file",
+    .text =
+        "Checks that a snapshot file is complete, and shows its hash, revision, key count, size "
+        "and\n"
+        "storage version. It also accepts the data directory of a stopped etcd. The input is not\n"
+        "modified.",
     .run = run_status,
 };
 
@@ -43,7 +45,7 @@ static const command_t *const children[] = {&command_restore_dir, &command_statu
 
 const command_t command_snapshot_file = {
     .name = "snapshot",
-    .summary = "Works with snapshots in etcd's format",
+    .summary = "Inspects and restores snapshot files (backups in etcd's format)",
     .group = GROUP_FILES,
     .children = children,
 };

@@ -59,7 +59,7 @@ static char *check_store(const stopped_member_t *member, uint64_t *findings)
         return xstrdup("the store could not be read a second time: its disk may be failing");
     }
     if (differs) {
-        fprintf(member->out, "damaged: the store differs from those of the other members\n");
+        fprintf(member->out, "damaged: the store has diverged from those of the other members\n");
     }
     *findings += audit.losses + differs + (rc != 0);
     fprintf(member->out,
@@ -120,11 +120,12 @@ const command_t command_verify = {
     .name = "verify",
     .arguments = "<data directory>",
     .summary = "Checks the data directory of a stopped member for damage",
-    .text = "Reads the store and the write-ahead log of a stopped member, and lists the files,\n"
-            "keys and revisions that are damaged. Nothing in the directory is changed.\n"
-            "\n"
-            "The exit status is 0 if there is no damage, 2 if there is, and 1 if the directory\n"
-            "could not be checked.",
+    .text =
+        "Reads the store and the write-ahead log of a stopped member, and lists the damaged "
+        "files,\n"
+        "keys and revisions. The directory is not modified.\n\n"
+        "The exit code is 0 if there is no damage, 2 if there is damage, and 1 if the directory\n"
+        "could not be checked.",
     .group = GROUP_FILES,
     .is_own = true,
     .flags = stopped_member_flags,

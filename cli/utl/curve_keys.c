@@ -51,7 +51,9 @@ static char *generate(curve_certificate_t *pair)
                        curve_key_decode(slice_str(public), pair->public_key) &&
                        curve_key_decode(slice_str(secret), pair->secret_key);
     explicit_bzero(secret, sizeof secret);
-    return pair->has_secret ? NULL : xstrdup("this machine's libzmq cannot create CURVE keys");
+    return pair->has_secret
+               ? NULL
+               : xstrdup("cannot generate a key pair: libzmq was built without CURVE support");
 }
 
 static char *load(const char *dir, const char *name, curve_certificate_t *pair)

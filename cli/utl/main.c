@@ -10,8 +10,8 @@
 /* Files are memory-mapped, so a read error arrives as SIGBUS. */
 static void explain_bus_error(int number)
 {
-    static const char text[] = "Error: a file cannot be read to its end: its disk fails, or "
-                               "somebody has cut it meanwhile\n";
+    static const char text[] = "Error: cannot read a file to its end: the disk is failing, or the "
+                               "file was truncated while it was being read\n";
     (void)number;
     ssize_t written = write(STDERR_FILENO, text, sizeof text - 1);
     (void)written;

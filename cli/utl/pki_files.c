@@ -15,7 +15,7 @@ char *pki_read(const char *path, size_t bytes_max, buf_t *content)
     }
     size_t got = fread(buf_reserve(content, bytes_max), 1, bytes_max, file);
     char *error = ferror(file)       ? xasprintf("%s: %s", path, strerror(errno))
-                  : got == bytes_max ? xasprintf("%s: it is too large", path)
+                  : got == bytes_max ? xasprintf("%s: the file is too large", path)
                                      : NULL;
     buf_advance(content, got);
     fclose(file);

@@ -89,7 +89,7 @@ static char *failure(const replay_run_t *self, const entry_t *entry)
 {
     const char *text = outbox_fatal_text(self->outbox);
     return xasprintf("cannot apply entry %" PRIu64 ": %s", entry->index,
-                     text ? text : "this member's store differs from those of the other members");
+                     text ? text : "this member has diverged from the other members");
 }
 
 /* ---- entries ---- */
@@ -130,8 +130,8 @@ static char *skip(replay_run_t *self, const entry_t *entry)
     }
     if (replay->skipped++ == 0) {
         fprintf(replay->member->out,
-                "lost: all changes of keys and leases after revision %" PRId64 ", because %s; the "
-                "keys of the entries below have their values from before\n",
+                "lost: all changes to keys and leases after revision %" PRId64
+                ", because %s; the keys in the entries below keep their earlier values\n",
                 head.revision, replay->skip_reason);
     }
     print_entry(self, "not applied", entry);
@@ -147,7 +147,7 @@ static char *replay_entry(replay_run_t *self, const entry_t *entry)
                          envelope_decode(bytes_slice(entry->payload), &envelope) == 0 &&
                          changes_keys(envelope.op);
     if (is_about_keys && !replay->skip_reason && reads_lost_events(replay, &envelope)) {
-        replay->skip_reason = "the next one depends on lost history";
+        replay->skip_reason = "the next change depends on lost history";
     }
     if (is_about_keys && replay->skip_reason) {
         return skip(self, entry);
@@ -163,7 +163,7 @@ static char *replay_entry(replay_run_t *self, const entry_t *entry)
         !outbox_fatal_text(self->outbox)) {
         return failure(self, entry);
     }
-    replay->skip_reason = "the next one needs a lost value";
+    replay->skip_reason = "the next change needs a lost value";
     stop_applier(self);
     char *error = start_applier(self);
     return error ? error : skip(self, entry);

@@ -154,7 +154,7 @@ static char *read_store(stopped_member_t *self, const char *path)
     }
     if (self->head.level > FEATURE_LEVEL) {
         return xasprintf("the store has feature level %" PRIu64
-                         " and this version knows %d: use a later quoralutl",
+                         ", but this version supports only up to %d: use a newer quoralutl",
                          self->head.level, FEATURE_LEVEL);
     }
     char *error = NULL;
@@ -180,7 +180,7 @@ static char *open_store(stopped_member_t *self, const char *member, const char *
     } else if (rc == 0) {
         error = read_store(self, path);
     } else if (rc == KV_ABSENT && path && self->log.base_index > 0) {
-        report_and_free(self, xasprintf("%s holds no store", path));
+        report_and_free(self, xasprintf("%s does not contain a store", path));
     }
     self->is_store_damaged = !path || self->damaged_files > damaged_before;
     if (!self->store) {
@@ -300,8 +300,9 @@ static char *check_kind(const char *data_dir, const char *member)
         return error;
     }
     if (exists(member, "snap/db")) {
-        return xasprintf("%s belongs to etcd: `quoralutl snapshot restore` reads it as it is",
-                         data_dir);
+        return xasprintf(
+            "%s is an etcd data directory: `quoralutl snapshot restore` can read it directly",
+            data_dir);
     }
     return exists(member, "wal") || exists(member, "LOCK")
                ? NULL

@@ -12,8 +12,8 @@ enum { NS_PER_US = 1000, POLL_NS = 50000000 };
 
 static const flag_def_t global_flags[] = {
     {"timeout", 0, FLAG_DURATION, "10s",
-     "how long to wait while another program has the file open for writing; 0: for ever"},
-    {"write-out", 'w', FLAG_STRING, "simple", "output: fields, json, simple or table"},
+     "how long to wait while another process has the file open for writing; 0 waits indefinitely"},
+    {"write-out", 'w', FLAG_STRING, "simple", "output format: fields, json, simple or table"},
     {0},
 };
 
@@ -36,7 +36,12 @@ static const command_t *const commands[] = {
 
 static const command_t root = {
     .name = "quoralutl",
-    .summary = "The command line tool for the files of Quoral and etcd.",
+    .summary = "The offline tool for Quoral and etcd data files; it also creates certificates.",
+    .text =
+        "The offline tool for Quoral and etcd data files. It restores and inspects backups, "
+        "checks\n"
+        "and salvages data directories, and creates certificates. It never connects to a server;\n"
+        "use quoralctl for a running cluster.",
     .children = commands,
 };
 
@@ -108,7 +113,7 @@ const program_t program_quoralutl = {
     .root = &root,
     .alias = "etcdutl",
     .globals = global_flags,
-    .globals_text = "Flags that every command takes.",
+    .globals_text = "These flags apply to every command.",
 };
 
 int utl_run(char *const *argv, size_t argc, FILE *out, FILE *err)

@@ -125,7 +125,8 @@ static const char mute_reason[] = "closes the connection without an answer";
 static void lose_mute(grpc_connection_t *self)
 {
     if (self->tls != NULL && self->state == GRPC_HANDSHAKE) {
-        dial_failed(self, "closes the connection after the TLS handshake; its log says why");
+        dial_failed(self,
+                    "closes the connection after the TLS handshake; see its log for the reason");
     } else if (self->stranger != GRPC_PROTOCOL_EXPECTED) {
         meet_stranger(self, self->stranger); /* it has said so */
     } else {

@@ -126,18 +126,18 @@ int grpc_endpoint_parse(const char *text, grpc_endpoint_t *self)
 const char *grpc_endpoint_reason(int outcome)
 {
     switch (outcome) {
-    case GRPC_ENDPOINT_NATIVE: return "it is an address for native clients" EXPECTED;
-    case GRPC_ENDPOINT_SCHEME: return "it begins with none of http://, https://, unix: and unixs:";
+    case GRPC_ENDPOINT_NATIVE: return "it is a ZeroMQ address" EXPECTED;
+    case GRPC_ENDPOINT_SCHEME: return "the scheme must be http://, https://, unix: or unixs:";
     case GRPC_ENDPOINT_NAMED:
-        return "it begins with a name and =, as members in --initial-cluster do" EXPECTED;
+        return "it starts with NAME=, which is the format of --initial-cluster" EXPECTED;
     case GRPC_ENDPOINT_CHARACTER:
-        return "it has a character that no address has; commas separate endpoints";
-    case GRPC_ENDPOINT_NO_HOST: return "it is a port without a host; 127.0.0.1:2379 has both";
-    case GRPC_ENDPOINT_NO_PORT: return "it has no port; 127.0.0.1:2379 has one";
+        return "it contains an invalid character; separate endpoints with commas";
+    case GRPC_ENDPOINT_NO_HOST: return "the host is missing; use the form 127.0.0.1:2379";
+    case GRPC_ENDPOINT_NO_PORT: return "the port is missing; use the form 127.0.0.1:2379";
     case GRPC_ENDPOINT_BAD_PORT: return "the port is not between 1 and 65535";
     case GRPC_ENDPOINT_NO_BRACKETS:
-        return "it has several colons; an IPv6 address stands in brackets, as in [::1]:2379";
-    default: return "it has no path";
+        return "it has several colons; put an IPv6 address in brackets, as in [::1]:2379";
+    default: return "the socket path is missing";
     }
 }
 

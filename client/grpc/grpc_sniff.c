@@ -27,13 +27,12 @@ grpc_protocol_t grpc_sniff(const uint8_t *data, size_t size)
 const char *grpc_sniff_reason(grpc_protocol_t protocol)
 {
     switch (protocol) {
-    case GRPC_PROTOCOL_TLS: return "answers, but only with TLS: its URL begins with https://";
-    case GRPC_PROTOCOL_PLAIN: return "answers, but without TLS: its URL begins with http://";
-    case GRPC_PROTOCOL_ZMTP:
-        return "answers, but in ZeroMQ: it is a peer port or a port for native clients";
+    case GRPC_PROTOCOL_TLS: return "answers, but only with TLS: use an https:// URL";
+    case GRPC_PROTOCOL_PLAIN: return "answers, but without TLS: use an http:// URL";
+    case GRPC_PROTOCOL_ZMTP: return "answers, but with ZeroMQ: it is a peer port or a ZeroMQ port";
     case GRPC_PROTOCOL_HTTP1:
-        return "answers, but in HTTP/1 alone: it is no client port of etcd or Quoral";
-    default: return "answers, but not in HTTP/2: it is no client port of etcd or Quoral";
+        return "answers, but only with HTTP/1: it is not an etcd or Quoral client port";
+    default: return "answers, but not with HTTP/2: it is not an etcd or Quoral client port";
     }
 }
 

@@ -46,7 +46,7 @@ int grpc_client_call(grpc_client_t *self, const char *path, const ProtobufCMessa
     if (unary.status.code == GRPC_OK && unary.answer == NULL) {
         grpc_status_set(&unary.status, GRPC_INTERNAL,
                         unary.malformed ? "grpc: failed to unmarshal the received message"
-                                        : "cardinality violation: the answer has no message");
+                                        : "cardinality violation: the response has no message");
     }
     if (unary.status.code == GRPC_OK) {
         grpc_status_deinit(&unary.status);

@@ -16,7 +16,7 @@ static char *read_open(int fd, buf_t *out, unsigned *mode)
         return xstrdup(strerror(errno));
     }
     if (!S_ISREG(stat.st_mode)) {
-        return xstrdup("it is no regular file");
+        return xstrdup("not a regular file");
     }
     *mode = stat.st_mode & 07777;
     size_t size = LIMIT_CURVE_FILE_BYTES + 1; /* reallocation would leave copies of secrets */
@@ -41,8 +41,9 @@ char *client_credentials_read_file(const char *path, bool is_secret, curve_certi
     *out = (curve_certificate_t){0};
     error = error ? error : curve_certificate_parse(buf_slice(&content), out);
     if (!error && out->has_secret != is_secret) {
-        error = xstrdup(is_secret ? "it holds no secret key"
-                                  : "it holds a secret key, which does not belong here");
+        error = xstrdup(is_secret
+                            ? "the file contains no secret key"
+                            : "the file contains a secret key, but only a public key is expected");
     }
     if (content.data) {
         explicit_bzero(content.data, content.capacity);

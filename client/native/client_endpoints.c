@@ -37,12 +37,13 @@ static char *parse_one(slice_t text, char **endpoint_p)
         *endpoint_p = xasprintf("ipc://%s", rest);
     } else if (scheme_end && !is_scheme(item, scheme, "tcp://") &&
                !is_scheme(item, scheme, "http://")) {
-        error = xasprintf("endpoint \"%s\": the scheme is none of tcp, ipc and http", item);
+        error = xasprintf("endpoint \"%s\": the scheme must be tcp, ipc or http", item);
     } else if (strpbrk(rest, " \t\r\v\f")) {
-        error =
-            xasprintf("endpoint \"%s\": no address has a blank; commas separate endpoints", item);
+        error = xasprintf(
+            "endpoint \"%s\": an address cannot contain spaces; separate endpoints with commas",
+            item);
     } else if (port < 0) {
-        error = xasprintf("endpoint \"%s\": no host and port", item);
+        error = xasprintf("endpoint \"%s\": expected HOST:PORT", item);
     } else if (port < 1 || port > UINT16_MAX) {
         /* ZeroMQ would take its last 16 bits. */
         error = xasprintf("endpoint \"%s\": the port is not between 1 and 65535", item);
@@ -60,7 +61,7 @@ char *client_endpoints_parse(const char *list, char ***endpoints_p, size_t *coun
     slice_t text;
     while (list && endpoint_list_next(&list, &text)) {
         if (text.len >= ENDPOINT_BYTES_MAX || *count == CLIENT_ENDPOINTS_MAX) {
-            return xstrdup("endpoints: more than 64, or one of more than 255 octets");
+            return xstrdup("endpoints: at most 64 are allowed, each of at most 255 bytes");
         }
         char *error = parse_one(text, &(*endpoints_p)[*count]);
         if (error) {
@@ -68,5 +69,5 @@ char *client_endpoints_parse(const char *list, char ***endpoints_p, size_t *coun
         }
         ++*count;
     }
-    return *count > 0 ? NULL : xstrdup("there are no endpoints");
+    return *count > 0 ? NULL : xstrdup("no endpoints were given");
 }

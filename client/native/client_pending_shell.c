@@ -163,7 +163,7 @@ quoral_code_t client_pending_begin(quoral_client_t *client, client_call_spec_t *
     size_t bytes = spec->body.len;
     if (!reserve(client, bytes, reply->queue)) {
         buf_deinit(&spec->body);
-        client_refuse("too many calls without a result");
+        client_refuse("too many calls are pending");
         return QUORAL_RESOURCE_EXHAUSTED;
     }
     /* Copy the method name too, because the caller's string may not outlive the call. */

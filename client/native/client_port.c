@@ -111,12 +111,12 @@ const char *client_port_text(client_port_kind_t kind)
     case CLIENT_PORT_NATIVE: return "connected, but no answer to hello";
     case CLIENT_PORT_PEER: return "connected, but it is a member's peer port";
     case CLIENT_PORT_PUBLISHER:
-        return "connected, but it is a port that publishes events and takes no requests";
-    case CLIENT_PORT_ENCRYPTED: return "connected, but it wants CURVE keys";
-    case CLIENT_PORT_ZEROMQ: return "connected, but it is a ZeroMQ socket of another kind";
+        return "connected, but it is a member's pub/sub port, which does not accept requests";
+    case CLIENT_PORT_ENCRYPTED: return "connected, but the server requires CURVE keys";
+    case CLIENT_PORT_ZEROMQ: return "connected, but it is a different type of ZeroMQ socket";
     case CLIENT_PORT_CLOSED:
-        return "connected, but it closes the connection without a word, as ports with TLS (https) "
-               "do";
+        return "connected, but it closes the connection without responding, as a TLS (https) port "
+               "does";
     default:
         return "connected, but it does not speak ZeroMQ's protocol: a member's client port "
                "(--listen-client-urls), or another server";

@@ -26,7 +26,7 @@ void *client_refuse(const char *format, ...)
 void *client_refuse_no_client(void)
 {
     const char *why = missing[CLIENT_MISSING_CLIENT];
-    return client_refuse("there is no client%s%s", why[0] ? ": " : "", why);
+    return client_refuse("the client is NULL%s%s", why[0] ? ": " : "", why);
 }
 
 bool client_read_options(const void *given, void *known, size_t known_size, const char *type)
@@ -42,9 +42,9 @@ bool client_read_options(const void *given, void *known, size_t known_size, cons
     }
     for (size_t i = known_size; i < size; i++) {
         if (((const uint8_t *)given)[i]) {
-            return client_refuse("%s is from a later version, and libquoral %s does not know all "
-                                 "that it says",
-                                 type, quoral_version());
+            return client_refuse(
+                "%s is from a later version, and sets fields that libquoral %s does not support",
+                type, quoral_version());
         }
     }
     memcpy(known, given, size < known_size ? size : known_size);
@@ -66,7 +66,7 @@ quoral_result_t *client_refused_call(client_missing_t kind)
     static const char *const names[] = {"client", "cache"};
     const char *why = missing[kind];
     char text[REASON_BYTES + 64];
-    snprintf(text, sizeof text, "quoral: there is no %s%s%s", names[kind], why[0] ? ": " : "", why);
+    snprintf(text, sizeof text, "quoral: the %s is NULL%s%s", names[kind], why[0] ? ": " : "", why);
     return client_result_refused(text);
 }
 

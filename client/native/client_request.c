@@ -95,7 +95,7 @@ slice_t client_request_txn(const quoral_txn_t *txn)
 
 const char *client_request_txn_error(const quoral_txn_t *txn)
 {
-    return txn ? txn->error : "quoral: there is no transaction";
+    return txn ? txn->error : "quoral: the transaction is NULL";
 }
 
 /* Whether there is a transaction that goes on. A condition or an operation that is left out would make another one of
@@ -111,13 +111,14 @@ static bool accepts(quoral_txn_t *self, bool is_usable, const char *error)
 static bool accepts_bytes(quoral_txn_t *self, quoral_bytes_t key, quoral_bytes_t value)
 {
     return accepts(self, !is_missing(key) && !is_missing(value),
-                   "quoral: a key or a value of the transaction is NULL and has a length");
+                   "quoral: a key or value in the transaction is NULL but has a nonzero length");
 }
 
 static bool accepts_branch(quoral_txn_t *self, quoral_branch_t branch)
 {
-    return accepts(self, branch == QUORAL_THEN || branch == QUORAL_ELSE,
-                   "quoral: an operation of the transaction is neither in THEN nor in ELSE");
+    return accepts(
+        self, branch == QUORAL_THEN || branch == QUORAL_ELSE,
+        "quoral: an operation in the transaction is in neither the THEN nor the ELSE branch");
 }
 
 static bool accepts_condition(quoral_txn_t *self, quoral_target_t target,
@@ -126,7 +127,7 @@ static bool accepts_condition(quoral_txn_t *self, quoral_target_t target,
     bool is_target = target == QUORAL_IF_VERSION || target == QUORAL_IF_CREATED ||
                      target == QUORAL_IF_MODIFIED || target == QUORAL_IF_LEASE;
     return accepts(self, is_target && (unsigned)relation <= QUORAL_NOT_EQUAL,
-                   "quoral: a condition of the transaction is none");
+                   "quoral: a condition in the transaction is invalid");
 }
 
 _Static_assert(PB_COMPARE_VERSION + QUORAL_IF_CREATED == PB_COMPARE_CREATE_REVISION &&

@@ -206,7 +206,7 @@ quoral_result_t *client_result_new(client_answer_t kind, const client_body_t *bo
     }
     if (rc) {
         quoral_result_destroy(&self);
-        return client_result_failed(QUORAL_INTERNAL, slice_str("quoral: the answer cannot be read"),
+        return client_result_failed(QUORAL_INTERNAL, slice_str("quoral: the response is malformed"),
                                     true);
     }
     return self;
@@ -272,7 +272,7 @@ quoral_code_t quoral_result_code(const quoral_result_t *self)
 
 const char *quoral_result_text(const quoral_result_t *self)
 {
-    return self ? self->text : "quoral: there is no result";
+    return self ? self->text : "quoral: the result is NULL";
 }
 
 bool quoral_result_may_have_happened(const quoral_result_t *self)

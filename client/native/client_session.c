@@ -107,7 +107,8 @@ static void abandon_flight(client_session_t *self, uint64_t now_us)
         call->next = NULL;
         self->counts.unknown++;
         finish(call, GRPC_UNAVAILABLE,
-               slice_str("quoral: the connection was lost before the answer came"), true, now_us);
+               slice_str("quoral: the connection was lost before the response arrived"), true,
+               now_us);
     }
 }
 
@@ -148,7 +149,7 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
 {
     client_welcome_t read;
     if (client_welcome_read(body, &read)) {
-        lose(self, "the server's welcome cannot be read", false, now_us);
+        lose(self, "the server's WELCOME message is malformed", false, now_us);
         return;
     }
     self->phase = UP;
@@ -227,7 +228,7 @@ static void on_part(client_session_t *self, const native_message_t *message, uin
         return;
     }
     if (call->parts.len + message->body.len > RESPONSE_BYTES_MAX) {
-        lose(self, "the server sends a response of more than 1 GiB", false, now_us);
+        lose(self, "the server sent a response larger than 1 GiB", false, now_us);
         return;
     }
     buf_append(&call->parts, message->body.data, message->body.len);
@@ -264,9 +265,10 @@ buf_t client_session_take_joined(client_session_t *self)
 
 static void on_error(client_session_t *self, const native_message_t *message, uint64_t now_us)
 {
-    static const char unknown[] = "it does not know this client any more, as after a long silence";
+    static const char unknown[] =
+        "the server has dropped this client's session, for example after a long silence";
     char reason[REASON_BYTES];
-    snprintf(reason, sizeof reason, "the server says: %.*s", (int)message->body.len,
+    snprintf(reason, sizeof reason, "the server reported an error: %.*s", (int)message->body.len,
              (const char *)message->body.data);
     client_call_t *call = client_calls_find(&self->calls, message->header.call);
     uint64_t code = message->header.argument;
@@ -290,7 +292,7 @@ static void on_session_message(client_session_t *self, const native_message_t *m
                                uint64_t now_us)
 {
     if (message->header.command != NATIVE_ERROR && !is_complete(self, &message->header)) {
-        lose(self, "a message of the server got lost", true, now_us);
+        lose(self, "a message from the server was lost", true, now_us);
         return;
     }
     switch (message->header.command) {
@@ -318,7 +320,7 @@ void client_session_message(client_session_t *self, uint64_t link, const slice_t
     }
     native_message_t message;
     if (native_decode(NATIVE_FROM_SERVER, frames, count, &message)) {
-        lose(self, "what answers does not speak this version of the native protocol", false,
+        lose(self, "the server does not support this version of Quoral's ZeroMQ protocol", false,
              now_us);
         return;
     }
@@ -395,7 +397,7 @@ void client_session_cancel(client_session_t *self, client_call_t *call, uint64_t
     bool is_sent = call->id != 0;
     if (client_calls_has(&self->calls, call)) {
         take_back(self, call);
-        finish(call, GRPC_CANCELLED, slice_str("quoral: given up by the program"),
+        finish(call, GRPC_CANCELLED, slice_str("quoral: canceled by the application"),
                is_sent && !call->is_repeatable, now_us);
     }
 }
@@ -457,7 +459,7 @@ static void step_up(client_session_t *self, uint64_t now_us)
     if (self->is_failing_over && may_leave) {
         lose(self,
              self->is_learner ? "it is a learner, which does not serve clients until it is promoted"
-                              : "the member did not serve",
+                              : "the member was unable to serve requests",
              false, now_us);
         return;
     }

@@ -122,8 +122,7 @@ static int open_socket(client_sockets_t *self, client_socket_t *of, int type, ui
 
 static const char key_refused[] =
     "the server refuses this client's key: it is not in the member's --native-curve-allowed-keys";
-static const char no_connection[] =
-    "no connection yet, as when the host is down or behind a firewall";
+static const char no_connection[] = "no connection yet; the host may be down or behind a firewall";
 
 /* libzmq closes a socket that could not connect. For a name without an address, or without descriptors, it had none.
  */
@@ -132,13 +131,14 @@ static const char *connect_trouble(uint16_t event)
     return event == ZMQ_EVENT_CLOSED
                ? "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ "
                  "ports only if it has CURVE keys)"
-               : "cannot connect: the host name does not resolve, or there are no descriptors left";
+               : "cannot connect: the host name does not resolve, or the process is out of file "
+                 "descriptors";
 }
 
 static const char *events_trouble(uint16_t event)
 {
     switch (event) {
-    case ZMQ_EVENT_CONNECTED: return "connected, but nothing comes";
+    case ZMQ_EVENT_CONNECTED: return "connected, but no messages arrive";
     case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH: return key_refused;
     case ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL:
     case ZMQ_EVENT_HANDSHAKE_FAILED_PROTOCOL:
@@ -155,10 +155,10 @@ static const char *failure_at(const client_sockets_t *self, client_port_kind_t k
 {
     bool has_keys = self->server_key[0];
     if (kind == CLIENT_PORT_ENCRYPTED) {
-        return has_keys ? "no agreement on security: the server's CURVE key is another, or it is "
-                          "another kind of port"
-                        : "no agreement on security: the server wants CURVE keys, and this client "
-                          "has none (set QUORAL_CREDENTIALS to its credentials directory)";
+        return has_keys ? "no agreement on security: the server has a different CURVE key, or this "
+                          "is another kind of port"
+                        : "no agreement on security: the server requires CURVE keys, and this "
+                          "client has none (set QUORAL_CREDENTIALS to its credentials directory)";
     }
     bool takes_all = kind == CLIENT_PORT_NATIVE || self->look.port.port.is_ready;
     return takes_all && has_keys
@@ -296,7 +296,7 @@ static void send_all(client_sockets_t *self, client_session_t *session, uint64_t
         buf_deinit(&body);
     }
     if (rc < 0) {
-        client_session_broken(session, self->requests.number, "the connection takes no messages",
+        client_session_broken(session, self->requests.number, "cannot send on the connection",
                               now_us);
     }
 }

@@ -32,13 +32,14 @@ quoral_cache_t *client_caches_add(quoral_client_t *client, quoral_bytes_t key,
                                   const quoral_cache_options_t *options)
 {
     if (is_missing(key)) {
-        return client_refuse("the key is NULL and has a length");
+        return client_refuse("the key is NULL but has a nonzero length");
     }
     if (key.len > KEY_BYTES_MAX) {
-        return client_refuse("the key has %zu octets, more than %d", key.len, KEY_BYTES_MAX);
+        return client_refuse("the key has %zu bytes, but the maximum is %d", key.len,
+                             KEY_BYTES_MAX);
     }
     if (options && options->exact && key.len == 0) {
-        return client_refuse("the key is empty, which `exact` does not allow");
+        return client_refuse("the key must not be empty if `exact` is set");
     }
     quoral_cache_t *self = xcalloc(1, sizeof *self);
     self->object.client = client;
@@ -294,9 +295,10 @@ quoral_cache_counts_t quoral_cache_counts(quoral_cache_t *self)
 /* Why nothing can be looked up; NULL: it can. */
 static quoral_result_t *refuse(const quoral_cache_t *self, quoral_bytes_t key)
 {
-    return !self             ? client_refused_call(CLIENT_MISSING_CACHE)
-           : is_missing(key) ? client_result_refused("quoral: the key is NULL and has a length")
-                             : NULL;
+    return !self ? client_refused_call(CLIENT_MISSING_CACHE)
+           : is_missing(key)
+               ? client_result_refused("quoral: the key is NULL but has a nonzero length")
+               : NULL;
 }
 
 quoral_result_t *quoral_cache_get(quoral_cache_t *self, quoral_bytes_t key)

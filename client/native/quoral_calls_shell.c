@@ -60,14 +60,14 @@ static client_call_spec_t ask_any(const char *method, quoral_bytes_t body, bool 
 static const char *check_bytes(quoral_bytes_t key, quoral_bytes_t value)
 {
     return is_missing(key) || is_missing(value)
-               ? "quoral: what is to be sent is NULL and has a length"
+               ? "quoral: an argument is NULL but has a nonzero length"
                : NULL;
 }
 
 static const char *check_method(const char *method, quoral_bytes_t body)
 {
     bool is_one = method && method[0] && strlen(method) <= NATIVE_METHOD_BYTES_MAX;
-    return is_one ? check_bytes(body, quoral_str("")) : "quoral: that is no method";
+    return is_one ? check_bytes(body, quoral_str("")) : "quoral: the method name is invalid";
 }
 
 /* ---- calls that wait ---- */
@@ -82,9 +82,9 @@ static quoral_result_t *refuse(const quoral_client_t *client, const char *error)
         return client_result_refused(error);
     }
     if (client_is_own_thread(client)) {
-        return client_result_failed(QUORAL_FAILED_PRECONDITION,
-                                    slice_str("quoral: a callback cannot wait for an answer"),
-                                    false);
+        return client_result_failed(
+            QUORAL_FAILED_PRECONDITION,
+            slice_str("quoral: a blocking call cannot be made from a callback"), false);
     }
     return NULL;
 }
@@ -193,7 +193,7 @@ static bool rejects(const quoral_client_t *client, const char *error, const quor
     if (error) {
         client_refuse("%s", error + strlen("quoral: "));
     } else if (!is_one) {
-        client_refuse("a reply needs on_result or queue, and not both");
+        client_refuse("a reply needs exactly one of on_result and queue");
     }
     return error || !is_one;
 }

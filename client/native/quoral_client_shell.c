@@ -309,7 +309,7 @@ static char *check_keys(const quoral_client_options_t *options)
         return xstrdup("CURVE needs server_key, public_key and secret_key");
     }
     if (given && !zmq_has("curve")) {
-        return xstrdup("this libzmq has no CURVE");
+        return xstrdup("libzmq was built without CURVE support");
     }
     /* With another public key nobody would get through, and nobody would know why. */
     char derived[KEY_CHARACTERS + 1] = "";
@@ -397,7 +397,7 @@ static quoral_client_t *new_client(const quoral_client_options_t *options, char 
     self->log_arg = options->log_arg;
     error = client_endpoints_parse(options->endpoints, &self->endpoints, &self->endpoints_n);
     if (!error && self->wake_fd < 0) {
-        error = xasprintf("no event descriptor: %s", strerror(errno));
+        error = xasprintf("cannot create an eventfd: %s", strerror(errno));
     }
     if (error) {
         free_client(self);
@@ -411,7 +411,7 @@ static quoral_client_t *new_client(const quoral_client_options_t *options, char 
     if (rc) {
         destroy_cores(self);
         free_client(self);
-        return refuse(error_p, xasprintf("no thread: %s", strerror(rc)));
+        return refuse(error_p, xasprintf("cannot create a thread: %s", strerror(rc)));
     }
     client_clear_error();
     client_refusal_keep(CLIENT_MISSING_CLIENT);
@@ -422,7 +422,7 @@ quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_
                                                     const char *directory, char **error_p)
 {
     if (!options) {
-        return refuse(error_p, xstrdup("there are no options"));
+        return refuse(error_p, xstrdup("options is NULL"));
     }
     bool has_keys = options->server_key || options->public_key || options->secret_key;
     if (!directory && !has_keys) {
@@ -483,8 +483,8 @@ static bool is_still_used(quoral_client_t *self)
     const char *name = living_object(self);
     if (name && self->on_log) {
         char line[128];
-        snprintf(line, sizeof line, "not destroyed: a %s made from this client is still there",
-                 name);
+        snprintf(line, sizeof line,
+                 "the client was not destroyed: destroy the %s created from it first", name);
         self->on_log(self->log_arg, line);
     }
     return name != NULL;

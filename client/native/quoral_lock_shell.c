@@ -23,7 +23,8 @@ static bool read_options(const char *name, const quoral_lock_options_t *given,
 {
     size_t len = name ? strlen(name) : 0;
     if (len < 1 || len > NAME_MAX_BYTES) {
-        return client_refuse("a lock's name has %zu octets, not 1 to %d", len, NAME_MAX_BYTES);
+        return client_refuse("the lock name has %zu bytes, but must have 1 to %d", len,
+                             NAME_MAX_BYTES);
     }
     if (!client_read_options(given, options, sizeof *options, "quoral_lock_options_t")) {
         return false;
@@ -32,7 +33,7 @@ static bool read_options(const char *name, const quoral_lock_options_t *given,
         return client_refuse("ttl_s is %" PRId64 ", which is not between 1 and %d", options->ttl_s,
                              LIMIT_KEPT_LEASE_TTL_S);
     }
-    return !is_missing(options->value) || client_refuse("value is NULL and has a length");
+    return !is_missing(options->value) || client_refuse("value is NULL but has a nonzero length");
 }
 
 quoral_lock_t *quoral_lock_new(quoral_client_t *client, const char *name,

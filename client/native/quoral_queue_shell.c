@@ -25,7 +25,7 @@ quoral_queue_t *quoral_queue_new(void)
 {
     int fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     if (fd < 0) {
-        return client_refuse("no event descriptor: %s", strerror(errno));
+        return client_refuse("cannot create an eventfd: %s", strerror(errno));
     }
     quoral_queue_t *self = xcalloc(1, sizeof *self);
     self->fd = fd;

@@ -40,7 +40,7 @@ struct quoral_service {
 static bool has_metadata(const quoral_service_options_t *options)
 {
     if (!options->metadata && options->metadata_n > 0) {
-        return client_refuse("metadata is NULL, and metadata_n is %zu", options->metadata_n);
+        return client_refuse("metadata is NULL, but metadata_n is %zu", options->metadata_n);
     }
     if (options->metadata_n > INSTANCE_METADATA_MAX) {
         return client_refuse("metadata_n is %zu, more than %d", options->metadata_n,
@@ -55,13 +55,13 @@ static bool has_metadata(const quoral_service_options_t *options)
         bytes += strlen(text->name) + strlen(text->value);
     }
     return bytes < METADATA_BYTES_MAX ||
-           client_refuse("metadata has %zu octets, more than %d", bytes, METADATA_BYTES_MAX - 1);
+           client_refuse("metadata has %zu bytes, more than %d", bytes, METADATA_BYTES_MAX - 1);
 }
 
 static bool is_usable(const quoral_service_options_t *options)
 {
     if (!options) {
-        return client_refuse("there are no options");
+        return client_refuse("options is NULL");
     }
     if (!instance_is_name(options->name)) {
         return client_refuse(INSTANCE_INVALID_NAME, "name");
@@ -73,7 +73,7 @@ static bool is_usable(const quoral_service_options_t *options)
         return client_refuse("address is missing");
     }
     if (strlen(options->address) > ADDRESS_BYTES_MAX) {
-        return client_refuse("address has %zu octets, more than %d", strlen(options->address),
+        return client_refuse("address has %zu bytes, more than %d", strlen(options->address),
                              ADDRESS_BYTES_MAX);
     }
     if (options->weight > INSTANCE_WEIGHT_MAX) {

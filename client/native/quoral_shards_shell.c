@@ -58,7 +58,7 @@ static void on_revision(void *arg, quoral_cache_t *cache, int64_t revision)
 static bool read_options(const quoral_shards_options_t *from, quoral_shards_options_t *options)
 {
     if (!from) {
-        return client_refuse("there are no options");
+        return client_refuse("options is NULL");
     }
     if (!client_read_options(from, options, sizeof *options, "quoral_shards_options_t")) {
         return false;
@@ -74,7 +74,7 @@ quoral_shards_t *quoral_shards_new(quoral_service_t *service,
                                    const quoral_shards_options_t *options)
 {
     if (!service) {
-        return client_refuse("there is no service");
+        return client_refuse("the service is NULL");
     }
     quoral_shards_options_t given = {0};
     if (!read_options(options, &given)) {
@@ -206,7 +206,7 @@ static void notify_error(quoral_shards_t *self)
     if (client_shards_is_refused(self->shards, &number)) {
         snprintf(text, sizeof text,
                  "%s has %" PRIu32 " shards, not %" PRIu32
-                 ": this instance gets none until all others are gone",
+                 ": this instance gets no shards until all other instances have left",
                  self->name, number, self->options.count);
     } else if (self->calls.refusal[0]) {
         snprintf(text, sizeof text, "shards of %s: %s", self->name, self->calls.refusal);

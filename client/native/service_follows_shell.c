@@ -16,10 +16,10 @@ bool service_follows_are_usable(const quoral_service_plan_t *plan)
                              SERVICE_FOLLOWS_MAX);
     }
     if (!plan->follows && plan->follows_n > 0) {
-        return client_refuse("follows is NULL, and follows_n is %zu", plan->follows_n);
+        return client_refuse("follows is NULL, but follows_n is %zu", plan->follows_n);
     }
     return plan->follows_n > 0 || !plan->applies_itself ||
-           client_refuse("applies_itself is true, and it follows nothing");
+           client_refuse("applies_itself is true, but follows is empty");
 }
 
 /* The keys must be valid text, because they are stored in JSON. */
@@ -35,12 +35,12 @@ bool service_follows_belong_to(const quoral_service_plan_t *plan, const quoral_c
         bool is_exact = false;
         slice_t key = client_cache_key(cache, &is_exact);
         if (!utf8_is_valid(key) || (key.len && memchr(key.data, 0, key.len))) {
-            return client_refuse("follows[%zu] has a key that is no text", i);
+            return client_refuse("follows[%zu] has a key that is not valid text", i);
         }
         bytes += key.len;
     }
     return bytes <= KEYS_BYTES_MAX ||
-           client_refuse("what it follows has %zu octets, more than %d", bytes, KEYS_BYTES_MAX);
+           client_refuse("the followed keys total %zu bytes, more than %d", bytes, KEYS_BYTES_MAX);
 }
 
 /* ---- the value ---- */

@@ -105,16 +105,16 @@ static bool is_inside_service(const template_parser_t *self, bool is_inverted)
 static int read_value(template_parser_t *self, slice_t name, value_t *value)
 {
     if (value_parse(name, value)) {
-        return fail(self, " is nothing that an instance has", name);
+        return fail(self, " is not a property of an instance", name);
     }
     if (refuse_quotes(self, value->metadata)) {
         return 1;
     }
-    return is_inside_service(self, false)
-               ? 0
-               : fail(self,
-                      " is an instance's, so it stands between {{#service NAME}} and {{/service}}",
-                      name);
+    return is_inside_service(self, false) ? 0
+                                          : fail(self,
+                                                 " is a property of an instance, so it must be "
+                                                 "between {{#service NAME}} and {{/service}}",
+                                                 name);
 }
 
 /* {{weight 256}} */
@@ -128,7 +128,7 @@ static int read_weight_max(template_parser_t *self, template_part_t *part, slice
     part->weight_max = number;
     return number >= 1 && number <= INSTANCE_WEIGHT_MAX
                ? 0
-               : fail(self, " is no greatest weight: 1 to 1000000", word);
+               : fail(self, " is not a valid maximum weight: use 1 to 1000000", word);
 }
 
 /* {{host}}, {{weight 256}}, {{metadata.title json}}, {{between ,}} */
@@ -136,7 +136,8 @@ static int read_placeholder(template_parser_t *self, const slice_t *words, size_
 {
     if (slice_equal(words[0], slice_str("between"))) {
         if (n != 2 || !is_inside_service(self, false)) {
-            return fail(self, " needs a text without blanks, and stands in {{#service NAME}}",
+            return fail(self,
+                        " needs a separator without spaces, and must be inside {{#service NAME}}",
                         words[0]);
         }
         add_part(self, PART_BETWEEN)->text = words[1];
@@ -152,7 +153,7 @@ static int read_placeholder(template_parser_t *self, const slice_t *words, size_
     }
     return n == 2 && part->value.kind == VALUE_WEIGHT
                ? read_weight_max(self, part, words[1])
-               : fail(self, " does not belong there", words[1]);
+               : fail(self, " is not allowed here", words[1]);
 }
 
 /* ---- sections ---- */
@@ -175,7 +176,7 @@ static size_t add_service(template_t *self, slice_t name)
 static int open_service(template_parser_t *self, template_part_t *part)
 {
     if (self->depth > 0) {
-        return fail(self, " cannot stand in another section", slice_str("service"));
+        return fail(self, " cannot be nested in another section", slice_str("service"));
     }
     for (size_t i = 0; i < part->words_n; i++) {
         if (refuse_quotes(self, part->words[i])) {
@@ -186,17 +187,17 @@ static int open_service(template_parser_t *self, template_part_t *part)
     bool is_name = instance_is_name(name);
     free(name);
     if (!is_name) {
-        return fail(self, " needs the name of one", slice_str("service"));
+        return fail(self, " needs a valid service name", slice_str("service"));
     }
     part->kind = PART_SERVICE;
     part->service = add_service(self->template, part->words[0]);
     if (self->template->services_n > LIMIT_TEMPLATE_SERVICES) {
-        return fail(self, " is one service too many", part->words[0]);
+        return fail(self, " exceeds the maximum number of services in a template", part->words[0]);
     }
     for (size_t i = 1; i < part->words_n; i++) {
         slice_t word = part->words[i];
         if (!memchr(word.data, '=', word.len) && !template_is_state(word)) {
-            return fail(self, " is neither a state nor NAME=VALUE of metadata", word);
+            return fail(self, " is neither a state nor a NAME=VALUE metadata filter", word);
         }
         warn_about(self, template_check_filter(part->words, i - 1, word), word);
         part->words[i - 1] = part->words[i];
@@ -223,7 +224,7 @@ static int open_condition(template_parser_t *self, template_part_t *part)
 static int open_section(template_parser_t *self, const slice_t *words, size_t n, bool is_inverted)
 {
     if (self->depth == TEMPLATE_DEPTH_MAX) {
-        return fail(self, " is in too many other sections", words[0]);
+        return fail(self, " is nested too deeply", words[0]);
     }
     for (size_t i = 1; i < n; i++) {
         slice_t name;
@@ -252,7 +253,7 @@ static int close_section(template_parser_t *self, const slice_t *words, size_t n
     template_part_t *begin =
         self->depth ? &self->template->parts[self->open[self->depth - 1]] : NULL;
     if (n != 1 || !begin || !slice_equal(words[0], begin->text)) {
-        return fail(self, " ends here, and has not begun, or another section is open", words[0]);
+        return fail(self, " closes a section that is not the innermost open one", words[0]);
     }
     begin->end = self->template->parts_n;
     add_part(self, PART_END);
@@ -295,9 +296,9 @@ static int read_tag(template_parser_t *self, slice_t tag, slice_t before)
     size_t n = kind == '!' ? 0 : split(is_section ? slice_skip(inside, 1) : inside, words);
     int rc = 0;
     if (n > TEMPLATE_WORDS_MAX) {
-        rc = fail(self, " has too many words behind it", words[0]);
+        rc = fail(self, " is followed by too many words", words[0]);
     } else if (kind != '!' && n == 0) {
-        rc = fail(self, " says nothing", slice_str("{{}}"));
+        rc = fail(self, " is an empty tag", slice_str("{{}}"));
     } else if (kind == '/') {
         rc = close_section(self, words, n);
     } else if (is_section) {
@@ -332,10 +333,10 @@ static int read_next(template_parser_t *self)
         size++;
     }
     if (size == inside.len || inside.data[size] == '\n') {
-        return fail(self, " has no }} in its line", slice_str("{{"));
+        return fail(self, " has no closing }} on the same line", slice_str("{{"));
     }
     if (size > 0 && inside.data[0] == '{') {
-        return fail(self, " has one brace too many; a blank goes between a brace and a place",
+        return fail(self, " has one brace too many; put a space between a literal brace and a tag",
                     slice_str("{{{"));
     }
     self->rest = slice_skip(inside, size + 2);
@@ -346,7 +347,7 @@ template_t *template_parse(slice_t content, char **error_p)
 {
     template_t *template = xcalloc(1, sizeof *template);
     template_parser_t parser = {.template = template, .line = 1};
-    parser.error = content.len > LIMIT_TEMPLATE_BYTES ? xstrdup("it is longer than 1 MiB")
+    parser.error = content.len > LIMIT_TEMPLATE_BYTES ? xstrdup("the template is larger than 1 MiB")
                                                       : text_lines(content, &template->text);
     parser.rest = buf_slice(&template->text);
     parser.line_begin = parser.rest.data;
@@ -355,10 +356,10 @@ template_t *template_parse(slice_t content, char **error_p)
     if (!parser.error && parser.depth > 0) {
         const template_part_t *open = &template->parts[parser.open[parser.depth - 1]];
         parser.line = open->line;
-        (void)fail(&parser, " begins here and does not end", open->text);
+        (void)fail(&parser, " opens a section that is never closed", open->text);
     }
     if (!parser.error && template->services_n == 0) {
-        parser.error = xstrdup("it has no {{#service NAME}}");
+        parser.error = xstrdup("the template has no {{#service NAME}} section");
     }
     *error_p = parser.error;
     if (parser.error) {

@@ -141,7 +141,7 @@ static void report_left_out(const filler_t *self, const template_part_t *service
     buf_text(out, self->template->services[service->service]);
     buf_text(out, "/");
     buf_text(out, instance->name);
-    buf_text(out, " is left out: ");
+    buf_text(out, " is skipped: ");
     if (is_address) {
         buf_printf(out, "its address has no usable %s: ", names[placeholder->value.kind]);
         text = instance->address;

@@ -191,7 +191,7 @@ def test_unreadable_page_gets_a_clear_error(build, content, directory):
         wait_until("quoralutl has started", lambda: handles(process, signal.SIGBUS))
         process.send_signal(signal.SIGBUS)
         _, error = process.communicate(timeout=support.PATIENCE_S)
-    assert process.returncode == 1 and "Error: a file cannot be read" in error
+    assert process.returncode == 1 and "Error: cannot read a file to its end" in error
 
 
 # ---- data directories ----

@@ -117,7 +117,7 @@ def test_data_directory_is_restored_only_after_a_clean_stop(build, directory, se
     Both(etcd, restored).ranges(history.readable)
     history.write(20)
     etcd.kill()
-    assert "Start that etcd once more" in refusal(build, etcd.data_dir, directory)
+    assert "Start that etcd again" in refusal(build, etcd.data_dir, directory)
 
 
 def test_users_move_from_etcd_and_back(build, directory):

@@ -110,7 +110,7 @@ def test_undo_reverts_one_revision(client, ctl):
     assert ctl("undo", str(revision + 2)).splitlines()[3] == "undone in revision %d" % (revision + 3)
     assert keys(client) == {**after, b"/u/other": b""}
     error = error_of(ctl, "undo", str(revision))
-    assert 'revision %d has changed "/u/1" since: nothing was undone' % (revision + 2) in error
+    assert 'revision %d changed "/u/1" again, so nothing was undone' % (revision + 2) in error
 
 
 def test_undo_refuses_a_key_that_was_recreated_and_deleted_again(client, ctl):
@@ -123,8 +123,8 @@ def test_undo_refuses_a_key_that_was_recreated_and_deleted_again(client, ctl):
 
 def test_undo_reports_when_there_is_nothing_to_revert(client, ctl):
     revision = client.put("/u/1")
-    assert "there is no revision" in error_of(ctl, "undo", str(revision + 100))
-    assert "has changed no such key" in error_of(ctl, "undo", str(revision), "--prefix=/x")
+    assert "does not exist yet" in error_of(ctl, "undo", str(revision + 100))
+    assert "did not change any matching key" in error_of(ctl, "undo", str(revision), "--prefix=/x")
 
 
 def test_undo_succeeds_while_other_keys_are_written(client, ctl):

@@ -17,8 +17,8 @@ from harness.program import Program
 from harness.support import PATIENCE_S, wait_until
 
 LAST = "Error: context deadline exceeded"
-OTHER_PORTS = ("Warning: that is where the members themselves listen; if they have other ports from here, as "
-               "containers have, name those with --native-endpoints")
+OTHER_PORTS = ("Warning: the members reported these addresses; if their ports are mapped to others, as with "
+               "containers, pass the mapped addresses with --native-endpoints")
 # A member cancels watches after three election timeouts without a leader.
 TIMING = ["--heartbeat-interval=100", "--election-timeout=1000"]
 WEB = json.dumps({"address": "tcp://w:1", "metadata": {"zone": "a"}})
@@ -114,8 +114,8 @@ def port_of(member, kind):
 @pytest.mark.parametrize("endpoint, reason", [
     pytest.param("a..b:2379", "no such host", id="invalid_name"),
     pytest.param("unix:///" + "x" * 200, "the path of the unix socket is too long", id="long_path"),
-    pytest.param(http1, "answers, but in HTTP/1 alone", id="http1"),
-    pytest.param(lambda first: b"SSH-2.0-OpenSSH_9.2\r\n", "answers, but not in HTTP/2", id="ssh"),
+    pytest.param(http1, "answers, but only with HTTP/1", id="http1"),
+    pytest.param(lambda first: b"SSH-2.0-OpenSSH_9.2\r\n", "answers, but not with HTTP/2", id="ssh"),
     pytest.param(tls, "answers, but only with TLS", id="tls"),
 ])
 def test_endpoint_that_can_never_work_fails_early(quoralctl, endpoint, reason):
@@ -239,8 +239,9 @@ def test_txn_reads_files_as_editors_save_them(quoralctl, member, client):
     text = 'mod("a") > "0"\n\nput b 1\n\n\n'
     for content in (text, text.replace("\n", "\r\n"), "\ufeff" + text):
         quoralctl.expect(*txn, stdin=content.encode(), out="SUCCESS\n\nOK\n")
-    quoralctl.expect(*txn, stdin=text.rstrip().encode(), code=3, err="is not complete", last="Error: EOF")
-    quoralctl.expect(*txn, stdin="\nput \u00e9 1\n\n\n".encode("latin-1"), out="SUCCESS\n\nOK\n", err="is not UTF-8")
+    quoralctl.expect(*txn, stdin=text.rstrip().encode(), code=3, err="is incomplete", last="Error: EOF")
+    quoralctl.expect(*txn, stdin="\nput \u00e9 1\n\n\n".encode("latin-1"), out="SUCCESS\n\nOK\n",
+                     err="is not valid UTF-8")
     quoralctl.expect(*txn, stdin=text.encode("utf-16"), code=3, err="if it is UTF-16, save it as UTF-8")
 
 
@@ -293,7 +294,7 @@ def test_service_commands_need_only_client_endpoints(quoralctl, member, client):
     listing = " ".join([*quoralctl.command, *service, "list", "web"])
     quoralctl.expect(*service, "run", "--name=web", "--addr=tcp://w:2", "--drain=0s", "-w", "table", "--", "sh", "-c",
                      "until %s | grep -q tcp://w:2; do sleep 0.1; done; exit 7" % listing, code=7,
-                     err="Warning: service run prints nothing that -w table could change\n")
+                     err="Warning: service run has no output, so -w table has no effect\n")
     watch.expect('^{"event":"added","instance":"[^"]*","address":"tcp://w:2"')
 
 
@@ -302,7 +303,7 @@ def test_service_commands_explain_unreachable_endpoints(quoralctl):
     quoralctl.times_out("--endpoints", dead, "service", "list", code=2, err="Warning: %s: connection refused" % dead)
     quoralctl.gives_up("service", "list", "--native-endpoints", dead, "--dial-timeout=1s", err="connection refused")
     quoralctl.expect("--endpoints", mock(http1), "service", "list", code=2,
-                     err="Error: no member at --endpoints says where it serves native clients")
+                     err="Error: no member at --endpoints reported a ZeroMQ port")
 
 
 @pytest.mark.parametrize("kind", ["client", "peer", "publish"])
@@ -336,7 +337,7 @@ def test_service_commands_fall_back_to_the_default_port(build, endpoint):
     unshare = ("unshare", "--net", "--map-root-user", "sh", "-c", 'ip link set lo up && exec "$0" "$@"')
     if subprocess.run([*unshare, "true"], check=False).returncode != 0:
         support.skip("cannot create a network namespace")
-    expected = ("Warning: no member at the environment's endpoints says where it serves native clients; "
+    expected = ("Warning: no member at the endpoints from the environment reported a ZeroMQ port; "
                 "trying 127.0.0.1:2381\nWarning: 127.0.0.1:2381: connection refused\n")
     printed = Quoralctl(*unshare, build.ctl).times_out("service", "list", variables={"ETCDCTL_ENDPOINTS": endpoint},
                                                        err=expected)

@@ -63,7 +63,8 @@ CASES = [
     Case(GET + "https://{expired} {ca}", "certificate has expired or is not yet valid"),
     # The server verifies the client.
     Case(GET + "https://{strict} {ca} {alice}"),
-    Case(GET + "https://{strict} {ca}", "tls: certificate required (--cert or --credentials names one)"),
+    Case(GET + "https://{strict} {ca}",
+         "tls: certificate required (--cert or --credentials supplies a client certificate)"),
     Case(GET + "https://{strict} {ca} {mallory}", "remote error: tls: unknown certificate authority"),
     # Files.
     Case(GET + "https://{strict} {ca} --cert={cert}"),

@@ -59,7 +59,7 @@ def test_keys_are_restored_in_one_revision(client, ctl, seed, count):
     after, keys = state(client)
     assert after == before + 1
     assert not differing(keys, wanted)
-    assert ctl(*restore).startswith("0 to put back, 0 to delete")
+    assert ctl(*restore).startswith("0 to restore, 0 to delete")
     assert client.status().header.revision == after
 
 
@@ -69,7 +69,7 @@ def test_dry_run_only_lists_the_changes(client, ctl, seed):
     lines = ctl(*restore, "--dry-run").splitlines()
     assert state(client) == before
     assert 'DELETE "/a/new \\"7\\"\\n"' in lines and 'PUT "/a/lives"' in lines
-    assert "2 left out: their leases have ended" in lines[-1]
+    assert "2 skipped because their leases no longer exist" in lines[-1]
 
 
 def test_concurrent_write_aborts_the_restore(client, ctl, seed):

@@ -28,7 +28,7 @@ def test_users_can_be_added_as_soon_as_a_new_cluster_is_ready(build, new_cluster
     first.start(wait=False)
     second.start()
     early = Ctl(build.ctl, second).run("role", "add", "early")
-    assert "not capable" in early.stderr and "all members must have started once" in early.stderr
+    assert "not capable" in early.stderr and "every member must have started once" in early.stderr
     last.start()
     call_auth(Client(last), "RoleAdd", auth.AuthRequest(name="app"))
 

@@ -652,9 +652,9 @@ def test_quoralctl_reports_invalid_key_files(build, side):
     os.chmod(os.path.join(own, "mixed_secret"), 0o600)
     alice = ctl.paths("alice")
     cases = [
-        (dict(alice, **{"curve-secret-key": os.path.join(own, "alice")}), "it holds no secret key"),
+        (dict(alice, **{"curve-secret-key": os.path.join(own, "alice")}), "the file contains no secret key"),
         (dict(alice, **{"curve-server-key": os.path.join(own, "server_secret")}),
-         "it holds a secret key, which does not belong here"),
+         "the file contains a secret key, but only a public key is expected"),
         (dict(alice, **{"curve-server-key": "/nowhere"}), "--native-curve-server-key: /nowhere: No such file"),
         (ctl.paths("mixed"), "the CURVE public key does not belong to the secret key"),
     ]
@@ -663,7 +663,7 @@ def test_quoralctl_reports_invalid_key_files(build, side):
                           ["register", "--name=web", "--addr=a"], ["run", "--name=web", "--addr=a", "--", "true"]):
             ctl.output(paths, *arguments, code=128, error=text)
     os.chmod(os.path.join(own, "bob_secret"), 0o644)
-    ctl.output(ctl.paths("bob"), "list", error="Warning: others than its owner may read or write")
+    ctl.output(ctl.paths("bob"), "list", error="is accessible to other users")
     os.chmod(os.path.join(own, "bob_secret"), 0o600)
 
 

@@ -170,7 +170,7 @@ def test_auto_tls_generates_a_certificate_once(new_member, expect_served):
 def test_quoralctl_recognizes_a_tls_peer_port(build, new_member):
     peer_url = "https://127.0.0.1:%d" % support.free_ports(1)[0]
     new_member("--peer-auto-tls", "--listen-peer-urls=" + peer_url)
-    reason = "no application protocol (is it a peer port, or another server?)"
+    reason = "no application protocol (this may be a peer port or another kind of server)"
     assert any(reason in subprocess.run(
         [build.ctl, "get", "a", "--insecure-skip-tls-verify", "--endpoints=" + peer_url,
          "--command-timeout=%gs" % seconds, "--dial-timeout=%gs" % seconds],
@@ -290,7 +290,7 @@ for ETCDCTL_COMMAND_TIMEOUT in 1s 10s 60s; do
     if quoralctl service list 2>&1 | grep -q 'failed to verify certificate'; then echo reported; break; fi
 done
 """
-MANUAL_OUTPUT = """certificates: a new authority: ca.crt, and ca.key, which signs: keep it safe
+MANUAL_OUTPUT = """certificates: created a new CA: ca.crt, ca.key (keep ca.key secret)
 certificates/m1: ca.crt, member.crt, member.key
 certificates/m2: ca.crt, member.crt, member.key
 certificates/m3: ca.crt, member.crt, member.key

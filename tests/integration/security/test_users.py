@@ -146,8 +146,8 @@ def test_service_commands_log_in_with_user(build, with_users):
 def test_quoralctl_explains_unclear_errors(build, with_users):
     cluster, _ = with_users(1)
     for user, line, hint in (("alice:", "get from/1", "you are not logged in; pass --user"),
-                             ("root:secret", "role grant-permission app read b a", "a range of keys ends after"),
-                             ("root:secret", "user delete root", "root keeps its role")):
+                             ("root:secret", "role grant-permission app read b a", "range must sort after its start"),
+                             ("root:secret", "user delete root", "root and its role cannot be removed")):
         done = Ctl(build.ctl, *cluster.members, flags=["--user=" + user]).run(*line.split())
         assert done.returncode != 0 and hint in done.stderr
 

@@ -101,7 +101,7 @@ def test_writes_wait_for_every_instance(new_service, python):
 def test_unrelated_key_is_not_applied_but_its_revision_is_reached(new_service, python):
     world = new_service(python).world
     printed = ctl(world, NOT_APPLIED, "put", "/other", "x", "--applied-by=work")
-    found = re.fullmatch(r"revision (\d+): applied by 0 of %d; f0-0 does not follow what has changed, .* and %d more\n"
+    found = re.fullmatch(r"revision (\d+): applied by 0 of %d; f0-0 does not follow the changed keys, .* and %d more\n"
                          % (EVERYBODY, EVERYBODY - 5), printed)
     assert found, printed
     report = world.service_json("applied", "work", "--rev=" + found[1])
@@ -112,7 +112,7 @@ def test_report_without_a_line_break_is_rejected(world):
     """An unterminated report could be the beginning of a larger number."""
     runner = world.service("run", "--name=unfinished", "--addr=s:1", "--follow=/config/", "--",
                            "sh", "-c", 'printf 7 > "$QUORAL_APPLIED"; exec sleep 1000')
-    runner.expect('has written "7" into QUORAL_APPLIED without a line break')
+    runner.expect('wrote "7" to QUORAL_APPLIED without a newline')
 
 
 def test_service_without_instances_has_applied_nothing(world):
@@ -149,7 +149,7 @@ def test_wait_survives_the_loss_of_the_leader(new_service, cluster, python):
 def test_paused_instance_is_named_when_the_wait_times_out(new_service):
     service = new_service()
     service.followers[0].signal(signal.SIGSTOP)
-    assert re.fullmatch(r"revision \d+: applied by \d+ of %d; f0-0 is still at \d+, .*\n" % EVERYBODY,
+    assert re.fullmatch(r"revision \d+: applied by \d+ of %d; f0-0 is still at revision \d+, .*\n" % EVERYBODY,
                         service.change(NOT_APPLIED))
 
 
@@ -177,7 +177,7 @@ def test_suspects_count_as_not_having_applied_a_change(new_service, python):
     printed = service.change(NOT_APPLIED)
     found = re.fullmatch(r"revision (\d+): applied by \d+ of %d; .* and \d+ more\n" % EVERYBODY, printed)
     assert found, printed
-    expected = "applied by %d of %d; f1-0 has expired lately, " % (EACH + 1, EVERYBODY)
+    expected = "applied by %d of %d; f1-0 expired recently, " % (EACH + 1, EVERYBODY)
     wait_until("only the paused instances are missing", lambda: expected in ctl(
         service.world, NOT_APPLIED, "service", "applied", "work", "--rev=" + found[1], "--timeout=100ms"),
         interval=POLL_S)
@@ -192,5 +192,5 @@ def test_recent_compaction_prevents_success(new_service):
     service = new_service()
     revision = json.loads(service.world.ctl("put", "/other", "x", "-w=json"))["header"]["revision"]
     service.world.ctl("compaction", str(revision))
-    assert re.fullmatch(r"revision \d+: applied by .*; it is not known who has expired lately, as revision %d is "
-                        r"compacted\n" % revision, service.change(NOT_APPLIED))
+    assert re.fullmatch(r"revision \d+: applied by .*; recently expired instances are unknown, because revision %d "
+                        r"has been compacted\n" % revision, service.change(NOT_APPLIED))

@@ -73,12 +73,12 @@ def test_file_follows_the_service_and_stays_without_a_member(world):
 def test_address_that_could_become_a_directive_is_left_out(world):
     renderer = start_renderer(world)
     put(world, "evil", "10.0.0.1:80; include /etc/shadow;")
-    renderer.expect('^Warning: files/evil is left out: its address has no usable port: "10.0.0.1:80; include /etc.*"$')
+    renderer.expect('^Warning: files/evil is skipped: its address has no usable port: "10.0.0.1:80; include /etc.*"$')
     assert render_once(world, "-") == "nobody"
 
 
 @pytest.mark.parametrize("obstacle, warning", [
-    ("refuse", "the check refuses the new file, the old one stays: exit status 1"),
+    ("refuse", "--check rejected the new file, so the old one is kept: exit status 1"),
     ("fail", "sh: exit status 1")], ids=["check", "command"])
 def test_failure_is_retried(world, obstacle, warning):
     renderer = start_renderer(world)

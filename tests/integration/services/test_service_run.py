@@ -89,7 +89,7 @@ def test_health_check_is_limited_by_the_interval_only_if_that_is_the_only_flag(w
     strict = run(world, "strict", "--health=sleep 1.3", "--health-interval=1s", *SLEEP)
     checks = run(world, "checks", "--health=sleep 0.3; echo checked >&2", "--health-interval=100ms",
                  "--health-timeout=60s", *SLEEP)
-    strict.expect(r"^strict is not registered: the health command fails \(no end within 1s\)$")
+    strict.expect(r"^strict is not registered: the health command fails \(timed out after 1s\)$")
     default.expect("^default registered$")
     checks.expect("^checks registered$")
     for _ in range(2):
@@ -118,7 +118,7 @@ def test_hanging_health_check_counts_as_failed(world, directory):
                  "--health-timeout=500ms", *SLEEP)
     runner.expect("^hanging registered$")
     trouble.touch()
-    runner.expect(r"^hanging is unready: the health command fails \(no end within 500ms\)$")
+    runner.expect(r"^hanging is unready: the health command fails \(timed out after 500ms\)$")
     trouble.unlink()
     runner.expect("is ready: the health command succeeds$")
 

@@ -101,11 +101,12 @@ def test_instance_with_another_shard_count_gets_none(world):
     workers.wait_for_work(["i0"])
     other = world.service("run", "--name=work", "--addr=other", "--shards=%d" % (SHARDS + 1), "sleep", "1000",
                           TMPDIR=workers.directory)
-    other.expect("^work has %d shards, not %d: this instance gets none" % (SHARDS, SHARDS + 1))
+    other.expect("^work has %d shards, not %d: this instance gets no shards" % (SHARDS, SHARDS + 1))
 
 
 def test_invalid_shard_flags_are_rejected(world):
-    for flag, message in (("--shards=10001", "--shards is 1 to 10000"), ("--shards-release=0s", "release is 1ms"),
+    for flag, message in (("--shards=10001", "--shards must be between 1 and 10000"),
+                          ("--shards-release=0s", "release must be between 1ms"),
                           ("--shards-signal=KILL", "that a program can catch")):
         runner = world.service("run", "--name=work", "--addr=other", "--shards=2", flag, "true")
         assert runner.wait() != 0 and message in runner.text

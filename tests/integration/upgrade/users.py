@@ -58,7 +58,7 @@ def write(member, key, value, token):
 def check_mixed(ctl, members):
     """These members are upgraded, and another one is not. `ctl` talks to one of them."""
     done = ctl.run("auth", "enable")
-    assert done.returncode == 1 and "upgrade all of them first" in done.stderr and NOT_CAPABLE[1] in done.stderr
+    assert done.returncode == 1 and "upgrade all members first" in done.stderr and NOT_CAPABLE[1] in done.stderr
     for member in members:
         for method, request in CHANGES:
             assert refusal(call, member, "Auth/" + method, request) == NOT_CAPABLE, method

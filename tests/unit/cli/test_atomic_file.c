@@ -165,8 +165,8 @@ TEST(what_cannot_be_a_file_is_refused_at_once)
     assert_int_equal(symlink("loop", loop), 0);
     check_refusal(loop, "Too many levels of symbolic links");
     check_refusal(nowhere, "No such file or directory");
-    check_refusal(directory, "is no regular file");
-    check_refusal("", "the name of the file is empty");
+    check_refusal(directory, "is not a regular file");
+    check_refusal("", "the file name is empty");
     free(loop);
     free(nowhere);
 }

@@ -68,27 +68,26 @@ static const struct {
      "Error: bad lease ID (strconv.ParseInt: parsing \"zz\": invalid syntax), expecting ID in "
      "Hex\n"},
     {"get a --order=up", 4,
-     "Warning: \"up\" is no value of --order (order of the results: ASCEND or DESCEND)\n"
-     "Error: bad sort order up\n"},
+     "Warning: \"up\" is not a valid value for --order (sort order: ASCEND or DESCEND)\nError: bad sort order up\n"},
     {"get a --sort-by=size", 4,
-     "Warning: \"size\" is no value of --sort-by (what to sort by: CREATE, KEY, MODIFY, VALUE or "
+     "Warning: \"size\" is not a valid value for --sort-by (sort field: CREATE, KEY, MODIFY, VALUE or "
      "VERSION)\nError: bad sort target size\n"},
     {"member list --consistency=x", 4,
-     "Warning: \"x\" is no value of --consistency (l: linearizable, s: serializable, what one "
-     "member knows)\nError: unknown consistency flag \"x\"\n"},
+     "Warning: \"x\" is not a valid value for --consistency (l (linearizable) or s (serializable: needs no quorum, "
+     "but may be stale))\nError: unknown consistency flag \"x\"\n"},
     {"get a -w xml", 4,
-     "Warning: \"xml\" is no value of --write-out (output: fields, json, protobuf, simple or "
+     "Warning: \"xml\" is not a valid value for --write-out (output format: fields, json, protobuf, simple or "
      "table)\nError: unsupported output format\n"},
     {"get a --nosuch", 1, "Error: unknown flag: --nosuch\nUsage:\n"},
     {"get a --endpoints=", 2, "Error: etcdclient: no available endpoints\n"},
     {"get a --endpoints=2379", 2,
-     "Error: invalid endpoint \"2379\": it is a port without a host; 127.0.0.1:2379 has both\n"},
+     "Error: invalid endpoint \"2379\": the host is missing; use the form 127.0.0.1:2379\n"},
     {"get a --endpoints=tcp://127.0.0.1:2381", 2,
-     "Error: invalid endpoint \"tcp://127.0.0.1:2381\": it is an address for native clients; an "
-     "endpoint is a member's client URL, as in http://127.0.0.1:2379\n"},
+     "Error: invalid endpoint \"tcp://127.0.0.1:2381\": it is a ZeroMQ address; an endpoint is a member's client "
+     "URL, as in http://127.0.0.1:2379\n"},
     {"get a --endpoints=infra1=http://127.0.0.1:12380", 2,
-     "Error: invalid endpoint \"infra1=http://127.0.0.1:12380\": it begins with a name and =, as "
-     "members in --initial-cluster do; an endpoint is a member's client URL"},
+     "Error: invalid endpoint \"infra1=http://127.0.0.1:12380\": it starts with NAME=, which is the format of "
+     "--initial-cluster; an endpoint is a member's client URL"},
     {"user add :x", 128, "Error: empty user name is not allowed\n"},
     {"role grant-permission r run a", 128, "Error: invalid permission type: run\n"},
     {"get a --cacert=/no/such", 128, "Error: open /no/such: no such file or directory\n"},
@@ -113,16 +112,15 @@ static const struct {
      "Error: too many arguments, did you mean --peer-urls=http://a:1, did you mean "
      "--peer-urls=HTTPS://b:1\n"},
     {"member add x --peer-urls=http://a:1,b", 1,
-     "Warning: \"b\" is no peer URL; one is written as http://HOST:PORT\n"
-     "Error: URL scheme must be http, https, unix, or unixs: b\n"},
+     "Warning: \"b\" is not a valid peer URL; use the form http://HOST:PORT\nError: URL scheme must be http, https, "
+     "unix, or unixs: b\n"},
     {"member update 1 --peer-urls=127.0.0.1:12380", 1,
-     "Warning: \"127.0.0.1:12380\" is no peer URL; one is written as "
-     "http://127.0.0.1:12380\nError: parse \"127.0.0.1:12380\": first path segment in URL cannot "
-     "contain colon\n"},
+     "Warning: \"127.0.0.1:12380\" is not a valid peer URL; use the form http://127.0.0.1:12380\nError: parse "
+     "\"127.0.0.1:12380\": first path segment in URL cannot contain colon\n"},
     {"member update 1 --peer-urls=http:/127.0.0.1:12380", 1,
-     "Warning: \"http:/127.0.0.1:12380\" is no peer URL; one is written as http://HOST:PORT\n"
-     "Error: URL address does not have the form \"host:port\": http:/127.0.0.1:12380\n"},
-    {"member add x --peer-urls=b -w xml", 4, "Warning: \"xml\" is no value of --write-out"},
+     "Warning: \"http:/127.0.0.1:12380\" is not a valid peer URL; use the form http://HOST:PORT\nError: URL address "
+     "does not have the form \"host:port\": http:/127.0.0.1:12380\n"},
+    {"member add x --peer-urls=b -w xml", 4, "Warning: \"xml\" is not a valid value for --write-out"},
     {"member remove", 128, "Error: member ID is not provided\n"},
     {"member rem 1 2", 128, "Error: member ID is not provided\n"},
     {"member promote -- -1", 128,
@@ -141,7 +139,7 @@ static const struct {
     {"service list a b", 128,
      "Error: service list command needs at most 1 argument: the service\n"},
     {"service list a/b", 128,
-     "Error: service \"a/b\" is not 1 to 255 printable characters without a slash\n"},
+     "Error: service \"a/b\" must be 1 to 255 printable characters without a slash\n"},
     {"service watch", 128, "Error: service watch command needs 1 argument: the service\n"},
     {"service drain a", 128,
      "Error: service drain command needs 2 arguments: the service and its instance\n"},
@@ -151,15 +149,15 @@ static const struct {
     {"service register --name=a --addr=b c", 128,
      "Error: service register command needs no arguments\n"},
     {"service run --addr=b -- true", 128,
-     "Error: --name \"\" is not 1 to 255 printable characters without a slash\n"},
+     "Error: --name \"\" must be 1 to 255 printable characters without a slash\n"},
     {"service run --name=a -- true", 128, "Error: service run command needs --addr\n"},
     {"service run --name=a --addr=b --instance=a/b -- true", 128,
-     "Error: --instance \"a/b\" is not 1 to 255 printable characters without a slash\n"},
+     "Error: --instance \"a/b\" must be 1 to 255 printable characters without a slash\n"},
     {"service run --name=a --addr=b --health-interval=0s -- true", 128, "Error: --health-interval"},
     {"service run --name=a --addr=b --health-timeout=0s -- true", 128, "Error: --health-timeout"},
     {"service run --name=a --addr=b --health-retries=0 -- true", 128,
-     "Error: --health-retries is at least 1, not 0\n"},
-    {"service list a --native-endpoints=x", 128, "Error: endpoint \"x\": no host and port\n"},
+     "Error: --health-retries must be at least 1, not 0\n"},
+    {"service list a --native-endpoints=x", 128, "Error: endpoint \"x\": expected HOST:PORT\n"},
     {"service list --native-curve-secret-key=a", 128,
      "Error: --native-curve-secret-key and --native-curve-server-key must be given together\n"},
     {"service drain a b --native-curve-server-key=a", 128,
@@ -167,19 +165,19 @@ static const struct {
     {"service list --native-curve-secret-key=/nowhere/a --native-curve-server-key=/nowhere/b", 128,
      "Error: --native-curve-secret-key: /nowhere/a: No such file or directory\n"},
     {"service watch a --native-curve-secret-key=/dev/null --native-curve-server-key=/nowhere/b",
-     128, "Error: --native-curve-secret-key: /dev/null: it is no regular file\n"},
+     128, "Error: --native-curve-secret-key: /dev/null: not a regular file\n"},
     {"keygen", 128, "Error: keygen command needs 1 argument: the file to write\n"},
     {"keygen a b", 128, "Error: keygen command needs 1 argument: the file to write\n"},
     {"keygen /nowhere/at/all/a", 1, "Error: /nowhere/at/all/a_secret: No such file or directory\n"},
     {"keygen a --peer-urls=http://a", 1, "Error: URL"},
     {"keygen a --name=it's", 1,
-     "Error: names and URLs in a certificate are visible ASCII without quotes\n"},
+     "Error: --name and --peer-urls must be printable ASCII without quotes\n"},
     {"endpoint hashkv --rev=x", 1,
      "Error: invalid argument \"x\" for \"--rev\" flag: strconv.ParseInt: parsing \"x\": "
      "invalid syntax\nUsage:\n"},
     {"completion tcsh", 1,
-     "Warning: scripts are there for bash, zsh, fish and powershell\n"
-     "Error: invalid argument \"tcsh\" for \"quoralctl completion\"\n"},
+     "Warning: the supported shells are bash, zsh, fish and powershell\nError: invalid argument \"tcsh\" for "
+     "\"quoralctl completion\"\n"},
     {"watch --", 128, "Error: bad number of arguments (found separator --, but no commands)\n"},
     {"txn x", 128, "Error: txn command does not accept argument\n"},
     {"get a --endpoints=DEAD --command-timeout=200ms", 1,
@@ -255,7 +253,7 @@ TEST(a_wrong_comparison_is_shown_a_right_one)
     const char *last = strstr(result.err, "Error: malformed comparison: value(a) == 1");
     assert_non_null(last);
     assert_string_equal(strchr(last, '\n'), "\n");
-    assert_non_null(strstr(result.err, "written as value(\"a\") = \"1\"\nError: "));
+    assert_non_null(strstr(result.err, "use the form value(\"a\") = \"1\"\nError: "));
     assert_int_equal(result.code, EXIT_INVALID_INPUT);
     free_result(&result);
 }
@@ -263,7 +261,7 @@ TEST(a_wrong_comparison_is_shown_a_right_one)
 TEST(a_wrong_flag_is_told_where_the_others_are)
 {
     result_t result = run("get --nothing");
-    assert_non_null(strstr(result.err, "\"quoralctl options\" lists the flags that every command"));
+    assert_non_null(strstr(result.err, "Run \"quoralctl options\" to list the flags that apply to every"));
     free_result(&result);
 }
 
@@ -611,7 +609,7 @@ TEST(formats_that_cannot_say_it_refuse)
     assert_int_equal(PRINT(&printer, put, &answer), 4);
     fclose(err);
     assert_string_equal(text,
-                        "Warning: --write-out of this command is one of fields, json, protobuf, "
+                        "Warning: this command supports these values of --write-out: fields, json, protobuf, "
                         "simple\nError: table not supported as output format\n");
     free(text);
     assert_false(printer_init(&printer, "xml", false, stdout, stderr));

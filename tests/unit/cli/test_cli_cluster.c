@@ -278,8 +278,8 @@ TEST(writes_are_not_repeated)
     expect("put k v", 1, "", "Error: etcdserver: request timed out\n");
     assert_int_equal(calls(0) + calls(1), 1);
     expect("member remove 1", 1, "",
-           "Warning: the members must have been connected for 5 s; try again shortly, or see "
-           "\"endpoint health --cluster\"\nError: etcdserver: unhealthy cluster\n");
+           "Warning: the members must have been connected for 5 seconds; retry shortly, or run \"endpoint health "
+           "--cluster\"\nError: etcdserver: unhealthy cluster\n");
     assert_int_equal(calls(0) + calls(1), 2);
     stop_servers();
 }
@@ -350,9 +350,9 @@ TEST(without_any_leader_one_is_waited_for)
     }
     start_servers();
     char *err = xasprintf(
-        "Warning: unix://%s: has no leader; it reaches too few members of its cluster, or they are "
-        "electing one\nWarning: unix://%s: has no leader; it reaches too few members of its "
-        "cluster, or they are electing one\nError: context deadline exceeded\n",
+        "Warning: unix://%s: has no leader; it cannot reach a majority of the members, or an election is in "
+        "progress\nWarning: unix://%s: has no leader; it cannot reach a majority of the members, or an election is "
+        "in progress\nError: context deadline exceeded\n",
         servers[0].path, servers[1].path);
     expect("put k v --command-timeout=1s", 1, "", err);
     free(err);
@@ -374,8 +374,8 @@ TEST(the_leader_is_looked_for)
     assert_int_equal(calls(2), 0); /* not asked once the leader is found */
     expect("move-leader 3 -w json", 0, "{}\n", "");
     expect("move-leader 3 -w table", 4, "",
-           "Warning: --write-out of this command is one of json, protobuf, simple\n"
-           "Error: table not supported as output format\n");
+           "Warning: this command supports these values of --write-out: json, protobuf, simple\nError: table not "
+           "supported as output format\n");
     stop_servers();
 }
 
@@ -447,8 +447,8 @@ TEST(a_member_is_added_with_its_environment)
            "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
            "");
     expect("member add two --peer-urls=http://c:3 -w fields", 4, "",
-           "Warning: --write-out of this command is one of json, protobuf, simple\n"
-           "Error: fields not supported as output format\n");
+           "Warning: this command supports these values of --write-out: json, protobuf, simple\nError: fields not "
+           "supported as output format\n");
     assert_int_equal(calls(0), 2);
     stop_servers();
 }

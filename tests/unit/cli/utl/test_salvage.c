@@ -472,7 +472,7 @@ static int64_t check_snapshot(member_t *self, int code)
     assert_int_equal(mvcc_head(kv_latest(kv), &head), 0);
 
     bool is_log_cut = says(self, "lost: any changes after");
-    bool is_older = is_log_cut || says(self, "lost: all changes of keys");
+    bool is_older = is_log_cut || says(self, "lost: all changes to keys");
     int32_t roles = 0;
     assert_int_equal(mvcc_auth_each(kv_latest(kv), AUTH_ROLE, count_role, &roles), 0);
     require(self, says(self, "lost: ") == (code == 2), "the exit status contradicts the output");
@@ -841,7 +841,7 @@ TEST(a_half_written_revision_is_completed_from_the_log_or_refused)
         write_log(member, 1);
         assert_int_equal(verify(member), has_entry ? 0 : 2);
         assert_int_equal(has_entry ? check(member) : salvage(member), has_entry ? 0 : 1);
-        assert_true(says(member, has_entry ? "Saved 0 keys" : "only a part of revision 6"));
+        assert_true(says(member, has_entry ? "Saved 0 keys" : "only part of revision 6"));
         assert_false(says(member, "not known to be committed"));
         member_destroy(member);
     }

@@ -72,8 +72,8 @@ TEST(errors_have_their_text_and_code)
            "Error: stat /nowhere: no such file or directory\n");
     expect("snapshot status FILE", &none, 1, "", "/file is empty\n");
     expect("snapshot status FILE -w xml", &none, 4, "",
-           "Warning: \"xml\" is no value of --write-out (output: fields, json, simple or table)\n"
-           "Error: unsupported output format\n");
+           "Warning: \"xml\" is not a valid value for --write-out (output format: fields, json, simple or "
+           "table)\nError: unsupported output format\n");
     expect("snapshot restore", &none, 128, "",
            "Error: snapshot restore requires exactly one argument\n");
     expect("snapshot restore FILE --bump-revision 5", &none, 128, "",
@@ -93,8 +93,8 @@ TEST(errors_have_their_text_and_code)
     expect("defrag --data-dir FILE", &none, 1, "", "/file is a file, not a data directory");
     expect("defrag", &none, 1, "", "Error: required flag(s) \"data-dir\" not set\n");
     expect("defrag --data-dir /nowhere", &none, 1, "",
-           "Error: Failed to defragment etcd data[/nowhere] (/nowhere/member/store/CURRENT: there "
-           "is no data of Quoral)\n");
+           "Error: Failed to defragment etcd data[/nowhere] (/nowhere/member/store/CURRENT is missing: this is not a "
+           "Quoral data directory)\n");
     expect("defrag --data-dir /nowhere x", &none, 128, "", "Error: defrag takes no arguments\n");
     expect("nosuch", &none, 1, "",
            "Error: unknown command \"nosuch\" for \"quoralutl\"\nRun 'quoralutl --help' for");
@@ -297,16 +297,16 @@ TEST(a_key_that_only_agrees_on_others_is_no_authority)
 TEST(certificates_are_for_somebody)
 {
     buf_t none = {0};
-    expect("certificates", &none, 128, "", "Error: whom for? Members are arguments");
+    expect("certificates", &none, 128, "", "Error: no members or clients given: pass members as arguments");
     expect("certificates m1= --dir FILE", &none, 128, "",
-           "Error: \"m1=\": \"\" is neither an IP address nor a host's name\n");
-    expect("certificates -- -m1=a", &none, 128, "", "Error: \"-m1=a\": a member has a name of");
-    expect("certificates m1=a m1=b", &none, 128, "", "Error: there are two members m1\n");
+           "Error: \"m1=\": \"\" is neither an IP address nor a host name\n");
+    expect("certificates -- -m1=a", &none, 128, "", "Error: \"-m1=a\": expected NAME=ADDRESSES, where NAME has up to");
+    expect("certificates m1=a m1=b", &none, 128, "", "Error: the member name m1 is used twice\n");
     expect("certificates m1=a m2=a,b --quorald-yaml", &none, 128, "",
            "Error: m1 and m2 have the same address\n");
-    expect("certificates m1 --clients m1", &none, 128, "", "Error: m1 is a member and a client\n");
-    expect("certificates --clients ../x", &none, 128, "", "Error: \"../x\" cannot name a client");
-    expect("certificates m1 --days 0", &none, 128, "", "Error: --days is from 1 to 36500\n");
+    expect("certificates m1 --clients m1", &none, 128, "", "Error: m1 cannot be both a member and a client\n");
+    expect("certificates --clients ../x", &none, 128, "", "Error: \"../x\" is not a valid client name");
+    expect("certificates m1 --days 0", &none, 128, "", "Error: --days must be between 1 and 36500\n");
     expect("certificates m1 --dir FILE", &none, 1, "", "/file/ca.crt: Not a directory");
 }
 
@@ -329,7 +329,7 @@ TEST(help_and_scripts_know_both_names)
 {
     buf_t none = {0};
     expect("", &none, 0, "Usage:\n  quoralutl <command>", "");
-    expect("help snapshot status", &none, 0, "quoralutl snapshot status <file", "");
+    expect("help snapshot status", &none, 0, "quoralutl snapshot status <snapshot file", "");
     expect("options", &none, 0, "--timeout duration", "");
     expect("version", &none, 0, "quoralutl version: ", "");
     expect("completion bash", &none, 0, "complete -o default -F _quoralutl quoralutl etcdutl\n",

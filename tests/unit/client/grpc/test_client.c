@@ -674,7 +674,7 @@ TEST(bad_endpoints_give_a_reason)
     assert_null(
         grpc_client_new(&(grpc_client_cfg_t){.endpoints = endpoints, .endpoints_n = 2}, &why));
     assert_string_equal(why,
-                        "invalid endpoint \"nonsense\": it has no port; 127.0.0.1:2379 has one");
+                        "invalid endpoint \"nonsense\": the port is missing; use the form 127.0.0.1:2379");
     free(why);
     const char *many[GRPC_CLIENT_ENDPOINTS_MAX + 1];
     for (size_t i = 0; i < GRPC_CLIENT_ENDPOINTS_MAX + 1; i++) {

@@ -479,7 +479,7 @@ TEST(there_are_bounds_and_wrong_arguments)
         assert_int_equal(begin(client, "test/Echo", i, &reply), QUORAL_OK);
     }
     assert_int_equal(begin(client, "test/Echo", 0, &reply), QUORAL_RESOURCE_EXHAUSTED);
-    assert_string_equal(quoral_error(), "too many calls without a result");
+    assert_string_equal(quoral_error(), "too many calls are pending");
     quoral_cancel(client, &tally);
     wait_for(&tally, OPEN_MAX);
     static const char large[(64 << 20) + 1];
@@ -491,7 +491,7 @@ TEST(there_are_bounds_and_wrong_arguments)
     quoral_reply_t both = {.on_result = count, .queue = queue};
     assert_int_equal(quoral_get_async(client, quoral_str("a"), NULL, &both),
                      QUORAL_INVALID_ARGUMENT);
-    assert_string_equal(quoral_error(), "a reply needs on_result or queue, and not both");
+    assert_string_equal(quoral_error(), "a reply needs exactly one of on_result and queue");
     quoral_txn_t *txn = quoral_txn_new();
     quoral_txn_put(txn, (quoral_branch_t)0, quoral_str("a"), quoral_str("b"), NULL);
     assert_int_equal(quoral_commit_async(client, txn, 0, &reply), QUORAL_INVALID_ARGUMENT);

@@ -15,7 +15,7 @@ typedef struct {
 
 static void note_refusal(void *arg, const char *line)
 {
-    if (strncmp(line, "not destroyed: ", 15) == 0) {
+    if (strstr(line, "not destroyed")) {
         snprintf(arg, 100, "%s", line);
     }
 }
@@ -44,14 +44,14 @@ TEST(a_client_stays_as_long_as_it_is_used)
         .lock = quoral_lock_new(client, "name", NULL)};
     assert_true(made.cache && made.lease && made.service && made.discovery && made.lock);
 
-    try_to_destroy(&client, line, "not destroyed: a cache made from this client is still there");
+    try_to_destroy(&client, line, "the client was not destroyed: destroy the cache created from it first");
     quoral_cache_destroy(&made.cache);
     quoral_discovery_destroy(&made.discovery);
-    try_to_destroy(&client, line, "not destroyed: a lease made from this client is still there");
+    try_to_destroy(&client, line, "the client was not destroyed: destroy the lease created from it first");
     quoral_lease_destroy(&made.lease);
-    try_to_destroy(&client, line, "not destroyed: a service made from this client is still there");
+    try_to_destroy(&client, line, "the client was not destroyed: destroy the service created from it first");
     quoral_service_destroy(&made.service);
-    try_to_destroy(&client, line, "not destroyed: a lock made from this client is still there");
+    try_to_destroy(&client, line, "the client was not destroyed: destroy the lock created from it first");
     quoral_lock_destroy(&made.lock);
     quoral_client_destroy(&client);
     assert_null(client);

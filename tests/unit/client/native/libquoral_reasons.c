@@ -40,15 +40,15 @@ TEST(each_wrong_option_of_a_service_is_named)
         {{.name = "a/b", .address = "x"}, "name is not 1 to 255 printable ASCII characters"},
         {{.name = "a", .instance = "", .address = "x"}, "instance is not 1 to 255 printable"},
         {{.name = "a"}, "address is missing"},
-        {{.name = "a", .address = long_address}, "address has 1999 octets, more than 1023"},
+        {{.name = "a", .address = long_address}, "address has 1999 bytes, more than 1023"},
         {{.name = "a", .address = "x", .weight = 1000001}, "weight is 1000001, more than 1000000"},
         {{.name = "a", .address = "x", .ttl_s = -1}, "ttl_s is -1, which is not between 0 and"},
-        {{.name = "a", .address = "x", .metadata_n = 1}, "metadata is NULL, and metadata_n is 1"},
+        {{.name = "a", .address = "x", .metadata_n = 1}, "metadata is NULL, but metadata_n is 1"},
         {{.name = "a", .address = "x", .metadata = nameless, .metadata_n = 65}, "metadata_n is 65"},
         {{.name = "a", .address = "x", .metadata = nameless, .metadata_n = 2},
          "metadata[1] has no"},
         {{.name = "a", .address = "x", .metadata = heavy, .metadata_n = 1},
-         "metadata has 9000 oct"},
+         "metadata has 9000 byt"},
     };
     quoral_client_t *client = new_client();
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
@@ -149,9 +149,9 @@ TEST(what_needs_a_missing_object_says_why_it_is_missing)
     assert_non_null(strstr(quoral_error(), "name is not"));
     quoral_cache_options_t exact = {.exact = true};
     assert_null(quoral_cache_new(client, quoral_str(""), &exact));
-    assert_non_null(strstr(quoral_error(), "the key is empty"));
+    assert_non_null(strstr(quoral_error(), "the key must not be empty"));
     assert_null(quoral_lease_new(NULL, 1, NULL)); /* the other client is there */
-    assert_string_equal(quoral_error(), "there is no client");
+    assert_string_equal(quoral_error(), "the client is NULL");
     quoral_client_destroy(&client);
 }
 
@@ -234,15 +234,14 @@ TEST(a_client_says_why_it_has_no_connection)
         {ZMQ_ROUTER, NULL, none, "connected, but no answer to hello"},
         {ZMQ_ROUTER, secret, right, "connected, but no answer to hello"},
         {ZMQ_PUB, NULL, none,
-         "connected, but it is a port that publishes events and takes no requests"},
-        {ZMQ_PULL, NULL, none, "connected, but it is a ZeroMQ socket of another kind"},
+         "connected, but it is a member's pub/sub port, which does not accept requests"},
+        {ZMQ_PULL, NULL, none, "connected, but it is a different type of ZeroMQ socket"},
         {ZMQ_ROUTER, secret, none,
-         "no agreement on security: the server wants CURVE keys, and this client has none"},
+         "no agreement on security: the server requires CURVE keys, and this client has none"},
         {ZMQ_ROUTER, NULL, right,
          "no agreement on security: this client has CURVE keys, and the server has none"},
         {ZMQ_ROUTER, secret, wrong,
-         "no agreement on security: the server's CURVE key is another, or it is another kind of "
-         "port"},
+         "no agreement on security: the server has a different CURVE key, or this is another kind of port"},
     };
     void *context = zmq_ctx_new();
     expect_reason("ipc:///nonexistent/quoral", none, "cannot connect: refused, or unreachable");
@@ -281,8 +280,7 @@ TEST(a_server_that_hangs_up_may_have_tls)
     char endpoint[64];
     snprintf(endpoint, sizeof endpoint, "tcp://127.0.0.1:%d", ntohs(address.sin_port));
     expect_reason(endpoint, (const char *const[3]){NULL, NULL, NULL},
-                  "connected, but it closes the connection without a word, as ports with TLS "
-                  "(https) do");
+                  "connected, but it closes the connection without responding, as a TLS (https) port does");
     shutdown(listener, SHUT_RDWR);
     assert_int_equal(pthread_join(server, NULL), 0);
     close(listener);

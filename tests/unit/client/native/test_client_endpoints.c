@@ -33,12 +33,12 @@ TEST(lists_are_read_as_scripts_write_them)
 
 TEST(what_is_no_endpoint_has_a_reason)
 {
-    expect("", "there are no endpoints");
-    expect(" ,''", "there are no endpoints");
-    expect("a", "endpoint \"a\": no host and port");
+    expect("", "no endpoints were given");
+    expect(" ,''", "no endpoints were given");
+    expect("a", "endpoint \"a\": expected HOST:PORT");
     expect("a:65535", "tcp://a:65535");
     expect("a:67917", "endpoint \"a:67917\": the port is not between 1 and 65535");
     expect("a:0", "endpoint \"a:0\": the port is not between 1 and 65535");
-    expect("a:1 b:2", "endpoint \"a:1 b:2\": no address has a blank; commas separate endpoints");
-    expect("https://a:1", "endpoint \"https://a:1\": the scheme is none of tcp, ipc and http");
+    expect("a:1 b:2", "endpoint \"a:1 b:2\": an address cannot contain spaces; separate endpoints with commas");
+    expect("https://a:1", "endpoint \"https://a:1\": the scheme must be tcp, ipc or http");
 }

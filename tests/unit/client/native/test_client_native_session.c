@@ -411,7 +411,7 @@ TEST(hello_first_means_a_new_session_with_the_same_member)
     assert_true(probe->call.may_have_happened);
     assert_string_equal(
         client_session_reason(rig.client),
-        "tcp://a:1: it does not know this client any more, as after a long silence");
+        "tcp://a:1: the server has dropped this client's session, for example after a long silence");
     bring_up(&rig);
     assert_int_equal(client_session_link(rig.client).endpoint, 0);
     free_probe(&probe);

@@ -135,7 +135,7 @@ TEST(an_instance_without_a_plain_value_is_omitted_everywhere)
         bool is_fine = strcmp(addresses[i], "10.0.0.1:80#:90") == 0;
         const char *expected =
             is_fine ? "bad good \n10.0.0.1:8010.0.0.2:80\n"
-                    : "good \n10.0.0.2:80\nx/bad is left out: its address has no usable ";
+                    : "good \n10.0.0.2:80\nx/bad is skipped: its address has no usable ";
         assert_memory_equal(got, expected, strlen(expected));
         free(got);
     }
@@ -152,7 +152,7 @@ TEST(what_is_registered_stays_one_word)
             .name = "w", .address = "x", .weight = 1, .metadata = &metadata, .metadata_n = 1};
         char *got = fill_with(
             "{{#service x}}{{metadata.m}}{{/service}}{{^service x}}-{{/service}}\n", &item, 1);
-        assert_memory_equal(got, "-\nx/w is left out: its metadata \"m\" is ", 38);
+        assert_memory_equal(got, "-\nx/w is skipped: its metadata \"m\" is ", 38);
         free(got);
     }
 }
@@ -161,30 +161,30 @@ TEST(mistakes_name_their_line)
 {
     static const char *const cases[][2] = {
         {"a\n{{#service x}}\n{{adress}}{{/service}}",
-         "line 3: \"adress\" is nothing that an instance has"},
-        {"{{host}}", "line 1: \"host\" is an instance's, so it stands between {{#service NAME}} "
-                     "and {{/service}}"},
-        {"{{^service x}}{{host}}{{/service}}", "line 1: \"host\" is an instance's, so it stands "
-                                               "between {{#service NAME}} and {{/service}}"},
-        {"\n{{#service x}}\n\n", "line 2: \"service\" begins here and does not end"},
+         "line 3: \"adress\" is not a property of an instance"},
+        {"{{host}}", "line 1: \"host\" is a property of an instance, so it must be between {{#service NAME}} and "
+                     "{{/service}}"},
+        {"{{^service x}}{{host}}{{/service}}", "line 1: \"host\" is a property of an instance, so it must be between "
+                                               "{{#service NAME}} and {{/service}}"},
+        {"\n{{#service x}}\n\n", "line 2: \"service\" opens a section that is never closed"},
         {"{{#service x}}\n{{#port}}\n{{/service}}",
-         "line 3: \"service\" ends here, and has not begun, or another section is open"},
+         "line 3: \"service\" closes a section that is not the innermost open one"},
         {"{{/service}}",
-         "line 1: \"service\" ends here, and has not begun, or another section is open"},
-        {"{{#service}}", "line 1: \"service\" needs the name of one"},
-        {"{{#service a/b}}", "line 1: \"service\" needs the name of one"},
-        {"{{#service a}}{{#service b}}", "line 1: \"service\" cannot stand in another section"},
-        {"{{#service a redy}}", "line 1: \"redy\" is neither a state nor NAME=VALUE of metadata"},
-        {"x\n{{#service a\n}}", "line 2: \"{{\" has no }} in its line"},
+         "line 1: \"service\" closes a section that is not the innermost open one"},
+        {"{{#service}}", "line 1: \"service\" needs a valid service name"},
+        {"{{#service a/b}}", "line 1: \"service\" needs a valid service name"},
+        {"{{#service a}}{{#service b}}", "line 1: \"service\" cannot be nested in another section"},
+        {"{{#service a redy}}", "line 1: \"redy\" is neither a state nor a NAME=VALUE metadata filter"},
+        {"x\n{{#service a\n}}", "line 2: \"{{\" has no closing }} on the same line"},
         {"{{#service a}}{{{host}}}",
-         "line 1: \"{{{\" has one brace too many; a blank goes between a brace and a place"},
-        {"{{#service a}}{{weight 0}}", "line 1: \"0\" is no greatest weight: 1 to 1000000"},
-        {"{{#service a}}{{host json x}}", "line 1: \"json\" does not belong there"},
-        {"{{#service a}}{{host html}}", "line 1: \"html\" does not belong there"},
-        {"{{ }}", "line 1: \"{{}}\" says nothing"},
+         "line 1: \"{{{\" has one brace too many; put a space between a literal brace and a tag"},
+        {"{{#service a}}{{weight 0}}", "line 1: \"0\" is not a valid maximum weight: use 1 to 1000000"},
+        {"{{#service a}}{{host json x}}", "line 1: \"json\" is not allowed here"},
+        {"{{#service a}}{{host html}}", "line 1: \"html\" is not allowed here"},
+        {"{{ }}", "line 1: \"{{}}\" is an empty tag"},
         {"{{between ,}}",
-         "line 1: \"between\" needs a text without blanks, and stands in {{#service NAME}}"},
-        {"a\n{{! nothing }}\n", "it has no {{#service NAME}}"},
+         "line 1: \"between\" needs a separator without spaces, and must be inside {{#service NAME}}"},
+        {"a\n{{! nothing }}\n", "the template has no {{#service NAME}} section"},
         {"a\x01", "line 1: there is a control character (U+0001)"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
