@@ -20,7 +20,9 @@ need_reference() {
     if [[ -z $minor ]] || (( minor < 26 )); then
         need etcd-server etcd-client
     fi
-    tests/reference/build >/dev/null
+    mkdir -p build
+    run_logged "reference etcd" build/reference.log tests/reference/build
+    grep '^reference: ' build/reference.log >&2 || true
 }
 
 # The container tests are skipped without a Docker engine.
@@ -53,7 +55,7 @@ step() {
     shift
     echo "$name: running (output: $log)"
     echo "\$ ${*@Q}" >"$log"
-    "$@" >>"$log" 2>&1 </dev/null || code=$?
+    with_progress "$name" "$log" "$@" || code=$?
     detail=$(test_counts "$log")
     if (( code == 77 )); then
         result=skipped detail=$(tail -1 "$log")
@@ -90,8 +92,6 @@ end_suite() {
 
 # Tests cannot run after a failed build.
 end_suite_if_failed() { ! has_failed || end_suite; }
-
-compile() { cmake --preset "$1" && cmake --build --preset "$1" -j "$jobs" --target "${@:2}"; }
 
 run_ctest() { ctest --test-dir "build/$1" --output-on-failure --no-tests=error -j $((jobs + 1)) "${@:2}"; }
 
