@@ -6,7 +6,7 @@
 name: default
 data-dir: /var/lib/quoral
 
-# Without TLS and authentication, anyone who can reach these URLs has full access. So they listen on localhost only.
+# Without TLS and authentication, anyone who can reach these URLs has full access. The default is localhost only.
 listen-client-urls: http://127.0.0.1:2379
 advertise-client-urls: http://127.0.0.1:2379
 listen-peer-urls: http://127.0.0.1:2380

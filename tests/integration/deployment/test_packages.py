@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from deployment import debian_machine, docker_engine
+from deployment import debian_machine, docker_engine, test_installation
 from deployment.docker_engine import run
 from harness import support
 
@@ -131,6 +131,13 @@ def check_installed(machine):
 
 def test_all_packages_are_built(packages):
     assert sorted(os.path.basename(path).split("_")[0] for path in packages) == NAMES
+
+
+def test_client_package_contains_the_manual(packages, directory):
+    """Unpacks the package, because the slim image does not install documentation."""
+    (client,) = [path for path in packages if os.path.basename(path).startswith("quoral-client_")]
+    run("dpkg-deb", "-x", client, directory)
+    test_installation.check_manual(os.path.join(directory, "usr/share/doc/quoral-client/manual"))
 
 
 def test_systemd_runs_the_service(machine):

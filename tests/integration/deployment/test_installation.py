@@ -1,0 +1,43 @@
+"""Tests the installation from source in docs/guides/packages.md, and the copy of the manual for the Debian packages."""
+
+import filecmp
+import glob
+import os
+import subprocess
+
+from deployment import test_manual
+from harness import manual, support
+
+PAGE = os.path.join(support.ROOT, "docs", "guides", "packages.md")
+
+
+@manual.sandboxed
+def test_installation_from_source_works_as_printed(build):
+    """CMake builds the printed targets in the build under test, because ./dev would configure another one."""
+    manual.enter_sandbox()
+    manual.put_layer_over(build.programs)
+    os.mkdir("build")
+    os.symlink(build.programs, "build/release")
+    os.environ["HOME"] = manual.SCRATCH
+    reader = manual.Newcomer()
+    for _, _, code in dict(manual.sections(PAGE))["Install from source"]:
+        for command in manual.commands(code):
+            reader.run(command.replace("./dev build release", "cmake --build %s --target" % build.programs))
+    prefix = os.path.join(manual.SCRATCH, ".local")
+    for program in ("quorald", "quoralctl", "quoralutl"):
+        assert reader.run("command -v " + program) == "%s/bin/%s\n" % (prefix, program)
+        assert glob.glob("%s/share/man/man?/%s.?" % (prefix, program))
+    assert "-I" + prefix in reader.run("pkg-config --cflags quoral")
+
+
+def check_manual(copy):
+    """The copy must have the README and every file of docs/ under its own name, and no broken links."""
+    for path in [os.path.join(support.ROOT, "README.md"), *test_manual.files(os.path.join(support.ROOT, "docs"))]:
+        assert os.path.isfile(os.path.join(copy, os.path.relpath(path, support.ROOT))), path
+    assert test_manual.broken_links(copy) == []
+
+
+def test_copy_of_the_manual_is_complete(directory):
+    subprocess.run([os.path.join(support.ROOT, "packaging", "copy-manual"), directory], check=True)
+    check_manual(directory)
+    assert filecmp.cmp(PAGE, os.path.join(directory, "docs", "guides", "packages.md"), shallow=False)
