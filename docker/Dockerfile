@@ -1,13 +1,13 @@
-# The image of a member. From the root of the repository:
+# The Quoral image. Build and run it from the root of the repository:
 #
 #   docker build -f docker/Dockerfile -t quoral .
 #   docker run --rm -p 127.0.0.1:2379:2379 -v quoral:/var/lib/quoral quoral
 #
-# docker/image makes the same of programs that are built already. docker/compose.yaml starts three members,
-# docker/compose.discovery.yaml workers beside them, whose image is `--target tasks`.
-# Where no registry can be reached, docker/base-image makes debian:bookworm-slim.
+# docker/image builds the same image from programs that are already compiled. docker/compose.yaml starts three members.
+# docker/compose.discovery.yaml adds workers, which use the image from `--target tasks`.
+# If you cannot reach a registry, docker/base-image creates debian:bookworm-slim locally.
 
-# The programs, and what they need of Debian.
+# Compiles the programs, and collects the Debian files that they need.
 FROM debian:bookworm-slim AS build
 LABEL quoral.stage=build
 RUN apt-get update -qq \
@@ -34,26 +34,26 @@ COPY docker docker
 COPY packaging packaging
 RUN docker/image-root /image build/release tasks
 
-# A member. From here on docker/image reads this file, too.
+# The image of a member. docker/image also uses this stage and the following ones.
 FROM scratch AS member
 COPY --from=build /image/root /
 COPY --from=build --chown=2379:2379 /image/owned /var/lib
 ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin HEALTH_SOCKET=quoral-health
-# In numbers, so that Kubernetes sees that it is not root.
+# Numeric IDs let Kubernetes verify that the user is not root.
 USER 2379:2379
 WORKDIR /var/lib/quoral
 VOLUME /var/lib/quoral
 EXPOSE 2379 2380 2381 2382
-# Healthy is who serves a linearizable read: this member runs and sees a quorum. It is asked over a socket of its own,
-# so that it does not matter where it listens, and whom it lets in.
+# The container is healthy if the member can serve a linearizable read, which requires a quorum. The check uses a
+# dedicated socket, so it works with any listen address, TLS settings and authentication.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=30s --retries=3 \
     CMD ["quorald", "--health"]
 ENTRYPOINT ["quoral-entrypoint"]
 
-# The programs of docker/compose.discovery.yaml that are found, and find: examples of libquoral, and quoralctl.
+# Adds the example workers and the dispatcher for docker/compose.discovery.yaml.
 FROM member AS tasks
 LABEL quoral.stage=tasks
 COPY --from=build /image/tasks /
 
-# It comes last, so that it is what `docker build` makes.
+# The last stage is the default target of `docker build`.
 FROM member

@@ -1,27 +1,26 @@
-# Service discovery at work: the three members of compose.yaml, four workers, a dispatcher that spreads a hundred tasks a
-# second over whichever workers there are, and three workers for tasks that recur, of which each belongs to one of them
-# at a time. From the root of the repository, with `docker compose` or
-# `docker-compose`:
+# A service discovery demo. It runs the three members of compose.yaml, four workers, a dispatcher that spreads 100 tasks
+# per second over the live workers, and three reporters that divide recurring tasks among themselves. Run it from the
+# root of the repository, with `docker compose` or `docker-compose`:
 #
-#   docker-compose -f docker/compose.discovery.yaml up -d --build
-#   docker-compose -f docker/compose.discovery.yaml logs -f dispatcher
+#   export COMPOSE_FILE=docker/compose.discovery.yaml
+#   docker compose up -d --build
+#   docker compose logs -f dispatcher
 #
-# And in a second terminal, with any container's id as the name of its worker:
+# Then try these in a second terminal with the same COMPOSE_FILE. A worker's instance name is its container ID.
 #
-#   docker-compose -f docker/compose.discovery.yaml up -d --scale worker=6                  more of them, or fewer
-#   docker kill ID                                                                          its tasks go to others
-#   docker-compose -f docker/compose.discovery.yaml exec quoral1 quoralctl service drain tasks ID    it gets no more
-#   docker-compose -f docker/compose.discovery.yaml restart quoral1 quoral2 quoral3         tasks go on meanwhile
-#   docker-compose -f docker/compose.discovery.yaml stop dispatcher                         its last line: lost 0
+#   docker compose up -d --scale worker=6                          add or remove workers
+#   docker kill ID                                                 other workers take over its tasks
+#   docker compose exec quoral1 quoralctl service drain tasks ID   the worker gets no new tasks
+#   docker compose restart quoral1 quoral2 quoral3                 tasks continue during the restart
+#   docker compose stop dispatcher                                 its last log line reports "lost 0"
+#   docker compose exec quoral1 quoralctl service shards reports   shows which reporter owns each recurring task
+#   docker compose exec quoral1 quoralctl put /config/reports/period_ms 100 --applied-by reports
+#                                                                  returns when all reporters have applied the change
 #
-#   docker-compose -f docker/compose.discovery.yaml exec quoral1 quoralctl service shards reports    who does what recurs
-#   docker-compose -f docker/compose.discovery.yaml exec quoral1 \
-#       quoralctl put /config/reports/period_ms 100 --applied-by reports                    ends when all keep to it
+# A killed worker is removed within its TTL of 5 s. If at least three workers expire together, and they are more than
+# half of all workers, they stay listed as suspects for up to two minutes (docs/concepts/services.md).
 #
-# A killed worker is gone within its TTL of 5 s. If at least three, and more than half of the workers, expire together,
-# they stay as suspects for up to two minutes (docs/guides/services.md, "When most expire at once").
-#
-# The programs are in client/examples: task_worker.c, which knows nothing of Quoral, task_dispatcher.c, task_reports.c.
+# The programs are in client/examples: task_worker.c, which uses no Quoral API, task_dispatcher.c and task_reports.c.
 
 x-tasks: &tasks
   image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
@@ -31,7 +30,7 @@ x-tasks: &tasks
     target: tasks
   networks:
     - cluster
-  # What the image has for members: neither a volume nor the health of one is wanted here.
+  # Override the image's data volume and health check, which only members need.
   tmpfs:
     - /var/lib/quoral
   healthcheck:
@@ -41,7 +40,7 @@ x-tasks: &tasks
     - ALL
   security_opt:
     - no-new-privileges:true
-  # To drain, or to wait for the last answers.
+  # Time for a worker to drain, and for the dispatcher to receive the last responses.
   stop_grace_period: 20s
 
 services:
@@ -63,7 +62,7 @@ services:
   worker:
     <<: *tasks
     scale: 4
-    # One that has drained ends with 0, and stays away.
+    # A drained worker exits with code 0 and is not restarted.
     restart: on-failure
     command:
       - sh

@@ -1,5 +1,5 @@
 # Adds ZeroMQ clients to compose.tls.yaml, using the CURVE keys that `quoral-compose keys` creates. As in compose.yaml,
-# the event port has the same number on the host and in the container.
+# the pub/sub port has the same number on the host and in the container.
 
 x-environment: &environment
   QUORAL_NATIVE_CURVE_SECRET_KEY: /certificates/native_secret

@@ -18,7 +18,7 @@ x-environment: &environment
   QUORAL_TRUSTED_CA_FILE: /certificates/ca.crt
   QUORAL_CLIENT_CERT_AUTH: "true" # the client certificate identifies the user
   QUORAL_LISTEN_PUBLISH_URLS: none
-  # For quoralctl in the container, which runs the health check.
+  # For quoralctl in the container.
   QUORALCTL_ENDPOINTS: https://localhost:2379
   QUORALCTL_CACERT: /certificates/ca.crt
   QUORALCTL_CERT: /certificates/member.crt

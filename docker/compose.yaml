@@ -1,15 +1,13 @@
-# Three members in containers. `docker compose -f docker/compose.yaml up` (or docker-compose) starts them, and in a
-# clone builds their image first. From this machine they are reached on 127.0.0.1:12379, 22379 and 32379, from
-# containers on the network as quoral1:2379 and so on. `down` keeps the data, `down --volumes` deletes it, and the
-# backups with it.
+# A three-member cluster. Start it with `docker compose -f docker/compose.yaml up` (or docker-compose); in a clone, that
+# builds the image first. `down` keeps the data. `down --volumes` deletes the data and the backups.
 #
-# Native clients (docs/reference/protocol.md): 127.0.0.1:12381 and so on from here, quoral1:2381 from containers. A
-# client looks for events on the host it has reached the member at, at the port that the member tells. So that port is
-# the same on both sides, 12382 and so on; --advertise-publish-urls would tell both kinds of clients one address, which
-# only one of them can reach.
+#                     from the host                    from other containers
+#   gRPC and HTTP     127.0.0.1:12379, 22379, 32379    quoral1:2379, quoral2:2379, quoral3:2379
+#   ZeroMQ requests   127.0.0.1:12381, 22381, 32381    quoral1:2381, quoral2:2381, quoral3:2381
+#   ZeroMQ pub/sub    127.0.0.1:12382, 22382, 32382    quoral1:12382, quoral2:22382, quoral3:32382
 #
-# To replace a member whose volume is lost: `member remove` its id, `member add` it again, and start it with
-# QUORAL_INITIAL_CLUSTER_STATE=existing in the environment: ... up -d quoral3
+# The pub/sub port must have the same number on the host and in the container, because clients learn that number from
+# the member. docs/guides/containers.md explains this, and how to replace a member that has lost its volume.
 
 x-member: &member
   image: ${QUORAL_IMAGE:-quoral}
@@ -25,8 +23,8 @@ x-member: &member
   security_opt:
     - no-new-privileges:true
 
-# Each member writes a backup into the volume once a day, and keeps seven (docs/guides/recovery.md). QUORAL_BACKUPS
-# names a directory on another disk instead, which user 2379 may write.
+# Each member writes a daily backup to the volume `backups` and keeps the last seven. To use another disk instead, set
+# QUORAL_BACKUPS to a directory that user 2379 can write to.
 x-environment: &environment
   QUORAL_BACKUP_DIR: /var/lib/quoral-backups
   QUORAL_INITIAL_CLUSTER: quoral1=http://quoral1:2380,quoral2=http://quoral2:2380,quoral3=http://quoral3:2380

@@ -97,7 +97,7 @@ def three(build):
 def runner(three):
     """What `./dev cluster` runs after it has built the programs; test_readme.py runs it through ./dev."""
     os.environ["QUORAL_CLUSTER_DIR"] = DATA
-    expect(say("restart", "infra1"), 1, "nothing to start it in")
+    expect(say("restart", "infra1"), 1, "the cluster is not running")
     return Runner(os.path.join(support.ROOT, "docker", "cluster")).start(three)
 
 
@@ -157,18 +157,18 @@ def test_members_are_stopped_and_restarted_under_load(runner, three):
             if not refused(gone.port):
                 support.fail("%s still listens" % name)
             load.progress(others)
-            expect(say("stop", process), 1, "%s does not run$" % process)
-            expect(say("restart", process), 0, r"^%s restarted \(process \d+\) and serves$" % process)
+            expect(say("stop", process), 1, "%s is not running$" % process)
+            expect(say("restart", process), 0, r"^%s restarted \(process \d+\) and is ready$" % process)
             load.progress(three)
         # A member that runs is stopped first.
         expect(say("restart", "infra2"), 0, "infra2 restarted")
-        until("restart has ended the member first", lambda: runner.output().count("infra2 ended with ") == 2)
+        until("restart has ended the member first", lambda: runner.output().count("infra2 exited with code ") == 2)
         load.progress(three)
     agreement.check(load)
     expect(say("stop", "infra4"), 1, "no member infra4 .*infra1 infra2 infra3")
-    expect(say("stop"), 1, "stop which member. infra1 infra2 infra3")
+    expect(say("stop"), 1, "stop needs one member name: infra1 infra2 infra3")
     expect(say(), 1, r"^cluster: already running \(process \d+\)$")
-    expect(say("start", "infra1"), 1, "for one: restart infra1$")
+    expect(say("start", "infra1"), 1, "to start one, use: restart infra1$")
     expect(say("help"), 2, "Ctrl-C stops all")
     for name in PORTS:
         if not re.search(r"(?m)^%s \| .*\S" % name, runner.output()):
@@ -187,15 +187,16 @@ def test_removed_member_is_added_again(three):
     until("%s is removed" % back.name, lambda: first.tries(
         "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=wanted), rpc.MemberRemoveResponse) or len(first.list()) == 2,
         interval=0.2)
-    in_vain = "%s was started and has ended: .*permanently removed from the cluster%%s.*existing" % back.name
+    in_vain = "%s exited during startup: .*permanently removed from the cluster%%s.*existing" % back.name
     expect(say("restart", back.name), 1, in_vain % "; to bring it back, add it again")
     shutil.rmtree(os.path.join(DATA, back.name + ".etcd"))
     until("%s is added" % back.name, lambda: first.tries(
         "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[url]), rpc.MemberAddResponse) or len(first.list()) == 3,
         interval=0.2)
     expect(say("restart", back.name), 1, in_vain % " and then added again")
-    expect(say("restart", back.name, "--initial-cluster-state=exist"), 1, "has ended: .*initial-cluster-state")
-    expect(say("restart", back.name, "--initial-cluster-state=existing"), 0, "and serves$")
+    expect(say("restart", back.name, "--initial-cluster-state=exist"), 1,
+           "exited during startup: .*initial-cluster-state")
+    expect(say("restart", back.name, "--initial-cluster-state=existing"), 0, "and is ready$")
 
 
 @manual.sandboxed
@@ -207,10 +208,10 @@ def test_cluster_survives_stopping_all_members(runner, three):
         expect(say("stop", name), 0, "stopped")
     alone = say("restart", "infra1", "--election-timeout=500")
     expect(alone, 0, "found no leader.*http://127.0.0.1:22380: Connection refused")
-    expect(alone, 0, "serves as soon as there is a leader$")
+    expect(alone, 0, "will be ready when the cluster has a leader$")
     expect(say("restart", "infra2"), 0, "infra2 restarted")  # the first election may take any time
     until("two members serve", three[1].serves)
-    expect(say("restart", "infra3"), 0, "and serves$")
+    expect(say("restart", "infra3"), 0, "and is ready$")
     agreement.compare()
     assert runner.end(signal.SIGINT, everybody=True) == 0
     runner.start(three)
