@@ -102,7 +102,7 @@ def check_cluster(page):
 
 def check_users(page):
     if page.ctl("auth status | head -1") != "Authentication Status: true":
-        support.fail("users are not enforced")
+        support.fail("authentication is not enabled")
     page.first.sh(". /root/quoral.env; ca=$QUORAL_CREDENTIALS/ca.crt; unset QUORAL_CREDENTIALS; "
                   "! quoralctl --cacert $ca get /app/greeting 2>/dev/null")
 

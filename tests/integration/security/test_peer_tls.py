@@ -188,7 +188,7 @@ class Files:
 
 
 def test_cluster_moves_to_https_and_to_a_new_ca_under_load(new_cluster, directory):
-    """Follows "Changing from http to https" in docs/guides/tls.md, rotates all files, and then kills the leader."""
+    """Follows docs/guides/tls.md, "Enable TLS on a running cluster", rotates all files, and then kills the leader."""
     old, new, files = Authority(directory, "old"), Authority(directory, "new"), Files(directory)
     files.issue(old)
     files.trust(old)

@@ -274,7 +274,7 @@ def test_files_are_rotated_without_a_failed_request(new_member, directory, expec
     expect_refused(server, client_flags(new, new_client), "revoked certificate")
 
 
-# ---- docs/guides/tls.md ----
+# ---- docs/guides/tls.md and docs/guides/authentication.md ----
 
 # The harness closes the ZeroMQ ports with these variables, and the manual's commands need them open.
 PROLOGUE = "set -e\nip link set lo up\nserver=\nunset QUORAL_LISTEN_NATIVE_URLS QUORAL_LISTEN_PUBLISH_URLS\n"
@@ -294,7 +294,9 @@ MANUAL_OUTPUT = """certificates: created a new CA: ca.crt, ca.key (keep ca.key s
 certificates/m1: ca.crt, member.crt, member.key
 certificates/m2: ca.crt, member.crt, member.key
 certificates/m3: ca.crt, member.crt, member.key
+certificates/root: ca.crt, client.crt, client.key
 certificates/alice: ca.crt, client.crt, client.key
+certificates/root: native, native_secret, native-server
 certificates/alice: native, native_secret, native-server
 certificates/m1: native_secret, native-clients.keys
 certificates/m2: native_secret, native-clients.keys
@@ -309,10 +311,22 @@ User alice created
 Role app is granted to user alice
 Authentication Enabled
 OK
+Error: etcdserver: permission denied
+Role app updated
+/app/greeting
+hello
 Authentication Disabled
 OK
 reported
 """
+
+
+def guides_in_reading_order():
+    """The TLS guide sends the reader to the authentication guide after its first section."""
+    tls, authentication = (pathlib.Path(support.ROOT, "docs", "guides", name).read_text(encoding="utf-8")
+                           for name in ("tls.md", "authentication.md"))
+    setup, rest = tls.split("## Control who can connect")
+    return setup + authentication + rest
 
 
 def test_commands_in_the_manual(build, directory):
@@ -320,10 +334,12 @@ def test_commands_in_the_manual(build, directory):
     unshare = ["unshare", "--net", "--pid", "--fork", "--kill-child"] + (["--map-root-user"] if os.geteuid() else [])
     if subprocess.run(unshare + ["true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
         support.skip("cannot create network and PID namespaces")
-    manual = pathlib.Path(support.ROOT, "docs", "guides", "tls.md").read_text(encoding="utf-8")
+    manual = guides_in_reading_order()
     blocks = re.findall("^```sh\n(.*?)^```", manual, flags=re.M | re.S)
     script, ready = PROLOGUE, support.READY[0].decode()
     for command in "".join(block for block in blocks if "…" not in block).replace("\\\n", "").splitlines():
+        if command.endswith("# fails"):
+            command = "if %s 2>&1; then exit 1; fi" % command.removesuffix("# fails")
         script += REPLACE_SERVER % (command, ready) if command.startswith("quorald") else command + "\n"
         if command == "done":
             script += WAIT_FOR_CLUSTER % ready
@@ -331,3 +347,5 @@ def test_commands_in_the_manual(build, directory):
     done = subprocess.run(support.dying_with_parent(unshare + ["bash", "-c", script + EPILOGUE]), cwd=directory,
                           capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (0, MANUAL_OUTPUT), done.stderr
+    for output in re.findall("^```text\n(.*?)\n```", manual, flags=re.M | re.S):
+        assert output in done.stdout
