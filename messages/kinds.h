@@ -59,7 +59,7 @@
     X(OVERVIEW_ASK)      /* gateways to maintenance: what do these members say of themselves? */ \
     X(OVERVIEW)          /* maintenance to gateways: that, of those who have answered */ \
     X(TRANSFER)          /* gateways to replicator: hand the leadership to this member */ \
-    /* snapshots between members: docs/internals/consensus.md, "A snapshot" */ \
+    /* snapshots between members: docs/internals/consensus.md, "Snapshot transfer" */ \
     X(SNAP_READ)         /* replicator to keeper: send the store to this member */ \
     X(SNAP_DONE)         /* keeper to replicator: it was sent, or failed */ \
     X(SNAP_TAKE)         /* replicator to keeper: receive a store from this member */ \

@@ -170,7 +170,7 @@ typedef struct {
     bytes_t *settled;  /* in doubt no more */
 } msg_settle_t;
 
-/* ---- snapshots between members (docs/internals/consensus.md, "A snapshot") ----
+/* ---- snapshots between members (docs/internals/consensus.md, "Snapshot transfer") ----
  * sender:   replicator SNAP_READ -> keeper, which streams and answers SNAP_DONE
  * receiver: SNAP_META comes to the replicator, which accepts it with SNAP_TAKE -> keeper; keeper builds a
  *           new generation and says SNAP_RECEIVED; replicator SNAP_MARK -> WAL; then SNAP_INSTALL ->
@@ -310,7 +310,7 @@ typedef struct {
     size_t id_count;
 } msg_lease_answer_t;
 
-/* REPORT: docs/guides/services.md, "Who has applied a change". */
+/* REPORT: docs/guides/dynamic_configuration.md, "Wait until every instance has applied a change". */
 typedef struct {
     int64_t lease;
     int64_t revision;

@@ -1,5 +1,5 @@
 /* node_store: prepares the store at startup. The store is verified, on its own and against the WAL, before anything in
- * the data directory is changed (docs/internals/data_directory.md, "A refused start"). Reads files, and blocks the main
+ * the data directory is changed (docs/internals/data_directory.md, "Startup checks"). Reads files, and blocks the main
  * thread. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* A snapshot of another member takes the place of the store (docs/internals/consensus.md, "A snapshot"). The log
+/* A snapshot of another member takes the place of the store (docs/internals/consensus.md, "Snapshot transfer"). The log
  * already begins after it, so there is no way back: what fails here ends the node, and the next start goes on.
  *
  * What this store knew of entries that the snapshot covers is gone with it: whoever waits for their results

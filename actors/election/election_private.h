@@ -1,6 +1,6 @@
 /* election_private: the state of the election core, shared by its files. Pure; not for others.
  *
- * The phases, each arrow a message (docs/internals/consensus.md, "An election"):
+ * The phases, each arrow a message (docs/internals/consensus.md, "Elections"):
  *
  *   idle --timeout--> querying --POS--> polling --pre-votes--> fencing --FENCED--> persisting
  *    ^                                                            ^                    |

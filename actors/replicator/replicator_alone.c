@@ -1,4 +1,4 @@
-/* Local reads in a single-member cluster (docs/internals/consensus.md, "A read").
+/* Local reads in a single-member cluster (docs/internals/consensus.md, "Linearizable reads").
  *
  * Once the only member has committed an entry of its term, its store holds everything that a client can have seen, and
  * no other member can commit. Its gateways can therefore serve linearizable reads without a read index (Raft

@@ -1,4 +1,4 @@
-/* Snapshots between members (docs/internals/consensus.md, "A snapshot").
+/* Snapshots between members (docs/internals/consensus.md, "Snapshot transfer").
  *
  * Sending: a follower needs what the log has forgotten. SNAP_READ has the keeper stream the store; what comes
  * after it is kept in the log meanwhile, within a bound. SNAP_DROP if it is not needed any more.

@@ -1,5 +1,6 @@
-/* client_follow: tracks and reports the revision that a service instance has applied (docs/guides/services.md, "Who has
- * applied a change"). Pure; embedded in a registration.
+/* client_follow: tracks and reports the revision that a service instance has applied
+ * (docs/guides/dynamic_configuration.md, "Wait until every instance has applied a change"). Pure; embedded in a
+ * registration.
  *
  *     ABSENT --key put at revision K--> APPEARED --applied up to K--> CAUGHT_UP
  *

@@ -63,10 +63,10 @@ typedef struct {
      * of the service expired. With a positive value (at most 86,400,000), more than half is enough, even for a single
      * instance. A negative value disables it. */
     int64_t suspect_ms;
-    /* Up to 16 caches of the same client that hold the instance's configuration (docs/guides/services.md, "Who has
-     * applied a change"). The instance is registered as ready only after their callbacks have returned for all changes
-     * made before it appeared. It then reports to the cluster which revision it has applied. Destroy these caches after
-     * the service. */
+    /* Up to 16 caches of the same client that hold the instance's configuration (docs/guides/dynamic_configuration.md,
+     * "Wait until every instance has applied a change"). The instance is registered as ready only after their callbacks
+     * have returned for all changes made before it appeared. It then reports to the cluster which revision it has
+     * applied. Destroy these caches after the service. */
     quoral_cache_t *const *follows;
     size_t follows_n; /* number of caches in `follows` */
     /* Set this if the caches' callbacks only hand the work to another thread. The application then reports its progress

@@ -1,5 +1,5 @@
 /* repairs: records which members have diverged from the majority and must be resynchronized from a snapshot (OP_REPAIR;
- * docs/internals/consensus.md, "A member that differs"). This is unrelated to the repair of stores written by 0.1.0,
+ * docs/internals/consensus.md, "Diverged members"). This is unrelated to the repair of stores written by 0.1.0,
  * which is in store/migrate. Pure; functions return 0 or < 0.
  *
  * The list of repairs is replicated. The diverged member's store also gets a marker row, which is written with the

@@ -1,6 +1,6 @@
 /* restore_id: identifies the data that `quoralutl snapshot restore` loaded into a store, so that members restored from
- * different snapshots, or with different options, recognize each other (docs/internals/consensus.md, "After a
- * restore"). Pure.
+ * different snapshots, or with different options, recognize each other (docs/internals/consensus.md, "Restored
+ * members"). Pure.
  *
  * The id is a row of the store. It is therefore copied with the data when a member receives a snapshot from the leader,
  * and always describes the data that it is stored with. */

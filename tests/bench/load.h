@@ -117,7 +117,7 @@ typedef struct load_receivers_ops {
 } load_receivers_ops_t;
 
 extern const load_receivers_ops_t load_watches;     /* over gRPC */
-extern const load_receivers_ops_t load_subscribers; /* over ZeroMQ: docs/reference/protocol.md, "Events" */
+extern const load_receivers_ops_t load_subscribers; /* over ZeroMQ: docs/reference/protocol.md, "9. Events" */
 
 enum { LOAD_THROTTLE_MS = 1000 };
 /* The value of an mvccpb.Event; false when there is none. */

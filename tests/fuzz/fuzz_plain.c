@@ -1,7 +1,7 @@
 /* Fuzzes the plain change messages that programs without a client library subscribe to. Each simulated subscriber keeps
- * a copy of its keys according to the rule in docs/reference/protocol.md. The input writes keys, drops messages, disconnects and
- * reconnects subscribers, and compacts the history. After each message, a copy must equal the store at the copy's
- * revision. Once no more messages are dropped, it must reach the latest revision. */
+ * a copy of its keys according to the rule in docs/reference/protocol.md. The input writes keys, drops messages,
+ * disconnects and reconnects subscribers, and compacts the history. After each message, a copy must equal the store at
+ * the copy's revision. Once no more messages are dropped, it must reach the latest revision. */
 #include <assert.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* publisher: what goes to the publish socket of the native protocol, and when (docs/reference/protocol.md,
- * "Events"): registrations by subscription, positions, events of whole revisions, marks. Pure; one per
+ * "9. Events"): registrations by subscription, positions, events of whole revisions, marks. Pure; one per
  * native gateway, owned by its thread.
  *
  * Its events are those of one ordinary watch call on the whole key space at the gateway's own api, which

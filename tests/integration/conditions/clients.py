@@ -97,7 +97,7 @@ class Writer:
 
 
 class PlainSubscriber:
-    """A SUB socket that is connected to all members, as in docs/guides/subscribe.md. `messages` collects their frames."""
+    """A SUB socket connected to all members, as in docs/guides/subscribe.md. `messages` collects their frames."""
 
     def __init__(self, deployment, prefix):
         self.messages = []

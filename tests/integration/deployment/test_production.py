@@ -1,4 +1,4 @@
-"""Follows docs/guides/production.md on three clean Debian 12 machines. Its commands run verbatim in one shell on the first
+"""Follows docs/guides/production.md on three clean Debian 12 machines. Its commands run in one shell on the first
 machine; only the line that sets the addresses is replaced.
 
 Needs a Docker engine that lets systemd run in a container.

@@ -22,7 +22,7 @@ HOME = os.path.join(support.ROOT, "tests", "released")
 with open(os.path.join(HOME, "versions"), encoding="utf-8") as _file:
     LEVELS = {line.split()[0]: int(line.split()[2]) for line in _file if not line.startswith("#")}  # feature levels
 NAMES = list(LEVELS)  # oldest first
-# Sample name -> (version, feature level). Only clusters with lease checkpoints write format 8, so it has its own sample.
+# Sample name -> (version, feature level). Only clusters with lease checkpoints write format 8: it has its own sample.
 SAMPLES = {name: (name, level) for name, level in LEVELS.items()}
 SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]

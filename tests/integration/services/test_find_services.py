@@ -1,4 +1,4 @@
-"""Finding services without a library (docs/guides/dns.md): dig, resolvers that forward the zone, curl, Python, nginx and
+"""Discovery without a library (docs/guides/dns.md): dig, resolvers that forward the zone, curl, Python, nginx and
 Prometheus."""
 
 import http.server

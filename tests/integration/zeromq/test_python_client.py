@@ -1,4 +1,4 @@
-"""The Python client in programs of its own: installation with pip, docs/reference/python.md, the examples, fork and CURVE."""
+"""The Python client in separate programs: pip install, docs/reference/python.md, the examples, fork and CURVE."""
 
 import importlib.util
 import os

@@ -1,4 +1,4 @@
-"""Encodes and decodes the JSON value of a service instance's key (docs/guides/services.md, "Instances"). No I/O."""
+"""Encodes and decodes the JSON value of a service instance's key (docs/concepts/services.md, "Instances"). No I/O."""
 
 from __future__ import annotations
 
