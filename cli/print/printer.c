@@ -41,7 +41,7 @@ int printer_refuse(printer_t *self)
 int printer_refuse_all_but(printer_t *self, const bool can[])
 {
     const char *separator = "";
-    fputs("Warning: this command supports these values of --write-out: ", self->err);
+    fputs("Warning: --write-out for this command must be one of ", self->err);
     for (size_t i = 0; i < FORMATS; i++) {
         if (can[i]) {
             fprintf(self->err, "%s%s", separator, formats[i].format);

@@ -223,4 +223,4 @@ def test_program_builds_with_pkg_config(libraries, directory, compiler, linking)
         flags += ask("--libs", "libzmq", "jansson") + ["-lpthread"]
     run(compiler, *(["-std=c11"] if compiler == "cc" else ["-x", "c++"]), "-Wall", "-Wextra", "-Wpedantic", "-Werror",
         source, "-o", program, *flags, *os.environ.get("QUORAL_LINK", "").split())
-    assert run(program).split(" ", 1)[1] == 'endpoint "gopher://x:1": the scheme is none of tcp, ipc and http\n'
+    assert run(program).split(" ", 1)[1] == 'endpoint "gopher://x:1": the scheme must be tcp, ipc or http\n'

@@ -609,7 +609,7 @@ TEST(formats_that_cannot_say_it_refuse)
     assert_int_equal(PRINT(&printer, put, &answer), 4);
     fclose(err);
     assert_string_equal(text,
-                        "Warning: this command supports these values of --write-out: fields, json, protobuf, "
+                        "Warning: --write-out for this command must be one of fields, json, protobuf, "
                         "simple\nError: table not supported as output format\n");
     free(text);
     assert_false(printer_init(&printer, "xml", false, stdout, stderr));

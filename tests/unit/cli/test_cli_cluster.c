@@ -374,7 +374,7 @@ TEST(the_leader_is_looked_for)
     assert_int_equal(calls(2), 0); /* not asked once the leader is found */
     expect("move-leader 3 -w json", 0, "{}\n", "");
     expect("move-leader 3 -w table", 4, "",
-           "Warning: this command supports these values of --write-out: json, protobuf, simple\nError: table not "
+           "Warning: --write-out for this command must be one of json, protobuf, simple\nError: table not "
            "supported as output format\n");
     stop_servers();
 }
@@ -447,7 +447,7 @@ TEST(a_member_is_added_with_its_environment)
            "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
            "");
     expect("member add two --peer-urls=http://c:3 -w fields", 4, "",
-           "Warning: this command supports these values of --write-out: json, protobuf, simple\nError: fields not "
+           "Warning: --write-out for this command must be one of json, protobuf, simple\nError: fields not "
            "supported as output format\n");
     assert_int_equal(calls(0), 2);
     stop_servers();
