@@ -1,5 +1,5 @@
-/* applied: waits until every instance of a service has applied a change (docs/guides/services.md). Used by --applied-by
- * and by
+/* applied: waits until every instance of a service has applied a change (docs/guides/dynamic_configuration.md). Used by
+ * --applied-by and by
  * `service applied`. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* instance_set: tracks the instances of one service from the changes to its keys (docs/guides/services.md). Pure; one
+/* instance_set: tracks the instances of one service from the changes to its keys (docs/concepts/services.md). Pure; one
  * owner.
  *
  * A network fault can expire every lease within one TTL while the programs keep working. So when at least three

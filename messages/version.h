@@ -5,7 +5,7 @@
 #define QUORAL_VERSION "0.8.1"
 
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
- * new belongs to a level and is used only once every member has it: docs/guides/upgrading.md, which lists the
+ * new belongs to a level and is used only once every member has it: docs/reference/versions.md, which lists the
  * levels. */
 #define FEATURE_LEVEL 7
 

@@ -1,6 +1,6 @@
 /* quoral/discovery.h: service discovery.
  *
- * See docs/guides/services.md for the life cycle of instances and the guarantees. */
+ * See docs/concepts/services.md for the life cycle of instances and the guarantees. */
 #pragma once
 
 #include "service.h"

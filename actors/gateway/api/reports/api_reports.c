@@ -1,6 +1,6 @@
-/* Native/Report and Native/Applied (docs/guides/services.md). Instances of a service report the revisions that they
- * have applied, and a client waits until all of them have reported a given revision. The lease actor collects the
- * reports from all members.
+/* Native/Report and Native/Applied (docs/guides/dynamic_configuration.md). Instances of a service report the revisions
+ * that they have applied, and a client waits until all of them have reported a given revision. The lease actor collects
+ * the reports from all members.
  *
  * The instances come from one linearizable read, whose revision is at least the requested one. An instance that
  * registers later starts from newer data, as registration guarantees, so the call need not wait for it.

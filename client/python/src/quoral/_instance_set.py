@@ -1,4 +1,4 @@
-"""Tracks the instances of one service from the changes to its keys (docs/guides/services.md). No I/O.
+"""Tracks the instances of one service from the changes to its keys (docs/concepts/services.md). No I/O.
 
 A network fault can expire every lease within one TTL while the programs keep working. So when at least three instances,
 and more than half of the ready ones, expire within one TTL, they stay as suspects. For an instance with an explicit

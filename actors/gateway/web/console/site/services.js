@@ -1,5 +1,5 @@
 /* services: the page that lists service instances, their leases' remaining time and recent events
- * (docs/guides/services.md). */
+ * (docs/concepts/services.md). */
 
 import {call, get, history, isTransient, link, put, range} from './api.js';
 import {fromText, plain, prefixEnd, toText} from './bytes.js';
