@@ -22,7 +22,8 @@ void refusals_add(refusals_t *self, const refusal_t *refusal, uint64_t now_us)
 void refusals_flush(refusals_t *self, outbox_t *out)
 {
     for (size_t i = 0; i < self->waiting; i++) {
-        outbox_log(out, LEVEL_WARN, "refused an unauthorized request",
+        /* The manual documents this text, and operators match it to audit denied requests. */
+        outbox_log(out, LEVEL_WARN, "refused a call that its user may not make",
                    LOG_FIELDS(log_json(NULL, slice_str(self->lines[i]))));
         free(self->lines[i]);
     }
