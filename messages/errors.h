@@ -117,7 +117,7 @@ typedef enum {
     X(PASSWORD_TOO_LONG,    GRPC_UNKNOWN,             "bcrypt: password length exceeds 72 bytes") \
     X(PASSWORD_WITH_NUL,    GRPC_INVALID_ARGUMENT,    "quoral: a password cannot contain a NUL byte") \
     X(LEASE_UNBOUND,        GRPC_FAILED_PRECONDITION, \
-      "quoral: no key is bound to this lease: only who holds one reports") \
+      "quoral: no key is bound to this lease: report with the lease of the instance's key") \
     X(NO_SERVICE,           GRPC_INVALID_ARGUMENT,    "quoral: this cannot be the name of a service") \
     X(APPLIED_RESPONSE_TOO_LARGE, GRPC_UNKNOWN, /* clients take RESOURCE_EXHAUSTED for a refusal */ \
       "quoral: the write was applied, but its response is larger than --max-response-bytes") \

@@ -77,7 +77,7 @@ static char *check_initial_member(const bootstrap_t *bootstrap, const join_answe
     if (is_removed) {
         return xstrdup(is_added ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY);
     }
-    return is_added ? xasprintf("this member was added to a running cluster with ID %" PRIx64
+    return is_added ? xasprintf("this member was added to a running cluster as member %" PRIx64
                                 ": " REJOIN_START,
                                 added_id)
                     : NULL;

@@ -17,7 +17,7 @@ def main(endpoints: str) -> None:
         for line in sys.stdin:
             worker = workers.choose()
             if worker is None:
-                print("nobody is there")
+                print("no worker is available")
                 continue
             with zmq.Context.instance().socket(zmq.REQ) as request:
                 request.connect(worker.address)

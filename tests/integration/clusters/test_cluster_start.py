@@ -123,7 +123,7 @@ def test_removed_member_is_told_each_step_of_rejoining(new_cluster):
     change(cluster, "MemberAdd", rpc.MemberAddRequest(peerURLs=[new.peer_url]))
     new.extra = cluster.flags(new, "%s,m3=%s" % (initial, new.peer_url), "new")
     new.start(wait=False)
-    ends(new, "this member was added to a running cluster", code=1)
+    ends(new, "this member was added to a running cluster as member ", code=1)
     new.extra.append("--initial-cluster-state=existing")
     new.start()
 
