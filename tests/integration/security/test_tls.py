@@ -313,6 +313,7 @@ Authentication Enabled
 OK
 Error: etcdserver: permission denied
 Role app updated
+Role app updated
 /app/greeting
 hello
 Authentication Disabled
