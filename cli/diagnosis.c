@@ -9,6 +9,7 @@
 #include "cli/leader.h"
 #include "cli/product.h"
 #include "cli/zmq_port.h"
+#include "client/grpc/grpc_sniff.h"
 
 #define ANSWER_MS 500 /* a healthy member answers from memory */
 
@@ -38,6 +39,22 @@ static void print_remedy(const cli_t *cli, const char *reason)
     }
 }
 
+/* Names the member's ZeroMQ port that a gRPC connection has reached, or returns NULL. A port with CURVE may close the
+ * connection before its greeting arrives. */
+static const char *name_zmq_port(const grpc_trouble_t *trouble)
+{
+    if (!trouble->is_zmtp && strstr(trouble->reason, "without an answer") == NULL) {
+        return NULL;
+    }
+    switch (zmq_port_kind(trouble->endpoint)) {
+    case CLIENT_PORT_PEER: return "peer port";
+    case CLIENT_PORT_NATIVE: return "ZeroMQ port";
+    case CLIENT_PORT_PUBLISHER: return "publish port";
+    case CLIENT_PORT_ENCRYPTED: return "ZeroMQ or peer port that requires CURVE keys";
+    default: return NULL;
+    }
+}
+
 void diagnosis_print(void *arg, const grpc_client_t *client)
 {
     cli_t *cli = arg;
@@ -47,10 +64,11 @@ void diagnosis_print(void *arg, const grpc_client_t *client)
         if (!grpc_client_trouble(client, i, &trouble)) {
             continue;
         }
-        const char *port = trouble.is_zmtp ? zmq_port_name(trouble.endpoint) : NULL;
+        const char *port = name_zmq_port(&trouble);
         if (port != NULL) {
-            fprintf(cli->err, "Warning: %s: answers, but it is a %s port\n", trouble.endpoint,
-                    port);
+            fprintf(cli->err,
+                    "Warning: %s: answers, but it is a %s; use the client port (default 2379)\n",
+                    trouble.endpoint, port);
         } else {
             fprintf(cli->err, "Warning: %s: %s", trouble.endpoint, trouble.reason);
             print_remedy(cli, trouble.reason);
@@ -61,7 +79,7 @@ void diagnosis_print(void *arg, const grpc_client_t *client)
 
 /* Describes what is at the address, or returns NULL if it may be a ZeroMQ request port. The text is static or belongs
  * to `client`. */
-static const char *describe_port(const grpc_client_t *client, const char *port,
+static const char *describe_port(const grpc_client_t *client, client_port_kind_t port,
                                  bool *is_wrong_port_p)
 {
     grpc_trouble_t trouble;
@@ -70,21 +88,27 @@ static const char *describe_port(const grpc_client_t *client, const char *port,
     if (!has_trouble) {
         return "answers, but it is a client port; pass it with --endpoints instead";
     }
+    if (strcmp(trouble.reason, grpc_sniff_reason(GRPC_PROTOCOL_TLS)) == 0) {
+        return "answers, but only with TLS; if it is a client port, pass it with --endpoints "
+               "instead";
+    }
     if (!trouble.is_zmtp) {
         return trouble.reason;
     }
-    if (port != NULL && strcmp(port, "publish") == 0) {
-        return "answers, but it is a publish port";
+    if (port == CLIENT_PORT_PUBLISHER) {
+        return "answers, but it is a publish port; use the ZeroMQ request port (default 2381)";
     }
-    return port != NULL && strcmp(port, "peer") == 0 ? "answers, but it is a peer port" : NULL;
+    return port == CLIENT_PORT_PEER
+               ? "answers, but it is a peer port; use the ZeroMQ request port (default 2381)"
+               : NULL;
 }
 
 /* Probes with gRPC to identify other kinds of port. It skips a ZeroMQ request port, which would count the probe as a
- * refused connection and trigger an alert. */
+ * refused connection and trigger an alert, and a port with CURVE, for which libquoral reports the cause. */
 static native_diagnosis_t probe_native(cli_t *cli, const char *address)
 {
-    const char *port = zmq_port_name(address);
-    if (port != NULL && strcmp(port, "native") == 0) {
+    client_port_kind_t port = zmq_port_kind(address);
+    if (port == CLIENT_PORT_NATIVE || port == CLIENT_PORT_ENCRYPTED) {
         return NATIVE_MAY_ANSWER;
     }
     grpc_client_t *client = product_connect(NULL, address, ANSWER_MS);

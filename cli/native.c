@@ -258,6 +258,16 @@ static void on_log(void *arg, const char *line)
     const cli_t *cli = arg;
     fprintf(cli->err, "%s\n", line);
     hint_login_if_needed(cli->err, line);
+    if (cli->native_tls_failed && strstr(line, "not connected") != NULL) {
+        fprintf(cli->err, "Warning: that address is only a fallback, because %s\n", TLS_FAILED);
+    }
+}
+
+const char *native_result_text(const cli_t *cli, const quoral_result_t *result)
+{
+    const char *text = quoral_result_text(result);
+    bool is_unreachable = strstr(text, "no member could be reached") != NULL;
+    return cli->native_tls_failed && is_unreachable ? TLS_FAILED : text;
 }
 
 /* --user. What goes on without a member logs in when there is one. 0 or an exit code. */
@@ -281,7 +291,7 @@ static int log_in(cli_t *cli, quoral_client_t *client, native_talk_t talk)
         if (code == QUORAL_DEADLINE_EXCEEDED) {
             diagnosis_print_native(cli, cli->native_endpoints);
         }
-        exit_code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", quoral_result_text(result));
+        exit_code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", native_result_text(cli, result));
     }
     quoral_result_destroy(&result);
     return exit_code;
@@ -348,9 +358,6 @@ quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key
         return result;
     }
     native_diagnosis_t trouble = diagnosis_print_native(cli, cli->native_endpoints);
-    if (trouble != NATIVE_MAY_ANSWER && cli->native_tls_failed) {
-        fprintf(cli->err, "Warning: that address is only a fallback, because %s\n", TLS_FAILED);
-    }
     if (trouble != NATIVE_MAY_ANSWER && cli->native_is_learnt) {
         fprintf(cli->err,
                 "Warning: the members reported these addresses; if their ports are mapped to "

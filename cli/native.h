@@ -19,5 +19,9 @@ typedef enum {
 quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key,
                             const quoral_get_options_t *options);
 
+/* Returns the error of a failed request. If the default address was tried only because TLS failed at the user's
+ * endpoints, and it is unreachable too, the error is the TLS failure. */
+const char *native_result_text(const cli_t *cli, const quoral_result_t *result);
+
 /* cli_configure, then a client by these flags. NULL: *code_p is the exit code, the error is printed. */
 quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p);

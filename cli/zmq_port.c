@@ -9,11 +9,11 @@
 
 #define ANSWER_MS 500
 
-const char *zmq_port_name(const char *endpoint)
+client_port_kind_t zmq_port_kind(const char *endpoint)
 {
     grpc_endpoint_t parsed;
     if (grpc_endpoint_parse(endpoint, &parsed) != 0) {
-        return NULL;
+        return CLIENT_PORT_UNKNOWN;
     }
     bool is_ipv6 = !parsed.unix_socket && strchr(parsed.host, ':') != NULL;
     char *address = parsed.unix_socket ? xasprintf("ipc://%s", parsed.path)
@@ -22,8 +22,5 @@ const char *zmq_port_name(const char *endpoint)
     client_port_kind_t kind = client_port_identify(address, ANSWER_MS);
     free(address);
     grpc_endpoint_deinit(&parsed);
-    return kind == CLIENT_PORT_PEER        ? "peer"
-           : kind == CLIENT_PORT_NATIVE    ? "native"
-           : kind == CLIENT_PORT_PUBLISHER ? "publish"
-                                           : NULL;
+    return kind;
 }

@@ -1,6 +1,8 @@
 /* zmq_port: identifies a Quoral ZeroMQ port that the user has mistaken for a gRPC port. Connects to it. */
 #pragma once
 
-/* Returns "peer", "native" or "publish", or NULL if the port cannot be identified, for example because it uses CURVE.
- * `endpoint` has the syntax of grpc_endpoint_parse. */
-const char *zmq_port_name(const char *endpoint);
+#include "client/native/client_port.h"
+
+/* Returns the kind of port. All ports with CURVE look alike: CLIENT_PORT_ENCRYPTED. `endpoint` has the syntax of
+ * grpc_endpoint_parse. */
+client_port_kind_t zmq_port_kind(const char *endpoint);

@@ -254,9 +254,11 @@ static const command_t command_save = {
     .arguments = "FILE",
     .summary = "Saves a backup of the store to a snapshot file",
     .text =
-        "Saves a backup of the store to a snapshot file in etcd's format. --endpoints must name\n"
-        "exactly one member. If FILE is -, the snapshot is written to standard output.\n\n"
-        "  snapshot save backup.db",
+        "Saves a backup of the store to a snapshot file in etcd's format. If FILE is -, the\n"
+        "snapshot is written to standard output. With authentication, you need the role root.\n\n"
+        "Name exactly one member with --endpoints. If you have exported ETCDCTL_ENDPOINTS or\n"
+        "QUORALCTL_ENDPOINTS, override that variable instead:\n\n"
+        "  ETCDCTL_ENDPOINTS=10.0.0.1:2379 quoralctl snapshot save backup.db",
     .run = run_save,
 };
 

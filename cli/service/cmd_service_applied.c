@@ -47,7 +47,7 @@ static int check_reachable(cli_t *cli, quoral_client_t *client, const char *serv
     free(prefix);
     int code = quoral_result_is_ok(result)
                    ? EXIT_DONE
-                   : cli_fail(cli, EXIT_ERROR, "%s", quoral_result_text(result));
+                   : cli_fail(cli, EXIT_ERROR, "%s", native_result_text(cli, result));
     quoral_result_destroy(&result);
     return code;
 }

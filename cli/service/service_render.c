@@ -300,7 +300,7 @@ static int wait_for(renderer_t *self, const rendered_service_t *service, const c
     free(prefix);
     int code = EXIT_DONE;
     if (!quoral_result_is_ok(first)) {
-        code = cli_fail(self->cli, EXIT_ERROR, "%s", quoral_result_text(first));
+        code = cli_fail(self->cli, EXIT_ERROR, "%s", native_result_text(self->cli, first));
     } else if (!quoral_discovery_wait(service->discovery, quoral_result_revision(first),
                                       (uint32_t)cli_command_timeout_ms(self->cli))) {
         code = cli_fail(self->cli, EXIT_BAD_CONNECTION, "%s", quoral_error());

@@ -12,6 +12,7 @@
 
 #include "base/clock_shell.h"
 #include "base/deadline.h"
+#include "base/xalloc.h"
 
 #define READ_BYTES       65536
 #define WRITE_BYTES      65536
@@ -62,23 +63,26 @@ static void hang_up(grpc_connection_t *self)
 void grpc_connection_deinit(grpc_connection_t *self)
 {
     hang_up(self);
+    free(self->trouble);
+    self->trouble = NULL;
     grpc_endpoint_deinit(&self->endpoint);
 }
 
 static void disconnect(grpc_connection_t *self, const char *reason)
 {
-    char copy[GRPC_REASON_BYTES]; /* it may be self->broken */
-    snprintf(copy, sizeof copy, "%s", reason);
+    char *copy = xstrdup(reason); /* it may be self->broken */
     hang_up(self);
     self->state = GRPC_DISCONNECTED;
     self->broken[0] = 0;
     self->cfg->on_lost(self->cfg->arg, self, copy);
+    free(copy);
 }
 
 /* strerror's texts begin with a capital letter, which they do not need behind an address. */
 static void note_trouble(grpc_connection_t *self, const char *reason)
 {
-    snprintf(self->trouble, sizeof self->trouble, "%s", reason);
+    free(self->trouble);
+    self->trouble = xstrdup(reason);
     if (self->trouble[0] != 0 && islower((unsigned char)self->trouble[1])) {
         self->trouble[0] = (char)tolower((unsigned char)self->trouble[0]);
     }
@@ -138,8 +142,7 @@ static void lose_mute(grpc_connection_t *self)
 /* Certificates do not become right by trying again; a server whose own files are damaged gets others. */
 static void lose_tls(grpc_connection_t *self)
 {
-    char reason[GRPC_REASON_BYTES];
-    snprintf(reason, sizeof reason, "%s", tls_session_error(self->tls));
+    char *reason = xstrdup(tls_session_error(self->tls)); /* outlives the session */
     if (self->state == GRPC_CONNECTED) {
         lose(self, reason);
     } else if (self->state == GRPC_SECURING && strstr(reason, "does not look like") != NULL) {
@@ -149,6 +152,7 @@ static void lose_tls(grpc_connection_t *self)
         self->is_hopeless = strstr(reason, "internal error") == NULL;
         self->is_refused = self->is_hopeless;
     }
+    free(reason);
 }
 
 static bool has_tls(const grpc_connection_t *self)
@@ -266,7 +270,8 @@ static bool take_text(grpc_connection_t *self, slice_t text)
     if (self->state == GRPC_HANDSHAKE && grpc_session_ready(self->session)) {
         self->state = GRPC_CONNECTED;
         self->failures = 0;
-        self->trouble[0] = 0;
+        free(self->trouble);
+        self->trouble = NULL;
         self->stranger = GRPC_PROTOCOL_EXPECTED;
     }
     return true;
@@ -412,7 +417,7 @@ static const char *why_no_answer(const grpc_connection_t *self)
 
 const char *grpc_connection_trouble(const grpc_connection_t *self)
 {
-    if (self->trouble[0] != 0) {
+    if (self->trouble != NULL) {
         return self->trouble;
     }
     return is_dialling(self) ? why_no_answer(self) : NULL;

@@ -46,12 +46,12 @@ struct grpc_connection {
     int64_t retry_at_ms;
     unsigned failures; /* attempts that failed in a row */
     int64_t failing_since_ms;
-    char trouble[GRPC_REASON_BYTES]; /* of the last one of them */
-    bool is_refused;                 /* nobody listens, or it is hopeless */
-    bool is_hopeless;                /* trying again changes nothing */
-    grpc_protocol_t stranger;        /* who it was that answered */
-    bool is_mute;                    /* it closed the last connection without a word */
-    tls_session_t *tls;              /* NULL: plain text */
+    char *trouble;    /* why the last one failed, or NULL; TLS errors can be of any length */
+    bool is_refused;  /* nobody listens, or it is hopeless */
+    bool is_hopeless; /* trying again changes nothing */
+    grpc_protocol_t stranger; /* who it was that answered */
+    bool is_mute;             /* it closed the last connection without a word */
+    tls_session_t *tls;       /* NULL: plain text */
     grpc_session_t *session;
     byte_queue_t out; /* of the session; with TLS it goes on from here into `tls` */
     int64_t heard_at_ms;

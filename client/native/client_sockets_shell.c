@@ -142,7 +142,7 @@ static const char *events_trouble(uint16_t event)
     case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH: return key_refused;
     case ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL:
     case ZMQ_EVENT_HANDSHAKE_FAILED_PROTOCOL:
-        return "no agreement on security, or another kind of port";
+        return "ZeroMQ handshake failed: check the pub/sub port and the CURVE keys";
     case ZMQ_EVENT_DISCONNECTED: return "connection lost";
     default: return connect_trouble(event);
     }
@@ -155,14 +155,15 @@ static const char *failure_at(const client_sockets_t *self, client_port_kind_t k
 {
     bool has_keys = self->server_key[0];
     if (kind == CLIENT_PORT_ENCRYPTED) {
-        return has_keys ? "no agreement on security: the server has a different CURVE key, or this "
-                          "is another kind of port"
-                        : "no agreement on security: the server requires CURVE keys, and this "
-                          "client has none (set QUORAL_CREDENTIALS to its credentials directory)";
+        return has_keys
+                   ? "CURVE handshake failed: check that this is the ZeroMQ request port (by "
+                     "default, client port + 2) and that the credentials belong to this cluster"
+                   : "CURVE handshake failed: the server requires CURVE keys, and this "
+                     "client has none (set QUORAL_CREDENTIALS to its credentials directory)";
     }
     bool takes_all = kind == CLIENT_PORT_NATIVE || self->look.port.port.is_ready;
     return takes_all && has_keys
-               ? "no agreement on security: this client has CURVE keys, and the server has none"
+               ? "CURVE handshake failed: this client has CURVE keys, and the server has none"
                : "connection lost";
 }
 

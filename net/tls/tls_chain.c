@@ -35,6 +35,19 @@ static const tls_verdict_t accepted = {.code = X509_V_OK};
 
 /* ---- messages ---- */
 
+/* Appends the common name in quotes, or the whole subject if there is none. */
+static void write_name(buf_t *out, const X509 *certificate)
+{
+    buf_t name = {0};
+    char whole[256];
+    if (!tls_common_name(certificate, &name) &&
+        X509_NAME_oneline(X509_get_subject_name(certificate), whole, sizeof whole)) {
+        buf_text(&name, whole);
+    }
+    buf_go_quoted(out, buf_slice(&name));
+    buf_deinit(&name);
+}
+
 /* Appends `CA certificate "name"`, or "it" for the leaf. */
 static void write_subject(buf_t *out, const chain_search_t *self, const X509 *certificate)
 {
@@ -42,15 +55,8 @@ static void write_subject(buf_t *out, const chain_search_t *self, const X509 *ce
         buf_text(out, "it");
         return;
     }
-    buf_t name = {0};
-    char whole[256];
-    if (!tls_common_name(certificate, &name) &&
-        X509_NAME_oneline(X509_get_subject_name(certificate), whole, sizeof whole)) {
-        buf_text(&name, whole);
-    }
     buf_text(out, "CA certificate ");
-    buf_go_quoted(out, buf_slice(&name));
-    buf_deinit(&name);
+    write_name(out, certificate);
 }
 
 /* "x509: <summary>: <the certificate> <detail>". The summary is Go's text where Go has one. */
@@ -385,19 +391,23 @@ static bool is_in_chain(const chain_search_t *self, const X509 *candidate)
     return false;
 }
 
-static tls_verdict_t check_signature(const chain_search_t *self, X509 *child, const X509 *issuer)
+static tls_verdict_t check_signature(X509 *child, const X509 *issuer)
 {
-    return X509_verify(child, X509_get0_pubkey(issuer)) == 1
-               ? accepted
-               : refuse(self, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY,
-                        "certificate signed by unknown authority", issuer,
-                        "has the issuer's name, but its key does not match the signature");
+    if (X509_verify(child, X509_get0_pubkey(issuer)) == 1) {
+        return accepted;
+    }
+    buf_t text = {0};
+    buf_text(&text, "x509: certificate signed by unknown authority: "
+                    "signed by a different CA with the same name, ");
+    write_name(&text, issuer);
+    return (tls_verdict_t){.code = X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY,
+                           .text = buf_take_text(&text)};
 }
 
 static bool is_valid_issuer(chain_search_t *self, X509 *child, const X509 *issuer, bool is_trusted)
 {
     return passes(self, check_key_type(self, issuer), WRONG_ISSUER) &&
-           passes(self, check_signature(self, child, issuer), WRONG_ISSUER) &&
+           passes(self, check_signature(child, issuer), WRONG_ISSUER) &&
            passes(self, check_signature_algorithm(self, child), INVALID_ISSUER) &&
            passes(self, check_validity(self, issuer), INVALID_ISSUER) &&
            (!is_trusted || passes(self, check_syntax(self, issuer), INVALID_ISSUER)) &&

@@ -128,7 +128,8 @@ def test_endpoint_that_can_never_work_fails_early(quoralctl, endpoint, reason):
 def test_wrong_port_of_a_member_is_identified(quoralctl, member, kind):
     endpoint = port_of(member, kind)
     quoralctl.gives_up("--endpoints", endpoint, "get", "a", last=LAST,
-                       err="Warning: %s: answers, but it is a %s port" % (endpoint, kind))
+                       err="Warning: %s: answers, but it is a %s port; use the client port (default 2379)" % (
+                           endpoint, kind.replace("native", "ZeroMQ")))
 
 
 def test_dial_timeout_limits_the_wait_for_a_missing_server(quoralctl):

@@ -1,14 +1,17 @@
 """What users are told when authentication or TLS is not set up as a command needs it."""
 
 import os
+import re
 import subprocess
 import sys
 
 import pytest
 
 from harness import support
+from harness.certificates import Authority
 from harness.client import Client, Ctl
 from harness.contents import auth, call_auth
+from harness.program import Program
 
 pytestmark = pytest.mark.xdist_group("secured_messages")
 
@@ -68,6 +71,87 @@ def test_endpoints_from_the_environment_fall_back_after_a_tls_failure(network, b
     other = new_cluster(secured=["/services/"], size=1)
     os.environ["ETCDCTL_ENDPOINTS"] = other.members[0].url
     done = list_without_certificate(build, other)
-    assert done.returncode != 0 and "only a fallback, because the TLS handshake with the members failed" in done.stderr
+    assert done.returncode == 1
+    assert done.stderr.splitlines()[-1].startswith("Error: the TLS handshake with the members failed")
+    watch = support.spawn([build.ctl, "service", "watch", "resize"], stderr=subprocess.PIPE, text=True)
+    with watch.stderr:
+        assert any("only a fallback, because the TLS handshake" in line for line in watch.stderr)
+        watch.kill()
     new_member("--listen-native-urls=tcp://127.0.0.1:2381")
     assert list_without_certificate(build, other, "--command-timeout=%ds" % support.PATIENCE_S).returncode == 0
+
+
+def run_ctl(build, *words):
+    return subprocess.run([build.ctl, *words], capture_output=True, text=True, check=False).stderr
+
+
+@pytest.fixture(scope="module")
+def foreign(build, tmp_path_factory):
+    """The credentials of a client of another cluster."""
+    directory = tmp_path_factory.mktemp("foreign")
+    subprocess.run([build.utl, "certificates", "--dir=%s" % directory, "m=127.0.0.1", "--clients=app"], check=True,
+                   stdout=subprocess.DEVNULL)
+    return str(directory / "app")
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_a_curve_port_is_not_a_client_port(build, secured, scheme):
+    printed = run_ctl(build, "get", "a", "--endpoints=" + secured.native.replace("tcp", scheme),
+                      "--command-timeout=2s")
+    assert "that requires CURVE keys; use the client port" in printed
+
+
+def test_a_tls_port_is_not_a_zeromq_port(build, secured):
+    printed = run_ctl(build, "service", "list", "--native-endpoints=" + secured.members[0].target)
+    assert "if it is a client port, pass it with --endpoints" in printed
+
+
+def test_curve_keys_of_another_cluster(build, secured, foreign, quoral):
+    printed = run_ctl(build, "service", "list", "--native-endpoints=" + secured.native, "--credentials=" + foreign,
+                      "--command-timeout=2s")
+    assert "credentials belong to this cluster" in printed and "without an answer" not in printed
+    with quoral.Client(secured.native, 1, credentials=foreign) as client:
+        with pytest.raises(quoral.Error, match="CURVE handshake failed: .*credentials belong to this cluster"):
+            client.get("a")
+
+
+def test_certificates_of_another_cluster(build, secured, foreign):
+    printed = run_ctl(build, "get", "a", "--endpoints=" + secured.members[0].url, "--credentials=" + foreign)
+    assert 'signed by a different CA with the same name, "Quoral authority" (check that' in printed
+
+
+def test_a_long_tls_error_is_complete(build, new_member, directory):
+    names = ["member-%d.quoral.example.svc.cluster.local" % i for i in range(20)]
+    authority = Authority(directory, "ca")
+    pair = authority.issue("m", ",".join("DNS:" + name for name in names))
+    member = new_member("--cert-file=" + pair.cert, "--key-file=" + pair.key, "--peer-auto-tls", start=False)
+    member.url_scheme = "https"
+    member.start(wait=False).wait_for_log("serving client traffic")
+    printed = run_ctl(build, "get", "a", "--endpoints=https://localhost:%d" % member.client_port,
+                      "--cacert=" + authority.cert)
+    assert names[-1] in printed and ", not localhost (use an endpoint" in printed
+
+
+def test_python_explains_a_missing_login_in_a_note(build, new_member, quoral):
+    member = new_member(zeromq=True)
+    for words in (("user", "add", "root", "--no-password"), ("auth", "enable")):
+        assert Ctl(build.ctl, member).run(*words).returncode == 0
+    with quoral.Client(member.native, support.PATIENCE_S) as client, pytest.raises(quoral.Error) as raised:
+        client.get("a")
+    assert str(raised.value) == raised.value.text == "etcdserver: user name is empty"
+    assert "call login()" in raised.value.__notes__[0]
+
+
+def test_the_manual_fills_a_gap_with_credentials(secured):
+    with open(os.path.join(support.ROOT, "docs", "guides", "subscribe.md"), encoding="utf-8") as page:
+        text = page.read()
+    subscriber, certificate = re.findall(r"```py\n(.*?)```", text, re.S)
+    local_copy = re.findall(r"```python\n(.*?)```", text, re.S)[-1]
+    source = certificate + re.sub(r"changes = zmq.*\n", subscriber.partition("changes.connect")[0], local_copy)
+    member, own = secured.members[0], secured.credentials("app")
+    for printed, actual in (("tcp://127.0.0.1:2382", member.publish), ("http://127.0.0.1:2379", member.url),
+                            ("/config", "/services"), ("certificates/alice", own),
+                            ('"server"', '"%s/native-server"' % own), ('"worker', '"%s/native' % own)):
+        source = source.replace(printed, actual)
+    secured.administer("put", "/services/earlier", "missed")
+    Program(sys.executable, "-c", source).expect("/services/earlier.*missed")

@@ -589,7 +589,7 @@ def test_libquoral_reports_why_it_is_refused(build, side):
     if not alice.put():
         support.fail("an allowed key is not served: " + alice.text)
     Cluster.wait("another key is refused", lambda: carol.is_refused("refuses this client's key"), ALLOWED_S)
-    Cluster.wait("who has none is refused", lambda: plain.is_refused("no agreement on security"), ALLOWED_S)
+    Cluster.wait("who has none is refused", lambda: plain.is_refused("CURVE handshake failed"), ALLOWED_S)
     side.keys.allow("carol")
     Cluster.wait("the new key is served", carol.put, ALLOWED_S)
     side.keys.revoke("carol")
@@ -676,8 +676,8 @@ def test_quoralctl_service_commands_under_curve(build, side):
     refused = "the server refuses this client's key"
     for arguments in (["list"], ["list", "web"], ["drain", "web", "one"], ["deregister", "web", "one"]):
         ctl.refuse(carol, refused, *arguments)
-    ctl.refuse(plain, "no agreement on security", "list")
-    ctl.refuse(ctl.paths("alice", server="bob"), "no agreement on security", "list")
+    ctl.refuse(plain, "CURVE handshake failed", "list")
+    ctl.refuse(ctl.paths("alice", server="bob"), "CURVE handshake failed", "list")
     watch = ctl.start(alice, "watch", "web")
     watch.expect("^fresh at")
     late = ctl.start(carol, "register", "--name=web", "--addr=tcp://w:2", "--instance=late", "--ttl=600")

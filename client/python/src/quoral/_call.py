@@ -12,6 +12,7 @@ FLIGHT_MAX = 4096  # the server's limit on concurrent calls
 OWN_SHARE = 16  # 1/OWN_SHARE of the concurrent calls is reserved for the library's own calls
 REPEAT_FIRST, REPEAT_MAX = 0.05, 1.0  # backoff before retrying a rejected read; doubles
 NO_USER_TEXT = "etcdserver: user name is empty"
+NO_USER_NOTE = "Authentication is enabled: call login(), or pass credentials= to the client."
 LOGIN_TEXTS = (NO_USER_TEXT, "etcdserver: invalid auth token", "etcdserver: revision of auth store is old")
 DENIED_TEXT = "etcdserver: permission denied"  # the lock and election services send it with the code UNKNOWN
 AUTH_DISABLED_TEXT = "etcdserver: authentication is not enabled"

@@ -12,7 +12,8 @@ from collections import deque
 from typing import Deque, List, NamedTuple, Optional, Sequence, Tuple
 
 from . import _native
-from ._call import FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, AUTH_DISABLED_TEXT, Call, Calls, may_be_done
+from ._call import (AUTH_DISABLED_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE, NO_USER_TEXT, Call, Calls,
+                    may_be_done)
 from ._upload import Upload
 from .errors import Code, Error
 
@@ -105,6 +106,8 @@ class Session:
     def _fail(call: Call, code: Code, text: str, maybe: bool, now: float) -> None:
         """Completes a call with an error. It must already have been removed from `calls`."""
         call.error = Error(code, text, maybe)
+        if text == NO_USER_TEXT:  # Programs compare the message. Tracebacks show notes since Python 3.11.
+            call.error.__notes__ = [NO_USER_NOTE]
         call.on_done(call, now)
 
     def broken(self, link: int, reason: str, now: float) -> None:

@@ -19,14 +19,20 @@ CONNECT_TIMEOUT_MS = 5000
 
 CONNECTED, DISCONNECTED = int(zmq.EVENT_CONNECTED), int(zmq.EVENT_DISCONNECTED)
 HANDSHAKE_SUCCEEDED = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
+PUBLISH_HANDSHAKE_FAILED = "ZeroMQ handshake failed: check the pub/sub port and the CURVE keys"
+CHECK_PORT = "check that this is the ZeroMQ request port (by default, client port + 2)"
+FAILED_WITH_KEYS = ("CURVE handshake failed: " + CHECK_PORT + ", that the member has CURVE keys, and that the "
+                    "credentials belong to this cluster")
+FAILED_WITHOUT_KEYS = ("ZeroMQ handshake failed: " + CHECK_PORT + "; if the member has CURVE keys, pass credentials= "
+                       "or set QUORAL_CREDENTIALS")
 REASONS = {
     int(zmq.EVENT_CLOSED): "cannot connect: refused, or unreachable (a member with TLS opens its ZeroMQ ports only if "
                            "it has CURVE keys)",
     int(zmq.EVENT_CONNECT_RETRIED): "cannot connect: the host name does not resolve, or the process is out of file "
                                     "descriptors",
     DISCONNECTED: "connection lost",
-    int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL): "no agreement on security, or another kind of port",
-    int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL): "no agreement on security, or another kind of port",
+    int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL): PUBLISH_HANDSHAKE_FAILED,
+    int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL): PUBLISH_HANDSHAKE_FAILED,
     int(zmq.EVENT_HANDSHAKE_FAILED_AUTH): "the server refuses this client's key: it is not in the member's "
                                           "--native-curve-allowed-keys",
 }
@@ -194,19 +200,14 @@ class Sockets:
         return more
 
     def _receive_monitor_events(self, session: Session, feeds: Feeds, now: float) -> None:
-        hint = ("; the member may have no CURVE keys, or another server key" if self.keys
-                else "; if the member has CURVE keys, pass credentials= or set QUORAL_CREDENTIALS")
         while self.requests:
             event = self.requests.monitor_event()
             if not event:
                 break
             if event in PROGRESS:
                 session.note_progress(self.requests.number, PROGRESS[event])
-            elif event == DISCONNECTED and not session.member:
-                session.broken(self.requests.number, "connected, but it closes the connection: another kind of port, "
-                                                     "or no agreement on security" + hint, now)
-            elif event in HANDSHAKE_FAILED:
-                session.broken(self.requests.number, REASONS[event] + hint, now)
+            elif event in HANDSHAKE_FAILED or (event == DISCONNECTED and not session.member):
+                session.broken(self.requests.number, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS, now)
             else:
                 session.broken(self.requests.number, REASONS.get(event, "connection lost"), now)
         while self.events:

@@ -237,11 +237,12 @@ TEST(a_client_says_why_it_has_no_connection)
          "connected, but it is a member's pub/sub port, which does not accept requests"},
         {ZMQ_PULL, NULL, none, "connected, but it is a different type of ZeroMQ socket"},
         {ZMQ_ROUTER, secret, none,
-         "no agreement on security: the server requires CURVE keys, and this client has none"},
+         "CURVE handshake failed: the server requires CURVE keys, and this client has none"},
         {ZMQ_ROUTER, NULL, right,
-         "no agreement on security: this client has CURVE keys, and the server has none"},
+         "CURVE handshake failed: this client has CURVE keys, and the server has none"},
         {ZMQ_ROUTER, secret, wrong,
-         "no agreement on security: the server has a different CURVE key, or this is another kind of port"},
+         "CURVE handshake failed: check that this is the ZeroMQ request port (by default, client port + 2) "
+         "and that the credentials belong to this cluster"},
     };
     void *context = zmq_ctx_new();
     expect_reason("ipc:///nonexistent/quoral", none, "cannot connect: refused, or unreachable");

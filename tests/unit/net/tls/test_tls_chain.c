@@ -323,8 +323,7 @@ TEST(every_ca_with_the_name_of_the_issuer_is_tried)
     expect(f, LIST(leaf), LIST(other_key, expired, f->root), NULL);
     expect(f, LIST(leaf), LIST(f->root, other_key), NULL);
     expect(f, LIST(leaf), LIST(other_key),
-           UNKNOWN_CA ": CA certificate \"root\" has the issuer's name, but its key does not match "
-                      "the signature");
+           UNKNOWN_CA ": signed by a different CA with the same name, \"root\"");
     expect(f, LIST(leaf), LIST(other_key, expired),
            "has expired or is not yet valid: CA certificate \"root\" is valid from ");
 }
