@@ -31,7 +31,7 @@ README = os.path.join(support.ROOT, "README.md")
 TUTORIAL = os.path.join(support.ROOT, "docs", "tutorial.md")
 COMPOSE = "Run a cluster with Docker Compose"
 SERVERS = {r"\./dev run\b.*": 1, r"\./dev cluster": 3}  # command -> number of members
-RUNS_UNTIL_INTERRUPTED = r".* watch .*|python3 .*"
+RUNS_UNTIL_INTERRUPTED = r".* watch .*"
 VARIABLE = r"\b[0-9a-f]{15,16}\b|\d{4}-\d\d-\d\dT[\d:.]+Z"  # IDs and times
 INSTRUCTION = r"(?:`([^`]+)` in |(Ctrl-C) in )?[Tt]erminal (\d)"
 
@@ -125,9 +125,13 @@ class Reader:
         terminal.type(command)
         members = [count for pattern, count in SERVERS.items() if re.fullmatch(pattern, command)]
         if members:
-            for _ in range(members[0]):
-                terminal.expect(SERVING, manual.COMMAND_S)
-        elif command.startswith("python3 "):
+            # A new cluster records times and removal reasons only after its feature level has risen.
+            start = terminal.seen
+            for line in [SERVING, "feature level has risen"]:
+                terminal.seen = start
+                for _ in range(members[0]):
+                    terminal.expect(line, manual.COMMAND_S)
+        elif command.startswith("/usr/bin/python3 "):
             wait_for_subscriptions(command.split()[1])
         elif not re.fullmatch(RUNS_UNTIL_INTERRUPTED, command):
             assert terminal.status() == 0, "%s failed:\n%s" % (command, terminal.text[-2000:])
