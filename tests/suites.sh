@@ -1,4 +1,4 @@
-# The commands of ./dev that run tests and benchmarks; docs/internals/testing.md describes them. ./dev sources this file.
+# The commands of ./dev that run tests and benchmarks (docs/internals/testing.md). ./dev sources this file.
 
 test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout python3-etcd3 python3-grpcio
     python3-protobuf python3-zmq python3-yaml python3-markdown-it curl openssl iproute2 bind9-dnsutils xz-utils)
@@ -131,8 +131,9 @@ cmd_test() {
     begin_suite test
     step build compile release all
     end_suite_if_failed
-    step unit run_ctest release -LE "$not_in_test"
+    step unit run_ctest release -LE "$not_in_test" &
     pytest_step end-to-end release 'smoke and not hunt'
+    finish_background_job
     end_suite
 }
 
@@ -145,7 +146,6 @@ build_sanitizers_and_lint() {
 run_extended_ctests() {
     step simulation-and-faults run_ctest release -L '^ci$'
     step unit-asan run_ctest asan -LE '^hunt$'
-    step unit-tsan run_ctest tsan -LE '^hunt$'
 }
 
 cmd_test_extended() {
@@ -162,6 +162,7 @@ cmd_test_extended() {
     run_extended_ctests &
     pytest_step integration-asan asan 'asan and not hunt'
     pytest_step integration-tsan tsan 'tsan and not hunt'
+    step unit-tsan run_ctest tsan -LE '^hunt$'
     finish_background_job
     end_suite
 }

@@ -23,7 +23,8 @@ static int read_marks(applier_t *self, char **error_p)
 {
     uint32_t restore_id = 0;
     int rc = restore_id_read(kv_latest(self->kv), &restore_id);
-    self->is_compared_first |= restore_id != 0; /* docs/internals/consensus.md, "Restored members" */
+    /* docs/internals/consensus.md, "Restored members" */
+    self->is_compared_first |= restore_id != 0;
     rc = rc ? rc : time_bound_read(kv_latest(self->kv), &self->latest_ms);
     rc = rc ? rc : repairs_is_diverged(kv_latest(self->kv), &self->is_in_repair);
     rc = rc ? rc : mvcc_alarm_types(kv_latest(self->kv), &self->alarms);

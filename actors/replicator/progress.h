@@ -36,7 +36,7 @@ typedef struct {
     uint64_t incarnation;       /* of the process that answered last; 0 = none has */
     bool was_heard;             /* in this term */
     uint64_t heard_us;          /* when it acknowledged anything last */
-    uint64_t round;             /* highest confirmed: docs/internals/consensus.md, "Linearizable reads" */
+    uint64_t round;             /* highest confirmed read round: docs/internals/consensus.md */
     uint64_t epoch_ms;          /* its clock, as replicator_time.c keeps it; 0 = not known */
     uint64_t not_before_us;     /* of the next probe */
     bool is_repeated;           /* the next probe says again what has not been answered */

@@ -19,6 +19,8 @@ from files import ROOT, newer_files
 # The path-sensitive analyzer gives up on a function after this many states. Its default is 225,000, with which the
 # whole run takes about six times as long.
 BOUNDED_NODES = 10000
+# Starting clang-tidy costs as much as checking a small file, so one process checks several files.
+BATCH_FILES = 12
 FINDING = re.compile(r"^(\S+?):\d+:\d+: (?:warning|error|fatal error): ", re.M)
 
 
@@ -47,14 +49,14 @@ def flags_of(path: pathlib.Path, flags: dict[pathlib.Path, list[str]]) -> list[s
     return flags.get(path) or flags[ROOT / "tests/unit/actors/runtime/test_runtime.c"] + [f"-I{ROOT}/client"]
 
 
-def check(name: str, flags: list[str], is_bounded: bool, older: set[pathlib.Path]) -> str:
+def check(names: list[str], flags: list[str], is_bounded: bool, older: set[pathlib.Path]) -> str:
     """Returns the findings, or an empty string."""
     bound = ["-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={BOUNDED_NODES}"] if is_bounded else []
-    done = subprocess.run(["clang-tidy", "--quiet", name, "--", "-x", "c", "-w", *flags, *bound],
+    done = subprocess.run(["clang-tidy", "--quiet", *names, "--", "-x", "c", "-w", *flags, *bound],
                           cwd=ROOT, capture_output=True, text=True, errors="replace", check=False)
     starts = list(FINDING.finditer(done.stdout))
     if done.returncode != 0 and (not starts or done.returncode < 0):
-        return f"{name}: clang-tidy exited with status {done.returncode}\n{done.stdout}{done.stderr}"
+        return f"{', '.join(names)}: clang-tidy exited with status {done.returncode}\n{done.stdout}{done.stderr}"
     # A path of the analyzer can end in an inline function of an older header.
     ends = [match.start() for match in starts[1:]] + [len(done.stdout)]
     return "".join(done.stdout[match.start():end] for match, end in zip(starts, ends)
@@ -74,15 +76,20 @@ def main() -> int:
     older -= {ROOT / name for name in names}
     flags = read_flags(options.build)
 
-    def check_file(name: str) -> str:
-        return check(name, flags_of(ROOT / name, flags), not options.full or name.startswith("tests/"), older)
+    groups: dict[tuple[tuple[str, ...], bool], list[str]] = {}
+    for name in names:
+        is_bounded = not options.full or name.startswith("tests/")
+        groups.setdefault((tuple(flags_of(ROOT / name, flags)), is_bounded), []).append(name)
 
-    failed = 0
+    failed = False
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-        for findings in pool.map(check_file, names):
-            print(findings, end="", flush=True)
-            failed += bool(findings)
-    print(f"COUNT: clang-tidy: {len(names)} files, {failed} with findings")
+        batches = [pool.submit(check, group[start:start + BATCH_FILES], list(group_flags), is_bounded, older)
+                   for (group_flags, is_bounded), group in groups.items()
+                   for start in range(0, len(group), BATCH_FILES)]
+        for batch in batches:
+            print(batch.result(), end="", flush=True)
+            failed |= bool(batch.result())
+    print(f"COUNT: clang-tidy: {len(names)} files, {'some' if failed else 'none'} with findings")
     return 1 if failed else 0
 
 
