@@ -53,7 +53,7 @@ enum { CLIENT_REFUSAL_BYTES = 128 };
 /* Why the server refuses a call that has ended, such as for want of a right. "" if it does not, or if that goes by
  * itself: a lease that has ended, a member that has no leader. */
 void client_call_refusal(const client_call_t *call, char out[CLIENT_REFUSAL_BYTES]);
-/* Returns an explanation to append to the server's error `text`, or "" if the text is clear by itself. */
+/* Returns an explanation to append to the server's error `text`, or "" if the text needs none. */
 const char *client_call_explanation(slice_t text);
 /* How long to wait before a read that was refused is said again. */
 uint64_t client_call_backoff_us(const client_call_t *self);

@@ -213,10 +213,9 @@ static void explain_timeout(const quoral_cache_t *self, int64_t revision)
                  revision, client_cache_revision(cache));
     }
     if (client_session_member(client->session) && !refusal.len && client->feeds.failures > 0) {
-        const char *url = client->feeds.link.url;
-        client_refuse("cannot receive watch events: %s%s%s",
-                      url[0] ? url : "the member has no pub/sub port", url[0] ? ": " : "",
-                      url[0] ? client->sockets.events_seen : "");
+        char problem[CLIENT_EVENTS_PROBLEM_BYTES];
+        client_events_problem(client, problem);
+        client_refuse("%s", problem);
     } else {
         client_wait_failed(client, refusal, what);
     }

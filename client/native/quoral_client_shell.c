@@ -105,6 +105,14 @@ void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char
     }
 }
 
+void client_events_problem(const quoral_client_t *self, char text[CLIENT_EVENTS_PROBLEM_BYTES])
+{
+    const char *url = self->feeds.link.url;
+    snprintf(text, CLIENT_EVENTS_PROBLEM_BYTES, "cannot receive watch events: %s%s%s",
+             url[0] ? url : "the member has no pub/sub port", url[0] ? ": " : "",
+             url[0] ? self->sockets.events_seen : "");
+}
+
 void client_list_add(client_list_t *list, void *item)
 {
     list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);
@@ -185,16 +193,13 @@ static void tell_events(quoral_client_t *self, uint64_t now_us)
     if (!self->on_log || !(is_missing || refusal.len) || now_us < self->tell_events_us) {
         return;
     }
-    char line[CLIENT_FEEDS_URL_BYTES + 256];
-    const char *url = self->feeds.link.url;
+    char line[CLIENT_EVENTS_PROBLEM_BYTES];
     if (refusal.len) {
         snprintf(line, sizeof line, "cannot watch keys: %.*s",
                  (int)(refusal.len < CLIENT_FEEDS_URL_BYTES ? refusal.len : CLIENT_FEEDS_URL_BYTES),
                  (const char *)refusal.data);
     } else {
-        snprintf(line, sizeof line, "cannot receive watch events: %s%s%s",
-                 url[0] ? url : "the member has no pub/sub port", url[0] ? ": " : "",
-                 url[0] ? self->sockets.events_seen : "");
+        client_events_problem(self, line);
     }
     self->tell_events_us = now_us + TELL_EVENTS_AGAIN_US;
     pthread_mutex_unlock(&self->lock);

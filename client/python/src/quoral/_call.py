@@ -69,7 +69,7 @@ class Call:
 
 
 def explained(text: str) -> str:
-    """Returns the server's error message, with an explanation if it is not clear by itself."""
+    """Returns the server's error message, with an explanation if it needs one."""
     if text == NO_USER_TEXT:
         return text + " (authentication is enabled, and this client is not logged in)"
     return text

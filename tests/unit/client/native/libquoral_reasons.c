@@ -342,6 +342,14 @@ TEST(a_client_says_that_no_events_come)
         is_said = log.is_said;
         pthread_mutex_unlock(&log.lock);
     }
+    /* A wait that times out reports the same cause, except while the client is reconnecting. */
+    do {
+        zmq_pollitem_t item = {.socket = server, .events = ZMQ_POLLIN};
+        if (zmq_poll(&item, 1, 10) > 0) {
+            welcome_clients(server);
+        }
+        assert_false(quoral_cache_wait(cache, 1, 1));
+    } while (!strstr(quoral_error(), "cannot receive watch events: ipc:///nonexistent/events"));
     quoral_cache_destroy(&cache);
     quoral_client_destroy(&client);
     zmq_close(server);
