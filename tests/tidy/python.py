@@ -6,12 +6,19 @@ import sys
 from files import ROOT, newer_files
 
 
+def is_python(name: str) -> bool:
+    """Scripts have no suffix, so their first line decides."""
+    with open(ROOT / name, "rb") as file:
+        first = file.readline(100)
+    return name.endswith(".py") or (first.startswith(b"#!") and b"python" in first)
+
+
 def main() -> int:
-    files = newer_files(".py")
+    files = [name for name in newer_files("") if is_python(name)]
     source = [name for name in files if not name.startswith("tests/") and name != "conftest.py"]
     failures = subprocess.run(["flake8", "--max-line-length", "120", *files], cwd=ROOT, check=False).returncode
     if source:
-        command = ["mypy", "--strict", "--cache-dir", "/dev/null", *source]
+        command = ["mypy", "--strict", "--scripts-are-modules", "--cache-dir", "/dev/null", *source]
         failures |= subprocess.run(command, cwd=ROOT, check=False).returncode
     print(f"{len(files)} files, {len(source)} of them with types")
     return 1 if failures else 0
