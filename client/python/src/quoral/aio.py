@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import math
 from types import TracebackType
-from typing import Any, Callable, Iterable, Iterator, List, Optional, Sequence, Type, TypeVar, Union
+from typing import Any, Callable, Iterable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union
 
 from . import _checks, client, locks, operations, services
 from ._cache import Counts
@@ -264,9 +264,14 @@ class Discovery:
         """Returns all instances at one revision, sorted by name."""
         return self._discovery.instances()
 
-    def choose(self) -> Optional[Instance]:
-        """Returns a ready instance, chosen at random by weight. Falls back to a suspect one, and then to None."""
-        return self._discovery.choose()
+    def choose(self, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None) -> Optional[Instance]:
+        """Returns an instance chosen at random by weight, or None. See quoral.Discovery.choose for the arguments."""
+        return self._discovery.choose(metadata=metadata, zone=zone)
+
+    def announce(self, revision: int) -> None:
+        """Reports that drains up to `revision` may finish. See quoral.Discovery.announce."""
+        self._streams.is_awaited = True
+        self._discovery.announce(revision)
 
     def close(self) -> None:
         """Stops updating the instances, ends the streams and withdraws the announcement, if any."""

@@ -8,9 +8,10 @@ import secrets
 from types import TracebackType
 from typing import Callable, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple, Type, TypeVar
 
-from . import _checks, _instance
+from . import _cache, _checks, _instance
 from ._checks import refuse
 from ._engine import Engine, Part, clock, logger
+from ._filter import Filter, check_metadata
 from ._fleet import Event, Instance
 from ._instance_set import InstanceSetFeed
 from ._lease import TTL_MAX, LeaseKeeper, LeaseState
@@ -296,8 +297,7 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
     """Validates and returns an instance's value. Other clients would silently ignore an invalid one."""
     if not 1 <= len(_checks.text("the address", address).encode()) <= ADDRESS_MAX:
         raise refuse("the address must be 1 to %d bytes long" % ADDRESS_MAX)
-    texts = {_checks.text("a name in metadata", name): _checks.text("metadata %r" % (name,), text)
-             for name, text in _checks.one("metadata", metadata, Mapping).items()}
+    texts = check_metadata(metadata)
     size = sum(len(name.encode()) + len(text.encode()) for name, text in texts.items())
     if len(texts) > _instance.METADATA_MAX or size > METADATA_BYTES_MAX:
         raise refuse("metadata is limited to %d entries and %d bytes" % (_instance.METADATA_MAX, METADATA_BYTES_MAX))
@@ -349,8 +349,8 @@ class Discovery(Closing):
         self._on_event = _checks.callback("on_event", on_event)
         self._on_revision = _checks.callback("on_revision", on_revision)
         self._feed = InstanceSetFeed(_instance.prefix(name))
-        self._announcement = Registration(_instance.subscribers(name) + secrets.token_hex(8).encode(),
-                                          ANNOUNCE_TTL) if announce else None
+        self._announcement = self._new_announcement() if announce else None
+        self._reported = math.inf  # the revision that the program last passed to `announce`
         self._announced = -1
         self._refusal = ""  # why the announcement was refused, as last logged
         self._awaited = 0  # the revision that a draining instance waits for this subscriber to announce
@@ -358,9 +358,17 @@ class Discovery(Closing):
         self._drainers: Dict[str, int] = {}
         self._undelivered: Dict[str, int] = {}  # the same for those whose callback raised an exception
         self._prefix = Prefix(engine, _instance.prefix(name), on_revision=self._deliver_revision, on_stale=on_stale)
-        self._prefix._listener = self._feed.change
+        self._prefix._listener = self._change
+
+    def _new_announcement(self) -> Registration:
+        return Registration(_instance.subscribers(self.name) + secrets.token_hex(8).encode(), ANNOUNCE_TTL)
 
     # ---- called on the client's thread ----
+
+    def _change(self, changes: _cache.Changes, now: float) -> None:
+        if changes.reset and self._prefix._delivered_revision and self._reported < math.inf:
+            self._reported = 0  # it was a revision of the history that a restore has replaced
+        self._feed.change(changes, now)
 
     def _begin(self, now: float) -> None:
         self._engine.admit(self._prefix, now)
@@ -390,7 +398,7 @@ class Discovery(Closing):
         cluster's history was replaced.
         """
         delivered = self._prefix._delivered_revision
-        processed = int(min(delivered, self._prefix._taken(), *self._undelivered.values()))
+        processed = int(min(delivered, self._reported, self._prefix._taken(), *self._undelivered.values()))
         if delivered and (processed < self._announced or self._announced < min(processed, self._awaited)):
             announcement.set(b"%d" % processed)
             self._announced = processed
@@ -404,6 +412,8 @@ class Discovery(Closing):
     def _turn(self, now: float) -> float:
         deadline = math.inf
         if not self._is_closed:
+            if not self._announcement and self._reported < math.inf:
+                self._announcement = self._new_announcement()
             is_stale = self._prefix._cache.is_stale(now)
             self._feed.step(self._engine.session, is_stale, now)
             if self._feed.instance_set.events:
@@ -456,14 +466,23 @@ class Discovery(Closing):
     def __iter__(self) -> Iterator[Instance]:
         return iter(self.instances())
 
-    def choose(self) -> Optional[Instance]:
-        """Returns a ready instance, chosen at random by weight. Falls back to a suspect one, and then to None."""
-        instances = self.instances()
-        for state in ("ready", "suspect"):
-            able = [instance for instance in instances if instance.state == state and instance.weight]
-            if able:
-                return random.choices(able, [instance.weight for instance in able])[0]
-        return None
+    def choose(self, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None) -> Optional[Instance]:
+        """Returns a ready instance, chosen at random by weight. Falls back to a suspect one, and then to None.
+
+        The instance has every entry of `metadata`. Instances whose metadata entry "zone" equals `zone` are preferred.
+        """
+        group = Filter(metadata, zone).select(self.instances())
+        return random.choices(group, [instance.weight for instance in group])[0] if group else None
+
+    def announce(self, revision: int) -> None:
+        """Reports that the program no longer uses any instance that began to drain at or before `revision`.
+
+        Use this if instances stay in use after the callbacks return. Call it first with 0, which announces this
+        subscriber. From then on, a draining instance waits for these reports as well as for the callbacks.
+        """
+        self._engine.check()
+        self._reported = _checks.whole("revision", revision, 0)
+        self._engine.wake()
 
     @property
     def revision(self) -> int:
