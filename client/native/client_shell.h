@@ -10,6 +10,7 @@
 #include <stdatomic.h>
 
 #include "client/native/client_feeds.h"
+#include "client/native/client_filter.h"
 #include "client/native/client_pending_shell.h"
 #include "client/native/client_refusal_shell.h"
 #include "client/native/client_registration.h"
@@ -104,6 +105,11 @@ typedef void client_cache_listener_t(void *arg, const client_cache_changes_t *ch
 void client_cache_listen(quoral_cache_t *cache, client_cache_listener_t *listener, void *arg);
 /* quoral_cache_is_stale under the lock. */
 bool client_cache_is_old(const quoral_cache_t *cache, uint64_t now_us);
+
+/* Copies an application's filter, which may be NULL. Returns false and sets quoral_error if it is invalid. */
+bool client_read_filter(const quoral_filter_t *given, client_filter_t *filter);
+/* Returns instance `i` of a list in the form that client_filter takes. `i` must be in range. */
+const service_instance_t *client_listed_instance(const quoral_instances_t *list, size_t i);
 
 /* What shards have to know of their service. */
 typedef struct {

@@ -119,45 +119,84 @@ quoral_instances_t *quoral_discovery_instances(quoral_discovery_t *self)
     return list;
 }
 
-static uint64_t weight_of(const entry_t *entry, instance_set_state_t state)
+const service_instance_t *client_listed_instance(const quoral_instances_t *list, size_t i)
 {
-    return of(entry)->state == state ? entry->shown.weight : 0;
+    return of(&list->entries[i]);
 }
 
-/* One of those in this state, at random by weight; the size of the list: there is none. */
-static size_t choose(const quoral_instances_t *list, instance_set_state_t state)
+bool client_read_filter(const quoral_filter_t *given, client_filter_t *filter)
+{
+    quoral_filter_t known;
+    *filter = (client_filter_t){0};
+    if (!client_read_options(given, &known, sizeof known, "quoral_filter_t")) {
+        return false;
+    }
+    const char *problem = client_filter_init(filter, &known);
+    return !problem || client_refuse("%s", problem);
+}
+
+quoral_instances_t *quoral_discovery_candidates(quoral_discovery_t *self,
+                                                const quoral_filter_t *given)
+{
+    if (!self) {
+        return client_refuse("the discovery is NULL");
+    }
+    client_filter_t filter;
+    if (!client_read_filter(given, &filter)) {
+        return NULL;
+    }
+    quoral_instances_t *list = xcalloc(1, sizeof *list);
+    pthread_mutex_lock(&self->object.client->lock);
+    const instance_set_t *set = client_instances_set(self->fleet);
+    client_rank_t best = client_filter_best(&filter, set);
+    list->revision = client_instances_revision(self->fleet);
+    list->entries = xcalloc(instance_set_size(set) + 1, sizeof *list->entries);
+    for (size_t i = 0; i < instance_set_size(set) && best != CLIENT_RANK_NONE; i++) {
+        if (client_filter_rank(&filter, instance_set_at(set, i)) == best) {
+            list->entries[list->n++] = entry_of(instance_set_ref(set, i));
+        }
+    }
+    pthread_mutex_unlock(&self->object.client->lock);
+    client_filter_deinit(&filter);
+    return list;
+}
+
+/* Returns the index of a random entry, by weight. The list is not empty, and every weight is above 0. */
+static size_t choose(const quoral_instances_t *list)
 {
     uint64_t sum = 0;
     for (size_t i = 0; i < list->n; i++) {
-        sum += weight_of(&list->entries[i], state);
+        sum += list->entries[i].shown.weight;
     }
-    uint64_t mark = sum > 0 ? client_random() % sum : 0;
+    uint64_t mark = client_random() % sum;
     size_t chosen = 0;
-    while (chosen < list->n && weight_of(&list->entries[chosen], state) <= mark) {
-        mark -= weight_of(&list->entries[chosen++], state);
+    while (list->entries[chosen].shown.weight <= mark) {
+        mark -= list->entries[chosen++].shown.weight;
     }
     return chosen;
 }
 
-quoral_instances_t *quoral_discovery_choose(quoral_discovery_t *self)
+quoral_instances_t *quoral_discovery_choose_with(quoral_discovery_t *self,
+                                                 const quoral_filter_t *filter)
 {
-    if (!self) {
-        return NULL;
+    quoral_instances_t *list = quoral_discovery_candidates(self, filter);
+    if (!list || list->n == 0) {
+        return list;
     }
-    quoral_instances_t *list = quoral_discovery_instances(self);
-    size_t chosen = choose(list, INSTANCE_SET_READY);
-    chosen = chosen < list->n ? chosen : choose(list, INSTANCE_SET_SUSPECT);
-    size_t kept = chosen < list->n;
-    if (kept) {
-        entry_t entry = list->entries[chosen];
-        list->entries[chosen] = list->entries[0];
-        list->entries[0] = entry;
-    }
-    for (size_t i = kept; i < list->n; i++) {
+    size_t chosen = choose(list);
+    entry_t entry = list->entries[chosen];
+    list->entries[chosen] = list->entries[0];
+    list->entries[0] = entry;
+    for (size_t i = 1; i < list->n; i++) {
         shared_unref(&list->entries[i].instance);
     }
-    list->n = kept;
+    list->n = 1;
     return list;
+}
+
+quoral_instances_t *quoral_discovery_choose(quoral_discovery_t *self)
+{
+    return self ? quoral_discovery_choose_with(self, NULL) : NULL;
 }
 
 /* ---- what the program is told ---- */

@@ -106,6 +106,26 @@ QUORAL_API QUORAL_MUST_USE quoral_instances_t *quoral_discovery_instances(quoral
  * an empty list if there is no candidate. The caller destroys the list. */
 QUORAL_API QUORAL_MUST_USE quoral_instances_t *quoral_discovery_choose(quoral_discovery_t *self);
 
+/* Restricts the choice of instances. Later versions may append fields. */
+typedef struct {
+    size_t size; /* set to sizeof(quoral_filter_t) */
+    /* An instance must have all of these entries, with exactly these values. */
+    const quoral_metadata_t *metadata;
+    size_t metadata_n; /* at most 64, with different names */
+    /* Prefers the instances whose metadata entry "zone" has this value. NULL or "" prefers none. */
+    const char *zone;
+} quoral_filter_t;
+
+/* Returns the instances that should get work, sorted by name. Among those that have the filter's metadata and a weight
+ * above 0, this is the first group that is not empty: ready in the zone, ready elsewhere, suspects in the zone,
+ * suspects elsewhere. `filter` may be NULL. Returns NULL if it is invalid. The caller destroys the list. */
+QUORAL_API QUORAL_MUST_USE quoral_instances_t *
+quoral_discovery_candidates(quoral_discovery_t *self, const quoral_filter_t *filter);
+
+/* Like quoral_discovery_choose, but picks one of quoral_discovery_candidates. */
+QUORAL_API QUORAL_MUST_USE quoral_instances_t *
+quoral_discovery_choose_with(quoral_discovery_t *self, const quoral_filter_t *filter);
+
 /* Frees a list and sets *self_p to NULL. */
 QUORAL_API void quoral_instances_destroy(quoral_instances_t **self_p);
 

@@ -21,7 +21,7 @@ OPTIONS = {
     "quoral_reply_t": {"queue": "some_quoral_queue_new()"},
 }
 # Optional structures that start with their size.
-SIZED = ("quoral_service_plan_t", "quoral_lock_options_t")
+SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t")
 DECLARATION = re.compile(r"(?:^/\*(?P<comment>(?:(?!\*/).)*)\*/\n)?^QUORAL_API\s+(?:QUORAL_MUST_USE\s+)?"
                          r"(?P<type>[^()]*?)\b(?P<name>\w+)\((?P<parameters>[^;]*)\);", re.S | re.M)
 OF_NULL = re.compile(r"Returns (-?\w+) if (?:`self`|a required argument) is NULL")
