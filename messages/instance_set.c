@@ -13,6 +13,7 @@ enum { MS_PER_S = 1000 };
 #define DEFAULT_TTL_MS 10000u /* assumed if the lease's TTL is unknown */
 
 struct instance_set {
+    const layout_t *layout; /* NULL under /services/ */
     instance_list_t present;
     instance_list_t
         missing; /* includes dropped suspects, which are kept only to recognize their return */
@@ -106,6 +107,13 @@ instance_set_t *instance_set_new(void)
     return self;
 }
 
+instance_set_t *instance_set_new_with_layout(const layout_t *layout)
+{
+    instance_set_t *self = instance_set_new();
+    self->layout = layout;
+    return self;
+}
+
 instance_set_t *instance_set_new_conservative(void)
 {
     instance_set_t *self = instance_set_new();
@@ -176,7 +184,7 @@ static shared_t *replace(instance_set_t *self, slice_t name, shared_t *instance,
 
 void instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms)
 {
-    shared_t *instance = service_instance_new(name, kv);
+    shared_t *instance = service_instance_new(self->layout, name, kv);
     shared_t *before = replace(self, name, instance, time_ms);
     if (instance) {
         queue_change(self, before ? INSTANCE_SET_CHANGED : INSTANCE_SET_ADDED, INSTANCE_SET_UNKNOWN,
@@ -206,6 +214,9 @@ void instance_set_delete(instance_set_t *self, slice_t name, int64_t revision, r
         return;
     }
     instance_set_state_t state = instance_of(&entry)->state;
+    if (removal.cause == REMOVAL_DELETED && self->layout && self->layout->leaves_by_delete) {
+        removal.cause = REMOVAL_REVOKED;
+    }
     if (state == INSTANCE_SET_READY && removal.cause == REMOVAL_EXPIRED) {
         uint64_t ttl_ms = removal.ttl_s > 0 ? (uint64_t)removal.ttl_s * MS_PER_S : DEFAULT_TTL_MS;
         entry.revision = revision;
@@ -397,7 +408,7 @@ static replay_steps_t steps_to(const instance_set_t *self, const removed_instanc
     }
     for (size_t i = 0; i < n; i++) {
         shared_t *instance = items[i].revision <= revision
-                                 ? service_instance_new(items[i].name, &items[i].kv)
+                                 ? service_instance_new(self->layout, items[i].name, &items[i].kv)
                                  : NULL;
         if (instance) {
             add_instance_steps(&steps, instance);

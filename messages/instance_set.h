@@ -19,6 +19,7 @@
 
 #include "base/shared.h"
 #include "messages/instance.h"
+#include "messages/layout.h"
 #include "messages/native_event.h"
 #include "messages/removal.h"
 
@@ -37,6 +38,9 @@ typedef struct {
     int64_t revision;        /* of its last change, or of the expiry for a suspect */
     int64_t create_revision; /* of its key */
     uint64_t until_ms;       /* for a suspect, the latest time at which it is dropped */
+    /* Both are NULL under /services/, and set for an instance that another framework has registered. */
+    const layout_t *layout;
+    bytes_t *key;
 } service_instance_t;
 
 typedef enum {
@@ -64,6 +68,8 @@ typedef struct {
 typedef struct instance_set instance_set_t;
 
 instance_set_t *instance_set_new(void);
+/* Creates the set for one folder of another framework (messages/layout_map.h). NULL gives the same as instance_set_new. */
+instance_set_t *instance_set_new_with_layout(const layout_t *layout);
 /* Creates a set with the suspects that clients of version 0.6.0 offer: more than half is always enough, and successors
  * are ignored. For callers that must know every instance that any client may still give work to. */
 instance_set_t *instance_set_new_conservative(void);

@@ -326,6 +326,7 @@
 /* ---- services, for DNS and for who looks for targets ---- */
 #define LIMIT_DIRECTORY_BYTES    (256u << 20) /* of instances in memory: 200,000 with a usual value */
 #define LIMIT_DIRECTORY_PAGE     1000         /* keys read at a time */
+#define LIMIT_LAYOUT_PREFIXES    256          /* members and tools watch each of them */
 #define LIMIT_DNS_DATAGRAM_BYTES 65507        /* the largest UDP payload over IPv4 */
 #define LIMIT_DNS_INSTANCES      500          /* of one answer: about 1 ms of the gateway's time */
 #define LIMIT_DNS_BURST          64           /* packets of one socket before the next has a turn */

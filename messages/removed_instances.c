@@ -9,8 +9,8 @@ void removed_instances_add(removed_instances_t *self, const removed_instance_t *
     self->items = xgrow(self->items, &self->capacity, self->n + 1, sizeof *self->items);
     removed_instance_t *item = &self->items[self->n++];
     *item = *removed;
-    item->kv.key = slice(NULL, 0);
     buf_append(&self->texts, removed->name.data, removed->name.len);
+    buf_append(&self->texts, removed->kv.key.data, removed->kv.key.len);
     buf_append(&self->texts, removed->kv.value.data, removed->kv.value.len);
 }
 
@@ -21,7 +21,8 @@ removed_instance_t *removed_instances_items(removed_instances_t *self)
     for (size_t i = 0; i < self->n; i++) {
         removed_instance_t *item = &self->items[i];
         item->name.data = at;
-        item->kv.value.data = at + item->name.len;
+        item->kv.key.data = at + item->name.len;
+        item->kv.value.data = item->kv.key.data + item->kv.key.len;
         at = item->kv.value.data + item->kv.value.len;
     }
     return self->items;

@@ -11,7 +11,7 @@ typedef struct {
     buf_t texts;
 } removed_instances_t;
 
-/* Copies name and value. */
+/* Copies the name, the key and the value. */
 void removed_instances_add(removed_instances_t *self, const removed_instance_t *removed);
 /* Returns the `n` items. They are valid until the next call of another function here. */
 removed_instance_t *removed_instances_items(removed_instances_t *self);

@@ -8,14 +8,15 @@ static void free_instance(void *object)
 {
     service_instance_t *instance = object;
     instance_deinit(&instance->value);
+    bytes_unref(&instance->key);
     free(instance->name);
     free(instance);
 }
 
-shared_t *service_instance_new(slice_t name, const native_kv_t *kv)
+shared_t *service_instance_new(const layout_t *layout, slice_t name, const native_kv_t *kv)
 {
     instance_t value;
-    if (instance_read(kv->value, &value)) {
+    if (layout ? layout->read(kv->value, &value) : instance_read(kv->value, &value)) {
         return NULL;
     }
     service_instance_t *instance = xcalloc(1, sizeof *instance);
@@ -23,7 +24,9 @@ shared_t *service_instance_new(slice_t name, const native_kv_t *kv)
                                      .value = value,
                                      .state = (instance_set_state_t)value.state,
                                      .revision = kv->mod_revision,
-                                     .create_revision = kv->create_revision};
+                                     .create_revision = kv->create_revision,
+                                     .layout = layout,
+                                     .key = layout ? bytes_new(kv->key.data, kv->key.len) : NULL};
     return shared_new(instance, free_instance);
 }
 
@@ -32,6 +35,7 @@ shared_t *service_instance_copy(const service_instance_t *before, instance_set_s
     service_instance_t *instance = xmemdup(before, sizeof *before);
     instance->name = xstrdup(before->name);
     instance->value = instance_copy(&before->value);
+    instance->key = bytes_ref(before->key);
     instance->state = state;
     return shared_new(instance, free_instance);
 }
