@@ -195,12 +195,16 @@ void instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv,
     }
 }
 
-static instance_set_reason_t reason_of(removal_cause_t cause, instance_set_state_t state)
+instance_set_reason_t instance_set_reason_of(const service_instance_t *instance,
+                                             removal_cause_t cause)
 {
+    if (cause == REMOVAL_DELETED && instance->layout && instance->layout->leaves_by_delete) {
+        cause = REMOVAL_REVOKED;
+    }
     switch (cause) {
     case REMOVAL_DELETED: return INSTANCE_SET_DELETED;
     case REMOVAL_REVOKED:
-        return state == INSTANCE_SET_DRAINING ? INSTANCE_SET_DRAINED : INSTANCE_SET_LEFT;
+        return instance->state == INSTANCE_SET_DRAINING ? INSTANCE_SET_DRAINED : INSTANCE_SET_LEFT;
     case REMOVAL_EXPIRED: return INSTANCE_SET_EXPIRED;
     default: return INSTANCE_SET_UNKNOWN;
     }
@@ -214,9 +218,6 @@ void instance_set_delete(instance_set_t *self, slice_t name, int64_t revision, r
         return;
     }
     instance_set_state_t state = instance_of(&entry)->state;
-    if (removal.cause == REMOVAL_DELETED && self->layout && self->layout->leaves_by_delete) {
-        removal.cause = REMOVAL_REVOKED;
-    }
     if (state == INSTANCE_SET_READY && removal.cause == REMOVAL_EXPIRED) {
         uint64_t ttl_ms = removal.ttl_s > 0 ? (uint64_t)removal.ttl_s * MS_PER_S : DEFAULT_TTL_MS;
         entry.revision = revision;
@@ -227,7 +228,8 @@ void instance_set_delete(instance_set_t *self, slice_t name, int64_t revision, r
             self->successor_revision = revision;
         }
     } else {
-        queue_change(self, INSTANCE_SET_REMOVED, reason_of(removal.cause, state), entry.instance,
+        queue_change(self, INSTANCE_SET_REMOVED,
+                     instance_set_reason_of(instance_of(&entry), removal.cause), entry.instance,
                      time_ms);
     }
 }

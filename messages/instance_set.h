@@ -116,5 +116,8 @@ size_t instance_set_suspects(const instance_set_t *self);
 /* Iterates by name over the expired instances that would become suspects if enough others expired now. Start with
  * *at_p = 0. Returns NULL at the end. */
 const service_instance_t *instance_set_next_missing(const instance_set_t *self, size_t *at_p);
+/* Returns the reason for the removal of an instance whose key was deleted with this cause. */
+instance_set_reason_t instance_set_reason_of(const service_instance_t *instance,
+                                             removal_cause_t cause);
 const char *instance_set_state_name(instance_set_state_t state);
 const char *instance_set_reason_name(instance_set_reason_t reason);

@@ -323,6 +323,15 @@
 #define LIMIT_NATIVE_BEHIND_US                                                                     \
     3000000 /* a store behind its client may catch up; then another member */
 
+/* ---- /v3/services and the console ---- */
+#define LIMIT_SERVICE_CHANGES    50           /* kept for each service: a screen or two */
+#define LIMIT_SERVICE_LOG_BYTES  (16u << 20)  /* for all services: 200,000 usual changes */
+#define LIMIT_SERVICE_LOST_MS    3600000      /* a service without instances stays listed */
+#define LIMIT_SERVICE_EXPIRED_MS 300000       /* an expired instance degrades its service */
+#define LIMIT_SERVICES_LOST      5000u        /* at least so many are kept, at most twice that */
+#define LIMIT_SERVICES_ROWS      1000         /* of one response */
+#define LIMIT_SERVICES_BYTES     (256u << 10) /* a longer response takes no further rows */
+
 /* ---- services, for DNS and for who looks for targets ---- */
 #define LIMIT_DIRECTORY_BYTES    (256u << 20) /* of instances in memory: 200,000 with a usual value */
 #define LIMIT_DIRECTORY_PAGE     1000         /* keys read at a time */

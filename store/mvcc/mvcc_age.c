@@ -3,9 +3,8 @@
 
 #include "store/mvcc/mvcc_internal.h"
 
-/* Sets *time_ms to 0 if the revision has no timestamp. Every revision has a log row with sub 0, which is kept at least
- * until the revision is compacted. */
-static int time_of(const kv_reader_t *reader, int64_t revision, uint64_t *time_ms)
+/* Every revision has a log row with sub 0, which is kept at least until the revision is compacted. */
+int mvcc_time_of(const kv_reader_t *reader, int64_t revision, uint64_t *time_ms)
 {
     mvcc_log_row_t row;
     int rc = mvcc_log_row_get(reader, (mvcc_position_t){.main = revision}, &row);
@@ -20,7 +19,7 @@ static int search(const kv_reader_t *reader, int64_t from, int64_t to, uint64_t 
     while (from < to) {
         int64_t middle = from + (to - from) / 2;
         uint64_t found_ms;
-        int rc = time_of(reader, middle, &found_ms);
+        int rc = mvcc_time_of(reader, middle, &found_ms);
         if (rc) {
             return rc;
         }
@@ -51,7 +50,7 @@ int mvcc_revision_at(const kv_reader_t *reader, const mvcc_head_t *head, uint64_
         return rc;
     }
     uint64_t found_ms;
-    rc = time_of(reader, later - 1, &found_ms);
+    rc = mvcc_time_of(reader, later - 1, &found_ms);
     *revision = found_ms ? later - 1 : 0;
     return rc;
 }
@@ -62,10 +61,10 @@ int mvcc_first_time(const kv_reader_t *reader, const mvcc_head_t *head, int64_t 
     *time_ms = 0;
     int64_t first;
     from = from < 2 ? 2 : from;
-    int rc = time_of(reader, from, time_ms);
+    int rc = mvcc_time_of(reader, from, time_ms);
     if (rc || *time_ms) {
         return rc;
     }
     rc = search(reader, from + 1, head->revision + 1, 1, &first);
-    return rc || first > head->revision ? rc : time_of(reader, first, time_ms);
+    return rc || first > head->revision ? rc : mvcc_time_of(reader, first, time_ms);
 }

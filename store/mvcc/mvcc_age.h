@@ -4,6 +4,10 @@
 
 #include "store/mvcc/mvcc.h"
 
+/* Finds the timestamp of a revision, or 0 if it has none or compaction has removed it. Returns 0 or < 0. */
+int mvcc_time_of(const kv_reader_t *reader, int64_t revision, uint64_t *time_ms)
+    __attribute__((warn_unused_result));
+
 /* Finds the newest uncompacted revision whose timestamp is at most `time_ms`, by binary search. Sets *revision to 0 if
  * there is none. Returns 0 or < 0. */
 int mvcc_revision_at(const kv_reader_t *reader, const mvcc_head_t *head, uint64_t time_ms,

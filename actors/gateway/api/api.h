@@ -9,6 +9,7 @@
  * Inside is a request core (core/core.h) with one service per folder (core/service.h). */
 #pragma once
 
+#include "actors/gateway/api/caller.h"
 #include "actors/gateway/api/methods.h"
 #include "actors/gateway/api/rpc_metrics.h"
 #include "actors/gateway/api/tokens.h"
@@ -129,6 +130,12 @@ api_error_t api_check_root(api_t *self, slice_t token, const bytes_t *common_nam
 /* Appends the name of the user that such a client is; nothing if it is nobody, or users are not enforced. */
 api_error_t api_find_user(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us,
                           buf_t *name);
+/* Checks whether an HTTP client may read a key or, with `is_prefix`, all keys under it. For pages that answer from
+ * memory. Returns API_NONE, API_PERMISSION_DENIED, or why the client is not logged in. Check api_knows_users first. */
+api_error_t api_check_read(api_t *self, caller_t *caller, slice_t key, bool is_prefix,
+                           uint64_t now_us);
+/* Sets times_ms[i] to the timestamp of revisions[i], or to 0 if it has none or is compacted. */
+void api_revision_times(api_t *self, const int64_t *revisions, size_t n, uint64_t *times_ms);
 
 /* Metrics that are read from the store: its quota, and the alarms in force. */
 void api_space_metrics(api_t *self, buf_t *out);

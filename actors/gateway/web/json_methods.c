@@ -72,6 +72,7 @@ static const json_method_t methods[] = {
     ROW("quoral/overview", NATIVE_OVERVIEW, quoral__overview_request, quoral__overview_response),
     ROW("quoral/events", NATIVE_EVENTS, quoral__events_request, quoral__events_response),
     ROW("quoral/snapshot", NATIVE_SNAPSHOT, quoral__snapshot_request, quoral__snapshot_response),
+    ROW("quoral/applied", NATIVE_APPLIED, quoral__applied_request, quoral__applied_response),
     ROW("quoral/restore", NATIVE_RESTORE, quoral__restore_request, quoral__restore_response),
 };
 /* clang-format on */

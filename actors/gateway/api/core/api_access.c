@@ -17,6 +17,7 @@
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/gateway/api/local_calls.h"
 #include "base/xalloc.h"
+#include "store/mvcc/mvcc_age.h"
 #include "store/mvcc/mvcc_auth.h"
 
 static const rights_t *rights_of(const shared_t *rights)
@@ -180,6 +181,52 @@ api_error_t api_find_user(api_t *self, slice_t token, const bytes_t *common_name
                           buf_t *name)
 {
     return check_http_client(self, token, common_name, now_us, name);
+}
+
+api_error_t api_check_read(api_t *self, caller_t *caller, slice_t key, bool is_prefix,
+                           uint64_t now_us)
+{
+    if (!self->rights) {
+        return API_NONE;
+    }
+    buf_t end = {0};
+    if (is_prefix) {
+        buf_append(&end, key.data, key.len);
+        while (end.len > 0 && end.data[end.len - 1] == UINT8_MAX) {
+            end.len--;
+        }
+        if (end.len > 0) {
+            end.data[end.len - 1]++;
+        } else {
+            buf_byte(&end, '\0'); /* the range has no end */
+        }
+    }
+    const rights_t *rights = rights_of(self->rights);
+    const mvcc_interval_t keys = {.key = key, .range_end = buf_slice(&end)};
+    principal_t who;
+    self->now_us = now_us;
+    api_error_t error = api_identify(self, &(call_t){.caller = caller}, rights, &who);
+    error = error ? error : rights_check(rights, &who, ACCESS_READ, &keys);
+    buf_deinit(&end);
+    return error == API_AUTH_OLD_REVISION ? API_INVALID_AUTH_TOKEN : error;
+}
+
+void api_revision_times(api_t *self, const int64_t *revisions, size_t n, uint64_t *times_ms)
+{
+    memset(times_ms, 0, n * sizeof *times_ms);
+    if (!self->store || n == 0) {
+        return;
+    }
+    int rc = api_refresh_view(self);
+    for (size_t i = 0; rc == 0 && i < n; i++) {
+        rc = mvcc_time_of(self->view->reader, revisions[i], &times_ms[i]);
+    }
+    if (self->core->calls.count == 0) {
+        view_unref(&self->view); /* an idle gateway would keep the snapshot's files forever */
+    }
+    if (rc < 0) {
+        api_broken(self, rc);
+    }
 }
 
 /* ---- admission ---- */
