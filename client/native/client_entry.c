@@ -39,6 +39,12 @@ void client_entry_set(client_entry_t *self, slice_t value)
     }
 }
 
+void client_entry_adopt(client_entry_t *self, int64_t revision)
+{
+    self->put_number = self->value_number;
+    self->put_revision = revision;
+}
+
 void client_entry_remove(client_entry_t *self, uint64_t now_us)
 {
     if (!is_going(self)) {

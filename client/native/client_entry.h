@@ -52,6 +52,8 @@ void client_entry_init(client_entry_t *self, int64_t ttl_s);
 void client_entry_deinit(client_entry_t *self);
 /* From now on the key has this value, which is copied. */
 void client_entry_set(client_entry_t *self, slice_t value);
+/* Records that another client has already stored the current value under our lease, so that it is not put again. */
+void client_entry_adopt(client_entry_t *self, int64_t revision);
 /* The key goes, with its lease. */
 void client_entry_remove(client_entry_t *self, uint64_t now_us);
 

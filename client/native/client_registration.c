@@ -197,6 +197,7 @@ static void on_key_done(client_call_t *call, uint64_t now_us)
         int rc = next_kv(&rest, &kv);
         if (rc == 0 && self->phase == SERVING && is_drain_order(self, &kv)) {
             client_registration_drain(self, kv.value, self->drain_us, now_us);
+            client_entry_adopt(&self->entry, kv.mod_revision);
         }
         if (rc == 0 || rc == WIRE_END) {
             client_entry_looked(&self->entry, now_us, rc == 0, kv.lease, kv.value);

@@ -116,6 +116,18 @@ class FollowingTest(unittest.TestCase):
         self.apply(self.store.revision, 1)
         self.assertEqual((self.store.value, self.registration.state), (DRAINING, ServiceState.DRAINING))
 
+    def test_a_drain_request_is_not_written_a_second_time(self):
+        self.apply(self.store.revision, 1)
+        self.store.write(DRAINING, self.store.lease)
+        requested = self.store.revision
+        self.registration.drain_window = 60
+        self.run_for(TTL)
+        self.assertEqual((self.store.revision, self.registration.state), (requested, ServiceState.DRAINING))
+        self.assertEqual(self.registration.entry.put_revision, requested)  # what subscribers must have seen
+        self.store.end_lease()
+        self.run_for(TTL)
+        self.assertEqual(self.store.value, DRAINING)
+
     def test_becoming_ready_does_not_evict_another_process(self):
         self.store.write(b"another's", 4711)
         self.apply(self.store.revision, 1)

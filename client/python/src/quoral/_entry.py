@@ -59,6 +59,10 @@ class Entry:
         if self.state != EntryState.TAKEN:
             self.state = EntryState.PUTTING
 
+    def adopt(self, revision: int) -> None:
+        """Records that another client has already stored the current value under our lease, so it is not put again."""
+        self.put_number, self.put_revision = self.value_number, revision
+
     def remove(self, now: float) -> None:
         """Removes the key by revoking its lease."""
         if not self.is_removing:

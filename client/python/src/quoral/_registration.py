@@ -130,8 +130,10 @@ class Registration:
         kv = kvs[0]
         value = _instance.read(kv.value)
         # An operator requests a drain by writing the state "draining" and keeping our lease on the key.
-        if kv.lease and kv.lease == self.entry.put_lease and value and value.state == "draining":
+        is_request = kv.lease and kv.lease == self.entry.put_lease and value and value.state == "draining"
+        if is_request and self.phase == SERVING:
             self.drain(kv.value, self.drain_window, now)
+            self.entry.adopt(kv.mod_revision)
         self.entry.checked(now, True, kv.lease, kv.value)
 
     # ---- subscribers ----

@@ -168,6 +168,7 @@ static void range(rig_t *rig, uint64_t call, slice_t body)
         char *value = is_of_subscribers ? rig->subscribers[i] : rig->value;
         kvs[i].value = (ProtobufCBinaryData){strlen(value), (uint8_t *)value};
         kvs[i].lease = is_of_subscribers ? 0 : rig->key_lease;
+        kvs[i].mod_revision = is_of_subscribers ? 0 : rig->key_revision;
         pointers[i] = &kvs[i];
     }
     answer.n_kvs = n;
@@ -384,6 +385,24 @@ TEST(it_drains_when_an_operator_says_so)
     assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
     assert_string_equal(rig.value, order);
     run(&rig, 7000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    end(&rig);
+}
+
+TEST(a_drain_request_is_not_written_a_second_time)
+{
+    rig_t rig = registered_rig();
+    unsigned puts = rig.puts;
+    rig.subscribers_n = 1;
+    snprintf(rig.subscribers[0], sizeof rig.subscribers[0], "%d", (int)rig.revision);
+    snprintf(rig.value, sizeof rig.value, "{\"address\":\"a\",\"state\":\"draining\"}");
+    rig.key_revision = ++rig.revision;
+    run(&rig, TTL_S * 1000000 * 2 / 3);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+    assert_int_equal(rig.puts, puts);
+    /* The subscriber has to see the operator's write. */
+    snprintf(rig.subscribers[0], sizeof rig.subscribers[0], "%d", (int)rig.key_revision);
+    run(&rig, 300000);
     assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
     end(&rig);
 }
