@@ -383,6 +383,11 @@
 #define LIMIT_TEMPLATE_SERVICES 64          /* in one template: each is a cache */
 #define LIMIT_RENDERED_BYTES    (64u << 20) /* 10,000 instances with 6 KiB each */
 
+/* ---- HTTP health checks of quoralctl service run ---- */
+#define LIMIT_PROBE_REQUESTS          10    /* of one check, with its redirects; as in Kubernetes */
+#define LIMIT_PROBE_BODY_BYTES        10240 /* read of a response, so that an endless one passes */
+#define LIMIT_PROBE_INTERIM_RESPONSES 5     /* with a status of 1xx, before the final one */
+
 /* ---- HTTP beside gRPC ---- */
 #define LIMIT_HTTP_IGNORED_BYTES                                                                   \
     65536 /* of a request's body that nobody wants: read and thrown away */

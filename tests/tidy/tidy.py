@@ -80,7 +80,7 @@ MAY_INCLUDE = {
     "cli/print": FLOOR,
     "cli": CLI - {"cli"},
     "cli/service/render": FLOOR | {"client"},
-    "cli/service": CLI | {"cli/service/render"},
+    "cli/service": CLI | {"cli/service/render", "net/http"},
     "cli/commands": CLI | {ETCD, "cli/service", "net/zmtp"},
     # `quoralutl salvage` replays the log with the applier.
     "cli/utl": CLI | {IO, WAL, KV, MVCC, MIGRATE, DATA_DIR, ETCD, "net/zmtp", "actors/applier"},
