@@ -1,30 +1,21 @@
-/* access: the page for leases, users and roles. It shows only what the user may see and change. */
+/* access: the page for users and roles, which only users with the root role may see. */
 
-import {call} from './api.js';
-import {from64, fromText, prefixEnd, to64} from './bytes.js';
+import {call, link} from './api.js';
+import {fromText, plain, prefixEnd, to64} from './bytes.js';
+import {perform} from './outcome.js';
+import {formOf, permissionRange} from './ranges.js';
 import {may} from './session.js';
 import {t} from './texts.js';
-import {button, failure, joined, keyLink, name, none, number, safeText, seconds, table, waiting} from './ui.js';
+import {button, confirmButton, failure, name, none, safeText, table, waiting} from './ui.js';
 import {h} from './view.js';
 
-const LEASES_SHOWN = 100;
-const KEYS_SHOWN = 5;
-
 const state = {
-    leases: null, leaseCount: 0, users: null, roles: null,
+    users: null, roles: null,
     error: null,
-    failed: null, /* the error of the last change */
-    form: null,   /* the open form, with its values */
-    confirming: '', /* id of the action that awaits confirmation */
+    form: null, /* the open form, with its values */
 };
 
-async function readLeases() {
-    const {leases = []} = await call('/v3/lease/leases', {});
-    const details = await Promise.all(leases.slice(0, LEASES_SHOWN).map(({ID}) =>
-        call('/v3/lease/timetolive', {ID, keys: true}).catch(() => null)));
-    state.leaseCount = leases.length;
-    state.leases = details.filter((each) => each && Number(each.TTL) >= 0);
-}
+const mayManage = () => may.root && link.hasLeader;
 
 async function readUsers() {
     const {users = []} = await call('/v3/auth/user/list', {});
@@ -39,8 +30,11 @@ async function readRoles() {
 }
 
 async function refresh() {
+    if (!may.isRoot) {
+        return;
+    }
     try {
-        await Promise.all([readLeases(), may.isRoot ? readUsers() : null, may.isRoot ? readRoles() : null]);
+        await Promise.all([readUsers(), readRoles()]);
         state.error = null;
     } catch (error) {
         state.error = error;
@@ -49,41 +43,19 @@ async function refresh() {
 
 /* ---- changes ---- */
 
-/* Sends one change, records any error, and reloads the page's data. */
-async function act(path, body, redraw) {
-    state.failed = null;
-    try {
-        await call(path, body);
+/* Sends one change, reports `done` or the error, and reloads the page's data. */
+async function act(path, body, done, redraw) {
+    if (await perform(() => call('/v3/auth/' + path, body).then(() => done))) {
         state.form = null;
-        state.confirming = '';
-    } catch (error) {
-        state.failed = error;
     }
     await refresh();
     redraw();
 }
 
-/* A button for an irreversible action, which asks for confirmation. */
-function confirmed(id, text, path, body, redraw) {
-    const setConfirming = (which) => () => {
-        state.confirming = which;
-        redraw();
-    };
-    if (!may.root) {
-        return '';
-    }
-    if (state.confirming !== id) {
-        return button(text, setConfirming(id));
-    }
-    const focus = (node) => node.focus();
-    return h('span', {class: 'buttons'},
-        button(t('yes-do', text), () => act(path, body, redraw), {class: 'danger', onmount: focus}),
-        button(t('cancel'), setConfirming('')));
-}
-
-/* A small button that removes one item from a list. */
-function removeButton(label, path, body, redraw) {
-    return may.root ? button('×', () => act(path, body, redraw), {class: 'small', 'aria-label': label}) : '';
+/* A button that deletes or revokes something. `of` is as for confirmButton(), plus `done`, the report's text. */
+function removeButton(path, body, of, redraw) {
+    return mayManage() && confirmButton({id: path + JSON.stringify(body), ...of, redraw,
+        run: () => act(path, body, of.done, redraw)});
 }
 
 function field(of, values, isFirst) {
@@ -107,7 +79,7 @@ function form(id, fields, submit, redraw) {
         state.form = which && {id: which, values: Object.fromEntries(first)};
         redraw();
     };
-    if (!may.root || fields.some((of) => of.options && !of.options.length)) {
+    if (!mayManage() || fields.some((of) => of.options && !of.options.length)) {
         return '';
     }
     if (!state.form || state.form.id !== id) {
@@ -122,37 +94,15 @@ function form(id, fields, submit, redraw) {
     h('button', {type: 'submit', class: 'main'}, t('save')), button(t('cancel'), open(null)));
 }
 
-/* ---- leases ---- */
-
-function leaseRow(lease, redraw) {
-    const keys = (lease.keys || []).map(from64);
-    const more = keys.length - KEYS_SHOWN;
-    return {key: lease.ID, cells: [
-        h('code', null, BigInt.asUintN(64, BigInt(lease.ID)).toString(16)),
-        [seconds(Number(lease.TTL)), h('span', {class: 'of'}, ' / ' + seconds(Number(lease.grantedTTL || 0)))],
-        keys.length ? h('span', {class: 'several'}, keys.slice(0, KEYS_SHOWN).map((key) => keyLink(key)),
-            more > 0 ? h('span', null, t('and-more', number(more))) : '') : none(),
-        confirmed('lease ' + lease.ID, t('revoke'), '/v3/lease/revoke', {ID: lease.ID}, redraw),
-    ]};
-}
-
-function leases(redraw) {
-    const heads = [{text: t('lease')}, {text: t('lease-left'), class: 'num'}, {text: t('keys')},
-        {text: '', class: 'act'}];
-    const rows = state.leases.map((lease) => leaseRow(lease, redraw));
-    return h('section', null, h('h2', null, t('leases'), h('small', null, number(state.leaseCount))),
-        rows.length ? table(t('leases'), heads, rows) : h('p', {class: 'hint'}, t('no-leases')),
-        state.leaseCount > LEASES_SHOWN
-            ? h('p', {class: 'hint'}, t('first-of', LEASES_SHOWN, number(state.leaseCount))) : '');
-}
-
 /* ---- users ---- */
 
 function userRow({user, roles}, redraw) {
-    const held = roles.map((role) => h('span', null, safeText(role),
-        removeButton(t('take-role', role, user), '/v3/auth/user/revoke', {name: user, role}, redraw)));
-    return {key: user, cells: [safeText(user), held.length ? joined(held) : none(),
-        confirmed('user ' + user, t('delete'), '/v3/auth/user/delete', {name: user}, redraw)]};
+    const held = roles.map((role) => h('li', {key: role}, safeText(role),
+        removeButton('user/revoke', {name: user, role}, {text: t('revoke'), isSmall: true,
+            label: t('take-role', role, user), done: t('role-taken', role, user)}, redraw)));
+    return {key: user, cells: [safeText(user), held.length ? h('ul', {class: 'several'}, held) : none(),
+        removeButton('user/delete', {name: user},
+            {text: t('delete'), label: t('delete') + ': ' + user, done: t('user-deleted', user)}, redraw) || '']};
 }
 
 function users(redraw) {
@@ -161,51 +111,56 @@ function users(redraw) {
     const names = new Set(['root', ...state.roles.map(({role}) => role)]);
     const roles = {id: 'role', options: [...names].map((role) => [role, role])};
     const password = {id: 'password', type: 'password'};
-    const send = (path, body) => (values) => act(path, body(values), redraw);
     return h('section', null,
         h('h2', null, t('users'), h('small', null, t(may.users ? 'enforced' : 'not-enforced'))),
         state.users.length ? table(t('users'), heads, state.users.map((user) => userRow(user, redraw)))
             : h('p', {class: 'hint'}, t('no-users')),
         h('div', {class: 'buttons'},
-            form('add-user', [{id: 'name'}, password], send('/v3/auth/user/add', (v) => v), redraw),
-            form('set-password', [people, password],
-                send('/v3/auth/user/changepw', (v) => ({name: v.user, password: v.password})), redraw),
-            form('give-role', [people, roles], send('/v3/auth/user/grant', (v) => v), redraw)));
+            form('add-user', [{id: 'name'}, password], (v) => act('user/add', v, t('user-added', v.name), redraw),
+                redraw),
+            form('set-password', [people, password], (v) => act('user/changepw', {name: v.user, password: v.password},
+                t('password-set', v.user), redraw), redraw),
+            form('give-role', [people, roles], (v) => act('user/grant', v, t('role-given', v.role, v.user), redraw),
+                redraw)));
 }
 
 /* ---- roles ---- */
 
 const rights = () => [['READ', t('may-read')], ['WRITE', t('may-write')], ['READWRITE', t('may-both')]];
 
-/* Describes what a permission covers: a key, a prefix or a key range. */
-function extent(permission) {
-    const [from, end] = [from64(permission.key), from64(permission.range_end)];
-    if (end === '') {
-        return name(from);
-    }
-    const isAll = from === '\0' && end === '\0';
-    return isAll || end === prefixEnd(from) ? [name(isAll ? '' : from), '…']
-        : [name(from), ' – ', end === '\0' ? '…' : name(end)];
+/* Describes a permission, as in "read: all keys". show() renders a key, and the result is a list of parts. */
+function describe(permission, show) {
+    const [, right] = rights().find(([id]) => id === (permission.permType || 'READ'));
+    const range = permissionRange(permission);
+    const parts = t('covers-' + formOf(range), '{0}', '{1}').split(/(\{\d\})/);
+    return [right, t('colon'), parts.map((part) => (part === '{0}' ? show(range.from)
+        : part === '{1}' ? show(range.end) : part))].flat();
 }
 
+const inWords = (permission) => describe(permission, plain).join('');
+
 function permission(role, each, redraw) {
-    const [, right] = rights().find(([id]) => id === (each.permType || 'READ'));
     const body = {role, key: each.key, range_end: each.range_end || ''};
-    return h('li', null, right, ' ', extent(each),
-        removeButton(t('take-permission', role), '/v3/auth/role/revoke', body, redraw));
+    return h('li', {key: body.key + ' ' + body.range_end}, describe(each, name),
+        removeButton('role/revoke', body, {text: t('revoke'), isSmall: true,
+            label: t('take-permission', role, inWords(each)), done: t('permission-taken', role, inWords(each))},
+        redraw));
 }
 
 function roleRow({role, permissions}, redraw) {
     const all = permissions.map((each) => permission(role, each, redraw));
+    const holders = state.users.filter((each) => each.roles.includes(role)).length;
     return {key: role, cells: [safeText(role),
-        role === 'root' ? t('everything') : all.length ? h('ul', {class: 'plain'}, all) : none(),
-        confirmed('role ' + role, t('delete'), '/v3/auth/role/delete', {role}, redraw)]};
+        role === 'root' ? t('everything') : all.length ? h('ul', null, all) : none(),
+        removeButton('role/delete', {role}, {text: t('delete'), label: t('delete') + ': ' + role,
+            question: holders ? t('role-holders', holders) : '', done: t('role-deleted', role, holders)},
+        redraw) || '']};
 }
 
-function permit(values, redraw) {
-    const prefix = fromText(values.prefix);
-    const perm = {permType: values.right, key: to64(prefix || '\0'), range_end: to64(prefixEnd(prefix))};
-    return act('/v3/auth/role/grant', {name: values.role, perm}, redraw);
+function permit({role, right, prefix}, redraw) {
+    const bytes = fromText(prefix);
+    const perm = {permType: right, key: to64(bytes || '\0'), range_end: to64(prefixEnd(bytes))};
+    return act('role/grant', {name: role, perm}, t('permission-given', role, inWords(perm)), redraw);
 }
 
 function roles(redraw) {
@@ -215,7 +170,7 @@ function roles(redraw) {
         state.roles.length ? table(t('roles'), heads, state.roles.map((role) => roleRow(role, redraw)))
             : h('p', {class: 'hint'}, t('no-roles')),
         h('div', {class: 'buttons'},
-            form('add-role', [{id: 'name'}], (values) => act('/v3/auth/role/add', values, redraw), redraw),
+            form('add-role', [{id: 'name'}], (v) => act('role/add', v, t('role-added', v.name), redraw), redraw),
             form('permit', [own, {id: 'right', options: rights()}, {id: 'prefix'}],
                 (values) => permit(values, redraw), redraw)));
 }
@@ -225,11 +180,12 @@ export const page = {
     every: 5000,
     refresh,
     view(redraw) {
-        if (!state.leases) {
+        if (!may.isRoot) {
+            return h('p', {class: 'hint'}, t('root-only'));
+        }
+        if (!state.users || !state.roles) {
             return state.error ? failure(state.error) : waiting();
         }
-        const hasUsers = may.isRoot && state.users && state.roles;
-        return [h('h1', {class: 'unseen'}, t('access')), state.failed ? failure(state.failed) : '', leases(redraw),
-            hasUsers ? [users(redraw), roles(redraw)] : h('p', {class: 'hint'}, t('root-only'))];
+        return [h('h1', {class: 'unseen'}, t('access')), users(redraw), roles(redraw)];
     },
 };

@@ -1,6 +1,6 @@
 /* api: calls to the JSON gateway, and the state of the connection to the member. */
 
-import {from64, prefixEnd, subscription, to64} from './bytes.js';
+import {from64, subscription, to64} from './bytes.js';
 
 /** A failed call: the gRPC status code and the member's message, or code 0 if there was no response. */
 export class ApiError extends Error {
@@ -159,10 +159,6 @@ export async function get(key, options = {}) {
     return {row: answer.kvs ? rowOf(answer.kvs[0]) : null, revision: Number(answer.header.revision)};
 }
 
-export function count(prefix) {
-    return range(prefix, prefixEnd(prefix), {count_only: true}).then((answer) => answer.count);
-}
-
 /** Changes a key only if its revision is still `revision` (0 if it did not exist). Returns null on success, or else the
  * key's current state. */
 async function change(key, revision, operation) {
@@ -270,7 +266,7 @@ export async function history(prefix, isKey, sinceMs, matches = null, signal = u
 }
 
 /** Reverts, in one transaction, all changes that a revision made under a prefix. Fails if one of those keys has changed
- * since. */
+ * since. Returns the numbers of keys that it restored and deleted. */
 export async function undoRevision(prefix, revision) {
     const before = new Map(); /* a revision may change a key twice; the first previous value is the one to restore */
     await changes(prefix, false, {after: {revision: String(revision - 1), sub: END_OF_REVISION}}, (change) => {
@@ -286,6 +282,8 @@ export async function undoRevision(prefix, revision) {
     /* The member requires the fields in this order. */
     await call('/v3/quoral/restore',
         {prefix: to64(prefix), unchanged_since: String(revision), changes: restored, only_changes: true});
+    const deleted = restored.filter((each) => each.is_deleted).length;
+    return {restored: restored.length - deleted, deleted};
 }
 
 function changeOf(json) {

@@ -11,15 +11,17 @@ import * as access from './access.js';
 import * as cluster from './cluster.js';
 import {keepFocus} from './focus.js';
 import * as keys from './keys.js';
+import * as leases from './leases.js';
 import * as live from './live.js';
 import * as services from './services.js';
+import {clearOutcome, outcomeView, watchOutcome} from './outcome.js';
 import {overview, refresh, verdict} from './overview.js';
 import * as session from './session.js';
 import {language, setLanguage, t} from './texts.js';
-import {button, clock, failure, mark, notice, safeText, waiting} from './ui.js';
+import {button, clock, failure, mark, safeText, waiting} from './ui.js';
 import {draw, h} from './view.js';
 
-const pages = [cluster, keys, live, services, access].map((module) => module.page);
+const pages = [cluster, keys, live, services, leases, access].map((module) => module.page);
 const STATE_MS = 5000; /* how often the header refreshes the cluster state on other pages */
 const HIDDEN_MS = 60000; /* a hidden tab polls only to keep its login alive */
 const {may} = session;
@@ -33,7 +35,8 @@ function redraw() {
         requestAnimationFrame(() => {
             isDue = false;
             document.documentElement.lang = language();
-            document.title = t(state.page ? state.page.id : 'cluster') + ' – Quoral';
+            const alarm = emergency();
+            document.title = (alarm ? `⚠ ${alarm.title} – ` : '') + t(state.page?.id ?? 'cluster') + ' – Quoral';
             draw(document.getElementById('app'), view());
             keepFocus();
         });
@@ -53,6 +56,7 @@ function route() {
     const isSame = next === state.page;
     if (!isSame && state.page) {
         state.page.leave?.();
+        clearOutcome();
     }
     state.page = next;
     if (may.known && !isLockedOut()) {
@@ -78,7 +82,7 @@ async function tick() {
     } else if (document.hidden) {
         await session.keepAlive();
     } else if (!isLockedOut()) {
-        await Promise.all([page.refresh?.(redraw), page.id === 'cluster' ? null : refresh()]);
+        await Promise.all([page.refresh?.(redraw), page.id === 'cluster' ? null : refresh().then(redraw)]);
     }
     redraw();
     if (page === state.page) {
@@ -109,6 +113,7 @@ async function logIn(event) {
 
 async function logOut() {
     state.page?.leave?.();
+    clearOutcome();
     await session.logOut().catch(() => {});
     state.page = null;
     route();
@@ -171,14 +176,30 @@ function head() {
             pages.filter((page) => !page.isOffered || page.isOffered()).map(link)));
 }
 
-/* The banner shown when this member is unreachable, with links to the other members' consoles, or has no leader. */
-function lost() {
-    if (!link.lostSince) {
-        return link.hasLeader || state.page.id === 'cluster' ? '' : notice('lost', t('no-leader'), t('old-says'));
+/* Returns the title and texts of the banner that every page shows while this member is unreachable or cannot write, or
+ * null if there is no such problem. */
+function emergency() {
+    if (!may.known) {
+        return null;
     }
-    const others = (overview.members || []).filter((each) => each.id !== overview.asked && !each.missing);
-    return notice('lost', t('lost'), t('lost-says'),
-        others.length ? h('p', null, t('others'), ' ', cluster.consoles(others)) : '');
+    if (link.lostSince) {
+        return {title: t('lost'), texts: [t('lost-says')]};
+    }
+    if (isLockedOut()) { /* the login form does not refresh the overview */
+        return null;
+    }
+    const now = overview.members && verdict();
+    return now?.kind === 'bad' ? {title: now.title, texts: [now.text, t('old-says')]}
+        : link.hasLeader ? null : {title: t('no-leader'), texts: [t('old-says')]};
+}
+
+/* It links to the other members' consoles, because this member may be the only one with a problem. */
+function banner() {
+    const alarm = emergency();
+    const others = (overview.members || []).filter((each) => each.id !== overview.asked && each.urls.length);
+    return alarm && h('div', {class: 'emergency', role: 'alert', key: 'emergency'},
+        h('p', {class: 'title'}, mark('bad', alarm.title)), alarm.texts.map((text) => h('p', null, text)),
+        others.length > 0 && h('p', null, t('others'), ' ', cluster.consoles(others)));
 }
 
 function body() {
@@ -189,17 +210,22 @@ function body() {
     if (isLockedOut()) {
         return logInForm();
     }
-    return [lost(),
-        h('div', {class: 'page ' + page.id + (link.lostSince ? ' stale' : ''), key: page.id}, page.view(redraw))];
+    return h('div', {class: 'page ' + page.id + (link.lostSince ? ' stale' : ''), key: page.id}, page.view(redraw));
 }
 
 function view() {
-    return [head(), h('main', {id: 'main', tabIndex: -1}, body())];
+    return [head(), banner(), h('main', {id: 'main', tabIndex: -1, key: 'main'}, body()), outcomeView()];
 }
 
 link.onchange = redraw;
+watchOutcome(redraw);
 session.watchLogout(redraw);
 addEventListener('hashchange', route);
-document.addEventListener('visibilitychange', () => document.hidden || tick());
+document.addEventListener('visibilitychange', () => {
+    if (!document.hidden) {
+        redraw(); /* what the page shows is out of date until the refresh completes */
+        tick();
+    }
+});
 route();
 tick();

@@ -2,24 +2,23 @@
 
 import {call} from './api.js';
 import {chart} from './chart.js';
-import {leader, overview, perSecond, refresh, steps, verdict} from './overview.js';
+import {perform} from './outcome.js';
+import {isCurrent, leader, overview, perSecond, refresh, steps, verdict} from './overview.js';
 import {may} from './session.js';
 import {t} from './texts.js';
 import {ago, button, clock, duration, facts, failure, joined, mark, moment, none, number, rate, safeText, size, table,
     waiting} from './ui.js';
 import {h} from './view.js';
 
-const state = {isMoving: false, error: null};
+const state = {isMoving: false};
 
-async function transferLeadership(id, redraw) {
-    Object.assign(state, {isMoving: true, error: null});
-    redraw();
-    try {
-        await call('/v3/maintenance/transfer-leadership', {targetID: id});
-        await refresh();
-    } catch (error) {
-        state.error = error;
-    }
+/* Rates and latencies cover the last minute. After the quorum is lost, they would go on describing the time before. */
+const isServing = () => !['bad', 'off'].includes(verdict().kind);
+
+async function transferLeadership({id, name}, redraw) {
+    state.isMoving = true;
+    await perform(() => call('/v3/maintenance/transfer-leadership', {targetID: id}).then(() => t('leader-moved', name)));
+    await refresh();
     state.isMoving = false;
     redraw();
 }
@@ -29,8 +28,8 @@ async function transferLeadership(id, redraw) {
 function problems() {
     const same = new Map();
     for (const member of overview.members) {
-        /* If no member has a leader, the page's heading already reports that. */
-        for (const {what, remedy} of member.problems.filter((each) => leader() || each.what !== 'no leader')) {
+        /* If this member has no leader, the banner already reports that. */
+        for (const {what, remedy} of member.problems.filter((each) => isServing() || each.what !== 'no leader')) {
             const known = same.get(what) || {what, remedy, names: []};
             known.names.push(member.name);
             same.set(what, known);
@@ -44,6 +43,12 @@ function problems() {
 /* ---- members ---- */
 
 function role(member) {
+    if (!isCurrent()) {
+        return mark('off', t('unknown'));
+    }
+    if (!member.missing && !isServing()) {
+        return mark('warn', t(member.leader === member.id ? 'no-majority' : 'awaits-leader'));
+    }
     return member.missing ? mark('bad', t('no-answer-short'))
         : member === leader() ? mark('lead', t('leader'))
             : member.isLearner ? mark('half', t('learner')) : mark('good', t('follower'));
@@ -72,9 +77,9 @@ function backup(member) {
 /* Only the leader can transfer leadership, so only the leader's console offers the button. */
 function transferButton(member, redraw) {
     const first = leader();
-    const can = may.root && first && first.id === overview.asked && member !== first && !member.isLearner;
+    const can = may.root && isServing() && first.id === overview.asked && member !== first && !member.isLearner;
     const label = t('make-leader') + ': ' + member.name;
-    return can ? button(t('make-leader'), () => transferLeadership(member.id, redraw),
+    return can ? button(t('make-leader'), () => transferLeadership(member, redraw),
         {disabled: state.isMoving, 'aria-label': label}) : '';
 }
 
@@ -86,13 +91,12 @@ function row(member, redraw) {
             safeText([member.missing, ...member.urls].join(' · '))]};
     }
     const {recent} = member;
+    const live = [lagCell(member), rate(perSecond(recent, 'reads') + perSecond(recent, 'writes')),
+        duration(recent.writeP99), duration(recent.syncP99)];
     return {key: member.id, cells: [
         title,
         role(member),
-        lagCell(member),
-        rate(perSecond(recent, 'reads') + perSecond(recent, 'writes')),
-        duration(recent.writeP99),
-        duration(recent.syncP99),
+        ...(isServing() ? live : live.map(() => '–')),
         usageCell(member),
         backup(member),
         member.version,
@@ -114,9 +118,8 @@ function members(redraw) {
             {text: t('sync-p99'), class: 'num'},
         {text: t('data'), class: 'num room'}, {text: t('backup')}, {text: t('version')}, {text: '', class: 'act'}];
     const first = leader();
-    const isElsewhere = may.root && first && first.id !== overview.asked;
+    const isElsewhere = may.root && isServing() && first.id !== overview.asked;
     return h('section', null, table(t('members'), heads, overview.members.map((each) => row(each, redraw))),
-        state.error ? failure(state.error) : '',
         isElsewhere ? h('p', {class: 'hint'}, t('leader-moves'), ' ', consoles([first])) : '');
 }
 
@@ -132,23 +135,25 @@ function charts(redraw) {
     const most = (field) => Math.max(0, ...recent.map((each) => each[field]));
     const marks = all.flatMap((step, i) => (step.leaderChanges ? [i] : []));
     const changes = all.reduce((total, step) => total + step.leaderChanges, 0);
-    const draw = (title, field, now, format) => chart({title: t(title), values: all.map((step) => step[field]),
-        times: all.map((step) => step.time), marks, now, format, redraw});
-    const eachSecond = (value) => rate(value) + ' /s';
+    const draw = (title, values, now, format, units) => chart({title: t(title), values, marks, format, units, redraw,
+        times: all.map((step) => step.time), now: isServing() ? now : null});
+    const rates = (field) => draw(field, all.map((step) => step[field]), sum(field), (value) => rate(value) + ' /s',
+        [[1, '/s'], [1e3, 'k/s']]);
+    /* A latency of 0 means that nothing was measured. */
+    const latencies = (title, field) => draw(title, all.map((step) => step[field] || null), most(field), duration,
+        [[1, ' µs'], [1e3, ' ms'], [1e6, ' s']]);
     return h('section', null,
-        h('h2', null, t('ten-minutes'), h('small', null, changes === 0 ? t('no-changes')
-            : t('leader-changes', changes, clock(all[marks[marks.length - 1]].time)))),
-        h('div', {class: 'charts'},
-            draw('reads', 'reads', sum('reads'), eachSecond),
-            draw('writes', 'writes', sum('writes'), eachSecond),
-            draw('write-p99', 'writeP99', most('writeP99'), duration),
-            draw('sync-p99', 'syncP99', most('syncP99'), duration)));
+        h('h2', null, isCurrent() ? t('ten-minutes') : t('ten-minutes-until', clock(overview.at)),
+            h('small', null, changes === 0 ? t('no-changes')
+                : t('leader-changes', changes, clock(all[marks[marks.length - 1]].time)))),
+        h('div', {class: 'charts'}, rates('reads'), rates('writes'), latencies('write-p99', 'writeP99'),
+            latencies('sync-p99', 'syncP99')));
 }
 
 function summary() {
     const all = overview.members;
     const asked = all.find((each) => each.id === overview.asked) || all[0];
-    const total = (field) => number(all.reduce((sum, each) => sum + each[field], 0));
+    const total = (field) => (isCurrent() ? number(all.reduce((sum, each) => sum + each[field], 0)) : '–');
     return facts([[t('keys'), number(asked.keys)], [t('revision'), number(asked.revision)],
         [t('clients'), total('clients')], [t('watchers'), total('watchers')],
             [t('running-since'), moment(asked.started)]]);
@@ -163,7 +168,10 @@ export const page = {
             return overview.error ? failure(overview.error) : waiting();
         }
         const {kind, title, text} = verdict();
-        return [h('header', {class: 'verdict', role: 'status'}, h('h1', null, mark(kind, title)), h('p', null, text)),
-            problems(), members(redraw), charts(redraw), summary()];
+        /* app.js shows a bad verdict in its banner, on every page. */
+        const heading = kind === 'bad' ? h('h1', {class: 'unseen'}, t('cluster'))
+            : h('header', {class: 'verdict', role: 'status'}, h('h1', null, mark(kind, title)), h('p', null, text));
+        return [heading, overview.error && overview.error.code !== 0 ? failure(overview.error) : '',
+            isCurrent() ? problems() : '', members(redraw), charts(redraw), summary()];
     },
 };

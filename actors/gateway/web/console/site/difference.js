@@ -24,7 +24,8 @@ function comparable(...values) {
     if (texts.includes(null)) {
         return values.map((bytes) => hex(bytes).replace(/(.{48})/g, '$1\n'));
     }
-    return texts.every((text) => text === '' || isJson(text)) ? texts.map(indented) : texts;
+    const [before, after] = texts.every((text) => text === '' || isJson(text)) ? texts.map(indented) : texts;
+    return before === after ? texts : [before, after]; /* indenting would hide a change of whitespace alone */
 }
 
 const withoutEnd = (lines) => lines.replace(/\n$/, '');

@@ -1,21 +1,33 @@
-/* editor: edits a value and writes it to the store. It never silently overwrites a concurrent write. */
+/* editor: edits a value and writes it to the store. It never silently overwrites a concurrent write, and
+ * saving a value without editing it writes the same bytes. */
 
 import {put} from './api.js';
 import {fromHex, fromText, hex, toText} from './bytes.js';
 import {difference, prepare} from './difference.js';
+import {indented, isJson, spacedLike, syntaxError} from './json.js';
+import {clearOutcome, writeError} from './outcome.js';
 import {t} from './texts.js';
-import {button, failure} from './ui.js';
+import {button, choice, notice, safeText} from './ui.js';
 import {h} from './view.js';
 
 const ROWS_LEAST = 4;
 const ROWS_MOST = 24;
+const INDENTED_MOST = 256 * 1024; /* indenting makes a text several times longer, and long text fields are slow */
 
-/* Returns whether a text field preserves these bytes. It normalizes CRLF, so values with CRLF are edited as bytes. */
-function isEditable(bytes) {
-    const text = toText(bytes);
-    const field = document.createElement('textarea');
-    field.value = text === null ? '' : text;
-    return text !== null && fromText(field.value) === bytes;
+/* Decides how a value is edited. A text field turns every line ending into LF, so CRLF is converted in both directions,
+ * and text with other or mixed line endings is edited as bytes. JSON on one line is indented. JSON on several lines
+ * keeps the layout that its author chose. */
+function draftOf(bytes) {
+    const stored = toText(bytes);
+    const lineEnd = stored?.includes('\r\n') ? '\r\n' : '\n';
+    const text = stored?.replace(/\r\n?/g, '\n');
+    if (stored === null || text.replaceAll('\n', lineEnd) !== stored) {
+        return {isText: false, text: hex(bytes)};
+    }
+    const wasJson = isJson(text);
+    const isIndented = wasJson && text.length <= INDENTED_MOST && !text.trim().includes('\n');
+    return {isText: true, lineEnd, wasJson, oneLine: isIndented ? text : null, keepsOneLine: isIndented,
+        text: isIndented ? indented(text) : text};
 }
 
 /**
@@ -24,22 +36,34 @@ function isEditable(bytes) {
  *        key: null for a new key, whose name starts with prefix. ondone: called after a successful write
  */
 export function newEditor(of) {
-    const value = of.row ? of.row.value : '';
-    const isText = isEditable(value);
-    return {...of, isText, name: toText(of.prefix || '') || '', text: isText ? toText(value) : hex(value),
-        other: null, error: null, isBusy: false};
+    return {...of, ...draftOf(of.row ? of.row.value : ''), name: toText(of.prefix || '') || '',
+        other: null, error: '', syntax: '', accepted: null, isBusy: false};
+}
+
+/* Returns the bytes to store, or null for invalid hexadecimal digits. */
+function bytesOf(the, isValidJson) {
+    if (!the.isText) {
+        return fromHex(the.text);
+    }
+    const text = the.keepsOneLine && isValidJson ? spacedLike(the.text, the.oneLine) : the.text;
+    return fromText(text.replaceAll('\n', the.lineEnd));
 }
 
 async function save(the) {
-    const bytes = the.isText ? fromText(the.text) : fromHex(the.text);
-    const key = the.key === null ? fromText(the.name) : the.key;
-    if (bytes === null || key === '') {
-        the.error = {code: 3, message: t(key === '' ? 'needs-name' : 'no-hex')};
-        the.redraw();
+    if (the.isBusy) {
         return;
     }
-    Object.assign(the, {isBusy: true, error: null, other: null});
+    const syntax = the.wasJson ? syntaxError(the.text) : '';
+    const bytes = bytesOf(the, !syntax);
+    const key = the.key === null ? fromText(the.name) : the.key;
+    clearOutcome();
+    Object.assign(the, {other: null, syntax: the.accepted === the.text ? '' : syntax,
+        error: key === '' ? t('needs-name') : bytes === null ? t('no-hex') : ''});
+    the.isBusy = !the.error && !the.syntax;
     the.redraw();
+    if (!the.isBusy) {
+        return;
+    }
     try {
         await prepare();
         the.other = await put(key, bytes, the.row);
@@ -47,10 +71,30 @@ async function save(the) {
             the.ondone(key);
         }
     } catch (error) {
-        the.error = error;
+        the.error = writeError(error);
     }
     the.isBusy = false;
     the.redraw();
+}
+
+/* Shown if a value that was JSON no longer is, which is usually a typing error. */
+function invalidJson(the) {
+    const insist = () => {
+        the.accepted = the.text;
+        save(the);
+    };
+    return h('div', {class: 'conflict', role: 'alert'}, h('p', {class: 'title'}, t('no-json')),
+        h('p', null, safeText(the.syntax)), h('div', {class: 'buttons'}, button(t('save-as-typed'), insist)));
+}
+
+function layoutChoice(the) {
+    const choose = (id) => {
+        the.keepsOneLine = id === 'one-line';
+        the.redraw();
+    };
+    return h('div', {class: 'buttons layout'}, h('span', {class: 'hint'}, t('save-layout')),
+        choice(t('save-layout'), ['one-line', 'as-shown'].map((id) => [id, t(id)]),
+            the.keepsOneLine ? 'one-line' : 'as-shown', choose));
 }
 
 /* Shown after a concurrent write: presents both values and lets the user choose. */
@@ -91,8 +135,9 @@ export function view(the) {
             h('input', {...plainly, value: the.name, oninput: keep('name'), onmount: focus})) : '',
         h('label', null, t(the.isText ? 'value' : 'value-hex'),
             h('textarea', {...plainly, value: the.text, oninput: keep('text'), rows, onmount: isNew ? null : focus})),
-        the.error ? failure(the.error) : '',
-        the.other ? conflict(the) : h('div', {class: 'buttons'},
+        the.error ? notice('error', safeText(the.error)) : '',
+        the.syntax ? invalidJson(the) : '',
+        the.other ? conflict(the) : h('div', {class: 'bar', key: 'actions'},
             h('button', {type: 'submit', class: 'main', disabled: the.isBusy}, t('save')),
-            button(t('cancel'), the.oncancel)));
+            button(t('cancel'), the.oncancel), the.oneLine ? layoutChoice(the) : ''));
 }

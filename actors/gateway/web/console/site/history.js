@@ -1,9 +1,10 @@
 /* history: the past changes of a key or a folder, and the buttons that undo them. */
 
-import {get, history, isTransient, put, remove, undoRevision} from './api.js';
+import {history, isTransient, put, remove, undoRevision} from './api.js';
 import {plain} from './bytes.js';
 import {difference, prepare} from './difference.js';
 import {contains} from './follow.js';
+import {perform, refuse} from './outcome.js';
 import {mayChange} from './session.js';
 import {t} from './texts.js';
 import {button, choice, failure, keyLink, mark, moment, notice, number, safeText, waiting} from './ui.js';
@@ -18,7 +19,7 @@ const state = {
     found: null, error: null, stop: null,
     shown: ROWS_AT_ONCE,
     filter: '',
-    isBusy: false, failed: null, /* the state of the last undo or restore */
+    isBusy: false, /* an undo or restore is in progress */
     redraw: () => {},
     restored: () => {},
 };
@@ -50,7 +51,7 @@ export function retry() {
 export async function reload() {
     state.stop?.abort();
     const stop = new AbortController();
-    Object.assign(state, {stop, found: null, error: null, failed: null, shown: ROWS_AT_ONCE});
+    Object.assign(state, {stop, found: null, error: null, shown: ROWS_AT_ONCE});
     const span = SPANS[state.span];
     try {
         await prepare();
@@ -65,19 +66,14 @@ export async function reload() {
 
 /* ---- undo and restore ---- */
 
-/* Runs change(), which returns the conflicting state, and writes nothing, if there was a concurrent write. */
+/* Runs change(), which returns the text of its report. The list is reloaded in any case, so that it shows a conflicting
+ * write, or one whose response was lost. */
 async function act(change) {
-    Object.assign(state, {isBusy: true, failed: null});
-    state.redraw();
-    try {
-        if (await change()) {
-            state.failed = {code: 9, message: t('changed-meanwhile')};
-        } else {
-            state.restored();
-            await reload();
-        }
-    } catch (error) {
-        state.failed = error;
+    state.isBusy = true;
+    await perform(change);
+    if (state.key !== null) {
+        state.restored();
+        await reload();
     }
     state.isBusy = false;
     state.redraw();
@@ -86,32 +82,42 @@ async function act(change) {
 /* Ignores the second click of a double click, which would hit the new change's button and revert the undo. */
 const once = (change) => (event) => event.detail > 1 || act(change);
 
-/* Returns a click handler that restores a key to `row`, or deletes it if `row` is null. */
-const restore = (key, row) => once(async () => {
-    const {row: current} = await get(key);
-    return row ? put(key, row.value, current) : current && remove(key, current);
-});
+/* Sets a key to the value of `row`, or deletes it if `row` is null. `seen` is the key as the list shows it, or null if
+ * deleted. The list may be minutes old, so a later write is overwritten only if the user insists. */
+async function restore(key, row, seen) {
+    const other = await (row ? put(key, row.value, seen) : remove(key, seen));
+    if (other) {
+        const insist = {text: t('mine-after-all'), run: () => act(() => restore(key, row, other.row))};
+        return refuse(t('changed-since', plain(key)), row || other.row ? insist : undefined);
+    }
+    if (!row) {
+        return t('key-deleted', plain(key));
+    }
+    const losesLease = row.lease !== '0' && (!seen || seen.lease === '0');
+    return t(losesLease ? 'key-restored-no-lease' : 'key-restored', plain(key), number(row.revision));
+}
 
 const isNew = (change) => !change.isDelete && change.row.version === 1;
 
-function restoreButtons(change, isNewest) {
+function restoreButtons(change, newest) {
     if (!mayChange(change.key)) {
         return '';
     }
     const disabled = state.isBusy;
     const which = ': ' + plain(change.key) + ', ' + t('rev', number(change.revision));
-    if (isNewest) {
+    const restoreTo = (row) => once(() => restore(change.key, row, newest.isDelete ? null : newest.row));
+    if (change === newest) {
         const title = t(change.before ? 'undo-says' : 'undo-new');
-        return change.before || isNew(change) ? button(t('undo'), restore(change.key, change.before),
+        return change.before || isNew(change) ? button(t('undo'), restoreTo(change.before),
             {disabled, title, 'aria-label': t('undo') + which}) : '';
     }
-    return change.isDelete ? '' : button(t('put-back'), restore(change.key, change.row),
+    return change.isDelete ? '' : button(t('put-back'), restoreTo(change.row),
         {disabled, title: t('put-back-says'), 'aria-label': t('put-back') + which});
 }
 
 /* ---- the list ---- */
 
-function entry(change, isNewest) {
+function entry(change, newest) {
     const kind = change.isDelete ? mark('bad', t('removal-' + change.removal) || t('deleted'))
         : isNew(change) ? mark('good', t('created')) : mark('half', t('changed'));
     const isUnknown = !change.before && !isNew(change);
@@ -121,7 +127,7 @@ function entry(change, isNewest) {
         h('header', null, moment(change.time), kind,
             change.user || change.address ? h('span', {class: 'who'}, safeText(change.user || change.address)) : '',
             state.isFolder ? keyLink(change.key) : '', h('small', null, t('rev', number(change.revision))),
-            h('span', {class: 'buttons'}, restoreButtons(change, isNewest))),
+            h('span', {class: 'buttons'}, restoreButtons(change, newest))),
         isUnknown ? h('p', {class: 'hint'}, t('compacted'))
             : isEmpty ? h('p', {class: 'hint'}, t('empty-value')) : difference(before, after));
 }
@@ -129,7 +135,10 @@ function entry(change, isNewest) {
 /* A revision that changed several keys can also be undone as a whole. */
 function revisionHeader(changes) {
     const {revision} = changes[0];
-    const undo = once(() => undoRevision(state.key, revision));
+    const undo = once(async () => {
+        const {restored, deleted} = await undoRevision(state.key, revision);
+        return t('revision-undone', number(revision), number(restored), number(deleted));
+    });
     return h('li', {class: 'together', key: revision}, h('header', null,
         h('b', null, t('together', changes.length, number(revision))),
         changes.every((each) => mayChange(each.key))
@@ -138,16 +147,15 @@ function revisionHeader(changes) {
 
 function list() {
     const shown = state.found.changes.slice(0, state.shown);
-    const known = new Set();
+    const newest = new Map(shown.toReversed().map((change) => [change.key, change]));
     const revisions = new Map();
     for (const change of state.found.changes) {
         revisions.set(change.revision, [...(revisions.get(change.revision) || []), change]);
     }
     return h('ol', null, shown.map((change) => {
         const same = revisions.get(change.revision);
-        const isNewest = !known.has(change.key);
-        known.add(change.key);
-        return [same.length > 1 && same[0] === change ? revisionHeader(same) : '', entry(change, isNewest)];
+        return [same.length > 1 && same[0] === change ? revisionHeader(same) : '',
+            entry(change, newest.get(change.key))];
     }));
 }
 
@@ -168,8 +176,7 @@ function body() {
     if (!state.found) {
         return waiting();
     }
-    return [state.failed ? failure(state.failed) : '',
-        state.found.changes.length ? [list(), rest()] : notice('empty', t('nothing-changed'), t('history-ends'))];
+    return state.found.changes.length ? [list(), rest()] : notice('empty', t('nothing-changed'), t('history-ends'));
 }
 
 export function view() {

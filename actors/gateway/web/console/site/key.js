@@ -1,13 +1,15 @@
 /* key: the detail pane, which shows one key with its value, or one folder, above its history. */
 
 import {get, isTransient, remove} from './api.js';
-import {dump, toPath, toText} from './bytes.js';
+import {dump, plain, toPath, toText} from './bytes.js';
 import * as editor from './editor.js';
 import * as past from './history.js';
 import {indented, isJson} from './json.js';
+import {perform, refuse, report} from './outcome.js';
 import {mayChange} from './session.js';
 import {t} from './texts.js';
-import {button, choice, cut, facts, failure, lines, name, notice, number, size, textLines, waiting} from './ui.js';
+import {button, choice, cut, facts, failure, leaseLink, lines, name, notice, number, size, textLines,
+    waiting} from './ui.js';
 import {h} from './view.js';
 
 const SHOWN_BYTES = 64 * 1024;
@@ -19,21 +21,24 @@ const state = {
     showsAll: false,
     edit: null,     /* the state of editor.js */
     isConfirming: false, /* a deletion awaits confirmation */
-    done: '',
     redraw: () => {},
     changed: () => {}, /* makes the tree reload */
 };
 
 /** Shows a key, or nothing if `key` is null. changed() is called after keys were created or deleted. */
 export function open(key, redraw, changed) {
+    state.changed = changed;
     if (key === state.key && !state.error) {
         return;
     }
     Object.assign(state, {key, isFolder: key !== null && key.endsWith('/'), row: null, error: null, shows: '',
-        showsAll: false, edit: null, isConfirming: false, done: '', redraw, changed});
+        showsAll: false, edit: null, isConfirming: false, redraw});
     if (key !== null) {
         load();
-        past.open(key, state.isFolder, redraw, load);
+        past.open(key, state.isFolder, redraw, () => {
+            load();
+            changed();
+        });
     }
 }
 
@@ -65,8 +70,8 @@ async function load() {
     state.redraw();
 }
 
-function reload(done) {
-    Object.assign(state, {edit: null, isConfirming: false, done});
+function reload() {
+    Object.assign(state, {edit: null, isConfirming: false});
     load();
     past.reload();
 }
@@ -111,7 +116,10 @@ function edit() {
     if (!row) {
         return; /* another key was selected in the meantime */
     }
-    state.edit = editor.newEditor({key, row, redraw, ondone: () => reload(t('saved')), oncancel: () => reload('')});
+    state.edit = editor.newEditor({key, row, redraw, oncancel: reload, ondone: () => {
+        report(t('saved', plain(key)));
+        reload();
+    }});
     state.redraw();
 }
 
@@ -123,6 +131,7 @@ export function create(prefix, redraw) {
     };
     state.edit = editor.newEditor({key: null, row: null, prefix, redraw, oncancel: end, ondone: (key) => {
         end();
+        report(t('key-created', plain(key)));
         state.changed();
         location.hash = '#/keys/' + toPath(key);
     }});
@@ -133,18 +142,18 @@ export function isNew() {
     return Boolean(state.edit) && state.edit.key === null;
 }
 
-async function erase() {
-    if (!state.row) {
-        return;
+async function erase(event) {
+    const {key, row} = state;
+    if (!row || event.detail > 1) {
+        return; /* the second click of a double click on Delete is not a confirmation */
     }
-    try {
-        const other = await remove(state.key, state.row);
-        reload(t(other ? 'changed-meanwhile' : 'deleted'));
-        state.changed();
-    } catch (error) {
-        state.error = error;
-        state.redraw();
+    state.isConfirming = false;
+    await perform(async () => (await remove(key, row) ? refuse(t('changed-since', plain(key)))
+        : t('key-deleted', plain(key))));
+    if (key === state.key) {
+        reload();
     }
+    state.changed();
 }
 
 function actions() {
@@ -166,10 +175,9 @@ function actions() {
 /* ---- the detail pane ---- */
 
 function factsOf(row) {
-    const lease = BigInt.asUintN(64, BigInt(row.lease)).toString(16);
     return facts([[t('revision'), number(row.revision)], [t('version'), number(row.version)],
         [t('size'), size(row.value.length)],
-        ...(row.lease === '0' ? [] : [[t('lease'), h('a', {href: '#/access'}, lease)]])]);
+        ...(row.lease === '0' ? [] : [[t('lease'), leaseLink(row.lease)]])]);
 }
 
 function body() {
@@ -198,6 +206,5 @@ export function view() {
     if (isNew()) {
         return [h('h1', null, t('new-key')), editor.view(state.edit)];
     }
-    return [h('h1', {class: 'path'}, name(state.key)), h('p', {class: 'done', role: 'status'}, state.done), body(),
-        past.view()];
+    return [h('h1', {class: 'path'}, name(state.key)), body(), past.view()];
 }

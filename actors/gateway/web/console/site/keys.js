@@ -1,10 +1,10 @@
 /* keys: the page with the key tree on the left, of which only the visible rows are drawn, and the detail pane on the
  * right. */
 
-import {isTransient} from './api.js';
+import {isTransient, link} from './api.js';
 import {fromPath, fromText, plain, toPath} from './bytes.js';
 import * as details from './key.js';
-import {may, readable, readableKeys} from './session.js';
+import {may, mayRead} from './session.js';
 import {t} from './texts.js';
 import {countKeys, more, newTree, rows} from './tree.js';
 import {button, failure, name, notice, number, waiting} from './ui.js';
@@ -165,7 +165,7 @@ function loadRow(each) {
 function drawTree() {
     const all = rows(state.tree);
     if (!all.length) {
-        return state.prefix ? notice('empty', t('none-begin'))
+        return state.prefix ? notice('empty', t('none-begin')) : !mayRead('') ? notice('empty', t('none-readable'))
             : notice('empty', t('no-keys'), h('code', null, 'quoralctl put greeting hello'));
     }
     const first = Math.max(0, Math.floor(state.top / state.rowHeight) - ROWS_AROUND);
@@ -213,26 +213,6 @@ function findField() {
         'aria-label': t('begin-with'), spellcheck: 'false', autocapitalize: 'off', autocomplete: 'off'});
 }
 
-/* The tree shows one prefix. A user with limited read permissions gets links to the other readable prefixes and
- * keys. */
-function readableLinks() {
-    const prefixes = readable();
-    const keys = readableKeys();
-    const show = (prefix) => {
-        state.typed = plain(prefix);
-        begin(prefix);
-        more(state.tree, state.redraw);
-    };
-    return prefixes.length < 2 && !keys.length ? '' : h('div', {class: 'offers'},
-        prefixes.map((prefix) => button(name(prefix), () => show(prefix))),
-        keys.map((key) => button(name(key), () => open(key))));
-}
-
-/* Returns whether the user may read only single keys, so that there is no tree to show. */
-function hasNoTree() {
-    return !state.prefix && !readable().length && readableKeys().length > 0;
-}
-
 const folderOf = (key) => key.slice(0, key.lastIndexOf('/') + 1);
 
 function side() {
@@ -240,14 +220,13 @@ function side() {
         event.preventDefault();
         search();
     };
-    const writes = may.root || (may.writes && may.permissions.some((each) => each.writes));
+    const writes = may.writes && link.hasLeader && may.writable.length > 0;
     const {tree} = state;
     return h('nav', {class: 'side', 'aria-label': t('keys')},
         h('form', {onsubmit: find, role: 'search', class: 'find'}, findField(),
             writes ? button(t('new-key'), () => details.create(folderOf(state.chosen ?? state.prefix), state.redraw))
                 : ''),
-        readableLinks(),
-        hasNoTree() ? '' : tree.kids.length ? drawTree() : tree.error ? failure(tree.error) : tree.loading ? waiting() : drawTree());
+        tree.kids.length ? drawTree() : tree.error ? failure(tree.error) : tree.loading ? waiting() : drawTree());
 }
 
 export const page = {
@@ -263,10 +242,8 @@ export const page = {
         state.redraw = redraw;
         state.chosen = path ? fromPath(path) : null;
         if (!state.tree) {
-            const [home = ''] = readable();
-            state.typed = plain(home);
-            begin(home);
-            hasNoTree() || reveal(state.tree);
+            begin('');
+            reveal(state.tree);
         }
         details.open(state.chosen, redraw, changed);
     },

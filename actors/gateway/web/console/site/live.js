@@ -2,7 +2,7 @@
 
 import {fromPath, fromText, plain} from './bytes.js';
 import {contains, follow} from './follow.js';
-import {readable} from './session.js';
+import {readablePrefix} from './session.js';
 import {t} from './texts.js';
 import {button, keyLink, mark, moment, notice, number, preview, safeText} from './ui.js';
 import {h} from './view.js';
@@ -99,7 +99,7 @@ export const page = {
     every: 0,
     enter(path, redraw) {
         state.redraw = redraw;
-        state.prefix = path ? fromPath(path) : state.prefix || readable()[0] || '';
+        state.prefix = path ? fromPath(path) : state.prefix || readablePrefix();
         state.typed = plain(state.prefix);
         listen();
     },

@@ -3,9 +3,18 @@
 
 import {call, link} from './api.js';
 import {t} from './texts.js';
+import {clock} from './ui.js';
 
-/** The latest overview, which the header of every page also shows. `asked` is the member that served this page. */
-export const overview = {members: null, asked: '', error: null};
+/** The latest overview, which the header of every page also shows. `asked` is the member that served this page,
+ * and `at` is when it arrived. */
+export const overview = {members: null, asked: '', at: 0, error: null};
+
+const CURRENT_MS = 20000; /* several refreshes; a hidden tab or a suspended computer makes none */
+
+/** Returns whether the overview still describes the present. */
+export function isCurrent() {
+    return !link.lostSince && !overview.error && Date.now() - overview.at < CURRENT_MS;
+}
 
 export async function refresh() {
     try {
@@ -18,14 +27,15 @@ export async function refresh() {
         }
         overview.asked = String(answer.header.member_id);
         const own = overview.members.find((each) => each.id === overview.asked);
-        link.hasLeader = !own || own.leader !== '0';
-        overview.error = null;
+        link.hasLeader = (!own || own.leader !== '0') && !isQuorumLost();
+        Object.assign(overview, {at: Date.now(), error: null});
     } catch (error) {
         overview.error = error;
     }
 }
 
 const STEP_MS = 10000;
+const STEP_LEAST_MS = 1000; /* the rate of a step that has only just begun is mostly noise */
 
 /* The JSON gateway omits zeros, and encodes 64-bit numbers as strings. */
 const n = (value) => Number(value || 0);
@@ -53,7 +63,7 @@ function memberOf(json) {
         problems: json.problems || [],
         /* A starting member counts the first leader that it sees as a leader change, so ignore its first steps. */
         figures: (json.figures || []).map(metricsOf).map((each) => (each.began < n(json.started_ms) + 2 * STEP_MS
-            ? {...each, leaderChanges: 0} : each)),
+            ? {...each, leaderChanges: 0} : each)).filter((each) => each.duration >= STEP_LEAST_MS),
         recent: metricsOf(json.recent),
     };
 }
@@ -65,22 +75,41 @@ export function leader() {
     return there.find((each) => each.leader === each.id) || there.find((each) => known.has(each.id));
 }
 
+function quorum() {
+    const voters = overview.members.filter((each) => !each.isLearner);
+    return {voters: voters.length, there: voters.filter((each) => !each.missing).length,
+        needed: Math.floor(voters.length / 2) + 1};
+}
+
+/* A leader keeps its role for an election timeout after it has lost its followers, so its own claim proves nothing. A
+ * leader elsewhere may reach members that this member cannot. */
+function isQuorumLost() {
+    const {there, needed} = quorum();
+    return there < needed && (!leader() || leader().id === overview.asked);
+}
+
 /**
- * Summarizes the cluster's health in a title, and its remaining fault tolerance in a text.
+ * Summarizes the cluster's health in a title, and its remaining fault tolerance in a text. `kind` is 'bad' if writes
+ * are unavailable, and 'off' if the overview is out of date.
  * @returns {{kind: string, title: string, text: string}}
  */
 export function verdict() {
     const {members} = overview;
-    const voters = members.filter((each) => !each.isLearner);
-    const there = voters.filter((each) => !each.missing).length;
-    const needed = Math.floor(voters.length / 2) + 1;
-    if (!leader()) {
-        return {kind: 'bad', title: t('no-leader'), text: t('needs', needed, voters.length, there)};
+    const {voters, there, needed} = quorum();
+    if (!isCurrent()) {
+        return {kind: 'off', title: t('state-unknown'), text: t('last-report', clock(overview.at))};
     }
-    const reserve = there > needed ? t('may-fail', there - needed) : t(voters.length > 1 ? 'none-may-fail' : 'alone');
+    if (isQuorumLost()) {
+        return {kind: 'bad', title: t('no-quorum'), text: t('needs', needed, voters, there)};
+    }
+    if (!leader() || !link.hasLeader) {
+        return {kind: 'bad', title: t('no-leader'), text: t('electing', there, voters)};
+    }
+    const reserve = there > needed ? t('may-fail', there - needed) : t(voters > 1 ? 'none-may-fail' : 'alone');
     const gone = members.filter((each) => each.missing).map((each) => each.name || each.id);
     if (gone.length) {
-        return {kind: 'warn', title: t(gone.length > 1 ? 'do-not-answer' : 'does-not-answer', gone.join(', ')), text: t('goes-on') + ' ' + reserve};
+        return {kind: 'warn', title: t(gone.length > 1 ? 'do-not-answer' : 'does-not-answer', gone.join(', ')),
+            text: there < needed ? t('leader-elsewhere') : t('goes-on') + ' ' + reserve};
     }
     if (members.some((each) => each.problems.length)) {
         return {kind: 'warn', title: t('has-problems'), text: reserve};

@@ -1,57 +1,76 @@
 /* session: the logged-in user and their permissions. The server authorizes every call anyway; the console uses this
  * only to hide actions that would fail. */
 
-import {call, keepToken, link} from './api.js';
-import {from64, prefixEnd} from './bytes.js';
+import {call, keepToken, link, range} from './api.js';
+import {covers, formOf, keyRange, merged, permissionRange, prefixRange, rangeEnd, within} from './ranges.js';
 
-/** users: authentication is enabled. writes: this console may write. root: it may change everything. */
+/** users: authentication is enabled. writes: this console may write. root: it may change everything.
+ * readable, writable: the merged key ranges of the user's roles. prefixes: those with a read permission. */
 export const may = {known: false, users: false, user: '', writes: false, root: false, mode: '',
-    byCookie: false, ended: false, permissions: []};
+    byCookie: false, ended: false, readable: [], writable: [], prefixes: []};
 
 export async function refresh() {
     const json = await call('/console/session');
+    const permissions = json.user && !json.root ? await permissionsOf(json.user) : [];
+    const ranges = (except) => (!json.users || json.root ? [prefixRange('')]
+        : permissions.filter(({permType = 'READ'}) => permType !== except).map(permissionRange));
     link.hasLeader = json.leader;
     Object.assign(may, {known: true, users: json.users, user: json.user, mode: json.mode,
-        byCookie: json.cookie,
+        byCookie: json.cookie, readable: merged(ranges('WRITE')), writable: merged(ranges('READ')),
+        prefixes: ranges('WRITE').filter((each) => formOf(each) === 'prefix').map((each) => each.from),
         writes: json.writes, root: json.writes && (!json.users || json.root), isRoot: !json.users
             || json.root});
-    may.permissions = json.user && !json.root ? await permissionsOf(json.user) : [];
 }
 
 async function permissionsOf(user) {
     const {roles = []} = await call('/v3/auth/user/get', {name: user});
     const answers = await Promise.all(roles.map((role) => call('/v3/auth/role/get', {role})));
-    return answers.flatMap((answer) => (answer.perm || []).map((perm) => ({
-        writes: perm.permType !== undefined && perm.permType !== 'READ',
-        reads: perm.permType !== 'WRITE',
-        from: from64(perm.key), end: from64(perm.range_end)})));
+    return answers.flatMap((answer) => answer.perm || []);
 }
 
 /** Returns whether a key can be changed now. That needs a leader, and both write and read permission, because the old
  * value is read too. */
 export function mayChange(key) {
-    const holds = (right) => may.permissions.some((each) => each[right]
-        && (each.end === '' ? key === each.from
-        : key >= each.from && (each.end === '\0' || key < each.end)));
-    return may.writes && link.hasLeader && (may.root || (holds('writes') && holds('reads')));
+    return may.writes && link.hasLeader && covers(may.writable, keyRange(key)) && covers(may.readable, keyRange(key));
 }
 
 /** Returns whether the user may read all keys under this prefix. */
 export function mayRead(prefix) {
-    const end = prefixEnd(prefix);
-    return may.isRoot || may.permissions.some((each) => each.reads && each.from <= prefix &&
-        (each.end === '\0' || (end !== '\0' && each.end >= end)));
+    return covers(may.readable, prefixRange(prefix));
 }
 
-/** Returns the prefixes that the user may read; [''] if that is everything. */
-export function readable() {
-    return may.isRoot ? [''] : may.permissions.filter((each) => each.reads
-        && each.end !== '').map((each) => each.from);
+/** Returns the first prefix that the user may read, which is '' if they may read everything or no whole prefix. */
+export function readablePrefix() {
+    return mayRead('') ? '' : may.prefixes[0] || '';
 }
 
-/** Returns the keys for which the user has a single-key read permission. */
-export function readableKeys() {
-    return may.isRoot ? [] : may.permissions.filter((each) => each.reads && each.end === '').map((each) => each.from);
+/**
+ * Reads up to `limit` keys under a prefix, without values, starting at the key `from`. It skips the keys that the user
+ * may not read, because the member would reject a request that includes one.
+ * @returns {Promise<{rows: Array<import('./api.js').Row>, more: boolean}>}
+ */
+export async function readKeys(prefix, from, limit) {
+    const rows = [];
+    for (const part of within(may.readable, {...prefixRange(prefix), from})) {
+        if (rows.length === limit) {
+            return {rows, more: true};
+        }
+        const answer = await range(part.from, rangeEnd(part), {keys_only: true, limit: limit - rows.length});
+        rows.push(...answer.rows);
+        if (answer.more) {
+            return {rows, more: true};
+        }
+    }
+    return {rows, more: false};
+}
+
+/** Counts the keys under a prefix that the user may read. */
+export async function countReadable(prefix) {
+    let count = 0;
+    for (const part of within(may.readable, prefixRange(prefix))) {
+        count += (await range(part.from, rangeEnd(part), {count_only: true})).count;
+    }
+    return count;
 }
 
 /** Keeps the login alive while the tab is hidden and sends no other requests. */

@@ -1,8 +1,9 @@
 /* tree: arranges keys in folders by their slashes, and loads them on demand. It skips the contents of subfolders, so a
- * million keys in ten folders take ten short responses. A million keys in one folder load as the user scrolls. */
+ * million keys in ten folders take ten short responses. A million keys in one folder load as the user scrolls.
+ * The tree contains only the keys that the user may read. */
 
-import {count, range} from './api.js';
 import {prefixEnd} from './bytes.js';
+import {countReadable, readKeys} from './session.js';
 
 const ROWS_WANTED = 200; /* rows to load at a time; more than fit on a screen */
 const PAGE_KEYS = 100;
@@ -41,10 +42,9 @@ export function more(parent, redraw) {
 async function read(parent, redraw) {
     parent.error = null;
     const wanted = parent.kids.length + ROWS_WANTED;
-    const end = prefixEnd(parent.prefix);
     try {
         while (parent.next !== null && parent.kids.length < wanted && parent.isOpen) {
-            const answer = await range(parent.next, end, {keys_only: true, limit: PAGE_KEYS});
+            const answer = await readKeys(parent.prefix, parent.next, PAGE_KEYS);
             add(parent, answer.rows.map((row) => row.key), answer.more);
             redraw();
         }
@@ -97,7 +97,7 @@ export async function countKeys(folder, redraw) {
     }
     counting.add(folder);
     try {
-        folder.count = await count(folder.prefix);
+        folder.count = await countReadable(folder.prefix);
         redraw();
     } catch {
         /* the row is shown without a count */

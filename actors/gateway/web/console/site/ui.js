@@ -130,6 +130,15 @@ export function keyLink(key, shown = key) {
     return h('a', {href: '#/keys/' + toPath(key), title: plain(key)}, name(shown));
 }
 
+/** Formats a lease ID, which the API gives in decimal, as quoralctl does. */
+export function leaseName(id) {
+    return BigInt.asUintN(64, BigInt(id)).toString(16).padStart(16, '0');
+}
+
+export function leaseLink(id) {
+    return h('a', {href: '#/leases/' + leaseName(id)}, leaseName(id));
+}
+
 /* ---- notices shown in place of content ---- */
 
 /** Renders a notice. `kind` is 'empty', 'error', 'wait' or 'lost'. */
@@ -166,6 +175,39 @@ export function joined(list) {
 
 export function button(text, onclick, props) {
     return h('button', {type: 'button', onclick, ...props}, text);
+}
+
+let confirming = ''; /* the id of the button that awaits confirmation */
+
+addEventListener('hashchange', () => {
+    confirming = '';
+});
+
+/**
+ * Renders a button for an irreversible action, which asks for confirmation.
+ * @param {{id: string, text: string, label: string, question?: string, isSmall?: boolean, run: () => void,
+ *          redraw: () => void}} of
+ *        label: names the action and its object for screen readers. question: states the consequences
+ */
+export function confirmButton(of) {
+    const ask = (id) => {
+        confirming = id;
+        of.redraw();
+    };
+    const confirm = (event) => {
+        if (event.detail <= 1) { /* the second click of a double click is not a confirmation */
+            ask('');
+            of.run();
+        }
+    };
+    if (confirming !== of.id) {
+        return button(of.isSmall ? '×' : of.text, () => ask(of.id),
+            {class: of.isSmall ? 'small' : null, 'aria-label': of.label});
+    }
+    return h('span', {class: 'buttons ask', role: 'alertdialog', 'aria-label': of.label},
+        of.question && h('span', null, of.question),
+        button(t('yes-do', of.text), confirm, {class: 'danger', onmount: (node) => node.focus()}),
+        button(t('cancel'), () => ask('')));
 }
 
 /** Renders a group of mutually exclusive choices, each given as [id, text]. */
