@@ -9,6 +9,7 @@
 #define LIMIT_TXN_OPS                128     /* default of --max-txn-ops, as etcd */
 #define LIMIT_LEASE_TTL_S            9000000000LL
 #define LIMIT_KEPT_LEASE_TTL_S       9000000 /* of leases that libquoral keeps: 104 days without a word */
+#define LIMIT_FOLLOWED_ADDRESSES     4096 /* per followed socket: each needs a file descriptor */
 #define LIMIT_ALARMS                 1000 /* raised by people: one row of the store holds all there are */
 #define LIMIT_MESSAGE_DEPTH          32 /* nesting: protobuf-c recurses on the stack without a limit */
 #define LIMIT_MESSAGE_FIELDS         100000 /* protobuf-c spends ~50 bytes on a two-byte field */

@@ -111,6 +111,12 @@ bool client_read_filter(const quoral_filter_t *given, client_filter_t *filter);
 /* Returns instance `i` of a list in the form that client_filter takes. `i` must be in range. */
 const service_instance_t *client_listed_instance(const quoral_instances_t *list, size_t i);
 
+/* Makes quoral_discovery_destroy delete the key of quoral_discovery_announce, which otherwise remains until its lease
+ * expires. Call it just before destroying the discovery. */
+void client_discovery_withdraw(quoral_discovery_t *self);
+/* Deregisters the instance without waiting, and cuts short a drain. */
+void client_service_leave(quoral_service_t *self);
+
 /* What shards have to know of their service. */
 typedef struct {
     quoral_client_t *client;

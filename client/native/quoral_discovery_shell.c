@@ -257,12 +257,18 @@ static void on_revision(void *arg, quoral_cache_t *cache, int64_t revision)
     (void)cache;
     quoral_discovery_t *self = arg;
     tell_changes(self);
+    /* The callback may wake another thread that calls quoral_discovery_announce at once. That call writes to the
+     * cluster only if it knows of a drain. */
+    if (self->has_drainers) {
+        pthread_mutex_lock(&self->object.client->lock);
+        self->last_drainers = revision;
+        pthread_mutex_unlock(&self->object.client->lock);
+    }
     if (self->options.on_revision && !self->object.is_dead) {
         self->options.on_revision(self->options.arg, self, revision);
     }
     pthread_mutex_lock(&self->object.client->lock);
     bool is_other_history = revision < self->announced;
-    self->last_drainers = self->has_drainers ? revision : self->last_drainers;
     if (self->is_by_hand && is_other_history) {
         announce(self, 0);
     } else if (self->announcement && !self->is_by_hand &&
@@ -314,6 +320,13 @@ void quoral_discovery_announce(quoral_discovery_t *self, int64_t revision)
         client_wake(client);
     }
     pthread_mutex_unlock(&client->lock);
+}
+
+void client_discovery_withdraw(quoral_discovery_t *self)
+{
+    pthread_mutex_lock(&self->object.client->lock);
+    self->is_by_hand = false;
+    pthread_mutex_unlock(&self->object.client->lock);
 }
 
 quoral_discovery_t *quoral_discovery_new(quoral_client_t *client, const char *name,

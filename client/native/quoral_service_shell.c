@@ -227,6 +227,15 @@ void quoral_service_drain(quoral_service_t *self, uint32_t window_ms)
     pthread_mutex_unlock(&client->lock);
 }
 
+void client_service_leave(quoral_service_t *self)
+{
+    quoral_client_t *client = self->object.client;
+    pthread_mutex_lock(&client->lock);
+    client_registration_leave(self->registration, client_now_us());
+    client_wake(client);
+    pthread_mutex_unlock(&client->lock);
+}
+
 void quoral_service_applied(quoral_service_t *self, int64_t revision)
 {
     if (self) {
