@@ -9,6 +9,7 @@ from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
 from ._registration import ServiceState
+from ._worker import Worker
 from .client import Client
 from .errors import Code, Error
 from .locks import Lock
@@ -21,5 +22,5 @@ __version__ = "0.8.1"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Found", "Instance", "KeyValue", "Lease",
     "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Prefix", "Reason", "Service", "ServiceState",
-    "Snapshot", "Written", "delete", "delete_all", "get", "get_all", "key", "put", "raw", "txn",
+    "Snapshot", "Worker", "Written", "delete", "delete_all", "get", "get_all", "key", "put", "raw", "txn",
 ]

@@ -13,7 +13,10 @@ import math
 from types import TracebackType
 from typing import Any, Callable, Iterable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union
 
-from . import _checks, client, locks, operations, services
+import zmq.asyncio
+
+from . import _checks, _worker, client, locks, operations, services
+from ._binding import ANY, Binding, with_zone
 from ._cache import Counts
 from ._engine import Part
 from ._fleet import Event, Instance
@@ -21,17 +24,18 @@ from ._lock import LockState
 from ._prefix import Prefix as SyncPrefix
 from ._prefix import View
 from ._registration import ServiceState
+from ._serve import Server
 from ._streams import Signal, Stream, Streams
 from .model import Change, KeyValue, Snapshot, Text
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
 
 T = TypeVar("T")
-__all__ = ["Client", "Discovery", "Lock", "Prefix", "Service", "Stream"]
+__all__ = ["Client", "Discovery", "Lock", "Prefix", "Service", "Stream", "Worker"]
 
 
-async def in_thread(function: Callable[[], None]) -> None:
+async def in_thread(function: Callable[[], T]) -> T:
     """Runs a briefly blocking function in the event loop's default executor."""
-    await asyncio.get_running_loop().run_in_executor(None, function)
+    return await asyncio.get_running_loop().run_in_executor(None, function)
 
 
 class Prefix(View):
@@ -208,6 +212,34 @@ class Service:
 
     async def __aenter__(self) -> Service:
         await self.wait()
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        await self.close()
+
+
+class Worker:
+    """A bound socket that is registered as a service instance, created by `Client.bind`. See quoral.Worker."""
+
+    def __init__(self, socket: zmq.asyncio.Socket, service: Service, stop: Optional[_worker.Stop]):
+        self._socket, self._worker = socket, _worker.Worker(socket, service._service, stop)
+        self.service, self.address = service, self._worker.address
+
+    async def running(self) -> bool:
+        """Returns false once the instance has deregistered and the socket has no more input."""
+        worker = self._worker
+        return worker._is_registered() or bool(
+            worker._quiet_ms and await self._socket.poll(worker._quiet_ms) and worker._may_receive())
+
+    async def close(self) -> None:
+        """Deregisters the instance without draining, and restores the signal handlers. The socket stays open."""
+        try:
+            await self.service.close()
+        finally:
+            _worker.signals.remove(self._worker)
+
+    async def __aenter__(self) -> Worker:
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
@@ -406,3 +438,36 @@ class Client:
     def discover(self, name: str, announce: bool = False) -> Discovery:
         """Returns a continuously updated view of a service's instances. See quoral.Client.discover for `announce`."""
         return Discovery(self, name, announce)
+
+    # ---- the program's ZeroMQ sockets ----
+
+    async def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: str = ANY, address: Optional[str] = None,
+                   zone: Optional[str] = None, secret_key: str = "", stop: Optional[_worker.Stop] = None,
+                   **options: Any) -> Worker:
+        """Binds a zmq.asyncio socket, and registers it. See quoral.Client.bind for the arguments."""
+        _worker.check_worker(check_socket(socket), stop)
+        options = with_zone(options, zone)
+        binding = await in_thread(lambda: Binding(self._engine.session.endpoints, bind, address, secret_key))
+        return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
+
+    async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100, secret_key: str = "",
+                    allowed_keys: Optional[Iterable[str]] = None, **options: Any) -> None:
+        """Answers requests until the instance has drained. See quoral.Client.serve for the arguments.
+
+        `handler` may be a coroutine function, and up to `concurrency` calls of it run at once. Cancelling this call
+        cancels them, and deregisters the instance without draining.
+        """
+        _checks.whole("concurrency", concurrency, 1)
+        server = Server(name, handler, secret_key, allowed_keys, zmq.asyncio.Socket)
+        try:
+            async with await self.bind(check_socket(server.socket), name, secret_key=secret_key, **options) as worker:
+                await server.run_async(worker.running, concurrency)
+        finally:
+            server.socket.close()
+            await in_thread(server.flush)
+
+
+def check_socket(socket: object) -> zmq.asyncio.Socket:
+    if not isinstance(socket, zmq.asyncio.Socket):
+        raise _checks.refuse("quoral.aio needs a socket from a zmq.asyncio.Context")
+    return socket

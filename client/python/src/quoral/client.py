@@ -10,16 +10,20 @@ from types import TracebackType
 from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Type, TypeVar, Union
 
 import zmq
+import zmq.asyncio
 import zmq.auth
 
 from . import _checks, _pb, _wire, locks, operations, services
+from ._binding import ANY, Binding, with_zone
 from ._engine import Engine
 from ._fleet import Event
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
 from ._registration import ServiceState
+from ._serve import Server
 from ._sockets import Keys
+from ._worker import Stop, Worker, check_worker
 from .errors import Code, Error
 from .model import Change, KeyValue, Text, to_bytes
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
@@ -219,6 +223,45 @@ class Client:
         events of a revision, and `on_stale` whenever `Discovery.is_stale` changes.
         """
         return self._engine.add(services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale))
+
+    # ---- the program's ZeroMQ sockets ----
+
+    def bind(self, socket: zmq.Socket[Any], name: str, *, bind: str = ANY, address: Optional[str] = None,
+             zone: Optional[str] = None, secret_key: str = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
+        """Binds a REP, ROUTER, PULL, PUB, XPUB or PUSH socket, and registers it as an instance of the service `name`.
+
+        By default, the socket listens on a free port of all interfaces, and is registered with the IP address from
+        which this host reaches the cluster. `address` overrides what is registered, for example behind NAT; its port
+        may be "*" for the bound one. `zone` is added to the metadata. With `secret_key`, the socket is a CURVE server.
+
+        SIGTERM and SIGINT drain the instance. With `stop`, an Event, signals are left alone and setting the event
+        drains it; this is required outside the main thread. The other options are those of `Client.service`.
+        """
+        check_worker(socket, stop)
+        if isinstance(socket, zmq.asyncio.Socket):
+            raise _checks.refuse("a zmq.asyncio socket needs quoral.aio.Client")
+        options = with_zone(options, zone)
+        binding = Binding(self._engine.session.endpoints, bind, address, secret_key)
+        return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
+
+    def serve(self, name: str, handler: Callable[..., Union[Text, Sequence[Text]]], *, secret_key: str = "",
+              allowed_keys: Optional[Iterable[str]] = None, **options: Any) -> None:
+        """Answers requests as an instance of the service `name`, and returns after SIGTERM or SIGINT has drained it.
+
+        `handler` is called on this thread with a request's frames as its arguments, and returns the reply: bytes, a
+        string or a list of frames. If it raises an Exception, that is logged and the request gets no reply.
+
+        `allowed_keys` lists the CURVE public keys of the clients that may connect. The other options are those of
+        `Client.bind`.
+        """
+        self._engine.check_wait()
+        server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys)
+        try:
+            with self.bind(server.socket, name, secret_key=secret_key, **options) as worker:
+                server.run(worker.running)
+        finally:
+            server.socket.close()
+            server.flush()
 
 
 def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:

@@ -1,0 +1,147 @@
+"""The life cycle of a bound and registered socket: it drains on a signal, and then receives its last messages."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from types import FrameType, TracebackType
+from typing import Any, Dict, List, Optional, Protocol, Type
+
+import zmq
+
+from ._checks import refuse
+from ._engine import clock, logger
+from ._registration import ServiceState
+from .errors import Code, Error
+from .services import Service
+
+SIGNALS = (signal.SIGTERM, signal.SIGINT)
+# The socket types that a worker can have, and how long each must be silent after the instance has deregistered. PULL
+# waits longer, because its senders may still be flushing their queues.
+QUIET_MS: Dict[int, int] = {zmq.REP: 200, zmq.ROUTER: 200, zmq.PULL: 1000, zmq.PUB: 0, zmq.XPUB: 0, zmq.PUSH: 0}
+OVERTIME_MIN = 1.0  # seconds for the last messages, even if the drain window is shorter
+
+
+class Stop(Protocol):
+    """A threading.Event or an asyncio.Event."""
+
+    def is_set(self) -> bool: ...
+
+
+def is_main_thread() -> bool:
+    return threading.current_thread() is threading.main_thread()
+
+
+def check_worker(socket: zmq.Socket[Any], stop: Optional[Stop]) -> None:
+    """Validates the arguments of `Client.bind` that concern the life cycle."""
+    if not isinstance(socket, zmq.Socket) or socket.closed or socket.getsockopt(zmq.TYPE) not in QUIET_MS:
+        raise refuse("a worker needs an open REP, ROUTER, PULL, PUB, XPUB or PUSH socket")
+    if stop is not None and not callable(getattr(stop, "is_set", None)):
+        raise refuse("stop is of type %s, but must be an Event" % type(stop).__name__)
+    if stop is None and not is_main_thread():
+        raise Error(Code.FAILED_PRECONDITION, "quoral: only the main thread can handle signals; in other threads, pass "
+                                              "an Event as stop=, and set it to drain the worker")
+
+
+class Signals:
+    """Handles SIGTERM and SIGINT for all workers of the main thread, and restores the earlier handlers afterward."""
+
+    def __init__(self) -> None:
+        self._workers: List[Worker] = []
+        self._previous: Dict[int, Any] = {}
+
+    def add(self, worker: Worker) -> None:
+        self._workers.append(worker)
+        for number in SIGNALS:
+            if signal.getsignal(number) not in (signal.SIG_IGN, self._on_signal):
+                self._previous[number] = signal.signal(number, self._on_signal)
+
+    def remove(self, worker: Worker) -> None:
+        self._workers = [other for other in self._workers if other is not worker]
+        if not self._workers and is_main_thread():
+            self._restore()
+
+    def _on_signal(self, number: int, frame: Optional[FrameType]) -> None:
+        if not any([worker._on_signal() for worker in self._workers]):
+            self._restore()
+            signal.raise_signal(number)
+
+    def _restore(self) -> None:
+        for number in SIGNALS:
+            if signal.getsignal(number) == self._on_signal:
+                signal.signal(number, self._previous[number] or signal.SIG_DFL)
+
+
+signals = Signals()
+
+
+class Worker:
+    """A bound socket that is registered as a service instance, created by `Client.bind`.
+
+    Use the socket for as long as `running` returns true. `address` is the registered address, and `service` the
+    registration. The first SIGTERM or SIGINT starts the drain, the second deregisters the instance immediately, and
+    the third has its usual effect.
+    """
+
+    def __init__(self, socket: zmq.Socket[Any], service: Service, stop: Optional[Stop]):
+        self.service, self.address = service, service._value.address
+        self._socket, self._stop = socket, stop
+        self._quiet_ms = QUIET_MS[int(socket.getsockopt(zmq.TYPE))]
+        self._window = service._registration.drain_window
+        self._signals = 0
+        self._give_up_at: Optional[float] = None
+        if stop is None:
+            signals.add(self)
+
+    def _on_signal(self) -> bool:
+        """Returns false if the signal is not for this worker, as in a child that `multiprocessing` has forked."""
+        engine = self.service._engine
+        self._signals += 1
+        if os.getpid() != engine.pid or engine.is_over or self._signals > 2:
+            return False
+        if self._signals == 1:
+            self.service.drain(self._window)
+        else:
+            engine.post(self.service._leave)
+        return True
+
+    def _is_registered(self) -> bool:
+        state = self.service.state
+        if state < ServiceState.DRAINING and self._stop is not None and self._stop.is_set():
+            self.service.drain(self._window)
+        if state == ServiceState.GONE and self.service._engine.failure:  # this must not look like a finished drain
+            raise self.service._engine.why_over()
+        return state != ServiceState.GONE
+
+    def _may_receive(self) -> bool:
+        """Called when input arrives after the deregistration. A client that ignores it must not keep us running."""
+        if self._give_up_at is None:
+            self._give_up_at = clock() + max(self._window, OVERTIME_MIN)
+        elif clock() >= self._give_up_at:
+            logger.warning("instance %s of %s stops with unread messages, a whole drain window after it deregistered",
+                           self.service.instance, self.service.name)
+            return False
+        return True
+
+    def running(self) -> bool:
+        """Returns false once the instance has deregistered and the socket has no more input.
+
+        Only the socket's thread may call this. After the deregistration, it waits up to a second for late messages.
+        """
+        return self._is_registered() or bool(
+            self._quiet_ms and self._socket.poll(self._quiet_ms) and self._may_receive())
+
+    def close(self) -> None:
+        """Deregisters the instance without draining, and restores the signal handlers. The socket stays open."""
+        try:
+            self.service.close()
+        finally:
+            signals.remove(self)
+
+    def __enter__(self) -> Worker:
+        return self
+
+    def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                 trace: Optional[TracebackType]) -> None:
+        self.close()

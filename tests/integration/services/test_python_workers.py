@@ -1,0 +1,174 @@
+"""The Python client's `serve` and `bind`, against a real member and plain ZeroMQ sockets."""
+
+import asyncio
+import concurrent.futures
+import queue
+import signal
+import sys
+import threading
+
+import pytest
+import zmq
+import zmq.asyncio
+
+from harness import resources
+from harness.program import Program, python_program
+from harness.support import PATIENCE_S, wait_until
+
+LONG = 10 * PATIENCE_S  # for drain windows, so that none ends during a test
+LOCAL = "tcp://127.0.0.1:*"
+
+
+@pytest.fixture
+def client(member, quoral):
+    with quoral.Client(member.native, PATIENCE_S) as client:
+        yield client
+
+
+def new_socket(kind, address=None, **options):
+    socket = zmq.Context.instance().socket(kind)
+    resources.defer(socket.close, 0)
+    for name, value in dict(rcvtimeo=int(PATIENCE_S * 1000), **options).items():
+        setattr(socket, name, value)
+    if address:
+        socket.connect(address)
+    return socket
+
+
+def in_thread(function, *arguments, **options):
+    future = concurrent.futures.Future()
+
+    def run():
+        try:
+            future.set_result(function(*arguments, **options))
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+def only_instance(discovery, state="ready"):
+    return wait_until("the instance is " + state, lambda: [one for one in discovery if one.state == state])[0]
+
+
+def serve_async(quoral, member, *arguments, **options):
+    async def main():
+        async with quoral.aio.Client(member.native, PATIENCE_S) as client:
+            await client.serve(*arguments, **options)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("flavor", ["threads", "asyncio"])
+def test_worker_survives_bad_requests_and_answers_its_backlog(quoral, member, client, flavor, caplog):
+    stop, gate = threading.Event(), threading.Event()
+
+    def handler(body, *more):
+        assert gate.wait(PATIENCE_S)
+        return {b"none": None, b"half": [b"a", 1]}.get(body, [body.decode("ascii").upper(), *more])
+
+    options = dict(bind=LOCAL, stop=stop, drain=LONG, zone="a", metadata={"version": "2"}, weight=3)
+    done = (in_thread(client.serve, "resize", handler, **options) if flavor == "threads"
+            else in_thread(serve_async, quoral, member, "resize", handler, **options))
+    discovery = client.discover("resize", announce=True)
+    instance = only_instance(discovery)
+    assert (instance.metadata, instance.weight) == ({"version": "2", "zone": "a"}, 3)
+    assert discovery.choose(metadata={"version": "2"}, zone="b") == instance
+    assert discovery.choose(metadata={"version": "1"}) is None
+
+    dealer = new_socket(zmq.DEALER, instance.address)
+    for frames in ([b"no envelope"], [b"1", b""], [b"2", b"", b"\xff"], [b"3", b"", b"none"], [b"4", b"", b"half"],
+                   [b"5", b"", b"a", b"", b"b"], *([b"%d" % i, b"", b"x"] for i in range(100))):
+        dealer.send_multipart(frames)
+    stop.set()
+    gate.set()
+    assert dealer.recv_multipart() == [b"5", b"", b"A", b"", b"b"]
+    assert [dealer.recv_multipart() for _ in range(100)] == [[b"%d" % i, b"", b"X"] for i in range(100)]
+    done.result(PATIENCE_S)
+    assert not client.get_all("/services/")
+    assert [record.exc_info[0] for record in caplog.records if record.exc_info] == [UnicodeDecodeError, TypeError,
+                                                                                    TypeError]
+
+
+def test_async_handlers_run_concurrently_up_to_the_limit_and_are_cancelled(quoral, member, client):
+    async def main():
+        started, finish, cancelled = asyncio.Queue(), asyncio.Semaphore(0), []
+
+        async def handler(body):
+            started.put_nowait(body)
+            try:
+                await finish.acquire()
+            except asyncio.CancelledError:
+                cancelled.append(body)
+                raise
+            return body
+
+        async with quoral.aio.Client(member.native, PATIENCE_S) as aio:
+            task = asyncio.ensure_future(aio.serve("resize", handler, bind=LOCAL, concurrency=2, stop=asyncio.Event()))
+            instance = await asyncio.to_thread(only_instance, client.discover("resize"))
+            dealer = new_socket(zmq.DEALER, instance.address)
+            for body in (b"a", b"b", b"c", b"d"):
+                dealer.send_multipart([b"", body])
+            assert [await started.get(), await started.get()] == [b"a", b"b"]
+            finish.release()
+            assert await started.get() == b"c"
+            await aio.put("barrier", "")  # gives a fourth handler time to start, if it wrongly could
+            task.cancel()
+            await asyncio.wait([task])
+            assert (sorted(cancelled), dealer.recv_multipart()) == ([b"b", b"c"], [b"", b"a"])
+            wait_until("the instance is gone", lambda: not client.get_all("/services/"))
+
+    asyncio.run(asyncio.wait_for(main(), PATIENCE_S))
+
+
+BUSY_WORKER = """
+import quoral, signal, sys
+
+def handler(body):
+    print("busy", flush=True)
+    return sys.stdin.readline().strip() * 1000000
+
+quoral.Client(sys.argv[1]).serve("resize", handler, bind="tcp://127.0.0.1:*", drain=3600)
+print(signal.getsignal(signal.SIGTERM).name, signal.getsignal(signal.SIGINT).__name__)
+"""
+
+
+def test_signals_drain_a_busy_worker_and_its_last_replies_are_flushed(member, client):
+    python_program("")  # sets PYTHONPATH
+    worker = Program(sys.executable, "-c", "import signal; signal.signal(2, signal.default_int_handler)" + BUSY_WORKER,
+                     member.native)
+    discovery = client.discover("resize")
+    dealer = new_socket(zmq.DEALER, only_instance(discovery).address)
+    for _ in range(2):
+        dealer.send_multipart([b"", b"x"])
+    worker.expect("^busy$")
+    worker.signal(signal.SIGTERM)
+    only_instance(discovery, "draining")
+    worker.signal(signal.SIGINT)
+    wait_until("the second signal has deregistered the instance", lambda: not discovery.instances())
+    worker.say("first\nsecond\n")
+    worker.expect("^SIG_DFL default_int_handler$")
+    assert worker.wait() == 0
+    assert [dealer.recv_multipart()[1] for _ in range(2)] == [b"first" * 1000000, b"second" * 1000000]
+
+
+def test_only_allowed_keys_are_served(client):
+    (server, secret), friend, stranger = (zmq.curve_keypair() for _ in range(3))
+    stop, bodies = threading.Event(), queue.Queue()
+    done = in_thread(client.serve, "resize", lambda body: bodies.put(body) or body, bind=LOCAL, stop=stop, drain=0,
+                     secret_key=secret.decode(), allowed_keys=[friend[0].decode()])
+    address = only_instance(client.discover("resize")).address
+    refused, allowed = (new_socket(zmq.REQ, curve_serverkey=server, curve_publickey=public, curve_secretkey=private)
+                        for public, private in (stranger, friend))
+    monitor = refused.get_monitor_socket(zmq.EVENT_HANDSHAKE_FAILED_AUTH)
+    resources.defer(monitor.close, 0)
+    for socket, body in ((refused, b"stranger"), (allowed, b"friend")):
+        socket.connect(address)
+        socket.send(body)
+    assert monitor.poll(PATIENCE_S * 1000)
+    refused.disable_monitor()
+    assert allowed.recv() == b"friend"
+    stop.set()
+    done.result(PATIENCE_S)
+    assert list(bodies.queue) == [b"friend"]
