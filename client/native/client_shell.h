@@ -58,6 +58,10 @@ struct quoral_client {
     client_list_t discoveries;
     client_list_t shards;
     client_list_t locks;
+    /* For quoralctl's service view: called in each turn, under the lock, after the caches and the discoveries. Returns
+     * when it needs the next turn. May be NULL. */
+    uint64_t (*on_turn)(void *arg, uint64_t now_us);
+    void *turn_arg;
     bool was_connected;
     char told[512];          /* why it is not connected, as on_log has it; "": nothing yet */
     uint64_t tell_us;        /* when another reason may be told */
@@ -98,6 +102,10 @@ void client_object_leave(client_object_t *object);
 /* quoral_cache_new under the lock, for who has to know the cache when it calls back for the first time. */
 quoral_cache_t *client_caches_add(quoral_client_t *client, quoral_bytes_t key,
                                   const quoral_cache_options_t *options);
+/* quoral_cache_destroy under the lock. */
+void client_caches_remove(quoral_cache_t **self_p);
+/* Returns the cache's keys and connection state. Use the result under the lock. */
+const client_feed_t *client_cache_feed(const quoral_cache_t *cache);
 
 /* Hears of each revision as soon as the cache has it, under the lock: before anybody can ask. */
 typedef void client_cache_listener_t(void *arg, const client_cache_changes_t *changes,

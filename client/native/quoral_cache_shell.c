@@ -74,17 +74,25 @@ quoral_cache_t *quoral_cache_new(quoral_client_t *client, quoral_bytes_t key,
     return self;
 }
 
+void client_caches_remove(quoral_cache_t **self_p)
+{
+    quoral_cache_t *self = *self_p;
+    *self_p = NULL;
+    if (self) {
+        quoral_client_t *client = self->object.client;
+        client_object_retire(&self->object);
+        client_feeds_remove(&client->feeds, &self->feed, client->session, client_now_us());
+    }
+}
+
 void quoral_cache_destroy(quoral_cache_t **self_p)
 {
     if (!self_p || !*self_p) {
         return;
     }
-    quoral_cache_t *self = *self_p;
-    *self_p = NULL;
-    quoral_client_t *client = self->object.client;
+    quoral_client_t *client = (*self_p)->object.client;
     pthread_mutex_lock(&client->lock);
-    client_object_retire(&self->object);
-    client_feeds_remove(&client->feeds, &self->feed, client->session, client_now_us());
+    client_caches_remove(self_p);
     pthread_mutex_unlock(&client->lock);
 }
 
@@ -125,6 +133,11 @@ void client_cache_listen(quoral_cache_t *self, client_cache_listener_t *listener
 {
     self->listener = listener;
     self->listener_arg = arg;
+}
+
+const client_feed_t *client_cache_feed(const quoral_cache_t *self)
+{
+    return self->feed;
 }
 
 bool client_cache_is_old(const quoral_cache_t *self, uint64_t now_us)

@@ -218,6 +218,10 @@ static uint64_t turn(quoral_client_t *self, uint64_t now_us)
     client_feeds_step(&self->feeds, self->session, self->endpoints[link.endpoint], now_us);
     client_caches_turn(self, now_us, &deadline_us);
     client_discoveries_turn(self, now_us, &deadline_us);
+    if (self->on_turn) {
+        uint64_t next_us = self->on_turn(self->turn_arg, now_us);
+        deadline_us = next_us < deadline_us ? next_us : deadline_us;
+    }
     client_leases_turn(self, now_us, &deadline_us);
     client_services_turn(self, now_us, &deadline_us);
     client_shards_turn(self, now_us, &deadline_us);
