@@ -26,7 +26,9 @@ const STATE_MS = 5000; /* how often the header refreshes the cluster state on ot
 const HIDDEN_MS = 60000; /* a hidden tab polls only to keep its login alive */
 const {may} = session;
 
-const state = {page: null, error: null, timer: 0, form: {name: '', password: '', error: null, isBusy: false}};
+/* viewer: the user whose data the pages hold, or null if they have loaded nothing. */
+const state = {page: null, viewer: null, error: null, timer: 0,
+    form: {name: '', password: '', error: null, isBusy: false}};
 
 let isDue = false;
 function redraw() {
@@ -60,6 +62,7 @@ function route() {
     }
     state.page = next;
     if (may.known && !isLockedOut()) {
+        state.viewer = may.user;
         next.enter?.(path, redraw);
         if (!isSame) {
             scrollTo(0, 0);
@@ -81,7 +84,9 @@ async function tick() {
         });
     } else if (document.hidden) {
         await session.keepAlive();
-    } else if (!isLockedOut()) {
+    } else if (isLockedOut()) {
+        await session.checkLeader();
+    } else {
         await Promise.all([page.refresh?.(redraw), page.id === 'cluster' ? null : refresh().then(redraw)]);
     }
     redraw();
@@ -101,6 +106,11 @@ async function logIn(event) {
     redraw();
     try {
         await session.logIn(form.name, form.password);
+        if (state.viewer !== null && state.viewer !== may.user) {
+            may.known = false;
+            location.reload(); /* the pages hold keys that this user may not be allowed to see */
+            return;
+        }
         may.ended = false;
         state.page = null;
         route();
@@ -186,7 +196,7 @@ function emergency() {
         return {title: t('lost'), texts: [t('lost-says')]};
     }
     if (isLockedOut()) { /* the login form does not refresh the overview */
-        return null;
+        return link.hasLeader ? null : {title: t('no-leader'), texts: [t('no-login')]};
     }
     const now = overview.members && verdict();
     return now?.kind === 'bad' ? {title: now.title, texts: [now.text, t('old-says')]}

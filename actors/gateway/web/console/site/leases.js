@@ -6,8 +6,7 @@ import {from64, fromPath, fromText, plain, toPath} from './bytes.js';
 import {perform} from './outcome.js';
 import {may, mayChange, readKeys} from './session.js';
 import {t} from './texts.js';
-import {button, confirmButton, failure, keyLink, leaseName, mark, none, notice, number, seconds, table,
-    waiting} from './ui.js';
+import {button, confirmButton, failure, keyLink, leaseName, mark, notice, number, seconds, table, waiting} from './ui.js';
 import {h} from './view.js';
 
 const PAGE_LEASES = 25;
@@ -122,7 +121,7 @@ async function revoke({id, name}) {
 
 function keysCell(id, {keys, count}) {
     if (!count) {
-        return keys ? none() : h('span', {class: 'none'}, t('keys-denied'));
+        return h('span', {class: 'none'}, t(keys ? 'lease-empty' : 'keys-denied'));
     }
     const listed = state.expanded === id ? keys : keys.slice(0, KEYS_SHOWN);
     const rest = t('and-more', number(count - listed.length));

@@ -1,12 +1,14 @@
 /* outcome: reports the result of the user's last change in a bar at the bottom of the window, which is visible wherever
  * the page is scrolled to. The report stays until the user closes it, makes another change or opens another page. */
 
-import {isTransient, PERMISSION_DENIED} from './api.js';
+import {PERMISSION_DENIED} from './api.js';
 import {t} from './texts.js';
 import {button, mark, safeText} from './ui.js';
 import {h} from './view.js';
 
-const DEADLINE_EXCEEDED = 4;
+/* The gRPC codes with which a member rejects a write. After any other error, such as a timeout, a lost connection or a
+ * proxy's error page, the write may have been applied. */
+const REJECTIONS = new Set([3, 5, 6, 7, 8, 9, 10, 11, 12, 16]);
 
 let last = null;
 let redraw = () => {};
@@ -38,9 +40,9 @@ export function refuse(text, offer) {
     show({kind: 'warn', text, offer});
 }
 
-/** Describes a failed write. After a timeout or a lost connection, the write may have been applied all the same. */
+/** Describes a failed write, and whether it may have been applied. */
 export function writeError(error) {
-    return isTransient(error) || error.code === DEADLINE_EXCEEDED ? t('outcome-unknown', error.message)
+    return !REJECTIONS.has(error.code) ? t('outcome-unknown', error.message)
         : t(error.code === PERMISSION_DENIED ? 'change-denied' : 'change-failed', error.message);
 }
 

@@ -73,6 +73,13 @@ export async function countReadable(prefix) {
     return count;
 }
 
+/** Finds out whether the member has a leader. Unlike the overview, this needs no login. */
+export function checkLeader() {
+    return call('/console/session').then((json) => {
+        link.hasLeader = json.leader;
+    }, () => {});
+}
+
 /** Keeps the login alive while the tab is hidden and sends no other requests. */
 export function keepAlive() {
     return may.user ? call('/console/session').catch(() => {}) : null;
