@@ -5,6 +5,7 @@ It offers reads, writes, transactions, watch caches, leases, locks and service d
 """
 
 from ._fleet import Event, Instance, Reason
+from ._follower import Follower
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
@@ -20,7 +21,7 @@ from .services import Discovery, Lease, Service
 
 __version__ = "0.8.1"
 __all__ = [
-    "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Found", "Instance", "KeyValue", "Lease",
-    "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Prefix", "Reason", "Service", "ServiceState",
+    "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "Instance", "KeyValue",
+    "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Prefix", "Reason", "Service", "ServiceState",
     "Snapshot", "Worker", "Written", "delete", "delete_all", "get", "get_all", "key", "put", "raw", "txn",
 ]

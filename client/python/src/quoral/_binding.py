@@ -43,8 +43,16 @@ def is_wildcard(host: str) -> bool:
         return host == "*"
 
 
+def is_connectable(url: str) -> bool:
+    """Returns whether `url` is a complete TCP or IPC endpoint. ZeroMQ would silently truncate a port above 65535."""
+    host, port = split(url)
+    if host and not is_wildcard(host) and re.fullmatch("[0-9]{1,5}", port):
+        return 1 <= int(port) <= 65535
+    return bool(re.fullmatch("ipc://.+", url)) and url != "ipc://*"
+
+
 def check_endpoint(what: str, url: str) -> str:
-    """Validates a TCP or IPC endpoint. ZeroMQ would truncate a port above 65535 without an error."""
+    """Validates an endpoint that may have wildcards."""
     host, port = split(_checks.text(what, url))
     is_tcp = host and (port == "*" or (re.fullmatch("[0-9]{1,5}", port) and int(port) <= 65535))
     if not (is_tcp or re.fullmatch("ipc://.+", url)):
@@ -106,7 +114,7 @@ class Binding:
         self._host = host = split(bind)[0]
         if address is not None:
             public_host, port = split(check_endpoint("address", address))
-            if is_wildcard(public_host) or (port.isdigit() and not int(port)) or (port == "*" and not host):
+            if not is_connectable(join(public_host, "1") if host and port == "*" else address):
                 raise refuse("clients cannot connect to the address %r; give its host and port" % address)
             self._host = public_host if host == "*" else host
         elif is_wildcard(host):

@@ -15,10 +15,11 @@ from typing import Any, Callable, Iterable, Iterator, List, Mapping, Optional, S
 
 import zmq.asyncio
 
-from . import _checks, _worker, client, locks, operations, services
+from . import _checks, _follower, _worker, client, locks, operations, services
 from ._binding import ANY, Binding, with_zone
 from ._cache import Counts
 from ._engine import Part
+from ._filter import Filter
 from ._fleet import Event, Instance
 from ._lock import LockState
 from ._prefix import Prefix as SyncPrefix
@@ -26,11 +27,12 @@ from ._prefix import View
 from ._registration import ServiceState
 from ._serve import Server
 from ._streams import Signal, Stream, Streams
+from .errors import Error
 from .model import Change, KeyValue, Snapshot, Text
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
 
 T = TypeVar("T")
-__all__ = ["Client", "Discovery", "Lock", "Prefix", "Service", "Stream", "Worker"]
+__all__ = ["Client", "Discovery", "Follower", "Lock", "Prefix", "Service", "Stream", "Worker"]
 
 
 async def in_thread(function: Callable[[], T]) -> T:
@@ -217,6 +219,41 @@ class Service:
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
                         trace: Optional[TracebackType]) -> None:
         await self.close()
+
+
+class Follower:
+    """Keeps a socket connected to a service's instances, from the event loop. Created by `Client.connect`."""
+
+    def __init__(self, follower: _follower.Follower):
+        self._follower, self._loop = follower, asyncio.get_running_loop()
+        self.name = follower.name
+        self._loop.add_reader(follower.fileno(), self._update)
+
+    def _update(self) -> None:
+        try:
+            self._follower.update()
+        except Error:  # the client or the socket is closed
+            self.close()
+        else:
+            # The calls on the socket may have consumed its edge-triggered wakeup. This makes pyzmq look again.
+            self._follower._socket.get(zmq.EVENTS)
+
+    @property
+    def addresses(self) -> List[str]:
+        """The addresses that the socket is connected to, sorted. ZeroMQ may still be establishing the connections."""
+        return self._follower.addresses
+
+    def close(self) -> None:
+        """Stops following the service. The socket keeps its connections."""
+        self._loop.remove_reader(self._follower.fileno())
+        self._follower.close()
+
+    async def __aenter__(self) -> Follower:
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        self.close()
 
 
 class Worker:
@@ -440,6 +477,18 @@ class Client:
         return Discovery(self, name, announce)
 
     # ---- the program's ZeroMQ sockets ----
+
+    def connect(self, socket: zmq.asyncio.Socket, name: str, *, metadata: Optional[Mapping[str, str]] = None,
+                zone: Optional[str] = None, announce: bool = True) -> Follower:
+        """Keeps a zmq.asyncio socket connected to a service. See quoral.Client.connect for the arguments.
+
+        Call it from a coroutine. The event loop makes the changes, so the program simply awaits the socket.
+        """
+        self._engine.check_open()
+        follower = Follower(_follower.Follower(self._engine, check_socket(socket), name, Filter(metadata, zone),
+                                               announce))
+        self._engine.add(follower._follower)
+        return follower
 
     async def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: str = ANY, address: Optional[str] = None,
                    zone: Optional[str] = None, secret_key: str = "", stop: Optional[_worker.Stop] = None,

@@ -16,7 +16,9 @@ import zmq.auth
 from . import _checks, _pb, _wire, locks, operations, services
 from ._binding import ANY, Binding, with_zone
 from ._engine import Engine
+from ._filter import Filter
 from ._fleet import Event
+from ._follower import Follower
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
@@ -226,6 +228,16 @@ class Client:
 
     # ---- the program's ZeroMQ sockets ----
 
+    def connect(self, socket: zmq.Socket[Any], name: str, *, metadata: Optional[Mapping[str, str]] = None,
+                zone: Optional[str] = None, announce: bool = True) -> Follower:
+        """Keeps a SUB, PULL or PUSH socket connected to the instances of the service `name`. Does not block.
+
+        Only the socket's thread may use it, so that thread makes the changes: call `Follower.wait` before each message,
+        or poll the follower and call `Follower.update`. `metadata` and `zone` are those of `Discovery.choose`. With
+        `announce`, a draining instance waits until this socket has been updated.
+        """
+        return self._engine.add(Follower(self._engine, check_socket(socket), name, Filter(metadata, zone), announce))
+
     def bind(self, socket: zmq.Socket[Any], name: str, *, bind: str = ANY, address: Optional[str] = None,
              zone: Optional[str] = None, secret_key: str = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
         """Binds a REP, ROUTER, PULL, PUB, XPUB or PUSH socket, and registers it as an instance of the service `name`.
@@ -237,9 +249,7 @@ class Client:
         SIGTERM and SIGINT drain the instance. With `stop`, an Event, signals are left alone and setting the event
         drains it; this is required outside the main thread. The other options are those of `Client.service`.
         """
-        check_worker(socket, stop)
-        if isinstance(socket, zmq.asyncio.Socket):
-            raise _checks.refuse("a zmq.asyncio socket needs quoral.aio.Client")
+        check_worker(check_socket(socket), stop)
         options = with_zone(options, zone)
         binding = Binding(self._engine.session.endpoints, bind, address, secret_key)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
@@ -262,6 +272,12 @@ class Client:
         finally:
             server.socket.close()
             server.flush()
+
+
+def check_socket(socket: zmq.Socket[T]) -> zmq.Socket[T]:
+    if isinstance(socket, zmq.asyncio.Socket):
+        raise _checks.refuse("a zmq.asyncio socket needs quoral.aio.Client")
+    return socket
 
 
 def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:

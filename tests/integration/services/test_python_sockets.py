@@ -1,4 +1,4 @@
-"""The Python client's `serve` and `bind`, against a real member and plain ZeroMQ sockets."""
+"""The Python client's `serve`, `bind` and `connect`, against a real member and plain ZeroMQ sockets."""
 
 import asyncio
 import concurrent.futures
@@ -62,9 +62,10 @@ def serve_async(quoral, member, *arguments, **options):
 
 @pytest.mark.parametrize("flavor", ["threads", "asyncio"])
 def test_worker_survives_bad_requests_and_answers_its_backlog(quoral, member, client, flavor, caplog):
-    stop, gate = threading.Event(), threading.Event()
+    stop, is_busy, gate = (threading.Event() for _ in range(3))
 
     def handler(body, *more):
+        is_busy.set()
         assert gate.wait(PATIENCE_S)
         return {b"none": None, b"half": [b"a", 1]}.get(body, [body.decode("ascii").upper(), *more])
 
@@ -81,6 +82,7 @@ def test_worker_survives_bad_requests_and_answers_its_backlog(quoral, member, cl
     for frames in ([b"no envelope"], [b"1", b""], [b"2", b"", b"\xff"], [b"3", b"", b"none"], [b"4", b"", b"half"],
                    [b"5", b"", b"a", b"", b"b"], *([b"%d" % i, b"", b"x"] for i in range(100))):
         dealer.send_multipart(frames)
+    assert is_busy.wait(PATIENCE_S)
     stop.set()
     gate.set()
     assert dealer.recv_multipart() == [b"5", b"", b"A", b"", b"b"]
@@ -172,3 +174,80 @@ def test_only_allowed_keys_are_served(client):
     stop.set()
     done.result(PATIENCE_S)
     assert list(bodies.queue) == [b"friend"]
+
+
+# ---- followed sockets ----
+
+def update_until(follower, *addresses):
+    """Polls the follower as a program does, so that it fails if the descriptor is not signaled."""
+    poller = zmq.Poller()
+    poller.register(follower, zmq.POLLIN)
+    while follower.addresses != sorted(addresses):
+        assert poller.poll(PATIENCE_S * 1000), follower.addresses
+        follower.update()
+
+
+def test_receiver_loses_nothing_that_a_departed_instance_had_sent(client, monkeypatch, caplog):
+    monkeypatch.setattr("quoral._follower.CHECK_INTERVAL", 0.001)
+    client.put("/services/results/web", '{"address":"http://127.0.0.1:1"}')
+    client.put("/services/results/typo", '{"address":"tcp://no such host:1"}')
+    sender, receiver, stop = zmq.Context().socket(zmq.PUSH), new_socket(zmq.PULL), threading.Event()
+    follower = client.connect(receiver, "results")
+    with sender.context, sender, client.bind(sender, "results", bind=LOCAL, stop=stop, drain=LONG) as worker:
+        update_until(follower, worker.address)
+        for i in range(100):
+            sender.send_multipart([b"%d" % i, b"second frame"])
+        assert follower.wait(PATIENCE_S)
+        stop.set()
+        wait_until("the drain has ended", lambda: follower.update() or not worker.running())
+    checks, poller = 0, zmq.Poller()
+    poller.register(follower, zmq.POLLIN)
+    while checks < 20:  # far more than an empty socket would need
+        checks += len(poller.poll(PATIENCE_S * 1000)) or pytest.fail("the follower has stopped checking")
+        follower.update()
+    assert [receiver.recv_multipart()[0] for _ in range(100)] == [b"%d" % i for i in range(100)]
+    update_until(follower)
+    assert caplog.text.count("cannot connect to ") == 1
+
+
+def test_drain_waits_until_the_sender_has_disconnected(quoral, client):
+    sender, near, far, old = new_socket(zmq.PUSH, linger=0), *(new_socket(zmq.PULL) for _ in range(3))
+    follower = client.connect(sender, "tasks", metadata={"version": "2"}, zone="a")
+    workers = [client.bind(socket, "tasks", bind=LOCAL, stop=threading.Event(), zone=zone,
+                           metadata={"version": version})
+               for socket, zone, version in ((near, "a", "2"), (far, "b", "2"), (old, "a", "1"))]
+    assert all(worker.service.wait() for worker in workers)
+    update_until(follower, workers[0].address)
+    wait_until("the follower has announced itself", lambda: client.get_all("/subscribers/tasks/"))
+
+    workers[0].service.drain(LONG)
+    draining = only_instance(client.discover("tasks"), "draining")
+    assert not workers[0].service.wait(quoral.ServiceState.GONE, 0.3)
+    assert int(client.get_all("/subscribers/tasks/")[0].value) < draining.revision
+    for _ in range(500):
+        sender.send(bytes(50000))  # more than the kernel buffers, so that some are still queued at the disconnect
+    update_until(follower, workers[1].address)
+    assert sender.linger == 0 and follower.wait(PATIENCE_S)
+    sender.send(b"next")
+    assert [len(near.recv()) for _ in range(500)] == [50000] * 500
+    assert far.recv() == b"next"
+    assert workers[0].service.wait(quoral.ServiceState.GONE)
+
+
+def test_event_loop_keeps_a_socket_connected(quoral, member):
+    async def main():
+        async with quoral.aio.Client(member.native, PATIENCE_S) as client:
+            with zmq.asyncio.Context() as context, context.socket(zmq.PUSH) as sender:
+                follower = client.connect(sender, "tasks")
+                for body in (b"first", b"second"):
+                    sending, stop = sender.send(body), asyncio.Event()  # waits, because there is no instance
+                    with context.socket(zmq.PULL) as receiver:
+                        async with await client.bind(receiver, "tasks", bind=LOCAL, stop=stop, drain=LONG) as worker:
+                            await sending
+                            assert await receiver.recv() == body
+                            stop.set()
+                            assert await worker.running()
+                            assert await worker.service.wait(quoral.ServiceState.GONE)
+                    assert follower.addresses == []
+
+    asyncio.run(asyncio.wait_for(main(), PATIENCE_S))

@@ -1,0 +1,228 @@
+"""Keeps the program's own SUB, PULL or PUSH socket connected to the instances of a service.
+
+ZeroMQ sockets are not thread-safe, so the client's thread only signals a file descriptor. The socket's owner makes the
+changes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import math
+import socket
+import weakref
+from typing import Any, Iterator, List, Optional, Set
+
+import zmq
+
+from . import _checks
+from ._binding import is_connectable
+from ._checks import refuse
+from ._engine import Engine, clock, logger
+from ._filter import Filter
+from ._fleet import Event
+from ._peers import ADDRESSES_MAX, Peers
+from .errors import Code, Error
+from .services import Closing, Discovery
+
+CHECK_INTERVAL = 0.25  # seconds between two checks of a socket that has peers to disconnect
+SMALL_HWM, REFILL_MS = 100, 10  # a receive queue this small is empty for a moment although its peer has a backlog
+FLUSH_MS = 10000  # time for a disconnected PUSH peer to get its queued messages
+NEGLECT = 10.0  # seconds after which unapplied changes are logged
+POLL_MAX = 3600.0  # seconds; zmq_poll takes milliseconds in a C integer
+
+
+def check_followed(target: zmq.Socket[Any]) -> int:
+    """Validates a socket, and returns its type."""
+    if not isinstance(target, zmq.Socket) or target.closed:
+        raise refuse("connect needs an open ZeroMQ socket")
+    kind = int(target.getsockopt(zmq.TYPE))
+    if kind in (zmq.REQ, zmq.DEALER):
+        raise refuse("a REQ or DEALER socket would lose replies when an instance drains; use a pool")
+    if kind not in (zmq.SUB, zmq.PULL, zmq.PUSH):
+        raise refuse("only SUB, PULL and PUSH sockets can follow a service")
+    if kind != zmq.PUSH and target.getsockopt(zmq.IMMEDIATE):
+        raise refuse("a SUB or PULL socket with IMMEDIATE loses unread messages when an instance exits; unset it")
+    return kind
+
+
+class Follower(Closing):
+    """Keeps a socket connected to a service's instances. Created by `Client.connect`.
+
+    The connections change only inside `wait` and `update`, which the socket's thread must call. Closing the follower
+    leaves them as they are.
+    """
+
+    rank = 2  # after the discovery
+
+    def __init__(self, engine: Engine, target: zmq.Socket[Any], name: str, choice: Filter, announce: bool):
+        super().__init__(engine)
+        self._socket, self._is_sender = target, check_followed(target) == zmq.PUSH
+        self._filter, self._peers = choice, Peers(choice, not self._is_sender)
+        self._discovery = Discovery(engine, name, on_event=self._on_event)
+        self.name, self._announces = name, announce
+        if announce:
+            self._discovery.announce(0)
+        self._has_events = False
+        self._pending: Optional[int] = None  # the revision of the changes that the owner has yet to apply
+        self._check_at = self._neglected_at = math.inf
+        self._is_signaled = False
+        self._logged: Set[str] = set()  # the kinds of problems that have been logged
+        self._rejected: Set[str] = set()  # listed addresses that ZeroMQ does not accept
+        self._reader, self._writer = socket.socketpair()
+        for end in (self._reader, self._writer):
+            end.setblocking(False)
+            weakref.finalize(self, end.close)  # not earlier, because the program's poller may still have the reader
+        self._poller = zmq.Poller()
+        self._poller.register(target, zmq.POLLOUT if self._is_sender else zmq.POLLIN)
+        self._poller.register(self._reader, zmq.POLLIN)
+
+    def _log_once(self, kind: str, text: str) -> None:
+        if kind not in self._logged:
+            self._logged.add(kind)
+            logger.warning("the socket that follows %s: %s", self.name, text)
+
+    # ---- called on the client's thread ----
+
+    def _begin(self, now: float) -> None:
+        self._engine.admit(self._discovery, now)
+
+    def _on_event(self, event: Event) -> None:
+        self._has_events = True
+
+    def _turn(self, now: float) -> float:
+        if self._has_events:
+            self._has_events, self._pending = False, self._discovery._prefix._delivered_revision
+            self._neglected_at = min(self._neglected_at, now + NEGLECT)
+        if not self._is_signaled and (self._pending is not None or now >= self._check_at):
+            self._is_signaled = True
+            with contextlib.suppress(OSError):  # a full buffer is readable already
+                self._writer.send(b"\0")
+        if now >= self._neglected_at:
+            self._log_once("neglect", "changes have been waiting for %g seconds; call the follower's wait() or "
+                                      "update() instead of blocking on the socket" % NEGLECT)
+        return math.inf if self._is_signaled else self._check_at
+
+    def _leave(self, now: float) -> None:
+        self._discovery.close()
+
+    def _forget(self, now: float) -> None:
+        self._writer.close()  # wakes the owner
+
+    # ---- called on the socket's thread ----
+
+    @contextlib.contextmanager
+    def _option(self, option: int, value: int) -> Iterator[None]:
+        previous = self._socket.getsockopt(option)
+        self._socket.setsockopt(option, value)
+        try:
+            yield
+        finally:
+            self._socket.setsockopt(option, previous)
+
+    def _is_usable(self, address: str) -> bool:
+        if address in self._peers.connected or is_connectable(address):
+            return address not in self._rejected
+        self._log_once("address", "cannot connect to %r: the address must be tcp://HOST:PORT or ipc://PATH" % address)
+        return False
+
+    def _apply(self) -> None:
+        instances = [instance for instance in self._discovery.instances() if self._filter.matches(instance)]
+        self._rejected &= {instance.address for instance in instances}
+        added, removed = self._peers.update([one for one in instances if self._is_usable(one.address)])
+        self._disconnect(removed)
+        for address in added:
+            try:
+                with self._option(zmq.IPV6, 1) if "[" in address else contextlib.nullcontext():
+                    self._socket.connect(address)
+            except zmq.ZMQError as error:
+                self._peers.connected.remove(address)
+                self._rejected.add(address)
+                self._log_once("address", "cannot connect to %r: %s" % (address, error))
+        if self._rejected.intersection(added):
+            self._apply()  # another zone may have to replace them
+        if self._peers.omitted:
+            self._log_once("limit", "only %d of the instances are used" % ADDRESSES_MAX)
+
+    def _disconnect(self, addresses: List[str]) -> None:
+        for address in addresses:
+            with self._option(zmq.LINGER, FLUSH_MS if self._is_sender else 0):
+                while not try_disconnect(self._socket, address):
+                    pass
+
+    def _is_empty(self) -> bool:
+        """libzmq aborts if a peer is disconnected while one of its messages is partly read, or prefetched by a poll."""
+        is_small = 0 < int(self._socket.getsockopt(zmq.RCVHWM)) < SMALL_HWM
+        poller = zmq.Poller()  # it also works with a zmq.asyncio socket
+        poller.register(self._socket, zmq.POLLIN)
+        return not self._socket.getsockopt(zmq.RCVMORE) and not poller.poll(REFILL_MS if is_small else 0)
+
+    # ---- public methods ----
+
+    def fileno(self) -> int:
+        """Returns a file descriptor that is readable when `update` has work. A zmq.Poller accepts the follower."""
+        return self._reader.fileno()
+
+    def update(self) -> None:
+        """Connects and disconnects the socket as needed, without blocking. It is cheap if nothing has changed.
+
+        Raises Error if the follower, its client or the socket is closed.
+        """
+        if self._has_ended:
+            raise self._why_closed()
+        if not self._is_signaled:
+            return
+        self._engine.check()
+        if self._socket.closed:
+            self.close()
+            raise Error(Code.CANCELLED, "quoral: the followed socket is closed")
+        with self._engine.lock:
+            with contextlib.suppress(BlockingIOError):
+                self._reader.recv(4096)
+            revision, self._pending, self._neglected_at = self._pending, None, math.inf
+            is_due, self._is_signaled = clock() >= self._check_at, False
+            if is_due:
+                self._check_at = math.inf
+        if revision is not None:
+            self._apply()
+            if self._announces:
+                self._discovery.announce(revision)
+        if is_due and self._peers.leaving:
+            removed = self._peers.checked(self._is_empty())
+            self._disconnect(removed)
+            if removed and self._peers.omitted:
+                self._apply()
+        if self._peers.leaving and self._check_at == math.inf:
+            self._check_at = clock() + CHECK_INTERVAL
+            self._engine.wake()
+
+    def wait(self, timeout: float = math.inf) -> bool:
+        """Applies changes until the socket has a message, or a PUSH socket can send one.
+
+        Returns false if `timeout` seconds pass first. Raises Error like `update`.
+        """
+        end = clock() + _checks.seconds("timeout", timeout, -math.inf)
+        while True:
+            self.update()
+            left = end - clock()
+            ready = dict(self._poller.poll(math.ceil(max(0, min(left, POLL_MAX)) * 1000)))
+            if self._socket in ready and not self._is_signaled:
+                return True
+            if left <= 0:
+                return self._socket in ready
+
+    @property
+    def addresses(self) -> List[str]:
+        """The addresses that the socket is connected to, sorted. ZeroMQ may still be establishing the connections."""
+        return sorted(self._peers.connected)
+
+
+def try_disconnect(target: zmq.Socket[Any], address: str) -> bool:
+    """Returns false if a signal interrupted the call, which pyzmq does not repeat."""
+    try:
+        target.disconnect(address)
+    except zmq.ZMQError as error:
+        if error.errno not in (errno.EINTR, errno.ENOENT):  # ENOENT: the program has disconnected it already
+            raise
+        return error.errno == errno.ENOENT
+    return True

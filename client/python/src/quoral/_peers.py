@@ -1,0 +1,50 @@
+"""Decides which addresses a followed socket is connected to (docs/guides/sockets.md). No I/O."""
+
+from __future__ import annotations
+
+from typing import Dict, List, Sequence, Set, Tuple
+
+from ._filter import Filter
+from ._fleet import Instance
+
+ADDRESSES_MAX = 4096
+EMPTY_CHECKS = 4  # consecutive checks that must find a receiving socket empty before a peer is disconnected
+
+
+class Peers:
+    """A socket's connections. The owner makes the changes that the methods return.
+
+    zmq_disconnect discards a peer's unread messages. A receiver therefore keeps an address while its instance may still
+    send, and after that until the socket has been empty for a while. A sender disconnects immediately.
+    """
+
+    def __init__(self, choice: Filter, is_receiver: bool):
+        self._filter, self._is_receiver = choice, is_receiver
+        self.connected: Set[str] = set()
+        self.leaving: Dict[str, int] = {}  # connected addresses, each with the number of empty checks so far
+        self.omitted = 0  # the wanted addresses beyond ADDRESSES_MAX
+
+    def update(self, instances: Sequence[Instance]) -> Tuple[List[str], List[str]]:
+        """Returns the addresses to connect, and those to disconnect."""
+        wanted = {instance.address for instance in self._filter.select(instances)}
+        unwanted = self.connected - wanted
+        if self._is_receiver:
+            unwanted -= {instance.address for instance in instances
+                         if self._filter.matches(instance) and (instance.state != "ready" or not instance.weight)}
+            self.leaving = {address: self.leaving.get(address, 0) for address in unwanted}
+            unwanted = set()
+        self.connected -= unwanted
+        missing = sorted(wanted - self.connected)
+        added = missing[:ADDRESSES_MAX - len(self.connected)]
+        self.omitted = len(missing) - len(added)
+        self.connected.update(added)
+        return added, sorted(unwanted)
+
+    def checked(self, is_empty: bool) -> List[str]:
+        """Records a periodic check of a receiving socket, and returns the addresses to disconnect."""
+        self.leaving = {address: count + 1 if is_empty else 0 for address, count in self.leaving.items()}
+        done = sorted(address for address, count in self.leaving.items() if count >= EMPTY_CHECKS)
+        for address in done:
+            del self.leaving[address]
+            self.connected.remove(address)
+        return done

@@ -1,0 +1,123 @@
+"""Tests the address that a worker registers, and the arguments of `bind`, `serve` and `connect`."""
+
+import os
+import random
+import signal
+import socket
+import tempfile
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import zmq
+import zmq.asyncio
+from no_member import NoMemberTest
+
+import quoral
+from quoral import Code, _binding, _serve
+
+LOCAL = "tcp://127.0.0.1:*"
+
+
+class Sockets(NoMemberTest):
+    def socket(self, kind=zmq.REP, context=zmq.Context):
+        made = context.instance().socket(kind)
+        self.addCleanup(made.close, 0)
+        return made
+
+    def registered(self, **options):
+        """Returns the registered address, with PORT in place of the bound port."""
+        target = self.socket()
+        with self.client.bind(target, "resize", **options) as worker:
+            return worker.address.replace(target.last_endpoint.decode().rpartition(":")[2], "PORT")
+
+    def test_registered_address(self):
+        self.assertEqual(self.registered(bind=LOCAL), "tcp://127.0.0.1:PORT")
+        self.assertEqual(self.registered(bind=LOCAL, address="tcp://nat.example:*"), "tcp://nat.example:PORT")
+        self.assertEqual(self.registered(bind=LOCAL, address="tcp://nat.example:7"), "tcp://nat.example:7")
+        for default_route, host in (("10.1.2.3", "10.1.2.3"), (None, "127.0.0.1")):
+            with mock.patch.object(_binding, "default_route_host", lambda: default_route):
+                self.assertEqual(self.registered(), "tcp://%s:PORT" % host)
+
+    def test_relative_ipc_path_is_registered_as_absolute(self):
+        with tempfile.TemporaryDirectory() as directory:
+            path = os.path.join(os.path.realpath(directory), "s")
+            self.addCleanup(os.chdir, os.getcwd())
+            os.chdir(directory)
+            with self.client.bind(self.socket(), "resize", bind="ipc://s") as worker:
+                self.assertEqual(worker.address, "ipc://" + path)
+
+    def test_a_name_that_does_not_resolve_is_an_error_rather_than_loopback(self):
+        with mock.patch.object(socket, "getaddrinfo", side_effect=socket.gaierror("unknown name")):
+            self.assert_fails(Code.UNAVAILABLE, self.client.bind, self.socket(), "resize")
+
+    def test_invalid_options_leave_nothing_behind(self):
+        handler = signal.getsignal(signal.SIGTERM)
+        for options in ({"address": "tcp://0.0.0.0:1"}, {"address": "tcp://*:*"}, {"address": "tcp://[::]:1"},
+                        {"address": "tcp://a:0"}, {"address": "a:1"}, {"bind": "tcp://127.0.0.1:70000"},
+                        {"bind": "inproc://a"}, {"secret_key": "short"}, {"allowed_keys": ["a" * 40]},
+                        {"secret_key": "a" * 40, "allowed_keys": "a" * 40}, {"stop": True}, {"weight": -1},
+                        {"zone": "a", "metadata": {"zone": "b"}},
+                        {"secret_key": "a" * 40, "allowed_keys": [], "ttl": 0}):
+            with self.subTest(options):
+                options.setdefault("bind", LOCAL)
+                self.assert_fails(Code.INVALID_ARGUMENT, self.client.serve, "resize", bytes, **options)
+        self.assert_fails(Code.FAILED_PRECONDITION, self.client.serve, "resize", bytes, bind=self.endpoint)  # in use
+        self.assertEqual(signal.getsignal(signal.SIGTERM), handler)
+
+    def test_other_threads_need_an_event(self):
+        stop = threading.Event()
+        stop.set()
+        with ThreadPoolExecutor() as threads:
+            self.assert_fails(Code.FAILED_PRECONDITION, threads.submit(self.client.serve, "resize", bytes).result)
+            threads.submit(self.client.serve, "resize", bytes, bind=LOCAL, stop=stop, drain=0).result()
+
+    def test_one_signal_drains_every_worker(self):
+        with self.client.bind(self.socket(), "a", bind=LOCAL) as first:
+            with self.client.bind(self.socket(zmq.PUB), "b", bind=LOCAL) as second:
+                signal.raise_signal(signal.SIGTERM)
+                self.assertGreaterEqual(min(first.service.state, second.service.state), quoral.ServiceState.DRAINING)
+        self.assertEqual(signal.getsignal(signal.SIGTERM), signal.SIG_DFL)
+
+    def test_unsuitable_sockets_are_rejected(self):
+        immediate = self.socket(zmq.PULL)
+        immediate.immediate = 1
+        for target in (self.socket(zmq.DEALER), self.socket(zmq.PUB), immediate, "tcp://a:1",
+                       self.socket(zmq.SUB, zmq.asyncio.Context)):
+            self.assert_fails(Code.INVALID_ARGUMENT, self.client.connect, target, "prices")
+        self.assert_fails(Code.INVALID_ARGUMENT, self.client.bind, self.socket(zmq.SUB), "prices")
+
+    def test_closing_the_client_wakes_a_waiting_follower(self):
+        follower = self.client.connect(self.socket(zmq.SUB), "prices")
+        self.assertFalse(follower.wait(0))
+        with ThreadPoolExecutor() as threads:
+            waiting = threads.submit(follower.wait)
+            self.client.close()
+            self.assert_fails(Code.CANCELLED, waiting.result)
+
+
+class Parsers(unittest.TestCase):
+    def test_random_addresses_are_classified_without_an_exception(self):
+        rng = random.Random(1)
+        pieces = ["tcp://", "tcp://", "ipc://", "*", ":", ":", "[", "]", "::", "0", "80", "65536", "a", "0.0.0.0", "٣"]
+        for _ in range(20000):
+            url = "".join(rng.choices(pieces, k=rng.randrange(6)))
+            if _binding.is_connectable(url) and url.startswith("tcp://"):
+                self.assertRegex(url, r"^tcp://.+:[0-9]+$")
+                self.assertIn(int(url.rpartition(":")[2]), range(1, 65536))
+                self.assertEqual(_binding.check_endpoint("address", url), url)
+
+    def test_random_messages_split_at_their_first_empty_frame(self):
+        rng = random.Random(1)
+        for _ in range(2000):
+            frames = [b"peer", *rng.choices([b"", b"x"], k=rng.randrange(5))]
+            request = _serve.parse(frames)
+            self.assertEqual(request is not None, b"" in frames[:-1])
+            if request:
+                self.assertEqual((request.envelope + request.body, request.envelope.count(b"")), (frames, 1))
+                self.assertEqual(request.envelope[-1], b"")
+
+
+if __name__ == "__main__":
+    unittest.main()
