@@ -145,6 +145,6 @@ bool layout_names_read(const char *prefix, slice_t key, layout_names_t *names)
         service = slice_trim(slice_str(prefix), "/");
         service = slice_skip(service, through_last_slash(service));
     }
-    return write_name(service, '.', names->service) &&
+    return !memchr(key.data, '\0', names->folder.len) && write_name(service, '.', names->service) &&
            write_name(slice_skip(rest, path.len), 0, names->instance);
 }

@@ -48,7 +48,7 @@ typedef struct {
     /* Both satisfy instance_is_name. Bytes that such names cannot have, and percent signs, are written as %XX. */
     char service[LAYOUT_NAME_BYTES_MAX + 1];
     char instance[LAYOUT_NAME_BYTES_MAX + 1];
-    slice_t folder; /* points into the key; ends with a slash */
+    slice_t folder; /* points into the key; ends with a slash, and has no zero byte */
 } layout_names_t;
 
 /* Returns false if the key is not under the prefix, or if one of the names would be empty or too long. */

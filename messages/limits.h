@@ -339,6 +339,7 @@
 #define LIMIT_LAYOUT_PREFIXES    256          /* members and tools watch each of them */
 #define LIMIT_DNS_DATAGRAM_BYTES 65507        /* the largest UDP payload over IPv4 */
 #define LIMIT_DNS_INSTANCES      500          /* of one answer: about 1 ms of the gateway's time */
+#define LIMIT_DNS_CONDITIONS     8            /* in one name; each is compared with all metadata */
 #define LIMIT_DNS_BURST          64           /* packets of one socket before the next has a turn */
 #define LIMIT_DNS_BURST_US       2000 /* for all sockets; then the gateway's clients have a turn */
 #define LIMIT_DNS_CONNECTIONS    100  /* resolvers keep one each, if any */

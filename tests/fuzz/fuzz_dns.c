@@ -38,12 +38,12 @@ static void fill(directory_t *directory, slice_t *in)
         buf_append(&key, names[i].data, names[i].len);
         buf_text(&value, "{\"address\":");
         json_write_slice(&(json_writer_t){.out = &value}, NULL, address);
-        buf_text(&value, "}");
+        buf_text(&value, ",\"metadata\":{\"zone\":\"a\",\"\":\"\"}}");
         native_kv_t kv = {.key = buf_slice(&key),
                           .value = buf_slice(&value),
                           .create_revision = (int64_t)i + 1,
                           .mod_revision = (int64_t)i + 1};
-        directory_put(directory, &kv, 1);
+        directory_put(directory, NULL, &kv, 1);
         directory_update(directory, 1);
         buf_deinit(&key);
         buf_deinit(&value);
@@ -60,8 +60,8 @@ static void check(slice_t answer, dns_transport_t transport)
     ldns_pkt_free(packet);
 }
 
-/* Sends the input twice: unchanged, and as the question after a valid header, so that name parsing is reliably
- * reached. */
+/* Sends the input unchanged. Then sends it as a service's name and as the conditions of a filter, each in a valid
+ * query, so that name parsing is reliably reached. */
 static void ask(dns_t *dns, const directory_t *directory, slice_t message,
                 dns_transport_t transport)
 {
@@ -76,6 +76,14 @@ static void ask(dns_t *dns, const directory_t *directory, slice_t message,
     buf_append(&query, "\0\1\1\0\0\1\0\0\0\0\0\0", DNS_HEADER_BYTES);
     buf_append(&query, message.data, message.len);
     buf_append(&query, "\7service\1q\0\0\1\0\1", 15);
+    question.message = buf_slice(&query);
+    dns_answer(dns, &question, &out);
+    check(buf_slice(&out), transport);
+    buf_clear(&out);
+    query.len = DNS_HEADER_BYTES;
+    buf_text(&query, "\1a\1b\7service");
+    buf_append(&query, message.data, message.len);
+    buf_append(&query, "\6filter\1q\0\0\41\0\1", 14);
     question.message = buf_slice(&query);
     dns_answer(dns, &question, &out);
     check(buf_slice(&out), transport);

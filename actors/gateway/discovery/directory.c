@@ -1,12 +1,9 @@
 #include "actors/gateway/discovery/directory.h"
 
-#include <assert.h>
 #include <stdlib.h>
 #include <strings.h>
 
 #include "base/xalloc.h"
-
-enum { NAME_MAX_BYTES = 255 };
 
 struct directory {
     directory_service_t **services; /* sorted by name, ignoring case; ties by bytes */
@@ -26,13 +23,6 @@ directory_t *directory_new(size_t bytes_max)
     return self;
 }
 
-static void free_service(directory_service_t *service)
-{
-    instance_set_destroy(&service->instances);
-    free(service->name);
-    free(service);
-}
-
 void directory_destroy(directory_t **self_p)
 {
     directory_t *self = *self_p;
@@ -41,7 +31,7 @@ void directory_destroy(directory_t **self_p)
         return;
     }
     for (size_t i = 0; i < self->n; i++) {
-        free_service(self->services[i]);
+        directory_service_free(self->services[i]);
     }
     free(self->services);
     free(self->touched);
@@ -95,31 +85,6 @@ size_t directory_lower_bound(const directory_t *self, const char *name)
     return lower_bound(self, name, compare);
 }
 
-size_t directory_instance_lower_bound(const directory_service_t *service, slice_t name)
-{
-    size_t from = 0;
-    size_t to = instance_set_size(service->instances);
-    while (from < to) {
-        size_t middle = from + (to - from) / 2;
-        if (slice_compare(slice_str(instance_set_at(service->instances, middle)->name), name) < 0) {
-            from = middle + 1;
-        } else {
-            to = middle;
-        }
-    }
-    return from;
-}
-
-size_t directory_find_instance(const directory_service_t *service, slice_t name)
-{
-    size_t i = directory_instance_lower_bound(service, name);
-    size_t count = instance_set_size(service->instances);
-    return i < count &&
-                   slice_compare(slice_str(instance_set_at(service->instances, i)->name), name) == 0
-               ? i
-               : count;
-}
-
 size_t directory_size(const directory_t *self)
 {
     return self->n;
@@ -137,9 +102,11 @@ uint64_t directory_left_out(const directory_t *self)
 
 /* ---- memory ---- */
 
+/* The key counts twice, because its folder may exist for this instance alone. */
 static size_t instance_bytes(const service_instance_t *instance)
 {
-    size_t bytes = sizeof *instance + strlen(instance->name) + strlen(instance->value.address);
+    size_t bytes = sizeof *instance + strlen(instance->name) + strlen(instance->value.address) +
+                   2 * bytes_len(instance->key);
     for (size_t i = 0; i < instance->value.metadata_n; i++) {
         bytes +=
             strlen(instance->value.metadata[i].name) + strlen(instance->value.metadata[i].value);
@@ -147,52 +114,65 @@ static size_t instance_bytes(const service_instance_t *instance)
     return bytes;
 }
 
-static size_t bytes_of_named(const directory_service_t *service, slice_t name)
+static size_t folder_bytes(const directory_folder_t *folder)
 {
-    size_t i = directory_find_instance(service, name);
-    return i < instance_set_size(service->instances)
-               ? instance_bytes(instance_set_at(service->instances, i))
-               : 0;
+    size_t bytes = 0;
+    for (size_t i = 0; i < instance_set_size(folder->instances); i++) {
+        bytes += instance_bytes(instance_set_at(folder->instances, i));
+    }
+    return bytes;
 }
 
-/* Updates the memory usage from the service's pending changes. `before` is the previous size of the instance that was
+static size_t bytes_of_named(const directory_folder_t *folder, const char *name)
+{
+    const directory_service_t alone = {
+        .folders = &(directory_folder_t){.instances = folder->instances}, .folders_n = 1};
+    size_t i = directory_find_instance(&alone, slice_str(name));
+    return i < directory_instance_count(&alone) ? instance_bytes(directory_instance_at(&alone, i))
+                                                : 0;
+}
+
+/* Updates the memory usage from the folder's pending changes. `before` is the previous size of the instance that was
  * put, or 0. A change of state alone does not change an instance's size. */
-static void account(directory_t *self, const directory_service_t *service, size_t before)
+static void account(directory_t *self, directory_service_t *service,
+                    const directory_folder_t *folder, size_t before)
 {
     instance_set_change_t change;
-    while (instance_set_take_change(service->instances, &change)) {
+    while (instance_set_take_change(folder->instances, &change)) {
         size_t bytes = instance_bytes(shared_object(change.instance));
         switch (change.event) {
         case INSTANCE_SET_ADDED: self->bytes += bytes; break;
         case INSTANCE_SET_CHANGED: self->bytes += before ? bytes - before : 0; break;
         case INSTANCE_SET_REMOVED: self->bytes -= bytes; break;
         }
+        service->needs_merge = true;
         shared_unref(&change.instance);
     }
 }
 
-/* ---- changes ---- */
+/* ---- keys and services ---- */
 
-/* Splits "/services/NAME/INSTANCE". Returns false for any other key. */
-static bool read_key(slice_t key, char name[NAME_MAX_BYTES + 1], slice_t *instance)
+/* Keys under /services/ must have exactly the form /services/NAME/INSTANCE, with valid names. */
+static bool read_key(const layout_mapping_t *mapping, slice_t key, layout_names_t *names)
 {
-    const slice_t prefix = slice(DIRECTORY_PREFIX, sizeof DIRECTORY_PREFIX - 1);
+    if (mapping) {
+        return layout_names_read(mapping->prefix, key, names);
+    }
+    const slice_t prefix = slice_str(DIRECTORY_PREFIX);
     if (!slice_starts_with(key, prefix)) {
         return false;
     }
     slice_t rest = slice_skip(key, prefix.len);
     const uint8_t *end = memchr(rest.data, '/', rest.len);
     size_t len = end ? (size_t)(end - rest.data) : 0;
-    if (len == 0 || len > NAME_MAX_BYTES || rest.len - len - 1 > NAME_MAX_BYTES) {
+    if (len == 0 || len > LAYOUT_NAME_BYTES_MAX || rest.len - len - 1 > LAYOUT_NAME_BYTES_MAX) {
         return false;
     }
-    char text[NAME_MAX_BYTES + 1] = "";
-    *instance = slice_skip(rest, len + 1);
-    memcpy(text, instance->data, instance->len);
-    memcpy(name, rest.data, len);
-    name[len] = '\0';
-    return strlen(name) == len && instance_is_name(name) && strlen(text) == instance->len &&
-           instance_is_name(text);
+    *names = (layout_names_t){.folder = slice(key.data, prefix.len + len + 1)};
+    memcpy(names->service, rest.data, len);
+    memcpy(names->instance, end + 1, rest.len - len - 1);
+    return !memchr(rest.data, '\0', rest.len) && instance_is_name(names->service) &&
+           instance_is_name(names->instance);
 }
 
 static void touch(directory_t *self, directory_service_t *service)
@@ -211,10 +191,14 @@ static directory_service_t *find(const directory_t *self, const char *name)
     return i < self->n && strcmp(self->services[i]->name, name) == 0 ? self->services[i] : NULL;
 }
 
-static directory_service_t *add_service(directory_t *self, const char *name)
+static directory_service_t *find_or_add(directory_t *self, const char *name)
 {
-    directory_service_t *service = xcalloc(1, sizeof *service);
-    *service = (directory_service_t){.name = xstrdup(name), .instances = instance_set_new()};
+    directory_service_t *service = find(self, name);
+    if (service) {
+        return service;
+    }
+    service = xcalloc(1, sizeof *service);
+    service->name = xstrdup(name);
     size_t at = lower_bound(self, name, compare);
     self->services = xgrow(self->services, &self->capacity, self->n + 1, sizeof *self->services);
     memmove(&self->services[at + 1], &self->services[at], (self->n - at) * sizeof *self->services);
@@ -223,50 +207,72 @@ static directory_service_t *add_service(directory_t *self, const char *name)
     return service;
 }
 
-void directory_put(directory_t *self, const native_kv_t *kv, uint64_t time_ms)
+/* ---- changes ---- */
+
+void directory_put(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
+                   uint64_t time_ms)
 {
-    char name[NAME_MAX_BYTES + 1];
-    slice_t instance;
-    if (!read_key(kv->key, name, &instance)) {
+    layout_names_t names;
+    if (!read_key(mapping, kv->key, &names)) {
         return;
     }
-    directory_service_t *service = find(self, name);
-    size_t before = service ? bytes_of_named(service, instance) : 0;
+    const directory_folder_t *folder =
+        directory_service_find_folder(find(self, names.service), mapping, names.folder);
+    size_t before = folder ? bytes_of_named(folder, names.instance) : 0;
     if (!before && self->bytes + sizeof(service_instance_t) + kv->value.len > self->bytes_max) {
         self->left_out++;
         return;
     }
-    service = service ? service : add_service(self, name);
+    directory_service_t *service = find_or_add(self, names.service);
+    folder = directory_service_find_or_add_folder(service, mapping, names.folder);
     touch(self, service);
-    instance_set_put(service->instances, instance, kv, time_ms);
-    account(self, service, before);
+    instance_set_put(folder->instances, slice_str(names.instance), kv, time_ms);
+    account(self, service, folder, before);
 }
 
-void directory_delete(directory_t *self, const native_kv_t *kv, removal_t removal, uint64_t time_ms)
+void directory_delete(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
+                      removal_t removal, uint64_t time_ms)
 {
-    char name[NAME_MAX_BYTES + 1];
-    slice_t instance;
-    directory_service_t *service = read_key(kv->key, name, &instance) ? find(self, name) : NULL;
-    if (service) {
+    layout_names_t names;
+    directory_service_t *service =
+        read_key(mapping, kv->key, &names) ? find(self, names.service) : NULL;
+    const directory_folder_t *folder =
+        service ? directory_service_find_folder(service, mapping, names.folder) : NULL;
+    if (folder) {
         touch(self, service);
-        instance_set_delete(service->instances, instance, kv->mod_revision, removal, time_ms);
-        account(self, service, 0);
+        instance_set_delete(folder->instances, slice_str(names.instance), kv->mod_revision, removal,
+                            time_ms);
+        account(self, service, folder, 0);
     }
 }
 
 static void update_service(directory_t *self, directory_service_t *service, uint64_t time_ms)
 {
-    instance_set_advance(service->instances, time_ms);
-    account(self, service, 0);
+    size_t kept = 0;
+    for (size_t i = 0; i < service->folders_n; i++) {
+        directory_folder_t *folder = &service->folders[i];
+        instance_set_advance(folder->instances, time_ms);
+        account(self, service, folder, 0);
+        uint64_t end_ms = instance_set_deadline_ms(folder->instances);
+        self->end_ms = end_ms < self->end_ms ? end_ms : self->end_ms;
+        if (instance_set_size(folder->instances) > 0) {
+            service->folders[kept++] = *folder;
+        } else {
+            directory_folder_deinit(folder);
+            service->needs_merge = true;
+        }
+    }
+    service->folders_n = kept;
     service->is_touched = false;
-    uint64_t end_ms = instance_set_deadline_ms(service->instances);
-    self->end_ms = end_ms < self->end_ms ? end_ms : self->end_ms;
+    if (service->needs_merge) {
+        directory_service_merge(service);
+    }
 }
 
 static void drop_if_empty(directory_t *self, size_t at)
 {
-    if (instance_set_size(self->services[at]->instances) == 0) {
-        free_service(self->services[at]);
+    if (self->services[at]->folders_n == 0) {
+        directory_service_free(self->services[at]);
         self->n--;
         memmove(&self->services[at], &self->services[at + 1],
                 (self->n - at) * sizeof *self->services);
@@ -291,41 +297,125 @@ void directory_update(directory_t *self, uint64_t time_ms)
     self->touched_n = 0;
 }
 
-/* Returns how many leading items belong to the same service, and replaces their keys with the instance names. Returns 0
- * if the first key is not that of an instance. */
-static size_t take_names(removed_instance_t *items, size_t n, char service[NAME_MAX_BYTES + 1])
+uint64_t directory_deadline_ms(const directory_t *self)
 {
-    char name[NAME_MAX_BYTES + 1];
-    slice_t instance;
-    size_t count = 0;
-    while (count < n && read_key(items[count].name, count ? name : service, &instance) &&
-           (count == 0 || strcmp(name, service) == 0)) {
-        items[count++].name = instance;
-    }
-    return count;
+    return self->end_ms;
 }
 
-void directory_restore_suspects(directory_t *self, removed_instance_t *items, size_t n,
-                                int64_t revision, uint64_t now_ms)
+/* ---- suspects from the history ---- */
+
+/* Items in key order are not grouped by folder, because one folder can lie inside another. In this function's input,
+ * each item's name is its folder. */
+static int by_folder(const void *a, const void *b)
 {
-    char name[NAME_MAX_BYTES + 1];
-    while (n > 0) {
-        size_t count = take_names(items, n, name);
-        if (count > 0) {
-            directory_service_t *service = find(self, name);
-            service = service ? service : add_service(self, name);
-            touch(self, service);
-            instance_set_replay_removals(service->instances, items, count, revision, now_ms);
-            account(self, service, 0);
+    return slice_compare(((const removed_instance_t *)a)->name,
+                         ((const removed_instance_t *)b)->name);
+}
+
+/* Replays the removals of one folder. The items' keys have been validated. */
+static void restore_folder(directory_t *self, const layout_mapping_t *mapping,
+                           removed_instance_t *items, size_t n, int64_t revision, uint64_t now_ms)
+{
+    layout_names_t names;
+    buf_t texts = {0};
+    for (size_t i = 0; i < n; i++) {
+        (void)read_key(mapping, items[i].kv.key, &names);
+        items[i].name.len = strlen(names.instance);
+        buf_text(&texts, names.instance);
+    }
+    for (size_t i = 0, at = 0; i < n; at += items[i++].name.len) {
+        items[i].name.data = texts.data + at;
+    }
+    directory_service_t *service = find_or_add(self, names.service);
+    const directory_folder_t *folder =
+        directory_service_find_or_add_folder(service, mapping, names.folder);
+    touch(self, service);
+    instance_set_replay_removals(folder->instances, items, n, revision, now_ms);
+    account(self, service, folder, 0);
+    buf_deinit(&texts);
+}
+
+void directory_restore_suspects(directory_t *self, const layout_mapping_t *mapping,
+                                removed_instance_t *items, size_t n, int64_t revision,
+                                uint64_t now_ms)
+{
+    size_t valid = 0;
+    for (size_t i = 0; i < n; i++) {
+        layout_names_t names;
+        if (read_key(mapping, items[i].name, &names)) {
+            items[i].kv.key = items[i].name;
+            items[i].name = names.folder;
+            items[valid++] = items[i];
         }
-        count += count == 0; /* skip a key that is not that of an instance */
-        items += count;
-        n -= count;
+    }
+    if (valid > 0) {
+        qsort(items, valid, sizeof *items, by_folder);
+    }
+    for (size_t from = 0, to = 0; from < valid; from = to) {
+        do {
+            to++;
+        } while (to < valid && by_folder(&items[from], &items[to]) == 0);
+        restore_folder(self, mapping, items + from, to - from, revision, now_ms);
     }
     directory_update(self, now_ms);
 }
 
-uint64_t directory_deadline_ms(const directory_t *self)
+/* ---- loading one prefix ---- */
+
+static bool is_under(const directory_folder_t *folder, const layout_mapping_t *mapping)
 {
-    return self->end_ms;
+    return mapping ? folder->layout && strcmp(folder->mapped_prefix, mapping->prefix) == 0
+                   : !folder->layout;
+}
+
+directory_t *directory_new_part(const directory_t *self, const layout_mapping_t *mapping)
+{
+    size_t others = self->bytes;
+    for (size_t i = 0; i < self->n; i++) {
+        for (size_t k = 0; k < self->services[i]->folders_n; k++) {
+            const directory_folder_t *folder = &self->services[i]->folders[k];
+            others -= is_under(folder, mapping) ? folder_bytes(folder) : 0;
+        }
+    }
+    return directory_new(others < self->bytes_max ? self->bytes_max - others : 0);
+}
+
+static void remove_folders(directory_t *self, directory_service_t *service,
+                           const layout_mapping_t *mapping)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < service->folders_n; i++) {
+        if (is_under(&service->folders[i], mapping)) {
+            self->bytes -= folder_bytes(&service->folders[i]);
+            directory_folder_deinit(&service->folders[i]);
+            service->needs_merge = true;
+            touch(self, service);
+        } else {
+            service->folders[kept++] = service->folders[i];
+        }
+    }
+    service->folders_n = kept;
+}
+
+void directory_replace(directory_t *self, const layout_mapping_t *mapping, directory_t **part_p,
+                       uint64_t time_ms)
+{
+    directory_t *part = *part_p;
+    for (size_t i = self->n; i > 0;
+         i--) { /* backward, so that dropping services moves few others */
+        remove_folders(self, self->services[i - 1], mapping);
+    }
+    for (size_t i = 0; part && i < part->n; i++) {
+        directory_service_t *loaded = part->services[i];
+        directory_service_t *service = find_or_add(self, loaded->name);
+        for (size_t k = 0; k < loaded->folders_n; k++) {
+            self->bytes +=
+                folder_bytes(directory_service_insert_folder(service, loaded->folders[k]));
+        }
+        loaded->folders_n = 0;
+        touch(self, service);
+    }
+    self->left_out += part ? part->left_out : 0;
+    directory_destroy(part_p);
+    directory_update(self, time_ms);
 }

@@ -1,37 +1,44 @@
-/* directory: an in-memory index of all services and their instances, built from the keys under /services/. Each
- * service's instance set (messages/instance_set.h) decides the state of its instances. Pure; one owner. */
+/* directory: an in-memory index of all services and their instances, built from the keys under /services/ and under the
+ * prefixes that have a layout (messages/layout_map.h). Pure; one owner. */
 #pragma once
 
-#include "messages/instance_set.h"
+#include "actors/gateway/discovery/directory_service.h"
 
 #define DIRECTORY_PREFIX "/services/"
 #define DIRECTORY_END    "/services0" /* the first key after that prefix */
 
 typedef struct directory directory_t;
 
-typedef struct {
-    char *name;
-    instance_set_t *instances; /* never empty */
-    bool is_touched;
-} directory_service_t;
-
 /* New instances are dropped while the directory uses more than `bytes_max` of memory. */
 directory_t *directory_new(size_t bytes_max);
 void directory_destroy(directory_t **self_p);
 
-/* These two apply one change. They ignore keys that are not of the form /services/SERVICE/INSTANCE. */
-void directory_put(directory_t *self, const native_kv_t *kv, uint64_t time_ms);
-void directory_delete(directory_t *self, const native_kv_t *kv, removal_t removal,
-                      uint64_t time_ms);
+/* ---- changes; `mapping` says which prefix the keys are under, and NULL means /services/ ---- */
+
+/* These two apply one change. They ignore keys that cannot be those of instances. */
+void directory_put(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
+                   uint64_t time_ms);
+void directory_delete(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
+                      removal_t removal, uint64_t time_ms);
 /* Call this after the last change of a revision, and at directory_deadline_ms. It updates the states of instances and
  * removes services that have become empty. */
 void directory_update(directory_t *self, uint64_t time_ms);
 /* Restores the suspect instances after the directory has been loaded at `revision`. `items` are the recently removed
- * instances, sorted by key. Their names must be full keys, and are overwritten with the instance names. */
-void directory_restore_suspects(directory_t *self, removed_instance_t *items, size_t n,
-                                int64_t revision, uint64_t now_ms);
+ * instances. Their names must be full keys. The items are overwritten. */
+void directory_restore_suspects(directory_t *self, const layout_mapping_t *mapping,
+                                removed_instance_t *items, size_t n, int64_t revision,
+                                uint64_t now_ms);
 /* Returns the time at which directory_update must be called even without changes, or UINT64_MAX. */
 uint64_t directory_deadline_ms(const directory_t *self);
+
+/* Creates an empty directory into which one prefix can be loaded while `self` stays in use. It may take the memory that
+ * the other prefixes leave. */
+directory_t *directory_new_part(const directory_t *self, const layout_mapping_t *mapping);
+/* Replaces all instances under the prefix with those of the part, which may be NULL. Takes ownership of the part. */
+void directory_replace(directory_t *self, const layout_mapping_t *mapping, directory_t **part_p,
+                       uint64_t time_ms);
+
+/* ---- lookup ---- */
 
 /* Services are sorted by name, ignoring case. */
 size_t directory_size(const directory_t *self);
@@ -40,10 +47,7 @@ const directory_service_t *directory_at(const directory_t *self, size_t i);
 const directory_service_t *directory_find(const directory_t *self, const char *name);
 /* Finds a service ignoring case, as DNS requires. Among names that differ only in case, lower case wins. */
 const directory_service_t *directory_find_any_case(const directory_t *self, const char *name);
-/* Returns the index of the instance with this name, or the number of instances if there is none. */
-size_t directory_find_instance(const directory_service_t *service, slice_t name);
-/* Return the index of the first service, or instance, whose name does not sort before `name`. */
+/* Returns the index of the first service whose name does not sort before `name`. */
 size_t directory_lower_bound(const directory_t *self, const char *name);
-size_t directory_instance_lower_bound(const directory_service_t *service, slice_t name);
 /* Returns how many instances have been dropped because of the memory limit. */
 uint64_t directory_left_out(const directory_t *self);

@@ -1,6 +1,6 @@
-/* directory_feed: keeps a directory up to date through local calls. It reads all services page by page, and then
- * watches them. The watch adds work to every write, so the feed starts on first use and stops after it has been idle
- * for a while. Pure; one per gateway, owned by its thread.
+/* directory_feed: keeps a directory up to date through local calls. It reads all services, including those in
+ * other layouts, and then watches them. The watches add work to every write, so the feed starts on first use and stops
+ * after it has been idle for a while. Pure; one per gateway, owned by its thread.
  *
  * The initial read needs a leader. After that the feed keeps working without one, and may then be stale. */
 #pragma once

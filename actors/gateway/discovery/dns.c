@@ -116,14 +116,15 @@ static int by_rank(const void *a, const void *b)
 /* Returns the instances that may be offered, in the order of selection. */
 static dns_candidate_t *collect(dns_answer_state_t *self, size_t *count)
 {
-    const instance_set_t *instances = self->name.service->instances;
-    dns_candidate_t *candidates = xcalloc(instance_set_size(instances), sizeof *candidates);
+    const directory_service_t *service = self->name.service;
+    dns_candidate_t *candidates = xcalloc(directory_instance_count(service), sizeof *candidates);
     *count = 0;
-    for (size_t i = 0; i < instance_set_size(instances); i++) {
-        const service_instance_t *instance = instance_set_at(instances, i);
+    for (size_t i = 0; i < directory_instance_count(service); i++) {
+        const service_instance_t *instance = directory_instance_at(service, i);
         bool is_candidate =
             instance->state == INSTANCE_SET_READY || instance->state == INSTANCE_SET_SUSPECT;
-        if (is_candidate && instance->value.weight > 0) {
+        if (is_candidate && instance->value.weight > 0 &&
+            dns_filter_matches(&self->name.filter, &instance->value)) {
             candidates[(*count)++] =
                 (dns_candidate_t){.instance = instance,
                                   .address = address_read(instance->value.address),
@@ -204,6 +205,30 @@ static size_t keep_wanted(const dns_answer_state_t *self, dns_candidate_t *candi
         }
     }
     return kept;
+}
+
+/* Moves the candidates of the preferred zone to the front and returns their number, unless the zone has nothing to
+ * offer, or only suspects while another zone has a ready instance. Other zones are omitted rather than given a lower
+ * priority, because A records have none. */
+static size_t keep_preferred(const dns_answer_state_t *self, dns_candidate_t *candidates,
+                             size_t count)
+{
+    const dns_filter_t *filter = &self->name.filter;
+    bool has_preferred = false;
+    for (size_t i = 0; i < count && !has_preferred; i++) {
+        const service_instance_t *instance = candidates[i].instance;
+        has_preferred =
+            instance->state == candidates[0].instance->state &&
+            (self->type == LDNS_RR_TYPE_TXT || candidates[i].address.kind != ADDRESS_UNUSABLE) &&
+            dns_filter_prefers(filter, &instance->value);
+    }
+    size_t kept = 0;
+    for (size_t i = 0; has_preferred && i < count; i++) {
+        if (dns_filter_prefers(filter, &candidates[i].instance->value)) {
+            candidates[kept++] = candidates[i];
+        }
+    }
+    return has_preferred ? kept : count;
 }
 
 /* Returns how many leading candidates to use for record types without a priority: the ready ones, or the suspects if
@@ -389,8 +414,10 @@ static void add_service(dns_answer_state_t *self)
 {
     size_t count = 0;
     dns_candidate_t *candidates = collect(self, &count);
+    count = self->type == LDNS_RR_TYPE_SRV ? keep_wanted(self, candidates, count) : count;
+    count = keep_preferred(self, candidates, count);
     if (self->type == LDNS_RR_TYPE_SRV) {
-        add_srv(self, candidates, keep_wanted(self, candidates, count));
+        add_srv(self, candidates, count);
     } else if (self->name.is_only_srv) {
         /* the _service._tcp form has only SRV records */
     } else if (self->type == LDNS_RR_TYPE_TXT) {
@@ -463,7 +490,7 @@ static int add_answers(dns_answer_state_t *self)
             add_any_response(self);
         } else if (self->name.kind == DNS_SERVICE) {
             add_service(self);
-        } else {
+        } else if (dns_filter_matches(&self->name.filter, &self->name.instance->value)) {
             add_instance(self);
         }
         break;

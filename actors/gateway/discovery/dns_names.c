@@ -66,13 +66,13 @@ void dns_address_label(const address_t *address, char out[DNS_ADDRESS_LABEL_BYTE
 static const service_instance_t *find_instance(const directory_service_t *service, const char *name)
 {
     size_t exact = directory_find_instance(service, slice_str(name));
-    if (exact < instance_set_size(service->instances)) {
-        return instance_set_at(service->instances, exact);
+    if (exact < directory_instance_count(service)) {
+        return directory_instance_at(service, exact);
     }
     const service_instance_t *found = NULL;
     bool may_be_address = strspn(name, "0123456789abcdef-") == strlen(name);
-    for (size_t i = 0; i < instance_set_size(service->instances); i++) {
-        const service_instance_t *instance = instance_set_at(service->instances, i);
+    for (size_t i = 0; i < directory_instance_count(service); i++) {
+        const service_instance_t *instance = directory_instance_at(service, i);
         if (strcasecmp(instance->name, name) == 0) {
             return instance;
         }
@@ -109,8 +109,8 @@ static bool has_service_under(const directory_t *directory, const char *domain)
 
 static bool has_instance_under(const directory_service_t *service, const char *domain)
 {
-    for (size_t i = 0; i < instance_set_size(service->instances); i++) {
-        if (is_under(instance_set_at(service->instances, i)->name, domain)) {
+    for (size_t i = 0; i < directory_instance_count(service); i++) {
+        if (is_under(directory_instance_at(service, i)->name, domain)) {
             return true;
         }
     }
@@ -165,23 +165,25 @@ static bool is_in_zone(slice_t name, const uint8_t *at, size_t count, const ldns
                        slice(ldns_rdf_data(zone), ldns_rdf_size(zone)));
 }
 
-/* Sets self->base to the labels in [from, to), without a leading underscore, followed by the labels from `rest` on. */
+/* Sets self->base to the labels in [from, to), without a leading underscore, followed by "service" and the zone. That
+ * is never longer than the name. */
 static void set_base(dns_name_t *self, const uint8_t *name, const uint8_t *at, size_t from,
-                     size_t to, size_t rest, bool has_underscore)
+                     size_t to, const ldns_rdf *zone, bool has_underscore)
 {
+    const slice_t service = slice_str("\7service");
     size_t skip = has_underscore ? 1 : 0;
     const uint8_t *first = name + at[from];
     size_t head = (size_t)(name + at[to] - first) - skip;
     memcpy(self->base, first + skip, head);
     self->base[0] = (uint8_t)(*first - skip);
-    size_t tail = strlen((const char *)name + at[rest]) + 1;
-    memcpy(self->base + head, name + at[rest], tail);
-    self->base_bytes = head + tail;
+    memcpy(self->base + head, service.data, service.len);
+    memcpy(self->base + head + service.len, ldns_rdf_data(zone), ldns_rdf_size(zone));
+    self->base_bytes = head + service.len + ldns_rdf_size(zone);
 }
 
-/* Resolves the labels before "service.ZONE", which starts at label `to`. */
-static void find_in_services(dns_name_t *self, const directory_t *directory, const uint8_t *name,
-                             const uint8_t *at, size_t to)
+/* Resolves the labels before "service", which is label `to`. */
+static void find_in_services(dns_name_t *self, const directory_t *directory, const ldns_rdf *zone,
+                             const uint8_t *name, const uint8_t *at, size_t to)
 {
     char text[DNS_NAME_BYTES_MAX + 1];
     bool has_protocol = label_is(name + at[to - 1], "_tcp");
@@ -207,7 +209,7 @@ static void find_in_services(dns_name_t *self, const directory_t *directory, con
     self->instance = match.instance;
     self->is_only_srv = has_protocol;
     if (match.service) {
-        set_base(self, name, at, from, end, to, has_protocol);
+        set_base(self, name, at, from, end, zone, has_protocol);
     }
 }
 
@@ -227,12 +229,22 @@ dns_name_t dns_name_find(const directory_t *directory, const ldns_rdf *zone, con
     size_t own = count - ldns_dname_label_count(zone);
     if (own == 0) {
         self.kind = DNS_APEX;
-    } else if (label_is(lower + at[own - 1], "service")) {
-        if (own == 1) {
-            self.kind = DNS_EMPTY_NON_TERMINAL;
-        } else {
-            find_in_services(&self, directory, lower, at, own - 1);
+        return self;
+    }
+    /* Conditions have a branch of their own, because any name under service.ZONE may be that of a service. Resolvers
+     * that minimize their queries (RFC 9156) ask for each label in turn, so the names on the way must exist. */
+    if (label_is(lower + at[own - 1], "filter")) {
+        own--;
+        while (own > 0 &&
+               dns_filter_add(&self.filter, slice(lower + at[own - 1] + 1, lower[at[own - 1]]))) {
+            own--;
         }
+    }
+    bool has_service = own > 0 && label_is(lower + at[own - 1], "service");
+    if (own == 0 || (own == 1 && has_service)) {
+        self.kind = DNS_EMPTY_NON_TERMINAL;
+    } else if (has_service) {
+        find_in_services(&self, directory, zone, lower, at, own - 1);
     }
     return self;
 }

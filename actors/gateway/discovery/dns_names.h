@@ -4,6 +4,7 @@
  *     _resize._tcp.service.quoral     the same service, for SRV queries (RFC 2782)
  *     web-1.resize.service.quoral     its instance "web-1"
  *     10-0-0-7.resize.service.quoral  the instance at this address, if its own name is not valid in DNS
+ *     resize.service.version-2.filter.quoral   the service, with conditions (dns_filter.h)
  *
  * An instance resolves in any state, because a client may have just received its name in an SRV record. Names may
  * contain dots: "v1.api.service.quoral" is the service "v1.api" if that exists, and otherwise the instance "v1" of
@@ -14,6 +15,7 @@
 
 #include "actors/gateway/discovery/address.h"
 #include "actors/gateway/discovery/directory.h"
+#include "actors/gateway/discovery/dns_filter.h"
 
 enum { DNS_NAME_BYTES_MAX = 255, DNS_ADDRESS_LABEL_BYTES = 33 };
 
@@ -34,8 +36,10 @@ typedef struct {
     const directory_service_t *service;
     const service_instance_t *instance; /* set for DNS_INSTANCE */
     bool is_only_srv;                   /* the query used the _service._tcp form */
-    uint8_t base[DNS_NAME_BYTES_MAX];   /* the service's domain, in lower case */
+    uint8_t
+        base[DNS_NAME_BYTES_MAX]; /* the service's domain, in lower case and without conditions */
     size_t base_bytes;
+    dns_filter_t filter;
 } dns_name_t;
 
 dns_name_t dns_name_find(const directory_t *directory, const ldns_rdf *zone, const ldns_rdf *name);

@@ -99,6 +99,9 @@ static void append_instance(targets_t *self, const char *service,
     json_write_text(&json, "__meta_quoral_instance", instance->name);
     json_write_text(&json, "__meta_quoral_address", instance->value.address);
     json_write_text(&json, "__meta_quoral_state", instance_set_state_name(instance->state));
+    if (instance->layout) {
+        json_write_text(&json, "__meta_quoral_layout", instance->layout->name);
+    }
     write_metadata(&json, &instance->value);
     json_write_close(&json, '}');
     json_write_close(&json, '}');
@@ -111,17 +114,36 @@ static bool append_service(targets_t *self, const directory_service_t *service, 
     bool is_begun = self->service && strcmp(self->service, service->name) == 0;
     size_t i = is_begun ? directory_instance_lower_bound(service, slice_str(self->instance)) : 0;
     buf_t target = {0};
-    for (; i < instance_set_size(service->instances) && out->len < end; i++) {
-        append_instance(self, service->name, instance_set_at(service->instances, i), &target, out);
+    const directory_folder_t *checked = NULL;
+    bool may_read = false;
+    for (; i < directory_instance_count(service) && out->len < end; i++) {
+        const service_instance_t *instance = directory_instance_at(service, i);
+        const directory_folder_t *folder = directory_folder_of(service, instance);
+        if (folder != checked) {
+            checked = folder;
+            may_read = !self->may_read || self->may_read(self->context, folder);
+        }
+        if (may_read) {
+            append_instance(self, service->name, instance, &target, out);
+        }
     }
     buf_deinit(&target);
-    if (i == instance_set_size(service->instances)) {
+    if (i == directory_instance_count(service)) {
         return true;
     }
     targets_deinit(self);
     self->service = xstrdup(service->name);
-    self->instance = xstrdup(instance_set_at(service->instances, i)->name);
+    self->instance = xstrdup(directory_instance_at(service, i)->name);
     return false;
+}
+
+static bool has_suspects(const directory_service_t *service)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < service->folders_n; i++) {
+        count += instance_set_suspects(service->folders[i].instances);
+    }
+    return count > 0;
 }
 
 bool targets_write(targets_t *self, const directory_t *directory, size_t capacity, buf_t *out)
@@ -137,7 +159,7 @@ bool targets_write(targets_t *self, const directory_t *directory, size_t capacit
         if (self->only && strcmp(service->name, self->only) != 0) {
             break;
         }
-        bool is_wanted = !self->suspects_only || instance_set_suspects(service->instances) > 0;
+        bool is_wanted = !self->suspects_only || has_suspects(service);
         if (is_wanted && !append_service(self, service, end, out)) {
             return false;
         }

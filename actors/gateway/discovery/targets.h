@@ -10,6 +10,9 @@
 typedef struct {
     const char *only;   /* list only this service (borrowed); NULL = all */
     bool suspects_only; /* list only suspects, including those without a target */
+    /* Decides whether a folder's instances are listed; NULL = all are. */
+    bool (*may_read)(void *context, const directory_folder_t *folder);
+    void *context;
     /* The next piece resumes at this instance, or at its successor if it has been removed. NULL before the first
      * piece. */
     char *service, *instance;

@@ -33,6 +33,7 @@ typedef struct {
     directory_waiter_t waiter;
     uint64_t due_us;
     targets_t targets;
+    bool is_logged_out; /* its token became invalid, so the list would be incomplete */
 } targets_page_t;
 
 /* ---- calls; the callbacks must not call the request core ---- */
@@ -108,6 +109,25 @@ static void authorize(targets_page_t *self)
     buf_deinit(&end);
 }
 
+/* The request itself is authorized for /services/. Instances in other layouts are listed only to a client that may read
+ * their keys and the entry of the setting that maps them. */
+static bool may_read(void *context, const directory_folder_t *folder)
+{
+    targets_page_t *self = context;
+    if (!folder->layout) {
+        return true;
+    }
+    api_t *api = self->env->api;
+    uint64_t now_us = self->exchange->now_us;
+    char *entry = xasprintf(LAYOUT_MAP_PREFIX "%s", folder->mapped_prefix);
+    api_error_t error = api_check_read(api, self->caller, slice_str(entry), false, now_us);
+    free(entry);
+    error =
+        error ? error : api_check_read(api, self->caller, slice_str(folder->prefix), true, now_us);
+    self->is_logged_out |= error && error != API_PERMISSION_DENIED;
+    return !error;
+}
+
 /* ---- the page ---- */
 
 static void wake(void *context)
@@ -141,6 +161,8 @@ static void begin(exchange_t *x)
                              .waiter = {.wake = wake, .context = x},
                              .due_us = x->now_us + LOAD_TIMEOUT_US};
     self->targets.only = self->service;
+    self->targets.may_read = may_read;
+    self->targets.context = self;
     self->targets.suspects_only = asks_for_suspects(x->query);
     x->state = self;
 }
@@ -181,9 +203,10 @@ static void continue_response(exchange_t *x)
     targets_page_t *self = x->state;
     const directory_t *directory = directory_feed_get(self->env->services, x->now_us);
     size_t capacity = exchange_capacity(x);
-    if (!directory) {
-        exchange_abort(x); /* the directory was dropped; Prometheus keeps its old targets */
-    } else if (targets_write(&self->targets, directory, capacity, exchange_out(x))) {
+    bool is_last = directory && targets_write(&self->targets, directory, capacity, exchange_out(x));
+    if (!directory || self->is_logged_out) {
+        exchange_abort(x); /* Prometheus keeps its old targets */
+    } else if (is_last) {
         exchange_end(x);
     }
 }

@@ -6,6 +6,7 @@
 
 #include "actors/gateway/discovery/address.h"
 #include "actors/gateway/discovery/targets.h"
+#include "base/prng.h"
 #include "messages/limits.h"
 #include "tests/support/test.h"
 
@@ -34,14 +35,14 @@ static void put(directory_t *directory, const char *key, const char *value)
                       .value = slice_str(value),
                       .create_revision = revision,
                       .mod_revision = revision};
-    directory_put(directory, &kv, NOW_MS);
+    directory_put(directory, NULL, &kv, NOW_MS);
     directory_update(directory, NOW_MS);
 }
 
 static void expire(directory_t *directory, const char *key)
 {
     native_kv_t kv = {.key = slice_str(key), .mod_revision = 1000};
-    directory_delete(directory, &kv, (removal_t){.cause = REMOVAL_EXPIRED, .ttl_s = 10}, NOW_MS);
+    directory_delete(directory, NULL, &kv, (removal_t){.cause = REMOVAL_EXPIRED, .ttl_s = 10}, NOW_MS);
     directory_update(directory, NOW_MS);
 }
 
@@ -61,7 +62,7 @@ TEST(a_service_exists_while_it_has_instances)
     assert_int_equal(directory_size(directory), 1);
     assert_null(directory_find(directory, "api"));
     expire(directory, "/services/web/a"); /* suspect, because it set suspect_ms */
-    assert_int_equal(instance_set_suspects(directory_find(directory, "web")->instances), 1);
+    assert_int_equal(instance_set_suspects(directory_find(directory, "web")->folders[0].instances), 1);
     assert_int_equal(directory_deadline_ms(directory), NOW_MS + INSTANCE_SUSPECT_MS);
     directory_update(directory, NOW_MS + INSTANCE_SUSPECT_MS);
     assert_int_equal(directory_size(directory), 0);
@@ -85,7 +86,7 @@ TEST(the_memory_limit_drops_new_instances_but_allows_updates)
     put(directory, "/services/web/a", HERE);
     put(directory, "/services/web/b", HERE);
     put(directory, "/services/web/c", HERE);
-    assert_int_equal(instance_set_size(directory_at(directory, 0)->instances), 2);
+    assert_int_equal(directory_instance_count(directory_at(directory, 0)), 2);
     assert_int_equal(directory_left_out(directory), 1);
     for (int i = 0; i < 100; i++) {
         put(directory, "/services/web/a",
@@ -93,7 +94,7 @@ TEST(the_memory_limit_drops_new_instances_but_allows_updates)
     }
     put(directory, "/services/web/b", "nonsense");
     put(directory, "/services/web/c", HERE);
-    assert_int_equal(instance_set_size(directory_at(directory, 0)->instances), 2);
+    assert_int_equal(directory_instance_count(directory_at(directory, 0)), 2);
     assert_int_equal(directory_left_out(directory), 1);
     directory_destroy(&directory);
 }
@@ -241,7 +242,163 @@ TEST(recently_removed_instances_become_suspect)
             .removal = {.cause = i < 3 ? REMOVAL_EXPIRED : REMOVAL_REVOKED, .ttl_s = 10},
             .time_ms = NOW_MS};
     }
-    directory_restore_suspects(directory, items, 5, 10, NOW_MS + 1);
+    directory_restore_suspects(directory, NULL, items, 5, 10, NOW_MS + 1);
     assert_int_equal(directory_size(directory), 1);
-    assert_int_equal(instance_set_suspects(directory_find(directory, "api")->instances), 2);
+    assert_int_equal(instance_set_suspects(directory_find(directory, "api")->folders[0].instances), 2);
+}
+
+/* ---- other layouts ---- */
+
+static layout_mapping_t mapping(char *prefix, const char *layout)
+{
+    return (layout_mapping_t){.prefix = prefix, .layout = layout_find(slice_str(layout))};
+}
+
+static void put_mapped(directory_t *directory, const layout_mapping_t *to, const char *key, const char *value)
+{
+    native_kv_t kv = {.key = slice_str(key), .value = slice_str(value), .create_revision = 1, .mod_revision = 1};
+    directory_put(directory, to, &kv, NOW_MS);
+    directory_update(directory, NOW_MS);
+}
+
+static bool is_not_in_a(void *context, const directory_folder_t *folder)
+{
+    (void)context;
+    return !folder->mapped_prefix || strcmp(folder->mapped_prefix, "a/") != 0;
+}
+
+TEST(targets_omit_the_folders_that_the_client_may_not_read)
+{
+    directory_t *directory = *state;
+    layout_mapping_t a = mapping((char[]){"a/"}, "go-zero");
+    layout_mapping_t b = mapping((char[]){"b/"}, "go-zero");
+    put_mapped(directory, &a, "a/web/0", "10.0.0.9:9");
+    put_mapped(directory, &b, "b/web/a", "10.0.0.1:1");
+    put_mapped(directory, &a, "a/web/b", "10.0.0.9:9");
+    put_mapped(directory, &a, "a/secret/b", "10.0.0.9:9");
+    targets_t targets = {.may_read = is_not_in_a};
+    buf_t text = {0};
+    assert_true(targets_write(&targets, directory, 4096, &text));
+    buf_byte(&text, '\0');
+    assert_string_equal((const char *)text.data, "[{\"targets\":[\"10.0.0.1:1\"]," LABELS("10.0.0.1:1", "ready")
+                                                 ",\"__meta_quoral_layout\":\"go-zero\"}}]");
+    buf_deinit(&text);
+}
+
+TEST(suspects_are_restored_per_folder_even_if_folders_are_nested)
+{
+    directory_t *directory = *state;
+    layout_mapping_t apps = mapping((char[]){"apps/"}, "go-zero");
+    static const char *const keys[] = {"apps/a/1", "apps/a/2/1", "apps/a/3 x", "apps/a/4"};
+    removed_instance_t items[4];
+    for (size_t i = 0; i < 4; i++) {
+        items[i] = (removed_instance_t){.name = slice_str(keys[i]),
+                                        .kv = {.value = slice_str("h:1"), .create_revision = 1, .mod_revision = 1},
+                                        .revision = 2,
+                                        .removal = {.cause = REMOVAL_EXPIRED, .ttl_s = 10},
+                                        .time_ms = NOW_MS};
+    }
+    directory_restore_suspects(directory, &apps, items, 4, 10, NOW_MS + 1);
+    assert_int_equal(directory_size(directory), 1);
+    assert_int_equal(directory_instance_count(directory_at(directory, 0)), 3);
+    const service_instance_t *instance = directory_instance_at(directory_at(directory, 0), 1);
+    assert_string_equal(instance->name, "3%20x");
+    assert_int_equal(instance->state, INSTANCE_SET_SUSPECT);
+    assert_true(slice_equal(bytes_slice(instance->key), slice_str(keys[2])));
+}
+
+TEST(all_prefixes_share_the_memory_limit_and_a_removed_one_returns_its_part)
+{
+    directory_t *directory = directory_new(2 * (sizeof(service_instance_t) + 100));
+    layout_mapping_t apps = mapping((char[]){"apps/"}, "go-zero");
+    put(directory, "/services/web/a", HERE);
+    for (int round = 1; round <= 3; round++) {
+        directory_t *part = directory_new_part(directory, &apps);
+        put_mapped(part, &apps, "apps/web/b", "h:1");
+        put_mapped(part, &apps, "apps/web/c", "h:1");
+        directory_replace(directory, &apps, &part, NOW_MS);
+        assert_int_equal(directory_instance_count(directory_at(directory, 0)), 2);
+        assert_int_equal(directory_left_out(directory), round);
+    }
+    directory_replace(directory, &apps, &(directory_t *){NULL}, NOW_MS);
+    put(directory, "/services/web/d", HERE);
+    assert_string_equal(directory_instance_at(directory_at(directory, 0), 1)->name, "d");
+    directory_destroy(&directory);
+}
+
+/* The model: folders in the order of precedence, all of which belong to the service "a.b". */
+enum { MODEL_FOLDERS = 4, MODEL_NAMES = 4 };
+static const char *const model_folders[MODEL_FOLDERS] = {"/services/a.b/", "a.b/", "x/a.b/", "x/a/b/"};
+typedef struct {
+    layout_mapping_t mappings[2];
+    unsigned ports[MODEL_FOLDERS][MODEL_NAMES]; /* 0 = no instance */
+} model_t;
+
+static const layout_mapping_t *model_mapping(const model_t *model, size_t folder)
+{
+    return folder == 0 ? NULL : &model->mappings[folder > 1];
+}
+
+static void model_write(const model_t *model, directory_t *directory, size_t folder, size_t name, bool deletes)
+{
+    char key[64];
+    char value[64];
+    snprintf(key, sizeof key, "%s%zu", model_folders[folder], name);
+    snprintf(value, sizeof value, folder ? "h:%u" : "{\"address\":\"h:%u\"}", model->ports[folder][name]);
+    native_kv_t kv = {.key = slice_str(key), .value = slice_str(model->ports[folder][name] ? value : "nonsense")};
+    if (deletes) {
+        directory_delete(directory, model_mapping(model, folder), &kv, (removal_t){.cause = REMOVAL_DELETED}, NOW_MS);
+    } else {
+        directory_put(directory, model_mapping(model, folder), &kv, NOW_MS);
+    }
+}
+
+static void model_check(const model_t *model, const directory_t *directory)
+{
+    const directory_service_t *service = directory_find(directory, "a.b");
+    size_t count = 0;
+    for (size_t name = 0; name < MODEL_NAMES; name++) {
+        size_t folder = 0;
+        while (folder < MODEL_FOLDERS && !model->ports[folder][name]) {
+            folder++;
+        }
+        if (folder < MODEL_FOLDERS) {
+            assert_true(service && count < directory_instance_count(service));
+            const service_instance_t *instance = directory_instance_at(service, count++);
+            assert_int_equal(address_read(instance->value.address).port, model->ports[folder][name]);
+            assert_string_equal(directory_folder_of(service, instance)->prefix, model_folders[folder]);
+        }
+    }
+    assert_int_equal(directory_size(directory), count > 0);
+    assert_int_equal(service ? directory_instance_count(service) : 0, count);
+}
+
+/* The memory limit is just enough, so that any error in the accounting eventually drops an instance. */
+TEST(a_service_is_the_union_of_its_folders_through_random_changes_and_reloads)
+{
+    directory_t *directory = directory_new(MODEL_FOLDERS * MODEL_NAMES * (sizeof(service_instance_t) + 100));
+    model_t model = {.mappings = {mapping((char[]){"a.b/"}, "go-zero"), mapping((char[]){"x/"}, "go-zero")}};
+    prng_t random = {.state = 35};
+    for (unsigned step = 1; step < 5000; step++) {
+        size_t folder = prng_below(&random, MODEL_FOLDERS);
+        size_t name = prng_below(&random, MODEL_NAMES);
+        bool is_put = prng_below(&random, 10) < step / 100 % 11;
+        model.ports[folder][name] = is_put ? step : 0;
+        if (prng_below(&random, 8) > 0) {
+            model_write(&model, directory, folder, name, !is_put && prng_below(&random, 2));
+            directory_update(directory, NOW_MS);
+        } else {
+            const layout_mapping_t *reloaded = model_mapping(&model, folder);
+            directory_t *part = directory_new_part(directory, reloaded);
+            for (size_t i = 0; i < MODEL_FOLDERS * MODEL_NAMES; i++) {
+                if (model_mapping(&model, i / MODEL_NAMES) == reloaded &&
+                    model.ports[i / MODEL_NAMES][i % MODEL_NAMES]) {
+                    model_write(&model, part, i / MODEL_NAMES, i % MODEL_NAMES, false);
+                }
+            }
+            directory_replace(directory, reloaded, &part, NOW_MS);
+        }
+        model_check(&model, directory);
+    }
+    directory_destroy(&directory);
 }

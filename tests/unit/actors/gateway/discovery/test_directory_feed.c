@@ -1,6 +1,8 @@
 /* directory_feed: which local calls load and update the directory, and when. fake_api.h replaces the request core. */
 #include "actors/gateway/discovery/directory_feed.h"
 
+#include "base/wire.h"
+#include "messages/field_numbers.h"
 #include "messages/msg.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/test.h"
@@ -39,38 +41,72 @@ static int end(void **state)
 
 FIXTURE(begin, end)
 
-/* Runs a turn, and checks that it makes exactly this call. */
-static uint64_t expect_call(rig_t *rig, method_t method)
+#define OURS "{\"address\":\"10.0.0.1:1\",\"suspect_ms\":120000}"
+
+static void turn(rig_t *rig)
 {
-    size_t before = rig->api.count;
-    assert_true(directory_feed_deadline(rig->feed) <= rig->now_us);
-    directory_feed_turn(rig->feed, rig->now_us);
-    assert_int_equal(rig->api.count, before + 1);
-    assert_int_equal(rig->api.calls[before].info.method, method);
-    return rig->api.calls[before].id;
+    if (directory_feed_deadline(rig->feed) <= rig->now_us) {
+        directory_feed_turn(rig->feed, rig->now_us);
+    }
 }
 
-static void put_instance(buf_t *out, uint32_t field, const char *key)
+/* Runs a turn if one is due, and returns the open call whose request mentions `text`, or NULL. */
+static const fake_call_t *find_call(rig_t *rig, method_t method, const char *text)
+{
+    turn(rig);
+    for (size_t i = 0; i < rig->api.count; i++) {
+        const fake_call_t *call = &rig->api.calls[i];
+        slice_t request = bytes_slice(call->last);
+        if (!call->cancelled && !call->finished && call->info.method == method &&
+            memmem(request.data, request.len, text, strlen(text))) {
+            return call;
+        }
+    }
+    return NULL;
+}
+
+static uint64_t expect_call(rig_t *rig, method_t method, const char *text)
+{
+    const fake_call_t *call = find_call(rig, method, text);
+    assert_non_null(call);
+    return call->id;
+}
+
+static uint64_t request_field(rig_t *rig, const char *text, uint32_t number)
+{
+    slice_t request = bytes_slice(fake_find(&rig->api, expect_call(rig, METHOD_RANGE, text))->last);
+    for (wire_field_t field; wire_next(&request, &field) == 0;) {
+        if (field.number == number) {
+            return field.value;
+        }
+    }
+    return 0;
+}
+
+static void write_kv(buf_t *out, uint32_t field, const char *key, const char *value)
 {
     enum { KEY = 1, CREATED = 2, MODIFIED = 3, VALUE = 5 };
     buf_t kv = {0};
     buf_field_bytes(&kv, KEY, slice_str(key));
     buf_field_u64(&kv, CREATED, REVISION);
     buf_field_u64(&kv, MODIFIED, REVISION);
-    buf_field_bytes(&kv, VALUE, slice_str("{\"address\":\"10.0.0.1:1\",\"suspect_ms\":120000}"));
+    buf_field_bytes(&kv, VALUE, slice_str(value));
     buf_field_bytes(out, field, buf_slice(&kv));
     buf_deinit(&kv);
 }
 
-static void say_page(rig_t *rig, const char *key, bool has_more)
+/* Answers the read of a prefix with one key, or with none if `key` is NULL. */
+static void say_page(rig_t *rig, const char *prefix, const char *key, const char *value, bool has_more)
 {
     enum { HEADER = 1, KVS = 2, MORE = 3, HEADER_REVISION = 3 };
-    uint64_t call = expect_call(rig, METHOD_RANGE);
+    uint64_t call = expect_call(rig, METHOD_RANGE, prefix);
     buf_t header = {0};
     buf_t page = {0};
     buf_field_u64(&header, HEADER_REVISION, REVISION);
     buf_field_bytes(&page, HEADER, buf_slice(&header));
-    put_instance(&page, KVS, key);
+    if (key) {
+        write_kv(&page, KVS, key, value);
+    }
     buf_field_u64(&page, MORE, has_more);
     fake_answer(&rig->api, call, buf_bytes(&page));
     fake_finish(&rig->api, call, GRPC_OK, "");
@@ -78,13 +114,59 @@ static void say_page(rig_t *rig, const char *key, bool has_more)
     buf_deinit(&page);
 }
 
-static void fill(rig_t *rig)
+static void say_all(rig_t *rig, const char *prefix, const char *key, const char *value)
+{
+    say_page(rig, prefix, key, value, false);
+    fake_finish(&rig->api, expect_call(rig, METHOD_NATIVE_EVENTS, prefix), GRPC_OK, "");
+}
+
+static void say_put(rig_t *rig, const char *prefix, const char *key, const char *value)
+{
+    enum { EVENTS = 11, KV = 2 };
+    buf_t event = {0};
+    buf_t response = {0};
+    write_kv(&event, KV, key, value);
+    buf_field_bytes(&response, EVENTS, buf_slice(&event));
+    fake_answer(&rig->api, expect_call(rig, METHOD_WATCH, prefix), buf_bytes(&response));
+    buf_deinit(&event);
+    buf_deinit(&response);
+}
+
+static void say_compacted(rig_t *rig, const char *prefix)
+{
+    enum { CANCELED = 4, COMPACT_REVISION = 5 };
+    buf_t response = {0};
+    buf_field_u64(&response, CANCELED, 1);
+    buf_field_u64(&response, COMPACT_REVISION, REVISION + 1);
+    fake_answer(&rig->api, expect_call(rig, METHOD_WATCH, prefix), buf_bytes(&response));
+    buf_deinit(&response);
+    assert_null(find_call(rig, METHOD_WATCH, prefix));
+    rig->now_us += SECOND;
+}
+
+static void load_services(rig_t *rig)
 {
     (void)directory_feed_get(rig->feed, rig->now_us);
-    say_page(rig, "/services/a/1", true);
-    say_page(rig, "/services/b/1", false);
+    say_page(rig, "/services/", "/services/a/1", OURS, true);
+    assert_null(find_call(rig, METHOD_RANGE, LAYOUT_MAP_PREFIX));
+    say_all(rig, "/services/", "/services/b/1", OURS);
+    turn(rig);
     assert_null(directory_feed_get(rig->feed, rig->now_us));
-    fake_finish(&rig->api, expect_call(rig, METHOD_NATIVE_EVENTS), GRPC_OK, "");
+}
+
+static void fill(rig_t *rig)
+{
+    load_services(rig);
+    say_page(rig, LAYOUT_MAP_PREFIX, NULL, NULL, false);
+    turn(rig);
+}
+
+/* Changes the setting to one entry, or to none if `key` is NULL. */
+static void set_layout(rig_t *rig, const char *key, const char *layout)
+{
+    say_put(rig, LAYOUT_MAP_PREFIX, LAYOUT_MAP_PREFIX "any", "change");
+    say_page(rig, LAYOUT_MAP_PREFIX, key, layout, false);
+    turn(rig);
 }
 
 static size_t services(rig_t *rig)
@@ -108,7 +190,6 @@ TEST(an_unused_feed_makes_no_calls)
 
 TEST(a_used_feed_loads_and_watches_all_services)
 {
-    enum { EVENTS = 11, KV = 2 };
     rig_t *rig = *state;
     int woken = 0;
     directory_waiter_t waiter = {.wake = wake, .context = &woken};
@@ -116,14 +197,7 @@ TEST(a_used_feed_loads_and_watches_all_services)
     fill(rig);
     assert_int_equal(woken, 1);
     assert_int_equal(services(rig), 2);
-    uint64_t watch = expect_call(rig, METHOD_WATCH);
-    buf_t event = {0};
-    buf_t response = {0};
-    put_instance(&event, KV, "/services/c/1");
-    buf_field_bytes(&response, EVENTS, buf_slice(&event));
-    fake_answer(&rig->api, watch, buf_bytes(&response));
-    buf_deinit(&event);
-    buf_deinit(&response);
+    say_put(rig, "/services/", "/services/c/1", OURS);
     assert_int_equal(services(rig), 3);
 }
 
@@ -134,7 +208,7 @@ TEST(suspects_expire_by_cluster_time)
     const uint64_t now_ms = UINT64_C(1766577600000);
     rig_t *rig = *state;
     fill(rig);
-    uint64_t watch = expect_call(rig, METHOD_WATCH);
+    uint64_t watch = expect_call(rig, METHOD_WATCH, "/services/");
     buf_t details = {0};
     buf_t event = {0};
     buf_t kv = {0};
@@ -166,7 +240,6 @@ TEST(an_idle_feed_stops)
 {
     rig_t *rig = *state;
     fill(rig);
-    (void)expect_call(rig, METHOD_WATCH);
     rig->now_us = directory_feed_deadline(rig->feed);
     assert_in_range(rig->now_us, 60 * SECOND, 600ull * SECOND);
     directory_feed_turn(rig->feed, rig->now_us);
@@ -176,29 +249,77 @@ TEST(an_idle_feed_stops)
 
 TEST(the_old_directory_is_served_during_a_reload)
 {
-    enum { CANCELED = 4, COMPACT_REVISION = 5 };
     rig_t *rig = *state;
     fill(rig);
-    buf_t response = {0};
-    buf_field_u64(&response, CANCELED, 1);
-    buf_field_u64(&response, COMPACT_REVISION, REVISION + 1);
-    fake_answer(&rig->api, expect_call(rig, METHOD_WATCH), buf_bytes(&response));
-    buf_deinit(&response);
-    directory_feed_turn(rig->feed, rig->now_us); /* cancels the watch */
-    rig->now_us += SECOND;
-    fake_finish(&rig->api, expect_call(rig, METHOD_RANGE), GRPC_UNAVAILABLE, "no leader");
+    say_compacted(rig, "/services/");
+    fake_finish(&rig->api, expect_call(rig, METHOD_RANGE, "/services/"), GRPC_UNAVAILABLE, "no leader");
     assert_int_equal(services(rig), 2);
     rig->now_us += SECOND;
-    say_page(rig, "/services/d/1", false);
-    fake_finish(&rig->api, expect_call(rig, METHOD_NATIVE_EVENTS), GRPC_OK, "");
+    say_all(rig, "/services/", "/services/d/1", OURS);
     assert_int_equal(services(rig), 1);
+}
+
+/* Resolvers would cache the answer that a service does not exist. */
+TEST(the_directory_is_offered_only_when_the_mapped_prefixes_are_loaded_too)
+{
+    rig_t *rig = *state;
+    (void)directory_feed_get(rig->feed, rig->now_us);
+    assert_false(request_field(rig, "/services/", PB_RANGE_REQUEST_SERIALIZABLE));
+    load_services(rig);
+    say_page(rig, LAYOUT_MAP_PREFIX, LAYOUT_MAP_PREFIX "user.rpc/", "go-zero", false);
+    turn(rig);
+    assert_null(directory_feed_get(rig->feed, rig->now_us));
+    say_all(rig, "user.rpc/", "user.rpc/1", "10.0.0.1:1");
+    turn(rig);
+    assert_int_equal(services(rig), 3);
+}
+
+TEST(a_change_of_the_setting_affects_only_its_prefix)
+{
+    rig_t *rig = *state;
+    fill(rig);
+    uint64_t watch = expect_call(rig, METHOD_WATCH, "/services/");
+    set_layout(rig, LAYOUT_MAP_PREFIX "apps/", "go-zero");
+    assert_int_equal(services(rig), 2);
+    say_all(rig, "apps/", "apps/x/1", "10.0.0.1:1");
+    say_put(rig, "apps/", "apps/y/1", "10.0.0.1:2");
+    assert_int_equal(services(rig), 4);
+    set_layout(rig, LAYOUT_MAP_PREFIX "apps/", "go-zero");
+    assert_null(find_call(rig, METHOD_RANGE, "apps/"));
+    assert_int_equal(services(rig), 4);
+    set_layout(rig, LAYOUT_MAP_PREFIX "apps/", "endpoints");
+    say_all(rig, "apps/", "apps/z/1", "{\"Addr\":\"10.0.0.1:1\"}");
+    assert_int_equal(services(rig), 3);
+    set_layout(rig, LAYOUT_MAP_PREFIX "apps/z/", "endpoints");
+    assert_int_equal(services(rig), 2);
+    say_all(rig, "apps/z/", "apps/z/1", "{\"Addr\":\"10.0.0.1:1\"}");
+    set_layout(rig, NULL, NULL);
+    assert_int_equal(services(rig), 2);
+    assert_null(find_call(rig, METHOD_WATCH, "apps/"));
+    assert_int_equal(expect_call(rig, METHOD_WATCH, "/services/"), watch);
+}
+
+TEST(a_compacted_prefix_is_read_again_in_pages_that_can_be_answered)
+{
+    rig_t *rig = *state;
+    fill(rig);
+    set_layout(rig, LAYOUT_MAP_PREFIX "apps/", "go-zero");
+    say_all(rig, "apps/", "apps/x/1", "10.0.0.1:1");
+    say_compacted(rig, "apps/");
+    uint64_t keys = request_field(rig, "apps/", PB_RANGE_REQUEST_LIMIT);
+    fake_finish(&rig->api, expect_call(rig, METHOD_RANGE, "apps/"), api_error_code(API_BUSY), "");
+    rig->now_us += SECOND;
+    assert_in_range(request_field(rig, "apps/", PB_RANGE_REQUEST_LIMIT), 1, keys / 2);
+    assert_int_equal(services(rig), 3);
+    say_all(rig, "apps/", NULL, NULL);
+    assert_int_equal(services(rig), 2);
 }
 
 TEST(the_directory_of_a_diverged_store_is_dropped)
 {
     rig_t *rig = *state;
     fill(rig);
-    fake_finish(&rig->api, expect_call(rig, METHOD_WATCH), api_error_code(API_UNHEALTHY),
+    fake_finish(&rig->api, expect_call(rig, METHOD_WATCH, "/services/"), api_error_code(API_UNHEALTHY),
                 api_error_text(API_UNHEALTHY));
     assert_null(directory_feed_get(rig->feed, rig->now_us));
 }

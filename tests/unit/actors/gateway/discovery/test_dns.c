@@ -6,6 +6,8 @@
 #include <stdlib.h>
 
 #include "actors/gateway/discovery/dns_budget.h"
+#include "actors/gateway/discovery/dns_filter.h"
+#include "base/prng.h"
 #include "messages/limits.h"
 #include "tests/support/test.h"
 
@@ -55,7 +57,7 @@ static void put(rig_t *rig, const char *key, const char *address, const char *mo
                       .value = slice_str(value),
                       .create_revision = rig->revision,
                       .mod_revision = rig->revision};
-    directory_put(rig->directory, &kv, NOW_MS);
+    directory_put(rig->directory, NULL, &kv, NOW_MS);
     directory_update(rig->directory, NOW_MS);
 }
 
@@ -65,7 +67,7 @@ static void expire(rig_t *rig, const char *key)
     snprintf(path, sizeof path, "/services/%s", key);
     native_kv_t kv = {.key = slice_str(path), .mod_revision = ++rig->revision};
     removal_t removal = {.cause = REMOVAL_EXPIRED, .ttl_s = 10};
-    directory_delete(rig->directory, &kv, removal, NOW_MS);
+    directory_delete(rig->directory, NULL, &kv, removal, NOW_MS);
     directory_update(rig->directory, NOW_MS);
 }
 
@@ -619,4 +621,124 @@ TEST(a_network_has_a_budget_per_second)
     assert_int_equal(dns_budget_left(&budget, slice("\xc0\0\2\2", 4), SECOND), 0);
     assert_int_equal(dns_budget_left(&budget, slice("\xc0\0\3\1", 4), SECOND),
                      LIMIT_DNS_UDP_BYTES_PER_S);
+}
+
+/* ---- filters ---- */
+
+/* Returns the last digits of the addresses in an A answer, or of the ports in an SRV answer, in order. */
+static const char *selected(rig_t *rig, const char *conditions, ldns_rr_type type)
+{
+    static char digits[11];
+    char name[300];
+    snprintf(name, sizeof name, "web.service.%s.filter.quoral.", conditions);
+    ASK(name, type);
+    assert_code(rig, LDNS_RCODE_NOERROR);
+    const ldns_rr_list *records = ldns_pkt_answer(rig->packet);
+    size_t n = 0;
+    for (uint8_t digit = 1; digit <= 9; digit++) {
+        for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++) {
+            const ldns_rdf *field = ldns_rr_rdf(ldns_rr_list_rr(records, i), type == LDNS_RR_TYPE_SRV ? 2 : 0);
+            if (ldns_rdf_data(field)[ldns_rdf_size(field) - 1] == digit) {
+                digits[n++] = (char)('0' + digit);
+            }
+        }
+    }
+    digits[n] = '\0';
+    return digits;
+}
+
+#define METADATA(zone, version) ",\"metadata\":{\"zone\":\"" zone "\",\"version\":\"" version "\"}"
+
+TEST(conditions_select_instances_by_their_metadata)
+{
+    rig_t *rig = *state;
+    put(rig, "web/a", "10.0.0.1:1", METADATA("eu-1a", "2"));
+    put(rig, "web/b", "10.0.0.2:2", METADATA("eu-1b", "2"));
+    put(rig, "web/c", "10.0.0.3:3", METADATA("EU_1a", "v2.1"));
+    put(rig, "web/d", "10.0.0.4:4", METADATA("\xe5\x8c\x97", "20"));
+    put(rig, "web/e", "10.0.0.5:5", "");
+    assert_string_equal(selected(rig, "version-2", LDNS_RR_TYPE_A), "12");
+    assert_string_equal(selected(rig, "Zone-EU-1a", LDNS_RR_TYPE_SRV), "13");
+    assert_string_equal(selected(rig, "version-v2-1.zone-eu_1a", LDNS_RR_TYPE_A), "3");
+    assert_string_equal(selected(rig, "zone-\\229\\140\\151", LDNS_RR_TYPE_A), "4");
+    static const char *const nothing[] = {"version-3", "version-", "zone-eu", "zone----", "version-2.version-20"};
+    for (size_t i = 0; i < sizeof nothing / sizeof *nothing; i++) {
+        assert_string_equal(selected(rig, nothing[i], LDNS_RR_TYPE_A), "");
+    }
+    assert_string_equal(ASK("_web._tcp.service.version-20.filter.quoral.", LDNS_RR_TYPE_SRV),
+                        "_web._tcp.service.version-20.filter.quoral.\t5\tIN\tSRV\t0 1 4 d.web.service.quoral.\n"
+                        "d.web.service.quoral.\t5\tIN\tA\t10.0.0.4\n");
+    assert_non_null(strstr(ASK("a.web.service.version-2.filter.quoral.", LDNS_RR_TYPE_A), "10.0.0.1"));
+    assert_string_equal(ASK("d.web.service.version-2.filter.quoral.", LDNS_RR_TYPE_A), SOA);
+}
+
+static void assert_selected(rig_t *rig, const char *conditions, const char *addresses, const char *ports)
+{
+    assert_string_equal(selected(rig, conditions, LDNS_RR_TYPE_A), addresses);
+    assert_string_equal(selected(rig, conditions, LDNS_RR_TYPE_SRV), ports);
+}
+
+TEST(a_preferred_zone_is_used_unless_another_has_better_instances)
+{
+    rig_t *rig = *state;
+    put(rig, "web/a", "10.0.0.1:1", METADATA("a", "1") ",\"suspect_ms\":60000");
+    put(rig, "web/b", "10.0.0.2:2", METADATA("b", "2") ",\"suspect_ms\":60000");
+    put(rig, "web/c", "10.0.0.3:3", METADATA("c", "2") ",\"weight\":0");
+    assert_selected(rig, "prefer-zone-a", "1", "1");
+    assert_selected(rig, "prefer-zone-c", "12", "12");
+    assert_selected(rig, "prefer-zone-a.version-2", "2", "2");
+    put(rig, "web/c", "ipc:///run/web", METADATA("c", "2"));
+    assert_selected(rig, "prefer-zone-c", "12", "12");
+    put(rig, "web/c", "no instance\"", "");
+    expire(rig, "web/a");
+    expire(rig, "web/b");
+    assert_selected(rig, "prefer-zone-a", "1", "1");
+    assert_selected(rig, "prefer-zone-c", "12", "12");
+    put(rig, "web/b", "10.0.0.2:2", METADATA("b", "2"));
+    assert_selected(rig, "prefer-zone-a", "2", "12"); /* the suspect has priority 1 */
+}
+
+TEST(filters_have_a_branch_of_their_own_in_which_every_step_exists)
+{
+    rig_t *rig = *state;
+    put(rig, "web/a", "10.0.0.1:1", METADATA("a", "1"));
+    put(rig, "web.service.zone-a.filter/a", "10.0.0.2:2", "");
+    assert_non_null(strstr(ASK("web.service.zone-a.filter.service.quoral.", LDNS_RR_TYPE_A), "10.0.0.2"));
+#define EIGHT "a-1.a-2.a-3.a-4.a-5.a-6.a-7.a-8"
+    static const char *const steps[] = {"", "zone-a.", "prefer-zone-a.a-b.", "service.zone-a.", "_tcp.service.a-b.",
+                                        "web.service." EIGHT ".prefer-zone-a."};
+    static const char *const missing[] = {"zone.", "web.zone-a.", "web.service.zone.", "none.service.zone-a.",
+                                          "web.service.prefer-zone-a.prefer-zone-b.", "web.service.a-0." EIGHT "."};
+    for (size_t i = 0; i < 2 * (sizeof steps / sizeof *steps); i++) {
+        char name[300];
+        snprintf(name, sizeof name, "%sfilter.quoral.", i % 2 ? missing[i / 2] : steps[i / 2]);
+        assert_string_equal(ASK(name, LDNS_RR_TYPE_A), SOA);
+        assert_code(rig, i % 2 ? LDNS_RCODE_NXDOMAIN : LDNS_RCODE_NOERROR);
+    }
+}
+
+/* The oracle spells each entry out as a label, which the filter never does. */
+TEST(a_condition_matches_exactly_the_entries_with_its_spelling)
+{
+    prng_t random = {.state = 35};
+    size_t matches = 0;
+    for (int round = 0; round < 20000; round++) {
+        char texts[3][5] = {""};
+        char spelled[3][5] = {""};
+        for (size_t k = 0; k < 3; k++) {
+            for (size_t i = 0, len = prng_below(&random, k == 2 ? 5 : 3); i < len; i++) {
+                size_t which = prng_below(&random, 6);
+                texts[k][i] = "aA-._\xc3"[which];
+                spelled[k][i] = "aa---\xc3"[which];
+            }
+        }
+        char label[12];
+        snprintf(label, sizeof label, "%s-%s", spelled[0], spelled[1]);
+        instance_t instance = {.metadata = {{texts[0], texts[1]}}, .metadata_n = 1};
+        dns_filter_t filter = {0};
+        bool is_match = dns_filter_add(&filter, slice_str(texts[2])) && dns_filter_matches(&filter, &instance);
+        assert_int_equal(is_match, strcmp(label, spelled[2]) == 0);
+        matches += is_match;
+    }
+    assert_true(matches > 100);
 }

@@ -28,7 +28,7 @@ static directory_t *large_service(void)
                           .value = slice_str("{\"address\":\"10.0.0.1:80\"}"),
                           .create_revision = 1,
                           .mod_revision = 1};
-        directory_put(directory, &kv, 1);
+        directory_put(directory, NULL, &kv, 1);
     }
     directory_update(directory, 1);
     return directory;
