@@ -17,11 +17,13 @@ from .locks import Lock
 from .model import Change, KeyValue, Snapshot
 from .operations import (Deleted, Found, Operation, Outcome, Written, delete, delete_all, get, get_all, key, put, raw,
                          txn)
+from .pools import Pool
 from .services import Discovery, Lease, Service
 
 __version__ = "0.8.1"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "Instance", "KeyValue",
-    "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Prefix", "Reason", "Service", "ServiceState",
-    "Snapshot", "Worker", "Written", "delete", "delete_all", "get", "get_all", "key", "put", "raw", "txn",
+    "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix", "Reason", "Service",
+    "ServiceState", "Snapshot", "Worker", "Written", "delete", "delete_all", "get", "get_all", "key", "put", "raw",
+    "txn",
 ]

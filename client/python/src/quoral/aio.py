@@ -11,11 +11,12 @@ from __future__ import annotations
 import asyncio
 import math
 from types import TracebackType
-from typing import Any, Callable, Iterable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union
+from typing import (Any, Callable, Iterable, Iterator, List, Mapping, Optional, Sequence, Type, TypeVar, Union,
+                    overload)
 
 import zmq.asyncio
 
-from . import _checks, _follower, _worker, client, locks, operations, services
+from . import _checks, _follower, _worker, client, locks, operations, pools, services
 from ._binding import ANY, Binding, with_zone
 from ._cache import Counts
 from ._engine import Part
@@ -32,7 +33,7 @@ from .model import Change, KeyValue, Snapshot, Text
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
 
 T = TypeVar("T")
-__all__ = ["Client", "Discovery", "Follower", "Lock", "Prefix", "Service", "Stream", "Worker"]
+__all__ = ["Client", "Discovery", "Follower", "Lock", "Pool", "Prefix", "Service", "Stream", "Worker"]
 
 
 async def in_thread(function: Callable[[], T]) -> T:
@@ -355,6 +356,46 @@ class Discovery:
         self.close()
 
 
+class Pool:
+    """Sends requests to the instances of a service. Created by `Client.pool`."""
+
+    def __init__(self, pool: pools.Pool):
+        self._pool, self.name = pool, pool.name
+
+    @overload
+    async def request(self, body: pools.Frame, timeout: Optional[float] = None, *,
+                      idempotent: bool = False) -> bytes: ...
+
+    @overload
+    async def request(self, body: pools.Frames, timeout: Optional[float] = None, *,
+                      idempotent: bool = False) -> List[bytes]: ...
+
+    async def request(self, body: Any, timeout: Optional[float] = None, *, idempotent: bool = False) -> pools.Reply:
+        """Sends a request to one worker, and returns its reply. See quoral.Pool.request for the arguments.
+
+        Cancelling the task cancels the request, but one that was already sent may still run.
+        """
+        reply: pools.Reply = await self.submit(body, timeout, idempotent=idempotent)
+        return reply
+
+    def submit(self, body: Union[pools.Frame, pools.Frames], timeout: Optional[float] = None, *,
+               idempotent: bool = False) -> asyncio.Future[Any]:
+        """Starts a request, and returns a future for its reply."""
+        loop = asyncio.get_running_loop()
+        return asyncio.wrap_future(self._pool.submit(body, timeout, idempotent=idempotent), loop=loop)
+
+    async def close(self) -> None:
+        """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""
+        await in_thread(self._pool.close)
+
+    async def __aenter__(self) -> Pool:
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        await self.close()
+
+
 class Client:
     """The asyncio version of quoral.Client, for use in one event loop. It takes the same arguments."""
 
@@ -475,6 +516,10 @@ class Client:
     def discover(self, name: str, announce: bool = False) -> Discovery:
         """Returns a continuously updated view of a service's instances. See quoral.Client.discover for `announce`."""
         return Discovery(self, name, announce)
+
+    def pool(self, name: str, **options: Any) -> Pool:
+        """Returns a pool that sends requests to a service's instances. See quoral.Client.pool for the options."""
+        return Pool(self._client.pool(name, **options))
 
     # ---- the program's ZeroMQ sockets ----
 

@@ -13,7 +13,7 @@ import zmq
 import zmq.asyncio
 import zmq.auth
 
-from . import _checks, _pb, _wire, locks, operations, services
+from . import _checks, _pb, _wire, locks, operations, pools, services
 from ._binding import ANY, Binding, with_zone
 from ._engine import Engine
 from ._filter import Filter
@@ -225,6 +225,22 @@ class Client:
         events of a revision, and `on_stale` whenever `Discovery.is_stale` changes.
         """
         return self._engine.add(services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale))
+
+    def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
+             announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16,
+             heartbeat_timeout: float = 3.0, server_key: str = "", public_key: str = "",
+             secret_key: str = "") -> pools.Pool:
+        """Returns a pool that sends requests to the instances of the service `name`, which are REP or ROUTER sockets.
+
+        It uses only instances that have every entry of `metadata`, and prefers those in `zone`. With `announce`, a
+        draining worker waits until the pool has its replies. `timeout` is the default for requests.
+
+        `in_flight` limits the unanswered requests per worker. A worker counts as lost if it does not answer a heartbeat
+        within `heartbeat_timeout` seconds. For CURVE, pass the workers' public key as `server_key`, and a key pair.
+        """
+        return self._engine.add(pools.Pool(
+            self._engine, name, Filter(metadata, zone), check_keys(server_key, public_key, secret_key), announce,
+            timeout, in_flight, heartbeat_timeout))
 
     # ---- the program's ZeroMQ sockets ----
 

@@ -1,0 +1,235 @@
+"""A pool's ZeroMQ sockets. Executes the commands of PoolCore, and reports replies and connection events to it.
+
+Each worker has its own DEALER, because a DEALER cannot address a peer and a ROUTER cannot talk to REP sockets.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import math
+import re
+import socket
+import struct
+import threading
+from collections import deque
+from typing import Any, Deque, Dict, List, Optional, Tuple
+
+import zmq
+
+from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
+from ._pool_workers import CONNECTED, CONNECTING, CONNECTIONS_MAX, Worker
+from ._sockets import HANDSHAKE_SUCCEEDED, Keys
+
+BURST = 1024  # messages to receive from one worker per turn; more than a worker can have in flight
+PINGS_PER_TIMEOUT = 3
+CURVE_OVERHEAD = 33  # bytes per frame, which libzmq counts toward ZMQ_MAXMSGSIZE
+# libzmq must not reconnect, because it would pass queued requests to the next process at the address. Disabling
+# reconnection, like ZMQ_IMMEDIATE, makes it discard the replies that arrived just before a disconnect.
+RECONNECT_NEVER_MS = 10 ** 9
+FAILED_WITH_KEYS = "CURVE handshake failed: check that server_key is the workers' public key, and that they use CURVE"
+FAILED_WITHOUT_KEYS = "ZeroMQ handshake failed: the worker needs a REP or ROUTER socket; if it uses CURVE, pass keys"
+PROBLEMS = {
+    int(zmq.EVENT_CLOSED): "connection refused, or the host is unreachable",
+    int(zmq.EVENT_CONNECT_RETRIED): "the process is out of file descriptors, or the network is unreachable",
+    int(zmq.EVENT_HANDSHAKE_FAILED_AUTH): "the worker does not allow this client's key or address",
+}
+WATCHED = (sum(PROBLEMS) | HANDSHAKE_SUCCEEDED | int(zmq.EVENT_DISCONNECTED)
+           | int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL) | int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL))
+
+
+def host_and_port(address: str) -> Optional[Tuple[str, int]]:
+    """Parses a TCP address. Returns None if it is invalid; ZeroMQ itself would truncate a port above 65535."""
+    found = re.fullmatch(r"(?:tcp://)?(?:\[([0-9A-Za-z:.%_-]+)\]|([0-9A-Za-z._-]+)):([0-9]{1,5})", address)
+    return (found[1] or found[2], int(found[3])) if found and 1 <= int(found[3]) <= 65535 else None
+
+
+def is_numeric(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def tcp_endpoint(host: str, port: int) -> str:
+    return ("tcp://[%s]:%d" if ":" in host else "tcp://%s:%d") % (host, port)
+
+
+class PoolSockets:
+    """Belongs to the pool's thread; only `wake` may be called on others.
+
+    The context is the pool's own, so that large bodies do not delay the client's lease renewals. Host names are
+    resolved on short-lived threads, because libzmq would stall all its connections during a lookup.
+    """
+
+    def __init__(self, core: PoolCore, keys: Optional[Keys]):
+        self.core, self.keys = core, keys
+        self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        self.poller = zmq.Poller()
+        self.links: Dict[Worker, Tuple[zmq.Socket[bytes], zmq.Socket[bytes]]] = {}  # each DEALER and its monitor
+        self.owners: Dict[Any, Worker] = {}  # by either socket
+        self.opened = 0
+        self.lookups: Dict[str, Dict[Worker, int]] = {}  # for each host being resolved, the waiting workers and ports
+        self.resolved: Deque[Tuple[str, List[str], str]] = deque()  # host, its addresses, and the error if none
+        self.wake_reader, self.wake_writer = socket.socketpair()
+        self.wake_reader.setblocking(False)
+        self.wake_writer.setblocking(False)
+        self.poller.register(self.wake_reader, zmq.POLLIN)
+        self.is_woken = False
+
+    def wake(self) -> None:
+        """Ends the current or next `wait`. Takes no lock, so it is safe in signal handlers."""
+        if not self.is_woken:
+            self.is_woken = True
+            with contextlib.suppress(OSError):  # the thread has exited
+                self.wake_writer.send(b"\0")
+
+    def wait(self, seconds: float) -> List[Any]:
+        """Blocks until there is input, and returns the sockets to pass to `receive`."""
+        ready = [end for end, _ in self.poller.poll(math.ceil(max(0, seconds) * 1000))]
+        if self.is_woken or self.wake_reader.fileno() in ready:
+            with contextlib.suppress(BlockingIOError):
+                self.wake_reader.recv(4096)
+            self.is_woken = False  # must come last: a thread that sees the flag set relies on another turn following
+        return ready
+
+    def close(self) -> None:
+        for worker in list(self.links):
+            self._close(worker)
+        self.wake_reader.close()
+        self.wake_writer.close()
+        self.context.term()
+
+    # ---- output ----
+
+    def execute(self, now: float) -> bool:
+        """Executes the core's commands. Returns whether that has given the core new input."""
+        commands, self.core.commands = self.core.commands, []
+        for kind, worker, frames in commands:
+            if kind == OPEN:
+                self._open(worker, now)
+            elif kind == CLOSE:
+                self._close(worker)
+            else:
+                with contextlib.suppress(zmq.Again):  # the connection is gone, which its monitor reports next
+                    self.links[worker][0].send_multipart(frames, zmq.NOBLOCK)
+        return bool(self.core.commands)
+
+    def _open(self, worker: Worker, now: float) -> None:
+        found = host_and_port(worker.address)
+        if worker.address.startswith("ipc://"):
+            self._open_endpoint(worker, worker.address, now)
+        elif found is None:  # other transports do not report their handshake
+            self.core.broken(worker, "the address must be tcp://HOST:PORT, HOST:PORT or ipc://PATH", now)
+        elif is_numeric(found[0]):
+            self._open_endpoint(worker, tcp_endpoint(*found), now)
+        elif found[0] in self.lookups:
+            self.lookups[found[0]][worker] = found[1]
+        elif len(self.lookups) >= CONNECTIONS_MAX:
+            self.core.broken(worker, "too many DNS lookups are pending", now)
+        else:
+            try:
+                threading.Thread(target=self._resolve, args=found[:1], name="quoral-dns", daemon=True).start()
+                self.lookups[found[0]] = {worker: found[1]}
+            except RuntimeError as error:  # out of threads, or the interpreter is exiting
+                self.core.broken(worker, "cannot resolve the host name: %s" % error, now)
+
+    def _resolve(self, host: str) -> None:
+        """Runs on its own thread. IPv4 addresses come first, because ZeroMQ sockets bind only those by default."""
+        try:
+            found = sorted(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM), key=lambda item: item[0])
+            self.resolved.append((host, [str(item[4][0]) for item in found], ""))
+        except (OSError, UnicodeError) as error:
+            self.resolved.append((host, [], str(error)))
+        self.wake()
+
+    def _open_resolved(self, now: float) -> None:
+        while self.resolved:
+            host, addresses, error = self.resolved.popleft()
+            for worker, port in self.lookups.pop(host).items():
+                if worker.state != CONNECTING:
+                    continue
+                if addresses:  # each attempt tries the next address
+                    address = addresses[worker.connect_failures % len(addresses)]
+                    self._open_endpoint(worker, tcp_endpoint(address, port), now)
+                else:
+                    self.core.broken(worker, "cannot resolve the host name: " + error, now)
+
+    def _open_endpoint(self, worker: Worker, endpoint: str, now: float) -> None:
+        with contextlib.ExitStack() as undo:
+            try:
+                dealer = undo.enter_context(self.context.socket(zmq.DEALER))
+                monitor = undo.enter_context(self.context.socket(zmq.PAIR))
+                self._connect(dealer, monitor, endpoint)
+            except zmq.ZMQError as error:
+                self.core.broken(worker, "cannot connect: %s" % error.strerror, now)
+                return
+            undo.pop_all()
+        self.links[worker] = (dealer, monitor)
+        for end in (dealer, monitor):
+            self.owners[end] = worker
+            self.poller.register(end, zmq.POLLIN)
+
+    def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str) -> None:
+        timeout_ms = math.ceil(self.core.heartbeat_timeout * 1000)
+        # The core bounds both queues. The receive queue must never be full: libzmq aborts if a heartbeat is due then
+        # on a connection that was reset. TCP_MAXRT covers a full send buffer, behind which no heartbeat is sent.
+        for option, value in ((zmq.LINGER, 0), (zmq.IPV6, 1), (zmq.SNDHWM, 0), (zmq.RCVHWM, 0),
+                              (zmq.RECONNECT_IVL, RECONNECT_NEVER_MS), (zmq.HANDSHAKE_IVL, 0),
+                              (zmq.HEARTBEAT_IVL, timeout_ms // PINGS_PER_TIMEOUT),
+                              (zmq.HEARTBEAT_TIMEOUT, timeout_ms), (zmq.TCP_MAXRT, timeout_ms),
+                              (zmq.MAXMSGSIZE, BYTES_MAX + (CURVE_OVERHEAD if self.keys else 0))):
+            dealer.setsockopt(option, value)
+        if self.keys:
+            dealer.setsockopt(zmq.CURVE_SERVERKEY, self.keys.server)
+            dealer.setsockopt(zmq.CURVE_PUBLICKEY, self.keys.public)
+            dealer.setsockopt(zmq.CURVE_SECRETKEY, self.keys.secret)
+        self.opened += 1
+        address = "inproc://monitor-%d" % self.opened
+        dealer.monitor(address, WATCHED)
+        monitor.setsockopt(zmq.RCVHWM, 0)
+        monitor.connect(address)
+        dealer.connect(endpoint)
+
+    def _close(self, worker: Worker) -> None:
+        if worker not in self.links:  # it could not be opened, or its host name is being resolved
+            for waiting in self.lookups.values():
+                waiting.pop(worker, None)
+            return
+        dealer, monitor = self.links.pop(worker)
+        dealer.disable_monitor()  # first, because libzmq's thread blocks on a monitor that has no reader
+        for end in (dealer, monitor):
+            del self.owners[end]
+            self.poller.unregister(end)
+            end.close(linger=0)
+
+    # ---- input ----
+
+    def receive(self, ready: List[Any], now: float) -> None:
+        self._open_resolved(now)
+        for end in ready:
+            worker = self.owners.get(end)
+            if worker is None:
+                continue
+            dealer, monitor = self.links[worker]
+            if end is dealer:
+                self._receive_replies(worker, dealer, BURST, now)
+                continue
+            event = struct.unpack_from("=H", monitor.recv_multipart()[0])[0]
+            if event == HANDSHAKE_SUCCEEDED:
+                self.core.connected(worker, now)
+            else:
+                self._receive_replies(worker, dealer, math.inf, now)  # all that arrived before the disconnect
+                self.core.broken(worker, self._problem(worker, event), now)
+
+    def _receive_replies(self, worker: Worker, dealer: zmq.Socket[bytes], most: float, now: float) -> None:
+        with contextlib.suppress(zmq.Again):
+            while most > 0:
+                self.core.message(worker, dealer.recv_multipart(zmq.NOBLOCK), now)
+                most -= 1
+
+    def _problem(self, worker: Worker, event: int) -> str:
+        if worker.state == CONNECTED:
+            return "it closed the connection, did not answer heartbeats, or sent a frame above 64 MiB"
+        return PROBLEMS.get(event, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS)

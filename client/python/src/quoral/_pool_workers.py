@@ -1,0 +1,218 @@
+"""A pool's workers: which ones to connect to, and which ones may get requests (docs/concepts/pools.md). No I/O."""
+
+from __future__ import annotations
+
+import math
+import random
+from typing import TYPE_CHECKING, Callable, Dict, List, Optional, Tuple
+
+from ._filter import Filter
+from ._fleet import Event, Instance
+
+if TYPE_CHECKING:
+    from ._pool import Request
+
+IN_USE_MAX = 64  # workers that get requests; a larger service is used in part
+STANDBY_MAX = 8  # further connections to the next group, in case a whole zone is unreachable
+RETRIES_MIN = 8  # concurrent attempts to reach failed workers that are allowed even with IN_USE_MAX healthy ones
+CONNECTIONS_MAX = 128  # each costs four file descriptors, and processes often have only 1,024
+RETRY_GAP = 0.01  # average seconds between such attempts, so that thousands of dead instances cost little
+RECONNECT_FIRST, RECONNECT_MAX = 0.1, 2.0
+AVOID_FIRST, AVOID_MAX = 1.0, 30.0
+FIRST_CONNECT_WAIT = 0.5  # how long requests wait for a new connection before they go to a worse group
+IDLE, CONNECTING, CONNECTED = range(3)
+
+
+def backoff(first: float, most: float, failures: int) -> float:
+    return min(first * (1 << min(failures - 1, 16)), most)
+
+
+class Worker:
+    """An address, and the pool's connection to it. It outlives its instances until its requests have finished."""
+
+    def __init__(self, address: str, order: float):
+        self.address = address
+        self.order = order  # random, so that different pools connect to different subsets of a large service
+        self.instances: Dict[str, Instance] = {}  # by name; a restarted worker shares its predecessor's address
+        self.rank: Optional[int] = None  # its group in the filter; None if it must not get requests
+        self.weight = 0
+        self.state, self.opened_at = IDLE, 0.0
+        self.connect_failures, self.retry_at = 0, 0.0
+        self.problem = ""  # why the last connection failed
+        self.request_failures, self.avoid_until = 0, 0.0
+        self.turn = 0.0  # its virtual time in stride scheduling, which advances by 1 / weight per turn
+        self.last_id = 0
+        self.requests: Dict[bytes, Request] = {}  # by request ID
+        self.abandoned: Dict[bytes, float] = {}  # IDs of requests that nobody waits for, and since when; oldest first
+
+    @property
+    def load(self) -> int:
+        return len(self.requests) + len(self.abandoned)
+
+    def is_avoided(self, now: float) -> bool:
+        """Whether the worker has failed recently, or has its one request with which to prove that it has recovered."""
+        return self.request_failures > 0 and (now < self.avoid_until or bool(self.requests))
+
+    def avoid(self, now: float) -> None:
+        """Records a failed request. Failures during one avoidance period count once, as they have the same cause."""
+        if now >= self.avoid_until:
+            self.request_failures += 1
+            self.avoid_until = now + backoff(AVOID_FIRST, AVOID_MAX, self.request_failures)
+
+
+class Workers:
+    """The owner reports instance events and failed connections, and calls `step` afterwards and at `deadline`."""
+
+    def __init__(self, selection: Filter, chance: random.Random, on_link: Callable[[Worker, bool], None]):
+        self.filter, self.chance = selection, chance
+        self.on_link = on_link  # asks the owner to open (true) or close a worker's connection
+        self.by_name: Dict[str, Worker] = {}  # by the names of their instances
+        self.by_address: Dict[str, Worker] = {}  # those that have instances or a connection
+        self.linked: Dict[Worker, None] = {}  # those that are not IDLE; a dict keeps the order reproducible
+        self.wanted: Dict[Worker, None] = {}  # those that should stay linked
+        self.turn = 0.0  # the virtual time of the last turn
+        self.plan_at = math.inf
+        self.retries_at = 0.0
+
+    # ---- input ----
+
+    def change(self, event: Event, now: float) -> Optional[Worker]:
+        """Applies an event of the discovery. Returns the worker that the instance belonged to until now."""
+        instance, self.plan_at = event.instance, now
+        old = self.by_name.pop(instance.name, None)
+        before = old.instances.pop(instance.name) if old else None
+        if event.kind != "removed":
+            self._add(instance, before)
+        elif old and old.state == IDLE and instance.state == "draining" and any(
+                other.create_revision < instance.create_revision for other in old.instances.values()):
+            # The older key is probably that of a crashed predecessor, and leads to the process that is now exiting.
+            old.connect_failures, old.retry_at = 1, now + RECONNECT_MAX
+            old.problem = "an instance with this address has just drained"
+        if old:
+            self._update(old)
+        return old
+
+    def _add(self, instance: Instance, before: Optional[Instance]) -> None:
+        worker = self.by_address.get(instance.address)
+        if worker is None:
+            worker = self.by_address[instance.address] = Worker(instance.address, self.chance.random())
+        worker.instances[instance.name], self.by_name[instance.name] = instance, worker
+        was_ready = before and before.state == "ready" and before.create_revision == instance.create_revision
+        if instance.state == "ready" and not was_ready:  # earlier failures were those of another process
+            worker.connect_failures = worker.request_failures = 0
+            worker.avoid_until = 0.0
+        self._update(worker)
+
+    def _update(self, worker: Worker) -> None:
+        """Takes the worker's group and weight from the instance that changed last."""
+        if not worker.instances:
+            worker.rank = None
+            if worker.state == IDLE:
+                del self.by_address[worker.address]
+            return
+        instance = max(worker.instances.values(), key=lambda one: (one.state != "suspect", one.revision, one.name))
+        if instance.weight not in (0, worker.weight):
+            worker.turn = self.turn + self.chance.random() / instance.weight  # so that even first requests are spread
+        worker.rank, worker.weight = self.filter.rank(instance), instance.weight
+
+    def connected(self, worker: Worker, now: float) -> None:
+        if worker.connect_failures:
+            self.plan_at = now
+        worker.state, worker.connect_failures, worker.problem = CONNECTED, 0, ""
+
+    def failed(self, worker: Worker, problem: str, now: float) -> None:
+        """Closes a connection that broke or could not be established, and schedules the next attempt."""
+        worker.connect_failures += 1
+        worker.retry_at = now + backoff(RECONNECT_FIRST, RECONNECT_MAX, worker.connect_failures)
+        worker.problem = problem
+        self.close(worker, now)
+
+    def close(self, worker: Worker, now: float) -> None:
+        """Closes a connection that has no requests."""
+        del self.linked[worker]
+        worker.state, self.plan_at = IDLE, now
+        worker.abandoned.clear()
+        self._update(worker)
+        self.on_link(worker, False)
+
+    # ---- connections ----
+
+    def step(self, now: float) -> None:
+        if now >= self.plan_at:
+            self._plan(now)
+        for worker in [worker for worker in self.linked if not (worker in self.wanted or worker.requests)]:
+            self.close(worker, now)
+
+    def _plan(self, now: float) -> None:
+        self.plan_at = math.inf
+        usable = [(worker.rank, worker) for worker in self.by_address.values() if worker.rank is not None]
+        healthy = sorted((item for item in usable if not item[1].connect_failures),
+                         key=lambda item: (item[0], item[1].order))
+        worst = healthy[IN_USE_MAX - 1][0] if len(healthy) >= IN_USE_MAX else math.inf
+        wanted = [worker for _, worker in healthy[:IN_USE_MAX]]
+        wanted += [worker for rank, worker in healthy if rank > worst][:STANDBY_MAX]
+        failed = [worker for rank, worker in usable if worker.connect_failures and rank <= worst]
+        wanted += self._retries(failed, max(RETRIES_MIN, IN_USE_MAX - len(wanted)), now)
+        self.wanted = dict.fromkeys(wanted)
+        for worker in wanted:
+            if worker.state == IDLE and len(self.linked) < CONNECTIONS_MAX:
+                worker.state, worker.opened_at, self.linked[worker] = CONNECTING, now, None
+                self.on_link(worker, True)
+
+    def _retries(self, failed: List[Worker], slots: int, now: float) -> List[Worker]:
+        """Returns the failed workers to connect to now, and schedules the next plan for the others."""
+        running = [worker for worker in failed if worker.state != IDLE][:slots]
+        waiting = sorted((worker for worker in failed if worker.state == IDLE), key=lambda worker: worker.retry_at)
+        due = [worker for worker in waiting[:slots - len(running)] if max(worker.retry_at, self.retries_at) <= now]
+        if due:
+            self.retries_at = now + RETRY_GAP * len(due)
+        if len(due) < min(len(waiting), slots - len(running)):
+            self.plan_at = max(waiting[len(due)].retry_at, self.retries_at)
+        return running + due
+
+    # ---- choosing ----
+
+    def best(self, now: float) -> Tuple[List[Worker], float]:
+        """Returns the connected workers of the best group, and the time at which that may change without input.
+
+        Workers that failed recently rank below all others. The list is empty while the best group has only new
+        connections that are not established yet.
+        """
+        found: List[Worker] = []
+        best, until = (True, math.inf), math.inf
+        for worker in self.wanted:
+            if worker.state != CONNECTED:
+                if worker.state == IDLE or worker.connect_failures or now >= worker.opened_at + FIRST_CONNECT_WAIT:
+                    continue
+                until = min(until, worker.opened_at + FIRST_CONNECT_WAIT)
+            if now < worker.avoid_until:
+                until = min(until, worker.avoid_until)
+            tier = (worker.is_avoided(now), worker.rank or 0)
+            if tier < best:
+                best, found = tier, []
+            if tier == best and worker.state == CONNECTED:
+                found.append(worker)
+        return found, until
+
+    def choose(self, candidates: List[Worker]) -> Worker:
+        """Gives the candidates turns by weight. A busy worker's turn goes to the one with the least load per weight."""
+        worker = min(candidates, key=lambda worker: worker.turn)
+        self.turn = max(self.turn, worker.turn)  # a worker saves up no turns while it is not a candidate
+        worker.turn = self.turn + 1 / worker.weight
+        return min(candidates, key=lambda worker: (worker.load + 1) / worker.weight) if worker.load else worker
+
+    def why_none(self) -> str:
+        """Explains why a request has not been sent."""
+        if any(worker.state == CONNECTED for worker in self.wanted):
+            return "all workers are busy"
+        workers = list(self.by_name.values())
+        failed = next((worker for worker in workers if worker.rank is not None and worker.problem), None)
+        if failed:
+            return "no worker can be reached (%r: %s)" % (failed.address, failed.problem)
+        if self.wanted:
+            return "no connection to a worker is established yet (%r)" % next(iter(self.wanted)).address
+        if not workers:
+            return "the service has no instances"
+        if not any(self.filter.matches(one) for worker in workers for one in worker.instances.values()):
+            return "no instance has the metadata %r" % self.filter.metadata
+        return "no instance is ready and has a weight above 0"

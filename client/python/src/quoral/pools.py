@@ -1,0 +1,324 @@
+"""Request and reply over all instances of a service (docs/concepts/pools.md).
+
+A pool has its own thread, so that requests and the client's callbacks do not delay each other. Other threads only post
+jobs to it, and it takes no lock of theirs: a signal handler may have interrupted them anywhere.
+"""
+
+from __future__ import annotations
+
+import functools
+import math
+import os
+import queue
+import random
+import threading
+from collections import deque
+from concurrent.futures import Future
+from typing import Any, Callable, Deque, List, Optional, Sequence, Tuple, TypeVar, Union, overload
+
+from . import _checks, _engine, _pool
+from ._engine import Engine, Pending, call_back, clock, logger
+from ._filter import Filter
+from ._fleet import Event
+from ._pool import Drain, PoolCore, Request
+from ._pool_sockets import PoolSockets
+from ._sockets import Keys
+from .errors import Code, Error
+from .services import Closing, Discovery
+
+T = TypeVar("T")
+Frame = Union[bytes, bytearray, memoryview, str]
+Frames = Union[List[bytes], List[str], List[Frame], Tuple[Frame, ...]]
+Reply = Union[bytes, List[bytes]]
+IN_FLIGHT_MAX = 400  # well below ZeroMQ's default high-water mark, at which a worker stops answering heartbeats
+HEARTBEAT_TIMEOUT_MIN, HEARTBEAT_TIMEOUT_MAX = 0.1, 3600
+
+
+class Pool(Closing):
+    """Sends requests to the instances of a service. Created by `Client.pool`, and thread-safe.
+
+    A failed request raises Error. If its `may_have_happened` is false, the request was not sent and is safe to repeat.
+    Otherwise the outcome is unknown.
+    """
+
+    rank = 2  # after the discovery, so that each turn sees whole revisions
+
+    def __init__(self, engine: Engine, name: str, selection: Filter, keys: Optional[Keys], announce: bool,
+                 timeout: Optional[float], in_flight: int, heartbeat_timeout: float):
+        super().__init__(engine)
+        self._discovery = Discovery(engine, name, announce, self._on_event)
+        self._discovery._prefix._taken = self._drained_revision
+        self.name, self._timeout = name, engine.limit(timeout)
+        self._core = PoolCore(
+            name, selection, _checks.whole("in_flight", in_flight, 1, IN_FLIGHT_MAX),
+            _checks.seconds("heartbeat_timeout", heartbeat_timeout, HEARTBEAT_TIMEOUT_MIN, HEARTBEAT_TIMEOUT_MAX),
+            random.Random())
+        self._events: List[Event] = []  # not passed to the core yet
+        self._drains: List[Drain] = []  # the drains that hold back the announcement
+        self._new_drains: List[Drain] = []  # those of them that belong to `_events`
+        self._jobs: Deque[Callable[[float], None]] = deque()
+        self._submitted: Deque[Request] = deque()
+        # Each counter has one writer: the first two the holder of `_submit_lock`, the others the pool's thread.
+        self._submit_lock = threading.RLock()
+        self._started = self._started_bytes = self._finished = self._finished_bytes = 0
+        self._failure = ""  # the exception that ended the pool's thread
+        self._is_over = False  # the pool's thread takes no more requests
+        self._has_stopped = False  # it has also delivered all results
+        engine.check_open()
+        self._sockets = PoolSockets(self._core, keys)
+        self._thread = threading.Thread(target=self._run, name="quoral-pool", daemon=True)
+        self._thread.start()
+
+    # ---- called on the client's thread ----
+
+    def _begin(self, now: float) -> None:
+        self._engine.admit(self._discovery, now)
+
+    def _on_event(self, event: Event) -> None:
+        self._events.append(event)
+        if event.kind != "removed" and event.instance.state == "draining":
+            drain = Drain(event.instance.name, event.instance.revision - 1)
+            self._drains.append(drain)
+            self._new_drains.append(drain)
+
+    def _drained_revision(self) -> float:
+        return min((drain.before for drain in self._drains if not drain.is_done), default=math.inf)
+
+    def _turn(self, now: float) -> float:
+        if self._events:
+            self._post(functools.partial(self._core.change, self._events, self._new_drains))
+            self._events, self._new_drains = [], []
+        self._drains = [drain for drain in self._drains if not drain.is_done]
+        prefix = self._discovery._prefix
+        self._core.discovery_problem = prefix._why_late(prefix.revision + 1).text.removeprefix(
+            "quoral: ") if prefix.is_stale else ""
+        return math.inf
+
+    def _leave(self, now: float) -> None:
+        self._discovery._close_requested = self._discovery._prefix._close_requested = True
+        self._engine.wake()
+        self._sockets.wake()
+
+    def _is_gone(self) -> bool:
+        return self._has_stopped
+
+    def _forget(self, now: float) -> None:
+        self._sockets.wake()
+
+    # ---- called on the pool's thread ----
+
+    def _run(self) -> None:
+        try:
+            deadline = 0.0
+            while not self._has_ended:
+                deadline = self._step(deadline)
+        except BaseException as error:
+            self._failure, self._close_requested = repr(error), True
+            logger.critical("the thread of the pool for %s has failed", self.name, exc_info=True)
+        try:
+            self._is_over = True
+            self._take_submitted()
+            self._core.close(*self._why_over(), clock())
+            self._deliver_results()
+            self._sockets.close()
+        finally:
+            self._has_stopped = True
+            self._engine.wake()
+
+    def _step(self, deadline: float) -> float:
+        ready = self._sockets.wait(min(deadline - clock(), _engine.TURN_MAX))
+        now = clock()
+        self._sockets.receive(ready, now)
+        jobs = len(self._jobs)  # counted first, so that no cancellation overtakes its request
+        self._take_submitted()
+        for _ in range(jobs):
+            self._jobs.popleft()(now)
+        if self._has_ended:
+            return now
+        drains = len(self._core.drains)
+        deadline = self._core.step(now)
+        if self._sockets.execute(now):
+            deadline = now
+        if len(self._core.drains) < drains:
+            self._engine.wake()
+        self._deliver_results()
+        return deadline
+
+    def _take_submitted(self) -> None:
+        try:
+            for _ in range(len(self._submitted)):
+                self._core.submit(self._submitted.popleft())
+        except IndexError:  # `_start` has taken its request back, because the pool is closing
+            pass
+
+    def _deliver_results(self) -> None:
+        finished, self._core.finished = self._core.finished, []
+        self._finished += len(finished)
+        self._finished_bytes += sum(request.size for request in finished)
+        for request in finished:
+            call_back("a future", request.on_done, request)
+
+    # ---- called on any thread ----
+
+    def _why_over(self) -> Tuple[Code, str]:
+        if self._failure:
+            return Code.INTERNAL, "the pool's thread has failed: " + self._failure
+        error = self._why_closed()
+        return error.code, error.text.removeprefix("quoral: ")
+
+    def _post(self, job: Callable[[float], None]) -> None:
+        if not self._is_over:
+            self._jobs.append(job)
+            self._sockets.wake()
+
+    def _cancel(self, request: Request) -> None:
+        if os.getpid() == self._engine.pid:
+            self._post(functools.partial(self._core.cancel, request))
+
+    def _check_wait(self) -> None:
+        self._engine.check()
+        if threading.current_thread() in (self._thread, self._engine.thread):
+            raise Error(Code.FAILED_PRECONDITION,
+                        "quoral: a callback cannot wait for a pool's reply; use submit() or another thread")
+
+    def _start(self, body: Union[Frame, Frames], timeout: Optional[float], idempotent: bool,
+               on_done: Callable[[Request], None]) -> Request:
+        """Queues a request. Either raises, or `on_done` is called exactly once."""
+        self._engine.check()
+        request = Request(frames_of(body), _checks.one("idempotent", idempotent, bool),
+                          self._timeout if timeout is None else self._engine.limit(timeout), clock(), on_done)
+        if request.size > _pool.BYTES_MAX:
+            raise _checks.refuse("the body has %d bytes, but the limit is %d" % (request.size, _pool.BYTES_MAX))
+        if self._has_ended:
+            raise _pool.failure(self.name, *self._why_over(), False)
+        with self._submit_lock:
+            if (self._started - self._finished >= _pool.REQUESTS_MAX
+                    or self._started_bytes - self._finished_bytes + request.size > _pool.BYTES_MAX):
+                raise _pool.failure(self.name, Code.RESOURCE_EXHAUSTED, "the pool is full (%d requests or %d MiB)" % (
+                    _pool.REQUESTS_MAX, _pool.BYTES_MAX >> 20), False)
+            self._started += 1
+            self._started_bytes += request.size
+            self._submitted.append(request)
+        self._sockets.wake()
+        if self._is_over:  # the thread may have missed the request; whichever side removes it, fails it
+            try:
+                self._submitted.remove(request)
+            except ValueError:
+                return request
+            raise _pool.failure(self.name, *self._why_over(), False)
+        return request
+
+    # ---- public methods ----
+
+    @overload
+    def request(self, body: Frame, timeout: Optional[float] = None, *, idempotent: bool = False) -> bytes: ...
+
+    @overload
+    def request(self, body: Frames, timeout: Optional[float] = None, *, idempotent: bool = False) -> List[bytes]: ...
+
+    def request(self, body: Union[Frame, Frames], timeout: Optional[float] = None, *,
+                idempotent: bool = False) -> Reply:
+        """Sends a request to one worker, and returns its reply.
+
+        If `body` is a list of frames, so is the reply. `timeout` is in seconds, includes the wait for a worker, and
+        defaults to the pool's. If the worker dies, an `idempotent` request is sent to another one. Any other request is
+        never sent twice.
+        """
+        self._check_wait()
+        done: queue.SimpleQueue[Request] = queue.SimpleQueue()
+        request = self._start(body, timeout, idempotent, done.put)
+        try:
+            with self._engine.lock_released():
+                done.get()
+        except BaseException:
+            self._cancel(request)  # interrupted, as by Ctrl-C
+            raise
+        return reply_of(request, is_multipart(body))
+
+    @overload
+    def submit(self, body: Frame, timeout: Optional[float] = None, *, idempotent: bool = False) -> Future[bytes]: ...
+
+    @overload
+    def submit(self, body: Frames, timeout: Optional[float] = None, *,
+               idempotent: bool = False) -> Future[List[bytes]]: ...
+
+    def submit(self, body: Union[Frame, Frames], timeout: Optional[float] = None, *,
+               idempotent: bool = False) -> Future[Any]:
+        """Starts a request without blocking, and returns a future for its reply. See `request` for the arguments.
+
+        The future's callbacks run on the pool's thread. They may submit requests, but not wait for them. Cancelling the
+        future stops waiting and retrying, but a request that was already sent may still run.
+        """
+        future: Future[Reply] = PendingReply(self)
+        request = self._start(body, timeout, idempotent, functools.partial(complete, future, is_multipart(body)))
+        future.add_done_callback(lambda done: self._cancel(request) if done.cancelled() else None)
+        return future
+
+    def close(self) -> None:
+        """Fails unfinished requests with CANCELLED, disconnects from the workers and withdraws the announcement."""
+        if os.getpid() != self._engine.pid:
+            return
+        self._close_requested = True
+        self._sockets.wake()
+        self._engine.wake()
+        if threading.current_thread() is not self._thread:
+            self._engine.wait(lambda: self._has_stopped, _engine.CLOSE_TIMEOUT)
+
+
+class PendingReply(Pending[T]):
+    """A Future that refuses to block the thread that would complete it."""
+
+    def __init__(self, pool: Pool):
+        super().__init__(pool._engine)
+        self._pool = pool
+
+    def _wait(self, timeout: Optional[float]) -> None:
+        if timeout is None and not self.done():
+            self._pool._check_wait()
+        super()._wait(timeout)
+
+
+def is_multipart(body: object) -> bool:
+    return isinstance(body, (list, tuple))
+
+
+def frames_of(body: Union[Frame, Frames]) -> List[bytes]:
+    """Validates a body. Mutable buffers are copied, because the request may be sent later, or again."""
+    frames: Sequence[object] = body if isinstance(body, (list, tuple)) else [body]
+    if not frames:
+        raise _checks.refuse("the body must have at least one frame")
+    return [frame_of(frame) for frame in frames]
+
+
+def frame_of(frame: object) -> bytes:
+    if isinstance(frame, (bytes, bytearray, memoryview)):
+        return bytes(frame)
+    if not isinstance(frame, str):
+        raise _checks.refuse("a frame of the body is of type %s, but must be bytes or a string" % type(frame).__name__)
+    try:
+        return frame.encode()
+    except UnicodeEncodeError:
+        raise _checks.refuse("a string in the body must not contain surrogates") from None
+
+
+def reply_of(request: Request, wants_frames: bool) -> Reply:
+    if request.error:
+        raise request.error
+    reply, request.reply = request.reply, []  # the core's timers may refer to the request for a while
+    if wants_frames:
+        return reply
+    if len(reply) > 1:
+        raise Error(Code.FAILED_PRECONDITION, "quoral: the worker replied with %d frames; pass the body as a list to "
+                    "receive a multipart reply" % len(reply), True)
+    return reply[0]
+
+
+def complete(future: Future[Reply], wants_frames: bool, request: Request) -> None:
+    if not future.set_running_or_notify_cancel():
+        return
+    try:
+        reply = reply_of(request, wants_frames)
+    except Error as error:
+        future.set_exception(error)
+    else:
+        future.set_result(reply)
