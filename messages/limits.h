@@ -221,6 +221,16 @@
 #define LIMIT_NATIVE_BURST          1024        /* messages taken in before the end of the turn */
 #define LIMIT_NATIVE_BURST_BYTES    (16u << 20) /* and their bytes */
 
+/* ---- pools in libquoral ---- */
+#define LIMIT_POOL_REQUESTS 10000 /* unfinished or not received, as for asynchronous requests */
+#define LIMIT_POOL_BYTES    (64u << 20) /* of their bodies, and so of one request */
+#define LIMIT_POOL_FRAMES   1024        /* of one request: empty frames need memory too */
+#define LIMIT_POOL_ATTEMPTS 3 /* a request that crashes its worker must not crash them all */
+/* Per worker. Requests and replies together stay below the 1,000 messages at which a ROUTER drops replies. */
+#define LIMIT_POOL_IN_FLIGHT   400
+#define LIMIT_POOL_WORKERS     64  /* healthy ones in use; a larger service is subsetted */
+#define LIMIT_POOL_CONNECTIONS 128 /* four descriptors each: half of the usual limit of 1,024 */
+
 /* ---- CURVE ---- */
 #define LIMIT_CURVE_FILE_BYTES 16384 /* of a certificate: CZMQ writes about 500 */
 #define LIMIT_CURVE_FILES      4096  /* of a directory: each is looked at once a second */
