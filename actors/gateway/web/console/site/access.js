@@ -30,7 +30,7 @@ async function readRoles() {
 }
 
 async function refresh() {
-    if (!may.isRoot) {
+    if (!may.isRoot || !link.hasLeader) {
         return;
     }
     try {
@@ -184,7 +184,8 @@ export const page = {
             return h('p', {class: 'hint'}, t('root-only'));
         }
         if (!state.users || !state.roles) {
-            return state.error ? failure(state.error) : waiting();
+            return !link.hasLeader ? h('p', {class: 'hint'}, t('access-needs-leader'))
+                : state.error ? failure(state.error) : waiting();
         }
         return [h('h1', {class: 'unseen'}, t('access')), users(redraw), roles(redraw)];
     },

@@ -87,6 +87,7 @@ async function tick() {
     } else if (isLockedOut()) {
         await session.checkLeader();
     } else {
+        await session.retryRoles();
         await Promise.all([page.refresh?.(redraw), page.id === 'cluster' ? null : refresh().then(redraw)]);
     }
     redraw();

@@ -1,7 +1,7 @@
 /* keys: the page with the key tree on the left, of which only the visible rows are drawn, and the detail pane on the
  * right. */
 
-import {isTransient, link} from './api.js';
+import {link} from './api.js';
 import {fromPath, fromText, plain, toPath} from './bytes.js';
 import * as details from './key.js';
 import {may, mayRead} from './session.js';
@@ -233,7 +233,7 @@ export const page = {
     id: 'keys',
     every: 5000,
     refresh(redraw) {
-        if (isTransient(state.tree.error)) {
+        if (state.tree.error) {
             more(state.tree, redraw);
         }
         details.retry();

@@ -1,31 +1,49 @@
 /* session: the logged-in user and their permissions. The server authorizes every call anyway; the console uses this
  * only to hide actions that would fail. */
 
-import {call, keepToken, link, range} from './api.js';
+import {call, isTransient, keepToken, link, range} from './api.js';
 import {covers, formOf, keyRange, merged, permissionRange, prefixRange, rangeEnd, within} from './ranges.js';
 
 /** users: authentication is enabled. writes: this console may write. root: it may change everything.
- * readable, writable: the merged key ranges of the user's roles. prefixes: those with a read permission. */
+ * readable, writable: the merged key ranges of the user's roles. prefixes: those with a read permission.
+ * lacksRoles: the roles could not be read, because that needs a leader. The console then tries every read. */
 export const may = {known: false, users: false, user: '', writes: false, root: false, mode: '',
-    byCookie: false, ended: false, readable: [], writable: [], prefixes: []};
+    byCookie: false, ended: false, readable: [], writable: [], prefixes: [], lacksRoles: false};
 
 export async function refresh() {
     const json = await call('/console/session');
-    const permissions = json.user && !json.root ? await permissionsOf(json.user) : [];
-    const ranges = (except) => (!json.users || json.root ? [prefixRange('')]
+    const permissions = json.user && !json.root ? await permissionsOf(json.user, json.leader) : [];
+    const ranges = (except) => (!json.users || json.root || !permissions ? [prefixRange('')]
         : permissions.filter(({permType = 'READ'}) => permType !== except).map(permissionRange));
     link.hasLeader = json.leader;
     Object.assign(may, {known: true, users: json.users, user: json.user, mode: json.mode,
-        byCookie: json.cookie, readable: merged(ranges('WRITE')), writable: merged(ranges('READ')),
+        byCookie: json.cookie, readable: merged(ranges('WRITE')), lacksRoles: !permissions,
+        writable: permissions ? merged(ranges('READ')) : [],
         prefixes: ranges('WRITE').filter((each) => formOf(each) === 'prefix').map((each) => each.from),
         writes: json.writes, root: json.writes && (!json.users || json.root), isRoot: !json.users
             || json.root});
 }
 
-async function permissionsOf(user) {
-    const {roles = []} = await call('/v3/auth/user/get', {name: user});
-    const answers = await Promise.all(roles.map((role) => call('/v3/auth/role/get', {role})));
-    return answers.flatMap((answer) => answer.perm || []);
+/* Returns null if the permissions cannot be read now. */
+async function permissionsOf(user, hasLeader) {
+    if (!hasLeader) {
+        return null;
+    }
+    try {
+        const {roles = []} = await call('/v3/auth/user/get', {name: user});
+        const answers = await Promise.all(roles.map((role) => call('/v3/auth/role/get', {role})));
+        return answers.flatMap((answer) => answer.perm || []);
+    } catch (error) {
+        if (isTransient(error)) {
+            return null;
+        }
+        throw error;
+    }
+}
+
+/** Reads the user's roles, if that was not possible earlier. */
+export function retryRoles() {
+    return may.lacksRoles && link.hasLeader ? refresh().catch(() => {}) : null;
 }
 
 /** Returns whether a key can be changed now. That needs a leader, and both write and read permission, because the old

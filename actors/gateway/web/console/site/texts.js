@@ -258,6 +258,7 @@ const TEXTS = {
     'no-users': ['No users.', '没有用户。'],
     'no-roles': ['No roles.', '没有角色。'],
     'root-only': ['You need the root role to view users and roles.', '需要 root 角色才能查看用户和角色。'],
+    'access-needs-leader': ['Users and roles cannot be read without a leader.', '没有领导者时无法读取用户和角色。'],
     everything: ['full access', '全部权限'],
     'may-read': ['read', '读'],
     'may-write': ['write', '写'],
