@@ -6,8 +6,39 @@
 #include "base/json_writer.h"
 #include "base/xalloc.h"
 
+#define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:[]%"
+
 static const char *const state_names[] = {
     [INSTANCE_READY] = "ready", [INSTANCE_UNREADY] = "unready", [INSTANCE_DRAINING] = "draining"};
+
+bool instance_is_host_and_port(slice_t text)
+{
+    enum { HOST_BYTES_MAX = 255, PORT_DIGITS_MAX = 5 };
+    char copy[HOST_BYTES_MAX + 1 + PORT_DIGITS_MAX + 1] = "";
+    if (text.len == 0 || text.len >= sizeof copy) {
+        return false;
+    }
+    memcpy(copy, text.data, text.len);
+    const char *colon = strrchr(copy, ':');
+    if (!colon || colon == copy || strspn(copy, HOST_CHARACTERS) != text.len) {
+        return false;
+    }
+    size_t digits = strspn(colon + 1, "0123456789");
+    unsigned long port = digits <= PORT_DIGITS_MAX ? strtoul(colon + 1, NULL, 10) : 0;
+    return colon[1 + digits] == '\0' && port >= 1 && port <= UINT16_MAX;
+}
+
+/* etcd's gRPC resolver dials the member "Addr", which must have no scheme and no path. Its characters need no escaping,
+ * so the largest possible value does not grow. */
+static void write_resolver_address(json_writer_t *json, const char *address)
+{
+    const char *mark = strstr(address, "://");
+    const char *rest = mark ? mark + 3 : address;
+    slice_t host_and_port = slice(rest, strcspn(rest, "/?#"));
+    if (instance_is_host_and_port(host_and_port)) {
+        json_write_slice(json, "Addr", host_and_port);
+    }
+}
 
 void instance_write(buf_t *out, const instance_t *instance)
 {
@@ -24,6 +55,7 @@ void instance_write(buf_t *out, const instance_t *instance)
     if (instance->has_suspect_ms) {
         json_write_u64(&json, "suspect_ms", instance->suspect_ms);
     }
+    write_resolver_address(&json, instance->address);
     json_write_close(&json, '}');
 }
 

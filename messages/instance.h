@@ -1,11 +1,11 @@
 /* instance: encodes and decodes the value of a service instance's key. Pure.
  *
  *     /services/<name>/<instance>  
- *     {"address":"tcp://10.0.0.7:5555","metadata":{"zone":"a"},"weight":1,"state":"ready"}
+ *     {"address":"tcp://10.0.0.7:5555","metadata":{"zone":"a"},"weight":1,"state":"ready","Addr":"10.0.0.7:5555"}
  *
  * Only the address is required. Unknown members are ignored, so that the format can be extended. "suspect_ms" is
  * written whenever it was set explicitly, even to the default time, because its presence selects the rule for suspects
- * (messages/instance_set.h). */
+ * (messages/instance_set.h). "Addr" is written for etcd's gRPC resolver, and never read. */
 #pragma once
 
 #include "base/buf.h"
@@ -50,6 +50,9 @@ instance_t instance_copy(const instance_t *instance);
 /* Appends a copy of `value` in which only the state is changed. Returns 0, or 1 if it is not a valid instance. */
 int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)
     __attribute__((warn_unused_result));
+
+/* Whether the text is a host name or IP address, a colon and a port, such as "10.0.0.7:80" or "[::1]:80". */
+bool instance_is_host_and_port(slice_t text);
 
 /* These append "/services/NAME/", "/services/NAME/INSTANCE" and "/subscribers/NAME/SUBSCRIBER", respectively. */
 void instance_prefix(buf_t *out, const char *name);

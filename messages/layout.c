@@ -8,8 +8,6 @@
 #include "base/xalloc.h"
 
 enum {
-    HOST_BYTES_MAX = 255,
-    PORT_DIGITS_MAX = 5,
     SCHEME_BYTES_MAX = 32,
     KRATOS_DEFAULT_WEIGHT = 100, /* selector/node/direct in Kratos */
 };
@@ -108,31 +106,15 @@ static int read_endpoints(slice_t value, instance_t *instance)
     return !instance->address;
 }
 
-static bool is_host_and_port(const char *text)
-{
-    const char *colon = strrchr(text, ':');
-    if (!colon || colon == text || strspn(text, LETTERS DIGITS ".-_:[]%") != strlen(text)) {
-        return false;
-    }
-    size_t digits = strspn(colon + 1, DIGITS);
-    unsigned long port = digits <= PORT_DIGITS_MAX ? strtoul(colon + 1, NULL, 10) : 0;
-    return colon[1 + digits] == '\0' && port >= 1 && port <= UINT16_MAX;
-}
-
 /* go-zero's core/discov: "10.0.0.7:9000". Its publisher accepts any text, so the check keeps other values under a
  * mapped prefix from being published as addresses. */
 static int read_go_zero(slice_t value, instance_t *instance)
 {
     *instance = defaults;
-    if (value.len == 0 || value.len > HOST_BYTES_MAX + 1 + PORT_DIGITS_MAX) {
+    if (!instance_is_host_and_port(value)) {
         return 1;
     }
-    char *text = xstrndup(value.data, value.len);
-    if (memchr(value.data, '\0', value.len) || !is_host_and_port(text)) {
-        free(text);
-        return 1;
-    }
-    instance->address = text;
+    instance->address = xstrndup(value.data, value.len);
     return 0;
 }
 

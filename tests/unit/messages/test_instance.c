@@ -2,6 +2,7 @@
 #include "messages/instance.h"
 
 #include "base/xalloc.h"
+#include "messages/layout.h"
 #include "tests/support/test.h"
 
 TEST(instances_are_read_as_they_were_written)
@@ -126,4 +127,24 @@ TEST(names_are_printable_and_without_slashes)
         assert_false(instance_is_name(others[i]));
     }
     assert_false(instance_is_name(NULL));
+}
+
+/* tests/python/test_instance_value.py has the same cases. */
+TEST(an_address_with_a_host_and_a_port_is_repeated_for_the_grpc_resolver)
+{
+    static const char *const cases[][2] = {
+        {"10.0.0.7:80", "10.0.0.7:80"}, {"tcp://h-1:5555", "h-1:5555"}, {"http://[::1]:80/a?b", "[::1]:80"},
+        {"ipc:///run/a:1", NULL},       {"http://h/a:1", NULL},         {"tcp://*:5555", NULL},
+        {"http://u:p@h:80", NULL},      {"h:65536", NULL},              {"h:1\n", NULL}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        instance_t instance = {.address = xstrdup(cases[i][0])};
+        instance_t seen;
+        buf_t text = {0};
+        instance_write(&text, &instance);
+        assert_int_equal(layout_find(slice_str("endpoints"))->read(buf_slice(&text), &seen), !cases[i][1]);
+        assert_string_equal(seen.address ? seen.address : "", cases[i][1] ? cases[i][1] : "");
+        instance_deinit(&seen);
+        instance_deinit(&instance);
+        buf_deinit(&text);
+    }
 }

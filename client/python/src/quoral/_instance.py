@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from typing import Any, Dict, List, NamedTuple, Optional, Tuple
 
 STATES = ("ready", "unready", "draining")
@@ -23,12 +24,22 @@ class Value(NamedTuple):
     has_suspect_ms: bool = False  # set explicitly, which selects the rule for suspects even if it equals the default
 
 
+def _host_and_port(address: str) -> Optional[str]:
+    """Returns the address as etcd's gRPC resolver dials it, by the rule of messages/instance.c, or None."""
+    text = re.split("[/?#]", address.split("://", 1)[-1])[0]
+    match = re.fullmatch(r"[][a-zA-Z0-9._:%-]+:([0-9]{1,5})", text)
+    return text if match and len(text) <= 261 and 1 <= int(match.group(1)) <= 65535 else None
+
+
 def write(value: Value, follows: Tuple[List[str], List[str]] = ([], [])) -> bytes:
     """Encodes a value as JSON. `follows` holds the followed prefixes and the followed single keys."""
     members: Dict[str, Any] = {"address": value.address, "metadata": value.metadata, "weight": value.weight,
                                "state": value.state}
     if value.has_suspect_ms:
         members["suspect_ms"] = value.suspect_ms
+    dialed = _host_and_port(value.address)
+    if dialed:
+        members["Addr"] = dialed
     members.update((name, keys) for name, keys in zip(("follows", "follows_keys"), follows) if keys)
     return json.dumps(members, separators=(",", ":"), ensure_ascii=False).encode()
 
