@@ -35,6 +35,12 @@ class Lifetime(NoMemberTest):
             part.close()
             self.assert_ends(part._engine.thread)
 
+    def test_closing_a_cache_leaves_another_with_equal_contents_running(self):
+        kept, closed = self.client.prefix("a"), self.client.prefix("b")
+        closed.close()
+        self.assert_running(self.client)
+        self.assertEqual([part.key for part in self.client._engine.parts], [kept.key])
+
     def test_a_call_keeps_its_client_going_until_it_has_ended(self):
         client = quoral.Client(self.endpoint)
         thread, future = client._engine.thread, client.begin(quoral.get("k"), 0.1)

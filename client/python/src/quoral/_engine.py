@@ -390,7 +390,7 @@ class Engine:
             part._leave(now)
         deadline = part._turn(now)
         if part._is_leaving and part._is_gone():
-            self.parts.remove(part)
+            self.parts = [other for other in self.parts if other is not part]  # caches are equal if their contents are
             part._forget(now)
         return deadline
 
