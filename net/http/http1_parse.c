@@ -187,3 +187,53 @@ int http1_parse(slice_t input, http1_request_t *request, http_fields_t *fields, 
     request->keep_alive = request->minor ? !seen.close : seen.keep_alive && !seen.close;
     return 0;
 }
+
+/* ---- responses ---- */
+
+/* Checks as much of "HTTP/1.x NNN" as has arrived, so that another protocol is recognized from its first bytes. */
+static bool begins_like_status_line(slice_t input)
+{
+    static const char pattern[] = "HTTP/1.# ###";
+    for (size_t i = 0; i < input.len && pattern[i]; i++) {
+        uint8_t c = input.data[i];
+        if (pattern[i] == '#' ? c < '0' || c > '9' : c != (uint8_t)pattern[i]) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int http1_parse_response(slice_t input, http1_response_t *response, http_fields_t *fields,
+                         size_t *used)
+{
+    enum { STATUS_AT = 9, STATUS_DIGITS = 3, STATUS_END = STATUS_AT + STATUS_DIGITS };
+    http1_request_t framing = {
+        0}; /* the same headers delimit the bodies of requests and responses */
+    seen_headers_t seen = {0};
+    http_fields_clear(fields);
+    slice_t head = slice(input.data,
+                         input.len < LIMIT_HEADER_LIST_BYTES ? input.len : LIMIT_HEADER_LIST_BYTES);
+    slice_t rest = head;
+    slice_t line;
+    uint64_t status = 0;
+    if (!begins_like_status_line(head)) {
+        return 400;
+    }
+    int rc = HTTP1_MORE;
+    if (take_line(&rest, &line)) {
+        bool is_valid = http_length(slice(line.data + STATUS_AT, STATUS_DIGITS), &status) &&
+                        status >= 100 && (line.len == STATUS_END || line.data[STATUS_END] == ' ');
+        rc = is_valid ? parse_fields(&rest, &framing, fields, &seen) : 400;
+    }
+    if (rc != 0) {
+        return rc == HTTP1_MORE && head.len == LIMIT_HEADER_LIST_BYTES ? 431 : rc;
+    }
+    *used = head.len - rest.len;
+    /* RFC 9112 section 6.3: these have no body whatever their headers say, and chunks override a length. */
+    bool is_empty = status < 200 || status == 204 || status == 304;
+    *response = (http1_response_t){.status = (int)status,
+                                   .chunked = framing.chunked && !is_empty,
+                                   .has_length = is_empty || (seen.length && !framing.chunked),
+                                   .body_bytes = is_empty ? 0 : framing.body_bytes};
+    return 0;
+}

@@ -1,4 +1,4 @@
-/* http1_parse: parses the request line and headers of an HTTP/1.x request. Pure and stateless.
+/* http1_parse: parses the first line and headers of an HTTP/1.x request or response. Pure and stateless.
  *
  * To prevent request smuggling (RFC 9112 section 11.2), it rejects whitespace before colons, folded lines, conflicting
  * lengths and unknown transfer codings. */
@@ -23,6 +23,17 @@ enum { HTTP1_MORE = 1 };
  * Any other result is the status to respond with before closing the connection: 400, 431, 501 or 505. */
 int http1_parse(slice_t input, http1_request_t *request, http_fields_t *fields, size_t *used)
     __attribute__((warn_unused_result));
+
+typedef struct {
+    int status;
+    bool chunked;
+    bool has_length; /* a body that has no length and is not chunked ends with the connection */
+    uint64_t body_bytes;
+} http1_response_t;
+
+/* Like http1_parse, for the response to a GET. It returns 431 if the head exceeds the limits. */
+int http1_parse_response(slice_t input, http1_response_t *response, http_fields_t *fields,
+                         size_t *used) __attribute__((warn_unused_result));
 
 /* Returns true if the input starts like a TLS handshake, which can be rejected after one byte. Other protocols get no
  * early response, because a ZeroMQ client would take it for a message. */
