@@ -40,6 +40,11 @@ const flag_def_t service_run_flags[] = {
      "seconds until the instance expires if it stops renewing its registration"},
     {"health", 0, FLAG_STRING, "",
      "shell command for the health check; the instance is ready while it exits with 0"},
+    {"health-http", 0, FLAG_STRING, "",
+     "http or https URL for the health check; the instance is ready while a GET returns a status "
+     "from 200 to 399. Certificates are not verified"},
+    {"health-tcp", 0, FLAG_STRING, "",
+     "HOST:PORT for the health check; the instance is ready while that port accepts connections"},
     {"health-interval", 0, FLAG_DURATION, "1s", "time between health checks"},
     {"health-timeout", 0, FLAG_DURATION, "5s",
      "a health check fails if it takes longer than this; defaults to --health-interval if only "
@@ -67,7 +72,7 @@ typedef struct {
     pid_t program; /* 0: there is none, or not any more */
     int exit_code;
     service_health_t health;
-    bool is_health_wrong; /* and that has been said */
+    char *logged_failure; /* why the health check last failed; NULL while it passes */
     int64_t drain_ms;
     int64_t suspect_ms;
     int end_signal;           /* to be passed on; 0: nobody has said so */
@@ -78,19 +83,23 @@ typedef struct {
 
 /* ---- processes ---- */
 
-/* Said once when checks begin to fail, and once when that is over: until then nobody chooses this instance. One that
- * drains has other reasons for that. */
+/* Logs when checks begin to fail, fail for another reason, or pass again. A draining instance logs nothing, because
+ * clients no longer choose it anyway. */
 static void set_health(runner_t *self, const char *trouble)
 {
     const char *name = quoral_service_instance(self->service);
-    bool is_news = self->is_health_wrong == !trouble && self->state < QUORAL_SERVICE_DRAINING;
+    bool is_same = trouble && self->logged_failure ? strcmp(trouble, self->logged_failure) == 0
+                                                   : !trouble && !self->logged_failure;
+    bool is_news = !is_same && self->state < QUORAL_SERVICE_DRAINING;
     if (is_news && trouble) {
-        fprintf(self->cli->err, "%s is %s: the health command fails (%s)\n", name,
-                self->state == QUORAL_SERVICE_WAITING ? "not registered" : "unready", trouble);
+        fprintf(self->cli->err, "%s is %s: the %s fails (%s)\n", name,
+                self->state == QUORAL_SERVICE_WAITING ? "not registered" : "unready",
+                self->health.name, trouble);
     } else if (is_news) {
-        fprintf(self->cli->err, "%s is ready: the health command succeeds\n", name);
+        fprintf(self->cli->err, "%s is ready: the %s succeeds\n", name, self->health.name);
     }
-    self->is_health_wrong = trouble != NULL;
+    free(self->logged_failure);
+    self->logged_failure = trouble ? xstrdup(trouble) : NULL;
     self->is_healthy = !trouble;
 }
 
@@ -174,7 +183,18 @@ static int make_service(runner_t *self)
 
 /* ---- the loop ---- */
 
-static void on_signal(runner_t *self, int number)
+/* The terminal sends Ctrl-C to its whole foreground process group. The program stays in that group on purpose: outside
+ * it, the program could not read the terminal, and Ctrl-Z or a kill of the group would miss it. */
+static void warn_of_ctrl_c(const runner_t *self, const siginfo_t *info)
+{
+    if (info->si_code == SI_KERNEL && self->program > 0 && getpgid(self->program) == getpgrp()) {
+        fputs("Warning: Ctrl-C also reaches the program, which may exit before it has drained. To "
+              "drain it first, send SIGTERM to quoralctl, or start it as \"setsid PROGRAM\"\n",
+              self->cli->err);
+    }
+}
+
+static void on_signal(runner_t *self, int number, const siginfo_t *info)
 {
     if (number != SIGTERM && number != SIGINT) {
         return;
@@ -184,6 +204,7 @@ static void on_signal(runner_t *self, int number)
         self->is_told = true;
     }
     if (!self->end_signal) {
+        warn_of_ctrl_c(self, info);
         self->end_signal = number;
         quoral_service_drain(self->service, (uint32_t)self->drain_ms);
     }
@@ -214,8 +235,9 @@ static void loop(runner_t *self, const sigset_t *signals, bool has_program)
         wait_ms = self->shards ? service_shards_wait_ms(self->shards, wait_ms) : wait_ms;
         struct timespec wait = {.tv_sec = (time_t)(wait_ms / MS_PER_S),
                                 .tv_nsec = (long)(wait_ms % MS_PER_S * NS_PER_MS)};
-        int number = sigtimedwait(signals, NULL, &wait);
-        on_signal(self, number);
+        siginfo_t info = {0};
+        int number = sigtimedwait(signals, &info, &wait);
+        on_signal(self, number, &info);
         service_follow_read(&self->follow, self->cli, self->service);
         reap(self);
         if (self->shards) {
@@ -267,7 +289,7 @@ static int run_all(runner_t *self, const strings_t *args, const sigset_t *signal
                             strerror(errno));
         }
     }
-    self->is_healthy = !flags_string(&self->cli->flags, "health")[0];
+    self->is_healthy = !self->health.name;
     loop(self, signals, args->n > 0);
     service_health_end(&self->health);
     service_shards_destroy(&self->shards);
@@ -351,6 +373,7 @@ int service_run(cli_t *cli, const strings_t *args)
     code = code == EXIT_DONE ? service_health_init(&self.health, cli) : code;
     code = code == EXIT_DONE ? check_suspicion(cli, self.suspect_ms) : code;
     if (code != EXIT_DONE) {
+        service_health_end(&self.health);
         return code;
     }
     sigset_t signals;
@@ -366,6 +389,8 @@ int service_run(cli_t *cli, const strings_t *args)
         code = run_all(&self, args, &signals);
         service_follow_end(&self.follow);
     }
+    service_health_end(&self.health);
+    free(self.logged_failure);
     service_shards_destroy(&self.shards);
     quoral_client_destroy(&self.client);
     return code;

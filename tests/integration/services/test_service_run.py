@@ -1,15 +1,22 @@
 """`quoralctl service run` when something around it goes wrong: an endpoint is a learner, the runner is killed, a health
 check is slow, the program expects no signal, or the cluster is restored."""
 
+import contextlib
+import http.server
 import os
 import pathlib
 import re
 import shutil
+import socket
+import socketserver
+import ssl
 import sys
+import threading
 
 import pytest
 
-from harness import support
+from harness import resources, support
+from harness.certificates import Authority
 from harness.client import rpc
 from harness.program import python_program
 from harness.support import wait_until
@@ -121,6 +128,127 @@ def test_hanging_health_check_counts_as_failed(world, directory):
     runner.expect(r"^hanging is unready: the health command fails \(timed out after 500ms\)$")
     trouble.unlink()
     runner.expect("is ready: the health command succeeds$")
+
+
+class HealthHandler(http.server.BaseHTTPRequestHandler):
+    """/health redirects to /health/, which does what the server's `mode` says."""
+
+    def do_GET(self):
+        mode = self.server.mode if self.path == "/health/" else 302
+        with contextlib.suppress(OSError):  # the check closes the connection
+            if mode == "hang":
+                self.server.is_hanging = True
+                self.rfile.read()
+                return
+            self.send_response(200 if mode == "endless" else mode)
+            self.send_header("Location", "health/")
+            self.end_headers()
+            while mode == "endless":
+                self.wfile.write(bytes(1000))
+
+    def log_message(self, *arguments):
+        pass
+
+
+def health_server(mode, family=socket.AF_INET, pair=None):
+    class Server(socketserver.ThreadingTCPServer):
+        daemon_threads = True
+        address_family = family
+        is_hanging = False
+
+    server = Server(("::1" if family == socket.AF_INET6 else "127.0.0.1", 0), HealthHandler)
+    server.mode, server.port = mode, server.server_address[1]
+    if pair:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(*pair)
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+    resources.defer(server.server_close)
+    resources.defer(server.shutdown)
+    return server
+
+
+def run_checked(world, name, check, timeout="1h"):
+    return run(world, name, check, "--health-interval=100ms", "--health-timeout=" + timeout, "--drain=0s", *SLEEP)
+
+
+@pytest.mark.smoke
+def test_http_health_check_logs_each_new_reason_and_never_delays_a_signal(world):
+    server = health_server(503)
+    runner = run_checked(world, "web", "--health-http=http://localhost:%d/health" % server.port)
+    runner.expect(r"^web is not registered: the HTTP health check fails \(status 503\)$")
+    server.mode = "endless"
+    runner.expect("^web registered$")
+    for server.mode in 500, 404:
+        runner.expect(r"^web is unready: the HTTP health check fails \(status %d\)$" % server.mode)
+    wait_until("the key is unready", lambda: b'"unready"' in world.keys("/services/run/")[0].value)
+    server.mode = 204
+    runner.expect("^web is ready: the HTTP health check succeeds$")
+    server.mode = "hang"
+    wait_until("a check hangs", lambda: server.is_hanging)
+    runner.process.terminate()
+    assert runner.wait() == 143 and runner.read().count(" fails ") == 3
+
+
+def test_health_checks_over_tcp_tls_and_ipv6(world, directory):
+    family, host = socket.AF_INET6, "[::1]"
+    try:
+        socket.create_server(("::1", 0), family=family).close()
+    except OSError:  # containers often have no IPv6
+        family, host = socket.AF_INET, "127.0.0.1"
+    secure = health_server(200, family, Authority(directory, "ca").issue("unrelated"))
+    with socket.socket(family) as silent:
+        silent.bind((host.strip("[]"), 0))
+        address = "%s:%d" % (host, silent.getsockname()[1])
+        tls = run_checked(world, "tls", "--health-http=https://%s:%d/health" % (host, secure.port))
+        plain = run_checked(world, "plain", "--health-http=https://127.0.0.1:%d" % health_server(200).port, "1s")
+        tcp = run_checked(world, "tcp", "--health-tcp=" + address)
+        tcp.expect(r"^tcp is not registered: the TCP health check fails \(cannot connect: Connection refused\)$")
+        silent.listen(1000)
+        slow = run_checked(world, "slow", "--health-http=http://" + address, "200ms")
+        tcp.expect("^tcp registered$")
+        tls.expect("^tls registered$")
+        slow.expect(r"fails \(timed out after 200ms while waiting for the response\)$")
+        plain.expect(r"fails \(.*TLS handshake\)$")
+    tcp.expect(r"^tcp is unready: .*\(cannot connect: Connection refused\)$")
+
+
+def test_ctrl_c_reaches_the_program_after_the_drain_only_with_setsid(world):
+    """Either way, the program can read the terminal."""
+    script = "trap 'echo interrupted; exit 9' INT; read line; echo \"read $line\"; while :; do sleep 0.05; done"
+    for prefix in [], ["setsid"]:
+        keyboard, terminal = os.openpty()
+        resources.defer(lambda fd=keyboard: os.close(fd))
+        runner = world.run(
+            "setsid", "sh", "-c", 'exec env --default-signal=INT "$@" <"$0" 2>&1', os.ttyname(terminal),
+            world.build.ctl, "service", "run", "--native-endpoints=" + world.members.native, "--name=run", "--addr=a",
+            "--instance=a", "--drain=1h", "--", *prefix, "sh", "-c",
+            script if prefix else script.replace("; exit 9", ""))
+        resources.defer(lambda fd=terminal: os.close(fd))
+        runner.expect("^a registered$")
+        os.write(keyboard, b"text\n")
+        runner.expect("^read text$")
+        os.write(keyboard, b"\x03")
+        runner.expect("^a draining$")
+        if prefix:
+            assert "interrupted" not in runner.read() and "Warning" not in runner.read()
+            world.put("/subscribers/run/proxy", "1000000")  # ends the drain
+            runner.expect("^a gone\ninterrupted$")
+            assert runner.wait() == 9
+        else:
+            wait_until("the program is interrupted", lambda: "interrupted\n" in runner.read())
+            assert "Warning: Ctrl-C also reaches the program" in runner.read()
+            runner.process.kill()
+
+
+def test_a_drain_by_an_operator_is_one_change(world):
+    watcher = world.service("watch", "run", "--announce")
+    wait_until("the watcher is announced", lambda: world.keys("/subscribers/run/"))
+    runner = run(world, "w1", "--drain=1h", *SLEEP, ttl=6)
+    watcher.expect("^added w1 ")
+    world.ctl("service", "drain", "run", "w1")
+    watcher.expect(r"^removed w1 .*\(drained\)$")
+    assert watcher.read().count(" draining ") == 1 and runner.wait() == 143
 
 
 def test_shards_signal_does_not_end_a_program_that_ignores_shards(world, directory):
