@@ -23,7 +23,7 @@ int service_check_name(cli_t *cli, const char *what, const char *name)
                     "%s \"%s\" must be 1 to 255 printable characters without a slash", what, name);
 }
 
-static int fail_with(cli_t *cli, quoral_result_t *result)
+int service_fail_with(cli_t *cli, quoral_result_t *result)
 {
     int code = cli_fail(
         cli, EXIT_ERROR, "%s%s", native_result_text(cli, result),
@@ -42,22 +42,47 @@ static int list_instances(cli_t *cli, quoral_client_t *client, const char *name)
         cli, client, prefix, &(quoral_get_options_t){.prefix = true, .count_only = true});
     free(prefix);
     if (!quoral_result_is_ok(first)) {
-        return fail_with(cli, first);
+        return service_fail_with(cli, first);
     }
     int64_t revision = quoral_result_revision(first);
     quoral_result_destroy(&first);
-    quoral_discovery_t *discovery = quoral_discovery_new(client, name, NULL);
+    service_view_t *view =
+        service_view_new(client, &name, 1, &(service_view_options_t){.warnings = cli->err});
     int64_t timeout_ms = cli_command_timeout_ms(cli);
     int code = EXIT_DONE;
-    if (!quoral_discovery_wait(discovery, revision, timeout_ms > 0 ? (uint32_t)timeout_ms : 0)) {
+    if (!service_view_wait(view, revision, timeout_ms > 0 ? (uint32_t)timeout_ms : 0)) {
         code = cli_fail(cli, EXIT_BAD_CONNECTION, "%s", quoral_error());
     } else {
-        quoral_instances_t *all = quoral_discovery_instances(discovery);
-        service_print_instances(cli, all);
-        quoral_instances_destroy(&all);
+        service_rows_t rows = service_view_rows(view, 0);
+        service_print_instances(cli, &rows);
+        service_rows_deinit(&rows);
     }
-    quoral_discovery_destroy(&discovery);
+    service_view_destroy(&view);
     return code;
+}
+
+static void add_name(strings_t *names, const char *name)
+{
+    if (name[0] && (names->n == 0 || strcmp(names->items[names->n - 1], name) != 0)) {
+        strings_add(names, name);
+    }
+}
+
+static void add_foreign_name(void *names, const layout_mapping_t *mapping,
+                             const layout_names_t *found)
+{
+    (void)mapping;
+    add_name(names, found->service);
+}
+
+/* The order of the services' keys, in which a slash follows each name. */
+static int by_key(const void *a, const void *b)
+{
+    const unsigned char *x = *(const unsigned char *const *)a;
+    const unsigned char *y = *(const unsigned char *const *)b;
+    for (; *x && *x == *y; x++, y++) {
+    }
+    return (*x ? *x : '/') - (*y ? *y : '/');
 }
 
 static int list_services(cli_t *cli, quoral_client_t *client)
@@ -66,7 +91,7 @@ static int list_services(cli_t *cli, quoral_client_t *client)
     quoral_result_t *result =
         native_get(cli, client, root, &(quoral_get_options_t){.prefix = true, .keys_only = true});
     if (!quoral_result_is_ok(result)) {
-        return fail_with(cli, result);
+        return service_fail_with(cli, result);
     }
     strings_t names = {0};
     for (size_t i = 0; i < quoral_result_size(result); i++) {
@@ -75,15 +100,24 @@ static int list_services(cli_t *cli, quoral_client_t *client)
         const uint8_t *slash = rest.len ? memchr(rest.data, '/', rest.len) : NULL;
         char *name =
             xasprintf("%.*s", (int)(slash ? slash - rest.data : 0), (const char *)rest.data);
-        if (name[0] && (names.n == 0 || strcmp(names.items[names.n - 1], name) != 0)) {
-            strings_add(&names, name);
-        }
+        add_name(&names, name);
         free(name);
     }
-    service_print_names(cli, &names);
-    strings_deinit(&names);
     quoral_result_destroy(&result);
-    return EXIT_DONE;
+    int code = service_layout_scan(cli, client, add_foreign_name, &names);
+    if (names.n > 1) {
+        qsort(names.items, names.n, sizeof *names.items, by_key);
+    }
+    strings_t distinct = {0};
+    for (size_t i = 0; i < names.n; i++) {
+        add_name(&distinct, names.items[i]);
+    }
+    if (code == EXIT_DONE) {
+        service_print_names(cli, &distinct);
+    }
+    strings_deinit(&distinct);
+    strings_deinit(&names);
+    return code;
 }
 
 static int run_list(cli_t *cli, const strings_t *args)
@@ -105,15 +139,14 @@ static int run_list(cli_t *cli, const strings_t *args)
 
 /* ---- watch ---- */
 
-static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t event,
-                     const quoral_instance_t *instance)
+static void on_event(void *arg, const service_event_t *event)
 {
-    service_print_event(arg, event, instance, discovery);
+    service_print_event(arg, event);
 }
 
-static void on_stale(void *arg, quoral_discovery_t *discovery, bool stale)
+static void on_stale(void *arg, bool stale, int64_t revision)
 {
-    service_print_freshness(arg, stale, quoral_discovery_revision(discovery));
+    service_print_freshness(arg, stale, revision);
 }
 
 static int run_watch(cli_t *cli, const strings_t *args)
@@ -130,14 +163,16 @@ static int run_watch(cli_t *cli, const strings_t *args)
     quoral_client_t *client = code == EXIT_DONE ? native_connect(cli, NATIVE_TELLS, &code) : NULL;
     code = client ? service_check_format(cli) : code;
     if (client && code == EXIT_DONE) {
-        quoral_discovery_options_t options = {.on_event = on_event,
-                                              .on_stale = on_stale,
-                                              .arg = cli,
-                                              .announce = flags_bool(&cli->flags, "announce")};
-        quoral_discovery_t *discovery = quoral_discovery_new(client, args->items[0], &options);
+        service_view_options_t options = {.on_event = on_event,
+                                          .on_stale = on_stale,
+                                          .arg = cli,
+                                          .announce = flags_bool(&cli->flags, "announce"),
+                                          .warnings = cli->err};
+        const char *name = args->items[0];
+        service_view_t *view = service_view_new(client, &name, 1, &options);
         int number = 0;
         sigwait(&ends, &number);
-        quoral_discovery_destroy(&discovery);
+        service_view_destroy(&view);
     }
     quoral_client_destroy(&client);
     return code;
@@ -173,20 +208,50 @@ static bool is_unchanged_then(quoral_txn_t *txn, quoral_client_t *client, const 
     return quoral_result_is_ok(*result) && quoral_result_succeeded(*result);
 }
 
+typedef struct {
+    const strings_t *args; /* the service and the instance */
+    char *error;
+} foreign_search_t;
+
+static void match_foreign(void *arg, const layout_mapping_t *mapping, const layout_names_t *names)
+{
+    foreign_search_t *search = arg;
+    if (!search->error && strcmp(names->service, search->args->items[0]) == 0 &&
+        strcmp(names->instance, search->args->items[1]) == 0) {
+        search->error = xasprintf("the instance is read-only, because another framework registered "
+                                  "it (layout %s, under %s); stop its program to remove it",
+                                  mapping->layout->name, mapping->prefix);
+    }
+}
+
+/* Reports an instance that has no key under /services/. */
+static int fail_without_key(cli_t *cli, quoral_client_t *client, const strings_t *args)
+{
+    foreign_search_t search = {.args = args};
+    int code = service_layout_scan(cli, client, match_foreign, &search);
+    if (code == EXIT_DONE) {
+        code = cli_fail(cli, EXIT_ERROR, "%s",
+                        search.error ? search.error : "the instance does not exist");
+    }
+    free(search.error);
+    return code;
+}
+
 /* One attempt to change the instance as it is now. True: *code_p is the end of it. */
-static bool change(cli_t *cli, quoral_client_t *client, const char *key, bool drains, int *code_p)
+static bool change(cli_t *cli, quoral_client_t *client, const strings_t *args, const char *key,
+                   bool drains, int *code_p)
 {
     quoral_result_t *found = native_get(cli, client, key, &(quoral_get_options_t){0});
     const quoral_kv_t *kv = quoral_result_kv(found, 0);
     if (!quoral_result_is_ok(found)) {
-        *code_p = fail_with(cli, found);
+        *code_p = service_fail_with(cli, found);
         return true;
     }
     quoral_txn_t *txn = quoral_txn_new();
     buf_t value = {0};
     bool is_over = true;
     if (!kv) {
-        *code_p = cli_fail(cli, EXIT_ERROR, "the instance does not exist");
+        *code_p = fail_without_key(cli, client, args);
     } else if (drains &&
                instance_rewrite(&value, slice(kv->value.data, kv->value.len), INSTANCE_DRAINING)) {
         *code_p = cli_fail(cli, EXIT_ERROR, "the value of %s is not a valid instance record", key);
@@ -201,7 +266,7 @@ static bool change(cli_t *cli, quoral_client_t *client, const char *key, bool dr
         quoral_result_t *done = NULL;
         bool is_done = is_unchanged_then(txn, client, kv, &done);
         is_over = is_done || !quoral_result_is_ok(done); /* otherwise somebody was faster: again */
-        *code_p = is_done || quoral_result_is_ok(done) ? EXIT_DONE : fail_with(cli, done);
+        *code_p = is_done || quoral_result_is_ok(done) ? EXIT_DONE : service_fail_with(cli, done);
         if (*code_p == EXIT_DONE) {
             quoral_result_destroy(&done);
         }
@@ -219,7 +284,7 @@ static int change_instance(cli_t *cli, const strings_t *args, bool drains)
     if (client) {
         char *key = xasprintf("/services/%s/%s", args->items[0], args->items[1]);
         int attempts = 0;
-        while (!change(cli, client, key, drains, &code) && ++attempts < DRAIN_ATTEMPTS) {
+        while (!change(cli, client, args, key, drains, &code) && ++attempts < DRAIN_ATTEMPTS) {
         }
         if (attempts == DRAIN_ATTEMPTS) {
             code = cli_fail(cli, EXIT_ERROR,
@@ -249,8 +314,10 @@ static const command_t command_service_run = {
     .summary = "Runs a program as an instance of a service",
     .text =
         "Starts a program and registers it as an instance of a service, so that clients can\n"
-        "discover its address. The instance is registered once the --health command succeeds (or\n"
-        "immediately, without one), and stays registered while the program runs.\n\n"
+        "discover its address. The instance is registered once its health check succeeds (or\n"
+        "immediately, without one), and stays registered while the program runs. The check is a\n"
+        "shell command (--health), an HTTP request (--health-http) or a connection "
+        "(--health-tcp).\n\n"
         "On SIGTERM or SIGINT, the instance drains first: clients stop choosing it for new work.\n"
         "Then the signal is forwarded to the program. \"service drain\" stops it in the same way.\n"
         "The exit code is the program's. If quoralctl is killed, the program is stopped too.\n\n"
@@ -292,7 +359,8 @@ static const command_t command_service_list = {
     .summary = "Lists all services, or the instances of one service",
     .text =
         "Lists all services, or the instances of one service. Each instance is printed with its\n"
-        "name, address, state, weight and metadata.",
+        "name, address, state, weight and metadata. To include the services of other frameworks,\n"
+        "see \"service layout\".",
     .run = run_list,
 };
 static const command_t command_service_watch = {
@@ -324,11 +392,17 @@ static const command_t command_service_applied = {
 };
 
 static const command_t *const service_commands[] = {
-    &command_service_run,    &command_service_register,
-    &command_service_drain,  &command_service_deregister,
-    &command_service_list,   &command_service_watch,
-    &command_service_shards, &command_service_applied,
-    &command_service_render, NULL,
+    &command_service_run,
+    &command_service_register,
+    &command_service_drain,
+    &command_service_deregister,
+    &command_service_list,
+    &command_service_watch,
+    &command_service_shards,
+    &command_service_applied,
+    &command_service_render,
+    &command_service_layout,
+    NULL,
 };
 
 const command_t command_service = {

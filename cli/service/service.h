@@ -2,26 +2,36 @@
 #pragma once
 
 #include "cli/cli.h"
+#include "cli/service/service_view.h"
 #include "client/quoral.h"
+#include "messages/layout_map.h"
 
 extern const command_t command_service;
 
 /* Checks names of services and instances. 0 or an exit code. */
 int service_check_name(cli_t *cli, const char *what, const char *name)
     __attribute__((warn_unused_result));
+/* Prints the error of a failed request, destroys the result and returns an exit code. */
+int service_fail_with(cli_t *cli, quoral_result_t *result) __attribute__((warn_unused_result));
 /* What is printed, by -w. 0 or an exit code: formats other than simple and json are refused. */
 int service_check_format(cli_t *cli) __attribute__((warn_unused_result));
 /* For commands that print nothing. Before cli_configure: a variable is meant for other commands. */
 void service_warn_of_format(const cli_t *cli);
 void service_print_names(cli_t *cli, const strings_t *names);
-void service_print_instances(cli_t *cli, const quoral_instances_t *all);
-/* What on_event is being told. */
-void service_print_event(cli_t *cli, quoral_event_t event, const quoral_instance_t *instance,
-                         quoral_discovery_t *discovery);
+void service_print_instances(cli_t *cli, const service_rows_t *rows);
+void service_print_event(cli_t *cli, const service_event_t *event);
 void service_print_freshness(cli_t *cli, bool stale, int64_t revision);
 
 /* `service shards`, in cmd_service_shards.c. */
 extern const command_t command_service_shards;
+
+/* `service layout`, in cmd_service_layout.c. */
+extern const command_t command_service_layout;
+typedef void service_layout_visit_t(void *arg, const layout_mapping_t *mapping,
+                                    const layout_names_t *names);
+/* Calls `visit` for each instance of another framework whose key the user may read. Returns 0 or an exit code. */
+int service_layout_scan(cli_t *cli, quoral_client_t *client, service_layout_visit_t *visit,
+                        void *arg) __attribute__((warn_unused_result));
 
 /* `service applied` */
 int service_applied(cli_t *cli, const strings_t *args);

@@ -32,14 +32,13 @@ typedef struct {
     const char *event;  /* "" in a list */
     const char *reason; /* reason for the event, or "" */
     uint64_t time_ms;   /* 0 if unknown */
-    bool is_suspect;
+    const char *layout; /* "" under /services/ */
     bool is_removed;
 } instance_line_t;
 
 static const char *state_of(const instance_line_t *line)
 {
-    return instance_set_state_name(line->is_suspect ? INSTANCE_SET_SUSPECT
-                                                    : (instance_set_state_t)line->instance->state);
+    return instance_set_state_name((instance_set_state_t)line->instance->state);
 }
 
 static void end_line(cli_t *cli)
@@ -87,6 +86,7 @@ static void put_instance(json_writer_t *json, const instance_line_t *line)
         json_write_text(json, instance->metadata[i].name, instance->metadata[i].value);
     }
     json_write_close(json, '}');
+    json_omitempty_text(json, "layout", line->layout);
     json_omitempty_text(json, "reason", line->reason);
     json_omitempty_u64(json, "time_ms", line->time_ms);
     json_write_close(json, '}');
@@ -109,17 +109,17 @@ static void print_line(cli_t *cli, const instance_line_t *line)
     end_line(cli);
 }
 
-void service_print_instances(cli_t *cli, const quoral_instances_t *all)
+void service_print_instances(cli_t *cli, const service_rows_t *rows)
 {
     json_writer_t *json = is_json(cli) ? json_line_begin(cli->out) : NULL;
     if (json) {
         json_write_open(json, NULL, '[');
     }
-    for (size_t i = 0; i < quoral_instances_size(all); i++) {
-        instance_line_t line = {.instance = quoral_instances_at(all, i),
+    for (size_t i = 0; i < rows->n; i++) {
+        instance_line_t line = {.instance = &rows->items[i].instance,
                                 .event = "",
                                 .reason = "",
-                                .is_suspect = quoral_instances_is_suspect(all, i)};
+                                .layout = rows->items[i].layout};
         if (json) {
             put_instance(json, &line);
         } else {
@@ -132,17 +132,15 @@ void service_print_instances(cli_t *cli, const quoral_instances_t *all)
     }
 }
 
-void service_print_event(cli_t *cli, quoral_event_t event, const quoral_instance_t *instance,
-                         quoral_discovery_t *discovery)
+void service_print_event(cli_t *cli, const service_event_t *event)
 {
     static const char *const names[] = {"added", "changed", "removed"};
-    instance_line_t line = {.instance = instance,
-                            .event = names[event],
-                            .reason = instance_set_reason_name(
-                                (instance_set_reason_t)quoral_discovery_reason(discovery)),
-                            .time_ms = quoral_discovery_time_ms(discovery),
-                            .is_suspect = quoral_discovery_is_suspect(discovery),
-                            .is_removed = event == QUORAL_REMOVED};
+    instance_line_t line = {.instance = &event->row.instance,
+                            .event = names[event->event],
+                            .reason = instance_set_reason_name(event->reason),
+                            .time_ms = event->time_ms,
+                            .layout = event->row.layout,
+                            .is_removed = event->event == INSTANCE_SET_REMOVED};
     if (is_json(cli)) {
         json_writer_t *json = json_line_begin(cli->out);
         put_instance(json, &line);

@@ -14,7 +14,6 @@
 #include "cli/service/render/template.h"
 #include "cli/service/service.h"
 #include "cli/service/supervisor.h"
-#include "messages/instance_set.h"
 #include "messages/limits.h"
 
 enum {
@@ -26,23 +25,15 @@ enum {
     WARNING_LINES_MAX = 10, /* most warnings printed at a time */
 };
 
-typedef struct renderer renderer_t;
-
 typedef struct {
-    renderer_t *renderer;
-    quoral_discovery_t *discovery;
-    bool has_events; /* used only on the client's thread */
-    atomic_bool is_known;
-} rendered_service_t;
-
-struct renderer {
     cli_t *cli;
     supervisor_t supervisor;
     template_t *template;
     atomic_file_t target;
     bool prints; /* write to standard output instead of the file */
     quoral_client_t *client;
-    rendered_service_t services[LIMIT_TEMPLATE_SERVICES];
+    service_view_t *view;
+    const char *services[LIMIT_TEMPLATE_SERVICES];
     size_t services_n;
     char *const *command; /* NULL-terminated; may be empty */
     int64_t pause_ms;     /* minimum time between rounds that change something */
@@ -50,56 +41,33 @@ struct renderer {
     atomic_bool is_changed;
     bool needs_reload;   /* the command has not succeeded since the file changed */
     char *last_warnings; /* the warnings printed last */
-};
+} renderer_t;
 
-/* ---- discovery callbacks, on the client's thread ---- */
-
-static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t event,
-                     const quoral_instance_t *instance)
+/* Runs on the client's thread. */
+static void on_update(void *arg)
 {
-    (void)discovery;
-    (void)event;
-    (void)instance;
-    rendered_service_t *self = arg;
-    self->has_events = true;
-    self->renderer->is_changed = true;
+    renderer_t *self = arg;
+    self->is_changed = true;
     supervisor_wake();
-}
-
-static void on_revision(void *arg, quoral_discovery_t *discovery, int64_t revision)
-{
-    (void)discovery;
-    (void)revision;
-    rendered_service_t *self = arg;
-    if (self->has_events || !self->is_known) {
-        self->has_events = false;
-        self->is_known = true;
-        self->renderer->is_changed = true;
-        supervisor_wake();
-    }
 }
 
 /* ---- rendering ---- */
 
 /* A snapshot of each service's instances. Its revisions are announced once older instances are no longer in use. */
 typedef struct {
-    quoral_instances_t *lists[LIMIT_TEMPLATE_SERVICES];
+    service_rows_t lists[LIMIT_TEMPLATE_SERVICES];
     template_instances_t items[LIMIT_TEMPLATE_SERVICES];
 } render_view_t;
 
 static void take_view(const renderer_t *self, render_view_t *view)
 {
     for (size_t i = 0; i < self->services_n; i++) {
-        quoral_instances_t *list = quoral_discovery_instances(self->services[i].discovery);
-        size_t n = quoral_instances_size(list);
+        view->lists[i] = service_view_rows(self->view, i);
+        size_t n = view->lists[i].n;
         quoral_instance_t *items = xcalloc(n + 1, sizeof *items);
         for (size_t k = 0; k < n; k++) {
-            items[k] = *quoral_instances_at(list, k);
-            if (quoral_instances_is_suspect(list, k)) {
-                items[k].state = (quoral_instance_state_t)INSTANCE_SET_SUSPECT;
-            }
+            items[k] = view->lists[i].items[k].instance;
         }
-        view->lists[i] = list;
         view->items[i] = (template_instances_t){items, n};
     }
 }
@@ -108,7 +76,7 @@ static void drop_view(const renderer_t *self, render_view_t *view)
 {
     for (size_t i = 0; i < self->services_n; i++) {
         free((void *)(uintptr_t)view->items[i].items);
-        quoral_instances_destroy(&view->lists[i]);
+        service_rows_deinit(&view->lists[i]);
     }
 }
 
@@ -227,8 +195,7 @@ static int run_round(renderer_t *self, bool *did_p)
     bool announces =
         rc == 0 && self->supervisor.stop_signals == 0 && !flags_bool(&self->cli->flags, "once");
     for (size_t i = 0; i < self->services_n && announces; i++) {
-        quoral_discovery_announce(self->services[i].discovery,
-                                  quoral_instances_revision(view.lists[i]));
+        service_view_announce(self->view, i, view.lists[i].revision);
     }
     buf_deinit(&text);
     drop_view(self, &view);
@@ -237,26 +204,11 @@ static int run_round(renderer_t *self, bool *did_p)
 
 /* ---- main loop ---- */
 
-static bool knows_all(const renderer_t *self)
-{
-    for (size_t i = 0; i < self->services_n; i++) {
-        if (!self->services[i].is_known) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static void discover(renderer_t *self)
 {
-    while (template_service(self->template, self->services_n)) {
-        rendered_service_t *service = &self->services[self->services_n];
-        const char *name = template_service(self->template, self->services_n++);
-        service->renderer = self;
-        quoral_discovery_options_t options = {
-            .on_event = on_event, .on_revision = on_revision, .arg = service};
-        service->discovery = quoral_discovery_new(self->client, name, &options);
-    }
+    service_view_options_t options = {
+        .on_update = on_update, .arg = self, .warnings = self->cli->err};
+    self->view = service_view_new(self->client, self->services, self->services_n, &options);
 }
 
 /* Runs rounds until interrupted. A failed round is retried after the next change, or with backoff. */
@@ -266,12 +218,13 @@ static int serve(renderer_t *self)
     int64_t retry_ms = INT64_MAX;
     int64_t delay_ms = RETRY_MS;
     self->needs_reload = true; /* the program may have loaded an older file */
+    discover(self);
     for (size_t i = 0; i < self->services_n; i++) {
-        quoral_discovery_announce(self->services[i].discovery, 0);
+        service_view_announce(self->view, i, 0);
     }
     while (self->supervisor.stop_signals == 0) {
         int64_t now_ms = cli_now_ms();
-        int64_t due_ms = !knows_all(self)                          ? INT64_MAX
+        int64_t due_ms = !service_view_is_loaded(self->view)       ? INT64_MAX
                          : self->is_changed || retry_ms <= next_ms ? next_ms
                                                                    : retry_ms;
         if (now_ms < due_ms) {
@@ -289,9 +242,9 @@ static int serve(renderer_t *self)
     return EXIT_DONE;
 }
 
-/* Waits for a service's instances, and returns 0 or an exit code. It makes a read first, because a failed request
- * reports the reason and a discovery does not. */
-static int wait_for(renderer_t *self, const rendered_service_t *service, const char *name)
+/* Reads a service's keys to learn the current revision, and returns 0 or an exit code. A failed request reports the
+ * reason, which a discovery does not. */
+static int read_revision(renderer_t *self, const char *name, int64_t *revision_p)
 {
     char *prefix = xasprintf("/services/%s/", name);
     quoral_result_t *first =
@@ -301,10 +254,8 @@ static int wait_for(renderer_t *self, const rendered_service_t *service, const c
     int code = EXIT_DONE;
     if (!quoral_result_is_ok(first)) {
         code = cli_fail(self->cli, EXIT_ERROR, "%s", native_result_text(self->cli, first));
-    } else if (!quoral_discovery_wait(service->discovery, quoral_result_revision(first),
-                                      (uint32_t)cli_command_timeout_ms(self->cli))) {
-        code = cli_fail(self->cli, EXIT_BAD_CONNECTION, "%s", quoral_error());
     }
+    *revision_p = quoral_result_revision(first);
     quoral_result_destroy(&first);
     return code;
 }
@@ -312,8 +263,16 @@ static int wait_for(renderer_t *self, const rendered_service_t *service, const c
 static int serve_once(renderer_t *self)
 {
     int code = EXIT_DONE;
+    int64_t revision = 0;
     for (size_t i = 0; i < self->services_n && code == EXIT_DONE; i++) {
-        code = wait_for(self, &self->services[i], template_service(self->template, i));
+        code = read_revision(self, self->services[i], &revision);
+    }
+    if (code == EXIT_DONE) {
+        discover(self);
+    }
+    if (code == EXIT_DONE &&
+        !service_view_wait(self->view, revision, (uint32_t)cli_command_timeout_ms(self->cli))) {
+        code = cli_fail(self->cli, EXIT_BAD_CONNECTION, "%s", quoral_error());
     }
     bool did = false;
     return code != EXIT_DONE ? code : run_round(self, &did) == 0 ? EXIT_DONE : EXIT_ERROR;
@@ -356,6 +315,10 @@ static int read_template(renderer_t *self, const char *path)
         self->template = template_parse(buf_slice(&content), &error);
     }
     buf_deinit(&content);
+    while (self->template && template_service(self->template, self->services_n)) {
+        self->services[self->services_n] = template_service(self->template, self->services_n);
+        self->services_n++;
+    }
     int code = error ? cli_fail(self->cli, EXIT_BAD_ARGS, "%s: %s", path, error) : EXIT_DONE;
     free(error);
     return code;
@@ -403,13 +366,10 @@ static int run_render(cli_t *cli, const strings_t *args)
         supervisor_init(&self->supervisor, cli->env);
         self->client = native_connect(cli, is_once ? NATIVE_QUIET : NATIVE_TELLS, &code);
         if (self->client) {
-            discover(self);
             code = is_once ? serve_once(self) : serve(self);
         }
     }
-    for (size_t i = 0; i < self->services_n; i++) {
-        quoral_discovery_destroy(&self->services[i].discovery);
-    }
+    service_view_destroy(&self->view);
     quoral_client_destroy(&self->client);
     template_destroy(&self->template);
     atomic_file_deinit(&self->target);

@@ -11,11 +11,16 @@
 #include "client/native/client_cache_changes.h"
 #include "client/native/client_session.h"
 #include "messages/instance_set.h"
+#include "messages/layout_map.h"
 
 typedef struct client_instances client_instances_t;
 
 /* `prefix` is "/services/NAME/". */
 client_instances_t *client_instances_new(slice_t prefix);
+/* For quoralctl: tracks the named services in a cache of a mapped prefix, with one instance set for each of their
+ * folders (messages/layout_map.h). The names must outlive the result. */
+client_instances_t *client_instances_new_with_layout(const layout_mapping_t *mapping,
+                                                     const char *const *services, size_t n);
 void client_instances_destroy(client_instances_t **self_p, client_session_t *session,
                               uint64_t now_us);
 
@@ -28,7 +33,15 @@ void client_instances_step(client_instances_t *self, client_session_t *session, 
                            uint64_t now_us);
 uint64_t client_instances_deadline(const client_instances_t *self, bool is_stale, uint64_t now_us);
 
-/* Returns the instance set with its pending changes. It belongs to `self`. */
+typedef struct {
+    char *key;      /* ends with a slash */
+    size_t service; /* index of its service's name */
+    instance_set_t *set;
+} client_folder_t;
+
+/* Returns folder `i`, or NULL if there is none. It is valid until the next change or step. */
+const client_folder_t *client_instances_folder(const client_instances_t *self, size_t i);
+/* Returns the instance set of /services/NAME/ with its pending changes. It belongs to `self`. */
 instance_set_t *client_instances_set(client_instances_t *self);
 int64_t client_instances_revision(const client_instances_t *self);
 /* Returns true once the recent removals have been fetched, or the member cannot provide them. */

@@ -99,3 +99,33 @@ TEST(what_comes_late_does_not_turn_time_back)
     assert_int_equal(after(rig, 2 * S_US - 1000, false), 1);
     assert_int_equal(after(rig, 1000, false), 0);
 }
+
+TEST(each_folder_of_a_tracked_service_has_its_own_suspects)
+{
+    static const char *const keys[] = {"p/a.b/1", "p/a.b/2", "p/a.b/3", "p/a/b/1", "p/c/1"};
+    static const char *const services[] = {"x", "a.b"};
+    rig_t *rig = *state;
+    char prefix[] = "p/";
+    client_instances_destroy(&rig->set, rig->session, rig->now_us);
+    rig->set = client_instances_new_with_layout(&(layout_mapping_t){prefix, layout_find(slice_str("go-zero"))},
+                                                services, 2);
+    for (int64_t revision = 7; revision <= 8; revision++) {
+        client_cache_changes_t changes = {.revision = revision, .time_ms = NOON_MS};
+        for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+            *client_cache_changes_add(&changes) =
+                (client_cache_change_t){.deleted = revision == 8,
+                                        .removal = {.cause = REMOVAL_EXPIRED, .ttl_s = 1},
+                                        .item = keymap_item_new(slice_str(keys[i]), slice_str("h:1"))};
+        }
+        client_instances_change(rig->set, &changes, rig->now_us);
+        client_cache_changes_deinit(&changes);
+    }
+    const client_folder_t *first = client_instances_folder(rig->set, 0);
+    assert_string_equal(first->key, "p/a.b/");
+    assert_int_equal(first->service, 1);
+    assert_int_equal(instance_set_suspects(first->set), 3);
+    assert_int_equal(instance_set_size(client_instances_folder(rig->set, 1)->set), 0);
+    assert_null(client_instances_folder(rig->set, 2));
+    client_instances_step(rig->set, rig->session, false, client_instances_deadline(rig->set, false, rig->now_us));
+    assert_int_equal(instance_set_size(first->set), 0);
+}
