@@ -165,6 +165,7 @@ class Engine:
         self.observer: Callable[[], None] = lambda: None  # called when state may have changed; must not block
         self.logged_reason: Optional[str] = None  # the connection failure that was logged last; "" if connected
         self.log_at = self.log_events_at = -math.inf
+        self.pool_threads: List[threading.Thread] = []  # replaced rather than modified, because `stop` reads it
         self.thread = threading.Thread(target=self._run, name="quoral", daemon=True)
         self.thread.start()
         live_engines.add(self)
@@ -327,7 +328,11 @@ class Engine:
         self.wake()
         if not self.is_own_thread():
             with self.lock_released():
+                end = clock() + CLOSE_TIMEOUT
                 self.thread.join(CLOSE_TIMEOUT)
+                for thread in self.pool_threads:  # they may still be failing their requests
+                    if thread is not threading.current_thread():
+                        thread.join(max(0.0, end - clock()))
 
     def abandon(self) -> None:
         """Called when the Client is garbage collected. The thread exits once its objects and calls have finished."""

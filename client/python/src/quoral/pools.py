@@ -17,6 +17,7 @@ from concurrent.futures import Future
 from typing import Any, Callable, Deque, List, Optional, Sequence, Tuple, TypeVar, Union, overload
 
 from . import _checks, _engine, _pool
+from ._binding import check_key
 from ._engine import Engine, Pending, call_back, clock, logger
 from ._filter import Filter
 from ._fleet import Event
@@ -64,6 +65,8 @@ class Pool(Closing):
         self._failure = ""  # the exception that ended the pool's thread
         self._is_over = False  # the pool's thread takes no more requests
         self._has_stopped = False  # it has also delivered all results
+        if keys:  # libzmq accepts any 40 characters, and would then fail every handshake
+            check_key("server_key", keys.server.decode())
         engine.check_open()
         self._sockets = PoolSockets(self._core, keys)
         self._thread = threading.Thread(target=self._run, name="quoral-pool", daemon=True)
@@ -72,6 +75,7 @@ class Pool(Closing):
     # ---- called on the client's thread ----
 
     def _begin(self, now: float) -> None:
+        self._engine.pool_threads = [one for one in (*self._engine.pool_threads, self._thread) if one.is_alive()]
         self._engine.admit(self._discovery, now)
 
     def _on_event(self, event: Event) -> None:
@@ -229,7 +233,7 @@ class Pool(Closing):
         request = self._start(body, timeout, idempotent, done.put)
         try:
             with self._engine.lock_released():
-                done.get()
+                wait_for(done)
         except BaseException:
             self._cancel(request)  # interrupted, as by Ctrl-C
             raise
@@ -276,6 +280,16 @@ class PendingReply(Pending[T]):
         if timeout is None and not self.done():
             self._pool._check_wait()
         super()._wait(timeout)
+
+
+def wait_for(done: queue.SimpleQueue[Request]) -> None:
+    """Waits in slices, because Python misses a signal that arrives just before the thread blocks."""
+    while True:
+        try:
+            done.get(timeout=_engine.TURN_MAX)
+            return
+        except queue.Empty:
+            pass
 
 
 def is_multipart(body: object) -> bool:
