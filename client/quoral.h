@@ -32,3 +32,4 @@
 #include "quoral/service.h"
 #include "quoral/shards.h"
 #include "quoral/discovery.h"
+#include "quoral/pool.h"

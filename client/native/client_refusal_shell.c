@@ -63,7 +63,7 @@ void client_refusal_keep(client_missing_t kind)
 
 quoral_result_t *client_refused_call(client_missing_t kind)
 {
-    static const char *const names[] = {"client", "cache"};
+    static const char *const names[] = {"client", "cache", "pool"};
     const char *why = missing[kind];
     char text[REASON_BYTES + 64];
     snprintf(text, sizeof text, "quoral: the %s is NULL%s%s", names[kind], why[0] ? ": " : "", why);

@@ -16,7 +16,12 @@ bool client_read_options(const void *given, void *known, size_t known_size, cons
 void client_clear_error(void);
 
 /* Objects whose creation error is saved separately, so that later calls with the NULL object can report it. */
-typedef enum { CLIENT_MISSING_CLIENT, CLIENT_MISSING_CACHE, CLIENT_MISSING_KINDS } client_missing_t;
+typedef enum {
+    CLIENT_MISSING_CLIENT,
+    CLIENT_MISSING_CACHE,
+    CLIENT_MISSING_POOL,
+    CLIENT_MISSING_KINDS
+} client_missing_t;
 /* Saves the current error message, which may be empty, as the creation error of `kind`. */
 void client_refusal_keep(client_missing_t kind);
 /* Returns the failed result for a call whose object of this kind is NULL. */

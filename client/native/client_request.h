@@ -44,6 +44,10 @@ typedef struct {
 /* A result from an answer; one that cannot be read gives QUORAL_INTERNAL. Keeps the body's owner, or copies it. */
 quoral_result_t *client_result_new(client_answer_t kind, const client_body_t *body);
 quoral_result_t *client_result_failed(quoral_code_t code, slice_t text, bool may_have_happened);
+/* Returns the result for a worker's reply of at least one frame. It takes the owner of `memory`, in which the frames
+ * lie, or copies them if there is none. */
+quoral_result_t *client_result_of_frames(const slice_t *frames, size_t frames_n,
+                                         const client_body_t *memory);
 /* For an argument that cannot be used. */
 quoral_result_t *client_result_refused(const char *text);
 /* An ok result for key-values of a cache. */

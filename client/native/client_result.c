@@ -26,7 +26,8 @@ struct quoral_result {
     quoral_result_t **responses;
     size_t responses_n;
     size_t responses_capacity;
-    uint8_t own[]; /* a text, or a body without an owner */
+    size_t frames_n; /* of a worker's reply; `own` then starts with the frames */
+    _Alignas(quoral_bytes_t) uint8_t own[]; /* a text, or a body without an owner */
 };
 
 static quoral_result_t *new_result(size_t own)
@@ -228,6 +229,40 @@ quoral_result_t *client_result_failed(quoral_code_t code, slice_t text, bool may
 quoral_result_t *client_result_refused(const char *text)
 {
     return client_result_failed(QUORAL_INVALID_ARGUMENT, slice_str(text), false);
+}
+
+/* ---- of pools ---- */
+
+quoral_result_t *client_result_of_frames(const slice_t *frames, size_t frames_n,
+                                         const client_body_t *memory)
+{
+    size_t size = frames_n * sizeof(quoral_bytes_t);
+    for (size_t i = 0; i < frames_n && !memory->owner; i++) {
+        size += frames[i].len;
+    }
+    quoral_result_t *self = new_result(size);
+    quoral_bytes_t *kept = (void *)self->own;
+    uint8_t *copy = self->own + frames_n * sizeof *kept;
+    for (size_t i = 0; i < frames_n; i++) {
+        kept[i] = (quoral_bytes_t){frames[i].data, frames[i].len};
+        if (!memory->owner) {
+            kept[i].data = frames[i].len > 0 ? memcpy(copy, frames[i].data, frames[i].len) : copy;
+            copy += frames[i].len;
+        }
+    }
+    self->frames_n = frames_n;
+    self->body = *memory;
+    self->body.content = slice_of(kept[0]);
+    return self;
+}
+
+const quoral_bytes_t *quoral_result_frames(const quoral_result_t *self, size_t *frames_n)
+{
+    size_t n = self ? self->frames_n : 0;
+    if (frames_n) {
+        *frames_n = n;
+    }
+    return n > 0 ? (const void *)self->own : NULL;
 }
 
 /* ---- of caches ---- */

@@ -72,6 +72,8 @@ uint64_t client_now_us(void);
 /* A number that others do not have. */
 uint64_t client_random(void);
 bool client_is_own_thread(const quoral_client_t *self);
+/* Returns NULL if all three CURVE keys are NULL or all are valid, or else a message that the caller frees. */
+char *client_check_keys(const char *server_key, const char *public_key, const char *secret_key);
 /* Whether this is the thread of any client. */
 bool client_is_any_thread(void);
 /* Makes an event descriptor readable, and not any more. */

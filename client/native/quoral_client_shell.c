@@ -302,10 +302,9 @@ static void *run(void *arg)
 
 /* ---- its life ---- */
 
-/* NULL: they can be used. */
-static char *check_keys(const quoral_client_options_t *options)
+char *client_check_keys(const char *server_key, const char *public_key, const char *secret_key)
 {
-    const char *keys[] = {options->server_key, options->public_key, options->secret_key};
+    const char *keys[] = {server_key, public_key, secret_key};
     size_t given = 0;
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
         uint8_t decoded[32];
@@ -322,8 +321,8 @@ static char *check_keys(const quoral_client_options_t *options)
     }
     /* With another public key nobody would get through, and nobody would know why. */
     char derived[KEY_CHARACTERS + 1] = "";
-    bool is_pair = !given || (zmq_curve_public(derived, options->secret_key) == 0 &&
-                              strcmp(derived, options->public_key) == 0);
+    bool is_pair =
+        !given || (zmq_curve_public(derived, secret_key) == 0 && strcmp(derived, public_key) == 0);
     return is_pair ? NULL : xstrdup("the CURVE public key does not belong to the secret key");
 }
 
@@ -394,7 +393,7 @@ static quoral_client_t *refuse(char **error_p, char *error)
 
 static quoral_client_t *new_client(const quoral_client_options_t *options, char **error_p)
 {
-    char *error = check_keys(options);
+    char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
     if (error) {
         return refuse(error_p, error);
     }

@@ -25,8 +25,12 @@ target_include_directories(client_load PRIVATE ${PROJECT_SOURCE_DIR})
 add_executable(applied_load applied_load.c)
 target_link_libraries(applied_load PRIVATE quoral)
 
+# Workers and callers that compare a pool with a bare DEALER, for timing_pool.py.
+add_executable(pool_load pool_load.c)
+target_link_libraries(pool_load PRIVATE quoral PkgConfig::ZMQ)
+
 # The load generator for TLS handshakes and idle connections.
 add_executable(tls_load tls_load.c)
 target_link_libraries(tls_load PRIVATE tls_shell)
 
-ci_program(load native_load client_load tls_load)
+ci_program(load native_load client_load pool_load tls_load)

@@ -46,3 +46,9 @@ foreach(name service_holder service_worker service_client service_follower shard
     target_compile_definitions(${name} PRIVATE _GNU_SOURCE)
     target_compile_options(${name} PRIVATE -Wall -Wextra -Werror)
 endforeach()
+# For test_pool.py.
+foreach(name pool_caller pool_worker)
+    add_executable(${name} programs/${name}.c)
+    target_link_libraries(${name} PRIVATE quoral PkgConfig::ZMQ Threads::Threads)
+    target_compile_options(${name} PRIVATE -Wall -Wextra -Werror)
+endforeach()

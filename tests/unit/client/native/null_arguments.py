@@ -21,7 +21,7 @@ OPTIONS = {
     "quoral_reply_t": {"queue": "some_quoral_queue_new()"},
 }
 # Optional structures that start with their size.
-SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t")
+SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t", "quoral_pool_options_t")
 DECLARATION = re.compile(r"(?:^/\*(?P<comment>(?:(?!\*/).)*)\*/\n)?^QUORAL_API\s+(?:QUORAL_MUST_USE\s+)?"
                          r"(?P<type>[^()]*?)\b(?P<name>\w+)\((?P<parameters>[^;]*)\);", re.S | re.M)
 OF_NULL = re.compile(r"Returns (-?\w+) if (?:`self`|a required argument) is NULL")
@@ -86,7 +86,9 @@ class Values:
         self.known = {name: first for first, name in re.findall(r"typedef enum \{\s*(\w+)[^}]*\} (\w+);", code)}
         self.known |= {name: "1" for name in ("bool", "size_t", "uint32_t", "int64_t", "uint64_t")}
         self.known |= {"quoral_bytes_t": 'quoral_str("x")', "const char *": '"x"', "char **": "&(char *){NULL}",
-                       "const void *": '"x"', "void **": "&(void *){NULL}"}
+                       "const void *": '"x"', "void **": "&(void *){NULL}", "void *": "NULL", "unsigned": "0",
+                       "const quoral_bytes_t *": '&(quoral_bytes_t){"x", 1}', "size_t *": "&(size_t){0}",
+                       "const quoral_result_t *": 'quoral_get(NULL, quoral_str("x"), NULL)'}
 
     def of(self, kind: str) -> str:
         """Returns a C expression for a valid argument of this type."""
@@ -127,7 +129,9 @@ def expected(function: Function, kind: str) -> str:
         return "NOTHING("
     if kind == "const char *" and function.name == "quoral_client_new_with_credentials":
         return "ANYTHING("  # the directory is optional
-    if kind == "char **" or pointed(kind) in SIZED or (kind.endswith("_options_t *") and pointed(kind) not in OPTIONS):
+    if kind in ("char **", "void *"):
+        return "ANYTHING("
+    if pointed(kind) in SIZED or (kind.endswith("_options_t *") and pointed(kind) not in OPTIONS):
         return "ANYTHING("
     if function.of_null:
         return f"THIS({function.of_null}, "

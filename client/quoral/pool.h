@@ -1,0 +1,82 @@
+/* quoral/pool.h: requests to the workers of a service.
+ *
+ * See docs/concepts/pools.md for the choice of workers, retries, draining and the wire format. */
+#pragma once
+
+#include "discovery.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* Connections to the instances of one service, which are ZeroMQ REP or ROUTER sockets. Several threads may share a
+ * pool. They send and receive during their calls, and a thread of the pool takes over between calls. */
+typedef struct quoral_pool quoral_pool_t;
+
+/* Options of quoral_pool_new. Later versions may append fields. */
+typedef struct {
+    size_t size;                   /* set to sizeof(quoral_pool_options_t) */
+    const quoral_filter_t *filter; /* NULL uses all instances */
+    /* The workers' public key and the caller's key pair, each 40 characters of Z85. Set all three to use CURVE, or
+     * none. The client's keys for the cluster are not used for workers. */
+    const char *server_key;
+    const char *public_key;
+    const char *secret_key;
+    uint32_t in_flight; /* unanswered requests per worker, at most 400; 0 means 16 */
+    /* A worker that is silent for this long after a heartbeat counts as lost. Each frame of a request or reply must be
+     * transferred within this time. From 100 to 3,600,000; 0 means 3000. */
+    uint32_t heartbeat_timeout_ms;
+    /* Do not register under /subscribers/<name>/. Draining workers then do not wait for this pool. */
+    bool unannounced;
+} quoral_pool_options_t;
+
+/* The flag for a request that is safe to execute more than once. If its worker is lost, it is sent to another. */
+enum { QUORAL_IDEMPOTENT = 1 };
+
+/* Creates a pool for the service `name` and returns without waiting. You can send at once: requests wait until a worker
+ * is connected. `options` may be NULL. Returns NULL if an argument is invalid. */
+QUORAL_API QUORAL_MUST_USE quoral_pool_t *quoral_pool_new(quoral_client_t *client, const char *name,
+                                                          const quoral_pool_options_t *options);
+
+/* Closes the connections without waiting for workers, frees the pool and sets *self_p to NULL. Unfinished requests and
+ * results that were not received are discarded. Workers may still execute those requests. */
+QUORAL_API void quoral_pool_destroy(quoral_pool_t **self_p);
+
+/* Sends a request of one or more frames and waits for the reply. A `timeout_ms` of 0 uses the client's timeout. `flags`
+ * is 0 or QUORAL_IDEMPOTENT. In a callback, it fails with QUORAL_FAILED_PRECONDITION.
+ *
+ * The caller destroys the result. quoral_result_body returns the first frame of the reply, and quoral_result_frames
+ * returns all. After a failure, quoral_result_may_have_happened is false only if no worker can have received the
+ * request. */
+QUORAL_API QUORAL_MUST_USE quoral_result_t *
+quoral_pool_request(quoral_pool_t *self, const quoral_bytes_t *frames, size_t frames_n,
+                    uint32_t timeout_ms, unsigned flags);
+
+/* Like quoral_pool_request, but returns without waiting. After QUORAL_OK, quoral_pool_receive delivers exactly one
+ * result with this `tag`. Any other code means that nothing was sent and no result follows; quoral_error gives the
+ * reason. The code is QUORAL_RESOURCE_EXHAUSTED if the pool holds 10,000 requests and results, or 64 MiB of them.
+ * Returns QUORAL_INVALID_ARGUMENT if a required argument is NULL. */
+QUORAL_API QUORAL_MUST_USE quoral_code_t quoral_pool_send(quoral_pool_t *self,
+                                                          const quoral_bytes_t *frames,
+                                                          size_t frames_n, uint32_t timeout_ms,
+                                                          unsigned flags, void *tag);
+
+/* Takes the next result of quoral_pool_send, in the order of completion, and waits up to `timeout_ms` for one. It does
+ * not wait if `timeout_ms` is 0 or if it is called from a callback. Unless `tag_p` is NULL, *tag_p receives the
+ * request's tag. The caller destroys the result. Returns NULL if there is none. */
+QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_pool_receive(quoral_pool_t *self,
+                                                                uint32_t timeout_ms, void **tag_p);
+
+/* Returns a file descriptor for zmq_poll, zpoller, poll or epoll. It is readable while the pool has results, and
+ * sometimes briefly without one. When it is readable, call quoral_pool_receive with a timeout of 0 until that returns
+ * NULL. Do not read from the descriptor or close it. Returns -1 if `self` is NULL. */
+QUORAL_API int quoral_pool_fd(quoral_pool_t *self);
+
+/* Returns the frames of a worker's reply, and sets *frames_n to their number. They belong to the result. For a failure
+ * or any other kind of result, it returns NULL and sets *frames_n to 0. */
+QUORAL_API const quoral_bytes_t *quoral_result_frames(const quoral_result_t *self,
+                                                      size_t *frames_n);
+
+#ifdef __cplusplus
+}
+#endif
