@@ -1,28 +1,21 @@
-"""Sends each line of standard input to a randomly chosen worker of the service "capitals" (worker.py).
+"""Sends each line of standard input to a worker of the service "capitals" (worker.py).
 
     python3 ask.py tcp://127.0.0.1:2381
 """
 
-from __future__ import annotations
-
 import sys
 
 import quoral
-import zmq
 
 
 def main(endpoints: str) -> None:
-    with quoral.Client(endpoints) as client:
-        workers = client.discover("capitals", announce=True).wait()
+    with quoral.Client(endpoints) as client, client.pool("capitals") as workers:
         for line in sys.stdin:
-            worker = workers.choose()
-            if worker is None:
-                print("no worker is available")
-                continue
-            with zmq.Context.instance().socket(zmq.REQ) as request:
-                request.connect(worker.address)
-                request.send(line.strip().encode())
-                print("%s: %s" % (worker.address, request.recv().decode()), flush=True)
+            try:
+                name, text = workers.request([line.strip()], idempotent=True)
+                print("%s: %s" % (name.decode(), text.decode()), flush=True)
+            except quoral.Error as error:
+                print(error, flush=True)
 
 
 if __name__ == "__main__":

@@ -106,14 +106,14 @@ def test_code_in_the_manual(installed, new_cluster, directory):
 def test_example_workers_drain_without_losing_a_request(installed, new_cluster):
     python, native = installed, new_cluster(zeromq=True, timing=CALM).native
     examples = os.path.join(support.ROOT, "client", "python", "examples")
-    addresses = ["tcp://127.0.0.1:%d" % port for port in support.free_ports(2)]
-    workers = [Program(python, examples + "/worker.py", native, address) for address in addresses]
+    names = ["w1", "w2"]
+    workers = [Program(python, examples + "/worker.py", native, name) for name in names]
     asker, seen = Program(python, examples + "/ask.py", native), set()
 
     def both_have_answered():
         asker.say("hello\n")
-        seen.add(asker.expect("^(.*): HELLO$|^nobody")[1])
-        return seen >= set(addresses)
+        seen.add(asker.expect("^(.*): HELLO$|^quoral: not sent")[1])
+        return seen >= set(names)
 
     def first_has_exited():
         asker.say("still\n")
@@ -124,7 +124,7 @@ def test_example_workers_drain_without_losing_a_request(installed, new_cluster):
     workers[0].signal(signal.SIGTERM)
     support.wait_until("the first worker has drained", first_has_exited, interval=0.002)
     asker.say("who\n")
-    asker.expect("^%s: WHO$" % addresses[1])
+    asker.expect("^w2: WHO$")
     workers[1].signal(signal.SIGTERM)
     assert (workers[0].wait(), workers[1].wait(), asker.end()) == (0, 0, 0)
 
