@@ -32,7 +32,8 @@ TUTORIAL = os.path.join(support.ROOT, "docs", "tutorial.md")
 COMPOSE = "Run a cluster with Docker Compose"
 SERVERS = {r"\./dev run\b.*": 1, r"\./dev cluster": 3}  # command -> number of members
 RUNS_UNTIL_INTERRUPTED = r".* watch .*"
-VARIABLE = r"\b[0-9a-f]{15,16}\b|\d{4}-\d\d-\d\dT[\d:.]+Z"  # IDs and times
+# IDs, times, the addresses of workers, and request numbers.
+VARIABLE = r"\b[0-9a-f]{15,16}\b|\d{4}-\d\d-\d\dT[\d:.]+Z|tcp://[\d.]+:\d+|(?<=resized image )\d+"
 INSTRUCTION = r"(?:`([^`]+)` in |(Ctrl-C) in )?[Tt]erminal (\d)"
 
 
@@ -131,7 +132,10 @@ class Reader:
                 terminal.seen = start
                 for _ in range(members[0]):
                     terminal.expect(line, manual.COMMAND_S)
-        elif command.startswith("/usr/bin/python3 "):
+        elif command.endswith(" worker.py &"):  # a person types the next command long after it has registered
+            assert terminal.status() == 0
+            self.terminals["2"].expect("^added ", manual.COMMAND_S)
+        elif re.fullmatch(r"/usr/bin/python3 \S+", command):
             wait_for_subscriptions(command.split()[1])
         elif not re.fullmatch(RUNS_UNTIL_INTERRUPTED, command):
             assert terminal.status() == 0, "%s failed:\n%s" % (command, terminal.text[-2000:])
@@ -179,6 +183,8 @@ def reader(build):
 @pytest.mark.long
 def test_readme_subscriber_and_workers(reader):
     reader.follow(step for step in steps(README) if step[0] != COMPOSE)
+    reader.run("/usr/bin/python3 caller.py")  # the other worker keeps answering
+    reader.see("b'IMAGE 17'")
 
 
 @sandboxed
