@@ -33,3 +33,5 @@
 #include "quoral/shards.h"
 #include "quoral/discovery.h"
 #include "quoral/pool.h"
+#include "quoral/sockets.h"
+#include "quoral/worker.h"

@@ -11,6 +11,8 @@ enum {
     OPTIONS_BYTES_MAX = 4096, /* a larger `size` must be uninitialised */
 };
 
+static const char *const names[CLIENT_MISSING_KINDS] = {"client", "cache", "pool", "follower",
+                                                        "worker"};
 static _Thread_local char reason[REASON_BYTES];
 static _Thread_local char missing[CLIENT_MISSING_KINDS][REASON_BYTES];
 
@@ -23,10 +25,15 @@ void *client_refuse(const char *format, ...)
     return NULL;
 }
 
+void *client_refuse_missing(client_missing_t kind)
+{
+    const char *why = missing[kind];
+    return client_refuse("the %s is NULL%s%s", names[kind], why[0] ? ": " : "", why);
+}
+
 void *client_refuse_no_client(void)
 {
-    const char *why = missing[CLIENT_MISSING_CLIENT];
-    return client_refuse("the client is NULL%s%s", why[0] ? ": " : "", why);
+    return client_refuse_missing(CLIENT_MISSING_CLIENT);
 }
 
 bool client_read_options(const void *given, void *known, size_t known_size, const char *type)
@@ -63,7 +70,6 @@ void client_refusal_keep(client_missing_t kind)
 
 quoral_result_t *client_refused_call(client_missing_t kind)
 {
-    static const char *const names[] = {"client", "cache", "pool"};
     const char *why = missing[kind];
     char text[REASON_BYTES + 64];
     snprintf(text, sizeof text, "quoral: the %s is NULL%s%s", names[kind], why[0] ? ": " : "", why);

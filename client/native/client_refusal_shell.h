@@ -20,9 +20,13 @@ typedef enum {
     CLIENT_MISSING_CLIENT,
     CLIENT_MISSING_CACHE,
     CLIENT_MISSING_POOL,
+    CLIENT_MISSING_FOLLOWER,
+    CLIENT_MISSING_WORKER,
     CLIENT_MISSING_KINDS
 } client_missing_t;
 /* Saves the current error message, which may be empty, as the creation error of `kind`. */
 void client_refusal_keep(client_missing_t kind);
+/* Like client_refuse, for a call whose object of this kind is NULL. Includes the saved creation error. */
+void *client_refuse_missing(client_missing_t kind);
 /* Returns the failed result for a call whose object of this kind is NULL. */
 quoral_result_t *client_refused_call(client_missing_t kind);

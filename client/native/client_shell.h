@@ -58,6 +58,7 @@ struct quoral_client {
     client_list_t discoveries;
     client_list_t shards;
     client_list_t locks;
+    client_list_t log_lines; /* strings from other threads, for on_log */
     /* For quoralctl's service view: called in each turn, under the lock, after the caches and the discoveries. Returns
      * when it needs the next turn. May be NULL. */
     uint64_t (*on_turn)(void *arg, uint64_t now_us);

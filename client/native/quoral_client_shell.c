@@ -207,6 +207,23 @@ static void tell_events(quoral_client_t *self, uint64_t now_us)
     pthread_mutex_lock(&self->lock);
 }
 
+/* Passes the lines that other threads have queued to on_log. */
+static void log_queued_lines(quoral_client_t *self)
+{
+    if (self->log_lines.n == 0) {
+        return;
+    }
+    client_list_t lines = self->log_lines;
+    self->log_lines = (client_list_t){0};
+    pthread_mutex_unlock(&self->lock);
+    for (size_t i = 0; i < lines.n; i++) {
+        self->on_log(self->log_arg, lines.items[i]);
+        free(lines.items[i]);
+    }
+    free(lines.items);
+    pthread_mutex_lock(&self->lock);
+}
+
 /* The cores and the objects, until what they want now has been asked. Returns when they want something by themselves.
  * */
 static uint64_t turn(quoral_client_t *self, uint64_t now_us)
@@ -214,6 +231,7 @@ static uint64_t turn(quoral_client_t *self, uint64_t now_us)
     uint64_t deadline_us = now_us + TURN_MAX_US;
     client_session_step(self->session, now_us);
     tell_connection(self, now_us);
+    log_queued_lines(self);
     client_link_t link = client_session_link(self->session);
     client_feeds_step(&self->feeds, self->session, self->endpoints[link.endpoint], now_us);
     client_caches_turn(self, now_us, &deadline_us);
@@ -291,6 +309,7 @@ static void *run(void *arg)
         sleep_until(self, more ? 0 : deadline_us);
         now_us = client_now_us();
     }
+    log_queued_lines(self);
     client_session_close(self->session, now_us);
     client_pendings_close(self, now_us);
     client_sockets_follow(&self->sockets, self->session, self->endpoints, &self->feeds, now_us);

@@ -52,3 +52,7 @@ foreach(name pool_caller pool_worker)
     target_link_libraries(${name} PRIVATE quoral PkgConfig::ZMQ Threads::Threads)
     target_compile_options(${name} PRIVATE -Wall -Wextra -Werror)
 endforeach()
+# For test_sockets.py: a followed socket or a worker, written with CZMQ.
+add_executable(socket_peer programs/socket_peer.c)
+target_link_libraries(socket_peer PRIVATE quoral PkgConfig::CZMQ PkgConfig::ZMQ)
+target_compile_options(socket_peer PRIVATE -Wall -Wextra -Werror)

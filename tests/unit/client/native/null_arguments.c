@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <zmq.h>
 
 enum { SECONDS_MAX = 60 };
 
@@ -49,6 +50,17 @@ static void on_shard(void *arg, quoral_shards_t *shards, quoral_shard_event_t ev
                      int64_t token)
 {
     (void)arg, (void)shards, (void)event, (void)shard, (void)token;
+}
+
+static void handler(void *arg, const quoral_bytes_t *frames, size_t frames_n,
+                    quoral_answer_t *answer)
+{
+    (void)arg, (void)frames, (void)frames_n, (void)answer;
+}
+
+static void *new_socket(void)
+{
+    return zmq_socket(zmq_ctx_new(), ZMQ_PULL);
 }
 
 #include "null_arguments_calls.h"

@@ -15,13 +15,14 @@ from dataclasses import dataclass
 # Required options structures, with their required fields. All others may be NULL.
 OPTIONS = {
     "quoral_client_options_t": {"endpoints": '"ipc://null_arguments.nobody"', "timeout_ms": "10"},
-    "quoral_service_options_t": {"name": '"x"', "address": '"x"', "metadata": '&(quoral_metadata_t){"x", "x"}',
-                                 "metadata_n": "1"},
+    "quoral_service_options_t": {"name": '"x"', "address": '"ipc://x"',
+                                 "metadata": '&(quoral_metadata_t){"x", "x"}', "metadata_n": "1"},
     "quoral_shards_options_t": {"size": "sizeof(quoral_shards_options_t)", "count": "1", "on_shard": "&on_shard"},
     "quoral_reply_t": {"queue": "some_quoral_queue_new()"},
 }
 # Optional structures that start with their size.
-SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t", "quoral_pool_options_t")
+SIZED = ("quoral_service_plan_t", "quoral_lock_options_t", "quoral_filter_t", "quoral_pool_options_t",
+         "quoral_follower_options_t", "quoral_worker_options_t")
 DECLARATION = re.compile(r"(?:^/\*(?P<comment>(?:(?!\*/).)*)\*/\n)?^QUORAL_API\s+(?:QUORAL_MUST_USE\s+)?"
                          r"(?P<type>[^()]*?)\b(?P<name>\w+)\((?P<parameters>[^;]*)\);", re.S | re.M)
 OF_NULL = re.compile(r"Returns (-?\w+) if (?:`self`|a required argument) is NULL")
@@ -89,6 +90,8 @@ class Values:
                        "const void *": '"x"', "void **": "&(void *){NULL}", "void *": "NULL", "unsigned": "0",
                        "const quoral_bytes_t *": '&(quoral_bytes_t){"x", 1}', "size_t *": "&(size_t){0}",
                        "const quoral_result_t *": 'quoral_get(NULL, quoral_str("x"), NULL)'}
+        # An answer exists only inside a handler.
+        self.known |= {"quoral_handler_t *": "handler", "quoral_answer_t *": "NULL"}
 
     def of(self, kind: str) -> str:
         """Returns a C expression for a valid argument of this type."""
@@ -107,7 +110,9 @@ class Values:
 
     def call(self, function: Function, at: int | None = None, value: str = "") -> str:
         """The function's call, with this value for one of the parameters."""
-        values = [value if i == at else self.of(p.type) for i, p in enumerate(function.parameters)]
+        values = ["new_socket()" if p.name == "socket" else self.of(p.type) for p in function.parameters]
+        if at is not None:
+            values[at] = value
         return f"{function.name}({', '.join(values)})"
 
 
@@ -138,6 +143,12 @@ def expected(function: Function, kind: str) -> str:
     return {"quoral_result_t *": "REFUSAL(", "const char *": "TEXT("}.get(function.type, f"ZERO({function.type}, ")
 
 
+def is_valid_worker(function: Function, parameter: Parameter, null: str) -> bool:
+    """Returns whether a worker accepts this NULL, in which case quoral_serve would never return."""
+    is_worker = function.name in ("quoral_serve", "quoral_worker_new")
+    return is_worker and (parameter.name == "options" or ".address = NULL" in null)
+
+
 def main() -> None:
     """Reads the headers, writes the calls."""
     *headers, output = sys.argv[1:]
@@ -153,6 +164,8 @@ def main() -> None:
     for function in functions:
         for i, parameter in enumerate(function.parameters):
             for null in nulls(parameter.type):
+                if is_valid_worker(function, parameter, null):
+                    continue
                 names.append(f'    "{function.name}, {parameter.name}",')
                 call = f"{expected(function, parameter.type)}{values.call(function, i, null)})"
                 calls.append(f"    case {len(calls)}: {call}; break;")

@@ -1,0 +1,136 @@
+#include "client/native/client_signals_shell.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <unistd.h>
+
+enum { SIGNALS_N = 2 };
+static const int signals[SIGNALS_N] = {SIGTERM, SIGINT};
+
+/* Serializes adding and removing, which start and join the thread. The thread never takes it. */
+static pthread_mutex_t setup_lock = PTHREAD_MUTEX_INITIALIZER;
+static pthread_t thread;
+static struct sigaction earlier[SIGNALS_N];
+static bool has_semaphore;
+
+static pthread_mutex_t listeners_lock = PTHREAD_MUTEX_INITIALIZER;
+static client_signal_listener_t *listeners;
+static bool has_notified;
+
+/* Shared with the handler. The semaphore is never destroyed, because a handler may still run on another thread. */
+static sem_t arrivals;
+static atomic_int last_signal;
+static atomic_int owner_pid;
+
+static void handle_signal(int number)
+{
+    int saved = errno;
+    if (getpid() == owner_pid) {
+        last_signal = number;
+        sem_post(&arrivals);
+    } else {
+        /* A forked child inherits the handler but not the thread, and must not become immune to the signal. */
+        sigaction(number, &earlier[number == signals[0] ? 0 : 1], NULL);
+        raise(number);
+    }
+    errno = saved;
+}
+
+static void *notify_listeners(void *arg)
+{
+    for (bool has_listeners = true; has_listeners;) {
+        if (sem_wait(&arrivals) != 0) {
+            continue;
+        }
+        pthread_mutex_lock(&listeners_lock);
+        for (client_signal_listener_t *one = listeners; one; one = one->next) {
+            one->on_signal(one->arg);
+        }
+        has_listeners = listeners != NULL;
+        has_notified = has_listeners;
+        pthread_mutex_unlock(&listeners_lock);
+    }
+    return arg;
+}
+
+static bool install(void)
+{
+    has_semaphore = has_semaphore || sem_init(&arrivals, 0, 0) == 0;
+    while (sem_trywait(&arrivals) == 0) {
+    }
+    last_signal = 0;
+    owner_pid = getpid();
+    /* The thread blocks all signals, so that it takes none that the application waits for. */
+    sigset_t all;
+    sigset_t mask;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &mask);
+    bool is_started = pthread_create(&thread, NULL, notify_listeners, NULL) == 0;
+    pthread_sigmask(SIG_SETMASK, &mask, NULL);
+    struct sigaction action = {.sa_handler = handle_signal, .sa_flags = SA_RESTART};
+    for (size_t i = 0; i < SIGNALS_N && is_started; i++) {
+        sigaction(signals[i], NULL, &earlier[i]);
+        if (earlier[i].sa_handler != SIG_IGN) {
+            sigaction(signals[i], &action, NULL);
+        }
+    }
+    return is_started;
+}
+
+/* Returns the signal that an earlier handler has yet to receive, or 0. The default action is not taken: the drain was
+ * the response to the signal, and the application should exit normally. */
+static int uninstall(void)
+{
+    int owed = 0;
+    for (size_t i = 0; i < SIGNALS_N; i++) {
+        struct sigaction current;
+        sigaction(signals[i], NULL, &current);
+        if (current.sa_handler == handle_signal) { /* else the application has replaced it */
+            sigaction(signals[i], &earlier[i], NULL);
+            if (last_signal == signals[i] && earlier[i].sa_handler != SIG_DFL) {
+                owed = signals[i];
+            }
+        }
+    }
+    sem_post(&arrivals);
+    pthread_join(thread, NULL);
+    return owed;
+}
+
+bool client_signals_add(client_signal_listener_t *listener)
+{
+    pthread_mutex_lock(&setup_lock);
+    pthread_mutex_lock(&listeners_lock);
+    bool is_installed = listeners || install();
+    if (is_installed) {
+        listener->next = listeners;
+        listeners = listener;
+    }
+    if (has_notified) {
+        listener->on_signal(listener->arg);
+    }
+    pthread_mutex_unlock(&listeners_lock);
+    pthread_mutex_unlock(&setup_lock);
+    return is_installed;
+}
+
+void client_signals_remove(client_signal_listener_t *listener)
+{
+    pthread_mutex_lock(&setup_lock);
+    pthread_mutex_lock(&listeners_lock);
+    client_signal_listener_t **link = &listeners;
+    while (*link != listener) {
+        link = &(*link)->next;
+    }
+    *link = listener->next;
+    bool was_last = !listeners;
+    pthread_mutex_unlock(&listeners_lock);
+    int owed = was_last ? uninstall() : 0;
+    pthread_mutex_unlock(&setup_lock);
+    if (owed) {
+        kill(getpid(), owed);
+    }
+}

@@ -1,0 +1,20 @@
+/* client_signals_shell: turns SIGTERM and SIGINT into calls on a thread, for all workers of the process. Not pure.
+ *
+ * The handlers are installed while there is at least one listener. A signal that the process ignores stays ignored.
+ * The earlier handlers are not called in that time: CZMQ's would set zsys_interrupted, which stops every zpoller and
+ * zloop just when the worker has to keep serving. They receive the signal after the last listener is removed. */
+#pragma once
+
+#include <stdbool.h>
+
+typedef struct client_signal_listener {
+    void (*on_signal)(void *arg); /* must not add or remove listeners */
+    void *arg;
+    struct client_signal_listener *next;
+} client_signal_listener_t;
+
+/* Adds a listener, which must stay valid until it is removed. If a signal has already arrived, the listener is called
+ * at once, so that a late worker does not keep the process alive. Returns false if no thread can be started. */
+bool client_signals_add(client_signal_listener_t *listener) __attribute__((warn_unused_result));
+/* Removes a listener. Its function is not running when this returns. */
+void client_signals_remove(client_signal_listener_t *listener);

@@ -1,0 +1,53 @@
+/* quoral/sockets.h: ZeroMQ sockets that follow a service.
+ *
+ * See docs/guides/sockets.md for examples, and for the messages that each socket type can lose. */
+#pragma once
+
+#include "discovery.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* Keeps an application's SUB, PULL or PUSH socket connected to the instances of a service. The library touches the
+ * socket only inside the functions below, so a follower belongs to the thread that owns the socket. */
+typedef struct quoral_follower quoral_follower_t;
+
+/* Options of quoral_follower_new. Later versions may append fields. */
+typedef struct {
+    size_t size;                   /* set to sizeof(quoral_follower_options_t) */
+    const quoral_filter_t *filter; /* NULL follows all instances */
+    /* Do not register under /subscribers/<name>/. Draining instances then do not wait for this socket. */
+    bool unannounced;
+} quoral_follower_options_t;
+
+/* Starts following the service `name` and returns without waiting. `socket` is a libzmq socket; for a zsock_t, pass
+ * zsock_resolve(sock). Set its options, such as CURVE keys, first. `options` may be NULL. Returns NULL if an argument
+ * is invalid, which includes other socket types and a SUB or PULL socket with ZMQ_IMMEDIATE.
+ *
+ * The socket's connections change only during quoral_follower_wait and quoral_follower_update. */
+QUORAL_API QUORAL_MUST_USE quoral_follower_t *
+quoral_follower_new(quoral_client_t *client, void *socket, const char *name,
+                    const quoral_follower_options_t *options);
+
+/* Stops following, frees the follower and sets *self_p to NULL. The socket keeps its connections and its queued
+ * messages. This function does not touch the socket, which may already be closed. */
+QUORAL_API void quoral_follower_destroy(quoral_follower_t **self_p);
+
+/* Waits until the socket has a message (SUB, PULL) or can send one (PUSH), and meanwhile connects and disconnects it.
+ * Call it before each message, but not between the frames of one. A `timeout_ms` of UINT32_MAX waits without a limit.
+ *
+ * Returns false if the socket is not ready, with the reason in quoral_error and errno: EAGAIN after the timeout, EINTR
+ * after a signal, or ETERM if the socket's context was terminated. */
+QUORAL_API bool quoral_follower_wait(quoral_follower_t *self, uint32_t timeout_ms);
+
+/* Returns a file descriptor for zmq_poll, zpoller, zloop, poll or epoll. When it is readable, call
+ * quoral_follower_update. Do not read from it or close it. Returns -1 if `self` is NULL. */
+QUORAL_API int quoral_follower_fd(quoral_follower_t *self);
+
+/* Connects and disconnects the socket as needed. Call it between messages, not between the frames of one. */
+QUORAL_API void quoral_follower_update(quoral_follower_t *self);
+
+#ifdef __cplusplus
+}
+#endif

@@ -1,0 +1,85 @@
+/* quoral/worker.h: workers that bind, register and drain.
+ *
+ * See docs/guides/sockets.md for examples, and for how a worker finds the address that it registers. */
+#pragma once
+
+#include "service.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* Options of quoral_serve and quoral_worker_new. Later versions may append fields. */
+typedef struct {
+    size_t size; /* set to sizeof(quoral_worker_options_t) */
+    /* The tcp:// or ipc:// endpoint to bind. NULL binds a free TCP port on all interfaces. */
+    const char *bind;
+    const char *zone;       /* registered as the metadata entry "zone"; may be NULL */
+    const char *secret_key; /* makes the socket a CURVE server; 40 characters of Z85, or NULL */
+    const quoral_service_plan_t *plan; /* as for quoral_service_new_with; may be NULL */
+    /* Do not handle SIGTERM and SIGINT. The application calls quoral_service_drain instead. */
+    bool no_signals;
+} quoral_worker_options_t;
+
+/* The reply to one request of quoral_serve. */
+typedef struct quoral_answer quoral_answer_t;
+
+/* Handles a request of one or more frames. It runs on the thread that called quoral_serve, so it may block and use the
+ * client. The frames and `answer` are valid only during the call. */
+typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t frames_n,
+                              quoral_answer_t *answer);
+
+/* Runs a request-reply worker with a REP socket of its own. It behaves as quoral_worker_new describes, and passes each
+ * request to `handler`, along with `service->arg`. `options` may be NULL.
+ *
+ * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid or
+ * the socket fails; quoral_error gives the reason. It also fails if it is called from a callback. */
+QUORAL_API bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *service,
+                             const quoral_worker_options_t *options, quoral_handler_t *handler);
+
+/* Appends a copy of `frame` to the reply, which is sent when the handler returns. If the handler adds none, the reply
+ * is one empty frame. */
+QUORAL_API void quoral_answer_add(quoral_answer_t *self, quoral_bytes_t frame);
+
+/* The registration of a socket that the application runs. The library touches the socket only inside the functions
+ * below, so a worker belongs to the thread that owns the socket. */
+typedef struct quoral_worker quoral_worker_t;
+
+/* Binds `socket` and registers it as an instance, without waiting for the cluster. `socket` is a REP, ROUTER, PULL,
+ * PUSH, PUB or XPUB socket of libzmq; for a zsock_t, pass zsock_resolve(sock). If its ZMQ_LINGER is 0 or -1, it is set
+ * to 5 s. `options` may be NULL. Returns NULL if an argument is invalid or the bind fails.
+ *
+ * `service->address` is normally NULL, which registers the bound port with an address of this host. Set it if callers
+ * must use another address, as with NAT. A port of "*" in it stands for the bound port.
+ *
+ * SIGTERM or SIGINT starts a drain with a window of `service->drain_ms`, and a second signal ends the window. The
+ * earlier signal handlers are restored when the last worker is destroyed, and only then receive the signal. */
+QUORAL_API QUORAL_MUST_USE quoral_worker_t *
+quoral_worker_new(quoral_client_t *client, void *socket, const quoral_service_options_t *service,
+                  const quoral_worker_options_t *options);
+
+/* Deregisters the instance if it is still registered, frees the worker and sets *self_p to NULL. It does not touch the
+ * socket. To flush the last messages, close the socket and terminate its context before the process exits. */
+QUORAL_API void quoral_worker_destroy(quoral_worker_t **self_p);
+
+/* Waits until the socket has a message (REP, ROUTER, PULL) or can send one (PUSH, PUB, XPUB), and returns true. Returns
+ * false when the worker has finished, as quoral_worker_is_running defines it, or if the socket fails. */
+QUORAL_API bool quoral_worker_wait(quoral_worker_t *self);
+
+/* Returns false once the instance has drained and deregistered. A socket that receives must also have been silent for
+ * 200 ms (PULL: 1 s), or another drain window must have passed. After deregistration, the call waits for that silence,
+ * but returns true as soon as the socket has a message. */
+QUORAL_API bool quoral_worker_is_running(quoral_worker_t *self);
+
+/* Returns a file descriptor for zmq_poll, zpoller, zloop, poll or epoll. It is readable from the moment the instance
+ * has deregistered, which wakes a loop that then calls quoral_worker_is_running. Do not read from it or close it.
+ * Returns -1 if `self` is NULL. */
+QUORAL_API int quoral_worker_fd(quoral_worker_t *self);
+
+/* Returns the registration, for example to drain it or to wait until it is registered. It belongs to the worker, so do
+ * not destroy it. Any thread may use it. */
+QUORAL_API quoral_service_t *quoral_worker_service(quoral_worker_t *self);
+
+#ifdef __cplusplus
+}
+#endif
