@@ -321,7 +321,7 @@ def test_frozen_worker_is_detected_even_behind_a_full_send_buffer(site):
     assert [pool.request(b"hello", idempotent=True) for pool in (small, large)] == [b"hello"] * 2
     frozen.signal(signal.SIGSTOP)
     once, repeated = small.submit(b"once"), small.submit(b"again", idempotent=True)
-    stuck = large.submit(bytes(32 << 20))
+    stuck = large.submit(bytes(8 << 20))
     assert outcome(once) == outcome(stuck) == ("UNAVAILABLE", True) and "heartbeats" in once.exception().text
     healthy = site.bind(zmq.REP)
     site.register(healthy)

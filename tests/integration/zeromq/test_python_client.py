@@ -18,7 +18,8 @@ from harness.public_api import run
 PAGE = os.path.join(support.ROOT, "docs", "reference", "python.md")
 PRINTED = "tcp://127.0.0.1:2381"
 SAYS = ["hello 2", "b'greeting' b'hello'", "True [", "changed: b'config/color'", "b'red' 1 ", "ALIVE",
-        "written while held: True ", "tcp://127.0.0.1:5555 {'zone': 'a'}", "{b'config/color': b'blue'}"]
+        "written while held: True ", "tcp://127.0.0.1:5555 {'zone': 'a'}", "{b'config/color': b'blue'}",
+        "b'HELLO'", "[b'MANY', b'AT', b'ONCE']", "False quoral: not sent: "]
 LOOK = "import quoral, sys; print(quoral.Client(sys.argv[1]).get('leased'))"
 FORK = """
 import os, quoral, sys
@@ -103,30 +104,41 @@ def test_code_in_the_manual(installed, new_cluster, directory):
 
 
 @pytest.mark.xdist_group("pip")
-def test_example_workers_drain_without_losing_a_request(installed, new_cluster):
-    python, native = installed, new_cluster(zeromq=True, timing=CALM).native
-    examples = os.path.join(support.ROOT, "client", "python", "examples")
-    names = ["w1", "w2"]
-    workers = [Program(python, examples + "/worker.py", native, name) for name in names]
-    asker, seen = Program(python, examples + "/ask.py", native), set()
+def test_example_workers_drain_without_losing_a_request(installed, member, client):
+    """One asker starts before the workers, and the other after them."""
+    def start(name, *arguments):
+        return Program(installed, os.path.join(support.ROOT, "client", "python", "examples", name), member.native,
+                       *arguments)
 
-    def both_have_answered():
-        asker.say("hello\n")
-        seen.add(asker.expect("^(.*): HELLO$|^quoral: not sent")[1])
-        return seen >= set(names)
+    def reply(asker):
+        return asker.expect("^(.*)\n")[1]
+
+    def ask(asker, text):
+        asker.say(text + "\n")
+        return reply(asker)
+
+    def are_announced(count):
+        return client.range("/subscribers/capitals/", prefix=True).count == count
+
+    early, seen = start("ask.py"), set()
+    early.say("first\n")
+    support.wait_until("the first asker is running", lambda: are_announced(1))
+    workers = [start("worker.py", name) for name in ("w1", "w2")]
+    assert re.match("w[12]: FIRST$|quoral: not sent: ", reply(early))  # the workers may start too late for it
+    support.wait_until("both workers have answered",
+                       lambda: seen.add(ask(early, "hello")) or seen >= {"w1: HELLO", "w2: HELLO"}, interval=0.002)
+    late = start("ask.py")
+    support.wait_until("the second asker is running", lambda: are_announced(2))
 
     def first_has_exited():
-        asker.say("still\n")
-        asker.expect("^(.*): STILL$")
+        assert {ask(early, "still"), ask(late, "still")} <= {"w1: STILL", "w2: STILL"}
         return workers[0].process.poll() is not None
 
-    support.wait_until("both workers have answered", both_have_answered, interval=0.002)
     workers[0].signal(signal.SIGTERM)
     support.wait_until("the first worker has drained", first_has_exited, interval=0.002)
-    asker.say("who\n")
-    asker.expect("^w2: WHO$")
+    assert ask(early, "who") == ask(late, "who") == "w2: WHO"
     workers[1].signal(signal.SIGTERM)
-    assert (workers[0].wait(), workers[1].wait(), asker.end()) == (0, 0, 0)
+    assert (workers[0].wait(), workers[1].wait(), early.end(), late.end()) == (0, 0, 0, 0)
 
 
 @pytest.mark.smoke
