@@ -69,7 +69,8 @@ struct gateway {
     /* Holds connections during their TLS handshake. NULL if no listener uses TLS. */
     tls_handshaker_t *handshaker;
     acceptor_t acceptor;
-    directory_feed_t *services; /* shared by DNS and /v3/targets */
+    directory_feed_t *services;       /* shared by DNS, /v3/targets and /v3/services */
+    directory_feed_t *local_services; /* see conn_env_t */
     gateway_source_t dns_source;
     dns_sockets_t *dns; /* NULL = DNS is disabled */
     client_t **clients;

@@ -36,6 +36,9 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     self->dns_source = SOURCE_DNS;
     self->services = directory_feed_new(&cfg->services);
     self->cfg.env.services = self->services;
+    self->local_services =
+        directory_feed_new(&(directory_feed_cfg_t){.api = cfg->services.api, .is_local = true});
+    self->cfg.env.local_services = self->local_services;
     self->next_scan_us = DEADLINE_NONE;
     self->epoll = epoll_create1(EPOLL_CLOEXEC);
     if (self->epoll < 0) {
@@ -80,6 +83,7 @@ static int sleep_ms(const gateway_t *self, const runtime_t *runtime)
 {
     uint64_t due_us = earlier(self->next_scan_us, self->acceptor.resume_us);
     due_us = earlier(due_us, directory_feed_deadline(self->services));
+    due_us = earlier(due_us, directory_feed_deadline(self->local_services));
     due_us = self->dns ? earlier(due_us, dns_sockets_deadline(self->dns)) : due_us;
     return clock_poll_ms(earlier(due_us, runtime_deadline(runtime)));
 }
@@ -93,6 +97,7 @@ static void drain(gateway_t *self)
     acceptor_close(&self->acceptor);
     tls_handshaker_destroy(&self->handshaker);
     directory_feed_stop(self->services);
+    directory_feed_stop(self->local_services);
     if (self->dns) {
         dns_sockets_close(self->dns);
     }
@@ -163,6 +168,7 @@ void gateway_loop(runtime_t *runtime, void *gateway)
             dns_sockets_tick(self->dns, self->now_us);
         }
         directory_feed_turn(self->services, self->now_us);
+        directory_feed_turn(self->local_services, self->now_us);
         runtime_turn(runtime, self->now_us);
         more = gateway_flush_dirty(self);
         tell_serving(self);
@@ -184,6 +190,7 @@ void gateway_destroy(gateway_t **self_p)
     tls_handshaker_destroy(&self->handshaker);
     dns_sockets_destroy(&self->dns);
     directory_feed_destroy(&self->services);
+    directory_feed_destroy(&self->local_services);
     close(self->epoll);
     free(self->clients);
     free(self->text);

@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "base/xalloc.h"
+#include "messages/limits.h"
 
 struct directory {
     directory_service_t **services; /* sorted by name, ignoring case; ties by bytes */
@@ -13,13 +14,22 @@ struct directory {
     size_t bytes, bytes_max;
     uint64_t left_out;
     uint64_t end_ms;
+    service_history_t *history; /* that of a part is loading until directory_replace */
 };
 
-directory_t *directory_new(size_t bytes_max)
+static directory_t *new_loading(size_t bytes_max)
 {
     directory_t *self = xcalloc(1, sizeof *self);
     self->bytes_max = bytes_max;
     self->end_ms = UINT64_MAX;
+    self->history = service_history_new(LIMIT_SERVICE_LOG_BYTES);
+    return self;
+}
+
+directory_t *directory_new(size_t bytes_max)
+{
+    directory_t *self = new_loading(bytes_max);
+    service_history_start(self->history);
     return self;
 }
 
@@ -33,6 +43,7 @@ void directory_destroy(directory_t **self_p)
     for (size_t i = 0; i < self->n; i++) {
         directory_service_free(self->services[i]);
     }
+    service_history_destroy(&self->history);
     free(self->services);
     free(self->touched);
     free(self);
@@ -100,6 +111,11 @@ uint64_t directory_left_out(const directory_t *self)
     return self->left_out;
 }
 
+const service_history_t *directory_history(const directory_t *self)
+{
+    return self->history;
+}
+
 /* ---- memory ---- */
 
 /* The key counts twice, because its folder may exist for this instance alone. */
@@ -123,13 +139,16 @@ static size_t folder_bytes(const directory_folder_t *folder)
     return bytes;
 }
 
-static size_t bytes_of_named(const directory_folder_t *folder, const char *name)
+/* Returns a new reference to the instance with this name, or NULL. `folder` may be NULL. */
+static shared_t *ref_named(const directory_folder_t *folder, const char *name)
 {
+    if (!folder) {
+        return NULL;
+    }
     const directory_service_t alone = {
         .folders = &(directory_folder_t){.instances = folder->instances}, .folders_n = 1};
     size_t i = directory_find_instance(&alone, slice_str(name));
-    return i < directory_instance_count(&alone) ? instance_bytes(directory_instance_at(&alone, i))
-                                                : 0;
+    return i < directory_instance_count(&alone) ? instance_set_ref(folder->instances, i) : NULL;
 }
 
 /* Updates the memory usage from the folder's pending changes. `before` is the previous size of the instance that was
@@ -209,6 +228,19 @@ static directory_service_t *find_or_add(directory_t *self, const char *name)
 
 /* ---- changes ---- */
 
+/* Adds a write to the history. Releases the instances, which may be NULL. */
+static void note_write(directory_t *self, const layout_mapping_t *mapping,
+                       const layout_names_t *names, shared_t *before, shared_t *after,
+                       int64_t revision, removal_t removal, uint64_t time_ms)
+{
+    const service_folder_t folder = {
+        .service = names->service, .folder = names->folder, .mapping = mapping};
+    service_history_add(self->history, &folder, before ? shared_object(before) : NULL,
+                        after ? shared_object(after) : NULL, revision, removal, time_ms);
+    shared_unref(&before);
+    shared_unref(&after);
+}
+
 void directory_put(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
                    uint64_t time_ms)
 {
@@ -218,7 +250,7 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
     }
     const directory_folder_t *folder =
         directory_service_find_folder(find(self, names.service), mapping, names.folder);
-    size_t before = folder ? bytes_of_named(folder, names.instance) : 0;
+    shared_t *before = ref_named(folder, names.instance);
     if (!before && self->bytes + sizeof(service_instance_t) + kv->value.len > self->bytes_max) {
         self->left_out++;
         return;
@@ -227,7 +259,9 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
     folder = directory_service_find_or_add_folder(service, mapping, names.folder);
     touch(self, service);
     instance_set_put(folder->instances, slice_str(names.instance), kv, time_ms);
-    account(self, service, folder, before);
+    account(self, service, folder, before ? instance_bytes(shared_object(before)) : 0);
+    note_write(self, mapping, &names, before, ref_named(folder, names.instance), kv->mod_revision,
+               (removal_t){.cause = REMOVAL_DELETED}, time_ms);
 }
 
 void directory_delete(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
@@ -240,6 +274,8 @@ void directory_delete(directory_t *self, const layout_mapping_t *mapping, const 
         service ? directory_service_find_folder(service, mapping, names.folder) : NULL;
     if (folder) {
         touch(self, service);
+        note_write(self, mapping, &names, ref_named(folder, names.instance), NULL, kv->mod_revision,
+                   removal, time_ms);
         instance_set_delete(folder->instances, slice_str(names.instance), kv->mod_revision, removal,
                             time_ms);
         account(self, service, folder, 0);
@@ -331,6 +367,13 @@ static void restore_folder(directory_t *self, const layout_mapping_t *mapping,
         directory_service_find_or_add_folder(service, mapping, names.folder);
     touch(self, service);
     instance_set_replay_removals(folder->instances, items, n, revision, now_ms);
+    const service_folder_t past = {
+        .service = names.service, .folder = names.folder, .mapping = mapping};
+    for (size_t i = 0; i < n; i++) {
+        if (items[i].revision <= revision) { /* the watch delivers later ones */
+            service_history_add_removed(self->history, &past, &items[i]);
+        }
+    }
     account(self, service, folder, 0);
     buf_deinit(&texts);
 }
@@ -377,7 +420,7 @@ directory_t *directory_new_part(const directory_t *self, const layout_mapping_t 
             others -= is_under(folder, mapping) ? folder_bytes(folder) : 0;
         }
     }
-    return directory_new(others < self->bytes_max ? self->bytes_max - others : 0);
+    return new_loading(others < self->bytes_max ? self->bytes_max - others : 0);
 }
 
 static void remove_folders(directory_t *self, directory_service_t *service,
@@ -415,7 +458,11 @@ void directory_replace(directory_t *self, const layout_mapping_t *mapping, direc
         loaded->folders_n = 0;
         touch(self, service);
     }
-    self->left_out += part ? part->left_out : 0;
+    if (part) {
+        self->left_out += part->left_out;
+        service_history_start(part->history);
+    }
+    service_history_replace(self->history, mapping, part ? part->history : NULL);
     directory_destroy(part_p);
     directory_update(self, time_ms);
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "actors/gateway/discovery/directory_service.h"
+#include "actors/gateway/discovery/service_history.h"
 
 #define DIRECTORY_PREFIX "/services/"
 #define DIRECTORY_END    "/services0" /* the first key after that prefix */
@@ -51,3 +52,5 @@ const directory_service_t *directory_find_any_case(const directory_t *self, cons
 size_t directory_lower_bound(const directory_t *self, const char *name);
 /* Returns how many instances have been dropped because of the memory limit. */
 uint64_t directory_left_out(const directory_t *self);
+/* Returns the recent changes, also of services that no longer have instances. */
+const service_history_t *directory_history(const directory_t *self);

@@ -30,7 +30,8 @@ directory_feed_t *directory_feed_new(const directory_feed_cfg_t *cfg)
 {
     directory_feed_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    self->shared = (directory_shared_t){.api = cfg->api, .metrics = cfg->metrics};
+    self->shared =
+        (directory_shared_t){.api = cfg->api, .metrics = cfg->metrics, .is_local = cfg->is_local};
     return self;
 }
 
@@ -63,6 +64,12 @@ const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us)
 {
     self->used_us = now_us;
     return self->is_complete && !self->shared.is_diverged ? self->shared.directory : NULL;
+}
+
+uint64_t directory_feed_time_ms(const directory_feed_t *self, uint64_t now_us)
+{
+    return cluster_time_at(&self->shared.time,
+                           now_us > self->shared.now_us ? now_us : self->shared.now_us);
 }
 
 void directory_feed_wait(directory_feed_t *self, directory_waiter_t *waiter)

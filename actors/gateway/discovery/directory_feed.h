@@ -14,6 +14,8 @@ typedef struct {
     api_t *api; /* borrowed */
     metrics_t *metrics;
     bool is_permanent; /* never stop, because DNS queries cannot wait for a load */
+    bool
+        is_local; /* load without a leader, from a store that may be far behind, and set no metrics */
 } directory_feed_cfg_t;
 
 directory_feed_t *directory_feed_new(const directory_feed_cfg_t *cfg);
@@ -21,6 +23,8 @@ void directory_feed_destroy(directory_feed_t **self_p);
 
 /* Returns the directory, which is valid until the next turn, or NULL if it is not loaded yet. Counts as a use. */
 const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us);
+/* Returns the cluster's time, in milliseconds since 1970. Valid once the directory is loaded. */
+uint64_t directory_feed_time_ms(const directory_feed_t *self, uint64_t now_us);
 
 /* A callback that runs once, when the directory has been loaded. Embedded in its owner. */
 typedef struct directory_waiter {

@@ -23,6 +23,9 @@ uint64_t directory_shared_time_ms(const directory_shared_t *shared)
 
 void directory_shared_update_metrics(const directory_shared_t *shared)
 {
+    if (shared->is_local) {
+        return;
+    }
     metrics_set(shared->metrics, METRIC_DIRECTORY_SERVICES,
                 shared->directory ? directory_size(shared->directory) : 0);
     metrics_set(shared->metrics, METRIC_DIRECTORY_LEFT_OUT,
@@ -169,7 +172,8 @@ static void request_page(directory_source_t *self)
                          .range_end = range_end(self, end),
                          .limit = self->page_keys,
                          .revision = self->revision,
-                         .is_serializable = self->revision != 0 || self->kind != SOURCE_SERVICES});
+                         .is_serializable = self->revision != 0 || self->kind != SOURCE_SERVICES ||
+                                            self->shared->is_local});
     self->call =
         (local_call_t){.context = self, .message = on_page, .finish = on_page_end, .is_own = true};
     local_call_unary(&self->call, self->shared->api, METHOD_RANGE, &request, self->shared->now_us);

@@ -11,6 +11,7 @@
 typedef struct {
     api_t *api;
     metrics_t *metrics;
+    bool is_local; /* see directory_feed_cfg_t */
     directory_t *directory;
     cluster_time_t time;
     uint64_t now_us;

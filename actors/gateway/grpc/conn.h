@@ -65,9 +65,10 @@ typedef struct {
     calls_t *calls;
     metrics_t *metrics;
     directory_feed_t *services;
-    size_t max_message_bytes;        /* --max-request-bytes + 512 KiB */
-    size_t shared_backlog_bytes;     /* see h2_backlog.c; 0 = LIMIT_SHARED_BACKLOG_BYTES */
-    uint32_t max_concurrent_streams; /* announced in SETTINGS */
+    directory_feed_t *local_services; /* for /v3/services while there is no leader */
+    size_t max_message_bytes;         /* --max-request-bytes + 512 KiB */
+    size_t shared_backlog_bytes;      /* see h2_backlog.c; 0 = LIMIT_SHARED_BACKLOG_BYTES */
+    uint32_t max_concurrent_streams;  /* announced in SETTINGS */
     uint64_t keepalive_min_us, keepalive_interval_us, keepalive_timeout_us; /* --grpc-keepalive-* */
     slow_calls_t slow; /* its client: the conn_t */
 } conn_env_t;

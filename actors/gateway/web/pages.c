@@ -68,6 +68,19 @@ caller_t *page_caller(const exchange_t *x, slice_t token)
     return caller;
 }
 
+api_error_t page_check_folder(const exchange_t *x, caller_t *caller, const char *folder,
+                              const char *mapped_prefix)
+{
+    api_t *api = pages_of(x)->env->api;
+    api_error_t error = api_check_read(api, caller, slice_str(folder), true, x->now_us);
+    if (!error && mapped_prefix) {
+        char *entry = xasprintf(LAYOUT_MAP_PREFIX "%s", mapped_prefix);
+        error = api_check_read(api, caller, slice_str(entry), false, x->now_us);
+        free(entry);
+    }
+    return error;
+}
+
 /* Diagnostics require the role root. Responds with an error and returns false if the client lacks it. */
 static bool require_root(exchange_t *x)
 {
@@ -247,6 +260,7 @@ void pages_init(pages_t *self, pages_kind_t kind, const conn_env_t *env, const h
     add(self, "/version", HTTP_GET, page_version, NULL);
     add(self, "/v3/targets", HTTP_GET | HTTP_HEAD, page_targets, page_targets_cleanup);
     add(self, "/v3/targets/", HTTP_GET | HTTP_HEAD, page_targets, page_targets_cleanup);
+    add(self, "/v3/services", HTTP_GET | HTTP_HEAD, page_services, page_services_cleanup);
     add(self, "/v3/events", HTTP_GET | HTTP_HEAD, page_events, page_events_cleanup);
     self->has_json = !texts->has_no_json;
     if (self->has_json) {

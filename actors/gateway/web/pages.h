@@ -49,6 +49,10 @@ void pages_init(pages_t *self, pages_kind_t kind, const conn_env_t *env, const h
 slice_t page_token(const exchange_t *x);
 /* Returns a new caller with the client's token, certificate name and address, for local calls on its behalf. */
 caller_t *page_caller(const exchange_t *x, slice_t token);
+/* Checks whether the client may see the instances in a folder. It must be allowed to read their keys and, in another
+ * framework's layout, the entry of the setting that maps them. `mapped_prefix` is NULL under /services/. */
+api_error_t page_check_folder(const exchange_t *x, caller_t *caller, const char *folder,
+                              const char *mapped_prefix);
 
 /* ---- pages_json.c ---- */
 void page_json(exchange_t *x); /* /v3/ */
@@ -67,6 +71,10 @@ void page_events_cleanup(exchange_t *x);
 /* ---- pages_targets.c ---- */
 void page_targets(exchange_t *x); /* /v3/targets and /v3/targets/SERVICE */
 void page_targets_cleanup(exchange_t *x);
+
+/* ---- pages_services.c ---- */
+void page_services(exchange_t *x); /* /v3/services */
+void page_services_cleanup(exchange_t *x);
 
 /* ---- pages_console.c ---- */
 /* Uses the session cookie as the token if the request has none, and rejects writes from a read-only console. */

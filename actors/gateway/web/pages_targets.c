@@ -117,13 +117,8 @@ static bool may_read(void *context, const directory_folder_t *folder)
     if (!folder->layout) {
         return true;
     }
-    api_t *api = self->env->api;
-    uint64_t now_us = self->exchange->now_us;
-    char *entry = xasprintf(LAYOUT_MAP_PREFIX "%s", folder->mapped_prefix);
-    api_error_t error = api_check_read(api, self->caller, slice_str(entry), false, now_us);
-    free(entry);
-    error =
-        error ? error : api_check_read(api, self->caller, slice_str(folder->prefix), true, now_us);
+    api_error_t error =
+        page_check_folder(self->exchange, self->caller, folder->prefix, folder->mapped_prefix);
     self->is_logged_out |= error && error != API_PERMISSION_DENIED;
     return !error;
 }

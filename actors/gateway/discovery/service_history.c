@@ -1,0 +1,399 @@
+#include "actors/gateway/discovery/service_history.h"
+
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "messages/limits.h"
+#include "messages/service_instance.h"
+
+enum { ADDRESS_BYTES_MAX = 255 };
+
+struct service_history {
+    service_record_t **records;
+    size_t n, capacity;
+    size_t lost_n; /* records without keys */
+    size_t bytes, bytes_max;
+    bool is_started;
+};
+
+service_history_t *service_history_new(size_t bytes_max)
+{
+    service_history_t *self = xcalloc(1, sizeof *self);
+    self->bytes_max = bytes_max;
+    return self;
+}
+
+static size_t change_bytes(const service_change_t *change)
+{
+    return sizeof *change + strlen(change->instance) + strlen(change->address);
+}
+
+static void free_record(service_history_t *self, service_record_t *record)
+{
+    for (size_t i = 0; i < record->changes_n; i++) {
+        self->bytes -= self->is_started ? change_bytes(record->changes[i]) : 0;
+        free(record->changes[i]);
+    }
+    free(record->changes);
+    free(record->service);
+    free(record->folder);
+    free(record->mapped_prefix);
+    free(record);
+}
+
+void service_history_destroy(service_history_t **self_p)
+{
+    service_history_t *self = *self_p;
+    *self_p = NULL;
+    if (self) {
+        for (size_t i = 0; i < self->n; i++) {
+            free_record(self, self->records[i]);
+        }
+        free(self->records);
+        free(self);
+    }
+}
+
+/* ---- records ---- */
+
+static int compare(const service_record_t *record, const service_folder_t *folder)
+{
+    int order = strcmp(record->service, folder->service);
+    return order ? order : slice_compare(slice_str(record->folder), folder->folder);
+}
+
+static size_t lower_bound(const service_history_t *self, const service_folder_t *folder)
+{
+    size_t from = 0;
+    size_t to = self->n;
+    while (from < to) {
+        size_t middle = from + (to - from) / 2;
+        if (compare(self->records[middle], folder) < 0) {
+            from = middle + 1;
+        } else {
+            to = middle;
+        }
+    }
+    return from;
+}
+
+static service_record_t *find_or_add(service_history_t *self, const service_folder_t *folder)
+{
+    size_t at = lower_bound(self, folder);
+    if (at < self->n && compare(self->records[at], folder) == 0) {
+        return self->records[at];
+    }
+    service_record_t *record = xcalloc(1, sizeof *record);
+    record->service = xstrdup(folder->service);
+    record->folder = xstrndup(folder->folder.data, folder->folder.len);
+    if (folder->mapping) {
+        record->mapped_prefix = xstrdup(folder->mapping->prefix);
+        record->layout = folder->mapping->layout;
+    }
+    self->records = xgrow(self->records, &self->capacity, self->n + 1, sizeof *self->records);
+    memmove(&self->records[at + 1], &self->records[at], (self->n - at) * sizeof *self->records);
+    self->records[at] = record;
+    self->n++;
+    self->lost_n++;
+    return record;
+}
+
+static const service_change_t *newest(const service_record_t *record)
+{
+    return record->changes[record->changes_n - 1];
+}
+
+static int by_value(const void *a, const void *b)
+{
+    int64_t x = *(const int64_t *)a;
+    int64_t y = *(const int64_t *)b;
+    return (x > y) - (x < y);
+}
+
+/* Forgets the folders that have been empty the longest. It waits for twice the limit, so that it runs rarely. */
+static void bound_lost(service_history_t *self)
+{
+    if (self->lost_n <= 2 * LIMIT_SERVICES_LOST) {
+        return;
+    }
+    int64_t *revisions = xcalloc(self->lost_n, sizeof *revisions);
+    size_t count = 0;
+    for (size_t i = 0; i < self->n; i++) {
+        if (self->records[i]->keys == 0) {
+            revisions[count++] = newest(self->records[i])->revision;
+        }
+    }
+    qsort(revisions, count, sizeof *revisions, by_value);
+    size_t excess = count - LIMIT_SERVICES_LOST;
+    int64_t last = revisions[excess - 1];
+    size_t ties = 0; /* how many of those that were lost in revision `last` are forgotten */
+    while (ties < excess && revisions[excess - 1 - ties] == last) {
+        ties++;
+    }
+    free(revisions);
+    size_t kept = 0;
+    for (size_t i = 0; i < self->n; i++) {
+        service_record_t *record = self->records[i];
+        int64_t revision = record->keys ? INT64_MAX : newest(record)->revision;
+        if (revision < last || (revision == last && ties > 0)) {
+            ties -= revision == last;
+            free_record(self, record);
+            self->lost_n--;
+        } else {
+            self->records[kept++] = record;
+        }
+    }
+    self->n = kept;
+}
+
+/* ---- changes ---- */
+
+static service_change_t *new_change(const service_instance_t *instance, service_event_t event,
+                                    int64_t revision, uint64_t time_ms)
+{
+    size_t name_bytes = strlen(instance->name) + 1;
+    size_t address_len = strnlen(instance->value.address, ADDRESS_BYTES_MAX);
+    service_change_t *change = xcalloc(1, sizeof *change + name_bytes + address_len + 1);
+    change->event = event;
+    change->revision = revision;
+    change->create_revision = instance->create_revision;
+    change->time_ms = time_ms;
+    change->address = change->instance + name_bytes;
+    memcpy(change->instance, instance->name, name_bytes);
+    memcpy(change->instance + name_bytes, instance->value.address, address_len);
+    return change;
+}
+
+/* A program that is restarted after a crash often registers under a new name before its old lease has expired. */
+static bool is_replaced(const service_record_t *record, const service_change_t *expiry)
+{
+    for (size_t i = record->changes_n; i > 0; i--) {
+        const service_change_t *change = record->changes[i - 1];
+        if (change->create_revision > expiry->create_revision &&
+            strcmp(change->address, expiry->address) == 0) {
+            return change->event < SERVICE_EVENT_LEFT;
+        }
+    }
+    return false;
+}
+
+static void count(service_history_t *self, service_record_t *record, const service_change_t *change)
+{
+    if (change->event == SERVICE_EVENT_REGISTERED) {
+        self->lost_n -= record->keys == 0;
+        record->keys++;
+        record->expired -= record->expired > 0;
+    } else if (change->event >= SERVICE_EVENT_LEFT && record->keys > 0) {
+        record->keys--;
+        self->lost_n += record->keys == 0;
+    }
+    if (change->event == SERVICE_EVENT_EXPIRED && !is_replaced(record, change)) {
+        record->expired = service_history_expired(record, change->time_ms) + 1;
+        record->expired_ms = change->time_ms;
+    }
+}
+
+/* Takes ownership of the change. While the history is loading, changes are only collected. */
+static void append(service_history_t *self, service_record_t *record, service_change_t *change)
+{
+    if (self->is_started) {
+        count(self, record, change);
+        self->bytes += change_bytes(change);
+        while (record->changes_n >= LIMIT_SERVICE_CHANGES ||
+               (record->changes_n > 0 && self->bytes > self->bytes_max)) {
+            self->bytes -= change_bytes(record->changes[0]);
+            free(record->changes[0]);
+            record->changes_n--;
+            memmove(record->changes, record->changes + 1,
+                    record->changes_n * sizeof *record->changes);
+        }
+    }
+    record->changes = xgrow(record->changes, &record->changes_capacity, record->changes_n + 1,
+                            sizeof *record->changes);
+    record->changes[record->changes_n++] = change;
+}
+
+static service_event_t event_of_state(const service_instance_t *instance)
+{
+    return instance->state == INSTANCE_SET_READY     ? SERVICE_EVENT_READY
+           : instance->state == INSTANCE_SET_UNREADY ? SERVICE_EVENT_UNREADY
+                                                     : SERVICE_EVENT_DRAINING;
+}
+
+static service_event_t event_of_removal(const service_instance_t *instance, removal_t removal)
+{
+    static const service_event_t events[] = {[INSTANCE_SET_UNKNOWN] = SERVICE_EVENT_REMOVED,
+                                             [INSTANCE_SET_LEFT] = SERVICE_EVENT_LEFT,
+                                             [INSTANCE_SET_DRAINED] = SERVICE_EVENT_DRAINED,
+                                             [INSTANCE_SET_EXPIRED] = SERVICE_EVENT_EXPIRED,
+                                             [INSTANCE_SET_DELETED] = SERVICE_EVENT_DELETED};
+    return events[instance_set_reason_of(instance, removal.cause)];
+}
+
+static bool is_same_value(const instance_t *a, const instance_t *b)
+{
+    bool is_same = strcmp(a->address, b->address) == 0 && a->weight == b->weight &&
+                   a->metadata_n == b->metadata_n;
+    for (size_t i = 0; is_same && i < a->metadata_n; i++) {
+        is_same = strcmp(a->metadata[i].name, b->metadata[i].name) == 0 &&
+                  strcmp(a->metadata[i].value, b->metadata[i].value) == 0;
+    }
+    return is_same;
+}
+
+/* Adds what an instance's last value shows of its past: its registration and its last write. */
+static void add_loaded(service_history_t *self, service_record_t *record,
+                       const service_instance_t *instance)
+{
+    append(self, record,
+           new_change(instance, SERVICE_EVENT_REGISTERED, instance->create_revision, 0));
+    if (instance->revision > instance->create_revision) {
+        bool is_ready = instance->state == INSTANCE_SET_READY;
+        service_event_t event = is_ready ? SERVICE_EVENT_UPDATED : event_of_state(instance);
+        append(self, record, new_change(instance, event, instance->revision, 0));
+    }
+}
+
+void service_history_add(service_history_t *self, const service_folder_t *folder,
+                         const service_instance_t *before, const service_instance_t *after,
+                         int64_t revision, removal_t removal, uint64_t time_ms)
+{
+    before = before && before->state != INSTANCE_SET_SUSPECT ? before : NULL;
+    if (!self->is_started) {
+        if (after) {
+            add_loaded(self, find_or_add(self, folder), after);
+        }
+        return;
+    }
+    service_event_t event = SERVICE_EVENT_REGISTERED;
+    if (!before && !after) {
+        return;
+    }
+    if (!after) {
+        event = event_of_removal(before, removal);
+    } else if (before && before->state != after->state) {
+        event = event_of_state(after);
+    } else if (before && is_same_value(&before->value, &after->value)) {
+        return; /* some programs rewrite their key as a heartbeat */
+    } else if (before) {
+        event = SERVICE_EVENT_UPDATED;
+    }
+    append(self, find_or_add(self, folder),
+           new_change(after ? after : before, event, revision, time_ms));
+    bound_lost(self);
+}
+
+void service_history_add_removed(service_history_t *self, const service_folder_t *folder,
+                                 const removed_instance_t *removed)
+{
+    shared_t *shared = service_instance_new(folder->mapping ? folder->mapping->layout : NULL,
+                                            removed->name, &removed->kv);
+    if (shared) {
+        const service_instance_t *instance = shared_object(shared);
+        service_record_t *record = find_or_add(self, folder);
+        add_loaded(self, record, instance);
+        append(self, record,
+               new_change(instance, event_of_removal(instance, removed->removal), removed->revision,
+                          removed->time_ms));
+        shared_unref(&shared);
+    }
+}
+
+/* Within a revision, the older key comes first, so that a key's removal follows its registration and precedes the
+ * registration of its replacement. */
+static int by_revision(const void *a, const void *b)
+{
+    const service_change_t *x = *(service_change_t *const *)a;
+    const service_change_t *y = *(service_change_t *const *)b;
+    int order = by_value(&x->revision, &y->revision);
+    order = order ? order : by_value(&x->create_revision, &y->create_revision);
+    order = order ? order : strcmp(x->instance, y->instance);
+    return order ? order : (int)x->event - (int)y->event;
+}
+
+void service_history_start(service_history_t *self)
+{
+    self->is_started = true;
+    for (size_t i = 0; i < self->n; i++) {
+        service_record_t *record = self->records[i];
+        service_change_t **loaded = record->changes;
+        size_t loaded_n = record->changes_n;
+        record->changes = NULL;
+        record->changes_n = record->changes_capacity = 0;
+        qsort(loaded, loaded_n, sizeof *loaded, by_revision);
+        for (size_t j = 0; j < loaded_n; j++) {
+            append(self, record, loaded[j]);
+        }
+        free(loaded);
+    }
+    bound_lost(self);
+}
+
+static int by_folder(const void *a, const void *b)
+{
+    const service_record_t *y = *(service_record_t *const *)b;
+    return compare(*(service_record_t *const *)a,
+                   &(service_folder_t){.service = y->service, .folder = slice_str(y->folder)});
+}
+
+void service_history_replace(service_history_t *self, const layout_mapping_t *mapping,
+                             service_history_t *other)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < self->n; i++) {
+        service_record_t *record = self->records[i];
+        if (mapping ? record->layout && strcmp(record->mapped_prefix, mapping->prefix) == 0
+                    : !record->layout) {
+            self->lost_n -= record->keys == 0;
+            free_record(self, record);
+        } else {
+            self->records[kept++] = record;
+        }
+    }
+    self->n = kept;
+    if (other && other->n > 0) {
+        self->records =
+            xgrow(self->records, &self->capacity, self->n + other->n, sizeof *self->records);
+        memcpy(self->records + self->n, other->records, other->n * sizeof *self->records);
+        self->n += other->n;
+        self->lost_n += other->lost_n;
+        self->bytes += other->bytes;
+        other->n = other->lost_n = other->bytes = 0;
+        qsort(self->records, self->n, sizeof *self->records, by_folder);
+        bound_lost(self);
+    }
+}
+
+/* ---- reading ---- */
+
+size_t service_history_size(const service_history_t *self)
+{
+    return self->n;
+}
+
+const service_record_t *service_history_at(const service_history_t *self, size_t i)
+{
+    return self->records[i];
+}
+
+size_t service_history_lower_bound(const service_history_t *self, const char *service)
+{
+    return lower_bound(self, &(service_folder_t){.service = service, .folder = slice_str("")});
+}
+
+bool service_history_is_recent(const service_record_t *record, uint64_t now_ms)
+{
+    return record->keys > 0 || now_ms < newest(record)->time_ms + LIMIT_SERVICE_LOST_MS;
+}
+
+size_t service_history_expired(const service_record_t *record, uint64_t now_ms)
+{
+    return now_ms < record->expired_ms + LIMIT_SERVICE_EXPIRED_MS ? record->expired : 0;
+}
+
+const char *service_event_name(service_event_t event)
+{
+    static const char *const names[] = {"registered", "ready",   "unready", "draining", "updated",
+                                        "left",       "drained", "expired", "deleted",  "removed"};
+    return names[event];
+}

@@ -1,0 +1,84 @@
+/* service_history: the newest changes of each folder of instance keys, such as /services/resize/. It remembers a folder
+ * after its last instance was removed, which keeps lost services visible. Pure; owned by a directory.
+ *
+ * A new history is *loading*: it takes the current instances and the recently removed ones in any order, and
+ * service_history_start reconstructs their changes. That finds every registration and removal, but only the last change
+ * in between, and only removals have a time. */
+#pragma once
+
+#include "messages/instance_set.h"
+#include "messages/layout_map.h"
+
+typedef struct service_history service_history_t;
+
+typedef enum {
+    SERVICE_EVENT_REGISTERED,
+    SERVICE_EVENT_READY, /* these three are changes of the state */
+    SERVICE_EVENT_UNREADY,
+    SERVICE_EVENT_DRAINING,
+    SERVICE_EVENT_UPDATED, /* a new address, weight or metadata; after loading, any write of a ready instance */
+    SERVICE_EVENT_LEFT, /* this and the following are removals */
+    SERVICE_EVENT_DRAINED,
+    SERVICE_EVENT_EXPIRED,
+    SERVICE_EVENT_DELETED,
+    SERVICE_EVENT_REMOVED, /* the cause was not recorded */
+} service_event_t;
+
+typedef struct {
+    service_event_t event;
+    int64_t revision;
+    int64_t create_revision; /* of the instance's key */
+    uint64_t time_ms;        /* 0 if unknown */
+    const char *address;     /* at most 255 bytes of it */
+    char instance[];
+} service_change_t;
+
+typedef struct {
+    char *service;
+    char *folder;               /* ends with a slash */
+    char *mapped_prefix;        /* NULL under /services/ */
+    const layout_t *layout;     /* likewise */
+    service_change_t **changes; /* oldest first; never empty */
+    size_t changes_n, changes_capacity;
+    size_t keys;    /* instances that have a key now */
+    size_t expired; /* read this with service_history_expired */
+    uint64_t expired_ms;
+} service_record_t;
+
+typedef struct {
+    const char *service;
+    slice_t folder;
+    const layout_mapping_t *mapping; /* NULL under /services/ */
+} service_folder_t;
+
+/* While the changes use more than `bytes_max`, each new change displaces older ones of its folder. */
+service_history_t *service_history_new(size_t bytes_max);
+void service_history_destroy(service_history_t **self_p);
+
+/* Records a write of a key. `before` and `after` are NULL if the key is not an instance, and a suspect has no key.
+ * `removal` matters only if `after` is NULL. */
+void service_history_add(service_history_t *self, const service_folder_t *folder,
+                         const service_instance_t *before, const service_instance_t *after,
+                         int64_t revision, removal_t removal, uint64_t time_ms);
+/* Adds an instance that was removed before the history was loaded. */
+void service_history_add_removed(service_history_t *self, const service_folder_t *folder,
+                                 const removed_instance_t *removed);
+/* Ends the loading. */
+void service_history_start(service_history_t *self);
+/* Replaces the records of the folders under a mapping, or under /services/, with those of `other`, which has been
+ * started and is left empty. If `other` is NULL, they are only removed. */
+void service_history_replace(service_history_t *self, const layout_mapping_t *mapping,
+                             service_history_t *other);
+
+/* The records are sorted by service and then by folder. */
+size_t service_history_size(const service_history_t *self);
+const service_record_t *service_history_at(const service_history_t *self, size_t i);
+/* Returns the index of the first record whose service does not sort before `service`. */
+size_t service_history_lower_bound(const service_history_t *self, const char *service);
+
+/* Returns whether the folder has keys, or lost its last one within LIMIT_SERVICE_LOST_MS. */
+bool service_history_is_recent(const service_record_t *record, uint64_t now_ms);
+/* Returns how many instances have expired without being replaced by a new registration. The count returns to 0
+ * LIMIT_SERVICE_EXPIRED_MS after the last expiry. */
+size_t service_history_expired(const service_record_t *record, uint64_t now_ms);
+const char *service_event_name(service_event_t event);
