@@ -88,6 +88,7 @@ async function tick() {
         await session.checkLeader();
     } else {
         await session.retryRoles();
+        services.refreshHeader().then(redraw); /* not awaited: the member may have to load its directory first */
         await Promise.all([page.refresh?.(redraw), page.id === 'cluster' ? null : refresh().then(redraw)]);
     }
     redraw();
@@ -182,7 +183,8 @@ function head() {
     const link = (page) => h('a', {href: '#/' + page.id, 'aria-current': page === state.page ? 'page' : null},
         t(page.id));
     return h('header', {class: 'top'}, skipLink(), h('a', {class: 'brand', href: '#/cluster'}, 'Quoral'),
-        h('div', {class: 'health', role: 'status'}, isLockedOut() ? '' : clusterState()), userMenu(),
+        h('div', {class: 'health', role: 'status'}, isLockedOut() ? '' : [services.headerState(), clusterState()]),
+        userMenu(),
         isLockedOut() ? '' : h('nav', {class: 'pages', 'aria-label': t('pages')},
             pages.filter((page) => !page.isOffered || page.isOffered()).map(link)));
 }

@@ -1,5 +1,7 @@
 /* texts: all visible texts of the console, in English and Chinese. {0} and {1} are placeholders. */
 
+import {SERVICE_TEXTS} from './service_texts.js';
+
 const TEXTS = {
     /* pages and header */
     cluster: ['Cluster', '集群'],
@@ -201,28 +203,7 @@ const TEXTS = {
     'none-fits': ['No changes match the filter', '没有符合筛选条件的内容'],
     'appears-here': ['Changes appear here as they happen.', '更改会实时显示在这里。'],
 
-    /* services */
-    'no-services': ['No services yet. To register one, run:', '尚无服务。运行以下命令即可注册：'],
-    instance: ['Instance', '实例'],
-    state: ['State', '状态'],
-    address: ['Address', '地址'],
-    weight: ['Weight', '权重'],
-    'lease-left': ['Time left', '剩余时间'],
-    'no-lease': ['no lease', '无租约'],
-    'lease-expired': ['lease expired', '租约已过期'],
-    'ready-of': ['{0} of {1} ready', '{1} 个中 {0} 个就绪'],
-    'none-ready': ['no ready instances', '没有就绪的实例'],
-    drain: ['Drain', '排空'],
-    'drain-says': ['Stop sending new work to this instance, so that it can finish and exit',
-        '不再向此实例分配新任务，使其处理完现有任务后退出'],
-    'is-ready': ['ready', '就绪'],
-    'is-unready': ['not ready', '未就绪'],
-    'is-draining': ['draining', '排空中'],
-    'is-suspect': ['suspect', '可疑'],
-    lately: ['Recent events', '最近事件'],
-    came: ['registered', '已注册'],
-    went: ['removed', '已移除'],
-    'none-since': ['No instances were registered or removed in the last hour.', '最近一小时内没有实例注册或移除。'],
+    ...SERVICE_TEXTS,
 
     /* leases */
     'no-leases': ['No leases', '没有租约'],
