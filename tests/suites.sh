@@ -155,6 +155,7 @@ cmd_test_extended() {
     begin_suite test-extended
     step build compile release all ci_programs
     step build-released tests/released/build
+    step build-frameworks tests/reference/frameworks/build
     end_suite_if_failed
     in_idle_time build_sanitizers_and_lint
     pytest_step integration release 'not smoke and not hunt'

@@ -209,8 +209,10 @@ def test_programs_find_services_through_dnsmasq_and_unbound(sandbox):
         dig.wait_for(HOSTS, "web.service.quoral")
         assert dig.short("_web._tcp.service.quoral", "SRV") == ["0 1 8080 i%d.web.service.quoral." % i for i in (0, 1)]
         assert dig.short("i1.web.service.quoral") == HOSTS[1:]
+        assert dig.short("web.service.zone-z1.filter.quoral") == HOSTS[1:]
     start_web_servers()
     assert output("curl", "-sS", "http://web.service.quoral:%d/" % PORT) in HOSTS
+    assert output("curl", "-sS", "http://web.service.prefer-zone-z0.filter.quoral:%d/" % PORT) == HOSTS[0]
     assert {found[4][0] for found in socket.getaddrinfo("web.service.quoral", PORT)} == set(HOSTS)
     sandbox.put("web/i0", "http://%s:%d" % (HOSTS[0], PORT), state="draining")
     Dig(DNSMASQ).wait_for(HOSTS[1:], "web.service.quoral")
@@ -223,14 +225,18 @@ def test_dig_and_nginx_examples_work_as_printed(build, sandbox):
     newcomer.environment["ETCDCTL_ENDPOINTS"] = sandbox.member.target
     wait_until("the page's commands work", lambda: newcomer.run(example("sh", "dig")).splitlines() == [
         "OK", "127.0.0.1", "0 2 8080 web-1.resize.service.quoral."])
+    wait_until("the page's filter works", lambda: newcomer.run(example("sh", "filter")).split() == ["OK", "127.0.0.2"])
     start_web_servers()
+    location = example("nginx", "resolver").replace("resize", "web")
+    location += location.replace("location /", "location /z1").replace(".service.", ".service.prefer-zone-z1.filter.")
     configuration = ("daemon off;\nmaster_process off;\nerror_log stderr;\npid nginx.pid;\nevents {}\n"
                      "http {\n    access_log off;\n    server {\n        listen 127.0.0.1:8000;\n%s    }\n}\n"
-                     % example("nginx", "resolver").replace("resize", "web"))
+                     % location)
     start_daemon("nginx", "-p", os.getcwd(), "-e", "stderr", "-c", write("nginx.conf", configuration))
     served = set()
     wait_until("nginx has reached both instances",
                lambda: served.add(output("curl", "-s", "http://127.0.0.1:8000/")) or served >= set(HOSTS))
+    assert {output("curl", "-s", "http://127.0.0.1:8000/z1") for _ in range(5)} == {HOSTS[1]}
 
 
 def haproxy_servers():
