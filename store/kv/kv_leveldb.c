@@ -152,6 +152,7 @@ static void store_close(kv_t *kv)
     int in_use = pthread_mutex_destroy(&self->views_lock) |
                  pthread_mutex_destroy(&self->turn_lock) | pthread_mutex_destroy(&self->write_lock);
     assert(in_use == 0);
+    free(self->torn_manifest);
     free(self->path);
     kv_deinit(&self->kv);
     free(self);
@@ -306,6 +307,10 @@ static int make_mirror(store_t *self, const kv_read_only_cfg_t *cfg, char **erro
         self->mirror = store_mirror_new(&inventory, self->path, cfg->scratch, error_p);
         error = self->mirror ? 0 : KV_EIO;
     }
+    if (inventory.intact.len > 0) {
+        self->torn_manifest = xasprintf("%s/%s", self->path, inventory.manifest_name);
+        self->manifest_bytes = inventory.intact.len;
+    }
     store_inventory_deinit(&inventory);
     return error;
 }
@@ -336,7 +341,11 @@ int kv_leveldb_make_writable(kv_t *kv, char **error_p)
     leveldb_close(self->db);
     self->db = NULL;
     store_mirror_destroy(&self->mirror);
-    int error = open_in_place(self, error_p);
+    /* This comes before the removal of the logs, which show that the rest of the MANIFEST is from a failed flush. */
+    int error = self->torn_manifest
+                    ? store_file_truncate(self->torn_manifest, self->manifest_bytes, error_p)
+                    : 0;
+    error = error ? error : open_in_place(self, error_p);
     error = error ? error : record_log_make_writable(self->records, error_p);
     if (error == 0) {
         kv->ops = &store_ops;

@@ -85,6 +85,21 @@ int store_dir_sync(const char *path, char **error_p)
     return 0;
 }
 
+int store_file_truncate(const char *path, uint64_t bytes, char **error_p)
+{
+    io_t *io = io_posix();
+    io_file_t *file = NULL;
+    int rc = io_open(io, path, IO_WRITE, &file);
+    rc = rc ? rc : io_cut(io, file, bytes);
+    rc = rc ? rc : io_sync(io, file);
+    int closed = io_close(io, &file);
+    if (rc || closed) {
+        io_error(error_p, rc ? rc : closed, "%s: cannot truncate", path);
+        return KV_EIO;
+    }
+    return 0;
+}
+
 int store_dir_prepare(const char *path, bool *is_new, char **error_p)
 {
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {

@@ -2,6 +2,7 @@
  *
  *   store -> /real/directory          keeps the other links short enough to fit into their inodes
  *   MANIFEST-0 -> store/MANIFEST-n    LevelDB never creates number 0, so it cannot truncate the file through the link
+ *                                     (a copy of the intact records instead, if a failed flush left others)
  *   CURRENT                           names MANIFEST-0
  *   n.ldb -> store/n.ldb              every live table; LevelDB only creates higher numbers
  *   (next_file + 2).ldb/              a directory, see block_compactions
@@ -51,12 +52,12 @@ static int link_file(int dir, const char *real_name, const char *name)
     return rc;
 }
 
-static int write_current(const char *mirror)
+static int write_file(const char *mirror, const char *name, slice_t content)
 {
-    char *path = xasprintf("%s/CURRENT", mirror);
+    char *path = xasprintf("%s/%s", mirror, name);
     io_file_t *file = NULL;
     int rc = io_open(io_posix(), path, IO_WRITE | IO_CREATE, &file);
-    rc = rc ? rc : io_write(io_posix(), file, slice_str("MANIFEST-0\n"), 0);
+    rc = rc ? rc : io_write(io_posix(), file, content, 0);
     int closed = io_close(io_posix(), &file);
     free(path);
     return rc ? rc : closed;
@@ -100,8 +101,12 @@ static int fill(const char *mirror, const store_inventory_t *inventory, const ch
     char *real = realpath(path, NULL);
     int rc = real && symlinkat(real, dir, "store") == 0 ? 0 : -errno;
     free(real);
-    rc = rc ? rc : link_file(dir, inventory->manifest_name, "MANIFEST-0");
-    rc = rc ? rc : write_current(mirror);
+    if (rc == 0) {
+        rc = inventory->intact.len > 0
+                 ? write_file(mirror, "MANIFEST-0", buf_slice(&inventory->intact))
+                 : link_file(dir, inventory->manifest_name, "MANIFEST-0");
+    }
+    rc = rc ? rc : write_file(mirror, "CURRENT", slice_str("MANIFEST-0\n"));
     rc = rc ? rc : block_compactions(dir, manifest);
     for (size_t i = 0; rc == 0 && i < manifest->table_count; i++) {
         char name[NAME_BYTES];

@@ -48,6 +48,9 @@ typedef struct store {
     leveldb_t *db;
     char *path;   /* the store's directory */
     char *mirror; /* the directory that LevelDB uses while the store is read-only; else NULL */
+    /* The path of a MANIFEST that must be truncated to manifest_bytes before LevelDB opens it; else NULL. */
+    char *torn_manifest;
+    uint64_t manifest_bytes;
     leveldb_options_t *options;
     leveldb_cache_t *cache;
     leveldb_filterpolicy_t *filter;
@@ -204,6 +207,7 @@ int store_background_error(store_t *self);
  * 0, or < 0 with *error_p. */
 int store_dir_prepare(const char *path, bool *is_new, char **error_p);
 int store_dir_sync(const char *path, char **error_p);
+int store_file_truncate(const char *path, uint64_t bytes, char **error_p);
 /* A summary of LevelDB's files. store_dir_list returns 0, KV_LATER if the process is out of descriptors or memory, or <
  * 0 with *error_p. */
 typedef struct {

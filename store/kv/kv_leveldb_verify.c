@@ -74,7 +74,37 @@ static int read_current(store_inventory_t *self, const char *path, char **error_
     return 0;
 }
 
-static int read_manifest(store_inventory_t *self, const char *path, char **error_p)
+/* LevelDB has switched memtables, but has not yet removed the old memtable's log. */
+static bool is_in_flush(const leveldb_manifest_t *manifest, char **names, size_t count)
+{
+    bool has_own_log = false;
+    bool has_newer_log = false;
+    for (size_t i = 0; i < count; i++) {
+        uint64_t log = file_number(names[i], ".log");
+        has_own_log |= log > 0 && log == manifest->log_number;
+        has_newer_log |= log > manifest->log_number;
+    }
+    return has_own_log && has_newer_log;
+}
+
+/* If a flush during one of LevelDB's compactions writes only part of its record, for example on a full disk, LevelDB
+ * retries and appends more records after the incomplete one. It removes no file after the first error, so the records
+ * before that one still describe a complete store, and no later flush was reported as durable. The old memtable's log
+ * distinguishes this case from damage, because any completed flush would have removed it. */
+static bool ignore_failed_flush(store_inventory_t *self, slice_t intact, char **names, size_t count)
+{
+    uint64_t offset = 0;
+    leveldb_manifest_deinit(&self->manifest);
+    if (leveldb_manifest_parse(&self->manifest, intact, &offset) ||
+        !is_in_flush(&self->manifest, names, count)) {
+        return false;
+    }
+    buf_append(&self->intact, intact.data, intact.len);
+    return true;
+}
+
+static int read_manifest(store_inventory_t *self, const char *path, char **names, size_t count,
+                         char **error_p)
 {
     io_t *io = io_posix();
     io_file_t *file = NULL;
@@ -95,6 +125,9 @@ static int read_manifest(store_inventory_t *self, const char *path, char **error
     uint64_t offset = 0;
     const char *reason =
         leveldb_manifest_parse(&self->manifest, slice(data, (size_t)bytes), &offset);
+    if (reason && ignore_failed_flush(self, slice(data, (size_t)offset), names, count)) {
+        reason = NULL;
+    }
     io_unmap(io, data, bytes);
     if (reason) {
         char *text = xasprintf("%s (at offset %" PRIu64 ")", reason, offset);
@@ -156,7 +189,7 @@ int store_inventory_read(store_inventory_t *self, const char *path, const char *
     } else {
         rc = has_store(names, count) ? read_current(self, path, error_p) : KV_ABSENT;
     }
-    rc = rc ? rc : read_manifest(self, path, error_p);
+    rc = rc ? rc : read_manifest(self, path, names, count, error_p);
     if (rc == 0 && has_lost_records(&self->manifest, path, names, count)) {
         rc = damaged(path, self->manifest_name,
                      "its last records are missing: the directory has newer tables and logs",
@@ -187,6 +220,7 @@ int store_inventory_check_tables(const store_inventory_t *self, const char *path
 void store_inventory_deinit(store_inventory_t *self)
 {
     free(self->manifest_name);
+    buf_deinit(&self->intact);
     leveldb_manifest_deinit(&self->manifest);
     *self = (store_inventory_t){0};
 }

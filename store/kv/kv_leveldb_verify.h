@@ -2,11 +2,14 @@
  * *error_p. */
 #pragma once
 
+#include "base/buf.h"
 #include "store/kv/leveldb_manifest.h"
 
 typedef struct {
     char *manifest_name;
     leveldb_manifest_t manifest;
+    /* If a failed flush left an incomplete record in the MANIFEST, the bytes before that record. Otherwise empty. */
+    buf_t intact;
 } store_inventory_t;
 
 /* ---- kv_leveldb_verify.c ---- */

@@ -17,7 +17,7 @@
 
 typedef enum { OPEN, CREATE, READ, WRITE, SYNC, RENAME, REMOVE, CLOSE, MAP, STAT, MAKE_DIR } kind_t;
 
-enum { DESCRIPTORS_MAX = 1024, NOT_OURS = 0, OURS = 1, FIRST_FILE = 2 };
+enum { DESCRIPTORS_MAX = 1024, NOT_OURS = 0, OURS = 1, FIRST_FILE = 2, SLOW_TABLE_US = 20000 };
 
 static calls_t *calls;
 static char top[200];
@@ -41,6 +41,9 @@ void calls_watch(calls_t *shared, const char *directory)
 
 void calls_exit(int status)
 {
+    if (calls && calls->is_slow) {
+        usleep(4 * SLOW_TABLE_US);
+    }
     pthread_mutex_lock(&lock);
     _exit(status);
 }
@@ -93,7 +96,8 @@ static bool applies_to(calls_mode_t mode, kind_t kind)
 /* Counts the call, and returns true with errno set if it is to fail. */
 static bool fails(kind_t kind, const char *name, const char *path)
 {
-    if (!atomic_load(&calls->is_enabled) || (calls->only[0] && strcmp(calls->only, name) != 0)) {
+    if (!atomic_load(&calls->is_enabled) || (calls->only[0] && strcmp(calls->only, name) != 0) ||
+        !strstr(path, calls->file)) {
         return false;
     }
     uint64_t number = atomic_fetch_add(&calls->count, 1) + 1;
@@ -221,6 +225,9 @@ int open(const char *path, int flags, ...)
     bool ours = is_path_ours(path);
     if (ours && fails(flags & O_CREAT ? CREATE : OPEN, "open", path)) {
         return -1;
+    }
+    if (ours && calls->is_slow && atomic_load(&calls->is_enabled) && (flags & O_CREAT) && strstr(path, ".ldb")) {
+        usleep(SLOW_TABLE_US);
     }
     int fd = openat(AT_FDCWD, path, flags, mode);
     if (fd >= 0) {

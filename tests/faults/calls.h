@@ -31,6 +31,8 @@ typedef struct {
     calls_mode_t mode;
     uint64_t at;         /* the number of the first call that fails, from 1 */
     char only[16];       /* count only calls of this function; "" = all */
+    char file[16];       /* count only calls on files whose path contains this text; "" = all */
+    bool is_slow;        /* creating a table and exiting take a while, so that LevelDB's thread overlaps with more */
     atomic_bool is_enabled;  /* calls are counted and can fail */
     atomic_uint_fast64_t count;
     atomic_uint_fast64_t injected; /* calls that failed */

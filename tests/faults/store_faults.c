@@ -1,7 +1,7 @@
 /* store_faults: makes each system call of the store fail in turn, on real LevelDB, and checks that no data that was
  * reported as flushed is lost.
  *
- *     store_faults [--part NAME] [--call FUNCTION] [--every N] [--seed N] [--finds]
+ *     store_faults [--part NAME] [--call FUNCTION] [--file TEXT] [--slow] [--every N] [--seed N] [--finds]
  *
  * For each scenario in `parts`, each failure mode and each n, a child process starts up like the product and uses the
  * store as the applier and the keeper do. Its n-th call fails. It continues or stops as the product would, and exits
@@ -11,8 +11,9 @@
  * every batch that a successful flush covered. A scenario ends after three consecutive runs without an n-th call,
  * because the background work varies slightly from run to run.
  *
- * --every N tries only every N-th call, and --seed shifts that selection. --call tries only the calls of one function.
- * --finds is for planted bugs: the run succeeds only if it finds a violation. */
+ * --every N tries only every N-th call, and --seed shifts that selection. --call tries only the calls of one function,
+ * and --file only those on files whose path contains TEXT. --slow simulates a slow disk, on which flushes happen during
+ * merges. --finds is for planted bugs: the run succeeds only if it finds a violation. */
 #include <getopt.h>
 #include <inttypes.h>
 #include <stdarg.h>
@@ -496,11 +497,19 @@ static bool leveldb_log_contains(const char *path, const char *text)
     return status == 0;
 }
 
+typedef struct {
+    const char *call, *file;
+    uint64_t every, seed;
+    bool is_slow, finds;
+    uint64_t runs, stopped, deferred;
+} tally_t;
+
 /* Returns false if no call failed, because the run made too few calls. */
-static bool run_one(run_t *run, const part_t *part, const char *call, calls_mode_t mode, uint64_t at)
+static bool run_one(run_t *run, const part_t *part, const tally_t *tally, calls_mode_t mode, uint64_t at)
 {
-    *run = (run_t){.calls = {.mode = mode, .at = at}};
-    (void)snprintf(run->calls.only, sizeof run->calls.only, "%s", call);
+    *run = (run_t){.calls = {.mode = mode, .at = at, .is_slow = tally->is_slow}};
+    (void)snprintf(run->calls.only, sizeof run->calls.only, "%s", tally->call);
+    (void)snprintf(run->calls.file, sizeof run->calls.file, "%s", tally->file);
     job_t job = {.path = tmpdir_new(), .part = part};
     in_child(run, &job, work);
     bool injected = atomic_load(&run->calls.injected) > 0;
@@ -518,13 +527,6 @@ static bool run_one(run_t *run, const part_t *part, const char *call, calls_mode
 
 /* ---- all runs ---- */
 
-typedef struct {
-    const char *call;
-    uint64_t every, seed;
-    bool finds;
-    uint64_t runs, stopped, deferred;
-} tally_t;
-
 static void found(const run_t *run, const part_t *part, const tally_t *tally)
 {
     printf("%s: %s: call %" PRIu64 " of \"%s\", %s: %s\n", tally->finds ? "COUNT" : "FAILED",
@@ -539,7 +541,7 @@ static void run_part(run_t *run, const part_t *part, tally_t *tally)
         /* Each failure mode starts at a different offset, so that together they cover more calls. */
         uint64_t at = 1 + (tally->seed + (uint64_t)mode * tally->every / CALLS_MODES) % tally->every;
         for (int misses = 0; misses < MISSES_MAX; at += tally->every) {
-            bool injected = run_one(run, part, tally->call, (calls_mode_t)mode, at);
+            bool injected = run_one(run, part, tally, (calls_mode_t)mode, at);
             misses = injected ? 0 : misses + 1;
             tally->runs += injected;
             tally->stopped += run->stopped;
@@ -559,16 +561,20 @@ int main(int argc, char **argv)
 {
     static const struct option options[] = {{"part", required_argument, NULL, 'p'},
                                             {"call", required_argument, NULL, 'c'},
+                                            {"file", required_argument, NULL, 'F'},
+                                            {"slow", no_argument, NULL, 'S'},
                                             {"every", required_argument, NULL, 'e'},
                                             {"seed", required_argument, NULL, 's'},
                                             {"finds", no_argument, NULL, 'f'},
                                             {0}};
-    tally_t tally = {.call = "", .every = 1};
+    tally_t tally = {.call = "", .file = "", .every = 1};
     const char *only = NULL;
     for (int option = 0; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         switch (option) {
         case 'p': only = optarg; break;
         case 'c': tally.call = optarg; break;
+        case 'F': tally.file = optarg; break;
+        case 'S': tally.is_slow = true; break;
         case 'e': tally.every = strtoull(optarg, NULL, 10); break;
         case 's': tally.seed = strtoull(optarg, NULL, 10); break;
         case 'f': tally.finds = true; break;

@@ -229,6 +229,58 @@ TEST(a_crash_in_a_flush_and_another_in_the_next_start_are_no_damage)
     fixture_deinit(&f);
 }
 
+/* LevelDB retries a flush that fails during a compaction, and appends the next record after the incomplete one. */
+TEST(records_after_the_incomplete_record_of_a_failed_flush_are_discarded)
+{
+    static uint8_t data[FILE_BYTES_MAX];
+    fixture_t f = fixture_new();
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_int_equal(kv_leveldb_make_writable(f.kv, &f.error), 0); /* leaves exactly one log */
+    kv_close(&f.kv);
+    char *path = find_file(f.path, "MANIFEST-");
+    size_t len = read_file(path, data);
+    /* The first record serves as the one that fails, and as its retry. */
+    size_t first = 7 + data[4] + 256 * (size_t)data[5];
+    memcpy(data + len, data, first / 2);
+    memcpy(data + len + first / 2, data, first);
+    write_file(path, data, len + first / 2 + first);
+    assert_int_equal(open_read_only(&f, false), KV_ECORRUPT); /* no flush was in progress */
+
+    char *new_log = xasprintf("%s/000099.log", f.path);
+    write_file(new_log, (const uint8_t *)"", 0);
+    uint32_t before = fingerprint(f.path);
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_round(f.kv, FLUSHES);
+    assert_int_equal(fingerprint(f.path), before);
+    assert_int_equal(kv_leveldb_make_writable(f.kv, &f.error), 0);
+    write_round(f.kv, FLUSHES + 1);
+    assert_int_equal(kv_flush(f.kv), 0);
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_round(f.kv, FLUSHES + 1);
+    free(path);
+    free(new_log);
+    fixture_deinit(&f);
+}
+
+TEST(damage_to_a_completed_flush_is_refused_even_during_another_flush)
+{
+    static uint8_t data[FILE_BYTES_MAX];
+    fixture_t f = fixture_new();
+    char *path = find_file(f.path, "MANIFEST-");
+    char *new_log = xasprintf("%s/000099.log", f.path);
+    write_file(new_log, (const uint8_t *)"", 0);
+    size_t len = read_file(path, data);
+    for (size_t at = 0; at < len; at++) {
+        data[at] ^= 1;
+        write_file(path, data, len);
+        data[at] ^= 1;
+        assert_int_equal(open_read_only(&f, false), KV_ECORRUPT);
+    }
+    free(path);
+    free(new_log);
+    fixture_deinit(&f);
+}
+
 /* Reads that have to look into several tables make LevelDB compact them. */
 TEST(leveldb_writes_no_table_into_the_scratch_directory)
 {
