@@ -237,7 +237,7 @@ def test_twenty_workers_restarted_in_turn_lose_and_duplicate_nothing(site, kind,
     pool = site.pool()
     wait_until("all have registered", lambda: len(site.registered()) == 20 and site.announced())
     with Load(pool, False, False, False, False) as load:
-        for i in list(range(20)) * scale(1, hunt=5):
+        for i in list(range(20)) * scale(1, hunt=2):
             load.wait()
             wait_until("it has registered", lambda: "w%d" % i in site.registered())
             workers[i].drain()

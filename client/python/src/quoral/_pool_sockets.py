@@ -9,11 +9,12 @@ import contextlib
 import ipaddress
 import math
 import re
+import selectors
 import socket
 import struct
 import threading
 from collections import deque
-from typing import Any, Deque, Dict, List, Optional, Tuple
+from typing import Deque, Dict, List, Optional, Set, Tuple
 
 import zmq
 
@@ -22,6 +23,7 @@ from ._pool_workers import CONNECTED, CONNECTING, CONNECTIONS_MAX, Worker
 from ._sockets import HANDSHAKE_SUCCEEDED, Keys
 
 BURST = 1024  # messages to receive from one worker per turn; more than a worker can have in flight
+READABLE = int(zmq.POLLIN)
 PINGS_PER_TIMEOUT = 3
 CURVE_OVERHEAD = 33  # bytes per frame, which libzmq counts toward ZMQ_MAXMSGSIZE
 # libzmq must not reconnect, because it would pass queued requests to the next process at the address. Disabling
@@ -56,26 +58,34 @@ def tcp_endpoint(host: str, port: int) -> str:
     return ("tcp://[%s]:%d" if ":" in host else "tcp://%s:%d") % (host, port)
 
 
+def has_input(end: zmq.Socket[bytes]) -> bool:
+    """If this returns false, the socket's descriptor signals the next input."""
+    return bool(int(end.getsockopt(zmq.EVENTS)) & READABLE)
+
+
 class PoolSockets:
     """Belongs to the pool's thread; only `wake` may be called on others.
 
     The context is the pool's own, so that large bodies do not delay the client's lease renewals. Host names are
     resolved on short-lived threads, because libzmq would stall all its connections during a lookup.
+
+    zmq.Poller would query every socket in every turn, so this class waits on their descriptors instead. Those are
+    edge-triggered (ZMQ_FD in zmq_getsockopt): after any use of a socket, input may be waiting without a signal.
     """
 
     def __init__(self, core: PoolCore, keys: Optional[Keys]):
         self.core, self.keys = core, keys
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-        self.poller = zmq.Poller()
+        self.selector = selectors.DefaultSelector()
         self.links: Dict[Worker, Tuple[zmq.Socket[bytes], zmq.Socket[bytes]]] = {}  # each DEALER and its monitor
-        self.owners: Dict[Any, Worker] = {}  # by either socket
+        self.unread: Set[Worker] = set()  # those whose sockets may have input
         self.opened = 0
         self.lookups: Dict[str, Dict[Worker, int]] = {}  # for each host being resolved, the waiting workers and ports
         self.resolved: Deque[Tuple[str, List[str], str]] = deque()  # host, its addresses, and the error if none
         self.wake_reader, self.wake_writer = socket.socketpair()
         self.wake_reader.setblocking(False)
         self.wake_writer.setblocking(False)
-        self.poller.register(self.wake_reader, zmq.POLLIN)
+        self.selector.register(self.wake_reader, selectors.EVENT_READ)
         self.is_woken = False
 
     def wake(self) -> None:
@@ -85,18 +95,19 @@ class PoolSockets:
             with contextlib.suppress(OSError):  # the thread has exited
                 self.wake_writer.send(b"\0")
 
-    def wait(self, seconds: float) -> List[Any]:
-        """Blocks until there is input, and returns the sockets to pass to `receive`."""
-        ready = [end for end, _ in self.poller.poll(math.ceil(max(0, seconds) * 1000))]
-        if self.is_woken or self.wake_reader.fileno() in ready:
+    def wait(self, seconds: float) -> None:
+        """Blocks until there may be input for `receive`, or `wake` is called."""
+        ready = [key.data for key, _ in self.selector.select(0 if self.unread else max(0, seconds))]
+        self.unread.update(filter(None, ready))
+        if self.is_woken or None in ready:
             with contextlib.suppress(BlockingIOError):
                 self.wake_reader.recv(4096)
             self.is_woken = False  # must come last: a thread that sees the flag set relies on another turn following
-        return ready
 
     def close(self) -> None:
         for worker in list(self.links):
             self._close(worker)
+        self.selector.close()
         self.wake_reader.close()
         self.wake_writer.close()
         self.context.term()
@@ -114,6 +125,9 @@ class PoolSockets:
             else:
                 with contextlib.suppress(zmq.Again):  # the connection is gone, which its monitor reports next
                     self.links[worker][0].send_multipart(frames, zmq.NOBLOCK)
+        for worker in {worker for _, worker, _ in commands if worker in self.links}:
+            if has_input(self.links[worker][0]):
+                self.unread.add(worker)
         return bool(self.core.commands)
 
     def _open(self, worker: Worker, now: float) -> None:
@@ -167,9 +181,9 @@ class PoolSockets:
                 return
             undo.pop_all()
         self.links[worker] = (dealer, monitor)
+        self.unread.add(worker)
         for end in (dealer, monitor):
-            self.owners[end] = worker
-            self.poller.register(end, zmq.POLLIN)
+            self.selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, worker)
 
     def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str) -> None:
         timeout_ms = math.ceil(self.core.heartbeat_timeout * 1000)
@@ -198,36 +212,35 @@ class PoolSockets:
                 waiting.pop(worker, None)
             return
         dealer, monitor = self.links.pop(worker)
+        self.unread.discard(worker)
         dealer.disable_monitor()  # first, because libzmq's thread blocks on a monitor that has no reader
         for end in (dealer, monitor):
-            del self.owners[end]
-            self.poller.unregister(end)
+            self.selector.unregister(int(end.getsockopt(zmq.FD)))
             end.close(linger=0)
 
     # ---- input ----
 
-    def receive(self, ready: List[Any], now: float) -> None:
-        self._open_resolved(now)
-        for end in ready:
-            worker = self.owners.get(end)
-            if worker is None:
-                continue
+    def receive(self, now: float) -> None:
+        workers, self.unread = self.unread, set()
+        for worker in workers:
             dealer, monitor = self.links[worker]
-            if end is dealer:
-                self._receive_replies(worker, dealer, BURST, now)
-                continue
-            event = struct.unpack_from("=H", monitor.recv_multipart()[0])[0]
-            if event == HANDSHAKE_SUCCEEDED:
-                self.core.connected(worker, now)
-            else:
-                self._receive_replies(worker, dealer, math.inf, now)  # all that arrived before the disconnect
-                self.core.broken(worker, self._problem(worker, event), now)
+            self._receive_replies(worker, dealer, BURST, now)
+            while has_input(monitor):
+                event = struct.unpack_from("=H", monitor.recv_multipart()[0])[0]
+                if event == HANDSHAKE_SUCCEEDED:
+                    self.core.connected(worker, now)
+                else:
+                    self._receive_replies(worker, dealer, math.inf, now)  # all that arrived before the disconnect
+                    self.core.broken(worker, self._problem(worker, event), now)
+        self._open_resolved(now)
 
     def _receive_replies(self, worker: Worker, dealer: zmq.Socket[bytes], most: float, now: float) -> None:
-        with contextlib.suppress(zmq.Again):
-            while most > 0:
-                self.core.message(worker, dealer.recv_multipart(zmq.NOBLOCK), now)
-                most -= 1
+        while has_input(dealer):
+            if most <= 0:
+                self.unread.add(worker)
+                return
+            self.core.message(worker, dealer.recv_multipart(), now)
+            most -= 1
 
     def _problem(self, worker: Worker, event: int) -> str:
         if worker.state == CONNECTED:

@@ -130,9 +130,9 @@ class Pool(Closing):
             self._engine.wake()
 
     def _step(self, deadline: float) -> float:
-        ready = self._sockets.wait(min(deadline - clock(), _engine.TURN_MAX))
+        self._sockets.wait(min(deadline - clock(), _engine.TURN_MAX))
         now = clock()
-        self._sockets.receive(ready, now)
+        self._sockets.receive(now)
         jobs = len(self._jobs)  # counted first, so that no cancellation overtakes its request
         self._take_submitted()
         for _ in range(jobs):
