@@ -47,5 +47,5 @@ directory_folder_t *directory_service_find_or_add_folder(directory_service_t *se
 /* Takes ownership of the folder's contents. */
 directory_folder_t *directory_service_insert_folder(directory_service_t *service,
                                                     directory_folder_t folder);
-/* Rebuilds the list of instances after folders have changed. Of instances with the same name, the first folder's wins. */
+/* Rebuilds the list of instances after a change. Of instances with the same name, the first folder's wins. */
 void directory_service_merge(directory_service_t *service);

@@ -82,7 +82,7 @@ static slice_t range_end(const directory_source_t *self, uint8_t out[LAYOUT_NAME
 {
     slice_t prefix = slice_str(self->mapping.prefix);
     memcpy(out, prefix.data, prefix.len);
-    out[prefix.len - 1]++;
+    out[prefix.len - 1] = '/' + 1;
     return slice(out, prefix.len);
 }
 

@@ -704,11 +704,11 @@ TEST(filters_have_a_branch_of_their_own_in_which_every_step_exists)
     put(rig, "web/a", "10.0.0.1:1", METADATA("a", "1"));
     put(rig, "web.service.zone-a.filter/a", "10.0.0.2:2", "");
     assert_non_null(strstr(ASK("web.service.zone-a.filter.service.quoral.", LDNS_RR_TYPE_A), "10.0.0.2"));
-#define EIGHT "a-1.a-2.a-3.a-4.a-5.a-6.a-7.a-8"
     static const char *const steps[] = {"", "zone-a.", "prefer-zone-a.a-b.", "service.zone-a.", "_tcp.service.a-b.",
-                                        "web.service." EIGHT ".prefer-zone-a."};
+                                        "web.service.a-1.a-2.a-3.a-4.a-5.a-6.a-7.a-8.prefer-zone-a."};
     static const char *const missing[] = {"zone.", "web.zone-a.", "web.service.zone.", "none.service.zone-a.",
-                                          "web.service.prefer-zone-a.prefer-zone-b.", "web.service.a-0." EIGHT "."};
+                                          "web.service.prefer-zone-a.prefer-zone-b.",
+                                          "web.service.a-1.a-2.a-3.a-4.a-5.a-6.a-7.a-8.a-9."};
     for (size_t i = 0; i < 2 * (sizeof steps / sizeof *steps); i++) {
         char name[300];
         snprintf(name, sizeof name, "%sfilter.quoral.", i % 2 ? missing[i / 2] : steps[i / 2]);
