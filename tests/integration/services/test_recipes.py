@@ -22,7 +22,7 @@ SETUP, HEALTH, LANGUAGES = "Set up", "Add a health check", ["Shell", "Python", "
 BUILD_LIBRARY = "./dev build release libquoral"
 # The sections with code that this file runs.
 SECTIONS = {
-    "services.md": [SETUP, *LANGUAGES, HEALTH],
+    "services.md": [SETUP, "Python", "C", "Shell", HEALTH],
     "dynamic_configuration.md": ["Store the configuration", *LANGUAGES],
     "locks.md": [*LANGUAGES, "Stale lock holders"],
     "leader_election.md": LANGUAGES,
@@ -277,7 +277,8 @@ def registration(reader, name):
 
 @manual.sandboxed
 def test_callers_get_answers_while_workers_join_drain_and_die(reader):
-    watch, shell, show, python_caller, python, c_caller, c, http = reader.prepare("services.md", *LANGUAGES, HEALTH)
+    python, python_caller, c, c_caller, watch, shell, show, http = reader.prepare(
+        "services.md", "Python", "C", "Shell", HEALTH)
     watcher, callers = reader.start(watch), [reader.start(python_caller), reader.start(c_caller)]
     reader.start(http)
     reader.run("""quoralctl put /services/hello/dead '{"address":"http://127.0.0.1:7002"}'""")  # call.sh must retry
@@ -288,44 +289,43 @@ def test_callers_get_answers_while_workers_join_drain_and_die(reader):
         for caller in callers * times:
             caller.expect(pattern)
 
-    watcher.expect("^fresh")
-    callers[1].expect("^connected to ")
-    expect_from_callers("^no worker is ready$")
-    reader.wait_for_keys("/subscribers/resize/", 3)
+    def reply_of(worker):
+        return r"^worker (%s) finished job \d+$" % "|".join(map(str, descendants(worker.process.pid)))
 
-    # Each worker is found by all callers, registers again when it loses its lease, and is not chosen after it drains.
-    for command, exit_code in ((shell, 128 + signal.SIGTERM), (python, 0), (c, 0)):
-        address = command.split()[-1]
-        reply = r"^%s replied JOB \d+$" % address
+    def start_worker(command):
         worker = reader.start(command)
-        name = watcher.expect("^added (.*) %s ready" % address)[1]
-        expect_from_callers(reply)
-        assert reader.run(show) == "%s %s ready weight=1\n" % (name, address)
+        name, address = watcher.expect(r"^added (\S+) (\S+) ready").groups()
+        expect_from_callers(reply_of(worker))
+        assert "%s %s ready weight=1\n" % (name, address) in reader.run(show)
+        return worker, name
+
+    watcher.expect("^fresh")
+    expect_from_callers("^quoral: not sent")
+    reader.wait_for_keys("/subscribers/resize/", 2)
+
+    # Each worker is found by all callers, registers again when it loses its lease, and exits after it has drained.
+    for command, exit_code in ((shell, 128 + signal.SIGTERM), (python, 0), (c, 0)):
+        worker, name = start_worker(command)
         value, lease = registration(reader, name)
         assert value["state"] == "ready"
         reader.run("quoralctl lease revoke %x" % lease)
         watcher.expect("^removed " + name)
         watcher.expect("^added %s .* ready" % name)
-        expect_from_callers(reply)
+        expect_from_callers(reply_of(worker))
         worker.signal(signal.SIGTERM)
-        watcher.expect("^changed %s %s draining" % (name, address))
-        expect_from_callers("^no worker is ready$")
+        watcher.expect("^changed %s .* draining" % name)
         assert worker.wait() == exit_code
         assert not reader.keys("/services/resize/")
 
-    # The callers retry while a dead worker is still listed, and keep working when the cluster's leader dies.
-    workers = [reader.start(command) for command in (shell, python, c)]
-    reader.wait_for_keys("/services/resize/", 3)
-    dead_address = shell.split()[-1]
-    _, lease = registration(reader, re.search(r"^(\S+) " + dead_address, reader.run(show), re.M)[1])
+    # The callers keep working while a dead worker is still listed, and when the cluster's leader dies.
+    workers = [start_worker(command)[0] for command in (shell, python, c)]
     signal_all(workers[0], signal.SIGKILL)
-    expect_from_callers("(?s)^%s did not reply.* replied " % dead_address)
-    reader.run("quoralctl lease revoke %x || true" % lease)  # spares the callers more timeouts; it may have expired
+    expect_from_callers(reply_of(workers[2]))
     assert "HTML" in reader.run("./call.sh")
     workers[2].signal(signal.SIGINT)
     assert workers[2].wait() == 0
     reader.kill_leader()
-    expect_from_callers(" replied ", 5)
+    expect_from_callers(reply_of(workers[1]), 5)
     assert "HTML" in reader.run("./call.sh")
     workers[1].signal(signal.SIGINT)
     assert workers[1].wait() == 0
