@@ -11,7 +11,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
-enum { IDLE_US = 180000000 /* Prometheus polls once a minute */ };
+enum { IDLE_US = 180000000 /* Prometheus polls once a minute */, POLL_US = 1000000 };
 enum { SERVICES, SETTING, FIRST_MAPPED }; /* indexes of the sources */
 
 struct directory_feed {
@@ -21,8 +21,9 @@ struct directory_feed {
     size_t sources_n; /* 0 = closed */
     bool is_complete; /* every source has been loaded */
     bool is_stopped;
-    uint64_t used_us;
-    uint64_t due_us; /* when the sources need their next turn */
+    uint64_t idle_us;   /* when the last use no longer counts */
+    uint64_t polled_us; /* the same for a poll that waits for the load */
+    uint64_t due_us;    /* when the sources need their next turn */
     directory_waiter_t *waiters;
 };
 
@@ -60,10 +61,21 @@ void directory_feed_destroy(directory_feed_t **self_p)
 
 /* ---- users of the directory ---- */
 
+static const directory_t *loaded(const directory_feed_t *self)
+{
+    return self->is_complete && !self->shared.is_diverged ? self->shared.directory : NULL;
+}
+
 const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us)
 {
-    self->used_us = now_us;
-    return self->is_complete && !self->shared.is_diverged ? self->shared.directory : NULL;
+    self->idle_us = now_us + IDLE_US;
+    return loaded(self);
+}
+
+const directory_t *directory_feed_poll(directory_feed_t *self, uint64_t now_us)
+{
+    self->polled_us = loaded(self) ? 0 : now_us + POLL_US;
+    return self->shared.has_keys ? directory_feed_get(self, now_us) : loaded(self);
 }
 
 uint64_t directory_feed_time_ms(const directory_feed_t *self, uint64_t now_us)
@@ -94,9 +106,14 @@ void directory_feed_cancel_wait(directory_waiter_t *waiter)
     }
 }
 
+static uint64_t wanted_until_us(const directory_feed_t *self)
+{
+    return self->idle_us > self->polled_us ? self->idle_us : self->polled_us;
+}
+
 static bool is_wanted(const directory_feed_t *self)
 {
-    bool is_in_use = self->used_us && self->shared.now_us < self->used_us + IDLE_US;
+    bool is_in_use = self->shared.now_us < wanted_until_us(self);
     return !self->is_stopped && (self->cfg.is_permanent || is_in_use);
 }
 
@@ -120,6 +137,7 @@ static void close_sources(directory_feed_t *self)
     self->is_complete = false;
     self->shared.is_diverged = false;
     self->shared.has_new_map = false;
+    self->shared.has_keys = false;
     directory_shared_update_metrics(&self->shared);
 }
 
@@ -219,7 +237,7 @@ uint64_t directory_feed_deadline(const directory_feed_t *self)
         return 0;
     }
     uint64_t due_us =
-        self->cfg.is_permanent ? self->due_us : earlier(self->due_us, self->used_us + IDLE_US);
+        self->cfg.is_permanent ? self->due_us : earlier(self->due_us, wanted_until_us(self));
     uint64_t update_ms = directory_deadline_ms(self->shared.directory);
     return update_ms == UINT64_MAX
                ? due_us

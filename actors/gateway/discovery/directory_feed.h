@@ -23,6 +23,10 @@ void directory_feed_destroy(directory_feed_t **self_p);
 
 /* Returns the directory, which is valid until the next turn, or NULL if it is not loaded yet. Counts as a use. */
 const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us);
+/* The same for a caller that polls whether or not there are services, as the console's header does. If the load has
+ * found no keys at all, the feed stops again at once: loading nothing is cheaper than watching every write. While this
+ * returns NULL, repeat it at least once a second. */
+const directory_t *directory_feed_poll(directory_feed_t *self, uint64_t now_us);
 /* Returns the cluster's time, in milliseconds since 1970. Valid once the directory is loaded. */
 uint64_t directory_feed_time_ms(const directory_feed_t *self, uint64_t now_us);
 

@@ -90,6 +90,7 @@ static slice_t range_end(const directory_source_t *self, uint8_t out[LAYOUT_NAME
 
 static void take_key(directory_source_t *self, const native_kv_t *kv)
 {
+    self->shared->has_keys = true;
     if (self->kind != SOURCE_SETTING) {
         directory_put(self->part, mapping_of(self), kv, 0);
     } else if (slice_starts_with(kv->key, slice_str(LAYOUT_MAP_PREFIX))) {
@@ -217,6 +218,7 @@ static void on_removals(void *context, slice_t response)
             }
         }
         if (is_parsed && change.is_delete) {
+            self->shared->has_keys = true;
             remember(self, &change, removal, time_ms);
         }
     }

@@ -17,6 +17,7 @@ typedef struct {
     uint64_t now_us;
     layout_map_t map; /* the setting as it was last read */
     bool has_new_map;
+    bool has_keys;    /* a load has found a key or a removal */
     bool needs_turn;  /* a source has changed its state */
     bool is_diverged; /* the store has diverged, so the directory may be wrong */
 } directory_shared_t;

@@ -10,7 +10,7 @@
 
 enum {
     LOAD_TIMEOUT_US = 4000000, /* the console takes a member for lost after five seconds */
-    RECHECK_US = 250000,       /* the leader may be lost while a request waits */
+    RECHECK_US = 250000,       /* the feed must be polled, and the leader may be lost meanwhile */
 };
 
 typedef struct {
@@ -80,10 +80,10 @@ static void answer_or_wait(services_page_t *self, const services_query_t *query)
     exchange_t *x = self->exchange;
     const conn_env_t *env = self->env;
     directory_feed_t *feed = env->services;
-    const directory_t *directory = directory_feed_get(feed, x->now_us);
+    const directory_t *directory = directory_feed_poll(feed, x->now_us);
     if (!directory && !api_status(env->api).leader) {
         feed = env->local_services;
-        directory = directory_feed_get(feed, x->now_us);
+        directory = directory_feed_poll(feed, x->now_us);
     }
     directory_feed_cancel_wait(&self->waiter);
     if (directory) {

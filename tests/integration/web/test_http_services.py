@@ -66,3 +66,11 @@ def test_first_request_finds_lost_services_and_users_see_only_their_own(new_memb
     post(member, "kv/deleterange", {"key": to64("/service-layouts/apps/")}, root)
     support.wait_until("the mapping's services are gone", lambda: health(member, root) == [
         ("lost", "down", ["quoral"]), ("mixed", "healthy", ["quoral"])])
+
+
+def test_member_without_a_leader_answers_from_its_own_data(new_member):
+    member = new_member()
+    register(member, "/services/resize/w1")
+    post(member, "cluster/member/add", {"peerURLs": ["http://127.0.0.1:1"]})  # it never starts, so the quorum is lost
+    support.wait_until("there is no leader", lambda: "leader" not in post(member, "maintenance/status", {}))
+    assert health(member) == [("resize", "healthy", ["quoral"])]

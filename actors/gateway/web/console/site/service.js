@@ -146,7 +146,7 @@ function shardsOf(instance) {
 
 function appliedOf(instance) {
     const revision = state.applied.get(instance.name);
-    return revision ? String(revision) : h('span', {class: 'none'}, revision === 0 ? t('not-reported') : '–');
+    return revision ? String(revision) : h('span', {class: 'none'}, revision === 0 ? t('none-yet') : '–');
 }
 
 function stateOf(instance) {
@@ -170,7 +170,7 @@ function instanceTable({service, instances}, redraw) {
         instances.some((each) => Object.keys(each.metadata).length)
             && {text: t('metadata'), cell: metadataOf, class: 'wide'},
         state.shards && {text: t('shards'), cell: shardsOf, class: 'shards'},
-        state.applied && {text: t('applied-revision'), cell: appliedOf, class: 'num'},
+        state.applied && {text: t('applied-revision'), cell: appliedOf, class: 'num applied'},
         [...drains.values()].some(Boolean) && {text: '', cell: (each) => drains.get(each), class: 'act'},
     ].filter(Boolean);
     return table(t('instances'), columns,

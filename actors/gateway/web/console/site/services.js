@@ -67,7 +67,7 @@ const addressOf = (name) => '#/services/' + encodeURIComponent(name);
 
 function lastChange(change, now) {
     return !change ? '' : [h('span', {class: 'when'}, change.time_ms ? ago(change.time_ms, now) : ''),
-        safeText(change.instance), ' ', changeText(change)];
+        safeText(change.instance), ': ', changeText(change)];
 }
 
 function row(each, now) {

@@ -70,9 +70,11 @@ export function moment(ms) {
         clock(ms)) : '–';
 }
 
+const agoFormats = {}; /* by language; creating one for each row of a table is slow */
+
 export function ago(ms, now = Date.now()) {
     const seconds = Math.max(0, Math.round((now - ms) / 1000));
-    const format = new Intl.RelativeTimeFormat(language(), {style: 'short'});
+    const format = agoFormats[language()] ||= new Intl.RelativeTimeFormat(language(), {style: 'short'});
     return seconds < 100 ? format.format(-seconds, 'second') : seconds < 6000
         ? format.format(-Math.round(seconds / 60), 'minute')
         : seconds < 172800 ? format.format(-Math.round(seconds / 3600), 'hour')

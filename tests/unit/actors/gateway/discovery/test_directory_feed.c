@@ -247,6 +247,30 @@ TEST(an_idle_feed_stops)
     assert_int_equal(directory_feed_deadline(rig->feed), DEADLINE_NONE);
 }
 
+TEST(a_poll_keeps_the_feed_running_only_if_there_are_keys)
+{
+    rig_t *rig = *state;
+    for (int has_keys = 0; has_keys <= 1; has_keys++) {
+        assert_null(directory_feed_poll(rig->feed, rig->now_us));
+        say_all(rig, "/services/", has_keys ? "/services/a/1" : NULL, OURS);
+        say_page(rig, "/service-layouts/", NULL, NULL, false);
+        expect_call(rig, METHOD_WATCH, "/services/");
+        assert_non_null(directory_feed_poll(rig->feed, rig->now_us));
+        assert_int_equal(find_call(rig, METHOD_WATCH, "/services/") != NULL, has_keys);
+    }
+}
+
+TEST(a_local_feed_loads_without_a_leader)
+{
+    rig_t *rig = *state;
+    directory_feed_destroy(&rig->feed);
+    rig->feed = directory_feed_new(&(directory_feed_cfg_t){.api = &rig->api, .is_local = true});
+    assert_null(directory_feed_poll(rig->feed, rig->now_us));
+    enum { SERIALIZABLE = 7 };
+    assert_true(request_field(rig, "/services/", SERIALIZABLE));
+    fill(rig);
+}
+
 TEST(the_old_directory_is_served_during_a_reload)
 {
     rig_t *rig = *state;
