@@ -291,7 +291,15 @@ class Failures(unittest.TestCase):
         world = world_of("a")
         world.ask(timeout=1)
         world.wait(1)
-        self.assertEqual(world.where(world.ask()), ["a"])
+        self.assertEqual([world.where(world.ask()) for _ in range(2)], [["a"], ["a"]])
+
+    def test_reply_to_an_earlier_request_does_not_end_the_pause(self):
+        world = world_of("a")
+        world.ask(timeout=1), world.ask()
+        world.put("b")
+        world.wait(1)
+        world.answer_all()
+        self.assertEqual(world.spread(4), {"b": 4})
 
     def test_worker_is_not_blamed_for_time_in_the_queue(self):
         world = World(zone="a")

@@ -110,7 +110,8 @@ class PoolCore:
             return
         request = worker.requests.pop(frames[0], None)
         if request:
-            worker.request_failures, worker.avoid_until = 0, 0.0
+            if now >= worker.avoid_until:
+                worker.request_failures = 0
             request.reply = frames[2:]
             del request.copies[worker]
             self._finish(request, now)
@@ -200,16 +201,13 @@ class PoolCore:
             return "no instances are known: " + self.discovery_problem
         return self.workers.why_none()
 
-    def _has_capacity(self, worker: Worker) -> bool:
-        return worker.load < self.in_flight and not (worker.request_failures and worker.requests)
-
     def _send(self, now: float) -> float:
         """Sends as many queued requests as possible. Returns when more could be sent without any input."""
         candidates: List[Worker] = []
         while self.queue:
-            if not candidates:  # asked again at the end, since a recovering worker drops in rank with its one request
+            if not candidates:
                 best, until = self.workers.best(now)
-                candidates = [worker for worker in best if self._has_capacity(worker)]
+                candidates = [worker for worker in best if worker.load < self.in_flight]
                 if not candidates:
                     return until
             request, worker = self.queue.popitem(last=False)[0], self.workers.choose(candidates)
@@ -218,7 +216,9 @@ class PoolCore:
                 request.attempts, request.sent_at = request.attempts + 1, now
                 worker.requests[request_id] = request
                 self.commands.append((SEND, worker, [request_id, b"", *request.frames]))
-            if not self._has_capacity(worker):
+            if worker.request_failures:  # with this request it ranks below the healthy workers again
+                candidates = []
+            elif worker.load >= self.in_flight:
                 candidates.remove(worker)
         return math.inf
 

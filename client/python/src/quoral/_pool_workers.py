@@ -50,8 +50,8 @@ class Worker:
         return len(self.requests) + len(self.abandoned)
 
     def is_avoided(self, now: float) -> bool:
-        """Whether the worker has failed recently, or has its one request with which to prove that it has recovered."""
-        return self.request_failures > 0 and (now < self.avoid_until or bool(self.requests))
+        """Whether the worker is in its pause after a failure, or may not get a second request since that pause."""
+        return self.request_failures > 0 and (now < self.avoid_until or self.load > 0)
 
     def avoid(self, now: float) -> None:
         """Records a failed request. Failures during one avoidance period count once, as they have the same cause."""
@@ -97,8 +97,7 @@ class Workers:
         if worker is None:
             worker = self.by_address[instance.address] = Worker(instance.address, self.chance.random())
         worker.instances[instance.name], self.by_name[instance.name] = instance, worker
-        was_ready = before and before.state == "ready" and before.create_revision == instance.create_revision
-        if instance.state == "ready" and not was_ready:  # earlier failures were those of another process
+        if before is None or before.create_revision != instance.create_revision:  # it may be a new process
             worker.connect_failures = worker.request_failures = 0
             worker.avoid_until = 0.0
         self._update(worker)
