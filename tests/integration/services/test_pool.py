@@ -176,13 +176,14 @@ def test_killed_workers_lose_only_requests_that_are_not_idempotent(world, servic
 
 def test_heartbeats_detect_a_frozen_worker(world, service):
     frozen = Worker(world, service, "frozen")
-    caller = Caller(world, service, heartbeat_timeout_ms=300)
-    # On a busy machine, such a short timeout can also hit a healthy worker.
+    caller = Caller(world, service, heartbeat_timeout_ms=1000)
+    # On a busy machine, a healthy worker can miss a heartbeat too.
     wait_until("a request succeeds", lambda: caller.request("1") == "ok 1")
     frozen.program.signal(signal.SIGSTOP)
-    wait_until("the connection is dropped", lambda: "no handshake in time" in caller.request("2", 100))
-    frozen.program.signal(signal.SIGCONT)
-    wait_until("the worker is used again", lambda: caller.request("3") == "ok 3")
+    caller.send("repeatable", flags=IDEMPOTENT)
+    assert " 1 quoral: outcome unknown: the worker at " in caller.request("once")
+    other = Router(world, service).register()
+    assert other.take()[-1] == b"repeatable"
 
 
 @pytest.mark.asan
