@@ -415,7 +415,11 @@ static void read_link(client_pool_links_t *self, client_pool_link_t *link, clien
         return;
     }
     for (int i = 0; i < READ_BURST && link->is_unread; i++) {
+        bool was_busy = link->worker->outstanding > 0;
         link->is_unread = read_reply(self, link, pool, now_us);
+        if (was_busy && link->worker->outstanding == 0) {
+            break; /* its next request makes it unread anyway, and one read then serves both */
+        }
     }
     self->is_unread = self->is_unread || link->is_unread;
 }

@@ -26,15 +26,18 @@ enum {
     HEARTBEAT_TIMEOUT_MS = 3000,
     HEARTBEAT_TIMEOUT_MIN_MS = 100,
     HEARTBEAT_TIMEOUT_MAX_MS = 3600000,
-    TAKE_OVER_US =
-        10000, /* the pool's thread takes over this long after the application's last poll */
+    /* The pool's thread takes over this long after the application's last poll. */
+    TAKE_OVER_US = 10000,
+    LEADER_IDLE_US = 100000,
     POLL_AGAIN_US = 1000, /* a thread that only sends polls the sockets this often */
     UNKNOWN_US = 100000,  /* how often to ask why the instances are not known yet */
-    REFRESH_SHARE =
-        10, /* reading the instances of a large service takes at most 1/10 of the time */
-    SUSPENDED_US =
-        100000, /* a timeout that is handled this late means that the process was suspended */
-    CATCH_UP_US = 50000, /* libzmq then gets this long to read the replies that the kernel holds */
+    /* Reading the instances of a large service that keeps changing takes about a tenth of the time. */
+    REFRESH_SHARE = 10,
+    REFRESH_DELAY_MAX_US = 100000,
+    /* A timeout that is handled this late means that the process was suspended. libzmq then gets some time to read
+     * the replies that the kernel holds. */
+    SUSPENDED_US = 100000,
+    CATCH_UP_US = 50000,
 };
 
 struct quoral_pool {
@@ -43,7 +46,8 @@ struct quoral_pool {
     uint32_t timeout_ms;
     bool announces;
     quoral_discovery_t *discovery;
-    atomic_bool is_changed; /* the discovery has instances that the core has not seen */
+    atomic_bool is_changed;   /* the discovery has instances that the core has not seen */
+    _Atomic int64_t reported; /* the last revision passed to on_revision */
     pthread_t thread;
     bool has_thread;
     int thread_fd;  /* wakes the pool's thread */
@@ -56,7 +60,7 @@ struct quoral_pool {
     client_pool_t core;
     client_pool_links_t links;
     bool is_stopping;
-    bool is_thread_watching; /* the pool's thread waits for the links */
+    bool is_thread_idle; /* the pool's thread sleeps until an event or its deadline */
     bool has_leader;
     bool is_leader_fd_set;
     size_t followers_n;
@@ -93,8 +97,9 @@ static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t ev
 static void on_revision(void *arg, quoral_discovery_t *discovery, int64_t revision)
 {
     (void)discovery;
-    (void)revision;
-    mark_changed(arg);
+    quoral_pool_t *self = arg;
+    self->reported = revision;
+    mark_changed(self);
 }
 
 static void refresh(quoral_pool_t *self)
@@ -111,7 +116,8 @@ static void refresh(quoral_pool_t *self)
                                start_us);
     free(instances);
     quoral_instances_destroy(&list);
-    self->refresh_us = start_us + earlier((client_now_us() - start_us) * REFRESH_SHARE, UNKNOWN_US);
+    self->refresh_us =
+        start_us + earlier((client_now_us() - start_us) * REFRESH_SHARE, REFRESH_DELAY_MAX_US);
 }
 
 /* ---- one turn, under the lock ---- */
@@ -123,14 +129,19 @@ static void poll_links(quoral_pool_t *self)
     client_pool_links_mark(&self->links, &events);
 }
 
+static void wake_idle_thread(quoral_pool_t *self)
+{
+    if (self->is_thread_idle) {
+        self->is_thread_idle = false;
+        client_signal(self->thread_fd);
+    }
+}
+
 /* Records that the application is polling, so that the pool's thread does not compete for its events. */
 static void note_poll(quoral_pool_t *self, uint64_t now_us)
 {
     self->polled_us = now_us;
-    if (self->is_thread_watching) {
-        self->is_thread_watching = false;
-        client_signal(self->thread_fd);
-    }
+    wake_idle_thread(self);
 }
 
 static bool is_catching_up(quoral_pool_t *self, uint64_t now_us)
@@ -167,8 +178,11 @@ static void step(quoral_pool_t *self, uint64_t now_us)
         client_pool_step(&self->core, now_us);
     }
     if (self->announces && self->core.workers.is_drain_changed) {
-        quoral_discovery_announce(self->discovery,
-                                  client_pool_workers_drained(&self->core.workers));
+        /* The instances can be ahead of the callbacks. The discovery would take such a revision for one of a history
+         * that has been replaced, and withdraw it. */
+        int64_t drained = client_pool_workers_drained(&self->core.workers);
+        int64_t reported = self->reported;
+        quoral_discovery_announce(self->discovery, drained < reported ? drained : reported);
     }
     if (self->notified != self->core.finished) {
         self->notified = self->core.finished;
@@ -191,6 +205,7 @@ static void unlock(quoral_pool_t *self)
     bool is_watched = self->has_leader || (self->is_public && !self->core.results.first);
     if (self->links.is_unread && is_watched) {
         read_and_step(self, client_now_us());
+        wake_idle_thread(self); /* the deadline may have moved */
     }
     if (self->links.is_unread) {
         wake_leader(self);
@@ -230,26 +245,31 @@ static void *run(void *arg)
             snprintf(workers->unknown, sizeof workers->unknown, "%s", quoral_error());
         }
         uint64_t now_us = client_now_us();
-        uint64_t take_over_us = self->polled_us + TAKE_OVER_US;
-        bool watches = now_us >= take_over_us;
+        /* A leader does the I/O itself. Once it has waited long, this thread sleeps until it polls again. */
+        uint64_t take_over_us =
+            self->polled_us + (self->has_leader ? LEADER_IDLE_US : TAKE_OVER_US);
+        bool is_idle = now_us >= take_over_us;
+        bool watches = is_idle && !self->has_leader;
         if (watches || now_us >= deadline(self, now_us)) {
             poll_links(self);
             read_and_step(self, now_us);
         }
         uint64_t until_us = deadline(self, now_us);
-        if (!watches || self->links.is_unread) {
-            until_us = earlier(until_us, take_over_us);
+        if (!is_idle) {
+            until_us = earlier(until_us, earlier(take_over_us, now_us + TAKE_OVER_US));
+        } else if (watches && self->links.is_unread) {
+            until_us = now_us;
         }
         struct pollfd items[] = {{.fd = self->thread_fd, .events = POLLIN},
                                  {.fd = self->links.epoll_fd, .events = POLLIN}};
-        self->is_thread_watching = watches;
+        self->is_thread_idle = is_idle;
         unlock(self);
         poll(items, watches ? 2 : 1, milliseconds_until(until_us, now_us));
         if (items[0].revents) {
             client_unsignal(self->thread_fd);
         }
         pthread_mutex_lock(&self->lock);
-        self->is_thread_watching = false;
+        self->is_thread_idle = false;
     }
     pthread_mutex_unlock(&self->lock);
     return NULL;
