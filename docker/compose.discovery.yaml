@@ -8,6 +8,7 @@
 #
 # Then try these in a second terminal with the same COMPOSE_FILE. A worker's instance name is its container ID.
 #
+#   docker compose exec quoral1 quoralctl service list tasks       shows the workers
 #   docker compose up -d --scale worker=6                          add or remove workers
 #   docker kill ID                                                 other workers take over its tasks
 #   docker compose exec quoral1 quoralctl service drain tasks ID   the worker gets no new tasks
@@ -20,7 +21,8 @@
 # A killed worker is removed within its TTL of 5 s. If at least three workers expire together, and they are more than
 # half of all workers, they stay listed as suspects for up to two minutes (docs/concepts/services.md).
 #
-# The programs are in client/examples: task_worker.c, which uses no Quoral API, task_dispatcher.c and task_reports.c.
+# The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/pools.md), task_worker.c is
+# a plain REP socket that uses no Quoral API, and task_reports.c uses shards.
 
 x-tasks: &tasks
   image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}

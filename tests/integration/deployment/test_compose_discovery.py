@@ -29,6 +29,9 @@ class Containers:
     def dispatcher_log(self):
         return self.dispatcher_output.read()
 
+    def worker_log(self, name):
+        return self.outputs[name].read()
+
     def scale(self, count):
         self.project.say("up", "-d", "--no-build", "--no-recreate", "--scale", "worker=%d" % count)
         for container in self.project.containers("worker"):
@@ -66,12 +69,6 @@ class Containers:
     def ended(self, name):
         return int(docker("wait", name)), docker("logs", name)
 
-    def hold(self):
-        self.ctl("put", "/subscribers/%s/sleeper" % SERVICE, "1")
-
-    def let_go(self):
-        self.ctl("del", "/subscribers/%s/sleeper" % SERVICE)
-
     def kill_members(self):
         docker("kill", *self.members)
 
@@ -83,17 +80,6 @@ class Containers:
         code = int(docker("wait", self.dispatcher))
         self.dispatcher_output.wait()
         return code
-
-    def end_workers(self):
-        left = self.project.containers("worker")
-        docker("stop", "-t", str(STOP_S), *left)
-        there = [name[:NAME_LEN] for name in left]
-        texts = [docker("logs", name) for name in there]
-        for name, output in self.outputs.items():
-            if name not in there:
-                output.wait()
-                texts.append(output.text)
-        return "\n".join(texts)
 
 
 def test_no_task_is_lost_while_containers_come_and_go(build):

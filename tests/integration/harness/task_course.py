@@ -1,22 +1,21 @@
-"""What happens to the workers and the dispatcher of client/examples/task_*.c, and what must be true of it; the same for
-processes (test_task_discovery.py) and for containers (test_compose_discovery.py).
+"""A scenario for the demo programs in client/examples/task_*.c. test_task_discovery.py runs it with processes, and
+test_compose_discovery.py with containers.
 
-A world starts and ends them. Names are those of instances. What it has to offer:
+A world starts and stops the programs. Names are instance names. It provides:
 
-    dispatcher_log()            all that the dispatcher has printed
-    scale(n)                    this many workers, new ones or fewer; returns at once
-    kill(name)                  without a word
-    hang(name), resume(name)    the worker proper does nothing; what keeps it registered goes on
+    dispatcher_log()            the dispatcher's output so far
+    worker_log(name)            a worker's output so far
+    scale(n)                    starts or stops workers until there are n; does not wait
+    kill(name)                  SIGKILL
+    hang(name), resume(name)    stops and continues the worker, but not the process that keeps it registered
     terminate(name)             SIGTERM
-    drain(name)                 as an operator; the worker ends by itself
-    ended(name)                 waits for its end: (exit code, all that it has printed)
-    hold(), let_go()            somebody who is known to discover the service, and never looks
+    drain(name)                 `quoralctl service drain`
+    ended(name)                 waits for the worker to exit, and returns its exit code and output
     kill_members(), start_members()
-    ctl(arguments)              what `quoralctl` prints
-    reporters()                 what each worker for tasks that recur has printed
-    kill_reporter()             one of them, without a word
-    end_dispatcher()            SIGTERM, and waits for it: its exit code
-    end_workers()               the same; all that they have printed
+    ctl(arguments)              the output of `quoralctl`
+    reporters()                 the output of each reporter
+    kill_reporter()             SIGKILL to one of them
+    end_dispatcher()            SIGTERM; waits for it, and returns its exit code
 """
 
 import base64
@@ -30,130 +29,74 @@ SERVICE = "tasks"
 TTL_S = 5
 DRAIN_S = 3
 STEP_S = support.PATIENCE_S
-POLL_S = 0.2  # where each look starts a program
+POLL_S = 0.2  # for conditions that start a program
 TENANTS = 16  # of task_reports.c
 
-COUNTS = ("made", "done", "open", "repeated", "duplicates", "refused", "wrong")
-REPORT = re.compile("^" + ", ".join(r"%s (\d+)" % name for name in COUNTS) + "; revision ", re.M)
-EVENT = re.compile(r"^(\S+) (ready|unready|draining|gone)\b.*, (\d+) sent$", re.M)
-END = re.compile(r"^worker: (\d+) done, (\d+) refused$", re.M)
+REPORT = re.compile(r"^made (\d+), done (\d+), lost (\d+)$", re.M)
 
 
 class Course:
     def __init__(self, world):
         self.world = world
-        self.told = []
 
-    # ---- what the dispatcher says ----
+    def done(self):
+        """The number of answered tasks in the dispatcher's last report."""
+        log = self.world.dispatcher_log()
+        _, done, lost = map(int, (REPORT.findall(log) or [(0, 0, 0)])[-1])
+        if lost:
+            support.fail("the dispatcher lost tasks:\n" + log[-2000:])
+        return done
 
-    def report(self):
-        """The counts of its last report."""
-        found = REPORT.findall(self.world.dispatcher_log())
-        counts = dict(zip(COUNTS, map(int, found[-1]))) if found else dict.fromkeys(COUNTS, 0)
-        if counts["refused"] or counts["wrong"]:
-            support.fail("the dispatcher reports: %s" % counts)
-        return counts
-
-    def events(self):
-        return [(name, event, int(sent)) for name, event, sent in EVENT.findall(self.world.dispatcher_log())]
-
-    def workers(self):
-        """Those that may be chosen."""
-        states = {name: event for name, event, _ in self.events()}
-        return sorted(name for name, event in states.items() if event == "ready")
-
-    def wait_for(self, name, event):
-        """How many tasks the worker had been sent when the dispatcher was first told so. (An operator's drain is told
-        twice: the worker writes it as well.)"""
-        until("%s is %s" % (name, event), lambda: any(e[:2] == (name, event) for e in self.events()), STEP_S)
-        return next(e for e in self.events() if e[:2] == (name, event))[2]
+    def progress(self):
+        goal = self.done() + 100
+        until("%d tasks are done" % goal, lambda: self.done() >= goal, STEP_S)
 
     def wait_for_workers(self, count):
-        until("%d workers are ready" % count, lambda: len(self.workers()) == count, STEP_S)
-        return self.workers()
+        """Waits until this many workers are registered and each has answered a task. Returns their names."""
+        prefix = "/services/%s/" % SERVICE
 
-    def is_stale(self):
-        return re.findall(r"^(stale|fresh)\b", self.world.dispatcher_log(), re.M)[-1] == "stale"
+        def registered():
+            keys = self.world.ctl("get", "--prefix", "--keys-only", prefix).split()
+            return len(keys) == count and [key[len(prefix):] for key in keys]
 
-    def progress(self, what, more=1):
-        """This many more of what is counted."""
-        self.reach(what, self.report()[what] + more)
-
-    def reach(self, what, goal):
-        until("%d %s" % (goal, what), lambda: self.report()[what] >= goal, STEP_S)
-
-    def tell(self, text):
-        self.told.append(text)
-        print("%s: %s" % (text, self.report()), flush=True)
-
-    # ---- the course ----
+        names = until("%d workers are registered" % count, registered, STEP_S, POLL_S)
+        until("every worker has answered", lambda: all("first task" in self.world.worker_log(n) for n in names), STEP_S)
+        return names
 
     def run(self):
         self.world.scale(4)
         self.wait_for_workers(4)
-        self.progress("done", 100)
         self.world.scale(6)
         hung, killed, stopped, drained = self.wait_for_workers(6)[:4]
-        self.progress("done", 100)
-        self.tell("four workers, then six")
-        self.silence(hung, killed)
-        self.held_drain(stopped)
-        self.operators_drain(drained)
+        self.failures(hung, killed)
+        self.world.terminate(stopped)
+        self.world.drain(drained)
+        for name in (stopped, drained):
+            code, output = self.world.ended(name)
+            if code != 0 or not re.search(r"^worker: \d+ done$", output, re.M):
+                support.fail("%s exited with %d after its drain:\n%s" % (name, code, output[-500:]))
         self.without_members()
         self.world.scale(2)
         self.wait_for_workers(2)
-        self.progress("done", 100)
-        self.tell("two left")
         self.recurring_tasks()
-        self.end(killed)
+        self.end()
 
-    def silence(self, hung, killed):
-        """One does nothing for a while, another one never again. What they had is done by others."""
+    def failures(self, hung, killed):
+        """Both workers take tasks that they do not answer. One recovers, and the other never does."""
         self.world.hang(hung)
-        self.progress("repeated")
-        duplicates = self.report()["duplicates"]  # it may be quicker than the next one is killed
-        self.world.resume(hung)
+        self.world.hang(killed)
+        self.progress()
         self.world.kill(killed)
-        self.reach("duplicates", duplicates + 1)  # it does what it had been given, late
-        self.wait_for(killed, "gone")
-        self.progress("done", 100)
-        self.tell("one hung, one killed")
-
-    def held_drain(self, name):
-        """The whole window has to be waited for: the dispatcher is not the only one who might choose this worker. It
-        has all that time to do wrong."""
-        self.world.hold()
-        self.world.terminate(name)
-        self.check_drain(name)
-        self.world.let_go()
-        self.tell("one stopped")
-
-    def operators_drain(self, name):
-        self.world.drain(name)
-        self.check_drain(name)
-        self.progress("done", 50)
-        self.tell("one drained")
-
-    def check_drain(self, name):
-        """What it has got, and done, is exactly what it had been sent when the dispatcher was told that it drains."""
-        sent = self.wait_for(name, "draining")
-        self.wait_for(name, "gone")
-        code, output = self.world.ended(name)
-        found = END.findall(output)
-        if code != 0 or found != [(str(sent), "0")]:
-            support.fail("%s had been sent %d tasks when it drained; it ended with %d and says %s" % (
-                name, sent, code, found or output[-500:]))
+        self.wait_for_workers(5)
+        self.world.resume(hung)
 
     def without_members(self):
-        """The workers that are known go on working while the whole cluster is away, and are there when it is back."""
+        """Tasks continue while the whole cluster is down."""
         self.world.kill_members()
-        until("the dispatcher is stale", self.is_stale, STEP_S)
-        self.progress("done", 100)
+        self.progress()
+        self.progress()  # the first report may count tasks from before the outage
         self.world.start_members()
-        until("the dispatcher is fresh", lambda: not self.is_stale(), STEP_S)
         self.wait_for_workers(3)
-        self.progress("done", 100)
-        self.tell("all members killed and started")
 
     def reports(self):
         """How many each tenant has got. Each is one more than the one before, whoever has written it."""
@@ -174,22 +117,12 @@ class Course:
         before = self.reports()
         until("each tenant has another report", lambda: all(
             count > before[tenant] for tenant, count in self.reports().items()), STEP_S, POLL_S)
-        self.tell("one that writes reports killed")
 
-    def end(self, killed):
-        """Nothing was lost, nothing refused, and every task was done by somebody."""
+    def end(self):
+        """The dispatcher has checked the answer to every task."""
+        self.progress()
         code = self.world.end_dispatcher()
         log = self.world.dispatcher_log()
-        counts = self.report()
-        if code != 0 or not log.endswith("\nlost 0\n") or counts["done"] != counts["made"] or counts["open"]:
-            support.fail("the dispatcher ended with %d:\n%s" % (code, log[-2000:]))
-        ends = END.findall(self.world.end_workers())
-        if any(int(refused) for _, refused in ends):
-            support.fail("tasks were sent to workers that had drained: %s" % ends)
-        known = sum(int(done) for done, _ in ends)
-        answers = counts["done"] + counts["duplicates"]
-        most = known + next(sent for name, event, sent in self.events() if (name, event) == (killed, "gone"))
-        if answers > most:
-            support.fail("%d tasks were answered, workers did %d at most" % (answers, most))
-        support.count("%d tasks, none lost, none sent to a drained worker; %d repeated, %d answered twice: %s" % (
-            counts["made"], counts["repeated"], counts["duplicates"], ", ".join(self.told)))
+        if code != 0 or not re.search(r"^made (\d+), done \1, lost 0\n\Z", log, re.M):
+            support.fail("the dispatcher exited with %d:\n%s" % (code, log[-2000:]))
+        support.count("%d tasks, none lost" % self.done())

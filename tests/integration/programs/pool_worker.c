@@ -1,6 +1,6 @@
 /* A worker for test_pool.py:  pool_worker ENDPOINTS SERVICE rep|router BIND INSTANCE
  *
- * It prints "ready ADDRESS", and then each request before it echoes it. On SIGTERM it drains. It exits as soon as it has
+ * It prints "ready ADDRESS", then each request before it echoes it. On SIGTERM it drains. It exits as soon as it has
  * deregistered, without reading what has arrived since, so a request that a pool sends too late is lost. */
 #include <signal.h>
 #include <stdio.h>

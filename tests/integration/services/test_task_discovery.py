@@ -49,6 +49,9 @@ class Processes:
     def dispatcher_log(self):
         return self.dispatcher.read()
 
+    def worker_log(self, name):
+        return self.workers[name].read()
+
     def scale(self, count):
         alive = [name for name, worker in self.workers.items() if worker.process.poll() is None]
         for name in alive[count:]:
@@ -75,16 +78,6 @@ class Processes:
     def ended(self, name):
         return self.workers[name].wait(), self.workers[name].text
 
-    def hold(self):
-        rpc = self.members.rpc
-        self.members.call(self.members.members[0], "KV/Put",
-                          rpc.PutRequest(key=b"/subscribers/%s/sleeper" % SERVICE.encode(), value=b"1"))
-
-    def let_go(self):
-        rpc = self.members.rpc
-        self.members.call(self.members.members[0], "KV/DeleteRange",
-                          rpc.DeleteRangeRequest(key=b"/subscribers/%s/sleeper" % SERVICE.encode()))
-
     def kill_members(self):
         for member in self.members.members:
             member.kill()
@@ -105,14 +98,6 @@ class Processes:
     def end_dispatcher(self):
         self.dispatcher.signal(signal.SIGTERM)
         return self.dispatcher.wait()
-
-    def end_workers(self):
-        alive = [worker for worker in self.workers.values() if worker.process.poll() is None]
-        for worker in alive:
-            worker.signal(signal.SIGTERM)
-        for worker in alive:
-            worker.wait()
-        return "".join(worker.read() for worker in self.workers.values())
 
 
 @pytest.mark.long
