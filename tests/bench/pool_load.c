@@ -1,11 +1,12 @@
-/* The workers and callers of pool.py. All callers send the same frames, and keep IN_FLIGHT requests going.
+/* The workers and callers of timing_pool.py. All callers send the same frames, and keep IN_FLIGHT requests going.
  *
  *   pool_load worker ENDPOINTS                            an echo worker (REP); prints its address
  *   pool_load dealer ADDRESS,... IN_FLIGHT BYTES SECONDS  one bare DEALER connected to all workers
  *   pool_load pool ENDPOINTS IN_FLIGHT BYTES SECONDS      a pool, waiting in quoral_pool_receive
  *   pool_load dealer-poll ..., pool_load pool-poll ...    the same, waiting in zmq_poll
  *
- * A caller prints its requests per second, and the CPU time of its process in microseconds per request. */
+ * The workers' process ids follow a caller's arguments. It prints its requests per second, and the microseconds of CPU
+ * time per request, first of itself and then of the workers. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -38,6 +39,17 @@ static double seconds_on(clockid_t clock)
     struct timespec now;
     clock_gettime(clock, &now);
     return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+}
+
+static double cpu_seconds_of(char **pids)
+{
+    double seconds = 0;
+    for (; *pids; pids++) {
+        clockid_t clock = 0;
+        require(clock_getcpuclockid((pid_t)strtol(*pids, NULL, 10), &clock) == 0, "no such worker");
+        seconds += seconds_on(clock);
+    }
+    return seconds;
 }
 
 static quoral_client_t *new_client(const char *endpoints)
@@ -118,7 +130,7 @@ int main(int argc, char **argv)
         serve(argv[2]);
         return 1;
     }
-    require(argc == 6, "see the top of pool_load.c for the arguments");
+    require(argc >= 6, "see the top of pool_load.c for the arguments");
     uint32_t in_flight = (uint32_t)strtoul(argv[3], NULL, 10);
     size_t bytes = strtoul(argv[4], NULL, 10);
     caller_t self = {.polls = strstr(argv[1], "-poll"),
@@ -143,8 +155,10 @@ int main(int argc, char **argv)
     run_for(&self, WARM_UP_S);
     double start = seconds_on(CLOCK_MONOTONIC);
     double start_cpu = seconds_on(CLOCK_PROCESS_CPUTIME_ID);
+    double start_workers = cpu_seconds_of(argv + 6);
     double answered = run_for(&self, strtod(argv[5], NULL));
-    printf("%.0f %.2f\n", answered / (seconds_on(CLOCK_MONOTONIC) - start),
-           (seconds_on(CLOCK_PROCESS_CPUTIME_ID) - start_cpu) * 1e6 / answered);
+    printf("%.0f %.2f %.2f\n", answered / (seconds_on(CLOCK_MONOTONIC) - start),
+           (seconds_on(CLOCK_PROCESS_CPUTIME_ID) - start_cpu) * 1e6 / answered,
+           (cpu_seconds_of(argv + 6) - start_workers) * 1e6 / answered);
     return 0;
 }

@@ -15,17 +15,17 @@ CASES = {4: [(1, 256, False), (64, 256, False), (64, 256, True), (16, 100_000, F
          20: [(20, 256, False), (320, 256, False)]}
 
 
-def compare(load, targets, in_flight, size, polls):
+def compare(load, targets, pids, in_flight, size, polls):
     """Runs both callers back to back in each round, in alternating order. Returns the medians."""
     rounds = []
     for number in range(ROUNDS):
         results = {}
         for caller in sorted(targets, reverse=number % 2 == 1):
             command = [load, caller + "-poll" * polls, targets[caller], str(in_flight), str(size), str(SECONDS)]
-            results[caller] = [float(word) for word in subprocess.check_output(command).split()]
-        (rate, cpu), (bare_rate, bare_cpu) = results["pool"], results["dealer"]
-        rounds.append((bare_rate, rate / bare_rate, cpu / bare_cpu))
-    labels = ("DEALER, requests/s", "pool's rate to DEALER's", "pool's CPU time to DEALER's")
+            results[caller] = [float(word) for word in subprocess.check_output(command + pids).split()]
+        (rate, cpu, workers_cpu), (bare_rate, bare_cpu, bare_workers_cpu) = results["pool"], results["dealer"]
+        rounds.append((bare_rate, rate / bare_rate, cpu / bare_cpu, (cpu + workers_cpu) / (bare_cpu + bare_workers_cpu)))
+    labels = ("DEALER, requests/s", "ratio of rates", "ratio of the callers' CPU time", "ratio of all CPU time")
     return zip(labels, map(statistics.median, zip(*rounds)))
 
 
@@ -40,8 +40,9 @@ def measure_pool(build):
             for worker in workers:
                 worker.expect("^tcp://")
             targets = {"pool": members.native, "dealer": ",".join(worker.read().strip() for worker in workers)}
+            pids = [str(worker.process.pid) for worker in workers]
             for in_flight, size, polls in cases:
                 case = "%d workers, %d in flight, %d bytes%s" % (count, in_flight, size, ", zmq_poll" * polls)
-                for label, value in compare(load, targets, in_flight, size, polls):
+                for label, value in compare(load, targets, pids, in_flight, size, polls):
                     medians["%s: %s" % (case, label)] = value
     return medians
