@@ -189,6 +189,7 @@ def update_until(follower, *addresses):
 
 def test_receiver_loses_nothing_that_a_departed_instance_had_sent(client, monkeypatch, caplog):
     monkeypatch.setattr("quoral._follower.CHECK_INTERVAL", 0.001)
+    monkeypatch.setattr("quoral._follower.NEGLECT", 0)
     client.put("/services/results/web", '{"address":"http://127.0.0.1:1"}')
     client.put("/services/results/typo", '{"address":"tcp://no such host:1"}')
     sender, receiver, stop = zmq.Context().socket(zmq.PUSH), new_socket(zmq.PULL), threading.Event()
@@ -207,7 +208,7 @@ def test_receiver_loses_nothing_that_a_departed_instance_had_sent(client, monkey
         follower.update()
     assert [receiver.recv_multipart()[0] for _ in range(100)] == [b"%d" % i for i in range(100)]
     update_until(follower)
-    assert caplog.text.count("cannot connect to ") == 1
+    assert caplog.text.count("cannot connect to ") == caplog.text.count("changes have been waiting") == 1
 
 
 def test_drain_waits_until_the_sender_has_disconnected(quoral, client):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import ipaddress
 import os
 import re
@@ -69,6 +68,7 @@ def check_key(what: str, key: str) -> bytes:
 def default_route_host() -> Optional[str]:
     """Returns the IPv4 address of the interface that has the default route, if the system is Linux and has one."""
     with contextlib.suppress(OSError, ValueError), open("/proc/net/route", "rb") as table:
+        import fcntl  # here, so that the package can be imported on systems without it
         rows = [line.split() for line in table][1:]
         _, name = min((int(row[6]), row[0]) for row in rows if row[1] == row[7] == b"00000000" and row[0] != b"*")
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
