@@ -11,8 +11,10 @@
 #include "client/native/client_shell.h"
 #include "messages/errors.h"
 
-/* Members log every denied request, so a prefix that the user may not read is rarely tried again. */
-#define DENIED_RETRY_US 60000000u
+/* A denied prefix is retried soon at first, in case the permission was revoked by mistake, and then rarely, because
+ * members log and count denied requests. */
+#define DENIED_RETRY_FIRST_US 1000000u
+#define DENIED_RETRY_MAX_US   60000000u
 enum { US_PER_MS = 1000 };
 
 typedef struct {
@@ -29,6 +31,7 @@ typedef struct {
     layout_mapping_t mapping;      /* has no layout for the setting */
     quoral_cache_t *cache;         /* NULL while the user may not read the keys */
     client_instances_t *instances; /* NULL without a cache, and for the setting */
+    unsigned denials;              /* since the keys were last loaded */
     uint64_t retry_us;
 } view_source_t;
 
@@ -263,8 +266,10 @@ static void check_access(service_view_t *self, view_source_t *source, uint64_t n
                                            slice_str(api_error_text(API_PERMISSION_DENIED)))) {
         bool was_in_use = source == &self->setting && self->sources_n > 0;
         size_t changes_n = self->changes_n;
+        source->denials = client_cache_told(source->cache).revision > 0 ? 0 : source->denials;
         close_source(self, source, now_us);
-        source->retry_us = now_us + DENIED_RETRY_US;
+        source->retry_us =
+            now_us + backoff_delay(source->denials++, DENIED_RETRY_FIRST_US, DENIED_RETRY_MAX_US);
         self->is_setting_changed = self->is_setting_changed || source == &self->setting;
         if (was_in_use || self->changes_n > changes_n) {
             fprintf(self->options.warnings,

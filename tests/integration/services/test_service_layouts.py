@@ -147,3 +147,5 @@ def test_users_see_only_what_they_may_read_across_a_restart(build, new_cluster, 
     watcher.expect("^removed 8 ")
     render.expect("^Warning: the permission to read user/ was lost")
     expect_file("own 10.0.0.1:80")
+    members.administer("role", "grant-permission", "app", "read", "user/", "--prefix")
+    expect_file("7 10.0.0.2:80", "8 10.0.0.4:80", "own 10.0.0.1:80")
