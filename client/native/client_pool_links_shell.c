@@ -277,7 +277,8 @@ static bool send_request(void *arg, void *link_arg, const client_pool_request_t 
 
 static bool receive_part(void *socket, zmq_msg_t *part)
 {
-    int rc = zmq_msg_init(part);
+    int rc = 0;
+    zmq_msg_init(part);
     do {
         rc = zmq_msg_recv(part, socket, ZMQ_DONTWAIT);
     } while (rc < 0 && errno == EINTR);

@@ -133,9 +133,11 @@ int main(int argc, char **argv)
     require(argc >= 6, "see the top of pool_load.c for the arguments");
     uint32_t in_flight = (uint32_t)strtoul(argv[3], NULL, 10);
     size_t bytes = strtoul(argv[4], NULL, 10);
+    static char body[1 << 24];
+    require(bytes <= sizeof body, "at most 16 MiB per request");
     caller_t self = {.polls = strstr(argv[1], "-poll"),
                      .item = {.events = ZMQ_POLLIN},
-                     .body = {memset(malloc(bytes + 1), 'x', bytes), bytes}};
+                     .body = {memset(body, 'x', bytes), bytes}};
     if (strncmp(argv[1], "pool", strlen("pool")) == 0) {
         quoral_pool_options_t options = {
             .size = sizeof options, .in_flight = in_flight, .unannounced = true};
