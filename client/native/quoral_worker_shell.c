@@ -243,7 +243,7 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
     if (options->secret_key && !use_curve(self->socket, options->secret_key)) {
         return false;
     }
-    /* CZMQ's default of 0 would discard the last messages, and libzmq's of -1 would let a stalled peer block the exit. */
+    /* CZMQ's default of 0 would discard the last messages, and with -1, a stalled peer would block the exit. */
     if (client_borrowed_get(self->socket, ZMQ_LINGER) <= 0) {
         client_borrowed_swap(self->socket, ZMQ_LINGER, LINGER_MS);
     }

@@ -7,11 +7,13 @@
  * follow  A PUSH socket sends until standard input ends. SUB and PULL receive until then, or with paused=1, only after
  *         a first line of input.
  * work    Runs its own socket until it has drained.
- * serve   Echoes requests. It holds the request "hold" until it reads a line of input. */
+ * serve   Echoes requests. It holds the request "hold" until it reads a line of input, and pads the reply to
+ *         "large". */
 #include <czmq.h>
 #include <quoral.h>
 
 static char **settings;
+static char padding[16 << 20];
 
 static const char *text(const char *name)
 {
@@ -58,7 +60,6 @@ static void send_frame(zsock_t *sock, const void *data, size_t size, int flags)
 
 static void send_message(zsock_t *sock, int sequence)
 {
-    static char padding[1 << 20];
     char label[64];
     send_frame(sock, label, (size_t)sprintf(label, "%d", number("first") + sequence), ZMQ_SNDMORE);
     send_frame(sock, padding, (size_t)number("size"), 0);
@@ -160,6 +161,9 @@ static void echo(void *arg, const quoral_bytes_t *frames, size_t frames_n, quora
     }
     for (size_t i = 0; i < frames_n && frames[0].len > 0; i++) {
         quoral_answer_add(answer, frames[i]);
+    }
+    if (frames[0].len == 5 && memcmp(frames[0].data, "large", 5) == 0) {
+        quoral_answer_add(answer, (quoral_bytes_t){padding, sizeof padding});
     }
 }
 
