@@ -113,7 +113,7 @@ static int by_value(const void *a, const void *b)
 /* Forgets the folders that have been empty the longest. It waits for twice the limit, so that it runs rarely. */
 static void bound_lost(service_history_t *self)
 {
-    if (self->lost_n <= 2 * LIMIT_SERVICES_LOST) {
+    if (self->lost_n <= (size_t)2 * LIMIT_SERVICES_LOST) {
         return;
     }
     int64_t *revisions = xcalloc(self->lost_n, sizeof *revisions);
@@ -148,7 +148,7 @@ static void bound_lost(service_history_t *self)
 
 /* ---- changes ---- */
 
-static service_change_t *new_change(const service_instance_t *instance, service_event_t event,
+static service_change_t *new_change(const service_instance_t *instance, change_event_t event,
                                     int64_t revision, uint64_t time_ms)
 {
     size_t name_bytes = strlen(instance->name) + 1;
@@ -171,7 +171,7 @@ static bool is_replaced(const service_record_t *record, const service_change_t *
         const service_change_t *change = record->changes[i - 1];
         if (change->create_revision > expiry->create_revision &&
             strcmp(change->address, expiry->address) == 0) {
-            return change->event < SERVICE_EVENT_LEFT;
+            return change->event < CHANGE_EVENT_LEFT;
         }
     }
     return false;
@@ -179,15 +179,15 @@ static bool is_replaced(const service_record_t *record, const service_change_t *
 
 static void count(service_history_t *self, service_record_t *record, const service_change_t *change)
 {
-    if (change->event == SERVICE_EVENT_REGISTERED) {
+    if (change->event == CHANGE_EVENT_REGISTERED) {
         self->lost_n -= record->keys == 0;
         record->keys++;
         record->expired -= record->expired > 0;
-    } else if (change->event >= SERVICE_EVENT_LEFT && record->keys > 0) {
+    } else if (change->event >= CHANGE_EVENT_LEFT && record->keys > 0) {
         record->keys--;
         self->lost_n += record->keys == 0;
     }
-    if (change->event == SERVICE_EVENT_EXPIRED && !is_replaced(record, change)) {
+    if (change->event == CHANGE_EVENT_EXPIRED && !is_replaced(record, change)) {
         record->expired = service_history_expired(record, change->time_ms) + 1;
         record->expired_ms = change->time_ms;
     }
@@ -213,20 +213,20 @@ static void append(service_history_t *self, service_record_t *record, service_ch
     record->changes[record->changes_n++] = change;
 }
 
-static service_event_t event_of_state(const service_instance_t *instance)
+static change_event_t event_of_state(const service_instance_t *instance)
 {
-    return instance->state == INSTANCE_SET_READY     ? SERVICE_EVENT_READY
-           : instance->state == INSTANCE_SET_UNREADY ? SERVICE_EVENT_UNREADY
-                                                     : SERVICE_EVENT_DRAINING;
+    return instance->state == INSTANCE_SET_READY     ? CHANGE_EVENT_READY
+           : instance->state == INSTANCE_SET_UNREADY ? CHANGE_EVENT_UNREADY
+                                                     : CHANGE_EVENT_DRAINING;
 }
 
-static service_event_t event_of_removal(const service_instance_t *instance, removal_t removal)
+static change_event_t event_of_removal(const service_instance_t *instance, removal_t removal)
 {
-    static const service_event_t events[] = {[INSTANCE_SET_UNKNOWN] = SERVICE_EVENT_REMOVED,
-                                             [INSTANCE_SET_LEFT] = SERVICE_EVENT_LEFT,
-                                             [INSTANCE_SET_DRAINED] = SERVICE_EVENT_DRAINED,
-                                             [INSTANCE_SET_EXPIRED] = SERVICE_EVENT_EXPIRED,
-                                             [INSTANCE_SET_DELETED] = SERVICE_EVENT_DELETED};
+    static const change_event_t events[] = {[INSTANCE_SET_UNKNOWN] = CHANGE_EVENT_REMOVED,
+                                            [INSTANCE_SET_LEFT] = CHANGE_EVENT_LEFT,
+                                            [INSTANCE_SET_DRAINED] = CHANGE_EVENT_DRAINED,
+                                            [INSTANCE_SET_EXPIRED] = CHANGE_EVENT_EXPIRED,
+                                            [INSTANCE_SET_DELETED] = CHANGE_EVENT_DELETED};
     return events[instance_set_reason_of(instance, removal.cause)];
 }
 
@@ -246,10 +246,10 @@ static void add_loaded(service_history_t *self, service_record_t *record,
                        const service_instance_t *instance)
 {
     append(self, record,
-           new_change(instance, SERVICE_EVENT_REGISTERED, instance->create_revision, 0));
+           new_change(instance, CHANGE_EVENT_REGISTERED, instance->create_revision, 0));
     if (instance->revision > instance->create_revision) {
         bool is_ready = instance->state == INSTANCE_SET_READY;
-        service_event_t event = is_ready ? SERVICE_EVENT_UPDATED : event_of_state(instance);
+        change_event_t event = is_ready ? CHANGE_EVENT_UPDATED : event_of_state(instance);
         append(self, record, new_change(instance, event, instance->revision, 0));
     }
 }
@@ -265,7 +265,7 @@ void service_history_add(service_history_t *self, const service_folder_t *folder
         }
         return;
     }
-    service_event_t event = SERVICE_EVENT_REGISTERED;
+    change_event_t event = CHANGE_EVENT_REGISTERED;
     if (!before && !after) {
         return;
     }
@@ -276,7 +276,7 @@ void service_history_add(service_history_t *self, const service_folder_t *folder
     } else if (before && is_same_value(&before->value, &after->value)) {
         return; /* some programs rewrite their key as a heartbeat */
     } else if (before) {
-        event = SERVICE_EVENT_UPDATED;
+        event = CHANGE_EVENT_UPDATED;
     }
     append(self, find_or_add(self, folder),
            new_change(after ? after : before, event, revision, time_ms));
@@ -391,7 +391,7 @@ size_t service_history_expired(const service_record_t *record, uint64_t now_ms)
     return now_ms < record->expired_ms + LIMIT_SERVICE_EXPIRED_MS ? record->expired : 0;
 }
 
-const char *service_event_name(service_event_t event)
+const char *change_event_name(change_event_t event)
 {
     static const char *const names[] = {"registered", "ready",   "unready", "draining", "updated",
                                         "left",       "drained", "expired", "deleted",  "removed"};

@@ -12,20 +12,20 @@
 typedef struct service_history service_history_t;
 
 typedef enum {
-    SERVICE_EVENT_REGISTERED,
-    SERVICE_EVENT_READY, /* these three are changes of the state */
-    SERVICE_EVENT_UNREADY,
-    SERVICE_EVENT_DRAINING,
-    SERVICE_EVENT_UPDATED, /* a new address, weight or metadata; after loading, any write of a ready instance */
-    SERVICE_EVENT_LEFT, /* this and the following are removals */
-    SERVICE_EVENT_DRAINED,
-    SERVICE_EVENT_EXPIRED,
-    SERVICE_EVENT_DELETED,
-    SERVICE_EVENT_REMOVED, /* the cause was not recorded */
-} service_event_t;
+    CHANGE_EVENT_REGISTERED,
+    CHANGE_EVENT_READY, /* these three are changes of the state */
+    CHANGE_EVENT_UNREADY,
+    CHANGE_EVENT_DRAINING,
+    CHANGE_EVENT_UPDATED, /* a new address, weight or metadata; after loading, any write of a ready instance */
+    CHANGE_EVENT_LEFT, /* this and the following are removals */
+    CHANGE_EVENT_DRAINED,
+    CHANGE_EVENT_EXPIRED,
+    CHANGE_EVENT_DELETED,
+    CHANGE_EVENT_REMOVED, /* the cause was not recorded */
+} change_event_t;
 
 typedef struct {
-    service_event_t event;
+    change_event_t event;
     int64_t revision;
     int64_t create_revision; /* of the instance's key */
     uint64_t time_ms;        /* 0 if unknown */
@@ -81,4 +81,4 @@ bool service_history_is_recent(const service_record_t *record, uint64_t now_ms);
 /* Returns how many instances have expired without being replaced by a new registration. The count returns to 0
  * LIMIT_SERVICE_EXPIRED_MS after the last expiry. */
 size_t service_history_expired(const service_record_t *record, uint64_t now_ms);
-const char *service_event_name(service_event_t event);
+const char *change_event_name(change_event_t event);

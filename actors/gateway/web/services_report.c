@@ -16,7 +16,7 @@ typedef enum {
     HEALTH_STOPPED,
     HEALTH_HEALTHY,
     HEALTHS
-} service_health_t;
+} reported_health_t;
 static const char *const health_names[HEALTHS] = {"down", "degraded", "stopped", "healthy"};
 
 typedef struct {
@@ -39,7 +39,7 @@ typedef struct {
     size_t states[INSTANCE_SET_SUSPECT + 1]; /* ready instances count only if they have a weight */
     size_t weight_zero, expired;
     const service_change_t *last;
-    service_health_t health;
+    reported_health_t health;
 } service_summary_t;
 
 /* ---- selecting one page of rows ---- */
@@ -53,8 +53,8 @@ static void swap(const void **rows, size_t i, size_t j)
     rows[j] = row;
 }
 
-/* Sorts only the positions [from, to): a quicksort that skips the partitions outside them, so that a page of 10,000 rows
- * takes linear time. No two rows are equal. The keyed hash keeps clients from arranging bad pivots. */
+/* Sorts only the positions [from, to): a quicksort that skips the partitions outside them, so that a page of 10,000
+ * rows takes linear time. No two rows are equal. The keyed hash keeps clients from arranging bad pivots. */
 static void sort_page(const void **rows, size_t n, size_t from, size_t to, row_order_t *order)
 {
     while (n > 1 && from < to && from < n) {
@@ -123,7 +123,7 @@ static const service_instance_t *next_instance(services_report_t *self,
     return NULL;
 }
 
-static service_health_t health_of(const service_summary_t *service)
+static reported_health_t health_of(const service_summary_t *service)
 {
     const size_t *states = service->states;
     bool has_trouble =
@@ -131,8 +131,7 @@ static service_health_t health_of(const service_summary_t *service)
     if (states[INSTANCE_SET_READY]) {
         return has_trouble ? HEALTH_DEGRADED : HEALTH_HEALTHY;
     }
-    bool is_drained =
-        states[INSTANCE_SET_DRAINING] || service->last->event == SERVICE_EVENT_DRAINED;
+    bool is_drained = states[INSTANCE_SET_DRAINING] || service->last->event == CHANGE_EVENT_DRAINED;
     return is_drained && !has_trouble && !service->weight_zero ? HEALTH_STOPPED : HEALTH_DOWN;
 }
 
@@ -234,7 +233,7 @@ static void write_change(json_writer_t *json, const char *name, const service_ch
                          uint64_t time_ms)
 {
     json_write_open(json, name, '{');
-    json_write_text(json, "event", service_event_name(change->event));
+    json_write_text(json, "event", change_event_name(change->event));
     json_write_text(json, "instance", change->instance);
     json_write_text(json, "address", change->address);
     json_write_i64(json, "revision", change->revision);

@@ -1,5 +1,5 @@
 /* services_report: writes the responses of /v3/services (docs/reference/http.md) from a directory and its history. It
- * shows only the folders that the client may read. The time that it takes is linear in the number of instances. Pure. */
+ * shows only the folders that the client may read. Its run time is linear in the number of instances. Pure. */
 #pragma once
 
 #include "actors/gateway/discovery/directory.h"

@@ -211,8 +211,8 @@ api_error_t api_check_read(api_t *self, caller_t *caller, slice_t key, bool is_p
     return error == API_AUTH_OLD_REVISION ? API_INVALID_AUTH_TOKEN : error;
 }
 
-/* This runs outside a step, where api_broken has no outbox. A failed read leaves the times unknown, and stops the member
- * when a call repeats it. */
+/* This runs outside a step, where api_broken has no outbox. A failed read leaves the times unknown, and stops the
+ * member when a call repeats it. */
 void api_revision_times(api_t *self, const int64_t *revisions, size_t n, uint64_t *times_ms)
 {
     memset(times_ms, 0, n * sizeof *times_ms);

@@ -203,7 +203,8 @@ function instanceSection(answer, redraw) {
 /* ---- the page ---- */
 
 function changeRow(change) {
-    return h('li', null, h('span', {class: 'who'}, change.time_ms ? moment(change.time_ms) : t('rev', change.revision)),
+    return h('li', null,
+        h('span', {class: 'who'}, change.time_ms ? moment(change.time_ms) : t('rev', change.revision)),
         mark(CHANGE_MARKS[change.event] || 'off', changeText(change)),
         safeText(shortened(change.address)), h('span', {class: 'who'}, safeText(change.instance)));
 }

@@ -25,8 +25,8 @@ export class Listing {
         const id = ++this.sent;
         const offset = this.offsets.at(-1);
         const query = new URLSearchParams({...this.parameters, search: this.search, offset, limit: this.limit});
-        const result = await call('/v3/services?' + query).then((answer) => ({answer: {...answer, offset}, error: null}),
-            (error) => ({error}));
+        const result = await call('/v3/services?' + query)
+            .then((answer) => ({answer: {...answer, offset}, error: null}), (error) => ({error}));
         if (id !== this.sent) {
             return; /* a newer request is on its way */
         }
