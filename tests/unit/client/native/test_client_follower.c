@@ -58,7 +58,7 @@ static void expect_calls(const char *expected)
 
 #define INSTANCE(at, is, version, zone)                                                            \
     &(service_instance_t){.state = INSTANCE_SET_##is,                                              \
-                          .value = {.address = at,                                                 \
+                          .value = {.address = (at),                                               \
                                     .weight = 1,                                                   \
                                     .metadata = {{"version", version}, {"zone", zone}},            \
                                     .metadata_n = 2}}
