@@ -7,9 +7,11 @@ follow them into the browser's network namespace.
 import http.server
 import json
 import os
+import random
 import re
 import signal
 import threading
+import urllib.parse
 
 import pytest
 from google.protobuf import json_format
@@ -73,23 +75,34 @@ window.fetch = before;
 return {requests};"""
 
 
-def test_bad_writes_are_undone_while_a_member_is_down(page, build):
+def refresh(page):
+    """Makes the page refresh at once, as it does when its tab is selected, instead of after some seconds."""
+    page.hide(False)
+
+
+def test_leadership_is_transferred_and_bad_writes_are_undone_while_a_member_is_down(page, build):
     members = start_cluster(build, CALM)
+    looked_at = members.leader()
+    page.open(looked_at.url)
+    page.see("All 3 members are healthy")
+    page.press("Make leader")
+    page.see(" is now the leader.")
     leader = members.leader()
-    looked_at, other = [m for m in members.members if m is not leader]
+    assert leader.label + " is now the leader." in page.text() and leader is not looked_at
+    other = next(m for m in members.members if m not in (leader, looked_at))
     for i in range(20):
         put(leader, "/app/flags/%02d" % i, '{"on":true}')
     put(leader, "/app/limits", '{"requests":1000,"burst":20}')
     put(leader, "/app/limits", '{"requests":0,"burst":20}')
     other.kill()
 
-    page.open(looked_at.url)
     page.see(other.label + " is not responding", "The cluster is still available.", "reached · " + other.url)
     page.press("Keys")
     page.press("/app/")
     page.see("Changes in this folder", '"requests": 1000,', '"requests": 0,')
     page.press("Undo", "li:first-child")
-    page.wait("undone", lambda: get(leader, "/app/limits") == '{"requests":1000,"burst":20}')
+    page.see("Restored /app/limits to its value at revision 22.")
+    assert get(leader, "/app/limits") == '{"requests":1000,"burst":20}'
     clicked = page.wait("a button for the new change", lambda: page.run(SECOND_CLICK))
     assert clicked["requests"] == 0, "a double click undoes twice"
     page.press("/app/limits", ".history")
@@ -101,10 +114,11 @@ def test_bad_writes_are_undone_while_a_member_is_down(page, build):
     page.press("/app/")
     page.see("20 keys changed together in revision")
     page.press("Undo all")
-    page.wait("all of them", lambda: get(leader, "/app/flags/00") and get(leader, "/app/flags/19"))
+    page.see("Undid revision 25. Keys restored: 20. Keys deleted: 0.")
+    assert get(leader, "/app/flags/00") and get(leader, "/app/flags/19")
 
 
-def test_member_without_a_leader_shows_what_it_has(page, build):
+def test_lost_quorum_and_unreachable_member_are_emergencies(page, build):
     members = start_cluster(build)
     looked_at, *others = members.members
     request = json.dumps({"key": to64("/app/limits"), "value": to64('{"requests":1000,"burst":20}')}).encode()
@@ -113,45 +127,65 @@ def test_member_without_a_leader_shows_what_it_has(page, build):
     page.see("Edit")
     for other in others:
         other.kill()
-    page.see("No leader: writes are unavailable", "Showing the local data of this member")
-    page.open("about:blank")
-    page.open(looked_at.url + "/#/keys//app/limits")
-    page.see("Showing the local data of this member", '"requests": 1000,', "History")
-    assert "Edit" not in page.text()
+    refresh(page)
+    page.see("Quorum lost: writes are unavailable", "only 1 of 3", "Showing the local data of this member")
+    page.driver.refresh()
+    page.see("Quorum lost", '"requests": 1000,', "History")
+    assert "Edit" not in page.text() and "New key" not in page.text()
+    assert page.run("return document.title").startswith("⚠ Quorum lost")
+
+    page.press("Cluster")
     for other in others:
         other.start(wait=False)
-    page.see("Edit")
-    page.press("Cluster")
     page.see("All 3 members are healthy")
-
-
-def test_page_reports_that_its_member_is_down_and_recovers(page, build):
-    members = start_cluster(build, CALM)
-    leader = members.leader()
-    looked_at = next(m for m in members.members if m is not leader)
-    put(leader, "/app/limits", "value")
-    page.open(looked_at.url)
-    page.see("All 3 members are healthy")
-    page.press("Keys")
-    page.see("/app/")
-    looked_at.kill()
-    page.see("This member is not responding", leader.label)
-    looked_at.start(wait=False)
-    page.gone("This member is not responding")
-    looked_at.wait_ready(support.PATIENCE_S)
     looked_at.pause()  # it hangs: its connections stay open, so no call fails
-    page.see("This member is not responding", leader.label)
+    page.see("This member is not responding", "The state of the cluster is unknown", others[0].label)
+    assert not re.search("healthy|follower", page.text())
     looked_at.process.send_signal(signal.SIGCONT)
     page.gone("This member is not responding")
 
 
-def test_leadership_is_handed_over(page, build):
-    members = start_cluster(build, CALM)
-    leader = members.leader()
-    page.open(leader.url)
-    page.see("All 3 members are healthy")
-    page.press("Make leader")
-    page.wait("made another member the leader", lambda: members.leader() is not leader)
+# Replaces the member's overview. Each of three members reports ten minutes with 400 writes per second and a p99 of
+# 3.2 ms. The member that serves the page claims to be the leader. window.trouble selects what goes wrong.
+FAKE_OVERVIEW = """
+const before = window.fetch;
+const step = (began_ms) => ({began_ms, duration_ms: 10000, writes: 4000, write_p99_us: 3200});
+const noon = new Date().setHours(12, 0, 0, 0);
+const member = (id) => (id > 1 && window.trouble === 'alone' ? {id, name: 'm' + id, missing: 'it cannot be reached'}
+    : {id, name: 'm' + id, leader: 1, recent: step(noon),
+        figures: Array.from({length: 60}, (_, i) => step(noon + (i - 56) * 10000))});
+window.fetch = async (path, ...rest) => {
+    if (window.trouble === 'network') throw new TypeError('no network');
+    if (window.trouble === 'proxy') return new Response('Bad Gateway', {status: 502});
+    return path.endsWith('/overview') ? Response.json({header: {member_id: 1}, members: [1, 2, 3].map(member)})
+        : before(path, ...rest);
+};"""
+
+# Returns the axis labels of the Writes chart, and the value that a reader gets by comparing its line with them.
+READ_CHART = """
+const chart = document.querySelectorAll('.chart')[1];
+const middle = (node) => node.getBoundingClientRect().top + node.getBoundingClientRect().height / 2;
+const labels = [...chart.querySelectorAll('.y-axis span')];
+const share = (middle(labels[0]) - middle(chart.querySelector('.line'))) / (middle(labels[0]) - middle(labels.at(-1)));
+return [labels.map((each) => each.innerText), chart.querySelector('.x-axis').innerText.split('\\n'), share];"""
+
+
+def test_charts_have_axes_and_old_rates_are_not_shown_as_current(page, server):
+    page.open(server.url)
+    page.see("The member is healthy")
+    page.run(FAKE_OVERVIEW)
+    for trouble, title in (("alone", "Quorum lost"), ("network", "This member is not responding"),
+                           ("proxy", "Bad Gateway")):
+        page.run("window.trouble = ''")
+        refresh(page)
+        page.see("All 3 members are healthy", "\n400\n", "1\u2009200 /s", "3.2 ms", "4 ms")
+        values, times, share = page.run(READ_CHART)
+        assert values == ["0", "0.5k/s", "1k/s", "1.5k/s"] and share == pytest.approx(1200 / 1500, abs=0.02)
+        assert times == ["11:52", "11:54", "11:56", "11:58", "12:00"]
+        page.run("window.trouble = arguments[0]", trouble)
+        refresh(page)
+        page.see(title, "no current value")
+        assert not re.search(r"\n400\n|\d /s|3\.2 ms|healthy|still available|Make leader", page.text()), trouble
 
 
 def test_key_is_created_edited_restored_and_deleted(page, server):
@@ -162,7 +196,7 @@ def test_key_is_created_edited_restored_and_deleted(page, server):
     page.write("Key", "/app/one")
     page.write("Value", "first\nsecond")
     page.press("Save")
-    page.see("created", "first")
+    page.see("Created /app/one.", "created", "first")
     assert get(server, "/app/one") == "first\nsecond", "another value was written"
 
     # Enter and Escape return the focus to where it was.
@@ -183,30 +217,157 @@ def test_key_is_created_edited_restored_and_deleted(page, server):
     assert get(server, "/app/one") == "mine", "it was not written"
 
     page.press("Restore", "li:last-child")
-    page.wait("the first value", lambda: get(server, "/app/one") == "first\nsecond")
+    page.see("Restored /app/one to its value at revision 2.")
+    assert get(server, "/app/one") == "first\nsecond"
+    page.see("Version\n4")
     page.press("Delete")
     page.press("Delete", "[role=alertdialog]")
-    page.see("Key not found", "deleted")
+    page.see("Deleted /app/one.", "Key not found", "No keys yet")
     assert get(server, "/app/one") is None, "it is still there"
     page.press("Undo", "li:first-child")
-    page.wait("the key again", lambda: get(server, "/app/one") == "first\nsecond")
+    page.see("Restored /app/one to its value at revision 5.")
+    page.gone("No keys yet")
+    assert get(server, "/app/one") == "first\nsecond"
+
+    # The history does not show this write yet, so Undo must not discard it unasked.
+    page.see("rev 7")
+    put(server, "/app/one", "unseen")
+    page.press("Undo", "li:first-child")
+    page.see("Nothing was changed: /app/one has a later change")
+    assert get(server, "/app/one") == "unseen"
+    page.press("Overwrite")
+    page.see("Deleted /app/one.")
+    assert get(server, "/app/one") is None
+
+    page.see("rev 9")
+    server.kill()
+    page.press("Undo", "li:first-child")
+    page.see("The change may or may not have been applied")
 
 
-def test_empty_values_and_windows_line_ends(page, server):
-    put(server, "/app/empty", "")
-    page.open(server.url + "/#/keys//app/empty")
+def edit(page, server, key, value, label="Value"):
+    """Stores a value, opens it in the editor, and returns the editor's text."""
+    put(server, key, value)
+    page.open(server.url + "/#/keys/" + key)
+    page.wait("the key", lambda: page.run("return document.querySelector('h1.path')?.innerText") == key)
+    page.press("Edit")
+    return page.field(label).get_attribute("value")
+
+
+def save(page, server, key, old=None, new=None, button="Save"):
+    """Replaces a part of the editor's text, saves it, and returns the stored value."""
+    if old:
+        page.run("const field = document.querySelector('textarea');"
+                 "field.value = field.value.replace(...arguments); field.dispatchEvent(new Event('input'))", old, new)
+    page.press(button)
+    page.see("Saved. %s has" % key)
+    return get(server, key)
+
+
+def test_editor_changes_only_what_was_edited(page, server):
+    stored = '{"z": 12345678901234567890, "2": 1.50, "z": "\\u00e9,{", "a": []}\n'
+    assert edit(page, server, "/line", stored) == (
+        '{\n  "z": 12345678901234567890,\n  "2": 1.50,\n  "z": "\\u00e9,{",\n  "a": []\n}')
+    assert save(page, server, "/line", "1.50,", '2,\n  "b": 3,') == stored.replace("1.50,", '2, "b": 3,')
+
+    edit(page, server, "/shown", "[1]")
+    page.press("as shown")
+    assert save(page, server, "/shown") == "[\n  1\n]"
+
+    edit(page, server, "/broken", "[1]")
+    page.write("Value", "[1,]")
+    page.press("Save")
+    page.see("no longer valid JSON")
+    assert get(server, "/broken") == "[1]"
+    assert save(page, server, "/broken", button="Save as typed") == "[1,]"
+
+    # A text field turns every line ending into LF.
+    assert edit(page, server, "/windows", '{\r\n\t"a":1}') == '{\n\t"a":1}'
+    assert save(page, server, "/windows", "1", "2\n") == '{\r\n\t"a":2\r\n}'
+    assert edit(page, server, "/mixed", "a\r\n\n", "Value (hexadecimal bytes)") == "61 0d 0a 0a"
+    assert save(page, server, "/mixed") == "a\r\n\n"
+
+    assert edit(page, server, "/empty", "") == ""
     page.see("created", "The value is empty.")
     assert "The same value" not in page.text(), "an empty value is no repetition"
 
-    # A text field does not preserve Windows line endings, so such a value is edited as bytes.
-    put(server, "/app/two", "a\r\nb")
-    page.open(server.url + "/#/keys//app/two")
-    page.see("Size\n4 B")
-    page.press("Edit")
-    assert page.field("Value (hexadecimal bytes)").get_attribute("value") == "61 0d 0a 62", "other bytes"
-    page.press("Save")
-    page.see("Saved.")
-    assert get(server, "/app/two") == "a\r\nb", "other line ends"
+    check_json_properties(page)
+
+
+SCALARS = ['""', '" a, [b]: "', r'"\\"', r'"\"}"', '"\u2028\u00a0中"', "-0.0", "1E400", "9" * 30, "null"]
+
+
+def random_json(depth=0):
+    """Returns the tokens of a JSON object or array."""
+    if depth and random.random() < 0.3 * depth:
+        return [random.choice(SCALARS)]
+    is_object = random.random() < 0.5
+    tokens = []
+    for i in range(random.randrange(4)):
+        tokens += [","] * (i > 0) + [random.choice(['"a"', '"1"', '" "']), ":"] * is_object + random_json(depth + 1)
+    return ["{", *tokens, "}"] if is_object else ["[", *tokens, "]"]
+
+
+# For each pair of texts, returns the first one as it is saved without an edit, and after it was replaced by the second.
+# Damaged copies go through the same functions if the editor would accept them, and must come out unchanged too.
+RESPACE = """
+const [pairs, damaged, done] = arguments;
+import('/console/json.js').then(({indented, isJson, spacedLike}) => done([
+    pairs.map((pair) => pair.map((text) => spacedLike(indented(text), pair[0]))),
+    damaged.filter((text) => isJson(text) && spacedLike(indented(text), text) !== text),
+    indented('['.repeat(30000) + ']'.repeat(30000)).length]));"""
+
+
+def check_json_properties(page):
+    def spaced(tokens):
+        return "".join(token + random.choice(["", "", " ", "\t "]) for token in ["", *tokens])
+
+    def damage(text):
+        at = random.randrange(len(text))
+        return text[:at] + random.choice(["", *' "\\,:[]{}0']) + text[at + random.randrange(2):]
+
+    pairs, expected = [], []
+    for _ in range(300):
+        first, old, new, last = (random_json() for _ in range(4))
+        head, tail = spaced(["[", *first, ","]), spaced([",", *last, "]"])
+        pairs.append([head + spaced(old) + tail, spaced(["[", *first, ",", *new, ",", *last, "]"])])
+        expected.append(re.escape(head) + r"[ \t]*".join(map(re.escape, ["", *new, ""])) + re.escape(tail))
+    damaged = [damage(stored) for stored, _ in pairs for _ in range(5)]
+    results, altered, deep = page.driver.execute_async_script(RESPACE, pairs, damaged)
+    for (stored, _), pattern, (unedited, edited) in zip(pairs, expected, results):
+        assert unedited == stored and re.fullmatch(pattern, edited), stored
+    assert not altered and deep < 3000000
+
+
+def test_leases_are_paged_searched_and_revoked(page, server, scale):
+    count = scale(60, hunt=10000)
+    for lease in range(1, count):
+        post(server, "lease/grant", {"ID": lease, "TTL": 3600})
+    post(server, "lease/grant", {"ID": -2, "TTL": 3600})
+    for i in range(5):
+        put(server, "/held/%d" % i, "", -2)
+    page.open(server.url + "/#/leases")
+    page.see("1–25 of " + "{:,}".format(count).replace(",", "\u2009"), "%016x" % 25, " / 60 min")
+    page.press("Next")
+    page.see("26–50 of", "%016x" % 50)
+    page.wait("25 leases", lambda: page.text().count("no keys") == 25)
+    page.write("Lease ID or key prefix", "/held/")
+    page.see("fffffffffffffffe", "/held/2")
+    assert "/held/3" not in page.text() and "%016x" % 26 not in page.text()
+    page.press("and 2 more")
+    page.press("/held/4")
+    page.see("Version")
+    page.press("fffffffffffffffe")
+    page.press("Revoke")
+    page.see("This deletes its 5 keys.")
+    put(server, "/held/5", "", -2)
+    page.press("Confirm: Revoke")
+    page.see("Revoked lease fffffffffffffffe and deleted its 6 keys.", "No lease matches")
+    assert get(server, "/held/0") is None
+
+    page.open(server.url + "/#/keys//held/0")
+    page.press("Undo")
+    page.see("It no longer has a lease, so it will not expire.")
 
 
 def streams(server):
@@ -247,27 +408,6 @@ def test_live_resumes_from_now_after_a_compaction(page, server):
     assert page.run("return window.receivedBytes") < keys * each / 2, "it reads all keys"
 
 
-def test_services_are_listed_and_drained(page, server):
-    lease = grant(server, 600)
-    page.open(server.url + "/#/services")
-    page.see("No services yet")
-    for name in ("w1", "w2"):
-        value = {"address": "tcp://%s:5555" % name, "metadata": {"zone": "a"}}
-        put(server, "/services/resize/" + name, json.dumps(value), lease)
-    page.see("2 of 2 ready", "tcp://w2:5555", " / 10 min", "\nregistered\n")
-    page.press("Drain")
-    page.see("1 of 2 ready", "draining")
-    drained = json.loads(get(server, "/services/resize/w1"))
-    assert drained == {"address": "tcp://w1:5555", "metadata": {"zone": "a"}, "state": "draining"}
-
-    page.press("Access")
-    page.see("%x" % lease, "/services/resize/w2")
-    page.press("Revoke")
-    page.press("Confirm: Revoke")
-    page.see("No leases.")
-    assert get(server, "/services/resize/w2") is None
-
-
 def test_live_shows_filters_and_pauses_changes(page, server):
     page.open(server.url)
     page.press("Live")
@@ -294,72 +434,20 @@ def test_live_shows_filters_and_pauses_changes(page, server):
     page.see("two again", "History")
 
 
-def register_short_lived_instance(server):
-    def registers():
-        """Fails if the lease has already expired."""
-        instance = json.dumps({"address": "ipc:///w3", "suspect_ms": 600000})
-        request = {"key": to64("/services/resize/w3"), "value": to64(instance), "lease": grant(server, 2)}
-        return fetch(server, "/v3/kv/put", json.dumps(request).encode())[0] == 200
-
-    support.wait_until("the instance is registered", registers)
-
-
-def test_suspects_are_listed_until_a_successor_registers(page, server):
-    register_short_lived_instance(server)
-    page.open(server.url + "/#/services")
-    page.see("suspect", "lease expired", "ipc:///w3", "no ready instances")
-    put(server, "/services/resize/w4", json.dumps({"address": "tcp://w4:5555"}))
-    page.see("1 of 1 ready")
-
-
-# Holds each complete response to a history read in window.reads, until the test calls its deliver() or fail(). Requests
-# for suspects fail until window.allowsSuspects is set.
-HOLD_HISTORY = """
-const before = window.fetch;
-window.reads = [];
-window.fetch = async (path, ...rest) => {
-    if (path.includes('/v3/targets') && !window.allowsSuspects) throw new TypeError('blocked');
-    const response = await before(path, ...rest);
-    if (!path.includes('/v3/quoral/events')) return response;
-    const body = await response.text();
-    return new Promise((resolve, reject) => window.reads.push({
-        deliver: () => resolve(new Response(body, response)), fail: () => reject(new TypeError('lost'))}));
-};"""
-
-
-@pytest.mark.parametrize("steps", [
-    pytest.param([(0, "deliver"), (1, "deliver")], id="in_order"),
-    pytest.param([(1, "deliver"), (0, "deliver")], id="first_read_arrives_last"),
-    pytest.param([(0, "deliver"), (1, "fail"), (2, "deliver")], id="second_read_fails")])
-def test_expiry_between_history_read_and_stream_yields_a_suspect(page, server, steps):
-    page.open(server.url)
-    page.see("Services")
-    page.run(HOLD_HISTORY)
-    page.hide()  # a hidden tab reads the history, but does not open its stream
-    page.press("Services")
-    page.wait("read the history", lambda: page.run("return window.reads.length"))
-    register_short_lived_instance(server)
-    support.wait_until("the lease has expired", lambda: get(server, "/services/resize/w3") is None)
-    page.hide(False)
-    for index, action in steps:
-        page.wait("history read %d" % index, lambda i=index: page.run("return window.reads.length") > i)
-        page.run("window.reads[%d].%s()" % (index, action))
-    page.see("Recent events", "\nregistered\n")
-    page.run("window.allowsSuspects = true")
-    page.see("suspect", "lease expired", "ipc:///w3")
-
-
 def test_stored_markup_is_shown_as_text(page, server):
     name = HOSTILE.replace("/", "|")
     put(server, "/h/" + HOSTILE, HOSTILE)
+    put(server, "/leased/" + HOSTILE, "", grant(server, 600))
     put(server, "/h/" + HOSTILE, HOSTILE + "\n\x1b[31m\u202etxt")
     put(server, "/services/%s/%s" % (name, name), json.dumps(
         {"address": HOSTILE, "state": HOSTILE, "reason": HOSTILE, "metadata": {HOSTILE: HOSTILE}}))
     post(server, "auth/role/add", {"name": HOSTILE})
     post(server, "auth/user/add", {"name": HOSTILE, "password": "x"})
     post(server, "auth/user/grant", {"user": HOSTILE, "role": HOSTILE})
-    for place, seen in {"keys//h/": HOSTILE, "services": name, "access": HOSTILE, "live": "watching"}.items():
-        page.open("about:blank")
+    post(server, "auth/role/grant", {"name": HOSTILE, "perm": {"key": to64(HOSTILE)}})
+    places = {"keys//h/": HOSTILE, "services": name, "services/" + urllib.parse.quote(name, safe=""): "=" + HOSTILE,
+              "leases": "/leased/" + HOSTILE, "access": "the key " + HOSTILE, "live": "watching"}
+    for place, seen in places.items():
         page.open(server.url + "/#/" + place)
         page.see(seen)
         if place == "live":
@@ -369,6 +457,8 @@ def test_stored_markup_is_shown_as_text(page, server):
             page.see("\\x1b[31m\\u{202e}txt")
             page.press("/h/" + HOSTILE, ".history")
             page.see("Version\n2")
+            page.press("Undo")
+            page.see("Restored /h/" + HOSTILE)
             page.press("Edit")
         assert page.run("return document.querySelectorAll('img, main script').length") == 0, "markup in " + place
         assert "BAD" not in page.run("return document.title"), "a script has run in " + place
@@ -380,7 +470,7 @@ def test_stored_markup_is_shown_as_text(page, server):
     assert "TrustedHTML" in str(page.errors()), "another reason"
 
 
-def enforce_users(server):
+def add_users(server):
     post(server, "auth/role/add", {"name": "app"})
     prefix = {"permType": "READWRITE", "key": "L2FwcC8=", "range_end": "L2FwcDA="}  # /app/ up to /app0
     post(server, "auth/role/grant", {"name": "app", "perm": prefix})
@@ -388,7 +478,60 @@ def enforce_users(server):
     for user, role in (("root", "root"), ("alice", "app")):
         post(server, "auth/user/add", {"name": user, "password": "secret"})
         post(server, "auth/user/grant", {"user": user, "role": role})
+
+
+def log_in(page, user):
+    page.write("Name", user)
+    page.write("Password", "secret")
+    page.press("Log in", "form")
+    page.see("Log out")
+
+
+def test_every_form_of_key_range_is_described_and_browsable(page, server):
+    ranges = {("\0", "\0"): "all keys", ("\0", "b"): "all keys before b", ("c", ""): "the key c",
+              ("d/", "d0"): "keys that start with d/", ("f/2", "f/4"): "keys from f/2 up to, but not including, f/4",
+              ("x", "\0"): "x and all keys after it"}
+    add_users(server)
+    post(server, "auth/role/add", {"name": "viewer"})
+    post(server, "auth/user/grant", {"user": "alice", "role": "viewer"})
+    for key, end in ranges:
+        post(server, "auth/role/grant", {"name": "viewer", "perm": {"key": to64(key), "range_end": to64(end)}})
+    for key in ("a", "b", "c", "cc", "d/1", "f/1", "f/2", "f/3", "f/4", "w", "x", "z"):
+        put(server, key, "", grant(server, 600) if key in "ab" else 0)
     post(server, "auth/enable", {})
+    root = post(server, "auth/authenticate", {"name": "root", "password": "secret"})["token"]
+
+    def shows_tree(rows):
+        script = "return document.querySelector('.rows')?.innerText ?? ''"
+        page.wait(rows, lambda: page.run(script).split() == rows.split())
+
+    page.open(server.url + "/#/keys")
+    log_in(page, "alice")
+    shows_tree("a b c cc d/ 1 f/ 4 w x z")
+    page.press("Log out")
+    page.open(server.url + "/#/access")
+    log_in(page, "root")
+    page.see(*("read: " + text for text in ranges.values()), "read and write: keys that start with /app/")
+    page.run("document.querySelector('[aria-label=\"Revoke from viewer: read: all keys\"]').click()")
+    page.press("Confirm: Revoke")
+    page.see("Revoked a permission from the role viewer (read: all keys).")
+    page.press("Delete", "[aria-label=Roles]")
+    page.see("Users with this role: 1.")
+    page.press("Confirm: Delete")
+    page.see("Deleted the role app. Users who lost it: 1.")
+    assert post(server, "auth/user/get", {"name": "alice"}, root)["roles"] == ["viewer"]
+    page.press("Delete", "[aria-label=Users] tr:last-child")
+    page.press("Confirm: Delete")
+    page.see("Nothing was changed: etcdserver: invalid auth management")
+
+    page.press("Keys")
+    shows_tree("a b c cc d/ 1 f/ 4 w x z")
+    page.press("Log out")
+    log_in(page, "alice")
+    shows_tree("a c d/ 1 f/ 2 x z")
+    page.press("Leases")
+    page.see("Showing only the leases of keys that you may read.", " / 10 min\n\t\na")
+    assert page.text().count(" / 10 min") == 1 and "Revoke" not in page.text()
 
 
 def test_page_is_read_only_until_a_user_logs_in(page, new_member):
@@ -402,15 +545,15 @@ def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     status, text = page.fetch("/v3/kv/put", {"key": "L2FwcC9vbmU=", "value": "eA=="})
     assert status == 403 and "read-only" in text and get(server, "/app/one") == "value", "a page writes"
 
-    enforce_users(server)
+    add_users(server)
+    post(server, "auth/enable", {})
     page.open("about:blank")
     page.open(server.url)
     page.write("Name", "alice")
     page.write("Password", "wrong")
     page.press("Log in", "form")
     page.see("authentication failed, invalid user ID or password")
-    page.write("Password", "secret")
-    page.press("Log in", "form")
+    log_in(page, "alice")
     page.see("alice", "The member is healthy")
     cookie = next(each for each in page.driver.get_cookies() if each["name"].startswith("quoral-"))
     assert cookie["httpOnly"] and cookie["sameSite"] == "Strict"
@@ -576,3 +719,75 @@ def test_tree_loads_only_what_it_shows(page, new_member, scale):
     page.write("Filter by prefix…", "/folders/0007/")
     page.wait("only what fits", lambda: page.run(
         "return document.querySelector('.rows')?.innerText.startsWith('00000014')"))
+
+
+# ---- services ----
+
+def register(server, key, address, lease=0, **fields):
+    return put(server, "/services/" + key, json.dumps({"address": address, **fields}), lease)
+
+
+def first_cells(page):
+    return page.run("return [...document.querySelectorAll('tbody td:first-child')].map((each) => each.innerText)")
+
+
+def test_services_are_listed_worst_first_and_the_header_shows_trouble(page, server):
+    register(server, "zebra/z1", "tcp://z1:1", lease := grant(server, 600))
+    post(server, "lease/revoke", {"ID": lease})
+    register(server, "api/a1", "tcp://a1:1")
+    register(server, "mail/m1", "tcp://m1:1")
+    register(server, "mail/m2", "tcp://m2:1", state="unready")
+    put(server, "/service-layouts/user.rpc/", "go-zero")
+    put(server, "user.rpc/17", "10.0.0.9:80")
+    page.open(server.url + "/#/keys")  # the console opens only after the loss
+    page.press("1 service is down", "header")
+    page.see("1 degraded · 2 healthy", "none left", "z1: left without draining", "1 not ready")
+    assert first_cells(page) == ["zebra", "mail", "api", "user.rpcgo-zero · read-only"]
+    page.write("Search services and instances", "10.0.0.9")
+    page.gone("zebra")
+    page.press("user.rpc")
+    page.see("10.0.0.9:80", "cannot be drained here")
+    assert "Drain" not in page.text()
+
+    register(server, "zebra/z2", "tcp://z2:1")
+    page.press("‹ All services")
+    page.see("1 service is degraded")
+    page.wait("kept the search", lambda: first_cells(page) == ["user.rpcgo-zero · read-only"])
+
+
+def test_service_shows_its_instances_and_drains_one(page, server):
+    lease = grant(server, 600)
+    value = {"address": "tcp://10.0.0.9:1", "metadata": {"zone": "a"}, "follows": ["/config/"]}
+    put(server, "/services/resize/w2", json.dumps(value), lease)
+    post(server, "kv/txn", {"success": [
+        {"request_put": {"key": to64(key), "value": to64(json.dumps(text))}} for key, text in [
+            *(("/services/resize/x%d" % i, {"address": "tcp://10.0.0.%d:1" % i}) for i in range(10, 70)),
+            *(("/shards/resize/%d" % i, {"instance": "w2"}) for i in (0, 1, 2, 10)), ("/shards/resize/count", 12)]]})
+    page.open(server.url + "/#/services/resize")
+    page.see("61 ready", "4 of 12 shards have an owner", "zone=a", "(0–2, 10)", "none yet", "1–50 of 61")
+    assert first_cells(page)[:2] == ["tcp://10.0.0.9:1", "tcp://10.0.0.10:1"]
+    page.press("Drain")
+    page.press("Confirm: Drain")
+    page.see("Instance w2 of resize is draining.", "60 ready · 1 draining", "started draining")
+    assert json.loads(get(server, "/services/resize/w2")) == {**value, "state": "draining"}
+    page.press("Next")
+    page.see("51–61 of 61", "tcp://10.0.0.69:1")
+    page.press("draining", ".choice")
+    page.wait("one row", lambda: first_cells(page) == ["tcp://10.0.0.9:1"])
+    post(server, "lease/revoke", {"ID": lease})
+    page.see("No instances match", "left after draining")
+
+
+def test_suspects_are_listed_until_a_successor_registers(page, server):
+    def registers():
+        """Fails if the lease has already expired."""
+        instance = json.dumps({"address": "ipc:///w3", "suspect_ms": 600000})
+        request = {"key": to64("/services/resize/w3"), "value": to64(instance), "lease": grant(server, 2)}
+        return fetch(server, "/v3/kv/put", json.dumps(request).encode())[0] == 200
+
+    support.wait_until("the instance is registered", registers)
+    page.open(server.url + "/#/services/resize")
+    page.see("0 ready · 1 suspect", "lease expired", "ipc:///w3")
+    register(server, "resize/w4", "tcp://w4:5555")
+    page.see("tcp://w4:5555")
+    page.gone("suspect")

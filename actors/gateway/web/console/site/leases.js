@@ -1,9 +1,10 @@
 /* leases: the page that lists leases and revokes them. The API returns all IDs in one call, but needs another call for
  * each lease's time and keys, so only the leases on the current page are read in full. */
 
-import {call, link, PERMISSION_DENIED} from './api.js';
+import {call, link, PERMISSION_DENIED, range} from './api.js';
 import {from64, fromPath, fromText, plain, toPath} from './bytes.js';
 import {perform} from './outcome.js';
+import {within} from './ranges.js';
 import {may, mayChange, readKeys} from './session.js';
 import {t} from './texts.js';
 import {button, confirmButton, failure, keyLink, leaseName, mark, notice, number, seconds, table, waiting} from './ui.js';
@@ -11,7 +12,7 @@ import {h} from './view.js';
 
 const PAGE_LEASES = 25;
 const CALLS_AT_ONCE = 3; /* half of a browser's connections to one host, so that the header still refreshes */
-const KEYS_SEARCHED = 2000;
+const KEYS_SEARCHED = 1000;
 const KEYS_SHOWN = 3;
 const KEYS_KEPT = 200; /* a lease with more keys does not have them read again at each refresh */
 const TYPING_MS = 250;
@@ -40,13 +41,25 @@ async function allLeases() {
     }
 }
 
+/* Returns the leases of the first keys under a prefix. Like etcd, a member omits the lease from a keys-only response
+ * unless it sorts by value. Such a request reads its whole range despite a limit, so a first one finds where to end. */
+async function leasesOfKeys(prefix) {
+    const {rows, more} = await readKeys(prefix, prefix, KEYS_SEARCHED);
+    const ids = new Set();
+    const parts = rows.length ? within(may.readable, {from: rows[0].key, end: rows.at(-1).key + '\0'}) : [];
+    for (const {from, end} of parts) {
+        (await range(from, end, {keys_only: true, sort_target: 'VALUE'})).rows.forEach((row) => ids.add(row.lease));
+    }
+    ids.delete('0');
+    return {ids, more};
+}
+
 /* Returns the leases whose ID contains the query, and the leases of the keys that start with it. The query is one or
  * the other, but a text like "cafe" could be both. */
 async function find(query) {
-    const all = await allLeases();
-    const {rows, more} = all && !query ? {rows: [], more: false}
-        : await readKeys(query, query, KEYS_SEARCHED);
-    const ids = new Set(rows.map((row) => row.lease).filter((id) => id !== '0'));
+    /* The member logs each denied call, so the page does not repeat it. */
+    const all = state.found?.total === null ? null : await allLeases();
+    const {ids, more} = all && !query ? {ids: new Set(), more: false} : await leasesOfKeys(query);
     const digits = query.toLowerCase();
     const isWholeId = /^[0-9a-f]{16}$/.test(digits);
     const candidates = all || (isWholeId ? [String(BigInt.asIntN(64, BigInt('0x' + digits)))] : []);
@@ -57,15 +70,15 @@ async function find(query) {
 
 /* Reads a lease's time and keys. `keys` is null if the user may not read all of them. */
 async function readLease(id, known) {
-    const isLarge = known?.count > KEYS_KEPT;
+    const keepsKeys = known?.count > KEYS_KEPT || known?.keys === null;
     const ask = (keys) => call('/v3/lease/timetolive', {ID: id, keys});
     let isDenied = false;
-    const answer = await ask(!isLarge).catch((error) => {
+    const answer = await ask(!keepsKeys).catch((error) => {
         isDenied = error.code === PERMISSION_DENIED;
         return isDenied ? ask(false) : Promise.reject(error);
     });
     const time = {left: Number(answer.TTL || 0), granted: Number(answer.grantedTTL || 0)};
-    if (isLarge) {
+    if (keepsKeys) {
         return {...known, ...time};
     }
     const keys = (answer.keys || []).map(from64);
