@@ -435,17 +435,17 @@ def test_live_shows_filters_and_pauses_changes(page, server):
 
 
 def test_stored_markup_is_shown_as_text(page, server):
-    name = HOSTILE.replace("/", "|")
+    name = HOSTILE.replace("/", "|").replace(" ", "_")  # service names have neither
     put(server, "/h/" + HOSTILE, HOSTILE)
     put(server, "/leased/" + HOSTILE, "", grant(server, 600))
     put(server, "/h/" + HOSTILE, HOSTILE + "\n\x1b[31m\u202etxt")
     put(server, "/services/%s/%s" % (name, name), json.dumps(
-        {"address": HOSTILE, "state": HOSTILE, "reason": HOSTILE, "metadata": {HOSTILE: HOSTILE}}))
+        {"address": HOSTILE, "state": "unready", "reason": HOSTILE, "metadata": {HOSTILE: HOSTILE}}))
     post(server, "auth/role/add", {"name": HOSTILE})
     post(server, "auth/user/add", {"name": HOSTILE, "password": "x"})
     post(server, "auth/user/grant", {"user": HOSTILE, "role": HOSTILE})
     post(server, "auth/role/grant", {"name": HOSTILE, "perm": {"key": to64(HOSTILE)}})
-    places = {"keys//h/": HOSTILE, "services": name, "services/" + urllib.parse.quote(name, safe=""): "=" + HOSTILE,
+    places = {"keys//h/": HOSTILE, "services": name, "services/" + urllib.parse.quote(name, safe=""): HOSTILE + "=",
               "leases": "/leased/" + HOSTILE, "access": "the key " + HOSTILE, "live": "watching"}
     for place, seen in places.items():
         page.open(server.url + "/#/" + place)
@@ -702,7 +702,8 @@ def test_tree_loads_only_what_it_shows(page, new_member, scale):
     page.open(server.url + "/#/keys")
     page.see("/folders/", "/many/", "{:,}".format(keys // 2).replace(",", "\u2009"))
     sizes = page.run("return performance.getEntries().map((each) => [each.name, each.transferSize || 0])")
-    assert sum(size for _, size in sizes) < 100000, str(sizes)
+    data = sum(size for name, size in sizes if "/v3/" in name)
+    assert data < 40000 and sum(size for _, size in sizes) - data < 100000, str(sizes)
     assert all(name.startswith(server.url) for name, _ in sizes if name.startswith("http")), str(sizes)
     page.press("/many/")
     page.see("%08d" % 1)

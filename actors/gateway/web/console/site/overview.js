@@ -16,9 +16,16 @@ export function isCurrent() {
     return !link.lostSince && !overview.error && Date.now() - overview.at < CURRENT_MS;
 }
 
+/* Selecting a page or the tab starts a refresh while another may be pending, so responses can arrive out of order. */
+const rounds = {started: 0, applied: 0};
+
 export async function refresh() {
+    const round = ++rounds.started;
     try {
         const answer = await call('/v3/quoral/overview', {});
+        if (round < rounds.applied) {
+            return;
+        }
         const byName = (a, b) => a.name.localeCompare(b.name, 'en', {numeric: true});
         const before = new Map((overview.members || []).map((each) => [each.id, each]));
         overview.members = (answer.members || []).map(memberOf).sort(byName);
@@ -30,8 +37,9 @@ export async function refresh() {
         link.hasLeader = (!own || own.leader !== '0') && !isQuorumLost();
         Object.assign(overview, {at: Date.now(), error: null});
     } catch (error) {
-        overview.error = error;
+        overview.error = round < rounds.applied ? overview.error : error;
     }
+    rounds.applied = Math.max(rounds.applied, round);
 }
 
 const STEP_MS = 10000;
