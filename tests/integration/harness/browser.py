@@ -17,8 +17,9 @@ FLAGS = [
     "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-default-apps",
     "--disable-extensions", "--disable-client-side-phishing-detection", "--disable-domain-reliability", "--no-pings",
-    "--force-prefers-reduced-motion", "--disable-features=SpareRendererForSitePerProcess,Translate,OptimizationHints",
-    "--metrics-recording-only",
+    "--force-prefers-reduced-motion", "--metrics-recording-only",
+    "--disable-features=SpareRendererForSitePerProcess,Translate,OptimizationHints,BackForwardCache,RenderDocument",
+    "--disable-site-isolation-trials", "--process-per-site",  # starting a renderer costs more than most tests do
     "--host-resolver-rules=MAP db1 127.0.0.1, MAP stranger.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
 
@@ -66,8 +67,9 @@ class Browser:
 
     def block(self, *files):
         """Blocks requests for these files. Each call replaces the previous list."""
-        self.driver.execute_cdp_cmd("Network.enable", {})
         self.driver.execute_cdp_cmd("Network.setBlockedURLs", {"urls": ["*/" + each for each in files]})
+        # While this is enabled, the browser reports every request to the driver, which is expensive.
+        self.driver.execute_cdp_cmd("Network.enable" if files else "Network.disable", {})
 
     def hide(self, is_hidden=True):
         """Simulates a background tab. A headless browser cannot really hide one."""
