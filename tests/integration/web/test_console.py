@@ -534,6 +534,21 @@ def test_every_form_of_key_range_is_described_and_browsable(page, server):
     assert page.text().count(" / 10 min") == 1 and "Revoke" not in page.text()
 
 
+# Loads the session as if the member had no leader, when a request for roles would block. Returns the requests made.
+WITHOUT_LEADER = """
+const [done, before, paths] = [arguments[0], window.fetch, []];
+import('/console/session.js').then(async ({may, refresh}) => {
+    window.fetch = async (path, ...rest) => {
+        const response = await before(path, ...rest);
+        if (/session|auth/.test(path)) paths.push(path);
+        return path === '/console/session' ? Response.json({...await response.json(), leader: false}) : response;
+    };
+    await refresh();
+    window.fetch = before;
+    done([may.user, paths]);
+});"""
+
+
 def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     server = new_member()
     put(server, "/app/one", "value")
@@ -567,6 +582,7 @@ def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     page.press("Save")
     page.see("Saved.", "alice")
     assert page.fetch("/v3/kv/range", {"key": "L290aGVy"})[0] == 403, "she reads what is not hers"
+    assert page.driver.execute_async_script(WITHOUT_LEADER) == ["alice", ["/console/session"]]
     page.press("Access")
     page.see("You need the root role to view users and roles.")
     page.press("Log out")

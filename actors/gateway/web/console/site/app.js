@@ -170,6 +170,7 @@ function userMenu() {
     const isReadOnly = may.known && may.mode !== 'write' && !may.users;
     const change = () => {
         setLanguage(other);
+        clearOutcome(); /* its text is in the previous language */
         redraw();
     };
     return h('div', {class: 'person'},
