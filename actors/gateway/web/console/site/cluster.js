@@ -17,7 +17,8 @@ const isServing = () => !['bad', 'off'].includes(verdict().kind);
 
 async function transferLeadership({id, name}, redraw) {
     state.isMoving = true;
-    await perform(() => call('/v3/maintenance/transfer-leadership', {targetID: id}).then(() => t('leader-moved', name)));
+    await perform(() => call('/v3/maintenance/transfer-leadership', {targetID: id})
+        .then(() => t('leader-moved', name)));
     await refresh();
     state.isMoving = false;
     redraw();

@@ -7,7 +7,8 @@ import {perform} from './outcome.js';
 import {within} from './ranges.js';
 import {may, mayChange, readKeys} from './session.js';
 import {t} from './texts.js';
-import {button, confirmButton, failure, keyLink, leaseName, mark, notice, number, seconds, table, waiting} from './ui.js';
+import {button, confirmButton, failure, keyLink, leaseName, mark, notice, number, seconds, table,
+    waiting} from './ui.js';
 import {h} from './view.js';
 
 const PAGE_LEASES = 25;
