@@ -74,29 +74,32 @@ static int read_current(store_inventory_t *self, const char *path, char **error_
     return 0;
 }
 
-/* LevelDB has switched memtables, but has not yet removed the old memtable's log. */
+/* LevelDB has switched memtables once, and has not removed the old memtable's log. The manifest names the old log, or
+ * the new one if the flush's record is complete. */
 static bool is_in_flush(const leveldb_manifest_t *manifest, char **names, size_t count)
 {
     bool has_own_log = false;
-    bool has_newer_log = false;
+    size_t logs = 0;
     for (size_t i = 0; i < count; i++) {
         uint64_t log = file_number(names[i], ".log");
         has_own_log |= log > 0 && log == manifest->log_number;
-        has_newer_log |= log > manifest->log_number;
+        logs += log > 0;
     }
-    return has_own_log && has_newer_log;
+    return has_own_log && logs == 2;
 }
 
-/* If a flush during one of LevelDB's compactions writes only part of its record, for example on a full disk, LevelDB
- * retries and appends more records after the incomplete one. It removes no file after the first error, so the records
- * before that one still describe a complete store, and no later flush was reported as durable. The old memtable's log
- * distinguishes this case from damage, because any completed flush would have removed it. */
+/* If a flush during one of LevelDB's compactions cannot write or sync its record, for example on a full disk, LevelDB
+ * retries and appends more records. They may follow an incomplete record, or add a second table with the same keys, on
+ * which LevelDB would abort. It removes no file after the first error, so the earlier records still describe a complete
+ * store, and no later flush was reported as durable. The two logs distinguish an incomplete record from damage, because
+ * a completed flush would have removed the older one. */
 static bool ignore_failed_flush(store_inventory_t *self, slice_t intact, char **names, size_t count)
 {
+    bool is_repeated = self->manifest.has_repeated_flush;
     uint64_t offset = 0;
     leveldb_manifest_deinit(&self->manifest);
     if (leveldb_manifest_parse(&self->manifest, intact, &offset) ||
-        !is_in_flush(&self->manifest, names, count)) {
+        !(is_repeated || is_in_flush(&self->manifest, names, count))) {
         return false;
     }
     buf_append(&self->intact, intact.data, intact.len);

@@ -8,7 +8,7 @@
 typedef struct {
     char *manifest_name;
     leveldb_manifest_t manifest;
-    /* If a failed flush left an incomplete record in the MANIFEST, the bytes before that record. Otherwise empty. */
+    /* If a failed flush left an incomplete or repeated record in the MANIFEST, the bytes before it. Otherwise empty. */
     buf_t intact;
 } store_inventory_t;
 

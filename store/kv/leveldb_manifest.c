@@ -118,15 +118,23 @@ static bool apply_field(leveldb_manifest_t *self, uint64_t tag, slice_t *rest)
     }
 }
 
+/* A record that adds tables either deletes others (a compaction) or moves on to a newer log (a flush). One that does
+ * neither is LevelDB's retry of a flush whose first record was written, but could not be synced. */
 static const char *apply_record(leveldb_manifest_t *self, slice_t rest)
 {
+    uint64_t log_number = self->log_number;
+    bool adds = false;
+    bool deletes = false;
     while (rest.len > 0) {
         uint64_t tag = 0;
         if (!take_number(&rest, &tag) || !apply_field(self, tag, &rest)) {
             return "a record is malformed";
         }
+        adds |= tag == TAG_NEW_TABLE;
+        deletes |= tag == TAG_DELETED_TABLE;
     }
-    return NULL;
+    self->has_repeated_flush = adds && !deletes && log_number > 0 && self->log_number == log_number;
+    return self->has_repeated_flush ? "a flush is recorded twice" : NULL;
 }
 
 /* ---- fragments ---- */

@@ -16,6 +16,8 @@ typedef struct {
     uint64_t next_file;  /* lowest file number that was unused when the last record was written */
     leveldb_table_t *tables; /* the live ones, by ascending number */
     size_t table_count, table_capacity;
+    bool
+        has_repeated_flush; /* parsing stopped at an intact record that flushes the same memtable again */
 } leveldb_manifest_t;
 
 /* Returns NULL, or a static description of the damage at *offset. An incomplete last record, as a crash leaves it, is

@@ -13,6 +13,7 @@
 #include "store/io/io.h"
 #include "store/kv/kv_read_only.h"
 #include "store/kv/leveldb_manifest.h"
+#include "tests/support/manifest_bytes.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
@@ -259,6 +260,86 @@ TEST(records_after_the_incomplete_record_of_a_failed_flush_are_discarded)
     assert_round(f.kv, FLUSHES + 1);
     free(path);
     free(new_log);
+    fixture_deinit(&f);
+}
+
+static leveldb_manifest_t read_manifest(const char *path, buf_t *file)
+{
+    buf_advance(file, read_file(path, buf_reserve(file, FILE_BYTES_MAX)));
+    leveldb_manifest_t manifest;
+    uint64_t offset = 0;
+    assert_null(leveldb_manifest_parse(&manifest, buf_slice(file), &offset));
+    return manifest;
+}
+
+/* If only the sync of a flush's record fails, the retry adds a second table with the same keys to the same level.
+ * LevelDB aborts when it reads that MANIFEST. */
+TEST(the_retry_of_a_flush_whose_record_is_complete_is_discarded)
+{
+    static uint8_t data[FILE_BYTES_MAX];
+    fixture_t f = fixture_new();
+    char *path = find_file(f.path, "MANIFEST-");
+    buf_t file = {0};
+    leveldb_manifest_t manifest = read_manifest(path, &file);
+    leveldb_table_t table = manifest.tables[0];
+    assert_true(table.level > 0); /* tables may overlap only in level 0 */
+    char *original = xasprintf("%s/%06" PRIu64 ".ldb", f.path, table.number);
+    char *copy = xasprintf("%s/%06" PRIu64 ".ldb", f.path, manifest.next_file);
+    write_file(copy, data, read_file(original, data));
+    enum { LOG_NUMBER = 2, NEXT_FILE = 3, NEW_TABLE = 7 };
+    const uint64_t numbers[] = {LOG_NUMBER, manifest.log_number, NEXT_FILE,          manifest.next_file + 1,
+                                NEW_TABLE,  table.level,         manifest.next_file, table.bytes};
+    buf_t record = {0};
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+        buf_varint(&record, numbers[i]);
+    }
+    for (int i = 0; i < 2; i++) { /* the smallest and the largest key, each with a type and a sequence number */
+        buf_append(&record, "\11A\1\1\0\0\0\0\0\0", 10);
+    }
+    manifest_append(&file, buf_slice(&record));
+    write_file(path, file.data, file.len);
+
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_round(f.kv, FLUSHES);
+    assert_int_equal(kv_leveldb_make_writable(f.kv, &f.error), 0);
+    assert_round(f.kv, FLUSHES);
+    leveldb_manifest_deinit(&manifest);
+    buf_deinit(&record);
+    buf_deinit(&file);
+    free(copy);
+    free(original);
+    free(path);
+    fixture_deinit(&f);
+}
+
+/* After a failed write or sync, the flush's record can be complete and a later one incomplete. */
+TEST(an_incomplete_record_is_discarded_only_if_exactly_the_two_logs_of_a_flush_exist)
+{
+    fixture_t f = fixture_new();
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_int_equal(kv_leveldb_make_writable(f.kv, &f.error), 0); /* leaves exactly one log */
+    kv_close(&f.kv);
+    char *path = find_file(f.path, "MANIFEST-");
+    buf_t file = {0};
+    leveldb_manifest_t manifest = read_manifest(path, &file);
+    manifest_append(&file, slice_str("\4\1"));
+    file.len--;
+    manifest_append(&file, slice_str("\4\1"));
+    write_file(path, file.data, file.len);
+    char *old_log = xasprintf("%s/000001.log", f.path);
+    char *new_log = xasprintf("%s/000099.log", f.path);
+    assert_int_equal(open_read_only(&f, false), KV_ECORRUPT);
+    write_file(old_log, (const uint8_t *)"", 0);
+    assert_int_equal(open_read_only(&f, false), 0);
+    assert_round(f.kv, FLUSHES);
+    /* LevelDB begins no log after an error. Three mean that it could not remove one, and has continued. */
+    write_file(new_log, (const uint8_t *)"", 0);
+    assert_int_equal(open_read_only(&f, false), KV_ECORRUPT);
+    leveldb_manifest_deinit(&manifest);
+    buf_deinit(&file);
+    free(old_log);
+    free(new_log);
+    free(path);
     fixture_deinit(&f);
 }
 
