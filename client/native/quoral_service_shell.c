@@ -165,6 +165,24 @@ static void set_state(quoral_service_t *self, instance_state_t state)
     buf_deinit(&text);
 }
 
+/* Readers ignore a value that is too large. The limits on its parts do not prevent that, because JSON escapes a control
+ * character with six bytes. */
+static bool value_fits(const quoral_service_options_t *options, const quoral_service_plan_t *plan)
+{
+    quoral_service_t sample = {.value = value_of(options, plan)};
+    sample.value.state = INSTANCE_DRAINING; /* the longest name of a state */
+    service_follows_init(&sample.follows, plan);
+    buf_t text = {0};
+    write_value(&sample, &text);
+    size_t bytes = text.len;
+    buf_deinit(&text);
+    service_follows_deinit(&sample.follows);
+    instance_deinit(&sample.value);
+    return bytes <= INSTANCE_BYTES_MAX ||
+           client_refuse("the instance's JSON value has %zu bytes, more than %d", bytes,
+                         INSTANCE_BYTES_MAX);
+}
+
 quoral_service_t *quoral_service_new(quoral_client_t *client,
                                      const quoral_service_options_t *options)
 {
@@ -180,7 +198,7 @@ quoral_service_t *quoral_service_new_with(quoral_client_t *client,
     }
     quoral_service_plan_t plan;
     if (!is_usable(options) || !read_plan(given, &plan) ||
-        !service_follows_belong_to(&plan, client)) {
+        !service_follows_belong_to(&plan, client) || !value_fits(options, &plan)) {
         return NULL;
     }
     quoral_service_t *self = xcalloc(1, sizeof *self);

@@ -60,6 +60,26 @@ TEST(each_wrong_option_of_a_service_is_named)
     quoral_client_destroy(&client);
 }
 
+TEST(a_service_whose_escaped_value_readers_would_ignore_is_refused)
+{
+    static char text[8001];
+    memset(text, '\1', sizeof text - 1);
+    quoral_client_t *client = new_client();
+    quoral_cache_t *cache = quoral_cache_new(client, (quoral_bytes_t){text, 2000}, NULL);
+    quoral_cache_t *follows[] = {cache, cache};
+    quoral_service_options_t options = {
+        .name = "a", .address = "x", .metadata = &(quoral_metadata_t){"a", text}, .metadata_n = 1};
+    quoral_service_plan_t plan = {.size = sizeof plan, .follows = follows, .follows_n = 2};
+    assert_null(quoral_service_new_with(client, &options, &plan));
+    assert_non_null(strstr(quoral_error(), "bytes, more than 65536"));
+    plan.follows_n = 1;
+    quoral_service_t *service = quoral_service_new_with(client, &options, &plan);
+    assert_non_null(service);
+    quoral_service_destroy(&service);
+    quoral_cache_destroy(&cache);
+    quoral_client_destroy(&client);
+}
+
 /* An application built for a later version has a larger structure, whose new fields may be set or zero. */
 typedef struct {
     quoral_service_plan_t known;
