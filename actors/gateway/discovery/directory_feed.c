@@ -68,6 +68,7 @@ static const directory_t *loaded(const directory_feed_t *self)
 
 const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us)
 {
+    self->shared.needs_turn |= self->shared.now_us >= self->idle_us; /* a poll opens no watches */
     self->idle_us = now_us + IDLE_US;
     return loaded(self);
 }
@@ -193,11 +194,14 @@ static void turn_sources(directory_feed_t *self)
     if (is_complete) {
         complete(self);
     }
+    bool may_watch = self->cfg.is_permanent || self->shared.now_us < self->idle_us;
     self->due_us = DEADLINE_NONE;
     for (size_t i = 0; i < self->sources_n; i++) {
         directory_source_t *source = self->sources[i];
         bool may_load = !is_loading && (i == SERVICES || self->sources[SERVICES]->was_loaded);
-        if (source->state != SOURCE_UNLOADED || may_load) {
+        bool is_held = (source->state == SOURCE_UNLOADED && !may_load) ||
+                       (source->state == SOURCE_LOADED && !may_watch);
+        if (!is_held) {
             directory_source_turn(source);
             is_loading |= directory_source_is_loading(source);
             self->due_us = earlier(self->due_us, directory_source_deadline(source));

@@ -254,7 +254,7 @@ TEST(a_poll_keeps_the_feed_running_only_if_there_are_keys)
         assert_null(directory_feed_poll(rig->feed, rig->now_us));
         say_all(rig, "/services/", has_keys ? "/services/a/1" : NULL, OURS);
         say_page(rig, "/service-layouts/", NULL, NULL, false);
-        expect_call(rig, METHOD_WATCH, "/services/");
+        assert_null(find_call(rig, METHOD_WATCH, "/services/"));
         assert_non_null(directory_feed_poll(rig->feed, rig->now_us));
         assert_int_equal(find_call(rig, METHOD_WATCH, "/services/") != NULL, has_keys);
     }
