@@ -1,5 +1,6 @@
 """Tests the address that a worker registers, and the arguments of `bind`, `serve` and `connect`."""
 
+import asyncio
 import os
 import random
 import signal
@@ -12,9 +13,9 @@ from unittest import mock
 
 import zmq
 import zmq.asyncio
-from no_member import NoMemberTest
+from no_member import PATIENCE, NoMemberTest
 
-import quoral
+import quoral.aio
 from quoral import Code, _binding, _serve
 
 LOCAL = "tcp://127.0.0.1:*"
@@ -88,13 +89,55 @@ class Sockets(NoMemberTest):
             self.assert_fails(Code.INVALID_ARGUMENT, self.client.connect, target, "prices")
         self.assert_fails(Code.INVALID_ARGUMENT, self.client.bind, self.socket(zmq.SUB), "prices")
 
-    def test_closing_the_client_wakes_a_waiting_follower(self):
-        follower = self.client.connect(self.socket(zmq.SUB), "prices")
-        self.assertFalse(follower.wait(0))
+    def test_followed_socket_keeps_its_flags_and_timeouts(self):
+        receiver, sender = self.socket(zmq.PULL), self.socket(zmq.PUSH)
+        self.client.connect(receiver, "results"), self.client.connect(sender, "tasks")
+        self.assertRaises(zmq.Again, receiver.recv, zmq.DONTWAIT)
+        self.assertRaises(zmq.Again, sender.send, b"", zmq.DONTWAIT)
+        receiver.rcvtimeo = 1
+        self.assertRaises(zmq.Again, receiver.recv_multipart, copy=False)
+        receiver.rcvtimeo, sender.sndtimeo = -1, 1
+        self.assertRaises(zmq.Again, sender.send_multipart, [b"a", b"b"])
+        self.assertEqual((receiver.poll(1), sender.poll(0, zmq.POLLOUT)), (0, 0))
+
+    def test_socket_is_an_ordinary_one_after_the_client_has_closed(self):
+        receiver, sender = self.socket(zmq.PULL), self.socket(zmq.PUSH)
+        receiver.bind("inproc://ordinary"), sender.connect("inproc://ordinary")
+        follower = self.client.connect(receiver, "prices")
         with ThreadPoolExecutor() as threads:
-            waiting = threads.submit(follower.wait)
+            receiving = threads.submit(receiver.recv)
             self.client.close()
-            self.assert_fails(Code.CANCELLED, waiting.result)
+            sender.send(b"later")
+            self.assertEqual(receiving.result(), b"later")
+        self.assert_fails(Code.CANCELLED, follower.update)
+        self.assertEqual(receiver.poll(0), 0)
+        self.assertNotIn("recv", vars(receiver))
+
+    def test_update_on_the_event_loop_does_not_hide_a_message(self):
+        async def main():
+            async with quoral.aio.Client(self.endpoint) as client:
+                with zmq.asyncio.Context() as context, context.socket(zmq.PULL) as receiver:
+                    with context.socket(zmq.PUSH) as sender:
+                        receiver.bind("inproc://a"), sender.connect("inproc://a")
+                        follower, receiving = client.connect(receiver, "prices"), receiver.recv()
+                        await sender.send(b"message")
+                        # Connecting consumes the wakeup that the message has caused.
+                        with mock.patch.object(follower._follower, "update", lambda: receiver.connect("inproc://b")):
+                            follower._update()
+                        return await asyncio.wait_for(receiving, PATIENCE)
+
+        self.assertEqual(asyncio.run(main()), b"message")
+
+    def test_busy_server_keeps_reading_so_that_libzmq_can_answer_heartbeats(self):
+        server = _serve.Server("resize", bytes, "", None)
+        self.addCleanup(server.flush)
+        self.addCleanup(server.socket.close, 0)
+        server.socket.bind("inproc://server")
+        with server.socket.context.socket(zmq.DEALER) as caller:
+            caller.linger = 0
+            caller.connect("inproc://server")
+            for _ in range(5000):
+                caller.send(b"", zmq.DONTWAIT)
 
 
 class Parsers(unittest.TestCase):

@@ -302,7 +302,7 @@ def test_drain_is_announced_after_the_last_reply_while_the_program_is_idle(site)
     wait_until("the worker is draining", lambda: not site.registered())
     draining = site.client.get_all("/services/%s/" % site.name)[0].mod_revision
     site.register(other)
-    wait_until("the pool has seen the later registration", lambda: len(pool._discovery.instances()) == 2)
+    wait_until("the pool has seen the later registration", lambda: len(pool._core.workers.by_name) == 2)
     assert [served_by(pool, [slow, other]) for _ in range(5)] == [1] * 5
     assert site.announced()[0] < draining and service.state.name == "DRAINING"
     slow.send_multipart(request)

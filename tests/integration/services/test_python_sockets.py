@@ -198,7 +198,7 @@ def test_receiver_loses_nothing_that_a_departed_instance_had_sent(client, monkey
         update_until(follower, worker.address)
         for i in range(100):
             sender.send_multipart([b"%d" % i, b"second frame"])
-        assert follower.wait(PATIENCE_S)
+        assert receiver.poll(PATIENCE_S * 1000)
         stop.set()
         wait_until("the drain has ended", lambda: follower.update() or not worker.running())
     checks, poller = 0, zmq.Poller()
@@ -212,7 +212,7 @@ def test_receiver_loses_nothing_that_a_departed_instance_had_sent(client, monkey
 
 
 def test_drain_waits_until_the_sender_has_disconnected(quoral, client):
-    sender, near, far, old = new_socket(zmq.PUSH, linger=0), *(new_socket(zmq.PULL) for _ in range(3))
+    sender, near, far, old = new_socket(zmq.PUSH, linger=0), *(new_socket(zmq.PULL, rcvhwm=1) for _ in range(3))
     follower = client.connect(sender, "tasks", metadata={"version": "2"}, zone="a")
     workers = [client.bind(socket, "tasks", bind=LOCAL, stop=threading.Event(), zone=zone,
                            metadata={"version": version})
@@ -221,18 +221,42 @@ def test_drain_waits_until_the_sender_has_disconnected(quoral, client):
     update_until(follower, workers[0].address)
     wait_until("the follower has announced itself", lambda: client.get_all("/subscribers/tasks/"))
 
+    for _ in range(500):
+        sender.send(bytes(50000))  # more than the kernel buffers, so that some are still queued at the disconnect
+    sender.send(b"first frame", zmq.SNDMORE)
     workers[0].service.drain(LONG)
     draining = only_instance(client.discover("tasks"), "draining")
     assert not workers[0].service.wait(quoral.ServiceState.GONE, 0.3)
     assert int(client.get_all("/subscribers/tasks/")[0].value) < draining.revision
-    for _ in range(500):
-        sender.send(bytes(50000))  # more than the kernel buffers, so that some are still queued at the disconnect
-    update_until(follower, workers[1].address)
-    assert sender.linger == 0 and follower.wait(PATIENCE_S)
+    assert zmq.select([follower], [], [], PATIENCE_S)[0]
+    sender.send(b"second frame")  # the follower must not disconnect in the middle of a message
+    assert follower.addresses == [workers[0].address]
+    wait_until("it has moved", lambda: sender.poll(0, zmq.POLLOUT) and follower.addresses == [workers[1].address])
+    assert sender.linger == 0
     sender.send(b"next")
     assert [len(near.recv()) for _ in range(500)] == [50000] * 500
+    assert near.recv_multipart() == [b"first frame", b"second frame"]
     assert far.recv() == b"next"
     assert workers[0].service.wait(quoral.ServiceState.GONE)
+
+
+def test_blocking_calls_follow_services_although_the_follower_is_not_kept(client):
+    receiver, sender = new_socket(zmq.PULL), new_socket(zmq.PUSH, sndtimeo=int(PATIENCE_S * 1000))
+    for socket, name in ((receiver, "first"), (receiver, "second"), (sender, "tasks")):
+        client.connect(socket, name)
+    for name in ("first", "second"):
+        receiving, source = in_thread(receiver.recv_json), new_socket(zmq.PUSH, sndtimeo=int(PATIENCE_S * 1000))
+        client.bind(source, name, bind=LOCAL, stop=threading.Event())
+        source.send_json(name)
+        assert receiving.result(PATIENCE_S) == name
+    sending, sink = in_thread(sender.send_multipart, [b"a", b"b"]), new_socket(zmq.PULL)
+    client.bind(sink, "tasks", bind=LOCAL, stop=threading.Event())
+    assert sink.recv_multipart() == [b"a", b"b"]
+    sending.result(PATIENCE_S)
+
+    wait_until("the followers are announced", lambda: len(client.get_all("/subscribers/")) == 3)
+    receiver.close(), sender.close()
+    wait_until("closing the sockets has withdrawn them", lambda: not client.get_all("/subscribers/"))
 
 
 def test_event_loop_keeps_a_socket_connected(quoral, member):

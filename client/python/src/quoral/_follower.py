@@ -15,7 +15,6 @@ from typing import Any, Iterator, List, Optional, Set
 
 import zmq
 
-from . import _checks
 from ._binding import is_connectable
 from ._checks import refuse
 from ._engine import Engine, clock, logger
@@ -28,8 +27,7 @@ from .services import Closing, Discovery
 CHECK_INTERVAL = 0.25  # seconds between two checks of a socket that has peers to disconnect
 SMALL_HWM, REFILL_MS = 100, 10  # a receive queue this small is empty for a moment although its peer has a backlog
 FLUSH_MS = 10000  # time for a disconnected PUSH peer to get its queued messages
-NEGLECT = 10.0  # seconds after which unapplied changes are logged
-POLL_MAX = 3600.0  # seconds; zmq_poll takes milliseconds in a C integer
+NEGLECT = 10.0  # seconds after which a receiver's unapplied changes are logged; a sender may simply be idle
 
 
 def check_followed(target: zmq.Socket[Any]) -> int:
@@ -49,8 +47,8 @@ def check_followed(target: zmq.Socket[Any]) -> int:
 class Follower(Closing):
     """Keeps a socket connected to a service's instances. Created by `Client.connect`.
 
-    The connections change only inside `wait` and `update`, which the socket's thread must call. Closing the follower
-    leaves them as they are.
+    The connections change only inside `update`, which the socket's receive, send and poll methods call. Closing the
+    follower leaves them as they are.
     """
 
     rank = 2  # after the discovery
@@ -73,9 +71,6 @@ class Follower(Closing):
         for end in (self._reader, self._writer):
             end.setblocking(False)
             weakref.finalize(self, end.close)  # not earlier, because the program's poller may still have the reader
-        self._poller = zmq.Poller()
-        self._poller.register(target, zmq.POLLOUT if self._is_sender else zmq.POLLIN)
-        self._poller.register(self._reader, zmq.POLLIN)
 
     def _log_once(self, kind: str, text: str) -> None:
         if kind not in self._logged:
@@ -98,9 +93,9 @@ class Follower(Closing):
             self._is_signaled = True
             with contextlib.suppress(OSError):  # a full buffer is readable already
                 self._writer.send(b"\0")
-        if now >= self._neglected_at:
-            self._log_once("neglect", "changes have been waiting for %g seconds; call the follower's wait() or "
-                                      "update() instead of blocking on the socket" % NEGLECT)
+        if now >= self._neglected_at and not self._is_sender:
+            self._log_once("neglect", "changes have been waiting for %g seconds; if the program waits in a zmq.Poller, "
+                                      "register the follower too, and call its update()" % NEGLECT)
         return math.inf if self._is_signaled else self._check_at
 
     def _leave(self, now: float) -> None:
@@ -157,6 +152,14 @@ class Follower(Closing):
         poller.register(self._socket, zmq.POLLIN)
         return not self._socket.getsockopt(zmq.RCVMORE) and not poller.poll(REFILL_MS if is_small else 0)
 
+    def _try_update(self) -> bool:
+        """Like `update`, but returns false if the follower has ended."""
+        try:
+            self.update()
+        except Error:
+            return False
+        return True
+
     # ---- public methods ----
 
     def fileno(self) -> int:
@@ -195,21 +198,6 @@ class Follower(Closing):
         if self._peers.leaving and self._check_at == math.inf:
             self._check_at = clock() + CHECK_INTERVAL
             self._engine.wake()
-
-    def wait(self, timeout: float = math.inf) -> bool:
-        """Applies changes until the socket has a message, or a PUSH socket can send one.
-
-        Returns false if `timeout` seconds pass first. Raises Error like `update`.
-        """
-        end = clock() + _checks.seconds("timeout", timeout, -math.inf)
-        while True:
-            self.update()
-            left = end - clock()
-            ready = dict(self._poller.poll(math.ceil(max(0, min(left, POLL_MAX)) * 1000)))
-            if self._socket in ready and not self._is_signaled:
-                return True
-            if left <= 0:
-                return self._socket in ready
 
     @property
     def addresses(self) -> List[str]:

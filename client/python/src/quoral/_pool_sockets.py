@@ -244,5 +244,6 @@ class PoolSockets:
 
     def _problem(self, worker: Worker, event: int) -> str:
         if worker.state == CONNECTED:
-            return "it closed the connection, did not answer heartbeats, or sent a frame above 64 MiB"
+            return ("it closed the connection, did not answer heartbeats, or sent a frame that was above 64 MiB or "
+                    "took longer than heartbeat_timeout to arrive")
         return PROBLEMS.get(event, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS)

@@ -75,6 +75,9 @@ class Server:
         self._name, self._handler = name, handler
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.socket: zmq.Socket[bytes] = socket_class(self._context, zmq.ROUTER)
+        # Pools and REQ sockets bound their own requests. With a full queue, libzmq would not answer their heartbeats,
+        # and would abort if it found one in its buffer after the caller had disconnected.
+        self.socket.setsockopt(zmq.RCVHWM, 0)
         if allowed is not None:
             self.socket.setsockopt(zmq.ZAP_DOMAIN, b"quoral")
             zap = self._context.socket(zmq.REP)

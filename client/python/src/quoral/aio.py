@@ -28,7 +28,6 @@ from ._prefix import View
 from ._registration import ServiceState
 from ._serve import Server
 from ._streams import Signal, Stream, Streams
-from .errors import Error
 from .model import Change, KeyValue, Snapshot, Text
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
 
@@ -231,11 +230,9 @@ class Follower:
         self._loop.add_reader(follower.fileno(), self._update)
 
     def _update(self) -> None:
-        try:
-            self._follower.update()
-        except Error:  # the client or the socket is closed
+        if not self._follower._try_update():
             self.close()
-        else:
+        if not self._follower._socket.closed:
             # The calls on the socket may have consumed its edge-triggered wakeup. This makes pyzmq look again.
             self._follower._socket.get(zmq.EVENTS)
 

@@ -13,7 +13,7 @@ import zmq
 import zmq.asyncio
 import zmq.auth
 
-from . import _checks, _pb, _wire, locks, operations, pools, services
+from . import _checks, _hooks, _pb, _wire, locks, operations, pools, services
 from ._binding import ANY, Binding, with_zone
 from ._engine import Engine
 from ._filter import Filter
@@ -248,11 +248,14 @@ class Client:
                 zone: Optional[str] = None, announce: bool = True) -> Follower:
         """Keeps a SUB, PULL or PUSH socket connected to the instances of the service `name`. Does not block.
 
-        Only the socket's thread may use it, so that thread makes the changes: call `Follower.wait` before each message,
-        or poll the follower and call `Follower.update`. `metadata` and `zone` are those of `Discovery.choose`. With
-        `announce`, a draining instance waits until this socket has been updated.
+        Only the socket's thread may use it, so the changes are made inside its receive, send and poll methods. If you
+        wait in a zmq.Poller instead, register the follower too, and call `Follower.update`. `metadata` and `zone` are
+        those of `Discovery.choose`. With `announce`, a draining instance waits until this socket has been updated.
         """
-        return self._engine.add(Follower(self._engine, check_socket(socket), name, Filter(metadata, zone), announce))
+        follower = self._engine.add(Follower(self._engine, check_socket(socket), name, Filter(metadata, zone),
+                                             announce))
+        _hooks.attach(socket, follower)
+        return follower
 
     def bind(self, socket: zmq.Socket[Any], name: str, *, bind: str = ANY, address: Optional[str] = None,
              zone: Optional[str] = None, secret_key: str = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
