@@ -24,7 +24,8 @@ def compare(load, targets, pids, in_flight, size, polls):
             command = [load, caller + "-poll" * polls, targets[caller], str(in_flight), str(size), str(SECONDS)]
             results[caller] = [float(word) for word in subprocess.check_output(command + pids).split()]
         (rate, cpu, workers_cpu), (bare_rate, bare_cpu, bare_workers_cpu) = results["pool"], results["dealer"]
-        rounds.append((bare_rate, rate / bare_rate, cpu / bare_cpu, (cpu + workers_cpu) / (bare_cpu + bare_workers_cpu)))
+        all_cpu = (cpu + workers_cpu) / (bare_cpu + bare_workers_cpu)
+        rounds.append((bare_rate, rate / bare_rate, cpu / bare_cpu, all_cpu))
     labels = ("DEALER, requests/s", "ratio of rates", "ratio of the callers' CPU time", "ratio of all CPU time")
     return zip(labels, map(statistics.median, zip(*rounds)))
 
