@@ -8,9 +8,11 @@ import re
 import signal
 import subprocess
 
+import grpc
 import pytest
 
 from harness import manual, support
+from harness.client import rpc
 from harness.program import Program
 from harness.support import wait_until
 from services.test_find_services import HOSTS, Dig, Registry, output, start_daemon, write
@@ -26,8 +28,10 @@ def example(language):
 def go():
     script = os.path.join(support.ROOT, "tests", "reference", "frameworks", "build")
     done = subprocess.run([script], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, "run %s once where it can download Go modules:\n%s" % (script, done.stderr)
-    return done.stdout.strip() or support.skip("the programs that use go-zero and naming/endpoints need Go 1.26")
+    if done.returncode == 77:
+        support.skip(done.stderr.splitlines()[-1])
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
 
 
 @pytest.fixture
@@ -35,10 +39,21 @@ def registry(build, new_member):
     return Registry(build, new_member, support.free_ports(1)[0])
 
 
-def put_kratos(registry, name, instance, host, version, lease=0):
+def put_kratos(registry, name, instance, host, version):
     value = {"id": instance, "name": name, "version": version, "metadata": None,
              "endpoints": ["grpc://%s:9000" % host, "http://%s:8000" % host]}
-    registry.client.put("/microservices/%s/%s" % (name, instance), json.dumps(value), lease=lease)
+    registry.client.put("/microservices/%s/%s" % (name, instance), json.dumps(value))
+
+
+def attach_to_a_short_lease(client, keys):
+    """One lease makes the keys expire together. Returns nothing if it has expired before the write."""
+    lease = client.grant(1)
+    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, ignore_value=True, lease=lease)) for key in keys]
+    try:
+        return client.call("KV/Txn", rpc.TxnRequest(success=puts))
+    except grpc.RpcError as error:
+        assert error.code() == grpc.StatusCode.NOT_FOUND
+        return None
 
 
 @manual.sandboxed
@@ -98,7 +113,9 @@ def test_the_setting_applies_at_once_and_survives_a_restart_after_compaction(reg
     assert dig.short("web.service.version-v1-2.filter.quoral", "SRV") == ["0 100 8000 k1.web.service.quoral."]
     client.compact(client.put("other"))
     for i in range(3):
-        put_kratos(registry, "lost", "k%d" % i, "127.0.3.%d" % i, "", lease=client.grant(3))
+        put_kratos(registry, "lost", "k%d" % i, "127.0.3.%d" % i, "")
+    wait_until("the keys have a lease",
+               lambda: attach_to_a_short_lease(client, [b"/microservices/lost/k%d" % i for i in range(3)]))
     suspects = ["1 100 8000 k%d.lost.service.quoral." % i for i in range(3)]
     dig.wait_for(suspects, "lost.service.quoral", "SRV")
     registry.restart()
