@@ -82,7 +82,8 @@ static void outcome_of(slice_t response, bool closes, prng_t *prng, char text[25
         response = slice_skip(response, len);
     }
     result = result == HTTP_PROBE_MORE && closes ? http_probe_closed(&probe) : result;
-    snprintf(text, 256, "%s", result == HTTP_PROBE_MORE ? "more" : result == HTTP_PROBE_PASSED ? "passed" : probe.failure);
+    snprintf(text, 256, "%s",
+             result == HTTP_PROBE_MORE ? "more" : result == HTTP_PROBE_PASSED ? "passed" : probe.failure);
     if (result == HTTP_PROBE_REDIRECTED) {
         describe(&probe.target, text);
     }
