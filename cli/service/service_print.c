@@ -1,7 +1,10 @@
 /* The output of `quoralctl service`: text lines, or one JSON value per line. */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/go_quote.h"
+#include "base/utf8.h"
 #include "cli/print/json.h"
 #include "cli/service/service.h"
 #include "messages/instance_set.h"
@@ -41,6 +44,30 @@ static const char *state_of(const instance_line_t *line)
     return instance_set_state_name((instance_set_state_t)line->instance->state);
 }
 
+/* Returns false for invalid UTF-8, and for characters that break a line, control a terminal or reorder its text. Other
+ * invisible characters are part of ordinary text, such as Persian words and emoji. */
+static bool is_safe_to_print(slice_t text)
+{
+    for (size_t len = 0; text.len > 0; text = slice_skip(text, len)) {
+        len = utf8_length(text);
+        uint32_t code = utf8_code(text);
+        bool is_control = code < ' ' || (code >= 0x7f && code <= 0x9f);
+        bool is_layout = (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
+        if (len == 0 || is_control || is_layout) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Prints a separator and a text from the store, which is quoted only if it has to be. */
+static void print_stored(cli_t *cli, const char *separator, const char *text)
+{
+    char *quoted = is_safe_to_print(slice_str(text)) ? NULL : go_quoted(text, strlen(text));
+    fprintf(cli->out, "%s%s", separator, quoted ? quoted : text);
+    free(quoted);
+}
+
 static void end_line(cli_t *cli)
 {
     fputc('\n', cli->out);
@@ -63,7 +90,8 @@ void service_print_names(cli_t *cli, const strings_t *names)
         if (json) {
             json_write_text(json, NULL, names->items[i]);
         } else {
-            fprintf(cli->out, "%s\n", names->items[i]);
+            print_stored(cli, "", names->items[i]);
+            fputc('\n', cli->out);
         }
     }
     if (json) {
@@ -98,10 +126,13 @@ static void print_line(cli_t *cli, const instance_line_t *line)
     const quoral_instance_t *instance = line->instance;
     /* The last state of a removed instance would read as a contradiction: "removed ... ready". JSON keeps it. */
     const char *state = line->is_removed ? "gone" : state_of(line);
-    fprintf(cli->out, "%s%s%s %s %s weight=%u", line->event, line->event[0] ? " " : "",
-            instance->name, instance->address, state, instance->weight);
+    fputs(line->event, cli->out);
+    print_stored(cli, line->event[0] ? " " : "", instance->name);
+    print_stored(cli, " ", instance->address);
+    fprintf(cli->out, " %s weight=%u", state, instance->weight);
     for (size_t i = 0; i < instance->metadata_n; i++) {
-        fprintf(cli->out, " %s=%s", instance->metadata[i].name, instance->metadata[i].value);
+        print_stored(cli, " ", instance->metadata[i].name);
+        print_stored(cli, "=", instance->metadata[i].value);
     }
     if (line->reason[0]) {
         fprintf(cli->out, " (%s)", line->reason);

@@ -5,16 +5,18 @@
 #include <stdlib.h>
 
 #include "base/deadline.h"
+#include "base/wire.h"
 #include "base/xalloc.h"
 #include "cli/service/service_union.h"
 #include "client/native/client_instances.h"
 #include "client/native/client_shell.h"
 #include "messages/errors.h"
+#include "messages/field_numbers.h"
 
-/* A denied prefix is retried soon at first, in case the permission was revoked by mistake, and then rarely, because
- * members log and count denied requests. */
-#define DENIED_RETRY_FIRST_US 1000000u
-#define DENIED_RETRY_MAX_US   60000000u
+/* Members log and count denied requests, so a denied prefix is read again only after users or roles have changed. The
+ * view polls the auth revision for that, often at first, in case a permission was revoked by mistake. */
+#define AUTH_POLL_FIRST_US 1000000u
+#define AUTH_POLL_MAX_US   60000000u
 enum { US_PER_MS = 1000 };
 
 typedef struct {
@@ -31,9 +33,18 @@ typedef struct {
     layout_mapping_t mapping;      /* has no layout for the setting */
     quoral_cache_t *cache;         /* NULL while the user may not read the keys */
     client_instances_t *instances; /* NULL without a cache, and for the setting */
-    unsigned denials;              /* since the keys were last loaded */
-    uint64_t retry_us;
+    bool was_denied;
+    uint64_t auth_changes; /* auth_poll_t.changes when the source was last opened */
 } view_source_t;
+
+typedef struct {
+    client_call_t call;
+    bool is_in_flight;
+    unsigned count;  /* polls since a permission was lost */
+    uint64_t due_us; /* 0 if no poll is scheduled */
+    uint64_t revision;
+    uint64_t changes; /* how often a poll has found that permissions may have changed */
+} auth_poll_t;
 
 struct service_view {
     client_object_t object;
@@ -45,6 +56,7 @@ struct service_view {
     bool is_setting_changed;
     view_source_t *sources;
     size_t sources_n;
+    auth_poll_t auth;
     instance_set_change_t *changes; /* of the merged lists; reported at the end of the turn */
     size_t changes_n, changes_capacity;
     int64_t
@@ -204,6 +216,7 @@ static void on_keys(void *instances, const client_cache_changes_t *changes, uint
 
 static void open_source(service_view_t *self, view_source_t *source)
 {
+    source->auth_changes = self->auth.changes;
     source->cache =
         client_caches_add(self->object.client, quoral_str(source->mapping.prefix), NULL);
     if (source->mapping.layout) {
@@ -258,18 +271,59 @@ static void close_source(service_view_t *self, view_source_t *source, uint64_t n
     client_instances_destroy(&source->instances, self->object.client->session, now_us);
 }
 
-/* Closes a source that the user may not read, and opens it again when a retry is due. It runs before libquoral would
- * log the refusal. Other errors leave the cache stale, so that its instances stay in use. */
+static void on_auth_status(client_call_t *call, uint64_t now_us)
+{
+    (void)now_us;
+    auth_poll_t *auth = call->owner;
+    auth->is_in_flight = false;
+    if (call->code != GRPC_OK) {
+        return;
+    }
+    bool is_enabled = false;
+    uint64_t revision = 0;
+    slice_t rest = call->answer;
+    for (wire_field_t field; wire_next(&rest, &field) == 0;) {
+        is_enabled |= field.number == PB_AUTH_STATUS_RESPONSE_ENABLED && field.value;
+        revision = field.number == PB_AUTH_STATUS_RESPONSE_AUTH_REVISION ? field.value : revision;
+    }
+    auth->changes += !is_enabled || revision != auth->revision;
+    auth->revision = revision;
+}
+
+/* Call it while a source is denied. Every user may read the auth revision. Returns when the next call is due. */
+static uint64_t poll_auth(service_view_t *self, uint64_t now_us)
+{
+    auth_poll_t *auth = &self->auth;
+    if (!auth->is_in_flight && auth->due_us == 0) {
+        auth->due_us = now_us + backoff_delay(auth->count++, AUTH_POLL_FIRST_US, AUTH_POLL_MAX_US);
+    } else if (!auth->is_in_flight && now_us >= auth->due_us) {
+        auth->due_us = 0;
+        auth->is_in_flight = true;
+        auth->call = (client_call_t){.method = "etcdserverpb.Auth/AuthStatus",
+                                     .is_repeatable = true,
+                                     .deadline_us = now_us + CLIENT_QUESTION_US,
+                                     .on_done = on_auth_status,
+                                     .owner = auth};
+        client_session_call(self->object.client->session, &auth->call, now_us);
+    }
+    /* A call can end after this turn's last step, without an event that would start another turn. */
+    return auth->due_us ? auth->due_us : now_us + AUTH_POLL_FIRST_US;
+}
+
+/* Closes a source that the user may not read, and opens it again when that may have changed. It runs before libquoral
+ * would log the refusal. Other errors leave the cache stale, so that its instances stay in use. */
 static void check_access(service_view_t *self, view_source_t *source, uint64_t now_us)
 {
     if (source->cache && slice_starts_with(client_feed_refusal(client_cache_feed(source->cache)),
                                            slice_str(api_error_text(API_PERMISSION_DENIED)))) {
         bool was_in_use = source == &self->setting && self->sources_n > 0;
         size_t changes_n = self->changes_n;
-        source->denials = client_cache_told(source->cache).revision > 0 ? 0 : source->denials;
+        if (client_cache_told(source->cache).revision > 0) {
+            self->auth.count = 0;
+            self->auth.due_us = 0;
+        }
         close_source(self, source, now_us);
-        source->retry_us =
-            now_us + backoff_delay(source->denials++, DENIED_RETRY_FIRST_US, DENIED_RETRY_MAX_US);
+        source->was_denied = true;
         self->is_setting_changed = self->is_setting_changed || source == &self->setting;
         if (was_in_use || self->changes_n > changes_n) {
             fprintf(self->options.warnings,
@@ -277,7 +331,8 @@ static void check_access(service_view_t *self, view_source_t *source, uint64_t n
                     "may be missing\n",
                     source->mapping.prefix);
         }
-    } else if (!source->cache && now_us >= source->retry_us) {
+    } else if (!source->cache &&
+               (!source->was_denied || source->auth_changes != self->auth.changes)) {
         open_source(self, source);
     }
 }
@@ -336,7 +391,7 @@ static void step_source(service_view_t *self, view_source_t *source, uint64_t no
                         view_status_t *status)
 {
     if (!source->cache) {
-        status->deadline_us = earlier(status->deadline_us, source->retry_us);
+        status->deadline_us = earlier(status->deadline_us, poll_auth(self, now_us));
         return;
     }
     int64_t revision = client_cache_told(source->cache).revision;
@@ -360,6 +415,10 @@ static void report(service_view_t *self, const view_status_t *status)
     self->is_loaded = self->is_loaded || status->is_loaded;
     bool was_stale = self->is_stale;
     self->is_stale = status->is_stale || !self->is_loaded;
+    if (self->is_stale && !was_stale) {
+        self->auth.revision =
+            0; /* a restored cluster can have other permissions at the same revision */
+    }
     if (!is_updated && was_stale == self->is_stale) {
         return;
     }
@@ -448,6 +507,9 @@ void service_view_destroy(service_view_t **self_p)
     pthread_mutex_lock(&client->lock);
     client->on_turn = NULL;
     client_object_retire(&self->object);
+    if (self->auth.is_in_flight) {
+        client_session_cancel(client->session, &self->auth.call, client_now_us());
+    }
     close_source(self, &self->setting, client_now_us());
     set_sources(self, &(layout_map_t){0}, client_now_us());
     pthread_mutex_unlock(&client->lock);

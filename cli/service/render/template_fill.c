@@ -140,7 +140,12 @@ static void report_left_out(const filler_t *self, const template_part_t *service
                       placeholder->value.kind == VALUE_IP || placeholder->value.kind == VALUE_PORT;
     buf_text(out, self->template->services[service->service]);
     buf_text(out, "/");
-    buf_text(out, instance->name);
+    if (instance_is_name(instance->name)) {
+        buf_text(out, instance->name);
+    } else {
+        buf_go_quoted(out,
+                      slice_str(instance->name)); /* a key written by hand can have any bytes */
+    }
     buf_text(out, " is skipped: ");
     if (is_address) {
         buf_printf(out, "its address has no usable %s: ", names[placeholder->value.kind]);

@@ -3,11 +3,12 @@
 import json
 import pathlib
 import re
+import urllib.request
 
 import pytest
 
 from harness.client import rpc
-from harness.support import wait_until
+from harness.support import PATIENCE_S, wait_until
 from services.world import World
 
 FAST = "--native-progress-interval=100ms"
@@ -84,6 +85,42 @@ def test_running_commands_follow_the_setting(world, directory):
     assert "has no layout" in ctl.run("service", "layout", "remove", "user").stderr
     watcher.expect("^removed 7 10.0.0.2:80 gone weight=1$")
     expect_file("own 10.0.0.1:80")
+
+
+def test_stored_control_characters_stay_text(world, directory):
+    world.ctl("service", "layout", "add", "user", "endpoints")
+    world.put("user/a", json.dumps({"Addr": "10.0.0.1:80\nremoved b", "Metadata": {"\x1b[2J": "\x9b1m"}}))
+    world.put("user/b", json.dumps({"Addr": "10.0.0.2:80", "Metadata": {"note": 'a "b" \\ c'}}))
+    world.put("/services/two\nlines/a", "{}")
+    hostile = r'a "10.0.0.1:80\nremoved b" ready weight=1 "\x1b[2J"="\u009b1m"'
+    assert world.ctl("service", "list", "user") == hostile + '\nb 10.0.0.2:80 ready weight=1 note=a "b" \\ c\n'
+    assert world.ctl("service", "list") == '"two\\nlines"\nuser\n'
+    world.service("watch", "user").expect("^added %s$" % re.escape(hostile))
+    render, expect_file = start_render(world, directory)
+    render.expect(r'^Warning: user/a is skipped: .*"10.0.0.1:80\\nremoved b"$')
+    expect_file("b 10.0.0.2:80")
+    world.put("/services/user/x\ny", '{"address":"10.0.0.3:80"}')
+    render.expect(r'^Warning: user/"x\\ny" is skipped')
+
+
+def test_a_denied_setting_is_read_again_only_after_permissions_change(build, new_cluster):
+    world = World(build, new_cluster(FAST, "--bcrypt-cost=4", zeromq=True, size=1))
+    world.put("user/7", "10.0.0.2:80")
+    for words in ("service layout add user go-zero", "user add root:pw", "user add app:pw", "role add app",
+                  "role grant-permission app read /services/ /services0", "user grant-role app app", "auth enable"):
+        world.ctl(*words.split())
+
+    def count(pattern):
+        with urllib.request.urlopen(world.members.members[0].url + "/metrics", timeout=PATIENCE_S) as page:
+            return sum(map(int, re.findall(r"^grpc_server_handled_total.*%s.* (\d+)$" % pattern,
+                                           page.read().decode(), re.M)))
+
+    watcher = world.service("watch", "user", "--user=app:pw")
+    wait_until("the watcher has asked twice for the auth revision", lambda: count('"OK".*"AuthStatus"') >= 2)
+    world.ctl("--user=root:pw", "role", "grant-permission", "app", "read", "", "--prefix")
+    watcher.expect("^added 7 ")
+    # It tries at the start, once it knows the revision, and after being stale, which a busy machine can cause.
+    assert count('"PermissionDenied"') <= 2 + watcher.read().count("stale at")
 
 
 def test_a_late_command_finds_the_same_suspects_as_a_running_one(world, directory):
