@@ -11,8 +11,8 @@ enum { ADDRESS_BYTES_MAX = 255 };
 struct service_history {
     service_record_t **records;
     size_t n, capacity;
-    size_t lost_n; /* records without keys */
-    size_t bytes, bytes_max;
+    size_t lost_n;           /* records without keys */
+    size_t bytes, bytes_max; /* of the changes that can be dropped: all but each record's newest */
     bool is_started;
 };
 
@@ -28,12 +28,21 @@ static size_t change_bytes(const service_change_t *change)
     return sizeof *change + strlen(change->instance) + strlen(change->address);
 }
 
-static void free_record(service_history_t *self, service_record_t *record)
+/* Drops the `n` oldest changes. At least one must remain. */
+static void drop_oldest(service_history_t *self, service_record_t *record, size_t n)
 {
-    for (size_t i = 0; i < record->changes_n; i++) {
+    for (size_t i = 0; i < n; i++) {
         self->bytes -= self->is_started ? change_bytes(record->changes[i]) : 0;
         free(record->changes[i]);
     }
+    record->changes_n -= n;
+    memmove(record->changes, record->changes + n, record->changes_n * sizeof *record->changes);
+}
+
+static void free_record(service_history_t *self, service_record_t *record)
+{
+    drop_oldest(self, record, record->changes_n - 1);
+    free(record->changes[0]);
     free(record->changes);
     free(record->service);
     free(record->folder);
@@ -146,6 +155,17 @@ static void bound_lost(service_history_t *self)
     self->n = kept;
 }
 
+/* All records give up changes, because otherwise services that were lost long ago would keep the memory forever. */
+static void enforce_limits(service_history_t *self)
+{
+    bound_lost(self);
+    while (self->bytes > self->bytes_max) {
+        for (size_t i = 0; i < self->n; i++) {
+            drop_oldest(self, self->records[i], self->records[i]->changes_n / 2);
+        }
+    }
+}
+
 /* ---- changes ---- */
 
 static service_change_t *new_change(const service_instance_t *instance, change_event_t event,
@@ -198,14 +218,9 @@ static void append(service_history_t *self, service_record_t *record, service_ch
 {
     if (self->is_started) {
         count(self, record, change);
-        self->bytes += change_bytes(change);
-        while (record->changes_n >= LIMIT_SERVICE_CHANGES ||
-               (record->changes_n > 0 && self->bytes > self->bytes_max)) {
-            self->bytes -= change_bytes(record->changes[0]);
-            free(record->changes[0]);
-            record->changes_n--;
-            memmove(record->changes, record->changes + 1,
-                    record->changes_n * sizeof *record->changes);
+        self->bytes += record->changes_n ? change_bytes(newest(record)) : 0;
+        if (record->changes_n == LIMIT_SERVICE_CHANGES) {
+            drop_oldest(self, record, 1);
         }
     }
     record->changes = xgrow(record->changes, &record->changes_capacity, record->changes_n + 1,
@@ -280,7 +295,7 @@ void service_history_add(service_history_t *self, const service_folder_t *folder
     }
     append(self, find_or_add(self, folder),
            new_change(after ? after : before, event, revision, time_ms));
-    bound_lost(self);
+    enforce_limits(self);
 }
 
 void service_history_add_removed(service_history_t *self, const service_folder_t *folder,
@@ -326,7 +341,7 @@ void service_history_start(service_history_t *self)
         }
         free(loaded);
     }
-    bound_lost(self);
+    enforce_limits(self);
 }
 
 static int by_folder(const void *a, const void *b)
@@ -360,7 +375,7 @@ void service_history_replace(service_history_t *self, const layout_mapping_t *ma
         self->bytes += other->bytes;
         other->n = other->lost_n = other->bytes = 0;
         qsort(self->records, self->n, sizeof *self->records, by_folder);
-        bound_lost(self);
+        enforce_limits(self);
     }
 }
 

@@ -51,7 +51,8 @@ typedef struct {
     const layout_mapping_t *mapping; /* NULL under /services/ */
 } service_folder_t;
 
-/* While the changes use more than `bytes_max`, each new change displaces older ones of its folder. */
+/* When the changes use more than `bytes_max`, each folder drops the older half of its own. A folder's newest change is
+ * always kept, and is not counted. */
 service_history_t *service_history_new(size_t bytes_max);
 void service_history_destroy(service_history_t **self_p);
 

@@ -339,6 +339,33 @@ TEST(the_history_is_bounded)
     service_history_destroy(&history);
 }
 
+TEST(lost_services_do_not_keep_the_memory_from_live_ones)
+{
+    enum { KEPT = 200, LOST = 40, LIVE_CHANGES = 10 };
+    service_history_t *history = service_history_new(KEPT * sizeof(service_change_t));
+    service_history_start(history);
+    native_kv_t kv = {.value = slice_str("{\"address\":\"x\"}")};
+    shared_t *shared = service_instance_new(NULL, slice_str("1"), &kv);
+    const service_instance_t *instance = shared_object(shared);
+    for (int i = 0; i <= LOST; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "%02d", i);
+        service_folder_t folder = {.service = name, .folder = slice_str(name)};
+        for (int j = 0; j < LIVE_CHANGES + (i == LOST); j++) {
+            service_history_add(history, &folder, j % 2 ? instance : NULL, j % 2 ? NULL : instance, j,
+                                (removal_t){0}, START_MS);
+        }
+    }
+    size_t changes = 0;
+    for (int i = 0; i <= LOST; i++) {
+        changes += service_history_at(history, i)->changes_n - 1;
+    }
+    assert_true(changes <= KEPT);
+    assert_true(service_history_at(history, LOST)->changes_n >= LIVE_CHANGES / 2);
+    shared_unref(&shared);
+    service_history_destroy(&history);
+}
+
 TEST(queries_are_read_back_or_rejected)
 {
     static const char *const wrong[] = {"name=",     "name=a/b",  "name=a%00", "search=%00",       "state=ready",
