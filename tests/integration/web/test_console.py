@@ -121,8 +121,9 @@ def test_leadership_is_transferred_and_bad_writes_are_undone_while_a_member_is_d
 def test_lost_quorum_and_unreachable_member_are_emergencies(page, build):
     members = start_cluster(build)
     looked_at, *others = members.members
-    request = json.dumps({"key": to64("/app/limits"), "value": to64('{"requests":1000,"burst":20}')}).encode()
-    support.wait_until("a put succeeds", lambda: fetch(looked_at, "/v3/kv/put", request)[0] == 200)
+    request = json.dumps({"success": [{"request_put": {"key": to64(key), "value": to64(value)}} for key, value in [
+        ("/app/limits", '{"requests":1000,"burst":20}'), ("/services/resize/w1", '{"address":"tcp://w1:1"}')]]})
+    support.wait_until("a write succeeds", lambda: fetch(looked_at, "/v3/kv/txn", request.encode())[0] == 200)
     page.open(looked_at.url + "/#/keys//app/limits")
     page.see("Edit")
     for other in others:
@@ -132,7 +133,12 @@ def test_lost_quorum_and_unreachable_member_are_emergencies(page, build):
     page.driver.refresh()
     page.see("Quorum lost", '"requests": 1000,', "History")
     assert "Edit" not in page.text() and "New key" not in page.text()
-    assert page.run("return document.title").startswith("⚠ Quorum lost")
+    page.wait("a warning in its title", lambda: page.run("return document.title").startswith("⚠ Quorum lost"))
+    page.press("Services")
+    page.see("Service health is unknown", "Last known: 1 healthy")
+    page.press("resize")
+    page.see("tcp://w1:1", "Last known: healthy")
+    assert "Drain" not in page.text()
 
     page.press("Cluster")
     for other in others:
@@ -352,6 +358,7 @@ def test_leases_are_paged_searched_and_revoked(page, server, scale):
     page.see("26–50 of", "%016x" % 50)
     page.wait("25 leases", lambda: page.text().count("no keys") == 25)
     page.write("Lease ID or key prefix", "/held/")
+    page.wait("the query in its URL", lambda: page.run("return location.hash") == "#/leases//held/")
     page.see("fffffffffffffffe", "/held/2")
     assert "/held/3" not in page.text() and "%016x" % 26 not in page.text()
     page.press("and 2 more")
@@ -783,9 +790,11 @@ def test_service_shows_its_instances_and_drains_one(page, server):
     page.open(server.url + "/#/services/resize")
     page.see("61 ready", "4 of 12 shards have an owner", "zone=a", "(0–2, 10)", "none yet", "1–50 of 61")
     assert first_cells(page)[:2] == ["tcp://10.0.0.9:1", "tcp://10.0.0.10:1"]
+    search = page.field("Search addresses, names and metadata")
     page.press("Drain")
     page.press("Confirm: Drain")
     page.see("Instance w2 of resize is draining.", "60 ready · 1 draining", "started draining")
+    assert search == page.field("Search addresses, names and metadata"), "the new filter would interrupt typing"
     assert json.loads(get(server, "/services/resize/w2")) == {**value, "state": "draining"}
     page.press("Next")
     page.see("51–61 of 61", "tcp://10.0.0.69:1")

@@ -3,6 +3,7 @@
  *   id             in the address (#/id/…) and in texts.js
  *   every          milliseconds between two calls of refresh(); 0 if the page has none
  *   isOffered()    optional: whether this user may see the page
+ *   isStale()      optional: whether to gray out the page, even though the member responds
  *   enter(path), leave()   optional; path is the rest of the URL fragment
  *   view(redraw)   returns the content, built with h() */
 
@@ -224,7 +225,8 @@ function body() {
     if (isLockedOut()) {
         return logInForm();
     }
-    return h('div', {class: 'page ' + page.id + (link.lostSince ? ' stale' : ''), key: page.id}, page.view(redraw));
+    const isStale = link.lostSince || page.isStale?.();
+    return h('div', {class: 'page ' + page.id + (isStale ? ' stale' : ''), key: page.id}, page.view(redraw));
 }
 
 function view() {

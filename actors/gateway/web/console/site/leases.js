@@ -189,12 +189,18 @@ function list() {
 }
 
 /* The query is in the URL, so that other pages can link to a lease. Typing replaces the entry in the browser's
- * history, so that Back leaves the page. */
+ * history, so that Back leaves the page. It causes no hashchange event, which could arrive after the next keystroke and
+ * undo it. */
 function searchField() {
+    const search = () => {
+        Object.assign(state, {query: fromText(state.typed.trim()), first: 0});
+        history.replaceState(null, '', '#/leases/' + toPath(state.query));
+        refresh();
+    };
     const type = (event) => {
         state.typed = event.currentTarget.value;
         clearTimeout(state.timer);
-        state.timer = setTimeout(() => location.replace('#/leases/' + toPath(fromText(state.typed.trim()))), TYPING_MS);
+        state.timer = setTimeout(search, TYPING_MS);
     };
     return h('input', {type: 'search', value: state.typed, oninput: type, placeholder: t('find-lease'),
         'aria-label': t('find-lease'), spellcheck: 'false', autocapitalize: 'off', autocomplete: 'off'});
@@ -207,8 +213,8 @@ export const page = {
     enter(path, redraw) {
         const {isOpen} = state;
         const query = fromPath(path);
-        const typed = fromText(state.typed.trim()) === query ? state.typed : plain(query);
-        Object.assign(state, {query, typed, first: 0, isOpen: true, redraw});
+        clearTimeout(state.timer);
+        Object.assign(state, {query, typed: plain(query), first: 0, isOpen: true, redraw});
         if (isOpen) {
             refresh(); /* app.js refreshes a page only when it opens */
         }

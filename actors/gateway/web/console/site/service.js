@@ -3,7 +3,7 @@
 import {call, get, link, put, range} from './api.js';
 import {fromText, prefixEnd, toText} from './bytes.js';
 import {perform, refuse} from './outcome.js';
-import {changeText, healthMark, instanceCount, layoutBadge, Listing, otherInstances, otherLayouts, OWN_LAYOUT}
+import {changeText, healthMark, instanceCount, isStale, layoutBadge, Listing, otherInstances, otherLayouts, OWN_LAYOUT}
     from './service_parts.js';
 import {mayChange, mayRead} from './session.js';
 import {t} from './texts.js';
@@ -193,8 +193,9 @@ function instanceSection(answer, redraw) {
         return notice('empty', t('all-gone'), t('all-gone-says'));
     }
     const isOld = (state.shards || state.applied) && Date.now() - state.extrasAt > EXTRAS_FRESH_MS;
+    /* The filter has an element even when it is empty, so that the search field is not recreated when it appears. */
     return h('section', {class: 'service-instances', key: 'instances'},
-        h('div', {class: 'bar'}, h('h2', null, t('instances')), stateFilter(answer.service, redraw),
+        h('div', {class: 'bar'}, h('h2', null, t('instances')), h('div', null, stateFilter(answer.service, redraw)),
             listing.searchField(t('search-instances'), redraw)),
         answer.matches ? instanceTable(answer, redraw) : notice('empty', t('no-instance-matches')),
         listing.pager(redraw), isOld ? h('p', {class: 'hint'}, t('extras-as-of', clock(state.extrasAt))) : '');
@@ -226,13 +227,17 @@ function summary(service) {
         otherLayouts(service) ? h('p', {class: 'hint'}, t('layout-says', otherLayouts(service))) : ''];
 }
 
+function healthOf(service) {
+    return isStale() ? mark('off', t('last-known', t('health-' + service.health))) : healthMark(service);
+}
+
 export function view(redraw) {
     const {error} = state.listing;
     /* An unreachable member has a banner of its own, and the rows stay, dimmed. */
     const answer = error && error.code !== 0 ? null : state.listing.answer;
     const head = h('div', {class: 'service-head', key: 'head'}, h('a', {href: '#/services'}, '‹ ' + t('all-services')),
         h('div', {class: 'bar'}, h('h1', null, safeText(state.name)),
-            answer ? [healthMark(answer.service), layoutBadge(answer.service)] : ''),
+            answer ? [healthOf(answer.service), layoutBadge(answer.service)] : ''),
         answer ? summary(answer.service) : '');
     if (!answer) {
         return [head, !error ? waiting() : error.code === NOT_FOUND

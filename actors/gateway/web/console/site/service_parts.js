@@ -1,7 +1,7 @@
 /* service_parts: what the list of services and a service's own page share: paged queries of /v3/services
  * (docs/reference/http.md), and the rendering of health, counts and changes. */
 
-import {call} from './api.js';
+import {call, link} from './api.js';
 import {t} from './texts.js';
 import {button, joined, mark, number} from './ui.js';
 import {h} from './view.js';
@@ -26,7 +26,7 @@ export class Listing {
         const offset = this.offsets.at(-1);
         const query = new URLSearchParams({...this.parameters, search: this.search, offset, limit: this.limit});
         const result = await call('/v3/services?' + query)
-            .then((answer) => ({answer: {...answer, offset}, error: null}), (error) => ({error}));
+            .then((answer) => ({answer: {...answer, offset, at: Date.now()}, error: null}), (error) => ({error}));
         if (id !== this.sent) {
             return; /* a newer request is on its way */
         }
@@ -68,6 +68,12 @@ export class Listing {
             button(t('previous'), () => this.turn(before, redraw), {disabled: !before.length}),
             button(t('next'), () => this.turn([...before, offset, end], redraw), {disabled: end >= matches}));
     }
+}
+
+/** Returns whether the member's view of the services may be out of date. Without a leader no lease expires, so a dead
+ * instance stays ready. */
+export function isStale() {
+    return Boolean(link.lostSince) || !link.hasLeader;
 }
 
 export function healthMark(service) {

@@ -1,14 +1,14 @@
 /* services: the page with one row per service, worst first, and the health of the services in the header of every page
  * (docs/guides/console.md). A service's own page is in service.js. */
 
-import {call, link} from './api.js';
+import {call} from './api.js';
 import {fromPath} from './bytes.js';
 import * as service from './service.js';
-import {changeText, HEALTH_MARKS, healthMark, instanceCount, layoutBadge, Listing, otherInstances}
+import {changeText, HEALTH_MARKS, healthMark, instanceCount, isStale, layoutBadge, Listing, otherInstances}
     from './service_parts.js';
 import {may, mayRead} from './session.js';
 import {t} from './texts.js';
-import {ago, failure, joined, mark, notice, number, safeText, table, waiting} from './ui.js';
+import {ago, failure, mark, notice, number, safeText, table, waiting} from './ui.js';
 import {h} from './view.js';
 
 const ROWS = 100;
@@ -49,11 +49,10 @@ function verdict(health) {
     return mark(HEALTH_MARKS[worst], t('services-' + worst + (health[worst] === 1 ? '-1' : ''), number(health[worst])));
 }
 
-/** Renders the trouble with services, or nothing if there is none. Without a leader no lease expires, so the counts
- * mean little, and the header reports the lost quorum instead. */
+/** Renders the trouble with services, or nothing if there is none. During an outage, the header reports that instead. */
 export function headerState() {
     const worst = worstOf(knownHealth());
-    if (!worst || link.lostSince || !link.hasLeader || (worst === 'healthy' && !header.hasFailed)) {
+    if (!worst || isStale() || (worst === 'healthy' && !header.hasFailed)) {
         return '';
     }
     return h('a', {href: '#/services', class: 'service-state ' + worst},
@@ -84,8 +83,17 @@ function row(each, now) {
 function rows(answer) {
     const heads = [{text: t('service')}, {text: t('health')}, {text: t('ready-instances')},
         {text: t('other-instances')}, {text: t('last-change')}];
-    return answer.matches ? table(t('services'), heads, answer.services.map((each) => row(each, answer.time_ms)))
+    const now = answer.time_ms + Date.now() - answer.at; /* the cluster's time, also while no answers arrive */
+    return answer.matches ? table(t('services'), heads, answer.services.map((each) => row(each, now)))
         : notice('empty', t('no-service-matches'));
+}
+
+function heading(health) {
+    const worst = worstOf(health);
+    const counts = Object.keys(HEALTH_MARKS).filter((id) => health[id] && (id !== worst || isStale()))
+        .map((id) => t('count-' + id, number(health[id]))).join(' · ');
+    return h('div', {class: 'verdict'}, h('h1', null, isStale() ? mark('off', t('services-unknown')) : verdict(health)),
+        h('p', null, isStale() ? t('last-known', counts) : counts));
 }
 
 function list(redraw) {
@@ -96,31 +104,29 @@ function list(redraw) {
     if (!answer || (error && error.code !== 0)) {
         return [title, error ? failure(error) : waiting()];
     }
-    const worst = worstOf(answer.health);
-    if (!worst) {
+    if (!worstOf(answer.health)) {
         const example = 'quoralctl service run --name resize --addr tcp://w1:5555 -- sleep infinity';
         return [title, notice('empty', t('no-services'), h('code', null, example))];
     }
-    const others = Object.keys(HEALTH_MARKS).filter((id) => id !== worst && answer.health[id]);
     return h('section', {class: 'service-list', key: 'list'},
-        h('div', {class: 'bar'},
-            h('div', {class: 'verdict'}, h('h1', null, verdict(answer.health)),
-                h('p', null, joined(others.map((id) => t('count-' + id, number(answer.health[id])))))),
-            listing.searchField(t('search-services'), redraw)),
+        h('div', {class: 'bar'}, heading(answer.health), listing.searchField(t('search-services'), redraw)),
         answer.incomplete ? notice('error', t('services-incomplete')) : '',
         rows(answer), listing.pager(redraw));
 }
 
 async function refreshList() {
     const {listing, user} = state;
-    await listing.load();
-    noteHealth(listing.error ? null : listing.answer, user);
+    if (listing) { /* there is none while the user is being logged out */
+        await listing.load();
+        noteHealth(listing.error ? null : listing.answer, user);
+    }
 }
 
 export const page = {
     id: 'services',
     isOffered: () => mayRead('/services/') || Boolean(worstOf(knownHealth())),
     every: 2000,
+    isStale,
     refresh: (redraw) => (state.name ? service.refresh(redraw) : refreshList()),
     enter(path, redraw) {
         const isOpen = state.listing && state.user === may.user;
