@@ -356,7 +356,8 @@ void client_pool_expired(client_pool_t *self, const char *address, int64_t revis
 {
     for (size_t i = 0; i < self->workers.linked_n; i++) {
         client_pool_worker_t *worker = self->workers.linked[i];
-        if (worker->revision != revision || strcmp(worker->address, address) != 0) {
+        /* A later change is that of another instance at this address. The pool may not have seen this one's last. */
+        if (worker->revision > revision || strcmp(worker->address, address) != 0) {
             continue;
         }
         worker->rank = CLIENT_RANK_NONE;

@@ -482,6 +482,17 @@ TEST(a_worker_without_a_key_can_still_answer)
     answer(rig, 1, 0);
 }
 
+TEST(an_expiry_counts_although_the_pool_has_not_seen_the_last_change)
+{
+    rig_t *rig = *state;
+    add_equal(rig, 1);
+    const record_t *record = ask(rig, HOUR_MS, true);
+    add(rig, 1, 1, "a");
+    rig->peers[0].instance.revision = ++rig->revision;
+    unlist(rig, 0, true);
+    assert_int_equal(record->sent, 2);
+}
+
 /* ---- draining ---- */
 
 TEST(a_drain_is_announced_once_its_requests_have_results)
