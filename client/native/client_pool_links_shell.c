@@ -7,6 +7,8 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "client/native/client_borrowed_shell.h"
+#include "client/native/client_context_shell.h"
 #include "client/native/client_lookup_shell.h"
 #include "client/native/client_pool_address.h"
 
@@ -141,14 +143,16 @@ static const char *dial(client_pool_links_t *self, client_pool_link_t *link, con
     set_int(link->socket, ZMQ_IPV6, is_ipv6);
     set_int(link->monitor, ZMQ_LINGER, 0);
     if (zmq_socket_monitor(link->socket, name, events) != 0 ||
-        zmq_connect(link->monitor, name) != 0 || !watch(self, link, fd_of(link->socket), true) ||
+        !client_borrowed_call(zmq_connect, link->monitor, name) ||
+        !watch(self, link, fd_of(link->socket), true) ||
         !watch(self, link, fd_of(link->monitor), false)) {
         return no_descriptors;
     }
     link->is_unread = true;
     link->has_events = true;
     self->is_unread = true;
-    return zmq_connect(link->socket, url) == 0 ? NULL : "libzmq rejects this address";
+    return client_borrowed_call(zmq_connect, link->socket, url) ? NULL
+                                                                : "libzmq rejects this address";
 }
 
 static const char *dial_next(client_pool_links_t *self, client_pool_link_t *link)
@@ -449,7 +453,7 @@ int client_pool_links_init(client_pool_links_t *self, const quoral_pool_options_
         memcpy(self->keys.public, options->public_key, CURVE_KEY_TEXT);
         memcpy(self->keys.secret, options->secret_key, CURVE_KEY_TEXT);
     }
-    self->context = self->epoll_fd < 0 ? NULL : zmq_ctx_new();
+    self->context = self->epoll_fd < 0 ? NULL : client_context_new();
     return self->context ? 0 : -1;
 }
 

@@ -4,6 +4,8 @@
 #include <zmq.h>
 
 #include "base/xalloc.h"
+#include "client/native/client_borrowed_shell.h"
+#include "client/native/client_context_shell.h"
 #include "client/native/client_shell.h"
 
 typedef struct {
@@ -45,7 +47,7 @@ void quoral_answer_add(quoral_answer_t *self, quoral_bytes_t frame)
     }
 }
 
-/* Returns 0 or an errno value. EAGAIN means that the REP socket has discarded a message without an envelope. */
+/* Returns 0 or an errno value. */
 static int receive_request(void *socket, served_frames_t *request)
 {
     zmq_msg_t *frame = NULL;
@@ -60,14 +62,21 @@ static int receive_request(void *socket, served_frames_t *request)
     return 0;
 }
 
-/* Returns 0 or an errno value. A REP socket never blocks: it drops a reply whose caller is gone. */
-static int send_reply(void *socket, served_frames_t *reply)
+/* Returns the number of frames up to and including the first empty one, or of all frames if none is empty. */
+static size_t envelope_size(const served_frames_t *request)
 {
-    if (reply->n == 0) {
-        append(reply, 0);
+    size_t n = 0;
+    while (n < request->n && zmq_msg_size(&request->items[n++]) > 0) {
     }
-    for (size_t i = 0; i < reply->n; i++) {
-        while (zmq_msg_send(&reply->items[i], socket, i + 1 < reply->n ? ZMQ_SNDMORE : 0) < 0) {
+    return n;
+}
+
+/* Returns 0 or an errno value. A ROUTER socket never blocks: it drops a reply whose caller is gone. */
+static int send_frames(void *socket, zmq_msg_t *frames, size_t frames_n, bool has_more)
+{
+    for (size_t i = 0; i < frames_n; i++) {
+        int flags = has_more || i + 1 < frames_n ? ZMQ_SNDMORE : 0;
+        while (zmq_msg_send(&frames[i], socket, flags) < 0) {
             if (errno != EINTR) {
                 return errno;
             }
@@ -81,20 +90,38 @@ static bool serve_one(void *socket, quoral_handler_t *handler, void *arg)
     served_frames_t request = {0};
     quoral_answer_t answer = {0};
     int error = receive_request(socket, &request);
-    if (error == 0) {
-        quoral_bytes_t *frames = xcalloc(request.n, sizeof *frames);
-        for (size_t i = 0; i < request.n; i++) {
-            frames[i] =
-                (quoral_bytes_t){zmq_msg_data(&request.items[i]), zmq_msg_size(&request.items[i])};
+    size_t envelope_n = envelope_size(&request);
+    if (error == 0 && envelope_n < request.n) { /* like REP, ignore a message without an envelope */
+        zmq_msg_t *body = request.items + envelope_n;
+        size_t frames_n = request.n - envelope_n;
+        quoral_bytes_t *frames = xcalloc(frames_n, sizeof *frames);
+        for (size_t i = 0; i < frames_n; i++) {
+            frames[i] = (quoral_bytes_t){zmq_msg_data(&body[i]), zmq_msg_size(&body[i])};
         }
-        handler(arg, frames, request.n, &answer);
+        handler(arg, frames, frames_n, &answer);
         free(frames);
-        error = send_reply(socket, &answer.frames);
+        if (answer.frames.n == 0) {
+            append(&answer.frames, 0);
+        }
+        error = send_frames(socket, request.items, envelope_n, true);
+        error = error ? error : send_frames(socket, answer.frames.items, answer.frames.n, false);
     }
     clear(&request);
     clear(&answer.frames);
     return error == 0 || error == EAGAIN ||
            client_refuse("the worker's socket failed: %s", zmq_strerror(error));
+}
+
+/* Avoids two faults of libzmq 4.3.4. A REP socket drops its next reply after a message without an envelope from a
+ * caller that has left. And a full receive queue does not answer heartbeats, and aborts the process if one is pending
+ * when its caller has left. Pools and REQ sockets bound their own requests. */
+static void *new_socket(void *context)
+{
+    void *socket = zmq_socket(context, ZMQ_ROUTER);
+    if (socket) {
+        client_borrowed_swap(socket, ZMQ_RCVHWM, 0);
+    }
+    return socket;
 }
 
 bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *service,
@@ -107,8 +134,8 @@ bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *servi
         return client_refuse("quoral_serve cannot be called from a callback");
     }
     /* The worker has a context of its own, because only zmq_ctx_term waits until the last replies are sent. */
-    void *context = zmq_ctx_new();
-    void *socket = context ? zmq_socket(context, ZMQ_REP) : NULL;
+    void *context = client_context_new();
+    void *socket = context ? new_socket(context) : NULL;
     quoral_worker_t *worker =
         socket ? quoral_worker_new(client, socket, service, options)
                : client_refuse("cannot create a socket: %s", zmq_strerror(errno));
