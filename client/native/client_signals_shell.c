@@ -7,7 +7,7 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
-enum { SIGNALS_N = 2 };
+enum { SIGNALS_N = 2, HANDLED_MAX = 2 };
 static const int signals[SIGNALS_N] = {SIGTERM, SIGINT};
 
 /* Serializes adding and removing, which start and join the thread. The thread never takes it. */
@@ -24,15 +24,16 @@ static bool has_notified;
 static sem_t arrivals;
 static atomic_int last_signal;
 static atomic_int owner_pid;
+static atomic_uint handled_n;
 
 static void handle_signal(int number)
 {
     int saved = errno;
-    if (getpid() == owner_pid) {
+    if (getpid() == owner_pid && handled_n++ < HANDLED_MAX) {
         last_signal = number;
         sem_post(&arrivals);
     } else {
-        /* A forked child inherits the handler but not the thread, and must not become immune to the signal. */
+        /* Neither a stuck worker nor a forked child, which lacks the thread, may become immune to the signal. */
         sigaction(number, &earlier[number == signals[0] ? 0 : 1], NULL);
         raise(number);
     }
@@ -62,6 +63,8 @@ static bool install(void)
     while (sem_trywait(&arrivals) == 0) {
     }
     last_signal = 0;
+    handled_n = 0;
+    has_notified = false;
     owner_pid = getpid();
     /* The thread blocks all signals, so that it takes none that the application waits for. */
     sigset_t all;
@@ -72,8 +75,10 @@ static bool install(void)
     pthread_sigmask(SIG_SETMASK, &mask, NULL);
     struct sigaction action = {.sa_handler = handle_signal, .sa_flags = SA_RESTART};
     for (size_t i = 0; i < SIGNALS_N && is_started; i++) {
-        sigaction(signals[i], NULL, &earlier[i]);
-        if (earlier[i].sa_handler != SIG_IGN) {
+        struct sigaction current;
+        sigaction(signals[i], NULL, &current);
+        if (current.sa_handler != SIG_IGN && current.sa_handler != handle_signal) {
+            earlier[i] = current;
             sigaction(signals[i], &action, NULL);
         }
     }
@@ -104,6 +109,9 @@ bool client_signals_add(client_signal_listener_t *listener)
 {
     pthread_mutex_lock(&setup_lock);
     pthread_mutex_lock(&listeners_lock);
+    if (owner_pid != getpid()) {
+        listeners = NULL; /* those of a forked child belong to its parent */
+    }
     bool is_installed = listeners || install();
     if (is_installed) {
         listener->next = listeners;

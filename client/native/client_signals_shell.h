@@ -2,7 +2,8 @@
  *
  * The handlers are installed while there is at least one listener. A signal that the process ignores stays ignored.
  * The earlier handlers are not called in that time: CZMQ's would set zsys_interrupted, which stops every zpoller and
- * zloop just when the worker has to keep serving. They receive the signal after the last listener is removed. */
+ * zloop just when the worker has to keep serving. They receive the signal after the last listener is removed.
+ * Only two signals go to the listeners. A third goes to the earlier handler, or has its default action. */
 #pragma once
 
 #include <stdbool.h>

@@ -35,7 +35,9 @@ struct quoral_worker {
     atomic_ullong gone_us; /* when the instance deregistered, or 0 */
 
     client_signal_listener_t listener; /* unused if its `arg` is NULL */
-    bool is_signaled;                  /* only for the listener */
+    atomic_uint signals_n;
+    atomic_bool
+        has_service; /* the listener comes first, so that a registered instance always drains */
 
     /* Only for the socket's owner. */
     void *socket;
@@ -54,24 +56,30 @@ static bool is_ready(void *arg)
 static void on_state(void *arg, quoral_service_t *service, quoral_service_state_t state)
 {
     quoral_worker_t *self = arg;
-    if (self->callbacks.on_state) {
-        self->callbacks.on_state(self->callbacks.arg, service, state);
-    }
     if (state == QUORAL_SERVICE_GONE) {
         self->gone_us = client_now_us();
         client_signal(self->gone_fd);
+    }
+    if (self->callbacks.on_state) { /* last, because it may destroy the worker */
+        self->callbacks.on_state(self->callbacks.arg, service, state);
+    }
+}
+
+static void obey_signals(quoral_worker_t *self)
+{
+    unsigned signals_n = self->has_service ? self->signals_n : 0;
+    if (signals_n > 1) {
+        client_service_leave(self->service);
+    } else if (signals_n == 1) {
+        quoral_service_drain(self->service, self->drain_ms);
     }
 }
 
 static void on_signal(void *arg)
 {
     quoral_worker_t *self = arg;
-    if (self->is_signaled) {
-        client_service_leave(self->service);
-    } else {
-        quoral_service_drain(self->service, self->drain_ms);
-    }
-    self->is_signaled = true;
+    self->signals_n++;
+    obey_signals(self);
 }
 
 /* ---- running ---- */
@@ -221,7 +229,9 @@ static bool register_address(quoral_worker_t *self, const char *address,
     service.on_state = on_state;
     service.arg = self;
     self->service = quoral_service_new_with(self->client, &service, options->plan);
-    return self->service != NULL;
+    self->has_service = self->service != NULL;
+    obey_signals(self);
+    return self->has_service;
 }
 
 static bool handle_signals(quoral_worker_t *self)
@@ -250,8 +260,8 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
     char bound[ENDPOINT_BYTES] = "";
     char *address =
         bind_socket(self, options->bind ? options->bind : "tcp://*:*", service->address, bound);
-    bool is_started = address && register_address(self, address, *service, options) &&
-                      (options->no_signals || handle_signals(self));
+    bool is_started = address && (options->no_signals || handle_signals(self)) &&
+                      register_address(self, address, *service, options);
     if (is_started) {
         client_borrowed_log(self->client, "instance %s of %s has the address %s",
                             quoral_service_instance(self->service), service->name, address);

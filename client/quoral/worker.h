@@ -29,7 +29,7 @@ typedef struct quoral_answer quoral_answer_t;
 typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t frames_n,
                               quoral_answer_t *answer);
 
-/* Runs a request-reply worker with a REP socket of its own. It behaves as quoral_worker_new describes, and passes each
+/* Runs a request-reply worker with a socket of its own. It behaves as quoral_worker_new describes, and passes each
  * request to `handler`, along with `service->arg`. `options` may be NULL.
  *
  * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid or
@@ -52,8 +52,9 @@ typedef struct quoral_worker quoral_worker_t;
  * `service->address` is normally NULL, which registers the bound port with an address of this host. Set it if callers
  * must use another address, as with NAT. A port of "*" in it stands for the bound port.
  *
- * SIGTERM or SIGINT starts a drain with a window of `service->drain_ms`, and a second signal ends the window. The
- * earlier signal handlers are restored when the last worker is destroyed, and only then receive the signal. */
+ * SIGTERM or SIGINT starts a drain with a window of `service->drain_ms`, a second signal ends the window, and a third
+ * has its usual effect. Otherwise, the earlier signal handlers receive the signal only when the last worker is
+ * destroyed, which restores them. */
 QUORAL_API QUORAL_MUST_USE quoral_worker_t *
 quoral_worker_new(quoral_client_t *client, void *socket, const quoral_service_options_t *service,
                   const quoral_worker_options_t *options);
