@@ -177,11 +177,17 @@ def test_killed_workers_lose_only_requests_that_are_not_idempotent(world, servic
 def test_heartbeats_detect_a_frozen_worker(world, service):
     frozen = Worker(world, service, "frozen")
     caller = Caller(world, service, heartbeat_timeout_ms=1000)
-    # On a busy machine, a healthy worker can miss a heartbeat too.
-    wait_until("a request succeeds", lambda: caller.request("1") == "ok 1")
-    frozen.program.signal(signal.SIGSTOP)
-    caller.send("repeatable", flags=IDEMPOTENT)
-    assert " 1 quoral: outcome unknown: the worker at " in caller.request("once")
+
+    def loses_a_request():
+        """On a busy machine, a heartbeat can be missed before the request is sent."""
+        frozen.program.signal(signal.SIGCONT)
+        if caller.request("1") != "ok 1":
+            return False
+        frozen.program.signal(signal.SIGSTOP)
+        caller.send("repeatable", flags=IDEMPOTENT)
+        return " 1 quoral: outcome unknown: the worker at " in caller.request("once", 10_000)
+
+    wait_until("the pool finds the worker lost", loses_a_request)
     other = Router(world, service).register()
     assert other.take()[-1] == b"repeatable"
 
@@ -216,9 +222,8 @@ def test_an_unannounced_pool_writes_no_key_and_a_closed_pool_leaves_none(world, 
     announced = Caller(world, service)
     key, = wait_until("a pool announces itself", lambda: world.keys("/subscribers/%s/" % service))
     assert announced.program.end() == 0
-    wait_until("its key is deleted", lambda: not announced.announced())
-    lease = world.call("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=key.lease))
-    assert rpc.LeaseTimeToLiveResponse.FromString(lease).TTL == -1
+    world.wait_for_revocation(key.lease)
+    wait_until("no key is left", lambda: not announced.announced())
 
 
 @pytest.mark.asan

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import socket
 
 import pytest
 import zmq
@@ -79,6 +80,12 @@ def expect_new(program, pattern):
     return program.expect(pattern)
 
 
+def read_until(connection, word):
+    seen = b""
+    while word not in seen:
+        seen += connection.recv(4096) or pytest.fail("the connection was closed")
+
+
 def terminate(worker):
     worker.signal(signal.SIGTERM)
     assert worker.wait() == 0
@@ -101,7 +108,6 @@ def test_push_loses_nothing_in_a_rolling_restart_of_slow_workers(build, new_clus
     sent = int(pusher.expect(r"^sent (\d+)$")[1])
     workers[-1].expect("^got %d$" % (sent - 1))
     assert sorted(received(*workers)) == list(range(sent))
-    assert not service.keys("/subscribers/%s/" % service.name), "a follower that has exited must not delay drains"
 
 
 def test_pull_receives_everything_from_workers_that_drain(service):
@@ -116,6 +122,9 @@ def test_pull_receives_everything_from_workers_that_drain(service):
         worker.expect("^interrupted before 0$")
         wait_until("the last message has arrived", lambda: received(puller)[-1] == expected[-1])
     assert received(puller) == expected
+    (announcement,) = service.keys("/subscribers/%s/" % service.name)
+    assert puller.end() == 0
+    service.wait_for_revocation(announcement.lease)  # a follower that has exited must not delay drains
 
 
 @pytest.mark.parametrize("kind, settings", [(zmq.PULL, ["hwm=1", "delay_ms=1"]), (zmq.SUB, [])], ids=["pull", "sub"])
@@ -180,6 +189,42 @@ def test_serve_answers_everything_that_it_has_received(service):
     assert worker.wait() == 0
     assert [caller.recv_multipart()[1:] for _ in requests] == requests
     assert caller.recv_multipart()[1:] == [b"large", bytes(16 << 20)]
+
+
+def test_serve_survives_callers_that_leave_while_it_is_busy(service):
+    """In libzmq 4.3.4, the first would abort a socket with a bounded queue. The second would cost REP a reply."""
+    worker = service.worker("serve", zmq.REP)
+    caller = service.context.socket(zmq.REQ)
+    caller.connect(worker.address)
+    caller.send(b"hold")
+    worker.expect("^holding$")
+    host, port = worker.address[len("tcp://"):].split(":")
+    greeting = b"\xff" + bytes(8) + b"\x7f\3\1NULL" + bytes(48) + b"\4\x1c\5READY\x0bSocket-Type\0\0\0\6DEALER"
+    request, ping, no_envelope = b"\1\0\0\1x", b"\4\7\4PING\0\0", b"\0\1x"
+    for messages in (request * 1100, no_envelope):
+        with socket.create_connection((host, int(port)), support.PATIENCE_S) as leaving:
+            leaving.sendall(greeting)
+            read_until(leaving, b"READY")
+            leaving.sendall(messages + ping)
+            read_until(leaving, b"PONG")  # a full queue would not answer
+            leaving.shutdown(socket.SHUT_WR)
+            while leaving.recv(4096):
+                pass
+    worker.say("continue\n")
+    assert caller.recv() == b"hold"
+    caller.send(b"next")
+    assert caller.recv() == b"next"
+
+
+def test_a_third_signal_stops_a_worker_whose_handler_is_stuck(service):
+    worker = service.worker("serve", zmq.REP)
+    caller = service.context.socket(zmq.REQ)
+    caller.connect(worker.address)
+    caller.send(b"hold")
+    for line in ("^holding$", "^state draining", "^state gone"):
+        worker.expect(line)
+        worker.signal(signal.SIGTERM)
+    assert worker.wait() == -signal.SIGTERM
 
 
 def test_worker_exits_although_a_caller_never_stops(service):

@@ -62,6 +62,14 @@ class World:
         request = rpc.RangeRequest(key=encoded(prefix), range_end=prefix_end(prefix))
         return list(rpc.RangeResponse.FromString(self.call("KV/Range", request)).kvs)
 
+    def wait_for_revocation(self, lease):
+        """Renews the lease while it waits, so that an expiry cannot pass for a revocation."""
+        def is_revoked():
+            answer = self.call("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=lease))
+            return rpc.LeaseKeepAliveResponse.FromString(answer).TTL <= 0
+
+        support.wait_until("the lease is revoked", is_revoked)
+
     def names(self, prefix):
         """The keys under the prefix, without it."""
         return {kv.key[len(prefix):].decode() for kv in self.keys(prefix)}
