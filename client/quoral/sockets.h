@@ -45,7 +45,8 @@ QUORAL_API bool quoral_follower_wait(quoral_follower_t *self, uint32_t timeout_m
  * quoral_follower_update. Do not read from it or close it. Returns -1 if `self` is NULL. */
 QUORAL_API int quoral_follower_fd(quoral_follower_t *self);
 
-/* Connects and disconnects the socket as needed. Call it between messages, not between the frames of one. */
+/* Connects and disconnects the socket as needed. Call it between messages, not between the frames of one. It can
+ * remove the last peer of a PUSH socket, so handle the socket's events from the same poll first. */
 QUORAL_API void quoral_follower_update(quoral_follower_t *self);
 
 #ifdef __cplusplus
