@@ -191,8 +191,9 @@ def test_serve_answers_everything_that_it_has_received(service):
     assert caller.recv_multipart()[1:] == [b"large", bytes(16 << 20)]
 
 
-def test_serve_survives_callers_that_leave_while_it_is_busy(service):
-    """In libzmq 4.3.4, the first would abort a socket with a bounded queue. The second would cost REP a reply."""
+@pytest.mark.parametrize("messages", [b"\1\0\0\1x" * 1100, b"\0\1x"], ids=["flood", "no-envelope"])
+def test_serve_survives_a_caller_that_leaves_while_it_is_busy(service, messages):
+    """The caller speaks raw ZMTP. In libzmq 4.3.4, it would abort a bounded queue, or make REP drop the next reply."""
     worker = service.worker("serve", zmq.REP)
     caller = service.context.socket(zmq.REQ)
     caller.connect(worker.address)
@@ -200,20 +201,19 @@ def test_serve_survives_callers_that_leave_while_it_is_busy(service):
     worker.expect("^holding$")
     host, port = worker.address[len("tcp://"):].split(":")
     greeting = b"\xff" + bytes(8) + b"\x7f\3\1NULL" + bytes(48) + b"\4\x1c\5READY\x0bSocket-Type\0\0\0\6DEALER"
-    request, ping, no_envelope = b"\1\0\0\1x", b"\4\7\4PING\0\0", b"\0\1x"
-    for messages in (request * 1100, no_envelope):
-        with socket.create_connection((host, int(port)), support.PATIENCE_S) as leaving:
-            leaving.sendall(greeting)
-            read_until(leaving, b"READY")
-            leaving.sendall(messages + ping)
-            read_until(leaving, b"PONG")  # a full queue would not answer
-            leaving.shutdown(socket.SHUT_WR)
-            while leaving.recv(4096):
-                pass
+    with socket.create_connection((host, int(port)), support.PATIENCE_S) as leaving:
+        leaving.sendall(greeting)
+        read_until(leaving, b"READY")
+        leaving.sendall(messages + b"\4\7\4PING\0\0")
+        read_until(leaving, b"PONG")  # a full queue would not answer
+        leaving.shutdown(socket.SHUT_WR)
+        while leaving.recv(4096):
+            pass
     worker.say("continue\n")
     assert caller.recv() == b"hold"
-    caller.send(b"next")
-    assert caller.recv() == b"next"
+    for request in (b"1", b"2", b"3"):  # the first can overtake the other caller's message
+        caller.send(request)
+        assert caller.recv() == request
 
 
 def test_a_third_signal_stops_a_worker_whose_handler_is_stuck(service):
