@@ -5,6 +5,7 @@
 #include "base/digit.h"
 #include "base/go_print_ranges.h"
 #include "base/utf8.h"
+#include "base/xalloc.h"
 
 bool go_is_print(uint32_t rune)
 {
@@ -155,4 +156,25 @@ bool go_unquote(const char *text, char **content_p, size_t *content_size_p, size
     *content_size_p = out.len;
     *content_p = buf_take_text(&out);
     return true;
+}
+
+/* Returns false for invalid UTF-8, and for characters that break a line, control a terminal or reorder its text. Other
+ * invisible characters are part of ordinary text, such as Persian words and emoji. */
+static bool is_safe_to_print(slice_t text)
+{
+    for (size_t len = 0; text.len > 0; text = slice_skip(text, len)) {
+        len = utf8_length(text);
+        uint32_t code = utf8_code(text);
+        bool is_control = code < ' ' || (code >= 0x7f && code <= 0x9f);
+        bool is_layout = (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
+        if (len == 0 || is_control || is_layout) {
+            return false;
+        }
+    }
+    return true;
+}
+
+char *quoted_if_unsafe(const char *text)
+{
+    return is_safe_to_print(slice_str(text)) ? xstrdup(text) : go_quoted(text, strlen(text));
 }

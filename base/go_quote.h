@@ -12,6 +12,8 @@ void buf_go_quoted_list(buf_t *self, const char *list);
 /* Like go_quoted, but leaves all valid non-ASCII characters unescaped, so that the user can find the text in the file
  * or command line that it came from. */
 char *quoted_as_typed(const char *text);
+/* Returns a copy of `text`, quoted only if printing it could forge a line or control a terminal. Free the result. */
+char *quoted_if_unsafe(const char *text);
 /* Parses a quoted string ("…" with escapes, or `…`) at the start of `text`. Sets *content_p, which the caller frees,
  * and sets *used_p to the number of bytes consumed. Returns false if `text` does not start with a valid quoted
  * string. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/go_quote.h"
 #include "base/xalloc.h"
 #include "cli/print/json.h"
 #include "cli/kv_requests.h"
@@ -155,16 +156,24 @@ int applied_query(const applied_t *self, int64_t timeout_ms, Quoral__AppliedResp
 
 /* ---- output ---- */
 
+static void print_name(FILE *out, const Quoral__AppliedInstance *instance)
+{
+    char *name = quoted_if_unsafe(instance->name);
+    fputs(name, out);
+    free(name);
+}
+
 static void print_instance(FILE *out, const Quoral__AppliedInstance *instance)
 {
+    print_name(out, instance);
     if (instance->expired) {
-        fprintf(out, "%s expired recently", instance->name);
+        fputs(" expired recently", out);
     } else if (instance->state == QUORAL__APPLIED_STATE__NOT_FOLLOWING) {
-        fprintf(out, "%s does not follow the changed keys", instance->name);
+        fputs(" does not follow the changed keys", out);
     } else if (instance->revision == 0) {
-        fprintf(out, "%s has not reported a revision", instance->name);
+        fputs(" has not reported a revision", out);
     } else {
-        fprintf(out, "%s is still at revision %" PRId64, instance->name, instance->revision);
+        fprintf(out, " is still at revision %" PRId64, instance->revision);
     }
 }
 
@@ -271,12 +280,13 @@ int applied_print(const applied_t *self, const Quoral__AppliedResponse *answer)
     } else {
         for (size_t i = 0; i < answer->n_instances; i++) {
             const Quoral__AppliedInstance *instance = answer->instances[i];
-            bool follows = instance->state != QUORAL__APPLIED_STATE__NOT_FOLLOWING;
+            print_name(self->cli->out, instance);
             if (instance->expired) {
-                fprintf(self->cli->out, "%s expired recently\n", instance->name);
+                fputs(" expired recently\n", self->cli->out);
+            } else if (instance->state == QUORAL__APPLIED_STATE__NOT_FOLLOWING) {
+                fputs(" follows no keys\n", self->cli->out);
             } else {
-                fprintf(self->cli->out, follows ? "%s %" PRId64 "\n" : "%s follows no keys\n",
-                        instance->name, instance->revision);
+                fprintf(self->cli->out, " %" PRId64 "\n", instance->revision);
             }
         }
     }

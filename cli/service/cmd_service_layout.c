@@ -94,7 +94,16 @@ static char *with_slash(const char *prefix)
 static int check_mapping(cli_t *cli, layout_map_t *map, const char *prefix, const char *layout)
 {
     const char *problem = layout_map_add(map, slice_str(prefix), slice_str(layout));
-    return problem ? cli_fail(cli, EXIT_BAD_ARGS, "cannot add the layout: %s", problem) : EXIT_DONE;
+    if (!problem) {
+        return EXIT_DONE;
+    }
+    char *quoted_layout = quoted_as_typed(layout);
+    char *quoted_prefix = quoted_as_typed(prefix);
+    int code = cli_fail(cli, EXIT_BAD_ARGS, "cannot add the layout %s for the prefix %s: %s",
+                        quoted_layout, quoted_prefix, problem);
+    free(quoted_layout);
+    free(quoted_prefix);
+    return code;
 }
 
 /* Warns if the first keys under the prefix suggest that the layout is the wrong one. */

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/go_quote.h"
-#include "base/utf8.h"
 #include "cli/print/json.h"
 #include "cli/service/service.h"
 #include "messages/instance_set.h"
@@ -44,27 +43,11 @@ static const char *state_of(const instance_line_t *line)
     return instance_set_state_name((instance_set_state_t)line->instance->state);
 }
 
-/* Returns false for invalid UTF-8, and for characters that break a line, control a terminal or reorder its text. Other
- * invisible characters are part of ordinary text, such as Persian words and emoji. */
-static bool is_safe_to_print(slice_t text)
-{
-    for (size_t len = 0; text.len > 0; text = slice_skip(text, len)) {
-        len = utf8_length(text);
-        uint32_t code = utf8_code(text);
-        bool is_control = code < ' ' || (code >= 0x7f && code <= 0x9f);
-        bool is_layout = (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
-        if (len == 0 || is_control || is_layout) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Prints a separator and a text from the store, which is quoted only if it has to be. */
 static void print_stored(cli_t *cli, const char *separator, const char *text)
 {
-    char *quoted = is_safe_to_print(slice_str(text)) ? NULL : go_quoted(text, strlen(text));
-    fprintf(cli->out, "%s%s", separator, quoted ? quoted : text);
+    char *quoted = quoted_if_unsafe(text);
+    fprintf(cli->out, "%s%s", separator, quoted);
     free(quoted);
 }
 

@@ -35,7 +35,7 @@ const flag_def_t service_run_flags[] = {
     {"instance", 0, FLAG_STRING, "", "name of this instance; random if not set"},
     {"weight", 0, FLAG_INT, "1", "relative share of the work, 0 to 1000000"},
     {"metadata", 0, FLAG_STRINGS, "",
-     "NAME=VALUE pairs that clients can use to choose an instance"},
+     "NAME=VALUE pairs that clients can use to choose an instance; zone=NAME sets its zone"},
     {"ttl", 0, FLAG_INT, "10",
      "seconds until the instance expires if it stops renewing its registration"},
     {"health", 0, FLAG_STRING, "",
@@ -68,6 +68,7 @@ typedef struct {
     quoral_service_t *service;
     service_follow_t follow;
     atomic_bool is_healthy;
+    atomic_bool has_said_ready; /* "is ready" was the last line logged */
     atomic_int state;
     pid_t program; /* 0: there is none, or not any more */
     int exit_code;
@@ -97,6 +98,9 @@ static void set_health(runner_t *self, const char *trouble)
                 self->health.name, trouble);
     } else if (is_news) {
         fprintf(self->cli->err, "%s is ready: the %s succeeds\n", name, self->health.name);
+    }
+    if (is_news) {
+        self->has_said_ready = !trouble;
     }
     free(self->logged_failure);
     self->logged_failure = trouble ? xstrdup(trouble) : NULL;
@@ -132,7 +136,10 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
     static const char *const names[] = {"waiting",  "pending", "registered", "taken",
                                         "draining", "leaving", "gone"};
     runner_t *self = arg;
-    fprintf(self->cli->err, "%s %s\n", quoral_service_instance(service), names[state]);
+    /* Right after "is ready", "pending" would read like a step back. */
+    if (!atomic_exchange(&self->has_said_ready, false) || state != QUORAL_SERVICE_PENDING) {
+        fprintf(self->cli->err, "%s %s\n", quoral_service_instance(service), names[state]);
+    }
     self->state = (int)state;
     kill(getpid(), SIGCHLD); /* the loop looks */
 }

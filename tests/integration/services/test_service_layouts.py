@@ -101,6 +101,7 @@ def test_stored_control_characters_stay_text(world, directory):
     expect_file("b 10.0.0.2:80")
     world.put("/services/user/x\ny", '{"address":"10.0.0.3:80"}')
     render.expect(r'^Warning: user/"x\\ny" is skipped')
+    assert world.ctl("service", "applied", "user") == '"x\\ny" follows no keys\n'
 
 
 def test_a_denied_setting_is_read_again_only_after_permissions_change(build, new_cluster):

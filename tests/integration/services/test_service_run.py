@@ -119,6 +119,15 @@ def test_instance_is_unready_after_the_given_number_of_failed_checks(world, dire
                "is ready: the health command succeeds\n" in runner.read())
 
 
+def test_pending_does_not_follow_is_ready(world, directory):
+    marker = pathlib.Path(directory, "up")
+    runner = run(world, "late", "--health=test -e %s" % marker, "--health-interval=100ms", *SLEEP)
+    runner.expect("^late is not registered")
+    marker.touch()
+    runner.expect("^late is ready: the health command succeeds$")
+    assert runner.expect(r"^late (\w+)\n")[1] == "registered"
+
+
 def test_hanging_health_check_counts_as_failed(world, directory):
     trouble = pathlib.Path(directory, "trouble")
     runner = run(world, "hanging", "--health=test ! -e %s || sleep 100" % trouble, "--health-interval=100ms",
