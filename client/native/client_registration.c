@@ -33,6 +33,7 @@ struct client_registration {
     uint64_t drain_until_us;
     uint64_t subscribers_us; /* when to look at them again */
     bool subscribers_asked;
+    char subscribers_refusal[CLIENT_REFUSAL_BYTES];
     client_call_t subscribers_call;
 };
 
@@ -296,6 +297,7 @@ static void on_subscribers_done(client_call_t *call, uint64_t now_us)
     client_registration_t *self = call->owner;
     self->subscribers_asked = false;
     self->subscribers_us = now_us + SUBSCRIBERS_US;
+    client_call_refusal(call, self->subscribers_refusal);
     bool is_known = self->entry.state == CLIENT_ENTRY_THERE;
     if (self->phase == DRAINING && is_known && call->code == GRPC_OK &&
         all_have_seen(call->answer, self->entry.put_revision)) {
@@ -379,6 +381,11 @@ client_registration_state_t client_registration_state(const client_registration_
 const char *client_registration_refusal(const client_registration_t *self)
 {
     return self->refusal[0] ? self->refusal : self->lease_calls.refusal;
+}
+
+const char *client_registration_subscribers_refusal(const client_registration_t *self)
+{
+    return self->subscribers_refusal;
 }
 
 int64_t client_registration_lease(const client_registration_t *self)

@@ -58,6 +58,8 @@ uint64_t client_registration_deadline(const client_registration_t *self, uint64_
 client_registration_state_t client_registration_state(const client_registration_t *self);
 /* Why the server does not take the key, such as for want of a right; "" if it does, or has not been asked. */
 const char *client_registration_refusal(const client_registration_t *self);
+/* Why the server refused the last read of the subscribers during a drain, or "". */
+const char *client_registration_subscribers_refusal(const client_registration_t *self);
 int64_t client_registration_lease(const client_registration_t *self); /* 0: none */
 int64_t
 client_registration_revision(const client_registration_t *self); /* of the last put; 0: none */

@@ -21,6 +21,8 @@ enum {
      * libzmq's I/O thread to refill it. */
     SHORT_QUEUE = 100,
     REFILL_MS = 10,
+    /* Programs that start together find no instances at first, so that is logged only after this long. */
+    UNCONNECTED_US = 3 * US_PER_S,
 };
 
 struct quoral_follower {
@@ -38,6 +40,9 @@ struct quoral_follower {
     client_follower_t core;
     bool announces;
     size_t left_out;
+    uint64_t
+        report_us; /* when to log that the socket has no connections; UINT64_MAX if that is not planned */
+    bool is_reported; /* since it last had one */
 };
 
 static void set_timer(quoral_follower_t *self, uint64_t at_us)
@@ -149,6 +154,26 @@ static bool is_empty(void *socket)
            client_borrowed_has_input(socket, queue > 0 && queue < SHORT_QUEUE ? REFILL_MS : 0) == 0;
 }
 
+static void report_if_unconnected(quoral_follower_t *self, uint64_t now_us)
+{
+    bool is_connected = false;
+    for (size_t i = 0; i < self->core.items_n && !is_connected; i++) {
+        is_connected = self->core.items[i].is_connected;
+    }
+    if (is_connected) {
+        self->report_us = UINT64_MAX;
+        self->is_reported = false;
+    } else if (now_us >= self->report_us && self->revision > 0) {
+        client_borrowed_log(self->client,
+                            "the socket that follows %s is waiting for a usable instance",
+                            self->name);
+        self->report_us = UINT64_MAX;
+        self->is_reported = true;
+    } else if (!self->is_reported && (self->report_us == UINT64_MAX || now_us >= self->report_us)) {
+        self->report_us = now_us + UNCONNECTED_US;
+    }
+}
+
 void quoral_follower_update(quoral_follower_t *self)
 {
     if (!self) {
@@ -163,8 +188,9 @@ void quoral_follower_update(quoral_follower_t *self)
             apply_instances(self);
         }
     }
+    report_if_unconnected(self, client_now_us());
     /* Setting the timer clears it, and may undo a concurrent wake_owner. */
-    set_timer(self, self->core.check_us);
+    set_timer(self, self->report_us < self->core.check_us ? self->report_us : self->core.check_us);
     if (self->is_changed) {
         set_timer(self, 1);
     }
@@ -179,8 +205,10 @@ static bool wait_failed(const quoral_follower_t *self, int error)
     if (error != EAGAIN) {
         client_refuse("waiting for the socket failed: %s", zmq_strerror(error));
     } else if (connected > 0) {
-        client_refuse("timed out: no instance of %s %s (following %zu)", self->name,
-                      self->core.is_receiver ? "sent a message" : "accepts a message", connected);
+        client_refuse("timed out: no instance of %s %s (following %zu); if none ever does, check "
+                      "their socket type and CURVE keys",
+                      self->name, self->core.is_receiver ? "sent a message" : "accepts a message",
+                      connected);
     } else if (quoral_discovery_wait(self->discovery, 1, 0)) {
         client_refuse("timed out: %s has no usable instance", self->name);
     } /* Otherwise quoral_discovery_wait has reported why the instances are not loaded. */
@@ -270,7 +298,9 @@ static quoral_follower_t *new_follower(quoral_client_t *client, void *socket, co
                                 .socket = socket,
                                 .name = xstrdup(name),
                                 .filter = filter,
-                                .announces = !options.unannounced};
+                                .announces = !options.unannounced,
+                                .report_us = client_now_us() + UNCONNECTED_US};
+    set_timer(self, self->report_us);
     client_follower_init(&self->core, type != ZMQ_PUSH,
                          (client_follower_io_t){connect_address, disconnect_address, self});
     quoral_discovery_options_t callbacks = {

@@ -34,6 +34,7 @@ struct quoral_service {
     bool has_value;
     quoral_service_state_t told;
     char refusal[CLIENT_REFUSAL_BYTES]; /* that was told */
+    bool has_logged_slow_drain;
 };
 
 /* Whether the metadata can be registered; else the reason is said. */
@@ -457,6 +458,23 @@ static void tell_refusal(quoral_service_t *self)
     }
 }
 
+static void log_slow_drain(quoral_service_t *self)
+{
+    quoral_client_t *client = self->object.client;
+    const char *refusal = client_registration_subscribers_refusal(self->registration);
+    if (self->object.is_dead || !client->on_log || !refusal[0] || self->has_logged_slow_drain) {
+        return;
+    }
+    self->has_logged_slow_drain = true;
+    char *line = xasprintf(
+        "instance %s cannot read /subscribers/%s/, so its drain takes the whole window: %s",
+        self->instance, self->name, refusal);
+    client_object_enter(&self->object);
+    client->on_log(client->log_arg, line);
+    client_object_leave(&self->object);
+    free(line);
+}
+
 static void free_service(quoral_service_t *self, uint64_t now_us)
 {
     client_registration_destroy(&self->registration, self->object.client->session, now_us);
@@ -483,6 +501,7 @@ void client_services_turn(quoral_client_t *self, uint64_t now_us, uint64_t *dead
         client_registration_step(service->registration, self->session, now_us);
         tell_state(service);
         tell_refusal(service);
+        log_slow_drain(service);
         if (is_gone(service)) {
             list->items[i] = list->items[--list->n];
             free_service(service, now_us);

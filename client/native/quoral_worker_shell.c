@@ -184,7 +184,10 @@ static char *bind_socket(quoral_worker_t *self, const char *bind, const char *gi
         zmq_getsockopt(self->socket, ZMQ_LAST_ENDPOINT, bound, &size) == 0) {
         address = client_address_registered(bound, given, host, directory);
     } else {
-        client_refuse("cannot bind %s: %s", bind, zmq_strerror(errno));
+        client_refuse("cannot bind %s: %s", bind,
+                      errno == ENODEV ? "the host must be *, an interface or a local IP address "
+                                        "such as 127.0.0.1, not a host name"
+                                      : zmq_strerror(errno));
     }
     free(host);
     return address;

@@ -3,9 +3,12 @@
 import math
 import unittest
 
+import zmq
+
 import quoral
 from no_member import NoMemberTest
 from quoral import Code, LockState, ServiceState
+from quoral._serve import reply_frames
 
 
 async def coroutine(*_):
@@ -65,6 +68,25 @@ class ArgumentsTest(NoMemberTest):
         self.check(service.wait, {"timeout": 0}, state=(5, LockState.HELD), timeout=SECONDS)
         self.check(lock.wait, {"timeout": 0}, state=(5, ServiceState.PENDING), timeout=SECONDS)
         self.check(prefix.wait, {"timeout": 0}, revision=WHOLE, timeout=SECONDS)
+
+    def test_curve_keys_may_be_bytes(self):
+        public, secret = zmq.curve_keypair()
+        keys = {"server_key": public, "public_key": public.decode(), "secret_key": secret}
+        quoral.Client(self.endpoint, **keys).close()
+        self.client.pool("resize", announce=False, **keys).close()
+        self.check(self.client.pool, {"name": "resize", **keys}, server_key=(b"\xff" * 40, bytes(32), 5))
+
+    def test_messages_name_the_mistake(self):
+        with self.assertRaisesRegex(quoral.Error, "timeout is True, but must be a number of seconds$"):
+            self.client.get("k", timeout=True)
+        with self.assertRaisesRegex(TypeError, "'metdata' is not an option of serve"):
+            self.client.serve("resize", bytes, metdata={})
+        with self.assertRaisesRegex(quoral.Error, "such as 127.0.0.1, not a host name"):
+            self.client.serve("resize", bytes, bind="tcp://localhost:*")
+        with self.assertRaisesRegex(quoral.Error, "a list of keys, not one key"):
+            self.client.serve("resize", bytes, allowed_keys=b"k" * 40)
+        with self.assertRaisesRegex(TypeError, "at least one frame"):
+            reply_frames([])
 
     def test_times_may_be_long_or_over(self):
         for timeout in (math.inf, 1e308, 10 ** 400):

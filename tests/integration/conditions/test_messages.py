@@ -1,6 +1,7 @@
 """What users are told when authentication or TLS is not set up as a command needs it."""
 
 import os
+import pathlib
 import re
 import subprocess
 import sys
@@ -17,6 +18,13 @@ pytestmark = pytest.mark.xdist_group("secured_messages")
 
 REFUSAL = "cannot announce this subscriber under /subscribers/resize/"
 DISCOVER = "import quoral, signal, sys; quoral.Client(sys.argv[1]).discover('resize', announce=True); signal.pause()"
+SERVE = """
+import quoral, sys, zmq
+worker = quoral.Client(sys.argv[1]).bind(zmq.Context().socket(zmq.PUB), "python", bind="tcp://127.0.0.1:*", drain=3600)
+if worker.service.wait(timeout=3600):
+    print("registered", file=sys.stderr, flush=True)
+sys.stdin.read()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -53,6 +61,23 @@ def test_a_refused_announcement_is_logged(build, secured, directory, kind):
         support.spawn(command, stderr=output)
         line = support.wait_until("the refusal is logged", lambda: [line for line in log if REFUSAL in line])[0]
     assert "permission denied" in line
+
+
+@pytest.mark.parametrize("kind", ["quoralctl", "python"])
+def test_a_drain_that_cannot_read_the_subscribers_is_logged(build, secured, directory, kind):
+    run = [build.ctl, "service", "run", "--name", kind, "--addr=a:1", "--drain=1h", "--native-endpoints",
+           secured.native, "--", "cat"]
+    command = {"quoralctl": run, "python": [sys.executable, "-B", "-c", SERVE, secured.native]}[kind]
+    os.environ.update(secured.environment(), PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"))
+    path = pathlib.Path(directory, "stderr")
+    with path.open("ab") as output:
+        worker = support.spawn(command, stdin=subprocess.PIPE, stderr=output)
+    with worker.stdin:
+        support.wait_until("it has registered", lambda: "registered" in path.read_text().lower())
+        worker.terminate()
+        reason = "cannot read /subscribers/%s/, so its drain takes the whole window: .*permission denied" % kind
+        support.wait_until("the reason is logged", lambda: re.search(reason, path.read_text()))
+        worker.kill()
 
 
 def list_without_certificate(build, cluster, *flags):

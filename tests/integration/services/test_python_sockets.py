@@ -4,6 +4,7 @@ import asyncio
 import concurrent.futures
 import queue
 import signal
+import subprocess
 import sys
 import threading
 
@@ -155,11 +156,29 @@ def test_signals_drain_a_busy_worker_and_its_last_replies_are_flushed(member, cl
     assert [dealer.recv_multipart()[1] for _ in range(2)] == [b"first" * 1000000, b"second" * 1000000]
 
 
+UNCLOSED_WORKER = """
+import asyncio, quoral.aio, sys, zmq.asyncio
+
+async def main():
+    async with quoral.aio.Client(sys.argv[1]) as client:
+        await client.bind(zmq.asyncio.Context().socket(zmq.PULL), "sink", bind="tcp://127.0.0.1:*")
+
+asyncio.run(main())
+"""
+
+
+def test_program_with_an_unclosed_worker_exits_without_a_traceback(member):
+    python_program("")  # sets PYTHONPATH
+    done = subprocess.run([sys.executable, "-c", UNCLOSED_WORKER, member.native], capture_output=True, text=True,
+                          timeout=PATIENCE_S, check=True)
+    assert "Traceback" not in done.stderr
+
+
 def test_only_allowed_keys_are_served(client):
     (server, secret), friend, stranger = (zmq.curve_keypair() for _ in range(3))
     stop, bodies = threading.Event(), queue.Queue()
     done = in_thread(client.serve, "resize", lambda body: bodies.put(body) or body, bind=LOCAL, stop=stop, drain=0,
-                     secret_key=secret.decode(), allowed_keys=[friend[0].decode()])
+                     secret_key=secret, allowed_keys=[friend[0], server.decode()])
     address = only_instance(client.discover("resize")).address
     refused, allowed = (new_socket(zmq.REQ, curve_serverkey=server, curve_publickey=public, curve_secretkey=private)
                         for public, private in (stranger, friend))
@@ -185,6 +204,25 @@ def update_until(follower, *addresses):
     while follower.addresses != sorted(addresses):
         assert poller.poll(PATIENCE_S * 1000), follower.addresses
         follower.update()
+
+
+def test_follower_is_never_writable_and_wakes_a_poller_when_it_closes(client):
+    follower = client.connect(new_socket(zmq.SUB), "prices")
+    poller = zmq.Poller()
+    poller.register(follower)  # POLLIN | POLLOUT
+    assert not any(events & zmq.POLLOUT for _, events in poller.poll(0))
+    follower.close()
+    assert poller.poll(PATIENCE_S * 1000)[0][1] & zmq.POLLIN
+
+
+def test_follower_logs_why_no_instance_is_usable(client, monkeypatch, caplog):
+    monkeypatch.setattr("quoral._follower.UNUSABLE", 0.01)
+    client.put("/services/prices/a", '{"address":"tcp://127.0.0.1:1","weight":0}')
+    for name, metadata, why in (("pricse", {}, "the service has no instances"),
+                                ("prices", {"version": "2"}, "no instance has the metadata {'version': '2'}"),
+                                ("prices", {}, "no instance is ready and has a weight above 0")):
+        client.connect(new_socket(zmq.SUB), name, metadata=metadata)
+        wait_until(why, lambda: "the socket that follows %s: %s" % (name, why) in caplog.text)
 
 
 def test_receiver_loses_nothing_that_a_departed_instance_had_sent(client, monkeypatch, caplog):

@@ -253,6 +253,7 @@ def test_no_signals_leaves_the_default_action(service):
     (("work", zmq.REQ, LOOPBACK), "must be REP, ROUTER"),
     (("serve", zmq.REP, "bind=inproc://a"), "bind does not start with"),
     (("serve", zmq.REP, "bind=tcp://127.0.0.1"), "cannot bind tcp://127.0.0.1: Invalid argument"),
+    (("serve", zmq.REP, "bind=tcp://localhost:*"), "such as 127.0.0.1, not a host name"),
     (("serve", zmq.REP, LOOPBACK, "address=tcp://0.0.0.0:*"), "names no host"),
     (("serve", zmq.REP, LOOPBACK, "secret_key=short"), "40 characters"),
     (("serve", zmq.REP, LOOPBACK, "ttl_s=-1"), "ttl_s is -1"),
@@ -316,3 +317,7 @@ def test_subscribers_follow_publishers_that_come_and_go(build):
         assert not reader.keys("/services/prices/")
     subscribers[-1].signal(signal.SIGINT)
     assert subscribers[-1].wait() == 0
+
+
+def test_follower_logs_that_it_has_no_usable_instance(service):
+    service.follower(zmq.SUB).expect("^log the socket that follows %s is waiting for a usable instance$" % service.name)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import errno
+import inspect
 import ipaddress
 import os
 import re
 import socket
-from typing import Any, Callable, Dict, Iterable, Mapping, Optional, Sequence, Tuple, TypeVar
+from typing import Any, Callable, Dict, Iterable, Mapping, Optional, Sequence, Tuple, TypeVar, Union
 
 import zmq
 
@@ -15,11 +17,14 @@ from . import _checks
 from ._checks import refuse
 from ._filter import ZONE, check_metadata
 from .errors import Code, Error
+from .services import Service
 
 T = TypeVar("T")
+Key = Union[str, bytes]  # a CURVE key in Z85; pyzmq returns them as bytes
 ANY = "tcp://*:*"
 LOOPBACK = "127.0.0.1"
 LINGER_MS = 5000  # time to flush the last messages to a slow client
+BAD_HOST = "the host must be *, an interface or a local IP address such as 127.0.0.1, not a host name"
 SIOCGIFADDR, IFREQ_BYTES = 0x8915, 40  # netdevice(7)
 
 
@@ -59,10 +64,11 @@ def check_endpoint(what: str, url: str) -> str:
     return url
 
 
-def check_key(what: str, key: str) -> bytes:
-    if not isinstance(key, str) or not re.fullmatch(r"[0-9a-zA-Z.\-:+=^!/*?&<>()\[\]{}@%$#]{40}", key):
-        raise refuse("%s must be a CURVE key: a string of 40 Z85 characters" % what)
-    return key.encode()
+def check_key(what: str, key: Key) -> bytes:
+    text = key.decode("latin-1") if isinstance(key, bytes) else key
+    if not isinstance(text, str) or not re.fullmatch(r"[0-9a-zA-Z.\-:+=^!/*?&<>()\[\]{}@%$#]{40}", text):
+        raise refuse("%s must be a CURVE key: 40 Z85 characters, as a string or bytes" % what)
+    return text.encode()
 
 
 def default_route_host() -> Optional[str]:
@@ -108,9 +114,9 @@ def local_host(endpoints: Iterable[str], family: int) -> str:
 class Binding:
     """The validated options of `Client.bind`. The constructor may block to resolve a name."""
 
-    def __init__(self, endpoints: Sequence[str], bind: str, address: Optional[str], secret_key: str):
+    def __init__(self, endpoints: Sequence[str], bind: str, address: Optional[str], secret_key: Key):
         self._bind, self._address = check_endpoint("bind", bind), address
-        self._secret_key = check_key("secret_key", secret_key) if secret_key != "" else None
+        self._secret_key = check_key("secret_key", secret_key) if secret_key not in ("", b"") else None
         self._host = host = split(bind)[0]
         if address is not None:
             public_host, port = split(check_endpoint("address", address))
@@ -132,7 +138,8 @@ class Binding:
                 target.setsockopt(zmq.CURVE_SERVER, 1)
             target.bind(self._bind)
         except zmq.ZMQError as error:
-            raise Error(Code.FAILED_PRECONDITION, "quoral: cannot bind %s: %s" % (self._bind, error)) from None
+            why = BAD_HOST if error.errno == errno.ENODEV else error
+            raise Error(Code.FAILED_PRECONDITION, "quoral: cannot bind %s: %s" % (self._bind, why)) from None
         bound = target.getsockopt_string(zmq.LAST_ENDPOINT)
         try:
             return start(self._public_address(bound))
@@ -153,6 +160,9 @@ class Binding:
 
 def with_zone(options: Mapping[str, Any], zone: Optional[str]) -> Dict[str, Any]:
     """Returns the options for `Client.service`, with the zone added to their metadata."""
+    for name in options:
+        if name not in inspect.signature(Service).parameters:  # Python's own error would name Client.service
+            raise TypeError("%r is not an option of serve() or bind()" % name)
     metadata = check_metadata(options.get("metadata"))
     if zone is not None and _checks.text("zone", zone) and metadata.setdefault(ZONE, zone) != zone:
         raise refuse("zone is %r, but the metadata has the zone %r" % (zone, metadata[ZONE]))

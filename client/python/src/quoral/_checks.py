@@ -30,7 +30,9 @@ def whole(what: str, value: object, least: int = -INT64_MAX - 1, most: int = INT
 
 def seconds(what: str, value: float, least: float = 0.0, most: float = math.inf) -> float:
     if isinstance(value, bool) or not isinstance(value, numbers.Real) or not least <= value <= most:
-        raise refuse("%s is %r, but must be a number of seconds between %g and %g" % (what, value, least, most))
+        bounds = (" between %g and %g" % (least, most) if most < math.inf
+                  else ", at least %g" % least if least > -math.inf else "")
+        raise refuse("%s is %r, but must be a number of seconds%s" % (what, value, bounds))
     return math.inf if value > FOREVER else float(max(value, -FOREVER))
 
 

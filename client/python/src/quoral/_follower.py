@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import math
-import socket
+import os
 import weakref
 from typing import Any, Iterator, List, Optional, Set
 
@@ -28,6 +28,7 @@ CHECK_INTERVAL = 0.25  # seconds between two checks of a socket that has peers t
 SMALL_HWM, REFILL_MS = 100, 10  # a receive queue this small is empty for a moment although its peer has a backlog
 FLUSH_MS = 10000  # time for a disconnected PUSH peer to get its queued messages
 NEGLECT = 10.0  # seconds after which a receiver's unapplied changes are logged; a sender may simply be idle
+UNUSABLE = 3.0  # seconds before a lack of usable instances is logged; programs that start together find none at first
 
 
 def check_followed(target: zmq.Socket[Any]) -> int:
@@ -67,9 +68,12 @@ class Follower(Closing):
         self._is_signaled = False
         self._logged: Set[str] = set()  # the kinds of problems that have been logged
         self._rejected: Set[str] = set()  # listed addresses that ZeroMQ does not accept
-        self._reader, self._writer = socket.socketpair()
+        self._report_at = clock() + UNUSABLE
+        # A pipe's reading end is never writable, so a poller that also asks for POLLOUT, as by default, still blocks.
+        reader, writer = os.pipe()
+        self._reader, self._writer = open(reader, "rb", buffering=0), open(writer, "wb", buffering=0)
         for end in (self._reader, self._writer):
-            end.setblocking(False)
+            os.set_blocking(end.fileno(), False)
             weakref.finalize(self, end.close)  # not earlier, because the program's poller may still have the reader
 
     def _log_once(self, kind: str, text: str) -> None:
@@ -89,20 +93,43 @@ class Follower(Closing):
         if self._has_events:
             self._has_events, self._pending = False, self._discovery._prefix._delivered_revision
             self._neglected_at = min(self._neglected_at, now + NEGLECT)
+            self._report_at = min(self._report_at, now + UNUSABLE)
         if not self._is_signaled and (self._pending is not None or now >= self._check_at):
-            self._is_signaled = True
-            with contextlib.suppress(OSError):  # a full buffer is readable already
-                self._writer.send(b"\0")
+            self._signal()
+        if now >= self._report_at:
+            self._report_unusable(now)
         if now >= self._neglected_at and not self._is_sender:
             self._log_once("neglect", "changes have been waiting for %g seconds; if the program waits in a zmq.Poller, "
                                       "register the follower too, and call its update()" % NEGLECT)
-        return math.inf if self._is_signaled else self._check_at
+        return min(self._report_at, math.inf if self._is_signaled else self._check_at)
+
+    def _signal(self) -> None:
+        self._is_signaled = True
+        with contextlib.suppress(OSError, ValueError):  # the pipe is closed when the interpreter exits
+            self._writer.write(b"\0")
+
+    def _report_unusable(self, now: float) -> None:
+        """Logs why the service has no usable instance, once until it has had one again."""
+        if not self._discovery._prefix._delivered_revision:  # the client logs why the instances do not load
+            self._report_at = now + UNUSABLE
+            return
+        self._report_at = math.inf
+        instances = self._discovery.instances()
+        if self._filter.select(instances):
+            self._logged.discard("unusable")
+        elif not instances:
+            self._log_once("unusable", "the service has no instances")
+        elif not any(self._filter.matches(instance) for instance in instances):
+            self._log_once("unusable", "no instance has the metadata %r" % self._filter.metadata)
+        else:
+            self._log_once("unusable", "no instance is ready and has a weight above 0")
 
     def _leave(self, now: float) -> None:
         self._discovery.close()
 
     def _forget(self, now: float) -> None:
-        self._writer.close()  # wakes the owner
+        self._signal()  # closing alone would wake the owner with POLLERR, not POLLIN
+        self._writer.close()
 
     # ---- called on the socket's thread ----
 
@@ -180,8 +207,7 @@ class Follower(Closing):
             self.close()
             raise Error(Code.CANCELLED, "quoral: the followed socket is closed")
         with self._engine.lock:
-            with contextlib.suppress(BlockingIOError):
-                self._reader.recv(4096)
+            self._reader.read(4096)
             revision, self._pending, self._neglected_at = self._pending, None, math.inf
             is_due, self._is_signaled = clock() >= self._check_at, False
             if is_due:

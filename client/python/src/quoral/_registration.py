@@ -55,6 +55,7 @@ class Registration:
         self._refusal = ""
         self.drain_until = self.subscribers_at = 0.0
         self.subscribers_call: Optional[Call] = None
+        self.subscribers_refusal = ""  # why the server refused the last poll
 
     def set(self, value: bytes) -> None:
         """Sets the instance's value. Ignored once draining has begun."""
@@ -151,6 +152,7 @@ class Registration:
     def _on_subscribers(self, call: Call, now: float) -> None:
         """Leaves if there are announced subscribers and all of them have seen that the instance drains."""
         self.subscribers_call, self.subscribers_at = None, now + SUBSCRIBERS_PAUSE
+        self.subscribers_refusal = call.refusal
         try:
             seen = [_native.read_kv(kv).value for kv in _wire.Message(call.answer).all(_pb.RANGE_RESPONSE_KVS)]
         except _wire.Malformed:

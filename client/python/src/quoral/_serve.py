@@ -13,7 +13,7 @@ import zmq.asyncio
 from zmq.utils import z85
 
 from . import _checks
-from ._binding import check_key
+from ._binding import Key, check_key
 from ._checks import refuse
 from ._engine import logger
 
@@ -35,10 +35,12 @@ def parse(frames: List[bytes]) -> Optional[Request]:
 
 def reply_frames(result: object) -> List[bytes]:
     """Converts a handler's result. The frames are checked first, because a partly sent message cannot be withdrawn."""
-    parts = result if isinstance(result, (list, tuple)) and result else [result]
+    parts = result if isinstance(result, (list, tuple)) else [result]
+    if not parts:
+        raise TypeError('a reply needs at least one frame; return b"" for an empty reply')
     for part in parts:
         if not isinstance(part, (str, bytes, bytearray, memoryview)):
-            raise TypeError("a reply must be bytes, a string or a non-empty list of them, not " + type(part).__name__)
+            raise TypeError("a reply must be bytes, a string or a list of them, not " + type(part).__name__)
     return [part.encode() if isinstance(part, str) else bytes(part) for part in parts]
 
 
@@ -64,12 +66,14 @@ class Server:
     It has its own context, because only terminating a context waits until the last replies have been sent.
     """
 
-    def __init__(self, name: str, handler: Callable[..., Any], secret_key: str, allowed_keys: Optional[Iterable[str]],
+    def __init__(self, name: str, handler: Callable[..., Any], secret_key: Key, allowed_keys: Optional[Iterable[Key]],
                  socket_class: Type[Any] = zmq.Socket):
         if not callable(handler):
             raise refuse("the handler must be a function")
+        if isinstance(allowed_keys, (str, bytes)):
+            raise refuse("allowed_keys must be a list of keys, not one key")
         allowed = None if allowed_keys is None else frozenset(
-            check_key("a key in allowed_keys", key) for key in _checks.several("allowed_keys", allowed_keys, str))
+            check_key("a key in allowed_keys", key) for key in _checks.several("allowed_keys", allowed_keys, object))
         if allowed is not None and not secret_key:
             raise refuse("allowed_keys requires secret_key")
         self._name, self._handler = name, handler

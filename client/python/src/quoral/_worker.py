@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import signal
 import threading
@@ -62,6 +63,10 @@ class Signals:
         if not self._workers and is_main_thread():
             self._restore()
 
+    def forget(self) -> None:
+        """Releases the unclosed workers at exit. pyzmq cannot close an asyncio socket once modules are torn down."""
+        self._workers = []
+
     def _on_signal(self, number: int, frame: Optional[FrameType]) -> None:
         if not any([worker._on_signal() for worker in self._workers]):
             self._restore()
@@ -74,6 +79,7 @@ class Signals:
 
 
 signals = Signals()
+atexit.register(signals.forget)
 
 
 class Worker:

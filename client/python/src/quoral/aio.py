@@ -17,7 +17,7 @@ from typing import (Any, Callable, Iterable, Iterator, List, Mapping, Optional, 
 import zmq.asyncio
 
 from . import _checks, _follower, _worker, client, locks, operations, pools, services
-from ._binding import ANY, Binding, with_zone
+from ._binding import ANY, Binding, Key, with_zone
 from ._cache import Counts
 from ._engine import Part
 from ._filter import Filter
@@ -533,7 +533,7 @@ class Client:
         return follower
 
     async def bind(self, socket: zmq.asyncio.Socket, name: str, *, bind: str = ANY, address: Optional[str] = None,
-                   zone: Optional[str] = None, secret_key: str = "", stop: Optional[_worker.Stop] = None,
+                   zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
                    **options: Any) -> Worker:
         """Binds a zmq.asyncio socket, and registers it. See quoral.Client.bind for the arguments."""
         _worker.check_worker(check_socket(socket), stop)
@@ -541,8 +541,8 @@ class Client:
         binding = await in_thread(lambda: Binding(self._engine.session.endpoints, bind, address, secret_key))
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
-    async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100, secret_key: str = "",
-                    allowed_keys: Optional[Iterable[str]] = None, **options: Any) -> None:
+    async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100, secret_key: Key = "",
+                    allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
         """Answers requests until the instance has drained. See quoral.Client.serve for the arguments.
 
         `handler` may be a coroutine function, and up to `concurrency` calls of it run at once. Cancelling this call

@@ -14,7 +14,7 @@ import zmq.asyncio
 import zmq.auth
 
 from . import _checks, _hooks, _pb, _wire, locks, operations, pools, services
-from ._binding import ANY, Binding, with_zone
+from ._binding import ANY, Binding, Key, with_zone
 from ._engine import Engine
 from ._filter import Filter
 from ._fleet import Event
@@ -51,7 +51,7 @@ class Client:
     """
 
     def __init__(self, endpoints: Union[str, Iterable[str]], timeout: float = 5.0, *, dial_timeout: float = 1.0,
-                 heartbeat: float = 0.0, server_key: str = "", public_key: str = "", secret_key: str = "",
+                 heartbeat: float = 0.0, server_key: Key = "", public_key: Key = "", secret_key: Key = "",
                  credentials: Union[str, os.PathLike[str], None] = None):
         self._engine = Engine(parse_endpoints(endpoints), find_keys(credentials, server_key, public_key, secret_key),
                               _checks.seconds("timeout", timeout), _checks.seconds("dial_timeout", dial_timeout, 0.001),
@@ -228,8 +228,8 @@ class Client:
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
              announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16,
-             heartbeat_timeout: float = 3.0, server_key: str = "", public_key: str = "",
-             secret_key: str = "") -> pools.Pool:
+             heartbeat_timeout: float = 3.0, server_key: Key = "", public_key: Key = "",
+             secret_key: Key = "") -> pools.Pool:
         """Returns a pool that sends requests to the instances of the service `name`, which are REP or ROUTER sockets.
 
         It uses only instances that have every entry of `metadata`, and prefers those in `zone`. With `announce`, a
@@ -258,7 +258,7 @@ class Client:
         return follower
 
     def bind(self, socket: zmq.Socket[Any], name: str, *, bind: str = ANY, address: Optional[str] = None,
-             zone: Optional[str] = None, secret_key: str = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
+             zone: Optional[str] = None, secret_key: Key = "", stop: Optional[Stop] = None, **options: Any) -> Worker:
         """Binds a REP, ROUTER, PULL, PUB, XPUB or PUSH socket, and registers it as an instance of the service `name`.
 
         By default, the socket listens on a free port of all interfaces, and is registered with the IP address from
@@ -273,8 +273,8 @@ class Client:
         binding = Binding(self._engine.session.endpoints, bind, address, secret_key)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
-    def serve(self, name: str, handler: Callable[..., Union[Text, Sequence[Text]]], *, secret_key: str = "",
-              allowed_keys: Optional[Iterable[str]] = None, **options: Any) -> None:
+    def serve(self, name: str, handler: Callable[..., Union[Text, Sequence[Text]]], *, secret_key: Key = "",
+              allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
         """Answers requests as an instance of the service `name`, and returns after SIGTERM or SIGINT has drained it.
 
         `handler` is called on this thread with a request's frames as its arguments, and returns the reply: bytes, a
@@ -318,7 +318,7 @@ def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:
     return found
 
 
-def find_keys(credentials: Union[str, os.PathLike[str], None], *keys: str) -> Optional[Keys]:
+def find_keys(credentials: Union[str, os.PathLike[str], None], *keys: Key) -> Optional[Keys]:
     """Returns the CURVE keys to use, or None. Keys that the program passes take precedence over the environment."""
     if credentials is None:
         credentials = "" if any(keys) else os.environ.get("QUORAL_CREDENTIALS", "")
@@ -345,16 +345,20 @@ def read_keys(directory: str, name: str, is_secret: bool) -> List[str]:
                                        "0.7.0 or later)" % (path, why))
 
 
-def check_keys(server: str, public: str, secret: str) -> Optional[Keys]:
+def check_keys(server: Key, public: Key, secret: Key) -> Optional[Keys]:
     """Validates CURVE keys. A mismatched key pair would otherwise fail every handshake without an explanation."""
     if not (server or public or secret):
         return None
-    if not all(isinstance(key, str) and len(key) == 40 and key.isascii() for key in (server, public, secret)):
-        raise Error(Code.INVALID_ARGUMENT, "quoral: CURVE needs server_key, public_key and secret_key of 40 characters")
+    given = [key.encode() if isinstance(key, str) and key.isascii() else key
+             for key in (server, public, secret)]
+    valid = [key for key in given if isinstance(key, bytes) and len(key) == 40 and key.isascii()]
+    if len(valid) < len(given):
+        raise _checks.refuse("CURVE needs server_key, public_key and secret_key of 40 characters, as strings or bytes")
+    keys = Keys(*valid)
     try:
-        is_pair = zmq.curve_public(secret.encode()) == public.encode()
+        is_pair = zmq.curve_public(keys.secret) == keys.public
     except (zmq.ZMQError, ValueError) as error:
         raise Error(Code.INVALID_ARGUMENT, "quoral: the CURVE keys cannot be used: %s" % error) from None
     if not is_pair:
         raise Error(Code.INVALID_ARGUMENT, "quoral: the CURVE public key does not belong to the secret key")
-    return Keys(server.encode(), public.encode(), secret.encode())
+    return keys

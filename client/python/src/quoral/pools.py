@@ -66,7 +66,7 @@ class Pool(Closing):
         self._is_over = False  # the pool's thread takes no more requests
         self._has_stopped = False  # it has also delivered all results
         if keys:  # libzmq accepts any 40 characters, and would then fail every handshake
-            check_key("server_key", keys.server.decode())
+            check_key("server_key", keys.server)
         engine.check_open()
         self._sockets = PoolSockets(self._core, keys)
         self._thread = threading.Thread(target=self._run, name="quoral-pool", daemon=True)

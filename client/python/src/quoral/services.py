@@ -136,6 +136,7 @@ class Service(Closing):
         self._health_at = math.inf if is_ready is None else 0.0
         self._notified_state = ServiceState.WAITING
         self._refusal = ""  # the last one that was logged
+        self._has_logged_slow_drain = False
         self._is_draining = False  # set by drain(), possibly before the client's thread has acted on it
         self._registration = Registration(_instance.prefix(name) + self.instance.encode(),
                                           _checks.whole("ttl", ttl, 1, TTL_MAX), _instance.subscribers(name),
@@ -206,6 +207,10 @@ class Service(Closing):
             self._refusal = self._registration.refusal
             if self._refusal:
                 logger.warning("instance %s of %s is refused: %s", self.instance, self.name, self._refusal)
+        if self._registration.subscribers_refusal and not self._has_logged_slow_drain:
+            self._has_logged_slow_drain = True
+            logger.warning("instance %s cannot read /subscribers/%s/, so its drain takes the whole window: %s",
+                           self.instance, self.name, self._registration.subscribers_refusal)
         return min(self._health_at, self._registration.deadline(now))
 
     def _notify_state(self, now: float) -> None:
