@@ -26,9 +26,9 @@ def public_text(directory):
 
 
 def declared(directory):
-    """The names of the functions that quoral.h declares, except inline ones."""
+    """The names of the functions that quoral.h declares, except inline ones and function types."""
     text = re.sub(r"static inline.*?^}", "", public_text(directory), flags=re.S | re.M)
-    return set(re.findall(r"\b(quoral_\w+)\(", text))
+    return {name for name in re.findall(r"\b(quoral_\w+)\(", text) if not name.endswith("_t")}
 
 
 def shown(library, *flags):
