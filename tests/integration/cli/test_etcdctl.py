@@ -32,7 +32,8 @@ def results(new_member):
     return run
 
 
-@pytest.mark.parametrize("whose", [pytest.param("reference", marks=pytest.mark.smoke), "debian"])
+@pytest.mark.parametrize("whose", [pytest.param("reference", marks=pytest.mark.smoke),
+                                   pytest.param("debian", marks=pytest.mark.hunt)])
 def test_etcdctl_prints_the_same_as_with_etcd(build, results, whose):
     _, etcd, etcdctl = support.reference()
     if whose == "debian" and not os.access(DEBIAN, os.X_OK):

@@ -32,7 +32,8 @@ PAGE_KEYS = 100
 def under_conditions(browser=False):
     """Runs a scenario under each condition and each pair."""
     def case(*conditions):
-        marks = [pytest.mark.hunt] if len(conditions) > 1 else []
+        in_ci = len(conditions) == 1 and (not browser or conditions == (SECURED,))  # a browser is expensive
+        marks = [] if in_ci else [pytest.mark.hunt]
         if SLOW_LINK in conditions or (SECURED in conditions and browser):
             marks.append(pytest.mark.isolated)
         if conditions == (TIGHT_MEMORY,):

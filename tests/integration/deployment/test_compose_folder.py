@@ -187,6 +187,7 @@ def test_bundle_accepts_an_image_name_with_a_registry(directory):
     assert name.removeprefix("store/").replace(":", "-") + ".tar.gz" in os.listdir(directory)
 
 
+@pytest.mark.hunt
 def test_renewed_keys_keep_their_addresses_and_clients(folder):
     before = folder.read("certificates", "quoral1", "member.crt")
     folder.manage("keys", "worker")

@@ -464,7 +464,8 @@ def test_watch_caches_work_with_authentication(build, site):
     check_caches(site, [(PythonCache, support.ROOT), (LibraryCache, build.library)], uses_socket=True)
 
 
-@pytest.mark.parametrize("name", [pytest.param("0.5.0", marks=pytest.mark.hunt), "0.6.0"])
+@pytest.mark.hunt
+@pytest.mark.parametrize("name", ["0.5.0", "0.6.0"])
 def test_released_watch_caches_work_with_authentication(site, name):
     version = released.version(name, "quoral")
     kinds = [(LibraryCache, version.library)]

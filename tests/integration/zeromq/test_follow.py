@@ -149,7 +149,9 @@ def go_command(directory, source):
     if subprocess.run(["go", "mod", "download"], cwd=directory, check=False).returncode != 0:
         support.skip("Go cannot download the module for ZeroMQ")
     (directory / "follow.go").write_text(source, encoding="utf-8")
-    subprocess.run(["go", "build", "-o", "follow", "follow.go"], cwd=directory, check=True)
+    # With -trimpath, Go reuses the standard library that it compiled for the reference etcd.
+    subprocess.run(["go", "build", "-trimpath", "-o", "follow", "follow.go"], cwd=directory, check=True,
+                   env={**os.environ, "CGO_CFLAGS": "-O0"})
     return [str(directory / "follow")]
 
 
@@ -173,15 +175,18 @@ def command_for(language, source):
     return LANGUAGES[language][0](pathlib.Path(support.scratch("follow")), source)
 
 
-@pytest.fixture(scope="module", params=[
-    pytest.param(language, marks=pytest.mark.xdist_group("follow-" + language)) for language in LANGUAGES])
+# The tests of one language run in turn, so that Go compiles the shared packages only once.
+GROUPED = [pytest.param(language, marks=pytest.mark.xdist_group("follow-" + language)) for language in LANGUAGES]
+
+
+@pytest.fixture(scope="module", params=GROUPED)
 def example(request):
     """The command that runs the example in one language."""
     source = pathlib.Path(EXAMPLES, LANGUAGES[request.param][1]).read_text(encoding="utf-8")
     return command_for(request.param, source)
 
 
-@pytest.mark.parametrize("language", LANGUAGES)
+@pytest.mark.parametrize("language", GROUPED)
 def test_programs_in_the_manual(member, store, language):
     sources = re.findall(r"```%s\n(.*?)```" % language, pathlib.Path(PAGE).read_text(encoding="utf-8"), re.S)
     assert sources
