@@ -597,6 +597,37 @@ def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     assert page.fetch("/v3/kv/range", {"key": "L2FwcC9vbmU="})[0] != 200, "she is still logged in"
 
 
+# Shows and hides a message before a field, in both ways that pages do it. Returns whether the field was kept each time.
+MESSAGE_BEFORE_FIELD = """
+const done = arguments[0];
+import('/console/view.js').then(({draw, h}) => done(['', null].flatMap((nothing) => {
+    const form = document.createElement('form');
+    const show = (message) => (draw(form, h('h1'), message, h('input'), ''), form.querySelector('input'));
+    const field = show(nothing);
+    return [show(h('p')) === field, show(nothing) === field];
+})));"""
+
+# Logs out while a request that lacks the login is being rejected. Returns whether the login is reported as expired.
+REJECTED_DURING_LOGOUT = """
+const done = arguments[0];
+Promise.all([import('/console/session.js'), import('/console/api.js')]).then(async ([session, {link}]) => {
+    const loggedOut = session.logOut();
+    const before = window.fetch;
+    window.fetch = (...all) => (window.fetch = before, loggedOut.then(() => before(...all)));
+    session.watchLogout(() => done(session.may.ended));
+    link.ended();
+});"""
+
+
+def test_login_form_is_not_disturbed_after_a_logout(page, server):
+    add_users(server)
+    post(server, "auth/enable", {})
+    page.open(server.url + "/#/access")
+    log_in(page, "root")
+    assert page.driver.execute_async_script(MESSAGE_BEFORE_FIELD) == [True] * 4
+    assert page.driver.execute_async_script(REJECTED_DURING_LOGOUT) is False
+
+
 def test_console_can_be_turned_off(page, new_member):
     page.open(new_member("--console=false").url)
     page.see("404 page not found")

@@ -103,13 +103,18 @@ export function keepAlive() {
     return may.user ? call('/console/session').catch(() => {}) : null;
 }
 
+/* Requests that are in flight during a logout are rejected too, but that does not mean that the login has expired. */
+let hasLoggedOut = false;
+
 export async function logIn(name, password) {
     const {token} = await call('/v3/auth/authenticate', {name, password});
     await keepToken(token);
+    hasLoggedOut = false;
     await refresh();
 }
 
 export async function logOut() {
+    hasLoggedOut = true;
     await keepToken('');
     await refresh();
 }
@@ -120,7 +125,7 @@ export function watchLogout(redraw) {
     link.ended = () => {
         const had = may.user;
         refresh().then(() => {
-            may.ended = Boolean(had) && !may.user;
+            may.ended = Boolean(had) && !may.user && !hasLoggedOut;
             redraw();
         }, () => {});
     };

@@ -47,6 +47,13 @@ function fits(node, kid) {
             && !was.props.onmount === !kid.props.onmount;
 }
 
+/* Whether `node` stands in the way of its next sibling, which fits `kid`. Without this check, a message that appears or
+ * disappears would cause all later siblings to be created again, including a field that the user is typing in. */
+function isObsolete(node, kid, following) {
+    const isNeeded = node.drawn && (keyOf(node.drawn) !== undefined || (following && fits(node, following)));
+    return !isNeeded && !fits(node, kid) && node.nextSibling && fits(node.nextSibling, kid);
+}
+
 function fill(parent, kids, mounted) {
     const wanted = new Set(kids.map(keyOf));
     const known = new Map();
@@ -61,8 +68,12 @@ function fill(parent, kids, mounted) {
         node = next;
     }
     let next = parent.firstChild;
-    for (const kid of kids) {
+    for (const [i, kid] of kids.entries()) {
         const key = keyOf(kid);
+        if (key === undefined && next && isObsolete(next, kid, kids[i + 1])) {
+            next = next.nextSibling;
+            next.previousSibling.remove();
+        }
         let node = key === undefined ? next : known.get(key);
         if (!node || !fits(node, kid)) {
             node = make(parent, kid, mounted);
