@@ -199,7 +199,8 @@ static void read_and_step(quoral_pool_t *self, uint64_t now_us)
     step(self, now_us);
 }
 
-/* Releases the lock. An unread link wakes nobody, so it is read now if a thread depends on the descriptors. */
+/* Releases the lock. ZMQ_FD is edge-triggered and does not signal messages that are already queued, so they are read
+ * now if another thread or the application is polling the descriptors. */
 static void unlock(quoral_pool_t *self)
 {
     bool is_watched = self->has_leader || (self->is_public && !self->core.results.first);

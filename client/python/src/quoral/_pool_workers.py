@@ -43,7 +43,7 @@ class Worker:
         self.turn = 0.0  # its virtual time in stride scheduling, which advances by 1 / weight per turn
         self.last_id = 0
         self.requests: Dict[bytes, Request] = {}  # by request ID
-        self.abandoned: Dict[bytes, float] = {}  # IDs of requests that nobody waits for, and since when; oldest first
+        self.abandoned: Dict[bytes, float] = {}  # request ID -> when its caller stopped waiting; oldest first
 
     @property
     def load(self) -> int:

@@ -12,7 +12,7 @@ import {h} from './view.js';
 
 const state = {isMoving: false};
 
-/* Rates and latencies cover the last minute. After the quorum is lost, they would go on describing the time before. */
+/* Rates and latencies cover the last minute. They are hidden without a quorum, because they would be stale. */
 const isServing = () => !['bad', 'off'].includes(verdict().kind);
 
 async function transferLeadership({id, name}, redraw) {
