@@ -1,12 +1,11 @@
 """Two servers and one client: each request goes to both, each pair of answers is compared."""
 
-import contextlib
 import time
 
 import grpc
 from google.protobuf import text_format
 
-from harness import resources, support
+from harness import resources, stores, support
 from api.diff_canon import METHODS, Canon, clean_text, rpc
 
 SHORT_TTL = 1.5  # seconds: a lease with the smallest TTL there is, 2 s, still lives
@@ -58,24 +57,13 @@ def collect_stream(iterator):
     return Answer("OK", "", total.SerializeToString())
 
 
-def wait_for_storage_version(calls):
-    """A new etcd serves before it has set the version of its storage, and until then reports an older one."""
-    def is_set():
-        status = rpc.StatusResponse.FromString(
-            calls.unary("etcdserverpb.Maintenance/Status")(b"", timeout=support.PATIENCE_S))
-        return status.version.startswith("3.4") or status.storageVersion.startswith("3.7")
-
-    support.wait_until("the storage version is set", is_set)
-
-
 def start_both(new_member, *flags):
     """Starts the reference etcd and the server under test with the same flags, and returns them in this order."""
     servers = [new_member(*flags, binary=binary, start=False).start(wait=False)
                for binary in (support.reference()[1], None)]
     for server in servers:
         server.wait_ready(support.PATIENCE_S)
-        with contextlib.closing(support.Calls(server.target)) as calls:
-            wait_for_storage_version(calls)
+        stores.wait_for_storage_version(server)
     return servers
 
 

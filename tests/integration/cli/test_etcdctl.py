@@ -24,6 +24,7 @@ def results(new_member):
     @functools.cache
     def run(ctl, binary):
         server = new_member(*stores.QUICK_START, binary=binary)
+        stores.wait_for_storage_version(server)
         printed = Tool(ctl, server.target, not version_of(ctl).startswith("3.4")).run_all()
         assert server.alive()
         server.stop()

@@ -1,5 +1,6 @@
 """Fills stores with random histories, saves and restores snapshots, and compares what two servers hold."""
 
+import contextlib
 import os
 import random
 import subprocess
@@ -89,6 +90,17 @@ def run(*command, code=0):
                           check=False)
     assert done.returncode == code, "%s:\n%s%s" % (" ".join(command), done.stdout, done.stderr)
     return done
+
+
+def wait_for_storage_version(server):
+    """A new etcd serves before it has set the version of its storage, and until then reports an older one."""
+    def is_set():
+        status = rpc.StatusResponse.FromString(
+            calls.unary("etcdserverpb.Maintenance/Status")(b"", timeout=support.PATIENCE_S))
+        return status.version.startswith("3.4") or status.storageVersion.startswith("3.7")
+
+    with contextlib.closing(support.Calls(server.target)) as calls:
+        support.wait_until("the storage version is set", is_set)
 
 
 def start_etcd(directory, name="etcd", flags=()):
