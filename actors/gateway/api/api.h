@@ -30,6 +30,13 @@ typedef struct {
     void *context;
     /* One response message (protobuf bytes, no framing). Takes the reference. */
     void (*message)(void *context, uint64_t call, bytes_t **message_p);
+    /* Starts a response message of `len` bytes that follows in parts, as fast as api_call_sent reports the earlier ones.
+     * Returns false if this client needs the whole message at once. NULL = all clients do. */
+    bool (*begin_parts)(void *context, uint64_t call, size_t len);
+    /* The next part of that message. Takes the reference. Fields come in the order of their numbers, and a part never
+     * ends inside a tag, a length, a scalar or a KeyValue. If `finish` comes with an error before the last part, the
+     * client must not take the parts for a response. */
+    void (*part)(void *context, uint64_t call, bytes_t **part_p);
     /* Trailers; the call id is dead afterwards on both sides. */
     void (*finish)(void *context, uint64_t call, grpc_code_t code, const char *text);
     /* Appends where the client of a call is, for counting wrong passwords. NULL = nobody knows. */
@@ -81,6 +88,8 @@ typedef struct {
     slice_t token;
     const bytes_t *common_name; /* of its certificate, with --client-cert-auth; else NULL */
     local_call_t *local;        /* gets the answers; NULL = a client does, through the sink */
+    /* Identifies the client's connection or session in this gateway, and is never reused. 0 = a local call. */
+    uint64_t connection;
 } api_call_t;
 void api_call_begin(api_t *self, uint64_t call, const api_call_t *info, uint64_t now_us);
 /* One request message. Takes the reference. */
