@@ -219,7 +219,8 @@ void session_deliver(sessions_t *self, session_request_t *request)
                                .flags = call->flags,
                                .client_version = bytes_slice(call->session->client_version),
                                .token = bytes_slice(call->session->token),
-                               .common_name = call->session->user};
+                               .common_name = call->session->user,
+                               .connection = call->session->number};
             call->begun = true;
             self->touched = true;
             call->session->reads_open += is_read(call);

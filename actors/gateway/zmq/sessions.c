@@ -75,6 +75,7 @@ session_t *session_find(sessions_t *self, slice_t route)
 static session_t *add(sessions_t *self, slice_t route)
 {
     session_t *session = xcalloc(1, sizeof *session);
+    session->number = ++self->last_number;
     session->route = bytes_new(route.data, route.len);
     session->route_hash = hash_slice(route);
     fifo_init(&session->control, sizeof(session_out_t));

@@ -73,6 +73,7 @@ typedef enum {
 
 struct session {
     session_state_t state;
+    uint64_t number; /* api_call_t.connection; a second HELLO keeps it */
     bytes_t *route;
     uint64_t route_hash;
     size_t index; /* in sessions->list */
@@ -143,6 +144,7 @@ struct sessions {
     session_t *last_found;
     session_t **list;
     size_t count, capacity;
+    uint64_t last_number; /* of a session */
     uint64_t next_tick_us;
     session_t *dirty_first, *dirty_last;
     fifo_t strays;        /* stray_t */
