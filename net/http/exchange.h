@@ -52,6 +52,7 @@ struct exchange {
     bool is_websocket;    /* see accepts_websocket; the body has no fixed end */
     bool is_cross_origin; /* cookies must be ignored (http_access.h) */
     void *owner;          /* the shell's handle for the connection */
+    void *connection;     /* the conn_t that carries the request */
     bool is_half_closed;  /* the client sends no more, and has usually left */
     bool is_draining;     /* the server is stopping: endless responses must end */
     void *state;          /* owned by the route */

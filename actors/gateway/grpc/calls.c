@@ -23,6 +23,7 @@ struct calls {
     uint32_t used; /* slots ever used */
     uint32_t free_first;
     size_t open;
+    uint64_t last_connection_id;
     conn_t *dirty_first, *dirty_last;
     size_t dirty_count;
     size_t receiving_bytes;
@@ -49,6 +50,11 @@ void calls_destroy(calls_t **self_p)
         free(self->slots);
         free(self);
     }
+}
+
+uint64_t calls_next_connection_id(calls_t *self)
+{
+    return ++self->last_connection_id;
 }
 
 static uint32_t take_slot(calls_t *self)

@@ -44,6 +44,7 @@ typedef struct {
 /* Every connection type begins with this, zeroed apart from ops. */
 struct conn {
     const conn_ops_t *ops;
+    uint64_t id;                     /* for api_call_t.connection; 0 if it is inner */
     conn_t *dirty_next, *dirty_prev; /* calls: waits for its output() */
     bool dirty;
     bool is_secure; /* it speaks TLS */
@@ -79,6 +80,8 @@ void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, completed_call
 
 calls_t *calls_new(void);
 void calls_destroy(calls_t **self_p);
+/* Returns a value for conn_t.id that no other connection has had. */
+uint64_t calls_next_connection_id(calls_t *self);
 /* 0 when LIMIT_CALLS are open. */
 uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream);
 void calls_close(calls_t *self, uint64_t call);

@@ -33,6 +33,7 @@ conn_t *h2_conn_new(const conn_env_t *env, const http_site_t *site, uint64_t now
 {
     h2_conn_t *conn = xcalloc(1, sizeof *conn);
     conn->conn.ops = &h2_ops;
+    conn->conn.id = calls_next_connection_id(env->calls);
     conn->env = env;
     conn->site = site;
     conn->now_us = conn->created_us = conn->last_input_us = conn->last_written_us = now_us;

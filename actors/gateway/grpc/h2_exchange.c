@@ -274,6 +274,7 @@ void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended)
     self->awaits_continue = !ended && http_is_word(exchange_header(x, "expect"), "100-continue");
     x->client_name = conn->conn.common_name;
     x->owner = conn->conn.owner;
+    x->connection = &conn->conn;
     x->is_secure = conn->conn.is_secure;
     exchange_request(x, h2_text(conn->headers.method), h2_text(conn->headers.path),
                      announced_length(x));

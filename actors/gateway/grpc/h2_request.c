@@ -258,7 +258,8 @@ static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
                        .flags = conn->headers.has_leader ? CALL_REQUIRE_LEADER : 0,
                        .client_version = conn->headers.client_version ? version : slice(NULL, 0),
                        .token = token_of(&conn->headers),
-                       .common_name = conn->headers.is_by_proxy ? NULL : conn->conn.common_name};
+                       .common_name = conn->headers.is_by_proxy ? NULL : conn->conn.common_name,
+                       .connection = conn->conn.id};
     api_call_begin(conn->env->api, stream->call, &info, conn->now_us);
 }
 

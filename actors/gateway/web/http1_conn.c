@@ -369,6 +369,7 @@ conn_t *http1_conn_new(const conn_env_t *env, const http_site_t *site, uint64_t 
 {
     http1_conn_t *self = xcalloc(1, sizeof *self);
     self->conn.ops = &http1_ops;
+    self->conn.id = calls_next_connection_id(env->calls);
     self->env = env;
     self->now_us = now_us;
     self->idle_since_us = now_us;

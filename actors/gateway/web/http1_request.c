@@ -44,6 +44,7 @@ static void on_request(http1_conn_t *self, const http1_request_t *request)
     self->awaits_continue = request->expect_continue && self->body.kind != BODY_NONE;
     self->exchange.client_name = self->conn.common_name;
     self->exchange.owner = self->conn.owner;
+    self->exchange.connection = &self->conn;
     self->exchange.is_secure = self->conn.is_secure;
     self->exchange.is_websocket = request->minor && self->body.kind == BODY_NONE &&
                                   slice_equal(request->method, slice_str("GET")) &&
