@@ -111,6 +111,7 @@ static void free_result(msg_result_t *result)
 {
     for (size_t i = 0; result->items && i < result->count; i++) {
         bytes_unref(&result->items[i].body);
+        shared_unref(&result->items[i].deferred);
     }
     free(result->items);
 }

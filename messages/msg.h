@@ -255,7 +255,10 @@ typedef struct {
     api_error_t error;
     int64_t revision; /* header.revision */
     bytes_t *body;    /* the answer's fields after the header, wire-ready; or NULL */
-    bool will_follow; /* it is applied, and answered when the work that it has begun is done */
+    /* Replaces `body` if that would take long to build: a pinned mvcc_response_t (store/mvcc/mvcc_response.h). */
+    shared_t *deferred;
+    api_error_t too_large; /* the error to return if `deferred` is too large to deliver */
+    bool will_follow;      /* it is applied, and answered when the work that it has begun is done */
 } result_t;
 typedef struct {
     result_t *items;

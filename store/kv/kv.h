@@ -36,6 +36,7 @@ struct kv_reader {
     int (*appended)(const kv_reader_t *self, slice_t key, slice_t *value);
     kv_place_t (*expect)(const kv_reader_t *self, slice_t key); /* this and the next: or NULL */
     int (*expected)(const kv_reader_t *self, kv_place_t place, slice_t key, slice_t *value);
+    slice_t (*peek)(kv_place_t place); /* or NULL */
     kv_iter_t *(*iter)(const kv_reader_t *self);
     struct key_index *keys; /* of the store: store/kv/key_index.h; or NULL */
 };
@@ -49,6 +50,12 @@ int kv_appended(const kv_reader_t *reader, slice_t key, slice_t *value)
 kv_place_t kv_expect(const kv_reader_t *reader, slice_t key);
 int kv_expected(const kv_reader_t *reader, kv_place_t place, slice_t key, slice_t *value)
     __attribute__((warn_unused_result));
+/* The value at a place, without verifying its checksum, which would read all of it. It may be damaged, so use it only
+ * for sizes that a later read confirms. Empty if it is not available. */
+static inline slice_t kv_peek(const kv_reader_t *reader, kv_place_t place)
+{
+    return reader->peek && place.file ? reader->peek(place) : slice(NULL, 0);
+}
 
 /* Iterators start invalid; key and value stay valid until the next move. Destroy them before the
  * snapshot they read. */
