@@ -20,7 +20,8 @@ def start(new_member, binary):
     server = new_member("--bcrypt-cost=4", *stores.QUICK_START, binary=binary, start=False)
     # For `endpoint --cluster`, which goes where the member list says.
     server.extra.append("--advertise-client-urls=" + server.url)
-    compare_ctl.advance(Client(server.start()))
+    stores.wait_for_storage_version(server.start())
+    compare_ctl.advance(Client(server))
     return server
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from cli import compare_ctl
 from cli import ctl_cluster_scenarios
-from harness import support
+from harness import stores, support
 from harness.client import Client
 from harness.cluster import CALM, TIMING
 from harness.program import Program
@@ -222,9 +222,12 @@ def sort_objects(text):
     for of in ("quorald", "etcd") for name in SCENARIOS])
 def test_same_output_as_etcdctl(build, new_cluster, etcd, etcdctl, of, name):
     scenario = [step for step in SCENARIOS[name] if of == "etcd" or not step.get("hunt")]
-    world = World(new_cluster("--strict-reconfig-check=%s" % str(name in STRICT).lower(),
-                              binary=etcd if of == "etcd" else None,
-                              timing=TIMING if name == "a member without the others" else CALM))
+    cluster = new_cluster("--strict-reconfig-check=%s" % str(name in STRICT).lower(),
+                          binary=etcd if of == "etcd" else None,
+                          timing=TIMING if name == "a member without the others" else CALM)
+    for member in cluster.members:
+        stores.wait_for_storage_version(member)
+    world = World(cluster)
     if not scenario[0].get("in_turn"):  # otherwise both tools see the same revisions
         compare_ctl.advance(world.client)
     world.wait_healthy()
