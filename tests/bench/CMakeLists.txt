@@ -21,6 +21,10 @@ add_executable(client_load client_load.c)
 target_link_libraries(client_load PRIVATE quoral Threads::Threads)
 target_include_directories(client_load PRIVATE ${PROJECT_SOURCE_DIR})
 
+# A careless client, for bench_noisy.py.
+add_executable(flood_load flood_load.c)
+target_link_libraries(flood_load PRIVATE client_shell quoral)
+
 # Thousands of instances that watch a key, for timing_services.py.
 add_executable(applied_load applied_load.c)
 target_link_libraries(applied_load PRIVATE quoral)
@@ -33,4 +37,4 @@ target_link_libraries(pool_load PRIVATE quoral PkgConfig::ZMQ)
 add_executable(tls_load tls_load.c)
 target_link_libraries(tls_load PRIVATE tls_shell)
 
-ci_program(load native_load client_load pool_load tls_load)
+ci_program(load native_load client_load flood_load pool_load tls_load)

@@ -27,6 +27,7 @@ import bench_cluster  # noqa: E402  pylint: disable=wrong-import-position
 import bench_fanout  # noqa: E402  pylint: disable=wrong-import-position
 import bench_json  # noqa: E402  pylint: disable=wrong-import-position
 import bench_native  # noqa: E402  pylint: disable=wrong-import-position
+import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
 from bench_fanout import Broken  # noqa: E402  pylint: disable=wrong-import-position
 from harness import support  # noqa: E402  pylint: disable=wrong-import-position
@@ -59,6 +60,8 @@ GOALS = {
     **bench_tls.GOALS,
     **bench_json.GOALS,
 }
+# Goals for quorald's own value, whatever etcd's is.
+OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS}
 UNITS = {"rate": "/s", "cpu": "CPU s/100k", "p50": "p50 ms", "p99": "p99 ms"}
 
 
@@ -300,7 +303,7 @@ class Bench:
             groups = {"one_key": self.one_key, "ways_in": bench_native.NativeRows(self).run, "fan_out": self.fan_out,
                       "many_subscribers": bench_fanout.FanOutRows(self).run, "many_keys": self.many_keys,
                       "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run,
-                      "json": bench_json.JsonRows(self).run}
+                      "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run}
             for name, group in groups.items():
                 for system in order:
                     if self.options.system in ("both", system):
@@ -333,9 +336,9 @@ class Bench:
         return "\n".join(lines)
 
     def judge(self, row, measure, medians):
-        """The ratio and the goal of a line. What bench_native measures is a ratio already."""
-        if (row, measure) in bench_native.GOALS:
-            return ["", self.verdict(medians["quorald"], *bench_native.GOALS[row, measure])]
+        """The ratio and the goal of a line."""
+        if (row, measure) in OWN_GOALS and "quorald" in medians:
+            return ["", self.verdict(medians["quorald"], *OWN_GOALS[row, measure])]
         if len(medians) < 2 or medians["etcd"] == 0:
             return ["", ""]
         ratio = medians["quorald"] / medians["etcd"]
