@@ -3,6 +3,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "base/host_port.h"
 #include "base/json_writer.h"
 #include "base/xalloc.h"
 
@@ -19,13 +20,9 @@ bool instance_is_host_and_port(slice_t text)
         return false;
     }
     memcpy(copy, text.data, text.len);
-    const char *colon = strrchr(copy, ':');
-    if (!colon || colon == copy || strspn(copy, HOST_CHARACTERS) != text.len) {
-        return false;
-    }
-    size_t digits = strspn(colon + 1, "0123456789");
-    unsigned long port = digits <= PORT_DIGITS_MAX ? strtoul(colon + 1, NULL, 10) : 0;
-    return colon[1 + digits] == '\0' && port >= 1 && port <= UINT16_MAX;
+    host_port_t parts;
+    return strspn(copy, HOST_CHARACTERS) == text.len && host_port_split(text, &parts) &&
+           (parts.host.len > 0 || parts.has_brackets) && parts.port_number != 0;
 }
 
 /* etcd's gRPC resolver dials the member "Addr", which must have no scheme and no path. Its characters need no escaping,

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/host_port.h"
 #include "base/xalloc.h"
 #include "client/native/client_pool_address.h"
 
@@ -13,23 +14,23 @@ static bool has_scheme(const char *address, const char *scheme)
     return strncmp(address, scheme, SCHEME_BYTES) == 0;
 }
 
+static bool split_tcp(const char *address, host_port_t *out)
+{
+    return has_scheme(address, "tcp://") && host_port_split(slice_str(address + SCHEME_BYTES), out);
+}
+
 /* Returns the text after the last colon of a tcp:// address, or NULL if there is none. */
 static const char *port_of(const char *address)
 {
-    const char *colon = has_scheme(address, "tcp://") ? strrchr(address + SCHEME_BYTES, ':') : NULL;
-    return colon ? colon + 1 : NULL;
+    host_port_t parts;
+    return split_tcp(address, &parts) ? (const char *)parts.port.data : NULL;
 }
 
 char *client_address_host(const char *address)
 {
-    const char *port = port_of(address);
-    if (!port) {
-        return NULL;
-    }
-    const char *host = address + SCHEME_BYTES;
-    size_t len = (size_t)(port - 1 - host);
-    bool has_brackets = len >= 2 && host[0] == '[' && host[len - 1] == ']';
-    return has_brackets ? xstrndup(host + 1, len - 2) : xstrndup(host, len);
+    host_port_t parts;
+    return split_tcp(address, &parts) ? xstrndup((const char *)parts.host.data, parts.host.len)
+                                      : NULL;
 }
 
 bool client_address_is_wildcard(const char *address)

@@ -1,11 +1,10 @@
 #include "client/native/client_pool_address.h"
 
-#include <stdint.h>
-#include <stdlib.h>
 #include <string.h>
 
-#define DIGITS     "0123456789"
-#define NAME_CHARS DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-_"
+#include "base/host_port.h"
+
+#define NAME_CHARS "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-_"
 
 static bool skip(const char **text_p, const char *prefix)
 {
@@ -21,18 +20,12 @@ bool client_pool_address_parse(const char *text, client_pool_address_t *out)
         return text[0] != '\0';
     }
     skip(&text, "tcp://");
-    bool is_bracketed = skip(&text, "[");
-    size_t host_len = strspn(text, is_bracketed ? NAME_CHARS ":%" : NAME_CHARS);
-    const char *port = text + host_len;
-    if (host_len == 0 || host_len >= sizeof out->host || !skip(&port, is_bracketed ? "]:" : ":")) {
+    host_port_t parts;
+    if (!host_port_split(slice_str(text), &parts) || parts.port_number == 0 ||
+        parts.host.len == 0 || parts.host.len >= sizeof out->host) {
         return false;
     }
-    size_t port_len = strspn(port, DIGITS);
-    if (port[port_len] != '\0' || port_len >= sizeof out->port) {
-        return false;
-    }
-    memcpy(out->host, text, host_len);
-    memcpy(out->port, port, port_len);
-    unsigned long number = strtoul(port, NULL, 10);
-    return number > 0 && number <= UINT16_MAX;
+    memcpy(out->host, parts.host.data, parts.host.len);
+    memcpy(out->port, parts.port.data, parts.port.len);
+    return strspn(out->host, parts.has_brackets ? NAME_CHARS ":%" : NAME_CHARS) == parts.host.len;
 }
