@@ -13,8 +13,7 @@ bool host_port_split(slice_t text, host_port_t *out)
     size_t len = (size_t)(colon - text.data);
     bool has_brackets = len >= 2 && text.data[0] == '[' && colon[-1] == ']';
     slice_t port = slice_skip(text, len + 1);
-    long number =
-        port.len <= PORT_DIGITS_MAX ? digits_value(port.data, port.len, 10) : -1;
+    long number = port.len <= PORT_DIGITS_MAX ? digits_value(port.data, port.len, 10) : -1;
     *out = (host_port_t){
         .host = has_brackets ? slice(text.data + 1, len - 2) : slice(text.data, len),
         .has_brackets = has_brackets,

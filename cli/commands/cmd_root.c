@@ -50,6 +50,7 @@ static const command_t *const commands[] = {
     &command_restore,
     &command_log,
     &command_undo,
+    &command_top,
     &command_keygen,
     &command_service,
     &command_help,

@@ -22,6 +22,7 @@ extern const command_t command_make_mirror;
 extern const command_t command_restore;
 extern const command_t command_log;
 extern const command_t command_undo;
+extern const command_t command_top;
 extern const command_t command_snapshot;
 extern const command_t command_keygen;
 extern const command_t command_auth;

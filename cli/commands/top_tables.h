@@ -1,0 +1,44 @@
+/* top_tables: the tables and measures of a TopResponse, their order, and their JSON form. Pure. */
+#pragma once
+
+#include <native.pb-c.h>
+
+#include "base/buf.h"
+
+enum { TOP_ROWS_MAX = 50 }; /* the largest TopRequest.limit */
+
+/* In the order of the columns. */
+typedef enum {
+    TOP_BY_TIME,
+    TOP_BY_REQUESTS,
+    TOP_BY_READ,
+    TOP_BY_WRITTEN,
+    TOP_BY_EVENTS,
+    TOP_BY_COUNT,
+} top_sort_t;
+
+typedef enum {
+    TOP_OF_USERS,
+    TOP_OF_HOSTS,
+    TOP_OF_CLIENTS,
+    TOP_OF_PREFIXES,
+    TOP_OF_KEYS,
+    TOP_OF_SIZES, /* largest_prefixes, which has no loads */
+    TOP_OF_COUNT,
+} top_section_t;
+
+/* The values of --sort. */
+extern const char *const top_sort_names[TOP_BY_COUNT];
+
+/* `load` may be NULL. */
+uint64_t top_amount(const Quoral__Load *load, top_sort_t measure);
+
+/* Returns the number of rows in a table, up to `limit`. */
+size_t top_row_count(const Quoral__TopResponse *top, top_section_t section, size_t limit);
+/* Returns the rows of a table other than TOP_OF_SIZES. */
+Quoral__TopEntry **top_rows(const Quoral__TopResponse *top, top_section_t section);
+/* Sorts every table by a measure, in descending order. */
+void top_sort(Quoral__TopResponse *top, top_sort_t measure);
+
+/* Appends one line of JSON with up to `limit` rows of each table. `has_hex_ids` is for --hex. */
+void top_json(buf_t *out, const Quoral__TopResponse *top, size_t limit, bool has_hex_ids);
