@@ -131,6 +131,7 @@ typedef struct {
         members_index; /* APPLIED: of the last entry that changed what the store knows of members */
     uint64_t
         users_index; /* APPLIED: the same of users, roles and whether they count; 0: there are none */
+    uint64_t bytes; /* APPLIED: of the payloads of all entries applied since the start */
     uint64_t level; /* APPLIED: the feature level in force */
     bool
         is_in_repair; /* APPLIED: the store differs from what most members have: it is read by nobody */

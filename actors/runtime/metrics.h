@@ -77,6 +77,12 @@
     X(LEASE_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"lease-keepalive\",Type=\"receive\"", "Streams closed because a message could not be received.") \
     X(CONNECTIONS,         GAUGE,   "quoral_client_connections", "", "Open gRPC and HTTP client connections.") \
     X(CONNECTIONS_REFUSED, COUNTER, "quoral_client_connections_refused_total", "", "gRPC and HTTP connections closed immediately because of the connection or file descriptor limit.") \
+    X(QUEUED_WRITES,       GAUGE,   "quoral_client_queued_requests", "kind=\"write\"", "Requests that are waiting for their client's turn.") \
+    X(QUEUED_READS,        GAUGE,   "quoral_client_queued_requests", "kind=\"read\"", "Requests that are waiting for their client's turn.") \
+    X(QUEUED_BYTES,        GAUGE,   "quoral_client_queued_bytes", "", "Bytes of the writes that are waiting for their client's turn.") \
+    X(THROTTLED,           GAUGE,   "quoral_client_throttled_connections", "", "Connections that flow control has paused because too many of their writes are waiting.") \
+    X(OVER_SHARE,          COUNTER, "quoral_client_requests_refused_total", "", "Requests refused because their client exceeded its share of a limit.") \
+    X(WRITE_WINDOW,        GAUGE,   "quoral_write_window_bytes", "", "Bytes of writes that this member currently allows between proposal and result.") \
     X(PROTOCOL_ERRORS,     COUNTER, "quoral_client_protocol_errors_total", "", "Client connections closed because of a protocol error or a flood.") \
     X(TLS_ACCEPTED,        COUNTER, "quoral_client_tls_handshakes_total", "result=\"accepted\"", "TLS handshakes of gRPC and HTTP clients.") \
     X(TLS_REFUSED,         COUNTER, "quoral_client_tls_handshakes_total", "result=\"refused\"", "TLS handshakes of gRPC and HTTP clients.") \

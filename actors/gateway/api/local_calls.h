@@ -16,10 +16,11 @@ struct local_call {
      * unsent until the owner calls api_call_sent, which provides backpressure. */
     void (*take)(void *context, bytes_t **message_p);
     void (*finish)(void *context, grpc_code_t code, const char *text);
-    uint64_t id;      /* for api_call_*; 0 = no call is open */
-    bool is_own;      /* the member's own call, which has all permissions */
-    caller_t *caller; /* otherwise its credentials; borrowed, NULL = anonymous */
-    unsigned flags;   /* CALL_* flags */
+    uint64_t id;         /* for api_call_*; 0 = no call is open */
+    bool is_own;         /* the member's own call, which has all permissions */
+    caller_t *caller;    /* otherwise its credentials; borrowed, NULL = anonymous */
+    unsigned flags;      /* CALL_* flags */
+    uint64_t connection; /* of the client for which it works, as in api_call_t; 0 = none */
 };
 
 void local_call_begin(local_call_t *self, api_t *api, method_t method, uint64_t now_us);

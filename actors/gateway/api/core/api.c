@@ -270,6 +270,7 @@ static void end_of_turn(api_t *self)
     RUN_HOOKS(self, after_reads);
     api_flush_proposals(self); /* of writes that have waited for a read index */
     RUN_HOOKS(self, end_turn);
+    clients_resume(&self->core->clients, &self->sink);
     end_of_stop(self);
 }
 
@@ -338,6 +339,7 @@ static void destroy(void **self_p)
     free(self->core->proposals);
     members_free(&self->members);
     api_access_deinit(self);
+    clients_deinit(&self->core->clients);
     id_map_deinit(&self->core->calls);
     id_map_deinit(&self->core->requests);
     call_heap_deinit(&self->core->heap);

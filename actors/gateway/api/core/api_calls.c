@@ -38,9 +38,40 @@ void api_release_call(api_t *self, call_t *call)
     api_drop_caller(self, call);
     bytes_unref(&call->request);
     api_drop_proposal(self, call);
+    for (api_share_t share = 0; share < API_SHARE_COUNT; share++) {
+        if (call->shares[share]) {
+            api_hold(self, call, share, 0);
+        }
+    }
+    clients_unref(&self->core->clients, &call->client);
     call->next = self->core->spare_calls;
     self->core->spare_calls = call;
     self->core->call_count--;
+}
+
+static bool admits(api_t *self, const api_client_t *client, api_share_t share, size_t amount,
+                   size_t limit)
+{
+    bool is_admitted = clients_admit(&self->core->clients, client, share, amount, limit);
+    if (!is_admitted) {
+        metrics_add(self->metrics, METRIC_OVER_SHARE, 1);
+    }
+    return is_admitted;
+}
+
+bool api_may_hold(api_t *self, const call_t *call, api_share_t share, size_t amount, size_t limit)
+{
+    return admits(self, call->client, share, amount, limit);
+}
+
+void api_hold(api_t *self, call_t *call, api_share_t share, size_t amount)
+{
+    clients_hold(&self->core->clients, call, share, amount);
+}
+
+bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)
+{
+    return clients_may_receive(&self->core->clients, connection, bytes);
 }
 
 /* Local calls are not counted in the RPC metrics. */
@@ -163,7 +194,7 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
         !waits) {
         return API_NO_LEADER;
     }
-    return self->core->call_count >= LIMIT_CALLS ? API_TOO_MANY_REQUESTS : API_NONE;
+    return API_NONE;
 }
 
 bool api_has_lost_leader(const api_t *self, const call_t *call)
@@ -179,8 +210,13 @@ void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t n
     if (!info->local) {
         rpc_metrics_client(&self->core->rpc, info->client_version, info->method);
     }
+    api_client_t *client = clients_open(&self->core->clients, info->connection);
     api_error_t error = check_begin(self, info);
+    if (!error && !admits(self, client, API_SHARE_CALLS, 1, LIMIT_CALLS)) {
+        error = API_TOO_MANY_REQUESTS;
+    }
     if (error) {
+        clients_unref(&self->core->clients, &client);
         count(&self->core->rpc.handled[info->method][api_error_code(error)], info->local);
         send_status(self, id, info->local, api_error_code(error), api_error_text(error));
         return;
@@ -194,6 +230,8 @@ void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t n
     call->local = info->local;
     call->started_us = now_us;
     call->client_due_us = info->deadline_us;
+    call->client = client;
+    api_hold(self, call, API_SHARE_CALLS, 1);
     api_note_caller(call, info);
     id_map_put(&self->core->calls, id, call);
     api_start_timeout(self, call);
@@ -211,8 +249,21 @@ static void fail_decode(api_t *self, call_t *call)
                        "invalid wire-format data");
 }
 
+/* Invalid credentials leave the call with its connection. The request's permission check reports them. */
+static void assign_user(api_t *self, call_t *call)
+{
+    principal_t who;
+    if (!call->client->user && !call->list &&
+        api_identify(self, call, shared_object(self->rights), &who) == API_NONE && who.revision) {
+        clients_set_user(&self->core->clients, call, call->caller->user);
+    }
+}
+
 void api_take_request(api_t *self, call_t *call, bytes_t **message_p)
 {
+    if (self->rights) {
+        assign_user(self, call);
+    }
     method_t method = call->method; /* the call may end below */
     request_t request; /* not zeroed: it is large, and the decoder initializes its part */
     request.message = bytes_take(message_p);

@@ -5,19 +5,23 @@
 
 #include "base/xalloc.h"
 
-void call_list_add(call_list_t *list, call_t *call)
+void call_list_insert(call_list_t *list, call_t *call, call_t *next)
 {
     assert(!call->list);
     call->list = list;
-    call->prev = list->last;
-    call->next = NULL;
-    if (list->last) {
-        list->last->next = call;
-    } else {
-        list->first = call;
-    }
-    list->last = call;
+    call->prev = next ? next->prev : list->last;
+    call->next = next;
+    *(call->prev ? &call->prev->next : &list->first) = call;
+    *(next ? &next->prev : &list->last) = call;
     list->count++;
+    if (list->total) {
+        ++*list->total;
+    }
+}
+
+void call_list_add(call_list_t *list, call_t *call)
+{
+    call_list_insert(list, call, NULL);
 }
 
 void call_list_leave(call_t *call)
@@ -32,6 +36,9 @@ void call_list_leave(call_t *call)
     call->prev = NULL;
     call->next = NULL;
     list->count--;
+    if (list->total) {
+        --*list->total;
+    }
 }
 
 call_t *call_list_take(call_list_t *list)

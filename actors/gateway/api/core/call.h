@@ -13,8 +13,20 @@ typedef struct call_list call_list_t;
 struct call_list {
     call_t *first, *last;
     size_t count;
+    size_t *total; /* counts the calls of several lists; may be NULL */
 };
 
+/* The resources of a gateway that all clients share (api_may_hold). */
+typedef enum {
+    API_SHARE_CALLS,
+    API_SHARE_WRITES, /* bytes of proposals that wait for their turn */
+    API_SHARE_HELD, /* bytes of requests that wait for the store, a token, a feature level or an alarm's state */
+    API_SHARE_LEASE_ASKS,
+    API_SHARE_LOGINS,
+    API_SHARE_COUNT
+} api_share_t;
+
+typedef struct api_client api_client_t; /* clients.h */
 typedef struct api_core api_core_t;
 typedef struct api_method api_method_t;
 typedef struct held_requests held_requests_t;
@@ -22,14 +34,16 @@ typedef struct held_requests held_requests_t;
 struct call {
     uint64_t id; /* the framing's */
     method_t method;
-    const api_method_t *ops; /* the method's row */
-    void *service;           /* the state of the method's service */
-    void *state;             /* what the service keeps for this call; NULL = nothing */
-    unsigned flags;          /* CALL_... */
-    local_call_t *local;     /* gets the answers; NULL = a client does */
-    caller_t *caller;        /* NULL = nobody in particular */
-    bool is_own;             /* the member's, which may do everything */
-    bool is_permitted;       /* its user may make such a call */
+    const api_method_t *ops;        /* the method's row */
+    void *service;                  /* the state of the method's service */
+    void *state;                    /* what the service keeps for this call; NULL = nothing */
+    unsigned flags;                 /* CALL_... */
+    local_call_t *local;            /* gets the answers; NULL = a client does */
+    caller_t *caller;               /* NULL = nobody in particular */
+    api_client_t *client;           /* NULL for the owner of api_propose_own */
+    size_t shares[API_SHARE_COUNT]; /* how much of each resource it holds */
+    bool is_own;                    /* the member's, which may do everything */
+    bool is_permitted;              /* its user may make such a call */
     bool has_request;
     bool half_closed;
     held_requests_t *held; /* until the member has joined; NULL = none */
@@ -41,11 +55,13 @@ struct call {
     size_t heap_slot;
     call_list_t *list;
     call_t *prev, *next;
-    uint64_t request_id; /* of its proposal or lease question, 0 = none */
-    bytes_t *proposal;   /* its payload, until it is settled */
-    api_error_t refusal; /* what its client is told once the proposal is applied */
-    bool is_change;      /* of the members: its payload is a quoral.MembershipChange */
-    uint64_t member_id;  /* that it is about */
+    uint64_t request_id;  /* of its proposal or lease question, 0 = none */
+    bytes_t *proposal;    /* its payload, until it is settled */
+    uint64_t flight;      /* its proposal's number in the pipeline; 0 = not there */
+    uint64_t progress_us; /* when the queue that it has left last advanced */
+    api_error_t refusal;  /* what its client is told once the proposal is applied */
+    bool is_change;       /* of the members: its payload is a quoral.MembershipChange */
+    uint64_t member_id;   /* that it is about */
     uint32_t
         held_op; /* a write that has to wait for a read index, and `request` is its; 0 = none */
     uint64_t cost_bytes;   /* that it adds to the store */
@@ -60,6 +76,8 @@ struct call {
 
 /* Appends; the call must be in no list. */
 void call_list_add(call_list_t *list, call_t *call);
+/* The same, but inserts it before `next`, unless that is NULL. */
+void call_list_insert(call_list_t *list, call_t *call, call_t *next);
 /* Takes the call out of whatever list it is in; nothing if in none. */
 void call_list_leave(call_t *call);
 /* The first call, taken out; NULL if empty. */

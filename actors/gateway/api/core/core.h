@@ -14,6 +14,7 @@
 #include <membership.pb-c.h>
 
 #include "actors/gateway/api/core/call.h"
+#include "actors/gateway/api/core/clients.h"
 #include "actors/gateway/api/core/service.h"
 #include "actors/gateway/api/core/view.h"
 #include "actors/gateway/api/header.h"
@@ -82,6 +83,12 @@ api_error_t api_may_watch(api_t *self, const call_t *call, const mvcc_interval_t
 api_error_t api_identify(api_t *self, const call_t *call, const rights_t *rights, principal_t *who);
 /* Returns a new reference to the client's address, or NULL if it is unknown. */
 bytes_t *api_address(const api_t *self, const call_t *call);
+
+/* Checks that the call's client may hold `amount` more of a shared resource. Once all clients together hold `limit`,
+ * those that hold much are refused, and the others use a reserve. Does not end the call. */
+bool api_may_hold(api_t *self, const call_t *call, api_share_t share, size_t amount, size_t limit);
+/* Sets how much of the resource the call holds. The end of the call releases it. */
+void api_hold(api_t *self, call_t *call, api_share_t share, size_t amount);
 
 /* ---- propose ----
  *

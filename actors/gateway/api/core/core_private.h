@@ -66,6 +66,7 @@ struct api_core {
     uint64_t last_local_id;
     call_t *spare_calls; /* a free list, linked by `next` */
     call_heap_t heap;
+    api_clients_t clients;
 
     /* The leader and the other members. */
     uint64_t leader_since_us;   /* when the current leader became known */

@@ -5,8 +5,11 @@
 void local_call_begin(local_call_t *self, api_t *api, method_t method, uint64_t now_us)
 {
     assert(!self->id);
-    api_call_t info = {
-        .method = method, .deadline_us = DEADLINE_NONE, .flags = self->flags, .local = self};
+    api_call_t info = {.method = method,
+                       .deadline_us = DEADLINE_NONE,
+                       .flags = self->flags,
+                       .local = self,
+                       .connection = self->connection};
     self->id = api_local_id(api);
     api_call_begin(api, self->id, &info, now_us);
 }

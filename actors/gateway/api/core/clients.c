@@ -1,0 +1,261 @@
+#include "actors/gateway/api/core/clients.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+
+enum {
+    /* Queued writes at which a connection is paused. This is enough to refill the window while the client resumes. */
+    CONNECTION_QUEUE_BYTES = 4 << 20,
+    /* The same for all connections together. It is far below the limit at which writes are refused, because requests
+     * that are already on their way still arrive. */
+    GATEWAY_QUEUE_BYTES = 16 << 20,
+    /* A connection with nothing queued may always send a request of this size. */
+    SMALL_REQUEST_BYTES = 64 << 10,
+    /* A client may hold this fraction of the free reserve, so the reserve shrinks geometrically and never runs out. */
+    RESERVE_PARTS = 16
+};
+
+/* ---- users and clients ---- */
+
+static api_user_t *open_user(api_clients_t *self, const bytes_t *name)
+{
+    uint64_t hash = hash_slice(bytes_slice(name));
+    size_t cursor = 0;
+    api_user_t *user = NULL;
+    while ((user = table_next(&self->users, hash, &cursor))) {
+        if (slice_equal(bytes_slice(user->name), bytes_slice(name))) {
+            user->refs++;
+            return user;
+        }
+    }
+    user = xmalloc(sizeof *user);
+    *user = (api_user_t){.name = bytes_ref(name),
+                         .hash = hash,
+                         .refs = 1,
+                         .write_turn.parent = &self->write_turns,
+                         .read_turn.parent = &self->read_turns};
+    table_add(&self->users, hash, user);
+    return user;
+}
+
+static void unref_user(api_clients_t *self, api_user_t *user)
+{
+    if (--user->refs == 0) {
+        table_remove(&self->users, user->hash, user);
+        fair_deinit(&user->write_turn);
+        fair_deinit(&user->read_turn);
+        bytes_unref(&user->name);
+        free(user);
+    }
+}
+
+static api_client_t *new_client(api_clients_t *self, uint64_t connection, api_user_t *user)
+{
+    api_client_t *client = self->spare;
+    if (client) {
+        self->spare = client->next;
+    } else {
+        client = xmalloc(sizeof *client);
+    }
+    *client = (api_client_t){
+        .connection = connection,
+        .user = user,
+        .refs = 1,
+        .head = client,
+        .write_turn = {.parent = user ? &user->write_turn : &self->write_turns, .owner = client},
+        .read_turn = {.parent = user ? &user->read_turn : &self->read_turns, .owner = client},
+        .writes.total = &self->write_count,
+        .reads.total = &self->read_count,
+        .long_reads.total = &self->long_read_count};
+    return client;
+}
+
+api_client_t *clients_open(api_clients_t *self, uint64_t connection)
+{
+    api_client_t *client = id_map_get(&self->connections, connection);
+    if (client) {
+        client->refs++;
+        return client;
+    }
+    client = new_client(self, connection, NULL);
+    id_map_put(&self->connections, connection, client);
+    return client;
+}
+
+static void free_client(api_clients_t *self, api_client_t *client)
+{
+    fair_leave(&client->write_turn);
+    fair_leave(&client->read_turn);
+    if (client->user) {
+        api_client_t *before = client->head;
+        while (before->next != client) {
+            before = before->next;
+        }
+        before->next = client->next;
+        unref_user(self, client->user);
+    } else {
+        id_map_remove(&self->connections, client->connection);
+    }
+    client->next = self->spare;
+    self->spare = client;
+}
+
+void clients_unref(api_clients_t *self, api_client_t **client_p)
+{
+    api_client_t *client = *client_p;
+    *client_p = NULL;
+    while (client && --client->refs == 0) {
+        api_client_t *head = client->user ? client->head : NULL;
+        free_client(self, client);
+        client = head;
+    }
+}
+
+static api_client_t *open_with_user(api_clients_t *self, api_client_t *head, const bytes_t *name)
+{
+    for (api_client_t *client = head->next; client; client = client->next) {
+        if (slice_equal(bytes_slice(client->user->name), bytes_slice(name))) {
+            client->refs++;
+            return client;
+        }
+    }
+    api_client_t *client = new_client(self, head->connection, open_user(self, name));
+    client->head = head;
+    client->next = head->next;
+    head->next = client;
+    head->refs++;
+    return client;
+}
+
+void clients_set_user(api_clients_t *self, call_t *call, const bytes_t *name)
+{
+    api_client_t *head = call->client;
+    assert(!head->user);
+    api_client_t *client = open_with_user(self, head, name);
+    for (size_t share = 0; share < API_SHARE_COUNT; share++) {
+        head->used[share] -= call->shares[share];
+        client->used[share] += call->shares[share];
+        client->user->used[share] += call->shares[share];
+    }
+    call->client = client;
+    clients_unref(self, &head);
+}
+
+void clients_deinit(api_clients_t *self)
+{
+    while (self->paused_count) {
+        clients_unref(self, &self->paused[--self->paused_count]);
+    }
+    free(self->paused);
+    while (self->spare) {
+        api_client_t *client = self->spare;
+        self->spare = client->next;
+        free(client);
+    }
+    id_map_deinit(&self->connections);
+    table_deinit(&self->users);
+    fair_deinit(&self->write_turns);
+    fair_deinit(&self->read_turns);
+}
+
+/* ---- shared limits ---- */
+
+static bool fits_reserve(size_t wanted, size_t total, size_t end)
+{
+    return total < end && wanted <= (end - total) / RESERVE_PARTS;
+}
+
+bool clients_admit(const api_clients_t *self, const api_client_t *client, api_share_t share,
+                   size_t amount, size_t limit)
+{
+    size_t total = self->used[share];
+    if (total + amount <= limit) {
+        return true;
+    }
+    /* Many programs may share a user, so a heavy user's light connections get the first half of the reserve. */
+    size_t wanted = client->used[share] + amount;
+    size_t by_user = client->user ? client->user->used[share] + amount : wanted;
+    return fits_reserve(by_user, total, 2 * limit) ||
+           fits_reserve(wanted, total, limit + limit / 2);
+}
+
+void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t amount)
+{
+    api_client_t *client = call->client;
+    size_t change = amount - call->shares[share]; /* wraps when the amount falls */
+    call->shares[share] = amount;
+    client->used[share] += change;
+    self->used[share] += change;
+    if (client->user) {
+        client->user->used[share] += change;
+    }
+    if (share == API_SHARE_WRITES) {
+        self->backlogged -= client->head->queued_bytes > 0;
+        client->head->queued_bytes += change;
+        self->backlogged += client->head->queued_bytes > 0;
+    }
+}
+
+/* ---- back pressure ---- */
+
+/* When the gateway's queue is full, a connection may still fill an equal part of it. */
+static bool has_room(size_t queued_bytes, size_t request_bytes, size_t total_bytes,
+                     size_t connections)
+{
+    if (queued_bytes == 0 && request_bytes <= SMALL_REQUEST_BYTES) {
+        return true;
+    }
+    return queued_bytes < CONNECTION_QUEUE_BYTES &&
+           (total_bytes < GATEWAY_QUEUE_BYTES ||
+            queued_bytes + request_bytes <= GATEWAY_QUEUE_BYTES / (connections + 1));
+}
+
+bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes)
+{
+    size_t total_bytes = self->used[API_SHARE_WRITES];
+    if (total_bytes < CONNECTION_QUEUE_BYTES) {
+        return true;
+    }
+    api_client_t *client = clients_open(self, connection);
+    bool may = has_room(client->queued_bytes, bytes, total_bytes, self->backlogged);
+    if (!may && !client->is_paused) {
+        self->paused = xgrow(self->paused, &self->paused_capacity, self->paused_count + 1,
+                             sizeof(api_client_t *));
+        self->paused[self->paused_count++] = client;
+        client->is_paused = true;
+        client->wanted_bytes = bytes;
+        return false;
+    }
+    if (!may && bytes < client->wanted_bytes) {
+        client->wanted_bytes = bytes;
+    }
+    clients_unref(self, &client);
+    return may;
+}
+
+void clients_resume(api_clients_t *self, const api_sink_t *sink)
+{
+    size_t total_bytes = self->used[API_SHARE_WRITES];
+    size_t connections = self->backlogged;
+    size_t kept = 0;
+    for (size_t i = 0; i < self->paused_count; i++) {
+        api_client_t *client = self->paused[i];
+        /* Waiting until half of its queue has drained lets the connection send in bulk. With an empty gateway queue,
+         * nothing may cause another turn, so all connections resume. */
+        if (self->used[API_SHARE_WRITES] > 0 &&
+            !has_room(2 * client->queued_bytes, client->wanted_bytes, total_bytes, connections)) {
+            self->paused[kept++] = client;
+            continue;
+        }
+        total_bytes += client->wanted_bytes;
+        connections += client->queued_bytes == 0;
+        client->is_paused = false;
+        if (sink->resume) {
+            sink->resume(sink->context, client->connection);
+        }
+        clients_unref(self, &client);
+    }
+    self->paused_count = kept;
+}

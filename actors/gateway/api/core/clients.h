@@ -1,0 +1,72 @@
+/* clients: who a call belongs to, for fair scheduling and for shared limits. Pure; owned by the request core.
+ *
+ * A client is a connection or, while authentication is enabled, one user's calls on a connection. Users take turns with
+ * each other, and the clients of one user divide that user's share. Local calls without a connection are one client.
+ * Clients and users exist only while they have calls. */
+#pragma once
+
+#include "actors/gateway/api/core/call.h"
+#include "actors/gateway/api/core/fair_queue.h"
+#include "actors/gateway/api/id_map.h"
+#include "base/table.h"
+
+typedef struct {
+    bytes_t *name;
+    uint64_t hash;
+    size_t refs;
+    size_t used[API_SHARE_COUNT];
+    fair_node_t write_turn, read_turn;
+} api_user_t;
+
+struct api_client {
+    uint64_t connection; /* as in api_call_t */
+    api_user_t *user;    /* NULL = authentication is disabled, or the user is not known */
+    size_t refs;
+    size_t used[API_SHARE_COUNT];
+
+    /* The connection's client without a user heads a list of the others, and has the state that they share. */
+    api_client_t *head, *next;
+    size_t queued_bytes; /* API_SHARE_WRITES of the whole connection */
+    size_t wanted_bytes; /* the size of the request for which it is paused */
+    bool is_paused;
+
+    fair_node_t write_turn, read_turn;
+    call_list_t writes;      /* proposals that have not been sent, in order of their request ids */
+    size_t writes_in_flight; /* calls whose proposals have been sent */
+    call_list_t reads;       /* ready to start */
+    call_list_t long_reads;  /* started, and served round-robin */
+    bool slices_next;        /* the two kinds of reads alternate */
+};
+
+typedef struct {
+    id_map_t connections; /* the heads */
+    table_t users;
+    api_client_t *spare; /* a free list, linked by `next` */
+    size_t used[API_SHARE_COUNT];
+    fair_node_t write_turns, read_turns;
+    size_t write_count, read_count, long_read_count; /* of calls in all clients' lists */
+    size_t backlogged;                               /* connections with queued writes */
+    api_client_t **paused; /* heads, oldest first; each holds a reference */
+    size_t paused_count, paused_capacity;
+} api_clients_t;
+
+/* Returns a new reference to the connection's client without a user. */
+api_client_t *clients_open(api_clients_t *self, uint64_t connection);
+void clients_unref(api_clients_t *self, api_client_t **client_p);
+/* Moves a call that has no user yet, and everything that it holds, to the user's client on the same connection. */
+void clients_set_user(api_clients_t *self, call_t *call, const bytes_t *name);
+
+/* Returns true if the call may hold `amount` more of a resource. Below `limit`, every client may. From there to twice
+ * the limit is a reserve for the clients that hold little, so that only the heavy ones are refused. */
+bool clients_admit(const api_clients_t *self, const api_client_t *client, api_share_t share,
+                   size_t amount, size_t limit);
+/* Sets how much of a resource the call holds. */
+void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t amount);
+
+/* See api_may_receive. */
+bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes);
+/* Tells the sink which paused connections may send again. */
+void clients_resume(api_clients_t *self, const api_sink_t *sink);
+
+/* All calls must have ended. */
+void clients_deinit(api_clients_t *self);
