@@ -18,11 +18,13 @@ typedef struct {
     link_state_t state;
     uint64_t link_due_us;     /* it is stalled if it has not been heard by then */
     uint64_t append_after_us; /* while silent: no APPEND before */
-    uint64_t laden_us;        /* much is on its way until a PING since then is answered; 0 = no */
-    uint64_t told_us;         /* that it was removed; 0 = never */
-    uint64_t incarnation;     /* of the process heard last; 0 = none yet */
-    uint64_t level;           /* its feature level; */
-    bool level_is_known;      /* not before it speaks, nor when it seems to have ended */
+    uint64_t
+        unconfirmed_bytes; /* of large frames that may still be queued on the consensus connection */
+    uint64_t confirming_ping_us; /* a PING sent at this time or later follows all of them */
+    uint64_t told_us;            /* that it was removed; 0 = never */
+    uint64_t incarnation;        /* of the process heard last; 0 = none yet */
+    uint64_t level;              /* its feature level; */
+    bool level_is_known;         /* not before it speaks, nor when it seems to have ended */
     peer_member_metrics_t *metrics;
 } peer_link_t;
 

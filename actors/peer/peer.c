@@ -15,8 +15,10 @@
 #include "messages/peer_codec.h"
 
 enum { PING_LEAST_US = 250000 };
-enum { LADEN_BYTES = 2 << 20 }; /* more than an APPEND has, unless one entry is larger */
-enum { GUEST_STAYS = 10 };      /* of what makes it silent */
+/* Frames above BULK_FRAME_BYTES are counted until a later PING is answered. The consensus connection is congested once
+ * they exceed CONGESTED_BYTES, which takes 4 ms to send at 1 Gbit/s. Batches of small writes do not count. */
+enum { BULK_FRAME_BYTES = 128 << 10, CONGESTED_BYTES = 512 << 10 };
+enum { GUEST_STAYS = 10 }; /* of what makes it silent */
 enum { RETRIES_PER_TIMEOUT = 2 };
 enum { LARGE_BYTES = 4096 }; /* a larger frame may delay a PING noticeably on a slow link */
 
@@ -70,7 +72,7 @@ void peer_wake_by(peer_t *self, uint64_t due_us)
 static void connect_link(peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t *out)
 {
     link->link_due_us = now_us + self->silent_us;
-    link->laden_us = 0;
+    link->unconfirmed_bytes = 0;
     ping_check_restart(&link->check);
     msg_t *msg = msg_new(MSG_LINK);
     msg->u.link = (msg_link_t){.member = link->id, .urls = bytes_ref(link->urls)};
@@ -252,12 +254,12 @@ static bytes_t *encode(const peer_t *self, uint64_t to, const peer_msg_t *msg)
     return peer_frame_encode(&header, msg);
 }
 
-/* Behind a large frame heartbeats would come too late, so they take the other connection: no handler minds the order.
- * Appends would be refused before the one that they follow, and PINGs show when the first connection is free. */
+/* Heartbeats, votes, read indexes and keepalives bypass a congested consensus connection, since no handler depends on
+ * their order. Appends and forwarded proposals must stay in order, and PINGs show when the connection has drained. */
 static bool takes_bulk(const peer_link_t *link, peer_kind_t kind)
 {
     bool may_overtake = kind != PEER_APPEND && kind != PEER_PROPOSE_FWD && kind != PEER_PING;
-    return kind == PEER_SNAP_CHUNK || (link->laden_us && may_overtake);
+    return kind == PEER_SNAP_CHUNK || (link->unconfirmed_bytes > CONGESTED_BYTES && may_overtake);
 }
 
 /* 0: of something else. */
@@ -271,8 +273,9 @@ static void send_encoded(peer_link_t *link, const peer_msg_t *msg, bytes_t *fram
 {
     if (frame) {
         bool is_bulk = takes_bulk(link, msg->kind);
-        if (!is_bulk && bytes_len(frame) > LADEN_BYTES) {
-            link->laden_us = link->ping_due_us;
+        if (!is_bulk && bytes_len(frame) > BULK_FRAME_BYTES) {
+            link->unconfirmed_bytes += bytes_len(frame);
+            link->confirming_ping_us = link->ping_due_us;
         }
         ping_check_count_bytes(&link->check, bytes_len(frame));
         put_frame((msg_frame_t){.member = link->id,

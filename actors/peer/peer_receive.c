@@ -124,7 +124,9 @@ static void on_pong(const peer_t *self, peer_link_t *link, const peer_msg_t *pon
 {
     if (pong->u.ping.sent_us <= now_us) { /* otherwise this process never sent that PING */
         peer_observe_rtt(link->metrics, now_us - pong->u.ping.sent_us);
-        link->laden_us = pong->u.ping.sent_us < link->laden_us ? link->laden_us : 0;
+        if (pong->u.ping.sent_us >= link->confirming_ping_us) {
+            link->unconfirmed_bytes = 0;
+        }
         if (ping_check_on_pong(&link->check, pong->u.ping.sent_us)) {
             peer_set_link_state(self, link, LINK_CONFIRMED, NULL, out);
         }

@@ -17,6 +17,8 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
+enum { BYPASSING_FRAME_BYTES = 4096 }; /* far above a heartbeat, far below a snapshot's chunk */
+
 /* Another member's two connections. */
 typedef struct {
     outbound_t outbound;
@@ -260,7 +262,12 @@ static bool send_frame(peer_shell_t *self, const msg_frame_t *frame)
     int lane = frame->is_bulk ? LANE_BULK : LANE_CONSENSUS;
     /* Sending may promote a spare socket, which gets a new monitor. */
     self->monitors_wet |= dealers->outbound.spares[LANE_CONSENSUS] != NULL;
-    if (outbound_send(&dealers->outbound, lane, frame->frame)) {
+    bool is_sent = outbound_send(&dealers->outbound, lane, frame->frame);
+    /* If the bulk connection is down, a heartbeat that was meant to bypass the other one is better late than lost. */
+    if (!is_sent && frame->is_bulk && bytes_len(frame->frame) <= BYPASSING_FRAME_BYTES) {
+        is_sent = outbound_send(&dealers->outbound, LANE_CONSENSUS, frame->frame);
+    }
+    if (is_sent) {
         peer_count(&dealers->metrics->sent_bytes, bytes_len(frame->frame));
         return true;
     }

@@ -5,16 +5,21 @@
 
 enum { LARGE = 3 << 20, PING_US = 250000, OTHER = 2 };
 
-static void say_much(core_test_t *test)
+static void forward(core_test_t *test, size_t bytes)
 {
     static const uint8_t zeros[LARGE];
     msg_t *msg = msg_new(MSG_PEER);
     peer_msg_t *content = peer_msg_new(PEER_PROPOSE_FWD, 0);
     content->u.propose =
         (peer_propose_t){.id = 1, .items = xcalloc(1, sizeof(proposal_t)), .count = 1};
-    content->u.propose.items[0].payload = bytes_new(zeros, sizeof zeros);
+    content->u.propose.items[0].payload = bytes_new(zeros, bytes);
     msg->u.peer = (msg_peer_t){.member = OTHER, .content = content};
     core_test_send(test, ACTOR_REPLICATOR, &msg);
+}
+
+static void say_much(core_test_t *test)
+{
+    forward(test, LARGE);
 }
 
 /* Expects the next frame on this connection. */
@@ -66,6 +71,26 @@ TEST(heartbeats_overtake_large_frames)
     send(&test, PEER_APPEND, false);
     peer_rig_send(&test, ACTOR_REPLICATOR, 3, PEER_HEARTBEAT);
     expect(&test, 3, false);
+    core_test_end(&test);
+}
+
+TEST(keepalives_overtake_a_series_of_medium_frames_but_not_small_ones)
+{
+    uint64_t ping_us = 0;
+    core_test_t test = start(&ping_us);
+    for (int i = 0; i < 20; i++) {
+        forward(&test, 100 << 10);
+    }
+    forward(&test, 300 << 10);
+    peer_rig_skip_all(&test);
+    send(&test, PEER_HEARTBEAT, false);
+    forward(&test, 300 << 10);
+    expect(&test, OTHER, false);
+    const peer_kind_t urgent[] = {PEER_LEASE_FWD, PEER_LEASE_REPLY, PEER_READ_FWD, PEER_READ_FWD_AT,
+                                  PEER_HEARTBEAT, PEER_APPEND_ACK};
+    for (size_t i = 0; i < sizeof urgent / sizeof *urgent; i++) {
+        send(&test, urgent[i], true);
+    }
     core_test_end(&test);
 }
 
