@@ -203,6 +203,7 @@ static void free_content(msg_t *self)
     case MSG_REJECTED:
     case MSG_OUTCOME_UNKNOWN: free(self->u.refusal.req_ids); break;
     case MSG_RESULT: free_result(&self->u.result); break;
+    case MSG_READ_AT: free(self->u.read.revokes); break;
     case MSG_LEASE_APPLIED: free(self->u.lease_applied.items); break;
     case MSG_LEASE_ANSWER: free(self->u.lease_answer.ids); break;
     case MSG_REPORTS_ASK: free(self->u.reports_ask.leases); break;

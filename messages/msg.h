@@ -266,21 +266,33 @@ typedef struct {
     size_t count;
 } msg_result_t;
 typedef struct {
+    uint64_t index; /* of the entry */
+    int64_t id;
+} lease_revoke_t;
+/* The committed entries that can end or shorten a lease, as far as the lease actor may not have seen them yet. */
+typedef struct {
+    uint64_t unlisted_index; /* entries up to this index may affect any lease */
+    size_t count;
+    lease_revoke_t items[]; /* in log order */
+} lease_revokes_t;
+typedef struct {
     uint64_t read_id;
     uint64_t
         expect_term; /* READ: 0 = any leader may confirm; else fails unless this term is led here */
-    uint64_t index;
+    uint64_t index;  /* READ from lease: it has seen the lease changes up to here */
     api_error_t error;
-    uint64_t time_ms; /* READ_AT: what time it is, as for entries; 0: not known */
-    bool is_free;     /* READ_AT: until RECALL the asking actor may read without asking */
-} msg_read_t;         /* READ, READ_AT, READ_FAIL */
+    lease_revokes_t *revokes; /* READ_AT to lease: those up to `index`; NULL if they are unknown */
+    uint64_t time_ms;         /* READ_AT: what time it is, as for entries; 0: not known */
+    bool is_free;             /* READ_AT: until RECALL the asking actor may read without asking */
+} msg_read_t;                 /* READ, READ_AT, READ_FAIL */
 
 /* ---- leases ---- */
 typedef enum {
     LEASE_GRANTED,
     LEASE_REVOKED,
     LEASE_CHECKPOINTED,
-    LEASE_CHECKPOINTS_END /* of one OP_LEASE_CHECKPOINT entry; names no lease */
+    LEASE_CHECKPOINTS_END, /* of one OP_LEASE_CHECKPOINT entry; names no lease */
+    LEASE_REVOKE_FAILED    /* changes nothing, but keepalives may be waiting for the outcome */
 } lease_change_type_t;
 typedef struct {
     lease_change_type_t type;

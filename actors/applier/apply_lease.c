@@ -75,6 +75,7 @@ int apply_lease_revoke(applier_t *self, slice_t request, answer_t *answer, outbo
     }
     if (rc) {
         answer->error = rc > 0 ? (api_error_t)rc : API_NONE;
+        apply_note_lease(self, (lease_change_t){.type = LEASE_REVOKE_FAILED, .id = op.first});
         return rc < 0 ? rc : 0;
     }
     apply_note_lease(self, (lease_change_t){.type = LEASE_REVOKED, .id = op.first});

@@ -7,7 +7,8 @@
  * 5. After a pause longer than an election timeout, in which others may have been elected and have kept
  *    leases alive, nothing counts as expired until a read index, asked for after the pause, has confirmed the
  *    leadership: leases then have their full time again, or the time of their checkpoint.
- * 6. A keepalive is answered only when the log has no checkpoint that predates it (lease_checkpoints.c). */
+ * 6. A keepalive is answered only when the log has no checkpoint that predates it (lease_checkpoints.c).
+ * 7. A lease does not expire while a keepalive that came in time waits for the applier. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -124,8 +125,11 @@ static void on_lease_applied(lease_t *self, const msg_lease_applied_t *applied, 
         case LEASE_REVOKED: on_revoked(self, change->id, out); break;
         case LEASE_CHECKPOINTED: lease_set_checkpoint(self, change->id, change->remaining_s); break;
         case LEASE_CHECKPOINTS_END: lease_on_checkpoints_applied(self, now_us, out); break;
+        case LEASE_REVOKE_FAILED: break;
         }
     }
+    self->changes_index = applied->index;
+    self->has_new_changes = true;
 }
 
 /* ---- leadership ---- */
@@ -248,6 +252,15 @@ static void propose_expired(lease_t *self, uint64_t now_us, outbox_t *out)
     msg_free(&msg);
 }
 
+static void renew_for_waiting(lease_t *self, const questions_t *queue, uint64_t now_us)
+{
+    for (size_t i = 0; i < queue->count; i++) {
+        if (queue->items[i].is_on_time) {
+            (void)lease_renew(self, &queue->items[i], now_us);
+        }
+    }
+}
+
 static void expire(lease_t *self, uint64_t now_us, outbox_t *out)
 {
     if (self->term == 0 || self->suspended || now_us < self->next_expiry_us) {
@@ -256,26 +269,35 @@ static void expire(lease_t *self, uint64_t now_us, outbox_t *out)
     self->next_expiry_us = now_us + EXPIRY_INTERVAL_US;
     const lease_entry_t *first = lease_table_first(&self->table);
     if (first && first->deadline_us <= now_us && outbox_room(out, ACTOR_REPLICATOR)) {
+        renew_for_waiting(self, &self->applying, now_us); /* invariant 7 */
+        renew_for_waiting(self, &self->clearing, now_us);
         propose_expired(self, now_us, out);
     }
 }
 
 /* ---- answers ---- */
 
-static void keep_alive(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out)
+lease_entry_t *lease_renew(lease_t *self, const question_t *question, uint64_t now_us)
+{
+    lease_entry_t *entry = lease_table_find(&self->table, question->id);
+    if (!entry || entry->expiring || (entry->deadline_us <= now_us && !question->is_on_time)) {
+        return NULL;
+    }
+    lease_table_move(&self->table, entry, end_of(entry->ttl_s, now_us));
+    entry->has_grace = false;
+    return entry;
+}
+
+void lease_keep_alive(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out)
 {
     lease_entry_t *entry = lease_table_find(&self->table, question->id);
     if (!entry) {
         lease_answer(self, question, (msg_lease_answer_t){0}, out);
-    } else if (entry->expiring || entry->deadline_us <= now_us) {
+    } else if (!lease_renew(self, question, now_us)) {
         questions_push(&self->waiting, question);
+    } else if (lease_needs_clearing(self, entry)) {
+        questions_push(&self->clearing, question);
     } else {
-        lease_table_move(&self->table, entry, end_of(entry->ttl_s, now_us));
-        entry->has_grace = false;
-        if (lease_needs_clearing(self, entry)) {
-            questions_push(&self->clearing, question);
-            return;
-        }
         metrics_add(self->metrics, METRIC_LEASES_RENEWED, 1);
         lease_answer(self, question,
                      (msg_lease_answer_t){.ttl_s = entry->ttl_s, .granted_ttl_s = entry->ttl_s},
@@ -317,7 +339,7 @@ void lease_answer_now(lease_t *self, const question_t *question, uint64_t now_us
         return;
     }
     switch (question->op) {
-    case LEASE_OP_KEEPALIVE: keep_alive(self, question, now_us, out); break;
+    case LEASE_OP_KEEPALIVE: lease_keep_alive(self, question, now_us, out); break;
     case LEASE_OP_TIME_TO_LIVE: time_to_live(self, question, now_us, out); break;
     case LEASE_OP_LIST: list(self, question, out); break;
     default: assert(!"an unknown lease operation");
@@ -349,6 +371,8 @@ static void on_applied(lease_t *self, uint64_t index, uint64_t level, uint64_t n
                        outbox_t *out)
 {
     self->applied_index = index;
+    self->changes_index = index;
+    self->has_new_changes = true;
     self->level = level;
     lease_release_applied(self, now_us, out);
 }
@@ -386,6 +410,7 @@ static void lease_step(void *context, const step_in_t *in, outbox_t *out)
     if (in->msg) {
         handle(self, in->msg, in->now_us, out);
     } else {
+        lease_release_early(self, in->now_us, out);
         expire(self, in->now_us, out);
         lease_run_checkpoints(self, in->now_us, out);
         lease_mind_forwards(self, in->now_us, out);

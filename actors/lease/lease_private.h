@@ -7,6 +7,8 @@
  *                                keepalive of a lease that is being revoked: waiting ----+
  *                               keepalive of a lease that has a checkpoint: clearing ----+
  *
+ * A keepalive skips `applying`, or leaves it early, if no unapplied entry can affect its lease.
+ *
  * At any other member it becomes a forward: LEASE_FWD to the leader, LEASE_REPLY back. */
 #pragma once
 
@@ -22,6 +24,9 @@ typedef struct {
     int64_t id;
     uint64_t read_id; /* confirming: by this READ */
     uint64_t index;   /* applying: until this is applied here */
+    uint64_t
+        early_index; /* applying: a keepalive of a live lease needs only the changes up to here */
+    bool is_on_time; /* a keepalive that was confirmed before its lease's deadline */
 } question_t;
 
 /* First in, first out; bounded by LIMIT_LEASE_QUESTIONS. */
@@ -73,6 +78,8 @@ struct lease {
     uint64_t term; /* that this member leads; 0 = not the leader */
     uint64_t next_expiry_us;
     uint64_t applied_index; /* as far as it was asked for */
+    uint64_t changes_index; /* the table has all changes up to here; at least applied_index */
+    bool has_new_changes;   /* keepalives in `applying` may no longer have to wait */
     bool is_awaiting;       /* NOTIFY_APPLIED_AT is not answered */
     bool listing;           /* a list of all leases is coming in; RESTORED ends it */
 
@@ -104,6 +111,10 @@ void lease_answer(lease_t *self, const question_t *question, msg_lease_answer_t 
                   outbox_t *out);
 /* Of a question that is confirmed, or needs no confirmation. */
 void lease_answer_now(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out);
+/* Gives the keepalive's lease its full TTL again. Returns NULL if it is too late for that, or there is no such lease. */
+lease_entry_t *lease_renew(lease_t *self, const question_t *question, uint64_t now_us);
+/* Answers a confirmed keepalive from the table as it is. */
+void lease_keep_alive(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out);
 /* It was not known whether this member still leads; now it is. */
 void lease_resume(lease_t *self, uint64_t now_us);
 
@@ -126,6 +137,8 @@ void lease_on_read_fail(lease_t *self, const msg_read_t *read, outbox_t *out);
 /* End of burst: asks to be told when what is waited for is applied. */
 void lease_await(lease_t *self, outbox_t *out);
 void lease_release_applied(lease_t *self, uint64_t now_us, outbox_t *out);
+/* End of burst: answers the keepalives that no longer depend on unapplied entries. */
+void lease_release_early(lease_t *self, uint64_t now_us, outbox_t *out);
 void lease_on_ask(lease_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out);
 
 /* ---- lease_forward.c ---- */

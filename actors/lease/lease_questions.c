@@ -1,7 +1,11 @@
 /* Questions at the leader. A lease is alive only by the word of the leader, and a member may believe to lead
  * when it no longer does. So each burst's questions are confirmed by one read index: it proves that this
  * member led after they had come, and answers are given from what is applied up to there. A client that
- * was told of a lease's end is never told later that it lives (etcd PR 20615). */
+ * was told of a lease's end is never told later that it lives (etcd PR 20615).
+ *
+ * Keepalives must not wait while the applier works through large or many unrelated entries. So the read index comes
+ * with a list of the revocations up to it. If a lease is in the table and the table reflects all its revocations, the
+ * lease also exists at the read index, and applying the remaining entries would not change the answer. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -97,7 +101,8 @@ void lease_ask_read(lease_t *self, bool is_in_doubt, outbox_t *out)
     self->open_reads++;
     self->last_read++;
     msg_t *msg = msg_new(MSG_READ);
-    msg->u.read = (msg_read_t){.read_id = self->last_read, .expect_term = self->term};
+    msg->u.read = (msg_read_t){
+        .read_id = self->last_read, .expect_term = self->term, .index = self->changes_index};
     outbox_put(out, ACTOR_REPLICATOR, &msg);
     for (size_t i = 0; i < self->asked.count; i++) {
         self->asked.items[i].read_id = self->last_read;
@@ -106,19 +111,68 @@ void lease_ask_read(lease_t *self, bool is_in_doubt, outbox_t *out)
     self->asked.count = 0;
 }
 
-/* Moves those of the read to the end of `to`, or fails them. Their leadership may have gone meanwhile: then
- * there are none. */
-static void take_confirming(lease_t *self, const msg_read_t *read, questions_t *to,
-                            api_error_t error, outbox_t *out)
+static void note_revokes(lease_t *self, const lease_revokes_t *revokes)
+{
+    for (size_t i = 0; revokes && i < revokes->count; i++) {
+        lease_entry_t *entry = lease_table_find(&self->table, revokes->items[i].id);
+        if (entry) {
+            entry->revoke_index = revokes->items[i].index;
+        }
+    }
+}
+
+/* Returns the index of the last entry that may end or shorten the lease. A lease that is not in the table yet may be
+ * the target of any revocation. */
+static uint64_t early_index_of(const lease_t *self, int64_t id, const msg_read_t *read)
+{
+    const lease_revokes_t *revokes = read->revokes;
+    if (!revokes) {
+        return read->index;
+    }
+    const lease_entry_t *entry = lease_table_find(&self->table, id);
+    uint64_t index = entry            ? entry->revoke_index
+                     : revokes->count ? revokes->items[revokes->count - 1].index
+                                      : 0;
+    return index > revokes->unlisted_index ? index : revokes->unlisted_index;
+}
+
+static bool is_answerable_early(const lease_t *self, const question_t *question)
+{
+    if (question->op != LEASE_OP_KEEPALIVE || question->early_index > self->changes_index ||
+        self->listing) {
+        return false;
+    }
+    const lease_entry_t *entry = lease_table_find(&self->table, question->id);
+    return entry && !lease_needs_clearing(self, entry);
+}
+
+static void on_confirmed(lease_t *self, question_t *question, const msg_read_t *read,
+                         uint64_t now_us, outbox_t *out)
+{
+    question->index = read->index;
+    if (question->op == LEASE_OP_KEEPALIVE) {
+        question->early_index = early_index_of(self, question->id, read);
+        if (is_answerable_early(self, question)) {
+            lease_keep_alive(self, question, now_us, out);
+            return;
+        }
+        question->is_on_time = lease_renew(self, question, now_us) != NULL;
+    }
+    questions_push(&self->applying, question);
+}
+
+/* Confirms the questions of a read, or fails them if there is an error. If the leadership was lost meanwhile, there
+ * are none. */
+static void take_confirming(lease_t *self, const msg_read_t *read, api_error_t error,
+                            uint64_t now_us, outbox_t *out)
 {
     size_t kept = 0;
     for (size_t i = 0; i < self->confirming.count; i++) {
         question_t question = self->confirming.items[i];
         if (question.read_id != read->read_id) {
             self->confirming.items[kept++] = question;
-        } else if (to) {
-            question.index = read->index;
-            questions_push(to, &question);
+        } else if (!error) {
+            on_confirmed(self, &question, read, now_us, out);
         } else {
             lease_fail(self, &question, error, out);
         }
@@ -133,7 +187,8 @@ void lease_on_read_at(lease_t *self, const msg_read_t *read, uint64_t now_us, ou
     if (self->suspended && read->read_id > self->suspended_after) {
         lease_resume(self, now_us);
     }
-    take_confirming(self, read, &self->applying, API_NONE, out);
+    note_revokes(self, read->revokes);
+    take_confirming(self, read, API_NONE, now_us, out);
     lease_release_applied(self, now_us, out);
 }
 
@@ -143,7 +198,7 @@ void lease_on_read_fail(lease_t *self, const msg_read_t *read, outbox_t *out)
     assert(self->open_reads > 0);
     self->open_reads--;
     bool no_leader = read->error == API_NO_LEADER || read->error == API_NOT_LEADER;
-    take_confirming(self, read, NULL, no_leader ? API_NO_LEADER : API_LEADER_CHANGED, out);
+    take_confirming(self, read, no_leader ? API_NO_LEADER : API_LEADER_CHANGED, 0, out);
 }
 
 /* Of those that wait the first one goes first, whatever it waits for; then who waits for reports. */
@@ -168,6 +223,25 @@ void lease_release_applied(lease_t *self, uint64_t now_us, outbox_t *out)
         lease_answer_now(self, &self->applying.items[ready++], now_us, out);
     }
     questions_drop_first(&self->applying, ready);
+}
+
+void lease_release_early(lease_t *self, uint64_t now_us, outbox_t *out)
+{
+    if (!self->has_new_changes) {
+        return;
+    }
+    self->has_new_changes = false;
+    size_t kept = 0;
+    for (size_t i = 0; i < self->applying.count; i++) {
+        const question_t *question = &self->applying.items[i];
+        if (is_answerable_early(self, question)) {
+            lease_keep_alive(self, question, now_us, out);
+        } else {
+            self->applying.items[kept++] = *question;
+        }
+    }
+    self->applying.count = kept;
+    lease_release_applied(self, now_us, out);
 }
 
 /* ---- a gateway asks ---- */

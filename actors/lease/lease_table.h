@@ -20,6 +20,8 @@ typedef struct {
     bool has_grace;   /* the deadline includes the extra election timeout of a new leader */
     int64_t remaining_s; /* the applied checkpoint; 0 = none */
     uint64_t proposal;   /* number of the last proposal that carried a checkpoint for it */
+    uint64_t
+        revoke_index; /* of the last committed entry that tries to revoke it; 0 = none is known */
 } lease_entry_t;
 
 typedef struct {

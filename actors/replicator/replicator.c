@@ -58,6 +58,7 @@ static void replicator_destroy(void **self_p)
     *self_p = NULL;
     if (self) {
         raft_log_deinit(&self->log);
+        lease_entries_deinit(&self->lease_entries);
         replicator_forget_snapshot(self);
         configuration_deinit(&self->configuration);
         free(self->inflight);

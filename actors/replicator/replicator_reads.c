@@ -38,6 +38,10 @@ static void answer_read(replicator_t *self, const waiting_read_t *read, uint64_t
     msg->u.read.time_ms = error ? 0 : replicator_clock_ms(self);
     self->read_told = index > self->read_told ? index : self->read_told;
     msg->u.read.is_free = !error && replicator_grant_local_reads(self, read->from);
+    if (!error && read->from == ACTOR_LEASE && self->lead && !self->is_in_repair) {
+        msg->u.read.revokes =
+            lease_entries_list(&self->lease_entries, &self->log, read->seen, index, self->lead);
+    }
     outbox_put(out, read->from, &msg);
 }
 
@@ -75,6 +79,7 @@ void replicator_on_read(replicator_t *self, const msg_t *msg, outbox_t *out)
     uint64_t expect_term = msg->u.read.expect_term;
     waiting_read_t read = {.read_id = msg->u.read.read_id,
                            .from = msg->from,
+                           .seen = msg->u.read.index,
                            .round = 1 + (self->lead ? self->round : self->asked_id)};
     if (expect_term && expect_term != self->lead) {
         answer_read(self, &read, 0, API_NOT_LEADER, out);

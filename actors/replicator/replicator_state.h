@@ -16,7 +16,7 @@
  *   replicator_transfer.c  handing the leadership over
  *   replicator_snapshot.c  followers too far behind, and being one
  *   replicator_repair.c    followers whose store differs, and being one
- *   progress.h, membership.h, raft_log.h  the parts without actors
+ *   progress.h, membership.h, raft_log.h, lease_entries.h  the parts without actors
  *
  * Invariants (asserted where they could break; S numbers as in docs/internals/consensus.md):
  * 1. fence and open only grow; open <= fence. Entries are appended only while open == fence, as leader
@@ -31,6 +31,7 @@
  * What other members say is never asserted: it is dropped, counted and logged. */
 #pragma once
 
+#include "actors/replicator/lease_entries.h"
 #include "actors/replicator/progress.h"
 #include "actors/replicator/raft_log.h"
 #include "actors/replicator/replicator.h"
@@ -120,6 +121,7 @@ typedef struct {
     uint64_t read_id; /* of `from`, or the name `member` has for it */
     actor_id_t from;
     uint64_t member; /* 0 = an actor of this member */
+    uint64_t seen;   /* the lease actor has seen the lease changes up to this index */
     uint64_t
         round; /* leader: confirmed by this one or a later one; follower: answered by this READ_FWD
                       * or a later one */
@@ -154,6 +156,7 @@ struct replicator {
     uint64_t written; /* last index handed to the WAL writer */
     uint64_t durable, commit, delivered, applied;
     replay_t replay;
+    lease_entries_t lease_entries;
     uint64_t lsn;
     inflight_t *inflight;
     size_t inflight_count, inflight_capacity;

@@ -77,7 +77,7 @@ const wiring_edge_t wiring_edges[] = {
      EDGE_FREE, 0, 0, "one per question to other members"},
     {KEEPER,     WAL_WRITER, MAILBOX_DATA,    {MSG_FLUSHED}, EDGE_FREE, 0, 0, "one per FLUSH"},
 
-    {LEASE,      REPLICATOR, MAILBOX_DATA,    {MSG_PROPOSE, MSG_READ},
+    {LEASE,      REPLICATOR, MAILBOX_CONTROL, {MSG_PROPOSE, MSG_READ},
      EDGE_KEEP, 64, MB(8), "expired leases wait in their heap"},
     {REPLICATOR, LEASE,      MAILBOX_DATA,    {MSG_REJECTED, MSG_OUTCOME_UNKNOWN, MSG_READ_AT, MSG_READ_FAIL},
      EDGE_FREE, 0, 0, "answers"},
