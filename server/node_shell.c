@@ -288,7 +288,6 @@ static gateway_t *new_gateway(node_t *self, api_t *api)
                 .calls = self->calls,
                 .metrics = &self->metrics[ACTOR_GRPC_GATEWAY],
                 .max_message_bytes = options->max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES,
-                .shared_backlog_bytes = options->read_bytes / 2,
                 .max_concurrent_streams = options->max_concurrent_streams,
                 .keepalive_min_us = options->keepalive_min_us,
                 .keepalive_interval_us = options->keepalive_interval_us,

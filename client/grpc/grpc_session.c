@@ -135,7 +135,9 @@ static void decide_status(grpc_call_t *call, uint32_t error_code)
     if (call->failed) {
         return;
     }
-    if (call->grpc_status >= 0 && error_code == NGHTTP2_NO_ERROR) {
+    if (call->grpc_status == GRPC_OK && byte_queue_len(&call->in) > 0) {
+        grpc_status_set(&call->status, GRPC_INTERNAL, "unexpected EOF"); /* as grpc-go */
+    } else if (call->grpc_status >= 0 && error_code == NGHTTP2_NO_ERROR) {
         if (call->status.message == NULL) {
             grpc_status_set(&call->status, call->grpc_status, "");
         }

@@ -1,6 +1,7 @@
 #include <assert.h>
 
 #include "messages/json/json_message.h"
+#include "base/base64.h"
 #include "base/json_writer.h"
 #include "base/wire.h"
 #include "messages/limits.h"
@@ -144,6 +145,15 @@ static bool put_in_order(buf_t *sorted, const ProtobufCMessageDescriptor *type, 
     return rc == WIRE_END;
 }
 
+/* The levels are not cleared, because they are large and most messages use few. */
+static void init(json_encoder_t *self)
+{
+    self->depth = 0;
+    self->input = (byte_queue_t){0};
+    self->value_bytes = 0;
+    self->needs_part = false;
+}
+
 /* Returns false if the message is malformed or nested too deeply. */
 static bool open_message(json_encoder_t *self, buf_t *out, const ProtobufCMessageDescriptor *type,
                          slice_t wire)
@@ -170,16 +180,22 @@ static void close_message(json_encoder_t *self, buf_t *out)
     buf_deinit(&level->sorted);
 }
 
+/* Returns NULL for an unknown field. Numbers must be looked up in ascending order. */
+static const ProtobufCFieldDescriptor *find_field(json_level_t *level, uint32_t number)
+{
+    const ProtobufCMessageDescriptor *type = level->type;
+    while (level->at < type->n_fields && type->fields[level->at].id < number) {
+        level->at++;
+    }
+    bool is_known = level->at < type->n_fields && type->fields[level->at].id == number;
+    return is_known ? &type->fields[level->at] : NULL;
+}
+
 static bool write_field(json_encoder_t *self, buf_t *out, const wire_field_t *in)
 {
     json_level_t *level = &self->levels[self->depth - 1];
-    const ProtobufCMessageDescriptor *type = level->type;
-    while (level->at < type->n_fields && type->fields[level->at].id < in->number) {
-        level->at++;
-    }
-    const ProtobufCFieldDescriptor *field =
-        level->at < type->n_fields ? &type->fields[level->at] : NULL;
-    bool is_known = field && field->id == in->number && fits(field, in);
+    const ProtobufCFieldDescriptor *field = find_field(level, in->number);
+    bool is_known = field && fits(field, in);
     bool is_packed = is_known && in->type == WIRE_LEN && !has_bytes(field);
     if (!is_known || !is_shown(field, in) || (is_packed && in->data.len == 0)) {
         return true;
@@ -196,28 +212,150 @@ static bool write_field(json_encoder_t *self, buf_t *out, const wire_field_t *in
     return true;
 }
 
+/* ---- messages that arrive in parts ---- */
+
+static bool open_split_message(json_encoder_t *self, buf_t *out,
+                               const ProtobufCMessageDescriptor *type, size_t len)
+{
+    if (self->depth == LIMIT_JSON_DEPTH) {
+        return false;
+    }
+    self->levels[self->depth++] = (json_level_t){.type = type, .is_split = true, .left_bytes = len};
+    buf_byte(out, '{');
+    return true;
+}
+
+/* Takes a field of `len` bytes out of a split message, of which `read_bytes` leave the input now. Returns false if the
+ * field is out of order. */
+static bool take_field(json_encoder_t *self, uint32_t number, size_t len, size_t read_bytes)
+{
+    json_level_t *level = &self->levels[self->depth - 1];
+    const ProtobufCFieldDescriptor *field = find_field(level, number);
+    bool may_repeat = !field || field->label == PROTOBUF_C_LABEL_REPEATED;
+    bool is_next = number > level->last_number || (number == level->last_number && may_repeat);
+    level->last_number = number;
+    level->left_bytes -= len;
+    byte_queue_take(&self->input, read_bytes);
+    return is_next;
+}
+
+/* Handles a field of which only `start` has arrived. Large messages and bytes fields are encoded as they arrive. Any
+ * other field waits until it is complete. */
+static bool begin_split_field(json_encoder_t *self, buf_t *out, slice_t start)
+{
+    json_level_t *level = &self->levels[self->depth - 1];
+    slice_t rest = start;
+    uint64_t tag = 0;
+    uint64_t len = 0;
+    bool has_length = wire_varint(&rest, &tag) == 0 && (tag & 7) == WIRE_LEN && tag <= UINT32_MAX &&
+                      wire_varint(&rest, &len) == 0;
+    size_t header_bytes = start.len - rest.len;
+    if (start.len == level->left_bytes || (has_length && len > level->left_bytes - header_bytes)) {
+        return false;
+    }
+    const ProtobufCFieldDescriptor *field =
+        has_length && len > JSON_JOINED_BYTES ? find_field(level, (uint32_t)(tag >> 3)) : NULL;
+    if (!field ||
+        (field->type != PROTOBUF_C_TYPE_MESSAGE && field->type != PROTOBUF_C_TYPE_BYTES)) {
+        self->needs_part = true;
+        return true;
+    }
+    if (!take_field(self, field->id, header_bytes + len, header_bytes)) {
+        return false;
+    }
+    level->open = begin_value(out, field, level->open, !level->has_fields);
+    level->has_fields = true;
+    if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
+        return open_split_message(self, out, field->descriptor, len);
+    }
+    buf_byte(out, '"');
+    self->value_bytes = len;
+    return true;
+}
+
+/* Only whole groups of three bytes are encoded before the end, because base64 would pad any others. */
+static void continue_split_value(json_encoder_t *self, buf_t *out)
+{
+    slice_t piece = byte_queue_slice(&self->input);
+    self->needs_part = piece.len < self->value_bytes;
+    piece.len = self->needs_part ? piece.len - piece.len % 3 : self->value_bytes;
+    base64_encode(piece, out);
+    byte_queue_take(&self->input, piece.len);
+    self->value_bytes -= piece.len;
+    buf_text(out, self->needs_part ? "" : "\"");
+}
+
+/* A complete field is encoded in place. That is safe because the input changes only when a part is needed. */
+static bool step_split_message(json_encoder_t *self, buf_t *out)
+{
+    const json_level_t *level = &self->levels[self->depth - 1];
+    if (self->value_bytes > 0) {
+        continue_split_value(self, out);
+        return true;
+    }
+    if (level->left_bytes == 0) {
+        close_message(self, out);
+        return true;
+    }
+    slice_t start = byte_queue_slice(&self->input);
+    start.len = start.len < level->left_bytes ? start.len : level->left_bytes;
+    slice_t rest = start;
+    wire_field_t in = {0};
+    if (wire_next(&rest, &in) != 0) {
+        return begin_split_field(self, out, start);
+    }
+    size_t len = start.len - rest.len;
+    return take_field(self, in.number, len, len) && write_field(self, out, &in);
+}
+
+void json_encoder_begin_parts(json_encoder_t *self, buf_t *out,
+                              const ProtobufCMessageDescriptor *type, size_t len)
+{
+    init(self);
+    (void)open_split_message(self, out, type, len);
+}
+
+bool json_encoder_needs_part(const json_encoder_t *self)
+{
+    return self->needs_part;
+}
+
+void json_encoder_add_part(json_encoder_t *self, slice_t part)
+{
+    assert(self->needs_part);
+    self->needs_part = false;
+    byte_queue_append(&self->input, part.data, part.len);
+}
+
 /* ---- the incremental encoder ---- */
 
 bool json_encoder_begin(json_encoder_t *self, buf_t *out, const ProtobufCMessageDescriptor *type,
                         slice_t wire)
 {
-    self->depth = 0;
+    init(self);
     return open_message(self, out, type, wire);
+}
+
+static bool step_whole_message(json_encoder_t *self, buf_t *out)
+{
+    wire_field_t in = {0};
+    int rc = wire_next(&self->levels[self->depth - 1].rest, &in);
+    if (rc == WIRE_END) {
+        close_message(self, out);
+        return true;
+    }
+    return rc == 0 && write_field(self, out, &in);
 }
 
 bool json_encoder_continue(json_encoder_t *self, buf_t *out, size_t enough)
 {
     size_t start = out->len;
-    while (self->depth > 0 && out->len - start < enough) {
-        wire_field_t in = {0};
-        int rc = wire_next(&self->levels[self->depth - 1].rest, &in);
-        if (rc == WIRE_END) {
-            close_message(self, out);
-        } else if (rc != 0 || !write_field(self, out, &in)) {
-            return false;
-        }
+    bool is_valid = true;
+    while (is_valid && self->depth > 0 && !self->needs_part && out->len - start < enough) {
+        is_valid = self->levels[self->depth - 1].is_split ? step_split_message(self, out)
+                                                          : step_whole_message(self, out);
     }
-    return true;
+    return is_valid;
 }
 
 bool json_encoder_is_done(const json_encoder_t *self)
@@ -230,6 +368,7 @@ void json_encoder_deinit(json_encoder_t *self)
     while (self->depth > 0) {
         buf_deinit(&self->levels[--self->depth].sorted);
     }
+    byte_queue_deinit(&self->input);
 }
 
 bool json_write_message(buf_t *out, const ProtobufCMessageDescriptor *type, slice_t wire)

@@ -398,6 +398,11 @@ void exchange_wake(exchange_t *x)
     x->on_wake(x);
 }
 
+void exchange_yield(exchange_t *x)
+{
+    x->has_yielded = true;
+}
+
 void exchange_set_timer(exchange_t *x, uint64_t at_us)
 {
     x->due_us = at_us;
@@ -429,5 +434,9 @@ bool exchange_run(exchange_t *x, uint64_t now_us)
         has_called = true;
     }
     x->woken = false;
+    if (x->has_yielded) {
+        x->has_yielded = false;
+        exchange_wake(x);
+    }
     return has_called;
 }

@@ -69,7 +69,7 @@ struct exchange {
     size_t buffered_bytes; /* response bytes in the connection's buffer */
     size_t line_bytes;     /* bytes of an announced line that are not yet taken */
     bool is_line_begun;    /* the connection has taken part of that line */
-    bool may_gzip, chunks_lines, ended, broken, woken, is_head;
+    bool may_gzip, chunks_lines, ended, broken, woken, has_yielded, is_head;
     uint64_t due_us;
     void (*on_wake)(exchange_t *x);
 };
@@ -128,5 +128,7 @@ size_t exchange_unsent(const exchange_t *x);
 /* Schedules a call of step(). This is safe anywhere on the gateway's thread, including callbacks that must not call the
  * request core. */
 void exchange_wake(exchange_t *x);
+/* Schedules a call of step() after other connections have had a turn. For long computations. */
+void exchange_yield(exchange_t *x);
 /* Schedules one call of step() at `at_us`. DEADLINE_NONE cancels the timer. */
 void exchange_set_timer(exchange_t *x, uint64_t at_us);

@@ -97,6 +97,29 @@ static void check_pieces(const ProtobufCMessageDescriptor *type, slice_t wire, s
     buf_deinit(&json);
 }
 
+/* Feeds the encoder parts of `part_bytes`. It may reject fields that are out of order, but must never write a different
+ * text, accept a malformed message, or ask for more than the message has. */
+static void check_parts(const ProtobufCMessageDescriptor *type, slice_t wire, size_t part_bytes,
+                        slice_t whole)
+{
+    buf_t json = {0};
+    json_encoder_t writer;
+    bool is_fine = true;
+    json_encoder_begin_parts(&writer, &json, type, wire.len);
+    while (is_fine && !json_encoder_is_done(&writer)) {
+        if (json_encoder_needs_part(&writer)) {
+            assert(wire.len > 0);
+            slice_t part = slice(wire.data, wire.len < part_bytes ? wire.len : part_bytes);
+            json_encoder_add_part(&writer, part);
+            wire = slice_skip(wire, part.len);
+        }
+        is_fine = json_encoder_continue(&writer, &json, 1);
+    }
+    json_encoder_deinit(&writer);
+    assert(!is_fine || slice_equal(buf_slice(&json), whole));
+    buf_deinit(&json);
+}
+
 static void check_answer(const ProtobufCMessageDescriptor *type, slice_t wire)
 {
     buf_t json = {0};
@@ -109,6 +132,8 @@ static void check_answer(const ProtobufCMessageDescriptor *type, slice_t wire)
     } else {
         assert(json.len == 0);
     }
+    check_parts(type, wire, 1, buf_slice(&json));
+    check_parts(type, wire, 1 + wire.len / 3, buf_slice(&json));
     buf_deinit(&json);
 }
 

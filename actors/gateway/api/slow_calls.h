@@ -9,7 +9,8 @@ typedef struct {
     method_t method;
     uint64_t took_us; /* from the request to the response */
     slice_t request;
-    slice_t response; /* no data = the call failed */
+    slice_t response;      /* no data = the call failed, or its response was sent in parts */
+    size_t response_bytes; /* of a response in parts; otherwise 0 */
 } completed_call_t;
 
 enum { SLOW_CALLS_LAG_US = 10000, CLIENT_ADDRESS_BYTES = 64 };

@@ -27,7 +27,6 @@ struct calls {
     conn_t *dirty_first, *dirty_last;
     size_t dirty_count;
     size_t receiving_bytes;
-    size_t shared_backlog_bytes;
     bool touched;
     pool_t *pool;
     void (*address)(const void *conn, char text[CLIENT_ADDRESS_BYTES]); /* NULL = nobody knows */
@@ -134,6 +133,26 @@ static void sink_message(void *context, uint64_t call, bytes_t **message_p)
     conn->ops->message(conn, stream, message_p);
 }
 
+static bool sink_begin_parts(void *context, uint64_t call, size_t len)
+{
+    int32_t stream = 0;
+    conn_t *conn = calls_find(context, call, &stream);
+    return !conn || conn->ops->begin_parts(conn, stream, len);
+}
+
+static void sink_part(void *context, uint64_t call, bytes_t **part_p)
+{
+    calls_t *self = context;
+    int32_t stream = 0;
+    conn_t *conn = calls_find(self, call, &stream);
+    if (!conn) {
+        bytes_unref(part_p);
+        return;
+    }
+    calls_mark_dirty(self, conn);
+    conn->ops->part(conn, stream, part_p);
+}
+
 static void sink_finish(void *context, uint64_t call, grpc_code_t code, const char *text)
 {
     calls_t *self = context;
@@ -172,8 +191,12 @@ void calls_set_address(calls_t *self,
 
 api_sink_t calls_sink(calls_t *self)
 {
-    return (api_sink_t){
-        .context = self, .message = sink_message, .finish = sink_finish, .address = sink_address};
+    return (api_sink_t){.context = self,
+                        .message = sink_message,
+                        .begin_parts = sink_begin_parts,
+                        .part = sink_part,
+                        .finish = sink_finish,
+                        .address = sink_address};
 }
 
 void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, completed_call_t *call,
@@ -257,11 +280,6 @@ void calls_refund(calls_t *self, size_t bytes)
 {
     assert(bytes <= self->receiving_bytes);
     self->receiving_bytes -= bytes;
-}
-
-size_t *calls_shared_backlog(calls_t *self)
-{
-    return &self->shared_backlog_bytes;
 }
 
 protocol_t protocol_sniff(slice_t first)

@@ -31,6 +31,8 @@ typedef struct {
     bool (*finished)(const conn_t *self);
     /* Answers for a call of this connection; `stream` is what the connection registered. NULL = it registers none. */
     void (*message)(conn_t *self, int32_t stream, bytes_t **message_p);
+    bool (*begin_parts)(conn_t *self, int32_t stream, size_t len);
+    void (*part)(conn_t *self, int32_t stream, bytes_t **part_p);
     void (*finish)(conn_t *self, int32_t stream, grpc_code_t code, const char *text);
     /* Time-outs: handshake, idle, keepalive. */
     uint64_t (*deadline)(const conn_t *self);
@@ -68,7 +70,6 @@ typedef struct {
     directory_feed_t *services;
     directory_feed_t *local_services; /* for /v3/services while there is no leader */
     size_t max_message_bytes;         /* --max-request-bytes + 512 KiB */
-    size_t shared_backlog_bytes;      /* see h2_backlog.c; 0 = LIMIT_SHARED_BACKLOG_BYTES */
     uint32_t max_concurrent_streams;  /* announced in SETTINGS */
     uint64_t keepalive_min_us, keepalive_interval_us, keepalive_timeout_us; /* --grpc-keepalive-* */
     slow_calls_t slow; /* its client: the conn_t */
@@ -115,8 +116,6 @@ pool_t *calls_pool(calls_t *self);
  * exceed LIMIT_RECEIVING_BYTES: refuse. */
 bool calls_charge(calls_t *self, size_t bytes);
 void calls_refund(calls_t *self, size_t bytes);
-/* The counter of unsent response bytes that all connections share (h2_backlog.c). */
-size_t *calls_shared_backlog(calls_t *self);
 
 /* What a new connection speaks, by its first bytes. */
 typedef enum { PROTOCOL_UNDECIDED, PROTOCOL_HTTP2, PROTOCOL_HTTP1 } protocol_t;

@@ -38,7 +38,7 @@ conn_t *h2_conn_new(const conn_env_t *env, const http_site_t *site, uint64_t now
     conn->site = site;
     conn->now_us = conn->created_us = conn->last_input_us = conn->last_written_us = now_us;
     conn->free_first = -1;
-    conn->requests.link = conn->held_ranges.link = conn->held_others.link = LINK_REQUEST;
+    conn->requests.link = conn->held.link = LINK_REQUEST;
     conn->turns.small.link = conn->turns.large.link = LINK_TURN;
     conn->sending_unary.link = conn->sending_stream.link = LINK_SENDING;
     conn->is_withheld = should_withhold_settings(conn);
@@ -196,7 +196,7 @@ static bool h2_want_input(const conn_t *self)
 {
     const h2_conn_t *conn = (const h2_conn_t *)self;
     return !conn->failed && !conn->is_paused &&
-           (conn->queued_bytes <= LIMIT_CONNECTION_BYTES || byte_queue_len(&conn->out) == 0 ||
+           (!h2_backlog_is_full(conn) || byte_queue_len(&conn->out) == 0 ||
             conn->input_bytes < LIMIT_OUTPUT_BYTES);
 }
 
@@ -214,6 +214,17 @@ static void h2_message(conn_t *self, int32_t stream, bytes_t **message_p)
 {
     h2_conn_t *conn = (h2_conn_t *)self;
     h2_response_message(conn, h2_stream_at(conn, stream), message_p);
+}
+
+static bool h2_begin_parts(conn_t *self, int32_t stream, size_t len)
+{
+    return h2_response_begin_parts(h2_stream_at((h2_conn_t *)self, stream), len);
+}
+
+static void h2_part(conn_t *self, int32_t stream, bytes_t **part_p)
+{
+    h2_conn_t *conn = (h2_conn_t *)self;
+    h2_response_part(conn, h2_stream_at(conn, stream), part_p);
 }
 
 static void h2_finish(conn_t *self, int32_t stream, grpc_code_t code, const char *text)
@@ -387,6 +398,8 @@ static const conn_ops_t h2_ops = {
     .want_input = h2_want_input,
     .finished = h2_finished,
     .message = h2_message,
+    .begin_parts = h2_begin_parts,
+    .part = h2_part,
     .finish = h2_finish,
     .deadline = h2_deadline,
     .timeout = h2_timeout,

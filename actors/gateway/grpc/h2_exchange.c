@@ -261,7 +261,7 @@ static h2_exchange_t *add_exchange(h2_conn_t *conn, h2_stream_t *stream)
 void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended)
 {
     size_t bytes = sizeof(h2_exchange_t) + conn->fields.text.len;
-    if (conn->exchange_count >= LIMIT_HTTP_EXCHANGES || !h2_backlog_admit(conn, stream, true) ||
+    if (conn->exchange_count >= LIMIT_HTTP_EXCHANGES || h2_backlog_is_full(conn) ||
         !calls_charge(conn->env->calls, bytes)) {
         stream->answered = true;
         h2_reset(conn, stream->id, NGHTTP2_REFUSED_STREAM); /* clients retry a refused stream */

@@ -5,14 +5,14 @@
  *   h2_response.c  messages and status from the request core -> HEADERS, DATA, trailers
  *   h2_stream.c    streams: their pool, their lists, their queues
  *   h2_turns.c     which stream sends the next DATA frame
- *   h2_backlog.c   delays requests while too many bytes of responses are unsent
+ *   h2_backlog.c   delays requests while too many finished responses are unread
  *   h2_upload.c    the window and the timeout of large requests
  *   h2_exchange.c  what is not gRPC: streams as exchanges (net/http/exchange.h)
  *
  * Invariants:
  *   1. A stream object lives from its request's HEADERS until nghttp2 reports it closed.
  *   2. stream->call != 0 exactly while the request core knows the call.
- *   3. conn->queued_bytes is the sum of held_bytes over its streams.
+ *   3. conn->backlog_bytes is the sum of backlog_bytes over its streams.
  *   4. A stream with an exchange has no call. */
 #pragma once
 
@@ -38,8 +38,12 @@ typedef struct {
     uint64_t deadline_us;
 } h2_link_t;
 
-/* What the held bytes of a stream count against: see h2_backlog.c. */
-typedef enum { BUDGET_CONNECTION, BUDGET_SHARED, BUDGET_RESERVE, BUDGET_NONE } h2_budget_t;
+/* An entry of a stream's output queue: a message, or a part of one. */
+typedef struct {
+    bytes_t *bytes;
+    uint32_t message_len; /* for the prefix */
+    uint8_t prefix_bytes; /* 0 for every part but the first */
+} h2_piece_t;
 
 struct h2_stream {
     int32_t id;              /* HTTP/2's; 0 = free */
@@ -57,7 +61,6 @@ struct h2_stream {
     bool accepts_gzip;  /* grpc-encoding is gzip: request messages may be compressed */
     bool is_uploading;  /* counted in h2_upload_t.stream_count */
     uint8_t extensions; /* of the timeout of its request */
-    h2_budget_t budget;
     h2_link_t links[LINK_COUNT];
 
     /* The message coming in. */
@@ -74,12 +77,14 @@ struct h2_stream {
     uint64_t asked_us;
 
     /* Messages going out. */
-    bytes_t *inline_queue[2];
-    bytes_t **queue; /* inline_queue or heap */
+    h2_piece_t inline_queue[2];
+    h2_piece_t *queue; /* inline_queue or heap */
     size_t queue_first, queue_count, queue_capacity;
-    size_t sent_bytes;   /* of the first message and its prefix */
-    size_t unsent_bytes; /* of all, with prefixes */
-    size_t held_bytes;   /* in memory: the sum of the two */
+    size_t sent_bytes;    /* of the first piece and its prefix */
+    size_t unsent_bytes;  /* of all, with prefixes */
+    size_t backlog_bytes; /* its share of h2_conn_t.backlog_bytes */
+    size_t parts_len;     /* of the last message that came in parts; 0 = none did */
+    size_t missing_bytes; /* of that message, still to come from the request core */
     grpc_code_t code;
     char *text; /* status text that waits for its trailers, or NULL */
 };
@@ -140,12 +145,11 @@ typedef struct {
     size_t open_streams;
     h2_stream_t *recent; /* found last by its id, or NULL */
 
-    h2_list_t requests;                 /* LINK_REQUEST: a message is expected */
-    h2_list_t held_ranges, held_others; /* LINK_REQUEST: complete, waiting for a budget */
-    h2_list_t sending_unary;            /* LINK_SENDING: unsent bytes */
-    h2_list_t sending_stream;           /* likewise */
-    size_t queued_bytes;
-    size_t reserve_bytes; /* counted against BUDGET_RESERVE */
+    h2_list_t requests;       /* LINK_REQUEST: a message is expected */
+    h2_list_t held;           /* LINK_REQUEST: complete, waiting for the backlog to shrink */
+    h2_list_t sending_unary;  /* LINK_SENDING: unsent bytes */
+    h2_list_t sending_stream; /* likewise */
+    size_t backlog_bytes;
     h2_turns_t turns;
 
     h2_exchange_t *exchanges;
@@ -187,15 +191,12 @@ bool h2_turn_take(h2_conn_t *conn, h2_stream_t *stream, size_t ready_bytes, size
 bool h2_turn_give(h2_conn_t *conn);
 
 /* ---- h2_backlog.c ---- */
-/* Sets stream->unsent_bytes and updates the totals. stream->sent_bytes must be up to date. */
+/* Sets stream->unsent_bytes and updates the backlog. stream->sent_bytes and stream->answered must be up to date. */
 void h2_backlog_set(h2_conn_t *conn, h2_stream_t *stream, size_t unsent_bytes);
-/* Returns the stream's share of its budget, when the stream is freed. */
-void h2_backlog_forget(h2_conn_t *conn, h2_stream_t *stream);
-/* Assigns a budget to a stream that has no response yet. False = all budgets are used up. */
-bool h2_backlog_admit(h2_conn_t *conn, h2_stream_t *stream, bool may_use_reserve);
-/* Delivers the complete request of a unary call or a server stream, now or when a budget has space. */
+bool h2_backlog_is_full(const h2_conn_t *conn);
+/* Delivers the complete request of a unary call or a server stream, now or when the backlog has shrunk. */
 void h2_backlog_submit(h2_conn_t *conn, h2_stream_t *stream);
-/* Delivers waiting requests while budgets have space. */
+/* Delivers waiting requests until the backlog is full. */
 void h2_backlog_release(h2_conn_t *conn);
 bool h2_backlog_can_release(const h2_conn_t *conn);
 
@@ -218,8 +219,8 @@ void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream);
 void h2_streams_deinit(h2_conn_t *conn);
 void h2_list_append(h2_list_t *list, h2_stream_t *stream, uint64_t deadline_us);
 void h2_list_remove(h2_stream_t *stream, h2_link_id_t link);
-/* Takes the reference. */
-void h2_queue_put(h2_conn_t *conn, h2_stream_t *stream, bytes_t **message_p);
+/* Takes the piece's reference. */
+void h2_queue_put(h2_conn_t *conn, h2_stream_t *stream, h2_piece_t piece);
 /* Copies exactly len <= unsent_bytes bytes, prefixes included; returns how many of them are message. */
 size_t h2_queue_copy(h2_conn_t *conn, h2_stream_t *stream, uint8_t *out, size_t len);
 bool h2_is_unary(const h2_stream_t *stream);
@@ -256,6 +257,9 @@ bool h2_request_keep(h2_conn_t *conn, h2_stream_t *stream);
 
 /* ---- h2_response.c ---- */
 void h2_response_message(h2_conn_t *conn, h2_stream_t *stream, bytes_t **message_p);
+/* False = gRPC cannot express the length. */
+bool h2_response_begin_parts(h2_stream_t *stream, size_t len);
+void h2_response_part(h2_conn_t *conn, h2_stream_t *stream, bytes_t **part_p);
 void h2_response_finish(h2_conn_t *conn, h2_stream_t *stream, grpc_code_t code, slice_t text);
 /* The answer is the gateway's own: the request core forgets the call. */
 void h2_response_fail(h2_conn_t *conn, h2_stream_t *stream, grpc_code_t code, slice_t text);

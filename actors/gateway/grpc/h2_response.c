@@ -1,6 +1,6 @@
 /* An answer is HEADERS, DATA and trailers, or HEADERS alone when there is no message. A unary
  * answer is given to nghttp2 when it is complete, so that its frames leave together; a stream's
- * headers leave with its first message. */
+ * headers leave with its first message, and those of a message in parts with its first part. */
 #include "actors/gateway/grpc/h2_private.h"
 
 #include <assert.h>
@@ -151,12 +151,55 @@ static void resume(h2_conn_t *conn, h2_stream_t *stream)
 void h2_response_message(h2_conn_t *conn, h2_stream_t *stream, bytes_t **message_p)
 {
     assert(!stream->answered);
-    h2_queue_put(conn, stream, message_p);
+    assert(stream->missing_bytes == 0);
+    h2_piece_t piece = {.bytes = bytes_take(message_p), .prefix_bytes = GRPC_PREFIX_BYTES};
+    piece.message_len = (uint32_t)bytes_len(piece.bytes);
+    h2_queue_put(conn, stream, piece);
     if (stream->submitted) {
         resume(conn, stream);
     } else if (!h2_is_unary(stream)) {
         submit_response(conn, stream);
     }
+}
+
+bool h2_response_begin_parts(h2_stream_t *stream, size_t len)
+{
+    assert(stream->missing_bytes == 0);
+    if (len == 0 || len > UINT32_MAX) {
+        return false;
+    }
+    stream->parts_len = stream->missing_bytes = len;
+    return true;
+}
+
+void h2_response_part(h2_conn_t *conn, h2_stream_t *stream, bytes_t **part_p)
+{
+    size_t len = bytes_len(*part_p);
+    assert(len <= stream->missing_bytes);
+    if (len == 0) {
+        bytes_unref(part_p);
+        return;
+    }
+    bool is_first = stream->missing_bytes == stream->parts_len;
+    stream->missing_bytes -= len;
+    h2_queue_put(conn, stream,
+                 (h2_piece_t){.bytes = bytes_take(part_p),
+                              .message_len = (uint32_t)stream->parts_len,
+                              .prefix_bytes = is_first ? GRPC_PREFIX_BYTES : 0});
+    if (stream->submitted) {
+        resume(conn, stream);
+    } else {
+        submit_response(conn, stream);
+    }
+}
+
+/* grpc-go ignores the trailers after an incomplete message, and reports Internal ("unexpected EOF"). Clients must see
+ * Unavailable to retry a read on another member, and REFUSED_STREAM is the only other way to say so. It also permits an
+ * automatic retry, so it is limited to a method that has no effects. */
+static bool should_reset(const h2_stream_t *stream)
+{
+    return stream->missing_bytes > 0 && stream->submitted && stream->code == GRPC_UNAVAILABLE &&
+           stream->method == METHOD_RANGE;
 }
 
 static void finish(h2_conn_t *conn, h2_stream_t *stream, const char *http_status, grpc_code_t code,
@@ -169,6 +212,12 @@ static void finish(h2_conn_t *conn, h2_stream_t *stream, const char *http_status
     bytes_unref(&stream->request);
     calls_refund(conn->env->calls, stream->charged_bytes);
     stream->charged_bytes = 0;
+    h2_backlog_set(conn, stream, stream->unsent_bytes);
+    assert(stream->missing_bytes == 0 || code != GRPC_OK);
+    if (should_reset(stream)) {
+        h2_reset(conn, stream->id, NGHTTP2_REFUSED_STREAM);
+        return;
+    }
     if (!stream->submitted && stream->unsent_bytes == 0) {
         submit_status_only(conn, stream, http_status, text);
         return;
@@ -183,14 +232,15 @@ static void finish(h2_conn_t *conn, h2_stream_t *stream, const char *http_status
     }
 }
 
-/* The answer to a unary call still is in the queue, as a whole. */
-static void tell_if_slow(const h2_conn_t *conn, h2_stream_t *stream)
+/* The response to a unary call is still in the queue, unless it came in parts. */
+static void tell_if_slow(const h2_conn_t *conn, h2_stream_t *stream, grpc_code_t code)
 {
-    completed_call_t call = {.method = stream->method,
-                             .request = bytes_slice(stream->asked),
-                             .response = stream->queue_count
-                                             ? bytes_slice(stream->queue[stream->queue_first])
-                                             : slice(NULL, 0)};
+    completed_call_t call = {.method = stream->method, .request = bytes_slice(stream->asked)};
+    if (stream->parts_len > 0) {
+        call.response_bytes = code == GRPC_OK ? stream->parts_len : 0;
+    } else if (stream->queue_count > 0) {
+        call.response = bytes_slice(stream->queue[stream->queue_first].bytes);
+    }
     conn_tell_if_slow(conn->env, &conn->conn, &call, stream->asked_us, conn->now_us);
     bytes_unref(&stream->asked);
 }
@@ -200,7 +250,7 @@ void h2_response_finish(h2_conn_t *conn, h2_stream_t *stream, grpc_code_t code, 
     uint64_t call = stream->call;
     assert(call);
     if (stream->asked) {
-        tell_if_slow(conn, stream);
+        tell_if_slow(conn, stream, code);
     }
     stream->call = 0;
     calls_close(conn->env->calls, call);

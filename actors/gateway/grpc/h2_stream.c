@@ -73,13 +73,13 @@ void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream)
     bytes_unref(&stream->request);
     bytes_unref(&stream->asked);
     for (size_t i = 0; i < stream->queue_count; i++) {
-        bytes_unref(&stream->queue[stream->queue_first + i]);
+        bytes_unref(&stream->queue[stream->queue_first + i].bytes);
     }
     if (stream->queue != stream->inline_queue) {
         free(stream->queue);
     }
     free(stream->text);
-    h2_backlog_forget(conn, stream);
+    h2_backlog_set(conn, stream, 0);
     h2_upload_forget(conn, stream);
     conn->open_streams--;
     conn->recent = NULL;
@@ -143,7 +143,7 @@ static void queue_make_room(h2_stream_t *stream)
                stream->queue_count * sizeof *stream->queue);
     } else {
         size_t capacity = stream->queue_capacity * 2;
-        bytes_t **queue = xmalloc(capacity * sizeof *queue);
+        h2_piece_t *queue = xmalloc(capacity * sizeof *queue);
         memcpy(queue, stream->queue + stream->queue_first,
                stream->queue_count * sizeof *stream->queue);
         if (stream->queue != stream->inline_queue) {
@@ -166,41 +166,41 @@ static void restart_stall_clock(h2_conn_t *conn, h2_stream_t *stream)
     }
 }
 
-void h2_queue_put(h2_conn_t *conn, h2_stream_t *stream, bytes_t **message_p)
+void h2_queue_put(h2_conn_t *conn, h2_stream_t *stream, h2_piece_t piece)
 {
     queue_make_room(stream);
-    stream->queue[stream->queue_first + stream->queue_count++] = bytes_take(message_p);
-    size_t bytes =
-        GRPC_PREFIX_BYTES + bytes_len(stream->queue[stream->queue_first + stream->queue_count - 1]);
+    stream->queue[stream->queue_first + stream->queue_count++] = piece;
+    size_t bytes = piece.prefix_bytes + bytes_len(piece.bytes);
     h2_backlog_set(conn, stream, stream->unsent_bytes + bytes);
     if (!stream->links[LINK_SENDING].list) {
         restart_stall_clock(conn, stream);
     }
 }
 
-/* Copies from the first message of the queue; drops it when nothing is left of it. */
+/* Copies from the first piece of the queue, and frees it when nothing is left of it. */
 static size_t copy_first(h2_stream_t *stream, uint8_t *out, size_t len, size_t *body_bytes)
 {
-    slice_t message = bytes_slice(stream->queue[stream->queue_first]);
+    h2_piece_t *piece = &stream->queue[stream->queue_first];
+    slice_t bytes = bytes_slice(piece->bytes);
     size_t copied = 0;
-    if (stream->sent_bytes < GRPC_PREFIX_BYTES) {
+    if (stream->sent_bytes < piece->prefix_bytes) {
         uint8_t prefix[GRPC_PREFIX_BYTES];
-        grpc_prefix_write(prefix, (uint32_t)message.len);
+        grpc_prefix_write(prefix, piece->message_len);
         size_t left = GRPC_PREFIX_BYTES - stream->sent_bytes;
         copied = left < len ? left : len;
         memcpy(out, prefix + stream->sent_bytes, copied);
         stream->sent_bytes += copied;
     }
-    size_t left = GRPC_PREFIX_BYTES + message.len - stream->sent_bytes;
+    size_t left = piece->prefix_bytes + bytes.len - stream->sent_bytes;
     size_t body = left < len - copied ? left : len - copied;
     if (body > 0) { /* only when the whole prefix is out */
-        memcpy(out + copied, message.data + (stream->sent_bytes - GRPC_PREFIX_BYTES), body);
+        memcpy(out + copied, bytes.data + (stream->sent_bytes - piece->prefix_bytes), body);
         stream->sent_bytes += body;
         *body_bytes += body;
         copied += body;
     }
-    if (stream->sent_bytes == GRPC_PREFIX_BYTES + message.len) {
-        bytes_unref(&stream->queue[stream->queue_first]);
+    if (stream->sent_bytes == piece->prefix_bytes + bytes.len) {
+        bytes_unref(&piece->bytes);
         stream->queue_count--;
         stream->queue_first = stream->queue_count ? stream->queue_first + 1 : 0;
         stream->sent_bytes = 0;

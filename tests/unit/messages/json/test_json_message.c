@@ -5,6 +5,7 @@
 #include <native.pb-c.h>
 #include <stdlib.h>
 
+#include "base/prng.h"
 #include "messages/json/json_message.h"
 #include "messages/json/json_scan.h"
 #include "messages/limits.h"
@@ -237,4 +238,90 @@ TEST(order_on_the_wire_does_not_matter)
     assert_true(slice_equal(buf_slice(&out), slice_str("{}")));
     buf_deinit(&wire);
     buf_deinit(&out);
+}
+
+/* ---- messages in parts ---- */
+
+static void add_random_message(buf_t *wire, const ProtobufCMessageDescriptor *type, prng_t *prng,
+                               unsigned depth)
+{
+    for (unsigned i = 0; i < type->n_fields; i++) {
+        const ProtobufCFieldDescriptor *field = &type->fields[i];
+        uint64_t count = prng_below(prng, field->label == PROTOBUF_C_LABEL_REPEATED ? 4 : 2);
+        for (; count > 0; count--) {
+            buf_t inner = {0};
+            if (field->type == PROTOBUF_C_TYPE_MESSAGE && depth < 7) {
+                add_random_message(&inner, field->descriptor, prng, depth + 1);
+            } else if (field->type == PROTOBUF_C_TYPE_BYTES) {
+                for (uint64_t len = prng_below(prng, 2 * JSON_JOINED_BYTES); len > 0; len--) {
+                    buf_byte(&inner, (uint8_t)prng_below(prng, 256));
+                }
+            } else if (field->type != PROTOBUF_C_TYPE_MESSAGE) {
+                buf_field_u64(wire, field->id, prng_below(prng, 1ull << prng_below(prng, 64)));
+                continue;
+            }
+            buf_field_bytes(wire, field->id, buf_slice(&inner));
+            buf_deinit(&inner);
+        }
+    }
+}
+
+/* Returns the most bytes that the encoder kept between two parts, or SIZE_MAX if it rejects the message. */
+static size_t encode_in_parts(buf_t *out, const ProtobufCMessageDescriptor *type, slice_t wire,
+                              prng_t *prng, size_t part_bytes_max)
+{
+    json_encoder_t encoder;
+    size_t kept_max = 0;
+    json_encoder_begin_parts(&encoder, out, type, wire.len);
+    while (kept_max != SIZE_MAX && !json_encoder_is_done(&encoder)) {
+        if (json_encoder_needs_part(&encoder)) {
+            size_t kept = byte_queue_len(&encoder.input);
+            size_t len = prng_below(prng, part_bytes_max + 1);
+            slice_t part = slice(wire.data, len < wire.len ? len : wire.len);
+            assert_true(wire.len > 0);
+            kept_max = kept > kept_max ? kept : kept_max;
+            json_encoder_add_part(&encoder, part);
+            wire = slice_skip(wire, part.len);
+        }
+        if (!json_encoder_continue(&encoder, out, 1 + prng_below(prng, 100))) {
+            kept_max = SIZE_MAX;
+        }
+    }
+    json_encoder_deinit(&encoder);
+    return kept_max;
+}
+
+TEST(parts_give_the_same_text_wherever_they_end)
+{
+    const ProtobufCMessageDescriptor *type = &etcdserverpb__txn_response__descriptor;
+    for (uint64_t seed = 0; seed < 400; seed++) {
+        prng_t prng = {.state = seed};
+        buf_t wire = {0};
+        buf_t whole = {0};
+        buf_t joined = {0};
+        add_random_message(&wire, type, &prng, 0);
+        assert_true(json_write_message(&whole, type, buf_slice(&wire)));
+        size_t kept = encode_in_parts(&joined, type, buf_slice(&wire), &prng, 1u << seed % 14);
+        assert_true(kept < JSON_JOINED_BYTES + 4);
+        assert_true(slice_equal(buf_slice(&joined), buf_slice(&whole)));
+        buf_deinit(&wire);
+        buf_deinit(&whole);
+        buf_deinit(&joined);
+    }
+}
+
+TEST(malformed_or_unordered_parts_are_rejected)
+{
+    static const char *const wires[] = {
+        "\x20\x01\x18\x01", /* count before more */
+        "\x20\x01\x20\x02", /* count twice */
+        "\x12\xff\x7f\x0a", /* longer than the message */
+        "\x20\x81",         /* ends inside a number */
+    };
+    for (size_t i = 0; i < COUNT(wires); i++) {
+        buf_t out = {0};
+        assert_true(encode_in_parts(&out, &etcdserverpb__range_response__descriptor,
+                                    slice_str(wires[i]), &(prng_t){.state = i}, 1) == SIZE_MAX);
+        buf_deinit(&out);
+    }
 }

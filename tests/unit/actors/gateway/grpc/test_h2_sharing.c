@@ -107,15 +107,6 @@ static int set_up_default_windows(void **state)
     return set_up_slow_link(state, 0);
 }
 
-static int check_and_tear_down(void **state)
-{
-    fixture_t *f = *state;
-    f->conn->ops->destroy(&f->conn);
-    assert_int_equal(*calls_shared_backlog(f->env.calls), 0);
-    f->conn = h2_conn_new(&f->env, NULL, 0);
-    return tear_down(state);
-}
-
 /* ---- turns ---- */
 
 static void check_small_responses_overtake(fixture_t *f)
@@ -139,7 +130,7 @@ static void check_small_responses_overtake(fixture_t *f)
     }
 }
 
-FIXTURE(set_up_default_windows, check_and_tear_down)
+FIXTURE(set_up_default_windows, tear_down)
 
 TEST(small_responses_overtake_large_ones_in_small_windows)
 {
@@ -166,7 +157,7 @@ TEST(busy_old_streams_do_not_starve_a_new_one)
     assert_status(get.stream, GRPC_OK, "");
 }
 
-FIXTURE(set_up_huge_windows, check_and_tear_down)
+FIXTURE(set_up_huge_windows, tear_down)
 
 TEST(small_responses_overtake_large_ones_in_huge_windows)
 {
@@ -278,81 +269,79 @@ TEST(a_request_gets_more_time_while_other_requests_use_the_link)
                   "the request message was not completed in time");
 }
 
+/* ---- responses in parts ---- */
+
+static request_pair_t begin_parts(fixture_t *f, const char *path, size_t len)
+{
+    request_pair_t request = ask(f, path, KEY_RANGE);
+    assert_true(f->api.sink.begin_parts(f->api.sink.context, request.call->id, len));
+    return request;
+}
+
+static void send_part(fixture_t *f, request_pair_t request, int letter, size_t len)
+{
+    bytes_t *part = bytes_adopt(memset(xmalloc(len), letter, len), len);
+    f->api.sink.part(f->api.sink.context, request.call->id, &part);
+}
+
+TEST(parts_form_one_message_and_are_reported_as_they_are_sent)
+{
+    fixture_t *f = *state;
+    request_pair_t list = begin_parts(f, RANGE, 3 * FRAME + 1);
+    for (size_t i = 0; i < 3; i++) {
+        send_part(f, list, 'a' + (int)i, FRAME);
+        h2_peer_pump(f->peer);
+        assert_int_equal(list.call->sent_bytes, (i + 1) * FRAME);
+    }
+    send_part(f, list, 'd', 1);
+    fake_finish(&f->api, list.call->id, GRPC_OK, "");
+    h2_peer_pump(f->peer);
+    assert_status(list.stream, GRPC_OK, "");
+    assert_int_equal(list.stream->body.len, GRPC_PREFIX_BYTES + 3 * FRAME + 1);
+    assert_int_equal(grpc_prefix_len(list.stream->body.data), 3 * FRAME + 1);
+    for (size_t i = 0; i <= 3 * FRAME; i++) {
+        assert_int_equal(list.stream->body.data[GRPC_PREFIX_BYTES + i], 'a' + i / FRAME);
+    }
+}
+
+static const peer_stream_t *fail_between_parts(fixture_t *f, const char *path, grpc_code_t code)
+{
+    request_pair_t request = begin_parts(f, path, MIB);
+    send_part(f, request, 'a', 2 * FRAME);
+    step(f);
+    fake_finish(&f->api, request.call->id, code, "why");
+    h2_peer_pump(f->peer);
+    return request.stream;
+}
+
+TEST(a_failure_between_parts_reaches_the_client)
+{
+    fixture_t *f = *state;
+    assert_status(fail_between_parts(f, RANGE, GRPC_DATA_LOSS), GRPC_DATA_LOSS, "why");
+    assert_int_equal(fail_between_parts(f, RANGE, GRPC_UNAVAILABLE)->error, NGHTTP2_REFUSED_STREAM);
+    /* A client would repeat a refused transaction, which may have been applied. */
+    assert_status(fail_between_parts(f, TXN, GRPC_UNAVAILABLE), GRPC_UNAVAILABLE, "why");
+}
+
 /* ---- unread responses ---- */
 
-static void fill_connection_and_shared_budgets(fixture_t *f)
-{
-    f->env.shared_backlog_bytes = MIB;
-    range(f, LIMIT_CONNECTION_BYTES + MIB);
-    range(f, 2 * MIB);
-}
-
-TEST(a_huge_response_delays_no_request)
+TEST(unread_bytes_of_calls_in_progress_delay_no_request)
 {
     fixture_t *f = *state;
-    f->env.shared_backlog_bytes = MIB;
-    range(f, LIMIT_CONNECTION_BYTES + 2 * MIB);
-    for (int i = 0; i < 1500; i++) { /* more than the shared budget holds at once */
-        assert_true(f->conn->ops->want_input(f->conn));
-        assert_true(bytes_until(f, range(f, 100).stream, 105) < FRAME + 1000);
-    }
-}
-
-TEST(only_requests_for_many_keys_wait_when_the_shared_budget_is_used_up)
-{
-    static const struct {
-        const char *path, *message;
-        bool waits;
-    } cases[] = {
-        {RANGE, KEY_RANGE, true},
-        {RANGE, ONE_KEY, false},
-        {RANGE, KEY_RANGE "\x18\x01", false}, /* limit 1 */
-        {RANGE, KEY_RANGE "\x48\x01", false}, /* count_only */
-        {PUT, ONE_KEY, false},
-        {"/etcdserverpb.Lease/LeaseGrant", "\x08\x05", false},
-        {"/etcdserverpb.KV/DeleteRange", KEY_RANGE, false},
-        {"/etcdserverpb.KV/DeleteRange", KEY_RANGE "\x18\x01", true}, /* prev_kv */
-        {"/etcdserverpb.KV/RangeStream", KEY_RANGE, true},
-        {TXN, "\x12\x05\x12\x03" ONE_KEY "\x1a\x05\x0a\x03" ONE_KEY, false}, /* put, else get */
-        {TXN, "\x1a\x08\x0a\x06" KEY_RANGE, true},
-        {TXN, "\x12\x04\x22\x02\x08\x01", true}, /* nested */
-    };
-    fixture_t *f = *state;
-    fill_connection_and_shared_budgets(f);
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        assert_int_equal(ask(f, cases[i].path, cases[i].message).call->messages, !cases[i].waits);
-    }
-    h2_peer_pump(f->peer);
-    pass_time(f, 0);
-    for (size_t i = 0; i < f->api.count; i++) {
-        assert_int_equal(f->api.calls[i].messages, 1);
-    }
+    send_part(f, begin_parts(f, RANGE, 100 * MIB), 'a', LIMIT_CONNECTION_BYTES + MIB);
+    send_bytes(f, ask(f, WATCH, NULL), LIMIT_CONNECTION_BYTES + MIB);
+    assert_true(f->conn->ops->want_input(f->conn));
+    assert_true(bytes_until(f, range(f, 100).stream, 105) < FRAME + 1000);
 }
 
 /* Responses that take turns all end late, and none of their memory is freed before. */
-TEST(a_partly_sent_response_counts_in_full)
+TEST(requests_wait_until_finished_responses_are_sent_in_full)
 {
     fixture_t *f = *state;
-    f->env.shared_backlog_bytes = MIB;
-    range(f, LIMIT_CONNECTION_BYTES + MIB);
-    request_pair_t shared = range(f, 2 * MIB);
-    bytes_until(f, shared.stream, 2 * MIB - 2 * FRAME);
-    request_pair_t next = ask(f, RANGE, KEY_RANGE);
-    assert_int_equal(next.call->messages, 0);
-    bytes_until(f, shared.stream, 2 * MIB + 5);
-    step(f);
-    pass_time(f, 0);
-    assert_int_equal(next.call->messages, 1);
-}
-
-TEST(all_requests_wait_when_the_reserve_is_used_up_too)
-{
-    fixture_t *f = *state;
-    fill_connection_and_shared_budgets(f);
-    respond(f, ask(f, RANGE, ONE_KEY), LIMIT_RESERVE_BACKLOG_BYTES);
+    request_pair_t large = range(f, LIMIT_CONNECTION_BYTES);
+    bytes_until(f, large.stream, LIMIT_CONNECTION_BYTES - 2 * FRAME);
     request_pair_t put = ask(f, PUT, ONE_KEY);
     assert_int_equal(put.call->messages, 0);
-    assert_false(calls_charge(f->env.calls, LIMIT_RECEIVING_BYTES)); /* its message is charged */
     h2_peer_pump(f->peer);
     pass_time(f, 0);
     assert_int_equal(put.call->messages, 1);
@@ -458,7 +447,7 @@ TEST(every_response_arrives_whatever_the_windows_and_budgets)
             assert_true(sizes[i] == 0 || requests[i].stream->body.len == sizes[i] + 5);
             assert_true(requests[i].stream->closed);
         }
-        assert_int_equal(((const h2_conn_t *)f->conn)->queued_bytes, 0);
-        check_and_tear_down(&fixture);
+        assert_int_equal(((const h2_conn_t *)f->conn)->backlog_bytes, 0);
+        tear_down(&fixture);
     }
 }

@@ -237,9 +237,10 @@ TEST(a_large_message_of_a_stream_is_written_as_its_client_reads)
     size_t before = 0;
     do {
         before = rig->text.len;
+        calls_clear_dirty(rig->env.calls, rig->conn);
         collect(rig, 1);
         assert_true(rig->text.len - before < 2 * LIMIT_HTTP_UNSENT_BYTES);
-    } while (rig->text.len > before);
+    } while (rig->text.len > before || rig->conn->dirty); /* lines are measured over several turns */
     char *text = buf_take_text(&expected);
     assert_said(rig, "HTTP/1.1 200 OK\r\n", text);
     free(text);
@@ -294,6 +295,66 @@ TEST(disconnecting_during_a_large_response_leaks_nothing)
     collect(rig, 1);
     assert_true(rig->text.len > 0);
     buf_deinit(&answer);
+    rig_destroy(rig);
+}
+
+/* ---- responses in parts ---- */
+
+static uint64_t begin_range_in_parts(rig_t *rig, size_t len)
+{
+    uint64_t id = rig->api.calls[rig->api.count - 1].id;
+    assert_true(rig->api.sink.begin_parts(rig->api.sink.context, id, len));
+    return id;
+}
+
+static void send_part(rig_t *rig, uint64_t id, const void *data, size_t len)
+{
+    bytes_t *part = bytes_new(data, len);
+    rig->api.sink.part(rig->api.sink.context, id, &part);
+}
+
+TEST(parts_are_encoded_and_acknowledged_as_the_client_reads)
+{
+    enum { PART_BYTES = 30000, PARTS = 20 };
+    static const uint8_t zeros[PART_BYTES];
+    buf_t start = {0};
+    buf_field_header(&start, 2, PARTS * PART_BYTES + 4); /* kvs */
+    buf_field_header(&start, 5, PARTS * PART_BYTES);     /* value */
+    rig_t *rig = rig_new(NULL);
+    feed(rig, "POST /v3/kv/range HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}");
+    uint64_t id = begin_range_in_parts(rig, start.len + PARTS * PART_BYTES + 2);
+    send_part(rig, id, start.data, start.len);
+    for (int i = 0; i < PARTS; i++) {
+        send_part(rig, id, zeros, PART_BYTES);
+    }
+    collect(rig, 1);
+    assert_true(rig->api.calls[0].sent_bytes < 2 * LIMIT_HTTP_UNSENT_BYTES);
+    collect(rig, 100);
+    assert_int_equal(rig->api.calls[0].sent_bytes, start.len + PARTS * PART_BYTES);
+    send_part(rig, id, "\x20\x01", 2);
+    fake_finish(&rig->api, id, GRPC_OK, "");
+    assert_said(rig, "HTTP/1.1 200 OK\r\n", "AAAA\"}],\"count\":\"1\"}");
+    assert_in_range(rig->text.len, PARTS * PART_BYTES / 3 * 4, PARTS * PART_BYTES / 3 * 4 + 500);
+    buf_deinit(&start);
+    rig_destroy(rig);
+}
+
+TEST(a_failure_between_parts_never_looks_like_a_response)
+{
+    rig_t *rig = rig_new(NULL);
+    ask(rig, "/v3/kv/range", "", "{}");
+    uint64_t id = begin_range_in_parts(rig, 4);
+    send_part(rig, id, "\x18\x01", 2);
+    fake_finish(&rig->api, id, GRPC_UNAVAILABLE, "early"); /* nothing has been written yet */
+    assert_said(rig, "HTTP/1.1 503 ", "{\"code\":14,\"message\":\"early\"}");
+
+    ask(rig, "/v3/kv/range", "", "{}");
+    id = begin_range_in_parts(rig, 4);
+    send_part(rig, id, "\x18\x01", 2);
+    collect(rig, 100);
+    fake_finish(&rig->api, id, GRPC_UNAVAILABLE, "late");
+    assert_said(rig, "HTTP/1.1 200 ", "{\"more\":true\r\n"); /* without the last chunk */
+    assert_true(rig->conn->ops->finished(rig->conn));
     rig_destroy(rig);
 }
 
