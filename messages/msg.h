@@ -10,6 +10,7 @@
 #include "messages/alarm.h"
 #include "messages/errors.h"
 #include "messages/kinds.h"
+#include "messages/lease_change.h"
 #include "messages/peer_msg.h"
 #include "messages/removal.h"
 
@@ -266,16 +267,6 @@ typedef struct {
     size_t count;
 } msg_result_t;
 typedef struct {
-    uint64_t index; /* of the entry */
-    int64_t id;
-} lease_revoke_t;
-/* The committed entries that can end or shorten a lease, as far as the lease actor may not have seen them yet. */
-typedef struct {
-    uint64_t unlisted_index; /* entries up to this index may affect any lease */
-    size_t count;
-    lease_revoke_t items[]; /* in log order */
-} lease_revokes_t;
-typedef struct {
     uint64_t read_id;
     uint64_t
         expect_term; /* READ: 0 = any leader may confirm; else fails unless this term is led here */
@@ -287,19 +278,6 @@ typedef struct {
 } msg_read_t;                 /* READ, READ_AT, READ_FAIL */
 
 /* ---- leases ---- */
-typedef enum {
-    LEASE_GRANTED,
-    LEASE_REVOKED,
-    LEASE_CHECKPOINTED,
-    LEASE_CHECKPOINTS_END, /* of one OP_LEASE_CHECKPOINT entry; names no lease */
-    LEASE_REVOKE_FAILED    /* changes nothing, but keepalives may be waiting for the outcome */
-} lease_change_type_t;
-typedef struct {
-    lease_change_type_t type;
-    int64_t id;
-    int64_t ttl_s;
-    int64_t remaining_s; /* the checkpoint; 0 = none */
-} lease_change_t;
 /* The list of all leases that precedes RESTORED is one or more of these, the first one with is_first: what
  * is not in it is gone. */
 typedef struct {

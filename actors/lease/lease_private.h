@@ -111,7 +111,7 @@ void lease_answer(lease_t *self, const question_t *question, msg_lease_answer_t 
                   outbox_t *out);
 /* Of a question that is confirmed, or needs no confirmation. */
 void lease_answer_now(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out);
-/* Gives the keepalive's lease its full TTL again. Returns NULL if it is too late for that, or there is no such lease. */
+/* Gives the keepalive's lease its full TTL again. Returns NULL if it is too late, or the lease does not exist. */
 lease_entry_t *lease_renew(lease_t *self, const question_t *question, uint64_t now_us);
 /* Answers a confirmed keepalive from the table as it is. */
 void lease_keep_alive(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out);
