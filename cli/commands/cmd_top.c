@@ -96,7 +96,7 @@ static int fail(top_command_t *self, const char *error)
                 : "Warning: top needs a Quoral server; etcd does not record the load of clients\n",
             cli->err);
     } else if (self->status.code == GRPC_PERMISSION_DENIED) {
-        fputs("Warning: top shows the keys of all users, so it requires the role root\n", cli->err);
+        fputs("Warning: top shows the keys of all users, so it requires the root role\n", cli->err);
     }
     return cli_fail(cli, EXIT_ERROR, "%s", error);
 }

@@ -14,6 +14,7 @@ import {keepFocus} from './focus.js';
 import * as keys from './keys.js';
 import * as leases from './leases.js';
 import * as live from './live.js';
+import * as load from './load.js';
 import * as services from './services.js';
 import {clearOutcome, outcomeView, watchOutcome} from './outcome.js';
 import {overview, refresh, verdict} from './overview.js';
@@ -22,7 +23,7 @@ import {language, setLanguage, t} from './texts.js';
 import {button, clock, failure, mark, safeText, waiting} from './ui.js';
 import {draw, h} from './view.js';
 
-const pages = [cluster, keys, live, services, leases, access].map((module) => module.page);
+const pages = [cluster, load, keys, live, services, leases, access].map((module) => module.page);
 const STATE_MS = 5000; /* how often the header refreshes the cluster state on other pages */
 const HIDDEN_MS = 60000; /* a hidden tab polls only to keep its login alive */
 const {may} = session;

@@ -1,10 +1,12 @@
 /* texts: all visible texts of the console, in English and Chinese. {0} and {1} are placeholders. */
 
+import {LOAD_TEXTS} from './load_texts.js';
 import {SERVICE_TEXTS} from './service_texts.js';
 
 const TEXTS = {
     /* pages and header */
     cluster: ['Cluster', '集群'],
+    load: ['Load', '负载'],
     keys: ['Keys', '键'],
     live: ['Live', '实时'],
     services: ['Services', '服务'],
@@ -203,6 +205,7 @@ const TEXTS = {
     'none-fits': ['No changes match the filter', '没有符合筛选条件的内容'],
     'appears-here': ['Changes appear here as they happen.', '更改会实时显示在这里。'],
 
+    ...LOAD_TEXTS,
     ...SERVICE_TEXTS,
 
     /* leases */
