@@ -289,6 +289,11 @@ static int view_expected(const kv_reader_t *reader, kv_place_t place, slice_t ke
     return store_record_get_prefetched(self->store, records_of(self), place, key, value);
 }
 
+static slice_t view_peek(kv_place_t place)
+{
+    return record_log_peek((record_place_t){.file = place.file, .offset = place.offset});
+}
+
 static int view_get(const kv_reader_t *reader, slice_t key, kv_value_t *value)
 {
     store_view_t *self = view_of(reader);
@@ -346,6 +351,7 @@ kv_snapshot_t *store_snapshot(kv_t *kv)
         .appended = view_appended,
         .expect = view_expect,
         .expected = view_expected,
+        .peek = view_peek,
         .iter = view_iter,
         .keys = kv->keys,
     };

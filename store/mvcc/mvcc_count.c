@@ -30,7 +30,7 @@ typedef enum {
 struct mvcc_counter {
     const kv_reader_t *reader;
     mvcc_head_t head;
-    int64_t revision;
+    mvcc_position_t at;
     bool bounded;
     buf_t from, end;
     buf_t bound; /* first block boundary at or after `from`; valid if has_bound */
@@ -72,8 +72,8 @@ int64_t mvcc_counter_result(const mvcc_counter_t *self)
 static void start_walk(mvcc_counter_t *self, slice_t start, const slice_t *end, bool old)
 {
     mvcc_walk_deinit(&self->walk);
-    mvcc_walk_init(&self->walk, self->reader, &self->head,
-                   old ? self->revision : self->head.revision, start, end);
+    mvcc_walk_init_at(&self->walk, self->reader, &self->head,
+                      old ? self->at : mvcc_end_of(self->head.revision), start, end);
 }
 
 static bool before_end(const mvcc_counter_t *self, slice_t key)
@@ -121,11 +121,10 @@ static int start_left(mvcc_counter_t *self)
 }
 
 mvcc_counter_t *mvcc_counter_new(const kv_reader_t *reader, const mvcc_head_t *head,
-                                 int64_t revision, const mvcc_interval_t *interval, slice_t from)
+                                 mvcc_position_t at, const mvcc_interval_t *interval, slice_t from)
 {
     mvcc_counter_t *self = xcalloc(1, sizeof *self);
-    *self =
-        (mvcc_counter_t){.reader = reader, .head = *head, .revision = revision, .open_block = -1};
+    *self = (mvcc_counter_t){.reader = reader, .head = *head, .at = at, .open_block = -1};
     self->bounded = !mvcc_is_unbounded(interval);
     slice_t start = slice_compare(from, interval->key) > 0 ? from : interval->key;
     buf_append(&self->from, start.data, start.len);
@@ -197,8 +196,7 @@ static int undo_log(mvcc_counter_t *self, size_t *rows_left)
         if (*rows_left == 0) {
             return MVCC_MORE_WORK;
         }
-        size_t cost = mvcc_log_row_cost(iter->ops->value(iter));
-        *rows_left -= cost < *rows_left ? cost : *rows_left;
+        mvcc_spend(rows_left, mvcc_log_row_cost(iter->ops->value(iter)));
         mvcc_log_row_t row;
         int rc = mvcc_log_row_parse(iter->ops->value(iter), &row);
         if (rc) {
@@ -214,7 +212,9 @@ static int undo_log(mvcc_counter_t *self, size_t *rows_left)
 static void start_log(mvcc_counter_t *self)
 {
     buf_t seek = {0};
-    mvcc_key_log(&seek, (mvcc_position_t){.main = self->revision + 1});
+    mvcc_position_t at = self->at;
+    mvcc_key_log(&seek, at.sub == MVCC_SUB_MAX ? (mvcc_position_t){.main = at.main + 1}
+                                               : (mvcc_position_t){at.main, at.sub + 1});
     self->log = kv_iter_new(self->reader);
     self->log->ops->seek(self->log, buf_slice(&seek));
     buf_deinit(&seek);
@@ -222,8 +222,8 @@ static void start_log(mvcc_counter_t *self)
 
 static phase_t choose(mvcc_counter_t *self)
 {
-    int64_t since = self->head.revision - self->revision;
-    if (since == 0) {
+    int64_t since = self->head.revision - self->at.main;
+    if (!mvcc_is_historical(self->at, &self->head)) {
         return PHASE_DONE;
     }
     if (since <= LOG_REVISIONS_ALWAYS || since <= self->count) {

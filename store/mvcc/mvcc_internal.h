@@ -38,6 +38,29 @@ static inline int mvcc_position_compare(mvcc_position_t a, mvcc_position_t b)
     return a.sub < b.sub ? -1 : a.sub > b.sub;
 }
 
+static inline mvcc_position_t mvcc_record_position(const mvcc_record_t *record)
+{
+    return (mvcc_position_t){.main = record->mod_revision, .sub = record->sub};
+}
+
+/* A read at a position sees the changes up to and including it. This one sees a whole revision. */
+#define MVCC_SUB_MAX UINT32_MAX
+static inline mvcc_position_t mvcc_end_of(int64_t revision)
+{
+    return (mvcc_position_t){.main = revision, .sub = MVCC_SUB_MAX};
+}
+/* True if a read at this position may differ from a read of the latest state. */
+static inline bool mvcc_is_historical(mvcc_position_t at, const mvcc_head_t *head)
+{
+    return mvcc_position_compare(at, mvcc_end_of(head->revision)) < 0;
+}
+
+/* Subtracts from a budget, which stops at 0. */
+static inline void mvcc_spend(size_t *left, size_t cost)
+{
+    *left -= cost < *left ? cost : *left;
+}
+
 /* ---- stored keys: each builder replaces what is in `out` ---- */
 void mvcc_key_latest(buf_t *out, slice_t key);
 void mvcc_key_count(buf_t *out, slice_t first);
@@ -116,6 +139,10 @@ void mvcc_index_remove(const kv_reader_t *reader, slice_t key, int64_t revision)
 /* The row at a position, if it has a KeyValue. 0, KV_ABSENT, < 0. Good as long as kv_appended says. */
 int mvcc_log_row_get(const kv_reader_t *reader, mvcc_position_t at, mvcc_log_row_t *row)
     __attribute__((warn_unused_result));
+/* Like mvcc_log_row_get, but only the lengths of row->key and row->wire may be used, and only as kv_peek allows. It does
+ * not read the value. `place` may be unknown. */
+int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
+                      mvcc_log_row_t *row) __attribute__((warn_unused_result));
 /* What the log holds of it is on its way from memory until mvcc_record_load. */
 void mvcc_record_expect(const kv_reader_t *reader, mvcc_record_t *record);
 /* Fills in what the log holds of a record. Good as long as kv_appended says. */
@@ -138,6 +165,20 @@ size_t mvcc_kv_size(slice_t key, slice_t wire);
 void mvcc_kv_append(buf_t *out, slice_t key, slice_t wire);
 /* The same as a field of an answer. */
 void mvcc_kv_field(buf_t *out, uint32_t field, slice_t key, slice_t wire);
+size_t mvcc_kv_field_size(slice_t key, slice_t wire);
+/* The end of a value that did not fit into a slice. */
+typedef struct {
+    slice_t bytes;      /* they lie in the log, */
+    mvcc_position_t at; /* in this row */
+} mvcc_rest_t;
+/* Finds the same bytes through another reader. Returns false if that fails. */
+bool mvcc_rest_move(mvcc_rest_t *self, const kv_reader_t *reader);
+/* Like mvcc_kv_field, and subtracts from *bytes_left. If `may_split`, a large `wire` that does not fit is returned
+ * instead of appended: continue with mvcc_append_some. */
+slice_t mvcc_kv_field_begin(buf_t *out, uint32_t field, slice_t key, slice_t wire, bool may_split,
+                            size_t *bytes_left);
+/* Moves up to *bytes_left bytes from the start of *rest to `out`. Returns true if *rest is empty then. */
+bool mvcc_append_some(buf_t *out, slice_t *rest, size_t *bytes_left);
 /* As shared bytes; *key_offset is where the key starts in them. */
 bytes_t *mvcc_kv_bytes(slice_t key, slice_t wire, size_t *key_offset);
 /* What a DELETE event shows: key and mod_revision. */
@@ -153,12 +194,14 @@ static inline bool mvcc_is_unbounded(const mvcc_interval_t *interval)
     return interval->range_end.len == 1 && interval->range_end.data[0] == 0;
 }
 bool mvcc_interval_contains(const mvcc_interval_t *interval, slice_t key);
+/* Copies both keys to `bytes`, and returns an interval that points there. */
+mvcc_interval_t mvcc_interval_copy(const mvcc_interval_t *interval, uint8_t *bytes);
 
 /* ---- the walk: live keys of an interval in key order, now or at an old revision ---- */
 typedef struct mvcc_ahead mvcc_ahead_t;
 typedef struct {
     const kv_reader_t *reader;
-    int64_t at;      /* revision */
+    mvcc_position_t at;
     bool historical; /* latest alone does not tell */
     bool bounded;
     bool loaded;        /* history_valid says something */
@@ -181,6 +224,8 @@ typedef struct {
 /* Starts at `start`; `end` NULL = no end. `revision` as of `head`: what is newer is not seen. */
 void mvcc_walk_init(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
                     int64_t revision, slice_t start, const slice_t *end);
+void mvcc_walk_init_at(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
+                       mvcc_position_t at, slice_t start, const slice_t *end);
 void mvcc_walk_deinit(mvcc_walk_t *self); /* may be called twice */
 /* 0 = the next live key and its record, valid until the next call; what needs the value calls mvcc_record_load.
  * KV_ABSENT = no more. MVCC_MORE_WORK = *rows_left rows have been looked at; call again. < 0. */
@@ -191,16 +236,32 @@ int mvcc_walk_error(const mvcc_walk_t *self) __attribute__((warn_unused_result))
 /* The interval of a request as the walk's start and end. */
 void mvcc_walk_interval(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
                         int64_t revision, const mvcc_interval_t *interval);
+void mvcc_walk_interval_at(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
+                           mvcc_position_t at, const mvcc_interval_t *interval);
 
 /* ---- the counter: number of live keys in an interval without looking at each ---- */
 typedef struct mvcc_counter mvcc_counter_t;
 /* Keys of the interval that are >= `from`. */
 mvcc_counter_t *mvcc_counter_new(const kv_reader_t *reader, const mvcc_head_t *head,
-                                 int64_t revision, const mvcc_interval_t *interval, slice_t from);
+                                 mvcc_position_t at, const mvcc_interval_t *interval, slice_t from);
 void mvcc_counter_destroy(mvcc_counter_t **self_p);
 /* 0 = done, MVCC_MORE_WORK, < 0. */
 int mvcc_counter_step(mvcc_counter_t *self, size_t *rows_left) __attribute__((warn_unused_result));
 int64_t mvcc_counter_result(const mvcc_counter_t *self);
+
+/* ---- cursors, for store/mvcc/mvcc_response.c ---- */
+/* Ignores range->revision. The rows that `at` needs must still exist. */
+mvcc_cursor_t *mvcc_cursor_new_at(const kv_reader_t *reader, const mvcc_head_t *head,
+                                  const mvcc_range_t *range, mvcc_position_t at);
+/* False if the cursor refers to values that it could not find again through `reader`. */
+bool mvcc_cursor_can_move(const mvcc_cursor_t *self, const kv_reader_t *reader);
+/* Continues on a newer reader, which must have the rows that the cursor needs. */
+void mvcc_cursor_move(mvcc_cursor_t *self, const kv_reader_t *reader, const mvcc_head_t *head);
+/* Finds the size of everything that the cursor has appended and will append, including mvcc_cursor_append_end. It may be
+ * called at any point before the end, and then until it returns 0. Until then, *size is a lower bound. Returns 0,
+ * MVCC_MORE_WORK or < 0. */
+int mvcc_cursor_measure(mvcc_cursor_t *self, size_t *rows_left, size_t *size)
+    __attribute__((warn_unused_result));
 
 /* ---- compaction's progress (meta column) ---- */
 typedef struct {

@@ -198,6 +198,29 @@ int mvcc_log_row_get(const kv_reader_t *reader, mvcc_position_t at, mvcc_log_row
     return get_row(reader, (kv_place_t){0}, at, row);
 }
 
+int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
+                      mvcc_log_row_t *row)
+{
+    log_row_key_t key;
+    place = place.file ? place : kv_expect(reader, row_key(at, &key));
+    bool is_plausible = mvcc_log_row_parse(kv_peek(reader, place), row) == 0 && row->has_kv;
+    return is_plausible ? 0 : get_row(reader, place, at, row);
+}
+
+bool mvcc_rest_move(mvcc_rest_t *self, const kv_reader_t *reader)
+{
+    mvcc_log_row_t row;
+    size_t len = self->bytes.len;
+    if (len == 0) {
+        return true;
+    }
+    if (mvcc_log_row_get(reader, self->at, &row) || row.wire.len < len) {
+        return false;
+    }
+    self->bytes = slice(row.wire.data + row.wire.len - len, len);
+    return true;
+}
+
 static int load(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
                 mvcc_record_t *record)
 {
@@ -214,15 +237,10 @@ static int load(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
     return 0;
 }
 
-static mvcc_position_t position_of(const mvcc_record_t *record)
-{
-    return (mvcc_position_t){.main = record->mod_revision, .sub = record->sub};
-}
-
 void mvcc_record_expect(const kv_reader_t *reader, mvcc_record_t *record)
 {
     log_row_key_t key;
-    record->place = kv_expect(reader, row_key(position_of(record), &key));
+    record->place = kv_expect(reader, row_key(mvcc_record_position(record), &key));
 }
 
 int mvcc_record_load(const kv_reader_t *reader, mvcc_record_t *record)
@@ -230,7 +248,7 @@ int mvcc_record_load(const kv_reader_t *reader, mvcc_record_t *record)
     if (!record->in_log || record->wire.len > 0) {
         return 0;
     }
-    int rc = load(reader, record->place, position_of(record), record);
+    int rc = load(reader, record->place, mvcc_record_position(record), record);
     return rc == KV_ABSENT ? KV_ECORRUPT : rc;
 }
 

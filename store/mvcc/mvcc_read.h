@@ -58,6 +58,11 @@ typedef struct {
 enum { MVCC_MORE_WORK = 1000 };
 int mvcc_cursor_step(mvcc_cursor_t *self, mvcc_budget_t budget, buf_t *out)
     __attribute__((warn_unused_result));
+/* Like mvcc_cursor_step, but subtracts what it has used from *budget, and may stop in the middle of a large value. */
+int mvcc_cursor_run(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
+    __attribute__((warn_unused_result));
+/* After the end: appends the fields `more` and `count` of RangeResponse. */
+void mvcc_cursor_append_end(const mvcc_cursor_t *self, buf_t *out);
 /* After the end: number of keys in the interval at that revision, and whether limit cut the answer. */
 int64_t mvcc_cursor_count(const mvcc_cursor_t *self);
 bool mvcc_cursor_more(const mvcc_cursor_t *self);

@@ -1,45 +1,48 @@
+/* A heap sort, because it can stop after any record and needs no second array. With a limit, the heap has the last
+ * record on top while records are added, so that a better one can replace it. mvcc_sorter_finish then rebuilds the heap
+ * with the first record on top. */
 #include "store/mvcc/mvcc_sort.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "messages/field_numbers.h"
 
-/* Sorted in runs, which are merged as they are read: so no step costs more than a run's sort, however many items
- * there are. Only a large limit makes one step long: what is beyond it is thrown away in one go. */
 enum {
-    RUN_ITEMS = 1024,
-    PRUNE_SLACK = 1000, /* items kept beyond the limit before the worst are thrown away */
+    CHILDREN = 4,             /* they share cache lines, so this is faster than a binary heap */
+    COMPARISONS_PER_ROW = 16, /* take about as long as one row of a walk */
+    VALUE_STEP_BYTES = 256,   /* of two values, which count as one comparison */
+    MALLOC_OVERHEAD_BYTES = 16,
 };
 
 typedef struct {
-    int64_t number; /* what numeric targets sort by */
-    uint64_t
-        sequence; /* place in key order: breaks ties, so that the order is the same everywhere */
-    size_t offset, len;      /* the encoded field in the arena */
-    size_t value, value_len; /* target VALUE: the value in the arena */
-} item_t;
+    uint32_t extra_len, value_len;
+    uint8_t bytes[]; /* the extra bytes, then the value if it is not in the log */
+} sort_copy_t;
 
-/* Items in order, those from `next` on not read yet. */
 typedef struct {
-    size_t next, end;
-} run_t;
+    union {
+        int64_t number;
+        const uint8_t *value; /* for SORT_VALUE */
+    };
+    uint64_t sequence; /* in key order */
+    int64_t main;
+    uint32_t sub, value_len;
+    sort_copy_t *copy; /* or NULL */
+} sort_item_t;
 
 struct mvcc_sorter {
     mvcc_sort_target_t target;
     bool descending;
     size_t limit; /* 0 = none */
-    buf_t arena;
-    item_t *items;
+    sort_item_t *items;
     size_t count, capacity;
-    size_t open; /* items from here on are in no run yet */
-    run_t *runs; /* when they are read: a heap, the one with the first item on top */
-    size_t run_count, run_capacity;
+    size_t count_max; /* the array's pages stay resident up to here */
+    size_t copied_bytes;
     uint64_t added;
-    bool finished;
-    bool more;
-    size_t left; /* to be given out */
+    bool is_finishing;
+    size_t unordered;   /* while finishing: the items below this index have not been sifted yet */
+    size_t comparisons; /* that have not been charged yet */
 };
 
 mvcc_sorter_t *mvcc_sorter_new(mvcc_sort_target_t target, mvcc_sort_order_t order, int64_t limit)
@@ -56,190 +59,193 @@ void mvcc_sorter_destroy(mvcc_sorter_t **self_p)
     mvcc_sorter_t *self = *self_p;
     *self_p = NULL;
     if (self) {
-        buf_deinit(&self->arena);
+        for (size_t i = 0; self->copied_bytes && i < self->count; i++) {
+            free(self->items[i].copy);
+        }
         free(self->items);
-        free(self->runs);
         free(self);
     }
 }
 
 size_t mvcc_sorter_bytes(const mvcc_sorter_t *self)
 {
-    return self->arena.len + self->count * sizeof *self->items;
+    return self->count_max * sizeof *self->items + self->copied_bytes;
 }
 
-static int compare_items(const void *a, const void *b, void *context)
+size_t mvcc_sorter_count(const mvcc_sorter_t *self)
 {
-    const item_t *left = a;
-    const item_t *right = b;
-    const mvcc_sorter_t *self = context;
-    int order = 0;
-    if (self->target == SORT_VALUE) {
-        order = slice_compare(slice(self->arena.data + left->value, left->value_len),
-                              slice(self->arena.data + right->value, right->value_len));
-    } else {
-        order = left->number < right->number ? -1 : left->number > right->number;
-    }
-    if (order) {
-        return self->descending ? -order : order;
-    }
-    return left->sequence < right->sequence ? -1 : 1;
-}
-
-/* ---- runs ---- */
-
-static void run_add(mvcc_sorter_t *self, size_t first, size_t end)
-{
-    self->runs = xgrow(self->runs, &self->run_capacity, self->run_count + 1, sizeof *self->runs);
-    self->runs[self->run_count++] = (run_t){.next = first, .end = end};
-}
-
-static void close_run(mvcc_sorter_t *self)
-{
-    size_t count = self->count - self->open;
-    if (count > 0) {
-        qsort_r(self->items + self->open, count, sizeof *self->items, compare_items, self);
-        run_add(self, self->open, self->count);
-        self->open = self->count;
-    }
-}
-
-static bool run_is_before(const mvcc_sorter_t *self, size_t a, size_t b)
-{
-    return compare_items(&self->items[self->runs[a].next], &self->items[self->runs[b].next],
-                         (void *)(uintptr_t)self) < 0;
-}
-
-static void sift_down(mvcc_sorter_t *self, size_t at)
-{
-    for (;;) {
-        size_t first = at;
-        for (size_t child = 2 * at + 1; child <= 2 * at + 2 && child < self->run_count; child++) {
-            first = run_is_before(self, child, first) ? child : first;
-        }
-        if (first == at) {
-            return;
-        }
-        run_t run = self->runs[at];
-        self->runs[at] = self->runs[first];
-        self->runs[first] = run;
-        at = first;
-    }
-}
-
-static void merge_begin(mvcc_sorter_t *self)
-{
-    close_run(self);
-    for (size_t at = self->run_count / 2; at-- > 0;) {
-        sift_down(self, at);
-    }
-}
-
-/* There is one. */
-static const item_t *merge_next(mvcc_sorter_t *self)
-{
-    run_t *top = &self->runs[0];
-    const item_t *item = &self->items[top->next++];
-    if (top->next == top->end) {
-        *top = self->runs[--self->run_count];
-    }
-    sift_down(self, 0);
-    return item;
-}
-
-/* Copies what is left of an item into the new arena. */
-static void move_item(item_t *item, const buf_t *from, buf_t *to)
-{
-    bool value_inside = item->value >= item->offset && item->value < item->offset + item->len;
-    size_t value = value_inside ? item->value - item->offset + to->len : to->len + item->len;
-    size_t offset = to->len;
-    buf_append(to, from->data + item->offset, item->len);
-    if (!value_inside) {
-        buf_append(to, from->data + item->value, item->value_len);
-    }
-    item->offset = offset;
-    item->value = value;
-}
-
-static void prune(mvcc_sorter_t *self)
-{
-    merge_begin(self);
-    buf_t arena = {0};
-    item_t *items = xmalloc(self->capacity * sizeof *items);
-    for (size_t i = 0; i < self->limit; i++) {
-        items[i] = *merge_next(self);
-        move_item(&items[i], &self->arena, &arena);
-    }
-    free(self->items);
-    buf_deinit(&self->arena);
-    self->items = items;
-    self->arena = arena;
-    self->more = true;
-    self->count = self->open = self->limit;
-    self->run_count = 0;
-    run_add(self, 0, self->limit);
-}
-
-static int64_t sort_number(const mvcc_sorter_t *self, const mvcc_record_t *record)
-{
-    switch (self->target) {
-    case SORT_VERSION: return record->version;
-    case SORT_CREATE: return record->create_revision;
-    case SORT_MOD: return record->mod_revision;
-    case SORT_KEY: return (int64_t)self->added;
-    case SORT_VALUE: break;
-    }
-    return 0;
-}
-
-void mvcc_sorter_add(mvcc_sorter_t *self, slice_t key, slice_t wire, const mvcc_record_t *record)
-{
-    assert(!self->finished);
-    self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
-    item_t *item = &self->items[self->count++];
-    *item = (item_t){
-        .number = sort_number(self, record), .sequence = self->added++, .offset = self->arena.len};
-    mvcc_kv_field(&self->arena, PB_RANGE_RESPONSE_KVS, key, wire);
-    item->len = self->arena.len - item->offset;
-    item->value = item->offset;
-    if (self->target == SORT_VALUE) {
-        item->value = self->arena.len;
-        item->value_len = record->value.len;
-        if (wire.len == record->wire.len && record->value.len) { /* sent, so it is there already */
-            item->value = self->arena.len - wire.len + (size_t)(record->value.data - wire.data);
-        } else {
-            buf_append(&self->arena, record->value.data, record->value.len);
-        }
-    }
-    if (self->count - self->open == RUN_ITEMS) {
-        close_run(self);
-    }
-    if (self->limit && self->count >= 2 * self->limit + PRUNE_SLACK) {
-        prune(self);
-    }
-}
-
-void mvcc_sorter_finish(mvcc_sorter_t *self)
-{
-    merge_begin(self);
-    bool is_cut = self->limit && self->count > self->limit;
-    self->left = is_cut ? self->limit : self->count;
-    self->more = self->more || is_cut;
-    self->finished = true;
+    return self->count;
 }
 
 bool mvcc_sorter_more(const mvcc_sorter_t *self)
 {
-    return self->more;
+    return self->limit && self->added > self->limit;
 }
 
-slice_t mvcc_sorter_next(mvcc_sorter_t *self)
+/* ---- the heap ---- */
+
+static void charge(mvcc_sorter_t *self, size_t *rows_left)
 {
-    assert(self->finished);
-    if (self->left == 0) {
-        return slice(NULL, 0);
+    mvcc_spend(rows_left, self->comparisons / COMPARISONS_PER_ROW);
+    self->comparisons %= COMPARISONS_PER_ROW;
+}
+
+/* Compares in steps, so that a long common prefix is charged for. */
+static int compare_values(mvcc_sorter_t *self, const sort_item_t *a, const sort_item_t *b)
+{
+    size_t common = a->value_len < b->value_len ? a->value_len : b->value_len;
+    for (size_t at = 0; at < common; at += VALUE_STEP_BYTES) {
+        size_t len = common - at < VALUE_STEP_BYTES ? common - at : VALUE_STEP_BYTES;
+        self->comparisons++;
+        int order = memcmp(a->value + at, b->value + at, len);
+        if (order) {
+            return order;
+        }
     }
-    self->left--;
-    const item_t *item = merge_next(self);
-    return slice(self->arena.data + item->offset, item->len);
+    return (a->value_len > b->value_len) - (a->value_len < b->value_len);
+}
+
+static bool is_above(mvcc_sorter_t *self, const sort_item_t *a, const sort_item_t *b)
+{
+    self->comparisons++;
+    int order = self->target == SORT_VALUE ? compare_values(self, a, b)
+                                           : (a->number > b->number) - (a->number < b->number);
+    bool comes_first = order ? (order < 0) != self->descending : a->sequence < b->sequence;
+    return comes_first == self->is_finishing;
+}
+
+static void sift_down(mvcc_sorter_t *self, size_t at, sort_item_t item)
+{
+    sort_item_t *items = self->items;
+    for (size_t first = at * CHILDREN + 1; first < self->count; first = at * CHILDREN + 1) {
+        size_t top = first;
+        for (size_t child = first + 1; child < first + CHILDREN && child < self->count; child++) {
+            top = is_above(self, &items[child], &items[top]) ? child : top;
+        }
+        if (!is_above(self, &items[top], &item)) {
+            break;
+        }
+        items[at] = items[top];
+        at = top;
+    }
+    items[at] = item;
+}
+
+static void sift_up(mvcc_sorter_t *self, size_t at)
+{
+    sort_item_t item = self->items[at];
+    while (at > 0 && is_above(self, &item, &self->items[(at - 1) / CHILDREN])) {
+        self->items[at] = self->items[(at - 1) / CHILDREN];
+        at = (at - 1) / CHILDREN;
+    }
+    self->items[at] = item;
+}
+
+/* ---- items ---- */
+
+static size_t copy_bytes(const sort_copy_t *copy)
+{
+    return MALLOC_OVERHEAD_BYTES + sizeof *copy + copy->extra_len + copy->value_len;
+}
+
+/* A record from below feature level 2 lies under an iterator, so its value cannot be compared in place. */
+static void keep_copy(mvcc_sorter_t *self, sort_item_t *item, slice_t extra, bool is_in_log)
+{
+    uint32_t value_len = is_in_log ? 0 : item->value_len;
+    if (extra.len + value_len == 0) {
+        return;
+    }
+    sort_copy_t *copy = item->copy = xmalloc(sizeof *copy + extra.len + value_len);
+    copy->extra_len = (uint32_t)extra.len;
+    copy->value_len = value_len;
+    if (extra.len) {
+        memcpy(copy->bytes, extra.data, extra.len);
+    }
+    if (value_len) {
+        item->value = memcpy(copy->bytes + extra.len, item->value, value_len);
+    }
+    self->copied_bytes += copy_bytes(copy);
+}
+
+static void free_copy(mvcc_sorter_t *self, const sort_item_t *item)
+{
+    if (item->copy) {
+        self->copied_bytes -= copy_bytes(item->copy);
+        free(item->copy);
+    }
+}
+
+static sort_item_t item_of(const mvcc_sorter_t *self, const mvcc_record_t *record)
+{
+    sort_item_t item = {
+        .sequence = self->added, .main = record->mod_revision, .sub = (uint32_t)record->sub};
+    switch (self->target) {
+    case SORT_KEY: item.number = (int64_t)self->added; break;
+    case SORT_VERSION: item.number = record->version; break;
+    case SORT_CREATE: item.number = record->create_revision; break;
+    case SORT_MOD: item.number = record->mod_revision; break;
+    case SORT_VALUE:
+        item.value = record->value.data;
+        item.value_len = (uint32_t)record->value.len;
+        break;
+    }
+    return item;
+}
+
+void mvcc_sorter_add(mvcc_sorter_t *self, const mvcc_record_t *record, slice_t extra,
+                     size_t *rows_left)
+{
+    assert(!self->is_finishing);
+    sort_item_t item = item_of(self, record);
+    self->added++;
+    if (!self->limit || self->count < self->limit) {
+        keep_copy(self, &item, extra, record->in_log);
+        self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
+        self->items[self->count++] = item;
+        self->count_max = self->count;
+        if (self->limit) {
+            sift_up(self, self->count - 1);
+        }
+    } else if (is_above(self, &self->items[0], &item)) {
+        free_copy(self, &self->items[0]);
+        keep_copy(self, &item, extra, record->in_log);
+        sift_down(self, 0, item);
+    }
+    charge(self, rows_left);
+}
+
+int mvcc_sorter_finish(mvcc_sorter_t *self, size_t *rows_left)
+{
+    if (!self->is_finishing) {
+        self->is_finishing = true;
+        self->unordered = (self->count + CHILDREN - 2) / CHILDREN; /* the items with children */
+    }
+    while (self->unordered > 0) {
+        if (*rows_left == 0) {
+            return MVCC_MORE_WORK;
+        }
+        self->unordered--;
+        sift_down(self, self->unordered, self->items[self->unordered]);
+        charge(self, rows_left);
+    }
+    return 0;
+}
+
+mvcc_sorted_t mvcc_sorter_at(const mvcc_sorter_t *self, size_t index)
+{
+    assert(self->is_finishing && self->unordered == 0 && index < self->count);
+    const sort_item_t *item = &self->items[index];
+    return (mvcc_sorted_t){
+        .at = {.main = item->main, .sub = item->sub},
+        .extra = item->copy ? slice(item->copy->bytes, item->copy->extra_len) : slice(NULL, 0),
+    };
+}
+
+void mvcc_sorter_drop(mvcc_sorter_t *self, size_t *rows_left)
+{
+    assert(self->is_finishing && self->unordered == 0 && self->count > 0);
+    free_copy(self, &self->items[0]);
+    self->count--;
+    sift_down(self, 0, self->items[self->count]);
+    charge(self, rows_left);
 }

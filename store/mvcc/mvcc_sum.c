@@ -63,8 +63,8 @@ static int count(mvcc_sum_t *self)
 {
     if (!self->counter) {
         mvcc_interval_t all = {.key = slice("", 1), .range_end = slice("", 1)};
-        self->counter =
-            mvcc_counter_new(self->reader, &self->head, self->revision, &all, slice("", 1));
+        self->counter = mvcc_counter_new(self->reader, &self->head, mvcc_end_of(self->revision),
+                                         &all, slice("", 1));
     }
     int rc = mvcc_counter_step(self->counter, &self->rows_left);
     if (rc == 0) {

@@ -59,8 +59,13 @@ static slice_t user_end(const mvcc_walk_t *self)
 void mvcc_walk_init(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
                     int64_t revision, slice_t start, const slice_t *end)
 {
-    *self =
-        (mvcc_walk_t){.reader = reader, .at = revision, .historical = revision < head->revision};
+    mvcc_walk_init_at(self, reader, head, mvcc_end_of(revision), start, end);
+}
+
+void mvcc_walk_init_at(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
+                       mvcc_position_t at, slice_t start, const slice_t *end)
+{
+    *self = (mvcc_walk_t){.reader = reader, .at = at, .historical = mvcc_is_historical(at, head)};
     if (end) {
         self->bounded = true;
         mvcc_key_latest(&self->end, *end);
@@ -78,16 +83,22 @@ void mvcc_walk_init(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_hea
 void mvcc_walk_interval(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
                         int64_t revision, const mvcc_interval_t *interval)
 {
+    mvcc_walk_interval_at(self, reader, head, mvcc_end_of(revision), interval);
+}
+
+void mvcc_walk_interval_at(mvcc_walk_t *self, const kv_reader_t *reader, const mvcc_head_t *head,
+                           mvcc_position_t at, const mvcc_interval_t *interval)
+{
     if (mvcc_is_unbounded(interval)) {
-        mvcc_walk_init(self, reader, head, revision, interval->key, NULL);
+        mvcc_walk_init_at(self, reader, head, at, interval->key, NULL);
     } else if (!mvcc_is_single(interval)) {
-        mvcc_walk_init(self, reader, head, revision, interval->key, &interval->range_end);
+        mvcc_walk_init_at(self, reader, head, at, interval->key, &interval->range_end);
     } else { /* up to key + "\0", the next possible key */
         buf_t end = {0};
         buf_append(&end, interval->key.data, interval->key.len);
         buf_byte(&end, 0);
         slice_t end_slice = buf_slice(&end);
-        mvcc_walk_init(self, reader, head, revision, interval->key, &end_slice);
+        mvcc_walk_init_at(self, reader, head, at, interval->key, &end_slice);
         buf_deinit(&end);
     }
 }
@@ -254,7 +265,7 @@ static int seek_version(mvcc_walk_t *self, size_t *rows_left, mvcc_position_t *n
         if (rc) {
             return rc;
         }
-        if (self->history_at.main <= self->at) {
+        if (mvcc_position_compare(self->history_at, self->at) <= 0) {
             return 1;
         }
         *newer = self->history_at;
@@ -264,8 +275,7 @@ static int seek_version(mvcc_walk_t *self, size_t *rows_left, mvcc_position_t *n
             continue;
         }
         buf_t target = {0};
-        mvcc_key_history(&target, buf_slice(&self->history_key),
-                         (mvcc_position_t){.main = self->at, .sub = UINT32_MAX});
+        mvcc_key_history(&target, buf_slice(&self->history_key), self->at);
         iter->ops->seek(iter, buf_slice(&target));
         buf_deinit(&target);
         rc = mvcc_iter_error(iter);
@@ -329,7 +339,7 @@ enum { IN_HISTORY = 3 }; /* beside 0, KV_ABSENT and errors */
 static int follow_log(mvcc_walk_t *self, mvcc_position_t newer, size_t *rows_left,
                       mvcc_record_t *record)
 {
-    while (newer.main > self->at) {
+    while (mvcc_position_compare(newer, self->at) > 0) {
         mvcc_log_row_t row;
         int rc = mvcc_log_row_get(self->reader, newer, &row);
         if (rc) {
@@ -342,8 +352,7 @@ static int follow_log(mvcc_walk_t *self, mvcc_position_t newer, size_t *rows_lef
             return KV_ECORRUPT; /* it would lead in a circle */
         }
         newer = row.superseded;
-        size_t cost = mvcc_log_row_cost(row.kv);
-        *rows_left -= cost < *rows_left ? cost : *rows_left;
+        mvcc_spend(rows_left, mvcc_log_row_cost(row.kv));
     }
     int rc = mvcc_record_at(self->reader, buf_slice(&self->current), newer, &self->value, record);
     return rc == KV_ABSENT ? KV_ECORRUPT : rc;
@@ -363,10 +372,10 @@ static int version_of_current(mvcc_walk_t *self, bool in_latest, bool in_history
     mvcc_position_t newer = {0};
     if (in_latest) {
         int rc = mvcc_record_parse(self->latest->ops->value(self->latest), record);
-        if (rc || record->mod_revision <= self->at) {
+        newer = mvcc_record_position(record);
+        if (rc || mvcc_position_compare(newer, self->at) <= 0) {
             return rc;
         }
-        newer = (mvcc_position_t){.main = record->mod_revision, .sub = record->sub};
     }
     int is_there = in_history ? seek_version(self, rows_left, &newer) : 0;
     if (is_there < 0) {
@@ -406,6 +415,9 @@ static int next_historical(mvcc_walk_t *self, size_t *rows_left, slice_t *key,
         rc = version_of_current(self, in_latest, in_history, rows_left, record);
         if (rc == KV_ABSENT) {
             continue;
+        }
+        if (rc == 0) { /* an old version has been read and verified in full */
+            mvcc_spend(rows_left, mvcc_log_row_cost(record->wire) - 1);
         }
         *key = buf_slice(&self->current);
         return rc;

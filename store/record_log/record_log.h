@@ -98,6 +98,8 @@ typedef struct {
     uint64_t offset;
 } record_place_t;
 record_place_t record_log_prefetch(const record_log_view_t *self, record_position_t at);
+/* The value at a known place, not verified; empty if its length is impossible. */
+slice_t record_log_peek(record_place_t place);
 int record_log_get_prefetched(const record_log_view_t *self, record_place_t place,
                               record_position_t at, slice_t *value)
     __attribute__((warn_unused_result));

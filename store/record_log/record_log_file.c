@@ -228,6 +228,16 @@ int record_file_get_prefetched(const record_file_t *self, uint64_t offset, recor
     return is_intact ? 0 : KV_ECORRUPT;
 }
 
+slice_t record_file_peek(const record_file_t *self, uint64_t offset)
+{
+    uint64_t end = end_of_rows(self);
+    if (offset > end || end - offset < RECORD_ROW_HEADER) {
+        return slice(NULL, 0);
+    }
+    const record_row_t *row = (const void *)(self->data + offset);
+    return slice(row->value, row->len <= end - offset - RECORD_ROW_HEADER ? row->len : 0);
+}
+
 /* ---- lifecycle ---- */
 
 /* On failure, returns NULL and sets *rc and *error. */

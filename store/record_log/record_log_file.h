@@ -63,6 +63,8 @@ uint64_t record_file_prefetch(const record_file_t *self, record_position_t at);
 /* Reads the row at an offset from record_file_prefetch. Returns 0 or KV_ECORRUPT. */
 int record_file_get_prefetched(const record_file_t *self, uint64_t offset, record_position_t at,
                                slice_t *value);
+/* Returns the value at such an offset without verifying it, or an empty slice if it would end outside the file. */
+slice_t record_file_peek(const record_file_t *self, uint64_t offset);
 /* Reads the row in an existing slot. Returns 0 or KV_ECORRUPT. */
 int record_file_row(const record_file_t *self, record_slot_t slot, record_position_t *at,
                     slice_t *value);

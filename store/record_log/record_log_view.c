@@ -58,6 +58,11 @@ record_place_t record_log_prefetch(const record_log_view_t *self, record_positio
     return (record_place_t){.file = offset ? item->file : NULL, .offset = offset};
 }
 
+slice_t record_log_peek(record_place_t place)
+{
+    return record_file_peek(place.file, place.offset);
+}
+
 int record_log_get_prefetched(const record_log_view_t *self, record_place_t place,
                               record_position_t at, slice_t *value)
 {

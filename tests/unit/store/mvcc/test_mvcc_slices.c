@@ -105,7 +105,7 @@ TEST(a_count_at_an_old_revision_stops_after_some_megabytes)
     set_up(&rig);
     mvcc_interval_t all = {.key = slice("", 1), .range_end = slice("", 1)};
     mvcc_counter_t *counter =
-        mvcc_counter_new(kv_latest(rig.kv), mvcc_current(rig.mvcc), FIRST, &all, all.key);
+        mvcc_counter_new(kv_latest(rig.kv), mvcc_current(rig.mvcc), mvcc_end_of(FIRST), &all, all.key);
     int slices = 0;
     int rc = MVCC_MORE_WORK;
     for (; rc == MVCC_MORE_WORK; slices++) {

@@ -1,8 +1,8 @@
 /* mvcc_sort: whatever the number of items and the limit, what comes out is what a sort of everything would give. */
 #include <stdlib.h>
 
+#include "base/big_endian.h"
 #include "base/prng.h"
-#include "base/wire.h"
 #include "base/xalloc.h"
 #include "store/mvcc/mvcc_sort.h"
 #include "tests/support/test.h"
@@ -30,38 +30,25 @@ static int compare_rows(const void *a, const void *b)
     return left->place < right->place ? -1 : 1;
 }
 
+/* As a record from below feature level 2, whose value the sorter must copy. */
 static void add_row(mvcc_sorter_t *sorter, const row_t *row)
 {
-    buf_t stored = {0};
-    uint8_t key[sizeof row->place];
     uint8_t value[sizeof row->value];
-    for (size_t i = 0; i < sizeof value; i++) {
-        value[i] = (uint8_t)(row->value >> 8 * (sizeof value - 1 - i));
-        key[i] = (uint8_t)(row->place >> 8 * (sizeof key - 1 - i));
-    }
-    mvcc_record_t record = {.create_revision = 1,
-                            .version = 1,
-                            .mod_revision = row->mod,
-                            .value = slice(value, sizeof value)};
-    mvcc_record_write(&stored, &record);
-    mvcc_record_t parsed;
-    assert_int_equal(mvcc_record_parse(buf_slice(&stored), &parsed), 0);
-    mvcc_sorter_add(sorter, slice(key, sizeof key), parsed.wire, &parsed);
-    buf_deinit(&stored);
+    write_be(value, row->value, sizeof value);
+    mvcc_record_t record = {.mod_revision = row->mod, .sub = (int64_t)row->place, .value = slice(value, sizeof value)};
+    size_t rows_left = 1;
+    mvcc_sorter_add(sorter, &record, slice(&row->place, row->place % 2 * sizeof row->place), &rows_left);
 }
 
-/* The place in the key of a key-value. */
-static size_t place_of(slice_t field)
+/* Returns the number of slices. */
+static size_t finish(mvcc_sorter_t *sorter, size_t slice_rows)
 {
-    wire_field_t kv;
-    wire_field_t key;
-    size_t place = 0;
-    assert_int_equal(wire_next(&field, &kv), 0);
-    assert_int_equal(wire_next(&kv.data, &key), 0);
-    for (size_t i = 0; i < key.data.len; i++) {
-        place = place << 8 | key.data.data[i];
+    size_t slices = 0;
+    for (int rc = MVCC_MORE_WORK; rc; slices++) {
+        size_t rows_left = slice_rows;
+        rc = mvcc_sorter_finish(sorter, &rows_left);
     }
-    return place;
+    return slices;
 }
 
 static void check(prng_t *prng, size_t count, size_t limit)
@@ -76,21 +63,24 @@ static void check(prng_t *prng, size_t count, size_t limit)
         add_row(sorter, &rows[i]);
     }
     qsort(rows, count, sizeof *rows, compare_rows);
-    mvcc_sorter_finish(sorter);
+    finish(sorter, 3);
     size_t wanted = limit && limit < count ? limit : count;
     assert_int_equal(mvcc_sorter_more(sorter), wanted < count);
     for (size_t i = 0; i < wanted; i++) {
-        assert_int_equal(place_of(mvcc_sorter_next(sorter)), rows[i].place);
+        mvcc_sorted_t first = mvcc_sorter_at(sorter, 0);
+        assert_int_equal(first.at.sub, rows[i].place);
+        assert_true(slice_equal(first.extra, slice(&rows[i].place, rows[i].place % 2 * sizeof rows[i].place)));
+        mvcc_sorter_drop(sorter, &(size_t){1});
     }
-    assert_int_equal(mvcc_sorter_next(sorter).len, 0);
+    assert_int_equal(mvcc_sorter_count(sorter), 0);
     mvcc_sorter_destroy(&sorter);
     free(rows);
 }
 
 TEST(it_gives_what_a_sort_of_everything_would)
 {
-    static const size_t counts[] = {0, 1, 2, 1023, 1024, 1025, 2048, 3333, 9999};
-    static const size_t limits[] = {0, 1, 10, 1023, 1024, 3333, 5000};
+    static const size_t counts[] = {0, 1, 2, 3, 4, 5, 6, 7, 21, 22, 1023, 3333};
+    static const size_t limits[] = {0, 1, 2, 5, 6, 1023, 5000};
     prng_t prng = {.state = 7};
     for (int i = 0; i < 4; i++) {
         target = i & 1 ? SORT_VALUE : SORT_MOD;
@@ -103,44 +93,34 @@ TEST(it_gives_what_a_sort_of_everything_would)
     }
 }
 
-/* ---- a limit ---- */
+/* ---- memory and time ---- */
 
-TEST(a_sorter_with_a_limit_keeps_about_twice_as_much)
+TEST(a_sorter_keeps_no_values_and_no_more_records_than_its_limit)
 {
-    enum { ITEMS = 50000, LIMIT = 10, ITEM_BYTES = 200 };
-    mvcc_sorter_t *sorter = mvcc_sorter_new(SORT_MOD, SORT_DESCEND, LIMIT);
-    prng_t prng = {.state = 3};
-    buf_t stored = {0};
-    int64_t best = 0;
-    for (int i = 0; i < ITEMS; i++) {
-        mvcc_record_t record = {.create_revision = 1, .version = 1};
-        record.mod_revision = (int64_t)prng_below(&prng, 1u << 30);
-        best = record.mod_revision > best ? record.mod_revision : best;
-        mvcc_record_write(&stored, &record);
-        mvcc_record_t parsed;
-        assert_int_equal(mvcc_record_parse(buf_slice(&stored), &parsed), 0);
-        mvcc_sorter_add(sorter, slice_str("key"), parsed.wire, &parsed);
-        assert_true(mvcc_sorter_bytes(sorter) < (size_t)(2 * LIMIT + 1000) * ITEM_BYTES);
+    enum { RECORDS = 5000, LIMIT = 10, RECORD_BYTES = 40 };
+    static const uint8_t value[1000];
+    mvcc_sorter_t *all = mvcc_sorter_new(SORT_VALUE, SORT_DESCEND, 0);
+    mvcc_sorter_t *some = mvcc_sorter_new(SORT_MOD, SORT_DESCEND, LIMIT);
+    for (int i = 0; i < RECORDS; i++) {
+        mvcc_record_t record = {.mod_revision = i, .value = slice(value, sizeof value), .in_log = true};
+        mvcc_sorter_add(all, &record, slice(NULL, 0), &(size_t){1});
+        mvcc_sorter_add(some, &record, slice(NULL, 0), &(size_t){1});
     }
-    mvcc_sorter_finish(sorter);
-    assert_true(mvcc_sorter_more(sorter));
-    size_t count = 0;
-    int64_t before = INT64_MAX;
-    slice_t field;
-    while ((field = mvcc_sorter_next(sorter)).len) {
-        wire_field_t kv;
-        wire_field_t one;
-        int64_t revision = 0;
-        assert_int_equal(wire_next(&field, &kv), 0);
-        while (wire_next(&kv.data, &one) == 0) {
-            revision = one.number == 3 ? (int64_t)one.value : revision;
-        }
-        assert_true(count || revision == best);
-        assert_true(revision <= before);
-        before = revision;
-        count++;
+    assert_in_range(mvcc_sorter_bytes(all), 1, RECORDS * RECORD_BYTES);
+    assert_in_range(mvcc_sorter_bytes(some), 1, LIMIT * RECORD_BYTES);
+    mvcc_sorter_destroy(&all);
+    mvcc_sorter_destroy(&some);
+}
+
+TEST(comparisons_of_long_equal_values_end_a_slice_early)
+{
+    enum { RECORDS = 200, SLICE_ROWS = 1000 };
+    static const uint8_t value[1 << 20];
+    mvcc_sorter_t *sorter = mvcc_sorter_new(SORT_VALUE, SORT_ASCEND, 0);
+    for (int i = 0; i < RECORDS; i++) {
+        mvcc_record_t record = {.value = slice(value, sizeof value), .in_log = true};
+        mvcc_sorter_add(sorter, &record, slice(NULL, 0), &(size_t){1});
     }
-    assert_int_equal(count, LIMIT);
+    assert_true(finish(sorter, SLICE_ROWS) >= RECORDS / 8);
     mvcc_sorter_destroy(&sorter);
-    buf_deinit(&stored);
 }
