@@ -22,7 +22,37 @@ static void on_message(void *context, uint64_t call, bytes_t **message_p)
     assert_true(call > 0 && call <= self->last_call);
     assert_false(record->finished);
     assert_true(record->count < RIG_MESSAGES_MAX);
+    record->unread += bytes_len(*message_p);
     record->messages[record->count++] = bytes_take(message_p);
+}
+
+static bool on_begin_parts(void *context, uint64_t call, size_t len)
+{
+    api_rig_t *self = context;
+    assert_int_equal(self->calls[call].announced, 0);
+    self->calls[call].announced = self->takes_parts ? len : 0;
+    return self->takes_parts;
+}
+
+static void on_part(void *context, uint64_t call, bytes_t **part_p)
+{
+    rig_call_t *record = &((api_rig_t *)context)->calls[call];
+    slice_t part = bytes_slice(*part_p);
+    assert_false(record->finished);
+    assert_in_range(part.len, 1, record->announced - record->parts.len);
+    buf_append(&record->parts, part.data, part.len);
+    record->unread += part.len;
+    bytes_unref(part_p);
+    if (record->parts.len == record->announced) {
+        record->messages[record->count++] = buf_take_bytes(&record->parts);
+    }
+}
+
+void api_rig_read(api_rig_t *self, uint64_t call)
+{
+    size_t bytes = self->calls[call].unread;
+    self->calls[call].unread = 0;
+    api_call_sent(self->api, call, bytes);
 }
 
 static void on_finish(void *context, uint64_t call, grpc_code_t code, const char *text)
@@ -49,7 +79,8 @@ uint64_t api_rig_begin_as(api_rig_t *self, method_t method, const char *token,
     api_call_t info = {.method = method,
                        .deadline_us = DEADLINE_NONE,
                        .token = token ? slice_str(token) : slice(NULL, 0),
-                       .common_name = name};
+                       .common_name = name,
+                       .connection = self->connection};
     assert_true(self->last_call + 1 < RIG_CALLS_MAX);
     uint64_t call = ++self->last_call;
     api_call_begin(self->api, call, &info, self->core.now_us);
@@ -160,6 +191,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .max_request_bytes =
             options->max_request_bytes ? options->max_request_bytes : LIMIT_REQUEST_BYTES,
         .max_txn_ops = options->max_txn_ops ? options->max_txn_ops : LIMIT_TXN_OPS,
+        .read_bytes = options->read_bytes,
         .request_timeout_us = 7000000,
         .lease_ttl_min_s = 2,
         .tokens = {.ttl_us = 300000000, .clock = {.read_ms = read_clock_ms, .context = self}},
@@ -168,8 +200,12 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .seed = 1,
         .quota = {.quota_bytes = options->quota_bytes},
     };
-    api_sink_t sink = {
-        .context = self, .message = on_message, .finish = on_finish, .refuses = on_refuses};
+    api_sink_t sink = {.context = self,
+                       .message = on_message,
+                       .begin_parts = on_begin_parts,
+                       .part = on_part,
+                       .finish = on_finish,
+                       .refuses = on_refuses};
     self->api = api_new(&cfg, &sink, &self->metrics);
     self->core = core_test_new(ACTOR_GRPC_GATEWAY, &api_ops, self->api);
     self->no_client_urls = options->no_client_urls;
@@ -191,6 +227,7 @@ void api_rig_free(api_rig_t **self_p)
     mvcc_destroy(&self->mvcc);
     shared_unref(&self->store);
     for (size_t i = 0; i <= self->last_call; i++) {
+        buf_deinit(&self->calls[i].parts);
         for (size_t m = 0; m < self->calls[i].count; m++) {
             bytes_unref(&self->calls[i].messages[m]);
         }

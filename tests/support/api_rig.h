@@ -20,6 +20,9 @@ typedef struct {
     bytes_t *messages[RIG_MESSAGES_MAX];
     size_t count;
     size_t seen; /* taken by api_rig_next */
+    size_t announced; /* by begin_parts; the complete message joins `messages` */
+    buf_t parts;
+    size_t unread; /* bytes that api_rig_read has not reported sent */
     bool finished;
     grpc_code_t code;
     char text[640];
@@ -38,6 +41,8 @@ typedef struct {
     uint64_t users_index;            /* the same of users and roles */
     rig_call_t calls[RIG_CALLS_MAX]; /* by call id */
     uint64_t last_call;
+    uint64_t connection; /* of the calls that begin from now on */
+    bool takes_parts;
     uint64_t wall_ms;    /* the time of day; 0 = nobody knows */
     bool no_client_urls; /* members publish none */
     const char *refused; /* subscription that the publish socket refuses; NULL = none */
@@ -45,7 +50,7 @@ typedef struct {
 
 /* Overrides of the defaults; 0 = default. */
 typedef struct {
-    size_t max_request_bytes, max_txn_ops;
+    size_t max_request_bytes, max_txn_ops, read_bytes;
     int64_t quota_bytes;
     bool unpublished;    /* the store does not know the member's name yet */
     bool has_joined;     /* the log says so, whatever the store knows */
@@ -91,6 +96,8 @@ void api_rig_send(api_rig_t *self, uint64_t call, const void *message);
 void api_rig_send_bytes(api_rig_t *self, uint64_t call, const void *data, size_t len);
 /* A call with its one message and the end of the turn. */
 uint64_t api_rig_unary(api_rig_t *self, method_t method, const void *message);
+/* Reports all that the call has got as sent. */
+void api_rig_read(api_rig_t *self, uint64_t call);
 void api_rig_turn(api_rig_t *self);
 /* Plays replicator and applier for puts, and the replicator for reads, until nothing is left to do. */
 void api_rig_serve(api_rig_t *self);

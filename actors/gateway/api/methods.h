@@ -38,15 +38,15 @@ typedef enum {
 /* clang-format off */
 #define API_METHODS(X) \
     X(RANGE, "etcdserverpb.KV", "Range", RPC_UNARY, NEEDS_RIGHTS, decode_range, \
-      KV, api_on_range, .check_read = api_check_read_range, .read = api_range_read, .slice = api_range_slice, \
-      .destroy = api_range_destroy, .for_learners = true, .prefetches = true) \
+      KV, api_on_range, .check_read = api_check_read_range, .read = api_range_read, .slice = api_response_slice, \
+      .for_learners = true, .prefetches = true) \
     X(RANGE_STREAM, "etcdserverpb.KV", "RangeStream", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_range, \
       KV, api_on_range_stream, .check_read = api_check_read_range, .read = api_range_stream_read, \
-      .slice = api_range_stream_slice, .sent = api_range_stream_sent, .destroy = api_range_destroy) \
+      .slice = api_range_stream_slice, .destroy = api_range_stream_destroy) \
     X(PUT, "etcdserverpb.KV", "Put", RPC_UNARY, NEEDS_RIGHTS, decode_put, \
       KV, api_on_put) \
     X(DELETE_RANGE, "etcdserverpb.KV", "DeleteRange", RPC_UNARY, NEEDS_RIGHTS, decode_delete_range, \
-      KV, api_on_delete_range) \
+      KV, api_on_delete_range, .slice = api_response_slice) \
     X(TXN, "etcdserverpb.KV", "Txn", RPC_UNARY, NEEDS_RIGHTS, decode_txn, \
       KV, api_on_txn, .check_read = api_txn_check_read, .read = api_txn_read, .slice = api_txn_slice, \
       .destroy = api_txn_destroy) \
@@ -158,10 +158,10 @@ typedef enum {
       STATUS, api_on_health_watch, .is_endless = true, .while_joining = true, .in_repair = true) \
     X(NATIVE_SNAPSHOT, "quoral.Native", "Snapshot", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_snapshot, \
       KV, api_on_native_snapshot, .check_read = api_check_read_range, .read = api_native_snapshot_read, \
-      .slice = api_range_stream_slice, .sent = api_range_stream_sent, .destroy = api_range_destroy) \
+      .slice = api_range_stream_slice, .destroy = api_range_stream_destroy) \
     X(NATIVE_EVENTS, "quoral.Native", "Events", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_events, \
       KV, api_on_native_events, .check_read = api_check_read_range, .read = api_native_events_read, \
-      .slice = api_native_events_slice, .sent = api_native_events_sent, .destroy = api_native_events_destroy) \
+      .slice = api_native_events_slice, .destroy = api_native_events_destroy) \
     X(NATIVE_RESTORE, "quoral.Native", "Restore", RPC_UNARY, NEEDS_RIGHTS, decode_restore, \
       KV, api_on_restore) \
     X(NATIVE_REPORT, "quoral.Native", "Report", RPC_UNARY, NEEDS_RIGHTS, decode_report, \

@@ -52,6 +52,7 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     self->revision = 1;
     self->core->compacted = -1;
     self->core->users.tokens = tokens_new(&cfg->tokens);
+    read_memory_init(&self->core->responses.memory, cfg->read_bytes);
     api_expire_space(self);
     for (size_t i = 0; i < API_SERVICE_COUNT; i++) {
         size_t size = services[i]->state_size;
@@ -266,6 +267,7 @@ static void end_of_turn(api_t *self)
     api_resume_level_waiters(self);
     RUN_HOOKS(self, before_flush);
     api_flush_proposals(self);
+    api_run_responses(self);
     api_run_reads(self);
     RUN_HOOKS(self, after_reads);
     api_flush_proposals(self); /* of writes that have waited for a read index */
@@ -297,6 +299,7 @@ static uint64_t deadline(const void *state)
     const call_t *first = call_heap_first(&self->core->heap);
     uint64_t due_us = earlier(first ? first->due_us : DEADLINE_NONE, self->core->leaderless_due_us);
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
+    due_us = earlier(due_us, api_responses_deadline(self));
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
         const api_service_t *service = self->core->services[id];
         if (service->deadline) {
@@ -339,6 +342,7 @@ static void destroy(void **self_p)
     free(self->core->proposals);
     members_free(&self->members);
     api_access_deinit(self);
+    read_memory_deinit(&self->core->responses.memory);
     clients_deinit(&self->core->clients);
     id_map_deinit(&self->core->calls);
     id_map_deinit(&self->core->requests);

@@ -1,5 +1,6 @@
 /* The life of a call: its start, the dispatch of its requests, its responses and its end. */
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
@@ -30,6 +31,9 @@ void api_release_call(api_t *self, call_t *call)
     }
     call_list_leave(call);
     call_heap_set(&self->core->heap, call, DEADLINE_NONE);
+    if (call->share || call->response) {
+        api_drop_response(self, call);
+    }
     if (call->ops->destroy) {
         call->ops->destroy(self, call);
     }
@@ -111,6 +115,15 @@ void api_finish(api_t *self, call_t *call, grpc_code_t code, const char *text)
 {
     uint64_t id = call->id;
     local_call_t *local = call->local;
+    char applied[320];
+    if (call->has_written && code != GRPC_OK && code != GRPC_UNKNOWN) {
+        /* Clients retry after Unavailable, and take ResourceExhausted for a refusal. */
+        (void)snprintf(applied, sizeof applied,
+                       "quoral: the write was applied, but its response was not delivered (%s)",
+                       text);
+        code = GRPC_UNKNOWN;
+        text = applied;
+    }
     api_measured(self, call, code == GRPC_OK);
     count(&self->core->rpc.handled[call->method][code], local);
     if (self->cfg.handling_times && !local) {
@@ -126,17 +139,40 @@ void api_fail(api_t *self, call_t *call, api_error_t error)
     api_finish(self, call, api_error_code(error), api_error_text(error));
 }
 
+static void note_output(api_t *self, call_t *call, size_t len)
+{
+    call->unsent_bytes += len;
+    if (call->share) {
+        read_memory_update(&self->core->responses.memory, call);
+    }
+}
+
 void api_send(api_t *self, call_t *call, bytes_t **message_p)
 {
     bytes_t *message = bytes_take(message_p);
-    size_t len = bytes_len(message);
-    call->unsent_bytes += len;
+    note_output(self, call, bytes_len(message));
     if (call->local) {
         local_call_message(call->local, self, &message);
         return;
     }
     rpc_metrics_add(&self->core->rpc.sent[call->method]);
     self->sink.message(self->sink.context, call->id, &message);
+}
+
+bool api_begin_parts(api_t *self, call_t *call, size_t len)
+{
+    if (call->local || !self->sink.begin_parts ||
+        !self->sink.begin_parts(self->sink.context, call->id, len)) {
+        return false;
+    }
+    rpc_metrics_add(&self->core->rpc.sent[call->method]);
+    return true;
+}
+
+void api_send_part(api_t *self, call_t *call, bytes_t **part_p)
+{
+    note_output(self, call, bytes_len(*part_p));
+    self->sink.part(self->sink.context, call->id, part_p);
 }
 
 void api_answer(api_t *self, call_t *call, bytes_t **message_p)
@@ -227,6 +263,7 @@ void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t n
     call->ops = &self->core->methods[info->method];
     call->service = self->core->service_states[call->ops->service];
     call->flags = info->flags;
+    call->connection = info->connection;
     call->local = info->local;
     call->started_us = now_us;
     call->client_due_us = info->deadline_us;
@@ -348,6 +385,9 @@ void api_call_sent(api_t *self, uint64_t id, size_t bytes)
         return;
     }
     call->unsent_bytes -= bytes < call->unsent_bytes ? bytes : call->unsent_bytes;
+    if (call->share) {
+        api_response_sent(self, call);
+    }
     if (call->ops->sent) {
         call->ops->sent(self, call, bytes);
     }

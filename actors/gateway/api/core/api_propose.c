@@ -318,7 +318,7 @@ void api_on_result(api_t *self, msg_result_t *result)
     self->core->view_stale =
         true; /* a client that has seen this result must find it in its next read */
     for (size_t i = 0; i < result->count; i++) {
-        const result_t *item = &result->items[i];
+        result_t *item = &result->items[i];
         if (item->revision > self->revision) {
             self->revision = item->revision;
         }
@@ -337,6 +337,10 @@ void api_on_result(api_t *self, msg_result_t *result)
             continue;
         }
         if (call->ops->applied && call->ops->applied(self, call)) {
+            continue;
+        }
+        if (item->deferred) {
+            api_respond_deferred(self, call, item);
             continue;
         }
         bytes_t *answer =

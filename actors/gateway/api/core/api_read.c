@@ -21,23 +21,11 @@ void api_read_soon(api_t *self, call_t *call, bool serializable)
                   call);
 }
 
-bool api_charge(api_t *self, size_t before, size_t after)
-{
-    self->core->answer_bytes = self->core->answer_bytes - before + after;
-    return self->core->answer_bytes <=
-           (self->cfg.read_bytes ? self->cfg.read_bytes : LIMIT_ANSWER_BYTES);
-}
-
 void api_read_activate(api_t *self, call_t *call)
 {
     call_list_leave(call);
     api_clear_timeout(self, call); /* it is being served now */
     call_list_add(&self->core->reads_active, call);
-}
-
-size_t api_active_reads(const api_t *self)
-{
-    return self->core->reads_active.count;
 }
 
 /* ---- minimum revisions ---- */

@@ -30,9 +30,12 @@ typedef struct api_client api_client_t; /* clients.h */
 typedef struct api_core api_core_t;
 typedef struct api_method api_method_t;
 typedef struct held_requests held_requests_t;
+typedef struct api_response api_response_t; /* api_respond.c */
+typedef struct memory_share memory_share_t; /* read_memory.c */
 
 struct call {
     uint64_t id; /* the framing's */
+    uint64_t connection; /* as in api_call_t */
     method_t method;
     const api_method_t *ops;        /* the method's row */
     void *service;                  /* the state of the method's service */
@@ -71,7 +74,10 @@ struct call {
     bytes_t *request;      /* what `range` points into */
     range_request_t range;
     lease_request_t lease;
-    size_t unsent_bytes; /* streams: messages given to the sink and not reported sent */
+    size_t unsent_bytes;      /* given to the sink and not reported sent */
+    api_response_t *response; /* that the core is producing, or NULL */
+    memory_share_t *share;    /* NULL = it uses no read memory */
+    bool has_written;         /* its write is applied, so no error may invite a retry */
 };
 
 /* Appends; the call must be in no list. */

@@ -139,9 +139,6 @@ void api_read_soon(api_t *self, call_t *call, bool serializable);
 bool api_awaits_revision(api_t *self, call_t *call);
 /* Makes the call a long read, whose `slice` hook runs round-robin until the call ends or leaves its list. */
 void api_read_activate(api_t *self, call_t *call);
-size_t api_active_reads(const api_t *self);
-/* Accounts for a response that grows from `before` to `after` bytes. Returns false if the shared budget is exceeded. */
-bool api_charge(api_t *self, size_t before, size_t after);
 /* Updates self->view to include everything that the gateway knows is applied. The store must be open. Returns 0 or
  * < 0. */
 int api_refresh_view(api_t *self) __attribute__((warn_unused_result));

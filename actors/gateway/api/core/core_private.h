@@ -6,6 +6,7 @@
 #pragma once
 
 #include "actors/gateway/api/core/core.h"
+#include "actors/gateway/api/core/read_memory.h"
 #include "actors/gateway/api/core/refusals.h"
 #include "actors/gateway/api/id_map.h"
 
@@ -51,6 +52,17 @@ typedef struct {
     size_t held_bytes;
     uint64_t since_us; /* when the store was opened */
 } join_state_t;
+
+typedef struct {
+    read_memory_t memory;
+    api_response_t *first; /* all that are being produced */
+    uint64_t check_us;     /* when to look for slow ones */
+    const call_t *blocker; /* other calls wait for its memory */
+    uint64_t blocker_since_us;
+    call_list_t paused_streams; /* wait for their clients */
+    call_list_t ending_streams; /* the same, after their last message */
+    call_list_t ended_streams;  /* end in this turn */
+} responses_t;
 
 struct api_core {
     const api_method_t *methods;
@@ -104,7 +116,8 @@ struct api_core {
     int64_t behind_min;         /* the lowest of those revisions */
     call_list_t reads_ready;
     call_list_t reads_active; /* long reads, served round-robin */
-    size_t answer_bytes;      /* of responses under construction */
+
+    responses_t responses;
 };
 
 /* ---- api.c ---- */
@@ -121,6 +134,22 @@ void api_dispatch(api_t *self, call_t *call, bytes_t **message_p);
 void api_take_request(api_t *self, call_t *call, bytes_t **message_p);
 /* Runs the `half_closed` hook, unless requests are still held. */
 void api_dispatch_half_close(api_t *self, call_t *call);
+
+/* Returns false if the client cannot take the response in parts. */
+bool api_begin_parts(api_t *self, call_t *call, size_t len);
+/* Takes the reference. */
+void api_send_part(api_t *self, call_t *call, bytes_t **part_p);
+
+/* ---- api_respond.c ---- */
+/* Responds to an applied write whose result is deferred, and takes that from the result. */
+void api_respond_deferred(api_t *self, call_t *call, result_t *result);
+/* For a call with a share of the read memory, after call->unsent_bytes has fallen. */
+void api_response_sent(api_t *self, call_t *call);
+/* Frees the response and the read memory of a call that ends. */
+void api_drop_response(api_t *self, call_t *call);
+/* Resumes the responses that have waited for memory, and deals with slow clients. Runs before api_run_reads. */
+void api_run_responses(api_t *self);
+uint64_t api_responses_deadline(const api_t *self);
 
 /* ---- api_access.c ---- */
 /* Stores the credentials of a call that begins. */

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "actors/gateway/api/core/respond.h"
 #include "base/wire.h"
 #include "messages/field_numbers.h"
 #include "messages/limits.h"
@@ -29,7 +30,6 @@ static int run_key(const view_t *view, const Etcdserverpb__Compare *compare)
 void compare_run_deinit(compare_run_t *self)
 {
     mvcc_cursor_destroy(&self->cursor);
-    buf_deinit(&self->kvs);
     self->seen = false;
 }
 
@@ -51,9 +51,8 @@ static void read_record(slice_t kv, mvcc_record_t *record)
 }
 
 /* The keys of one slice: does the compare hold for all of them? */
-static bool check_kvs(compare_run_t *self, const Etcdserverpb__Compare *compare)
+static bool check_kvs(compare_run_t *self, const Etcdserverpb__Compare *compare, slice_t rest)
 {
-    slice_t rest = buf_slice(&self->kvs);
     wire_field_t kv;
     mvcc_record_t record;
     while (wire_next(&rest, &kv) == 0) {
@@ -80,8 +79,7 @@ static int open_interval(compare_run_t *self, const view_t *view,
 int compare_run(compare_run_t *self, const view_t *view, const Etcdserverpb__Compare *compare,
                 size_t *keys)
 {
-    static const mvcc_budget_t budget = {.keys = LIMIT_RANGE_SLICE_KEYS,
-                                         .bytes = LIMIT_RANGE_SLICE_BYTES};
+    static const mvcc_budget_t budget = {.keys = LIMIT_RANGE_SLICE_KEYS, .bytes = API_SLICE_BYTES};
     if (compare->range_end.len == 0) {
         *keys += 1;
         return run_key(view, compare);
@@ -90,14 +88,15 @@ int compare_run(compare_run_t *self, const view_t *view, const Etcdserverpb__Com
     if (rc < 0) {
         return rc;
     }
-    buf_clear(&self->kvs);
     int64_t before = mvcc_cursor_emitted(self->cursor);
-    rc = mvcc_cursor_step(self->cursor, budget, &self->kvs);
+    buf_t kvs = {0};
+    rc = mvcc_cursor_step(self->cursor, budget, &kvs);
+    bool holds = rc >= 0 && check_kvs(self, compare, buf_slice(&kvs));
+    *keys += api_slice_cost((size_t)(mvcc_cursor_emitted(self->cursor) - before) + 1, kvs.len);
+    buf_deinit(&kvs);
     if (rc < 0) {
         return rc;
     }
-    *keys += (size_t)(mvcc_cursor_emitted(self->cursor) - before) + 1;
-    bool holds = check_kvs(self, compare);
     if (holds && rc == MVCC_MORE_WORK) {
         return MVCC_MORE_WORK;
     }

@@ -11,7 +11,6 @@ enum { COMPARE_TRUE = 1, COMPARE_FALSE = 2 };
 /* One that is being evaluated; zero-initialised is "none". */
 typedef struct {
     mvcc_cursor_t *cursor;
-    buf_t kvs;
     bool seen; /* the interval holds a key */
 } compare_run_t;
 

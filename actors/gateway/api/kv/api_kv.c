@@ -2,6 +2,8 @@
  * store is decided when the entry is applied. The client's bytes go into the entry as they came. */
 #include "actors/gateway/api/kv/api_kv.h"
 
+const api_service_t api_kv_service = {0};
+
 api_error_t api_check_range(const range_request_t *range)
 {
     if (range->key.len == 0) {

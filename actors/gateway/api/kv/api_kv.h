@@ -2,7 +2,7 @@
  * ZeroMQ protocol. Pure. */
 #pragma once
 
-#include "actors/gateway/api/core/core.h"
+#include "actors/gateway/api/core/respond.h"
 
 extern const api_service_t api_kv_service;
 
@@ -12,12 +12,15 @@ api_handler_t api_on_native_snapshot, api_on_native_events;
 api_read_check_t api_txn_check_read;
 api_call_hook_t api_range_read, api_range_stream_read, api_txn_read;
 api_call_hook_t api_native_snapshot_read, api_native_events_read;
-api_slice_hook_t api_range_slice, api_range_stream_slice, api_txn_slice, api_native_events_slice;
-api_sent_hook_t api_range_stream_sent, api_native_events_sent;
-api_call_hook_t api_range_destroy, api_txn_destroy, api_native_events_destroy;
+api_slice_hook_t api_range_stream_slice, api_txn_slice, api_native_events_slice;
+api_call_hook_t api_range_stream_destroy, api_txn_destroy, api_native_events_destroy;
 
 /* ---- within the service ---- */
 
 /* These return API_NONE, or the error with which etcd rejects the request. */
 api_error_t api_check_range(const range_request_t *range);
 api_error_t api_check_put(const put_request_t *put);
+/* Returns true if the range returns at most one key. */
+bool api_is_short_range(const range_request_t *range);
+/* Records the duration of a range, or of a chunk of one, that began at `since_us`. */
+void api_range_observe(api_t *self, uint64_t since_us, bool success);

@@ -9,8 +9,6 @@
 
 #include <assert.h>
 
-#include "actors/gateway/api/kv/api_range.h"
-
 api_error_t api_native_check(const api_t *self, slice_t subscription, uint64_t cluster_id)
 {
     native_subscription_t read;

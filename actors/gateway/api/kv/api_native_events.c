@@ -9,9 +9,6 @@
 #include "messages/field_numbers.h"
 #include "store/mvcc/mvcc_age.h"
 
-enum {
-    UNSENT_BYTES_MAX = 1 << 20 /* with more than this unsent the stream waits for its client */
-};
 enum { PAGE_FULL = 1 };
 
 typedef struct {
@@ -24,16 +21,15 @@ typedef struct {
     buf_t place;         /* for them: where to go on */
     size_t page_bytes;
     buf_t out; /* events of the next page */
-    size_t charged;
 } events_job_t;
 
 void api_native_events_destroy(api_t *self, call_t *call)
 {
+    (void)self;
     events_job_t *job = call->state;
     if (!job) {
         return;
     }
-    api_charge(self, job->charged, 0);
     buf_deinit(&job->out);
     buf_deinit(&job->place);
     free(job);
@@ -104,19 +100,11 @@ static void send_page(api_t *self, call_t *call, bool more)
                         (native_position_t){.revision = job->to, .sub = NATIVE_SUB_MAX});
         buf_field_u64(out, PB_NATIVE_EVENTS_RESPONSE_TIME_MS, job->time_ms);
     }
-    bytes_t *message = buf_bytes(out);
-    buf_clear(out);
-    api_send(self, call, &message);
+    bytes_t *message = buf_take_bytes(out);
+    api_stream_send(self, call, &message);
 }
 
 /* ---- the call ---- */
-
-static bool charge(api_t *self, events_job_t *job)
-{
-    size_t before = job->charged;
-    job->charged = job->out.len;
-    return api_charge(self, before, job->charged);
-}
 
 static void fail_compacted(api_t *self, call_t *call)
 {
@@ -130,13 +118,12 @@ static void end_page(api_t *self, call_t *call, bool is_full)
     if (!is_full) {
         metrics_add(self->metrics, METRIC_NATIVE_REPAIRS, 1);
         send_page(self, call, false);
-        api_finish(self, call, GRPC_OK, "");
+        api_stream_end(self, call);
         return;
     }
     send_page(self, call, true);
-    if (call->unsent_bytes > UNSENT_BYTES_MAX) {
-        call_list_leave(call);
-    }
+    events_job_t *job = call->state;
+    job->page_bytes = api_stream_next(self, call);
 }
 
 /* The next rows; all that there are: the place is behind the last revision. */
@@ -161,6 +148,7 @@ size_t api_native_events_slice(api_t *self, call_t *call)
     if (rc == 0 && self->view->rights && !api_may_read(self, call)) {
         return 1;
     }
+    size_t len_before = job->out.len;
     if (rc == 0) {
         mvcc_interval_t interval = {.key = call->range.key, .range_end = call->range.range_end};
         rc = read_rows(self->view, job, &interval);
@@ -169,14 +157,13 @@ size_t api_native_events_slice(api_t *self, call_t *call)
         api_broken(self, rc);
         return LIMIT_TURN_KEYS;
     }
+    size_t cost = api_slice_cost(LIMIT_CATCHUP_EVENTS, job->out.len - len_before);
     if (rc == API_COMPACTED) {
         fail_compacted(self, call);
-    } else if (!charge(self, job)) {
-        api_fail(self, call, API_BUSY);
     } else if (rc == PAGE_FULL || job->next.revision > job->to) {
         end_page(self, call, rc == PAGE_FULL);
     }
-    return LIMIT_CATCHUP_EVENTS;
+    return cost;
 }
 
 /* The first revision of a time or later, if that is not compacted. 0 or < 0. */
@@ -196,6 +183,10 @@ void api_native_events_read(api_t *self, call_t *call)
     if (api_awaits_revision(self, call)) {
         return;
     }
+    job->page_bytes = api_stream_next(self, call);
+    if (job->page_bytes == 0) {
+        return;
+    }
     if (job->removed_ms && !job->time_ms) {
         uint64_t known_ms = cluster_time_at(&self->time, self->now_us);
         job->time_ms = known_ms ? known_ms : wall_clock_ms(&self->cfg.tokens.clock);
@@ -208,15 +199,6 @@ void api_native_events_read(api_t *self, call_t *call)
     }
     job->to = job->to < 0 ? self->view->head.revision : job->to;
     api_read_activate(self, call);
-}
-
-void api_native_events_sent(api_t *self, call_t *call, size_t bytes)
-{
-    (void)bytes;
-    bool is_held = call->state && !call->list;
-    if (is_held && call->unsent_bytes <= UNSENT_BYTES_MAX / 2) {
-        api_read_soon(self, call, true);
-    }
 }
 
 /* The place behind a position; positions that no store has reached stay out of reach. */
@@ -247,6 +229,5 @@ void api_on_native_events(api_t *self, call_t *call, request_t *request)
     job->removed_ms = events->removed_ms;
     job->to = events->has_through ? to : -1;
     job->want_previous = events->subscription.data[0] == NATIVE_PREVIOUS;
-    job->page_bytes = self->cfg.max_request_bytes;
     api_read_soon(self, call, true);
 }

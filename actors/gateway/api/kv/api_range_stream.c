@@ -10,20 +10,60 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/kv/api_native.h"
-#include "actors/gateway/api/kv/api_range.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 
 enum {
     CHUNK_KEYS_FIRST = 10,
     CHUNK_KEYS_MAX = 1 << 20,
-    UNSENT_BYTES_MAX = 1 << 20 /* with more than this unsent the stream waits for its client */
+    SORTED_CHUNK_REQUESTS =
+        4 /* times max_request_bytes: a larger sorted chunk is read again with fewer keys */
 };
 
 _Static_assert(PB_NATIVE_SNAPSHOT_RESPONSE_KVS == PB_RANGE_RESPONSE_KVS &&
                    PB_NATIVE_SNAPSHOT_RESPONSE_MORE == PB_RANGE_RESPONSE_MORE &&
                    PB_NATIVE_SNAPSHOT_RESPONSE_COUNT == PB_RANGE_RESPONSE_COUNT,
                "snapshot pages are encoded as RangeResponses");
+
+typedef struct {
+    view_t *view; /* while a cursor runs on it */
+    mvcc_cursor_t *cursor;
+    buf_t out;               /* the kvs of the next chunk */
+    uint64_t started_us;     /* of that chunk, by the metrics clock */
+    buf_t next_key;          /* where the next cursor starts */
+    int64_t revision;        /* fixed by the first chunk; 0 before */
+    int64_t header_revision; /* the store's, as the first chunk saw it */
+    int64_t emitted;         /* keys of all earlier cursors */
+    int64_t cursor_emitted;  /* keys of this cursor in chunks already sent */
+    int64_t chunk_keys;      /* the next chunk ends at this many keys ... */
+    size_t chunk_bytes;      /* ... or bytes */
+    bool by_chunk;           /* each chunk is sorted separately */
+    bool counting;           /* all keys are sent; counts what the limit has cut off */
+} range_job_t;
+
+static void drop_cursor(range_job_t *job)
+{
+    mvcc_cursor_destroy(&job->cursor);
+    view_unref(&job->view);
+}
+
+void api_range_stream_destroy(api_t *self, call_t *call)
+{
+    (void)self;
+    range_job_t *job = call->state;
+    if (job) {
+        drop_cursor(job);
+        buf_deinit(&job->out);
+        buf_deinit(&job->next_key);
+        free(job);
+    }
+}
+
+static void range_append_end(buf_t *out, bool more, int64_t count)
+{
+    buf_field_u64(out, PB_RANGE_RESPONSE_MORE, more);
+    buf_field_u64(out, PB_RANGE_RESPONSE_COUNT, (uint64_t)count);
+}
 
 /* The cursor goes on behind the last key it has appended. */
 static int open_cursor(api_t *self, call_t *call)
@@ -60,8 +100,7 @@ static void close_cursor(range_job_t *job)
         job->next_key = next;
     }
     job->emitted += mvcc_cursor_emitted(job->cursor);
-    mvcc_cursor_destroy(&job->cursor);
-    view_unref(&job->view);
+    drop_cursor(job);
 }
 
 void api_range_stream_read(api_t *self, call_t *call)
@@ -70,11 +109,17 @@ void api_range_stream_read(api_t *self, call_t *call)
     if (!job) {
         metrics_add(self->metrics, METRIC_RANGES, 1);
         job = call->state = xcalloc(1, sizeof *job);
-        job->header_revision = self->view->head.revision;
-        job->revision = call->range.revision > 0 ? call->range.revision : job->header_revision;
         job->chunk_keys = CHUNK_KEYS_FIRST;
         job->by_chunk = call->range.sort_target != SORT_KEY &&
                         call->range.sort_order == SORT_NONE && !call->range.count_only;
+    }
+    job->chunk_bytes = api_stream_next(self, call);
+    if (job->chunk_bytes == 0) {
+        return;
+    }
+    if (job->revision == 0) {
+        job->header_revision = self->view->head.revision;
+        job->revision = call->range.revision > 0 ? call->range.revision : job->header_revision;
     }
     job->started_us = self->clock_us;
     int rc = open_cursor(self, call);
@@ -92,16 +137,17 @@ static void send_chunk(api_t *self, call_t *call)
 {
     range_job_t *job = call->state;
     buf_t message = {0};
+    buf_reserve(&message, job->out.len + 16);
     if (!api_is_snapshot(call)) {
-        buf_field_bytes(&message, PB_RANGE_STREAM_RESPONSE_RANGE_RESPONSE, buf_slice(&job->out));
+        buf_field_header(&message, PB_RANGE_STREAM_RESPONSE_RANGE_RESPONSE, job->out.len);
     }
-    bytes_t *bytes = buf_bytes(api_is_snapshot(call) ? &job->out : &message);
-    buf_deinit(&message);
+    buf_append(&message, job->out.data, job->out.len);
+    bytes_t *bytes = buf_take_bytes(&message);
     buf_clear(&job->out);
     api_range_observe(self, job->started_us, true);
     job->started_us = self->clock_us;
     job->cursor_emitted = mvcc_cursor_emitted(job->cursor);
-    api_send(self, call, &bytes);
+    api_stream_send(self, call, &bytes);
 }
 
 static void adapt_chunk(const api_t *self, range_job_t *job)
@@ -124,11 +170,12 @@ static void send_last(api_t *self, call_t *call)
     int64_t counted = mvcc_cursor_count(job->cursor);
     bool more = job->counting ? job->by_chunk || counted > 0 : mvcc_cursor_more(job->cursor);
     range_append_end(&last, more, job->emitted + counted);
-    buf_clear(&job->out);
-    buf_append(&job->out, last.data, last.len);
-    buf_deinit(&last);
+    buf_deinit(&job->out);
+    job->out = last;
     send_chunk(self, call);
-    api_finish(self, call, GRPC_OK, "");
+    drop_cursor(job);
+    buf_deinit(&job->out);
+    api_stream_end(self, call);
 }
 
 /* A chunk is full: send it, and go on at once only if the client keeps up. */
@@ -141,9 +188,10 @@ static void end_chunk(api_t *self, call_t *call)
         range_append_end(&job->out, true, 0);
     }
     send_chunk(self, call);
-    if (call->unsent_bytes > UNSENT_BYTES_MAX) {
+    job->chunk_bytes = api_stream_next(self, call);
+    if (job->chunk_bytes == 0) {
         close_cursor(job);
-        call_list_leave(call);
+        buf_deinit(&job->out);
     }
 }
 
@@ -160,12 +208,22 @@ static void end_sorted_chunk(api_t *self, call_t *call)
     if (!job->counting) {
         adapt_chunk(self, job);
         send_chunk(self, call);
+        buf_deinit(&job->out);
     }
     close_cursor(job);
     call_list_leave(call);
-    if (job->counting || call->unsent_bytes <= UNSENT_BYTES_MAX) {
-        api_read_soon(self, call, true);
-    }
+    api_read_soon(self, call, true);
+}
+
+/* A sorted chunk cannot be cut short, because the next one starts after its last key. */
+static void shrink_sorted_chunk(api_t *self, call_t *call)
+{
+    range_job_t *job = call->state;
+    job->chunk_keys = mvcc_cursor_emitted(job->cursor) / SORTED_CHUNK_REQUESTS + 1;
+    drop_cursor(job);
+    buf_deinit(&job->out);
+    call_list_leave(call);
+    api_read_soon(self, call, true);
 }
 
 size_t api_range_stream_slice(api_t *self, call_t *call)
@@ -173,42 +231,31 @@ size_t api_range_stream_slice(api_t *self, call_t *call)
     range_job_t *job = call->state;
     int64_t in_chunk = mvcc_cursor_emitted(job->cursor) - job->cursor_emitted;
     int64_t wanted = job->by_chunk ? LIMIT_RANGE_SLICE_KEYS : job->chunk_keys - in_chunk;
-    mvcc_budget_t budget = {.keys = wanted < LIMIT_RANGE_SLICE_KEYS ? (size_t)wanted
-                                                                    : LIMIT_RANGE_SLICE_KEYS,
-                            .bytes = LIMIT_RANGE_SLICE_BYTES};
+    mvcc_budget_t budget = {
+        .keys = wanted < LIMIT_RANGE_SLICE_KEYS ? (size_t)wanted : LIMIT_RANGE_SLICE_KEYS,
+        .bytes = job->chunk_bytes < API_SLICE_BYTES ? job->chunk_bytes : API_SLICE_BYTES};
     size_t len_before = job->out.len;
     int rc = mvcc_cursor_step(job->cursor, budget, &job->out);
-    size_t cost = range_slice_cost(budget.keys, job->out.len - len_before);
+    size_t cost = api_slice_cost(budget.keys, job->out.len - len_before);
     if (rc < 0) {
         api_broken(self, rc);
         return LIMIT_TURN_KEYS;
     }
-    if (!range_job_charge(self, job)) {
-        api_range_observe(self, job->started_us, false);
-        api_fail(self, call, API_BUSY);
-        return budget.keys;
-    }
+    api_stream_hold(self, call, job->out.len + mvcc_cursor_held_bytes(job->cursor));
     in_chunk = mvcc_cursor_emitted(job->cursor) - job->cursor_emitted;
     if (job->by_chunk) {
         if (rc == 0) {
             end_sorted_chunk(self, call);
+        } else if (in_chunk > 1 &&
+                   job->out.len > SORTED_CHUNK_REQUESTS * self->cfg.max_request_bytes) {
+            shrink_sorted_chunk(self, call);
         }
     } else if (rc == 0) {
         send_last(self, call);
-    } else if (in_chunk >= job->chunk_keys || job->out.len >= self->cfg.max_request_bytes) {
+    } else if (in_chunk >= job->chunk_keys || job->out.len >= job->chunk_bytes) {
         end_chunk(self, call);
     }
     return cost;
-}
-
-void api_range_stream_sent(api_t *self, call_t *call, size_t bytes)
-{
-    (void)bytes;
-    const range_job_t *job = call->state;
-    bool waits = job && !job->cursor && !call->list;
-    if (waits && call->unsent_bytes <= UNSENT_BYTES_MAX / 2) {
-        api_read_soon(self, call, true); /* its revision is pinned: any later view will do */
-    }
 }
 
 void api_on_range_stream(api_t *self, call_t *call, request_t *request)

@@ -525,30 +525,6 @@ TEST(large_values_are_read_in_several_turns)
     api_rig_free_message(answer);
 }
 
-static int turns_of_range(api_rig_t *rig, uint64_t turn_us)
-{
-    uint64_t call = get(rig, "k", "l", true);
-    int turns = 1;
-    for (; !api_rig_call(rig, call)->finished; turns++) {
-        rig->core.now_us += turn_us;
-        api_rig_turn(rig);
-    }
-    api_rig_free_message(api_rig_expect_answer(rig, call, RANGE_TYPE));
-    return turns;
-}
-
-TEST(memory_for_a_large_response_is_touched_in_steps_that_grow_with_the_load)
-{
-    api_rig_t *rig = *state;
-    static char value[1 << 20];
-    memset(value, 'v', sizeof value - 1);
-    for (char key[] = "ka"; key[1] < 'e'; key[1]++) {
-        api_rig_put(rig, key, value);
-    }
-    assert_in_range(turns_of_range(rig, 10), 96, 140);  /* 32 KiB each */
-    assert_in_range(turns_of_range(rig, 10000), 7, 16); /* 512 KiB each */
-}
-
 TEST(large_ranges_take_turns)
 {
     api_rig_t *rig = *state;

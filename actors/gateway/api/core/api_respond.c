@@ -1,0 +1,483 @@
+/* Produces the responses of respond.h.
+ *
+ *   admission -> prepare -> small: one message
+ *                           large: begin_parts, then a part whenever the client's window has space
+ *                           large, for a client that takes no parts: bulk memory, then one message
+ *
+ * A response that waits for its client or for memory is not an active read, and uses no CPU.
+ *
+ * A view keeps memtables and deleted files alive. A slow response therefore moves to the newest view every few seconds,
+ * and reads its revision from there. Only a compaction past that revision makes it stay on an old view, and only then
+ * is its time limited. */
+#include "actors/gateway/api/core/respond.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "actors/gateway/api/core/core_private.h"
+#include "base/xalloc.h"
+
+enum {
+    /* In parts. */
+    KEEP_PARTS = 16,  /* read in a single pass while memory is plentiful */
+    WINDOW_PARTS = 8, /* unsent while memory is plentiful; as much as a turn produces */
+    SLICE_PARTS = 4,  /* read by one slice of that pass */
+    STREAM_WINDOW_PARTS = 16,
+
+    TURN_BYTES = 512 << 10, /* copied by all reads together in one turn */
+    SLICE_OVERHEAD_KEYS = 16,
+
+    CHECK_US = 1000 * 1000,
+    MOVE_US = 5 * 1000 * 1000,      /* reading an old revision is slower, so fast responses stay */
+    PINNED_US = 300 * 1000 * 1000,  /* on a view that it cannot leave */
+    BLOCKING_US = 60 * 1000 * 1000, /* with bulk memory that other calls wait for */
+
+    MESSAGE_BYTES_MAX = INT32_MAX /* protobuf's limit */
+};
+
+static const char too_large_for_protobuf[] =
+    "quoral: the response is larger than 2 GiB, the limit of a protobuf message: "
+    "use RangeStream, or read in pages with a limit";
+static const char too_large_at_once[] =
+    "quoral: the response is too large for a client that needs it in one piece: "
+    "upgrade the client, or read in pages with a limit";
+static const char too_large_to_sort[] =
+    "quoral: sorting this range needs more memory than the member has for reads: "
+    "set a limit, or read in key order";
+static const char pinned_too_long[] = "quoral: the client read the response too slowly, and the "
+                                      "member cannot keep its old data any longer";
+static const char blocking_too_long[] =
+    "quoral: the client read a sorted response too slowly while other reads waited for its memory";
+
+typedef enum { STAGE_NEW, STAGE_PREPARING, STAGE_PREPARED, STAGE_WHOLE, STAGE_PARTS } stage_t;
+
+struct api_response {
+    call_t *call;
+    api_response_t *prev, *next;
+    mvcc_response_t *fields;
+    shared_t *deferred; /* owns `fields` if they come from the applier */
+    view_t *view;       /* NULL while they have the applier's snapshot */
+    unsigned flags;
+    stage_t stage;
+    size_t keep_bytes;
+    size_t left_bytes;  /* that have not been passed to the sink */
+    buf_t out;          /* the next part, or the whole message */
+    uint64_t moved_us;  /* when its view was last the newest */
+    uint64_t paused_us; /* since when it waits for its client */
+    bool is_paused;
+    uint64_t started_us; /* by the metrics clock, plus the time spent paused */
+};
+
+size_t api_small_response_bytes(const api_t *self)
+{
+    return self->core->responses.memory.part_bytes;
+}
+
+size_t api_slice_cost(size_t keys, size_t copied_bytes)
+{
+    size_t by_size = copied_bytes / (TURN_BYTES / LIMIT_TURN_KEYS);
+    return by_size > keys ? by_size : keys;
+}
+
+/* ---- the start and the end ---- */
+
+static api_response_t *start(api_t *self, call_t *call, mvcc_response_t *fields, int64_t revision)
+{
+    responses_t *all = &self->core->responses;
+    api_response_t *response = call->response = xmalloc(sizeof *response);
+    *response = (api_response_t){
+        .call = call, .next = all->first, .fields = fields, .moved_us = self->now_us};
+    if (all->first) {
+        all->first->prev = response;
+    } else {
+        all->check_us = self->now_us + CHECK_US;
+    }
+    all->first = response;
+    header_append(&self->header, &response->out, revision, self->role.term);
+    api_read_activate(self, call);
+    return response;
+}
+
+void api_respond(api_t *self, call_t *call, mvcc_response_t **fields_p, view_t *view,
+                 unsigned flags)
+{
+    mvcc_response_bind(*fields_p, view->reader, &view->head);
+    api_response_t *response = start(self, call, *fields_p, view->head.revision);
+    *fields_p = NULL;
+    response->view = view_ref(view);
+    response->flags = flags;
+    response->started_us = self->clock_us;
+}
+
+void api_respond_deferred(api_t *self, call_t *call, result_t *result)
+{
+    api_end_request(self, call);
+    call->has_written = result->too_large == API_APPLIED_RESPONSE_TOO_LARGE;
+    start(self, call, shared_object(result->deferred), result->revision)->deferred =
+        result->deferred;
+    result->deferred = NULL;
+}
+
+void api_drop_response(api_t *self, call_t *call)
+{
+    responses_t *all = &self->core->responses;
+    api_response_t *response = call->response;
+    read_memory_release(&all->memory, call);
+    if (all->blocker == call) {
+        all->blocker = NULL;
+    }
+    if (!response) {
+        return;
+    }
+    *(response->prev ? &response->prev->next : &all->first) = response->next;
+    if (response->next) {
+        response->next->prev = response->prev;
+    }
+    if (response->deferred) {
+        shared_unref(&response->deferred);
+    } else {
+        mvcc_response_destroy(&response->fields);
+    }
+    view_unref(&response->view);
+    buf_deinit(&response->out);
+    free(response);
+    call->response = NULL;
+}
+
+static void end(api_t *self, call_t *call, grpc_code_t code, const char *text)
+{
+    const api_response_t *response = call->response;
+    if (response->flags & RESPOND_IS_RANGE) {
+        self->clock_us = metrics_clock_us(self->metrics, self->now_us);
+        metrics_observe_outcome(self->metrics, HISTOGRAM_RANGE, code == GRPC_OK,
+                                metrics_elapsed_us(response->started_us, self->clock_us));
+    }
+    api_finish(self, call, code, text);
+}
+
+/* ---- slices ---- */
+
+/* Accounts for the memory of a response that continues. It may have to wait, or fail. */
+static void account(api_t *self, call_t *call)
+{
+    read_memory_t *memory = &self->core->responses.memory;
+    const api_response_t *response = call->response;
+    size_t held = mvcc_response_held_bytes(response->fields);
+    if (held > memory->bulk_bytes_max) {
+        end(self, call, GRPC_RESOURCE_EXHAUSTED, too_large_to_sort);
+        return;
+    }
+    held += response->stage == STAGE_WHOLE ? response->left_bytes : 0;
+    bool is_bulk = held > 2 * (response->keep_bytes + memory->part_bytes);
+    size_t expected = response->stage == STAGE_PREPARING ? response->keep_bytes : 0;
+    read_memory_hold(memory, call, is_bulk ? 0 : held > expected ? held : expected);
+    (void)read_memory_hold_bulk(memory, call, is_bulk ? held : 0);
+}
+
+static bool admit(api_t *self, call_t *call, bool waits)
+{
+    read_memory_t *memory = &self->core->responses.memory;
+    return read_memory_admit(memory, call, memory->part_bytes, waits);
+}
+
+/* Returns false if the call has to wait. */
+static bool begin_preparing(api_t *self, call_t *call)
+{
+    const read_memory_t *memory = &self->core->responses.memory;
+    api_response_t *response = call->response;
+    bool waits = !(response->flags & RESPOND_FEW_KEYS);
+    if (admit(self, call, waits)) {
+        response->keep_bytes = read_memory_is_plentiful(memory, call)
+                                   ? KEEP_PARTS * memory->part_bytes
+                                   : memory->part_bytes / 2;
+    } else if (waits) {
+        return false;
+    }
+    response->stage = STAGE_PREPARING;
+    return true;
+}
+
+/* Decides how the response is sent. Returns false if it cannot be emitted in this slice. */
+static bool begin_emitting(api_t *self, call_t *call)
+{
+    const read_memory_t *memory = &self->core->responses.memory;
+    api_response_t *response = call->response;
+    size_t len = response->left_bytes = response->out.len + mvcc_response_size(response->fields);
+    if (len <= memory->part_bytes) {
+        response->stage = STAGE_WHOLE;
+        return true;
+    }
+    if (len > MESSAGE_BYTES_MAX) {
+        end(self, call, GRPC_RESOURCE_EXHAUSTED, too_large_for_protobuf);
+        return false;
+    }
+    if (!admit(self, call, true)) {
+        return false;
+    }
+    if (api_begin_parts(self, call, len)) {
+        response->stage = STAGE_PARTS;
+        return true;
+    }
+    if (len > memory->bulk_bytes_max) {
+        end(self, call, GRPC_RESOURCE_EXHAUSTED, too_large_at_once);
+        return false;
+    }
+    response->stage = STAGE_WHOLE;
+    account(self, call);
+    return false;
+}
+
+static int emit_whole(api_t *self, call_t *call, mvcc_budget_t *budget)
+{
+    api_response_t *response = call->response;
+    buf_reserve(&response->out, response->left_bytes - response->out.len);
+    int rc = mvcc_response_emit(response->fields, budget, &response->out);
+    if (rc == 0) {
+        assert(response->out.len == response->left_bytes);
+        bytes_t *message = buf_take_bytes(&response->out);
+        api_send(self, call, &message);
+    }
+    return rc;
+}
+
+/* Parts that are unsent when the call ends are no longer counted, so the last one waits for the others. */
+static bool may_send_part(const api_t *self, const call_t *call)
+{
+    const read_memory_t *memory = &self->core->responses.memory;
+    if (call->unsent_bytes < memory->part_bytes / 2) {
+        return true;
+    }
+    size_t parts = call->response->left_bytes > memory->part_bytes ? WINDOW_PARTS : 1;
+    return call->unsent_bytes < parts * memory->part_bytes &&
+           read_memory_is_plentiful(memory, call);
+}
+
+static int emit_part(api_t *self, call_t *call, mvcc_budget_t *budget)
+{
+    const read_memory_t *memory = &self->core->responses.memory;
+    api_response_t *response = call->response;
+    if (!may_send_part(self, call)) {
+        response->is_paused = true;
+        response->paused_us = self->now_us;
+        call_list_leave(call);
+        return MVCC_MORE_WORK;
+    }
+    size_t capacity = memory->part_bytes / (read_memory_is_plentiful(memory, call) ? 1 : 2);
+    size_t bytes = capacity - capacity / 16; /* the budget is not exact */
+    mvcc_budget_t part = {.keys = budget->keys, .bytes = bytes};
+    buf_reserve(&response->out, capacity);
+    int rc = mvcc_response_emit(response->fields, &part, &response->out);
+    budget->keys = part.keys;
+    budget->bytes -= bytes - part.bytes;
+    if (rc >= 0 && response->out.len) {
+        assert(response->out.len <= response->left_bytes);
+        response->left_bytes -= response->out.len;
+        bytes_t *data = buf_take_bytes(&response->out);
+        api_send_part(self, call, &data);
+    }
+    assert(rc != 0 || response->left_bytes == 0);
+    return rc;
+}
+
+/* The histograms measure the member, so they leave out the time that the client took. */
+static void resume(const api_t *self, call_t *call)
+{
+    api_response_t *response = call->response;
+    uint64_t paused_us = metrics_elapsed_us(response->paused_us, self->now_us);
+    response->started_us += paused_us;
+    call->measured_us += paused_us;
+    response->is_paused = false;
+}
+
+static void run_slice(api_t *self, call_t *call, mvcc_budget_t *budget)
+{
+    api_response_t *response = call->response;
+    if (response->stage == STAGE_NEW && !begin_preparing(self, call)) {
+        return;
+    }
+    int rc = 0;
+    if (response->stage == STAGE_PREPARING) {
+        rc = mvcc_response_prepare(response->fields, response->keep_bytes, budget);
+        response->stage = rc == 0 ? STAGE_PREPARED : STAGE_PREPARING;
+    }
+    if (response->stage == STAGE_PREPARED && !begin_emitting(self, call)) {
+        return;
+    }
+    if (rc == 0 && (budget->keys == 0 || budget->bytes < api_small_response_bytes(self))) {
+        rc = MVCC_MORE_WORK;
+    } else if (rc == 0) {
+        rc = response->stage == STAGE_WHOLE ? emit_whole(self, call, budget)
+                                            : emit_part(self, call, budget);
+    }
+    if (rc < 0) {
+        api_broken(self, rc);
+    } else if (rc == MVCC_MORE_WORK) {
+        account(self, call);
+    } else {
+        end(self, call, api_error_code((api_error_t)rc), api_error_text((api_error_t)rc));
+    }
+}
+
+size_t api_response_slice(api_t *self, call_t *call)
+{
+    const mvcc_budget_t all = {.keys = LIMIT_RANGE_SLICE_KEYS,
+                               .bytes = SLICE_PARTS * api_small_response_bytes(self)};
+    mvcc_budget_t left = all;
+    if (call->response->is_paused) {
+        resume(self, call);
+    }
+    run_slice(self, call, &left);
+    return SLICE_OVERHEAD_KEYS + api_slice_cost(all.keys - left.keys, all.bytes - left.bytes);
+}
+
+/* ---- server streams ---- */
+
+static size_t stream_window_bytes(const read_memory_t *memory, const call_t *call)
+{
+    return (read_memory_is_plentiful(memory, call) ? STREAM_WINDOW_PARTS : 1) * memory->part_bytes;
+}
+
+size_t api_stream_next(api_t *self, call_t *call)
+{
+    responses_t *all = &self->core->responses;
+    api_clear_timeout(self, call);
+    if (call->share && call->unsent_bytes > stream_window_bytes(&all->memory, call)) {
+        read_memory_yield(&all->memory, call);
+        call_list_leave(call);
+        call_list_add(&all->paused_streams, call);
+        return 0;
+    }
+    /* Any message may turn out to be one value of the largest size. */
+    size_t bytes = self->cfg.max_request_bytes;
+    if (!read_memory_admit(&all->memory, call, bytes, true)) {
+        return 0;
+    }
+    bool is_reduced =
+        bytes > all->memory.part_bytes && !read_memory_is_plentiful(&all->memory, call);
+    return is_reduced ? all->memory.part_bytes : bytes;
+}
+
+void api_stream_hold(api_t *self, call_t *call, size_t bytes)
+{
+    read_memory_hold(&self->core->responses.memory, call, bytes);
+}
+
+void api_stream_send(api_t *self, call_t *call, bytes_t **message_p)
+{
+    read_memory_yield(&self->core->responses.memory, call);
+    api_send(self, call, message_p);
+}
+
+void api_stream_end(api_t *self, call_t *call)
+{
+    if (call->unsent_bytes <= api_small_response_bytes(self)) {
+        api_finish(self, call, GRPC_OK, "");
+    } else {
+        call_list_leave(call);
+        call_list_add(&self->core->responses.ending_streams, call);
+    }
+}
+
+/* ---- waking ---- */
+
+void api_response_sent(api_t *self, call_t *call)
+{
+    responses_t *all = &self->core->responses;
+    read_memory_update(&all->memory, call);
+    if (call->response) {
+        if (call->response->is_paused && !call->list && may_send_part(self, call)) {
+            api_read_activate(self, call);
+        }
+    } else if (call->list == &all->paused_streams &&
+               call->unsent_bytes <= stream_window_bytes(&all->memory, call) / 2) {
+        call_list_leave(call);
+        api_read_soon(self, call, true); /* its revision is fixed, so any later view will do */
+    } else if (call->list == &all->ending_streams && call->unsent_bytes <= all->memory.part_bytes) {
+        call_list_leave(
+            call); /* the protocol is in the middle of writing, so it must not end now */
+        call_list_add(&all->ended_streams, call);
+    }
+}
+
+/* ---- slow clients ---- */
+
+static void move_to_newest_view(api_t *self, api_response_t *response)
+{
+    if (response->view == self->view) {
+        response->moved_us = self->now_us;
+    } else if (mvcc_response_move(response->fields, self->view->reader, &self->view->head)) {
+        view_unref(&response->view);
+        response->view = view_ref(self->view);
+        response->moved_us = self->now_us;
+    } else if (self->now_us - response->moved_us >= PINNED_US) {
+        end(self, response->call, GRPC_ABORTED, pinned_too_long);
+    }
+}
+
+/* A slow client may delay its own sorts, but not those of others. One that reads nothing may delay neither, because it
+ * could be waiting for the very response that it blocks. */
+static void end_blocker(api_t *self)
+{
+    responses_t *all = &self->core->responses;
+    bool blocks_others = false;
+    call_t *call = read_memory_blocker(&all->memory, &blocks_others);
+    if (call != all->blocker) {
+        all->blocker = call;
+        all->blocker_since_us = self->now_us;
+    }
+    if (call && call->response->is_paused &&
+        self->now_us >=
+            BLOCKING_US + (blocks_others ? all->blocker_since_us : call->response->paused_us)) {
+        end(self, call, GRPC_ABORTED, blocking_too_long);
+    }
+}
+
+static void check_slow_responses(api_t *self)
+{
+    responses_t *all = &self->core->responses;
+    all->check_us = self->now_us + CHECK_US;
+    api_response_t *next = NULL;
+    for (api_response_t *response = all->first; response; response = next) {
+        next = response->next;
+        if (self->now_us < response->moved_us + MOVE_US) {
+            continue;
+        }
+        int rc = api_refresh_view(self);
+        if (rc < 0) {
+            api_broken(self, rc);
+            return;
+        }
+        move_to_newest_view(self, response);
+    }
+    end_blocker(self);
+}
+
+void api_run_responses(api_t *self)
+{
+    responses_t *all = &self->core->responses;
+    if (all->first && self->now_us >= all->check_us) {
+        check_slow_responses(self);
+    }
+    while (all->ended_streams.first) {
+        api_finish(self, all->ended_streams.first, GRPC_OK, "");
+    }
+    call_list_t woken = {0};
+    read_memory_wake(&all->memory, &woken);
+    call_t *call = NULL;
+    while ((call = call_list_take(&woken))) {
+        if (call->response) {
+            api_read_activate(self, call);
+        } else {
+            api_read_soon(self, call, true);
+        }
+    }
+}
+
+uint64_t api_responses_deadline(const api_t *self)
+{
+    const responses_t *all = &self->core->responses;
+    if (all->memory.may_wake || all->ended_streams.count) {
+        return self->now_us;
+    }
+    return all->first ? all->check_us : DEADLINE_NONE;
+}

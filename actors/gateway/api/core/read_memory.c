@@ -1,0 +1,288 @@
+#include "actors/gateway/api/core/read_memory.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "messages/limits.h"
+
+enum {
+    PART_BYTES = 64 << 10, /* fits in the CPU's cache, and in one ZeroMQ message */
+    POOL_BYTES = 32 << 20, /* full windows for dozens of connections */
+    MINIMUM_PARTS = 4      /* what a connection may use even when the pool is exhausted */
+};
+
+struct memory_account {
+    uint64_t key;
+    size_t shares;
+    size_t buffer_bytes, bulk_bytes;
+    call_list_t waiting;
+    memory_account_t *prev, *next; /* among the accounts whose calls wait */
+    bool is_listed;
+};
+
+/* What one call uses. */
+struct memory_share {
+    call_t *call;
+    memory_account_t *account;
+    bool is_admitted;
+    size_t reserved_bytes; /* by its admission, once it has it */
+    size_t held_bytes;
+    size_t counted_bytes; /* in the totals of buffers */
+    size_t bulk_bytes;
+    memory_share_t *older, *newer; /* among the holders of bulk memory */
+};
+
+static size_t smaller(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+static size_t left_of(size_t limit, size_t used)
+{
+    return limit > used ? limit - used : 0;
+}
+
+void read_memory_init(read_memory_t *self, size_t read_bytes)
+{
+    size_t bytes = read_bytes ? read_bytes : LIMIT_ANSWER_BYTES;
+    assert(bytes >= 4096);
+    *self = (read_memory_t){.part_bytes = smaller(PART_BYTES, bytes / 256),
+                            .pool_bytes = smaller(POOL_BYTES, bytes / 4),
+                            .bulk_bytes_max = bytes};
+}
+
+void read_memory_deinit(read_memory_t *self)
+{
+    assert(self->accounts.count == 0);
+    assert(self->buffer_bytes == 0 && self->bulk_bytes == 0);
+    id_map_deinit(&self->accounts);
+}
+
+/* ---- accounts ---- */
+
+static memory_share_t *share_of(read_memory_t *self, call_t *call)
+{
+    if (call->share) {
+        return call->share;
+    }
+    /* Local calls serve unrelated clients, so each has an account of its own. */
+    uint64_t key = call->connection ? call->connection << 1 : call->id << 1 | 1;
+    memory_account_t *account = id_map_get(&self->accounts, key);
+    if (!account) {
+        account = xcalloc(1, sizeof *account);
+        account->key = key;
+        id_map_put(&self->accounts, key, account);
+    }
+    account->shares++;
+    call->share = xcalloc(1, sizeof *call->share);
+    call->share->call = call;
+    call->share->account = account;
+    return call->share;
+}
+
+static void list_account(read_memory_t *self, memory_account_t *account)
+{
+    account->is_listed = true;
+    account->prev = self->last_waiting;
+    account->next = NULL;
+    *(account->prev ? &account->prev->next : &self->first_waiting) = account;
+    self->last_waiting = account;
+}
+
+static void unlist_account(read_memory_t *self, memory_account_t *account)
+{
+    account->is_listed = false;
+    *(account->prev ? &account->prev->next : &self->first_waiting) = account->next;
+    *(account->next ? &account->next->prev : &self->last_waiting) = account->prev;
+}
+
+/* ---- buffers ---- */
+
+static void count_buffers(read_memory_t *self, memory_share_t *share, size_t bytes)
+{
+    size_t change = bytes - share->counted_bytes; /* wraps around for a decrease */
+    self->may_wake |= bytes < share->counted_bytes && self->first_waiting;
+    share->counted_bytes = bytes;
+    share->account->buffer_bytes += change;
+    self->buffer_bytes += change;
+}
+
+void read_memory_update(read_memory_t *self, call_t *call)
+{
+    memory_share_t *share = call->share;
+    size_t used = share->held_bytes + call->unsent_bytes;
+    size_t reserved = share->is_admitted ? share->reserved_bytes : 0;
+    count_buffers(self, share, used > reserved ? used : reserved);
+}
+
+void read_memory_hold(read_memory_t *self, call_t *call, size_t bytes)
+{
+    share_of(self, call)->held_bytes = bytes;
+    read_memory_update(self, call);
+}
+
+void read_memory_yield(read_memory_t *self, call_t *call)
+{
+    share_of(self, call)->is_admitted = false;
+    read_memory_hold(self, call, 0);
+}
+
+/* It takes thousands of connections that do not read, or a hundred with the largest values, to get here. */
+static bool is_exhausted(const read_memory_t *self)
+{
+    return self->buffer_bytes >= self->bulk_bytes_max / 2;
+}
+
+static bool has_space(const read_memory_t *self, const memory_account_t *account)
+{
+    return !is_exhausted(self) &&
+           (account->buffer_bytes < MINIMUM_PARTS * self->part_bytes ||
+            account->buffer_bytes < left_of(self->pool_bytes, self->buffer_bytes) / 2);
+}
+
+static void grant(read_memory_t *self, call_t *call)
+{
+    call->share->is_admitted = true;
+    read_memory_update(self, call);
+}
+
+bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool waits)
+{
+    memory_share_t *share = share_of(self, call);
+    memory_account_t *account = share->account;
+    if (share->is_admitted) {
+        return true;
+    }
+    share->reserved_bytes = bytes;
+    bool is_local_unary = call->local && call->response; /* such as a health check */
+    if (is_local_unary || (account->waiting.count == 0 && has_space(self, account))) {
+        grant(self, call);
+    } else if (waits) {
+        call_list_leave(call);
+        call_list_add(&account->waiting, call);
+        if (!account->is_listed) {
+            list_account(self, account);
+        }
+    }
+    return share->is_admitted;
+}
+
+bool read_memory_is_plentiful(const read_memory_t *self, const call_t *call)
+{
+    const memory_share_t *share = call->share;
+    size_t others = self->buffer_bytes - share->counted_bytes;
+    size_t siblings = share->account->buffer_bytes - share->counted_bytes;
+    return siblings < left_of(self->pool_bytes, others) / 8;
+}
+
+/* An account that has had a call admitted goes to the end of the list, so connections take turns. */
+static void wake_accounts(read_memory_t *self, call_list_t *woken)
+{
+    memory_account_t *account = self->first_waiting;
+    while (account && !is_exhausted(self)) {
+        memory_account_t *next = account->next;
+        if (has_space(self, account)) {
+            call_t *call = call_list_take(&account->waiting);
+            grant(self, call);
+            call_list_add(woken, call);
+            unlist_account(self, account);
+            if (account->waiting.count) {
+                list_account(self, account);
+                next = next ? next : account;
+            }
+        }
+        account = next;
+    }
+}
+
+/* ---- bulk ---- */
+
+static void count_bulk(read_memory_t *self, memory_share_t *share, size_t bytes)
+{
+    if (bytes && !share->bulk_bytes) {
+        share->older = self->newest;
+        share->newer = NULL;
+        *(share->older ? &share->older->newer : &self->oldest) = share;
+        self->newest = share;
+    } else if (!bytes && share->bulk_bytes) {
+        *(share->older ? &share->older->newer : &self->oldest) = share->newer;
+        *(share->newer ? &share->newer->older : &self->newest) = share->older;
+    }
+    size_t change = bytes - share->bulk_bytes; /* wraps around for a decrease */
+    self->may_wake |= bytes < share->bulk_bytes && self->bulk_waiters.count;
+    share->bulk_bytes = bytes;
+    share->account->bulk_bytes += change;
+    self->bulk_bytes += change;
+}
+
+/* The oldest holder is not counted, so that it cannot block the smaller sorts of others. */
+static bool is_within_bulk_share(const read_memory_t *self, const memory_share_t *share)
+{
+    const memory_share_t *oldest = self->oldest;
+    size_t all = self->bulk_bytes - oldest->bulk_bytes;
+    size_t own =
+        share->account->bulk_bytes - (share->account == oldest->account ? oldest->bulk_bytes : 0);
+    return share == oldest || own <= left_of(self->bulk_bytes_max / 2, all) / 2;
+}
+
+bool read_memory_hold_bulk(read_memory_t *self, call_t *call, size_t bytes)
+{
+    memory_share_t *share = share_of(self, call);
+    bool has_grown = bytes > share->bulk_bytes;
+    count_bulk(self, share, bytes);
+    if (!has_grown || is_within_bulk_share(self, share)) {
+        return true;
+    }
+    call_list_leave(call);
+    call_list_add(&self->bulk_waiters, call);
+    return false;
+}
+
+call_t *read_memory_blocker(const read_memory_t *self, bool *blocks_others)
+{
+    *blocks_others = false;
+    for (const call_t *call = self->bulk_waiters.first; call; call = call->next) {
+        *blocks_others |= call->share->account != self->oldest->account;
+    }
+    return self->bulk_waiters.count ? self->oldest->call : NULL;
+}
+
+/* ---- both ---- */
+
+void read_memory_wake(read_memory_t *self, call_list_t *woken)
+{
+    if (!self->may_wake) {
+        return;
+    }
+    self->may_wake = false;
+    wake_accounts(self, woken);
+    call_t *next = NULL;
+    for (call_t *call = self->bulk_waiters.first; call; call = next) {
+        next = call->next;
+        if (is_within_bulk_share(self, call->share)) {
+            call_list_leave(call);
+            call_list_add(woken, call);
+        }
+    }
+}
+
+void read_memory_release(read_memory_t *self, call_t *call)
+{
+    memory_share_t *share = call->share;
+    if (!share) {
+        return;
+    }
+    memory_account_t *account = share->account;
+    count_buffers(self, share, 0);
+    count_bulk(self, share, 0);
+    if (account->is_listed && account->waiting.count == 0) {
+        unlist_account(self, account);
+    }
+    if (--account->shares == 0) {
+        id_map_remove(&self->accounts, account->key);
+        free(account);
+    }
+    free(share);
+    call->share = NULL;
+}

@@ -1,0 +1,62 @@
+/* read_memory: bounds the memory of all responses that a gateway is producing, by making calls wait. Pure; one instance
+ * per request core.
+ *
+ * Memory is shared between connections, not users, because it is a connection that stops reading. There are two pools:
+ *
+ *   buffers  cursors, chunks and unsent parts. A call waits once, for admission, and holds nothing while it does. An
+ *            admitted call can always send a small part, so it depends only on its own client. A connection is limited
+ *            to a fraction of what is free, which leaves memory for the next one (Choudhury and Hahne, "Dynamic queue
+ *            length thresholds for shared-memory packet switches").
+ *   bulk     sorts, and responses that must be built whole. Their size is not known in advance, so calls may wait while
+ *            they hold some. The oldest holder never waits, which rules out deadlock. */
+#pragma once
+
+#include "actors/gateway/api/core/call.h"
+#include "actors/gateway/api/id_map.h"
+
+typedef struct memory_account memory_account_t;
+
+typedef struct {
+    size_t part_bytes;     /* the largest part of a response, and the unit of the other sizes */
+    size_t pool_bytes;     /* of buffers, before connections are limited to a minimum */
+    size_t bulk_bytes_max; /* for one call */
+
+    id_map_t accounts; /* by connection */
+    size_t buffer_bytes;
+    memory_account_t *first_waiting, *last_waiting; /* accounts with calls that await admission */
+
+    size_t bulk_bytes;
+    memory_share_t *oldest, *newest; /* holders of bulk memory */
+    call_list_t bulk_waiters;
+
+    bool may_wake; /* memory was released since the waiters were last looked at */
+} read_memory_t;
+
+/* All sizes follow from `read_bytes` (api_cfg_t), so tests get tiny parts from a tiny budget. */
+void read_memory_init(read_memory_t *self, size_t read_bytes);
+/* All calls must have been released. */
+void read_memory_deinit(read_memory_t *self);
+
+/* Returns true if the call is admitted, which reserves `bytes` for it until it yields. Otherwise, if `waits`, the call
+ * leaves its list, and read_memory_wake returns it once it has been admitted. */
+bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool waits);
+/* Ends the call's admission and frees its buffers. Its unsent bytes still count. */
+void read_memory_yield(read_memory_t *self, call_t *call);
+/* Sets the size of the call's buffers. */
+void read_memory_hold(read_memory_t *self, call_t *call, size_t bytes);
+/* Accounts for a change of call->unsent_bytes. The call must have a share. */
+void read_memory_update(read_memory_t *self, call_t *call);
+/* Returns true if the call may use large buffers and windows, which are faster. */
+bool read_memory_is_plentiful(const read_memory_t *self, const call_t *call);
+
+/* Sets the call's bulk memory. If that has grown beyond the call's share, returns false: the call has then left its
+ * list, and read_memory_wake returns it when it may continue. */
+bool read_memory_hold_bulk(read_memory_t *self, call_t *call, size_t bytes);
+/* Returns the oldest holder of bulk memory if other calls wait for it, or else NULL. *blocks_others tells whether any
+ * of them belongs to another connection. */
+call_t *read_memory_blocker(const read_memory_t *self, bool *blocks_others);
+
+/* Moves the calls that no longer have to wait to `woken`. */
+void read_memory_wake(read_memory_t *self, call_list_t *woken);
+/* For a call that ends, and is in no list. */
+void read_memory_release(read_memory_t *self, call_t *call);
