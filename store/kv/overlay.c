@@ -18,6 +18,7 @@ enum {
     ARENA_CHUNK_BYTES = 256 << 10, /* a typical span; larger ones get chunks of their own */
     ARENA_KEEP_BYTES = 8 << 20,    /* two full spans; what is beyond is given back when emptied */
     ALIGNMENT = 8,
+    FINGERS = 16, /* selected by a key's first byte, so that each column of the store has its own */
 };
 
 /* ---- arena ---- */
@@ -103,6 +104,12 @@ typedef struct {
     kv_iter_t *kept; /* an iterator over the base that nobody uses (rule 3), or NULL */
 } shelf_t;
 
+/* Where the last write to a column went: for each level, an item (or the head) that is not after that key. Large
+ * deletes and appends write each column in ascending order, so their next key belongs there and needs no search. */
+typedef struct {
+    item_t *before[HEIGHT_MAX]; /* before[0] is NULL if the finger is not set */
+} finger_t;
+
 struct overlay {
     kv_reader_t reader;
     const kv_reader_t *base;
@@ -110,6 +117,7 @@ struct overlay {
     arena_t arena;
     item_t *head; /* no key; points at the first item of every level */
     item_t *last;
+    finger_t fingers[FINGERS];
     size_t count;
     size_t bytes;
     uint32_t random; /* heights: nothing but speed depends on them */
@@ -175,8 +183,11 @@ static int random_height(overlay_t *self)
     return height;
 }
 
-static item_t *list_insert(overlay_t *self, slice_t key, item_t **before, item_t *after)
+/* Inserts after before[0], and moves `before` to the new item. On higher levels, items that were inserted through
+ * other fingers may lie between `before` and the key. */
+static item_t *list_insert(overlay_t *self, slice_t key, item_t **before)
 {
+    item_t *after = before[0]->next[0];
     int height = random_height(self);
     item_t *item = arena_alloc(&self->arena, sizeof *item + (size_t)height * sizeof(item_t *));
     uint8_t *bytes = arena_alloc(&self->arena, key.len);
@@ -184,11 +195,17 @@ static item_t *list_insert(overlay_t *self, slice_t key, item_t **before, item_t
         memcpy(bytes, key.data, key.len);
     }
     *item = (item_t){.prefix = key_prefix(key), .key = slice(bytes, key.len)};
-    for (int level = 0; level < height; level++) {
-        item->next[level] = before[level]->next[level];
-        before[level]->next[level] = item;
-    }
     item->prev = before[0] == self->head ? NULL : before[0];
+    for (int level = 0; level < height; level++) {
+        item_t *at = before[level];
+        while (level > 0 && at->next[level] &&
+               item_compare(at->next[level], item->prefix, key) < 0) {
+            at = at->next[level];
+        }
+        item->next[level] = at->next[level];
+        at->next[level] = item;
+        before[level] = item;
+    }
     if (after) {
         after->prev = item;
     } else {
@@ -199,15 +216,24 @@ static item_t *list_insert(overlay_t *self, slice_t key, item_t **before, item_t
     return item;
 }
 
+static bool belongs_after(const overlay_t *self, const item_t *item, slice_t key)
+{
+    uint64_t prefix = key_prefix(key);
+    return item && item != self->head && item_compare(item, prefix, key) < 0 &&
+           (!item->next[0] || item_compare(item->next[0], prefix, key) > 0);
+}
+
 /* The key's item, new or not. */
 static item_t *list_item(overlay_t *self, slice_t key)
 {
-    item_t *before[HEIGHT_MAX];
-    item_t *item = list_find(self, key, before);
-    if (item && slice_equal(item->key, key)) {
-        return item;
+    item_t **before = self->fingers[key.data[0] % FINGERS].before;
+    if (!belongs_after(self, before[0], key)) {
+        item_t *item = list_find(self, key, before);
+        if (item && slice_equal(item->key, key)) {
+            return item;
+        }
     }
-    return list_insert(self, key, before, item);
+    return list_insert(self, key, before);
 }
 
 static void item_set(overlay_t *self, item_t *item, slice_t value)
@@ -497,6 +523,9 @@ static void overlay_clear(overlay_t *self)
     self->shelf->drains++;
     for (int level = 0; level < HEIGHT_MAX; level++) {
         self->head->next[level] = NULL;
+    }
+    for (size_t i = 0; i < FINGERS; i++) {
+        self->fingers[i].before[0] = NULL;
     }
     self->last = NULL;
     self->count = 0;

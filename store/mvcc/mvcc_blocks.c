@@ -115,6 +115,16 @@ static size_t find(const mvcc_blocks_t *self, slice_t key)
     return low;
 }
 
+static size_t find_near_last(mvcc_blocks_t *self, slice_t key)
+{
+    size_t at = self->last_found;
+    bool is_inside =
+        at < self->count && slice_compare(block_first(self->items[at]), key) <= 0 &&
+        (at + 1 == self->count || slice_compare(key, block_first(self->items[at + 1])) < 0);
+    self->last_found = is_inside ? at : find(self, key);
+    return self->last_found;
+}
+
 /* Cuts a block in the middle of its live keys. */
 static int split(mvcc_blocks_t *self, overlay_t *overlay, size_t at)
 {
@@ -174,7 +184,7 @@ static bool merge(mvcc_blocks_t *self, overlay_t *overlay, size_t left)
 void mvcc_blocks_remove(mvcc_blocks_t *self, overlay_t *overlay, slice_t key)
 {
     assert(self->count > 0);
-    size_t at = find(self, key);
+    size_t at = find_near_last(self, key);
     mvcc_block_t *block = self->items[at];
     assert(block->live > 0);
     block->live--;

@@ -35,7 +35,7 @@ static int delete_record(mvcc_t *self, slice_t key, mvcc_record_t *record,
     return mvcc_delete_key(self, key, record);
 }
 
-int mvcc_delete_if_live(mvcc_t *self, slice_t key, mvcc_previous_t *previous)
+static int delete_if_live(mvcc_t *self, slice_t key, mvcc_previous_t *previous)
 {
     kv_value_t value = {0};
     mvcc_record_t record;
@@ -46,16 +46,50 @@ int mvcc_delete_if_live(mvcc_t *self, slice_t key, mvcc_previous_t *previous)
     return rc;
 }
 
-/* The keys and stored records of one chunk, without values that are in the record log. They are copied out of the
- * iterator, because a write invalidates it. */
+/* The keys and records of one chunk. They are copied out of the iterator, because a write invalidates it. */
+typedef struct {
+    size_t at, key_len; /* in the chunk's bytes */
+    size_t stored_len; /* of the record that follows the key; 0 if its value is in the record log */
+    mvcc_record_t record; /* valid only if its value is in the record log */
+} chunk_item_t;
+
 typedef struct {
     buf_t bytes;
-    struct {
-        size_t key_len, record_len;
-    } items[LIMIT_DELETE_CHUNK_KEYS];
+    chunk_item_t items[LIMIT_DELETE_CHUNK_KEYS];
     size_t count;
 } delete_chunk_t;
 
+static delete_chunk_t *chunk_new(void)
+{
+    delete_chunk_t *chunk = xmalloc(sizeof *chunk);
+    chunk->bytes = (buf_t){0};
+    return chunk;
+}
+
+static void chunk_free(delete_chunk_t *chunk)
+{
+    buf_deinit(&chunk->bytes);
+    free(chunk);
+}
+
+static slice_t chunk_key(const delete_chunk_t *chunk, size_t i)
+{
+    return slice(chunk->bytes.data + chunk->items[i].at, chunk->items[i].key_len);
+}
+
+static void chunk_add(mvcc_t *self, delete_chunk_t *chunk, slice_t key, const mvcc_record_t *record)
+{
+    chunk_item_t *item = &chunk->items[chunk->count++];
+    *item = (chunk_item_t){.at = chunk->bytes.len, .key_len = key.len, .record = *record};
+    buf_append(&chunk->bytes, key.data, key.len);
+    if (!record->in_log) {
+        mvcc_record_write(&self->record, record);
+        buf_append(&chunk->bytes, self->record.data, self->record.len);
+        item->stored_len = self->record.len;
+    }
+}
+
+/* Returns MVCC_MORE_WORK if the interval may have more keys, KV_ABSENT if it has not, or < 0. */
 static int read_chunk(mvcc_t *self, const mvcc_interval_t *interval, delete_chunk_t *chunk)
 {
     mvcc_walk_t walk;
@@ -70,12 +104,7 @@ static int read_chunk(mvcc_t *self, const mvcc_interval_t *interval, delete_chun
         mvcc_record_t record;
         rc = mvcc_walk_next(&walk, &rows_left, &key, &record);
         if (rc == 0) {
-            buf_append(&chunk->bytes, key.data, key.len);
-            mvcc_record_write(&self->record, &record);
-            buf_append(&chunk->bytes, self->record.data, self->record.len);
-            chunk->items[chunk->count].key_len = key.len;
-            chunk->items[chunk->count].record_len = self->record.len;
-            chunk->count++;
+            chunk_add(self, chunk, key, &record);
             rc = chunk->bytes.len < LIMIT_DELETE_CHUNK_BYTES ? 0 : MVCC_MORE_WORK;
         }
     }
@@ -83,22 +112,25 @@ static int read_chunk(mvcc_t *self, const mvcc_interval_t *interval, delete_chun
     return rc;
 }
 
+static int delete_item(mvcc_t *self, const delete_chunk_t *chunk, size_t i,
+                       mvcc_previous_t *previous)
+{
+    slice_t key = chunk_key(chunk, i);
+    mvcc_record_t record = chunk->items[i].record;
+    int rc = mvcc_parts_write_if_full(self);
+    if (rc == 0 && !record.in_log) {
+        rc = mvcc_record_parse(slice(key.data + key.len, chunk->items[i].stored_len), &record);
+    }
+    return rc ? rc : delete_record(self, key, &record, previous);
+}
+
 static int delete_chunk(mvcc_t *self, const delete_chunk_t *chunk, mvcc_previous_t *previous)
 {
-    const uint8_t *at = chunk->bytes.data;
-    for (size_t i = 0; i < chunk->count; i++) {
-        slice_t key = slice(at, chunk->items[i].key_len);
-        slice_t stored = slice(at + key.len, chunk->items[i].record_len);
-        at += key.len + stored.len;
-        mvcc_record_t record;
-        int rc = mvcc_parts_write_if_full(self);
-        rc = rc ? rc : mvcc_record_parse(stored, &record);
-        rc = rc ? rc : delete_record(self, key, &record, previous);
-        if (rc) {
-            return rc;
-        }
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < chunk->count; i++) {
+        rc = delete_item(self, chunk, i, previous);
     }
-    return 0;
+    return rc;
 }
 
 /* Returns the smallest key after the chunk, or `key` if the chunk is empty. Starting each chunk at `key` would take
@@ -108,17 +140,16 @@ static slice_t key_after(const delete_chunk_t *chunk, slice_t key, buf_t *from)
     if (chunk->count == 0) {
         return key;
     }
-    size_t key_len = chunk->items[chunk->count - 1].key_len;
-    size_t record_len = chunk->items[chunk->count - 1].record_len;
+    slice_t last = chunk_key(chunk, chunk->count - 1);
     buf_clear(from);
-    buf_append(from, chunk->bytes.data + chunk->bytes.len - record_len - key_len, key_len);
+    buf_append(from, last.data, last.len);
     buf_byte(from, 0);
     return buf_slice(from);
 }
 
 static int delete_interval(mvcc_t *self, const mvcc_interval_t *interval, mvcc_previous_t *previous)
 {
-    delete_chunk_t *chunk = xcalloc(1, sizeof *chunk);
+    delete_chunk_t *chunk = chunk_new();
     mvcc_interval_t rest = *interval;
     buf_t from = {0};
     int rc = MVCC_MORE_WORK;
@@ -131,8 +162,7 @@ static int delete_interval(mvcc_t *self, const mvcc_interval_t *interval, mvcc_p
         }
     }
     buf_deinit(&from);
-    buf_deinit(&chunk->bytes);
-    free(chunk);
+    chunk_free(chunk);
     return rc;
 }
 
@@ -142,9 +172,35 @@ int mvcc_delete_range(mvcc_t *self, const mvcc_interval_t *interval, int64_t *de
     int64_t before = self->next_sub;
     int rc = 0;
     if (mvcc_parts_begin_operation(self)) {
-        rc = mvcc_is_single(interval) ? mvcc_delete_if_live(self, interval->key, previous)
+        rc = mvcc_is_single(interval) ? delete_if_live(self, interval->key, previous)
                                       : delete_interval(self, interval, previous);
     }
     *deleted = self->next_sub - before;
     return rc == KV_ABSENT ? 0 : rc;
+}
+
+/* The many keys of one lease are usually neighbors, and reading a chunk costs far less than a search for each. Keys
+ * that the chunk does not reach are searched for, so scattered keys cost only one useless chunk more. */
+int mvcc_delete_keys(mvcc_t *self, const slice_t *keys, size_t count)
+{
+    enum { CHUNK_KEYS_MIN = 64 };
+    size_t done = 0;
+    int rc = 0;
+    if (count >= CHUNK_KEYS_MIN) {
+        delete_chunk_t *chunk = chunk_new();
+        mvcc_interval_t before_last = {.key = keys[0], .range_end = keys[count - 1]};
+        rc = read_chunk(self, &before_last, chunk);
+        rc = rc < 0 ? rc : 0;
+        for (size_t i = 0; rc == 0 && i < chunk->count && done < count; i++) {
+            if (slice_equal(chunk_key(chunk, i), keys[done])) {
+                rc = delete_item(self, chunk, i, NULL);
+                done++;
+            }
+        }
+        chunk_free(chunk);
+    }
+    while (rc == 0 && done < count) {
+        rc = delete_if_live(self, keys[done++], NULL);
+    }
+    return rc;
 }

@@ -73,15 +73,13 @@ static int collect(void *context, slice_t key)
 static int delete_attached(mvcc_t *self, const attached_t *attached)
 {
     const uint8_t *at = attached->bytes.data;
+    slice_t keys[LIMIT_DELETE_CHUNK_KEYS];
     for (size_t i = 0; i < attached->count; i++) {
-        slice_t key = slice(at, attached->lens[i]);
-        at += key.len;
-        int rc = mvcc_delete_if_live(self, key, NULL);
-        if (rc) {
-            return rc == KV_ABSENT ? KV_ECORRUPT : rc; /* an attached key is live */
-        }
+        keys[i] = slice(at, attached->lens[i]);
+        at += keys[i].len;
     }
-    return 0;
+    int rc = mvcc_delete_keys(self, keys, attached->count);
+    return rc == KV_ABSENT ? KV_ECORRUPT : rc; /* an attached key is live */
 }
 
 /* The next keys are looked for behind the last one: from the first on, all that is deleted already would be stepped

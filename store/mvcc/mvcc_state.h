@@ -66,8 +66,8 @@ int mvcc_write_record(mvcc_t *self, slice_t key, mvcc_record_t record, bool is_a
  * only mvcc_load does. */
 int mvcc_delete_key(mvcc_t *self, slice_t key, const mvcc_record_t *old)
     __attribute__((warn_unused_result));
-/* Deletes a key in the open entry, if it exists. `previous` may be NULL. 0, KV_ABSENT or < 0. */
-int mvcc_delete_if_live(mvcc_t *self, slice_t key, mvcc_previous_t *previous)
+/* Deletes keys that are in ascending order, in the open entry. 0, KV_ABSENT if one of them is not live, or < 0. */
+int mvcc_delete_keys(mvcc_t *self, const slice_t *keys, size_t count)
     __attribute__((warn_unused_result));
 /* Writes the overlay to the store, with head. 0 or < 0. */
 int mvcc_write_batch(mvcc_t *self) __attribute__((warn_unused_result));

@@ -198,3 +198,34 @@ TEST(iterators_from_before_the_span_are_not_reused)
     overlay_destroy(&overlay);
     kv_close(&base);
 }
+
+/* Ascending runs are inserted without a search, and each run's tall items lie in the way of the others. */
+TEST(interleaved_ascending_runs_stay_sorted_and_searchable)
+{
+    enum { RUNS = 4, ROWS = 3000 };
+    static const uint8_t columns[RUNS] = {'H', 'K', 'A', 'Q'}; /* A and Q share a finger */
+    kv_t *base = kv_memory_new();
+    kv_t *model = kv_memory_new();
+    overlay_t *overlay = overlay_new(kv_latest(base));
+    prng_t prng = {.state = 1};
+    unsigned next[RUNS] = {0};
+    for (int i = 0; i < ROWS; i++) {
+        size_t run = prng_below(&prng, RUNS);
+        unsigned number = prng_below(&prng, 20) ? next[run] += 2 : (unsigned)prng_below(&prng, ROWS);
+        uint8_t key[] = {columns[run], (uint8_t)(number >> 8), (uint8_t)number};
+        kv_check_change_t change = {.key = slice(key, sizeof key), .value = slice(&i, sizeof i)};
+        overlay_put(overlay, change.key, change.value);
+        write_one(model, &change);
+    }
+    kv_check_same_all(overlay_reader(overlay), kv_latest(model));
+    kv_iter_t *iter = kv_iter_new(kv_latest(model));
+    for (iter->ops->seek(iter, slice_str("A")); iter->ops->valid(iter); iter->ops->next(iter)) {
+        kv_value_t value;
+        assert_int_equal(kv_get(overlay_reader(overlay), iter->ops->key(iter), &value), 0);
+        kv_value_deinit(&value);
+    }
+    kv_iter_destroy(&iter);
+    overlay_destroy(&overlay);
+    kv_close(&model);
+    kv_close(&base);
+}

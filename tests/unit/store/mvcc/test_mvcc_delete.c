@@ -24,7 +24,7 @@ typedef struct {
     kv_iter_t *inner;
 } counting_iter_t;
 
-static uint64_t steps;
+static uint64_t steps, searches;
 
 static kv_iter_t *inner_of(const kv_iter_t *self)
 {
@@ -99,6 +99,7 @@ static counting_t *store_of(const kv_reader_t *reader)
 
 static int reader_get(const kv_reader_t *reader, slice_t key, kv_value_t *value)
 {
+    searches++;
     return kv_get(kv_latest(store_of(reader)->inner), key, value);
 }
 
@@ -205,7 +206,7 @@ static void fill(rig_t *rig)
         assert_int_equal(mvcc_put(rig->mvcc, &put, NULL, &existed), 0);
     }
     commit(rig);
-    steps = 0;
+    steps = searches = 0;
 }
 
 static void end(rig_t *rig)
@@ -242,11 +243,40 @@ TEST(the_keys_of_a_lease_are_walked_once)
     assert_int_equal(mvcc_lease_revoke(rig.mvcc, LEASE), 0);
     commit(&rig);
     expect_few_steps();
+    assert_in_range(searches, 0, KEYS / 100);
     mvcc_interval_t all = {.key = slice_str("key/"), .range_end = slice_str("key0")};
     int64_t left = 0;
     begin(&rig);
     assert_int_equal(mvcc_delete_range(rig.mvcc, &all, &left, NULL), 0);
     assert_int_equal(left, 0);
     commit(&rig);
+    end(&rig);
+}
+
+TEST(revoking_a_lease_spares_the_keys_between_its_own)
+{
+    rig_t rig;
+    fill(&rig);
+    begin(&rig);
+    for (int i = 0; i < KEYS; i += 3) { /* detaches every third key */
+        char key[16];
+        int len = snprintf(key, sizeof key, "key/%06d", i);
+        bool existed = false;
+        assert_int_equal(mvcc_put(rig.mvcc, &(mvcc_put_t){.key = slice(key, (size_t)len)}, NULL, &existed), 0);
+    }
+    commit(&rig);
+    begin(&rig);
+    assert_int_equal(mvcc_lease_revoke(rig.mvcc, LEASE), 0);
+    commit(&rig);
+    assert_int_equal(mvcc_keys(rig.mvcc), (KEYS + 2) / 3);
+    for (int i = 0; i < KEYS; i++) {
+        char key[16];
+        int len = snprintf(key, sizeof key, "key/%06d", i);
+        kv_value_t value;
+        mvcc_record_t record;
+        assert_int_equal(mvcc_get(mvcc_reader(rig.mvcc), slice(key, (size_t)len), &value, &record),
+                         i % 3 ? KV_ABSENT : 0);
+        kv_value_deinit(&value);
+    }
     end(&rig);
 }
