@@ -250,7 +250,8 @@ zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice
     zmtp_state_t state = take(self, client, bytes, &rest);
     keep(kept, &rest);
     self->input_bytes += kept->len - before;
-    bool exceeds_limit = self->input_bytes > self->cfg.input_max && kept->len > before;
+    bool exceeds_limit = self->input_bytes > self->cfg.input_max && kept->len > before &&
+                         kept->len > self->cfg.input_max / self->count;
     return exceeds_limit ? ZMTP_BROKEN : state;
 }
 
@@ -300,6 +301,13 @@ void zmtp_server_sent(zmtp_server_t *self, zmtp_client_t *client, size_t bytes, 
     }
 }
 
+/* The client's next PING restores its TTL. */
+void zmtp_server_pause(zmtp_client_t *client, bool is_paused)
+{
+    client->is_paused = is_paused;
+    client->ttl_us = 0;
+}
+
 void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client)
 {
     if (client->is_blocked) {
@@ -314,7 +322,7 @@ void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client)
 static bool has_timed_out(const zmtp_client_t *client, uint64_t now_us)
 {
     return client->phase != ZMTP_ACTIVE ||
-           (client->ttl_us && now_us - client->received_us >= client->ttl_us);
+           (client->ttl_us && !client->is_paused && now_us - client->received_us >= client->ttl_us);
 }
 
 /* Does not count time during which this process was stalled, because it could not receive anything then. */

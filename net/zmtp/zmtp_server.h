@@ -31,6 +31,7 @@ typedef struct {
     zmtp_phase_t phase;
     uint8_t minor;     /* minor version of ZMTP 3; 0 for ZMTP 2.0 */
     bool is_blocked;   /* waiting for the socket to become writable */
+    bool is_paused;    /* the shell is not reading from it, so its silence is no timeout */
     zmtp_link_t dirty; /* in the list of clients with output */
     zmtp_link_t clock; /* in the list ordered by `due_us` */
     uint64_t due_us;   /* when to check for a timeout next */
@@ -74,8 +75,8 @@ typedef struct {
     const char *peers[4]; /* NULL-terminated socket types that may connect */
     uint8_t type_2;       /* the type's number in ZMTP 2.0; 0 = 2.0 is not supported */
     size_t frame_max;     /* bytes */
-    size_t input_max;     /* limit of incomplete input, over all clients */
-    size_t pongs_max;     /* a client with this much unsent output gets no PONGs */
+    size_t input_max; /* limit of all incomplete input; above it, each client gets an equal share */
+    size_t pongs_max; /* a client with this much unsent output gets no PONGs */
     /* Time allowed for the handshake. The TTL of a client's PINGs is checked at the same interval. */
     uint64_t handshake_us;
 } zmtp_server_cfg_t;
@@ -121,6 +122,7 @@ size_t zmtp_server_output(const zmtp_server_t *self, const zmtp_client_t *client
                           slice_t parts[ZMTP_PARTS_MAX]);
 /* Reports that `bytes` were written. `is_full` means that the socket accepts no more for now. */
 void zmtp_server_sent(zmtp_server_t *self, zmtp_client_t *client, size_t bytes, bool is_full);
+void zmtp_server_pause(zmtp_client_t *client, bool is_paused);
 void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client);
 /* Returns a client that has timed out and must be removed, or NULL if there is none before the next deadline. */
 zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us);

@@ -36,7 +36,14 @@ typedef struct other {
     struct other *next;
 } watched_fd_t;
 
-enum { SERVICES_MAX = 2 };
+enum {
+    SERVICES_MAX = 2,
+    /* These keep one call of zmtp_sockets_send or zmtp_sockets_receive at about a millisecond. */
+    WRITE_BYTES = 256 << 10,     /* to one connection */
+    TURN_WRITE_BYTES = 2 << 20,  /* to all connections of a service */
+    TURN_READ_BYTES = 512 << 10, /* shared equally by the connections that have input */
+    READ_BYTES_MIN = 8 << 10
+};
 
 struct zmtp_sockets {
     int epoll;
@@ -46,6 +53,7 @@ struct zmtp_sockets {
     zmtp_connection_t **all;
     size_t count, capacity;
     watched_fd_t *others;
+    size_t read_bytes; /* from each connection in this turn */
     uint8_t buffer[LIMIT_READ_BYTES];
 };
 
@@ -189,23 +197,55 @@ void zmtp_sockets_address(const zmtp_client_t *client, char *text, size_t size)
 
 /* ---- writing ---- */
 
+/* epoll reports a reset even without EPOLLIN, so a paused connection is then read to its end. */
+static void update_events(const zmtp_sockets_t *self, zmtp_connection_t *connection)
+{
+    uint32_t events = connection->client->is_paused ? 0 : EPOLLIN;
+    events |= connection->awaits_writable ? EPOLLOUT : 0;
+    watch(self, EPOLL_CTL_MOD, connection->stream.fd, events, connection);
+}
+
+void zmtp_sockets_pause(const zmtp_sockets_t *self, zmtp_client_t *client, bool is_paused)
+{
+    zmtp_server_pause(client, is_paused);
+    update_events(self, client->connection);
+}
+
+void zmtp_sockets_close(const zmtp_client_t *client)
+{
+    const zmtp_connection_t *connection = client->connection;
+    shutdown(connection->stream.fd, SHUT_RDWR);
+}
+
 static void await_writable(const zmtp_sockets_t *self, zmtp_connection_t *connection, bool waits)
 {
     if (connection->awaits_writable != waits) {
         connection->awaits_writable = waits;
-        watch(self, EPOLL_CTL_MOD, connection->stream.fd, waits ? EPOLLIN | EPOLLOUT : EPOLLIN,
-              connection);
+        update_events(self, connection);
     }
 }
 
+/* Shortens the parts to WRITE_BYTES in total, and returns how many remain. */
+static size_t limit_parts(slice_t *parts, size_t count)
+{
+    size_t left = WRITE_BYTES;
+    size_t i = 0;
+    for (; i < count && left > 0; i++) {
+        parts[i].len = parts[i].len < left ? parts[i].len : left;
+        left -= parts[i].len;
+    }
+    return i;
+}
+
 /* A failed write does not close the connection, because the kernel may still hold messages that the client sent before
- * it left. The connection stays blocked, and read_from() closes it at the end of its input. */
-static void write_to(const zmtp_sockets_t *self, zmtp_connection_t *connection)
+ * it left. The connection stays blocked, and read_from() closes it at the end of its input. Returns the number of
+ * bytes written. */
+static size_t write_to(const zmtp_sockets_t *self, zmtp_connection_t *connection)
 {
     zmtp_server_t *server = connection->service->server;
     slice_t parts[ZMTP_PARTS_MAX];
     size_t taken = 0;
-    size_t count = zmtp_server_output(server, connection->client, parts);
+    size_t count = limit_parts(parts, zmtp_server_output(server, connection->client, parts));
     stream_result_t result =
         count ? stream_write_parts(&connection->stream, parts, count, &taken) : STREAM_DONE;
     if (result == STREAM_BROKEN) {
@@ -213,6 +253,7 @@ static void write_to(const zmtp_sockets_t *self, zmtp_connection_t *connection)
     }
     await_writable(self, connection, result == STREAM_BLOCKED);
     zmtp_server_sent(server, connection->client, taken, result != STREAM_DONE);
+    return taken;
 }
 
 bool zmtp_sockets_send(zmtp_sockets_t *self)
@@ -221,8 +262,11 @@ bool zmtp_sockets_send(zmtp_sockets_t *self)
     for (size_t i = 0; i < self->service_count; i++) {
         zmtp_server_t *server = self->services[i]->server;
         zmtp_client_t *next = NULL;
-        for (int k = 0; k < LIMIT_NATIVE_SENDS && (next = zmtp_server_next(server)); k++) {
-            write_to(self, next->connection);
+        size_t bytes = 0;
+        for (int k = 0; k < LIMIT_NATIVE_SENDS && bytes < TURN_WRITE_BYTES &&
+                        (next = zmtp_server_next(server));
+             k++) {
+            bytes += write_to(self, next->connection);
         }
         more |= zmtp_server_pending(server);
     }
@@ -246,7 +290,7 @@ static void report_mismatch(const zmtp_connection_t *connection, uint64_t now_us
 
 static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint64_t now_us)
 {
-    ssize_t got = recv(connection->stream.fd, self->buffer, sizeof self->buffer, MSG_DONTWAIT);
+    ssize_t got = recv(connection->stream.fd, self->buffer, self->read_bytes, MSG_DONTWAIT);
     if (got <= 0) {
         if (got == 0 || (errno != EAGAIN && errno != EINTR)) {
             drop(self, connection);
@@ -292,6 +336,9 @@ void zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *now_us
     struct epoll_event events[LIMIT_EPOLL_EVENTS];
     int count = epoll_wait(self->epoll, events, LIMIT_EPOLL_EVENTS, timeout_ms);
     *now_us = clock_monotonic_us();
+    size_t share = TURN_READ_BYTES / (size_t)(count > 0 ? count : 1);
+    share = share > READ_BYTES_MIN ? share : READ_BYTES_MIN;
+    self->read_bytes = share < sizeof self->buffer ? share : sizeof self->buffer;
     for (int i = 0; i < count; i++) {
         void *source = events[i].data.ptr;
         switch (*(const zmtp_source_t *)source) {

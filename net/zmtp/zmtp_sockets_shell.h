@@ -42,8 +42,12 @@ void zmtp_sockets_forget(zmtp_sockets_t *self, int fd);
 /* Waits up to `timeout_ms` for events, and stores the current time in *now_us. Then accepts connections, reads input,
  * and closes connections that have timed out. */
 void zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *now_us);
-/* Writes to a bounded number of connections. Returns true if more output is pending. */
+/* Writes a bounded number of bytes to a bounded number of connections. Returns true if more output is pending. */
 bool zmtp_sockets_send(zmtp_sockets_t *self);
+/* Stops or resumes reading from a client, so that TCP's flow control slows it down. */
+void zmtp_sockets_pause(const zmtp_sockets_t *self, zmtp_client_t *client, bool is_paused);
+/* Shuts the client's connection down. A later zmtp_sockets_receive removes it. */
+void zmtp_sockets_close(const zmtp_client_t *client);
 uint64_t zmtp_sockets_deadline(const zmtp_sockets_t *self);
 /* Writes the client's address: "127.0.0.1:41636", or "@" for a Unix socket. */
 void zmtp_sockets_address(const zmtp_client_t *client, char *text, size_t size);

@@ -20,6 +20,7 @@ typedef struct {
     metrics_t metrics;
     uint64_t now_us;
     uint64_t received[CLIENTS], acknowledged[CLIENTS];
+    size_t parts_left[FAKE_CALLS_MAX];
 } world_t;
 
 static uint8_t next(world_t *world)
@@ -94,7 +95,18 @@ static void answer(world_t *world)
     }
     const fake_call_t *call = &world->api.calls[next(world) % world->api.count];
     uint8_t choice = next(world);
-    if (choice & 1) {
+    size_t *left = &world->parts_left[call - world->api.calls];
+    if (*left && choice & 1) {
+        size_t len = 1 + next(world) * (size_t)LARGE_FACTOR;
+        bytes_t *part = bytes_new(body, len < *left ? len : *left);
+        *left -= bytes_len(part);
+        sessions_part(world->sessions, call->id, &part);
+    } else if (*left) {
+        fake_finish(&world->api, call->id, GRPC_UNAVAILABLE, "text");
+    } else if ((choice & 0x41) == 0x41) {
+        size_t len = 1 + next(world) * (size_t)(choice & 0x80 ? 16 * LARGE_FACTOR : 1);
+        *left = sessions_begin_parts(world->sessions, call->id, len) ? len : 0;
+    } else if (choice & 1) {
         size_t len = next(world);
         fake_message(&world->api, call->id, body, choice & 0x80 ? len * LARGE_FACTOR : len);
     } else {
@@ -169,6 +181,9 @@ static void run(world_t *world)
         case 7:
             if (op & 0x80) {
                 take_outputs(world, false);
+            } else if (op & 0x20) {
+                sessions_resume(world->sessions, world->api.busy_connection);
+                world->api.busy_connection = (op >> 3) % CLIENTS;
             } else {
                 sessions_set_ready(world->sessions, op & 0x40, world->now_us);
             }
@@ -188,7 +203,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
                           .window_octets = WINDOW,
                           .calls_max = CALLS_MAX,
                           .clients_max = CLIENTS - 1,
-                          .message_bytes_max = BODY_MAX};
+                          .message_bytes_max = BODY_MAX,
+                          .whole_bytes_max = 3 << 20};
     world->sessions = sessions_new(&cfg, &world->metrics);
     sessions_attach(world->sessions, &world->api);
     sessions_set_ready(world->sessions, len % 2, world->now_us);

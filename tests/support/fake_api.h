@@ -25,6 +25,7 @@ struct api {
     api_status_t status;
     bool hold; /* unary calls are not echoed */
     bool has_users;
+    uint64_t busy_connection; /* api_may_receive returns false for it */
     bool is_starting; /* and does not know that */
     fake_call_t calls[FAKE_CALLS_MAX]; /* in the order of their begin */
     size_t count;
@@ -209,4 +210,10 @@ void api_space_metrics(api_t *self, buf_t *out)
 void api_call_sent(api_t *self, uint64_t call, size_t bytes)
 {
     fake_find(self, call)->sent_bytes += bytes;
+}
+
+bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)
+{
+    (void)bytes;
+    return connection != self->busy_connection;
 }

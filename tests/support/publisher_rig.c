@@ -10,6 +10,15 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
+/* With little work in each step, so that the publisher stops and continues between revisions. */
+static void respond_in_full(publisher_t *publisher, slice_t response, uint64_t now_us)
+{
+    size_t work = 0;
+    do {
+        work = 3;
+    } while (!publisher_response(publisher, response, &work, now_us));
+}
+
 static bytes_t *join(const slice_t *frames, size_t count)
 {
     buf_t out = {0};
@@ -117,7 +126,7 @@ static void respond(publisher_rig_t *self, const Etcdserverpb__WatchResponse *re
     size_t size = etcdserverpb__watch_response__get_packed_size(response);
     uint8_t *packed = xmalloc(size + 1);
     etcdserverpb__watch_response__pack(response, packed);
-    publisher_response(self->publisher, slice(packed, size), self->now_us);
+    respond_in_full(self->publisher, slice(packed, size), self->now_us);
     free(packed);
 }
 
@@ -192,7 +201,7 @@ void publisher_rig_answer(publisher_t *publisher, int64_t watch_id, const buf_t 
     buf_t response = {0};
     buf_field_u64(&response, 2, (uint64_t)watch_id); /* in front: events are last */
     buf_append(&response, fields->data, fields->len);
-    publisher_response(publisher, buf_slice(&response), now_us);
+    respond_in_full(publisher, buf_slice(&response), now_us);
     buf_deinit(&response);
 }
 

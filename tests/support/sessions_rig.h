@@ -8,6 +8,7 @@
 #include "tests/support/test.h"
 
 enum { SECOND = 1000000, WINDOW = 1000, CALLS_MAX = 8, MESSAGE_MAX = 5000, OUT_MAX = 256 };
+enum { WHOLE_MAX = 8 << 20 };
 
 typedef struct {
     char route[8];
@@ -39,6 +40,7 @@ static inline int setup(void **state)
                           .calls_max = CALLS_MAX,
                           .clients_max = 3,
                           .message_bytes_max = MESSAGE_MAX,
+                          .whole_bytes_max = WHOLE_MAX,
                           .progress_ms = 250,
                           .publish_urls = urls,
                           .publish_url_count = 2,

@@ -5,6 +5,8 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
+enum { TURN_INPUT_BYTES = 2 << 20 }; /* of requests, which takes about a millisecond to copy */
+
 /* After a key was revoked, every client must pass ZAP again before another message is processed. */
 static void check_revocations(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now_us)
 {
@@ -18,7 +20,7 @@ void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core, uint64_t 
 {
     size_t bytes = 0;
     check_revocations(self, core, now_us);
-    for (int i = 0; i < LIMIT_NATIVE_BURST && bytes < LIMIT_NATIVE_BURST_BYTES; i++) {
+    for (int i = 0; i < LIMIT_NATIVE_BURST && bytes < TURN_INPUT_BYTES; i++) {
         if (!curve_requests_receive(&self->requests, zmq_gateway_sessions(core), now_us, &bytes)) {
             break;
         }

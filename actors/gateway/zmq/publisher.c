@@ -4,62 +4,18 @@
  * 3. A revision is published as a whole, since only then it is known which event is a registration's last.
  * 4. What was not published (a compaction overtook the watcher, a revision is too large) still moves
  *    `last`: the next event or mark shows the subscriber a hole. */
-#include "actors/gateway/zmq/publisher.h"
+#include "actors/gateway/zmq/publisher_private.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 #include "actors/gateway/api/local_requests.h"
-#include "actors/gateway/zmq/plain.h"
-#include "actors/gateway/zmq/registrations.h"
 #include "actors/gateway/zmq/watched_event.h"
-#include "base/deadline.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 
 enum { RETRY_US = 1000000 /* after a watcher or a call that could not be */ };
 enum { SUBSCRIBE = 1, UNSUBSCRIBE = 0 };
-
-typedef enum { WATCHER_NONE, WATCHER_CREATING, WATCHER_LIVE } watcher_state_t;
-
-/* An event that someone wants, of the revision at hand. */
-typedef struct {
-    slice_t body;      /* inside the response */
-    size_t plain_size; /* of it: without the previous value, which is last */
-    slice_t key, value;
-    uint32_t sub;
-    bool is_delete;
-    removal_t removal;
-    registration_t *events, *previous,
-        *plain; /* the longest registrations in each space, or NULL */
-} wanted_t;
-
-struct publisher {
-    publisher_cfg_t cfg;
-    publisher_sink_t sink;
-    metrics_t *metrics;
-    registrations_t registrations;
-    bool is_leaderless;
-    publish_mode_t mode;
-
-    bool call_is_open;
-    watcher_state_t watcher;
-    int64_t watch_id;   /* of the watcher; what others say is late */
-    bool with_previous; /* it gets previous values */
-    uint64_t retry_us;
-    bool has_position; /* else: from the revision at which the next watcher begins */
-    bool is_void; /* the store that was published is another one now, and subscribers do not know */
-    int64_t position;
-
-    int64_t revision; /* at hand */
-    uint64_t time_ms; /* of it */
-    uint32_t next_sub;
-    wanted_t *wanted;
-    size_t wanted_count, wanted_capacity;
-    bool is_skipping; /* the revision has too many events to publish */
-    buf_t topic, header;
-    plain_t plain;
-};
 
 publisher_t *publisher_new(const publisher_cfg_t *cfg, const publisher_sink_t *sink,
                            metrics_t *metrics)
@@ -103,27 +59,24 @@ void publisher_leader(publisher_t *self, bool is_known)
     self->is_leaderless = !is_known;
 }
 
+static void skip_wanted(publisher_t *self, uint64_t now_us);
+
+/* The next watcher delivers the unfinished revision again. */
+static void forget_watcher(publisher_t *self)
+{
+    self->watcher = WATCHER_NONE;
+    self->revision = self->position;
+    self->wanted_count = 0;
+    self->is_skipping = false;
+    self->events_done = 0;
+}
+
 /* ---- registrations ---- */
 
 static void place(const publisher_t *self, registration_t *item)
 {
     item->is_placed = true;
     item->last = (native_position_t){.revision = self->position, .sub = NATIVE_SUB_MAX};
-}
-
-static void count_registrations(publisher_t *self)
-{
-    metrics_set(self->metrics, METRIC_NATIVE_REGISTRATIONS, self->registrations.count);
-}
-
-static bool is_plain(slice_t subscription)
-{
-    return subscription.len && subscription.data[0] == NATIVE_PLAIN;
-}
-
-static bool is_for_marks(slice_t subscription)
-{
-    return subscription.len && subscription.data[0] == NATIVE_MARKS;
 }
 
 /* A valid plain subscription is registered without its star. */
@@ -147,6 +100,11 @@ bool publisher_register(publisher_t *self, slice_t subscription, uint64_t now_us
     count_registrations(self);
     if (self->has_position) {
         place(self, item);
+    }
+    if (is_inside_revision(
+            self)) { /* it may have missed events, so its subscriber fetches the revision */
+        skip_wanted(self, now_us);
+        item->last = (native_position_t){.revision = self->revision, .sub = self->next_sub - 1};
     }
     return true;
 }
@@ -193,6 +151,7 @@ void publisher_set_mode(publisher_t *self, publish_mode_t mode)
     registrations_t *all = &self->registrations;
     if (mode == PUBLISH_PER_USER || self->mode == PUBLISH_PER_USER) {
         plain_drop_notices(&self->plain);
+        self->wanted_count = 0;
         while (all->count) {
             registrations_remove(all, all->items[all->count - 1]);
         }
@@ -247,7 +206,7 @@ static bytes_t *create_watcher(publisher_t *self)
 
 static bytes_t *cancel_watcher(publisher_t *self)
 {
-    self->watcher = WATCHER_NONE;
+    forget_watcher(self);
     return local_watch_cancel_request(self->watch_id);
 }
 
@@ -277,17 +236,11 @@ void publisher_store_differed(publisher_t *self)
 void publisher_call_ended(publisher_t *self, uint64_t now_us)
 {
     self->call_is_open = false;
-    self->watcher = WATCHER_NONE;
+    forget_watcher(self);
     self->retry_us = now_us + RETRY_US;
 }
 
 /* ---- events ---- */
-
-static void send_frames(publisher_t *self, slice_t topic, slice_t body, size_t count)
-{
-    slice_t frames[] = {topic, buf_slice(&self->header), body};
-    self->sink.publish(self->sink.context, frames, count);
-}
 
 /* One message with a link for each registration. With authentication each registration gets a message of its own,
  * because a link would tell subscribers what others have subscribed to. */
@@ -357,8 +310,12 @@ static void skip_wanted(publisher_t *self, uint64_t now_us)
     self->is_skipping = true;
 }
 
-static void end_revision(publisher_t *self, uint64_t now_us)
+static void end_revision(publisher_t *self, size_t *work, uint64_t now_us)
 {
+    enum { PUBLISHING_WORK = 8 };
+    size_t spent =
+        is_inside_revision(self) ? self->next_sub + PUBLISHING_WORK * self->wanted_count : 0;
+    *work -= spent < *work ? spent : *work;
     for (size_t i = 0; i < self->wanted_count; i++) {
         const wanted_t *wanted = &self->wanted[i];
         publish_wanted(self, wanted);
@@ -386,14 +343,18 @@ static registration_t *match(publisher_t *self, uint8_t space, uint32_t sub)
     return longest;
 }
 
-static void take_event(publisher_t *self, slice_t event, uint64_t now_us)
+/* Returns false, without taking the event, if it begins a revision and no work is left. */
+static bool take_event(publisher_t *self, slice_t event, size_t *work, uint64_t now_us)
 {
     removal_t removal;
     uint64_t time_ms = watched_event_take_details(&event, &removal);
     wanted_t wanted = {.body = event, .removal = removal};
     native_kv_t kv = watched_event_read(event, &wanted.is_delete, &wanted.plain_size);
     if (kv.mod_revision != self->revision) {
-        end_revision(self, now_us);
+        end_revision(self, work, now_us);
+        if (*work == 0) {
+            return false;
+        }
         assert(kv.mod_revision > self->position);
         self->revision = kv.mod_revision;
         self->time_ms = time_ms;
@@ -424,17 +385,26 @@ static void take_event(publisher_t *self, slice_t event, uint64_t now_us)
     if (self->is_skipping || self->wanted_count > LIMIT_NATIVE_REVISION_EVENTS) {
         skip_wanted(self, now_us);
     }
+    return true;
 }
 
 /* ---- responses ---- */
 
-static void take_events(publisher_t *self, slice_t events, uint64_t now_us)
+static bool take_events(publisher_t *self, slice_t events, size_t *work, uint64_t now_us)
 {
     wire_field_t event;
-    while (wire_next(&events, &event) == 0) {
-        take_event(self, event.data, now_us);
+    for (slice_t rest = slice_skip(events, self->events_done); wire_next(&rest, &event) == 0;) {
+        if (!take_event(self, event.data, work, now_us)) {
+            return false;
+        }
+        self->events_done = events.len - rest.len;
+        if (self->next_sub % PUBLISHER_TURN_WORK == 0) {
+            return false;
+        }
     }
-    end_revision(self, now_us);
+    end_revision(self, work, now_us);
+    self->events_done = 0;
+    return true;
 }
 
 static void on_created(publisher_t *self, const local_watch_response_t *said, uint64_t now_us)
@@ -468,113 +438,19 @@ static void on_canceled(publisher_t *self, const local_watch_response_t *said, u
     }
 }
 
-void publisher_response(publisher_t *self, slice_t in, uint64_t now_us)
+bool publisher_response(publisher_t *self, slice_t in, size_t *work, uint64_t now_us)
 {
     local_watch_response_t said = local_watch_read(in);
     bool is_ours = said.watch_id == self->watch_id || said.is_refused;
     if (self->watcher == WATCHER_NONE || !is_ours) {
-        return;
+        return true;
     }
     if (said.is_canceled) {
         on_canceled(self, &said, now_us);
     } else if (said.is_created) {
         on_created(self, &said, now_us);
     } else {
-        take_events(self, said.events, now_us);
+        return take_events(self, said.events, work, now_us);
     }
-}
-
-/* ---- marks, and the end of registrations ---- */
-
-/* A mark of another cluster tells subscribers that nothing counts that they have heard. */
-static void publish_mark(publisher_t *self, registration_t *item)
-{
-    assert(item->is_placed);
-    metrics_add(self->metrics, METRIC_NATIVE_MARKS, 1);
-    if (is_plain(bytes_slice(item->subscription))) {
-        plain_publish_progress(&self->plain, item, self->position, &self->sink);
-        return;
-    }
-    native_mark_t mark = {.cluster_id = item->is_void ? 0 : self->cfg.cluster_id,
-                          .revision = self->position,
-                          .last = item->last,
-                          .interval_ms = (uint32_t)(self->cfg.progress_us / 1000),
-                          .is_leaderless = self->is_leaderless};
-    buf_clear(&self->topic);
-    if (self->mode == PUBLISH_PER_USER) {
-        native_own_topic(&self->topic, bytes_slice(item->subscription));
-    } else {
-        native_mark_topic(&self->topic, bytes_slice(item->subscription));
-    }
-    buf_clear(&self->header);
-    native_mark_write(&self->header, &mark);
-    send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
-}
-
-static void publish_closed(publisher_t *self, const registration_t *item)
-{
-    slice_t subscription = bytes_slice(item->subscription);
-    if (is_plain(subscription)) {
-        plain_closed(&self->plain, item, &self->sink);
-        return;
-    }
-    buf_clear(&self->header);
-    native_closed_write(&self->header);
-    if (is_for_marks(subscription)) {
-        send_frames(self, subscription, slice(NULL, 0), 2);
-        return;
-    }
-    buf_text(&self->header, PLAIN_NEEDS_CURVE);
-    buf_clear(&self->topic);
-    native_mark_topic(&self->topic, subscription);
-    send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
-}
-
-/* Plain marks cannot say that the member knows no leader. So there are none then, and their readers see that. */
-static bool is_silent(const publisher_t *self, const registration_t *item)
-{
-    return self->is_leaderless && is_plain(bytes_slice(item->subscription));
-}
-
-void publisher_turn(publisher_t *self, uint64_t now_us)
-{
-    registrations_t *all = &self->registrations;
-    bool is_closed = self->mode == PUBLISH_CLOSED;
-    plain_publish_notices(&self->plain, is_closed ? NULL : all, &self->sink);
-    while (all->lingering.first && all->lingering.first->removed_us <= now_us) {
-        registrations_remove(all, all->lingering.first);
-        count_registrations(self);
-    }
-    bool speaks = self->watcher == WATCHER_LIVE || is_closed;
-    for (size_t i = 0; i < LIMIT_NATIVE_MARKS && speaks; i++) {
-        registration_t *item = all->marks.first;
-        if (!item || item->mark_due_us > now_us) {
-            return;
-        }
-        bool is_told = false;
-        if (is_closed || is_for_marks(bytes_slice(item->subscription))) {
-            publish_closed(self, item);
-        } else if (!is_silent(self, item)) {
-            publish_mark(self, item);
-            is_told = true;
-        }
-        if (item->is_void && is_told) { /* the next one is of this cluster again */
-            item->is_void = false;
-        } else {
-            registrations_mark_later(all, item, now_us + self->cfg.progress_us);
-        }
-    }
-}
-
-uint64_t publisher_deadline(const publisher_t *self)
-{
-    const registrations_t *all = &self->registrations;
-    uint64_t due_us = all->lingering.first ? all->lingering.first->removed_us : DEADLINE_NONE;
-    uint64_t next_us = DEADLINE_NONE;
-    if (all->count && (self->watcher == WATCHER_LIVE || self->mode == PUBLISH_CLOSED)) {
-        next_us = all->marks.first->mark_due_us;
-    } else if (all->count && self->watcher == WATCHER_NONE) {
-        next_us = self->retry_us;
-    }
-    return earlier(next_us, due_us);
+    return true;
 }

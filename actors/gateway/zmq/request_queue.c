@@ -8,13 +8,13 @@
 /* A route that has entries in the queue. */
 typedef struct {
     bytes_t *route;
-    size_t messages, bytes;
+    fifo_t entries; /* request_entry_t * */
+    size_t bytes;
     bool has_overflowed;
 } request_sender_t;
 
 typedef struct {
     queued_request_t request; /* points into `data` and the sender */
-    request_sender_t *sender;
     size_t bytes;
     uint8_t data[];
 } request_entry_t;
@@ -22,15 +22,15 @@ typedef struct {
 void request_queue_init(request_queue_t *self, size_t messages_max, size_t bytes_max)
 {
     *self = (request_queue_t){.messages_max = messages_max, .bytes_max = bytes_max};
-    fifo_init(&self->entries, sizeof(request_entry_t *));
+    fifo_init(&self->turns, sizeof(request_sender_t *));
 }
 
 void request_queue_clear(request_queue_t *self)
 {
-    while (self->entries.count > 0) {
+    while (self->turns.count > 0) {
         request_queue_pop(self);
     }
-    fifo_deinit(&self->entries);
+    fifo_deinit(&self->turns);
     table_deinit(&self->senders);
     request_queue_init(self, self->messages_max, self->bytes_max);
 }
@@ -47,7 +47,9 @@ static request_sender_t *sender_of(request_queue_t *self, slice_t route)
     }
     sender = xcalloc(1, sizeof *sender);
     sender->route = bytes_new(route.data, route.len);
+    fifo_init(&sender->entries, sizeof(request_entry_t *));
     table_add(&self->senders, hash, sender);
+    *(request_sender_t **)fifo_push(&self->turns) = sender;
     return sender;
 }
 
@@ -77,7 +79,6 @@ static void append(request_queue_t *self, request_sender_t *sender, const queued
     size_t bytes = entry_bytes(request);
     request_entry_t *entry = xmalloc(bytes);
     entry->request = *request;
-    entry->sender = sender;
     entry->bytes = bytes;
     queued_request_t *copy = &entry->request;
     uint8_t *at = entry->data;
@@ -88,8 +89,7 @@ static void append(request_queue_t *self, request_sender_t *sender, const queued
     for (size_t i = 0; i < NATIVE_FRAMES_MAX; i++) {
         copy->frames[i].data = store(&at, request->frames[i].data, request->frames[i].len);
     }
-    *(request_entry_t **)fifo_push(&self->entries) = entry;
-    sender->messages++;
+    *(request_entry_t **)fifo_push(&sender->entries) = entry;
     sender->bytes += bytes;
     self->bytes += bytes;
 }
@@ -105,27 +105,31 @@ void request_queue_push(request_queue_t *self, const queued_request_t *request)
     size_t bytes = entry_bytes(request);
     bool exceeds_share = self->bytes + bytes > self->bytes_max &&
                          sender->bytes + bytes > self->bytes_max / self->senders.count;
-    sender->has_overflowed = exceeds_share || sender->messages >= self->messages_max;
+    sender->has_overflowed = exceeds_share || sender->entries.count >= self->messages_max;
     append(self, sender, sender->has_overflowed ? &marker : request);
 }
 
 const queued_request_t *request_queue_front(const request_queue_t *self)
 {
-    request_entry_t *const *entry = fifo_front(&self->entries);
-    return entry ? &(*entry)->request : NULL;
+    request_sender_t *const *sender = fifo_front(&self->turns);
+    return sender ? &(*(request_entry_t *const *)fifo_front(&(*sender)->entries))->request : NULL;
 }
 
 void request_queue_pop(request_queue_t *self)
 {
-    request_entry_t *entry = *(request_entry_t **)fifo_front(&self->entries);
-    request_sender_t *sender = entry->sender;
-    fifo_pop(&self->entries);
+    request_sender_t *sender = *(request_sender_t **)fifo_front(&self->turns);
+    request_entry_t *entry = *(request_entry_t **)fifo_front(&sender->entries);
+    fifo_pop(&self->turns);
+    fifo_pop(&sender->entries);
     self->bytes -= entry->bytes;
     sender->bytes -= entry->bytes;
     free(entry);
-    if (--sender->messages == 0) {
-        table_remove(&self->senders, hash_slice(bytes_slice(sender->route)), sender);
-        bytes_unref(&sender->route);
-        free(sender);
+    if (sender->entries.count > 0) {
+        *(request_sender_t **)fifo_push(&self->turns) = sender;
+        return;
     }
+    table_remove(&self->senders, hash_slice(bytes_slice(sender->route)), sender);
+    bytes_unref(&sender->route);
+    fifo_deinit(&sender->entries);
+    free(sender);
 }

@@ -25,7 +25,7 @@ typedef struct {
     size_t messages_max; /* limit for one route */
     size_t bytes_max;    /* limit for all routes; above it, each gets an equal share */
     size_t bytes;
-    fifo_t entries;
+    fifo_t turns; /* the senders, served round robin */
     table_t senders;
 } request_queue_t;
 
@@ -35,6 +35,6 @@ void request_queue_clear(request_queue_t *self);
 
 /* Copies the request, or drops it. */
 void request_queue_push(request_queue_t *self, const queued_request_t *request);
-/* Returns the oldest request, which is valid until request_queue_pop, or NULL. */
+/* Returns the oldest request of the route whose turn it is, or NULL. It is valid until request_queue_pop. */
 const queued_request_t *request_queue_front(const request_queue_t *self);
 void request_queue_pop(request_queue_t *self);

@@ -224,6 +224,18 @@ bool router_send(router_t *self, slice_t route, slice_t header, const bytes_t *b
     return true;
 }
 
+zmtp_client_t *router_client(const router_t *self, slice_t route)
+{
+    dealer_t *dealer = find(self, route, hash_slice(route));
+    return dealer ? &dealer->client : NULL;
+}
+
+size_t router_unsent(const router_t *self, slice_t route)
+{
+    const dealer_t *dealer = find(self, route, hash_slice(route));
+    return dealer ? dealer->waiting : 0;
+}
+
 static size_t on_output(const void *context, const zmtp_client_t *client, slice_t *parts)
 {
     (void)context;

@@ -15,7 +15,7 @@ typedef struct router router_t;
 
 typedef struct {
     size_t frame_max;   /* bytes; a larger frame closes the connection */
-    size_t input_max;   /* limit of incomplete messages, over all clients */
+    size_t input_max;   /* see zmtp_server_cfg_t */
     size_t waiting_max; /* limit of one client's unsent bytes, without large bodies */
     /* Limit of all unsent bytes. Above it, messages with a body are refused for clients with more than an equal
      * share. */
@@ -42,3 +42,7 @@ zmtp_server_t *router_server(router_t *self);
 /* Queues a message of a header and an optional body. A large body is referenced until it is sent. Returns false if no
  * connection has this route, or if it has too much unsent output. */
 bool router_send(router_t *self, slice_t route, slice_t header, const bytes_t *body);
+/* Returns the connection that has this route, or NULL. */
+zmtp_client_t *router_client(const router_t *self, slice_t route);
+/* Returns how many queued bytes have not been written to the route's connection, or 0 if it has none. */
+size_t router_unsent(const router_t *self, slice_t route);

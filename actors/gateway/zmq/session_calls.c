@@ -53,16 +53,28 @@ static uint64_t open_call(sessions_t *self, session_t *session, const session_ca
     return id_of(self, number);
 }
 
-static bool is_read(const session_call_t *call)
+/* `octets`: of its whole answer; 0 = there was none. */
+static void end_read(session_call_t *call, uint64_t octets)
 {
-    return call->begun && call->method == METHOD_RANGE;
+    if (call->is_read) {
+        call->is_read = false;
+        session_read_ended(call->session, octets);
+    }
 }
 
-/* `octets`: of its answer; 0 = there was none. */
+static void end_joining(session_call_t *call)
+{
+    call->session->joining_bytes -= call->joining_bytes;
+    call->joining_bytes = 0;
+}
+
 static void close_call(sessions_t *self, session_call_t *slot, uint64_t octets)
 {
-    if (is_read(slot)) {
-        session_read_ended(slot->session, octets);
+    end_read(slot, octets);
+    if (slot->has_parts) {
+        slot->session->parts_bytes -= slot->session->accepts_parts ? slot->unreported : 0;
+        end_joining(slot);
+        session_join_drop(slot);
     }
     id_map_remove(&slot->session->calls, slot->id);
     bytes_unref(&slot->answer);
@@ -79,7 +91,7 @@ static void send_done(sessions_t *self, session_t *session, uint64_t id, grpc_co
                       bytes_t *body)
 {
     native_header_t header = {.command = NATIVE_DONE, .call = id, .argument = (uint32_t)code};
-    session_answer(self, session, &header, body, 0);
+    session_answer(self, session, (session_out_t){.header = header, .body = body}, 0);
 }
 
 static void fail(sessions_t *self, session_t *session, uint64_t id, grpc_code_t code,
@@ -88,39 +100,93 @@ static void fail(sessions_t *self, session_t *session, uint64_t id, grpc_code_t 
     send_done(self, session, id, code, bytes_new(text, strlen(text)));
 }
 
-/* A read may be asked again: its answer is not kept for a client that does not take what it has got. */
-static bool is_too_much(const sessions_t *self, const session_call_t *call)
-{
-    enum { WINDOWS = 4 };
-    const session_t *session = call->session;
-    uint64_t before = session_outstanding(session);
-    if (session->accepts_parts && before < self->cfg.window_octets) {
-        before = 0; /* there is nearly always something in flight, such as a lease renewal */
-    }
-    uint64_t octets = native_octets(bytes_len(call->answer));
-    bool of_client = before && before + octets > WINDOWS * self->cfg.window_octets;
-    bool of_all =
-        self->outstanding_total && self->outstanding_total + octets > LIMIT_NATIVE_UNSENT_BYTES;
-    return call->method == METHOD_RANGE && (of_client || of_all);
-}
-
 static bool has_one_answer(method_t method)
 {
     return method_info(method)->type == RPC_UNARY;
 }
 
-void sessions_message(sessions_t *self, uint64_t id, bytes_t **message_p)
+/* `report_to`: as `call` of session_answer. */
+static void take_message(sessions_t *self, session_call_t *call, bytes_t *message,
+                         uint64_t report_to)
 {
-    bytes_t *message = bytes_take(message_p);
-    session_call_t *call = session_call_find(self, id);
-    if (!call) {
-        bytes_unref(&message);
-    } else if (has_one_answer(call->method)) {
+    if (has_one_answer(call->method)) {
         bytes_unref(&call->answer);
         call->answer = message;
     } else {
         native_header_t header = {.command = NATIVE_REPLY, .call = call->id};
-        session_answer(self, call->session, &header, message, id);
+        session_answer(self, call->session, (session_out_t){.header = header, .body = message},
+                       report_to);
+    }
+}
+
+void sessions_message(sessions_t *self, uint64_t id, bytes_t **message_p)
+{
+    session_call_t *call = session_call_find(self, id);
+    if (call) {
+        take_message(self, call, bytes_take(message_p), id);
+    }
+    bytes_unref(message_p);
+}
+
+bool sessions_begin_parts(sessions_t *self, uint64_t id, size_t len)
+{
+    session_call_t *call = session_call_find(self, id);
+    if (!call) {
+        return true;
+    }
+    if (call->session->state == SESSION_ABANDONED) { /* it ends in session_advance_abandoned */
+        call->has_parts = true;
+        session_mark_dirty(self, call->session);
+        return true;
+    }
+    if (!call->session->accepts_parts && len > self->cfg.whole_bytes_max) {
+        return false;
+    }
+    call->has_parts = true;
+    call->parts_left = len;
+    call->announced_bytes = len;
+    if (call->session->accepts_parts) {
+        end_read(call, NATIVE_PART_BYTES);       /* the request core accounts for the rest */
+        session_mark_dirty(self, call->session); /* the next range may start */
+    } else {
+        session_join_begin(self, call, id, len);
+    }
+    return true;
+}
+
+/* The DONE of a unary call carries an empty last piece, because the call may still fail after its last part. */
+static void send_part(sessions_t *self, session_call_t *call, uint64_t id, bytes_t *part)
+{
+    bool is_reply = call->parts_left == 0 && !has_one_answer(call->method);
+    session_out_t out = {
+        .header = {.command = is_reply ? NATIVE_REPLY : NATIVE_PART, .call = call->id},
+        .body = part,
+        .is_produced_part = true};
+    call->unreported += bytes_len(part);
+    call->session->parts_bytes += bytes_len(part);
+    session_answer(self, call->session, out, id);
+    if (call->parts_left == 0 && !is_reply) {
+        take_message(self, call, bytes_new("", 0), 0);
+    }
+}
+
+void sessions_part(sessions_t *self, uint64_t id, bytes_t **part_p)
+{
+    session_call_t *call = session_call_find(self, id);
+    if (!call || call->session->state == SESSION_ABANDONED) {
+        bytes_unref(part_p);
+        return;
+    }
+    assert(bytes_len(*part_p) <= call->parts_left);
+    call->parts_left -= bytes_len(*part_p);
+    if (!call->join) {
+        send_part(self, call, id, bytes_take(part_p));
+        return;
+    }
+    bytes_t *message = session_join_add(self, call, part_p);
+    if (message) {
+        end_joining(call);
+        take_message(self, call, message, 0);
     }
 }
 
@@ -137,7 +203,9 @@ static void tell_if_slow(const sessions_t *self, const session_call_t *call)
         const completed_call_t answered = {.method = call->method,
                                            .took_us = took_us,
                                            .request = bytes_slice(call->asked),
-                                           .response = bytes_slice(call->answer)};
+                                           .response = bytes_slice(call->answer),
+                                           .response_bytes =
+                                               call->answer ? call->announced_bytes : 0};
         slow->report(slow->context, address ? address : "@", &answered);
     }
 }
@@ -170,8 +238,6 @@ void sessions_finish(sessions_t *self, uint64_t id, grpc_code_t code, const char
         fail(self, session, client_id, code, text);
     } else if (!has_one_answer(call->method)) {
         send_done(self, session, client_id, code, NULL);
-    } else if (is_too_much(self, call)) {
-        fail(self, session, client_id, api_error_code(API_BUSY), api_error_text(API_BUSY));
     } else {
         if (call->method == METHOD_AUTHENTICATE) {
             note_token(session, bytes_slice(call->answer));
@@ -223,7 +289,8 @@ void session_deliver(sessions_t *self, session_request_t *request)
                                .connection = call->session->number};
             call->begun = true;
             self->touched = true;
-            call->session->reads_open += is_read(call);
+            call->is_read = call->method == METHOD_RANGE;
+            call->session->reads_open += call->is_read;
             api_call_begin(self->api, request->call, &info, self->now_us);
             call = session_call_find(self, request->call);
         }
@@ -251,20 +318,29 @@ bool session_is_urgent(const sessions_t *self, const session_t *session, uint64_
     return call && session_call_find(self, call)->is_urgent;
 }
 
+/* Lease renewals and health checks do not wait behind the client's other requests. */
+static bool may_overtake(const sessions_t *self, const session_t *session,
+                         const session_call_t *call)
+{
+    return (call->method == METHOD_LEASE_KEEP_ALIVE || call->method == METHOD_HEALTH_CHECK) &&
+           call->waiting == 0 && self->is_ready && session_has_window(self, session);
+}
+
 static void take_request(sessions_t *self, session_t *session, session_request_t *request)
 {
     /* A call that has to wait once stays ordinary, which keeps its own messages in order. */
     session_call_t *call = session_call_find(self, request->call);
     call->is_urgent =
         call->is_urgent && self->is_ready && session->replies.urgent.count < LIMIT_NATIVE_CALLS;
-    if (call->is_urgent ||
+    if (call->is_urgent || may_overtake(self, session, call) ||
         (session->waiting.count == 0 && session_admits(self, session, request))) {
         session_deliver(self, request);
-    } else if (!session_wait(self, session, request)) {
+        return;
+    }
+    const char *refusal = session_wait(self, session, request);
+    if (refusal) {
         bytes_unref(&request->body);
-        end_call(
-            self, request->call, GRPC_RESOURCE_EXHAUSTED,
-            "quoral: too many requests are queued because the client is not reading its responses");
+        end_call(self, request->call, GRPC_RESOURCE_EXHAUSTED, refusal);
     }
 }
 
@@ -280,8 +356,9 @@ static void extend_upload(sessions_t *self, session_upload_t *upload, slice_t pi
 {
     bool is_intact = upload->body.len == upload->bytes;
     upload->bytes += piece.len;
-    if (is_intact && upload->bytes <= self->cfg.message_bytes_max &&
-        self->upload_total + piece.len <= LIMIT_RECEIVING_BYTES) {
+    bool exceeds_share = self->upload_total + piece.len > LIMIT_RECEIVING_BYTES &&
+                         upload->bytes > LIMIT_RECEIVING_BYTES / self->count;
+    if (is_intact && upload->bytes <= self->cfg.message_bytes_max && !exceeds_share) {
         buf_append(&upload->body, piece.data, piece.len);
         self->upload_total += piece.len;
     } else {
@@ -369,6 +446,14 @@ static void fail_unknown(sessions_t *self, session_t *session, uint64_t id, slic
     buf_deinit(&text);
 }
 
+/* The last tenth of the gateway's calls is reserved for clients that have less than an equal share. */
+static bool has_too_many_calls(const sessions_t *self, const session_t *session)
+{
+    enum { SHARED_CALLS = LIMIT_CALLS - LIMIT_CALLS / 10 };
+    return session->calls.count >= self->cfg.calls_max || self->call_count >= LIMIT_CALLS ||
+           (self->call_count >= SHARED_CALLS && session->calls.count >= SHARED_CALLS / self->count);
+}
+
 static void begin_call(sessions_t *self, session_t *session, const native_message_t *message)
 {
     const native_header_t *header = &message->header;
@@ -381,7 +466,7 @@ static void begin_call(sessions_t *self, session_t *session, const native_messag
         fail_unknown(self, session, header->call, message->method);
         return;
     }
-    if (session->calls.count >= self->cfg.calls_max || self->call_count >= LIMIT_CALLS) {
+    if (has_too_many_calls(self, session)) {
         fail(self, session, header->call, GRPC_RESOURCE_EXHAUSTED,
              "quoral: too many calls are open");
         return;
@@ -457,7 +542,7 @@ void session_drop_calls(sessions_t *self, session_t *session, bool only_useless)
     void *known = NULL;
     while ((known = id_map_next(&session->calls, &at))) {
         session_call_t *call = &self->slots[(uintptr_t)known - 1];
-        if (only_useless && !is_useless_without_client(call->method)) {
+        if (only_useless && !is_useless_without_client(call->method) && !call->has_parts) {
             continue;
         }
         if (call->begun) {

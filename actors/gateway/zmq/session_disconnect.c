@@ -15,6 +15,7 @@ static void forget_route(sessions_t *self, session_t *session)
 void session_advance_abandoned(sessions_t *self, session_t *session)
 {
     session_clear_dirty(self, session);
+    session_drop_calls(self, session, true);
     if (session->calls.count == 0) {
         metrics_add(self->metrics, METRIC_NATIVE_LOST, 1);
         self->touched = true; /* the next tick updates the gauges */
@@ -27,7 +28,6 @@ void session_advance_abandoned(sessions_t *self, session_t *session)
 static void abandon(sessions_t *self, session_t *session)
 {
     session->state = SESSION_ABANDONED;
-    session_drop_calls(self, session, true);
     forget_route(self, session);
     session_advance_abandoned(self, session);
 }

@@ -92,7 +92,7 @@ static void take_from_lane(session_replies_t *self, session_piece_t *piece)
         *piece = (session_piece_t){.out = {.header = {.command = NATIVE_PART, .call = lane->id},
                                            .body = bytes_new(rest.data, NATIVE_PART_BYTES)}};
         lane->offset += NATIVE_PART_BYTES;
-        if (bytes_len(next->body) > bytes_len(self->largest)) {
+        if (!next->is_produced_part && bytes_len(next->body) > bytes_len(self->largest)) {
             self->largest = next->body;
         }
     } else {
@@ -129,7 +129,8 @@ bool session_replies_take(session_replies_t *self, bool accepts_parts, session_p
     while ((next = fifo_front(&self->ordinary)) &&
            (self->lanes.count == 0 || self->small_octets < NATIVE_PART_BYTES)) {
         lane_t *lane = id_map_get(&self->lane_by_id, next->header.call);
-        if (!lane && (!accepts_parts || bytes_len(next->body) <= NATIVE_PART_BYTES)) {
+        bool is_small = !next->is_produced_part && bytes_len(next->body) <= NATIVE_PART_BYTES;
+        if (!lane && (!accepts_parts || is_small)) {
             take_whole(self, &self->ordinary, piece);
             self->small_octets += native_octets(piece->whole_bytes);
             return true;

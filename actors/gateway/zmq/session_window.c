@@ -6,14 +6,19 @@
 
 /* What stands in `replies` remembers whom to tell in the header's octets, which are not known before it is sent. */
 
+/* While all sessions have less than this unacknowledged, parts are produced ahead of the acknowledgements. That
+ * keeps a link with a long round trip busy. */
+enum { PRODUCE_AHEAD_BYTES = 32 << 20 };
+
 uint64_t session_outstanding(const session_t *session)
 {
-    return session->sent - session->acknowledged + session->replies.octets -
-           bytes_len(session->replies.largest);
+    uint64_t octets = session->sent - session->acknowledged + session->replies.octets;
+    uint64_t exempt = bytes_len(session->replies.largest) + session->parts_bytes;
+    return octets > exempt ? octets - exempt : 0;
 }
 
-/* Nobody knows what a range will answer. Many at a time are begun only when the last ones were small: all that
- * is read for nothing has to be refused. */
+/* The request core does not account for a response once it has returned it whole. So the session starts only as many
+ * ranges at a time as would fit its window, judging by the previous ones. */
 static bool is_one_read_too_many(const sessions_t *self, const session_t *session,
                                  const session_request_t *request)
 {
@@ -37,23 +42,36 @@ void session_read_ended(session_t *session, uint64_t octets)
 }
 
 /* Above the total of all clients nobody may have more than an equal share. */
-bool session_admits(const sessions_t *self, const session_t *session,
-                    const session_request_t *request)
+bool session_has_window(const sessions_t *self, const session_t *session)
 {
     uint64_t outstanding = session_outstanding(session);
     bool crowded = self->outstanding_total >= LIMIT_NATIVE_UNSENT_BYTES &&
                    outstanding >= LIMIT_NATIVE_UNSENT_BYTES / (self->count ? self->count : 1);
-    return self->is_ready && outstanding < self->cfg.window_octets && !crowded &&
-           !is_one_read_too_many(self, session, request);
+    return outstanding < self->cfg.window_octets && !crowded;
 }
 
-void session_answer(sessions_t *self, session_t *session, const native_header_t *header,
-                    bytes_t *body, uint64_t call)
+bool session_awaits_acknowledgement(const sessions_t *self, const session_t *session)
 {
-    session_out_t out = {.header = *header, .body = body};
+    return !session_has_window(self, session) ||
+           session->on_the_way.count >= LIMIT_NATIVE_ON_THE_WAY;
+}
+
+bool session_admits(const sessions_t *self, const session_t *session,
+                    const session_request_t *request)
+{
+    return self->is_ready && session_has_window(self, session) &&
+           !is_one_read_too_many(self, session, request) &&
+           api_may_receive(self->api, session->number, bytes_len(request->body));
+}
+
+void session_answer(sessions_t *self, session_t *session, session_out_t out, uint64_t call)
+{
     out.header.octets = call;
-    session_replies_add(&session->replies, &out, session_is_urgent(self, session, header->call));
-    self->outstanding_total += native_octets(bytes_len(body));
+    session_replies_add(&session->replies, &out, session_is_urgent(self, session, out.header.call));
+    self->outstanding_total += native_octets(bytes_len(out.body));
+    if (out.body && out.body == session->large.message) {
+        session->large.queued_us = self->now_us;
+    }
     session_mark_dirty(self, session);
 }
 
@@ -70,6 +88,28 @@ static void report_sent(sessions_t *self, uint64_t call, size_t bytes)
     if (call && session_call_find(self, call)) {
         self->touched = true;
         api_call_sent(self->api, call, bytes);
+    }
+}
+
+static void report_part(sessions_t *self, uint64_t id, size_t bytes)
+{
+    session_call_t *call = session_call_find(self, id);
+    if (call) {
+        call->unreported -= bytes;
+        call->session->parts_bytes -= bytes;
+        report_sent(self, id, bytes);
+    }
+}
+
+/* A client may leave up to NATIVE_PART_BYTES unacknowledged, so a part never waits for those. */
+static void on_part_taken(sessions_t *self, session_t *session, uint64_t call, size_t bytes)
+{
+    if (self->outstanding_total < PRODUCE_AHEAD_BYTES ||
+        session->sent - session->acknowledged <= NATIVE_PART_BYTES) {
+        report_part(self, call, bytes);
+    } else {
+        *(session_sent_t *)fifo_push(&session->unreported) = (session_sent_t){
+            .end = session->sent - NATIVE_PART_BYTES, .call = call, .bytes = bytes};
     }
 }
 
@@ -103,6 +143,14 @@ bool session_take_answer(sessions_t *self, session_t *session, session_out_t *ou
     session->sent += octets;
     self->outstanding_total += octets;
     self->outstanding_total -= queued - session->replies.octets;
+    if (out->body && out->body == session->large.message) {
+        session->large.message = NULL;
+        session->large.end = session->sent;
+    }
+    if (out->is_produced_part) {
+        on_part_taken(self, session, call, bytes);
+        call = 0;
+    }
     /* A stream goes on at once while the window has room, else when this is acknowledged. */
     bool has_room = session->sent - session->acknowledged < self->cfg.window_octets;
     session_sent_t *sent = fifo_push(&session->on_the_way);
@@ -130,47 +178,16 @@ native_error_t session_acknowledge(sessions_t *self, session_t *session, uint64_
         fifo_pop(&session->on_the_way);
         report_sent(self, taken.call, taken.bytes);
     }
+    while ((sent = fifo_front(&session->unreported)) && sent->end <= octets) {
+        session_sent_t taken = *sent;
+        fifo_pop(&session->unreported);
+        report_part(self, taken.call, taken.bytes);
+    }
     if (session->replies.octets) {
         session_mark_dirty(self, session);
     }
     session_release(self, session);
     return NATIVE_OK;
-}
-
-bool session_wait(sessions_t *self, session_t *session, const session_request_t *request)
-{
-    size_t bytes = bytes_len(request->body);
-    if (session->waiting_bytes + bytes > LIMIT_NATIVE_WAITING_BYTES ||
-        self->waiting_total + bytes > LIMIT_NATIVE_WAITING_TOTAL_BYTES ||
-        session->waiting.count >= LIMIT_NATIVE_WAITING) {
-        return false;
-    }
-    session_request_t *place = fifo_push(&session->waiting);
-    *place = *request;
-    session->waiting_bytes += bytes;
-    self->waiting_total += bytes;
-    self->waiting_count++;
-    return true;
-}
-
-static session_request_t take_waiting(sessions_t *self, session_t *session)
-{
-    session_request_t *first = fifo_front(&session->waiting);
-    session_request_t request = *first;
-    fifo_pop(&session->waiting);
-    size_t bytes = bytes_len(request.body);
-    session->waiting_bytes -= bytes;
-    self->waiting_total -= bytes;
-    self->waiting_count--;
-    return request;
-}
-
-void session_release(sessions_t *self, session_t *session)
-{
-    while (session->waiting.count && session_admits(self, session, fifo_front(&session->waiting))) {
-        session_request_t request = take_waiting(self, session);
-        session_deliver(self, &request);
-    }
 }
 
 static void drop_output(sessions_t *self, session_t *session)
@@ -182,6 +199,9 @@ static void drop_output(sessions_t *self, session_t *session)
     }
     self->outstanding_total -= session->replies.octets;
     session_replies_clear(&session->replies);
+    if (session->large.queued_us) {
+        session_drop_large(self, session);
+    }
 }
 
 void session_take_all(sessions_t *self, session_t *session)
@@ -194,10 +214,9 @@ void session_take_all(sessions_t *self, session_t *session)
 void session_drop_window(sessions_t *self, session_t *session)
 {
     drop_output(self, session);
-    self->outstanding_total -= session_outstanding(session);
-    while (session->waiting.count) {
-        session_request_t request = take_waiting(self, session);
-        bytes_unref(&request.body);
+    self->outstanding_total -= session->sent - session->acknowledged;
+    while (session->unreported.count) {
+        fifo_pop(&session->unreported);
     }
     while (session->on_the_way.count) {
         fifo_pop(&session->on_the_way);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
+#include "base/deadline.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
@@ -36,6 +37,7 @@ sessions_t *sessions_new(const sessions_cfg_t *cfg, metrics_t *metrics)
     self->next_tick_us = DEADLINE_NONE;
     self->slot_free = SLOT_NONE;
     fifo_init(&self->strays, sizeof(stray_t));
+    fifo_init(&self->joins, sizeof(uint64_t));
     return self;
 }
 
@@ -47,6 +49,11 @@ void sessions_attach(sessions_t *self, api_t *api)
 void sessions_set_log(sessions_t *self, const sessions_log_t *log)
 {
     self->log = *log;
+}
+
+void sessions_set_transport(sessions_t *self, const sessions_transport_t *transport)
+{
+    self->transport = *transport;
 }
 
 void sessions_set_publish_port(sessions_t *self, uint32_t port)
@@ -81,8 +88,10 @@ static session_t *add(sessions_t *self, slice_t route)
     fifo_init(&session->control, sizeof(session_out_t));
     session_replies_init(&session->replies);
     fifo_init(&session->on_the_way, sizeof(session_sent_t));
+    fifo_init(&session->unreported, sizeof(session_sent_t));
     fifo_init(&session->waiting, sizeof(session_request_t));
     table_add(&self->by_route, session->route_hash, session);
+    id_map_put(&self->by_number, session->number, session);
     self->list = xgrow(self->list, &self->capacity, self->count + 1, sizeof(session_t *));
     session->index = self->count;
     self->list[self->count++] = session;
@@ -93,6 +102,7 @@ static session_t *add(sessions_t *self, slice_t route)
 static void clear(sessions_t *self, session_t *session)
 {
     session_drop_calls(self, session, false);
+    session_drop_waiting(self, session);
     session_drop_window(self, session);
     session_drop_upload(self, session);
     bytes_unref(&session->client_version);
@@ -125,11 +135,13 @@ void session_end(sessions_t *self, session_t *session)
         self->sending = NULL;
     }
     table_remove(&self->by_route, session->route_hash, session);
+    id_map_remove(&self->by_number, session->number);
     self->last_found = NULL;
     self->list[session->index] = self->list[--self->count];
     self->list[session->index]->index = session->index;
     fifo_deinit(&session->control);
     fifo_deinit(&session->on_the_way);
+    fifo_deinit(&session->unreported);
     fifo_deinit(&session->waiting);
     id_map_deinit(&session->calls);
     bytes_unref(&session->route);
@@ -158,9 +170,11 @@ void sessions_destroy(sessions_t **self_p)
     }
     sessions_reset(self);
     fifo_deinit(&self->strays);
+    fifo_deinit(&self->joins);
     bytes_unref(&self->stray_route);
     bytes_unref(&self->welcome_urls);
     table_deinit(&self->by_route);
+    id_map_deinit(&self->by_number);
     free(self->list);
     free(self->slots);
     free(self);
@@ -260,6 +274,12 @@ static bool output_of(sessions_t *self, session_t *session, native_output_t *out
     out->route = bytes_slice(session->route);
     out->connection = session->connection;
     self->sending = session;
+    session->burst_bytes += native_octets(bytes_len(next.body));
+    if (session->burst_bytes >= NATIVE_PART_BYTES) { /* the other sessions go first */
+        session->burst_bytes = 0;
+        session_clear_dirty(self, session);
+        session_mark_dirty(self, session);
+    }
     return true;
 }
 
@@ -420,12 +440,10 @@ static void on_message(sessions_t *self, session_t *session, const native_messag
     case NATIVE_PART: session_on_part(self, session, message); break;
     case NATIVE_END: session_on_end(self, session, call); break;
     case NATIVE_CANCEL: session_on_cancel(self, session, call); break;
-    case NATIVE_PING: {
-        native_header_t pong = {.command = NATIVE_PONG};
-        session_control(self, session, &pong, NULL);
+    case NATIVE_PING:
+        session_on_ping(self, session);
         keep_token(self, session);
         break;
-    }
     case NATIVE_PONG: keep_token(self, session); break;
     case NATIVE_BYE: session_end(self, session); break;
     default: assert(!"a command of clients");
@@ -485,7 +503,7 @@ void sessions_input(sessions_t *self, slice_t route, const slice_t *frames, size
 static bool look_at(sessions_t *self, session_t *session)
 {
     uint64_t silent_us = metrics_elapsed_us(session->heard_us, self->now_us);
-    if (silent_us > SILENT_INTERVALS * session->heartbeat_us) {
+    if (silent_us > SILENT_INTERVALS * session->heartbeat_us && !session->is_paused) {
         return false;
     }
     uint64_t asked_us =
@@ -515,6 +533,7 @@ void sessions_tick(sessions_t *self, uint64_t now_us)
 {
     self->now_us = now_us;
     self->touched = false;
+    session_joins_advance(self);
     if (now_us >= self->next_tick_us) {
         /* While this gateway was held up it could not hear its clients either. */
         uint64_t late_us = now_us - self->next_tick_us;
@@ -534,7 +553,7 @@ void sessions_tick(sessions_t *self, uint64_t now_us)
 
 uint64_t sessions_deadline(const sessions_t *self)
 {
-    return self->touched ? 0 : self->next_tick_us;
+    return self->touched ? 0 : earlier(self->next_tick_us, session_joins_deadline(self));
 }
 
 void sessions_set_ready(sessions_t *self, bool is_ready, uint64_t now_us)

@@ -18,6 +18,7 @@ typedef struct {
     uint32_t calls_max;     /* of one client */
     size_t clients_max;
     size_t message_bytes_max;        /* --max-request-bytes + 512 KiB */
+    size_t whole_bytes_max;          /* memory for responses to clients that accept no parts */
     uint32_t progress_ms;            /* --native-progress-interval, told to clients */
     const char *const *publish_urls; /* borrowed until sessions_new returns */
     size_t publish_url_count;
@@ -44,6 +45,16 @@ typedef struct {
     void *context;
 } sessions_log_t;
 void sessions_set_log(sessions_t *self, const sessions_log_t *log);
+/* Controls the connection of a route. libzmq offers none of this, so with CURVE all functions are NULL. They must not
+ * call back into the sessions, and must accept a route whose connection has closed. */
+typedef struct {
+    size_t (*unsent)(void *context,
+                     slice_t route); /* bytes that have not been written to the socket */
+    void (*pause)(void *context, slice_t route, bool is_paused); /* stops or resumes reading */
+    void (*close)(void *context, slice_t route);
+    void *context;
+} sessions_transport_t;
+void sessions_set_transport(sessions_t *self, const sessions_transport_t *transport);
 /* When the request core is gone, or its calls do not matter any more. Nulls the pointer. */
 void sessions_destroy(sessions_t **self_p);
 
@@ -70,7 +81,7 @@ bool sessions_present(const sessions_t *self);
 void sessions_set_ready(sessions_t *self, bool is_ready, uint64_t now_us);
 
 /* The next message to send. `route` is valid until the next call into sessions; the body, NULL = no such frame, is the
- * caller's. False = nothing now. */
+ * caller's. False = nothing now. Sessions take turns, so the caller may stop early and continue later. */
 typedef struct {
     slice_t route;
     uint64_t connection; /* the only one that may get the message; 0 = any */
@@ -83,5 +94,8 @@ void sessions_undelivered(sessions_t *self);
 
 /* The request core's answers to the calls that sessions have begun; for its sink. */
 void sessions_message(sessions_t *self, uint64_t call, bytes_t **message_p);
+bool sessions_begin_parts(sessions_t *self, uint64_t call, size_t len);
+void sessions_part(sessions_t *self, uint64_t call, bytes_t **part_p);
 void sessions_finish(sessions_t *self, uint64_t call, grpc_code_t code, const char *text);
+void sessions_resume(sessions_t *self, uint64_t connection);
 void sessions_address(const sessions_t *self, uint64_t call, buf_t *out);

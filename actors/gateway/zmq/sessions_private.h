@@ -2,8 +2,10 @@
  *   sessions.c        who is there: greeting, heartbeats, messages in and out
  *   session_calls.c   calls: requests in front of the request core and in it, answers
  *   session_disconnect.c what happens to calls when their connection closes
+ *   session_joins.c   large responses for clients that accept no parts
  *   session_replies.c the order in which responses leave, and how large ones are split
- *   session_window.c  what is on its way to a client, and what waits for room
+ *   session_window.c  what is on its way to a client
+ *   session_waiting.c requests that wait, and back pressure
  *
  * Invariants:
  * 1. A call is in `slots` and in its session's `calls` from its CALL to its DONE, or the session's end.
@@ -20,11 +22,13 @@
 #include "messages/native_pace.h"
 
 typedef struct session session_t;
+typedef struct session_join session_join_t;
 
 /* Control messages, and REPLYs and DONEs before they are sent. */
 typedef struct {
     native_header_t header; /* octets: filled in when it is sent */
     bytes_t *body;
+    bool is_produced_part; /* it came through sessions_part */
 } session_out_t;
 
 /* REPLYs and DONEs that have not been sent completely. */
@@ -41,7 +45,7 @@ typedef struct {
 /* One message taken from session_replies_t. */
 typedef struct {
     session_out_t out;
-    size_t whole_bytes; /* size of the body that this message completes; 0 for a PART */
+    size_t whole_bytes; /* size of the queued body that this message completes, or 0 */
 } session_piece_t;
 
 /* The PARTs that have arrived for a client's next large CALL. */
@@ -57,6 +61,14 @@ typedef struct {
     uint64_t call; /* of the stream that goes on then; 0 = none */
     size_t bytes;  /* of its body */
 } session_sent_t;
+
+/* The memory that a session without accepts_parts holds for its one large response. */
+typedef struct {
+    size_t bytes;           /* 0 = none */
+    const bytes_t *message; /* borrowed; NULL once the transport has it */
+    uint64_t queued_us;     /* when it was complete; 0 = it is still being joined */
+    uint64_t end;           /* as in session_sent_t; 0 = the transport does not have it yet */
+} session_large_t;
 
 /* A request in front of the request core. */
 typedef struct {
@@ -95,9 +107,17 @@ struct session {
     session_upload_t upload;
     uint64_t sent, acknowledged;
     fifo_t on_the_way; /* session_sent_t */
-    fifo_t waiting;    /* session_request_t */
+    fifo_t
+        unreported; /* session_sent_t: produced parts that are reported once they are acknowledged */
+    size_t parts_bytes;   /* `unreported` of all its calls, with accepts_parts */
+    size_t joining_bytes; /* of all its calls */
+    size_t burst_bytes;   /* sent since another session had a turn */
+    session_large_t large;
+    fifo_t waiting; /* session_request_t */
     size_t waiting_bytes;
-    size_t reads_open; /* ranges in the request core */
+    size_t pongs_owed; /* delayed to slow the client down */
+    bool is_paused;    /* its connection is not being read */
+    size_t reads_open; /* calls with `is_read` */
     uint64_t
         read_octets; /* what one of them answers, most likely: the last ones, the largest at once */
 
@@ -113,11 +133,20 @@ typedef struct {
     method_t method;
     unsigned flags;
     uint64_t deadline_us;
-    bool begun;      /* the request core knows it */
-    bool closed;     /* its client has nothing more to say */
-    bool is_urgent;  /* its requests and responses overtake those of other calls */
-    bytes_t *answer; /* of a call with one answer: leaves with its DONE */
-    bytes_t *asked;  /* its request, for those who are told of slow ones; or NULL */
+    bool begun;     /* the request core knows it */
+    bool closed;    /* its client has nothing more to say */
+    bool is_urgent; /* its requests and responses overtake those of other calls */
+    bool is_read;   /* a range in the request core that may still return a whole response */
+    bool has_parts; /* a response has been announced with sessions_begin_parts */
+    bool is_in_joins;
+    uint32_t waiting; /* its requests in the session's `waiting` */
+    size_t announced_bytes;
+    size_t parts_left;    /* bytes of the announced response that have not been produced */
+    size_t unreported;    /* bytes of its parts that api_call_sent has not reported */
+    size_t joining_bytes; /* allocated for `join`, unless the response is large */
+    session_join_t *join; /* or NULL */
+    bytes_t *answer;      /* of a call with one answer: leaves with its DONE */
+    bytes_t *asked;       /* its request, for those who are told of slow ones; or NULL */
     uint64_t asked_us;
 } session_call_t;
 
@@ -135,11 +164,13 @@ struct sessions {
     bytes_t *welcome_urls; /* encoded fields */
     metrics_t *metrics;
     sessions_log_t log;
+    sessions_transport_t transport;
     api_t *api;
     bool is_ready;
     bool touched; /* the request core was given something since the last tick */
     uint64_t now_us;
     table_t by_route;
+    id_map_t by_number;
     /* An item of `by_route`, or NULL. It saves hashing the route of consecutive messages. */
     session_t *last_found;
     session_t **list;
@@ -152,7 +183,9 @@ struct sessions {
     session_t *sending;   /* whose message was taken last; NULL = a stray's */
     uint64_t outstanding_total;
     size_t waiting_total; /* bytes */
-    size_t upload_total;  /* bytes kept in all session_upload_t */
+    size_t waiting_sessions;
+    fifo_t joins; /* uint64_t: ids of calls with `is_in_joins`, oldest first; some may have ended */
+    size_t upload_total; /* bytes kept in all session_upload_t */
     session_call_t *slots;
     size_t slot_capacity;
     uint32_t slots_used, slot_free;
@@ -180,7 +213,8 @@ void session_on_end(sessions_t *self, session_t *session, uint64_t call);
 void session_on_cancel(sessions_t *self, session_t *session, uint64_t call);
 /* Hands a request to the request core. Takes what it holds. */
 void session_deliver(sessions_t *self, session_request_t *request);
-/* Cancels the session's calls: all of them, or only those that are useless without a client to receive the result. */
+/* Cancels the session's calls: all of them, or only those that are useless without a client to receive the result.
+ * These include writes that have been applied and only produce their response. */
 void session_drop_calls(sessions_t *self, session_t *session, bool only_useless);
 /* NULL when the call is gone. */
 session_call_t *session_call_find(const sessions_t *self, uint64_t call);
@@ -191,6 +225,18 @@ bool session_is_urgent(const sessions_t *self, const session_t *session, uint64_
 /* Discards the output of an abandoned session, and ends the session after its last call. Ending it any earlier would
  * cancel writes that still wait for the member to become ready, or for a leader. */
 void session_advance_abandoned(sessions_t *self, session_t *session);
+
+/* ---- session_joins.c ---- */
+void session_join_begin(sessions_t *self, session_call_t *call, uint64_t id, size_t len);
+/* Takes the part. Returns the whole response, which the caller owns, once `parts_left` is 0, and NULL before. */
+bytes_t *session_join_add(sessions_t *self, session_call_t *call, bytes_t **part_p);
+/* Frees what an ending call holds, except for `answer` itself. */
+void session_join_drop(session_call_t *call);
+/* Forgets the session's large response. If the transport still holds it, closes the connection to free its memory. */
+void session_drop_large(sessions_t *self, session_t *session);
+/* Allocates memory for the responses that may have it now, and lets the request core continue them. */
+void session_joins_advance(sessions_t *self);
+uint64_t session_joins_deadline(const sessions_t *self);
 
 /* ---- session_replies.c ---- */
 void session_replies_init(session_replies_t *self);
@@ -206,8 +252,13 @@ void session_replies_cancel(session_replies_t *self, uint64_t id);
 
 /* ---- session_window.c ---- */
 /* Bytes that count against the session's window: unacknowledged and unsent responses. The largest response that is
- * being sent in parts is exempt, so that a long download does not block the client's other calls. */
+ * being split is exempt, and so are parts for which the request core still accounts. A long download therefore does not
+ * block the client's other calls. */
 uint64_t session_outstanding(const session_t *session);
+/* Whether the session may be given more responses. */
+bool session_has_window(const sessions_t *self, const session_t *session);
+/* Whether the session can continue only after its client has acknowledged responses. */
+bool session_awaits_acknowledgement(const sessions_t *self, const session_t *session);
 /* The client no longer wants the result of its call `id`, which has already finished. */
 void session_cancel_answer(sessions_t *self, session_t *session, uint64_t id);
 /* May this request of the session go to the request core now? */
@@ -215,18 +266,23 @@ bool session_admits(const sessions_t *self, const session_t *session,
                     const session_request_t *request);
 /* A range has been answered, or was begun and is no more (0 octets). */
 void session_read_ended(session_t *session, uint64_t octets);
-/* Puts a REPLY or DONE on its way. Takes the body. `call`: the stream that goes on when the client has it, or 0. */
-void session_answer(sessions_t *self, session_t *session, const native_header_t *header,
-                    bytes_t *body, uint64_t call);
+/* Puts a PART, REPLY or DONE on its way. Takes the body. `call`: the call that goes on when the client has it, or 0. */
+void session_answer(sessions_t *self, session_t *session, session_out_t out, uint64_t call);
 /* The client says it has received so much. NATIVE_OK or NATIVE_BAD_OCTETS. */
 native_error_t session_acknowledge(sessions_t *self, session_t *session, uint64_t octets);
 /* The next answer that may be sent; false = none. Its octets are counted as sent. */
 bool session_take_answer(sessions_t *self, session_t *session, session_out_t *out);
-/* Queues a request behind those that wait. False = there is no room; it is still the caller's. */
-bool session_wait(sessions_t *self, session_t *session, const session_request_t *request);
-/* Lets requests that wait go on as far as there is room. */
-void session_release(sessions_t *self, session_t *session);
 /* Its client is gone: nobody takes answers, and no request has to wait for that. */
 void session_take_all(sessions_t *self, session_t *session);
-/* Forgets everything on its way and everything that waits. */
+/* Forgets everything on its way. */
 void session_drop_window(sessions_t *self, session_t *session);
+
+/* ---- session_waiting.c ---- */
+/* Queues a request behind those that wait. Returns NULL, or the reason for refusing it; the caller then keeps it. */
+const char *session_wait(sessions_t *self, session_t *session, const session_request_t *request);
+/* Lets requests that wait go on as far as there is room. */
+void session_release(sessions_t *self, session_t *session);
+void session_on_ping(sessions_t *self, session_t *session);
+/* Sends the PONGs that need no longer be delayed, and pauses or resumes the connection. */
+void session_update_pressure(sessions_t *self, session_t *session);
+void session_drop_waiting(sessions_t *self, session_t *session);

@@ -10,9 +10,11 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/local_calls.h"
+#include "actors/gateway/zmq/fifo.h"
 #include "actors/gateway/zmq/plain.h"
 #include "base/deadline.h"
 #include "base/xalloc.h"
+#include "messages/limits.h"
 
 struct zmq_gateway {
     api_t *api;
@@ -27,6 +29,7 @@ struct zmq_gateway {
     bool has_changed_grants; /* to be logged */
     int store_error;         /* to be reported; < 0 */
     local_call_t watch;      /* the publisher's */
+    fifo_t responses;        /* bytes_t *: of `watch`, not yet published */
 };
 
 /* ---- answers of the request core; it is not called from here ---- */
@@ -37,10 +40,28 @@ static void on_message(void *context, uint64_t call, bytes_t **message_p)
     sessions_message(self->sessions, call, message_p);
 }
 
+static bool on_begin_parts(void *context, uint64_t call, size_t len)
+{
+    const zmq_gateway_t *self = context;
+    return sessions_begin_parts(self->sessions, call, len);
+}
+
+static void on_part(void *context, uint64_t call, bytes_t **part_p)
+{
+    const zmq_gateway_t *self = context;
+    sessions_part(self->sessions, call, part_p);
+}
+
 static void on_finish(void *context, uint64_t call, grpc_code_t code, const char *text)
 {
     const zmq_gateway_t *self = context;
     sessions_finish(self->sessions, call, code, text);
+}
+
+static void on_resume(void *context, uint64_t connection)
+{
+    const zmq_gateway_t *self = context;
+    sessions_resume(self->sessions, connection);
 }
 
 static void on_address(void *context, uint64_t call, buf_t *out)
@@ -49,16 +70,25 @@ static void on_address(void *context, uint64_t call, buf_t *out)
     sessions_address(self->sessions, call, out);
 }
 
-static void on_watch_response(void *context, slice_t response)
+static void on_watch_response(void *context, bytes_t **response_p)
 {
-    const zmq_gateway_t *self = context;
-    publisher_response(self->publisher, response, self->now_us);
+    zmq_gateway_t *self = context;
+    *(bytes_t **)fifo_push(&self->responses) = bytes_take(response_p);
+}
+
+/* The publisher's next call fetches these events again. */
+static void drop_responses(zmq_gateway_t *self)
+{
+    for (bytes_t **next = NULL; (next = fifo_front(&self->responses)); fifo_pop(&self->responses)) {
+        bytes_unref(next);
+    }
 }
 
 static void on_watch_end(void *context, grpc_code_t code, const char *text)
 {
-    const zmq_gateway_t *self = context;
+    zmq_gateway_t *self = context;
     (void)code;
+    drop_responses(self);
     if (strcmp(text, api_error_text(API_UNHEALTHY)) == 0) { /* a watch ends so only for a repair */
         publisher_store_differed(self->publisher);
     }
@@ -78,17 +108,23 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
     zmq_gateway_t *self = xcalloc(1, sizeof *self);
     api_sink_t answers = {.context = self,
                           .message = on_message,
+                          .begin_parts = on_begin_parts,
+                          .part = on_part,
                           .finish = on_finish,
                           .address = on_address,
-                          .refuses = refuses};
+                          .refuses = refuses,
+                          .resume = on_resume};
     self->api = api_new(&cfg->api, &answers, metrics);
-    self->sessions = sessions_new(&cfg->sessions, metrics);
+    sessions_cfg_t sessions = cfg->sessions;
+    sessions.whole_bytes_max = cfg->api.read_bytes ? cfg->api.read_bytes : LIMIT_ANSWER_BYTES;
+    self->sessions = sessions_new(&sessions, metrics);
     sessions_attach(self->sessions, self->api);
     self->publisher = publisher_new(&cfg->publisher, sink, metrics);
     self->sink = *sink;
+    fifo_init(&self->responses, sizeof(bytes_t *));
     self->grants = grants_new(self->publisher, metrics);
     self->watch = (local_call_t){
-        .context = self, .message = on_watch_response, .finish = on_watch_end, .is_own = true};
+        .context = self, .take = on_watch_response, .finish = on_watch_end, .is_own = true};
     return self;
 }
 
@@ -102,6 +138,8 @@ static void destroy(void **self_p)
     void *api = self->api;
     sessions_destroy(&self->sessions);
     api_ops.destroy(&api);
+    drop_responses(self);
+    fifo_deinit(&self->responses);
     shared_unref(&self->rights);
     grants_destroy(&self->grants);
     publisher_destroy(&self->publisher);
@@ -169,6 +207,7 @@ static void end_watch(zmq_gateway_t *self)
 {
     if (self->watch.id) {
         local_call_cancel(&self->watch, self->api);
+        drop_responses(self);
         publisher_call_ended(self->publisher, self->now_us);
     }
 }
@@ -277,6 +316,20 @@ static void report(zmq_gateway_t *self, outbox_t *out)
 
 /* ---- the publisher ---- */
 
+/* Responses that wait here count as unsent, so the watch falls behind and catches up instead of filling memory. */
+static void publish_responses(zmq_gateway_t *self)
+{
+    size_t work = PUBLISHER_TURN_WORK;
+    bytes_t **next = NULL;
+    while (work > 0 && (next = fifo_front(&self->responses)) &&
+           publisher_response(self->publisher, bytes_slice(*next), &work, self->now_us)) {
+        size_t len = bytes_len(*next);
+        bytes_unref(next);
+        fifo_pop(&self->responses);
+        api_call_sent(self->api, self->watch.id, len);
+    }
+}
+
 static void run_publisher(zmq_gateway_t *self)
 {
     if (self->is_ready && !self->is_stopping &&
@@ -284,6 +337,7 @@ static void run_publisher(zmq_gateway_t *self)
         publisher_call_began(self->publisher);
         local_call_begin(&self->watch, self->api, METHOD_WATCH, self->now_us);
     }
+    publish_responses(self);
     bytes_t *request = NULL;
     while ((request = publisher_next_request(self->publisher, self->now_us))) {
         api_call_message(self->api, self->watch.id, &request, self->now_us);
@@ -334,6 +388,9 @@ static void step(void *state, const step_in_t *in, outbox_t *out)
 static uint64_t deadline(const void *state)
 {
     const zmq_gateway_t *self = state;
+    if (self->responses.count > 0) {
+        return 0;
+    }
     uint64_t due_us = earlier(api_ops.deadline(self->api), sessions_deadline(self->sessions));
     bool is_waiting = self->is_subscribed && !self->is_ready; /* so does the publisher */
     return is_waiting ? due_us : earlier(due_us, publisher_deadline(self->publisher));

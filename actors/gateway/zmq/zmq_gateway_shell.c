@@ -17,6 +17,9 @@
  * network partition. */
 enum { HANDSHAKE_US = 5000000, CLIENT_TIMEOUT_S = 15, SUBSCRIBER_TIMEOUT_S = 60 };
 
+/* The responses that one turn passes to the sockets, which takes about a millisecond. */
+enum { TURN_OUTPUT_BYTES = 2 << 20, MESSAGE_COST_BYTES = 512 };
+
 struct zmq_gateway_shell {
     zmq_gateway_shell_cfg_t cfg;
     zmq_gateway_t *core;
@@ -91,6 +94,30 @@ static uint64_t connection_of_sender(void *context)
     return self->curve->requests.current->connection;
 }
 
+static size_t unsent_to(void *context, slice_t route)
+{
+    const zmq_gateway_shell_t *self = context;
+    return router_unsent(self->router, route);
+}
+
+static void pause_route(void *context, slice_t route, bool is_paused)
+{
+    const zmq_gateway_shell_t *self = context;
+    zmtp_client_t *client = router_client(self->router, route);
+    if (client) {
+        zmtp_sockets_pause(self->sockets, client, is_paused);
+    }
+}
+
+static void close_route(void *context, slice_t route)
+{
+    const zmq_gateway_shell_t *self = context;
+    const zmtp_client_t *client = router_client(self->router, route);
+    if (client) {
+        zmtp_sockets_close(client);
+    }
+}
+
 void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
 {
     self->core = core;
@@ -101,6 +128,11 @@ void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
                                 .connection = self->curve ? connection_of_sender : NULL,
                                 .context = self};
     sessions_set_log(zmq_gateway_sessions(core), &log);
+    if (!self->curve) {
+        const sessions_transport_t transport = {
+            .unsent = unsent_to, .pause = pause_route, .close = close_route, .context = self};
+        sessions_set_transport(zmq_gateway_sessions(core), &transport);
+    }
 }
 
 static void on_mismatch(void *context, const char *address, uint64_t now_us)
@@ -159,11 +191,15 @@ char *zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd, bool is_unix
     return NULL;
 }
 
-static void send_outputs(zmq_gateway_shell_t *self)
+/* Returns true if it stopped at `bytes_max`. A large body is only referenced, so it costs no more than a part. */
+static bool send_outputs(zmq_gateway_shell_t *self, size_t bytes_max)
 {
     sessions_t *sessions = zmq_gateway_sessions(self->core);
     native_output_t out;
-    while (sessions_output(sessions, &out)) {
+    size_t bytes = 0;
+    while (bytes < bytes_max && sessions_output(sessions, &out)) {
+        size_t len = bytes_len(out.body);
+        bytes += MESSAGE_COST_BYTES + (len < NATIVE_PART_BYTES ? len : NATIVE_PART_BYTES);
         if (self->curve) {
             curve_requests_send(&self->curve->requests, sessions, &out);
         } else if (!router_send(self->router, out.route, slice(out.header, sizeof out.header),
@@ -172,6 +208,7 @@ static void send_outputs(zmq_gateway_shell_t *self)
         }
         bytes_unref(&out.body);
     }
+    return bytes >= bytes_max;
 }
 
 /* ---- events ---- */
@@ -312,8 +349,8 @@ void zmq_gateway_shell_loop(runtime_t *runtime, void *shell)
         bool is_pending = has_more || runtime_pending(runtime);
         receive(self, runtime, is_pending ? 0 : sleep_ms(self, runtime));
         runtime_turn(runtime, self->now_us);
-        send_outputs(self);
-        has_more = zmtp_sockets_send(self->sockets);
+        has_more = send_outputs(self, runtime_ended(runtime) ? SIZE_MAX : TURN_OUTPUT_BYTES);
+        has_more |= zmtp_sockets_send(self->sockets);
         has_more |= self->curve && curve_sockets_pending(self->curve);
     }
     for (int i = 0; i < RUNTIME_FDS; i++) {

@@ -133,8 +133,7 @@ static rig_t *new_rig(uint64_t bytes_per_s)
     rig->client = client_session_new(&(client_session_cfg_t){.endpoints = endpoints,
                                                              .endpoints_n = 1,
                                                              .dial_timeout_us = SECOND,
-                                                             .waiting_max = 1000,
-                                                             .waiting_bytes_max = 64 * MB});
+                                                             .waiting_max = 1000});
     return rig;
 }
 
@@ -172,8 +171,12 @@ static void begin(rig_t *rig, probe_t *probe, const char *method, size_t bytes, 
     *probe = (probe_t){
         .call = {
             .method = method, .yields = yields, .deadline_us = UINT64_MAX, .on_done = on_done}};
-    for (size_t i = 0; i < bytes; i++) {
-        buf_byte(&probe->call.body, (uint8_t)((i + bytes) % 251));
+    uint8_t pattern[251];
+    for (size_t i = 0; i < sizeof pattern; i++) {
+        pattern[i] = (uint8_t)(i + bytes);
+    }
+    for (size_t left = bytes; left > 0; left = bytes - probe->call.body.len) {
+        buf_append(&probe->call.body, pattern, left < sizeof pattern ? left : sizeof pattern);
     }
     client_session_call(rig->client, &probe->call, rig->now_us);
 }
@@ -300,6 +303,84 @@ TEST(calls_of_any_size_arrive_intact_while_others_are_cancelled)
         }
         end_rig(rig);
     }
+}
+
+enum { PRODUCER_WINDOW = 200000 };
+
+/* Plays the request core: produces the call's request again, in parts of irregular size, as far as they are sent. */
+static void produce(rig_t *rig, const fake_call_t *call, size_t *produced, prng_t *prng)
+{
+    slice_t response = bytes_slice(call->last);
+    if (call->finished || call->cancelled) {
+        return;
+    }
+    if (*produced == 0) {
+        assert_true(sessions_begin_parts(rig->server, call->id, response.len));
+    }
+    while (*produced < response.len && *produced < call->sent_bytes + PRODUCER_WINDOW) {
+        size_t len = 1 + prng_below(prng, 3 * NATIVE_PART_BYTES);
+        len = len < response.len - *produced ? len : response.len - *produced;
+        bytes_t *part = bytes_new(response.data + *produced, len);
+        sessions_part(rig->server, call->id, &part);
+        *produced += len;
+    }
+    if (*produced == response.len) {
+        fake_finish(&rig->api, call->id, GRPC_OK, "");
+    }
+}
+
+TEST(ranges_that_are_produced_in_parts_arrive_intact_and_only_as_fast_as_the_link)
+{
+    enum { CALLS = 16, BYTES = MB };
+    prng_t prng = {1};
+    rig_t *rig = new_rig(10 * MB);
+    probe_t probes[CALLS];
+    size_t produced[CALLS] = {0};
+    rig->api.hold = true;
+    for (size_t i = 0; i < CALLS; i++) {
+        begin(rig, &probes[i], "etcdserverpb.KV/Range", BYTES + i, true);
+    }
+    for (size_t done = 0; done < CALLS; step(rig)) {
+        for (size_t i = 0; i < rig->api.count; i++) {
+            produce(rig, &rig->api.calls[i], &produced[i], &prng);
+        }
+        if (probes[3].call.parts.len > 0) {
+            client_session_cancel(rig->client, &probes[3].call, rig->now_us);
+        }
+        assert_true(metrics_get(&rig->metrics, METRIC_NATIVE_UNACKNOWLEDGED) < 10 * MB);
+        assert_true(rig->now_us < 30 * SECOND);
+        while (done < CALLS && probes[done].done_us) {
+            assert_int_equal(probes[done].is_echo, done != 3);
+            done++;
+        }
+    }
+    end_rig(rig);
+}
+
+TEST(a_client_over_its_share_is_slowed_and_keeps_its_session_and_leases)
+{
+    enum { CALLS = 40 };
+    rig_t *rig = new_rig(100 * MB);
+    probe_t probes[CALLS];
+    for (size_t i = 0; i < CALLS; i++) {
+        put(rig, &probes[i], MB);
+    }
+    finish(rig, &probes[10]); /* the pace has grown */
+    rig->api.busy_connection = rig->api.calls[0].info.connection;
+    for (int i = 0; i < 5000; i++) {
+        step(rig);
+    }
+    assert_in_range(metrics_get(&rig->metrics, METRIC_NATIVE_WAITING), 1, 10);
+    probe_t renewal;
+    begin(rig, &renewal, "etcdserverpb.Lease/LeaseKeepAlive", 8, false);
+    assert_true(finish(rig, &renewal) <= 4 * LATENCY_US);
+    sessions_resume(rig->server, rig->api.busy_connection);
+    rig->api.busy_connection = 0;
+    for (size_t i = 0; i < CALLS; i++) {
+        finish(rig, &probes[i]);
+        assert_true(probes[i].is_echo);
+    }
+    end_rig(rig);
 }
 
 TEST(a_client_that_keeps_calling_without_reading_loses_its_session)

@@ -360,6 +360,55 @@ TEST(of_a_revision_that_is_too_large_a_mark_tells)
     publisher_rig_free(&rig);
 }
 
+enum { HUGE_COUNT = 2 * PUBLISHER_TURN_WORK + 5 };
+
+/* Revision 11 changes "a", "b" and then very many other keys. Returns the response, of which one turn has been done. */
+static buf_t begin_huge_revision(publisher_rig_t *rig)
+{
+    publisher_rig_put(rig, 11, TEXT("a"), TEXT(""));
+    publisher_rig_put(rig, 11, TEXT("b"), TEXT(""));
+    for (int i = 2; i < HUGE_COUNT; i++) {
+        publisher_rig_put(rig, 11, TEXT("k"), TEXT(""));
+    }
+    buf_t response = {0};
+    buf_field_u64(&response, 2, (uint64_t)rig->watch_id);
+    buf_append(&response, rig->response.data, rig->response.len);
+    size_t work = PUBLISHER_TURN_WORK;
+    assert_false(publisher_response(rig->publisher, buf_slice(&response), &work, rig->now_us));
+    publisher_rig_turn(rig);
+    expect_nothing(rig);
+    return response;
+}
+
+TEST(a_huge_revision_takes_several_turns_and_a_subscriber_that_joins_meanwhile_sees_a_gap)
+{
+    publisher_rig_t *rig = new_rig(TEXT("Ea"));
+    buf_t response = begin_huge_revision(rig);
+    publisher_rig_subscribe(rig, TEXT("Eb"));
+    size_t work = PUBLISHER_TURN_WORK;
+    assert_false(publisher_response(rig->publisher, buf_slice(&response), &work, rig->now_us));
+    assert_true(publisher_response(rig->publisher, buf_slice(&response), &work, rig->now_us));
+    publisher_rig_turn(rig);
+    expect_mark(rig, TEXT("MEa\x00\x02"), 11, (native_position_t){11, 0});
+    expect_mark(rig, TEXT("MEb\x00\x02"), 11, (native_position_t){11, PUBLISHER_TURN_WORK - 1});
+    buf_deinit(&response);
+    publisher_rig_free(&rig);
+}
+
+TEST(a_huge_revision_is_fetched_again_if_the_call_ends_inside_it)
+{
+    publisher_rig_t *rig = new_rig(TEXT("Ea"));
+    buf_t response = begin_huge_revision(rig);
+    publisher_call_ended(rig->publisher, rig->now_us);
+    buf_deinit(&response);
+    rig->now_us += RIG_PROGRESS_US;
+    assert_int_equal(publisher_rig_create(rig, 11), 11);
+    publisher_rig_deliver(rig);
+    native_event_t event = expect_event(rig, TEXT("Ea\x00\x01"), 11, 0);
+    expect_link(&event, 2, 10, NATIVE_SUB_MAX, true);
+    publisher_rig_free(&rig);
+}
+
 TEST(a_compaction_ahead_of_the_watcher_shows_as_a_hole)
 {
     publisher_rig_t *rig = new_rig(TEXT("Ea"));

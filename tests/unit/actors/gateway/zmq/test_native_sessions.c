@@ -351,7 +351,7 @@ TEST(a_stream_goes_on_while_the_window_has_room)
     assert_int_equal(call->sent_bytes, 1800);
 }
 
-TEST(a_read_too_much_is_refused_and_a_write_is_not)
+TEST(responses_beyond_the_window_wait_and_are_never_refused)
 {
     rig_t *rig = rig_of(state);
     greet(rig, "a");
@@ -360,7 +360,7 @@ TEST(a_read_too_much_is_refused_and_a_write_is_not)
     call_with(rig, "a", 1, "etcdserverpb.KV/Range", "", NATIVE_FLAG_END);
     call_with(rig, "a", 2, "etcdserverpb.KV/Range", "", NATIVE_FLAG_END);
     call_with(rig, "a", 3, "etcdserverpb.KV/DeleteRange", "", NATIVE_FLAG_END);
-    for (size_t i = 0; i < 3; i++) { /* the first alone may be of any size */
+    for (size_t i = 0; i < 3; i++) {
         fake_message(rig->api, rig->api->calls[i].id, answer, sizeof answer);
         fake_finish(rig->api, rig->api->calls[i].id, GRPC_OK, "");
     }
@@ -368,7 +368,6 @@ TEST(a_read_too_much_is_refused_and_a_write_is_not)
     hear_nothing(rig);
     acknowledge(rig, "a", native_octets(sizeof answer));
     hear(rig, "a", NATIVE_PONG);
-    hear_failed(rig, "a", 2, GRPC_RESOURCE_EXHAUSTED, api_error_text(API_BUSY));
     assert_int_equal(hear(rig, "a", NATIVE_DONE)->body.len, sizeof answer);
 }
 

@@ -39,11 +39,11 @@ TEST(nothing_follows_a_dropped_message_until_the_marker_is_taken)
     push(&queue, "a", slice_str("3"));
     push(&queue, "b", slice_str("4"));
     expect(&queue, "a", "1");
+    expect(&queue, "b", "4"); /* routes take turns */
     expect(&queue, "a", "2");
     push(&queue, "a", slice_str("5"));
     expect(&queue, "a", NULL);
     push(&queue, "a", slice_str("6"));
-    expect(&queue, "b", "4");
     expect(&queue, "a", "6");
     assert_null(request_queue_front(&queue));
     assert_int_equal(queue.bytes, 0);
@@ -58,12 +58,13 @@ TEST(a_full_queue_still_takes_requests_within_an_equal_share)
     for (int i = 0; i < 100; i++) {
         push(&queue, "a", slice(large, sizeof large));
     }
-    assert_int_equal(queue.entries.count, 3 + 1);
     push(&queue, "b", slice(large, sizeof large));
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 4; i++) {
+        const queued_request_t *request = request_queue_front(&queue);
+        assert_true(slice_equal(request->route, slice_str(i == 1 ? "b" : "a")));
+        assert_int_equal(request->frames[1].len, sizeof large);
         request_queue_pop(&queue);
     }
     expect(&queue, "a", NULL);
-    assert_int_equal(request_queue_front(&queue)->frames[1].len, sizeof large);
     request_queue_clear(&queue);
 }

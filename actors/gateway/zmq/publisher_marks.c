@@ -1,0 +1,102 @@
+/* The publisher's periodic work: progress notifications (marks), and the removal of unused registrations. */
+#include "actors/gateway/zmq/publisher_private.h"
+
+#include <assert.h>
+
+#include "base/deadline.h"
+
+/* A mark of another cluster tells subscribers that nothing counts that they have heard. */
+static void publish_mark(publisher_t *self, registration_t *item)
+{
+    assert(item->is_placed);
+    metrics_add(self->metrics, METRIC_NATIVE_MARKS, 1);
+    if (is_plain(bytes_slice(item->subscription))) {
+        plain_publish_progress(&self->plain, item, self->position, &self->sink);
+        return;
+    }
+    native_mark_t mark = {.cluster_id = item->is_void ? 0 : self->cfg.cluster_id,
+                          .revision = self->position,
+                          .last = item->last,
+                          .interval_ms = (uint32_t)(self->cfg.progress_us / 1000),
+                          .is_leaderless = self->is_leaderless};
+    buf_clear(&self->topic);
+    if (self->mode == PUBLISH_PER_USER) {
+        native_own_topic(&self->topic, bytes_slice(item->subscription));
+    } else {
+        native_mark_topic(&self->topic, bytes_slice(item->subscription));
+    }
+    buf_clear(&self->header);
+    native_mark_write(&self->header, &mark);
+    send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
+}
+
+static void publish_closed(publisher_t *self, const registration_t *item)
+{
+    slice_t subscription = bytes_slice(item->subscription);
+    if (is_plain(subscription)) {
+        plain_closed(&self->plain, item, &self->sink);
+        return;
+    }
+    buf_clear(&self->header);
+    native_closed_write(&self->header);
+    if (is_for_marks(subscription)) {
+        send_frames(self, subscription, slice(NULL, 0), 2);
+        return;
+    }
+    buf_text(&self->header, PLAIN_NEEDS_CURVE);
+    buf_clear(&self->topic);
+    native_mark_topic(&self->topic, subscription);
+    send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
+}
+
+/* Plain marks cannot say that the member knows no leader. So there are none then, and their readers see that. */
+static bool is_silent(const publisher_t *self, const registration_t *item)
+{
+    return self->is_leaderless && is_plain(bytes_slice(item->subscription));
+}
+
+void publisher_turn(publisher_t *self, uint64_t now_us)
+{
+    registrations_t *all = &self->registrations;
+    bool is_closed = self->mode == PUBLISH_CLOSED;
+    plain_publish_notices(&self->plain, is_closed ? NULL : all, &self->sink);
+    if (is_inside_revision(self)) { /* `wanted` points to registrations */
+        return;
+    }
+    while (all->lingering.first && all->lingering.first->removed_us <= now_us) {
+        registrations_remove(all, all->lingering.first);
+        count_registrations(self);
+    }
+    bool speaks = self->watcher == WATCHER_LIVE || is_closed;
+    for (size_t i = 0; i < LIMIT_NATIVE_MARKS && speaks; i++) {
+        registration_t *item = all->marks.first;
+        if (!item || item->mark_due_us > now_us) {
+            return;
+        }
+        bool is_told = false;
+        if (is_closed || is_for_marks(bytes_slice(item->subscription))) {
+            publish_closed(self, item);
+        } else if (!is_silent(self, item)) {
+            publish_mark(self, item);
+            is_told = true;
+        }
+        if (item->is_void && is_told) { /* the next one is of this cluster again */
+            item->is_void = false;
+        } else {
+            registrations_mark_later(all, item, now_us + self->cfg.progress_us);
+        }
+    }
+}
+
+uint64_t publisher_deadline(const publisher_t *self)
+{
+    const registrations_t *all = &self->registrations;
+    uint64_t due_us = all->lingering.first ? all->lingering.first->removed_us : DEADLINE_NONE;
+    uint64_t next_us = DEADLINE_NONE;
+    if (all->count && (self->watcher == WATCHER_LIVE || self->mode == PUBLISH_CLOSED)) {
+        next_us = all->marks.first->mark_due_us;
+    } else if (all->count && self->watcher == WATCHER_NONE) {
+        next_us = self->retry_us;
+    }
+    return earlier(next_us, due_us);
+}

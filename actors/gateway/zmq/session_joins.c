@@ -1,0 +1,247 @@
+/* Joins the parts of a response for a client that does not accept PART messages.
+ *
+ * The request core produces parts only as fast as api_call_sent reports them, so a response waits for memory simply by
+ * not being reported. A large response holds its memory from its allocation until it has left the member. Each session
+ * has at most one, and sessions get theirs in order of arrival. */
+#include "actors/gateway/zmq/sessions_private.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+
+enum {
+    /* Smaller responses, such as any single value by default, are bounded by the windows and never wait for others. */
+    LARGE_BYTES = 2 << 20,
+    /* A client that has not taken its response after this time no longer delays other clients. */
+    STALLED_US = 500 * 1000,
+    /* After this time it may also lose its session. With the default heartbeat, it would consider the member dead. */
+    EVICT_US = 3 * 1000 * 1000,
+    /* Nothing signals that a socket has been drained, so the sessions poll while a response waits. */
+    POLL_US = 10 * 1000
+};
+
+struct session_join {
+    size_t len, offset;
+    bytes_t *message; /* NULL while it waits for memory */
+    uint8_t *data;
+    fifo_t early; /* bytes_t *: the parts that have arrived meanwhile */
+};
+
+/* ---- the memory of large responses ---- */
+
+static bool is_unsent(const sessions_t *self, const session_t *session)
+{
+    const sessions_transport_t *transport = &self->transport;
+    return transport->unsent &&
+           transport->unsent(transport->context, bytes_slice(session->route)) > LARGE_BYTES;
+}
+
+/* The transport usually knows before the client acknowledges, which a simple client does only with its next call. */
+static bool has_left(const sessions_t *self, const session_t *session)
+{
+    uint64_t end = session->large.end;
+    return end &&
+           (session->acknowledged >= end || (self->transport.unsent && !is_unsent(self, session)));
+}
+
+void session_drop_large(sessions_t *self, session_t *session)
+{
+    if (session->large.end && is_unsent(self, session)) {
+        self->transport.close(self->transport.context, bytes_slice(session->route));
+    }
+    session->large = (session_large_t){0};
+}
+
+typedef struct {
+    size_t active, stalled; /* bytes */
+    session_t *stalled_longest;
+} large_usage_t;
+
+static large_usage_t measure_usage(sessions_t *self)
+{
+    large_usage_t usage = {0};
+    for (size_t i = 0; i < self->count; i++) {
+        session_t *session = self->list[i];
+        session_large_t *large = &session->large;
+        if (has_left(self, session)) {
+            *large = (session_large_t){0};
+        } else if (!large->queued_us || self->now_us < large->queued_us + STALLED_US) {
+            usage.active += large->bytes;
+        } else {
+            usage.stalled += large->bytes;
+            if (!usage.stalled_longest ||
+                large->queued_us < usage.stalled_longest->large.queued_us) {
+                usage.stalled_longest = session;
+            }
+        }
+    }
+    return usage;
+}
+
+/* ---- one response ---- */
+
+static void append(session_join_t *join, bytes_t **part_p)
+{
+    slice_t part = bytes_slice(*part_p);
+    assert(part.len <= join->len - join->offset);
+    if (part.len > 0) {
+        memcpy(join->data + join->offset, part.data, part.len);
+    }
+    join->offset += part.len;
+    bytes_unref(part_p);
+}
+
+static void allocate(session_join_t *join)
+{
+    join->message = bytes_alloc(join->len, &join->data);
+    for (bytes_t **part = NULL; (part = fifo_front(&join->early)); fifo_pop(&join->early)) {
+        append(join, part);
+    }
+}
+
+static void destroy(session_join_t **join_p)
+{
+    session_join_t *join = *join_p;
+    *join_p = NULL;
+    if (join) {
+        for (bytes_t **part = NULL; (part = fifo_front(&join->early)); fifo_pop(&join->early)) {
+            bytes_unref(part);
+        }
+        fifo_deinit(&join->early);
+        bytes_unref(&join->message);
+        free(join);
+    }
+}
+
+void session_join_begin(sessions_t *self, session_call_t *call, uint64_t id, size_t len)
+{
+    assert(!call->join);
+    call->join = xcalloc(1, sizeof *call->join);
+    call->join->len = len;
+    fifo_init(&call->join->early, sizeof(bytes_t *));
+    if (!call->is_in_joins) {
+        call->is_in_joins = true;
+        *(uint64_t *)fifo_push(&self->joins) = id;
+    }
+    self->touched = true;
+}
+
+bytes_t *session_join_add(sessions_t *self, session_call_t *call, bytes_t **part_p)
+{
+    session_join_t *join = call->join;
+    call->unreported += bytes_len(*part_p);
+    self->touched = true;
+    if (join->message) {
+        append(join, part_p);
+    } else {
+        *(bytes_t **)fifo_push(&join->early) = bytes_take(part_p);
+    }
+    if (call->parts_left > 0) {
+        return NULL;
+    }
+    if (!join->message) { /* the parts already occupy as much memory */
+        allocate(join);
+    }
+    bytes_t *message = bytes_take(&join->message);
+    destroy(&call->join);
+    return message;
+}
+
+void session_join_drop(session_call_t *call)
+{
+    session_large_t *large = &call->session->large;
+    const bytes_t *message = call->join ? call->join->message : call->answer;
+    if (message && message == large->message) {
+        *large = (session_large_t){0};
+    }
+    destroy(&call->join);
+}
+
+/* ---- scheduling ---- */
+
+typedef struct {
+    large_usage_t usage;
+    bool is_measured;
+    bool is_blocked; /* a large response waits for other sessions, so later ones wait too */
+} join_round_t;
+
+/* Active and stalled responses may each use half of the budget. One that is larger than that runs alone. */
+static bool reserve(sessions_t *self, join_round_t *round, const session_t *session, size_t len)
+{
+    size_t half = self->cfg.whole_bytes_max / 2;
+    if (!round->is_measured) {
+        round->is_measured = true;
+        round->usage = measure_usage(self);
+    }
+    large_usage_t *usage = &round->usage;
+    if (round->is_blocked || session->large.bytes) {
+        return false;
+    }
+    round->is_blocked = (usage->active && usage->active + len > half) || usage->stalled > half;
+    usage->active += round->is_blocked ? 0 : len;
+    return !round->is_blocked;
+}
+
+static void try_allocate(sessions_t *self, join_round_t *round, session_call_t *call)
+{
+    session_t *session = call->session;
+    session_join_t *join = call->join;
+    bool is_large = join->len > LARGE_BYTES;
+    if (!session_has_window(self, session) ||
+        (is_large && !reserve(self, round, session, join->len))) {
+        return;
+    }
+    if (is_large) {
+        allocate(join);
+        session->large = (session_large_t){.bytes = join->len, .message = join->message};
+    } else if (session->joining_bytes < self->cfg.window_octets) {
+        allocate(join);
+        call->joining_bytes = join->len;
+        session->joining_bytes += join->len;
+    }
+}
+
+/* Returns false once the call needs no more attention. */
+static bool advance(sessions_t *self, join_round_t *round, uint64_t id)
+{
+    session_call_t *call = session_call_find(self, id);
+    if (call && call->join && !call->join->message) {
+        try_allocate(self, round, call);
+    }
+    if (call && call->unreported &&
+        (call->join ? call->join->message != NULL : session_has_window(self, call->session))) {
+        size_t bytes = call->unreported;
+        call->unreported = 0;
+        api_call_sent(self->api, id, bytes);
+        call = session_call_find(self, id);
+    }
+    if (call) {
+        call->is_in_joins = call->join || call->unreported;
+    }
+    return call && call->is_in_joins;
+}
+
+void session_joins_advance(sessions_t *self)
+{
+    join_round_t round = {0};
+    size_t count = self->joins.count;
+    for (size_t i = 0; i < count; i++) {
+        uint64_t id = *(const uint64_t *)fifo_front(&self->joins);
+        fifo_pop(&self->joins);
+        if (advance(self, &round, id)) {
+            *(uint64_t *)fifo_push(&self->joins) = id;
+        }
+    }
+    session_t *stalled = round.usage.stalled_longest;
+    if (round.is_blocked && round.usage.stalled > self->cfg.whole_bytes_max / 2 &&
+        self->now_us >= stalled->large.queued_us + EVICT_US) {
+        metrics_add(self->metrics, METRIC_NATIVE_LOST, 1);
+        session_end(self, stalled);
+    }
+}
+
+uint64_t session_joins_deadline(const sessions_t *self)
+{
+    return self->joins.count ? self->now_us + POLL_US : DEADLINE_NONE;
+}
