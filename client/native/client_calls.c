@@ -39,7 +39,6 @@ static void insert(client_calls_t *self, client_call_t *call, client_call_t *pre
     *(call->previous ? &call->previous->next : &self->first) = call;
     *(call->next ? &call->next->previous : &self->last) = call;
     self->waiting_n++;
-    self->waiting_bytes += call->body.len;
     self->pauses += call->not_before_us > 0;
     self->first_us = earlier(self->first_us, call->deadline_us);
 }
@@ -67,7 +66,6 @@ static void stop_waiting(client_calls_t *self, client_call_t *call)
     call->previous = NULL;
     call->next = NULL;
     self->waiting_n--;
-    self->waiting_bytes -= call->body.len;
     self->pauses -= call->not_before_us > 0;
 }
 

@@ -14,9 +14,8 @@ typedef struct {
     client_call_t *first; /* waiting, in the order in which they are to be sent */
     client_call_t *last;
     size_t waiting_n;
-    size_t waiting_bytes; /* of their requests */
-    size_t pauses;        /* of those waiting: how many have a `not_before_us` */
-    uint64_t first_us;    /* no deadline is earlier */
+    size_t pauses;     /* of those waiting: how many have a `not_before_us` */
+    uint64_t first_us; /* no deadline is earlier */
 } client_calls_t;
 
 void client_calls_init(client_calls_t *self);

@@ -11,8 +11,6 @@ enum {
     US_PER_MS = 1000,
     ALONE_MIN = 3,   /* consecutive lone calls before the fast path is used */
     TAKE_MAX = 4096, /* calls per batch, so that responses are not starved */
-    TAKE_BYTES_MAX =
-        16 << 20, /* well below the session's limit, so that a busy connection rejects nothing */
 };
 
 /* ---- in the session, under the client's lock ---- */
@@ -142,7 +140,7 @@ static bool reserve(quoral_client_t *client, size_t bytes, quoral_queue_t *queue
     client_pendings_t *all = &client->pendings;
     size_t n = atomic_fetch_add(&all->async_n, 1);
     size_t sum = atomic_fetch_add(&all->async_bytes, bytes);
-    if (n < CLIENT_ASYNC_MAX && sum + bytes <= CLIENT_ASYNC_BYTES_MAX &&
+    if (n < CLIENT_ASYNC_MAX && sum < CLIENT_ASYNC_BYTES_MAX &&
         (!queue || client_queue_reserve(queue))) {
         return true;
     }
@@ -201,11 +199,9 @@ bool client_pendings_take(quoral_client_t *client, uint64_t now_us)
 {
     client_pendings_t *all = &client->pendings;
     add_taken(all, client_inbox_take(&all->inbox));
-    size_t bytes = 0;
-    for (size_t n = 0; all->taken && n < TAKE_MAX && bytes < TAKE_BYTES_MAX; n++) {
+    for (size_t n = 0; all->taken && n < TAKE_MAX; n++) {
         client_call_t *call = all->taken;
         all->taken = call->next;
-        bytes += call->body.len;
         give_to_session(client, call, now_us);
     }
     return all->taken != NULL;

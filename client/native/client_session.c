@@ -20,7 +20,7 @@ enum {
     REFUSALS_IN_A_ROW = 3,      /* from one member: it has no leader, another one may */
     MOVE_PATIENCE_US = 5000000, /* for writes in flight, before a member is left for another */
     CONTROL_MAX = 2 * CLIENT_CALLS_FLIGHT_MAX,
-    RESPONSE_BYTES_MAX = 1 << 30, /* members send no larger ones */
+    RESPONSE_BYTES_MAX = INT32_MAX, /* protobuf's limit */
 };
 
 client_session_t *client_session_new(const client_session_cfg_t *cfg)
@@ -228,7 +228,11 @@ static void on_part(client_session_t *self, const native_message_t *message, uin
         return;
     }
     if (call->parts.len + message->body.len > RESPONSE_BYTES_MAX) {
-        lose(self, "the server sent a response larger than 1 GiB", false, now_us);
+        add_control(self, NATIVE_CANCEL, call->id);
+        client_calls_remove(&self->calls, call);
+        finish(call, GRPC_RESOURCE_EXHAUSTED,
+               slice_str("quoral: the response is larger than 2 GiB"), !call->is_repeatable,
+               now_us);
         return;
     }
     buf_append(&call->parts, message->body.data, message->body.len);
@@ -374,9 +378,7 @@ void client_session_call(client_session_t *self, client_call_t *call, uint64_t n
     self->counts.calls++;
     if (self->phase == CLOSED) {
         finish(call, GRPC_CANCELLED, slice_str("quoral: the client is closed"), false, now_us);
-    } else if (call->yields &&
-               (self->calls.waiting_n >= self->cfg.waiting_max ||
-                self->calls.waiting_bytes + call->body.len > self->cfg.waiting_bytes_max)) {
+    } else if (call->yields && self->calls.waiting_n >= self->cfg.waiting_max) {
         finish(call, GRPC_RESOURCE_EXHAUSTED, slice_str("quoral: too many calls are waiting"),
                false, now_us);
     } else {

@@ -21,10 +21,9 @@ typedef struct {
     size_t endpoints_n;     /* at least 1 */
     size_t first;           /* the endpoint to begin with */
     uint64_t dial_timeout_us;
-    uint32_t heartbeat_ms;    /* to ask for; 0: the server's */
-    size_t waiting_max;       /* calls that have not been sent; more are refused */
-    size_t waiting_bytes_max; /* and their requests */
-    uint64_t nonce;           /* a random number: HELLOs of different clients differ */
+    uint32_t heartbeat_ms; /* to ask for; 0: the server's */
+    size_t waiting_max;    /* calls that have not been sent; more are refused */
+    uint64_t nonce;        /* a random number: HELLOs of different clients differ */
 } client_session_cfg_t;
 
 /* Who is at the other end. */

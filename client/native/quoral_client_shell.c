@@ -20,8 +20,7 @@ enum {
     US_PER_MS = 1000,
     FAREWELL_MS = 500, /* for leases to be revoked when the client goes */
     KEY_CHARACTERS = 40,
-    WAITING_MAX = 10000, /* calls of the program before they are sent */
-    WAITING_BYTES_MAX = 64 << 20,
+    WAITING_MAX = 10000,     /* calls of the program before they are sent */
     TELL_AGAIN_US = 5000000, /* between two reasons why there is no connection */
     TELL_EVENTS_AGAIN_US = 60000000,
     TURN_MAX_US = 1000000, /* nothing is that urgent; a bound in case a deadline is wrong */
@@ -374,7 +373,6 @@ static void make_cores(quoral_client_t *self, const quoral_client_options_t *opt
             (uint64_t)or_default(options->dial_timeout_ms, DIAL_TIMEOUT_MS) * US_PER_MS,
         .heartbeat_ms = options->heartbeat_ms,
         .waiting_max = WAITING_MAX,
-        .waiting_bytes_max = WAITING_BYTES_MAX,
         .nonce = client_random()};
     self->session = client_session_new(&cfg);
     client_sockets_init(&self->sockets, cfg.dial_timeout_us, options->server_key,

@@ -93,8 +93,7 @@ static void run_client(input_t *in)
     client_session_cfg_t cfg = {.endpoints = endpoints,
                                 .endpoints_n = 2,
                                 .dial_timeout_us = 1000000,
-                                .waiting_max = 10,
-                                .waiting_bytes_max = 10000};
+                                .waiting_max = 10};
     client_cache_cfg_t cache_cfg = {
         .key = slice_str("a"), .prefix = true, .queue_max = 10, .queue_bytes_max = 1000};
     client_session_t *session = client_session_new(&cfg);

@@ -137,7 +137,6 @@ static void start(instances_t *self, size_t index)
                                                                .endpoints_n = 2,
                                                                .dial_timeout_us = 1000000,
                                                                .waiting_max = 10,
-                                                               .waiting_bytes_max = 10000,
                                                                .nonce = ++self->last_serial});
     item->registration = client_registration_new(
         &(client_registration_cfg_t){.key = slice_str(key), .ttl_s = TTL_S});

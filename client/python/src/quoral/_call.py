@@ -93,7 +93,7 @@ class Calls:
     def __init__(self) -> None:
         self.own: OrderedDict[Call, None] = OrderedDict()  # the library's waiting calls, which are sent first
         self.others: OrderedDict[Call, None] = OrderedDict()
-        self.others_bytes = 0
+        self.pauses = 0  # waiting calls that have a `not_before`
         self.flight: Dict[int, Call] = {}
         self.flight_writes = 0
         self.last_id = 0
@@ -106,7 +106,7 @@ class Calls:
         queue = self._queue(call)
         queue[call] = None
         queue.move_to_end(call, last=not in_front)
-        self.others_bytes += len(call.body) if call.yields else 0
+        self.pauses += call.not_before > 0
         self.first_deadline = min(self.first_deadline, call.deadline)
 
     def sort(self) -> None:
@@ -130,7 +130,7 @@ class Calls:
             call.parts.clear()
         else:
             del self._queue(call)[call]
-            self.others_bytes -= len(call.body) if call.yields else 0
+            self.pauses -= call.not_before > 0
 
     def has(self, call: Call) -> bool:
         return call.id != 0 or call in self._queue(call)
@@ -167,5 +167,6 @@ class Calls:
 
     def deadline(self, since: float) -> float:
         """Returns the earliest time at which a call may expire, or at which a backoff ends after `since`."""
-        pauses = [call.not_before for call in self.waiting() if call.not_before > since] if since < math.inf else []
-        return min([self.first_deadline, *pauses])
+        if not self.pauses:
+            return self.first_deadline
+        return min([self.first_deadline, *(call.not_before for call in self.waiting() if call.not_before > since)])

@@ -37,7 +37,9 @@ T = TypeVar("T")
 PartT = TypeVar("PartT", bound="Part")
 logger = logging.getLogger("quoral")
 
-OPEN_MAX, OPEN_BYTES_MAX = 10000, 64 << 20  # limits on the program's pending calls and their total size
+OPEN_MAX = 10000  # the program's pending calls
+OPEN_BYTES_MAX = 64 << 20  # their total size, from which only calls that the program waits for are accepted
+LARGE_ANSWER = 1 << 20  # decoding more than this on the client's thread would delay lease renewals
 SHUTDOWN_GRACE = 0.5  # seconds allowed for revoking leases when the client closes
 CLOSE_TIMEOUT = 5.0  # bounds the wait for a callback, which may need something that the closing thread holds
 TURN_MAX = 1.0  # the longest sleep, as a safeguard against a wrong deadline
@@ -161,6 +163,8 @@ class Engine:
         self.jobs: Deque[Callable[[float], None]] = deque()
         self.open: Dict[Call, Callable[[Call], None]] = {}  # the program's pending calls and their result handlers
         self.open_bytes = 0
+        # Every thread that is decoding slows the client's thread down through the GIL, so only one does at a time.
+        self.decoding = threading.RLock()
         self.results: List[Callable[[], object]] = []  # result handlers to run without the lock
         self.observer: Callable[[], None] = lambda: None  # called when state may have changed; must not block
         self.logged_reason: Optional[str] = None  # the connection failure that was logged last; "" if connected
@@ -265,7 +269,7 @@ class Engine:
                 self.lock.acquire()
 
     def _open(self, operation: Operation[T], timeout: Optional[float], notify: Callable[[Call], None],
-              first: Optional[Callable[[Call], None]] = None) -> Call:
+              is_awaited: bool, first: Optional[Callable[[Call], None]] = None) -> Call:
         """Submits a call. `notify` is called exactly once. `first` is called before it, before the session continues.
         """
         self.check()
@@ -279,7 +283,7 @@ class Engine:
         call = Call(operation.method, operation.body, on_done, clock() + self.limit(timeout),
                     is_repeatable=operation.is_read, yields=True)
         with self.lock:
-            if len(self.open) >= OPEN_MAX or self.open_bytes + len(call.body) > OPEN_BYTES_MAX:
+            if len(self.open) >= OPEN_MAX or (self.open_bytes >= OPEN_BYTES_MAX and not is_awaited):
                 raise Error(Code.RESOURCE_EXHAUSTED, "quoral: too many outstanding requests; wait for some to complete")
             self.open_bytes += len(call.body)
             self.open[call] = notify
@@ -293,12 +297,33 @@ class Engine:
     def _cancel(self, call: Call) -> None:
         self.post(lambda now: self.session.cancel(call, now))
 
-    def begin(self, operation: Operation[T], timeout: Optional[float]) -> Future[T]:
+    def begin(self, operation: Operation[T], timeout: Optional[float], is_awaited: bool = False) -> Future[T]:
         """Starts an operation, and returns a future that is guaranteed to complete."""
         future: Future[T] = Pending(self)
-        call = self._open(operation, timeout, lambda call: complete_future(future, operation, call))
+        call = self._open(operation, timeout, lambda call: self._complete(future, operation, call), is_awaited)
         future.add_done_callback(lambda done: self._cancel(call) if done.cancelled() else None)
         return future
+
+    def _complete(self, future: Future[T], operation: Operation[T], call: Call) -> None:
+        if not future.set_running_or_notify_cancel():
+            return
+        if len(call.answer) >= LARGE_ANSWER:
+            with contextlib.suppress(RuntimeError):  # no thread can be started
+                threading.Thread(target=self._complete_large, args=(future, operation, call), name="quoral-decode",
+                                 daemon=True).start()
+                return
+        decode(future, operation, call)()
+
+    def _complete_large(self, future: Future[T], operation: Operation[T], call: Call) -> None:
+        """Runs on a thread of its own. The future's callbacks still run on the client's thread while that exists."""
+        with self.decoding:
+            complete = decode(future, operation, call)
+        with self.lock:
+            if not self.is_over:
+                self.results.append(functools.partial(call_back, "a future", complete))
+                self.wake()
+                return
+        complete()
 
     def run(self, operation: Operation[T], timeout: Optional[float],
             first: Optional[Callable[[Call], None]] = None) -> T:
@@ -308,14 +333,17 @@ class Engine:
         """
         self.check_wait()
         done: queue.SimpleQueue[Call] = queue.SimpleQueue()
-        call = self._open(operation, timeout, done.put, first)
+        call = self._open(operation, timeout, done.put, True, first)
         try:
             with self.lock_released():
                 done.get()
         except BaseException:
             self._cancel(call)  # interrupted, so the result is no longer needed
             raise
-        return result_of(operation, call)
+        if len(call.answer) < LARGE_ANSWER:
+            return result_of(operation, call)
+        with self.lock_released(), self.decoding:
+            return result_of(operation, call)
 
     def stop(self) -> None:
         """Shuts down all objects of the client and cancels pending calls.
@@ -504,15 +532,14 @@ def result_of(operation: Operation[T], call: Call) -> T:
         raise Error(Code.INTERNAL, "quoral: the response is malformed", not operation.is_read) from None
 
 
-def complete_future(future: Future[T], operation: Operation[T], call: Call) -> None:
-    if not future.set_running_or_notify_cancel():
-        return
+def decode(future: Future[T], operation: Operation[T], call: Call) -> Callable[[], None]:
+    """Decodes the call's response, and returns a function that completes the future with it."""
     try:
-        result = result_of(operation, call)
+        return functools.partial(future.set_result, result_of(operation, call))
     except Exception as error:
-        future.set_exception(error)
-    else:
-        future.set_result(result)
+        return functools.partial(future.set_exception, error)
+    finally:
+        call.answer = b""  # the future's cancellation callback keeps the call alive
 
 
 # Stopped at exit, so that a program that exits normally revokes its leases.

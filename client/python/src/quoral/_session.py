@@ -22,7 +22,7 @@ PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # backoff after all endpoints have failed in 
 REFUSALS_IN_A_ROW = 3  # UNAVAILABLE errors before failing over, since this member probably has no leader
 FAILOVER_TIMEOUT = 5.0  # how long a failover waits for writes in flight
 PART_TIMEOUT = 5.0  # allowed between two PARTs, for a call whose deadline is extended
-WAITING_MAX, WAITING_BYTES_MAX = 10000, 64 << 20
+WAITING_MAX = 10000
 PAUSED, DIALLING, UP, CLOSED = range(4)
 
 
@@ -259,8 +259,7 @@ class Session:
         call.number = self.calls_given
         if self.phase == CLOSED:
             self._fail(call, Code.CANCELLED, "quoral: the client is closed", False, now)
-        elif call.yields and (len(self.calls.others) >= WAITING_MAX
-                              or self.calls.others_bytes + len(call.body) > WAITING_BYTES_MAX):
+        elif call.yields and len(self.calls.others) >= WAITING_MAX:
             self._fail(call, Code.RESOURCE_EXHAUSTED, "quoral: too many calls are waiting", False, now)
         else:
             self.calls.wait(call)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+import time
 from typing import List, NamedTuple, Optional
 
 import zmq
@@ -14,6 +15,7 @@ REQUESTS_HWM = 1000  # for sending; the session has its own limits
 EVENTS_HWM = 4096  # excess events are dropped, and fetched later
 EVENT_BYTES_MAX = 1 << 20
 BURST = 256  # messages to receive before the caches are advanced
+BURST_SECONDS = 0.05  # a burst takes seconds while another thread competes for the GIL
 LINGER_MS = 100  # time to flush the final BYE
 CONNECT_TIMEOUT_MS = 5000
 
@@ -186,6 +188,7 @@ class Sockets:
         """Receives a batch of messages, and returns whether more may be waiting."""
         more = False
         for end in (self.requests, self.events):
+            until = time.monotonic() + BURST_SECONDS
             for i in range(BURST if end else 0):
                 frames = end.receive() if end else None
                 if not frames:
@@ -194,7 +197,9 @@ class Sockets:
                     feeds.message(frames, now)
                 elif end:
                     session.message(end.number, frames, now)
-                more = more or i + 1 == BURST
+                if i + 1 == BURST or time.monotonic() >= until:
+                    more = True
+                    break
         if not more:  # last, so that messages that arrived before a disconnect are processed
             self._receive_monitor_events(session, feeds, now)
         return more

@@ -14,6 +14,7 @@ from ._native import HEADER, PART_BYTES
 
 PERIOD = 0.25
 IN_FLIGHT_MIN = 4 * PART_BYTES
+IN_FLIGHT_MAX = 8 << 20  # with more, a member that delays its PONGs would stop reading, also lease renewals
 
 
 class Upload:
@@ -45,7 +46,7 @@ class Upload:
 
     def has_credit(self, now: float) -> bool:
         self._advance(now)
-        return self.unconfirmed + self.unpinged < max(IN_FLIGHT_MIN, self.current + self.previous)
+        return self.unconfirmed + self.unpinged < min(max(IN_FLIGHT_MIN, self.current + self.previous), IN_FLIGHT_MAX)
 
     def needs_ping(self) -> bool:
         return self.unpinged >= PART_BYTES

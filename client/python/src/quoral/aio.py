@@ -426,7 +426,7 @@ class Client:
 
     async def run(self, operation: Operation[T], timeout: Optional[float] = None) -> T:
         """Runs an operation and returns its result, or raises Error. Cancelling the task cancels the request."""
-        return await self.begin(operation, timeout)
+        return await asyncio.wrap_future(self._engine.begin(operation, timeout, is_awaited=True))
 
     async def put(self, key: Text, value: Text, lease: Lease = 0, previous: bool = False,
                   timeout: Optional[float] = None) -> Written:

@@ -79,8 +79,7 @@ static rig_t begin(char **endpoints, size_t endpoints_n)
     client_session_cfg_t cfg = {.endpoints = endpoints,
                                 .endpoints_n = endpoints_n,
                                 .dial_timeout_us = 1000000,
-                                .waiting_max = 10,
-                                .waiting_bytes_max = 10000};
+                                .waiting_max = 10};
     client_cache_cfg_t cache = {
         .key = slice_str("a"), .prefix = true, .queue_max = 10, .queue_bytes_max = 1000};
     rig_t rig = {.session = client_session_new(&cfg), .now_us = 10000000, .endpoints = endpoints};

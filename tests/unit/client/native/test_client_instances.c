@@ -24,8 +24,7 @@ static int begin(void **state)
     client_session_cfg_t cfg = {.endpoints = endpoints,
                                 .endpoints_n = 1,
                                 .dial_timeout_us = S_US,
-                                .waiting_max = 1,
-                                .waiting_bytes_max = 1000};
+                                .waiting_max = 1};
     rig->session = client_session_new(&cfg);
     rig->set = client_instances_new(slice_str(PREFIX));
     rig->now_us = S_US;

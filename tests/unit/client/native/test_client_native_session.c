@@ -77,7 +77,6 @@ static rig_t new_rig(size_t endpoints)
                                 .endpoints_n = endpoints,
                                 .dial_timeout_us = DIAL_US,
                                 .waiting_max = 100,
-                                .waiting_bytes_max = 1000,
                                 .nonce = 5};
     return (rig_t){.client = client_session_new(&cfg), .now_us = 1000000};
 }

@@ -242,8 +242,7 @@ static rig_t new_rig(void)
     client_session_cfg_t session = {.endpoints = endpoints,
                                     .endpoints_n = 1,
                                     .dial_timeout_us = 1000000,
-                                    .waiting_max = 10,
-                                    .waiting_bytes_max = 10000};
+                                    .waiting_max = 10};
     client_registration_cfg_t registration = {.key = slice_str(KEY),
                                               .subscribers = slice_str("/subscribers/s/"),
                                               .ttl_s = TTL_S,
