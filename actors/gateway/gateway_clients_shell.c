@@ -26,6 +26,7 @@ void gateway_close_client(gateway_t *self, client_t *client)
         calls_clear_dirty(self->cfg.env.calls, client->conn);
         client->conn->ops->destroy(&client->conn);
     }
+    gateway_bulk_forget(self, client);
     stream_close(&client->stream, self->read_buffer, sizeof self->read_buffer);
     self->clients[client->index] = self->clients[--self->client_count];
     self->clients[client->index]->index = client->index;
@@ -191,12 +192,19 @@ static bool take_bytes(gateway_t *self, client_t *client, slice_t bytes)
                               : take_plaintext(self, client, bytes);
 }
 
-static void read_client(gateway_t *self, client_t *client)
+void gateway_read_client(gateway_t *self, client_t *client)
 {
+    conn_t *conn = client->conn;
     if (client->read_ended) {
         return;
     }
-    ssize_t len = read(client->stream.fd, self->read_buffer, sizeof self->read_buffer);
+    if (conn && !conn->ops->want_input(conn)) { /* its flush will update the socket's events */
+        calls_mark_dirty(self->cfg.env.calls, conn);
+        return;
+    }
+    ssize_t len = read(client->stream.fd, self->read_buffer,
+                       intake_read_bytes(calls_intake(self->cfg.env.calls), conn));
+    gateway_bulk_note(client, BULK_READ, len > 0 ? (size_t)len : 0);
     if (len < 0 && (errno == EAGAIN || errno == EINTR)) {
         return;
     }
@@ -256,6 +264,7 @@ static stream_result_t write_output(gateway_t *self, client_t *client, bool *mor
         written_bytes += taken;
         *more_p = result == STREAM_DONE && taken > 0;
     }
+    gateway_bulk_note(client, BULK_WRITE, written_bytes);
     gateway_budget_written(client, written_bytes, self->now_us);
     return result;
 }
@@ -263,6 +272,7 @@ static stream_result_t write_output(gateway_t *self, client_t *client, bool *mor
 static void flush_client(gateway_t *self, client_t *client)
 {
     bool has_more = false;
+    calls_clear_dirty(self->cfg.env.calls, client->conn);
     stream_result_t result = write_output(self, client, &has_more);
     if (result == STREAM_BROKEN ||
         (result == STREAM_DONE && !has_more && client->conn->ops->finished(client->conn))) {
@@ -281,9 +291,12 @@ bool gateway_flush_dirty(gateway_t *self)
     calls_t *calls = self->cfg.env.calls;
     conn_t *conn = NULL;
     for (size_t left = calls_dirty(calls); left > 0 && (conn = calls_take_dirty(calls)); left--) {
-        flush_client(self, conn->owner);
+        if (!gateway_bulk_defer(self, conn->owner, BULK_WRITE)) {
+            flush_client(self, conn->owner);
+        }
     }
-    return calls_dirty(calls) > 0 || calls_take_touched(calls);
+    gateway_bulk_serve(self, BULK_WRITE, flush_client);
+    return calls_dirty(calls) > 0 || self->bulk[BULK_WRITE].first || calls_take_touched(calls);
 }
 
 void gateway_serve_client(gateway_t *self, client_t *client, uint32_t events)
@@ -293,14 +306,16 @@ void gateway_serve_client(gateway_t *self, client_t *client, uint32_t events)
         return;
     }
     if ((events & EPOLLOUT) && client->conn) {
-        gateway_budget_writable(client, self->now_us);
+        if (!client->bulk[BULK_WRITE].is_queued) { /* epoll repeats the event until the flush */
+            gateway_budget_writable(client, self->now_us);
+        }
         calls_mark_dirty(self->cfg.env.calls, client->conn);
     } else if ((events & EPOLLOUT) && !flush_tls(self, client)) {
         gateway_close_client(self, client);
         return;
     }
-    if (events & EPOLLIN) {
-        read_client(self, client);
+    if ((events & EPOLLIN) && !gateway_bulk_defer(self, client, BULK_READ)) {
+        gateway_read_client(self, client);
     }
 }
 

@@ -4,6 +4,7 @@
  *     gateway_shell.c            the loop and its timers
  *     gateway_listeners_shell.c  accepts connections
  *     gateway_clients_shell.c    reads from and writes to connections
+ *     gateway_bulk_shell.c       lets large transfers take turns
  *     gateway_budget_shell.c     limits a connection's unsent bytes
  *     gateway_log_shell.c        logs why a connection was closed */
 #pragma once
@@ -36,7 +37,20 @@ typedef struct {
     tls_handshake_cfg_t handshake; /* unused if TLS is off */
 } listener_config_t;
 
+typedef struct client client_t;
+
+/* Connections that wait for their turn to transfer a lot, in order of arrival. */
+typedef enum { BULK_READ, BULK_WRITE, BULK_COUNT } bulk_kind_t;
 typedef struct {
+    client_t *first, *last;
+} bulk_queue_t;
+typedef struct {
+    bool is_bulk; /* its last transfer in this direction was large */
+    bool is_queued;
+    client_t *prev, *next;
+} bulk_link_t;
+
+struct client {
     gateway_source_t source;
     stream_t stream;
     uint32_t events; /* currently registered with epoll */
@@ -55,7 +69,8 @@ typedef struct {
     /* Deadline for flushing the remaining TLS output of a finished connection; 0 = not finished. */
     uint64_t linger_due_us;
     bool is_close_logged;
-} client_t;
+    bulk_link_t bulk[BULK_COUNT];
+};
 
 struct gateway {
     gateway_cfg_t cfg;
@@ -75,6 +90,7 @@ struct gateway {
     dns_sockets_t *dns; /* NULL = DNS is disabled */
     client_t **clients;
     size_t client_count, client_capacity;
+    bulk_queue_t bulk[BULK_COUNT];
     uint64_t now_us;
     uint64_t next_scan_us; /* when to check the connections' deadlines next */
     bool stopping;
@@ -114,16 +130,29 @@ void gateway_budget_written(client_t *client, size_t bytes, uint64_t now_us);
 /* Adapts the budget when epoll reports that a full socket is writable again. */
 void gateway_budget_writable(client_t *client, uint64_t now_us);
 
+/* ---- large transfers ---- */
+
+/* Notes the size of a read, or of a turn's writes. */
+void gateway_bulk_note(client_t *client, bulk_kind_t kind, size_t bytes);
+/* Queues the client if its last transfer was large. Returns false if it should be served at once. */
+bool gateway_bulk_defer(gateway_t *self, client_t *client, bulk_kind_t kind);
+/* Serves queued clients for a limited time. `serve` may close its client. */
+void gateway_bulk_serve(gateway_t *self, bulk_kind_t kind,
+                        void (*serve)(gateway_t *self, client_t *client));
+void gateway_bulk_forget(gateway_t *self, client_t *client);
+
 /* ---- clients ---- */
 
 client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_t *config);
 /* Starts serving a connection after its TLS handshake. `text` is the plaintext that has already arrived. */
 void gateway_begin_client(gateway_t *self, client_t *client, slice_t text);
 void gateway_serve_client(gateway_t *self, client_t *client, uint32_t events);
+/* Reads once from a readable socket, which may close and free the client. */
+void gateway_read_client(gateway_t *self, client_t *client);
 void gateway_close_client(gateway_t *self, client_t *client);
 /* Returns the time at which gateway_expire_client() must be called. */
 uint64_t gateway_client_deadline(const client_t *client);
 /* Handles the client's timeout, which may close and free the client. */
 void gateway_expire_client(gateway_t *self, client_t *client);
-/* Writes once to each connection that has output. Returns true if more work is pending for the next turn. */
+/* Writes to the connections that have output. Returns true if more work is pending for the next turn. */
 bool gateway_flush_dirty(gateway_t *self);

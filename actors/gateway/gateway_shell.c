@@ -135,6 +135,7 @@ static void serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
         case SOURCE_CLIENT: gateway_serve_client(self, source, events[i].events); break;
         }
     }
+    gateway_bulk_serve(self, BULK_READ, gateway_read_client);
 }
 
 static void tell_serving(gateway_t *self)

@@ -168,15 +168,34 @@ static bool read_integer(json_reader_t *self, const ProtobufCFieldDescriptor *fi
     return true;
 }
 
+/* Decodes a large value straight into the message. Returns false, and appends nothing, unless the text is standard
+ * padded base64. */
+static bool append_large_bytes(buf_t *wire, uint32_t number, slice_t text)
+{
+    enum { LARGE_BYTES = 1024 };
+    if (text.len < LARGE_BYTES || text.len % 4 != 0) {
+        return false;
+    }
+    size_t start = wire->len;
+    size_t len =
+        text.len / 4 * 3 - (text.data[text.len - 1] == '=') - (text.data[text.len - 2] == '=');
+    buf_field_header(wire, number, len);
+    bool is_valid = base64_decode(text, wire) == 0;
+    wire->len = is_valid ? wire->len : start;
+    return is_valid;
+}
+
 static bool read_text(json_reader_t *self, const ProtobufCFieldDescriptor *field,
                       const json_t *value)
 {
     bool is_bytes = field->type == PROTOBUF_C_TYPE_BYTES;
     slice_t text = json_original_text(value, self->text);
+    bool is_string = json_is_string(value) && !json_is_number_placeholder(value, self->text);
+    if (is_string && is_bytes && append_large_bytes(self->wire, field->id, text)) {
+        return true;
+    }
     buf_t bytes = {0};
-    bool is_valid = json_is_string(value) && !json_is_number_placeholder(value, self->text) &&
-                    (!is_bytes || base64_decode_any(text, &bytes) == 0);
-    if (!is_valid) {
+    if (!is_string || (is_bytes && base64_decode_any(text, &bytes) != 0)) {
         buf_deinit(&bytes);
         return refuse_value(self, field, is_bytes ? "bytes" : "string", value);
     }

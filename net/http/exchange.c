@@ -9,6 +9,8 @@
 
 static const char plain_text[] = "text/plain; charset=utf-8";
 
+enum { KEPT_BYTES = 4096 }; /* of an empty buffer, for reuse */
+
 /* ---- lifecycle ---- */
 
 void exchange_init(exchange_t *x, const http_site_t *site, void (*on_wake)(exchange_t *x))
@@ -28,7 +30,6 @@ static void release_route(exchange_t *x)
 
 void exchange_close(exchange_t *x)
 {
-    enum { KEPT_BYTES = 4096 }; /* per buffer */
     release_route(x);
     buf_t *bufs[] = {&x->path,     &x->line,   &x->fields.text, &x->response_fields.text,
                      &x->body.buf, &x->out.buf};
@@ -112,6 +113,7 @@ void exchange_request(exchange_t *x, slice_t method, slice_t target, uint64_t bo
     buf_append(&x->line, method.data, method.len);
     buf_append(&x->line, target.data, target.len);
     x->method = slice(x->line.data, method.len);
+    x->body_bytes = body_bytes;
     x->is_head = slice_equal(x->method, slice_str("HEAD"));
     target = slice(x->line.data + method.len, target.len);
     bool is_valid = http_target(target, &x->path, &x->query);
@@ -177,6 +179,10 @@ slice_t exchange_body(const exchange_t *x)
 void exchange_consume(exchange_t *x, size_t len)
 {
     byte_queue_take(&x->body, len);
+    /* A large request may wait long for its response, and must not keep its text meanwhile. */
+    if (byte_queue_len(&x->body) == 0 && x->body.buf.capacity > KEPT_BYTES) {
+        byte_queue_deinit(&x->body);
+    }
 }
 
 bool exchange_wants_body(const exchange_t *x)

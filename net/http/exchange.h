@@ -60,6 +60,7 @@ struct exchange {
     /* The remaining fields are private to exchange.c and to connections (exchange_transport.h). */
     buf_t line; /* the method and target as received */
     byte_queue_t body;
+    uint64_t body_bytes; /* the declared length, or 0 */
     bool has_whole_body;
     int status;  /* 0 = the response has not started */
     int failure; /* the status that exchange_fail() was given, or 0 */
@@ -82,6 +83,7 @@ slice_t exchange_header(const exchange_t *x, const char *name);
 slice_t exchange_subpath(const exchange_t *x);
 /* Returns the body bytes that have arrived and are not consumed yet. No more follow once x->has_whole_body is set. */
 slice_t exchange_body(const exchange_t *x);
+/* Invalidates the slice that exchange_body() returned. */
 void exchange_consume(exchange_t *x, size_t len);
 
 /* ---- the response ----

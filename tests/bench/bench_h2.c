@@ -56,6 +56,14 @@ void api_call_cancel(api_t *self, uint64_t call)
     (void)call;
 }
 
+bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)
+{
+    (void)self;
+    (void)connection;
+    (void)bytes;
+    return true;
+}
+
 void api_call_sent(api_t *self, uint64_t call, size_t bytes)
 {
     (void)self;

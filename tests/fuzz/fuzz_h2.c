@@ -274,7 +274,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     f->conn->ops->destroy(&f->conn);
     assert(calls_count(f->env.calls) == 0);
-    assert(calls_charge(f->env.calls, LIMIT_RECEIVING_BYTES));
+    assert(intake_charged_bytes(calls_intake(f->env.calls)) == 0);
     assert(calls_dirty(f->env.calls) == 0);
     calls_destroy(&f->env.calls);
     fake_clear(&f->api);

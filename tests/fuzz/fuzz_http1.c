@@ -153,7 +153,7 @@ static buf_t run(slice_t in, uint8_t options, size_t piece)
     buf_t said = f->said;
     f->conn->ops->destroy(&f->conn);
     assert(fake_forgotten_calls(&f->api) == 0);
-    assert(calls_charge(f->env.calls, LIMIT_RECEIVING_BYTES));
+    assert(intake_charged_bytes(calls_intake(f->env.calls)) == 0);
     fake_clear(&f->api);
     calls_destroy(&f->env.calls);
     free(f);

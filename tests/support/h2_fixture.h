@@ -52,7 +52,7 @@ static inline int tear_down(void **state)
     fixture_t *f = *state;
     f->conn->ops->destroy(&f->conn);
     assert_int_equal(calls_count(f->env.calls), 0); /* every call has ended or been cancelled */
-    assert_true(calls_charge(f->env.calls, LIMIT_RECEIVING_BYTES)); /* and given its bytes back */
+    assert_true(intake_charged_bytes(calls_intake(f->env.calls)) == 0); /* and given its bytes back */
     fake_clear(&f->api);
     h2_peer_destroy(&f->peer);
     calls_destroy(&f->env.calls);

@@ -26,7 +26,7 @@ struct calls {
     uint64_t last_connection_id;
     conn_t *dirty_first, *dirty_last;
     size_t dirty_count;
-    size_t receiving_bytes;
+    intake_t *intake;
     bool touched;
     pool_t *pool;
     void (*address)(const void *conn, char text[CLIENT_ADDRESS_BYTES]); /* NULL = nobody knows */
@@ -37,6 +37,7 @@ calls_t *calls_new(void)
     calls_t *self = xcalloc(1, sizeof *self);
     self->free_first = SLOT_NONE;
     self->pool = pool_new();
+    self->intake = intake_new(self);
     return self;
 }
 
@@ -46,6 +47,7 @@ void calls_destroy(calls_t **self_p)
     *self_p = NULL;
     if (self) {
         pool_destroy(&self->pool);
+        intake_destroy(&self->intake);
         free(self->slots);
         free(self);
     }
@@ -69,10 +71,15 @@ static uint32_t take_slot(calls_t *self)
     return slot;
 }
 
+static conn_t *outermost(conn_t *conn)
+{
+    return conn->outer ? conn->outer : conn;
+}
+
 uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
 {
     assert(conn);
-    if (self->open == LIMIT_CALLS) {
+    if (!conn_may_hold(outermost(conn)->open_calls + 1, self->open + 1, LIMIT_CALLS)) {
         return 0;
     }
     uint32_t number = take_slot(self);
@@ -82,6 +89,7 @@ uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
     slot->generation++; /* so that no id is 0; wraps after 4 billion calls in one slot */
     slot->generation += slot->generation == 0;
     self->open++;
+    outermost(conn)->open_calls++;
     return (uint64_t)slot->generation << 32 | number;
 }
 
@@ -99,6 +107,7 @@ void calls_close(calls_t *self, uint64_t call)
 {
     call_slot_t *slot = find(self, call);
     assert(slot);
+    outermost(slot->conn)->open_calls--;
     slot->conn = NULL;
     slot->next_free = self->free_first;
     self->free_first = (uint32_t)call;
@@ -183,6 +192,11 @@ static void sink_address(void *context, uint64_t call, buf_t *out)
     }
 }
 
+static void sink_resume(void *context, uint64_t connection)
+{
+    intake_resume(calls_intake(context), connection);
+}
+
 void calls_set_address(calls_t *self,
                        void (*address)(const void *conn, char text[CLIENT_ADDRESS_BYTES]))
 {
@@ -196,7 +210,8 @@ api_sink_t calls_sink(calls_t *self)
                         .begin_parts = sink_begin_parts,
                         .part = sink_part,
                         .finish = sink_finish,
-                        .address = sink_address};
+                        .address = sink_address,
+                        .resume = sink_resume};
 }
 
 void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, completed_call_t *call,
@@ -214,7 +229,7 @@ void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, completed_call
 
 void calls_mark_dirty(calls_t *self, conn_t *conn)
 {
-    if (conn->dirty || conn->is_inner) {
+    if (conn->dirty || conn->outer) {
         return;
     }
     conn->dirty = true;
@@ -267,19 +282,9 @@ bool calls_take_touched(calls_t *self)
     return touched;
 }
 
-bool calls_charge(calls_t *self, size_t bytes)
+intake_t *calls_intake(const calls_t *self)
 {
-    if (bytes > LIMIT_RECEIVING_BYTES - self->receiving_bytes) {
-        return false;
-    }
-    self->receiving_bytes += bytes;
-    return true;
-}
-
-void calls_refund(calls_t *self, size_t bytes)
-{
-    assert(bytes <= self->receiving_bytes);
-    self->receiving_bytes -= bytes;
+    return self->intake;
 }
 
 protocol_t protocol_sniff(slice_t first)

@@ -5,6 +5,7 @@
 #include "actors/gateway/api/api.h"
 #include "actors/gateway/api/slow_calls.h"
 #include "actors/gateway/discovery/directory_feed.h"
+#include "actors/gateway/grpc/intake.h"
 #include "actors/gateway/grpc/pool.h"
 #include "net/http/exchange.h"
 #include "base/buf.h"
@@ -46,12 +47,15 @@ typedef struct {
 /* Every connection type begins with this, zeroed apart from ops. */
 struct conn {
     const conn_ops_t *ops;
-    uint64_t id;                     /* for api_call_t.connection; 0 if it is inner */
+    uint64_t id;                     /* for api_call_t.connection; 0 if it has an outer one */
     conn_t *dirty_next, *dirty_prev; /* calls: waits for its output() */
     bool dirty;
     bool is_secure; /* it speaks TLS */
-    bool is_inner;  /* a part of another one, which says what there is to say: it is never dirty */
-    void *owner;    /* the shell's: whose socket this is */
+    conn_t
+        *outer; /* the connection that this one is a part of, and is dirty in its place; or NULL */
+    size_t open_calls; /* including those of its parts */
+    intake_share_t intake;
+    void *owner; /* the shell's: whose socket this is */
     const bytes_t
         *common_name; /* of the client's certificate, if that says who it is; the shell's */
     /* Set by the shell: output() adds response data only while it holds fewer bytes. 0 = LIMIT_OUTPUT_BYTES. */
@@ -83,7 +87,7 @@ calls_t *calls_new(void);
 void calls_destroy(calls_t **self_p);
 /* Returns a value for conn_t.id that no other connection has had. */
 uint64_t calls_next_connection_id(calls_t *self);
-/* 0 when LIMIT_CALLS are open. */
+/* 0 when the connection has used up its share of LIMIT_CALLS. */
 uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream);
 void calls_close(calls_t *self, uint64_t call);
 /* NULL when the call is gone. */
@@ -112,10 +116,16 @@ bool calls_take_touched(calls_t *self);
 /* Memory for what lives and dies on the gateway's thread. */
 pool_t *calls_pool(calls_t *self);
 
-/* Bytes of request messages that are not complete yet, over all connections. False = they would
- * exceed LIMIT_RECEIVING_BYTES: refuse. */
-bool calls_charge(calls_t *self, size_t bytes);
-void calls_refund(calls_t *self, size_t bytes);
+intake_t *calls_intake(const calls_t *self);
+
+/* The rule for limits that all connections share: returns true if one connection may have `own` while all together have
+ * `total`. The last quarter is reserved for connections that have little, so that a few cannot exhaust the limit. */
+static inline bool conn_may_hold(size_t own, size_t total, size_t limit)
+{
+    enum { RESERVE_SHARES = 32 };
+    return total <= limit / 4 * 3 ||
+           (total <= limit && own <= 1 + (limit - total) / RESERVE_SHARES);
+}
 
 /* What a new connection speaks, by its first bytes. */
 typedef enum { PROTOCOL_UNDECIDED, PROTOCOL_HTTP2, PROTOCOL_HTTP1 } protocol_t;

@@ -39,6 +39,7 @@ conn_t *h2_conn_new(const conn_env_t *env, const http_site_t *site, uint64_t now
     conn->now_us = conn->created_us = conn->last_input_us = conn->last_written_us = now_us;
     conn->free_first = -1;
     conn->requests.link = conn->held.link = LINK_REQUEST;
+    conn->upload.waiting.link = LINK_GRANT;
     conn->turns.small.link = conn->turns.large.link = LINK_TURN;
     conn->sending_unary.link = conn->sending_stream.link = LINK_SENDING;
     conn->is_withheld = should_withhold_settings(conn);
@@ -162,6 +163,9 @@ static slice_t h2_output(conn_t *self, uint64_t now_us)
             byte_queue_deinit(&conn->out);
         }
     }
+    if (conn->upload.waiting.first) {
+        h2_upload_admit(conn);
+    }
     if (conn->exchanges) {
         h2_exchanges_run(conn);
     }
@@ -196,6 +200,7 @@ static bool h2_want_input(const conn_t *self)
 {
     const h2_conn_t *conn = (const h2_conn_t *)self;
     return !conn->failed && !conn->is_paused &&
+           !intake_must_pause(calls_intake(conn->env->calls), self) &&
            (!h2_backlog_is_full(conn) || byte_queue_len(&conn->out) == 0 ||
             conn->input_bytes < LIMIT_OUTPUT_BYTES);
 }
@@ -289,6 +294,7 @@ static uint64_t h2_deadline(const conn_t *self)
     }
     uint64_t at = earlier(silence_deadline(conn), keepalive_deadline(conn));
     at = earlier(at, unused_deadline(conn));
+    at = earlier(at, intake_deadline(calls_intake(conn->env->calls), self));
     if (conn->is_withheld) {
         enum { RECHECK_US = 20000 };
         at = earlier(at, conn->now_us + RECHECK_US);
@@ -365,6 +371,7 @@ static void h2_timeout(conn_t *self, uint64_t now_us)
     h2_conn_t *conn = (h2_conn_t *)self;
     conn->now_us = now_us;
     h2_backlog_release(conn);
+    h2_upload_admit(conn);
     if (conn->is_paused) {
         resume_input(conn);
     }

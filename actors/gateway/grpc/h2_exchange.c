@@ -16,7 +16,7 @@ struct h2_exchange {
     h2_stream_t *stream;
     h2_exchange_t *prev, *next;
     bool awaits_continue;  /* the client waits for 100 Continue */
-    size_t charged_bytes;  /* headers and body, charged with calls_charge */
+    size_t charged_bytes;  /* headers and body, charged with intake_charge */
     size_t progress_bytes; /* body bytes since the timeout was last extended */
 };
 
@@ -185,8 +185,32 @@ static void refund_consumed(h2_exchange_t *self)
 {
     size_t held = held_bytes(&self->exchange);
     if (held < self->charged_bytes) {
-        calls_refund(self->conn->env->calls, self->charged_bytes - held);
+        intake_refund(calls_intake(self->conn->env->calls), &self->conn->conn,
+                      self->charged_bytes - held);
         self->charged_bytes = held;
+    }
+}
+
+/* A stream that has a grant always has a timeout, so that it cannot keep the grant. */
+static void update_grant(h2_conn_t *conn, h2_stream_t *stream)
+{
+    const exchange_t *x = &stream->exchange->exchange;
+    size_t bytes = intake_exchange_bytes(x);
+    if (bytes > 0 && stream->grant_bytes == 0) {
+        (void)h2_upload_begin(conn, stream, bytes);
+    } else if (bytes == 0 && stream->grant_bytes > 0) {
+        h2_upload_end(conn, stream);
+        if (x->status) {
+            h2_list_remove(stream, LINK_REQUEST);
+        }
+        /* A request may complete while it waits. Then nothing else would pass on its END_STREAM. */
+        if (stream->remote_closed && !x->has_whole_body) {
+            exchange_feed_end(&stream->exchange->exchange);
+            calls_mark_dirty(conn->env->calls, &conn->conn);
+        }
+    }
+    if (bytes > 0 && !stream->links[LINK_REQUEST].list) {
+        h2_upload_restart_timer(conn, stream);
     }
 }
 
@@ -227,6 +251,7 @@ static void run_exchange(h2_conn_t *conn, h2_stream_t *stream)
         h2_list_remove(stream, LINK_REQUEST);
         submit_head(conn, stream);
     }
+    update_grant(conn, stream);
     stream->answered = x->ended || x->broken;
     await_end(conn, stream);
     count_unsent(conn, stream);
@@ -262,7 +287,7 @@ void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended)
 {
     size_t bytes = sizeof(h2_exchange_t) + conn->fields.text.len;
     if (conn->exchange_count >= LIMIT_HTTP_EXCHANGES || h2_backlog_is_full(conn) ||
-        !calls_charge(conn->env->calls, bytes)) {
+        !intake_charge(calls_intake(conn->env->calls), &conn->conn, bytes)) {
         stream->answered = true;
         h2_reset(conn, stream->id, NGHTTP2_REFUSED_STREAM); /* clients retry a refused stream */
         return;
@@ -294,7 +319,7 @@ void h2_exchange_data(h2_conn_t *conn, h2_stream_t *stream, slice_t data)
         return;
     }
     self->awaits_continue = false;
-    if (calls_charge(conn->env->calls, data.len)) {
+    if (intake_charge(calls_intake(conn->env->calls), &conn->conn, data.len)) {
         self->charged_bytes += data.len;
         exchange_feed(&self->exchange, data);
     } else {
@@ -303,14 +328,16 @@ void h2_exchange_data(h2_conn_t *conn, h2_stream_t *stream, slice_t data)
     self->progress_bytes += data.len;
     if (self->progress_bytes >= LIMIT_REQUEST_PROGRESS && stream->links[LINK_REQUEST].list) {
         self->progress_bytes = 0;
-        h2_list_remove(stream, LINK_REQUEST);
-        h2_list_append(&conn->requests, stream, conn->now_us + LIMIT_REQUEST_US);
+        h2_upload_restart_timer(conn, stream);
     }
     run_exchange(conn, stream);
 }
 
 void h2_exchange_end(h2_conn_t *conn, h2_stream_t *stream)
 {
+    if (h2_upload_is_waiting(stream)) {
+        return; /* h2_upload_admit() calls this again */
+    }
     h2_list_remove(stream, LINK_REQUEST);
     exchange_feed_end(&stream->exchange->exchange);
     run_exchange(conn, stream);
@@ -348,7 +375,7 @@ void h2_exchange_free(h2_conn_t *conn, h2_stream_t *stream)
     }
     conn->exchange_count--;
     exchange_deinit(&self->exchange);
-    calls_refund(conn->env->calls, self->charged_bytes);
+    intake_refund(calls_intake(conn->env->calls), &conn->conn, self->charged_bytes);
     free(self);
 }
 

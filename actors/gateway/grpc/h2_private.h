@@ -6,7 +6,7 @@
  *   h2_stream.c    streams: their pool, their lists, their queues
  *   h2_turns.c     which stream sends the next DATA frame
  *   h2_backlog.c   delays requests while too many finished responses are unread
- *   h2_upload.c    the window and the timeout of large requests
+ *   h2_upload.c    the grant, the window and the timeout of large requests
  *   h2_exchange.c  what is not gRPC: streams as exchanges (net/http/exchange.h)
  *
  * Invariants:
@@ -27,7 +27,7 @@ typedef struct h2_stream h2_stream_t;
 typedef struct h2_exchange h2_exchange_t;
 
 /* ---- lists of streams, ordered by deadline because each list has one fixed time-out ---- */
-typedef enum { LINK_REQUEST, LINK_SENDING, LINK_TURN, LINK_COUNT } h2_link_id_t;
+typedef enum { LINK_REQUEST, LINK_SENDING, LINK_TURN, LINK_GRANT, LINK_COUNT } h2_link_id_t;
 typedef struct {
     h2_link_id_t link;
     h2_stream_t *first, *last;
@@ -67,9 +67,12 @@ struct h2_stream {
     uint8_t prefix[GRPC_PREFIX_BYTES];
     uint8_t prefix_len;
     bytes_t *request;
-    uint8_t *request_data; /* into request; NULL = no body expected now */
+    bool is_in_body;       /* the prefix is complete, and the body is not */
+    uint8_t *request_data; /* into request */
+    buf_t early;           /* replaces request while the message waits for its grant */
+    size_t grant_bytes;    /* what it has, or waits for in h2_upload_t.waiting; 0 = neither */
     size_t request_len;
-    size_t charged_bytes;  /* with calls_charge */
+    size_t charged_bytes;  /* with intake_charge */
     size_t progress_bytes; /* since its time-out was last put off */
 
     /* If somebody is told of slow calls: the message that the request core has, and since when. */
@@ -102,6 +105,8 @@ typedef struct {
 } h2_turns_t;
 
 typedef struct {
+    h2_list_t waiting;        /* LINK_GRANT: large requests without a grant */
+    uint64_t narrow_until_us; /* new streams get a small window; 0 = they do not */
     uint32_t window_bytes;    /* shared by the streams that are uploading */
     uint32_t stream_count;    /* of those */
     uint64_t acknowledged_us; /* when the client acknowledged our first SETTINGS; 0 = not yet */
@@ -201,6 +206,17 @@ void h2_backlog_release(h2_conn_t *conn);
 bool h2_backlog_can_release(const h2_conn_t *conn);
 
 /* ---- h2_upload.c ---- */
+/* Asks for a grant (intake.h) for the stream's request. False = the stream waits, and its window stays closed. */
+bool h2_upload_begin(h2_conn_t *conn, h2_stream_t *stream, size_t bytes);
+/* Returns the stream's grant, or stops waiting for it. */
+void h2_upload_end(h2_conn_t *conn, h2_stream_t *stream);
+/* Continues waiting streams for as long as they get grants. */
+void h2_upload_admit(h2_conn_t *conn);
+bool h2_upload_is_waiting(const h2_stream_t *stream);
+/* The client has applied a SETTINGS frame. Returns 0 or an error of nghttp2. */
+int h2_upload_acknowledged(h2_conn_t *conn);
+/* Gives the stream LIMIT_REQUEST_US from now for its next bytes. */
+void h2_upload_restart_timer(h2_conn_t *conn, h2_stream_t *stream);
 /* Counts received DATA, and enlarges the streams' windows if they limit the client. */
 void h2_upload_received(h2_conn_t *conn, size_t bytes);
 /* Refills the window of a stream that expects more DATA, and counts it as uploading if its message is incomplete. It
@@ -214,6 +230,8 @@ bool h2_upload_extend(h2_conn_t *conn, h2_stream_t *stream);
 /* ---- h2_stream.c ---- */
 h2_stream_t *h2_stream_new(h2_conn_t *conn, int32_t id);
 h2_stream_t *h2_stream_at(const h2_conn_t *conn, int32_t index);
+/* Iterates from *index_p == 0. Returns NULL at the end. */
+h2_stream_t *h2_stream_next(const h2_conn_t *conn, int32_t *index_p);
 /* Cancels its call and gives everything back. */
 void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream);
 void h2_streams_deinit(h2_conn_t *conn);
@@ -250,6 +268,10 @@ void h2_headers_reset(h2_headers_t *headers);
 void h2_request_begin(h2_conn_t *conn, int32_t id, bool ended);
 void h2_request_data(h2_conn_t *conn, h2_stream_t *stream, slice_t data);
 void h2_request_end(h2_conn_t *conn, h2_stream_t *stream);
+/* Continues a message that has waited for its grant. */
+void h2_request_granted(h2_conn_t *conn, h2_stream_t *stream);
+/* Frees the message that is coming in, and returns its share of the intake. */
+void h2_request_discard(h2_conn_t *conn, h2_stream_t *stream);
 /* Passes the complete message to the request core. */
 void h2_request_deliver(h2_conn_t *conn, h2_stream_t *stream);
 /* Charges the memory of a complete message that has to wait. False = there is none, and the call has failed. */

@@ -312,20 +312,30 @@ void h2_request_begin(h2_conn_t *conn, int32_t id, bool ended)
 
 static void refund(h2_conn_t *conn, h2_stream_t *stream)
 {
-    calls_refund(conn->env->calls, stream->charged_bytes);
+    intake_refund(calls_intake(conn->env->calls), &conn->conn, stream->charged_bytes);
     stream->charged_bytes = 0;
 }
 
 /* False = the memory for requests is used up, and the call has failed. */
 static bool charge(h2_conn_t *conn, h2_stream_t *stream, size_t bytes)
 {
-    if (!calls_charge(conn->env->calls, bytes)) {
+    if (!intake_charge(calls_intake(conn->env->calls), &conn->conn, bytes)) {
         h2_response_fail(conn, stream, GRPC_RESOURCE_EXHAUSTED,
                          slice_str(api_error_text(API_TOO_MANY_REQUESTS)));
         return false;
     }
     stream->charged_bytes += bytes;
     return true;
+}
+
+void h2_request_discard(h2_conn_t *conn, h2_stream_t *stream)
+{
+    bytes_unref(&stream->request);
+    if (stream->charged_bytes > 0 || stream->grant_bytes > 0) {
+        refund(conn, stream);
+        h2_upload_end(conn, stream);
+        buf_deinit(&stream->early);
+    }
 }
 
 bool h2_request_keep(h2_conn_t *conn, h2_stream_t *stream)
@@ -397,9 +407,18 @@ static bool decompress(h2_conn_t *conn, h2_stream_t *stream)
 /* Nothing more is expected of a message coming in. */
 static void message_received(h2_conn_t *conn, h2_stream_t *stream)
 {
-    stream->request_data = NULL;
+    /* A window that was opened earlier has let the whole request in. It still waits for its turn. */
+    if (h2_upload_is_waiting(stream) && h2_is_unary(stream) && stream->prefix[0] == 0) {
+        stream->received = true;
+        return;
+    }
+    if (stream->early.len > 0) {
+        stream->request = buf_take_bytes(&stream->early);
+    }
+    stream->is_in_body = false;
     stream->prefix_len = 0;
     refund(conn, stream);
+    h2_upload_end(conn, stream);
     if (stream->prefix[0] == 1 && !decompress(conn, stream)) {
         return;
     }
@@ -462,31 +481,55 @@ static size_t take_prefix(h2_stream_t *stream, slice_t data)
     return taken;
 }
 
-/* Part of a message's body. Its memory is reserved at once but touched only as bytes come in;
- * these are what is charged. */
+/* The memory for the whole message is allocated only when it has a grant, or is too small to need one. */
+static void begin_body(h2_conn_t *conn, h2_stream_t *stream, size_t len)
+{
+    bytes_unref(&stream->request);
+    stream->is_in_body = true;
+    stream->request_len = 0;
+    if (!stream->links[LINK_REQUEST].list) {
+        h2_upload_restart_timer(conn, stream);
+    }
+    if (len <= INTAKE_SMALL_BYTES || h2_upload_begin(conn, stream, len)) {
+        stream->request = bytes_alloc(len, &stream->request_data);
+    }
+}
+
+void h2_request_granted(h2_conn_t *conn, h2_stream_t *stream)
+{
+    if (stream->received) {
+        message_received(conn, stream);
+        return;
+    }
+    stream->request = bytes_alloc(stream->grant_bytes, &stream->request_data);
+    if (stream->early.len > 0) {
+        memcpy(stream->request_data, stream->early.data, stream->early.len);
+    }
+    buf_deinit(&stream->early);
+}
+
+/* Takes part of a message's body. Bytes are charged unless they go to the request core at once. */
 static size_t take_body(h2_conn_t *conn, h2_stream_t *stream, slice_t data)
 {
     size_t wanted = grpc_prefix_len(stream->prefix);
-    if (!stream->request_data) {
-        bytes_unref(&stream->request);
-        stream->request = bytes_alloc(wanted, &stream->request_data);
-        stream->request_len = 0;
-        if (!stream->links[LINK_REQUEST].list) {
-            h2_list_append(&conn->requests, stream, conn->now_us + LIMIT_REQUEST_US);
-        }
+    if (!stream->is_in_body) {
+        begin_body(conn, stream, wanted);
     }
     size_t left = wanted - stream->request_len;
     size_t taken = left < data.len ? left : data.len;
-    if (taken < left && !charge(conn, stream, taken)) {
+    if ((taken < left || !stream->request) && !charge(conn, stream, taken)) {
         return data.len;
     }
-    memcpy(stream->request_data + stream->request_len, data.data, taken);
+    if (stream->request) {
+        memcpy(stream->request_data + stream->request_len, data.data, taken);
+    } else {
+        buf_append(&stream->early, data.data, taken);
+    }
     stream->request_len += taken;
     stream->progress_bytes += taken;
     if (stream->progress_bytes >= LIMIT_REQUEST_PROGRESS) {
         stream->progress_bytes = 0;
-        h2_list_remove(stream, LINK_REQUEST);
-        h2_list_append(&conn->requests, stream, conn->now_us + LIMIT_REQUEST_US);
+        h2_upload_restart_timer(conn, stream);
     }
     return taken;
 }
@@ -513,7 +556,7 @@ void h2_request_data(h2_conn_t *conn, h2_stream_t *stream, slice_t data)
             if (wanted == 0) {
                 stream->request = bytes_new("", 0);
                 message_received(conn, stream);
-            } else if (stream->request_data && stream->request_len == wanted) {
+            } else if (stream->is_in_body && stream->request_len == wanted) {
                 message_received(conn, stream);
             }
         }

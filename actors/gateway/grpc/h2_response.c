@@ -209,9 +209,7 @@ static void finish(h2_conn_t *conn, h2_stream_t *stream, const char *http_status
     stream->answered = true;
     stream->code = code;
     h2_list_remove(stream, LINK_REQUEST);
-    bytes_unref(&stream->request);
-    calls_refund(conn->env->calls, stream->charged_bytes);
-    stream->charged_bytes = 0;
+    h2_request_discard(conn, stream);
     h2_backlog_set(conn, stream, stream->unsent_bytes);
     assert(stream->missing_bytes == 0 || code != GRPC_OK);
     if (should_reset(stream)) {

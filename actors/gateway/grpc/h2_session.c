@@ -198,9 +198,7 @@ static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *frame, v
     case NGHTTP2_PING: return on_ping(conn, frame);
     case NGHTTP2_SETTINGS:
         if (frame->hd.flags & NGHTTP2_FLAG_ACK) {
-            uint64_t first_us = conn->upload.acknowledged_us;
-            conn->upload.acknowledged_us = first_us ? first_us : conn->now_us;
-            return 0;
+            return h2_upload_acknowledged(conn);
         }
         conn->settings_received = true;
         return count_control_frame(conn);

@@ -35,6 +35,17 @@ h2_stream_t *h2_stream_at(const h2_conn_t *conn, int32_t index)
     return stream;
 }
 
+h2_stream_t *h2_stream_next(const h2_conn_t *conn, int32_t *index_p)
+{
+    while ((size_t)*index_p < conn->chunk_count * CHUNK_STREAMS) {
+        h2_stream_t *stream = slot(conn, (*index_p)++);
+        if (stream->id != 0) {
+            return stream;
+        }
+    }
+    return NULL;
+}
+
 h2_stream_t *h2_stream_new(h2_conn_t *conn, int32_t id)
 {
     assert(id != 0);
@@ -69,8 +80,7 @@ void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream)
     h2_list_remove(stream, LINK_SENDING);
     h2_list_remove(stream, LINK_TURN);
     conn->turns.current = conn->turns.current == stream ? NULL : conn->turns.current;
-    calls_refund(conn->env->calls, stream->charged_bytes);
-    bytes_unref(&stream->request);
+    h2_request_discard(conn, stream);
     bytes_unref(&stream->asked);
     for (size_t i = 0; i < stream->queue_count; i++) {
         bytes_unref(&stream->queue[stream->queue_first + i].bytes);
@@ -91,12 +101,9 @@ void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream)
 
 void h2_streams_deinit(h2_conn_t *conn)
 {
-    for (size_t c = 0; c < conn->chunk_count; c++) {
-        for (int i = 0; i < CHUNK_STREAMS; i++) {
-            if (conn->chunks[c][i].id != 0) {
-                h2_stream_free(conn, &conn->chunks[c][i]);
-            }
-        }
+    h2_stream_t *stream = NULL;
+    for (int32_t index = 0; (stream = h2_stream_next(conn, &index));) {
+        h2_stream_free(conn, stream);
     }
     for (size_t c = 0; c < conn->chunk_count; c++) {
         free(conn->chunks[c]);

@@ -129,6 +129,7 @@ static void end_exchange(http1_conn_t *self)
     self->body.due_us = self->now_us + LIMIT_REQUEST_US;
     exchange_close(&self->exchange);
     http1_recharge(self);
+    http1_update_grant(self);
 }
 
 static void go_on(http1_conn_t *self)
@@ -183,7 +184,8 @@ static void advance(http1_conn_t *self)
     if (was_empty && byte_queue_len(&self->out) > 0) {
         self->out_since_us = self->now_us;
     }
-    if (!self->busy) {
+    http1_update_grant(self);
+    if (!self->busy || self->awaits_grant) {
         trim(&self->in);
         trim(&self->out);
     }
@@ -247,9 +249,9 @@ static void http1_written(conn_t *conn, size_t len)
 static bool http1_want_input(const conn_t *conn)
 {
     const http1_conn_t *self = const_self_of(conn);
-    return self->is_sending ||
-           (!self->closing && byte_queue_len(&self->out) <= LIMIT_HTTP_UNSENT_BYTES &&
-            byte_queue_len(&self->in) <= LIMIT_HEADER_LIST_BYTES);
+    return self->is_sending || (!self->closing && !self->awaits_grant &&
+                                byte_queue_len(&self->out) <= LIMIT_HTTP_UNSENT_BYTES &&
+                                byte_queue_len(&self->in) <= LIMIT_HEADER_LIST_BYTES);
 }
 
 static bool http1_finished(const conn_t *conn)
@@ -262,6 +264,9 @@ static bool http1_finished(const conn_t *conn)
 static bool awaits_body(const http1_conn_t *self)
 {
     const exchange_t *x = &self->exchange;
+    if (self->awaits_grant || self->granted_bytes > 0) {
+        return !self->awaits_grant;
+    }
     return self->body.kind != BODY_NONE && !self->is_websocket &&
            (!self->busy || (exchange_wants_body(x) && !x->status));
 }
@@ -302,7 +307,9 @@ static uint64_t client_deadline(const http1_conn_t *self)
 static uint64_t http1_deadline(const conn_t *conn)
 {
     const http1_conn_t *self = const_self_of(conn);
-    return earlier(client_deadline(self), self->busy ? self->exchange.due_us : DEADLINE_NONE);
+    uint64_t due_us =
+        earlier(client_deadline(self), intake_deadline(calls_intake(self->env->calls), conn));
+    return earlier(due_us, self->busy ? self->exchange.due_us : DEADLINE_NONE);
 }
 
 /* What the exchange waits for is looked at with the next output. */
@@ -345,6 +352,7 @@ static void http1_destroy(conn_t **self_p)
     self->busy = false;
     exchange_deinit(&self->exchange);
     http1_recharge(self);
+    http1_update_grant(self);
     calls_clear_dirty(self->env->calls, &self->conn);
     websocket_reader_deinit(&self->body.frames);
     byte_queue_deinit(&self->in);

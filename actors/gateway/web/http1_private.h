@@ -48,7 +48,9 @@ typedef struct {
     bool head_sent, chunked; /* of the answer */
     bool is_websocket;       /* the connection has become a WebSocket, until it ends */
     bool in_message;         /* of that: the line being said goes on */
-    size_t charged_bytes;    /* for the exchange's body, with calls_charge */
+    size_t charged_bytes;    /* for the exchange's body, with intake_charge */
+    size_t granted_bytes;    /* for that body (intake.h) */
+    bool awaits_grant;       /* the socket is not read meanwhile */
 
     bool has_called; /* a route, and that maybe the request core */
     bool input_ended;
@@ -68,6 +70,8 @@ void http1_fail(http1_conn_t *self, int status, const char *text);
 void http1_feed(http1_conn_t *self, slice_t piece);
 /* Gives back what the exchange holds no more. */
 void http1_recharge(http1_conn_t *self);
+/* Asks for or returns the grant of a large body. */
+void http1_update_grant(http1_conn_t *self);
 /* Closing while the client still sends would make it lose the answer: it may close first. */
 void http1_end_connection(http1_conn_t *self);
 

@@ -121,8 +121,26 @@ void http1_recharge(http1_conn_t *self)
 {
     size_t held = self->busy ? byte_queue_len(&self->exchange.body) : 0;
     if (held < self->charged_bytes) {
-        calls_refund(self->env->calls, self->charged_bytes - held);
+        intake_refund(calls_intake(self->env->calls), &self->conn, self->charged_bytes - held);
         self->charged_bytes = held;
+    }
+}
+
+void http1_update_grant(http1_conn_t *self)
+{
+    intake_t *intake = calls_intake(self->env->calls);
+    size_t bytes = self->busy ? intake_exchange_bytes(&self->exchange) : 0;
+    if (bytes > 0 && self->granted_bytes == 0) {
+        self->awaits_grant =
+            !intake_grant(intake, self->env->api, &self->conn, bytes, self->now_us);
+        self->granted_bytes = self->awaits_grant ? 0 : bytes;
+        self->body.due_us = self->now_us + LIMIT_REQUEST_US;
+    } else if (bytes == 0 && self->granted_bytes > 0) {
+        intake_release(intake, &self->conn, self->granted_bytes);
+        self->granted_bytes = 0;
+    } else if (bytes == 0 && self->awaits_grant) {
+        intake_withdraw(intake, &self->conn);
+        self->awaits_grant = false;
     }
 }
 
@@ -140,7 +158,7 @@ void http1_feed(http1_conn_t *self, slice_t piece)
     note_progress(self, piece.len);
     if (!self->busy || !exchange_wants_body(&self->exchange)) {
         self->body.ignored_bytes += piece.len;
-    } else if (calls_charge(self->env->calls, piece.len)) {
+    } else if (intake_charge(calls_intake(self->env->calls), &self->conn, piece.len)) {
         self->charged_bytes += piece.len;
         exchange_feed(&self->exchange, piece);
     } else {

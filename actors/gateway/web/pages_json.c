@@ -139,7 +139,7 @@ static bool begin_call(json_call_t *self)
         .client_version = version.len && utf8_is_valid(version) ? version : slice(NULL, 0),
         .token = page_token(x),
         .common_name = x->client_name,
-        .connection = ((const conn_t *)x->connection)->id};
+        .connection = self->conn.outer->id};
     api_call_begin(self->env->api, self->call, &info, x->now_us);
     return self->call != 0;
 }
@@ -161,13 +161,13 @@ static bool is_too_large(json_call_t *self, size_t len)
 }
 
 /* Forwards one request message, and starts the call if necessary. The call may finish during any of these steps. */
-static void forward_message(json_call_t *self, const buf_t *wire)
+static void forward_message(json_call_t *self, buf_t *wire)
 {
     uint64_t now_us = self->exchange->now_us;
     if (is_too_large(self, wire->len) || (!self->has_begun && !begin_call(self))) {
         return;
     }
-    bytes_t *message = buf_bytes(wire);
+    bytes_t *message = wire->len > INTAKE_SMALL_BYTES ? buf_take_bytes(wire) : buf_bytes(wire);
     if (self->env->slow.report && !self->reply.is_stream) {
         self->request = bytes_ref(message);
         self->asked_us = now_us;
@@ -264,7 +264,7 @@ static json_call_t *begin(exchange_t *x)
     }
     const pages_t *pages = x->site->context;
     json_call_t *self = xcalloc(1, sizeof *self);
-    self->conn = (conn_t){.ops = &ops, .owner = x->owner, .is_inner = true};
+    self->conn = (conn_t){.ops = &ops, .owner = x->owner, .outer = x->connection};
     self->exchange = x;
     self->env = pages->env;
     self->method = method;

@@ -3,6 +3,7 @@
 #include <etcd/auth_names.pb-c.h>
 #include <etcd/rpc.pb-c.h>
 #include <native.pb-c.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/prng.h"
@@ -238,6 +239,23 @@ TEST(order_on_the_wire_does_not_matter)
     assert_true(slice_equal(buf_slice(&out), slice_str("{}")));
     buf_deinit(&wire);
     buf_deinit(&out);
+}
+
+TEST(large_values_are_read_in_every_form_of_base64)
+{
+    static const char *const ends[][2] = {{"AAAA", "AAAA"}, {"AAA=", "AAA="}, {"AA==", "AA=="},
+                                          {"AA", "AA=="},   {"-_8A", "+/8A"}, {"A=A=", NULL}};
+    char start[2001] = {0};
+    memset(start, 'B', sizeof start - 1);
+    for (size_t i = 0; i < COUNT(ends); i++) {
+        char text[2100];
+        char expected[2100] = "proto: invalid value for bytes field value: a value of 2006 bytes";
+        snprintf(text, sizeof text, "{\"value\":\"%s%s\"}", start, ends[i][0]);
+        if (ends[i][1]) {
+            snprintf(expected, sizeof expected, "{\"value\":\"%s%s\"}", start, ends[i][1]);
+        }
+        assert_read(put, text, expected);
+    }
 }
 
 /* ---- messages in parts ---- */

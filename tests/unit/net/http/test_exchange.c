@@ -67,7 +67,7 @@ static void rig_destroy(rig_t *rig)
 {
     rig->conn->ops->destroy(&rig->conn);
     assert_int_equal(fake_forgotten_calls(&rig->api), 0);
-    assert_true(calls_charge(rig->env.calls, LIMIT_RECEIVING_BYTES)); /* everything was refunded */
+    assert_true(intake_charged_bytes(calls_intake(rig->env.calls)) == 0); /* everything was refunded */
     assert_int_equal(calls_dirty(rig->env.calls), 0);
     if (rig->peer) {
         h2_peer_destroy(&rig->peer);

@@ -376,15 +376,16 @@ TEST(calls_over_the_gateway_s_limit_are_refused)
 {
     fixture_t *f = *state;
     uint64_t *calls = xcalloc(LIMIT_CALLS, sizeof *calls);
-    for (int i = 0; i < LIMIT_CALLS; i++) {
-        calls[i] = calls_open(f->env.calls, f->conn, 0);
+    int count = 0;
+    while ((calls[count] = calls_open(f->env.calls, f->conn, 0))) {
+        count++;
     }
     const peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.Watch/Watch", false);
     h2_peer_pump(f->peer);
     assert_true(stream->closed);
     assert_int_equal(stream->error, NGHTTP2_REFUSED_STREAM); /* clients try again by themselves */
     assert_int_equal(f->api.count, 0);
-    for (int i = 0; i < LIMIT_CALLS; i++) {
+    for (int i = 0; i < count; i++) {
         calls_close(f->env.calls, calls[i]);
     }
     free(calls);
@@ -393,7 +394,8 @@ TEST(calls_over_the_gateway_s_limit_are_refused)
 TEST(half_messages_share_a_budget)
 {
     fixture_t *f = *state;
-    assert_true(calls_charge(f->env.calls, LIMIT_RECEIVING_BYTES - 10));
+    const size_t used = LIMIT_RECEIVING_BYTES / 4 * 3 - 10;
+    assert_true(intake_charge(calls_intake(f->env.calls), f->conn, used));
     peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.KV/Put", false);
     h2_peer_data(f->peer, stream,
                  "\0\0\0\0\x64"
@@ -404,7 +406,7 @@ TEST(half_messages_share_a_budget)
     h2_peer_data(f->peer, stream, "x", 1, false);
     h2_peer_pump(f->peer);
     assert_status(stream, GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests");
-    calls_refund(f->env.calls, LIMIT_RECEIVING_BYTES - 10);
+    intake_refund(calls_intake(f->env.calls), f->conn, used);
 }
 
 /* ---- silence ---- */

@@ -413,6 +413,152 @@ TEST(an_upload_on_a_fast_link_gets_a_large_window)
     assert_true(upload(*state, 1, FRAME_AT_1_GBIT_US) >= LIMIT_STREAM_WINDOW_BYTES / 2);
 }
 
+/* ---- back pressure ---- */
+
+static void resume(fixture_t *f)
+{
+    f->api.busy_connection = 0;
+    f->api.sink.resume(f->api.sink.context, f->conn->id);
+}
+
+/* The connection takes a few waiting requests in each turn, and asks for the next turn by becoming dirty. */
+static void settle(fixture_t *f)
+{
+    do {
+        calls_clear_dirty(f->env.calls, f->conn);
+        h2_peer_pump(f->peer);
+    } while (f->conn->dirty);
+}
+
+static request_pair_t put(fixture_t *f, size_t len)
+{
+    uint8_t *value = memset(xmalloc(len), (int)f->api.count, len);
+    peer_stream_t *stream = h2_peer_call(f->peer, PUT, false);
+    f->env.max_message_bytes = 2 * MIB;
+    h2_peer_message(f->peer, stream, value, len, true);
+    free(value);
+    settle(f);
+    return (request_pair_t){stream, &f->api.calls[f->api.count - 1]};
+}
+
+static void assert_delivered(const fixture_t *f, request_pair_t request, size_t len)
+{
+    slice_t message = bytes_slice(request.call->last);
+    assert_int_equal(message.len, len);
+    assert_int_equal(message.data[0], (uint8_t)(request.call - f->api.calls));
+    assert_memory_equal(message.data, message.data + 1, len - 1);
+}
+
+TEST(large_requests_wait_without_memory_or_timeouts_while_small_ones_continue)
+{
+    enum { COUNT = 20, KEEPALIVE_BYTES = 10000 };
+    static const uint8_t keepalive[KEEPALIVE_BYTES];
+    fixture_t *f = *state;
+    request_pair_t lease = ask(f, "/etcdserverpb.Lease/LeaseKeepAlive", NULL);
+    for (int i = 0; i < 3; i++) { /* more than the narrow window */
+        h2_peer_message(f->peer, lease.stream, keepalive, sizeof keepalive, false);
+    }
+    f->api.busy_connection = f->conn->id;
+    request_pair_t complete = put(f, 100000); /* fits into the first window */
+    request_pair_t puts[COUNT];
+    for (int i = 0; i < COUNT; i++) {
+        puts[i] = put(f, MIB / 4);
+    }
+    for (unsigned period = 1; period <= 2 * LIMIT_REQUEST_EXTENSIONS; period++) {
+        pass_time(f, LIMIT_REQUEST_US);
+        h2_peer_message(f->peer, lease.stream, keepalive, sizeof keepalive, false);
+        assert_delivered(f, put(f, INTAKE_SMALL_BYTES), INTAKE_SMALL_BYTES);
+        assert_int_equal(lease.call->messages, 3 + period);
+    }
+    assert_int_equal(complete.call->messages, 0);
+    assert_true(intake_charged_bytes(calls_intake(f->env.calls)) <= 100000 + COUNT * FRAME);
+    resume(f);
+    settle(f);
+    assert_delivered(f, complete, 100000);
+    for (int i = 0; i < COUNT; i++) {
+        assert_delivered(f, puts[i], MIB / 4);
+    }
+}
+
+TEST(the_initial_window_widens_again_after_the_last_wait)
+{
+    fixture_t *f = *state;
+    nghttp2_session *client = f->peer->session;
+    f->api.busy_connection = f->conn->id;
+    request_pair_t cancelled = put(f, MIB);
+    assert_int_equal(
+        nghttp2_session_get_remote_settings(client, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE), FRAME);
+    nghttp2_submit_rst_stream(client, 0, cancelled.stream->id, NGHTTP2_CANCEL);
+    pass_time(f, 2 * SECOND_US);
+    put(f, 10);
+    assert_true(nghttp2_session_get_remote_settings(client, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE) >=
+                LIMIT_STREAM_WINDOW_BYTES_MIN);
+    assert_false(f->conn->intake.awaits_resume);
+}
+
+TEST(json_requests_wait_like_grpc_ones)
+{
+    static const http_pages_t texts;
+    static pages_t pages;
+    fixture_t *f = *state;
+    f->env.max_message_bytes = MIB;
+    pages_init(&pages, PAGES_ALL, &f->env, &texts);
+    ((h2_conn_t *)f->conn)->site = &pages.site;
+    f->api.busy_connection = f->conn->id;
+    for (size_t len = 50000; len <= 400000; len *= 8) { /* within the first window, and not */
+        const char *pairs[] = {":method",   "POST",  ":scheme",    "http", ":authority",
+                               "localhost", ":path", "/v3/kv/put", NULL};
+        char *body = memset(xmalloc(len), ' ', len);
+        h2_peer_data(f->peer, h2_peer_headers(f->peer, pairs, false), body, len, true);
+        free(body);
+    }
+    settle(f);
+    pass_time(f, 2 * LIMIT_REQUEST_US);
+    settle(f);
+    assert_int_equal(f->api.count, 0);
+    resume(f);
+    settle(f);
+    assert_int_equal(f->api.count, 2);
+    assert_int_equal(f->api.calls[1].info.connection, f->conn->id);
+}
+
+static bool grant(fixture_t *f, conn_t *conn, size_t bytes, uint64_t now_us)
+{
+    return intake_grant(calls_intake(f->env.calls), &f->api, conn, bytes, now_us);
+}
+
+TEST(connections_share_the_grants_and_wait_in_order)
+{
+    enum { COUNT = 40 };
+    fixture_t *f = *state;
+    intake_t *intake = calls_intake(f->env.calls);
+    conn_t conns[COUNT] = {0};
+    size_t count = 0;
+    for (size_t i = 0; i < COUNT; i++) {
+        conns[i].id = 100 + i;
+    }
+    while (grant(f, &conns[0], MIB, 0)) {
+    }
+    assert_in_range(conns[0].intake.granted_bytes, 8 * MIB, 12 * MIB);
+    while (grant(f, &conns[++count], MIB, 0)) {
+    }
+    conn_t *first = &conns[count], *second = first + 1, *small = first + 2;
+    assert_false(grant(f, second, MIB, 0));
+    assert_true(grant(f, small, 100000, 0));
+    intake_release(intake, &conns[0], 2 * MIB);
+    assert_true(first->dirty);
+    assert_false(grant(f, second, MIB, 0));
+    assert_true(grant(f, first, MIB, 0));
+    assert_true(second->dirty);
+
+    /* Slow senders keep their grants, but do not stop the queue. */
+    uint64_t due_us = intake_deadline(intake, second);
+    assert_false(grant(f, second, MIB, due_us - 1));
+    assert_true(grant(f, second, MIB, due_us));
+    while (calls_take_dirty(f->env.calls)) {
+    }
+}
+
 /* ---- random mixes ---- */
 
 FIXTURE(NULL, NULL)

@@ -2,6 +2,7 @@
 #include <etcd/rpc.pb-c.h>
 #include <stdio.h>
 
+#include "base/deadline.h"
 #include "messages/limits.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/http_routes.h"
@@ -355,6 +356,29 @@ TEST(a_failure_between_parts_never_looks_like_a_response)
     fake_finish(&rig->api, id, GRPC_UNAVAILABLE, "late");
     assert_said(rig, "HTTP/1.1 200 ", "{\"more\":true\r\n"); /* without the last chunk */
     assert_true(rig->conn->ops->finished(rig->conn));
+    rig_destroy(rig);
+}
+
+TEST(a_large_body_is_not_read_and_does_not_time_out_until_it_has_a_grant)
+{
+    enum { BODY_BYTES = 18000 };
+    rig_t *rig = rig_new(NULL);
+    const conn_ops_t *ops = rig->conn->ops;
+    rig->api.busy_connection = rig->conn->id;
+    feed(rig, "POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: 18000\r\n\r\n{}");
+    assert_false(ops->want_input(rig->conn));
+    assert_true(ops->deadline(rig->conn) == DEADLINE_NONE);
+    rig->api.busy_connection = 0;
+    rig->api.sink.resume(rig->api.sink.context, rig->conn->id);
+    assert_true(rig->conn->dirty);
+    assert_int_equal(ops->output(rig->conn, 5 * LIMIT_REQUEST_US).len, 0);
+    assert_true(ops->want_input(rig->conn));
+    assert_int_equal(ops->deadline(rig->conn), 6 * LIMIT_REQUEST_US);
+    for (int i = 2; i < BODY_BYTES; i += 2) {
+        feed(rig, "  ");
+    }
+    assert_int_equal(rig->api.count, 1);
+    assert_int_equal(rig->conn->intake.granted_bytes, 0);
     rig_destroy(rig);
 }
 

@@ -1,0 +1,61 @@
+/* Keeps the gateway's turns short when many connections transfer large amounts.
+ *
+ * A connection whose last read or write was small is served in every turn, and first. The others wait in one queue for
+ * each direction, and a turn serves that queue only for a limited time. Time is the measure because the cost of a byte
+ * varies widely with TLS, JSON and the number of requests. */
+#include "actors/gateway/gateway_private_shell.h"
+#include "base/clock_shell.h"
+
+enum {
+    BULK_BYTES = INTAKE_SMALL_BYTES, /* the smallest read that intake_read_bytes() allows */
+    BULK_TURN_US = 500               /* for each direction */
+};
+
+void gateway_bulk_note(client_t *client, bulk_kind_t kind, size_t bytes)
+{
+    client->bulk[kind].is_bulk = bytes >= BULK_BYTES;
+}
+
+bool gateway_bulk_defer(gateway_t *self, client_t *client, bulk_kind_t kind)
+{
+    bulk_queue_t *queue = &self->bulk[kind];
+    bulk_link_t *link = &client->bulk[kind];
+    if (link->is_bulk && !link->is_queued) {
+        *link = (bulk_link_t){.is_bulk = true, .is_queued = true, .prev = queue->last};
+        *(queue->last ? &queue->last->bulk[kind].next : &queue->first) = client;
+        queue->last = client;
+    }
+    return link->is_queued;
+}
+
+static void leave_queue(gateway_t *self, client_t *client, bulk_kind_t kind)
+{
+    bulk_queue_t *queue = &self->bulk[kind];
+    bulk_link_t *link = &client->bulk[kind];
+    if (link->is_queued) {
+        link->is_queued = false;
+        *(link->prev ? &link->prev->bulk[kind].next : &queue->first) = link->next;
+        *(link->next ? &link->next->bulk[kind].prev : &queue->last) = link->prev;
+    }
+}
+
+void gateway_bulk_serve(gateway_t *self, bulk_kind_t kind,
+                        void (*serve)(gateway_t *self, client_t *client))
+{
+    const bulk_queue_t *queue = &self->bulk[kind];
+    uint64_t end_us = queue->first != queue->last ? clock_monotonic_us() + BULK_TURN_US : 0;
+    while (queue->first) {
+        client_t *client = queue->first;
+        leave_queue(self, client, kind);
+        serve(self, client);
+        if (queue->first && clock_monotonic_us() >= end_us) {
+            return;
+        }
+    }
+}
+
+void gateway_bulk_forget(gateway_t *self, client_t *client)
+{
+    leave_queue(self, client, BULK_READ);
+    leave_queue(self, client, BULK_WRITE);
+}

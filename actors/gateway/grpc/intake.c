@@ -1,0 +1,210 @@
+/* A connection's grants may add up to half of what is free (Choudhury and Hahne's dynamic threshold). One connection
+ * can therefore hold a third of GRANTED_BYTES, many connections get equal shares, and space is always left for a
+ * smaller request. A connection without any grant waits in a queue. The others ask again when one of theirs ends. */
+#include "actors/gateway/grpc/intake.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "actors/gateway/api/id_map.h"
+#include "actors/gateway/grpc/conn.h"
+#include "base/deadline.h"
+#include "base/xalloc.h"
+#include "messages/limits.h"
+#include "net/http/exchange_transport.h"
+
+enum {
+    GRANTED_BYTES = 32 << 20,
+    /* A larger request, such as a restore, needs no more free space than one of this size. */
+    COMPARED_BYTES_MAX = GRANTED_BYTES / 8,
+    /* A request up to this size skips the queue if it fits. */
+    OVERTAKING_BYTES_MAX = 256 << 10,
+    /* Slow senders can hold their grants for minutes. If the queue has not moved for this long, its first connection
+     * gets a grant anyway, up to OVERCOMMITTED_BYTES in total. */
+    QUEUE_STALL_US = 100000,
+    OVERCOMMITTED_BYTES = LIMIT_RECEIVING_BYTES / 2,
+    PAUSE_BYTES = 48 << 20,        /* charged: see intake_must_pause() */
+    UNKNOWN_LENGTH_BYTES = 2 << 20 /* assumed for a body without Content-Length */
+};
+
+struct intake {
+    calls_t *calls;
+    size_t charged_bytes, granted_bytes;
+    conn_t *first, *last;  /* the queue */
+    uint64_t queue_due_us; /* when it counts as stalled */
+    id_map_t resumable;    /* connections that wait for the request core, by their id */
+};
+
+intake_t *intake_new(calls_t *calls)
+{
+    intake_t *self = xcalloc(1, sizeof *self);
+    self->calls = calls;
+    return self;
+}
+
+void intake_destroy(intake_t **self_p)
+{
+    intake_t *self = *self_p;
+    *self_p = NULL;
+    if (self) {
+        id_map_deinit(&self->resumable);
+        free(self);
+    }
+}
+
+/* ---- the queue ---- */
+
+static void wake_first(const intake_t *self)
+{
+    if (self->first) {
+        calls_mark_dirty(self->calls, self->first);
+    }
+}
+
+static void join_queue(intake_t *self, conn_t *conn, uint64_t now_us)
+{
+    if (!self->first) {
+        self->queue_due_us = now_us + QUEUE_STALL_US;
+    }
+    conn->intake.is_queued = true;
+    conn->intake.prev = self->last;
+    conn->intake.next = NULL;
+    *(self->last ? &self->last->intake.next : &self->first) = conn;
+    self->last = conn;
+}
+
+static void leave_queue(intake_t *self, conn_t *conn)
+{
+    intake_share_t *share = &conn->intake;
+    if (!share->is_queued) {
+        return;
+    }
+    share->is_queued = false;
+    *(share->prev ? &share->prev->intake.next : &self->first) = share->next;
+    *(share->next ? &share->next->intake.prev : &self->last) = share->prev;
+    if (!share->prev) {
+        wake_first(self);
+    }
+}
+
+/* ---- grants ---- */
+
+static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes, uint64_t now_us)
+{
+    bool is_first = self->first == conn;
+    if (is_first && self->queue_due_us <= now_us) {
+        return self->granted_bytes + bytes <= OVERCOMMITTED_BYTES;
+    }
+    size_t compared_bytes = bytes < COMPARED_BYTES_MAX ? bytes : COMPARED_BYTES_MAX;
+    return (is_first || !self->first || bytes <= OVERTAKING_BYTES_MAX) &&
+           self->granted_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= GRANTED_BYTES;
+}
+
+bool intake_grant(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us)
+{
+    intake_share_t *share = &conn->intake;
+    if (share->awaits_resume) {
+        return false;
+    }
+    if (!api_may_receive(api, conn->id, bytes)) {
+        leave_queue(self, conn);
+        share->awaits_resume = true;
+        id_map_put(&self->resumable, conn->id, conn);
+        return false;
+    }
+    bool is_granted = has_space(self, conn, bytes, now_us);
+    if (self->first == conn && (is_granted || self->queue_due_us <= now_us)) {
+        self->queue_due_us = now_us + QUEUE_STALL_US;
+    }
+    if (is_granted) {
+        leave_queue(self, conn);
+        share->granted_bytes += bytes;
+        self->granted_bytes += bytes;
+    } else if (share->granted_bytes == 0 && !share->is_queued) {
+        join_queue(self, conn, now_us);
+    }
+    return is_granted;
+}
+
+void intake_withdraw(intake_t *self, conn_t *conn)
+{
+    leave_queue(self, conn);
+    if (conn->intake.awaits_resume) {
+        conn->intake.awaits_resume = false;
+        id_map_remove(&self->resumable, conn->id);
+    }
+}
+
+void intake_release(intake_t *self, conn_t *conn, size_t bytes)
+{
+    assert(bytes <= conn->intake.granted_bytes);
+    conn->intake.granted_bytes -= bytes;
+    self->granted_bytes -= bytes;
+    wake_first(self);
+}
+
+uint64_t intake_deadline(const intake_t *self, const conn_t *conn)
+{
+    return self->first == conn ? self->queue_due_us : DEADLINE_NONE;
+}
+
+void intake_resume(intake_t *self, uint64_t connection)
+{
+    conn_t *conn = id_map_get(&self->resumable, connection);
+    if (conn) {
+        intake_withdraw(self, conn);
+        calls_mark_dirty(self->calls, conn);
+    }
+}
+
+/* The body of a stream holds many requests, so its length says nothing once the response has started. */
+size_t intake_exchange_bytes(const exchange_t *x)
+{
+    if (!exchange_wants_body(x)) {
+        return 0;
+    }
+    if (x->body_bytes > 0 && !x->status) {
+        return x->body_bytes > INTAKE_SMALL_BYTES ? (size_t)x->body_bytes : 0;
+    }
+    return exchange_body(x).len > INTAKE_SMALL_BYTES ? UNKNOWN_LENGTH_BYTES : 0;
+}
+
+/* ---- bytes that have arrived ---- */
+
+bool intake_charge(intake_t *self, conn_t *conn, size_t bytes)
+{
+    if (!conn_may_hold(conn->intake.charged_bytes + bytes, self->charged_bytes + bytes,
+                       LIMIT_RECEIVING_BYTES)) {
+        return false;
+    }
+    conn->intake.charged_bytes += bytes;
+    self->charged_bytes += bytes;
+    return true;
+}
+
+void intake_refund(intake_t *self, conn_t *conn, size_t bytes)
+{
+    assert(bytes <= conn->intake.charged_bytes);
+    conn->intake.charged_bytes -= bytes;
+    self->charged_bytes -= bytes;
+}
+
+size_t intake_charged_bytes(const intake_t *self)
+{
+    return self->charged_bytes;
+}
+
+bool intake_must_pause(const intake_t *self, const conn_t *conn)
+{
+    const intake_share_t *share = &conn->intake;
+    return self->charged_bytes > PAUSE_BYTES && (share->is_queued || share->awaits_resume) &&
+           share->granted_bytes == 0 && share->charged_bytes > INTAKE_SMALL_BYTES;
+}
+
+/* What is read with the start of a large request stays in memory while that request waits. */
+size_t intake_read_bytes(const intake_t *self, const conn_t *conn)
+{
+    bool has_waiters = self->first || self->resumable.count > 0;
+    bool has_grant = conn && conn->intake.granted_bytes > 0;
+    return has_waiters && !has_grant ? INTAKE_SMALL_BYTES : LIMIT_READ_BYTES;
+}

@@ -1,0 +1,49 @@
+/* intake: decides when connections may send large requests, and bounds the memory of requests that have not reached the
+ * request core yet. Pure; one per gateway, owned by its calls_t.
+ *
+ * A request above INTAKE_SMALL_BYTES needs a grant for its size. Until it has one, HTTP/2 withholds the stream's window
+ * and HTTP/1.1 does not read the socket. The connection is marked dirty when it should ask again. */
+#pragma once
+
+#include "actors/gateway/api/api.h"
+#include "net/http/exchange.h"
+
+typedef struct conn conn_t;
+typedef struct calls calls_t;
+typedef struct intake intake_t;
+
+enum { INTAKE_SMALL_BYTES = 16384 }; /* one HTTP/2 frame */
+
+/* A connection's state, embedded in its conn_t. */
+typedef struct {
+    size_t charged_bytes, granted_bytes;
+    conn_t *prev, *next; /* in the queue for a grant */
+    bool is_queued;
+    bool awaits_resume; /* from the request core */
+} intake_share_t;
+
+intake_t *intake_new(calls_t *calls);
+void intake_destroy(intake_t **self_p);
+
+/* Asks for a grant. A connection asks for one request at a time, until it succeeds or calls intake_withdraw(). */
+bool intake_grant(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us);
+void intake_withdraw(intake_t *self, conn_t *conn);
+/* Returns a grant, when its request is complete or has failed. */
+void intake_release(intake_t *self, conn_t *conn, size_t bytes);
+/* When the connection should ask again even if it has not been marked dirty. */
+uint64_t intake_deadline(const intake_t *self, const conn_t *conn);
+/* For api_sink_t.resume. */
+void intake_resume(intake_t *self, uint64_t connection);
+/* Returns the size of the grant that an exchange needs now, or 0. */
+size_t intake_exchange_bytes(const exchange_t *x);
+
+/* Counts bytes that have arrived, with or without a grant. Returns false if their request must be refused. */
+bool intake_charge(intake_t *self, conn_t *conn, size_t bytes);
+void intake_refund(intake_t *self, conn_t *conn, size_t bytes);
+size_t intake_charged_bytes(const intake_t *self);
+
+/* Returns true if an HTTP/2 connection must not be read until its next grant, because windows that were opened earlier
+ * have let too much in. */
+bool intake_must_pause(const intake_t *self, const conn_t *conn);
+/* Returns how many bytes to read from the connection's socket at a time. `conn` is NULL before its first bytes. */
+size_t intake_read_bytes(const intake_t *self, const conn_t *conn);
