@@ -58,6 +58,7 @@
     X(PUBLISHED)         /* applier to peer: members that have published themselves were up once */ \
     X(OVERVIEW_ASK)      /* gateways to maintenance: what do these members say of themselves? */ \
     X(OVERVIEW)          /* maintenance to gateways: that, of those who have answered */ \
+    X(LOAD)              /* gateways to maintenance: samples of the work that clients have caused */ \
     X(TRANSFER)          /* gateways to replicator: hand the leadership to this member */ \
     /* snapshots between members: docs/internals/consensus.md, "Snapshot transfer" */ \
     X(SNAP_READ)         /* replicator to keeper: send the store to this member */ \

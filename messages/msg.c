@@ -142,6 +142,8 @@ static void free_overview(msg_overview_t *overview)
         bytes_unref(&overview->items[i].text);
     }
     free(overview->items);
+    bytes_unref(&overview->top_head);
+    bytes_unref(&overview->top_tail);
 }
 
 /* Of what has to do with other members. */
@@ -166,6 +168,7 @@ static void free_cluster_content(msg_t *self)
     case MSG_PUBLISHED: bytes_unref(&self->u.published.ids); break;
     case MSG_OVERVIEW_ASK:
     case MSG_OVERVIEW: free_overview(&self->u.overview); break;
+    case MSG_LOAD: bytes_unref(&self->u.load.report); break;
     case MSG_EXPORT:
     case MSG_EXPORTED: bytes_unref(&self->u.exported.bytes); break;
     case MSG_SETTLE:

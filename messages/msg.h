@@ -200,16 +200,23 @@ typedef struct {
     int64_t compacted;
     int64_t current; /* the store's revision: header.revision */
 } msg_hash_t;
-/* What members say of themselves, as fields of quoral.MemberOverview: asked for, and the same with texts. */
+/* OVERVIEW_ASK lists the members to ask, and OVERVIEW returns the same list with their reports. */
+enum { TOP_LIMIT_MAX = 50 }; /* deeper ranks would only show the noise of the sampling */
 typedef struct {
     uint64_t member;
-    bytes_t *text; /* OVERVIEW: NULL = it has not answered */
+    bytes_t *text; /* fields of quoral.MemberOverview, or for Top of quoral.Load; NULL = missing */
+    bool is_too_old; /* for Top: its version does not report load */
 } overview_item_t;
 typedef struct {
     uint64_t req_id;
     overview_item_t *items;
     size_t count;
+    uint32_t top_limit; /* the limit of Native/Top; 0 = Native/Overview */
+    bytes_t *top_head, *top_tail; /* the fields of quoral.TopResponse before and after `members` */
 } msg_overview_t;
+typedef struct {
+    bytes_t *report; /* load_report.h */
+} msg_load_t;
 /* The store as etcd's file, in pieces. The first EXPORT of an id chooses what is in it: all that is applied then. Each
  * asks for a piece, until one was the last. */
 typedef struct {
@@ -261,6 +268,7 @@ typedef struct {
     shared_t *deferred;
     api_error_t too_large; /* the error to return if `deferred` is too large to deliver */
     bool will_follow;      /* it is applied, and answered when the work that it has begun is done */
+    uint64_t work_us; /* how long the applier worked on the entry */
 } result_t;
 typedef struct {
     result_t *items;
@@ -557,6 +565,7 @@ typedef struct msg {
         msg_snap_t snap;         /* SNAP_READ, DONE, TAKE, DROP, RECEIVED, INSTALL, INSTALLED */
         msg_hash_t hash;         /* HASH, HASHED */
         msg_overview_t overview; /* OVERVIEW_ASK, OVERVIEW */
+        msg_load_t load;
         msg_export_t exported;   /* EXPORT, EXPORTED */
         msg_compared_t compared;
         msg_transfer_t transfer;

@@ -99,7 +99,11 @@ static const peer_field_t hash_fields[] = {
 static const peer_field_t reports_fields[] = {
     {PB_PEER_REPORTS_PAIRS, BYTES, AT(reports.pairs)}};
 static const peer_field_t overview_fields[] = {
-    {PB_PEER_OVERVIEW_TEXT, BYTES, AT(overview.text)}};
+    {PB_PEER_OVERVIEW_TEXT, BYTES, AT(overview.text)},
+    {PB_PEER_OVERVIEW_IS_LOAD, FLAG, AT(overview.is_load)},
+    {PB_PEER_OVERVIEW_SUPPORTS_LOAD, FLAG, AT(overview.supports_load)}};
+static const peer_field_t overview_ask_fields[] = {
+    {PB_PEER_OVERVIEW_ASK_IS_LOAD, FLAG, AT(overview.is_load)}};
 
 #define CONTENT(number, fields) {number, fields, sizeof(fields) / sizeof *(fields)}
 const peer_content_t peer_contents[PEER_KINDS_COUNT] = {
@@ -131,7 +135,7 @@ const peer_content_t peer_contents[PEER_KINDS_COUNT] = {
     [PEER_HASH] = CONTENT(PB_PEER_FRAME_HASH, hash_fields),
     [PEER_HASHED] = CONTENT(PB_PEER_FRAME_HASH, hash_fields),
     [PEER_REPORTS] = CONTENT(PB_PEER_FRAME_REPORTS, reports_fields),
-    [PEER_OVERVIEW_ASK] = {0},
+    [PEER_OVERVIEW_ASK] = CONTENT(PB_PEER_FRAME_OVERVIEW_ASK, overview_ask_fields),
     [PEER_OVERVIEW] = CONTENT(PB_PEER_FRAME_OVERVIEW, overview_fields),
 };
 /* clang-format on */

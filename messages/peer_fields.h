@@ -8,7 +8,7 @@
 /* The range of field numbers in PeerFrame's oneof `content`. */
 enum {
     FRAME_CONTENT_FIRST = PB_PEER_FRAME_VOTE_REQUEST,
-    FRAME_CONTENT_LAST = PB_PEER_FRAME_OVERVIEW
+    FRAME_CONTENT_LAST = PB_PEER_FRAME_OVERVIEW_ASK
 };
 
 typedef enum {

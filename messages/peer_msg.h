@@ -39,8 +39,8 @@
     X(HASH,        KEEPER,     2) /* hash: what is the sum of your keys at this revision? */ \
     X(HASHED,      KEEPER,     2) /* hash: that, or why not */ \
     X(REPORTS,     LEASE,      5) /* reports: what holders of leases have said here */ \
-    X(OVERVIEW_ASK, MAINTENANCE,    5) /* what do you say of yourself? */ \
-    X(OVERVIEW,    MAINTENANCE,     5) /* overview: that */
+    X(OVERVIEW_ASK, MAINTENANCE,    5) /* overview: requests a report */ \
+    X(OVERVIEW,    MAINTENANCE,     5) /* overview: the report */
 /* clang-format on */
 
 typedef enum {
@@ -174,7 +174,9 @@ typedef struct {
 } peer_reports_t;
 
 typedef struct {
-    bytes_t *text; /* fields of quoral.MemberOverview */
+    bool is_load;       /* about the member's load instead of its status */
+    bytes_t *text;      /* OVERVIEW: fields of quoral.MemberOverview, or a load report */
+    bool supports_load; /* OVERVIEW: false from versions before 0.9.0, which ignore is_load */
 } peer_overview_t;
 
 typedef struct {

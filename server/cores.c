@@ -333,6 +333,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
                    .ttl_us = options->auth.simple_ttl_us,
                    .clock = cfg->clock},
         .quota = quota_cfg(cfg),
+        .applier = &cfg->metrics[ACTOR_APPLIER],
         .backups = options->backup_dir ? &cfg->metrics[ACTOR_BACKUP] : NULL,
     };
 }

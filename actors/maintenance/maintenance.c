@@ -33,6 +33,7 @@ static void maintenance_destroy(void **self_p)
     if (self) {
         space_alarm_deinit(self);
         maintenance_overview_deinit(&self->overview);
+        top_deinit(&self->top);
         shared_unref(&self->store);
         free(self);
     }
@@ -148,6 +149,7 @@ static void maintenance_step(void *context, const step_in_t *in, outbox_t *out)
     maintenance_t *self = context;
     if (!in->msg) {
         step_policies(self, NULL, in->now_us, out);
+        top_step(self, in->now_us, out);
         maintenance_overview_step(self, in->now_us, out);
         return;
     }
@@ -165,6 +167,7 @@ static void maintenance_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_OVERVIEW_ASK:
         maintenance_on_overview_ask(self, in->msg->from, &in->msg->u.overview, in->now_us, out);
         break;
+    case MSG_LOAD: top_on_load(&self->top, &in->msg->u.load.report, in->now_us); break;
     case MSG_PEER: maintenance_on_peer(self, &in->msg->u.peer, in->now_us, out); break;
     case MSG_CREDIT: break; /* the runtime has counted it; work resumes at the end of the burst */
     case MSG_STOP: outbox_stopped(out); break;
@@ -175,7 +178,7 @@ static void maintenance_step(void *context, const step_in_t *in, outbox_t *out)
 static uint64_t maintenance_deadline(const void *context)
 {
     const maintenance_t *self = context;
-    uint64_t due_us = maintenance_overview_deadline(self);
+    uint64_t due_us = self->top.scan ? 0 : maintenance_overview_deadline(self);
     for (size_t i = 0; self->store && i < POLICIES; i++) {
         due_us = earlier(due_us, policies[i]->deadline(self));
     }

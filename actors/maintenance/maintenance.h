@@ -5,7 +5,7 @@
  * own timer, so other actors are not woken up for it. It makes changes by proposing log entries, and reads the outcome
  * from the store.
  *
- * The actor also answers requests for the cluster overview (overview.h). */
+ * The actor also answers requests for the cluster overview (overview.h) and for its busiest clients (top.h). */
 #pragma once
 
 #include "actors/runtime/metrics.h"

@@ -6,6 +6,7 @@
 
 #include "actors/maintenance/overview.h"
 #include "actors/maintenance/maintenance.h"
+#include "actors/maintenance/top.h"
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/prefix_sizes.h"
 
@@ -72,6 +73,7 @@ struct maintenance {
     check_schedule_t checks;
     space_alarm_t space;
     overview_t overview;
+    top_t top;
 };
 
 /* A policy's callbacks. They are called only while self->store is set. */
@@ -126,6 +128,19 @@ void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us,
 /* Called at the end of a burst. Answers the requests that are complete or have timed out. */
 void maintenance_overview_step(maintenance_t *self, uint64_t now_us, outbox_t *out);
 uint64_t maintenance_overview_deadline(const maintenance_t *self);
+
+/* ---- top.c ---- */
+void top_deinit(top_t *self);
+/* Takes a gateway's report of its last interval. */
+void top_on_load(top_t *self, bytes_t **report_p, uint64_t now_us);
+/* Returns this member's load report for the current window. The caller owns the reference. */
+bytes_t *top_own_report(top_t *self, uint64_t now_us);
+/* Starts to sample the store for its largest prefixes, unless the last result is recent. */
+void top_refresh_prefixes(maintenance_t *self, uint64_t now_us, outbox_t *out);
+/* Called at the end of a burst. Continues that sampling. */
+void top_step(maintenance_t *self, uint64_t now_us, outbox_t *out);
+/* Turns the members' load reports in `response` into the response to Native/Top. */
+void top_respond(top_t *self, msg_overview_t *response);
 
 /* ---- overview_own.c ---- */
 /* Returns this member's encoded part of quoral.MemberOverview. The caller owns the reference. */

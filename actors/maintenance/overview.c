@@ -8,10 +8,16 @@
 
 enum { CACHE_US = 1000000, TIMEOUT_US = 2000000 };
 
+static void forget_peer(overview_peer_t *peer)
+{
+    bytes_unref(&peer->status.text);
+    bytes_unref(&peer->load.text);
+}
+
 void maintenance_overview_deinit(overview_t *self)
 {
     for (size_t i = 0; i < self->peer_count; i++) {
-        bytes_unref(&self->peers[i].text);
+        forget_peer(&self->peers[i]);
     }
     for (size_t i = 0; i < self->request_count; i++) {
         free(self->requests[i].asked.items);
@@ -30,81 +36,106 @@ static overview_peer_t *peer_of(overview_t *self, uint64_t member)
         if (peer->member == member) {
             return peer;
         }
-        oldest = peer->asked_us < oldest->asked_us ? peer : oldest;
+        oldest = peer->used_us < oldest->used_us ? peer : oldest;
     }
     if (self->peer_count < LIMIT_MEMBERS) {
         oldest = &self->peers[self->peer_count++];
     }
-    bytes_unref(&oldest->text);
+    forget_peer(oldest);
     *oldest = (overview_peer_t){.member = member};
     return oldest;
 }
 
-static void send_to_peer(uint64_t member, peer_kind_t kind, bytes_t *text, outbox_t *out)
+/* Takes the content's references. */
+static void send_to_peer(uint64_t member, peer_kind_t kind, peer_overview_t content, outbox_t *out)
 {
-    if (!outbox_room(out, ACTOR_PEER)) {
-        bytes_unref(&text);
-        return;
-    }
     msg_t *msg = msg_new(MSG_PEER);
     msg->u.peer = (msg_peer_t){.member = member, .content = peer_msg_new(kind, 0)};
-    msg->u.peer.content->u.overview.text = text;
-    outbox_put(out, ACTOR_PEER, &msg);
+    msg->u.peer.content->u.overview = content;
+    if (outbox_room(out, ACTOR_PEER)) {
+        outbox_put(out, ACTOR_PEER, &msg);
+    }
+    msg_free(&msg);
 }
 
-static void request_report(overview_peer_t *peer, uint64_t now_us, outbox_t *out)
+static void store_report(overview_report_t *report, bytes_t *text, uint64_t now_us)
 {
-    bool is_recent = peer->asked_us && now_us - peer->asked_us < CACHE_US;
-    if (!is_recent) {
-        peer->asked_us = now_us;
-        send_to_peer(peer->member, PEER_OVERVIEW_ASK, NULL, out);
-    }
+    bytes_unref(&report->text);
+    report->text = text;
+    report->answered_us = now_us;
 }
 
 void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out)
 {
+    peer_overview_t *content = &peer->content->u.overview;
     if (peer->content->kind == PEER_OVERVIEW_ASK) {
-        send_to_peer(peer->member, PEER_OVERVIEW, maintenance_own_overview(self, now_us), out);
+        peer_overview_t reply = {.is_load = content->is_load, .supports_load = true};
+        reply.text = content->is_load ? top_own_report(&self->top, now_us)
+                                      : maintenance_own_overview(self, now_us);
+        send_to_peer(peer->member, PEER_OVERVIEW, reply, out);
         return;
     }
     overview_peer_t *from = peer_of(&self->overview, peer->member);
-    bytes_unref(&from->text);
-    from->text = bytes_take(&peer->content->u.overview.text);
-    from->answered_us = now_us;
+    bytes_t *text = bytes_take(&content->text);
+    if (content->is_load) { /* an idle member's report is empty */
+        store_report(&from->load, text ? text : bytes_new(NULL, 0), now_us);
+        return;
+    }
+    store_report(&from->status, text, now_us);
+    if (!content->supports_load) { /* versions before 0.9.0 always reply with their status */
+        store_report(&from->load, NULL, now_us);
+    }
 }
 
 /* ---- client requests ---- */
 
-static bool is_fresh(const overview_peer_t *peer, const overview_request_t *request)
+/* Returns NULL for this member. */
+static overview_report_t *report_of(maintenance_t *self, const overview_request_t *request,
+                                    uint64_t member)
 {
-    return peer->answered_us && peer->answered_us + CACHE_US >= request->since_us;
+    if (member == self->cfg.member_id) {
+        return NULL;
+    }
+    overview_peer_t *peer = peer_of(&self->overview, member);
+    peer->used_us = request->since_us;
+    return request->asked.top_limit ? &peer->load : &peer->status;
+}
+
+static bool is_fresh(const overview_report_t *report, const overview_request_t *request)
+{
+    return report->answered_us && report->answered_us + CACHE_US >= request->since_us;
 }
 
 static bool is_complete(maintenance_t *self, const overview_request_t *request)
 {
     for (size_t i = 0; i < request->asked.count; i++) {
-        uint64_t member = request->asked.items[i].member;
-        if (member != self->cfg.member_id && !is_fresh(peer_of(&self->overview, member), request)) {
+        const overview_report_t *report = report_of(self, request, request->asked.items[i].member);
+        if (report && !is_fresh(report, request)) {
             return false;
         }
     }
-    return true;
+    return !request->asked.top_limit || !self->top.scan;
 }
 
 static void answer(maintenance_t *self, overview_request_t *request, uint64_t now_us, outbox_t *out)
 {
+    bool is_top = request->asked.top_limit > 0;
     for (size_t i = 0; i < request->asked.count; i++) {
         overview_item_t *item = &request->asked.items[i];
-        const overview_peer_t *peer =
-            item->member == self->cfg.member_id ? NULL : peer_of(&self->overview, item->member);
-        if (!peer) {
-            item->text = maintenance_own_overview(self, now_us);
-        } else if (is_fresh(peer, request)) {
-            item->text = bytes_ref(peer->text);
+        const overview_report_t *report = report_of(self, request, item->member);
+        if (!report) {
+            item->text = is_top ? top_own_report(&self->top, now_us)
+                                : maintenance_own_overview(self, now_us);
+        } else if (is_fresh(report, request)) {
+            item->text = bytes_ref(report->text);
+            item->is_too_old = is_top && !report->text;
         }
     }
     msg_t *msg = msg_new(MSG_OVERVIEW);
     msg->u.overview = request->asked;
+    if (is_top) {
+        top_respond(&self->top, &msg->u.overview);
+    }
     outbox_put(out, request->from, &msg);
 }
 
@@ -113,6 +144,7 @@ void maintenance_on_overview_ask(maintenance_t *self, actor_id_t from, msg_overv
 {
     overview_t *overview = &self->overview;
     overview_request_t request = {.from = from, .since_us = now_us, .asked = *asked};
+    bool is_top = asked->top_limit > 0;
     *asked = (msg_overview_t){0};
     /* too many are waiting: answer from the cache */
     if (overview->request_count == LIMIT_OVERVIEWS) {
@@ -121,10 +153,15 @@ void maintenance_on_overview_ask(maintenance_t *self, actor_id_t from, msg_overv
     }
     for (size_t i = 0; i < request.asked.count; i++) {
         uint64_t member = request.asked.items[i].member;
-        overview_peer_t *peer = member == self->cfg.member_id ? NULL : peer_of(overview, member);
-        if (peer && !is_fresh(peer, &request)) {
-            request_report(peer, now_us, out);
+        overview_report_t *report = report_of(self, &request, member);
+        if (report && !is_fresh(report, &request) &&
+            (!report->asked_us || now_us - report->asked_us >= CACHE_US)) {
+            report->asked_us = now_us;
+            send_to_peer(member, PEER_OVERVIEW_ASK, (peer_overview_t){.is_load = is_top}, out);
         }
+    }
+    if (is_top) {
+        top_refresh_prefixes(self, now_us, out);
     }
     overview->requests = xgrow(overview->requests, &overview->request_capacity,
                                overview->request_count + 1, sizeof *overview->requests);

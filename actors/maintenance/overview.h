@@ -1,5 +1,6 @@
-/* overview: collects each member's status report for the cluster overview. Pure; part of the maintenance actor. Reports
- * are cached for a second, so each member is asked at most once a second however many clients request them. */
+/* overview: collects a report from each member: its status for Native/Overview, or its load for Native/Top. Pure; part
+ * of the maintenance actor. Reports are cached for a second, so each member is asked for each kind at most once a
+ * second, however many clients request them. */
 #pragma once
 
 #include "actors/runtime/step.h"
@@ -7,9 +8,14 @@
 #include "messages/limits.h"
 
 typedef struct {
-    uint64_t member;
     uint64_t asked_us, answered_us; /* 0 = never */
-    bytes_t *text;
+    bytes_t *text;                  /* NULL = the member's version has no such report */
+} overview_report_t;
+
+typedef struct {
+    uint64_t member;
+    uint64_t used_us;
+    overview_report_t status, load;
 } overview_peer_t;
 
 /* A client's request that waits for the members' reports. */

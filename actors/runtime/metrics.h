@@ -236,8 +236,10 @@ enum { METRIC_FAILED = 1, METRIC_PASSED = 2 }; /* values of a RESULT */
 typedef struct {
     _Atomic uint64_t values[METRIC_COUNT];
     histogram_data_t histograms[HISTOGRAM_COUNT];
+    /* The applier's block only: the load_request_tag of the entry that it is working on; 0 = none. */
+    _Atomic uint64_t applying;
     /* For durations within one step, which begins and ends at the same time for the core: it goes
-     * into histograms and nowhere else, so that what a core does still depends on its input alone.
+     * into histograms and load reports only, so that what a core does still depends on its input alone.
      * NULL, as in tests and simulations = such durations are 0. */
     uint64_t (*clock_us)(void);
 } metrics_t;

@@ -10,7 +10,7 @@ enum {
     SAMPLE_POINTS = 512,
     ROWS_PER_POINT = 16,
     POINTS_PER_STEP = 16,
-    KEY_BYTES = 100, /* longer keys are truncated */
+    KEY_BYTES = PREFIX_SIZE_KEY_BYTES,
     SHOWN = 3,
     DOMINANT_PERCENT = 80 /* a child with this share of its parent is reported in its place */
 };
@@ -61,12 +61,43 @@ static void add_sample(prefix_sizes_t *self, slice_t key, size_t bytes)
     sample->bytes = (double)bytes;
 }
 
+static bool has_row(prefix_sizes_t *self, mvcc_position_t position)
+{
+    mvcc_position_t at;
+    mvcc_key_log(&self->key, position);
+    self->iter->ops->seek(self->iter, buf_slice(&self->key));
+    return self->iter->ops->valid(self->iter) &&
+           mvcc_in_column(self->iter->ops->key(self->iter), COLUMN_LOG) &&
+           mvcc_log_key_parse(self->iter->ops->key(self->iter), &at) == 0 &&
+           at.main == position.main;
+}
+
+/* Estimates how many rows a revision has from `position` on, by bisection. There is one at `position`. */
+static int64_t rows_from(prefix_sizes_t *self, mvcc_position_t position)
+{
+    enum { ROWS_MAX = 1 << 30, PRECISION = 8 };
+    int64_t low = 0; /* there is a row at or after this offset */
+    int64_t high = ROWS_PER_POINT;
+    for (; high < ROWS_MAX && has_row(self, (mvcc_position_t){position.main, position.sub + high});
+         high *= 4) {
+        low = high;
+    }
+    while (high - low > 1 + low / PRECISION) {
+        int64_t middle = low + (high - low) / 2;
+        *(has_row(self, (mvcc_position_t){position.main, position.sub + middle}) ? &low : &high) =
+            middle;
+    }
+    return (low + high + 1) / 2;
+}
+
 /* Samples the first rows of the revisions [first, end), and scales their sizes up to represent the whole interval. */
 static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
 {
     const kv_iter_ops_t *ops = self->iter->ops;
     size_t before = self->count;
-    int64_t next = end; /* the first revision that was not sampled */
+    int64_t next = end;             /* the first revision that was not sampled */
+    int64_t revision = 0;           /* of the last sample */
+    size_t revision_start = before; /* its first sample */
     mvcc_key_log(&self->key, (mvcc_position_t){.main = first});
     ops->seek(self->iter, buf_slice(&self->key));
     while (ops->valid(self->iter) && mvcc_in_column(ops->key(self->iter), COLUMN_LOG)) {
@@ -81,12 +112,22 @@ static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
         }
         if (self->count - before == ROWS_PER_POINT) {
             next = at.main;
+            if (at.main == revision) { /* its samples also stand for its remaining rows */
+                double factor =
+                    1 + (double)rows_from(self, at) / (double)(self->count - revision_start);
+                for (size_t i = revision_start; i < self->count; i++) {
+                    self->samples[i].bytes *= factor;
+                }
+                next++;
+            }
             break;
         }
+        revision_start = at.main == revision ? revision_start : self->count;
+        revision = at.main;
         add_sample(self, row.key, ops->value(self->iter).len);
         ops->next(self->iter);
     }
-    int64_t sampled = next > first ? next - first : 1;
+    int64_t sampled = next - first;
     for (size_t i = before; i < self->count; i++) {
         self->samples[i].bytes *= (double)(end - first) / (double)sampled;
     }
@@ -147,6 +188,22 @@ static size_t insert(prefix_group_t *groups, size_t count, const prefix_group_t 
     return count;
 }
 
+/* Returns the run of samples from *at on that share the next longer prefix, and advances *at past it. */
+static prefix_group_t next_child(const prefix_sizes_t *self, const prefix_group_t *parent,
+                                 size_t *at)
+{
+    const key_sample_t *first = &self->samples[*at];
+    prefix_group_t group = {.first = *at, .len = prefix_len(first, parent->len)};
+    while (*at < parent->first + parent->count &&
+           prefix_len(&self->samples[*at], parent->len) == group.len &&
+           memcmp(self->samples[*at].key, first->key, group.len) == 0) {
+        group.last = *at;
+        group.bytes += self->samples[(*at)++].bytes;
+        group.count++;
+    }
+    return group;
+}
+
 /* Stores the largest children of `parent` in `out` and returns their number. The keys that belong directly to the
  * parent form one more child. The samples must be sorted. */
 static size_t largest_children(const prefix_sizes_t *self, const prefix_group_t *parent,
@@ -156,14 +213,7 @@ static size_t largest_children(const prefix_sizes_t *self, const prefix_group_t 
     size_t end = parent->first + parent->count;
     prefix_group_t own = {.len = parent->len};
     for (size_t i = parent->first; i < end;) {
-        const key_sample_t *first = &self->samples[i];
-        prefix_group_t group = {.first = i, .len = prefix_len(first, parent->len)};
-        while (i < end && prefix_len(&self->samples[i], parent->len) == group.len &&
-               memcmp(self->samples[i].key, first->key, group.len) == 0) {
-            group.last = i;
-            group.bytes += self->samples[i++].bytes;
-            group.count++;
-        }
+        prefix_group_t group = next_child(self, parent, &i);
         if (group.len > parent->len) {
             shown = insert(out, shown, &group);
         } else {
@@ -201,6 +251,86 @@ static slice_t name_of(const prefix_sizes_t *self, const prefix_group_t *group)
     return slice(first->key, group->len);
 }
 
+typedef struct {
+    prefix_size_t *items;
+    size_t count, capacity;
+    double all, bytes; /* the weight of all samples, and the size that it stands for */
+} prefix_list_t;
+
+static void list_add(prefix_list_t *list, const key_sample_t *sample, size_t len, double weight)
+{
+    prefix_size_t size = {.len = len, .bytes = (uint64_t)(list->bytes * weight / list->all)};
+    memcpy(size.prefix, sample->key, len);
+    size_t at = list->count;
+    list->count += list->count < list->capacity;
+    for (; at > 0 && list->items[at - 1].bytes < size.bytes; at--) {
+        if (at < list->capacity) {
+            list->items[at] = list->items[at - 1];
+        }
+    }
+    if (at < list->capacity) {
+        list->items[at] = size;
+    }
+}
+
+/* A prefix is split if it is large and has a large child. Many small children, such as one per id, say less than their
+ * sum. */
+static bool is_worth_splitting(const prefix_sizes_t *self, const prefix_group_t *group, double all)
+{
+    enum { LARGE_PARTS = 10 };
+    prefix_group_t children[SHOWN];
+    size_t count = group->bytes * LARGE_PARTS >= all ? largest_children(self, group, children) : 0;
+    bool has_large_child = false;
+    for (size_t i = 0; i < count; i++) {
+        has_large_child |=
+            children[i].len > group->len && children[i].bytes * LARGE_PARTS >= group->bytes;
+    }
+    return has_large_child;
+}
+
+/* Each level of the recursion is a longer prefix, so its depth is at most KEY_BYTES. */
+static void list_children(const prefix_sizes_t *self, const prefix_group_t *parent,
+                          prefix_list_t *list)
+{
+    double direct = 0;
+    for (size_t i = parent->first; i < parent->first + parent->count;) {
+        prefix_group_t child = next_child(self, parent, &i);
+        if (child.len == parent->len) {
+            direct += child.bytes;
+        } else if (child.len == 1 || is_worth_splitting(self, &child, list->all)) {
+            list_children(self, &child, list);
+        } else {
+            list_add(list, &self->samples[child.first], child.len, child.bytes);
+        }
+    }
+    if (direct > 0) {
+        list_add(list, &self->samples[parent->first], parent->len, direct);
+    }
+}
+
+/* Sorts the samples, of which there must be some, and returns the group of all. */
+static prefix_group_t sort_samples(prefix_sizes_t *self)
+{
+    qsort(self->samples, self->count, sizeof *self->samples, by_key);
+    prefix_group_t root = {.count = self->count};
+    for (size_t i = 0; i < self->count; i++) {
+        root.bytes += self->samples[i].bytes;
+    }
+    return root;
+}
+
+size_t prefix_sizes_list(prefix_sizes_t *self, uint64_t bytes, prefix_size_t *out, size_t capacity)
+{
+    if (self->count == 0) {
+        return 0;
+    }
+    prefix_group_t root = sort_samples(self);
+    prefix_list_t list = {
+        .items = out, .capacity = capacity, .all = root.bytes, .bytes = (double)bytes};
+    list_children(self, &root, &list);
+    return list.count;
+}
+
 static void append_size(buf_t *out, double bytes)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
@@ -217,11 +347,7 @@ void prefix_sizes_report(prefix_sizes_t *self, uint64_t bytes, buf_t *out)
     if (self->count == 0) {
         return;
     }
-    qsort(self->samples, self->count, sizeof *self->samples, by_key);
-    prefix_group_t parent = {.count = self->count};
-    for (size_t i = 0; i < self->count; i++) {
-        parent.bytes += self->samples[i].bytes;
-    }
+    prefix_group_t parent = sort_samples(self);
     double all = parent.bytes;
     prefix_group_t groups[SHOWN];
     size_t shown = largest_children(self, &parent, groups);

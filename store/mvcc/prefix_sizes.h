@@ -8,6 +8,14 @@
 
 typedef struct prefix_sizes prefix_sizes_t;
 
+enum { PREFIX_SIZE_KEY_BYTES = 100 }; /* longer keys are truncated */
+
+typedef struct {
+    uint8_t prefix[PREFIX_SIZE_KEY_BYTES];
+    size_t len;
+    uint64_t bytes;
+} prefix_size_t;
+
 prefix_sizes_t *prefix_sizes_new(const kv_reader_t *reader, const mvcc_head_t *head);
 /* Call this before releasing the reader. Accepts NULL. */
 void prefix_sizes_destroy(prefix_sizes_t **self_p);
@@ -20,3 +28,6 @@ int prefix_sizes_step(prefix_sizes_t *self) __attribute__((warn_unused_result));
  * Appends nothing if the store has no keys. A single key that dominates its prefix is named in full. Keys are escaped
  * as JSON strings, and very long ones are truncated. */
 void prefix_sizes_report(prefix_sizes_t *self, uint64_t bytes, buf_t *out);
+/* Call this when sampling is done. Stores the largest prefixes in descending order, each with its share of `bytes`, and
+ * returns their number. A large prefix is replaced by its children, and is then listed only with its direct keys. */
+size_t prefix_sizes_list(prefix_sizes_t *self, uint64_t bytes, prefix_size_t *out, size_t capacity);

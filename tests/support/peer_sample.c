@@ -279,8 +279,12 @@ peer_msg_t *peer_sample(peer_kind_t kind, prng_t *prng)
                                     .error = coin(prng) ? API_COMPACTED : API_NONE};
         break;
     case PEER_REPORTS: msg->u.reports.pairs = text(prng, 0); break;
-    case PEER_OVERVIEW: msg->u.overview.text = text(prng, 0); break;
-    case PEER_OVERVIEW_ASK:
+    case PEER_OVERVIEW:
+        msg->u.overview.text = text(prng, 0);
+        msg->u.overview.is_load = coin(prng);
+        msg->u.overview.supports_load = coin(prng);
+        break;
+    case PEER_OVERVIEW_ASK: msg->u.overview.is_load = coin(prng); break;
     case PEER_TIMEOUT_NOW:
     case PEER_WHO: break;
     default: fill_replication(msg, prng);
@@ -311,6 +315,7 @@ typedef union {
     Quoral__PeerHash hash;
     Quoral__PeerReports reports;
     Quoral__PeerOverview overview;
+    Quoral__PeerOverviewAsk overview_ask;
 } content_t;
 
 static ProtobufCBinaryData lend(const bytes_t *bytes)
@@ -480,6 +485,12 @@ static void lend_snapshot(Quoral__PeerFrame *frame, content_t *content, const pe
     case PEER_OVERVIEW:
         USE(frame, content, overview, OVERVIEW, quoral__peer_overview__init);
         content->overview.text = lend(msg->u.overview.text);
+        content->overview.is_load = msg->u.overview.is_load;
+        content->overview.supports_load = msg->u.overview.supports_load;
+        break;
+    case PEER_OVERVIEW_ASK:
+        USE(frame, content, overview_ask, OVERVIEW_ASK, quoral__peer_overview_ask__init);
+        content->overview_ask.is_load = msg->u.overview.is_load;
         break;
     default: lend_replication(frame, content, msg);
     }

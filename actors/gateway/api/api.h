@@ -10,6 +10,7 @@
 #pragma once
 
 #include "actors/gateway/api/caller.h"
+#include "actors/gateway/api/load_sketch.h"
 #include "actors/gateway/api/methods.h"
 #include "actors/gateway/api/rpc_metrics.h"
 #include "actors/gateway/api/tokens.h"
@@ -72,6 +73,7 @@ typedef struct {
     tokens_cfg_t tokens;
     capacity_cfg_t quota;     /* of the store */
     const metrics_t *backups; /* of the backup actor; NULL = the member makes none */
+    const metrics_t *applier; /* of the applier; NULL = the load of clients is not counted */
 } api_cfg_t;
 
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);
@@ -154,5 +156,7 @@ void api_revision_times(api_t *self, const int64_t *revisions, size_t n, uint64_
 
 /* Metrics that are read from the store: its quota, and the alarms in force. */
 void api_space_metrics(api_t *self, buf_t *out);
+/* For work that the gateway does outside calls. Returns NULL if load is not counted. */
+load_sketch_t *api_load_sketch(const api_t *self);
 /* RPC counters for the metrics page; valid as long as the api, readable from any thread. */
 const rpc_metrics_t *api_rpc_metrics(const api_t *self);

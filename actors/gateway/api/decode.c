@@ -337,6 +337,16 @@ int decode_report(slice_t in, request_t *out)
     return DECODE(in, fields, &out->report);
 }
 
+int decode_top(slice_t in, request_t *out)
+{
+    static const field_t fields[] = {
+        [PB_NATIVE_TOP_REQUEST_LIMIT] = FIELD(INT64, top_request_t, limit),
+        [PB_NATIVE_TOP_REQUEST_ONLY_THIS_MEMBER] = FIELD(BOOL, top_request_t, only_this_member),
+    };
+    out->top = (top_request_t){0};
+    return DECODE(in, fields, &out->top);
+}
+
 int decode_applied(slice_t in, request_t *out)
 {
     static const field_t fields[] = {

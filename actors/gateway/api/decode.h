@@ -88,6 +88,11 @@ typedef struct {
 } applied_request_t;  /* Native/Applied, without the ranges that have changed */
 
 typedef struct {
+    uint64_t limit;
+    bool only_this_member;
+} top_request_t; /* Native/Top */
+
+typedef struct {
     slice_t name; /* Unlock: the key */
     int64_t lease;
     slice_t value; /* Campaign */
@@ -145,6 +150,7 @@ typedef struct {
         events_request_t events;
         report_request_t report;
         applied_request_t applied;
+        top_request_t top;
         member_request_t member;
         bool is_linearizable; /* MemberList */
         uint64_t number;      /* MemberRemove, MemberPromote, MoveLeader, HashKV */

@@ -34,7 +34,7 @@ static bool only_reads(const exchange_t *x)
         "/v3/auth/user/list",     "/v3/auth/role/get",       "/v3/auth/role/list",
         "/v3/maintenance/status", "/v3/cluster/member/list", "/v3/quoral/overview",
         "/v3/quoral/member",      "/v3/quoral/events",       "/v3/quoral/snapshot",
-        "/v3/quoral/applied",     "/console/session",
+        "/v3/quoral/applied",     "/v3/quoral/top",          "/console/session",
     };
     for (size_t i = 0; i < sizeof calls / sizeof *calls; i++) {
         if (slice_equal(buf_slice(&x->path), slice_str(calls[i]))) {

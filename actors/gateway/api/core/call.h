@@ -78,6 +78,7 @@ struct call {
     api_response_t *response; /* that the core is producing, or NULL */
     memory_share_t *share;    /* NULL = it uses no read memory */
     bool has_written;         /* its write is applied, so no error may invite a retry */
+    load_key_t load_key; /* that its work is attributed to; last, because new calls do not clear its bytes */
 };
 
 /* Appends; the call must be in no list. */

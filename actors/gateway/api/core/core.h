@@ -13,6 +13,7 @@
 
 #include <membership.pb-c.h>
 
+#include "actors/gateway/api/core/api_load.h"
 #include "actors/gateway/api/core/call.h"
 #include "actors/gateway/api/core/clients.h"
 #include "actors/gateway/api/core/service.h"
@@ -50,6 +51,7 @@ struct api {
     view_t *view;     /* valid in a `read` hook and after api_refresh_view */
     shared_t *rights; /* the newest rights_t; NULL = authentication is disabled */
     api_core_t *core; /* private to the core */
+    api_load_t *load; /* NULL = load is not counted */
 
     bool is_published; /* the member's name and client URLs are in the store */
     uint64_t clock_us; /* the last reading of the metrics clock */

@@ -25,7 +25,7 @@ static void flush_queued(api_t *self, maintenance_service_t *service)
     call_t *call = NULL;
     while ((call = call_list_take(&service->queued))) {
         bool is_transfer = call->method == METHOD_MOVE_LEADER;
-        bool is_overview = call->method == METHOD_NATIVE_OVERVIEW;
+        bool is_overview = call->method == METHOD_NATIVE_OVERVIEW || call->method == METHOD_NATIVE_TOP;
         if (!outbox_room(self->out, is_transfer   ? ACTOR_REPLICATOR
                                     : is_overview ? ACTOR_MAINTENANCE
                                                   : ACTOR_KEEPER)) {
@@ -40,17 +40,11 @@ static void flush_queued(api_t *self, maintenance_service_t *service)
     }
 }
 
-static void ask(api_t *self, call_t *call)
+void api_maintenance_ask(api_t *self, call_t *call)
 {
     maintenance_service_t *service = call->service;
     api_request_id(self, call);
     call_list_add(&service->queued, call);
-}
-
-void api_on_native_overview(api_t *self, call_t *call, request_t *request)
-{
-    call->member_id = request->number ? self->cfg.member_id : 0;
-    ask(self, call);
 }
 
 /* ---- leadership ---- */
@@ -79,7 +73,7 @@ void api_on_move_leader(api_t *self, call_t *call, request_t *request)
     } else if (call->member_id == self->cfg.member_id) {
         answer_transfer(self, call);
     } else {
-        ask(self, call);
+        api_maintenance_ask(self, call);
     }
 }
 
@@ -110,7 +104,7 @@ static void ask_keeper(api_t *self, call_t *call, uint64_t revision)
     call->range.revision = (int64_t)revision;
     call->measured_us = self->now_us;
     api_clear_timeout(self, call);
-    ask(self, call);
+    api_maintenance_ask(self, call);
 }
 
 void api_on_hash_kv(api_t *self, call_t *call, request_t *request)

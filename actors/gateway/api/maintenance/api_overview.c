@@ -1,10 +1,30 @@
-/* Native/Overview: the gateway knows the members and which of them are reachable, and the maintenance actor collects
- * their reports. */
+/* Native/Overview and Native/Top: the gateway knows the members and which of them are reachable, and the maintenance
+ * actor collects their reports. */
 #include <stdlib.h>
 
 #include "actors/gateway/api/maintenance/maintenance_private.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
+
+enum { TOP_DEFAULT_LIMIT = 10 };
+
+void api_on_native_overview(api_t *self, call_t *call, request_t *request)
+{
+    call->member_id = request->number ? self->cfg.member_id : 0;
+    api_maintenance_ask(self, call);
+}
+
+void api_on_native_top(api_t *self, call_t *call, request_t *request)
+{
+    _Static_assert(TOP_LIMIT_MAX == 50, "the error names the limit");
+    if (request->top.limit > TOP_LIMIT_MAX) {
+        api_finish(self, call, GRPC_INVALID_ARGUMENT, "quoral: the limit must be at most 50");
+        return;
+    }
+    call->range.limit = request->top.limit ? (int64_t)request->top.limit : TOP_DEFAULT_LIMIT;
+    call->member_id = request->top.only_this_member ? self->cfg.member_id : 0;
+    api_maintenance_ask(self, call);
+}
 
 /* Unreachable members are not asked, so the call does not wait for them. */
 static bool is_queried(const api_t *self, const call_t *call, uint64_t member)
@@ -19,6 +39,7 @@ void api_ask_overview(api_t *self, const call_t *call)
     msg_t *msg = msg_new(MSG_OVERVIEW_ASK);
     msg_overview_t *asked = &msg->u.overview;
     asked->req_id = call->request_id;
+    asked->top_limit = (uint32_t)call->range.limit;
     asked->items = xcalloc(all + 1, sizeof *asked->items);
     for (size_t i = 0; i < all; i++) {
         if (is_queried(self, call, members->members[i]->id)) {
@@ -31,45 +52,72 @@ void api_ask_overview(api_t *self, const call_t *call)
     outbox_put(self->out, ACTOR_MAINTENANCE, &msg);
 }
 
-static const bytes_t *text_of(const msg_overview_t *overview, uint64_t member)
+static overview_item_t item_of(const msg_overview_t *overview, uint64_t member)
 {
     for (size_t i = 0; i < overview->count; i++) {
         if (overview->items[i].member == member) {
-            return overview->items[i].text;
+            return overview->items[i];
         }
     }
-    return NULL;
+    return (overview_item_t){.member = member};
 }
 
-static const char *why_missing(const api_t *self, const Quoral__ConfigurationMember *member)
+static slice_t why_missing(const api_t *self, const Quoral__ConfigurationMember *member,
+                           const overview_item_t *item)
 {
-    if (!member->name[0]) {
-        return "it has never been started";
+    if (item->is_too_old) {
+        return slice_str("it runs a version before 0.9.0, which does not report its load");
     }
-    return api_reaches(self, member->id, UINT64_MAX)
-               ? "it did not respond within two seconds (versions before 0.6.0 do not support this "
-                 "request)"
-               : "it cannot be reached";
+    if (!member->name[0]) {
+        return slice_str("it has never been started");
+    }
+    return slice_str(api_reaches(self, member->id, UINT64_MAX)
+                         ? "it did not respond within two seconds (versions before 0.6.0 do not "
+                           "support this request)"
+                         : "it cannot be reached");
+}
+
+static void append_overview_fields(const api_t *self, const Quoral__ConfigurationMember *member,
+                                   const overview_item_t *item, buf_t *fields)
+{
+    buf_field_u64(fields, PB_NATIVE_MEMBER_OVERVIEW_ID, member->id);
+    buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_NAME, slice_str(member->name));
+    for (size_t i = 0; i < member->n_client_urls; i++) {
+        buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_CLIENT_URLS,
+                        slice_str(member->client_urls[i]));
+    }
+    buf_field_u64(fields, PB_NATIVE_MEMBER_OVERVIEW_IS_LEARNER, member->learner);
+    if (item->text) {
+        buf_append(fields, bytes_slice(item->text).data, bytes_len(item->text));
+    } else {
+        buf_field_bytes(fields, PB_NATIVE_MEMBER_OVERVIEW_MISSING, why_missing(self, member, item));
+    }
+}
+
+static void append_top_fields(const api_t *self, const Quoral__ConfigurationMember *member,
+                              const overview_item_t *item, buf_t *fields)
+{
+    buf_field_u64(fields, PB_NATIVE_TOP_MEMBER_ID, member->id);
+    buf_field_bytes(fields, PB_NATIVE_TOP_MEMBER_NAME, slice_str(member->name));
+    if (item->text) {
+        buf_field_bytes(fields, PB_NATIVE_TOP_MEMBER_TOTAL, bytes_slice(item->text));
+    } else {
+        buf_field_bytes(fields, PB_NATIVE_TOP_MEMBER_MISSING, why_missing(self, member, item));
+    }
 }
 
 static void append_member(const api_t *self, const Quoral__ConfigurationMember *member,
-                          const bytes_t *text, buf_t *out)
+                          const msg_overview_t *overview, buf_t *out)
 {
+    overview_item_t item = item_of(overview, member->id);
     buf_t fields = {0};
-    buf_field_u64(&fields, PB_NATIVE_MEMBER_OVERVIEW_ID, member->id);
-    buf_field_bytes(&fields, PB_NATIVE_MEMBER_OVERVIEW_NAME, slice_str(member->name));
-    for (size_t i = 0; i < member->n_client_urls; i++) {
-        buf_field_bytes(&fields, PB_NATIVE_MEMBER_OVERVIEW_CLIENT_URLS,
-                        slice_str(member->client_urls[i]));
-    }
-    buf_field_u64(&fields, PB_NATIVE_MEMBER_OVERVIEW_IS_LEARNER, member->learner);
-    if (text) {
-        buf_append(&fields, bytes_slice(text).data, bytes_len(text));
+    if (overview->top_limit) {
+        append_top_fields(self, member, &item, &fields);
+        buf_field_bytes(out, PB_NATIVE_TOP_RESPONSE_MEMBERS, buf_slice(&fields));
     } else {
-        buf_field_bytes(&fields, PB_NATIVE_MEMBER_OVERVIEW_MISSING,
-                        slice_str(why_missing(self, member)));
+        append_overview_fields(self, member, &item, &fields);
+        buf_field_bytes(out, PB_NATIVE_OVERVIEW_RESPONSE_MEMBERS, buf_slice(&fields));
     }
-    buf_field_bytes(out, PB_NATIVE_OVERVIEW_RESPONSE_MEMBERS, buf_slice(&fields));
     buf_deinit(&fields);
 }
 
@@ -85,14 +133,16 @@ void api_on_overview(api_t *self, msg_overview_t *overview)
     me.name = (char *)(uintptr_t)self->cfg.name;
     buf_t out = {0};
     header_append(&self->header, &out, self->revision, self->role.term);
+    buf_append(&out, bytes_slice(overview->top_head).data, bytes_len(overview->top_head));
     for (size_t i = 0; members && i < members->n_members; i++) {
         const Quoral__ConfigurationMember *member = members->members[i];
         if (!call->member_id || call->member_id == member->id) {
-            append_member(self, member, text_of(overview, member->id), &out);
+            append_member(self, member, overview, &out);
         }
     }
     if (!members) {
-        append_member(self, &me, text_of(overview, me.id), &out);
+        append_member(self, &me, overview, &out);
     }
+    buf_append(&out, bytes_slice(overview->top_tail).data, bytes_len(overview->top_tail));
     api_answer_buf(self, call, &out);
 }

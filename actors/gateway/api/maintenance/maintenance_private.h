@@ -31,6 +31,9 @@ typedef struct {
     uint64_t last_export_id;
 } maintenance_service_t;
 
+/* Queues the call, so that its request goes to another actor at the end of the turn. */
+void api_maintenance_ask(api_t *self, call_t *call);
+
 /* Starts a defragmentation if calls wait for one, or checks whether the current one has finished. */
 void api_run_defragment(api_t *self, defragment_t *defragment);
 
@@ -38,6 +41,6 @@ void api_run_defragment(api_t *self, defragment_t *defragment);
 void api_flush_snapshots(api_t *self, maintenance_service_t *service);
 void api_on_exported(api_t *self, maintenance_service_t *service, const msg_export_t *piece);
 
-/* Requests the members' overviews. The caller has checked that the edge has credit. */
+/* Requests the members' overviews or load. The caller has checked that the edge has credit. */
 void api_ask_overview(api_t *self, const call_t *call);
 void api_on_overview(api_t *self, msg_overview_t *overview);
