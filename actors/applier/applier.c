@@ -45,9 +45,6 @@ applier_t *applier_new(const applier_cfg_t *cfg, metrics_t *metrics, char **erro
     applier_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->cfg.configuration = NULL;
-    if (cfg->response_bytes_max == 0) {
-        self->cfg.response_bytes_max = LIMIT_RESPONSE_BYTES_MAX;
-    }
     if (cfg->entry_bytes_max == 0) {
         self->cfg.entry_bytes_max = LIMIT_ENTRY_BYTES;
     }
@@ -85,6 +82,7 @@ static void free_results(results_t *self)
 {
     for (size_t i = 0; i < self->count; i++) {
         bytes_unref(&self->items[i].body);
+        shared_unref(&self->items[i].deferred);
     }
     free(self->items);
 }
@@ -109,6 +107,7 @@ static void applier_destroy(void **self_p)
     }
     free(self->held);
     buf_deinit(&self->answer.body);
+    mvcc_response_destroy(&self->answer.response);
     bytes_unref(&self->configuration);
     bytes_unref(&self->published);
     restore_deinit(&self->restore);
@@ -490,6 +489,7 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
     if (rc) {
         applier_fail(self, out, rc);
     } else {
+        results_pin(self);
         tell(self, &changes, out);
         update_metrics(self);
     }

@@ -13,6 +13,7 @@
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 #include "store/data_dir/generations.h"
+#include "store/mvcc/mvcc_read.h"
 
 typedef struct applier applier_t;
 
@@ -33,8 +34,9 @@ typedef struct {
                                    * and it hears of every span */
     size_t compaction_rows;   /* --compaction-batch-limit */
     uint64_t compaction_sleep_us; /* --compaction-sleep-interval */
-    size_t response_bytes_max;    /* --max-response-bytes; 0 = LIMIT_RESPONSE_BYTES_MAX */
-    size_t entry_bytes_max;       /* 0 = LIMIT_ENTRY_BYTES; tests use less */
+    size_t response_bytes_max;    /* --max-response-bytes, if it was given; 0 = no limit */
+    mvcc_budget_t inline_budget; /* for the reads of one entry; 0 = the default; tests use others */
+    size_t entry_bytes_max;      /* 0 = LIMIT_ENTRY_BYTES; tests use less */
     const bytes_t *configuration; /* the members before the log's first entry; may be NULL */
 } applier_cfg_t;
 

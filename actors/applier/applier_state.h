@@ -9,6 +9,7 @@
 #include "messages/restore_request.h"
 #include "store/mvcc/mvcc_alarm.h"
 #include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/mvcc_response.h"
 #include "store/mvcc/rights.h"
 #include "store/mvcc/time_bound.h"
 #include "store/mvcc/mvcc_write.h"
@@ -31,6 +32,10 @@ typedef struct {
     api_error_t error;
     bool until_compacted; /* physical compaction: answered only when the work is done */
     buf_t body;           /* the answer's fields after the header */
+    /* Transactions and deletes use these instead of `body`: apply_response.c. */
+    bool has_response;
+    mvcc_response_t *response; /* reused until it has to be deferred */
+    mvcc_budget_t budget;      /* what the entry may still read inline */
 } answer_t;
 
 /* Results of the open span, for one gateway. */
@@ -180,6 +185,24 @@ int apply_repair(applier_t *self, slice_t request);
 int apply_restoration(applier_t *self, slice_t request, answer_t *answer);
 /* A configuration entry's payload. *asked: who waits for the change. */
 int apply_configuration(applier_t *self, slice_t encoded, envelope_t *asked);
+/* ---- apply_response.c ---- */
+/* Starts the response to a transaction or a delete, and returns its literal bytes. */
+buf_t *answer_begin_response(const applier_t *self, answer_t *answer);
+/* Appends the header of an operation's response. */
+void answer_add_header(const applier_t *self, answer_t *answer);
+/* Appends the result of a range whose revision has been checked. 0 or < 0. */
+int answer_add_range(applier_t *self, answer_t *answer, const mvcc_range_t *range)
+    __attribute__((warn_unused_result));
+/* These two make a change, and append its response if the answer is wanted. 0 or < 0. */
+int answer_put(applier_t *self, answer_t *answer, const mvcc_put_t *put, bool prev_kv)
+    __attribute__((warn_unused_result));
+int answer_delete(applier_t *self, answer_t *answer, const mvcc_interval_t *interval, bool prev_kv,
+                  bool with_header) __attribute__((warn_unused_result));
+/* Moves the response into the result, after the end of its entry. */
+void answer_end_response(applier_t *self, answer_t *answer, result_t *result);
+/* Gives each deferred response of the span a snapshot. Call it directly after the span's commit. */
+void results_pin(applier_t *self);
+
 /* ---- users.c and apply_auth.c ---- */
 /* Another store. 0 or < 0. */
 int users_read(users_t *self, const kv_reader_t *reader, uint64_t index)

@@ -109,6 +109,9 @@ static void add_result(applier_t *self, const envelope_t *envelope, answer_t *an
         .body = take_body(answer),
     };
     self->result_bytes += bytes_len(result.body);
+    if (answer->has_response) {
+        answer_end_response(self, answer, &result);
+    }
     if (answer->until_compacted && !answer->error) {
         compaction_hold(self, answer->gateway, &result, head->compacted);
         result =
@@ -128,6 +131,7 @@ static answer_t *begin_answer(applier_t *self, const envelope_t *asked)
     answer->wanted = self->restore.phase == RESTORE_SERVING && answer->gateway < GATEWAY_COUNT;
     answer->error = API_NONE;
     answer->until_compacted = false;
+    answer->has_response = false;
     buf_clear(&answer->body);
     return answer;
 }

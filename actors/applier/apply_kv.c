@@ -51,18 +51,8 @@ int apply_delete_range(applier_t *self, slice_t request, answer_t *answer)
         return rc < 0 ? rc : 0;
     }
     metrics_add(self->metrics, METRIC_DELETES, 1);
-    mvcc_previous_t previous = {.bytes_max = self->cfg.response_bytes_max};
-    int64_t deleted = 0;
-    bool want_prev = answer->wanted && op.prev_kv;
-    rc = mvcc_delete_range(self->mvcc, &interval, &deleted, want_prev ? &previous : NULL);
-    if (previous.is_too_large) {
-        answer->error = API_APPLIED_RESPONSE_TOO_LARGE;
-    } else if (answer->wanted) {
-        buf_field_u64(&answer->body, PB_DELETE_RANGE_RESPONSE_DELETED, (uint64_t)deleted);
-        buf_append(&answer->body, previous.kvs.data, previous.kvs.len);
-    }
-    buf_deinit(&previous.kvs);
-    return rc;
+    answer_begin_response(self, answer);
+    return answer_delete(self, answer, &interval, op.prev_kv, false);
 }
 
 int apply_compaction(applier_t *self, slice_t request, answer_t *answer)

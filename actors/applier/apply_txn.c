@@ -20,19 +20,13 @@
 #include "store/mvcc/mvcc_compare.h"
 #include "store/mvcc/mvcc_read.h"
 
-_Static_assert(PB_RANGE_RESPONSE_HEADER == PB_TXN_RESPONSE_HEADER &&
-                   PB_PUT_RESPONSE_HEADER == PB_TXN_RESPONSE_HEADER &&
-                   PB_DELETE_RANGE_RESPONSE_HEADER == PB_TXN_RESPONSE_HEADER,
-               "one function writes the header of all these responses");
-
 typedef struct {
     applier_t *applier;
-    bool wanted;      /* build the answer */
+    answer_t *answer;
+    buf_t *literal;   /* of the response */
     buf_t *path;      /* outcome of each transaction's compares, one byte each */
     size_t path_next; /* in check and execute: the next transaction's outcome */
     size_t operations;
-    size_t bytes_left; /* for the answers of the remaining operations */
-    bool too_large;    /* the answer is; what the transaction does is done all the same */
 } run_t;
 
 static slice_t pb_slice(ProtobufCBinaryData data)
@@ -155,45 +149,10 @@ static int check(run_t *run, const Etcdserverpb__TxnRequest *txn)
 
 /* ---- execute ---- */
 
-/* The revision that something read at this moment of the transaction is of. */
-static int64_t revision_now(const run_t *run)
-{
-    const mvcc_t *mvcc = run->applier->mvcc;
-    return mvcc_entry_changed(mvcc) ? mvcc_entry_revision(mvcc) : mvcc_current(mvcc)->revision;
-}
-
-static void append_header(buf_t *out, int64_t revision)
-{
-    buf_field_header(out, PB_TXN_RESPONSE_HEADER, 1 + varint_size((uint64_t)revision));
-    buf_field_u64(out, PB_RESPONSE_HEADER_REVISION, (uint64_t)revision);
-}
-
-/* In slices, only to see whether the answer stays within what an answer may take. */
-static int read_range(run_t *run, const mvcc_head_t *head, const mvcc_range_t *range, buf_t *out)
-{
-    static const mvcc_budget_t budget = {.keys = LIMIT_RANGE_SLICE_KEYS,
-                                         .bytes = LIMIT_RANGE_SLICE_BYTES};
-    mvcc_cursor_t *cursor = NULL;
-    int rc = mvcc_cursor_new(&cursor, mvcc_reader(run->applier->mvcc), head, range);
-    if (rc) {
-        return rc;
-    }
-    do {
-        rc = mvcc_cursor_step(cursor, budget, out);
-        run->too_large = out->len + mvcc_cursor_held_bytes(cursor) > run->bytes_left;
-    } while (rc == MVCC_MORE_WORK && !run->too_large);
-    if (rc == 0) {
-        buf_field_u64(out, PB_RANGE_RESPONSE_MORE, mvcc_cursor_more(cursor));
-        buf_field_u64(out, PB_RANGE_RESPONSE_COUNT, (uint64_t)mvcc_cursor_count(cursor));
-    }
-    mvcc_cursor_destroy(&cursor);
-    return rc < 0 ? rc : 0;
-}
-
-static int execute_range(run_t *run, const Etcdserverpb__RangeRequest *pb, buf_t *out)
+static int execute_range(run_t *run, const Etcdserverpb__RangeRequest *pb)
 {
     metrics_add(run->applier->metrics, METRIC_RANGES, 1);
-    if (!run->wanted) {
+    if (!run->answer->wanted) {
         return 0;
     }
     mvcc_range_t range = {
@@ -209,116 +168,84 @@ static int execute_range(run_t *run, const Etcdserverpb__RangeRequest *pb, buf_t
         .min_create_revision = pb->min_create_revision,
         .max_create_revision = pb->max_create_revision,
     };
-    mvcc_head_t head = *mvcc_current(run->applier->mvcc);
-    head.revision = revision_now(run);
-    append_header(out, head.revision);
-    return read_range(run, &head, &range, out);
+    answer_add_header(run->applier, run->answer);
+    return answer_add_range(run->applier, run->answer, &range);
 }
 
-static int execute_put(run_t *run, const Etcdserverpb__PutRequest *pb, buf_t *out)
+static int execute_put(run_t *run, const Etcdserverpb__PutRequest *pb)
 {
     mvcc_put_t put = put_of(pb);
     metrics_add(run->applier->metrics, METRIC_PUTS, 1);
     metrics_add(run->applier->metrics, METRIC_PUT_BYTES, put.key.len + put.value.len);
-    bool existed = false;
-    buf_t prev = {0};
-    int rc =
-        mvcc_put(run->applier->mvcc, &put, run->wanted && pb->prev_kv ? &prev : NULL, &existed);
-    if (run->wanted) {
-        append_header(out, revision_now(run));
-        if (existed && pb->prev_kv) {
-            buf_field_bytes(out, PB_PUT_RESPONSE_PREV_KV, buf_slice(&prev));
-        }
-    }
-    buf_deinit(&prev);
-    return rc;
+    return answer_put(run->applier, run->answer, &put, pb->prev_kv);
 }
 
-static int execute_delete_range(run_t *run, const Etcdserverpb__DeleteRangeRequest *pb, buf_t *out)
+static int execute_delete_range(run_t *run, const Etcdserverpb__DeleteRangeRequest *pb)
 {
     metrics_add(run->applier->metrics, METRIC_DELETES, 1);
     mvcc_interval_t interval = {.key = pb_slice(pb->key), .range_end = pb_slice(pb->range_end)};
-    int64_t deleted = 0;
-    mvcc_previous_t previous = {.bytes_max = run->bytes_left};
-    int rc = mvcc_delete_range(run->applier->mvcc, &interval, &deleted,
-                               run->wanted && pb->prev_kv ? &previous : NULL);
-    run->too_large |= previous.is_too_large;
-    if (run->wanted) {
-        append_header(out, revision_now(run));
-        buf_field_u64(out, PB_DELETE_RANGE_RESPONSE_DELETED, (uint64_t)deleted);
-        buf_append(out, previous.kvs.data, previous.kvs.len);
-    }
-    buf_deinit(&previous.kvs);
-    return rc;
+    return answer_delete(run->applier, run->answer, &interval, pb->prev_kv, true);
 }
 
-static int execute(run_t *run, const Etcdserverpb__TxnRequest *txn, buf_t *out);
+static int execute(run_t *run, const Etcdserverpb__TxnRequest *txn);
 
 /* The header of a nested transaction's answer is there and empty. */
-static int execute_txn(run_t *run, const Etcdserverpb__TxnRequest *txn, buf_t *out)
+static int execute_txn(run_t *run, const Etcdserverpb__TxnRequest *txn)
 {
-    buf_field_header(out, PB_TXN_RESPONSE_HEADER, 0);
-    return execute(run, txn, out);
+    if (run->answer->wanted) {
+        buf_field_header(run->literal, PB_TXN_RESPONSE_HEADER, 0);
+    }
+    return execute(run, txn);
 }
 
 /* One operation; its answer is appended as a ResponseOp. */
-static int execute_op(run_t *run, const Etcdserverpb__RequestOp *op, buf_t *out)
+static int execute_op(run_t *run, const Etcdserverpb__RequestOp *op)
 {
-    buf_t answer = {0};
+    mvcc_response_t *response = run->answer->response;
+    mvcc_response_mark_t mark = mvcc_response_mark(response);
     uint32_t field = 0;
     int rc = 0;
     switch (op->request_case) {
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE:
         field = PB_RESPONSE_OP_RESPONSE_RANGE;
-        rc = execute_range(run, op->request_range, &answer);
+        rc = execute_range(run, op->request_range);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:
         field = PB_RESPONSE_OP_RESPONSE_PUT;
-        rc = execute_put(run, op->request_put, &answer);
+        rc = execute_put(run, op->request_put);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE:
         field = PB_RESPONSE_OP_RESPONSE_DELETE_RANGE;
-        rc = execute_delete_range(run, op->request_delete_range, &answer);
+        rc = execute_delete_range(run, op->request_delete_range);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
         field = PB_RESPONSE_OP_RESPONSE_TXN;
-        rc = execute_txn(run, op->request_txn, &answer);
+        rc = execute_txn(run, op->request_txn);
         break;
     default: break; /* gateways refuse it; an empty answer keeps the order */
     }
     run->operations++;
-    size_t bytes = field == PB_RESPONSE_OP_RESPONSE_TXN
-                       ? 0
-                       : answer.len; /* nested answers are counted already */
-    if (run->too_large || bytes > run->bytes_left) {
-        run->too_large = true;
-        run->wanted = false;
-        buf_clear(out);
-    }
-    if (run->wanted) {
-        run->bytes_left -= bytes;
-        size_t tag_and_len = field ? 1 + varint_size(answer.len) : 0;
-        buf_field_header(out, PB_TXN_RESPONSE_RESPONSES, tag_and_len + answer.len);
+    if (run->answer->wanted) {
         if (field) {
-            buf_field_bytes(out, field, buf_slice(&answer));
+            mvcc_response_enclose(response, mark, field);
         }
+        mvcc_response_enclose(response, mark, PB_TXN_RESPONSE_RESPONSES);
     }
-    buf_deinit(&answer);
     return rc;
 }
 
-static int execute(run_t *run, const Etcdserverpb__TxnRequest *txn, buf_t *out)
+static int execute(run_t *run, const Etcdserverpb__TxnRequest *txn)
 {
     if (run->path_next == run->path->len) {
         return KV_ECORRUPT; /* the stored path belongs to another transaction */
     }
     bool succeeded = next_outcome(run);
-    if (run->wanted) {
-        buf_field_u64(out, PB_TXN_RESPONSE_SUCCEEDED, succeeded);
+    if (run->answer->wanted) {
+        buf_field_u64(run->literal, PB_TXN_RESPONSE_SUCCEEDED, succeeded);
     }
     branch_t branch = branch_of(txn, succeeded);
     for (size_t i = 0; i < branch.count; i++) {
-        int rc = execute_op(run, branch.ops[i], out);
+        int rc = execute_op(run, branch.ops[i]);
         if (rc) {
             return rc;
         }
@@ -343,13 +270,10 @@ static int run_all(run_t *run, const Etcdserverpb__TxnRequest *txn, answer_t *an
         return rc < 0 ? rc : 0;
     }
     run->path_next = 0;
-    rc = execute(run, txn, &answer->body);
+    run->literal = answer_begin_response(run->applier, answer);
+    rc = execute(run, txn);
     if (run->operations > 1) {
         metrics_add(run->applier->metrics, METRIC_TXNS, 1);
-    }
-    if (run->too_large) {
-        answer->error = mvcc_entry_changed(mvcc) ? API_APPLIED_RESPONSE_TOO_LARGE
-                                                 : API_UNCHANGED_RESPONSE_TOO_LARGE;
     }
     return rc > 0 ? KV_ECORRUPT : rc; /* what check has let through cannot be refused */
 }
@@ -366,10 +290,7 @@ int apply_txn(applier_t *self, slice_t request, answer_t *answer)
     if (!txn) {
         return APPLY_MALFORMED;
     }
-    run_t run = {.applier = self,
-                 .wanted = answer->wanted,
-                 .path = mvcc_entry_plan(self->mvcc),
-                 .bytes_left = self->cfg.response_bytes_max};
+    run_t run = {.applier = self, .answer = answer, .path = mvcc_entry_plan(self->mvcc)};
     int rc = run_all(&run, txn, answer);
     etcdserverpb__txn_request__free_unpacked(txn, NULL);
     return rc;

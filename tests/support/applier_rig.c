@@ -27,6 +27,7 @@ void rig_start(applier_rig_t *rig, uint64_t start_commit, uint64_t flush_entries
         .compaction_rows = RIG_ROWS,
         .compaction_sleep_us = RIG_SLEEP_US,
         .response_bytes_max = rig->response_bytes_max,
+        .inline_budget = rig->inline_budget,
         .entry_bytes_max = rig->entry_bytes_max,
         .configuration = members,
     };
@@ -159,6 +160,7 @@ result_t rig_result(applier_rig_t *rig)
             assert_int_equal(msg->u.result.count, 1);
             result = msg->u.result.items[0];
             assert_int_equal(result.req_id, rig->request_id);
+            assert_null(result.deferred);
             msg->u.result.items[0].body = NULL;
             found = true;
         }
