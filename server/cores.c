@@ -126,7 +126,7 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const gateway_origins_t *o
         .catchup_entries = options->snapshot_catchup_entries,
         .compaction_rows = options->compaction_batch_limit,
         .compaction_sleep_us = options->compaction_sleep_us,
-        .response_bytes_max = options->max_response_bytes,
+        .response_bytes_max = options->derives_response_bytes ? 0 : options->max_response_bytes,
         .entry_bytes_max = cfg->entry_bytes,
         .configuration = cfg->log->base_configuration,
     };

@@ -98,6 +98,8 @@ typedef struct {
 
     size_t max_txn_ops, max_request_bytes;
     size_t max_response_bytes; /* 0 until options_load has derived it from the memory limit */
+    bool
+        derives_response_bytes; /* the flag was 0, so it does not limit responses that are streamed */
     size_t snapshot_log_bytes; /* derived from the memory limit; it has no flag */
     size_t read_bytes;         /* memory for responses to reads; derived as above */
     uint32_t max_concurrent_streams;

@@ -89,6 +89,7 @@ static void derive_response_bytes(options_t *options, uint64_t memory, log_t *lo
 {
     size_t bytes = memory_limit_response_bytes(memory);
     size_t least = options->max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES;
+    options->derives_response_bytes = true;
     options->max_response_bytes = bytes > least ? bytes : least;
     log_write(log, LEVEL_INFO, LOG_HERE, "derived --max-response-bytes from the memory limit",
               LOG_FIELDS(log_u64("memory-bytes", memory),

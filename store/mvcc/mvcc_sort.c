@@ -12,11 +12,14 @@ enum {
     CHILDREN = 4,             /* they share cache lines, so this is faster than a binary heap */
     COMPARISONS_PER_ROW = 16, /* take about as long as one row of a walk */
     VALUE_STEP_BYTES = 256,   /* of two values, which count as one comparison */
-    MALLOC_OVERHEAD_BYTES = 16,
+    /* Memory comes in blocks, because growing one large array or freeing a million small copies takes too long. */
+    BLOCK_ITEMS = 1024,
+    POOL_BYTES = 32 << 10,
 };
 
 typedef struct {
     uint32_t extra_len, value_len;
+    bool is_pooled;
     uint8_t bytes[]; /* the extra bytes, then the value if it is not in the log */
 } sort_copy_t;
 
@@ -35,10 +38,13 @@ struct mvcc_sorter {
     mvcc_sort_target_t target;
     bool descending;
     size_t limit; /* 0 = none */
-    sort_item_t *items;
-    size_t count, capacity;
-    size_t count_max; /* the array's pages stay resident up to here */
-    size_t copied_bytes;
+    sort_item_t **blocks;
+    size_t block_count, block_capacity;
+    size_t count;
+    uint8_t **pools; /* for copies */
+    size_t pool_count, pool_capacity, pool_left;
+    size_t bytes;
+    size_t unpooled_copies;
     uint64_t added;
     bool is_finishing;
     size_t unordered;   /* while finishing: the items below this index have not been sifted yet */
@@ -54,22 +60,50 @@ mvcc_sorter_t *mvcc_sorter_new(mvcc_sort_target_t target, mvcc_sort_order_t orde
     return self;
 }
 
+static sort_item_t *item_at(const mvcc_sorter_t *self, size_t index)
+{
+    return &self->blocks[index / BLOCK_ITEMS][index % BLOCK_ITEMS];
+}
+
+static size_t copy_bytes(size_t len)
+{
+    size_t alignment = _Alignof(sort_copy_t);
+    return (sizeof(sort_copy_t) + len + alignment - 1) / alignment * alignment;
+}
+
+static void free_copy(mvcc_sorter_t *self, const sort_item_t *item)
+{
+    if (item->copy && !item->copy->is_pooled) {
+        self->bytes -= copy_bytes(item->copy->extra_len + item->copy->value_len);
+        self->unpooled_copies--;
+        free(item->copy);
+    }
+}
+
 void mvcc_sorter_destroy(mvcc_sorter_t **self_p)
 {
     mvcc_sorter_t *self = *self_p;
     *self_p = NULL;
-    if (self) {
-        for (size_t i = 0; self->copied_bytes && i < self->count; i++) {
-            free(self->items[i].copy);
-        }
-        free(self->items);
-        free(self);
+    if (!self) {
+        return;
     }
+    for (size_t i = 0; self->unpooled_copies && i < self->count; i++) {
+        free_copy(self, item_at(self, i));
+    }
+    for (size_t i = 0; i < self->block_count; i++) {
+        free(self->blocks[i]);
+    }
+    for (size_t i = 0; i < self->pool_count; i++) {
+        free(self->pools[i]);
+    }
+    free(self->blocks);
+    free(self->pools);
+    free(self);
 }
 
 size_t mvcc_sorter_bytes(const mvcc_sorter_t *self)
 {
-    return self->count_max * sizeof *self->items + self->copied_bytes;
+    return self->bytes;
 }
 
 size_t mvcc_sorter_count(const mvcc_sorter_t *self)
@@ -116,36 +150,54 @@ static bool is_above(mvcc_sorter_t *self, const sort_item_t *a, const sort_item_
 
 static void sift_down(mvcc_sorter_t *self, size_t at, sort_item_t item)
 {
-    sort_item_t *items = self->items;
     for (size_t first = at * CHILDREN + 1; first < self->count; first = at * CHILDREN + 1) {
         size_t top = first;
         for (size_t child = first + 1; child < first + CHILDREN && child < self->count; child++) {
-            top = is_above(self, &items[child], &items[top]) ? child : top;
+            top = is_above(self, item_at(self, child), item_at(self, top)) ? child : top;
         }
-        if (!is_above(self, &items[top], &item)) {
+        if (!is_above(self, item_at(self, top), &item)) {
             break;
         }
-        items[at] = items[top];
+        *item_at(self, at) = *item_at(self, top);
         at = top;
     }
-    items[at] = item;
+    *item_at(self, at) = item;
 }
 
 static void sift_up(mvcc_sorter_t *self, size_t at)
 {
-    sort_item_t item = self->items[at];
-    while (at > 0 && is_above(self, &item, &self->items[(at - 1) / CHILDREN])) {
-        self->items[at] = self->items[(at - 1) / CHILDREN];
+    sort_item_t item = *item_at(self, at);
+    while (at > 0 && is_above(self, &item, item_at(self, (at - 1) / CHILDREN))) {
+        *item_at(self, at) = *item_at(self, (at - 1) / CHILDREN);
         at = (at - 1) / CHILDREN;
     }
-    self->items[at] = item;
+    *item_at(self, at) = item;
 }
 
 /* ---- items ---- */
 
-static size_t copy_bytes(const sort_copy_t *copy)
+/* A pool is only freed as a whole, so copies that replace others cannot use it. */
+static sort_copy_t *new_copy(mvcc_sorter_t *self, size_t len)
 {
-    return MALLOC_OVERHEAD_BYTES + sizeof *copy + copy->extra_len + copy->value_len;
+    size_t bytes = copy_bytes(len);
+    bool is_pooled = !mvcc_sorter_more(self) && bytes <= POOL_BYTES / 16;
+    if (is_pooled && self->pool_left < bytes) {
+        self->pools =
+            xgrow(self->pools, &self->pool_capacity, self->pool_count + 1, sizeof *self->pools);
+        self->pools[self->pool_count++] = xmalloc(POOL_BYTES);
+        self->pool_left = POOL_BYTES;
+    }
+    sort_copy_t *copy = NULL;
+    if (is_pooled) {
+        self->pool_left -= bytes;
+        copy = (void *)(self->pools[self->pool_count - 1] + self->pool_left);
+    } else {
+        self->unpooled_copies++;
+        copy = xmalloc(bytes);
+    }
+    copy->is_pooled = is_pooled;
+    self->bytes += bytes;
+    return copy;
 }
 
 /* A record from below feature level 2 lies under an iterator, so its value cannot be compared in place. */
@@ -155,7 +207,7 @@ static void keep_copy(mvcc_sorter_t *self, sort_item_t *item, slice_t extra, boo
     if (extra.len + value_len == 0) {
         return;
     }
-    sort_copy_t *copy = item->copy = xmalloc(sizeof *copy + extra.len + value_len);
+    sort_copy_t *copy = item->copy = new_copy(self, extra.len + value_len);
     copy->extra_len = (uint32_t)extra.len;
     copy->value_len = value_len;
     if (extra.len) {
@@ -163,15 +215,6 @@ static void keep_copy(mvcc_sorter_t *self, sort_item_t *item, slice_t extra, boo
     }
     if (value_len) {
         item->value = memcpy(copy->bytes + extra.len, item->value, value_len);
-    }
-    self->copied_bytes += copy_bytes(copy);
-}
-
-static void free_copy(mvcc_sorter_t *self, const sort_item_t *item)
-{
-    if (item->copy) {
-        self->copied_bytes -= copy_bytes(item->copy);
-        free(item->copy);
     }
 }
 
@@ -200,14 +243,18 @@ void mvcc_sorter_add(mvcc_sorter_t *self, const mvcc_record_t *record, slice_t e
     self->added++;
     if (!self->limit || self->count < self->limit) {
         keep_copy(self, &item, extra, record->in_log);
-        self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
-        self->items[self->count++] = item;
-        self->count_max = self->count;
+        if (self->count == self->block_count * BLOCK_ITEMS) {
+            self->blocks = xgrow(self->blocks, &self->block_capacity, self->block_count + 1,
+                                 sizeof(sort_item_t *));
+            self->blocks[self->block_count++] = xmalloc(BLOCK_ITEMS * sizeof item);
+        }
+        *item_at(self, self->count++) = item;
+        self->bytes += sizeof item;
         if (self->limit) {
             sift_up(self, self->count - 1);
         }
-    } else if (is_above(self, &self->items[0], &item)) {
-        free_copy(self, &self->items[0]);
+    } else if (is_above(self, item_at(self, 0), &item)) {
+        free_copy(self, item_at(self, 0));
         keep_copy(self, &item, extra, record->in_log);
         sift_down(self, 0, item);
     }
@@ -225,7 +272,7 @@ int mvcc_sorter_finish(mvcc_sorter_t *self, size_t *rows_left)
             return MVCC_MORE_WORK;
         }
         self->unordered--;
-        sift_down(self, self->unordered, self->items[self->unordered]);
+        sift_down(self, self->unordered, *item_at(self, self->unordered));
         charge(self, rows_left);
     }
     return 0;
@@ -234,7 +281,7 @@ int mvcc_sorter_finish(mvcc_sorter_t *self, size_t *rows_left)
 mvcc_sorted_t mvcc_sorter_at(const mvcc_sorter_t *self, size_t index)
 {
     assert(self->is_finishing && self->unordered == 0 && index < self->count);
-    const sort_item_t *item = &self->items[index];
+    const sort_item_t *item = item_at(self, index);
     return (mvcc_sorted_t){
         .at = {.main = item->main, .sub = item->sub},
         .extra = item->copy ? slice(item->copy->bytes, item->copy->extra_len) : slice(NULL, 0),
@@ -244,8 +291,8 @@ mvcc_sorted_t mvcc_sorter_at(const mvcc_sorter_t *self, size_t index)
 void mvcc_sorter_drop(mvcc_sorter_t *self, size_t *rows_left)
 {
     assert(self->is_finishing && self->unordered == 0 && self->count > 0);
-    free_copy(self, &self->items[0]);
+    free_copy(self, item_at(self, 0));
     self->count--;
-    sift_down(self, 0, self->items[self->count]);
+    sift_down(self, 0, *item_at(self, self->count));
     charge(self, rows_left);
 }
