@@ -190,6 +190,14 @@ bool exchange_wants_body(const exchange_t *x)
     return x->route && x->route->body_max > 0 && !x->ended && !x->broken && !x->has_whole_body;
 }
 
+void exchange_reserve_body(exchange_t *x)
+{
+    size_t len = byte_queue_len(&x->body);
+    if (x->body_bytes > len && !x->status) {
+        (void)buf_reserve(byte_queue_end(&x->body), (size_t)x->body_bytes - len);
+    }
+}
+
 void exchange_feed(exchange_t *x, slice_t piece)
 {
     if (!exchange_wants_body(x)) {

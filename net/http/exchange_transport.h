@@ -13,6 +13,8 @@ void exchange_reject(exchange_t *x, int status, const char *text);
 void exchange_fail(exchange_t *x, int status, const char *text);
 /* Returns true if the route wants more of the request body. */
 bool exchange_wants_body(const exchange_t *x);
+/* Allocates memory for the rest of a body of declared length, so that it is not copied as it grows. */
+void exchange_reserve_body(exchange_t *x);
 void exchange_feed(exchange_t *x, slice_t piece);
 void exchange_feed_end(exchange_t *x);
 /* Calls the route's step() if an event is pending. Returns true if it did. */

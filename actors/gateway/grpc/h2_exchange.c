@@ -209,6 +209,9 @@ static void update_grant(h2_conn_t *conn, h2_stream_t *stream)
             calls_mark_dirty(conn->env->calls, &conn->conn);
         }
     }
+    if (bytes > 0 && !h2_upload_is_waiting(stream)) {
+        exchange_reserve_body(&stream->exchange->exchange);
+    }
     if (bytes > 0 && !stream->links[LINK_REQUEST].list) {
         h2_upload_restart_timer(conn, stream);
     }

@@ -135,6 +135,9 @@ void http1_update_grant(http1_conn_t *self)
             !intake_grant(intake, self->env->api, &self->conn, bytes, self->now_us);
         self->granted_bytes = self->awaits_grant ? 0 : bytes;
         self->body.due_us = self->now_us + LIMIT_REQUEST_US;
+        if (!self->awaits_grant) {
+            exchange_reserve_body(&self->exchange);
+        }
     } else if (bytes == 0 && self->granted_bytes > 0) {
         intake_release(intake, &self->conn, self->granted_bytes);
         self->granted_bytes = 0;

@@ -319,7 +319,7 @@ void json_reply_continue(json_reply_t *self)
     }
 }
 
-/* The end of the response cancels its call, so the request core must hear about the last part at once. */
+/* The route does not run again after the end of the response, so the last part is reported at once. */
 size_t json_reply_take_sent(json_reply_t *self)
 {
     const exchange_t *x = self->exchange;
