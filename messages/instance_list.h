@@ -1,4 +1,4 @@
-/* instance_list: an array of service instances, sorted by name. Private to messages/instance_set.c. Pure; one owner. */
+/* instance_list: an array of service instances, sorted by name. Private to the instance set. Pure; one owner. */
 #pragma once
 
 #include "messages/instance_set.h"

@@ -7,30 +7,10 @@
 #include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/service_instance.h"
-#include "messages/instance_list.h"
+#include "messages/instance_set_private.h"
 
 enum { MS_PER_S = 1000 };
 #define DEFAULT_TTL_MS 10000u /* assumed if the lease's TTL is unknown */
-
-struct instance_set {
-    const layout_t *layout; /* NULL under /services/ */
-    instance_list_t present;
-    instance_list_t
-        missing; /* includes dropped suspects, which are kept only to recognize their return */
-    instance_list_t expired; /* expired in the current revision */
-    size_t ready_n;
-    size_t suspects_n;
-    bool is_conservative;
-    int64_t expiry_revision;    /* no suspect expired after this revision */
-    int64_t successor_revision; /* instances that expired before this revision have a successor */
-    uint64_t successor_ms;      /* when the newest successor became ready; 0 if unknown */
-    uint64_t now_ms;
-    uint64_t end_ms; /* when the next suspect is dropped; UINT64_MAX if never */
-    instance_set_change_t *changes;
-    size_t first_change;
-    size_t changes_n;
-    size_t changes_capacity;
-};
 
 /* ---- instances ---- */
 
@@ -164,9 +144,8 @@ static void note_successor(instance_set_t *self, const instance_entry_t *entry, 
     self->successor_ms = time_ms;
 }
 
-/* Stores `instance` under this name and takes its reference; NULL only removes. Returns the previous instance, which
- * the caller releases, or NULL. */
-static shared_t *replace(instance_set_t *self, slice_t name, shared_t *instance, uint64_t time_ms)
+shared_t *instance_set_replace(instance_set_t *self, slice_t name, shared_t *instance,
+                               uint64_t time_ms)
 {
     instance_entry_t before = remove_present(self, name);
     if (!before.instance) {
@@ -185,7 +164,7 @@ static shared_t *replace(instance_set_t *self, slice_t name, shared_t *instance,
 void instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms)
 {
     shared_t *instance = service_instance_new(self->layout, name, kv);
-    shared_t *before = replace(self, name, instance, time_ms);
+    shared_t *before = instance_set_replace(self, name, instance, time_ms);
     if (instance) {
         queue_change(self, before ? INSTANCE_SET_CHANGED : INSTANCE_SET_ADDED, INSTANCE_SET_UNKNOWN,
                      shared_ref(instance), time_ms);
@@ -360,81 +339,6 @@ uint64_t instance_set_deadline_ms(const instance_set_t *self)
 
 /* ---- replaying the history ---- */
 
-/* One event of the replay. Only a key's create revision and its last value are known. A draining instance was normally
- * ready before, so an instance that is not ready is assumed to have been ready until its last change. */
-typedef struct {
-    int64_t revision;
-    const removed_instance_t *removed; /* NULL for a creation or a change */
-    shared_t *instance;                /* set if `removed` is NULL; owned by the list of steps */
-} replay_step_t;
-
-typedef struct {
-    replay_step_t *items;
-    size_t n;
-} replay_steps_t;
-
-/* Within a revision, removals come first. */
-static int by_revision(const void *a, const void *b)
-{
-    const replay_step_t *x = a;
-    const replay_step_t *y = b;
-    return x->revision != y->revision ? (x->revision < y->revision ? -1 : 1)
-                                      : (y->removed != NULL) - (x->removed != NULL);
-}
-
-/* Adds the steps that create an instance and bring it to its last state. Takes the reference. */
-static void add_instance_steps(replay_steps_t *steps, shared_t *instance)
-{
-    const service_instance_t *last = shared_object(instance);
-    bool has_changed = last->state != INSTANCE_SET_READY && last->create_revision < last->revision;
-    if (has_changed) {
-        steps->items[steps->n++] =
-            (replay_step_t){.revision = last->create_revision,
-                            .instance = service_instance_copy(last, INSTANCE_SET_READY)};
-    }
-    steps->items[steps->n++] = (replay_step_t){
-        .revision = has_changed ? last->revision : last->create_revision, .instance = instance};
-}
-
-/* Returns the steps that lead to the current set, in revision order. */
-static replay_steps_t steps_to(const instance_set_t *self, const removed_instance_t *items,
-                               size_t n, int64_t revision)
-{
-    enum { STEPS_PER_INSTANCE = 3 };
-    replay_steps_t steps = {
-        .items = xcalloc(STEPS_PER_INSTANCE * (self->present.n + n) + 1, sizeof *steps.items)};
-    for (size_t i = 0; i < self->present.n; i++) {
-        if (instance_of(&self->present.items[i])->state != INSTANCE_SET_SUSPECT) {
-            add_instance_steps(&steps, shared_ref(self->present.items[i].instance));
-        }
-    }
-    for (size_t i = 0; i < n; i++) {
-        shared_t *instance = items[i].revision <= revision
-                                 ? service_instance_new(self->layout, items[i].name, &items[i].kv)
-                                 : NULL;
-        if (instance) {
-            add_instance_steps(&steps, instance);
-            steps.items[steps.n++] =
-                (replay_step_t){.revision = items[i].revision, .removed = &items[i]};
-        }
-    }
-    qsort(steps.items, steps.n, sizeof *steps.items, by_revision);
-    return steps;
-}
-
-/* Takes the step's reference. */
-static void replay_step(instance_set_t *self, const replay_step_t *step)
-{
-    if (step->removed) {
-        const removed_instance_t *item = step->removed;
-        instance_set_delete(self, item->name, item->revision, item->removal, item->time_ms);
-    } else {
-        slice_t name = slice_str(((service_instance_t *)shared_object(step->instance))->name);
-        shared_t *before = replace(self, name, step->instance, 0);
-        shared_unref(&before);
-    }
-}
-
 /* Returns the present entry with the same name, or NULL. */
 static instance_entry_t *find_present(instance_set_t *self, const instance_entry_t *entry)
 {
@@ -443,9 +347,8 @@ static instance_entry_t *find_present(instance_set_t *self, const instance_entry
     return found ? &self->present.items[at] : NULL;
 }
 
-/* Copies the suspects and recent expiries that the replay found. It also copies is_back, because a snapshot cannot
- * distinguish successors from instances that registered again. */
-static void merge_replay(instance_set_t *self, const instance_set_t *replay)
+/* is_back is copied too, because a snapshot cannot distinguish successors from instances that registered again. */
+void instance_set_merge_replay(instance_set_t *self, const instance_set_t *replay)
 {
     self->successor_revision = replay->successor_revision;
     self->end_ms = 0; /* instance_set_advance recomputes it */
@@ -470,26 +373,6 @@ static void merge_replay(instance_set_t *self, const instance_set_t *replay)
             instance_list_add(&self->missing, entry);
         }
     }
-}
-
-void instance_set_replay_removals(instance_set_t *self, const removed_instance_t *items, size_t n,
-                                  int64_t revision, uint64_t now_ms)
-{
-    replay_steps_t steps = steps_to(self, items, n, revision);
-    instance_set_t *replay =
-        self->is_conservative ? instance_set_new_conservative() : instance_set_new();
-    for (size_t i = 0; i < steps.n; i++) {
-        const replay_step_t *step = &steps.items[i];
-        replay_step(replay, step);
-        if (i + 1 == steps.n || step[1].revision != step->revision) {
-            instance_set_advance(replay, step->removed ? step->removed->time_ms : 0);
-        }
-    }
-    free(steps.items);
-    instance_set_advance(replay, now_ms);
-    merge_replay(self, replay);
-    instance_set_destroy(&replay);
-    instance_set_advance(self, now_ms);
 }
 
 /* ---- output ---- */

@@ -172,7 +172,7 @@ static void account(directory_t *self, directory_service_t *service,
 /* ---- keys and services ---- */
 
 /* Keys under /services/ must have exactly the form /services/NAME/INSTANCE, with valid names. */
-static bool read_key(const layout_mapping_t *mapping, slice_t key, layout_names_t *names)
+bool directory_read_key(const layout_mapping_t *mapping, slice_t key, layout_names_t *names)
 {
     if (mapping) {
         return layout_names_read(mapping->prefix, key, names);
@@ -245,7 +245,7 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
                    uint64_t time_ms)
 {
     layout_names_t names;
-    if (!read_key(mapping, kv->key, &names)) {
+    if (!directory_read_key(mapping, kv->key, &names)) {
         return;
     }
     const directory_folder_t *folder =
@@ -269,7 +269,7 @@ void directory_delete(directory_t *self, const layout_mapping_t *mapping, const 
 {
     layout_names_t names;
     directory_service_t *service =
-        read_key(mapping, kv->key, &names) ? find(self, names.service) : NULL;
+        directory_read_key(mapping, kv->key, &names) ? find(self, names.service) : NULL;
     const directory_folder_t *folder =
         service ? directory_service_find_folder(service, mapping, names.folder) : NULL;
     if (folder) {
@@ -305,13 +305,21 @@ static void update_service(directory_t *self, directory_service_t *service, uint
     }
 }
 
-static void drop_if_empty(directory_t *self, size_t at)
+/* Drops the empty services among those in [from, to). The others move only once. */
+static void drop_empty(directory_t *self, size_t from, size_t to)
 {
-    if (self->services[at]->folders_n == 0) {
-        directory_service_free(self->services[at]);
-        self->n--;
-        memmove(&self->services[at], &self->services[at + 1],
-                (self->n - at) * sizeof *self->services);
+    size_t kept = from;
+    for (size_t i = from; i < to; i++) {
+        if (self->services[i]->folders_n > 0) {
+            self->services[kept++] = self->services[i];
+        } else {
+            directory_service_free(self->services[i]);
+        }
+    }
+    if (kept < to) {
+        memmove(&self->services[kept], &self->services[to],
+                (self->n - to) * sizeof *self->services);
+        self->n -= to - kept;
     }
 }
 
@@ -320,17 +328,24 @@ void directory_update(directory_t *self, uint64_t time_ms)
     if (time_ms >= self->end_ms) {
         self->end_ms = UINT64_MAX;
         self->touched_n = 0;
-        for (size_t i = self->n; i > 0; i--) {
-            update_service(self, self->services[i - 1], time_ms);
-            drop_if_empty(self, i - 1);
+        for (size_t i = 0; i < self->n; i++) {
+            update_service(self, self->services[i], time_ms);
         }
+        drop_empty(self, 0, self->n);
         return;
     }
+    size_t from = self->n;
+    size_t to = 0;
     for (size_t i = 0; i < self->touched_n; i++) {
         update_service(self, self->touched[i], time_ms);
-        drop_if_empty(self, lower_bound(self, self->touched[i]->name, compare));
+        if (self->touched[i]->folders_n == 0) {
+            size_t at = lower_bound(self, self->touched[i]->name, compare);
+            from = at < from ? at : from;
+            to = at >= to ? at + 1 : to;
+        }
     }
     self->touched_n = 0;
+    drop_empty(self, from, to);
 }
 
 uint64_t directory_deadline_ms(const directory_t *self)
@@ -338,72 +353,20 @@ uint64_t directory_deadline_ms(const directory_t *self)
     return self->end_ms;
 }
 
-/* ---- suspects from the history ---- */
-
-/* Items in key order are not grouped by folder, because one folder can lie inside another. In this function's input,
- * each item's name is its folder. */
-static int by_folder(const void *a, const void *b)
-{
-    return slice_compare(((const removed_instance_t *)a)->name,
-                         ((const removed_instance_t *)b)->name);
-}
-
-/* Replays the removals of one folder. The items' keys have been validated. */
-static void restore_folder(directory_t *self, const layout_mapping_t *mapping,
-                           removed_instance_t *items, size_t n, int64_t revision, uint64_t now_ms)
-{
-    layout_names_t names;
-    buf_t texts = {0};
-    for (size_t i = 0; i < n; i++) {
-        (void)read_key(mapping, items[i].kv.key, &names);
-        items[i].name.len = strlen(names.instance);
-        buf_text(&texts, names.instance);
-    }
-    for (size_t i = 0, at = 0; i < n; at += items[i++].name.len) {
-        items[i].name.data = texts.data + at;
-    }
-    directory_service_t *service = find_or_add(self, names.service);
-    const directory_folder_t *folder =
-        directory_service_find_or_add_folder(service, mapping, names.folder);
-    touch(self, service);
-    instance_set_replay_removals(folder->instances, items, n, revision, now_ms);
-    const service_folder_t past = {
-        .service = names.service, .folder = names.folder, .mapping = mapping};
-    for (size_t i = 0; i < n; i++) {
-        if (items[i].revision <= revision) { /* the watch delivers later ones */
-            service_history_add_removed(self->history, &past, &items[i]);
-        }
-    }
-    account(self, service, folder, 0);
-    buf_deinit(&texts);
-}
-
-void directory_restore_suspects(directory_t *self, const layout_mapping_t *mapping,
-                                removed_instance_t *items, size_t n, int64_t revision,
-                                uint64_t now_ms)
-{
-    size_t valid = 0;
-    for (size_t i = 0; i < n; i++) {
-        layout_names_t names;
-        if (read_key(mapping, items[i].name, &names)) {
-            items[i].kv.key = items[i].name;
-            items[i].name = names.folder;
-            items[valid++] = items[i];
-        }
-    }
-    if (valid > 0) {
-        qsort(items, valid, sizeof *items, by_folder);
-    }
-    for (size_t from = 0, to = 0; from < valid; from = to) {
-        do {
-            to++;
-        } while (to < valid && by_folder(&items[from], &items[to]) == 0);
-        restore_folder(self, mapping, items + from, to - from, revision, now_ms);
-    }
-    directory_update(self, now_ms);
-}
-
 /* ---- loading one prefix ---- */
+
+service_history_t *directory_loading_history(directory_t *self)
+{
+    return self->history;
+}
+
+instance_set_t *directory_edit_folder(directory_t *self, const service_folder_t *folder)
+{
+    directory_service_t *service = find_or_add(self, folder->service);
+    touch(self, service);
+    return directory_service_find_or_add_folder(service, folder->mapping, folder->folder)
+        ->instances;
+}
 
 static bool is_under(const directory_folder_t *folder, const layout_mapping_t *mapping)
 {
@@ -440,13 +403,29 @@ static void remove_folders(directory_t *self, directory_service_t *service,
     service->folders_n = kept;
 }
 
+/* The first load moves all services at once, however many there are. */
+static void take_services(directory_t *self, directory_t *part)
+{
+    directory_update(part, 0);
+    free(self->services);
+    self->services = part->services;
+    self->n = part->n;
+    self->capacity = part->capacity;
+    self->bytes = part->bytes;
+    self->end_ms = part->end_ms;
+    part->services = NULL;
+    part->n = 0;
+}
+
 void directory_replace(directory_t *self, const layout_mapping_t *mapping, directory_t **part_p,
                        uint64_t time_ms)
 {
     directory_t *part = *part_p;
-    for (size_t i = self->n; i > 0;
-         i--) { /* backward, so that dropping services moves few others */
-        remove_folders(self, self->services[i - 1], mapping);
+    for (size_t i = 0; i < self->n; i++) {
+        remove_folders(self, self->services[i], mapping);
+    }
+    if (part && self->n == 0) {
+        take_services(self, part);
     }
     for (size_t i = 0; part && i < part->n; i++) {
         directory_service_t *loaded = part->services[i];

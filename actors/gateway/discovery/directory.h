@@ -24,11 +24,6 @@ void directory_delete(directory_t *self, const layout_mapping_t *mapping, const 
 /* Call this after the last change of a revision, and at directory_deadline_ms. It updates the states of instances and
  * removes services that have become empty. */
 void directory_update(directory_t *self, uint64_t time_ms);
-/* Restores the suspect instances after the directory has been loaded at `revision`. `items` are the recently removed
- * instances. Their names must be full keys. The items are overwritten. */
-void directory_restore_suspects(directory_t *self, const layout_mapping_t *mapping,
-                                removed_instance_t *items, size_t n, int64_t revision,
-                                uint64_t now_ms);
 /* Returns the time at which directory_update must be called even without changes, or UINT64_MAX. */
 uint64_t directory_deadline_ms(const directory_t *self);
 
@@ -38,6 +33,14 @@ directory_t *directory_new_part(const directory_t *self, const layout_mapping_t 
 /* Replaces all instances under the prefix with those of the part, which may be NULL. Takes ownership of the part. */
 void directory_replace(directory_t *self, const layout_mapping_t *mapping, directory_t **part_p,
                        uint64_t time_ms);
+
+/* ---- for directory_restore ---- */
+
+/* Returns false if the key cannot be that of an instance. */
+bool directory_read_key(const layout_mapping_t *mapping, slice_t key, layout_names_t *names);
+service_history_t *directory_loading_history(directory_t *self);
+/* Returns a folder's instances, adding the folder if necessary. They may be changed until the next directory_update. */
+instance_set_t *directory_edit_folder(directory_t *self, const service_folder_t *folder);
 
 /* ---- lookup ---- */
 

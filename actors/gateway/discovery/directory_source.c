@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/local_requests.h"
+#include "base/budget.h"
 #include "base/deadline.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
@@ -12,8 +13,9 @@
 #include "messages/limits.h"
 
 enum {
-    RETRY_US = 200000, /* delay after a failed call; the store may not be open yet */
-    PAGE_DIVISOR = 10, /* shrinks a page that was too large to be answered */
+    RETRY_US = 200000,  /* delay after a failed call; the store may not be open yet */
+    PAGE_DIVISOR = 10,  /* shrinks a page that was too large to be answered */
+    SLICE_BUDGET = 500, /* see directory_restore.h: about a millisecond per turn */
 };
 
 uint64_t directory_shared_time_ms(const directory_shared_t *shared)
@@ -50,10 +52,12 @@ directory_source_t *directory_source_new(directory_shared_t *shared, directory_s
 
 static void end_load(directory_source_t *self, directory_source_state_t state)
 {
+    directory_restore_destroy(&self->restore);
     directory_destroy(&self->part);
     layout_map_deinit(&self->map);
     buf_deinit(&self->last_key);
-    removed_instances_deinit(&self->removed);
+    buf_deinit(&self->removals);
+    self->removals_read = 0;
     self->state = state;
     if (state == SOURCE_LOADED) {
         self->was_loaded = true;
@@ -182,61 +186,88 @@ static void request_page(directory_source_t *self)
 
 /* ---- recent removals ---- */
 
-static void remember(directory_source_t *self, const native_change_t *change, removal_t removal,
-                     uint64_t time_ms)
-{
-    size_t bytes = change->kv.key.len + change->previous.key.len + change->previous.value.len;
-    if (change->has_previous && self->removed.texts.len + bytes <= LIMIT_DIRECTORY_BYTES) {
-        removed_instances_add(&self->removed,
-                              &(removed_instance_t){.name = change->kv.key,
-                                                    .kv = change->previous,
-                                                    .revision = change->kv.mod_revision,
-                                                    .removal = removal,
-                                                    .time_ms = time_ms});
-    }
-}
-
-static void on_removals(void *context, slice_t response)
+/* The stream pauses while its responses wait here. Concatenated protobuf messages read like one. */
+static void on_removals(void *context, bytes_t **response_p)
 {
     directory_source_t *self = context;
-    wire_field_t field;
-    while (wire_next(&response, &field) == 0) {
+    slice_t response = bytes_slice(*response_p);
+    buf_append(&self->removals, response.data, response.len);
+    for (wire_field_t field; wire_next(&response, &field) == 0;) {
         if (field.number == PB_NATIVE_EVENTS_RESPONSE_TIME_MS) {
             cluster_time_observe(&self->shared->time, field.value, self->shared->now_us);
         }
-        native_change_t change = {0};
-        removal_t removal = {0};
-        uint64_t time_ms = 0;
-        bool is_parsed = false;
-        slice_t event =
-            field.number == PB_NATIVE_EVENTS_RESPONSE_EVENTS ? field.data : slice(NULL, 0);
-        for (wire_field_t part; wire_next(&event, &part) == 0;) {
-            if (part.number == PB_NATIVE_POSITIONED_EVENT_EVENT) {
-                is_parsed = native_change_read(part.data, &change) == 0;
-            } else if (part.number == PB_NATIVE_POSITIONED_EVENT_DETAILS) {
-                time_ms = native_details_read(part.data, &removal);
-            }
-        }
-        if (is_parsed && change.is_delete) {
-            self->shared->has_keys = true;
-            remember(self, &change, removal, time_ms);
-        }
     }
+    bytes_unref(response_p);
+    self->shared->needs_turn = true;
 }
 
-/* If the call failed, no instance becomes suspect. The result is the same as when the history is compacted. */
+/* If the call failed, the folders that were not read completely get no suspects, as if their history were compacted. */
 static void on_removals_end(void *context, grpc_code_t code, const char *text)
 {
     directory_source_t *self = context;
-    uint64_t now_ms = directory_shared_time_ms(self->shared);
     (void)text;
-    directory_restore_suspects(self->part, mapping_of(self),
-                               removed_instances_items(&self->removed),
-                               code == GRPC_OK ? self->removed.n : 0, self->revision, now_ms);
-    directory_replace(self->shared->directory, mapping_of(self), &self->part, now_ms);
-    directory_shared_update_metrics(self->shared);
-    end_load(self, SOURCE_LOADED);
+    self->has_all_removals = code == GRPC_OK;
     self->shared->needs_turn = true;
+}
+
+/* Returns false if the budget was used up before the event could be taken. */
+static bool take_removal(directory_source_t *self, slice_t event, size_t *budget)
+{
+    native_change_t change = {0};
+    removed_instance_t removed = {0};
+    bool is_parsed = false;
+    for (wire_field_t part; wire_next(&event, &part) == 0;) {
+        if (part.number == PB_NATIVE_POSITIONED_EVENT_EVENT) {
+            is_parsed = native_change_read(part.data, &change) == 0;
+        } else if (part.number == PB_NATIVE_POSITIONED_EVENT_DETAILS) {
+            removed.time_ms = native_details_read(part.data, &removed.removal);
+        }
+    }
+    self->shared->has_keys |= is_parsed && change.is_delete;
+    if (!is_parsed || !change.is_delete || !change.has_previous) {
+        budget_spend(budget, 1);
+        return true;
+    }
+    removed.name = change.kv.key;
+    removed.kv = change.previous;
+    removed.revision = change.kv.mod_revision;
+    return directory_restore_add(self->restore, &removed, directory_shared_time_ms(self->shared),
+                                 budget);
+}
+
+/* Returns true if all responses so far have been processed. */
+static bool read_removals(directory_source_t *self, size_t *budget)
+{
+    slice_t rest = slice_skip(buf_slice(&self->removals), self->removals_read);
+    for (wire_field_t field; wire_next(&rest, &field) == 0;) {
+        if (field.number == PB_NATIVE_EVENTS_RESPONSE_EVENTS &&
+            (*budget == 0 || !take_removal(self, field.data, budget))) {
+            return false;
+        }
+        self->removals_read = self->removals.len - rest.len;
+    }
+    size_t consumed = self->removals.len;
+    buf_clear(&self->removals);
+    self->removals_read = 0;
+    if (self->call.id && consumed > 0) {
+        api_call_sent(self->shared->api, self->call.id, consumed);
+    }
+    return true;
+}
+
+static void restore_slice(directory_source_t *self)
+{
+    size_t budget = SLICE_BUDGET;
+    if (!read_removals(self, &budget) || self->call.id || self->removals.len > 0) {
+        return;
+    }
+    uint64_t now_ms = directory_shared_time_ms(self->shared);
+    if (directory_restore_finish(self->restore, self->has_all_removals, now_ms, &budget)) {
+        directory_replace(self->shared->directory, mapping_of(self), &self->part, now_ms);
+        directory_shared_update_metrics(self->shared);
+        end_load(self, SOURCE_LOADED);
+        self->shared->needs_turn = true;
+    }
 }
 
 static void request_removals(directory_source_t *self)
@@ -254,8 +285,10 @@ static void request_removals(directory_source_t *self)
     buf_deinit(&subscription);
     buf_deinit(&after);
     buf_deinit(&text);
+    self->restore = directory_restore_new(self->part, mapping_of(self), self->revision);
+    self->has_all_removals = false;
     self->call = (local_call_t){
-        .context = self, .message = on_removals, .finish = on_removals_end, .is_own = true};
+        .context = self, .take = on_removals, .finish = on_removals_end, .is_own = true};
     local_call_unary(&self->call, self->shared->api, METHOD_NATIVE_EVENTS, &request,
                      self->shared->now_us);
 }
@@ -345,6 +378,10 @@ void directory_source_turn(directory_source_t *self)
         local_call_cancel(&self->call, self->shared->api);
         self->must_cancel = false;
     }
+    if (self->restore) {
+        restore_slice(self);
+        return;
+    }
     if (self->call.id || self->shared->now_us < self->retry_us) {
         return;
     }
@@ -362,7 +399,8 @@ void directory_source_turn(directory_source_t *self)
 
 uint64_t directory_source_deadline(const directory_source_t *self)
 {
-    return self->must_cancel ? 0 : self->call.id ? DEADLINE_NONE : self->retry_us;
+    bool has_slice = self->restore && (self->removals.len > 0 || !self->call.id);
+    return self->must_cancel || has_slice ? 0 : self->call.id ? DEADLINE_NONE : self->retry_us;
 }
 
 bool directory_source_is_loading(const directory_source_t *self)

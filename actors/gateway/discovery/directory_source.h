@@ -3,9 +3,8 @@
 #pragma once
 
 #include "actors/gateway/api/local_calls.h"
-#include "actors/gateway/discovery/directory.h"
+#include "actors/gateway/discovery/directory_restore.h"
 #include "messages/cluster_time.h"
-#include "messages/removed_instances.h"
 
 /* What the sources of one feed share. */
 typedef struct {
@@ -47,7 +46,10 @@ typedef struct {
     buf_t last_key;
     int64_t page_keys;
     bool has_more;
-    removed_instances_t removed;
+    directory_restore_t *restore; /* NULL until the removals have been requested */
+    buf_t removals;               /* responses that have not been reported as consumed */
+    size_t removals_read;         /* so many of those bytes have been processed */
+    bool has_all_removals;        /* the call has succeeded */
 } directory_source_t;
 
 /* Copies `mapping`, which is needed only for SOURCE_MAPPED. */
@@ -56,7 +58,7 @@ directory_source_t *directory_source_new(directory_shared_t *shared, directory_s
 /* Cancel the source's call first, unless the request core is gone. Its instances stay in the directory. */
 void directory_source_destroy(directory_source_t **self_p);
 
-/* Starts the next call if one is due. */
+/* Starts the next call if one is due, or processes a slice of the removals. */
 void directory_source_turn(directory_source_t *self);
 /* Returns when directory_source_turn has work to do, or DEADLINE_NONE while the source waits for a call. */
 uint64_t directory_source_deadline(const directory_source_t *self);

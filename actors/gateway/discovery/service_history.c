@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/budget.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/service_instance.h"
@@ -11,9 +12,10 @@ enum { ADDRESS_BYTES_MAX = 255 };
 struct service_history {
     service_record_t **records;
     size_t n, capacity;
-    size_t lost_n;           /* records without keys */
+    size_t lost_n;           /* records with changes but without keys */
     size_t bytes, bytes_max; /* of the changes that can be dropped: all but each record's newest */
     bool is_started;
+    size_t started_n; /* records that service_history_start_some has passed */
 };
 
 service_history_t *service_history_new(size_t bytes_max)
@@ -28,11 +30,35 @@ static size_t change_bytes(const service_change_t *change)
     return sizeof *change + strlen(change->instance) + strlen(change->address);
 }
 
+static int by_value(const void *a, const void *b)
+{
+    int64_t x = *(const int64_t *)a;
+    int64_t y = *(const int64_t *)b;
+    return (x > y) - (x < y);
+}
+
+/* Within a revision, the older key comes first, so that a key's removal follows its registration and precedes the
+ * registration of its replacement. */
+static int by_revision(const void *a, const void *b)
+{
+    const service_change_t *x = *(service_change_t *const *)a;
+    const service_change_t *y = *(service_change_t *const *)b;
+    int order = by_value(&x->revision, &y->revision);
+    order = order ? order : by_value(&x->create_revision, &y->create_revision);
+    order = order ? order : strcmp(x->instance, y->instance);
+    return order ? order : (int)x->event - (int)y->event;
+}
+
+static const heap_order_t change_order = {sizeof(service_change_t *), by_revision};
+
 /* Drops the `n` oldest changes. At least one must remain. */
 static void drop_oldest(service_history_t *self, service_record_t *record, size_t n)
 {
+    if (n == 0) {
+        return;
+    }
     for (size_t i = 0; i < n; i++) {
-        self->bytes -= self->is_started ? change_bytes(record->changes[i]) : 0;
+        self->bytes -= change_bytes(record->changes[i]);
         free(record->changes[i]);
     }
     record->changes_n -= n;
@@ -41,8 +67,14 @@ static void drop_oldest(service_history_t *self, service_record_t *record, size_
 
 static void free_record(service_history_t *self, service_record_t *record)
 {
-    drop_oldest(self, record, record->changes_n - 1);
-    free(record->changes[0]);
+    if (record->changes_n > 0) {
+        drop_oldest(self, record, record->changes_n - 1);
+        free(record->changes[0]);
+    }
+    for (service_change_t *change = NULL; record->loaded.count > 0; free(change)) {
+        heap_pop(&record->loaded, &change_order, &change);
+    }
+    heap_deinit(&record->loaded);
     free(record->changes);
     free(record->service);
     free(record->folder);
@@ -103,7 +135,6 @@ static service_record_t *find_or_add(service_history_t *self, const service_fold
     memmove(&self->records[at + 1], &self->records[at], (self->n - at) * sizeof *self->records);
     self->records[at] = record;
     self->n++;
-    self->lost_n++;
     return record;
 }
 
@@ -112,11 +143,9 @@ static const service_change_t *newest(const service_record_t *record)
     return record->changes[record->changes_n - 1];
 }
 
-static int by_value(const void *a, const void *b)
+static bool is_lost(const service_record_t *record)
 {
-    int64_t x = *(const int64_t *)a;
-    int64_t y = *(const int64_t *)b;
-    return (x > y) - (x < y);
+    return record->changes_n > 0 && record->keys == 0;
 }
 
 /* Forgets the folders that have been empty the longest. It waits for twice the limit, so that it runs rarely. */
@@ -128,7 +157,7 @@ static void bound_lost(service_history_t *self)
     int64_t *revisions = xcalloc(self->lost_n, sizeof *revisions);
     size_t count = 0;
     for (size_t i = 0; i < self->n; i++) {
-        if (self->records[i]->keys == 0) {
+        if (is_lost(self->records[i])) {
             revisions[count++] = newest(self->records[i])->revision;
         }
     }
@@ -143,7 +172,7 @@ static void bound_lost(service_history_t *self)
     size_t kept = 0;
     for (size_t i = 0; i < self->n; i++) {
         service_record_t *record = self->records[i];
-        int64_t revision = record->keys ? INT64_MAX : newest(record)->revision;
+        int64_t revision = is_lost(record) ? newest(record)->revision : INT64_MAX;
         if (revision < last || (revision == last && ties > 0)) {
             ties -= revision == last;
             free_record(self, record);
@@ -213,15 +242,14 @@ static void count(service_history_t *self, service_record_t *record, const servi
     }
 }
 
-/* Takes ownership of the change. While the history is loading, changes are only collected. */
+/* Takes ownership of the change. */
 static void append(service_history_t *self, service_record_t *record, service_change_t *change)
 {
-    if (self->is_started) {
-        count(self, record, change);
-        self->bytes += record->changes_n ? change_bytes(newest(record)) : 0;
-        if (record->changes_n == LIMIT_SERVICE_CHANGES) {
-            drop_oldest(self, record, 1);
-        }
+    self->lost_n += record->changes_n == 0;
+    count(self, record, change);
+    self->bytes += record->changes_n ? change_bytes(newest(record)) : 0;
+    if (record->changes_n == LIMIT_SERVICE_CHANGES) {
+        drop_oldest(self, record, 1);
     }
     record->changes = xgrow(record->changes, &record->changes_capacity, record->changes_n + 1,
                             sizeof *record->changes);
@@ -256,16 +284,19 @@ static bool is_same_value(const instance_t *a, const instance_t *b)
     return is_same;
 }
 
-/* Adds what an instance's last value shows of its past: its registration and its last write. */
-static void add_loaded(service_history_t *self, service_record_t *record,
-                       const service_instance_t *instance)
+static void collect(service_record_t *record, service_change_t *change)
 {
-    append(self, record,
-           new_change(instance, CHANGE_EVENT_REGISTERED, instance->create_revision, 0));
+    heap_push(&record->loaded, &change_order, &change);
+}
+
+/* Adds what an instance's last value shows of its past: its registration and its last write. */
+static void add_loaded(service_record_t *record, const service_instance_t *instance)
+{
+    collect(record, new_change(instance, CHANGE_EVENT_REGISTERED, instance->create_revision, 0));
     if (instance->revision > instance->create_revision) {
         bool is_ready = instance->state == INSTANCE_SET_READY;
         change_event_t event = is_ready ? CHANGE_EVENT_UPDATED : event_of_state(instance);
-        append(self, record, new_change(instance, event, instance->revision, 0));
+        collect(record, new_change(instance, event, instance->revision, 0));
     }
 }
 
@@ -276,7 +307,7 @@ void service_history_add(service_history_t *self, const service_folder_t *folder
     before = before && before->state != INSTANCE_SET_SUSPECT ? before : NULL;
     if (!self->is_started) {
         if (after) {
-            add_loaded(self, find_or_add(self, folder), after);
+            add_loaded(find_or_add(self, folder), after);
         }
         return;
     }
@@ -306,49 +337,72 @@ void service_history_add_removed(service_history_t *self, const service_folder_t
     if (shared) {
         const service_instance_t *instance = shared_object(shared);
         service_record_t *record = find_or_add(self, folder);
-        add_loaded(self, record, instance);
-        append(self, record,
-               new_change(instance, event_of_removal(instance, removed->removal), removed->revision,
-                          removed->time_ms));
+        add_loaded(record, instance);
+        collect(record, new_change(instance, event_of_removal(instance, removed->removal),
+                                   removed->revision, removed->time_ms));
         shared_unref(&shared);
     }
 }
 
-/* Within a revision, the older key comes first, so that a key's removal follows its registration and precedes the
- * registration of its replacement. */
-static int by_revision(const void *a, const void *b)
+static bool start_record(service_history_t *self, service_record_t *record, size_t *budget)
 {
-    const service_change_t *x = *(service_change_t *const *)a;
-    const service_change_t *y = *(service_change_t *const *)b;
-    int order = by_value(&x->revision, &y->revision);
-    order = order ? order : by_value(&x->create_revision, &y->create_revision);
-    order = order ? order : strcmp(x->instance, y->instance);
-    return order ? order : (int)x->event - (int)y->event;
+    for (; *budget > 0 && record->loaded.count > 0; budget_spend(budget, 1)) {
+        service_change_t *change = NULL;
+        heap_pop(&record->loaded, &change_order, &change);
+        append(self, record, change);
+    }
+    if (record->loaded.count > 0) {
+        return false;
+    }
+    heap_deinit(&record->loaded);
+    return true;
+}
+
+bool service_history_start_folder(service_history_t *self, const service_folder_t *folder,
+                                  size_t *budget)
+{
+    size_t at = lower_bound(self, folder);
+    bool has_record = at < self->n && compare(self->records[at], folder) == 0;
+    if (has_record && !start_record(self, self->records[at], budget)) {
+        return false;
+    }
+    enforce_limits(self);
+    return true;
+}
+
+bool service_history_start_some(service_history_t *self, size_t *budget)
+{
+    for (; !self->is_started && self->started_n < self->n; self->started_n++) {
+        if (!start_record(self, self->records[self->started_n], budget)) {
+            return false;
+        }
+    }
+    self->is_started = true;
+    enforce_limits(self);
+    return true;
 }
 
 void service_history_start(service_history_t *self)
 {
-    self->is_started = true;
-    for (size_t i = 0; i < self->n; i++) {
-        service_record_t *record = self->records[i];
-        service_change_t **loaded = record->changes;
-        size_t loaded_n = record->changes_n;
-        record->changes = NULL;
-        record->changes_n = record->changes_capacity = 0;
-        qsort(loaded, loaded_n, sizeof *loaded, by_revision);
-        for (size_t j = 0; j < loaded_n; j++) {
-            append(self, record, loaded[j]);
-        }
-        free(loaded);
-    }
-    enforce_limits(self);
+    (void)service_history_start_some(self, &(size_t){SIZE_MAX});
 }
 
-static int by_folder(const void *a, const void *b)
+static int by_folder(const service_record_t *a, const service_record_t *b)
 {
-    const service_record_t *y = *(service_record_t *const *)b;
-    return compare(*(service_record_t *const *)a,
-                   &(service_folder_t){.service = y->service, .folder = slice_str(y->folder)});
+    return compare(a, &(service_folder_t){.service = b->service, .folder = slice_str(b->folder)});
+}
+
+/* Both are sorted. Merging from the end moves each record at most once. */
+static void merge_records(service_history_t *self, const service_history_t *other)
+{
+    self->records =
+        xgrow(self->records, &self->capacity, self->n + other->n, sizeof *self->records);
+    for (size_t own = self->n, left = other->n; left > 0;) {
+        size_t at = own + left - 1;
+        bool is_own = own > 0 && by_folder(self->records[own - 1], other->records[left - 1]) > 0;
+        self->records[at] = is_own ? self->records[--own] : other->records[--left];
+    }
+    self->n += other->n;
 }
 
 void service_history_replace(service_history_t *self, const layout_mapping_t *mapping,
@@ -367,14 +421,10 @@ void service_history_replace(service_history_t *self, const layout_mapping_t *ma
     }
     self->n = kept;
     if (other && other->n > 0) {
-        self->records =
-            xgrow(self->records, &self->capacity, self->n + other->n, sizeof *self->records);
-        memcpy(self->records + self->n, other->records, other->n * sizeof *self->records);
-        self->n += other->n;
+        merge_records(self, other);
         self->lost_n += other->lost_n;
         self->bytes += other->bytes;
         other->n = other->lost_n = other->bytes = 0;
-        qsort(self->records, self->n, sizeof *self->records, by_folder);
         enforce_limits(self);
     }
 }

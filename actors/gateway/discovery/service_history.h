@@ -6,6 +6,7 @@
  * in between, and only removals have a time. */
 #pragma once
 
+#include "base/heap.h"
 #include "messages/instance_set.h"
 #include "messages/layout_map.h"
 
@@ -38,8 +39,9 @@ typedef struct {
     char *folder;               /* ends with a slash */
     char *mapped_prefix;        /* NULL under /services/ */
     const layout_t *layout;     /* likewise */
-    service_change_t **changes; /* oldest first; never empty */
+    service_change_t **changes; /* oldest first; never empty after loading */
     size_t changes_n, changes_capacity;
+    heap_t loaded;  /* while the history is loading: changes that are not in `changes` yet */
     size_t keys;    /* instances that have a key now */
     size_t expired; /* read this with service_history_expired */
     uint64_t expired_ms;
@@ -64,7 +66,12 @@ void service_history_add(service_history_t *self, const service_folder_t *folder
 /* Adds an instance that was removed before the history was loaded. */
 void service_history_add_removed(service_history_t *self, const service_folder_t *folder,
                                  const removed_instance_t *removed);
-/* Ends the loading. */
+/* These two end the loading in slices, at one unit of *budget per change, and return true when they are done. The first
+ * is optional. It is for a folder that will get no more changes, and frees those that are not kept. */
+bool service_history_start_folder(service_history_t *self, const service_folder_t *folder,
+                                  size_t *budget);
+bool service_history_start_some(service_history_t *self, size_t *budget);
+/* Ends the loading at once, if it has not ended yet. */
 void service_history_start(service_history_t *self);
 /* Replaces the records of the folders under a mapping, or under /services/, with those of `other`, which has been
  * started and is left empty. If `other` is NULL, they are only removed. */

@@ -8,6 +8,7 @@
 #include "actors/gateway/discovery/targets.h"
 #include "base/prng.h"
 #include "messages/limits.h"
+#include "tests/support/restore_removals.h"
 #include "tests/support/test.h"
 
 enum { NOW_MS = 1000000 };
@@ -242,7 +243,7 @@ TEST(recently_removed_instances_become_suspect)
             .removal = {.cause = i < 3 ? REMOVAL_EXPIRED : REMOVAL_REVOKED, .ttl_s = 10},
             .time_ms = NOW_MS};
     }
-    directory_restore_suspects(directory, NULL, items, 5, 10, NOW_MS + 1);
+    restore_removals(directory, NULL, items, 5, 10, NOW_MS + 1);
     assert_int_equal(directory_size(directory), 1);
     assert_int_equal(instance_set_suspects(directory_find(directory, "api")->folders[0].instances), 2);
 }
@@ -298,7 +299,7 @@ TEST(suspects_are_restored_per_folder_even_if_folders_are_nested)
                                         .removal = {.cause = REMOVAL_EXPIRED, .ttl_s = 10},
                                         .time_ms = NOW_MS};
     }
-    directory_restore_suspects(directory, &apps, items, 4, 10, NOW_MS + 1);
+    restore_removals(directory, &apps, items, 4, 10, NOW_MS + 1);
     assert_int_equal(directory_size(directory), 1);
     assert_int_equal(directory_instance_count(directory_at(directory, 0)), 3);
     const service_instance_t *instance = directory_instance_at(directory_at(directory, 0), 1);

@@ -1,6 +1,8 @@
 /* directory_feed: which local calls load and update the directory, and when. fake_api.h replaces the request core. */
 #include "actors/gateway/discovery/directory_feed.h"
 
+#include <stdio.h>
+
 #include "base/wire.h"
 #include "messages/field_numbers.h"
 #include "messages/msg.h"
@@ -118,6 +120,7 @@ static void say_all(rig_t *rig, const char *prefix, const char *key, const char 
 {
     say_page(rig, prefix, key, value, false);
     fake_finish(&rig->api, expect_call(rig, METHOD_NATIVE_EVENTS, prefix), GRPC_OK, "");
+    turn(rig);
 }
 
 static void say_put(rig_t *rig, const char *prefix, const char *key, const char *value)
@@ -345,5 +348,88 @@ TEST(the_directory_of_a_diverged_store_is_dropped)
     fill(rig);
     fake_finish(&rig->api, expect_call(rig, METHOD_WATCH, "/services/"), api_error_code(API_UNHEALTHY),
                 api_error_text(API_UNHEALTHY));
+    assert_null(directory_feed_get(rig->feed, rig->now_us));
+}
+
+static void write_expiry(buf_t *page, int number, uint64_t time_ms)
+{
+    char key[32];
+    snprintf(key, sizeof key, "/services/a/%05d", number);
+    buf_t kv = {0}, event = {0}, details = {0}, positioned = {0};
+    buf_field_bytes(&kv, PB_KEY_VALUE_KEY, slice_str(key));
+    buf_field_u64(&kv, PB_KEY_VALUE_MOD_REVISION, REVISION);
+    buf_field_u64(&event, PB_EVENT_TYPE, 1);
+    buf_field_bytes(&event, PB_EVENT_KV, buf_slice(&kv));
+    buf_clear(&kv);
+    buf_field_bytes(&kv, PB_KEY_VALUE_KEY, slice_str(key));
+    buf_field_u64(&kv, PB_KEY_VALUE_CREATE_REVISION, 1);
+    buf_field_u64(&kv, PB_KEY_VALUE_MOD_REVISION, 1);
+    buf_field_bytes(&kv, PB_KEY_VALUE_VALUE, slice_str(OURS));
+    buf_field_bytes(&event, PB_EVENT_PREV_KV, buf_slice(&kv));
+    native_details_write(&details, time_ms, (removal_t){REMOVAL_EXPIRED, 10});
+    buf_field_bytes(&positioned, PB_NATIVE_POSITIONED_EVENT_DETAILS, buf_slice(&details));
+    buf_field_bytes(&positioned, PB_NATIVE_POSITIONED_EVENT_EVENT, buf_slice(&event));
+    buf_field_bytes(page, PB_NATIVE_EVENTS_RESPONSE_EVENTS, buf_slice(&positioned));
+    buf_deinit(&kv);
+    buf_deinit(&event);
+    buf_deinit(&details);
+    buf_deinit(&positioned);
+}
+
+enum { EXPIRIES = 3000 };
+
+/* Returns the call that reads the removals, which is still open. */
+static uint64_t say_mass_expiry(rig_t *rig)
+{
+    const uint64_t now_ms = UINT64_C(1766577600000);
+    (void)directory_feed_get(rig->feed, rig->now_us);
+    say_page(rig, "/services/", NULL, NULL, false);
+    uint64_t call = expect_call(rig, METHOD_NATIVE_EVENTS, "/services/");
+    buf_t page = {0};
+    for (int i = 0; i < EXPIRIES; i++) {
+        write_expiry(&page, i, now_ms);
+    }
+    buf_field_u64(&page, PB_NATIVE_EVENTS_RESPONSE_TIME_MS, now_ms + 1);
+    fake_answer(&rig->api, call, buf_bytes(&page));
+    buf_deinit(&page);
+    return call;
+}
+
+/* Returns the number of turns until the removals have been processed. */
+static int finish_load(rig_t *rig)
+{
+    int turns = 0;
+    for (; !find_call(rig, METHOD_RANGE, LAYOUT_MAP_PREFIX); turns++) {
+        assert_true(turns < EXPIRIES);
+    }
+    say_page(rig, LAYOUT_MAP_PREFIX, NULL, NULL, false);
+    turn(rig);
+    return turns;
+}
+
+TEST(many_removals_of_one_service_are_restored_over_many_turns)
+{
+    rig_t *rig = *state;
+    fake_finish(&rig->api, say_mass_expiry(rig), GRPC_OK, "");
+    assert_true(finish_load(rig) > EXPIRIES / 200);
+    const directory_t *directory = directory_feed_get(rig->feed, rig->now_us);
+    assert_int_equal(directory_instance_count(directory_find(directory, "a")), EXPIRIES);
+}
+
+TEST(a_service_whose_removals_are_incomplete_gets_no_suspects)
+{
+    rig_t *rig = *state;
+    fake_finish(&rig->api, say_mass_expiry(rig), GRPC_OUT_OF_RANGE, "compacted");
+    (void)finish_load(rig);
+    assert_int_equal(directory_size(directory_feed_get(rig->feed, rig->now_us)), 0);
+}
+
+TEST(the_feed_can_stop_in_the_middle_of_the_removals)
+{
+    rig_t *rig = *state;
+    fake_finish(&rig->api, say_mass_expiry(rig), GRPC_OK, "");
+    for (int i = 0; i < 30; i++) {
+        turn(rig);
+    }
     assert_null(directory_feed_get(rig->feed, rig->now_us));
 }

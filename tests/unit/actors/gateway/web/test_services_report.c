@@ -10,6 +10,7 @@
 #include "messages/limits.h"
 #include "messages/removed_instances.h"
 #include "messages/service_instance.h"
+#include "tests/support/restore_removals.h"
 #include "tests/support/test.h"
 
 #define START_MS UINT64_C(1766577600000)
@@ -49,8 +50,7 @@ static void reload(rig_t *rig)
             directory_put(part, NULL, &kv, 0);
         }
     }
-    directory_restore_suspects(part, NULL, removed_instances_items(&rig->removed), rig->removed.n, rig->revision,
-                               rig->now_ms);
+    restore_removals(part, NULL, removed_instances_items(&rig->removed), rig->removed.n, rig->revision, rig->now_ms);
     directory_replace(rig->directory, NULL, &part, rig->now_ms);
     removed_instances_deinit(&rig->removed);
 }
