@@ -413,6 +413,24 @@ def txn_effects_are_seen_in_order(c):
     c.txn(success=[get(b"seq/", b"seq0", limit=1), get(b"seq/", b"seq0", sort_order=2, sort_target=3)])
 
 
+@case
+def txn_reads_that_are_too_large_for_the_applier(c):
+    """The gateway makes these reads after the whole transaction has been applied."""
+    keys = (b"big/", b"big0")
+    for first in range(0, 600, 100):
+        c.txn(success=[put(b"big/%03d" % (i * 7 % 600), b"%03d" % (i * 11 % 600) * 40)
+                       for i in range(first, first + 100)])
+    before = c.put(b"big/large", b"x" * 100000).header.revision
+    sorts = [get(*keys, sort_order=order, sort_target=target, limit=1)
+             for order in (1, 2) for target in (0, 4)]
+    c.txn(success=[get(*keys), put(b"big/large", prev_kv=True), get(*keys, sort_order=2, sort_target=4),
+                   nested(success=[delete(b"big/1", b"big/3", prev_kv=True), get(*keys, keys_only=True, limit=150)]),
+                   get(*keys, count_only=True), delete(b"big/2", b"big/4", prev_kv=True), put(b"big/new"), *sorts,
+                   get(*keys, min_mod_revision=before), get(*keys, revision=before - 3, limit=3), get(b"big/150")])
+    c.put(b"big/large", b"y" * 100000)
+    c.delete(*keys, prev_kv=True)
+
+
 # ---- Lease ----
 
 @case

@@ -17,7 +17,6 @@ from storage.common import LimitedServer
 SLACK_MIB = 24  # extra memory that a member may retain after a delete, for LevelDB's write buffer
 FIRST, END = b"/k/", b"/k0"
 LEASE = 7
-TOO_LARGE = "quoral: the write was applied, but its response is larger than --max-response-bytes"
 APPLY_S = 10 * support.PATIENCE_S
 FLAGS = ["--max-txn-ops=2000", "--quota-backend-bytes=-1"]
 
@@ -128,7 +127,7 @@ def check_large_delete(cluster, keys, value_bytes, lease, watching):
         return state == after
 
     wait_until("the keys are deleted", lambda: all([is_applied(m) for m in cluster.members]), APPLY_S, interval=0.05)
-    assert error.result() in (TOO_LARGE if prev_kv else None, "etcdserver: request timed out")
+    assert error.result() in (None, "etcdserver: request timed out")
 
     if watching == "range":
         whole.expect_canceled(revision + 1)
