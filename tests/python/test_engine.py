@@ -23,6 +23,34 @@ def break_thread(client):
     client.begin(quoral.get("k"))
 
 
+class LargeCalls(NoMemberTest):
+    def test_the_clients_thread_keeps_running_while_a_large_response_is_decoded(self):
+        engine, may_finish, threads = self.client._engine, threading.Event(), []
+        future = self.client.begin(quoral.Operation("a.B/C", b"", lambda body: may_finish.wait(PATIENCE) and len(body)))
+        future.add_done_callback(lambda done: threads.append(threading.current_thread()))
+
+        def respond(now):
+            call, = engine.session.calls.all()
+            engine.session.calls.remove(call)
+            call.answer = bytes(2 << 20)
+            call.on_done(call, now)
+
+        engine.post(respond)
+        self.assert_running(self.client)
+        self.assertFalse(future.done())
+        may_finish.set()
+        self.assertEqual(future.result(PATIENCE), 2 << 20)
+        self.assert_running(self.client)
+        self.assertEqual(threads, [engine.thread])
+
+    def test_only_calls_that_nobody_waits_for_are_limited_in_size(self):
+        put = quoral.put("k", bytes(1 << 20))
+        for _ in range(64):
+            self.client.begin(put)
+        self.assert_fails(Code.RESOURCE_EXHAUSTED, self.client.begin, put)
+        self.assert_fails(Code.DEADLINE_EXCEEDED, self.client.run, put, 0)
+
+
 class Lifetime(NoMemberTest):
     def test_a_part_keeps_its_client_going_until_it_is_closed(self):
         for make in PARTS:

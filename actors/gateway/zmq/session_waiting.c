@@ -12,6 +12,8 @@ enum {
     DELAY_PONGS_BYTES = 1 << 20,
     /* Above this total, a connection is paused at an equal share, which may be below LIMIT_NATIVE_WAITING_BYTES. */
     PAUSE_TOTAL_BYTES = 32 << 20,
+    /* The limit for a client that does not read its responses. Its connection may have been paused before. */
+    UNREAD_BYTES = 2 * LIMIT_NATIVE_WAITING_BYTES,
     /* Above this total, a client with more than an equal share is refused if its connection cannot be paused. */
     REFUSE_TOTAL_BYTES = LIMIT_NATIVE_WAITING_TOTAL_BYTES / 2
 };
@@ -69,6 +71,7 @@ const char *session_wait(sessions_t *self, session_t *session, const session_req
     size_t total_max =
         self->transport.pause && !is_unread ? LIMIT_NATIVE_WAITING_TOTAL_BYTES : REFUSE_TOTAL_BYTES;
     if (session->waiting.count >= LIMIT_NATIVE_WAITING ||
+        (is_unread && session->waiting_bytes >= UNREAD_BYTES) ||
         exceeds_share(self, session, bytes, total_max)) {
         return is_unread
                    ? "quoral: too many requests are queued because the client is not reading its "

@@ -390,7 +390,7 @@ def test_flow_control_window(native):
             codes[message.call] = message.argument
         client.send(nc.PING)  # acknowledges the large answers, too
     waited = list(codes[call] for call in calls).index(8)
-    check(10 <= waited <= 16, "%d puts of 1 MiB waited" % waited)
+    check(waited == 32, "%d puts of 1 MiB waited" % waited)
     equal({codes[call] for call in calls[waited:]}, {8}, "puts without room to wait")
     before = memory(native.server)
     client.close(bye=False)

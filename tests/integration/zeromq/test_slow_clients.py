@@ -120,6 +120,19 @@ def test_long_transfers_do_not_starve_heartbeats_or_leases(network, member, lang
     assert transfer(member, language, rate_mbit=5, upload_mb=10, others_mb=1, ttl_s=15, heartbeat_ms=5000) == 0
 
 
+def test_a_plain_dealer_that_floods_is_slowed_and_gets_every_response(member):
+    """With CURVE the member cannot stop reading, so the flood stays within the documented 64 MiB."""
+    client = member.session()
+    keys = [b"flood/%d" % (i % 6) for i in range(60)]
+    puts = [client.begin("etcdserverpb.KV/Put", rpc.PutRequest(key=key, value=bytes(MB)).SerializeToString())
+            for key in keys]
+    for call in puts:
+        client.finish(call)
+    request = rpc.RangeRequest(key=b"flood/", range_end=b"flood0").SerializeToString()
+    for call in [client.begin("etcdserverpb.KV/Range", request) for _ in range(8)]:
+        assert [len(kv.value) for kv in rpc.RangeResponse.FromString(client.finish(call)).kvs] == [MB] * 6
+
+
 def test_blocked_and_paused_clients_catch_up_after_a_restart(member):
     """The member restarts while the receive queues of blocked and paused clients are full. All of them catch up."""
     revisions = 60
