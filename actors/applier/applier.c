@@ -471,7 +471,8 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
 {
     const entry_t *entry = NULL;
     self->last_span_us = now_us;
-    self->clock_us = metrics_clock_us(self->metrics, now_us);
+    uint64_t began_us = metrics_clock_us(self->metrics, now_us);
+    self->clock_us = began_us;
     mvcc_collect_changes(self->mvcc, changes_wanted(self));
     mvcc_limit_entry_bytes(self->mvcc, self->cfg.entry_bytes_max);
     for (size_t count = 0; can_go_on(self, count) && (entry = next_entry(self)); count++) {
@@ -486,6 +487,7 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
     }
     changes_t changes = take_changes(self);
     int rc = mvcc_commit(self->mvcc);
+    results_add_commit_time(self, began_us);
     if (rc) {
         applier_fail(self, out, rc);
     } else {

@@ -36,6 +36,7 @@ typedef struct {
     bool has_response;
     mvcc_response_t *response; /* reused until it has to be deferred */
     mvcc_budget_t budget;      /* what the entry may still read inline */
+    uint64_t work_us; /* how long the entry took to apply */
 } answer_t;
 
 /* Results of the open span, for one gateway. */
@@ -288,3 +289,5 @@ void applier_fail(applier_t *self, outbox_t *out, int rc);
 void results_add(results_t *self, const result_t *result);
 /* Sends them as one message, if there are any. */
 void results_send(results_t *self, unsigned gateway, outbox_t *out);
+/* Call this after a span is written. Divides the time that this took among its entries, in proportion to their own. */
+void results_add_commit_time(applier_t *self, uint64_t span_began_us);

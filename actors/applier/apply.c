@@ -5,12 +5,26 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
+#include "messages/load_report.h"
 #include "messages/version.h"
 
 void results_add(results_t *self, const result_t *result)
 {
     self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
     self->items[self->count++] = *result;
+}
+
+void results_add_commit_time(applier_t *self, uint64_t span_began_us)
+{
+    uint64_t entries_us = self->clock_us - span_began_us;
+    uint64_t commit_us = metrics_clock_us(self->metrics, self->clock_us) - self->clock_us;
+    double factor = entries_us ? (double)commit_us / (double)entries_us : 0;
+    for (results_t *results = self->results; results < self->results + GATEWAY_COUNT; results++) {
+        for (size_t i = 0; i < results->count; i++) {
+            results->items[i].work_us += (uint64_t)((double)results->items[i].work_us * factor + 0.5);
+        }
+    }
+    atomic_store_explicit(&self->metrics->applying, 0, memory_order_relaxed);
 }
 
 void results_send(results_t *self, unsigned gateway, outbox_t *out)
@@ -80,6 +94,7 @@ static void measure(applier_t *self, uint32_t op, api_error_t error)
     uint64_t since_us = self->clock_us;
     histogram_t duration = duration_of(op);
     self->clock_us = metrics_clock_us(self->metrics, since_us);
+    self->answer.work_us = self->clock_us - since_us;
     bool success = error == API_NONE || error == API_COMPACTED; /* as etcd sees it */
     if (duration != HISTOGRAM_COUNT) {
         metrics_observe_outcome(self->metrics, duration, success, self->clock_us - since_us);
@@ -106,6 +121,7 @@ static void add_result(applier_t *self, const envelope_t *envelope, answer_t *an
         .req_id = envelope->request_id,
         .error = answer->error,
         .revision = head->revision,
+        .work_us = answer->work_us,
         .body = take_body(answer),
     };
     self->result_bytes += bytes_len(result.body);
@@ -131,6 +147,7 @@ static answer_t *begin_answer(applier_t *self, const envelope_t *asked)
     answer->wanted = self->restore.phase == RESTORE_SERVING && answer->gateway < GATEWAY_COUNT;
     answer->error = API_NONE;
     answer->until_compacted = false;
+    answer->work_us = 0;
     answer->has_response = false;
     buf_clear(&answer->body);
     return answer;
@@ -164,6 +181,9 @@ static int apply_normal(applier_t *self, const entry_t *entry, outbox_t *out)
         return APPLY_MALFORMED;
     }
     answer_t *answer = begin_answer(self, &envelope);
+    atomic_store_explicit(&self->metrics->applying,
+                          load_request_tag(envelope.origin, envelope.request_id),
+                          memory_order_relaxed);
     users_begin_entry(self, &envelope);
     int rc = apply_operation(self, &envelope, answer, out);
     if (rc) {

@@ -90,6 +90,20 @@ static int64_t rows_from(prefix_sizes_t *self, mvcc_position_t position)
     return (low + high + 1) / 2;
 }
 
+/* Scales up the samples from `start` on, so that they also stand for the rows of their revision from `position` on. The
+ * caller multiplies them by `scale` afterwards. A huge revision, such as the deletion of a prefix, is not typical of its
+ * neighbors, so only its first rows are extrapolated. */
+static void add_rest_of_revision(prefix_sizes_t *self, size_t start, mvcc_position_t position,
+                                 double scale)
+{
+    enum { TYPICAL_ROWS_MAX = 1024 };
+    double rows = (double)rows_from(self, position);
+    rows = rows > TYPICAL_ROWS_MAX ? TYPICAL_ROWS_MAX + (rows - TYPICAL_ROWS_MAX) / scale : rows;
+    for (size_t i = start; i < self->count; i++) {
+        self->samples[i].bytes *= 1 + rows / (double)(self->count - start);
+    }
+}
+
 /* Samples the first rows of the revisions [first, end), and scales their sizes up to represent the whole interval. */
 static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
 {
@@ -112,13 +126,10 @@ static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
         }
         if (self->count - before == ROWS_PER_POINT) {
             next = at.main;
-            if (at.main == revision) { /* its samples also stand for its remaining rows */
-                double factor =
-                    1 + (double)rows_from(self, at) / (double)(self->count - revision_start);
-                for (size_t i = revision_start; i < self->count; i++) {
-                    self->samples[i].bytes *= factor;
-                }
+            if (at.main == revision) {
                 next++;
+                add_rest_of_revision(self, revision_start, at,
+                                     (double)(end - first) / (double)(next - first));
             }
             break;
         }

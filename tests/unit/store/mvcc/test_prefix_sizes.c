@@ -170,6 +170,60 @@ TEST(keys_are_escaped)
     free(got);
 }
 
+/* Expects the list as "prefix percent, ...". */
+static void expect_list(rig_t *rig, size_t capacity, const char *text)
+{
+    assert_int_equal(mvcc_commit(rig->mvcc), 0);
+    prefix_sizes_t *sizes = prefix_sizes_new(kv_latest(rig->kv), mvcc_current(rig->mvcc));
+    while (prefix_sizes_step(sizes) == MVCC_MORE_WORK) {
+    }
+    prefix_size_t list[10];
+    size_t count = prefix_sizes_list(sizes, 1000, list, capacity);
+    buf_t got = {0};
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(&got, "%s%.*s %d", i ? ", " : "", (int)list[i].len, list[i].prefix,
+                   (int)(list[i].bytes + 25) / 50 * 5);
+    }
+    buf_byte(&got, 0);
+    assert_string_equal((char *)got.data, text);
+    buf_deinit(&got);
+    prefix_sizes_destroy(&sizes);
+}
+
+TEST(the_list_splits_only_prefixes_with_large_children)
+{
+    rig_t *rig = *state;
+    expect_list(rig, 10, "");
+    put_many(rig, "/registry/pods/", 40, 1000);
+    put_many(rig, "/registry/events/", 15, 1000);
+    put_many(rig, "/registry/", 10, 1000);
+    put_many(rig, "flat", 5, 1000);
+    for (unsigned i = 0; i < 30; i++) {
+        char prefix[32];
+        snprintf(prefix, sizeof prefix, "/jobs/%u/", i);
+        put_many(rig, prefix, 1, 1000);
+    }
+    expect_list(rig, 10, "/registry/pods/ 40, /jobs/ 30, /registry/events/ 15, /registry/ 10,  5");
+    expect_list(rig, 2, "/registry/pods/ 40, /jobs/ 30");
+}
+
+TEST(all_rows_of_a_large_transaction_count)
+{
+    rig_t *rig = *state;
+    static const uint8_t value[1000];
+    mvcc_entry_begin(rig->mvcc, ++rig->index, 1, 0);
+    for (unsigned i = 0; i < 400; i++) {
+        char key[32];
+        snprintf(key, sizeof key, "batch/%u", i);
+        bool existed = false;
+        mvcc_put_t request = {.key = slice_str(key), .value = slice(value, sizeof value)};
+        assert_int_equal(mvcc_put(rig->mvcc, &request, NULL, &existed), 0);
+    }
+    mvcc_entry_end(rig->mvcc);
+    put_many(rig, "single/", 100, 1000);
+    expect_list(rig, 10, "batch/ 80, single/ 20");
+}
+
 /* The number of sampled rows is the same for any store, and their sizes are extrapolated to the rest. */
 TEST(a_large_store_is_sampled)
 {

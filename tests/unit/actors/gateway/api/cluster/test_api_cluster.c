@@ -522,7 +522,7 @@ TEST(a_learner_serves_little)
     for (method_t method = 0; method < METHOD_COUNT; method++) {
         uint64_t call = api_rig_begin(rig, method);
         if (method == METHOD_RANGE || method == METHOD_STATUS || method == METHOD_SNAPSHOT ||
-            method == METHOD_NATIVE_MEMBER || method == METHOD_NATIVE_OVERVIEW) {
+            method == METHOD_NATIVE_MEMBER || method == METHOD_NATIVE_OVERVIEW || method == METHOD_NATIVE_TOP) {
             api_rig_expect_open(rig, call);
             api_call_cancel(rig->api, call);
         } else {

@@ -308,6 +308,7 @@ static const struct {
     {METHOD_NATIVE_REPORT,      {NU, PD, OK, OK, TK, PD}},
     {METHOD_NATIVE_APPLIED,     {NU, PD, PD, OK, TK, PD}},
     {METHOD_NATIVE_OVERVIEW,    {NU, OK, OK, OK, TK, OK}},
+    {METHOD_NATIVE_TOP,         {NU, PD, PD, OK, TK, NF}},
     {METHOD_NATIVE_MEMBER,      {NU, OK, OK, OK, TK, OK}},
 };
 /* clang-format on */
