@@ -225,7 +225,8 @@ static bool has_room(const subscribers_t *self, const subscriber_t *subscriber)
     return subscriber->queue.count < max;
 }
 
-static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t number)
+static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t number,
+                    const slice_t *frames, size_t count)
 {
     if (subscriber->matched == number) {
         return; /* by another of its subscriptions */
@@ -238,6 +239,9 @@ static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t numb
     queue_push(&subscriber->queue, number);
     self->queued++;
     backlog_wait(&self->backlog, number);
+    if (self->sink.queued) {
+        self->sink.queued(self->sink.context, &subscriber->client, frames, count, self->scratch.len);
+    }
     zmtp_server_wake(&self->server, &subscriber->client);
 }
 
@@ -260,7 +264,7 @@ void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const sl
     uint64_t number = backlog_add(&self->backlog, buf_slice(&self->scratch));
     for (; topic && bytes_len(topic->text) >= shortest; topic = topic->parent) {
         for (size_t i = 0; i < topic->count; i++) {
-            enqueue(self, of_member(topic->places[i].member), number);
+            enqueue(self, of_member(topic->places[i].member), number, frames, count);
         }
     }
     backlog_release(&self->backlog, number);

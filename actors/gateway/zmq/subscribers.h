@@ -33,6 +33,9 @@ typedef struct {
     /* As an XPUB with ZMQ_XPUB_VERBOSE has it: %x01 and the subscription, each time; %x00 and the subscription when the
      * last one of its subscribers has gone. */
     void (*subscription)(void *context, slice_t message);
+    /* A message, of `bytes` in all, was queued for a subscriber. May be NULL. */
+    void (*queued)(void *context, const zmtp_client_t *client, const slice_t *frames, size_t count,
+                   size_t bytes);
 } subscribers_sink_t;
 
 subscribers_t *subscribers_new(const subscribers_cfg_t *cfg, const subscribers_sink_t *sink,

@@ -166,6 +166,11 @@ void zmq_gateway_set_port(zmq_gateway_t *self, uint32_t port)
     api_set_native_port(self->api, port);
 }
 
+load_sketch_t *zmq_gateway_load_sketch(const zmq_gateway_t *self)
+{
+    return api_load_sketch(self->api);
+}
+
 const rpc_metrics_t *zmq_gateway_rpc_metrics(const zmq_gateway_t *self)
 {
     return api_rpc_metrics(self->api);

@@ -38,4 +38,5 @@ void zmq_gateway_disconnect_subscribers(zmq_gateway_t *self, uint64_t now_us);
 /* Where requests are taken, for those who ask; see api_set_native_port. */
 void zmq_gateway_set_port(zmq_gateway_t *self, uint32_t port);
 /* RPC counters, as api_rpc_metrics. */
+load_sketch_t *zmq_gateway_load_sketch(const zmq_gateway_t *self); /* as api_load_sketch */
 const rpc_metrics_t *zmq_gateway_rpc_metrics(const zmq_gateway_t *self);

@@ -222,6 +222,40 @@ static void on_subscription(void *context, slice_t message)
     }
 }
 
+/* The topic's first byte is its space. A plain topic continues with a prefix and '*', and any other with a key and a
+ * terminator that starts with a zero byte. */
+static void keep_events(load_sketch_t *sketch, load_measure_t measure, uint64_t amount,
+                        const zmtp_client_t *client, slice_t topic)
+{
+    char address[CLIENT_ADDRESS_BYTES];
+    zmtp_sockets_address(client, address, sizeof address);
+    bool is_plain = topic.data[0] == NATIVE_PLAIN;
+    size_t len = is_plain ? topic.len - 2 : strnlen((const char *)topic.data + 1, topic.len - 1);
+    load_source_t source = {.client = slice_str(address),
+                            .scope = is_plain ? LOAD_KEY_PREFIX : LOAD_ONE_KEY,
+                            .key = slice(topic.data + 1, len)};
+    load_sketch_keep(sketch, measure, amount, &source);
+}
+
+/* Counts events for Native/Top. With CURVE this is not possible, because libzmq does not say who receives them. */
+static void on_queued(void *context, const zmtp_client_t *client, const slice_t *frames,
+                      size_t count, size_t bytes)
+{
+    enum { EVENT_FRAMES = 3 }; /* a plain message starts with as many, and has as many per event */
+    const zmq_gateway_shell_t *self = context;
+    load_sketch_t *sketch = zmq_gateway_load_sketch(self->core);
+    if (!sketch || count < EVENT_FRAMES || frames[0].len < 2) {
+        return;
+    }
+    size_t events = count / EVENT_FRAMES - (frames[0].data[0] == NATIVE_PLAIN);
+    if (events && load_sketch_offer(sketch, LOAD_WATCH_EVENTS, events)) {
+        keep_events(sketch, LOAD_WATCH_EVENTS, events, client, frames[0]);
+    }
+    if (events && load_sketch_offer(sketch, LOAD_READ_BYTES, bytes)) {
+        keep_events(sketch, LOAD_READ_BYTES, bytes, client, frames[0]);
+    }
+}
+
 static void on_refused_subscriber(void *context)
 {
     const zmq_gateway_shell_t *self = context;
@@ -243,7 +277,7 @@ char *zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd, bool is_unix)
                                        .backlog_max = LIMIT_NATIVE_BACKLOG,
                                        .backlog_bytes_max = LIMIT_NATIVE_BACKLOG_BYTES,
                                        .handshake_us = HANDSHAKE_US};
-        const subscribers_sink_t sink = {.context = self, .subscription = on_subscription};
+        const subscribers_sink_t sink = {.context = self, .subscription = on_subscription, .queued = on_queued};
         self->subscribers = subscribers_new(&cfg, &sink, self->cfg.metrics);
         /* Of what is on its way to one subscriber the kernel keeps a bounded part: by itself it would be megabytes. */
         self->publishing = (zmtp_service_t){.server = subscribers_server(self->subscribers),
