@@ -328,6 +328,7 @@ void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
         .term = head->term,
         .revision = head->revision,
         .commit = self->commit,
+        .bytes = self->applied_bytes,
         .members_index = self->members_index,
         .users_index = self->users.changed,
         .level = head->level,
@@ -481,6 +482,7 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
             return;
         }
         self->unreported_bytes += bytes_len(entry->payload);
+        self->applied_bytes += bytes_len(entry->payload);
         self->unflushed_bytes += bytes_len(entry->payload);
         self->has_unflushed_parts |= mvcc_entry_was_split(self->mvcc);
         drop_entry(self);

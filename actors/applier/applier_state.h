@@ -36,7 +36,7 @@ typedef struct {
     bool has_response;
     mvcc_response_t *response; /* reused until it has to be deferred */
     mvcc_budget_t budget;      /* what the entry may still read inline */
-    uint64_t work_us; /* how long the entry took to apply */
+    uint64_t work_us;          /* how long the entry took to apply */
 } answer_t;
 
 /* Results of the open span, for one gateway. */
@@ -137,6 +137,7 @@ struct applier {
     uint64_t lease_awaits;           /* lease waits for this to be applied; 0 = for nothing */
     uint64_t reported;               /* applied index of the last APPLIED to the replicator, */
     size_t unreported_bytes;         /* and what has been applied since */
+    uint64_t applied_bytes;          /* of all payloads since the start */
     msg_settle_t settle;             /* waits until its index is applied */
     bool
         is_in_repair; /* the store differs from what most members have: nothing more is applied to it */

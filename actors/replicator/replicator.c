@@ -68,10 +68,10 @@ static void replicator_destroy(void **self_p)
         for (size_t i = 0; i < self->change_count; i++) {
             proposals_free(&self->changes[i].items, self->changes[i].count);
         }
-        for (size_t i = 0; i < self->handover.held_count; i++) {
-            proposals_free(&self->handover.held[i].items, self->handover.held[i].count);
+        for (size_t i = 0; i < self->held.count; i++) {
+            proposals_free(&self->held.items[i].items, self->held.items[i].count);
         }
-        free(self->handover.held);
+        free(self->held.items);
         free(self->reads);
         free(self->sendings);
         free(self->followers);
@@ -162,6 +162,7 @@ static void leave(replicator_t *self, outbox_t *out)
 
 static void end_of_burst(replicator_t *self, outbox_t *out)
 {
+    replicator_release_held(self, out);
     replicator_make_changes(self, out);
     replicator_mind_handover(self, out);
     replicator_tell_members(self, out);

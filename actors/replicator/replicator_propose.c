@@ -131,18 +131,12 @@ static void append_batch(replicator_t *self, batch_t *batch, outbox_t *out)
     proposals_free(&batch->items, batch->count);
 }
 
-void replicator_submit(replicator_t *self, batch_t *batch, outbox_t *out)
+static void dispatch(replicator_t *self, batch_t *batch, outbox_t *out)
 {
-    if (replicator_is_handing_over(self)) {
-        replicator_hold(self, batch, out);
+    if (self->lead && replicator_awaits_time(self)) {
+        replicator_refuse(self, batch, API_NO_LEADER, out); /* they are proposed again */
     } else if (self->lead) {
-        if (is_crowded(self)) {
-            replicator_refuse(self, batch, API_TOO_MANY_REQUESTS, out);
-        } else if (replicator_awaits_time(self)) {
-            replicator_refuse(self, batch, API_NO_LEADER, out); /* they are proposed again */
-        } else {
-            append_batch(self, batch, out);
-        }
+        append_batch(self, batch, out);
     } else if (self->leader && batch->from != ACTOR_PEER) {
         replicator_forward(self, batch, out);
     } else {
@@ -150,16 +144,93 @@ void replicator_submit(replicator_t *self, batch_t *batch, outbox_t *out)
     }
 }
 
+/* ---- held proposals ----
+ *
+ * A leader whose applier is behind holds proposals instead of refusing them, which keeps them in order. The gateways'
+ * windows then close, so the queue overflows only if members of an older version forward without a window. */
+
+static bool must_hold(const replicator_t *self)
+{
+    return replicator_is_handing_over(self) || (self->lead && is_crowded(self));
+}
+
+static size_t bytes_of(const batch_t *batch)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < batch->count; i++) {
+        bytes += bytes_len(batch->items[i].payload);
+    }
+    return bytes;
+}
+
+void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out)
+{
+    held_batches_t *held = &self->held;
+    size_t bytes = bytes_of(batch);
+    if (held->count >= LIMIT_HELD_BATCHES || held->bytes + bytes > LIMIT_INFLIGHT_BYTES) {
+        replicator_refuse(self, batch, API_TOO_MANY_REQUESTS, out);
+        return;
+    }
+    held->items = xgrow(held->items, &held->capacity, held->count + 1, sizeof *held->items);
+    held->items[held->count++] = *batch;
+    held->bytes += bytes;
+}
+
+void replicator_submit(replicator_t *self, batch_t *batch, outbox_t *out)
+{
+    replicator_release_held(self, out);
+    if (must_hold(self)) {
+        replicator_hold(self, batch, out);
+    } else {
+        dispatch(self, batch, out);
+    }
+}
+
+void replicator_release_held(replicator_t *self, outbox_t *out)
+{
+    held_batches_t *held = &self->held;
+    size_t released = 0;
+    while (released < held->count && !must_hold(self)) {
+        batch_t *batch = &held->items[released++];
+        held->bytes -= bytes_of(batch);
+        dispatch(self, batch, out);
+    }
+    if (released) {
+        held->count -= released;
+        memmove(held->items, held->items + released, held->count * sizeof *held->items);
+    }
+}
+
+void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out)
+{
+    held_batches_t *held = &self->held;
+    size_t kept = 0;
+    for (size_t i = 0; i < held->count; i++) {
+        batch_t *batch = &held->items[i];
+        if (batch->from == ACTOR_PEER) {
+            held->bytes -= bytes_of(batch);
+            replicator_refuse(self, batch, API_NO_LEADER, out);
+        } else {
+            held->items[kept++] = *batch;
+        }
+    }
+    held->count = kept;
+}
+
+/* A proposal that names a term, such as a lease expiry, is the leader's own. It is never held, because another member
+ * may lead by then, and it has room above the limit that stops clients' writes. */
 void replicator_on_propose(replicator_t *self, msg_t *msg, outbox_t *out)
 {
     msg_propose_t *propose = &msg->u.propose;
     batch_t batch = {.from = msg->from, .items = propose->items, .count = propose->count};
     propose->items = NULL;
-    bool may_be_led_elsewhere =
-        propose->expect_term != self->lead || replicator_is_handing_over(self);
-    if (propose->expect_term && may_be_led_elsewhere) {
-        replicator_refuse(self, &batch, API_NOT_LEADER, out);
-    } else {
+    if (!propose->expect_term) {
         replicator_submit(self, &batch, out);
+    } else if (propose->expect_term != self->lead || replicator_is_handing_over(self)) {
+        replicator_refuse(self, &batch, API_NOT_LEADER, out);
+    } else if (self->unapplied_bytes > 2 * (size_t)LIMIT_INFLIGHT_BYTES) {
+        replicator_refuse(self, &batch, API_TOO_MANY_REQUESTS, out);
+    } else {
+        dispatch(self, &batch, out);
     }
 }

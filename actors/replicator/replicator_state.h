@@ -79,10 +79,13 @@ typedef struct {
     actor_id_t from; /* who asked for it; ACTOR_NONE: this member stops */
     uint64_t began_us;
     uint64_t told_us; /* the target, to stand; 0 = not yet */
-    batch_t *held;    /* proposals that wait until it is over */
-    size_t held_count, held_capacity;
-    size_t held_bytes;
 } handover_t;
+
+/* Proposals that wait, in order, until a handover is over or the leader's applier has caught up. */
+typedef struct {
+    batch_t *items;
+    size_t count, capacity, bytes;
+} held_batches_t;
 
 /* A snapshot on its way into this member; see replicator_snapshot.c. */
 typedef enum {
@@ -164,7 +167,7 @@ struct replicator {
     uint64_t undelivered_us; /* since when something committed waits for more; 0 = nothing does */
     bool commit_was_told;    /* by itself: no append follows that the store could wait for */
     uint64_t read_told;      /* the highest read index that an actor here was given */
-    size_t unapplied_bytes;  /* of entries above `applied`: proposals are refused above the limit */
+    size_t unapplied_bytes;  /* of entries above `applied`: proposals wait above the limit */
     uint64_t level;          /* the feature level in force, as the store says */
     bool is_in_repair; /* the store differs, and is to be replaced by one above the commit index */
     bool
@@ -216,6 +219,7 @@ struct replicator {
     sending_t *sendings;  /* one per member at most, until SNAP_DONE or SNAP_DROP */
     size_t sending_count, sending_capacity;
     handover_t handover;
+    held_batches_t held;
     bool is_stopping, is_stopped;
 };
 
@@ -286,8 +290,14 @@ void replicator_on_log_entries(replicator_t *self, entries_t *entries, outbox_t 
 
 /* ---- replicator_propose.c ---- */
 void replicator_on_propose(replicator_t *self, msg_t *msg, outbox_t *out);
-/* Appends, forwards or refuses. Takes the items. */
+/* Appends, forwards, holds or refuses. Takes the items. */
 void replicator_submit(replicator_t *self, batch_t *batch, outbox_t *out);
+/* Keeps the batch for replicator_release_held, or refuses it if too much is held. Takes the items. */
+void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out);
+/* Submits the held batches that no longer have to wait. */
+void replicator_release_held(replicator_t *self, outbox_t *out);
+/* Refuses the held batches that other members have forwarded. */
+void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out);
 /* It never entered the log. Takes the items. */
 void replicator_refuse(replicator_t *self, batch_t *batch, api_error_t error, outbox_t *out);
 void replicator_push_pending(pending_queue_t *queue, const pending_t *proposal);
@@ -354,8 +364,6 @@ uint64_t replicator_alone_until(const replicator_t *self);
 void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out);
 void replicator_on_stop(replicator_t *self, outbox_t *out);
 bool replicator_is_handing_over(const replicator_t *self);
-/* Keeps the batch until the handover is over. Takes the items. */
-void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out);
 /* Leadership has ended. */
 void replicator_handed_over(replicator_t *self, outbox_t *out);
 void replicator_mind_handover(replicator_t *self, outbox_t *out);

@@ -83,39 +83,10 @@ void replicator_on_stop(replicator_t *self, outbox_t *out)
 
 /* ---- who waits ---- */
 
-static size_t bytes_of(const batch_t *batch)
-{
-    size_t bytes = 0;
-    for (size_t i = 0; i < batch->count; i++) {
-        bytes += bytes_len(batch->items[i].payload);
-    }
-    return bytes;
-}
-
-void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out)
-{
-    handover_t *handover = &self->handover;
-    size_t bytes = bytes_of(batch);
-    if (handover->held_count >= LIMIT_HELD_BATCHES ||
-        handover->held_bytes + bytes > LIMIT_INFLIGHT_BYTES) {
-        replicator_refuse(self, batch, API_TOO_MANY_REQUESTS, out);
-        return;
-    }
-    handover->held = xgrow(handover->held, &handover->held_capacity, handover->held_count + 1,
-                           sizeof *handover->held);
-    handover->held[handover->held_count++] = *batch;
-    handover->held_bytes += bytes;
-}
-
-/* In the order in which they came. */
 static void end(replicator_t *self, outbox_t *out)
 {
-    handover_t over = self->handover;
     self->handover = (handover_t){0};
-    for (size_t i = 0; i < over.held_count; i++) {
-        replicator_submit(self, &over.held[i], out);
-    }
-    free(over.held);
+    replicator_release_held(self, out);
 }
 
 /* Members whose forwards wait here hear that they never entered the log: they know the next leader as soon as
@@ -127,16 +98,7 @@ void replicator_handed_over(replicator_t *self, outbox_t *out)
         return;
     }
     handover->state = HANDOVER_WAITING;
-    size_t kept = 0;
-    for (size_t i = 0; i < handover->held_count; i++) {
-        batch_t *batch = &handover->held[i];
-        if (batch->from == ACTOR_PEER) {
-            replicator_refuse(self, batch, API_NO_LEADER, out);
-        } else {
-            handover->held[kept++] = *batch;
-        }
-    }
-    handover->held_count = kept;
+    replicator_refuse_held_forwards(self, out);
 }
 
 /* ---- until it is over ---- */

@@ -27,7 +27,7 @@ typedef struct {
 } password_job_t;
 
 typedef struct {
-    call_list_t queued; /* their requests go to the auth actor in this turn */
+    call_list_t queued; /* their requests have not been sent to the auth actor yet */
 } auth_service_t;
 
 void api_password_destroy(api_t *self, call_t *call)
@@ -65,6 +65,13 @@ static password_job_t *new_job(call_t *call, const auth_request_t *asked)
 static void enqueue_job(api_t *self, call_t *call)
 {
     auth_service_t *service = call->service;
+    const password_job_t *job = call->state;
+    size_t bytes = bytes_len(job->user) + secret_slice(job->password).len + bytes_len(job->options);
+    if (!api_may_hold(self, call, API_SHARE_HELD, bytes, LIMIT_INFLIGHT_BYTES)) {
+        api_fail(self, call, API_TOO_MANY_REQUESTS);
+        return;
+    }
+    api_hold(self, call, API_SHARE_HELD, bytes);
     api_request_id(self, call);
     call_list_add(&service->queued, call);
 }
@@ -99,15 +106,20 @@ static void send(api_t *self, call_t *call)
     outbox_put(self->out, ACTOR_AUTH, &msg);
 }
 
+/* The auth actor works in order, so each client has only a few requests there, and the rest wait here. */
 static void flush(api_t *self, void *state)
 {
+    enum { CLIENT_REQUESTS = 4 };
     auth_service_t *service = state;
-    call_t *call = NULL;
-    while ((call = call_list_take(&service->queued))) {
-        if (outbox_room(self->out, ACTOR_AUTH)) {
+    call_t *next = NULL;
+    for (call_t *call = service->queued.first; call && outbox_room(self->out, ACTOR_AUTH);
+         call = next) {
+        next = call->next;
+        if (call->client->used[API_SHARE_LOGINS] < CLIENT_REQUESTS) {
+            call_list_leave(call);
+            api_hold(self, call, API_SHARE_HELD, 0);
+            api_hold(self, call, API_SHARE_LOGINS, 1);
             send(self, call);
-        } else {
-            api_fail(self, call, API_TOO_MANY_REQUESTS);
         }
     }
 }
@@ -271,6 +283,7 @@ static void on_answer(api_t *self, msg_auth_answer_t *answer)
         return; /* the call was cancelled or timed out */
     }
     api_end_request(self, call);
+    api_hold(self, call, API_SHARE_LOGINS, 0);
     if (answer->error) {
         api_fail(self, call, answer->error);
     } else if (call->method == METHOD_AUTHENTICATE) {

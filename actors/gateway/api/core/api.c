@@ -53,6 +53,7 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     self->core->compacted = -1;
     self->core->users.tokens = tokens_new(&cfg->tokens);
     read_memory_init(&self->core->responses.memory, cfg->read_bytes);
+    write_window_init(&self->core->writes.window);
     api_expire_space(self);
     for (size_t i = 0; i < API_SERVICE_COUNT; i++) {
         size_t size = services[i]->state_size;
@@ -189,6 +190,7 @@ static void on_applied(api_t *self, const msg_applied_t *applied)
         self->commit_index = applied->commit;
     }
     api_note_alarms(self, applied->level, applied->alarms);
+    write_window_note_applied(&self->core->writes.window, applied->index, applied->bytes);
     api_on_applied(self, applied->index);
     if (applied->users_index != self->core->users.index) {
         api_on_users(self, applied->users_index);
@@ -258,6 +260,16 @@ static void end_leaderless(api_t *self)
     end_streams(self, CALL_REQUIRE_LEADER, API_NO_LEADER);
 }
 
+static void report_queues(api_t *self)
+{
+    const api_clients_t *clients = &self->core->clients;
+    metrics_set(self->metrics, METRIC_QUEUED_WRITES, clients->write_count);
+    metrics_set(self->metrics, METRIC_QUEUED_READS, clients->read_count);
+    metrics_set(self->metrics, METRIC_QUEUED_BYTES, clients->used[API_SHARE_WRITES]);
+    metrics_set(self->metrics, METRIC_THROTTLED, clients->paused_count);
+    metrics_set(self->metrics, METRIC_WRITE_WINDOW, self->core->writes.window.size);
+}
+
 static void end_of_turn(api_t *self)
 {
     api_expire_calls(self);
@@ -273,6 +285,7 @@ static void end_of_turn(api_t *self)
     api_flush_proposals(self); /* of writes that have waited for a read index */
     RUN_HOOKS(self, end_turn);
     clients_resume(&self->core->clients, &self->sink);
+    report_queues(self);
     end_of_stop(self);
 }
 
@@ -293,11 +306,12 @@ static void step(void *state, const step_in_t *in, outbox_t *out)
 static uint64_t deadline(const void *state)
 {
     const api_t *self = state;
-    if (self->core->reads_active.count || (self->core->reads_ready.count && self->store)) {
+    if (api_has_reads(self)) {
         return self->now_us; /* at once: there is something to read */
     }
     const call_t *first = call_heap_first(&self->core->heap);
     uint64_t due_us = earlier(first ? first->due_us : DEADLINE_NONE, self->core->leaderless_due_us);
+    due_us = earlier(due_us, api_write_deadline(self));
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_responses_deadline(self));
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
@@ -336,10 +350,7 @@ static void destroy(void **self_p)
     for (size_t i = 0; i < API_SERVICE_COUNT; i++) {
         free(self->core->service_states[i]);
     }
-    for (size_t i = 0; i < self->core->proposal_count; i++) {
-        bytes_unref(&self->core->proposals[i].payload);
-    }
-    free(self->core->proposals);
+    write_window_deinit(&self->core->writes.window);
     members_free(&self->members);
     api_access_deinit(self);
     read_memory_deinit(&self->core->responses.memory);

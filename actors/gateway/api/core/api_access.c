@@ -456,13 +456,13 @@ bool api_holds(api_t *self, call_t *call, bytes_t **message_p)
     }
     caller_t *caller = call->caller;
     size_t bytes = bytes_len(*message_p);
+    /* Any client can forge a token that waits. */
     if (caller->held_count == LIMIT_REQUESTS_HELD ||
-        self->core->users.held_bytes + bytes >
-            LIMIT_INFLIGHT_BYTES) { /* any client can forge a token that waits */
+        !api_may_hold(self, call, API_SHARE_HELD, bytes, LIMIT_INFLIGHT_BYTES)) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return true;
     }
-    self->core->users.held_bytes += bytes;
+    api_hold(self, call, API_SHARE_HELD, call->shares[API_SHARE_HELD] + bytes);
     caller->held =
         xgrow(caller->held, &caller->held_capacity, caller->held_count + 1, sizeof(bytes_t *));
     caller->held[caller->held_count++] = bytes_take(message_p);
@@ -476,12 +476,11 @@ bool api_holds(api_t *self, call_t *call, bytes_t **message_p)
     return true;
 }
 
-void api_drop_caller(api_t *self, call_t *call)
+void api_drop_caller(call_t *call)
 {
     caller_t *caller = call->caller;
     while (caller && caller->held_count) {
         bytes_t *message = caller->held[--caller->held_count];
-        self->core->users.held_bytes -= bytes_len(message);
         method_release_request(call->method, &message);
     }
     caller_unref(&call->caller);
@@ -505,8 +504,8 @@ static void take_held(api_t *self, uint64_t id)
         call_list_leave(call);
         call->read_index = 0;
     }
+    api_hold(self, call, API_SHARE_HELD, 0);
     for (size_t i = 0; i < count; i++) {
-        self->core->users.held_bytes -= bytes_len(messages[i]);
         if ((call = id_map_get(&self->core->calls, id))) {
             api_take_request(self, call, &messages[i]);
         }

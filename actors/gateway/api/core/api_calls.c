@@ -29,6 +29,7 @@ void api_release_call(api_t *self, call_t *call)
     if (call->request_id) {
         id_map_remove(&self->core->requests, call->request_id);
     }
+    api_withdraw_write(self, call);
     call_list_leave(call);
     call_heap_set(&self->core->heap, call, DEADLINE_NONE);
     if (call->share || call->response) {
@@ -37,9 +38,8 @@ void api_release_call(api_t *self, call_t *call)
     if (call->ops->destroy) {
         call->ops->destroy(self, call);
     }
-    api_write_forget(self, call);
     api_drop_held(self, call);
-    api_drop_caller(self, call);
+    api_drop_caller(call);
     bytes_unref(&call->request);
     api_drop_proposal(self, call);
     for (api_share_t share = 0; share < API_SHARE_COUNT; share++) {

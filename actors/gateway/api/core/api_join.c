@@ -33,7 +33,7 @@ bool api_hold_until_joined(api_t *self, call_t *call, bytes_t **message_p)
     if (self->has_joined || call->is_own || call->ops->while_joining) {
         return false;
     }
-    if (self->core->join.held_bytes + cost_of(*message_p) > LIMIT_JOIN_HELD_BYTES) {
+    if (!api_may_hold(self, call, API_SHARE_HELD, cost_of(*message_p), LIMIT_JOIN_HELD_BYTES)) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return true;
     }
@@ -43,7 +43,7 @@ bool api_hold_until_joined(api_t *self, call_t *call, bytes_t **message_p)
         api_set_timeout(self, call, self->now_us);
     }
     held_requests_t *held = call->held;
-    self->core->join.held_bytes += cost_of(*message_p);
+    api_hold(self, call, API_SHARE_HELD, call->shares[API_SHARE_HELD] + cost_of(*message_p));
     held->items = xgrow(held->items, &held->capacity, held->count + 1, sizeof *held->items);
     held->items[held->count++] = bytes_take(message_p);
     return true;
@@ -66,9 +66,7 @@ static held_requests_t take_held(api_t *self, call_t *call)
     held_requests_t held = *call->held;
     free(call->held);
     call->held = NULL;
-    for (size_t i = 0; i < held.count; i++) {
-        self->core->join.held_bytes -= cost_of(held.items[i]);
-    }
+    api_hold(self, call, API_SHARE_HELD, 0);
     return held;
 }
 

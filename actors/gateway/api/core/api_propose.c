@@ -1,9 +1,8 @@
-/* Proposals: what becomes an entry of the log, and what became of it.
+/* Turns requests into log entries, and matches results and refusals with their calls.
  *
- * A proposal that may have entered the log is never sent again: what happened to it when its leader was
- * lost, only its result can tell. One that was refused because nobody led has not entered it: it waits here
- * like those that came while no leader was known, and goes again when one is, or a little later, until its
- * call times out. */
+ * A proposal that may have entered the log is never sent again, because only its result can tell what happened to it.
+ * One that was refused because there was no leader, or the leader was overloaded, has not entered the log. It is queued
+ * again (api_write_turns.c) until its call times out. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -43,18 +42,6 @@ static bytes_t *wrap(uint64_t origin, uint32_t field, slice_t request, uint64_t 
     return entry;
 }
 
-/* The call keeps the payload: a proposal that was refused because nobody led goes again. */
-static void queue_proposal(api_t *self, const call_t *call)
-{
-    self->core->proposals = xgrow(self->core->proposals, &self->core->proposal_capacity,
-                                  self->core->proposal_count + 1, sizeof *self->core->proposals);
-    self->core->proposal_bytes += bytes_len(call->proposal);
-    self->core->proposals[self->core->proposal_count++] =
-        (proposal_t){.req_id = call->request_id,
-                     .payload = bytes_ref(call->proposal),
-                     .type = call->is_change ? ENTRY_CONFIGURATION : ENTRY_NORMAL};
-}
-
 static void measure(const api_t *self, call_t *call, uint32_t field)
 {
     switch (field) {
@@ -86,12 +73,6 @@ static void measure(const api_t *self, call_t *call, uint32_t field)
     }
 }
 
-static bool is_crowded(const api_t *self)
-{
-    return self->commit_index > self->applied_index + LIMIT_APPLY_BACKLOG ||
-           self->core->proposal_bytes > LIMIT_INFLIGHT_BYTES;
-}
-
 static void make_proposal(api_t *self, call_t *call, uint32_t field, slice_t request)
 {
     measure(self, call, field);
@@ -104,25 +85,20 @@ static void make_proposal(api_t *self, call_t *call, uint32_t field, slice_t req
 
 void api_propose(api_t *self, call_t *call, uint32_t field, slice_t request)
 {
-    if (is_crowded(self)) {
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
-        return;
-    }
     make_proposal(self, call, field, request);
     bool is_restoration = field == OP_RESTORE || field == OP_RESTORE_KEYS;
     size_t bytes_max = is_restoration ? LIMIT_RESTORE_BYTES : self->cfg.max_request_bytes;
-    if (bytes_len(call->proposal) > bytes_max) {
+    bool is_too_large = bytes_len(call->proposal) > bytes_max;
+    if (is_too_large || !api_queue_write(self, call)) {
         bytes_unref(&call->proposal);
-        api_fail(self, call, API_REQUEST_TOO_LARGE);
-        return;
+        api_fail(self, call, is_too_large ? API_REQUEST_TOO_LARGE : API_TOO_MANY_REQUESTS);
     }
-    queue_proposal(self, call);
 }
 
 void api_propose_own(api_t *self, call_t *owner, uint32_t field, slice_t request)
 {
     make_proposal(self, owner, field, request);
-    queue_proposal(self, owner);
+    api_queue_write(self, owner);
 }
 
 /* In a message of its own, which says the term. The owner does not keep the proposal: it is never made again without
@@ -148,12 +124,13 @@ void api_propose_change(api_t *self, call_t *call, bytes_t **change_p)
         call->client_due_us -= (call->client_due_us - self->now_us) / 10;
         api_set_timeout(self, call, self->now_us);
     }
-    queue_proposal(self, call);
+    api_queue_write(self, call);
 }
 
 void api_drop_proposal(api_t *self, call_t *call)
 {
     if (call->proposal) {
+        api_withdraw_write(self, call);
         metrics_add(self->metrics, METRIC_PROPOSALS_FAILED, 1);
         bytes_unref(&call->proposal);
     }
@@ -199,56 +176,6 @@ static void fail_request(api_t *self, call_t *call, api_error_t error)
     }
 }
 
-/* Calls that ended while their proposal waited here: it has not been sent, and never will be. */
-static void drop_orphans(api_t *self)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < self->core->proposal_count; i++) {
-        if (id_map_get(&self->core->requests, self->core->proposals[i].req_id)) {
-            self->core->proposals[kept++] = self->core->proposals[i];
-        } else {
-            self->core->proposal_bytes -= bytes_len(self->core->proposals[i].payload);
-            bytes_unref(&self->core->proposals[i].payload);
-        }
-    }
-    self->core->proposal_count = kept;
-}
-
-static void refuse_all(api_t *self)
-{
-    for (size_t i = 0; i < self->core->proposal_count; i++) {
-        call_t *call = id_map_get(&self->core->requests, self->core->proposals[i].req_id);
-        bytes_unref(&self->core->proposals[i].payload);
-        fail_request(self, call, API_TOO_MANY_REQUESTS);
-    }
-    self->core->proposal_count = 0;
-    self->core->proposal_bytes = 0;
-}
-
-void api_flush_proposals(api_t *self)
-{
-    if (self->core->proposal_count == 0) {
-        return;
-    }
-    drop_orphans(self);
-    if (self->role.leader == 0 || self->now_us < self->core->again_us ||
-        self->core->proposal_count == 0) {
-        return; /* as in etcd, requests wait for a leader until they time out */
-    }
-    if (!outbox_room(self->out, ACTOR_REPLICATOR)) {
-        refuse_all(self);
-        return;
-    }
-    msg_t *msg = msg_new(MSG_PROPOSE);
-    msg->u.propose.items = self->core->proposals;
-    msg->u.propose.count = self->core->proposal_count;
-    self->core->proposals = NULL;
-    self->core->proposal_count = 0;
-    self->core->proposal_capacity = 0;
-    self->core->proposal_bytes = 0;
-    outbox_put(self->out, ACTOR_REPLICATOR, &msg);
-}
-
 /* ---- what became of them ---- */
 
 void api_wait_for_leader(api_t *self)
@@ -258,7 +185,7 @@ void api_wait_for_leader(api_t *self)
 
 uint64_t api_leader_retry_deadline(const api_t *self)
 {
-    bool waits = self->core->proposal_count || self->core->reads_next.count;
+    bool waits = self->core->reads_next.count > 0;
     return waits && self->core->again_us && self->role.leader ? self->core->again_us
                                                               : DEADLINE_NONE;
 }
@@ -271,15 +198,7 @@ bool api_has_no_leader(api_error_t error)
 /* A proposal that is still in the gateway's queue has not reached any log. */
 bool api_is_change_outcome_unknown(const api_t *self, const call_t *call)
 {
-    if (!call->is_change || !call->proposal) {
-        return false;
-    }
-    for (size_t i = 0; i < self->core->proposal_count; i++) {
-        if (self->core->proposals[i].req_id == call->request_id) {
-            return false;
-        }
-    }
-    return true;
+    return call->is_change && call->proposal && !api_is_write_queued(self, call);
 }
 
 void api_give_up(api_t *self, call_t *call, api_error_t error)
@@ -299,9 +218,15 @@ void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
         if (!call) {
             continue; /* timed out or cancelled */
         }
-        if (never_entered && call->proposal && api_has_no_leader(refusal->error)) {
-            queue_proposal(self, call);
+        api_write_lost(self, call);
+        bool may_retry = never_entered && call->proposal;
+        if (may_retry && api_has_no_leader(refusal->error)) {
+            api_requeue_write(self, call);
             api_wait_for_leader(self);
+        } else if (may_retry && refusal->error == API_TOO_MANY_REQUESTS && !call->is_change) {
+            /* For a membership change, this error can mean that the cluster has too many members. */
+            api_requeue_write(self, call);
+            api_slow_writes(self);
         } else if (never_entered) {
             fail_request(self, call, refusal->error ? refusal->error : API_LEADER_CHANGED);
         } else if (call->is_change) {
@@ -323,6 +248,7 @@ void api_on_result(api_t *self, msg_result_t *result)
             self->revision = item->revision;
         }
         call_t *call = id_map_get(&self->core->requests, item->req_id);
+        api_write_delivered(self, call, item->req_id);
         if (!call) {
             continue; /* timed out or cancelled */
         }

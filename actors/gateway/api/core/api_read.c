@@ -1,16 +1,13 @@
-/* Reads: when they may run, on which view, and whose turn it is.
+/* Reads: when they may run, and on which view.
  *
  *   linearizable:  reads_next -> a round (READ sent) -> READ_AT -> reads_applying -> reads_ready
  *                  a member without others needs no round: reads_next -> reads_ready
  *   serializable:  reads_ready, and from there, if the store is behind what they want, reads_behind
  *
- * reads_ready run at the end of the turn, all on one view; what does not finish at once becomes
- * active and reads one slice after the other, round-robin, at most LIMIT_TURN_KEYS keys per turn.
+ * reads_ready run at the end of the turn, on one view, or wait for their client's turn (api_read_turns.c).
  *
  * The view of the last turn is used again as long as nothing newer has been heard of: it is fresh
  * enough for a read index it has reached, and for a client that has seen no later result. */
-#include <assert.h>
-
 #include "actors/gateway/api/core/core_private.h"
 
 void api_read_soon(api_t *self, call_t *call, bool serializable)
@@ -19,13 +16,6 @@ void api_read_soon(api_t *self, call_t *call, bool serializable)
     call_list_add(serializable && !waits_for_leader ? &self->core->reads_ready
                                                     : &self->core->reads_next,
                   call);
-}
-
-void api_read_activate(api_t *self, call_t *call)
-{
-    call_list_leave(call);
-    api_clear_timeout(self, call); /* it is being served now */
-    call_list_add(&self->core->reads_active, call);
 }
 
 /* ---- minimum revisions ---- */
@@ -214,72 +204,14 @@ int api_refresh_view(api_t *self)
     return 0;
 }
 
-/* Fetching a record from memory takes as long as several other reads: it begins that many before its turn. */
-enum { READS_AHEAD = 4 };
-
-static void expect(const api_t *self, const call_t *call)
-{
-    if (call->ops->prefetches && call->range.key.len > 0 && call->range.range_end.len == 0) {
-        mvcc_expect(self->view->reader, call->range.key);
-    }
-}
-
-static void run_ready(api_t *self)
-{
-    if (self->core->reads_ready.count == 0 || !self->store) {
-        return;
-    }
-    int rc = api_refresh_view(self);
-    if (rc < 0) {
-        api_broken(self, rc);
-        return;
-    }
-    self->clock_us = metrics_clock_us(self->metrics, self->now_us);
-    call_t *call = NULL;
-    bool has_held_calls = false;
-    const call_t *ahead = self->core->reads_ready.first;
-    for (size_t i = 0; i < READS_AHEAD && ahead; i++) {
-        ahead = ahead->next;
-    }
-    while (!outbox_fatal_text(self->out) && (call = call_list_take(&self->core->reads_ready))) {
-        if (ahead) {
-            expect(self, ahead);
-            ahead = ahead->next;
-        }
-        assert(self->view->head.applied_index >= call->read_index);
-        if (call->caller &&
-            call->caller->held_count) { /* it only waited to have its token checked */
-            call->caller->is_member_current = has_held_calls = true;
-        } else if (call->held_op) {
-            api_write_resume(self, call); /* its permission is checked when it is applied */
-        } else if (!self->view->rights || api_may_read(self, call)) {
-            call->ops->read(self, call);
-        }
-    }
-    if (has_held_calls) {
-        api_resume_held(self);
-        ask_read_index(self); /* for the linearizable reads among them */
-    }
-}
-
-/* A call that has more to read goes to the end of the line; one that has finished is gone. */
-static void run_active(api_t *self)
-{
-    size_t keys = 0;
-    while (keys < LIMIT_TURN_KEYS && self->core->reads_active.first &&
-           !outbox_fatal_text(self->out)) {
-        call_t *call = call_list_take(&self->core->reads_active);
-        call_list_add(&self->core->reads_active, call);
-        keys += call->ops->slice(self, call);
-    }
-}
-
 void api_run_reads(api_t *self)
 {
     answer_recall(self);
     ask_read_index(self);
-    run_ready(self);
-    run_active(self);
+    if (api_serve_reads(self)) {
+        api_resume_held(self);
+        ask_read_index(self); /* for the linearizable reads among them */
+    }
     /* Only the gateway that publishes the member is notified of every write. The other one unsubscribes when it has no
      * clients, so its view would never become stale, and would keep the files of deleted data on disk. */
     bool may_miss_writes = !self->cfg.publishes && self->core->call_count == 0;

@@ -93,6 +93,14 @@ void api_expire_calls(api_t *self)
             api_set_timeout(self, call, self->now_us);
             continue;
         }
+        /* Waiting for the client's turn does not count as long as the member keeps serving requests. */
+        uint64_t progress_us =
+            call->proposal ? api_write_progress(self, call) : api_read_progress(self, call);
+        if (!by_client && progress_us > call->started_us &&
+            progress_us + self->cfg.request_timeout_us > self->now_us) {
+            api_set_timeout(self, call, progress_us);
+            continue;
+        }
         if (!by_client && call->list != slow && api_waits_for_read_index(self, call)) {
             slow = call->list; /* those that wait together count once */
             metrics_add(self->metrics, METRIC_READ_INDEXES_SLOW, 1);

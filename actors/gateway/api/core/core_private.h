@@ -8,6 +8,7 @@
 #include "actors/gateway/api/core/core.h"
 #include "actors/gateway/api/core/read_memory.h"
 #include "actors/gateway/api/core/refusals.h"
+#include "actors/gateway/api/core/write_window.h"
 #include "actors/gateway/api/id_map.h"
 
 /* Reads that share one read index. A round without calls is free, and a late response for it is ignored. */
@@ -43,13 +44,11 @@ typedef struct {
     tokens_t *tokens;
     uint64_t *held; /* ids of the calls whose requests wait in their caller_t */
     size_t held_count, held_capacity;
-    size_t held_bytes;
     refusals_t refusals;
 } access_state_t;
 
 typedef struct {
     call_list_t calls; /* held until the member has joined */
-    size_t held_bytes;
     uint64_t since_us; /* when the store was opened */
 } join_state_t;
 
@@ -63,6 +62,16 @@ typedef struct {
     call_list_t ending_streams; /* the same, after their last message */
     call_list_t ended_streams;  /* end in this turn */
 } responses_t;
+
+typedef struct {
+    write_window_t window;
+    call_list_t
+        batch; /* proposals that are sent at the end of the turn, without waiting for their client's turn */
+    size_t batch_cost;
+    uint64_t term;        /* in which the window's proposals were sent */
+    uint64_t retry_us;    /* after an overloaded leader has refused proposals; 0 = it has not */
+    uint64_t progress_us; /* when the last result arrived */
+} write_turns_t;
 
 struct api_core {
     const api_method_t *methods;
@@ -93,13 +102,11 @@ struct api_core {
     call_list_t level_waiters; /* held until the feature level rises */
 
     /* Writes. */
-    alarm_types_t alarms;    /* the active ones, as applied here */
-    size_t held_write_bytes; /* of writes that wait for a read index to confirm an alarm */
+    alarm_types_t alarms; /* the active ones, as applied here */
     write_space_t space;
     id_map_t requests; /* calls by request id */
     uint64_t last_request_id;
-    proposal_t *proposals; /* queued in this turn, or since the leader was lost */
-    size_t proposal_count, proposal_capacity, proposal_bytes;
+    write_turns_t writes;
 
     /* Reads. */
     int64_t compacted;
@@ -115,7 +122,7 @@ struct api_core {
     call_list_t reads_behind;   /* wait for their min_revision */
     int64_t behind_min;         /* the lowest of those revisions */
     call_list_t reads_ready;
-    call_list_t reads_active; /* long reads, served round-robin */
+    uint64_t read_progress_us; /* when reads were last served */
 
     responses_t responses;
 };
@@ -164,7 +171,7 @@ bool api_holds(api_t *self, call_t *call, bytes_t **message_p);
 /* Dispatches the held requests that no longer have to wait. */
 void api_resume_held(api_t *self);
 /* Frees the credentials and held requests of a call that ends. */
-void api_drop_caller(api_t *self, call_t *call);
+void api_drop_caller(call_t *call);
 /* Loads the rights for a new view. Returns 0 or < 0. */
 int api_read_rights(api_t *self) __attribute__((warn_unused_result));
 /* Reloads users and roles immediately, because they or the store have changed. */
@@ -201,15 +208,12 @@ uint64_t api_all_reached_since(const api_t *self);
 /* ---- api_write.c ---- */
 /* Proposes or rejects a write that has waited for a read index. */
 void api_write_resume(api_t *self, call_t *call);
-/* Releases the budget of such a write. Does nothing for other calls. */
-void api_write_forget(api_t *self, call_t *call);
 /* Makes the next write check the free space. */
 void api_expire_space(api_t *self);
 /* Stores the applied feature level and alarms. */
 void api_note_alarms(api_t *self, uint64_t level, alarm_types_t alarms);
 
 /* ---- api_propose.c ---- */
-void api_flush_proposals(api_t *self);
 void api_on_result(api_t *self, msg_result_t *result);
 /* Handles REJECTED and OUTCOME_UNKNOWN. */
 void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal);
@@ -223,7 +227,35 @@ void api_give_up(api_t *self, call_t *call, api_error_t error);
 bool api_has_no_leader(api_error_t error);
 /* Suspends proposals and read indexes until a leader is known or API_LEADER_RETRY_US have passed. */
 void api_wait_for_leader(api_t *self);
+/* Returns when read indexes may be requested again, or DEADLINE_NONE. */
 uint64_t api_leader_retry_deadline(const api_t *self);
+
+/* ---- api_write_turns.c ---- */
+/* Queues call->proposal. Returns false if the client is over its share of the queue. */
+bool api_queue_write(api_t *self, call_t *call);
+/* Queues a proposal again that was refused before it entered the log. */
+void api_requeue_write(api_t *self, call_t *call);
+bool api_is_write_queued(const api_t *self, const call_t *call);
+/* Detaches the call from its proposal. One that has been sent keeps using the window until its result arrives. */
+void api_withdraw_write(api_t *self, call_t *call);
+/* A result has arrived. `call` is NULL if it has ended. */
+void api_write_delivered(api_t *self, call_t *call, uint64_t request_id);
+/* The call's proposal was refused, or its outcome is unknown. */
+void api_write_lost(api_t *self, call_t *call);
+/* Backs off, because the leader is overloaded. */
+void api_slow_writes(api_t *self);
+/* Sends the proposals that the window has room for. */
+void api_flush_proposals(api_t *self);
+uint64_t api_write_deadline(const api_t *self);
+/* Returns when the queue that the call's proposal waits in, or has waited in, last advanced; 0 = never. */
+uint64_t api_write_progress(const api_t *self, const call_t *call);
+
+/* ---- api_read_turns.c ---- */
+bool api_has_reads(const api_t *self);
+/* Runs one turn's worth of reads. Returns true if held requests may now be resumed. */
+bool api_serve_reads(api_t *self);
+/* Like api_write_progress, for a read that waits for its client's turn. */
+uint64_t api_read_progress(const api_t *self, const call_t *call);
 
 /* ---- api_read.c ---- */
 void api_on_read_at(api_t *self, const msg_read_t *read);

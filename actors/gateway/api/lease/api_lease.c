@@ -145,16 +145,40 @@ static uint64_t deadline(const api_t *self, const void *state)
     return waits ? service->asks.retry_us : DEADLINE_NONE;
 }
 
-static bool asks_are_full(const lease_service_t *service)
+/* The questions of calls that have ended stay in the list while there is no leader to ask. */
+static void drop_orphans(const api_t *self, lease_asks_t *asks)
 {
-    return service->asks.count >= LIMIT_LEASE_ASKS;
+    size_t kept = 0;
+    for (size_t i = 0; i < asks->count; i++) {
+        if (api_find_request(self, asks->items[i].req_id)) {
+            asks->items[kept++] = asks->items[i];
+        } else {
+            asks->local -= asks->items[i].op == LEASE_OP_LIST;
+        }
+    }
+    asks->count = kept;
+}
+
+/* Counts one more unanswered question for the call's client, or fails the call and returns false. */
+static bool admit_ask(api_t *self, call_t *call)
+{
+    lease_service_t *service = call->service;
+    size_t held = call->shares[API_SHARE_LEASE_ASKS];
+    if (held >= LIMIT_KEEP_ALIVES ||
+        !api_may_hold(self, call, API_SHARE_LEASE_ASKS, 1, LIMIT_LEASE_ASKS)) {
+        api_fail(self, call, API_TOO_MANY_REQUESTS);
+        return false;
+    }
+    api_hold(self, call, API_SHARE_LEASE_ASKS, held + 1);
+    if (service->asks.count >= 3 * (size_t)LIMIT_LEASE_ASKS) { /* at least a third are orphans */
+        drop_orphans(self, &service->asks);
+    }
+    return true;
 }
 
 static void ask_for_reply(api_t *self, call_t *call, lease_op_t op, int64_t id)
 {
-    if (asks_are_full(call->service)) {
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
-    } else {
+    if (admit_ask(self, call)) {
         ask(call->service, api_request_id(self, call), op, id);
     }
 }
@@ -182,8 +206,7 @@ void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
         call->state = xcalloc(1, sizeof(lease_stream_t));
     }
     lease_stream_t *stream = call->state;
-    if (asks_are_full(call->service) || stream->count >= LIMIT_KEEP_ALIVES) {
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
+    if (!admit_ask(self, call)) {
         return;
     }
     stream->items =
@@ -252,6 +275,7 @@ static void send_answered(api_t *self, call_t *call)
         return;
     }
     stream->count -= sent;
+    api_hold(self, call, API_SHARE_LEASE_ASKS, stream->count);
     if (stream->count) {
         memmove(stream->items, stream->items + sent, stream->count * sizeof *stream->items);
         api_set_timeout(self, call, stream->items[0].since_us);
@@ -286,7 +310,8 @@ static void on_answer(api_t *self, lease_service_t *service, msg_lease_answer_t 
     if (!call) {
         return;
     }
-    if (answer->error == API_NO_LEADER) {
+    /* The lease actor cannot tell clients apart, so its refusal may hit one that has asked for little. */
+    if (answer->error == API_NO_LEADER || answer->error == API_TOO_MANY_REQUESTS) {
         ask(service, answer->req_id, answer->op, answer->id);
         service->asks.retry_us = self->now_us + API_LEADER_RETRY_US;
         return;

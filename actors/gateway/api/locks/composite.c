@@ -101,7 +101,8 @@ void *composite_new(api_t *api, call_t *call, size_t size)
 {
     assert(size >= sizeof(composite_t));
     locks_service_t *service = call->service;
-    if (service->count >= LIMIT_CALLS) {
+    /* A composite can outlive its call, so the limit on calls does not cover it. That one is reached first. */
+    if (service->count >= 2 * (size_t)LIMIT_CALLS) {
         api_fail(api, call, API_TOO_MANY_REQUESTS);
         return NULL;
     }
@@ -117,7 +118,8 @@ void *composite_new(api_t *api, call_t *call, size_t size)
                                 .message = on_message,
                                 .finish = on_finish,
                                 .is_own = call->is_own,
-                                .caller = caller};
+                                .caller = caller,
+                                .connection = call->client->connection};
     call->state = self;
     api_clear_timeout(api, call);
     add(&service->idle, self);

@@ -52,6 +52,7 @@ typedef struct {
     size_t deferred_count, deferred_capacity;
     uint64_t unreported; /* bytes of events that the actor counts as on their way */
     uint64_t consumed;   /* of them, to be reported at the end of the turn */
+    size_t backlog;      /* for watch_queue_admits */
 } watch_stream_t;
 
 typedef struct {
@@ -318,8 +319,9 @@ static void on_cancel(call_t *call, int64_t id)
 void api_on_watch(api_t *self, call_t *call, request_t *request)
 {
     const watch_service_t *service = call->service;
-    const watch_stream_t *stream = stream_of(call);
-    if (watch_queue_is_full(&service->queue) ||
+    watch_stream_t *stream = stream_of(call);
+    if (!watch_queue_admits(&service->queue, &stream->backlog,
+                            call->client->used[API_SHARE_CALLS]) ||
         stream->answer_count + stream->deferred_count >= LIMIT_WATCH_WAITING) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return;

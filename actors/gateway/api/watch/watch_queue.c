@@ -13,9 +13,17 @@ void watch_queue_push(watch_queue_t *self, msg_t **msg_p)
     *msg_p = NULL;
 }
 
-bool watch_queue_is_full(const watch_queue_t *self)
+static bool is_below(const watch_queue_t *self, size_t factor)
 {
-    return self->count >= LIMIT_WATCH_WAITING || self->bytes >= LIMIT_WATCH_WAITING_BYTES;
+    return self->count < factor * LIMIT_WATCH_WAITING &&
+           self->bytes < factor * LIMIT_WATCH_WAITING_BYTES;
+}
+
+bool watch_queue_admits(const watch_queue_t *self, size_t *backlog, size_t calls)
+{
+    enum { CLIENT_REQUESTS = LIMIT_WATCH_WAITING / 16 };
+    *backlog = self->count ? *backlog + 1 : 1;
+    return is_below(self, 1) || (is_below(self, 2) && *backlog * calls <= CLIENT_REQUESTS);
 }
 
 void watch_queue_flush(watch_queue_t *self, outbox_t *out, int64_t revision)

@@ -255,7 +255,7 @@ TEST(recovered_entries_are_delivered_up_to_the_known_commit_only)
     bytes_unref(&alone);
 }
 
-TEST(too_far_ahead_of_the_store_proposals_are_refused)
+TEST(far_ahead_of_the_store_only_the_leader_s_own_proposals_are_appended)
 {
     bytes_t *alone = configuration_of(1, 0);
     core_test_t test = start_leader(alone);
@@ -266,8 +266,12 @@ TEST(too_far_ahead_of_the_store_proposals_are_refused)
     uint64_t lsn = 1;
     actor_id_t to = ACTOR_NONE;
     msg_t *msg = NULL;
+    uint64_t term = 0;
     while ((msg = core_test_take(&test, &to))) {
-        lsn = msg->kind == MSG_APPEND_LOG ? msg->u.append_log.lsn : lsn;
+        if (msg->kind == MSG_APPEND_LOG) {
+            lsn = msg->u.append_log.lsn;
+            term = msg->u.append_log.entries.items[0].term;
+        }
         msg_free(&msg);
     }
     durable(&test, lsn);
@@ -275,9 +279,28 @@ TEST(too_far_ahead_of_the_store_proposals_are_refused)
         msg_free(&msg);
     }
     propose(&test, 1, "y");
-    msg_t *rejected = core_test_expect(&test, ACTOR_GRPC_GATEWAY, MSG_REJECTED);
-    assert_int_equal(rejected->u.refusal.error, API_TOO_MANY_REQUESTS);
-    msg_free(&rejected);
+    propose(&test, 2, "z");
+    core_test_flush(&test);
+    core_test_expect_nothing(&test);
+
+    msg = msg_new(MSG_PROPOSE);
+    msg->u.propose = (msg_propose_t){.items = xcalloc(1, sizeof(proposal_t)), .count = 1, .expect_term = term};
+    msg->u.propose.items[0].payload = bytes_new("expiry", 6);
+    core_test_send(&test, ACTOR_LEASE, &msg);
+    core_test_flush(&test);
+    msg = core_test_expect(&test, ACTOR_WAL_WRITER, MSG_APPEND_LOG);
+    assert_int_equal(msg->u.append_log.entries.count, 1);
+    msg_free(&msg);
+
+    msg = msg_new(MSG_APPLIED);
+    msg->u.applied.index = LIMIT_APPLY_BACKLOG;
+    core_test_send(&test, ACTOR_APPLIER, &msg);
+    core_test_flush(&test);
+    msg = core_test_expect(&test, ACTOR_WAL_WRITER, MSG_APPEND_LOG);
+    const entries_t *held = &msg->u.append_log.entries;
+    assert_int_equal(held->count, 2);
+    assert_true(slice_equal(bytes_slice(held->items[0].payload), slice_str("y")));
+    msg_free(&msg);
     core_test_end(&test);
     bytes_unref(&alone);
 }

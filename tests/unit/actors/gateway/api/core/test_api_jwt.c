@@ -209,7 +209,7 @@ TEST(a_cancelled_call_stops_waiting)
     api_rig_t *rig = *state;
     api_call_cancel(rig->api, ask(rig, METHOD_PUT, REVISION + 1, KEY_A));
     assert_int_equal(answer_reads(rig, rig->index).proposals, 0);
-    assert_int_equal(rig->api->core->users.held_bytes, 0);
+    assert_int_equal(rig->api->core->clients.used[API_SHARE_HELD], 0);
 }
 
 TEST(a_token_that_cannot_be_checked_in_time_is_not_called_invalid)
@@ -225,5 +225,5 @@ TEST(a_token_that_cannot_be_checked_in_time_is_not_called_invalid)
     rig->core.now_us += rig->api->cfg.request_timeout_us;
     api_rig_turn(rig);
     api_rig_expect_error(rig, lagging, API_TIMEOUT);
-    assert_int_equal(rig->api->core->users.held_bytes, 0);
+    assert_int_equal(rig->api->core->clients.used[API_SHARE_HELD], 0);
 }

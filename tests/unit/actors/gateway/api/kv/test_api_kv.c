@@ -137,7 +137,6 @@ TEST(refusals_are_told_as_etcd_does)
         msg_kind_t kind;
         api_error_t told, seen;
     } cases[] = {
-        {MSG_REJECTED, API_TOO_MANY_REQUESTS, API_TOO_MANY_REQUESTS},
         {MSG_OUTCOME_UNKNOWN, API_TIMEOUT_LEADER_FAIL, API_TIMEOUT_LEADER_FAIL},
         /* To clients, these two would mean that the write had no effect. */
         {MSG_OUTCOME_UNKNOWN, API_LEADER_CHANGED, API_TIMEOUT_LEADER_FAIL},
@@ -231,35 +230,27 @@ TEST(waiting_for_a_leader_ends_with_the_request_timeout)
     assert_int_equal(metrics_get(&rig->metrics, METRIC_PROPOSALS_FAILED), 1);
 }
 
-TEST(without_room_on_the_edge_the_client_is_told)
+TEST(without_room_on_the_edge_a_write_waits)
 {
     api_rig_t *rig = *state;
     actor_id_t to = ACTOR_NONE;
+    msg_credit_t credit = {0};
     while (outbox_room(rig->core.outbox, ACTOR_REPLICATOR)) {
-        put(rig, "a", "1");
-        api_rig_turn(rig);
-        msg_t *msg = outbox_take(rig->core.outbox, &to); /* gives no credit back */
-        assert_non_null(msg);
+        msg_t *msg = msg_new(MSG_READ);
+        outbox_put(rig->core.outbox, ACTOR_REPLICATOR, &msg);
+        msg = outbox_take(rig->core.outbox, &to); /* gives no credit back */
+        credit.messages++;
+        credit.bytes += msg->cost;
         msg_free(&msg);
-        rig->calls[rig->last_call].finished = true; /* not looked at */
-        api_call_cancel(rig->api, rig->last_call--);
-        rig->calls[rig->last_call + 1] = (rig_call_t){0};
     }
     uint64_t call = put(rig, "a", "1");
     api_rig_turn(rig);
-    api_rig_expect_error(rig, call, API_TOO_MANY_REQUESTS);
-}
-
-TEST(a_backlog_of_the_applier_refuses_writes)
-{
-    api_rig_t *rig = *state;
-    msg_t *msg = msg_new(MSG_APPLIED);
-    msg->u.applied = (msg_applied_t){
-        .index = rig->index, .revision = 1, .commit = rig->index + LIMIT_APPLY_BACKLOG + 1};
-    core_test_send(&rig->core, ACTOR_APPLIER, &msg);
-    uint64_t call = put(rig, "a", "1");
-    api_rig_expect_error(rig, call, API_TOO_MANY_REQUESTS);
-    assert_int_equal(rig->calls[call].code, GRPC_UNKNOWN); /* as etcd has it on the wire */
+    api_rig_expect_open(rig, call);
+    core_test_expect_nothing(&rig->core);
+    outbox_credit(rig->core.outbox, ACTOR_REPLICATOR, &credit);
+    api_rig_turn(rig);
+    msg_t *msg = expect_propose(rig, 1);
+    msg_free(&msg);
 }
 
 TEST(writes_wait_for_a_leader)

@@ -371,15 +371,7 @@ TEST(a_store_at_its_quota_refuses_writes_and_raises_the_alarm)
     api_rig_free(&rig);
 }
 
-static void send_applied(api_rig_t *rig, uint64_t index, uint64_t commit)
-{
-    msg_t *msg = msg_new(MSG_APPLIED);
-    msg->u.applied =
-        (msg_applied_t){.index = index, .revision = 2, .level = LEVEL_ALARMS, .commit = commit};
-    core_test_send(&rig->core, ACTOR_APPLIER, &msg);
-}
-
-/* Proposing the alarm failed. An earlier request in flight must not be mistaken for it. */
+/* The call that proposed the alarm has ended. An earlier request in flight must not be mistaken for it. */
 TEST(the_next_write_raises_the_alarm_if_none_is_in_flight)
 {
     enum { QUOTA = 100000 };
@@ -392,10 +384,9 @@ TEST(the_next_write_raises_the_alarm_if_none_is_in_flight)
     api_rig_level(rig, LEVEL_ALARMS);
     begin(rig, W_DELETE);
     expect_proposed(rig); /* and stays in flight */
-    uint64_t commit = rig->index + LIMIT_APPLY_BACKLOG + 1;
-    send_applied(rig, rig->index, commit);
-    api_rig_expect_error(rig, begin(rig, W_PUT), API_TOO_MANY_REQUESTS);
-    send_applied(rig, commit, commit);
+    uint64_t cancelled = begin(rig, W_PUT); /* proposes the alarm */
+    expect_proposed(rig);
+    api_call_cancel(rig->api, cancelled);
     uint64_t call = begin(rig, W_PUT);
     expect_proposed(rig);
     api_rig_expect_open(rig, call);

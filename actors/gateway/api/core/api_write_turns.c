@@ -1,0 +1,235 @@
+/* Decides when each proposal goes to the replicator.
+ *
+ * While the window (write_window.h) has room, proposals join the batch that is sent at the end of the turn. Otherwise
+ * they wait in their client's queue, and the clients take turns by size. The member's own proposals and membership
+ * changes are few and small, so they always join the batch. */
+#include <stdlib.h>
+
+#include "actors/gateway/api/core/core_private.h"
+#include "base/xalloc.h"
+
+enum {
+    CALL_BYTES = 512,        /* the memory that a queued write takes besides its payload */
+    REFUSED_RETRY_US = 20000 /* after an overloaded leader has refused proposals */
+};
+
+static size_t cost_of(const call_t *call)
+{
+    return bytes_len(call->proposal) + WINDOW_ENTRY_BYTES;
+}
+
+static bool takes_turns(const call_t *call)
+{
+    return call->client && !call->is_change;
+}
+
+bool api_is_write_queued(const api_t *self, const call_t *call)
+{
+    return call->list == &self->core->writes.batch ||
+           (call->client && call->list == &call->client->writes);
+}
+
+static void update_turn(api_client_t *client)
+{
+    if (client->writes.first) {
+        fair_enter(&client->write_turn, cost_of(client->writes.first));
+    } else {
+        fair_leave(&client->write_turn);
+    }
+}
+
+/* Request ids give the order of arrival. A new proposal belongs at the end, and a refused one near the front. */
+static void insert_in_order(call_list_t *list, call_t *call)
+{
+    call_t *next = list->last && list->last->request_id > call->request_id ? list->first : NULL;
+    while (next && next->request_id < call->request_id) {
+        next = next->next;
+    }
+    call_list_insert(list, call, next);
+}
+
+static void wait_for_turn(api_t *self, call_t *call)
+{
+    insert_in_order(&call->client->writes, call);
+    api_hold(self, call, API_SHARE_WRITES, bytes_len(call->proposal) + CALL_BYTES);
+    if (call->client->writes.first == call) {
+        update_turn(call->client);
+    }
+}
+
+static void join_batch(write_turns_t *writes, call_t *call)
+{
+    call_list_add(&writes->batch, call);
+    writes->batch_cost += cost_of(call);
+}
+
+static void leave_queue(api_t *self, call_t *call)
+{
+    bool is_in_batch = call->list == &self->core->writes.batch;
+    call_list_leave(call);
+    if (is_in_batch) {
+        self->core->writes.batch_cost -= cost_of(call);
+    } else {
+        api_hold(self, call, API_SHARE_WRITES, 0);
+        update_turn(call->client);
+    }
+}
+
+bool api_queue_write(api_t *self, call_t *call)
+{
+    write_turns_t *writes = &self->core->writes;
+    call_list_leave(call);
+    bool has_room = self->role.leader != 0 && self->core->clients.write_count == 0 &&
+                    write_window_has_room(&writes->window, writes->batch_cost);
+    if (has_room || !takes_turns(call)) {
+        join_batch(writes, call);
+        return true;
+    }
+    if (!api_may_hold(self, call, API_SHARE_WRITES, bytes_len(call->proposal) + CALL_BYTES,
+                      LIMIT_INFLIGHT_BYTES)) {
+        return false;
+    }
+    wait_for_turn(self, call);
+    return true;
+}
+
+void api_withdraw_write(api_t *self, call_t *call)
+{
+    if (call->flight) {
+        call->flight = 0;
+        call->client->writes_in_flight--;
+    } else if (api_is_write_queued(self, call)) {
+        leave_queue(self, call);
+    }
+}
+
+void api_write_delivered(api_t *self, call_t *call, uint64_t request_id)
+{
+    write_turns_t *writes = &self->core->writes;
+    writes->progress_us = self->now_us;
+    write_window_deliver(&writes->window, call ? call->flight : 0, request_id, self->now_us);
+    if (call) {
+        api_withdraw_write(self, call);
+    }
+}
+
+void api_write_lost(api_t *self, call_t *call)
+{
+    write_window_forget(&self->core->writes.window, call->flight);
+    api_withdraw_write(self, call);
+}
+
+void api_requeue_write(api_t *self, call_t *call)
+{
+    write_turns_t *writes = &self->core->writes;
+    call_t *next = NULL;
+    for (call_t *later = writes->batch.first; later;
+         later = next) { /* these must not overtake it */
+        next = later->next;
+        if (takes_turns(later)) {
+            leave_queue(self, later);
+            wait_for_turn(self, later);
+        }
+    }
+    if (takes_turns(call)) {
+        wait_for_turn(self, call);
+    } else {
+        join_batch(writes, call);
+    }
+}
+
+void api_slow_writes(api_t *self)
+{
+    write_turns_t *writes = &self->core->writes;
+    if (writes->retry_us <= self->now_us) {
+        write_window_shrink(&writes->window);
+        writes->retry_us = self->now_us + REFUSED_RETRY_US;
+    }
+}
+
+uint64_t api_write_progress(const api_t *self, const call_t *call)
+{
+    if (self->role.leader == 0 || !call->proposal) {
+        return 0;
+    }
+    return api_is_write_queued(self, call) ? self->core->writes.progress_us : call->progress_us;
+}
+
+/* ---- sending ---- */
+
+/* The call keeps its payload, in case the proposal is refused before it enters the log. */
+static void send(api_t *self, call_t *call, msg_propose_t *propose, size_t *capacity)
+{
+    write_turns_t *writes = &self->core->writes;
+    leave_queue(self, call);
+    propose->items = xgrow(propose->items, capacity, propose->count + 1, sizeof *propose->items);
+    propose->items[propose->count++] =
+        (proposal_t){.req_id = call->request_id,
+                     .payload = bytes_ref(call->proposal),
+                     .type = call->is_change ? ENTRY_CONFIGURATION : ENTRY_NORMAL};
+    if (takes_turns(call)) {
+        call->flight =
+            write_window_send(&writes->window, call->request_id, cost_of(call), self->now_us);
+        call->progress_us = writes->progress_us;
+        call->client->writes_in_flight++;
+    }
+}
+
+static void send_all_that_fit(api_t *self)
+{
+    write_turns_t *writes = &self->core->writes;
+    msg_propose_t propose = {0};
+    size_t capacity = 0;
+    propose.items = xgrow(NULL, &capacity, writes->batch.count, sizeof *propose.items);
+    while (writes->batch.first) {
+        send(self, writes->batch.first, &propose, &capacity);
+    }
+    fair_node_t *turn = NULL;
+    while ((turn = fair_next(&self->core->clients.write_turns))) {
+        api_client_t *client = turn->owner;
+        if (!write_window_admits(&writes->window, turn->cost, client->writes_in_flight == 0)) {
+            break;
+        }
+        fair_charge(turn, turn->cost);
+        send(self, client->writes.first, &propose, &capacity);
+    }
+    if (propose.count == 0) {
+        free(propose.items);
+        return;
+    }
+    msg_t *msg = msg_new(MSG_PROPOSE);
+    msg->u.propose = propose;
+    outbox_put(self->out, ACTOR_REPLICATOR, &msg);
+}
+
+static bool has_writes(const api_t *self)
+{
+    return self->core->writes.batch.count || self->core->clients.write_count;
+}
+
+void api_flush_proposals(api_t *self)
+{
+    write_turns_t *writes = &self->core->writes;
+    if (writes->term != self->role.term) { /* the previous leader's queue no longer matters */
+        writes->term = self->role.term;
+        write_window_clear(&writes->window);
+    }
+    write_window_update(&writes->window, self->now_us);
+    writes->retry_us = self->now_us < writes->retry_us ? writes->retry_us : 0;
+    /* As in etcd, requests wait for a leader until they time out. */
+    if (has_writes(self) && self->role.leader != 0 && self->now_us >= self->core->again_us &&
+        !writes->retry_us && outbox_room(self->out, ACTOR_REPLICATOR)) {
+        send_all_that_fit(self);
+    }
+}
+
+uint64_t api_write_deadline(const api_t *self)
+{
+    const write_turns_t *writes = &self->core->writes;
+    if (!has_writes(self) || self->role.leader == 0) {
+        return DEADLINE_NONE;
+    }
+    uint64_t retry_us =
+        writes->retry_us > self->core->again_us ? writes->retry_us : self->core->again_us;
+    return retry_us ? retry_us : write_window_deadline(&writes->window);
+}

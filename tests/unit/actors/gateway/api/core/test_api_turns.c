@@ -1,0 +1,361 @@
+/* A modest client beside a careless one. The test plays the replicator and the applier. */
+#include <stdlib.h>
+
+#include "actors/gateway/api/core/core_private.h"
+#include "base/xalloc.h"
+#include "messages/version.h"
+#include "store/mvcc/auth_rows.h"
+#include "store/mvcc/mvcc_auth.h"
+#include "tests/support/api_rig.h"
+#include "tests/support/test.h"
+
+enum { CARELESS = 1, MODEST = 2, MIB = 1 << 20, SECOND = 1000000 };
+
+static struct {
+    uint64_t ids[RIG_CALLS_MAX]; /* of the proposals, in the order in which they were sent */
+    size_t count, answered;
+    uint64_t resumed;
+} sent;
+
+static void on_resume(void *context, uint64_t connection)
+{
+    (void)context;
+    sent.resumed = connection;
+}
+
+static int setup(void **state)
+{
+    api_rig_t *rig = api_rig_new_ready();
+    rig->api->sink.resume = on_resume;
+    memset(&sent, 0, sizeof sent);
+    *state = rig;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    api_rig_free((api_rig_t **)state);
+    return 0;
+}
+
+FIXTURE(setup, teardown)
+
+static uint64_t put_as(api_rig_t *rig, uint64_t connection, const char *user, size_t bytes)
+{
+    static uint8_t value[MIB];
+    Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
+    request.key = rig_text("k");
+    request.value = (ProtobufCBinaryData){.data = value, .len = bytes};
+    rig->connection = connection;
+    uint64_t call = api_rig_begin_as(rig, METHOD_PUT, NULL, user);
+    api_rig_send(rig, call, &request);
+    return call;
+}
+
+static uint64_t put(api_rig_t *rig, uint64_t connection, size_t bytes)
+{
+    return put_as(rig, connection, NULL, bytes);
+}
+
+static void turn(api_rig_t *rig)
+{
+    api_rig_turn(rig);
+    actor_id_t to = ACTOR_NONE;
+    msg_t *msg = NULL;
+    while ((msg = core_test_take(&rig->core, &to))) {
+        for (size_t i = 0; msg->kind == MSG_PROPOSE && i < msg->u.propose.count; i++) {
+            sent.ids[sent.count++] = msg->u.propose.items[i].req_id;
+        }
+        msg_free(&msg);
+    }
+}
+
+/* Answers the oldest proposal, `after_us` from now. */
+static void answer(api_rig_t *rig, uint64_t after_us)
+{
+    assert_true(sent.answered < sent.count);
+    rig->core.now_us += after_us;
+    msg_t *msg = msg_new(MSG_RESULT);
+    msg->u.result.count = 1;
+    msg->u.result.items = xcalloc(1, sizeof(result_t));
+    msg->u.result.items[0] = (result_t){.req_id = sent.ids[sent.answered++], .revision = 1};
+    core_test_send(&rig->core, ACTOR_APPLIER, &msg);
+    turn(rig);
+}
+
+static bool is_sent(const api_rig_t *rig, uint64_t call)
+{
+    return api_find_call(rig->api, call)->flight != 0;
+}
+
+static bool has_succeeded(const api_rig_t *rig, uint64_t call)
+{
+    return rig->calls[call].finished && rig->calls[call].code == GRPC_OK;
+}
+
+static size_t count_succeeded(const api_rig_t *rig, uint64_t first, size_t count)
+{
+    size_t succeeded = 0;
+    for (size_t i = 0; i < count; i++) {
+        succeeded += has_succeeded(rig, first + i);
+    }
+    return succeeded;
+}
+
+/* ---- writes ---- */
+
+TEST(a_small_write_passes_a_flood_whose_order_is_kept)
+{
+    api_rig_t *rig = *state;
+    for (size_t i = 0; i < 500; i++) {
+        put(rig, CARELESS, i % 7 ? 4096 : 65536);
+    }
+    turn(rig);
+    assert_in_range(sent.count, 1, 100);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_QUEUED_WRITES), 500 - sent.count);
+    uint64_t modest = put(rig, MODEST, 10);
+    turn(rig);
+    assert_true(is_sent(rig, modest));
+    uint64_t modest_id = sent.ids[sent.count - 1];
+    for (uint64_t expected = 1; sent.answered < 501;) {
+        if (sent.ids[sent.answered] != modest_id) {
+            assert_int_equal(sent.ids[sent.answered], sent.ids[0] - 1 + expected++);
+        }
+        answer(rig, 100);
+    }
+    assert_int_equal(count_succeeded(rig, modest - 500, 501), 501);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_QUEUED_BYTES), 0);
+    assert_int_equal(rig->api->core->clients.connections.count, 0);
+}
+
+TEST(a_small_write_passes_many_connections_with_one_write_each)
+{
+    api_rig_t *rig = *state;
+    for (uint64_t i = 0; i < 1000; i++) {
+        put(rig, 10 + i, 4096);
+    }
+    turn(rig);
+    assert_in_range(sent.count, 1, 300);
+    uint64_t modest = put(rig, MODEST, 10);
+    answer(rig, 100);
+    assert_true(is_sent(rig, modest));
+}
+
+TEST(cancelling_calls_does_not_open_the_window)
+{
+    api_rig_t *rig = *state;
+    for (size_t i = 0; i < 10; i++) {
+        uint64_t call = put(rig, CARELESS, MIB);
+        turn(rig);
+        api_call_cancel(rig->api, call);
+    }
+    assert_int_equal(sent.count, 1);
+    put(rig, CARELESS, MIB);
+    answer(rig, 100);
+    assert_int_equal(sent.count, 2);
+}
+
+static void enable_users(api_rig_t *rig)
+{
+    api_rig_level(rig, FEATURE_LEVEL);
+    mvcc_entry_begin(rig->mvcc, ++rig->index, RIG_TERM, 0);
+    const char *names[] = {"many", "one"};
+    for (size_t i = 0; i < 2; i++) {
+        buf_t row = {0};
+        auth_user_t user = {.name = slice_str(names[i])};
+        auth_user_add_role(&user, slice_str("root"));
+        auth_user_encode(&user, &row);
+        assert_int_equal(mvcc_auth_put(rig->mvcc, AUTH_USER, user.name, buf_slice(&row)), 0);
+        auth_user_deinit(&user);
+        buf_deinit(&row);
+    }
+    assert_int_equal(mvcc_auth_set_state(rig->mvcc, &(auth_state_t){.is_enabled = true, .revision = 3}), 0);
+    mvcc_entry_end(rig->mvcc);
+    assert_int_equal(mvcc_commit(rig->mvcc), 0);
+    rig->users_index = rig->index;
+    api_rig_applied(rig);
+}
+
+TEST(users_take_turns_and_so_do_the_connections_of_one_user)
+{
+    api_rig_t *rig = *state;
+    enable_users(rig);
+    put_as(rig, 9, "many", MIB); /* fills the window */
+    uint64_t first = rig->last_call + 1;
+    for (uint64_t i = 0; i < 400; i++) {
+        put_as(rig, 10 + i / 100, "many", 16384);
+    }
+    for (uint64_t i = 0; i < 200; i++) {
+        put_as(rig, 10, "one", 16384); /* through a proxy, which shares the connection */
+    }
+    turn(rig);
+    while (sent.answered < 201) {
+        answer(rig, 100);
+    }
+    for (size_t i = 0; i < 4; i++) {
+        assert_in_range(count_succeeded(rig, first + 100 * i, 100), 24, 26);
+    }
+    assert_in_range(count_succeeded(rig, first + 400, 200), 99, 101);
+}
+
+TEST(only_the_client_over_its_share_is_paused_and_refused)
+{
+    api_rig_t *rig = *state;
+    assert_true(api_may_receive(rig->api, CARELESS, MIB));
+    uint64_t call = 0;
+    do {
+        call = put(rig, CARELESS, MIB);
+    } while (!rig->calls[call].finished);
+    api_rig_expect_error(rig, call, API_TOO_MANY_REQUESTS);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_OVER_SHARE), 1);
+    assert_false(api_may_receive(rig->api, CARELESS, 0));
+    assert_true(api_may_receive(rig->api, MODEST, MIB));
+    uint64_t modest = put(rig, MODEST, MIB);
+    turn(rig);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_THROTTLED), 1);
+    while (!has_succeeded(rig, modest)) {
+        answer(rig, 5000);
+    }
+    assert_in_range(sent.answered, 1, 3);
+    while (!sent.resumed) {
+        answer(rig, 5000);
+    }
+    assert_int_equal(sent.resumed, CARELESS);
+    assert_true(api_may_receive(rig->api, CARELESS, MIB));
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_THROTTLED), 0);
+}
+
+TEST(many_connections_with_one_large_write_each_are_paused)
+{
+    api_rig_t *rig = *state;
+    uint64_t connection = 10;
+    while (api_may_receive(rig->api, connection, MIB)) {
+        api_rig_expect_open(rig, put(rig, connection++, MIB));
+    }
+    assert_true(api_may_receive(rig->api, MODEST, 100));
+    turn(rig);
+    while (!sent.resumed) {
+        answer(rig, 5000);
+    }
+    assert_int_equal(sent.resumed, connection);
+}
+
+TEST(writes_that_an_overloaded_leader_refuses_are_sent_again_in_order)
+{
+    api_rig_t *rig = *state;
+    uint64_t first = put(rig, MODEST, 10);
+    put(rig, MODEST, 10);
+    turn(rig);
+    put(rig, MODEST, 10);
+    msg_t *msg = msg_new(MSG_REJECTED);
+    msg->u.refusal = (msg_refusal_t){.req_ids = xmemdup(sent.ids, 2 * sizeof *sent.ids), .count = 2,
+                                     .error = API_TOO_MANY_REQUESTS};
+    core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
+    sent.answered = 2;
+    turn(rig);
+    assert_int_equal(sent.count, 2);
+    rig->core.now_us = api_ops.deadline(rig->api);
+    turn(rig);
+    for (size_t i = 0; i < 3; i++) {
+        answer(rig, 100);
+        assert_true(has_succeeded(rig, first + i));
+    }
+}
+
+TEST(queued_writes_time_out_only_when_the_member_makes_no_progress)
+{
+    api_rig_t *rig = *state;
+    uint64_t first = rig->last_call + 1;
+    for (size_t i = 0; i < 30; i++) {
+        put(rig, CARELESS, MIB);
+    }
+    turn(rig);
+    while (sent.answered < 20) {
+        answer(rig, SECOND / 2);
+    }
+    assert_int_equal(count_succeeded(rig, first, 30), 20);
+    api_rig_expect_open(rig, rig->last_call);
+    api_rig_role(rig, ROLE_FOLLOWER, 0);
+    rig->core.now_us += rig->api->cfg.request_timeout_us;
+    turn(rig);
+    api_rig_expect_error(rig, rig->last_call, API_TIMEOUT);
+}
+
+/* ---- other limits ---- */
+
+TEST(the_reserve_of_a_shared_limit_is_for_light_clients)
+{
+    enum { LIMIT = 100000, HEAVY = 40 };
+    api_clients_t clients = {0};
+    call_t *calls = xcalloc(HEAVY + 1, sizeof *calls);
+    for (size_t i = 0; i <= HEAVY; i++) {
+        calls[i].client = clients_open(&clients, i);
+    }
+    for (size_t i = 0; i < HEAVY; i++) {
+        while (clients_admit(&clients, calls[i].client, API_SHARE_CALLS, 10, LIMIT)) {
+            clients_hold(&clients, &calls[i], API_SHARE_CALLS, calls[i].shares[API_SHARE_CALLS] + 10);
+        }
+        assert_true(clients_admit(&clients, calls[HEAVY].client, API_SHARE_CALLS, 100, LIMIT));
+    }
+    assert_int_equal(calls[0].shares[API_SHARE_CALLS], LIMIT);
+    assert_true(clients.used[API_SHARE_CALLS] < 2 * LIMIT);
+    for (size_t i = 0; i <= HEAVY; i++) {
+        clients_unref(&clients, &calls[i].client);
+    }
+    clients_deinit(&clients);
+    free(calls);
+}
+
+/* ---- reads ---- */
+
+static uint64_t range(api_rig_t *rig, uint64_t connection, const char *key, const char *end)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = rig_text(key);
+    request.range_end = rig_text(end);
+    request.serializable = true;
+    request.keys_only = end[0] != '\0';
+    rig->connection = connection;
+    uint64_t call = api_rig_begin(rig, METHOD_RANGE);
+    api_rig_send(rig, call, &request);
+    return call;
+}
+
+TEST(a_burst_of_gets_does_not_delay_another_client)
+{
+    api_rig_t *rig = *state;
+    for (size_t i = 0; i < 2000; i++) {
+        range(rig, CARELESS, "k", "");
+    }
+    uint64_t modest = range(rig, MODEST, "k", "");
+    turn(rig);
+    assert_true(has_succeeded(rig, modest));
+    assert_in_range(count_succeeded(rig, modest - 2000, 2000), 1, 1000);
+    while (api_ops.deadline(rig->api) <= rig->core.now_us) {
+        turn(rig);
+    }
+    assert_int_equal(count_succeeded(rig, modest - 2000, 2000), 2000);
+}
+
+TEST(long_reads_take_turns_by_client_and_not_by_call)
+{
+    api_rig_t *rig = *state;
+    mvcc_entry_begin(rig->mvcc, ++rig->index, RIG_TERM, 0);
+    for (unsigned i = 0; i < 4000; i++) {
+        const uint8_t key[] = {'k', (uint8_t)(i >> 8), (uint8_t)i};
+        bool existed = false;
+        assert_int_equal(mvcc_put(rig->mvcc, &(mvcc_put_t){.key = slice(key, 3)}, NULL, &existed), 0);
+    }
+    mvcc_entry_end(rig->mvcc);
+    assert_int_equal(mvcc_commit(rig->mvcc), 0);
+    api_rig_applied(rig);
+    for (size_t i = 0; i < 32; i++) {
+        range(rig, CARELESS, "k", "l");
+    }
+    uint64_t modest = range(rig, MODEST, "k", "l");
+    for (size_t turns = 0; !has_succeeded(rig, modest); turns++) {
+        assert_true(turns < 8);
+        turn(rig);
+    }
+    assert_int_equal(count_succeeded(rig, modest - 32, 32), 0);
+}
