@@ -1,5 +1,6 @@
 #include "messages/instance.h"
 
+#include <assert.h>
 #include <jansson.h>
 #include <stdlib.h>
 
@@ -91,6 +92,16 @@ static void read_suspicion(const json_t *value, instance_t *instance)
     instance->suspect_ms = instance->has_suspect_ms ? (uint32_t)number : INSTANCE_SUSPECT_MS;
 }
 
+/* The array has no spare capacity, because a member may hold 200,000 instances. */
+void instance_add_metadata(instance_t *instance, const char *name, const char *value)
+{
+    assert(instance->metadata_n < INSTANCE_METADATA_MAX);
+    instance->metadata =
+        xrealloc(instance->metadata, (instance->metadata_n + 1) * sizeof *instance->metadata);
+    instance->metadata[instance->metadata_n++] =
+        (instance_metadata_t){.name = xstrdup(name), .value = xstrdup(value)};
+}
+
 /* Texts only: what else stands there is somebody's own business, and left out. */
 static void read_metadata(json_t *value, instance_t *instance)
 {
@@ -99,8 +110,7 @@ static void read_metadata(json_t *value, instance_t *instance)
     json_object_foreach(value, name, item)
     {
         if (json_is_string(item) && instance->metadata_n < INSTANCE_METADATA_MAX) {
-            instance->metadata[instance->metadata_n++] = (instance_metadata_t){
-                .name = xstrdup(name), .value = xstrdup(json_string_value(item))};
+            instance_add_metadata(instance, name, json_string_value(item));
         }
     }
 }
@@ -152,6 +162,7 @@ void instance_deinit(instance_t *instance)
         free(instance->metadata[i].name);
         free(instance->metadata[i].value);
     }
+    free(instance->metadata);
     *instance = (instance_t){0};
 }
 
@@ -159,9 +170,10 @@ instance_t instance_copy(const instance_t *instance)
 {
     instance_t copy = *instance;
     copy.address = xstrdup(instance->address);
-    for (size_t i = 0; i < copy.metadata_n; i++) {
-        copy.metadata[i].name = xstrdup(instance->metadata[i].name);
-        copy.metadata[i].value = xstrdup(instance->metadata[i].value);
+    copy.metadata = NULL;
+    copy.metadata_n = 0;
+    for (size_t i = 0; i < instance->metadata_n; i++) {
+        instance_add_metadata(&copy, instance->metadata[i].name, instance->metadata[i].value);
     }
     return copy;
 }

@@ -33,7 +33,7 @@ typedef struct {
 
 typedef struct {
     char *address;
-    instance_metadata_t metadata[INSTANCE_METADATA_MAX];
+    instance_metadata_t *metadata; /* NULL if there is none */
     size_t metadata_n;
     uint32_t weight; /* 0 means that it receives no work */
     instance_state_t state;
@@ -41,6 +41,8 @@ typedef struct {
     bool has_suspect_ms; /* set explicitly; otherwise suspect_ms is INSTANCE_SUSPECT_MS */
 } instance_t;
 
+/* Copies one more entry into the metadata, which must have fewer than INSTANCE_METADATA_MAX. */
+void instance_add_metadata(instance_t *instance, const char *name, const char *value);
 /* Appends the instance as JSON. */
 void instance_write(buf_t *out, const instance_t *instance);
 /* Returns 0, or 1 if the value is not a valid instance. The instance owns its strings. */

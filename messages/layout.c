@@ -69,8 +69,7 @@ static void add_metadata(instance_t *instance, const char *name, const json_t *i
         json_is_string(item) ? NULL : json_dumps(item, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
     const char *text = json_is_string(item) ? json_string_value(item) : number;
     if (text) {
-        instance->metadata[instance->metadata_n++] =
-            (instance_metadata_t){.name = xstrdup(name), .value = xstrdup(text)};
+        instance_add_metadata(instance, name, text);
     }
     free(number);
 }

@@ -56,7 +56,8 @@ static entry_t entry_of(shared_t *instance)
 {
     _Static_assert(sizeof(instance_metadata_t) == sizeof(quoral_metadata_t), "the same two texts");
     const service_instance_t *what = shared_object(instance);
-    const void *metadata = what->value.metadata;
+    static const instance_metadata_t none; /* programs may rely on a pointer that is never NULL */
+    const void *metadata = what->value.metadata ? what->value.metadata : &none;
     return (entry_t){.instance = instance,
                      .shown = {.name = what->name,
                                .address = what->value.address,

@@ -101,7 +101,6 @@ static instance_t value_of(const quoral_service_options_t *options,
                            const quoral_service_plan_t *plan)
 {
     instance_t value = {.address = xstrdup(options->address),
-                        .metadata_n = options->metadata_n,
                         .weight = options->weight == 0  ? 1
                                   : options->weight < 0 ? 0
                                                         : (uint32_t)options->weight,
@@ -110,8 +109,7 @@ static instance_t value_of(const quoral_service_options_t *options,
                                                              : (uint32_t)plan->suspect_ms,
                         .has_suspect_ms = plan->suspect_ms != 0};
     for (size_t i = 0; i < options->metadata_n; i++) {
-        value.metadata[i].name = xstrdup(options->metadata[i].name);
-        value.metadata[i].value = xstrdup(options->metadata[i].value);
+        instance_add_metadata(&value, options->metadata[i].name, options->metadata[i].value);
     }
     return value;
 }

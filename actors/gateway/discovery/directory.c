@@ -121,8 +121,8 @@ const service_history_t *directory_history(const directory_t *self)
 /* The key counts twice, because its folder may exist for this instance alone. */
 static size_t instance_bytes(const service_instance_t *instance)
 {
-    size_t bytes = sizeof *instance + strlen(instance->name) + strlen(instance->value.address) +
-                   2 * bytes_len(instance->key);
+    size_t bytes = DIRECTORY_INSTANCE_BYTES + strlen(instance->name) +
+                   strlen(instance->value.address) + 2 * bytes_len(instance->key);
     for (size_t i = 0; i < instance->value.metadata_n; i++) {
         bytes +=
             strlen(instance->value.metadata[i].name) + strlen(instance->value.metadata[i].value);
@@ -251,7 +251,7 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
     const directory_folder_t *folder =
         directory_service_find_folder(find(self, names.service), mapping, names.folder);
     shared_t *before = ref_named(folder, names.instance);
-    if (!before && self->bytes + sizeof(service_instance_t) + kv->value.len > self->bytes_max) {
+    if (!before && self->bytes + DIRECTORY_INSTANCE_BYTES + kv->value.len > self->bytes_max) {
         self->left_out++;
         return;
     }

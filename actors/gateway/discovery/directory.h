@@ -8,6 +8,9 @@
 #define DIRECTORY_PREFIX "/services/"
 #define DIRECTORY_END    "/services0" /* the first key after that prefix */
 
+/* The memory of an instance without its texts, including a service, folder and history of its own. */
+enum { DIRECTORY_INSTANCE_BYTES = 1200 };
+
 typedef struct directory directory_t;
 
 /* New instances are dropped while the directory uses more than `bytes_max` of memory. */

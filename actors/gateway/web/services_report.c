@@ -26,6 +26,7 @@ typedef struct {
     bool *is_readable;                /* for each record; set when its service is summarized */
     const directory_folder_t *folder; /* the last one that was checked */
     bool is_folder_readable;
+    size_t next_listed; /* the directory's index after the last service that was found */
     json_writer_t json;
     size_t end; /* the length of the output at which it takes no further rows */
 } services_report_t;
@@ -135,6 +136,20 @@ static reported_health_t health_of(const service_summary_t *service)
     return is_drained && !has_trouble && !service->weight_zero ? HEALTH_STOPPED : HEALTH_DOWN;
 }
 
+/* The history and the directory are in the same order except for case, so a search is rarely needed. */
+static const directory_service_t *find_listed(services_report_t *self, const char *name)
+{
+    const directory_t *directory = self->source->directory;
+    size_t size = directory_size(directory);
+    size_t at = self->next_listed;
+    if (at == size || strcmp(directory_at(directory, at)->name, name) != 0) {
+        at = directory_lower_bound(directory, name);
+    }
+    bool is_listed = at < size && strcmp(directory_at(directory, at)->name, name) == 0;
+    self->next_listed = at + is_listed;
+    return is_listed ? directory_at(directory, at) : NULL;
+}
+
 /* Summarizes the service whose first record is at `from`. */
 static service_summary_t summarize(services_report_t *self, size_t from)
 {
@@ -159,7 +174,7 @@ static service_summary_t summarize(services_report_t *self, size_t from)
     if (!service.last) {
         return service;
     }
-    service.listed = directory_find(self->source->directory, service.name);
+    service.listed = find_listed(self, service.name);
     const service_instance_t *instance;
     for (size_t at = 0; (instance = next_instance(self, &service, &at));) {
         bool has_no_work = instance->state == INSTANCE_SET_READY && instance->value.weight == 0;

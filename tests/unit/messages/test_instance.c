@@ -12,9 +12,9 @@ TEST(instances_are_read_as_they_were_written)
         .weight = 7,
         .suspect_ms = 5000,
         .has_suspect_ms = true,
-        .state = INSTANCE_DRAINING,
-        .metadata_n = 2,
-        .metadata = {{xstrdup("zone"), xstrdup("\xc3\xa4")}, {xstrdup(""), xstrdup("")}}};
+        .state = INSTANCE_DRAINING};
+    instance_add_metadata(&instance, "zone", "\xc3\xa4");
+    instance_add_metadata(&instance, "", "");
     buf_t text = {0};
     instance_write(&text, &instance);
     instance_t read;

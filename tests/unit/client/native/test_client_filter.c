@@ -4,14 +4,13 @@
 
 static const quoral_metadata_t version_2[] = {{"version", "2"}};
 
-static service_instance_t instance(instance_set_state_t state, char *version, char *zone)
-{
-    return (service_instance_t){
-        .state = state,
-        .value = {.weight = 1,
-                  .metadata = {{"version", version}, {"zone", zone}},
-                  .metadata_n = zone ? 2 : 1}};
-}
+/* A macro, so that the metadata lives as long as the caller's block. */
+#define instance(is, version, zone)                                                                \
+    ((service_instance_t){                                                                         \
+        .state = (is),                                                                             \
+        .value = {.weight = 1,                                                                     \
+                  .metadata = (instance_metadata_t[]){{"version", version}, {"zone", zone}},       \
+                  .metadata_n = (const char *){zone} ? 2 : 1}})
 
 static client_rank_t rank(quoral_filter_t given, service_instance_t candidate)
 {

@@ -60,7 +60,8 @@ static void expect_calls(const char *expected)
     &(service_instance_t){.state = INSTANCE_SET_##is,                                              \
                           .value = {.address = (at),                                               \
                                     .weight = 1,                                                   \
-                                    .metadata = {{"version", version}, {"zone", zone}},            \
+                                    .metadata = (instance_metadata_t[]){{"version", version},      \
+                                                                        {"zone", zone}},           \
                                     .metadata_n = 2}}
 #define AT(at, is) INSTANCE(at, is, "1", "here")
 

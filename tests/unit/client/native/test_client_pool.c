@@ -15,6 +15,7 @@ enum { WORKERS = 300, IN_FLIGHT = 4, REQUESTS = 12000, MS = 1000, HOUR_MS = 3600
 typedef struct {
     char address[8];
     service_instance_t instance;
+    instance_metadata_t zone;
     bool is_listed;
     bool refuses;                 /* connections fail at once */
     bool is_silent;               /* connections never complete */
@@ -202,9 +203,9 @@ static peer_t *add(rig_t *rig, size_t i, uint32_t weight, const char *zone)
     snprintf(peer->address, sizeof peer->address, "w%u", (unsigned)i % WORKERS);
     peer->is_listed = true;
     rig->revision++;
+    peer->zone = (instance_metadata_t){key, (char *)(uintptr_t)zone};
     peer->instance = (service_instance_t){
-        .value = {.address = peer->address, .weight = weight, .metadata = {{key, (char *)(uintptr_t)zone}},
-                  .metadata_n = 1},
+        .value = {.address = peer->address, .weight = weight, .metadata = &peer->zone, .metadata_n = 1},
         .state = INSTANCE_SET_READY,
         .revision = rig->revision,
         .create_revision = rig->revision};

@@ -83,7 +83,7 @@ TEST(keys_that_are_no_instances_are_ignored)
 
 TEST(the_memory_limit_drops_new_instances_but_allows_updates)
 {
-    directory_t *directory = directory_new(2 * (sizeof(service_instance_t) + 100));
+    directory_t *directory = directory_new(2 * (DIRECTORY_INSTANCE_BYTES + 100));
     put(directory, "/services/web/a", HERE);
     put(directory, "/services/web/b", HERE);
     put(directory, "/services/web/c", HERE);
@@ -310,7 +310,7 @@ TEST(suspects_are_restored_per_folder_even_if_folders_are_nested)
 
 TEST(all_prefixes_share_the_memory_limit_and_a_removed_one_returns_its_part)
 {
-    directory_t *directory = directory_new(2 * (sizeof(service_instance_t) + 100));
+    directory_t *directory = directory_new(2 * (DIRECTORY_INSTANCE_BYTES + 100));
     layout_mapping_t apps = mapping((char[]){"apps/"}, "go-zero");
     put(directory, "/services/web/a", HERE);
     for (int round = 1; round <= 3; round++) {
@@ -377,7 +377,7 @@ static void model_check(const model_t *model, const directory_t *directory)
 /* The memory limit is just enough, so that any error in the accounting eventually drops an instance. */
 TEST(a_service_is_the_union_of_its_folders_through_random_changes_and_reloads)
 {
-    directory_t *directory = directory_new(MODEL_FOLDERS * MODEL_NAMES * (sizeof(service_instance_t) + 100));
+    directory_t *directory = directory_new(MODEL_FOLDERS * MODEL_NAMES * (DIRECTORY_INSTANCE_BYTES + 100));
     model_t model = {.mappings = {mapping((char[]){"a.b/"}, "go-zero"), mapping((char[]){"x/"}, "go-zero")}};
     prng_t random = {.state = 35};
     for (unsigned step = 1; step < 5000; step++) {

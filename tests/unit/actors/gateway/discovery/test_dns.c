@@ -734,7 +734,7 @@ TEST(a_condition_matches_exactly_the_entries_with_its_spelling)
         }
         char label[12];
         snprintf(label, sizeof label, "%s-%s", spelled[0], spelled[1]);
-        instance_t instance = {.metadata = {{texts[0], texts[1]}}, .metadata_n = 1};
+        instance_t instance = {.metadata = &(instance_metadata_t){texts[0], texts[1]}, .metadata_n = 1};
         dns_filter_t filter = {0};
         bool is_match = dns_filter_add(&filter, slice_str(texts[2])) && dns_filter_matches(&filter, &instance);
         assert_int_equal(is_match, strcmp(label, spelled[2]) == 0);
