@@ -12,6 +12,7 @@
 #include "base/scan.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "store/mvcc/mvcc_response.h"
 #include "store/mvcc/mvcc_write.h"
 #include "tests/fuzz/input.h"
 
@@ -31,33 +32,54 @@ typedef struct {
     uint64_t index, members_index;
     uint64_t now_us;
     uint64_t open[CALLS]; /* call ids in use, 0 = none */
+    size_t owed[CALLS];   /* bytes of a response in parts that have not come yet */
     uint64_t last_call;
     slice_t input;
 } world_t;
 
+static size_t slot_of(const world_t *world, uint64_t call)
+{
+    for (size_t i = 0; i < CALLS; i++) {
+        if (world->open[i] == call) {
+            return i;
+        }
+    }
+    abort(); /* finished already, or never begun */
+}
+
 static void on_message(void *context, uint64_t call, bytes_t **message_p)
 {
-    world_t *world = context;
-    bool known = false;
-    for (size_t i = 0; i < CALLS; i++) {
-        known |= world->open[i] == call;
-    }
-    assert(known);
+    const world_t *world = context;
+    assert(world->owed[slot_of(world, call)] == 0);
     bytes_unref(message_p);
+}
+
+static bool on_begin_parts(void *context, uint64_t call, size_t len)
+{
+    world_t *world = context;
+    size_t slot = slot_of(world, call);
+    assert(world->owed[slot] == 0);
+    world->owed[slot] = call % 4 ? len : 0;
+    return world->owed[slot] > 0;
+}
+
+static void on_part(void *context, uint64_t call, bytes_t **part_p)
+{
+    world_t *world = context;
+    size_t slot = slot_of(world, call);
+    assert(bytes_len(*part_p) > 0 && bytes_len(*part_p) <= world->owed[slot]);
+    world->owed[slot] -= bytes_len(*part_p);
+    bytes_unref(part_p);
 }
 
 static void on_finish(void *context, uint64_t call, grpc_code_t code, const char *text)
 {
     world_t *world = context;
+    size_t slot = slot_of(world, call);
     assert(text);
     assert(code <= GRPC_UNAUTHENTICATED);
-    for (size_t i = 0; i < CALLS; i++) {
-        if (world->open[i] == call) {
-            world->open[i] = 0;
-            return;
-        }
-    }
-    abort(); /* finished twice, or never begun */
+    assert(code != GRPC_OK || world->owed[slot] == 0);
+    world->open[slot] = 0;
 }
 
 static void close_store(void *kv)
@@ -79,11 +101,16 @@ static void init(world_t *world, const uint8_t *data, size_t size)
                      .client_url_count = 1,
                      .max_request_bytes = 4096,
                      .max_txn_ops = 8,
+                     .read_bytes = size / 2 % 4 ? 4096 : 0, /* parts of 16 bytes */
                      .request_timeout_us = 7000000,
                      .lease_ttl_min_s = 2,
                      .strict_reconfig = size % 2,
                      .seed = 1};
-    api_sink_t sink = {.context = world, .message = on_message, .finish = on_finish};
+    api_sink_t sink = {.context = world,
+                       .message = on_message,
+                       .begin_parts = on_begin_parts,
+                       .part = on_part,
+                       .finish = on_finish};
     world->api = api_new(&cfg, &sink, &world->metrics);
     world->outbox = wiring_outbox(ACTOR_GRPC_GATEWAY);
     kv_t *kv = kv_memory_new();
@@ -237,6 +264,29 @@ static void refuse(world_t *world, const msg_propose_t *propose, uint8_t how)
     deliver(world, ACTOR_REPLICATOR, &msg);
 }
 
+static void destroy_response(void *object)
+{
+    mvcc_response_t *response = object;
+    mvcc_response_destroy(&response);
+}
+
+/* The result of a delete with prev_kv, as if it had deleted everything. */
+static void defer_delete(world_t *world, const proposal_t *proposal, result_t *result)
+{
+    envelope_t envelope;
+    if (proposal->type != ENTRY_NORMAL || envelope_decode(bytes_slice(proposal->payload), &envelope) ||
+        envelope.op != OP_DELETE_RANGE) {
+        return;
+    }
+    const mvcc_head_t *head = mvcc_current(world->mvcc);
+    mvcc_range_t all = {.interval = {.key = slice("", 1), .range_end = slice("", 1)}};
+    mvcc_response_t *response = mvcc_response_new();
+    mvcc_response_add_range(response, &all, (mvcc_place_t){.revision = head->revision + 1});
+    mvcc_response_pin(response, world->store, head);
+    result->deferred = shared_new(response, destroy_response);
+    result->too_large = API_APPLIED_RESPONSE_TOO_LARGE;
+}
+
 static void on_propose(world_t *world, const msg_propose_t *propose)
 {
     uint8_t how = input_byte(&world->input);
@@ -252,6 +302,7 @@ static void on_propose(world_t *world, const msg_propose_t *propose)
         msg->u.result.items[i] = (result_t){.req_id = propose->items[i].req_id,
                                             .body = body,
                                             .revision = mvcc_current(world->mvcc)->revision};
+        defer_delete(world, &propose->items[i], &msg->u.result.items[i]);
     }
     send_applied(world);
     deliver(world, ACTOR_APPLIER, &msg);
@@ -395,7 +446,9 @@ static void begin(world_t *world, size_t slot)
     api_call_t info = {.method = (method_t)(input_byte(&world->input) % METHOD_COUNT),
                        .deadline_us = flags & 2 ? world->now_us + input_byte(&world->input) * 1000u
                                                 : DEADLINE_NONE,
-                       .flags = flags & 1};
+                       .flags = flags & 1,
+                       .connection = 1 + flags / 128};
+    world->owed[slot] = 0;
     world->open[slot] = ++world->last_call;
     api_call_begin(world->api, world->last_call, &info, world->now_us);
 }

@@ -87,6 +87,7 @@ typedef enum {
     EVENT_FRAME,    /* p: bytes_t, a: sender's slot */
     EVENT_CLOSED,   /* a: slot of the member whose connection is */
     EVENT_UNSENT,   /* a: id of a forward that its socket has refused */
+    EVENT_READER,   /* a: call whose client starts to read the parts of its response */
     EVENT_CLIENT,   /* a: client, or its call */
     EVENT_WATCHER,  /* a: watcher */
     EVENT_INSTANCE, /* a: its wake-up */
@@ -127,6 +128,8 @@ typedef struct {
     size_t bytes; /* read; 0 = cancel */
 } reaction_t;
 
+typedef struct sim_parts sim_parts_t;
+
 typedef struct {
     sim_t *sim;
     uint32_t slot;
@@ -156,6 +159,7 @@ typedef struct {
     metrics_t metrics[ACTOR_COUNT];
     peer_metrics_t peer_metrics;
     api_t *apis[GATEWAY_COUNT];
+    sim_parts_t *parts; /* responses that are partly sent */
     reaction_t *reactions;
     size_t reaction_count, reaction_capacity;
     int64_t clock_offset_us;
@@ -193,6 +197,13 @@ void member_poke_gateway(member_t *self, uint64_t call);
 void member_cancel(member_t *self, uint64_t call);
 void member_watch_now(member_t *self);
 void member_consumed(member_t *self, uint64_t call, size_t bytes);
+
+/* ---- responses in parts; `context` is the member ---- */
+bool parts_on_begin(void *context, uint64_t call, size_t len);
+void parts_on_part(void *context, uint64_t call, bytes_t **part_p);
+void parts_on_end(member_t *member, uint64_t call, grpc_code_t code);
+void parts_read(member_t *member, uint64_t call);
+void parts_forget(member_t *member);
 uint64_t member_local_us(const member_t *self);
 void member_step(member_t *self, actor_id_t id, msg_t *msg);
 
@@ -387,7 +398,7 @@ void checkpoints_finish(sim_t *sim);
     X(DISK_STALLS) X(DISK_FAILURES) X(DISK_FULL) X(FLUSHES_PUT_OFF) X(CLOCK_DRIFTS) X(TRANSFERS) \
     X(UPGRADES) X(SET_BACK) X(LEVELS_RISEN) \
     X(MEMBER_CHANGES) X(SNAPSHOTS) X(COMPACTIONS) X(AUTO_COMPACTIONS) X(EVENTS_WANTED) X(LEASES_EXPIRED) \
-    X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) \
+    X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) X(RESPONSES_IN_PARTS) \
     X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) \
     X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED)
 /* clang-format on */

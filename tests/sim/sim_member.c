@@ -73,6 +73,7 @@ static void choose_options(member_t *self)
     options->snapshot_count = drawn->flush_entries;
     options->snapshot_catchup_entries = drawn->catchup_entries;
     options->compaction_batch_limit = drawn->compaction_rows;
+    options->read_bytes = self->slot % 2 ? 4096 : 0; /* parts of 16 bytes */
     options->history_ms = drawn->history_ms;
     options->quota_bytes = drawn->quota_bytes;
     options->corrupt_check_us = drawn->corrupt_check_us;
@@ -126,6 +127,7 @@ static void forget_process(member_t *self)
     self->events_asked = 0;
     self->paused_until_us = 0;
     self->reaction_count = 0;
+    parts_forget(self);
 }
 
 void member_destroy(member_t *self)
@@ -192,6 +194,7 @@ static void on_answer(void *context, uint64_t call, bytes_t **message_p)
 static void on_end(void *context, uint64_t call, grpc_code_t code, const char *text)
 {
     member_t *self = context;
+    parts_on_end(self, call, code);
     clients_on_end(self->sim->clients, self, call, code, text);
 }
 
@@ -363,7 +366,11 @@ static uint64_t make_cores(member_t *self)
         .watch_total_bytes = 65536,
         /* One member treats every entry with several changes as large. */
         .entry_bytes = self->slot == 1 ? 200 : 0,
-        .answers = {.context = self, .message = on_answer, .finish = on_end},
+        .answers = {.context = self,
+                    .message = on_answer,
+                    .begin_parts = parts_on_begin,
+                    .part = parts_on_part,
+                    .finish = on_end},
         .metrics = self->metrics,
         .peer_metrics = &self->peer_metrics,
     };
@@ -780,6 +787,7 @@ void member_handle(member_t *self, occurrence_t *event)
         break;
     }
     case EVENT_CLOSED: see_closed(self, (uint32_t)event->a); break;
+    case EVENT_READER: parts_read(self, event->a); break;
     case EVENT_UNSENT: see_unsent(self, event->a); break;
     default: assert(!"an event for a member");
     }
