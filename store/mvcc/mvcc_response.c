@@ -10,16 +10,17 @@
 
 enum { OPEN_ROWS = 8 /* opening a cursor takes about as long as reading this many rows */ };
 
-typedef enum { ITEM_FIELD, ITEM_RANGE, ITEM_PREVIOUS } response_item_kind_t;
+typedef enum { ITEM_FIELD, ITEM_RANGE, ITEM_PREVIOUS, ITEM_LEASE_KEYS } response_item_kind_t;
 
 typedef struct {
     response_item_kind_t kind;
     size_t offset;  /* the number of literal bytes before it */
     size_t size;    /* of its own bytes; for a field, of the tag and the length */
     size_t kept;    /* how many of them the first pass has kept */
-    uint32_t field; /* ITEM_FIELD and ITEM_PREVIOUS */
+    uint32_t field; /* all but ITEM_RANGE */
     mvcc_place_t place;
     int64_t count;      /* ITEM_PREVIOUS */
+    int64_t lease;      /* ITEM_LEASE_KEYS */
     size_t len;         /* ITEM_FIELD: of the content; only its literal bytes until it is sized */
     size_t inner_items; /* ITEM_FIELD */
     mvcc_range_t range; /* ITEM_RANGE: its slices point into `interval_bytes` */
@@ -31,6 +32,7 @@ typedef struct {
     mvcc_cursor_t *cursor; /* ITEM_RANGE */
     int64_t next;          /* ITEM_PREVIOUS: the number of changes that are done */
     mvcc_rest_t rest;      /* ITEM_PREVIOUS */
+    buf_t next_key;        /* ITEM_LEASE_KEYS */
 } response_read_t;
 
 struct mvcc_response {
@@ -53,6 +55,7 @@ struct mvcc_response {
     response_read_t read;
     mvcc_cursor_t *measured_cursor; /* of a later range */
     int64_t measured_changes;
+    buf_t measured_key;
     size_t size; /* of the prepared items; finally of the whole message */
     bool is_prepared;
     size_t sent, literal_sent, kept_sent, item_sent;
@@ -68,6 +71,7 @@ mvcc_response_t *mvcc_response_new(void)
 static void close_read(response_read_t *read)
 {
     mvcc_cursor_destroy(&read->cursor);
+    buf_deinit(&read->next_key);
     *read = (response_read_t){0};
 }
 
@@ -86,6 +90,7 @@ void mvcc_response_destroy(mvcc_response_t **self_p)
         free(self->items[i].interval_bytes);
     }
     free(self->items);
+    buf_deinit(&self->measured_key);
     buf_deinit(&self->literal);
     buf_deinit(&self->kept);
     free(self);
@@ -124,6 +129,13 @@ void mvcc_response_add_previous(mvcc_response_t *self, uint32_t field, mvcc_plac
                             .field = field,
                             .place = first,
                             .count = count};
+    insert_item(self, self->count, &item);
+}
+
+void mvcc_response_add_lease_keys(mvcc_response_t *self, uint32_t field, int64_t lease)
+{
+    response_item_t item = {
+        .kind = ITEM_LEASE_KEYS, .offset = self->literal.len, .field = field, .lease = lease};
     insert_item(self, self->count, &item);
 }
 
@@ -190,7 +202,8 @@ static bool is_readable(const mvcc_response_t *self, const mvcc_head_t *head)
     for (size_t i = self->is_prepared ? self->next : 0; i < self->count; i++) {
         const response_item_t *item = &self->items[i];
         int64_t oldest = item->range.revision > 0 ? item->range.revision : item->place.revision - 1;
-        if (item->kind != ITEM_FIELD && oldest < head->compacted) {
+        if (item->kind == ITEM_LEASE_KEYS ||
+            (item->kind != ITEM_FIELD && oldest < head->compacted)) {
             return false;
         }
     }
@@ -314,12 +327,50 @@ static int read_previous(mvcc_response_t *self, response_item_t *item, mvcc_budg
     return MVCC_MORE_WORK;
 }
 
+typedef struct {
+    response_item_t *item;
+    buf_t *next_key;
+    mvcc_budget_t *budget;
+    buf_t *out; /* NULL = only add the sizes to the item's */
+} lease_keys_pass_t;
+
+static int take_lease_key(void *context, slice_t key)
+{
+    const lease_keys_pass_t *pass = context;
+    if (pass->budget->keys == 0 || (pass->out && pass->budget->bytes == 0)) {
+        buf_append(pass->next_key, key.data, key.len);
+        return MVCC_MORE_WORK;
+    }
+    size_t size = header_size(pass->item->field, key.len) + key.len;
+    mvcc_spend(&pass->budget->keys, 1);
+    if (pass->out) {
+        buf_field_bytes(pass->out, pass->item->field, key);
+        mvcc_spend(&pass->budget->bytes, size);
+    } else {
+        pass->item->size += size;
+    }
+    return 0;
+}
+
+static int read_lease_keys(const mvcc_response_t *self, lease_keys_pass_t pass)
+{
+    buf_t from = *pass.next_key;
+    *pass.next_key = (buf_t){0};
+    int rc =
+        mvcc_lease_keys(self->reader, pass.item->lease, buf_slice(&from), take_lease_key, &pass);
+    buf_deinit(&from);
+    return rc;
+}
+
 /* Appends the next bytes of a read. Returns 0 at its end, MVCC_MORE_WORK or < 0. */
 static int read_item(mvcc_response_t *self, response_item_t *item, mvcc_budget_t *budget,
                      buf_t *out)
 {
     if (item->kind == ITEM_PREVIOUS) {
         return read_previous(self, item, budget, out);
+    }
+    if (item->kind == ITEM_LEASE_KEYS) {
+        return read_lease_keys(self, (lease_keys_pass_t){item, &self->read.next_key, budget, out});
     }
     int rc = self->read.cursor ? 0 : open_cursor(self, item, &self->read.cursor);
     rc = rc ? rc : mvcc_cursor_run(self->read.cursor, budget, out);
@@ -344,6 +395,9 @@ static int measure_item(mvcc_response_t *self, response_item_t *item, mvcc_budge
             mvcc_spend(&budget->keys, OPEN_ROWS);
         }
         return rc;
+    }
+    if (item->kind == ITEM_LEASE_KEYS) {
+        return read_lease_keys(self, (lease_keys_pass_t){item, &self->measured_key, budget, NULL});
     }
     while (self->measured_changes < item->count) {
         int rc = budget->keys ? take_previous(self, item, self->measured_changes++, budget, NULL)

@@ -30,6 +30,8 @@ void mvcc_response_add_range(mvcc_response_t *self, const mvcc_range_t *range, m
 /* Appends the key-value pairs that `count` changes of one revision have superseded, each as field number `field`. */
 void mvcc_response_add_previous(mvcc_response_t *self, uint32_t field, mvcc_place_t first,
                                 int64_t count);
+/* Appends the keys of a lease, each as field number `field`. They have no history, so the response cannot be moved. */
+void mvcc_response_add_lease_keys(mvcc_response_t *self, uint32_t field, int64_t lease);
 
 typedef struct {
     size_t offset, items;
