@@ -322,6 +322,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .max_request_bytes = options->max_request_bytes,
         .max_txn_ops = options->max_txn_ops,
         .read_bytes = options->read_bytes,
+        .max_response_bytes = options->max_response_bytes,
         .request_timeout_us = request_timeout_us(options),
         .progress_notify_us = options->progress_notify_us,
         .handling_times = options->metrics_extensive,

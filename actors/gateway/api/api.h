@@ -31,12 +31,12 @@ typedef struct {
     void *context;
     /* One response message (protobuf bytes, no framing). Takes the reference. */
     void (*message)(void *context, uint64_t call, bytes_t **message_p);
-    /* Starts a response message of `len` bytes that follows in parts, as fast as api_call_sent reports the earlier ones.
-     * Returns false if this client needs the whole message at once. NULL = all clients do. */
+    /* Starts a response message of `len` bytes. Its parts follow as fast as api_call_sent reports the earlier ones,
+     * so the protocol must not wait for more parts before it reports one. Returns false if this client needs the whole
+     * message at once. NULL = all clients do. */
     bool (*begin_parts)(void *context, uint64_t call, size_t len);
-    /* The next part of that message. Takes the reference. Fields come in the order of their numbers, and a part never
-     * ends inside a tag, a length, a scalar or a KeyValue. If `finish` comes with an error before the last part, the
-     * client must not take the parts for a response. */
+    /* The next part of that message. Takes the reference. Fields come in the order of their numbers, and a part may end
+     * anywhere. If `finish` comes with an error before the last part, the client must discard the parts. */
     void (*part)(void *context, uint64_t call, bytes_t **part_p);
     /* Trailers; the call id is dead afterwards on both sides. */
     void (*finish)(void *context, uint64_t call, grpc_code_t code, const char *text);
@@ -59,7 +59,8 @@ typedef struct {
     bool has_joined;         /* according to the log, even if the store does not show it yet */
     size_t max_request_bytes;
     size_t max_txn_ops;
-    size_t read_bytes;           /* for all responses under construction; 0 = LIMIT_ANSWER_BYTES */
+    size_t read_bytes;           /* the read budget (core/read_memory.h); 0 = LIMIT_ANSWER_BYTES */
+    size_t max_response_bytes;   /* a write's response may be built whole up to this size, too */
     uint64_t request_timeout_us; /* 5 s + 2 x election timeout */
     uint64_t progress_notify_us; /* --watch-progress-notify-interval */
     bool handling_times;         /* --metrics=extensive */

@@ -218,7 +218,8 @@ static bool begin_emitting(api_t *self, call_t *call)
         response->stage = STAGE_PARTS;
         return true;
     }
-    if (len > memory->bulk_bytes_max) {
+    if (len > memory->bulk_bytes_max &&
+        !(response->deferred && len <= self->cfg.max_response_bytes)) {
         end(self, call, GRPC_RESOURCE_EXHAUSTED, too_large_at_once);
         return false;
     }
