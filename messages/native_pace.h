@@ -7,7 +7,12 @@
 
 #include "messages/native_frame.h"
 
-enum { NATIVE_PACE_PERIOD_US = 250000, NATIVE_PACE_BYTES_MIN = 4 * NATIVE_PART_BYTES };
+enum {
+    NATIVE_PACE_PERIOD_US = 250000,
+    NATIVE_PACE_BYTES_MIN = 4 * NATIVE_PART_BYTES,
+    /* Bounds the backlog of a receiver that suddenly slows down. Linux's TCP has the same default limit. */
+    NATIVE_PACE_BYTES_MAX = 4 << 20
+};
 
 typedef struct {
     uint64_t since_us;          /* start of the current period */
@@ -32,5 +37,6 @@ static inline void native_pace_confirm(native_pace_t *self, uint64_t bytes, uint
 static inline bool native_pace_allows(native_pace_t *self, uint64_t in_flight, uint64_t now_us)
 {
     native_pace_advance(self, now_us);
-    return in_flight < NATIVE_PACE_BYTES_MIN || in_flight < self->current + self->previous;
+    return in_flight < NATIVE_PACE_BYTES_MIN ||
+           (in_flight < NATIVE_PACE_BYTES_MAX && in_flight < self->current + self->previous);
 }

@@ -1,8 +1,5 @@
 #include "client/native/client_upload.h"
 
-/* A member that delays its PONGs buffers this much. With more, it would stop reading, also lease renewals. */
-enum { IN_FLIGHT_MAX = 8 << 20 };
-
 slice_t client_upload_next(client_upload_t *self, const client_call_t *call, bool *is_last)
 {
     size_t offset = call->id == self->call ? self->offset : 0;
@@ -21,8 +18,7 @@ slice_t client_upload_next(client_upload_t *self, const client_call_t *call, boo
 
 bool client_upload_has_credit(client_upload_t *self, uint64_t now_us)
 {
-    uint64_t in_flight = self->unconfirmed + self->unpinged;
-    return in_flight < IN_FLIGHT_MAX && native_pace_allows(&self->pace, in_flight, now_us);
+    return native_pace_allows(&self->pace, self->unconfirmed + self->unpinged, now_us);
 }
 
 bool client_upload_needs_ping(const client_upload_t *self)

@@ -14,7 +14,7 @@ from ._native import HEADER, PART_BYTES
 
 PERIOD = 0.25
 IN_FLIGHT_MIN = 4 * PART_BYTES
-IN_FLIGHT_MAX = 8 << 20  # with more, a member that delays its PONGs would stop reading, also lease renewals
+IN_FLIGHT_MAX = 4 << 20  # with more, a member that delays its PONGs would stop reading, also lease renewals
 
 
 class Upload:

@@ -370,7 +370,7 @@ TEST(a_client_over_its_share_is_slowed_and_keeps_its_session_and_leases)
     for (int i = 0; i < 5000; i++) {
         step(rig);
     }
-    assert_in_range(metrics_get(&rig->metrics, METRIC_NATIVE_WAITING), 1, 10);
+    assert_in_range(metrics_get(&rig->metrics, METRIC_NATIVE_WAITING), 1, 6);
     probe_t renewal;
     begin(rig, &renewal, "etcdserverpb.Lease/LeaseKeepAlive", 8, false);
     assert_true(finish(rig, &renewal) <= 4 * LATENCY_US);
