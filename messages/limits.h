@@ -276,10 +276,7 @@
 #define LIMIT_STREAM_WINDOW_BYTES_MIN (128u << 10) /* initial window: 50 ms at 20 Mbit/s */
 #define LIMIT_STREAM_WINDOW_BYTES     (1u << 20)
 #define LIMIT_CONNECTION_WINDOW_BYTES (16u << 20)
-/* Budgets for responses that clients have not read yet. Requests wait when all are used up: see h2_backlog.c. */
-#define LIMIT_CONNECTION_BYTES      (16u << 20) /* per connection */
-#define LIMIT_SHARED_BACKLOG_BYTES  (64u << 20) /* for all connections, unless configured */
-#define LIMIT_RESERVE_BACKLOG_BYTES (4u << 20)  /* per connection, for small requests only */
+#define LIMIT_CONNECTION_BYTES        (16u << 20) /* of finished, unread responses: see h2_backlog.c */
 
 #define LIMIT_INFLATE_BYTES   (1u << 20)   /* decompressed per connection and turn */
 #define LIMIT_RECEIVING_BYTES (256u << 20) /* of request messages not complete yet, per gateway */

@@ -9,12 +9,15 @@
 
 #include "net/http/gzip.h"
 #include "messages/limits.h"
+#include "net/grpc_prefix.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/http_routes.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 enum { COMMANDS_MAX = FAKE_CALLS_MAX / 8, MAX_MESSAGE = 300 };
+
+enum { LARGE_MESSAGE = 20480 }; /* above INTAKE_SMALL_BYTES */
 
 typedef struct {
     api_t api;
@@ -186,6 +189,38 @@ static void answer(fuzz_t *f, slice_t *in)
     }
 }
 
+/* Sends a response in two parts, or fails after the first. */
+static void answer_in_parts(fuzz_t *f, slice_t *in)
+{
+    static const uint8_t zeros[UINT8_MAX * 100];
+    const api_sink_t *sink = &f->api.sink;
+    size_t first_len = take(in) * 100u;
+    grpc_code_t code = (grpc_code_t)(take(in) % 17);
+    const fake_call_t *asked = f->api.count ? &f->api.calls[take(in) % f->api.count] : NULL;
+    if (!asked || asked->info.local || !sink->begin_parts(sink->context, asked->id, first_len + 1)) {
+        return;
+    }
+    for (int i = 0; i < (code == GRPC_OK ? 2 : 1); i++) {
+        bytes_t *part = bytes_new(zeros, i == 0 ? first_len : 1);
+        sink->part(sink->context, asked->id, &part);
+    }
+    fake_finish(&f->api, asked->id, code, "");
+}
+
+/* One frame of a message or a body that is large enough to need a grant. */
+static void feed_large_frame(fuzz_t *f, uint8_t choice)
+{
+    static const uint8_t frame[GRPC_PREFIX_BYTES + LARGE_MESSAGE / 2] = {0, 0, 0, LARGE_MESSAGE >> 8};
+    feed_frame(f, 0, choice >> 7, (uint32_t)f->next_stream - choice % 4 * 2u,
+               slice_skip(slice(frame, sizeof frame), choice & 4 ? GRPC_PREFIX_BYTES : 0));
+}
+
+static void toggle_back_pressure(fuzz_t *f)
+{
+    f->api.busy_connection = f->api.busy_connection ? 0 : f->conn->id;
+    f->api.sink.resume(f->api.sink.context, f->conn->id);
+}
+
 static void take_output(fuzz_t *f, uint8_t part)
 {
     f->conn->output_budget = part % 2; /* the default, or one frame */
@@ -221,8 +256,8 @@ static void run_command(fuzz_t *f, slice_t *in)
     case 2:
     case 3: feed_request(f, in); break;
     case 4:
-    case 5: feed_message(f, in); break;
-    case 6: answer(f, in); break;
+    case 5: command < 128 ? feed_message(f, in) : feed_large_frame(f, take(in)); break;
+    case 6: command < 128 ? answer(f, in) : answer_in_parts(f, in); break;
     case 7: take_output(f, take(in)); break;
     case 8: pass_time(f, take(in)); break;
     case 9: feed_page_request(f, in); break;
@@ -230,6 +265,9 @@ static void run_command(fuzz_t *f, slice_t *in)
     default:
         if (command < 16) {
             f->conn->ops->drain(f->conn);
+        }
+        if (command & 0x40) {
+            toggle_back_pressure(f);
         }
         f->api.hold = command & 0x80;
         break;
@@ -262,6 +300,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     pages_init(&f->pages, PAGES_ALL, &f->env, &texts);
     add_test_routes(&f->pages);
     uint8_t options = take(&in);
+    f->env.max_message_bytes = options & 4 ? LARGE_MESSAGE : MAX_MESSAGE;
     f->conn = h2_conn_new(&f->env, options & 2 ? NULL : &f->pages.site, f->now_us);
     if (options & 1) {
         static const uint8_t settings[] = {0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0x40, 0};

@@ -122,7 +122,7 @@ COMMENT_OR_LITERAL = re.compile(r"""/\*.*?\*/|//[^\n]*|'(?:\\.|[^'\\\n])*'|"(?:\
 HAND_BUILT_JSON = re.compile(
     r'(?<! )\\":(?:\[|\{|\\")*(?:%|"$)|[{,]\\"%s[\w-]*\\":|[{,](?:\\n)?\\"[\w.-]+\\": (?:%|"$)')
 MAY_BUILD_JSON = {
-    "actors/gateway/web/pages_json.c",  # a constant prefix around the output of the encoder below
+    "actors/gateway/web/json_reply.c",  # a constant prefix around the output of the encoder below
     "messages/json/json_write.c",  # the resumable encoder from protobuf to JSON
     "server/log/fatal_shell.c",  # must not allocate
     "server/node_pages_shell.c",  # /debug/vars has the line breaks of Go's expvar

@@ -8,8 +8,8 @@
 #include "actors/gateway/api/api.h"
 #include "net/http/exchange.h"
 
-typedef struct conn conn_t;
-typedef struct calls calls_t;
+struct calls;
+struct conn;
 typedef struct intake intake_t;
 
 enum { INTAKE_SMALL_BYTES = 16384 }; /* one HTTP/2 frame */
@@ -17,33 +17,33 @@ enum { INTAKE_SMALL_BYTES = 16384 }; /* one HTTP/2 frame */
 /* A connection's state, embedded in its conn_t. */
 typedef struct {
     size_t charged_bytes, granted_bytes;
-    conn_t *prev, *next; /* in the queue for a grant */
+    struct conn *prev, *next; /* in the queue for a grant */
     bool is_queued;
     bool awaits_resume; /* from the request core */
 } intake_share_t;
 
-intake_t *intake_new(calls_t *calls);
+intake_t *intake_new(struct calls *calls);
 void intake_destroy(intake_t **self_p);
 
 /* Asks for a grant. A connection asks for one request at a time, until it succeeds or calls intake_withdraw(). */
-bool intake_grant(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us);
-void intake_withdraw(intake_t *self, conn_t *conn);
+bool intake_grant(intake_t *self, api_t *api, struct conn *conn, size_t bytes, uint64_t now_us);
+void intake_withdraw(intake_t *self, struct conn *conn);
 /* Returns a grant, when its request is complete or has failed. */
-void intake_release(intake_t *self, conn_t *conn, size_t bytes);
+void intake_release(intake_t *self, struct conn *conn, size_t bytes);
 /* When the connection should ask again even if it has not been marked dirty. */
-uint64_t intake_deadline(const intake_t *self, const conn_t *conn);
+uint64_t intake_deadline(const intake_t *self, const struct conn *conn);
 /* For api_sink_t.resume. */
 void intake_resume(intake_t *self, uint64_t connection);
 /* Returns the size of the grant that an exchange needs now, or 0. */
 size_t intake_exchange_bytes(const exchange_t *x);
 
 /* Counts bytes that have arrived, with or without a grant. Returns false if their request must be refused. */
-bool intake_charge(intake_t *self, conn_t *conn, size_t bytes);
-void intake_refund(intake_t *self, conn_t *conn, size_t bytes);
+bool intake_charge(intake_t *self, struct conn *conn, size_t bytes);
+void intake_refund(intake_t *self, struct conn *conn, size_t bytes);
 size_t intake_charged_bytes(const intake_t *self);
 
 /* Returns true if an HTTP/2 connection must not be read until its next grant, because windows that were opened earlier
  * have let too much in. */
-bool intake_must_pause(const intake_t *self, const conn_t *conn);
+bool intake_must_pause(const intake_t *self, const struct conn *conn);
 /* Returns how many bytes to read from the connection's socket at a time. `conn` is NULL before its first bytes. */
-size_t intake_read_bytes(const intake_t *self, const conn_t *conn);
+size_t intake_read_bytes(const intake_t *self, const struct conn *conn);

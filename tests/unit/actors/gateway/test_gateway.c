@@ -9,7 +9,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "actors/gateway/gateway_shell.h"
+#include "actors/gateway/gateway_private_shell.h"
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "net/listen_shell.h"
 #include "net/tls/tls_private.h"
@@ -720,6 +721,35 @@ TEST(who_says_goodbye_with_its_handshake_is_answered)
     fixture_t *f = *state;
     shake_hands(f, TLS_HTTP1);
     assert_answered_after_goodbye(f);
+}
+
+FIXTURE(NULL, NULL)
+
+/* Takes longer than a turn may, and has more to write. */
+static void write_slowly(gateway_t *gateway, client_t *client)
+{
+    for (uint64_t end_us = clock_monotonic_us() + 2000; clock_monotonic_us() < end_us;) {
+    }
+    client->sample_bytes++;
+    assert_true(gateway_bulk_defer(gateway, client, BULK_WRITE));
+}
+
+TEST(large_transfers_take_turns_and_small_ones_do_not_wait)
+{
+    gateway_t *gateway = xcalloc(1, sizeof *gateway);
+    client_t clients[4] = {0};
+    for (size_t i = 0; i < 4; i++) {
+        gateway_bulk_note(&clients[i], BULK_WRITE, i < 3 ? LIMIT_OUTPUT_BYTES : 100);
+        assert_int_equal(gateway_bulk_defer(gateway, &clients[i], BULK_WRITE), i < 3);
+    }
+    gateway_bulk_forget(gateway, &clients[1]);
+    for (size_t turn = 1; turn <= 4; turn++) {
+        gateway_bulk_serve(gateway, BULK_WRITE, write_slowly);
+        assert_int_equal(clients[0].sample_bytes, (turn + 1) / 2);
+        assert_int_equal(clients[1].sample_bytes, 0);
+        assert_int_equal(clients[2].sample_bytes, turn / 2);
+    }
+    free(gateway);
 }
 
 int main(void)

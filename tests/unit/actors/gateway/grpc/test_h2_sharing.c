@@ -597,3 +597,39 @@ TEST(every_response_arrives_whatever_the_windows_and_budgets)
         tear_down(&fixture);
     }
 }
+
+TEST(every_request_arrives_whenever_back_pressure_comes_and_goes)
+{
+    enum { CALLS = 30, BYTES_MAX = 300000 };
+    static const uint8_t value[BYTES_MAX];
+    for (uint64_t seed = 0; seed < 30; seed++) {
+        prng_t prng = {.state = seed};
+        void *fixture = NULL;
+        set_up_huge_windows(&fixture);
+        fixture_t *f = fixture;
+        peer_stream_t *streams[CALLS];
+        f->env.max_message_bytes = BYTES_MAX;
+        for (size_t i = 0; i < CALLS; i++) {
+            bool is_unary = prng_below(&prng, 4) > 0;
+            streams[i] = h2_peer_call(f->peer, is_unary ? PUT : WATCH, false);
+            size_t len = prng_below(&prng, BYTES_MAX >> prng_below(&prng, 5));
+            h2_peer_message(f->peer, streams[i], value, len, is_unary);
+            send_input(f);
+            peer_stream_t *victim = streams[prng_below(&prng, i + 1)];
+            switch (prng_below(&prng, 6)) {
+            case 0: f->api.busy_connection = f->conn->id; break;
+            case 1: resume(f); break;
+            case 2: nghttp2_submit_rst_stream(f->peer->session, 0, victim->id, NGHTTP2_CANCEL); break;
+            case 3: pass_time(f, SECOND_US / 2); break;
+            default: step(f); break;
+            }
+        }
+        resume(f);
+        settle(f);
+        for (size_t i = 0; i < CALLS; i++) {
+            assert_true(streams[i]->error == NGHTTP2_CANCEL || f->api.calls[i].messages == 1);
+        }
+        assert_int_equal(f->conn->intake.granted_bytes, 0);
+        tear_down(&fixture);
+    }
+}
