@@ -46,6 +46,7 @@ static void lease_destroy(void **self_p)
         questions_deinit(&self->waiting);
         questions_deinit(&self->clearing);
         free(self->forwards);
+        free(self->listed);
         lease_reports_deinit(self);
         free(self);
     }
@@ -317,16 +318,20 @@ static void time_to_live(lease_t *self, const question_t *question, uint64_t now
     lease_answer(self, question, fields, out);
 }
 
+/* Keepalives wait while this sorts, so list requests that arrive together share one sort. */
 static void list(lease_t *self, const question_t *question, outbox_t *out)
 {
     size_t count = self->table.count;
-    msg_lease_answer_t fields = {.ids = xcalloc(count, sizeof(int64_t)), .id_count = count};
-    lease_entry_t **sorted = lease_table_sorted(&self->table);
-    for (size_t i = 0; i < count; i++) {
-        fields.ids[i] = sorted[i]->id;
+    if (!self->listed) {
+        self->listed = xcalloc(count + 1, sizeof *self->listed);
+        lease_entry_t **sorted = lease_table_sorted(&self->table);
+        for (size_t i = 0; i < count; i++) {
+            self->listed[i] = sorted[i]->id;
+        }
+        free(sorted);
     }
-    free(sorted);
-    lease_answer(self, question, fields, out);
+    int64_t *ids = xmemdup(self->listed, (count + 1) * sizeof *ids);
+    lease_answer(self, question, (msg_lease_answer_t){.ids = ids, .id_count = count}, out);
 }
 
 void lease_answer_now(lease_t *self, const question_t *question, uint64_t now_us, outbox_t *out)
@@ -406,6 +411,10 @@ static void handle(lease_t *self, msg_t *msg, uint64_t now_us, outbox_t *out)
 static void lease_step(void *context, const step_in_t *in, outbox_t *out)
 {
     lease_t *self = context;
+    if (!in->msg || in->msg->kind != MSG_LEASE_ASK) { /* anything else may change the table */
+        free(self->listed);
+        self->listed = NULL;
+    }
     mind_pause(self, in->now_us, out);
     if (in->msg) {
         handle(self, in->msg, in->now_us, out);

@@ -86,6 +86,7 @@ struct lease {
     questions_t asked, confirming, applying;
     questions_t waiting;  /* for the outcome of a revoke */
     questions_t clearing; /* for their checkpoints to be cleared */
+    int64_t *listed;      /* the IDs by expiry, shared by consecutive list requests; or NULL */
     uint64_t last_read;
     unsigned open_reads;
 

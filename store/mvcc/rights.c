@@ -1,5 +1,7 @@
 #include "store/mvcc/rights.h"
 
+#include "base/big_endian.h"
+#include "store/mvcc/mvcc_internal.h"
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/rights_private.h"
 
@@ -152,6 +154,55 @@ int rights_check_lease(const rights_t *self, const principal_t *principal, acces
     buf_t key = {0};
     int rc = check_attached(self, principal, access, reader, lease, &key);
     buf_deinit(&key);
+    return rc;
+}
+
+/* Most leases have a few keys, and stepping over them is cheapest. A lease with more is checked by granted ranges. */
+static int check_all_attached(const rights_t *self, const principal_t *principal, access_t access,
+                              const kv_reader_t *reader, kv_iter_t *iter)
+{
+    enum { ID_BYTES = 8, STEPS_MAX = 32 };
+    buf_t next = {0};
+    uint64_t lease = 0;
+    size_t steps = 0;
+    int rc = 0;
+    while (rc == 0 && iter->ops->valid(iter) &&
+           mvcc_in_column(iter->ops->key(iter), COLUMN_ATTACHED)) {
+        slice_t row = mvcc_after_prefix(iter->ops->key(iter));
+        if (row.len < ID_BYTES) {
+            rc = KV_ECORRUPT;
+            break;
+        }
+        steps = read_be(row.data, ID_BYTES) == lease ? steps + 1 : 1;
+        lease = read_be(row.data, ID_BYTES);
+        if (steps <= STEPS_MAX) {
+            rc = (int)rights_check(self, principal, access,
+                                   &(mvcc_interval_t){.key = slice_skip(row, ID_BYTES)});
+            iter->ops->next(iter);
+            continue;
+        }
+        rc = rights_check_lease(self, principal, access, reader, (int64_t)lease);
+        if (lease == UINT64_MAX) {
+            break;
+        }
+        mvcc_key_attached(&next, (int64_t)(lease + 1), slice(NULL, 0));
+        iter->ops->seek(iter, buf_slice(&next));
+    }
+    buf_deinit(&next);
+    return rc ? rc : mvcc_iter_error(iter);
+}
+
+int rights_check_all_leases(const rights_t *self, const principal_t *principal, access_t access,
+                            const kv_reader_t *reader)
+{
+    if (!self->state.is_enabled || is_root(self, principal)) {
+        return 0;
+    }
+    const uint8_t column = COLUMN_ATTACHED;
+    kv_iter_t *iter = kv_iter_new(reader);
+    iter->ops->seek(iter, slice(&column, 1));
+    int rc = check_all_attached(self, principal, access, reader, iter);
+    kv_iter_destroy(&iter);
     return rc;
 }
 

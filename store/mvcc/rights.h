@@ -48,6 +48,9 @@ bool rights_has_role(const rights_t *self, slice_t user, slice_t role);
 int rights_check_lease(const rights_t *self, const principal_t *principal, access_t access,
                        const kv_reader_t *reader, int64_t lease)
     __attribute__((warn_unused_result));
+/* The same for all leases, in one pass instead of one search per lease. */
+int rights_check_all_leases(const rights_t *self, const principal_t *principal, access_t access,
+                            const kv_reader_t *reader) __attribute__((warn_unused_result));
 /* Checks a put. If `reader` is NULL, the keys attached to the lease are not checked, which suits a preliminary
  * check. */
 int rights_check_put(const rights_t *self, const principal_t *principal, const kv_reader_t *reader,

@@ -373,12 +373,8 @@ void api_time_to_live_read(api_t *self, call_t *call)
 int api_leases_check_read(const api_t *self, const call_t *call, const rights_t *rights,
                           const principal_t *who)
 {
-    const lease_reply_t *reply = call->state;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < reply->id_count; i++) {
-        rc = rights_check_lease(rights, who, ACCESS_READ, self->view->reader, reply->ids[i]);
-    }
-    return rc;
+    (void)call;
+    return rights_check_all_leases(rights, who, ACCESS_READ, self->view->reader);
 }
 
 void api_leases_read(api_t *self, call_t *call)

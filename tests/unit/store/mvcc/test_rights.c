@@ -439,6 +439,29 @@ TEST(listing_the_keys_of_a_lease_needs_read_access_to_all_of_them)
     end(&sample);
 }
 
+TEST(listing_all_leases_needs_read_access_to_every_attached_key)
+{
+    /* The forbidden key: none, the last of a large lease, in a later small lease, or in the last possible lease. */
+    static const int64_t leases[] = {0, 5, 6, -1};
+    for (size_t i = 0; i < sizeof leases / sizeof *leases; i++) {
+        sample_t sample;
+        put_usual(&sample);
+        for (size_t k = 1; k < sizeof leases / sizeof *leases; k++) {
+            assert_int_equal(mvcc_lease_grant(sample.mvcc, leases[k], 60), 0);
+        }
+        for (char key[] = "a0"; key[1] < 'z'; key[1]++) {
+            attach(&sample, key[1] % 2 ? 5 : -1, key);
+        }
+        attach(&sample, 6, "b");
+        attach(&sample, leases[i], "c");
+        principal_t ada = user("ada");
+        const rights_t *rights = compile(&sample);
+        assert_int_equal(rights_check_all_leases(rights, &ada, ACCESS_READ, kv_latest(sample.kv)),
+                         leases[i] ? API_PERMISSION_DENIED : API_NONE);
+        end(&sample);
+    }
+}
+
 /* GHSA-q8m4-xhhv-38mg, CVE-2026-33413 */
 TEST(calls_open_to_any_user_still_need_authentication)
 {
