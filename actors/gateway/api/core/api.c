@@ -54,6 +54,7 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     self->core->users.tokens = tokens_new(&cfg->tokens);
     read_memory_init(&self->core->responses.memory, cfg->read_bytes);
     write_window_init(&self->core->writes.window);
+    self->load = api_load_new(cfg);
     api_expire_space(self);
     for (size_t i = 0; i < API_SERVICE_COUNT; i++) {
         size_t size = services[i]->state_size;
@@ -286,6 +287,7 @@ static void end_of_turn(api_t *self)
     RUN_HOOKS(self, end_turn);
     clients_resume(&self->core->clients, &self->sink);
     report_queues(self);
+    api_load_end_turn(self);
     end_of_stop(self);
 }
 
@@ -314,6 +316,7 @@ static uint64_t deadline(const void *state)
     due_us = earlier(due_us, api_write_deadline(self));
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_responses_deadline(self));
+    due_us = earlier(due_us, api_load_deadline(self));
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
         const api_service_t *service = self->core->services[id];
         if (service->deadline) {
@@ -345,6 +348,7 @@ static void destroy(void **self_p)
     if (!self) {
         return;
     }
+    api_load_destroy(&self->load);
     destroy_calls(self);
     RUN_HOOKS(self, destroy);
     for (size_t i = 0; i < API_SERVICE_COUNT; i++) {

@@ -13,7 +13,7 @@ static call_t *new_call(api_t *self)
     call_t *call = self->core->spare_calls;
     if (call) {
         self->core->spare_calls = call->next;
-        memset(call, 0, sizeof *call);
+        memset(call, 0, offsetof(call_t, load_key.data));
     } else {
         call = xcalloc(1, sizeof *call);
     }
@@ -26,6 +26,7 @@ void api_release_call(api_t *self, call_t *call)
 {
     void *known = id_map_remove(&self->core->calls, call->id);
     assert(known == call);
+    api_load_on_release(self, call);
     if (call->request_id) {
         id_map_remove(&self->core->requests, call->request_id);
     }
@@ -142,6 +143,7 @@ void api_fail(api_t *self, call_t *call, api_error_t error)
 static void note_output(api_t *self, call_t *call, size_t len)
 {
     call->unsent_bytes += len;
+    api_load_add(self, call, LOAD_READ_BYTES, len);
     if (call->share) {
         read_memory_update(&self->core->responses.memory, call);
     }
@@ -304,13 +306,21 @@ void api_take_request(api_t *self, call_t *call, bytes_t **message_p)
     method_t method = call->method; /* the call may end below */
     request_t request; /* not zeroed: it is large, and the decoder initializes its part */
     request.message = bytes_take(message_p);
+    bool is_timed = bytes_len(request.message) >= LOAD_TIMED_BYTES;
+    if (is_timed) {
+        api_load_start(self, call);
+    }
     int rc = call->ops->decode(bytes_slice(request.message), &request);
+    api_load_on_request(self, call, rc == 0 ? &request : NULL);
     if (rc == DECODE_MALFORMED) {
         fail_decode(self, call);
     } else if (rc == DECODE_TOO_LARGE) {
         api_fail(self, call, API_TOO_MANY_OPS);
     } else if (!self->rights || api_admits(self, call)) {
         call->ops->handle(self, call, &request);
+    }
+    if (is_timed) {
+        api_load_stop(self);
     }
     method_release_request(method, &request.message);
 }

@@ -248,6 +248,7 @@ void api_on_result(api_t *self, msg_result_t *result)
             self->revision = item->revision;
         }
         call_t *call = id_map_get(&self->core->requests, item->req_id);
+        api_load_on_result(self, call, item);
         api_write_delivered(self, call, item->req_id);
         if (!call) {
             continue; /* timed out or cancelled */

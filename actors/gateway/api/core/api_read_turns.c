@@ -63,6 +63,7 @@ static size_t start_read(api_t *self, call_list_t *list, bool *has_held_calls)
     prefetch(self, list->first);
     call_t *call = call_list_take(list);
     assert(self->view->head.applied_index >= call->read_index);
+    api_load_resume(self, call);
     if (call->caller && call->caller->held_count) { /* it only waited to have its token checked */
         call->caller->is_member_current = *has_held_calls = true;
     } else if (call->held_op) {
@@ -70,6 +71,7 @@ static size_t start_read(api_t *self, call_list_t *list, bool *has_held_calls)
     } else if (!self->view->rights || api_may_read(self, call)) {
         call->ops->read(self, call);
     }
+    api_load_stop(self);
     return measure(self, since_us, 0);
 }
 
@@ -79,7 +81,10 @@ static size_t run_slice(api_t *self, call_list_t *list)
     uint64_t since_us = self->clock_us;
     call_t *call = call_list_take(list);
     call_list_add(list, call);
-    return measure(self, since_us, call->ops->slice(self, call));
+    api_load_resume(self, call);
+    size_t keys = call->ops->slice(self, call);
+    api_load_stop(self);
+    return measure(self, since_us, keys);
 }
 
 /* The member's own reads, which include health probes, never wait. */

@@ -233,7 +233,6 @@ static void refuse_create(api_t *self, call_t *call, const char *reason)
 /* NULL = fine. The order of etcd: the request, who asks, then its interval and its id. */
 static const char *check_create(api_t *self, call_t *call, const watch_create_request_t *create)
 {
-    watch_stream_t *stream = stream_of(call);
     if (create->start_revision < 0) {
         return watch_cancel_reason(API_COMPACTED);
     }
@@ -246,7 +245,8 @@ static const char *check_create(api_t *self, call_t *call, const watch_create_re
     if (create->range_end.len && !open_end && slice_compare(create->key, create->range_end) >= 0) {
         return reason_empty;
     }
-    return create->watch_id && find_watcher(stream, create->watch_id) ? reason_duplicate : NULL;
+    return create->watch_id && find_watcher(call->state, create->watch_id) ? reason_duplicate
+                                                                           : NULL;
 }
 
 static int64_t pick_id(watch_stream_t *stream, int64_t wanted)
@@ -308,8 +308,7 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
 /* The id is free from now on; what is still under way of its events comes before the answer. */
 static void on_cancel(call_t *call, int64_t id)
 {
-    watch_stream_t *stream = stream_of(call);
-    const watcher_t *watcher = find_watcher(stream, id);
+    const watcher_t *watcher = find_watcher(stream_of(call), id);
     if (watcher && !watcher->refusal) {
         remove_watcher(call, id);
         queue_simple(MSG_WATCH_CANCEL, call, id);
@@ -478,6 +477,9 @@ static void on_events(api_t *self, call_t *call, const watch_item_t *item)
                                  .events = bytes_slice(item->events)};
     size_t max = self->cfg.max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES;
     stream_of(call)->unreported += response.events.len;
+    if (watcher) {
+        api_load_add_events(self, call, watcher->key, watcher->range_end, response.events);
+    }
     if (watcher && watcher->created && watcher->fragment && response.events.len > max) {
         send_fragments(self, call, &response, max);
     } else {
@@ -498,12 +500,11 @@ static bool forget(call_t *call, int64_t id)
 
 static void on_compacted(api_t *self, call_t *call, const watch_item_t *item)
 {
-    if (forget(call, item->watch_id)) {
-        return;
+    if (!forget(call, item->watch_id)) {
+        say(self, call,
+            &(watch_response_t){
+                .watch_id = item->watch_id, .canceled = true, .compact_revision = item->revision});
     }
-    say(self, call,
-        &(watch_response_t){
-            .watch_id = item->watch_id, .canceled = true, .compact_revision = item->revision});
 }
 
 /* The response looks like a compaction, so that clients read the current state again. Without compact_revision,
@@ -529,12 +530,11 @@ static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
 /* If it is still known, it was not by the client: the node has too many watchers. */
 static void on_canceled(api_t *self, call_t *call, const watch_item_t *item)
 {
-    if (forget(call, item->watch_id)) {
-        return;
+    if (!forget(call, item->watch_id)) {
+        say(self, call,
+            &(watch_response_t){
+                .revision = item->revision, .watch_id = item->watch_id, .canceled = true});
     }
-    say(self, call,
-        &(watch_response_t){
-            .revision = item->revision, .watch_id = item->watch_id, .canceled = true});
 }
 
 static void on_item(api_t *self, call_t *call, const watch_item_t *item)
