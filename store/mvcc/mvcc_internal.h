@@ -139,8 +139,8 @@ void mvcc_index_remove(const kv_reader_t *reader, slice_t key, int64_t revision)
 /* The row at a position, if it has a KeyValue. 0, KV_ABSENT, < 0. Good as long as kv_appended says. */
 int mvcc_log_row_get(const kv_reader_t *reader, mvcc_position_t at, mvcc_log_row_t *row)
     __attribute__((warn_unused_result));
-/* Like mvcc_log_row_get, but only the lengths of row->key and row->wire may be used, and only as kv_peek allows. It does
- * not read the value. `place` may be unknown. */
+/* Like mvcc_log_row_get, but only the lengths of row->key and row->wire may be used, and only as kv_peek allows. It
+ * does not read the value. `place` may be unknown. */
 int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
                       mvcc_log_row_t *row) __attribute__((warn_unused_result));
 /* What the log holds of it is on its way from memory until mvcc_record_load. */
@@ -257,8 +257,8 @@ mvcc_cursor_t *mvcc_cursor_new_at(const kv_reader_t *reader, const mvcc_head_t *
 bool mvcc_cursor_can_move(const mvcc_cursor_t *self, const kv_reader_t *reader);
 /* Continues on a newer reader, which must have the rows that the cursor needs. */
 void mvcc_cursor_move(mvcc_cursor_t *self, const kv_reader_t *reader, const mvcc_head_t *head);
-/* Finds the size of everything that the cursor has appended and will append, including mvcc_cursor_append_end. It may be
- * called at any point before the end, and then until it returns 0. Until then, *size is a lower bound. Returns 0,
+/* Finds the size of everything that the cursor has appended and will append, including mvcc_cursor_append_end. Call it
+ * at any point before the end, and then until it returns 0. Until then, *size is a lower bound. Returns 0,
  * MVCC_MORE_WORK or < 0. */
 int mvcc_cursor_measure(mvcc_cursor_t *self, size_t *rows_left, size_t *size)
     __attribute__((warn_unused_result));

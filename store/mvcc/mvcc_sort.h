@@ -1,4 +1,4 @@
-/* mvcc_sort: orders the records of a range. It keeps their positions, not their values, and with a limit only that many.
+/* mvcc_sort: orders the records of a range. It keeps positions, not values, and with a limit only that many.
  * No call takes more than logarithmic time beyond the rows that it is given. Pure; one owner.
  *
  * Functions with `rows_left` subtract the work that they have done, in rows of a walk. */

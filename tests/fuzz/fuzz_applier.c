@@ -13,6 +13,7 @@
 #include "base/xalloc.h"
 #include "messages/operations.h"
 #include "messages/version.h"
+#include "store/mvcc/mvcc_response.h"
 #include "store/mvcc/mvcc_write.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
@@ -86,6 +87,21 @@ static int check_lease(void *context, const mvcc_lease_t *lease)
     return 0;
 }
 
+static void produce(mvcc_response_t *response)
+{
+    buf_t out = {0};
+    int rc = MVCC_MORE_WORK;
+    while (rc == MVCC_MORE_WORK) {
+        rc = mvcc_response_prepare(response, 20, &(mvcc_budget_t){.keys = 2, .bytes = 16});
+    }
+    assert(rc == 0);
+    do {
+        rc = mvcc_response_emit(response, &(mvcc_budget_t){.keys = 2, .bytes = 16}, &out);
+    } while (rc == MVCC_MORE_WORK);
+    assert(rc == 0 && out.len == mvcc_response_size(response));
+    buf_deinit(&out);
+}
+
 static void drain(outbox_t *out)
 {
     actor_id_t to;
@@ -95,6 +111,11 @@ static void drain(outbox_t *out)
         for (size_t i = 0; msg->kind == MSG_EVENTS && i < msg->u.events.count; i++) {
             assert(msg->u.events.items[i].revision >= revision);
             revision = msg->u.events.items[i].revision;
+        }
+        for (size_t i = 0; msg->kind == MSG_RESULT && i < msg->u.result.count; i++) {
+            if (msg->u.result.items[i].deferred) {
+                produce(shared_object(msg->u.result.items[i].deferred));
+            }
         }
         if (msg->cost) {
             outbox_credit(out, to, &(msg_credit_t){.messages = 1, .bytes = msg->cost});
@@ -109,7 +130,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     metrics_t *metrics = xcalloc(1, sizeof *metrics);
     shared_t *store = shared_new(kv_memory_new(), close_store);
     applier_cfg_t cfg = {
-        .store = store, .origins = {ORIGIN}, .flush_entries = 5, .compaction_rows = 3};
+        .store = store, .origins = {ORIGIN}, .flush_entries = 5, .compaction_rows = 3,
+        .inline_budget = {.keys = 2, .bytes = 16}};
     void *applier = applier_new(&cfg, metrics, &error);
     assert(applier);
     outbox_t *out = wiring_outbox(ACTOR_APPLIER);
