@@ -40,7 +40,7 @@ const wiring_edge_t wiring_edges[] = {
     {ELECTION,   MAINTENANCE,     MAILBOX_DATA,    {MSG_ROLE}, EDGE_FREE, 0, 0, "one per role change"},
 
     {REPLICATOR, WAL_WRITER, MAILBOX_DATA,    {MSG_APPEND_LOG, MSG_SNAP_MARK, MSG_READ_LOG},
-     EDGE_HOLD, 64, MB(64), "entries wait in the replicator's log; proposals are refused above its bound"},
+     EDGE_HOLD, 64, MB(64), "entries wait in the replicator's log; proposals are held above its bound"},
     {WAL_WRITER, REPLICATOR, MAILBOX_CONTROL, {MSG_LOG_DURABLE, MSG_LOG_ENTRIES},
      EDGE_FREE, 0, 0, "one per disk write, one per READ_LOG"},
     {REPLICATOR, APPLIER,    MAILBOX_DATA,    {MSG_COMMITTED, MSG_SNAP_INSTALL},
@@ -49,9 +49,9 @@ const wiring_edge_t wiring_edges[] = {
      EDGE_FREE, 0, 0, "one per span"},
 
     {GATEWAY,    REPLICATOR, MAILBOX_DATA,    {MSG_PROPOSE, MSG_READ, MSG_TRANSFER, MSG_RECALLED},
-     EDGE_REFUSE, 4096, MB(64), "the client sees: too many requests"},
+     EDGE_REFUSE, 4096, MB(64), "writes and reads wait in the gateway; a leadership transfer is refused"},
     {ZMQ,        REPLICATOR, MAILBOX_DATA,    {MSG_PROPOSE, MSG_READ, MSG_TRANSFER, MSG_RECALLED},
-     EDGE_REFUSE, 4096, MB(64), "the client sees: too many requests"},
+     EDGE_REFUSE, 4096, MB(64), "writes and reads wait in the gateway; a leadership transfer is refused"},
     {REPLICATOR, GATEWAY,    MAILBOX_DATA,    {MSG_REJECTED, MSG_OUTCOME_UNKNOWN, MSG_READ_AT, MSG_READ_FAIL,
                                                MSG_RECALL},
      EDGE_FREE, 0, 0, "answers"},

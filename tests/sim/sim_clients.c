@@ -120,6 +120,23 @@ static bytes_t *pack(const ProtobufCMessage *message)
     return bytes;
 }
 
+/* In one run of eight, careless clients send puts that fill the write window, so that others queue behind them. */
+static bool is_careless(const sim_t *sim, size_t client)
+{
+    return sim->seed % 8 == 0 && client % 2 == 0;
+}
+
+/* Pads a request with an unknown field, which goes into the log but not into the store. */
+static void pad(bytes_t **request_p)
+{
+    static const uint8_t zeros[300 << 10];
+    buf_t out = {0};
+    buf_append(&out, bytes_slice(*request_p).data, bytes_len(*request_p));
+    buf_field_bytes(&out, 1000, slice(zeros, sizeof zeros));
+    bytes_unref(request_p);
+    *request_p = buf_take_bytes(&out);
+}
+
 static bytes_t *make_put(const op_t *op)
 {
     texts_t texts;
@@ -341,7 +358,11 @@ static void begin(clients_t *self, size_t client, member_t *member)
     bytes_t *request = make_request(op, &method);
     uint64_t local_us = member_local_us(member);
     uint64_t call = op->call;
-    api_call_t info = {.method = method, .deadline_us = DEADLINE_NONE};
+    if (is_careless(sim, client) && op->kind == OP_PUT && op->value % 6 == 0) {
+        pad(&request);
+    }
+    api_call_t info = {
+        .method = method, .deadline_us = DEADLINE_NONE, .connection = is_careless(sim, client) ? 1 : 2 + client};
     api_call_begin(member_api(member, call), call, &info, local_us);
     api_call_message(member_api(member, call), call, &request, local_us);
     if (op->kind != OP_KEEPALIVE) {
@@ -699,6 +720,7 @@ static void check_refusal(clients_t *self, const op_t *op, grpc_code_t code, con
     known |= is_without_room;
     /* Clients take "leader changed" to mean that the request had no effect. */
     known &= op->kind == OP_KEEPALIVE || strcmp(why, api_error_text(API_LEADER_CHANGED)) != 0;
+    known &= strcmp(why, api_error_text(API_TOO_MANY_REQUESTS)) != 0; /* nobody here exceeds its share */
     if (!known) {
         sim_fail(sim, "kind %d ends with code %d: %s", op->kind, code, why);
     }

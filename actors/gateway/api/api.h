@@ -106,8 +106,8 @@ void api_call_cancel(api_t *self, uint64_t call);
 /* `bytes` of the call's messages have left for the socket: streams go on from this. */
 void api_call_sent(api_t *self, uint64_t call, size_t bytes);
 /* Back pressure. Returns true if the connection should send a request of `bytes` now (0 = small, or not known). If not,
- * the protocol stops reading or withholds its flow control window until the sink's `resume`. Requests that arrive anyway
- * are queued, up to a limit. */
+ * the protocol stops reading or withholds its flow control window until the sink's `resume`. Requests that arrive
+ * anyway are queued, up to a limit. */
 bool api_may_receive(api_t *self, uint64_t connection, size_t bytes);
 
 /* For local_calls: an id below 2^32. Gateways that make such calls have their clients' ids above. */
