@@ -66,6 +66,13 @@ static void on_finish(void *context, uint64_t call, grpc_code_t code, const char
     snprintf(record->text, sizeof record->text, "%s", text);
 }
 
+static void on_address(void *context, uint64_t call, buf_t *out)
+{
+    const api_rig_t *self = context;
+    (void)call;
+    buf_printf(out, "host:%d", (int)self->connection);
+}
+
 static bool on_refuses(void *context, slice_t subscription)
 {
     const api_rig_t *self = context;
@@ -198,6 +205,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .strict_reconfig = !options->loose_changes,
         .unix_offset_us = RIG_UNIX_S * UINT64_C(1000000),
         .seed = 1,
+        .applier = options->counts_load ? &self->applier_metrics : NULL,
         .quota = {.quota_bytes = options->quota_bytes},
     };
     api_sink_t sink = {.context = self,
@@ -205,6 +213,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
                        .begin_parts = on_begin_parts,
                        .part = on_part,
                        .finish = on_finish,
+                       .address = options->counts_load ? on_address : NULL,
                        .refuses = on_refuses};
     self->api = api_new(&cfg, &sink, &self->metrics);
     self->core = core_test_new(ACTOR_GRPC_GATEWAY, &api_ops, self->api);

@@ -31,7 +31,7 @@ typedef struct {
 typedef struct {
     core_test_t core;
     api_t *api;
-    metrics_t metrics;
+    metrics_t metrics, applier_metrics;
     kv_t *kv;
     shared_t *store;
     mvcc_t *mvcc;
@@ -56,6 +56,7 @@ typedef struct {
     bool has_joined;     /* the log says so, whatever the store knows */
     bool no_client_urls; /* --advertise-client-urls is empty */
     bool loose_changes;  /* --strict-reconfig-check=false */
+    bool counts_load;    /* for Native/Top; each connection then has the address "host:NUMBER" */
 } rig_options_t;
 
 /* Nothing known yet: no leader, no store. */

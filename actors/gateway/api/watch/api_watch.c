@@ -561,10 +561,8 @@ void api_watch_sent(api_t *self, call_t *call, size_t bytes)
     if (!stream || !stream->unreported) {
         return;
     }
-    uint64_t consumed = bytes < stream->unreported ? bytes : stream->unreported;
-    if (call->unsent_bytes == 0) {
-        consumed = stream->unreported;
-    }
+    bool is_partial = call->unsent_bytes > 0 && bytes < stream->unreported;
+    uint64_t consumed = is_partial ? bytes : stream->unreported;
     stream->unreported -= consumed;
     note_consumed(call, consumed);
 }

@@ -1,0 +1,117 @@
+"""Native/Top: any member reports the load of the whole cluster, and says which members it lacks."""
+
+import os
+
+import grpc
+import pytest
+import zmq
+
+from harness import protocols, released, resources, support
+from harness.client import Client, prefix_end, rpc
+from harness.support import wait_until
+
+native = support.load_native()
+VALUE = os.urandom(100_000)
+
+
+def top(member, **fields):
+    return Client(member).call("Native/Top", native.TopRequest(**fields))
+
+
+def by_name(entries):
+    return {entry.name.decode(): entry for entry in entries}
+
+
+def missing(response):
+    return {member.name: member.missing for member in response.members if member.missing}
+
+
+def leader_by(entries, measure):
+    return max(entries, key=lambda entry: getattr(entry.load, measure), default=native.TopEntry())
+
+
+def connect(protocol, member, credentials=None):
+    client = protocols.CLIENTS[protocol](member, credentials)
+    resources.defer(client.close)
+    return client
+
+
+def wait_for_top(what, ask, load, holds):
+    """Repeats the load until a response holds, because a slow machine could miss the window. Returns that response."""
+    found = []
+
+    def attempt():
+        load()
+        found[:] = [ask()]
+        return holds(found[0])
+
+    wait_until(what, attempt, interval=0.2)
+    return found[0]
+
+
+def test_each_measure_names_its_client(cluster):
+    first, second, third = cluster.members
+    writer, reader, poller = connect("gRPC", first), connect("ZeroMQ", second), connect("JSON", third)
+    subscriber = zmq.Context.instance().socket(zmq.SUB)
+    resources.defer(lambda: subscriber.close(0))
+    subscriber.connect(third.publish)
+    subscriber.subscribe(b"Klogs/*")
+
+    def load():
+        writer.call("KV/Put", rpc.PutRequest(key=b"blobs/x", value=VALUE))
+        writer.call("KV/Put", rpc.PutRequest(key=b"logs/x"))
+        for _ in range(2):
+            reader.call("KV/Range", rpc.RangeRequest(key=b"blobs/", range_end=prefix_end("blobs/")))
+        for _ in range(10):
+            poller.call("KV/Range", rpc.RangeRequest(key=b"config/flag"))
+
+    def leaders(response):
+        return [leader_by(response.clients, measure)
+                for measure in ("written_bytes", "read_bytes", "requests", "watch_events")]
+
+    response = wait_for_top(
+        "each measure has its client", lambda: top(first), load,
+        lambda response: [entry.prefix for entry in leaders(response)] == [b"blobs/", b"blobs/", b"config/", b"logs/"]
+        and len({entry.name for entry in leaders(response)}) == 4 and not missing(response)
+        and response.largest_prefixes and response.largest_prefixes[0].prefix == b"blobs/")
+    assert list(by_name(response.hosts)) == ["127.0.0.1"] and not response.users
+    assert leaders(response)[2].name == b"127.0.0.1:%d" % poller.connection().sock.getsockname()[1]
+    assert leader_by(response.keys, "requests").name == b"config/flag"
+    assert by_name(response.prefixes)["blobs/"].load.time_us > 0
+    assert sum(member.total.requests for member in response.members) == response.total.requests
+    assert [member.name for member in top(second, only_this_member=True).members] == [second.label]
+
+    second.kill()
+    third.kill()
+    wait_until("the last member knows no leader", lambda: Client(first).status().leader == 0)
+    wait_until("the others are missing",
+               lambda: missing(top(first)) == {m.label: "it cannot be reached" for m in (second, third)})
+    with pytest.raises(grpc.RpcError, match="limit must be at most 50"):
+        top(first, limit=51)
+
+
+def test_users_are_named_and_only_root_may_ask(new_cluster):
+    members = new_cluster(zeromq=True, secured=["app/"], size=1)
+    member = members.members[0]
+    app, root = (connect("ZeroMQ", member, members.credentials(user)).client for user in ("app", "root"))
+    with pytest.raises(Exception, match="permission denied"):
+        app.call("quoral.Native/Top", b"")
+    response = wait_for_top(
+        "the user shows", lambda: native.TopResponse.FromString(root.call("quoral.Native/Top", b"")),
+        lambda: app.call("etcdserverpb.KV/Put", rpc.PutRequest(key=b"app/x", value=VALUE).SerializeToString()),
+        lambda response: "app/x" in by_name(response.keys))
+    user = leader_by(response.users, "written_bytes")
+    assert (user.name, user.prefix) == (b"app", b"app/") and user.client.startswith("127.0.0.1#")
+    assert by_name(response.keys)["app/x"].user == "app"
+
+
+def test_an_older_member_is_reported_and_still_gets_overviews(new_cluster):
+    members = new_cluster(size=2, start=False)
+    new, old = members.members
+    old.binary = released.version("0.8.0", "quorald").server
+    members.start().leader()
+    wait_until("the old member is reported", lambda: "before 0.9.0" in missing(top(new)).get(old.label, ""))
+    for asked in (new, old):
+        wait_until("the overview is complete",
+                   lambda: not missing(Client(asked).call("Native/Overview", native.OverviewRequest())))
+    assert not old.log_entries("refused a message")
