@@ -83,7 +83,11 @@ void api_set_native_port(api_t *self, uint32_t port);
 /* The actor's core functions over api_t. */
 extern const core_ops_t api_ops;
 
-enum { CALL_REQUIRE_LEADER = 1 /* metadata hasleader: true */ };
+enum {
+    CALL_REQUIRE_LEADER = 1, /* metadata hasleader: true */
+    /* The protocol limits the wait for the call's only request, so the request timeout starts when that arrives. */
+    CALL_TIMES_UPLOAD = 2
+};
 typedef struct {
     method_t method;
     uint64_t deadline_us; /* monotonic; DEADLINE_NONE without grpc-timeout */

@@ -255,7 +255,8 @@ static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
     }
     api_call_t info = {.method = stream->method,
                        .deadline_us = deadline_us,
-                       .flags = conn->headers.has_leader ? CALL_REQUIRE_LEADER : 0,
+                       .flags =
+                           CALL_TIMES_UPLOAD | (conn->headers.has_leader ? CALL_REQUIRE_LEADER : 0),
                        .client_version = conn->headers.client_version ? version : slice(NULL, 0),
                        .token = token_of(&conn->headers),
                        .common_name = conn->headers.is_by_proxy ? NULL : conn->conn.common_name,

@@ -356,6 +356,10 @@ void api_call_message(api_t *self, uint64_t id, bytes_t **message_p, uint64_t no
                    "cardinality violation: received more than one request message");
     } else {
         call->has_request = true;
+        if ((call->flags & CALL_TIMES_UPLOAD) && method_takes_one_message(method)) {
+            call->started_us = now_us;
+            api_start_timeout(self, call);
+        }
         if (!api_hold_until_joined(self, call, &message)) {
             api_dispatch(self, call, &message);
         }

@@ -22,7 +22,9 @@ static bool awaits_first_leader(const api_t *self, const call_t *call)
 
 void api_start_timeout(api_t *self, call_t *call)
 {
-    if (method_takes_one_message(call->method) || awaits_first_leader(self, call)) {
+    bool is_uploading = (call->flags & CALL_TIMES_UPLOAD) && !call->has_request;
+    if ((method_takes_one_message(call->method) && !is_uploading) ||
+        awaits_first_leader(self, call)) {
         api_set_timeout(self, call, self->now_us);
     } else {
         api_clear_timeout(self, call); /* lives as long as its client wants */

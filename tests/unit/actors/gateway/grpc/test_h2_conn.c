@@ -19,7 +19,7 @@ TEST(a_unary_call_is_answered)
     assert_int_equal(f->api.count, 1);
     assert_int_equal(f->api.calls[0].info.method, METHOD_PUT);
     assert_true(f->api.calls[0].info.deadline_us == DEADLINE_NONE);
-    assert_int_equal(f->api.calls[0].info.flags, 0);
+    assert_int_equal(f->api.calls[0].info.flags, CALL_TIMES_UPLOAD);
     assert_status(stream, GRPC_OK, "");
     assert_string_equal(stream->http_status, "200");
     assert_int_equal(stream->body.len, 10);
@@ -159,7 +159,7 @@ TEST(metadata_reaches_the_call)
     f->peer->now_us = 5000000;
     h2_peer_headers(f->peer, pairs, true);
     h2_peer_pump(f->peer);
-    assert_int_equal(f->api.calls[0].info.flags, CALL_REQUIRE_LEADER);
+    assert_int_equal(f->api.calls[0].info.flags, CALL_TIMES_UPLOAD | CALL_REQUIRE_LEADER);
     assert_int_equal(f->api.calls[0].info.deadline_us, 7000000);
 }
 

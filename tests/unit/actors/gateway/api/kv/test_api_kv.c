@@ -289,6 +289,23 @@ TEST(a_late_result_of_a_timed_out_call_is_dropped)
     msg_free(&msg);
 }
 
+TEST(the_timeout_starts_when_a_withheld_request_has_arrived)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = ++rig->last_call;
+    api_call_t info = {
+        .method = METHOD_PUT, .deadline_us = DEADLINE_NONE, .flags = CALL_TIMES_UPLOAD};
+    api_call_begin(rig->api, call, &info, rig->core.now_us);
+    rig->core.now_us += 60000000;
+    api_rig_turn(rig);
+    api_rig_expect_open(rig, call);
+    api_rig_send_bytes(rig, call, "\x0a\x01k", 3);
+    api_rig_turn(rig);
+    msg_t *msg = expect_propose(rig, 1);
+    msg_free(&msg);
+    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + 7000000);
+}
+
 TEST(a_timeout_names_a_leader_lost_meanwhile)
 {
     api_rig_t *rig = *state;
