@@ -64,7 +64,7 @@ typedef enum {
       .is_endless = true, .asks_leader = true, .is_urgent = true) \
     X(LEASE_TIME_TO_LIVE, "etcdserverpb.Lease", "LeaseTimeToLive", RPC_UNARY, NEEDS_USER, decode_lease, \
       LEASE, api_on_time_to_live, .check_read = api_time_to_live_check_read, .read = api_time_to_live_read, \
-      .destroy = api_lease_reply_destroy, .asks_leader = true) \
+      .slice = api_response_slice, .destroy = api_lease_reply_destroy, .asks_leader = true) \
     X(LEASE_LEASES, "etcdserverpb.Lease", "LeaseLeases", RPC_UNARY, NEEDS_USER, decode_empty, \
       LEASE, api_on_leases, .check_read = api_leases_check_read, .read = api_leases_read, \
       .destroy = api_lease_reply_destroy) \

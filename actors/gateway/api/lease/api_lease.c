@@ -336,12 +336,6 @@ static void on_answer(api_t *self, lease_service_t *service, msg_lease_answer_t 
     api_read_soon(self, call, true);
 }
 
-static int add_key(void *context, slice_t key)
-{
-    buf_field_bytes(context, PB_LEASE_TIME_TO_LIVE_RESPONSE_KEYS, key);
-    return 0;
-}
-
 int api_time_to_live_check_read(const api_t *self, const call_t *call, const rights_t *rights,
                                 const principal_t *who)
 {
@@ -353,21 +347,15 @@ int api_time_to_live_check_read(const api_t *self, const call_t *call, const rig
 void api_time_to_live_read(api_t *self, call_t *call)
 {
     const lease_reply_t *reply = call->state;
-    buf_t out = {0};
-    header_append(&self->header, &out, self->view->head.revision, self->role.term);
-    buf_field_u64(&out, PB_LEASE_TIME_TO_LIVE_RESPONSE_ID, (uint64_t)call->lease.id);
-    buf_field_u64(&out, PB_LEASE_TIME_TO_LIVE_RESPONSE_TTL, (uint64_t)reply->ttl_s);
-    buf_field_u64(&out, PB_LEASE_TIME_TO_LIVE_RESPONSE_GRANTED_TTL, (uint64_t)reply->granted_ttl_s);
-    int rc = 0;
+    mvcc_response_t *fields = mvcc_response_new();
+    buf_t *out = mvcc_response_literal(fields);
+    buf_field_u64(out, PB_LEASE_TIME_TO_LIVE_RESPONSE_ID, (uint64_t)call->lease.id);
+    buf_field_u64(out, PB_LEASE_TIME_TO_LIVE_RESPONSE_TTL, (uint64_t)reply->ttl_s);
+    buf_field_u64(out, PB_LEASE_TIME_TO_LIVE_RESPONSE_GRANTED_TTL, (uint64_t)reply->granted_ttl_s);
     if (call->lease.keys && reply->ttl_s >= 0) {
-        rc = mvcc_lease_keys(self->view->reader, call->lease.id, slice(NULL, 0), add_key, &out);
+        mvcc_response_add_lease_keys(fields, PB_LEASE_TIME_TO_LIVE_RESPONSE_KEYS, call->lease.id);
     }
-    if (rc < 0) {
-        api_broken(self, rc);
-    } else {
-        api_answer_buf(self, call, &out);
-    }
-    buf_deinit(&out);
+    api_respond(self, call, &fields, self->view, RESPOND_FEW_KEYS);
 }
 
 int api_leases_check_read(const api_t *self, const call_t *call, const rights_t *rights,

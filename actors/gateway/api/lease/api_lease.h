@@ -1,7 +1,7 @@
 /* api_lease: the service for leases. Pure. */
 #pragma once
 
-#include "actors/gateway/api/core/core.h"
+#include "actors/gateway/api/core/respond.h"
 
 extern const api_service_t api_lease_service;
 

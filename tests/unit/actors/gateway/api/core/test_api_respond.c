@@ -225,6 +225,19 @@ TEST(concurrent_gets_of_a_large_value_are_not_copied_in_advance)
     }
 }
 
+static size_t streamed_keys(api_rig_t *rig, uint64_t call)
+{
+    size_t keys = 0;
+    assert_int_equal(rig->calls[call].code, GRPC_OK);
+    while (rig->calls[call].seen < rig->calls[call].count) {
+        Etcdserverpb__RangeStreamResponse *chunk =
+            api_rig_next(rig, call, &etcdserverpb__range_stream_response__descriptor);
+        keys += chunk->range_response->n_kvs;
+        api_rig_free_message(chunk);
+    }
+    return keys;
+}
+
 TEST(concurrent_streams_share_bounded_memory)
 {
     api_rig_t *rig = *state;
@@ -237,16 +250,19 @@ TEST(concurrent_streams_share_bounded_memory)
     wait_seconds(rig, 10);
     assert_in_range(read_all(rig, 1, CALLS), 1, READ_BYTES / 2);
     for (uint64_t call = 1; call <= CALLS; call++) {
-        size_t keys = 0;
-        assert_int_equal(rig->calls[call].code, GRPC_OK);
-        while (rig->calls[call].seen < rig->calls[call].count) {
-            Etcdserverpb__RangeStreamResponse *chunk =
-                api_rig_next(rig, call, &etcdserverpb__range_stream_response__descriptor);
-            keys += chunk->range_response->n_kvs;
-            api_rig_free_message(chunk);
-        }
-        assert_int_equal(keys, KEYS);
+        assert_int_equal(streamed_keys(rig, call), KEYS);
     }
+}
+
+TEST(a_sorted_chunk_of_large_values_is_bounded)
+{
+    api_rig_t *rig = *state;
+    fill(rig, 'l', 100, 5000); /* they follow many small values, so the chunks have grown */
+    Etcdserverpb__RangeRequest request = range_of("k", "m");
+    request.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD;
+    uint64_t call = ask(rig, METHOD_RANGE_STREAM, &request);
+    assert_in_range(read_all(rig, call, call), 1, READ_BYTES / 4);
+    assert_int_equal(streamed_keys(rig, call), KEYS + 100);
 }
 
 TEST(stalled_lists_block_neither_another_connection_nor_short_reads)

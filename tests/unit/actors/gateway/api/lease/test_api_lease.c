@@ -1,6 +1,7 @@
 /* api, leases: what is proposed, what is asked, and the order of keepalives. The lease actor is
  * played by hand. */
 #include <etcd/raft_internal.pb-c.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -287,6 +288,38 @@ static Etcdserverpb__LeaseTimeToLiveResponse *time_to_live(api_rig_t *rig, int64
     answer(rig, &ask, API_NONE, ttl, granted);
     api_rig_turn(rig);
     return api_rig_expect_answer(rig, call, &etcdserverpb__lease_time_to_live_response__descriptor);
+}
+
+TEST(the_keys_of_a_large_lease_are_streamed)
+{
+    api_rig_t *rig = *state;
+    enum { KEYS = 2500, KEY_BYTES = 500 }; /* more than one slice, and than the first pass keeps */
+    char key[KEY_BYTES + 1];
+    grant(rig, 7);
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(key, sizeof key, "%0*d", KEY_BYTES, i);
+        attach(rig, key, 7);
+    }
+    rig->takes_parts = true;
+    Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    request.id = 7;
+    request.keys = true;
+    uint64_t call = api_rig_unary(rig, METHOD_LEASE_TIME_TO_LIVE, &request);
+    msg_lease_ask_t ask = expect_ask(rig, LEASE_OP_TIME_TO_LIVE);
+    answer(rig, &ask, API_NONE, 59, 60);
+    api_rig_serve(rig);
+    api_rig_expect_open(rig, call);
+    attach(rig, "later", 7);
+    for (int i = 0; i < 10; i++) {
+        rig->core.now_us += 3000000;
+        api_rig_read(rig, call);
+        api_rig_serve(rig);
+    }
+    Etcdserverpb__LeaseTimeToLiveResponse *got =
+        api_rig_expect_answer(rig, call, &etcdserverpb__lease_time_to_live_response__descriptor);
+    assert_int_equal(got->n_keys, KEYS);
+    assert_memory_equal(got->keys[KEYS - 1].data, key, KEY_BYTES);
+    api_rig_free_message(got);
 }
 
 TEST(time_to_live_adds_keys_from_the_store)
