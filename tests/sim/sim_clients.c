@@ -59,6 +59,8 @@ struct clients {
     int64_t shown; /* highest revision that any completed linearizable request has shown */
     int64_t leases[LEASES_MAX];
     size_t lease_count;
+    int64_t revoked;           /* the lease of the last revoke request */
+    unsigned chasing_requests; /* so many of the next gets become keepalives that race with it */
     bool stopped, probe_wanted, probed;
     uint64_t done;
 };
@@ -297,6 +299,20 @@ static int64_t some_lease(clients_t *self)
     return self->lease_count ? self->leases[sim_below(self->sim, self->lease_count)] : 0;
 }
 
+/* A keepalive does not wait for the applier, so it may arrive between the commit of a revocation and its effect. Random
+ * requests would hardly ever hit that moment. */
+static void chase_revoke(clients_t *self, op_t *op)
+{
+    if (op->kind == OP_REVOKE) {
+        self->revoked = op->lease;
+        self->chasing_requests = 3;
+    } else if (op->kind == OP_GET && self->chasing_requests > 0) {
+        self->chasing_requests--;
+        op->kind = OP_KEEPALIVE;
+        op->lease = self->revoked;
+    }
+}
+
 static void draw_op(clients_t *self, op_t *op)
 {
     sim_t *sim = self->sim;
@@ -326,6 +342,7 @@ static void draw_op(clients_t *self, op_t *op)
             op->kind = OP_PUT;
         }
     }
+    chase_revoke(self, op);
 }
 
 /* Some wait for an answer as long as there may be one. Others do not: else all would soon be waiting for a

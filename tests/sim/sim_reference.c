@@ -185,7 +185,7 @@ static void note_lease(reference_t *self, const lease_change_t *change)
         return;
     }
     ref_lease_t *lease = reference_lease(self, change->id);
-    if (!lease) {
+    if (!lease || change->type == LEASE_REVOKE_FAILED) {
         return;
     }
     if (change->type == LEASE_CHECKPOINTED) {
