@@ -36,13 +36,10 @@ static void log_request(void *context, const void *client, const completed_call_
     char remote[CLIENT_ADDRESS_BYTES];
     buf_t content = {0};
     buf_t start = {0};
-    request_stats_t stats = request_stats(call->method, call->request, call->response, &content);
-    if (call->response_bytes > 0) { /* the response is gone, so its counts are unknown */
-        stats.response_size = (int64_t)call->response_bytes;
-        stats.response_count = -1;
-        stats.request_count = call->method == METHOD_TXN ? -1 : stats.request_count;
-        stats.request_size = (int64_t)call->request.len;
-    }
+    request_stats_t stats =
+        call->parts && call->parts->len > 0
+            ? request_stats_of_parts(call->method, call->request, call->parts, &content)
+            : request_stats(call->method, call->request, call->response, &content);
     go_format_duration((int64_t)call->took_us * 1000, took);
     self->address(client, remote);
     log_time(&start, clock_unix_us() - call->took_us);

@@ -86,6 +86,7 @@ struct h2_stream {
     size_t sent_bytes;    /* of the first piece and its prefix */
     size_t unsent_bytes;  /* of all, with prefixes */
     size_t backlog_bytes; /* its share of h2_conn_t.backlog_bytes */
+    response_ends_t parts; /* for the slow request log */
     size_t parts_len;     /* of the last message that came in parts; 0 = none did */
     size_t missing_bytes; /* of that message, still to come from the request core */
     grpc_code_t code;

@@ -180,6 +180,7 @@ void h2_response_part(h2_conn_t *conn, h2_stream_t *stream, bytes_t **part_p)
         bytes_unref(part_p);
         return;
     }
+    response_ends_add(&stream->parts, bytes_slice(*part_p));
     bool is_first = stream->missing_bytes == stream->parts_len;
     stream->missing_bytes -= len;
     h2_queue_put(conn, stream,
@@ -235,7 +236,7 @@ static void tell_if_slow(const h2_conn_t *conn, h2_stream_t *stream, grpc_code_t
 {
     completed_call_t call = {.method = stream->method, .request = bytes_slice(stream->asked)};
     if (stream->parts_len > 0) {
-        call.response_bytes = code == GRPC_OK ? stream->parts_len : 0;
+        call.parts = code == GRPC_OK ? &stream->parts : NULL;
     } else if (stream->queue_count > 0) {
         call.response = bytes_slice(stream->queue[stream->queue_first].bytes);
     }

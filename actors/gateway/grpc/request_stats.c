@@ -171,3 +171,28 @@ request_stats_t request_stats(method_t method, slice_t request, slice_t response
     }
     return self;
 }
+
+/* A RangeResponse with keys ends with `count`. Only the last byte of a varint is below 0x80, and so is the tag. */
+static int64_t final_count(const response_ends_t *response)
+{
+    size_t tag = sizeof response->tail - 2;
+    while (tag > 0 && response->tail[tag] >= 0x80) {
+        tag--;
+    }
+    return (int64_t)number_in(slice(response->tail + tag, sizeof response->tail - tag),
+                              PB_RANGE_RESPONSE_COUNT);
+}
+
+request_stats_t request_stats_of_parts(method_t method, slice_t request,
+                                       const response_ends_t *response, buf_t *content)
+{
+    size_t head_len = response->len < sizeof response->head ? response->len : sizeof response->head;
+    request_stats_t self = request_stats(method, request, slice(response->head, head_len), content);
+    if (self.response_size >= 0) {
+        self.response_size = (int64_t)response->len;
+    }
+    if (method == METHOD_RANGE) {
+        self.response_count = final_count(response);
+    }
+    return self;
+}

@@ -2,7 +2,7 @@
  * etcd's log line "request stats". Pure. */
 #pragma once
 
-#include "actors/gateway/api/methods.h"
+#include "actors/gateway/api/slow_calls.h"
 #include "base/buf.h"
 
 /* All are -1 for methods other than Range, Put, DeleteRange and Txn. */
@@ -14,3 +14,6 @@ typedef struct {
 /* Takes the encoded request and response; `response.data` is NULL if there was no response. Appends the request's text
  * to `content`, truncated at about LIMIT_LOGGED_REQUEST_BYTES. */
 request_stats_t request_stats(method_t method, slice_t request, slice_t response, buf_t *content);
+/* The same for a response that was sent in parts. */
+request_stats_t request_stats_of_parts(method_t method, slice_t request,
+                                       const response_ends_t *response, buf_t *content);

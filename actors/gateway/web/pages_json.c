@@ -24,6 +24,7 @@ typedef struct {
     json_scan_t scan; /* finds the end of the next request message */
     bytes_t *request; /* a unary call's request, kept to log slow calls */
     uint64_t asked_us;
+    response_ends_t parts; /* for the slow request log */
     json_reply_t reply;
 } json_call_t;
 
@@ -63,6 +64,7 @@ static void on_part(conn_t *conn, int32_t stream, bytes_t **part_p)
 {
     json_call_t *self = (json_call_t *)conn;
     (void)stream;
+    response_ends_add(&self->parts, bytes_slice(*part_p));
     json_reply_part(&self->reply, part_p);
     exchange_wake(self->exchange);
 }
@@ -76,7 +78,7 @@ static void on_finish(conn_t *conn, int32_t stream, grpc_code_t code, const char
                                  .request = bytes_slice(self->request)};
         if (code == GRPC_OK) {
             call.response = bytes_slice(self->reply.whole);
-            call.response_bytes = self->reply.parts_len;
+            call.parts = &self->parts;
         }
         conn_tell_if_slow(self->env, conn, &call, self->asked_us, self->exchange->now_us);
         bytes_unref(&self->request);

@@ -144,7 +144,6 @@ bool sessions_begin_parts(sessions_t *self, uint64_t id, size_t len)
     }
     call->has_parts = true;
     call->parts_left = len;
-    call->announced_bytes = len;
     if (call->session->accepts_parts) {
         end_read(call, NATIVE_PART_BYTES);       /* the request core accounts for the rest */
         session_mark_dirty(self, call->session); /* the next range may start */
@@ -179,6 +178,7 @@ void sessions_part(sessions_t *self, uint64_t id, bytes_t **part_p)
     }
     assert(bytes_len(*part_p) <= call->parts_left);
     call->parts_left -= bytes_len(*part_p);
+    response_ends_add(&call->parts, bytes_slice(*part_p));
     if (!call->join) {
         send_part(self, call, id, bytes_take(part_p));
         return;
@@ -204,8 +204,7 @@ static void tell_if_slow(const sessions_t *self, const session_call_t *call)
                                            .took_us = took_us,
                                            .request = bytes_slice(call->asked),
                                            .response = bytes_slice(call->answer),
-                                           .response_bytes =
-                                               call->answer ? call->announced_bytes : 0};
+                                           .parts = call->answer ? &call->parts : NULL};
         slow->report(slow->context, address ? address : "@", &answered);
     }
 }

@@ -140,7 +140,7 @@ typedef struct {
     bool has_parts; /* a response has been announced with sessions_begin_parts */
     bool is_in_joins;
     uint32_t waiting; /* its requests in the session's `waiting` */
-    size_t announced_bytes;
+    response_ends_t parts; /* for the slow request log */
     size_t parts_left;    /* bytes of the announced response that have not been produced */
     size_t unreported;    /* bytes of its parts that api_call_sent has not reported */
     size_t joining_bytes; /* allocated for `join`, unless the response is large */

@@ -155,3 +155,32 @@ TEST(malformed_requests_are_printed_up_to_the_error)
     assert_string_equal((const char *)content.data, "key:\"k\"");
     buf_deinit(&content);
 }
+
+TEST(a_response_in_parts_has_the_same_stats_however_it_is_split)
+{
+    static const uint8_t filler[200] = {0x20, 0x80, 0x20};
+    static const method_t methods[] = {METHOD_RANGE, METHOD_DELETE_RANGE, METHOD_TXN,
+                                       METHOD_LEASE_TIME_TO_LIVE};
+    slice_t request = slice("\x12\x02\x0a\x00\x1a\x00\x1a\x00", 8); /* as a Txn: 1 and 2 operations */
+    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
+        bool is_range = methods[i] == METHOD_RANGE;
+        buf_t response = {0};
+        buf_t content = {0};
+        buf_field_bytes(&response, 1, slice(filler, 46));
+        buf_field_u64(&response, 2, is_range ? 0 : 500000);
+        buf_field_bytes(&response, is_range ? 2 : 3, slice(filler, sizeof filler));
+        buf_field_u64(&response, 4, is_range ? 32 * 128 * 128 + 32 : 0);
+        request_stats_t whole = request_stats(methods[i], request, buf_slice(&response), &content);
+        for (size_t step = 1; step <= response.len; step++) {
+            response_ends_t ends = {0};
+            for (size_t at = 0; at < response.len; at += step) {
+                size_t len = response.len - at < step ? response.len - at : step;
+                response_ends_add(&ends, slice(response.data + at, len));
+            }
+            request_stats_t parts = request_stats_of_parts(methods[i], request, &ends, &content);
+            assert_memory_equal(&parts, &whole, sizeof whole);
+        }
+        buf_deinit(&response);
+        buf_deinit(&content);
+    }
+}
