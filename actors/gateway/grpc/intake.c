@@ -23,7 +23,7 @@ enum {
      * gets a grant anyway, up to OVERCOMMITTED_BYTES in total. */
     QUEUE_STALL_US = 100000,
     OVERCOMMITTED_BYTES = LIMIT_RECEIVING_BYTES / 2,
-    PAUSE_BYTES = 48 << 20,        /* charged: see intake_must_pause() */
+    PAUSE_BYTES = 32 << 20,        /* charged: see intake_must_pause() */
     UNKNOWN_LENGTH_BYTES = 2 << 20 /* assumed for a body without Content-Length */
 };
 
