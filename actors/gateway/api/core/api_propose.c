@@ -249,7 +249,7 @@ void api_on_result(api_t *self, msg_result_t *result)
         }
         call_t *call = id_map_get(&self->core->requests, item->req_id);
         api_load_on_result(self, call, item);
-        api_write_delivered(self, call, item->req_id);
+        api_write_delivered(self, call, item);
         if (!call) {
             continue; /* timed out or cancelled */
         }

@@ -9,13 +9,32 @@
 #include "base/xalloc.h"
 
 enum {
+    /* Until the first result, each write of a client with many calls is assumed to take this long to apply. */
+    MANY_CALLS = 16,
+    UNKNOWN_WORK_US = 150,
+    WORK_US_MAX = 1000000,
     CALL_BYTES = 512,        /* the memory that a queued write takes besides its payload */
     REFUSED_RETRY_US = 20000 /* after an overloaded leader has refused proposals */
 };
 
+/* A put's size says how long it takes to apply. A small transaction or delete can take much longer, which only the
+ * client's earlier results reveal. */
 static size_t cost_of(const call_t *call)
 {
-    return bytes_len(call->proposal) + WINDOW_ENTRY_BYTES;
+    size_t cost = bytes_len(call->proposal) + WINDOW_ENTRY_BYTES;
+    const api_client_t *client = call->client;
+    if (!client || call->method == METHOD_PUT) {
+        return cost;
+    }
+    bool is_unknown = client->work_us == 0 && client->used[API_SHARE_CALLS] > MANY_CALLS;
+    size_t by_time = (size_t)(is_unknown ? UNKNOWN_WORK_US : client->work_us) * WINDOW_BYTES_PER_US;
+    return by_time > cost ? by_time : cost;
+}
+
+static void note_work(api_client_t *client, uint64_t work_us)
+{
+    work_us = earlier(work_us, WORK_US_MAX) + 1;
+    client->work_us = client->work_us ? (3 * client->work_us + work_us) / 4 : work_us;
 }
 
 static bool takes_turns(const call_t *call)
@@ -67,9 +86,10 @@ static void leave_queue(api_t *self, call_t *call)
 {
     bool is_in_batch = call->list == &self->core->writes.batch;
     call_list_leave(call);
-    if (is_in_batch) {
-        self->core->writes.batch_cost -= cost_of(call);
-    } else {
+    if (self->core->writes.batch.count == 0) {
+        self->core->writes.batch_cost = 0;
+    }
+    if (!is_in_batch) {
         api_hold(self, call, API_SHARE_WRITES, 0);
         update_turn(call->client);
     }
@@ -103,11 +123,14 @@ void api_withdraw_write(api_t *self, call_t *call)
     }
 }
 
-void api_write_delivered(api_t *self, call_t *call, uint64_t request_id)
+void api_write_delivered(api_t *self, call_t *call, const result_t *result)
 {
     write_turns_t *writes = &self->core->writes;
     writes->progress_us = self->now_us;
-    write_window_deliver(&writes->window, call ? call->flight : 0, request_id, self->now_us);
+    write_window_deliver(&writes->window, call ? call->flight : 0, result->req_id, self->now_us);
+    if (call && call->flight && call->method != METHOD_PUT) {
+        note_work(call->client, result->work_us);
+    }
     if (call) {
         api_withdraw_write(self, call);
     }
@@ -187,10 +210,11 @@ static void send_all_that_fit(api_t *self)
     fair_node_t *turn = NULL;
     while ((turn = fair_next(&self->core->clients.write_turns))) {
         api_client_t *client = turn->owner;
-        if (!write_window_admits(&writes->window, turn->cost, client->writes_in_flight == 0)) {
+        size_t cost = cost_of(client->writes.first); /* may have changed while it waited */
+        if (!write_window_admits(&writes->window, cost, client->writes_in_flight == 0)) {
             break;
         }
-        fair_charge(turn, turn->cost);
+        fair_charge(turn, cost);
         send(self, client->writes.first, &propose, &capacity);
     }
     if (propose.count == 0) {

@@ -33,9 +33,11 @@ struct api_client {
     fair_node_t write_turn, read_turn;
     call_list_t writes;      /* proposals that have not been sent, in order of their request ids */
     size_t writes_in_flight; /* calls whose proposals have been sent */
-    call_list_t reads;       /* ready to start */
-    call_list_t long_reads;  /* started, and served round-robin */
-    bool slices_next;        /* the two kinds of reads alternate */
+    uint64_t
+        work_us; /* a moving average of the applier's time for its writes other than puts; 0 = not known */
+    call_list_t reads;      /* ready to start */
+    call_list_t long_reads; /* started, and served round-robin */
+    bool slices_next;       /* the two kinds of reads alternate */
 };
 
 typedef struct {

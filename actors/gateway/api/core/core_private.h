@@ -239,7 +239,7 @@ bool api_is_write_queued(const api_t *self, const call_t *call);
 /* Detaches the call from its proposal. One that has been sent keeps using the window until its result arrives. */
 void api_withdraw_write(api_t *self, call_t *call);
 /* A result has arrived. `call` is NULL if it has ended. */
-void api_write_delivered(api_t *self, call_t *call, uint64_t request_id);
+void api_write_delivered(api_t *self, call_t *call, const result_t *result);
 /* The call's proposal was refused, or its outcome is unknown. */
 void api_write_lost(api_t *self, call_t *call);
 /* Backs off, because the leader is overloaded. */

@@ -11,7 +11,7 @@ enum {
      * leave no time for the data. */
     BASE_FACTOR = 3,
     QUEUE_US = 8000,
-    TYPICAL_BYTES_PER_US = 100,
+    LARGEST_BYTES_MAX = 2 << 20, /* larger proposals go one at a time */
     /* Latency is attributed to queueing as far as a pipeline this slow would explain it. */
     SLOW_BYTES_PER_US = 50,
     /* A proposal measures the base latency if at most this much was applied with it, from all gateways. */
@@ -214,8 +214,8 @@ static void update_base(write_window_t *self, uint64_t own_bytes)
 static void end_round(write_window_t *self, uint64_t now_us)
 {
     update_base(self, self->delivered - self->sample.delivered);
-    uint64_t target_us =
-        BASE_FACTOR * self->base_us + QUEUE_US + self->largest / TYPICAL_BYTES_PER_US;
+    size_t largest = self->largest < LARGEST_BYTES_MAX ? self->largest : LARGEST_BYTES_MAX;
+    uint64_t target_us = BASE_FACTOR * self->base_us + QUEUE_US + largest / WINDOW_BYTES_PER_US;
     uint64_t round_us = now_us > self->round_us ? now_us - self->round_us : 1;
     uint64_t wanted =
         (self->delivered - self->round_delivered) * target_us / round_us + INCREASE_BYTES;

@@ -15,6 +15,8 @@ enum {
     WINDOW_BYTES_MAX = 32 << 20,
     /* Added to each proposal's size, because applying an entry takes about as long as writing this many bytes. */
     WINDOW_ENTRY_BYTES = 256,
+    /* The speed of a typical member, which converts between time and cost. */
+    WINDOW_BYTES_PER_US = 100,
     /* Extra room for small proposals of clients that have nothing in flight. */
     WINDOW_EXPRESS_BYTES = 64 << 10,
     /* A forwarded proposal can be lost without notice, so it stops counting after this time. */

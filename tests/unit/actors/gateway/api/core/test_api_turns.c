@@ -15,6 +15,7 @@ static struct {
     uint64_t ids[RIG_CALLS_MAX]; /* of the proposals, in the order in which they were sent */
     size_t count, answered;
     uint64_t resumed;
+    uint64_t work_us; /* that results report */
 } sent;
 
 static void on_resume(void *context, uint64_t connection)
@@ -78,7 +79,7 @@ static void answer(api_rig_t *rig, uint64_t after_us)
     msg_t *msg = msg_new(MSG_RESULT);
     msg->u.result.count = 1;
     msg->u.result.items = xcalloc(1, sizeof(result_t));
-    msg->u.result.items[0] = (result_t){.req_id = sent.ids[sent.answered++], .revision = 1};
+    msg->u.result.items[0] = (result_t){.req_id = sent.ids[sent.answered++], .revision = 1, .work_us = sent.work_us};
     core_test_send(&rig->core, ACTOR_APPLIER, &msg);
     turn(rig);
 }
@@ -139,6 +140,25 @@ TEST(a_small_write_passes_many_connections_with_one_write_each)
     uint64_t modest = put(rig, MODEST, 10);
     answer(rig, 100);
     assert_true(is_sent(rig, modest));
+}
+
+TEST(small_writes_that_are_slow_to_apply_are_sent_a_few_at_a_time)
+{
+    api_rig_t *rig = *state;
+    Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    request.key = rig_text("a");
+    request.range_end = rig_text("b");
+    rig->connection = CARELESS;
+    for (size_t i = 0; i < 1000; i++) {
+        api_rig_send(rig, api_rig_begin(rig, METHOD_DELETE_RANGE), &request);
+    }
+    turn(rig);
+    assert_in_range(sent.count, 1, 100);
+    sent.work_us = 10000;
+    while (sent.answered < 300) {
+        answer(rig, sent.work_us);
+        assert_true(sent.answered < 150 || sent.count - sent.answered <= 4);
+    }
 }
 
 TEST(cancelling_calls_does_not_open_the_window)
