@@ -37,12 +37,14 @@ static bool is_unsent(const sessions_t *self, const session_t *session)
            transport->unsent(transport->context, bytes_slice(session->route)) > LARGE_BYTES;
 }
 
-/* The transport usually knows before the client acknowledges, which a simple client does only with its next call. */
+/* A client need not acknowledge promptly while its window has room, and the window then bounds its memory anyway. */
 static bool has_left(const sessions_t *self, const session_t *session)
 {
-    uint64_t end = session->large.end;
-    return end &&
-           (session->acknowledged >= end || (self->transport.unsent && !is_unsent(self, session)));
+    if (!session->large.end) {
+        return false;
+    }
+    return session->acknowledged >= session->large.end ||
+           (self->transport.unsent ? !is_unsent(self, session) : session_has_window(self, session));
 }
 
 void session_drop_large(sessions_t *self, session_t *session)

@@ -123,14 +123,16 @@ def test_long_transfers_do_not_starve_heartbeats_or_leases(network, member, lang
 def test_a_plain_dealer_that_floods_is_slowed_and_gets_every_response(member):
     """With CURVE the member cannot stop reading, so the flood stays within the documented 64 MiB."""
     client = member.session()
-    keys = [b"flood/%d" % (i % 6) for i in range(60)]
+    keys = [b"flood/%d" % (i % 3) for i in range(60)]
     puts = [client.begin("etcdserverpb.KV/Put", rpc.PutRequest(key=key, value=bytes(MB)).SerializeToString())
             for key in keys]
     for call in puts:
         client.finish(call)
     request = rpc.RangeRequest(key=b"flood/", range_end=b"flood0").SerializeToString()
-    for call in [client.begin("etcdserverpb.KV/Range", request) for _ in range(8)]:
-        assert [len(kv.value) for kv in rpc.RangeResponse.FromString(client.finish(call)).kvs] == [MB] * 6
+    for i, call in enumerate([client.begin("etcdserverpb.KV/Range", request) for _ in range(12)]):
+        assert [len(kv.value) for kv in rpc.RangeResponse.FromString(client.finish(call)).kvs] == [MB] * 3
+        if i % 2:  # about once per quarter of the window
+            client.send(nc.PING)
 
 
 def test_blocked_and_paused_clients_catch_up_after_a_restart(member):

@@ -242,7 +242,11 @@ TEST(incomplete_input_is_bounded_over_all_clients)
     other = connect_as(rig, "other"); /* the memory is available again */
     out.len /= 3;
     assert_int_equal(say(rig, other, &out), ZMTP_OK);
+    zmtp_peer_t *modest = connect_as(rig, "modest"); /* above the limit, but within an equal share */
+    assert_int_equal(say(rig, modest, &out), ZMTP_OK);
+    assert_true(rig->server->input_bytes > INPUT_MAX);
     buf_deinit(&out);
+    zmtp_peer_hang_up(rig->server, &modest);
     zmtp_peer_hang_up(rig->server, &one);
     zmtp_peer_hang_up(rig->server, &other);
 }
