@@ -117,6 +117,7 @@ static void begin_call(event_stream_t *self, event_stream_phase_t phase, method_
                                 .take = on_message,
                                 .finish = on_finish,
                                 .is_own = phase == SEEK,
+                                .connection = ((const conn_t *)self->exchange->connection)->id,
                                 .caller = self->caller,
                                 .flags = CALL_REQUIRE_LEADER};
     local_call_begin(&self->call, self->env->api, method, self->exchange->now_us);

@@ -61,8 +61,11 @@ static void on_finish(void *context, grpc_code_t code, const char *text)
 static void call(targets_page_t *self, targets_phase_t phase, method_t method, bytes_t *request)
 {
     self->phase = phase;
-    self->call = (local_call_t){
-        .context = self, .message = on_message, .finish = on_finish, .caller = self->caller};
+    self->call = (local_call_t){.context = self,
+                                .message = on_message,
+                                .finish = on_finish,
+                                .caller = self->caller,
+                                .connection = ((const conn_t *)self->exchange->connection)->id};
     local_call_unary(&self->call, self->env->api, method, &request, self->exchange->now_us);
 }
 

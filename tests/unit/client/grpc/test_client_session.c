@@ -114,6 +114,24 @@ TEST(a_unary_call_gets_its_answer)
     destroy_pair(&pair);
 }
 
+TEST(a_call_that_ends_inside_a_message_fails)
+{
+    pair_t pair = new_pair();
+    for (size_t i = 0; i < 2; i++) {
+        probe_t *probe = start(&pair, "x", -1);
+        h2_server_stream_t *stream = &pair.server->streams[i];
+        h2_server_headers(pair.server, stream);
+        h2_server_raw(pair.server, stream, "\0\0\0\0\x09half", 9);
+        h2_server_trailers(pair.server, stream, i ? "0" : "14", i ? "" : "stopped");
+        pump(&pair);
+        assert_int_equal(probe->messages_n, 0);
+        assert_int_equal(probe->call.status.code, i ? GRPC_INTERNAL : GRPC_UNAVAILABLE);
+        assert_string_equal(probe->call.status.message, i ? "unexpected EOF" : "stopped");
+        free_probe(probe);
+    }
+    destroy_pair(&pair);
+}
+
 TEST(errors_are_decoded)
 {
     static const char *const only_status[] = {":status",          "200",         "content-type",
