@@ -116,7 +116,10 @@ static slice_t text_cell(top_page_t *self, top_section_t section, size_t index, 
     default: break;
     }
     escaped(self, slice(row->name.data, row->name.len), section >= TOP_OF_PREFIXES);
-    buf_text(&self->cell, row->is_truncated ? "..." : row->name.len ? "" : no_name);
+    if (row->name.len == 0) { /* the empty prefix stands for ranges over all keys */
+        return slice_str(section == TOP_OF_PREFIXES ? "(all)" : no_name);
+    }
+    buf_text(&self->cell, row->is_truncated ? "..." : "");
     return buf_slice(&self->cell);
 }
 
@@ -304,7 +307,7 @@ static void add_heading(top_page_t *self)
     buf_printf(&self->line, "%zu of %zu member%s, last %.0fs, by %s", present, top->n_members,
                top->n_members == 1 ? "" : "s", top->window_ms / 1000.0,
                top_sort_names[self->layout->sort]);
-    buf_text(&self->line, self->layout->lines ? "    s: sort  t: table  q: quit" : "");
+    buf_text(&self->line, self->layout->lines ? "    q: quit  s: sort  t: table" : "");
     end_line(self, false);
     for (slice_t rest = self->layout->trouble; rest.len > 0;) {
         const uint8_t *end = memchr(rest.data, '\n', rest.len);

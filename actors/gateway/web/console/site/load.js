@@ -58,10 +58,12 @@ function causes(row) {
 
 function rowName(id, row) {
     const bytes = from64(row.name);
+    if (bytes === '') { /* the empty prefix stands for ranges over all keys, or for the size of keys without a prefix */
+        return h('span', {class: 'none'}, t(id === 'prefixes' ? 'covers-all' : 'none'));
+    }
     /* The Keys page can open keys and folders, but not other prefixes. */
-    const isLink = !row.is_truncated && (id === 'keys' ? bytes !== '' : id === 'prefixes' && bytes.endsWith('/'));
-    return [isLink ? keyLink(bytes) : bytes === '' ? h('span', {class: 'none'}, t('none')) : name(bytes),
-        row.is_truncated && '…'];
+    const isLink = !row.is_truncated && (id === 'keys' || (['prefixes', 'sizes'].includes(id) && bytes.endsWith('/')));
+    return [isLink ? keyLink(bytes) : name(bytes), row.is_truncated && '…'];
 }
 
 /* Renders a table with its title, and a button if it has further rows. */
@@ -92,7 +94,7 @@ function busiest(id, redraw) {
 
 function sizes(redraw) {
     const rows = (state.top.largest_prefixes || []).map((row) => ({key: row.prefix || '',
-        cells: [rowName('prefixes', {name: row.prefix}), size(Number(row.bytes || 0))]}));
+        cells: [rowName('sizes', {name: row.prefix}), size(Number(row.bytes || 0))]}));
     return section('sizes', [{text: t('name')}, {text: t('load-size'), class: 'num'}], rows, redraw);
 }
 
