@@ -233,7 +233,8 @@ static void choose_columns(top_page_t *self)
     }
     size_t space = remainder_of(self->columns, self->numbers_width);
     size_t fair = larger(NAME_WIDTH_FAIR, remainder_of(space, GAP + CAUSE_WIDTH_FAIR));
-    self->name_width = larger(1, smaller(wanted, smaller(space, fair)));
+    size_t allowed = self->layout->is_zoomed ? space : smaller(space, fair);
+    self->name_width = larger(1, smaller(wanted, allowed));
 }
 
 /* Sets the widths of the columns after the numbers; 0 omits one. A column that fits whole has priority, because half an

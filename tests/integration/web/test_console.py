@@ -477,6 +477,40 @@ def test_stored_markup_is_shown_as_text(page, server):
     assert "TrustedHTML" in str(page.errors()), "another reason"
 
 
+# Returns the names in the first column of a table.
+FIRST_COLUMN = """
+return [...document.querySelectorAll(`table[aria-label="${arguments[0]}"] td:first-child`)]
+    .map((td) => td.innerText);"""
+
+
+def test_load_names_the_busiest_user_and_keys_as_text(page, new_member):
+    server = new_member("--bcrypt-cost=4")
+    add_users(server)
+    post(server, "auth/user/add", {"name": HOSTILE, "password": "secret"})
+    post(server, "auth/user/grant", {"user": HOSTILE, "role": "app"})
+    post(server, "auth/enable", {})
+    token = post(server, "auth/authenticate", {"name": HOSTILE, "password": "secret"})["token"]
+    keys = ["/app/<img src=x>\u202e"] + ["/app/%d" % i for i in range(7)]
+
+    def leaders_after_writes(table):
+        for key in keys:  # old load leaves the window
+            post(server, "kv/put", {"key": to64(key), "value": to64("x" * (50000 if key == keys[0] else 1))}, token)
+        refresh(page)
+        return page.run(FIRST_COLUMN, table)
+
+    page.open(server.url + "/#/load")
+    log_in(page, "root")
+    page.press("Written")
+    page.wait("the key", lambda: leaders_after_writes("Hottest keys")[:1] == ["/app/<img src=x>\\u{202e}"])
+    page.wait("the user", lambda: any(name.startswith(HOSTILE[:20]) for name in leaders_after_writes("Users")[:1]))
+    assert page.run("return document.querySelectorAll('img, main script').length") == 0
+    page.wait("five keys", lambda: len(leaders_after_writes("Hottest keys")) == 5)
+    page.press("Show more", "section:has([aria-label='Hottest keys'])")
+    page.wait("all keys", lambda: len(leaders_after_writes("Hottest keys")) == len(keys))
+    page.press("中文")
+    page.see("热点键", "处理时间/秒")
+
+
 def add_users(server):
     post(server, "auth/role/add", {"name": "app"})
     prefix = {"permType": "READWRITE", "key": "L2FwcC8=", "range_end": "L2FwcDA="}  # /app/ up to /app0
@@ -592,6 +626,9 @@ def test_page_is_read_only_until_a_user_logs_in(page, new_member):
     assert page.driver.execute_async_script(WITHOUT_LEADER) == ["alice", ["/console/session"]]
     page.press("Access")
     page.see("You need the root role to view users and roles.")
+    assert "Load" not in page.text()
+    page.open(server.url + "/#/load")
+    page.see("You need the root role to view the load")
     page.press("Log out")
     page.see("Log in")
     assert page.fetch("/v3/kv/range", {"key": "L2FwcC9vbmU="})[0] != 200, "she is still logged in"
