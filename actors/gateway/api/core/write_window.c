@@ -17,9 +17,10 @@ enum {
     /* A proposal measures the base latency if at most this much was applied with it, from all gateways. */
     QUIET_BYTES = WINDOW_BYTES_MIN + 2 * WINDOW_EXPRESS_BYTES,
     /* Rounds without such a measurement after which the gateway drains its window for one. A probe costs about two
-     * rounds. A window near its minimum probes sooner, because the disk or the link may have become slower. */
-    PROBE_ROUNDS = 64,
-    PROBE_ROUNDS_SMALL = 6,
+     * rounds, so the interval doubles up to the maximum. It starts over when the base latency has risen, to confirm
+     * that, and when the window is near its minimum, because the disk or the link may have become slower. */
+    PROBE_ROUNDS_MIN = 4,
+    PROBE_ROUNDS_MAX = 64,
     /* Added in each round, so that the windows of competing gateways converge. */
     INCREASE_BYTES = 192 << 10,
     INITIAL_BYTES = 1 << 20
@@ -34,6 +35,11 @@ void write_window_deinit(write_window_t *self)
 {
     free(self->flights);
     self->flights = NULL;
+}
+
+static uint64_t base_target_us(const write_window_t *self)
+{
+    return BASE_FACTOR * self->base_us + QUEUE_US;
 }
 
 /* ---- proposals in flight ---- */
@@ -93,7 +99,7 @@ uint64_t write_window_send(write_window_t *self, uint64_t request_id, size_t cos
         self->round_delivered = self->delivered;
     }
     if (self->burst == 0) {
-        self->burst_end_us = now_us + self->sample_us / 4;
+        self->burst_end_us = now_us + earlier(self->sample_us, base_target_us(self)) / 4;
     }
     self->burst += is_express ? 0 : cost;
     if (self->is_probing && !self->probe && self->used == 0) {
@@ -146,9 +152,11 @@ void write_window_deliver(write_window_t *self, uint64_t number, uint64_t reques
     const window_flight_t *flight = flight_at(self, number);
     self->delivered += flight->cost;
     self->largest = flight->cost > self->largest ? flight->cost : self->largest;
+    uint64_t latency_us = now_us > flight->sent_us ? now_us - flight->sent_us : 1;
+    self->base_us = earlier(self->base_us, latency_us);
     if (number >= self->round_from) {
         self->sample = *flight;
-        self->sample_us = now_us > flight->sent_us ? now_us - flight->sent_us : 1;
+        self->sample_us = latency_us;
     }
     forget_before(self, number + 1);
 }
@@ -184,8 +192,8 @@ void write_window_shrink(write_window_t *self)
 }
 
 /* Any lower latency lowers the base. Only a nearly empty pipeline may raise it: otherwise two gateways would mistake
- * each other's queue for a slow disk, and raise their targets in turn without end. It takes two measurements, so that
- * one stall does not raise it. */
+ * each other's queue for a slow disk, and raise their targets in turn without end. It takes three measurements, so
+ * that a stall does not raise it. */
 static void update_base(write_window_t *self, uint64_t own_bytes)
 {
     uint64_t total_bytes = self->applied - self->sample.applied;
@@ -195,16 +203,20 @@ static void update_base(write_window_t *self, uint64_t own_bytes)
     if (!self->has_base) {
         self->has_base = true;
         self->base_us = estimate_us;
-        self->quiet_us = UINT64_MAX;
-        self->busy_rounds = PROBE_ROUNDS;
+        self->quiet_us[0] = self->quiet_us[1] = UINT64_MAX;
+        self->busy_rounds = self->probe_rounds = PROBE_ROUNDS_MIN;
     }
-    self->base_us = earlier(self->base_us, self->sample_us);
     self->busy_rounds++;
     if (own_bytes <= self->largest + WINDOW_EXPRESS_BYTES &&
         total_bytes <= self->largest + QUIET_BYTES) {
-        uint64_t lower_us = earlier(self->quiet_us, estimate_us);
-        self->base_us = lower_us > self->base_us ? lower_us : self->base_us;
-        self->quiet_us = estimate_us;
+        uint64_t lowest_us = earlier(earlier(self->quiet_us[0], self->quiet_us[1]), estimate_us);
+        if (lowest_us > self->base_us) {
+            self->probe_rounds = lowest_us > self->base_us + self->base_us / 4 ? PROBE_ROUNDS_MIN
+                                                                               : self->probe_rounds;
+            self->base_us = lowest_us;
+        }
+        self->quiet_us[1] = self->quiet_us[0];
+        self->quiet_us[0] = estimate_us;
         self->busy_rounds = 0;
     }
 }
@@ -215,7 +227,7 @@ static void end_round(write_window_t *self, uint64_t now_us)
 {
     update_base(self, self->delivered - self->sample.delivered);
     size_t largest = self->largest < LARGEST_BYTES_MAX ? self->largest : LARGEST_BYTES_MAX;
-    uint64_t target_us = BASE_FACTOR * self->base_us + QUEUE_US + largest / WINDOW_BYTES_PER_US;
+    uint64_t target_us = base_target_us(self) + largest / WINDOW_BYTES_PER_US;
     uint64_t round_us = now_us > self->round_us ? now_us - self->round_us : 1;
     uint64_t wanted =
         (self->delivered - self->round_delivered) * target_us / round_us + INCREASE_BYTES;
@@ -224,8 +236,11 @@ static void end_round(write_window_t *self, uint64_t now_us)
     } else if (!self->is_probing && wanted < self->size && self->sample_us > target_us) {
         resize(self, (self->size + wanted) / 2);
     }
-    bool is_small = self->size <= 2 * WINDOW_BYTES_MIN;
-    if (self->was_full && self->busy_rounds >= (is_small ? PROBE_ROUNDS_SMALL : PROBE_ROUNDS)) {
+    if (self->size <= 2 * WINDOW_BYTES_MIN) {
+        self->probe_rounds = PROBE_ROUNDS_MIN;
+    }
+    if (self->was_full && self->busy_rounds >= self->probe_rounds) {
+        self->probe_rounds *= self->probe_rounds < PROBE_ROUNDS_MAX ? 2 : 1;
         self->is_probing = true;
         self->busy_rounds = 0;
     }
@@ -242,7 +257,7 @@ void write_window_update(write_window_t *self, uint64_t now_us)
     if (self->sample.cost) {
         end_round(self, now_us);
     }
-    if (now_us >= self->burst_end_us) {
+    if (now_us >= self->burst_end_us || self->used == 0) {
         self->burst = 0;
     }
     if (expiry_of_oldest(self) <= now_us) {

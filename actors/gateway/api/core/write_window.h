@@ -51,9 +51,10 @@ typedef struct {
     size_t burst;          /* the cost of the proposals in the current burst */
     uint64_t burst_end_us; /* when the next burst may start */
 
-    uint64_t base_us;     /* the latency of a small write on an idle cluster */
-    uint64_t quiet_us;    /* the previous estimate of it */
-    unsigned busy_rounds; /* since that estimate, or the last probe */
+    uint64_t base_us;      /* the latency of a small write on an idle cluster */
+    uint64_t quiet_us[2];  /* the previous estimates of it */
+    unsigned busy_rounds;  /* since the last estimate or probe */
+    unsigned probe_rounds; /* after which the next probe is due */
     bool has_base;
     bool is_probing; /* the pipeline is being drained to measure base_us */
     uint64_t probe;  /* the flight that measures it; 0 = not sent yet */

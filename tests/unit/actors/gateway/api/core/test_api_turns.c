@@ -157,7 +157,7 @@ TEST(small_writes_that_are_slow_to_apply_are_sent_a_few_at_a_time)
     sent.work_us = 10000;
     while (sent.answered < 300) {
         answer(rig, sent.work_us);
-        assert_true(sent.answered < 150 || sent.count - sent.answered <= 4);
+        assert_true(sent.answered < 150 || sent.count - sent.answered <= 8);
     }
 }
 

@@ -150,7 +150,7 @@ TEST(a_disk_that_becomes_slow_is_not_mistaken_for_a_queue)
 TEST(a_slow_member_is_not_mistaken_for_a_slow_disk)
 {
     expect((scenario_t){.sync_us = 1000, .bytes_per_us = 30, SMALL_PUTS, .floods = 1}, 40, 80);
-    expect((scenario_t){.sync_us = 1000, .bytes_per_us = 30, SMALL_PUTS, .floods = 2}, 120, 80);
+    expect((scenario_t){.sync_us = 1000, .bytes_per_us = 30, SMALL_PUTS, .floods = 2}, 80, 80);
 }
 
 TEST(two_floods_share_the_log_without_raising_each_other_s_target)
