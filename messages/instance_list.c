@@ -28,18 +28,32 @@ void instance_list_add(instance_list_t *list, instance_entry_t entry)
     bool found = false;
     size_t at = instance_list_find(list, slice_str(instance_of(&entry)->name), &found);
     assert(!found);
+    if (list->n == list->capacity && list->skipped > 0) {
+        instance_entry_t *start = list->items - list->skipped;
+        list->items = memmove(start, list->items, list->n * sizeof *list->items);
+        list->capacity += list->skipped;
+        list->skipped = 0;
+    }
     list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);
     memmove(&list->items[at + 1], &list->items[at], (list->n - at) * sizeof *list->items);
     list->items[at] = entry;
     list->n++;
 }
 
-/* Removes the entry and passes its reference to the caller. */
+/* Removes the entry and passes its reference to the caller. The shorter side moves: a deleted prefix removes its
+ * instances from first to last, which would otherwise take quadratic time. */
 static instance_entry_t list_take_at(instance_list_t *list, size_t at)
 {
     instance_entry_t entry = list->items[at];
     list->n--;
-    memmove(&list->items[at], &list->items[at + 1], (list->n - at) * sizeof *list->items);
+    if (at < list->n / 2) {
+        memmove(&list->items[1], &list->items[0], at * sizeof *list->items);
+        list->items++;
+        list->skipped++;
+        list->capacity--;
+    } else {
+        memmove(&list->items[at], &list->items[at + 1], (list->n - at) * sizeof *list->items);
+    }
     return entry;
 }
 
@@ -55,6 +69,6 @@ void instance_list_deinit(instance_list_t *list)
     for (size_t i = 0; i < list->n; i++) {
         shared_unref(&list->items[i].instance);
     }
-    free(list->items);
+    free(list->skipped ? list->items - list->skipped : list->items);
     *list = (instance_list_t){0};
 }

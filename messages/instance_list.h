@@ -14,7 +14,8 @@ typedef struct {
 typedef struct {
     instance_entry_t *items;
     size_t n;
-    size_t capacity;
+    size_t capacity; /* counted from `items` */
+    size_t skipped;  /* free entries of the allocation before `items` */
 } instance_list_t;
 
 static inline const service_instance_t *instance_of(const instance_entry_t *entry)
