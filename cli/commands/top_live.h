@@ -1,5 +1,5 @@
-/* top_live: the full-screen mode of `quoralctl top`. Its calls never block, so keys and signals take effect at once even
- * while a member hangs. */
+/* top_live: the full-screen mode of `quoralctl top`. Its calls never block, so keys and signals take effect at once
+ * even while a member hangs. */
 #pragma once
 
 #include "cli/cli.h"
