@@ -154,13 +154,17 @@ bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, uint64
 }
 
 /* Copying a message is much faster than decrypting it, so the loop's bound only guarantees that the turn ends. */
-void curve_requests_drain(curve_requests_t *self)
+bool curve_requests_drain(curve_requests_t *self, size_t bytes_max)
 {
     received_t received;
     for (int i = 0; i < 4 * LIMIT_NATIVE_RECEIVE_QUEUE && receive(self, &received); i++) {
         request_queue_push(&self->queue, &received.request);
         release(&received);
+        if (self->queue.bytes > bytes_max) {
+            return false;
+        }
     }
+    return true;
 }
 
 bool curve_requests_pending(curve_requests_t *self)
@@ -221,7 +225,7 @@ static void note_closed(curve_requests_t *self, sessions_t *sessions, slice_t ro
     const queued_request_t marker = {
         .route = route, .key = "", .user = "", .address = "", .is_closed = true};
     sessions_disconnecting(sessions);
-    curve_requests_drain(self);
+    (void)curve_requests_drain(self, SIZE_MAX);
     request_queue_push(&self->queue, &marker);
 }
 

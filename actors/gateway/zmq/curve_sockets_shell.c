@@ -5,7 +5,11 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
-enum { TURN_INPUT_BYTES = 2 << 20 }; /* of requests, which takes about a millisecond to copy */
+enum {
+    TURN_INPUT_BYTES = 2 << 20, /* of requests, which takes about a millisecond to copy */
+    QUEUED_BYTES = 8 << 20,     /* that are left for later turns */
+    ROUNDS_MAX = 64
+};
 
 /* After a key was revoked, every client must pass ZAP again before another message is processed. */
 static void check_revocations(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now_us)
@@ -16,17 +20,27 @@ static void check_revocations(curve_sockets_t *self, zmq_gateway_t *core, uint64
     }
 }
 
-void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now_us)
+static void process(curve_sockets_t *self, zmq_gateway_t *core, size_t bytes_max, uint64_t now_us)
 {
     size_t bytes = 0;
-    check_revocations(self, core, now_us);
-    for (int i = 0; i < LIMIT_NATIVE_BURST && bytes < TURN_INPUT_BYTES; i++) {
+    for (int i = 0; i < LIMIT_NATIVE_BURST && bytes < bytes_max; i++) {
         if (!curve_requests_receive(&self->requests, zmq_gateway_sessions(core), now_us, &bytes)) {
             break;
         }
         check_revocations(self, core, now_us); /* the next message may come from the revoked key */
     }
-    curve_requests_drain(&self->requests);
+}
+
+/* A flood of large requests lengthens the turn instead of filling the queue. An overflow there would end the client's
+ * session, while the sessions refuse only the requests that do not fit. */
+void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now_us)
+{
+    check_revocations(self, core, now_us);
+    process(self, core, TURN_INPUT_BYTES, now_us);
+    for (int i = 1;
+         !curve_requests_drain(&self->requests, i < ROUNDS_MAX ? QUEUED_BYTES : SIZE_MAX); i++) {
+        process(self, core, QUEUED_BYTES, now_us);
+    }
     curve_socket_take_handshakes(&self->requests.socket, now_us);
     curve_publish_receive(&self->publish, core, now_us);
 }

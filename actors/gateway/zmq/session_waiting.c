@@ -15,7 +15,7 @@ enum {
     /* The limit for a client that does not read its responses. Its connection may have been paused before. */
     UNREAD_BYTES = 2 * LIMIT_NATIVE_WAITING_BYTES,
     /* Above this total, a client with more than an equal share is refused if its connection cannot be paused. */
-    REFUSE_TOTAL_BYTES = LIMIT_NATIVE_WAITING_TOTAL_BYTES / 2
+    REFUSE_TOTAL_BYTES = 96 << 20
 };
 
 /* `bytes`: of a request that is to be added. */
