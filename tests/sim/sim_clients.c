@@ -45,6 +45,7 @@ typedef struct {
     int64_t
         revision; /* GET_PAST, COMPACT; TXN: compared mod_revision; RESTORE_KEY: unchanged since */
     int64_t lease;
+    int64_t serializable_floor; /* the gateway's when this began: a slow reader may finish after later reads */
     bool probe;
     bool insists; /* waits as long as it takes */
     bool answered;
@@ -364,6 +365,7 @@ static void begin(clients_t *self, size_t client, member_t *member)
     op->began_us = sim->now_us;
     op->give_up_us = sim->now_us + (op->insists ? GIVE_UP_US : patience_us(sim));
     op->floor = self->shown;
+    op->serializable_floor = member->serializable_revision[member_gateway_of(op->call)];
     if (op->kind == OP_REVOKE) {
         ref_lease_t *lease = reference_lease(sim->reference, op->lease);
         lease->revoke_asked = true;
@@ -558,11 +560,11 @@ static void check_range(clients_t *self, const op_t *op, slice_t message)
     member_t *member = &sim->members[op->slot];
     if (op->kind == OP_GET_SERIALIZABLE) {
         int64_t *seen = &member->serializable_revision[member_gateway_of(op->call)];
-        if (revision < *seen) {
+        if (revision < op->serializable_floor) {
             sim_fail(sim, "m%u: serializable reads go back from %" PRId64 " to %" PRId64, op->slot,
-                     *seen, revision);
+                     op->serializable_floor, revision);
         }
-        *seen = revision;
+        *seen = revision > *seen ? revision : *seen;
     } else {
         if (revision < op->floor) {
             sim_fail(sim, "a read is at revision %" PRId64 ", but %" PRId64 " was seen before",
