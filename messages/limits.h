@@ -16,7 +16,7 @@
 #define LIMIT_DECODE_BYTES                                                                         \
     (32u << 20)                    /* an unpacked Txn on top of its bytes: ~120 for each field */
 #define LIMIT_CALLS         100000 /* in progress per gateway, streams too: ~500 bytes each */
-#define LIMIT_APPLY_BACKLOG 5000   /* commit - applied above which proposals are refused, as etcd */
+#define LIMIT_APPLY_BACKLOG 5000   /* commit - applied above which a leader holds proposals */
 
 /* ---- batches ---- */
 #define LIMIT_SPAN_ENTRIES 1000 /* entries applied as one store batch */
@@ -55,7 +55,7 @@
 #define LIMIT_FORWARD_ORIGINS                                                                      \
     256                          /* runs of members whose forwards a leader tells apart in a term */
 #define LIMIT_WAITING_CHANGES 16 /* of membership: one is made at a time, people ask for them */
-#define LIMIT_HELD_BATCHES    4096 /* of proposals while the leadership is handed over */
+#define LIMIT_HELD_BATCHES    4096 /* of proposals, during a handover or a backlog */
 /* Log kept during a snapshot transfer, depending on memory. If more is written, another snapshot is needed. */
 #define LIMIT_LOG_SNAPSHOT_BYTES_MIN (128u << 20)
 #define LIMIT_LOG_SNAPSHOT_BYTES_MAX (1u << 30)
@@ -152,7 +152,7 @@
 /* ---- reads ---- */
 #define LIMIT_WATCH_WAITING       16384 /* watch requests without room on their edge, per gateway */
 #define LIMIT_WATCH_WAITING_BYTES (16u << 20) /* and their keys */
-#define LIMIT_LEASE_ASKS          100000 /* lease questions waiting for a leader, per gateway */
+#define LIMIT_LEASE_ASKS          100000      /* unanswered lease questions, per gateway */
 #define LIMIT_LEASE_QUESTIONS                                                                      \
     100000                  /* open in the lease actor, and as many passed on to the leader */
 #define LIMIT_REPORTS 10000 /* told to other members at a time: 160 KB */

@@ -23,7 +23,7 @@ static size_t cost_of(const call_t *call)
 {
     size_t cost = bytes_len(call->proposal) + WINDOW_ENTRY_BYTES;
     const api_client_t *client = call->client;
-    if (!client || call->method == METHOD_PUT) {
+    if (!client || call->ops->costs_its_size) {
         return cost;
     }
     bool is_unknown = client->work_us == 0 && client->used[API_SHARE_CALLS] > MANY_CALLS;
@@ -128,7 +128,7 @@ void api_write_delivered(api_t *self, call_t *call, const result_t *result)
     write_turns_t *writes = &self->core->writes;
     writes->progress_us = self->now_us;
     write_window_deliver(&writes->window, call ? call->flight : 0, result->req_id, self->now_us);
-    if (call && call->flight && call->method != METHOD_PUT) {
+    if (call && call->flight && !call->ops->costs_its_size) {
         note_work(call->client, result->work_us);
     }
     if (call) {

@@ -53,6 +53,7 @@ struct api_method {
     bool works_leaderless; /* a stream that needs no leader, and so may start during an election */
     bool asks_leader;      /* a timeout without a leader is reported as API_NO_LEADER */
     bool is_urgent;        /* it times out even while a joining member is catching up */
+    bool costs_its_size;   /* a write whose size says how long it takes to apply */
     bool prefetches;       /* if call->range is a single key, the core prefetches its record */
 };
 

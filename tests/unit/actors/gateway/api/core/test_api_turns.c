@@ -326,6 +326,59 @@ TEST(the_reserve_of_a_shared_limit_is_for_light_clients)
     free(calls);
 }
 
+/* Opens a stream, and sends up to `count` copies of the request. Returns false if it is refused. */
+static bool stream(api_rig_t *rig, uint64_t connection, method_t method, const void *request, size_t count)
+{
+    rig->connection = connection;
+    uint64_t call = api_rig_begin(rig, method);
+    for (size_t i = 0; i < count && !rig->calls[call].finished; i++) {
+        api_rig_send(rig, call, request);
+    }
+    return !rig->calls[call].finished;
+}
+
+TEST(a_flood_of_keepalives_refuses_only_its_own_client)
+{
+    api_rig_t *rig = *state;
+    Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+    for (size_t i = 0; i < LIMIT_LEASE_ASKS / LIMIT_KEEP_ALIVES; i++) {
+        assert_true(stream(rig, CARELESS, METHOD_LEASE_KEEP_ALIVE, &request, LIMIT_KEEP_ALIVES));
+    }
+    assert_false(stream(rig, CARELESS, METHOD_LEASE_KEEP_ALIVE, &request, 1));
+    assert_true(stream(rig, MODEST, METHOD_LEASE_KEEP_ALIVE, &request, 100));
+}
+
+TEST(a_flood_of_watch_requests_refuses_only_its_own_client)
+{
+    api_rig_t *rig = *state;
+    Etcdserverpb__WatchCreateRequest create = ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &create;
+    assert_true(stream(rig, CARELESS, METHOD_WATCH, &request, LIMIT_WATCH_WAITING));
+    assert_false(stream(rig, CARELESS, METHOD_WATCH, &request, 1000));
+    assert_true(stream(rig, MODEST, METHOD_WATCH, &request, 100));
+}
+
+TEST(a_login_passes_a_flood_of_logins)
+{
+    api_rig_t *rig = *state;
+    enable_users(rig);
+    for (size_t i = 0; i <= 300; i++) {
+        rig->connection = i < 300 ? CARELESS : MODEST;
+        api_rig_send_bytes(rig, api_rig_begin(rig, METHOD_AUTHENTICATE), "\x0a\x01u\x12\x01p", 6); /* name, password */
+    }
+    api_rig_turn(rig);
+    msg_t *read = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_READ);
+    msg_t *msg = msg_new(MSG_READ_AT);
+    msg->u.read = read->u.read;
+    msg_free(&read);
+    core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
+    turn(rig);
+    assert_int_equal(api_find_call(rig->api, rig->last_call)->shares[API_SHARE_LOGINS], 1);
+    assert_int_equal(rig->api->core->clients.used[API_SHARE_LOGINS], 4 + 1);
+}
+
 /* ---- reads ---- */
 
 static uint64_t range(api_rig_t *rig, uint64_t connection, const char *key, const char *end)

@@ -166,7 +166,8 @@ TEST(two_floods_share_the_log_without_raising_each_other_s_target)
 TEST(the_window_recovers_from_a_stall)
 {
     expect((scenario_t){.sync_us = 1000, .bytes_per_us = 200, SMALL_PUTS, .floods = 1, .stall_at_us = 2900000}, 20, 80);
-    expect((scenario_t){.sync_us = 50000, .bytes_per_us = 200, SMALL_PUTS, .floods = 1, .stall_at_us = 2700000}, 200, 80);
+    expect((scenario_t){.sync_us = 50000, .bytes_per_us = 200, SMALL_PUTS, .floods = 1, .stall_at_us = 2700000},
+           200, 80);
 }
 
 TEST(lost_proposals_do_not_block_the_window)
