@@ -219,7 +219,6 @@
 /* DONEs that wait for one client, which keeps calling without reading: about 150 bytes each. Its session then ends. */
 #define LIMIT_NATIVE_UNSENT_RESULTS 65536
 #define LIMIT_NATIVE_BURST          1024        /* messages taken in before the end of the turn */
-#define LIMIT_NATIVE_BURST_BYTES    (16u << 20) /* and their bytes */
 
 /* ---- pools in libquoral ---- */
 #define LIMIT_POOL_REQUESTS 10000 /* unfinished or not received, as for asynchronous requests */

@@ -90,7 +90,7 @@
     X(NATIVE_LOST,         COUNTER, "quoral_native_clients_lost_total", "", "ZeroMQ sessions closed because the client timed out, disconnected or stopped reading.") \
     X(NATIVE_CONNECTIONS_REFUSED, COUNTER, "quoral_native_connections_refused_total", "", "Connections to the ZeroMQ request port closed because of the connection or file descriptor limit, or because the client did not use ZeroMQ.") \
     X(NATIVE_CALLS,        GAUGE,   "quoral_native_calls", "", "ZeroMQ calls in progress.") \
-    X(NATIVE_WAITING,      GAUGE,   "quoral_native_requests_waiting", "", "ZeroMQ requests waiting for their client to acknowledge earlier responses.") \
+    X(NATIVE_WAITING,      GAUGE,   "quoral_native_requests_waiting", "", "ZeroMQ requests waiting for their turn, or for their client to acknowledge earlier responses.") \
     X(NATIVE_UNACKNOWLEDGED, GAUGE, "quoral_native_unacknowledged_bytes", "", "Response bytes that ZeroMQ clients have not acknowledged.") \
     X(NATIVE_RECEIVED,     COUNTER, "quoral_native_messages_received_total", "", "Messages received from ZeroMQ clients.") \
     X(NATIVE_SENT,         COUNTER, "quoral_native_messages_sent_total", "", "Messages sent to ZeroMQ clients.") \
