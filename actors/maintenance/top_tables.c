@@ -14,8 +14,8 @@ enum {
     PREFIX_DEPTH_MAX = 8,
     /* A deeper prefix gets its own entry if it has at least one part in so many of some measure. */
     HEAVY_PREFIX_PARTS = 20,
-    /* If the load is spread over many keys, a few are sampled several times by chance. A key needs this many samples, or
-     * an exact one, to be called hot. */
+    /* If the load is spread over many keys, a few are sampled several times by chance. A key needs this many samples,
+     * or an exact one, to be called hot. */
     HOT_KEY_SAMPLES = 5
 };
 

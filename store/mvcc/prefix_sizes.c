@@ -91,8 +91,8 @@ static int64_t rows_from(prefix_sizes_t *self, mvcc_position_t position)
 }
 
 /* Scales up the samples from `start` on, so that they also stand for the rows of their revision from `position` on. The
- * caller multiplies them by `scale` afterwards. A huge revision, such as the deletion of a prefix, is not typical of its
- * neighbors, so only its first rows are extrapolated. */
+ * caller multiplies them by `scale` afterwards. A huge revision, such as the deletion of a prefix, is not typical of
+ * its neighbors, so only its first rows are extrapolated. */
 static void add_rest_of_revision(prefix_sizes_t *self, size_t start, mvcc_position_t position,
                                  double scale)
 {

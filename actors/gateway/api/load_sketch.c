@@ -72,9 +72,24 @@ struct load_heap {
     load_names_t names[HEAP_SLOTS];
 };
 
+/* Uniform in (0, 1]. */
+static double draw(load_sketch_t *self)
+{
+    return (double)(int64_t)((prng_next(&self->prng) >> 11) + 1) * 0x1p-53;
+}
+
+static void start_interval(load_sketch_t *self)
+{
+    for (size_t measure = 0; measure < LOAD_MEASURES; measure++) {
+        self->filters[measure] = (load_filter_t){.chance_per_unit = 1, .rejections = 1};
+        self->heaps[measure].count = 0;
+    }
+}
+
 void load_sketch_init(load_sketch_t *self, uint64_t seed)
 {
     *self = (load_sketch_t){.prng = {seed}, .heaps = xcalloc(LOAD_MEASURES, sizeof *self->heaps)};
+    start_interval(self);
 }
 
 void load_sketch_deinit(load_sketch_t *self)
@@ -100,7 +115,12 @@ void load_sketch_keep(load_sketch_t *self, load_measure_t measure, uint64_t amou
 {
     load_heap_t *heap = &self->heaps[measure];
     bool was_full = heap->count == HEAP_SLOTS;
-    load_slot_t slot = {.priority = (double)amount / self->drawn,
+    load_filter_t *filter = &self->filters[measure];
+    /* Given that the work has beaten the threshold, u is uniform below amount / threshold. */
+    double threshold = was_full ? heap->slots[0].priority : 0;
+    double lowest = (double)amount > threshold ? (double)amount : threshold;
+    filter->rejections = 1 / draw(self);
+    load_slot_t slot = {.priority = lowest / draw(self),
                         .amount = amount,
                         .names = was_full ? heap->slots[0].names : &heap->names[heap->count]};
     load_names_set(slot.names, source);
@@ -115,26 +135,26 @@ void load_sketch_keep(load_sketch_t *self, load_measure_t measure, uint64_t amou
             sift_down(heap->slots, i, heap->slots[i]);
         }
     }
-    self->thresholds[measure] = heap->slots[0].priority;
+    filter->chance_per_unit = 1 / heap->slots[0].priority;
 }
 
 bool load_sketch_is_empty(const load_sketch_t *self)
 {
     uint64_t any = 0;
     for (size_t measure = 0; measure < LOAD_MEASURES; measure++) {
-        any |= self->totals[measure];
+        any |= self->filters[measure].total;
     }
     return any == 0;
 }
 
-/* Work of at least the threshold was certain to be kept, so it stands for itself. The paper gives every other sample the
- * threshold as its weight. Here they share the rest of the known total instead, so that shares add up to 100 %. */
+/* Work of at least the threshold was certain to be kept, so it stands for itself. The paper gives the other samples the
+ * threshold as their weight. Here they share the rest of the known total instead, so that shares add up to 100 %. */
 static void take_measure(load_sketch_t *self, load_measure_t measure, buf_t *report)
 {
     const load_heap_t *heap = &self->heaps[measure];
-    double threshold = self->thresholds[measure];
     size_t first = heap->count == HEAP_SLOTS;
-    uint64_t rest = self->totals[measure];
+    double threshold = first ? heap->slots[0].priority : 0;
+    uint64_t rest = self->filters[measure].total;
     size_t sharing = 0;
     for (size_t i = first; i < heap->count; i++) {
         bool is_exact = (double)heap->slots[i].amount >= threshold;
@@ -164,8 +184,6 @@ void load_sketch_take(load_sketch_t *self, buf_t *report)
 {
     for (load_measure_t measure = 0; measure < LOAD_MEASURES; measure++) {
         take_measure(self, measure, report);
-        self->heaps[measure].count = 0;
-        self->thresholds[measure] = 0;
-        self->totals[measure] = 0;
     }
+    start_interval(self);
 }

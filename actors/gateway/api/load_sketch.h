@@ -38,11 +38,17 @@ load_source_t load_names_get(const load_names_t *self);
 
 typedef struct load_heap load_heap_t;
 
+/* Work beats the threshold with probability amount / threshold. To save a random number for each offer, the chances of
+ * rejection are multiplied until their product falls below one random number. */
 typedef struct {
+    uint64_t total;
+    double chance_per_unit; /* 1 / threshold; 1 while the heap has room */
+    double rejections;      /* that product, divided by the random number */
+} load_filter_t;
+
+typedef struct {
+    load_filter_t filters[LOAD_MEASURES];
     prng_t prng;
-    uint64_t totals[LOAD_MEASURES];
-    double thresholds[LOAD_MEASURES]; /* the priority to beat; 0 while the heap has room */
-    double drawn;                     /* u of the last offer */
     load_heap_t *heaps;
 } load_sketch_t;
 
@@ -52,9 +58,10 @@ void load_sketch_deinit(load_sketch_t *self);
 /* Counts some work. If it returns true, the caller must call load_sketch_keep next, with the same arguments. */
 static inline bool load_sketch_offer(load_sketch_t *self, load_measure_t measure, uint64_t amount)
 {
-    self->totals[measure] += amount;
-    self->drawn = (double)(int64_t)((prng_next(&self->prng) >> 11) + 1) * 0x1p-53;
-    return (double)(int64_t)amount > self->thresholds[measure] * self->drawn;
+    load_filter_t *filter = &self->filters[measure];
+    filter->total += amount;
+    filter->rejections *= 1 - (double)(int64_t)amount * filter->chance_per_unit;
+    return filter->rejections < 1;
 }
 void load_sketch_keep(load_sketch_t *self, load_measure_t measure, uint64_t amount,
                       const load_source_t *source);

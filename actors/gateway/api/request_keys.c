@@ -77,20 +77,20 @@ static void set_from_subscription(slice_t subscription, load_key_t *out)
     buf_deinit(&range_end);
 }
 
-void request_keys(method_t method, const request_t *request, load_key_t *out)
+/* Not inlined, so that gets and puts do not pay for its stack frame. */
+__attribute__((noinline)) static bool other_keys(method_t method, const request_t *request,
+                                                 load_key_t *out)
 {
     out->scope = LOAD_NO_KEY;
     out->len = 0;
     switch (method) {
-    case METHOD_RANGE:
-    case METHOD_RANGE_STREAM:
-        load_key_set(out, request->range.key, request->range.range_end);
-        break;
-    case METHOD_PUT: load_key_set(out, request->put.key, slice(NULL, 0)); break;
     case METHOD_DELETE_RANGE:
         load_key_set(out, request->delete_range.key, request->delete_range.range_end);
-        break;
-    case METHOD_TXN: set_from_txn(request->txn, TXN_ANY_RANGE, TXN_ANY_KEY, out); break;
+        return true;
+    case METHOD_TXN:
+        set_from_txn(request->txn, TXN_ANY_RANGE, TXN_ANY_KEY, out);
+        return find_in_txn(txn_request(request->txn), TXN_ANY_WRITE, &(mvcc_interval_t){0});
+    case METHOD_NATIVE_RESTORE: set_prefix(request->restore.prefix, out); return true;
     case METHOD_WATCH:
         if (request->watch.type == WATCH_REQUEST_CREATE) {
             load_key_set(out, request->watch.create.key, request->watch.create.range_end);
@@ -102,24 +102,27 @@ void request_keys(method_t method, const request_t *request, load_key_t *out)
     case METHOD_OBSERVE: set_prefix(request->lock.name, out); break;
     case METHOD_NATIVE_SNAPSHOT: set_from_subscription(request->snapshot.subscription, out); break;
     case METHOD_NATIVE_EVENTS: set_from_subscription(request->events.subscription, out); break;
-    case METHOD_NATIVE_RESTORE: set_prefix(request->restore.prefix, out); break;
     default: break;
     }
+    return false;
 }
 
-bool request_writes(method_t method, const request_t *request)
+bool request_keys(method_t method, const request_t *request, load_key_t *out)
 {
-    if (method == METHOD_TXN) {
-        return find_in_txn(txn_request(request->txn), TXN_ANY_WRITE, &(mvcc_interval_t){0});
+    if (method == METHOD_RANGE || method == METHOD_RANGE_STREAM) {
+        load_key_set(out, request->range.key, request->range.range_end);
+        return false;
     }
-    return method == METHOD_PUT || method == METHOD_DELETE_RANGE || method == METHOD_NATIVE_RESTORE;
+    if (method == METHOD_PUT) {
+        load_key_set(out, request->put.key, slice(NULL, 0));
+        return true;
+    }
+    return other_keys(method, request, out);
 }
 
 void request_written_keys(method_t method, const request_t *request, load_key_t *out)
 {
     if (method == METHOD_TXN) {
         set_from_txn(request->txn, TXN_ANY_PUT, TXN_ANY_WRITE, out);
-    } else {
-        request_keys(method, request, out);
     }
 }

@@ -254,6 +254,9 @@ void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t n
         error = API_TOO_MANY_REQUESTS;
     }
     if (error) {
+        if (!info->local) { /* some clients answer refusals with more requests */
+            api_load_add(self, &(call_t){.id = id, .client = client}, LOAD_REQUESTS, 1);
+        }
         clients_unref(&self->core->clients, &client);
         count(&self->core->rpc.handled[info->method][api_error_code(error)], info->local);
         send_status(self, id, info->local, api_error_code(error), api_error_text(error));

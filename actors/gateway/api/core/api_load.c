@@ -117,7 +117,9 @@ static load_source_t source_of(const api_t *self, const call_t *call)
     return source;
 }
 
-static void keep(api_t *self, const call_t *call, load_measure_t measure, uint64_t amount)
+/* Rarely called. Inlining it would make every caller save registers and set up a large frame. */
+__attribute__((noinline)) static void keep(api_t *self, const call_t *call, load_measure_t measure,
+                                           uint64_t amount)
 {
     cache_address(self, call);
     load_source_t source = source_of(self, call);
@@ -156,13 +158,14 @@ void api_load_on_request(api_t *self, call_t *call, const request_t *request)
         api_load_add(self, call, LOAD_REQUESTS, 1);
         return;
     }
-    size_t len = bytes_len(request->message);
-    if (request_writes(call->method, request) &&
-        load_sketch_offer(&load->sketch, LOAD_WRITTEN_BYTES, len)) {
+    bool writes = request_keys(call->method, request, &call->load_key);
+    if (writes &&
+        load_sketch_offer(&load->sketch, LOAD_WRITTEN_BYTES, bytes_len(request->message))) {
+        load_key_t main_key = call->load_key;
         request_written_keys(call->method, request, &call->load_key);
-        keep(self, call, LOAD_WRITTEN_BYTES, len);
+        keep(self, call, LOAD_WRITTEN_BYTES, bytes_len(request->message));
+        call->load_key = main_key;
     }
-    request_keys(call->method, request, &call->load_key);
     api_load_add(self, call, LOAD_REQUESTS, 1);
     if (call->load_key.scope == LOAD_KEY_PREFIX) {
         cache_address(self, call); /* it may be expensive and outlive its connection */
@@ -200,13 +203,24 @@ void api_load_stop(api_t *self)
     if (!is_current) {
         self->clock_us = metrics_clock_us(self->metrics, self->now_us);
     }
-    uint64_t elapsed_us = metrics_elapsed_us(load->timed_since_us, self->clock_us);
-    if (elapsed_us) {
-        api_load_add(self, call, LOAD_TIME_US, elapsed_us);
-    }
+    api_load_add(self, call, LOAD_TIME_US,
+                 metrics_elapsed_us(load->timed_since_us, self->clock_us));
 }
 
 /* ---- the applier's work ---- */
+
+/* The oldest proposal keeps its slot: the others are probably waiting behind it. The protocol may already have
+ * forgotten the call, so it is not asked for the address. */
+__attribute__((noinline)) static void remember_abandoned(api_t *self, const call_t *call)
+{
+    abandoned_proposal_t *slot = &self->load->abandoned[call->request_id % ABANDONED_SLOTS];
+    if (!slot->request_id || self->now_us >= slot->since_us + ABANDONED_US) {
+        load_source_t source = source_of(self, call);
+        slot->request_id = call->request_id;
+        slot->since_us = self->now_us;
+        load_names_set(&slot->names, &source);
+    }
+}
 
 void api_load_on_release(api_t *self, const call_t *call)
 {
@@ -214,17 +228,8 @@ void api_load_on_release(api_t *self, const call_t *call)
     if (load && load->timed == call) {
         api_load_stop(self);
     }
-    if (!load || !call->proposal || call->is_own) {
-        return;
-    }
-    /* The oldest proposal keeps its slot: the others are probably waiting behind it. The protocol may already have
-     * forgotten the call, so it is not asked for the address. */
-    abandoned_proposal_t *slot = &load->abandoned[call->request_id % ABANDONED_SLOTS];
-    if (!slot->request_id || self->now_us >= slot->since_us + ABANDONED_US) {
-        load_source_t source = source_of(self, call);
-        slot->request_id = call->request_id;
-        slot->since_us = self->now_us;
-        load_names_set(&slot->names, &source);
+    if (load && call->proposal && !call->is_own) {
+        remember_abandoned(self, call);
     }
 }
 
