@@ -1,4 +1,4 @@
-/* flood_load: a careless client. It keeps copies of one request in flight on one connection, and prints one line of JSON.
+/* flood_load: a careless client. It keeps copies of one request in flight on one connection, and prints JSON.
  *
  *     flood_load grpc|zeromq ENDPOINT METHOD REQUEST_FILE INFLIGHT RESPONSE_BYTES_MIN SECONDS
  *
