@@ -10,7 +10,8 @@ static uint8_t copy_name(uint8_t *out, size_t capacity, slice_t name)
 {
     size_t len = name.len < capacity ? name.len : capacity;
     if (len) {
-        memcpy(out, name.data, len);
+        memmove(out, name.data,
+                len); /* gcc would expand memcpy to `rep movs`, which starts slowly */
     }
     return (uint8_t)len;
 }

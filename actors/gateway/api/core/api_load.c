@@ -10,7 +10,7 @@
 
 enum {
     INTERVAL_US = 1000000,
-    ADDRESS_SLOTS = 256, /* a protocol needs a system call to find an address */
+    ADDRESS_SLOTS = 1024, /* a protocol needs a system call to find an address */
     ABANDONED_SLOTS = 64,
     ABANDONED_US = 60 * 1000000 /* after this time, the proposal's result is no longer expected */
 };
@@ -203,8 +203,7 @@ void api_load_stop(api_t *self)
     if (!is_current) {
         self->clock_us = metrics_clock_us(self->metrics, self->now_us);
     }
-    api_load_add(self, call, LOAD_TIME_US,
-                 metrics_elapsed_us(load->timed_since_us, self->clock_us));
+    api_load_add(self, call, LOAD_TIME_US, self->clock_us - load->timed_since_us);
 }
 
 /* ---- the applier's work ---- */
