@@ -57,7 +57,7 @@ void session_drop_large(sessions_t *self, session_t *session)
 
 typedef struct {
     size_t active, stalled; /* bytes */
-    session_t *stalled_longest;
+    session_t *largest_stalled;
 } large_usage_t;
 
 static large_usage_t measure_usage(sessions_t *self)
@@ -72,9 +72,8 @@ static large_usage_t measure_usage(sessions_t *self)
             usage.active += large->bytes;
         } else {
             usage.stalled += large->bytes;
-            if (!usage.stalled_longest ||
-                large->queued_us < usage.stalled_longest->large.queued_us) {
-                usage.stalled_longest = session;
+            if (!usage.largest_stalled || large->bytes > usage.largest_stalled->large.bytes) {
+                usage.largest_stalled = session;
             }
         }
     }
@@ -165,10 +164,12 @@ void session_join_drop(session_call_t *call)
 typedef struct {
     large_usage_t usage;
     bool is_measured;
-    bool is_blocked; /* a large response waits for other sessions, so later ones wait too */
+    bool is_blocked;   /* a large response waits for other sessions, so later ones wait too */
+    bool is_exhausted; /* it waits for stalled sessions */
 } join_round_t;
 
-/* Active and stalled responses may each use half of the budget. One that is larger than that runs alone. */
+/* Active responses share half of the budget, and one that is larger than that runs alone. Stalled responses have the
+ * other half, and may exceed it as long as the total fits. */
 static bool reserve(sessions_t *self, join_round_t *round, const session_t *session, size_t len)
 {
     size_t half = self->cfg.whole_bytes_max / 2;
@@ -180,7 +181,9 @@ static bool reserve(sessions_t *self, join_round_t *round, const session_t *sess
     if (round->is_blocked || session->large.bytes) {
         return false;
     }
-    round->is_blocked = (usage->active && usage->active + len > half) || usage->stalled > half;
+    round->is_exhausted = usage->stalled > half && usage->stalled + len > 2 * half;
+    size_t limit = usage->stalled > half ? 2 * half - usage->stalled : half;
+    round->is_blocked = round->is_exhausted || (usage->active && usage->active + len > limit);
     usage->active += round->is_blocked ? 0 : len;
     return !round->is_blocked;
 }
@@ -235,9 +238,9 @@ void session_joins_advance(sessions_t *self)
             *(uint64_t *)fifo_push(&self->joins) = id;
         }
     }
-    session_t *stalled = round.usage.stalled_longest;
-    if (round.is_blocked && round.usage.stalled > self->cfg.whole_bytes_max / 2 &&
-        self->now_us >= stalled->large.queued_us + EVICT_US) {
+    /* The oldest holder may be a modest client on a slow link, so the largest one is evicted. */
+    session_t *stalled = round.usage.largest_stalled;
+    if (round.is_exhausted && self->now_us >= stalled->large.queued_us + EVICT_US) {
         metrics_add(self->metrics, METRIC_NATIVE_LOST, 1);
         session_end(self, stalled);
     }

@@ -12,6 +12,9 @@ enum {
     DELAY_PONGS_BYTES = 1 << 20,
     /* Above this total, a connection is paused at an equal share, which may be below LIMIT_NATIVE_WAITING_BYTES. */
     PAUSE_TOTAL_BYTES = 32 << 20,
+    /* A client with less than this behind its oldest request is not flooding, and is paused only to avoid refusals. */
+    MODEST_BYTES = 256 << 10,
+    PAUSE_MODEST_TOTAL_BYTES = LIMIT_NATIVE_WAITING_TOTAL_BYTES / 2,
     /* The limit for a client that does not read its responses. Its connection may have been paused before. */
     UNREAD_BYTES = 2 * LIMIT_NATIVE_WAITING_BYTES,
     /* Above this total, a client with more than an equal share is refused if its connection cannot be paused. */
@@ -26,13 +29,28 @@ static bool exceeds_share(const sessions_t *self, const session_t *session, size
            session->waiting_bytes + bytes > total_max / (self->waiting_sessions + 1);
 }
 
-/* The acknowledgements that would open a full window arrive on the same connection, so it must stay readable then. */
+/* Acknowledgements arrive on the same connection, so it must stay readable while responses wait for them. Otherwise
+ * it could stay paused forever, because the held requests may be waiting for those responses. */
+static bool may_pause(const sessions_t *self, const session_t *session)
+{
+    bool awaits_pace =
+        session->accepts_parts && session->sent - session->acknowledged >= NATIVE_PACE_BYTES_MIN;
+    return self->transport.pause && !awaits_pace && session->unreported.count == 0 &&
+           !session_awaits_acknowledgement(self, session);
+}
+
 static bool should_pause(const sessions_t *self, const session_t *session)
 {
+    const session_request_t *oldest = fifo_front(&session->waiting);
+    if (!oldest) {
+        return false;
+    }
+    bool is_modest = session->waiting_bytes - bytes_len(oldest->body) < MODEST_BYTES;
+    size_t total_max = is_modest ? PAUSE_MODEST_TOTAL_BYTES : PAUSE_TOTAL_BYTES;
     return (session->waiting_bytes >= LIMIT_NATIVE_WAITING_BYTES ||
             session->waiting.count >= LIMIT_NATIVE_WAITING / 2 ||
-            exceeds_share(self, session, 0, PAUSE_TOTAL_BYTES)) &&
-           !session_awaits_acknowledgement(self, session);
+            exceeds_share(self, session, 0, total_max)) &&
+           may_pause(self, session);
 }
 
 void session_update_pressure(sessions_t *self, session_t *session)
@@ -42,7 +60,7 @@ void session_update_pressure(sessions_t *self, session_t *session)
         session_control(self, session, &(native_header_t){.command = NATIVE_PONG}, NULL);
     }
     const sessions_transport_t *transport = &self->transport;
-    if (transport->pause && session->is_paused != should_pause(self, session)) {
+    if (session->is_paused != should_pause(self, session)) {
         session->is_paused = !session->is_paused;
         session->heard_us = self->now_us;
         transport->pause(transport->context, bytes_slice(session->route), session->is_paused);
@@ -69,7 +87,7 @@ const char *session_wait(sessions_t *self, session_t *session, const session_req
     size_t bytes = bytes_len(request->body);
     bool is_unread = session_awaits_acknowledgement(self, session);
     size_t total_max =
-        self->transport.pause && !is_unread ? LIMIT_NATIVE_WAITING_TOTAL_BYTES : REFUSE_TOTAL_BYTES;
+        may_pause(self, session) ? LIMIT_NATIVE_WAITING_TOTAL_BYTES : REFUSE_TOTAL_BYTES;
     if (session->waiting.count >= LIMIT_NATIVE_WAITING ||
         (is_unread && session->waiting_bytes >= UNREAD_BYTES) ||
         exceeds_share(self, session, bytes, total_max)) {

@@ -1,5 +1,7 @@
 /* Clients that accept no parts: their large responses wait for memory, and their connections are paused when they send
  * too much. The transport is a fake that knows the routes "a" to "c". */
+#include "messages/field_numbers.h"
+#include "messages/native_pace.h"
 #include "tests/support/sessions_rig.h"
 
 FIXTURE(setup, teardown)
@@ -158,19 +160,30 @@ TEST(a_response_that_fails_or_loses_its_client_frees_its_memory)
     complete(rig, &c, "c");
 }
 
-TEST(a_stalled_client_blocks_nobody_and_loses_its_session_only_when_memory_runs_out)
+TEST(a_slow_client_blocks_nobody_while_the_budget_lasts)
+{
+    rig_t *rig = start(state, true);
+    producer_t a = list(rig, "a", WHOLE_MAX - LARGE);
+    complete(rig, &a, "a");
+    pass_ms(rig, 5000);
+    producer_t b = list(rig, "b", LARGE);
+    complete(rig, &b, "b");
+    assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 3);
+}
+
+TEST(when_memory_runs_out_the_largest_holder_loses_its_session_and_not_the_oldest)
 {
     rig_t *rig = start(state, true);
     producer_t a = list(rig, "a", LARGE);
     complete(rig, &a, "a");
-    pass_ms(rig, 500);
-    producer_t b = list(rig, "b", LARGE);
-    complete(rig, &b, "b");
     pass_ms(rig, 5000);
-    assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 3);
+    producer_t b = list(rig, "b", WHOLE_MAX);
+    complete(rig, &b, "b");
     producer_t c = list(rig, "c", LARGE);
-    sessions_tick(rig->sessions, rig->now_us);
-    assert_true(connections[0].is_closed && !connections[1].is_closed);
+    pass_ms(rig, 2900);
+    assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 3);
+    pass_ms(rig, 100);
+    assert_true(!connections[0].is_closed && connections[1].is_closed);
     complete(rig, &c, "c");
 }
 
@@ -236,4 +249,64 @@ TEST(a_paused_connection_is_read_again_when_acknowledgements_are_needed)
     fake_message(rig->api, last_call(rig)->id, events, sizeof events);
     hear_all(rig);
     assert_false(connections[0].is_paused);
+}
+
+/* Replaces the rig's sessions with ones that have the real window and many clients, of which "a" accepts parts. */
+static rig_t *start_full_size(void **state)
+{
+    rig_t *rig = rig_of(state);
+    sessions_destroy(&rig->sessions);
+    rig->sessions = sessions_new(&(sessions_cfg_t){.heartbeat_us = SECOND,
+                                                   .window_octets = LIMIT_NATIVE_WINDOW_OCTETS,
+                                                   .calls_max = CALLS_MAX,
+                                                   .clients_max = 100,
+                                                   .message_bytes_max = MIB},
+                                 &rig->metrics);
+    sessions_attach(rig->sessions, rig->api);
+    sessions_set_ready(rig->sessions, true, rig->now_us);
+    start(state, true);
+    static const uint8_t hello[] = {PB_NATIVE_HELLO_ACCEPTS_PARTS << 3, 1};
+    slice_t body = slice(hello, sizeof hello);
+    say_parts(rig, "a", &(native_header_t){.command = NATIVE_HELLO}, &body, 1);
+    hear(rig, "a", NATIVE_WELCOME);
+    return rig;
+}
+
+/* Held requests may wait for reads, which wait for the memory of responses that the pace holds back. */
+TEST(a_paused_connection_is_read_again_when_its_paced_responses_need_acknowledgements)
+{
+    rig_t *rig = start_full_size(state);
+    become_busy(rig, "a");
+    while (!connections[0].is_paused) {
+        send_large_request(rig, "a");
+    }
+    static const uint8_t events[2 * NATIVE_PACE_BYTES_MIN];
+    fake_message(rig->api, last_call(rig)->id, events, sizeof events);
+    hear_all(rig);
+    assert_false(connections[0].is_paused);
+}
+
+static void put_mib(rig_t *rig, const char *route, uint64_t id)
+{
+    static const uint8_t body[MIB];
+    slice_t frames[] = {slice_str("etcdserverpb.KV/Put"), slice(body, sizeof body)};
+    say_parts(rig, route, &(native_header_t){.command = NATIVE_CALL, .call = id}, frames, 2);
+}
+
+TEST(one_large_request_does_not_pause_a_connection_beside_many_floods)
+{
+    rig_t *rig = start_full_size(state);
+    sessions_set_ready(rig->sessions, false, rig->now_us); /* all requests are held */
+    for (char i = '0'; i < '0' + 40; i++) {
+        const char route[] = {'b', i, 0};
+        say(rig, route, NATIVE_HELLO, 1);
+        put_mib(rig, route, 1);
+        put_mib(rig, route, 2);
+    }
+    assert_true(connections[1].is_paused);
+    put_mib(rig, "c", 1);
+    put(rig, "c", 2, "x");
+    assert_false(connections[2].is_paused);
+    put_mib(rig, "c", 3);
+    assert_true(connections[2].is_paused);
 }
