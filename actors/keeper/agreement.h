@@ -22,7 +22,7 @@ typedef struct {
     bool is_voter;
     bool was_repaired; /* if it diverges again, an operator must intervene */
     bool has_response;
-    bool is_in_repair; /* it already knows that it has diverged */
+    bool is_in_repair; /* the log has declared it diverged, and it still has that store */
     uint64_t rule, hash;
     int64_t revision, compacted;   /* of the hash */
     uint64_t restore_id;           /* 0 = none, which matches any other */
@@ -31,6 +31,7 @@ typedef struct {
     /* The keeper's own bookkeeping. The verdict does not depend on these fields. */
     int64_t requested;     /* the revision that it is being asked for; 0 = no response is awaited */
     uint64_t behind_index; /* its applied index when it last reported lagging; else 0 */
+    uint64_t repair_index; /* of the last entry that declared it diverged; 0 = none */
 } agreement_answer_t;
 
 typedef enum { RELATION_UNKNOWN, RELATION_EQUAL, RELATION_DIFFERENT } agreement_relation_t;

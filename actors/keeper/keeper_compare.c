@@ -2,12 +2,10 @@
  *
  *     1. A response counts only for the request that it answers, and only if it is comparable.
  *     2. A member responds only after it has applied as much as the requester, because one of those entries may declare
- *     it
- *        diverged. Messages can also be lost. So the request is repeated until no response has arrived for a while.
+ *        it diverged. Messages can also be lost. So the request is repeated until no response has arrived for a while.
  *     3. A member that knows it has diverged starts no check. It waits for a snapshot.
  *     4. A diverged member gets the leader's snapshot only after a fresh check has shown that the leader agrees with
- *     the
- *        majority. If the other members do not respond, it gets the snapshot anyway: they may be gone for good, and
+ *        the majority. If the other members do not respond, it gets the snapshot anyway: they may be gone for good, and
  *        then the leader has the only good store.
  *     5. With --feature-gates=InitialCorruptCheck=true, the applier withholds the store from clients until the first
  *        verdict. A diverged member serves nothing until it is repaired.
@@ -271,6 +269,9 @@ static void record_lagging(keeper_t *self, agreement_answer_t *answer, const pee
     if (is_other_restore(self, hash)) {
         return;
     }
+    /* Its store is known to have diverged. Counting on its vote could keep the check open forever, because it may need
+     * a snapshot to catch up, and that snapshot waits for the verdict (rule 4). */
+    answer->is_in_repair = hash->index != 0 && hash->index < answer->repair_index;
     if (hash->index == 0 || hash->index > answer->behind_index) {
         self->compare.heard_us = now_us;
         answer->behind_index = hash->index;
@@ -362,6 +363,7 @@ static int list_repairs(compare_t *self, const kv_reader_t *reader)
         repairs_t repairs;
         rc = repairs_read(reader, self->answers[i].member, &repairs);
         self->answers[i].was_repaired = repairs.member != 0;
+        self->answers[i].repair_index = repairs.member;
         self->last_repair = repairs.last;
     }
     return rc;

@@ -374,6 +374,22 @@ TEST(a_member_in_repair_reports_that)
     end(&cluster);
 }
 
+/* It cannot catch up without a snapshot, and gets none while the check is open. So the check must not wait for its vote. */
+TEST(a_member_that_has_not_applied_its_repair_counts_as_being_repaired)
+{
+    cluster_t cluster;
+    start(&cluster, (const char *const[]){"x", "y", "z"});
+    for (unsigned i = 0; i < 2; i++) {
+        mvcc_t *mvcc = begin_entry(&cluster.members[i], 3);
+        assert_int_equal(repairs_add(mvcc, 3, 3), 0);
+        end_entry(&mvcc);
+    }
+    compare(&cluster, 1);
+    pass(&cluster, SILENCE_US);
+    expect(&cluster, AGREEMENT_SPLIT, 2);
+    end(&cluster);
+}
+
 static void send_store_as(cluster_t *self, uint64_t id, uint64_t index)
 {
     msg_t *msg = msg_new(MSG_SNAP_READ);
