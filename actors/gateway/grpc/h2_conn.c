@@ -173,6 +173,7 @@ static slice_t h2_output(conn_t *self, uint64_t now_us)
         produce(conn);
         conn->flushed = conn->failed;
     }
+    conn->is_held_back = intake_must_pause(calls_intake(conn->env->calls), self);
     if (conn->aborted) {
         return slice(NULL, 0);
     }
@@ -255,7 +256,7 @@ static uint64_t silence_deadline(const h2_conn_t *conn)
     if (byte_queue_len(&conn->out) > 0) {
         at = earlier(at, conn->last_written_us + LIMIT_SOCKET_STALL_US);
     }
-    if (conn->ping_sent_us) {
+    if (conn->ping_sent_us && !conn->is_held_back) {
         at = earlier(at, us_after(conn->ping_sent_us, conn->env->keepalive_timeout_us));
     }
     return at;
@@ -278,8 +279,14 @@ static uint64_t unused_deadline(const h2_conn_t *conn)
     return conn->used || conn->draining ? DEADLINE_NONE : conn->created_us + LIMIT_UNUSED_US;
 }
 
+/* The client's own pings get no reply while its socket is not read. gRPC libraries accept any frame as a sign of life,
+ * so frequent pings from this side keep them connected. */
 static uint64_t keepalive_deadline(const h2_conn_t *conn)
 {
+    enum { HELD_BACK_PING_US = 1000000 };
+    if (conn->is_held_back) {
+        return conn->last_input_us + HELD_BACK_PING_US;
+    }
     if (conn->ping_sent_us || conn->env->keepalive_interval_us == 0) {
         return DEADLINE_NONE;
     }
@@ -310,14 +317,16 @@ static uint64_t h2_deadline(const conn_t *self)
 
 /* The client does not take its answer: forget the answer. A watch gets the code after which clients
  * open it again where they were; after CANCEL they would believe that nobody wants it any more.
- * A stream that waits for its turn while others send is not stalled. */
+ * A stream is not stalled while it waits for its turn and others send, or while its WINDOW_UPDATE cannot be read. */
 static void reset_stalled(h2_conn_t *conn, h2_list_t *list, uint64_t timeout_us,
                           uint32_t http2_error)
 {
     while (list_deadline(list) <= conn->now_us) {
         h2_stream_t *stream = list->first;
         h2_list_remove(stream, list->link);
-        if (stream->links[LINK_TURN].list && conn->turns.last_data_us + timeout_us > conn->now_us) {
+        bool awaits_turn =
+            stream->links[LINK_TURN].list && conn->turns.last_data_us + timeout_us > conn->now_us;
+        if (awaits_turn || conn->is_held_back) {
             h2_list_append(list, stream, conn->now_us + timeout_us);
         } else {
             h2_reset(conn, stream->id, http2_error);
@@ -384,7 +393,8 @@ static void h2_timeout(conn_t *self, uint64_t now_us)
         h2_drain(self);
     }
     if (keepalive_deadline(conn) <= now_us) {
-        conn->ping_sent_us = now_us;
+        conn->ping_sent_us = conn->is_held_back ? 0 : now_us;
+        conn->last_input_us = conn->is_held_back ? now_us : conn->last_input_us;
         int rc = nghttp2_submit_ping(conn->session, NGHTTP2_FLAG_NONE, NULL);
         conn->aborted = conn->aborted || rc != 0;
     }

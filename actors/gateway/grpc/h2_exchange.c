@@ -372,6 +372,7 @@ void h2_exchange_free(h2_conn_t *conn, h2_stream_t *stream)
 {
     h2_exchange_t *self = stream->exchange;
     stream->exchange = NULL;
+    conn->next_exchange = conn->next_exchange == self ? self->next : conn->next_exchange;
     *(self->prev ? &self->prev->next : &conn->exchanges) = self->next;
     if (self->next) {
         self->next->prev = self->prev;
@@ -384,9 +385,21 @@ void h2_exchange_free(h2_conn_t *conn, h2_stream_t *stream)
 
 void h2_exchanges_run(h2_conn_t *conn)
 {
-    for (h2_exchange_t *self = conn->exchanges; self; self = self->next) {
-        if (self->exchange.woken || self->exchange.due_us <= conn->now_us) {
+    size_t work_bytes = 0;
+    for (size_t left = conn->exchange_count; left > 0; left--) {
+        if (work_bytes >= LIMIT_OUTPUT_BYTES) {
+            calls_mark_dirty(conn->env->calls, &conn->conn);
+            return;
+        }
+        h2_exchange_t *self = conn->next_exchange ? conn->next_exchange : conn->exchanges;
+        const exchange_t *x = &self->exchange;
+        conn->next_exchange = self->next;
+        if (x->woken || x->due_us <= conn->now_us) {
+            size_t unsent_bytes = exchange_unsent(x);
             run_exchange(conn, self->stream);
+            work_bytes += exchange_unsent(x) > unsent_bytes ? exchange_unsent(x) - unsent_bytes : 0;
+            bool has_yielded = x->woken && !self->stream->answered;
+            work_bytes += has_yielded ? LIMIT_HTTP_UNSENT_BYTES : 0;
         }
     }
 }

@@ -83,12 +83,12 @@ struct h2_stream {
     h2_piece_t inline_queue[2];
     h2_piece_t *queue; /* inline_queue or heap */
     size_t queue_first, queue_count, queue_capacity;
-    size_t sent_bytes;    /* of the first piece and its prefix */
-    size_t unsent_bytes;  /* of all, with prefixes */
-    size_t backlog_bytes; /* its share of h2_conn_t.backlog_bytes */
+    size_t sent_bytes;     /* of the first piece and its prefix */
+    size_t unsent_bytes;   /* of all, with prefixes */
+    size_t backlog_bytes;  /* its share of h2_conn_t.backlog_bytes */
     response_ends_t parts; /* for the slow request log */
-    size_t parts_len;     /* of the last message that came in parts; 0 = none did */
-    size_t missing_bytes; /* of that message, still to come from the request core */
+    size_t parts_len;      /* of the last message that came in parts; 0 = none did */
+    size_t missing_bytes;  /* of that message, still to come from the request core */
     grpc_code_t code;
     char *text; /* status text that waits for its trailers, or NULL */
 };
@@ -143,6 +143,7 @@ typedef struct {
     bool is_paused;        /* that reached LIMIT_INFLATE_BYTES: the next timeout() continues */
     byte_queue_t unread;   /* input that waits meanwhile */
     size_t input_bytes;    /* since the socket last took output */
+    bool is_held_back;     /* intake_must_pause() at the last output(), so the socket is not read */
     h2_upload_t upload;
 
     h2_stream_t **chunks; /* the pool */
@@ -159,6 +160,7 @@ typedef struct {
     h2_turns_t turns;
 
     h2_exchange_t *exchanges;
+    h2_exchange_t *next_exchange; /* where h2_exchanges_run() continues; NULL = at the start */
     size_t exchange_count;
     size_t page_bytes;    /* theirs in `out`, which are not counted as gRPC's */
     http_fields_t fields; /* of the header block, unless it is that of a call */
@@ -256,7 +258,7 @@ void h2_exchange_timeout(h2_conn_t *conn, h2_stream_t *stream);
 /* Copies the next `len` bytes of its answer. */
 void h2_exchange_copy(h2_conn_t *conn, h2_stream_t *stream, uint8_t *out, size_t len);
 void h2_exchange_free(h2_conn_t *conn, h2_stream_t *stream);
-/* Those that were woken, or whose time has come. */
+/* Runs those that were woken or are due. After a bounded amount of work, it leaves the rest to the next turn. */
 void h2_exchanges_run(h2_conn_t *conn);
 uint64_t h2_exchanges_deadline(const h2_conn_t *conn);
 void h2_exchanges_drain(h2_conn_t *conn);

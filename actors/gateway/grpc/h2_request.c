@@ -253,6 +253,7 @@ static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
     if (method_info(stream->method)->type != RPC_BIDI_STREAM) {
         h2_list_append(&conn->requests, stream, conn->now_us + LIMIT_REQUEST_US);
     }
+    intake_note_call(&conn->conn, stream->method);
     api_call_t info = {.method = stream->method,
                        .deadline_us = deadline_us,
                        .flags =

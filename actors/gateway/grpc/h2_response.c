@@ -195,8 +195,9 @@ void h2_response_part(h2_conn_t *conn, h2_stream_t *stream, bytes_t **part_p)
 }
 
 /* grpc-go ignores the trailers after an incomplete message, and reports Internal ("unexpected EOF"). Clients must see
- * Unavailable to retry a read on another member, and REFUSED_STREAM is the only other way to say so. It also permits an
- * automatic retry, so it is limited to a method that has no effects. */
+ * Unavailable to retry a read on another member, and REFUSED_STREAM is the only other way to say so. RFC 9113 section
+ * 8.7 reserves that code for requests that were never processed, because clients may retry them automatically. This
+ * deviation is therefore limited to a method that has no effects. */
 static bool should_reset(const h2_stream_t *stream)
 {
     return stream->missing_bytes > 0 && stream->submitted && stream->code == GRPC_UNAVAILABLE &&

@@ -1,6 +1,9 @@
 /* A connection's grants may add up to half of what is free (Choudhury and Hahne's dynamic threshold). One connection
  * can therefore hold a third of GRANTED_BYTES, many connections get equal shares, and space is always left for a
- * smaller request. A connection without any grant waits in a queue. The others ask again when one of theirs ends. */
+ * smaller request. A connection without any grant waits in a queue. The others ask again when one of theirs ends.
+ *
+ * Slow senders can hold their grants for minutes. When the queue stands still and little arrives, a new epoch begins,
+ * and the grants of earlier epochs no longer count against GRANTED_BYTES. */
 #include "actors/gateway/grpc/intake.h"
 
 #include <assert.h>
@@ -19,10 +22,12 @@ enum {
     COMPARED_BYTES_MAX = GRANTED_BYTES / 8,
     /* A request up to this size skips the queue if it fits. */
     OVERTAKING_BYTES_MAX = 256 << 10,
-    /* Slow senders can hold their grants for minutes. If the queue has not moved for this long, its first connection
-     * gets a grant anyway, up to OVERCOMMITTED_BYTES in total. */
+    /* The senders are slow if the queue has not moved for this long, and less than SLOW_BYTES has arrived. */
     QUEUE_STALL_US = 100000,
-    OVERCOMMITTED_BYTES = LIMIT_RECEIVING_BYTES / 2,
+    SLOW_BYTES = 1 << 20,
+    EARLIER_BYTES_MAX = LIMIT_RECEIVING_BYTES / 2 - GRANTED_BYTES, /* granted in earlier epochs */
+    /* What a paused connection can hold: one frame, one more read, and a buffered TLS record. */
+    UNGRANTED_BYTES = 3 * INTAKE_SMALL_BYTES,
     PAUSE_BYTES = 32 << 20,        /* charged: see intake_must_pause() */
     UNKNOWN_LENGTH_BYTES = 2 << 20 /* assumed for a body without Content-Length */
 };
@@ -30,8 +35,11 @@ enum {
 struct intake {
     calls_t *calls;
     size_t charged_bytes, granted_bytes;
+    size_t recent_bytes; /* of granted_bytes, those that were granted in this epoch */
+    uint64_t epoch;
     conn_t *first, *last;  /* the queue */
     uint64_t queue_due_us; /* when it counts as stalled */
+    size_t arrived_bytes;  /* since queue_due_us was set */
     id_map_t resumable;    /* connections that wait for the request core, by their id */
 };
 
@@ -61,10 +69,16 @@ static void wake_first(const intake_t *self)
     }
 }
 
+static void restart_stall_timer(intake_t *self, uint64_t now_us)
+{
+    self->queue_due_us = now_us + QUEUE_STALL_US;
+    self->arrived_bytes = 0;
+}
+
 static void join_queue(intake_t *self, conn_t *conn, uint64_t now_us)
 {
     if (!self->first) {
-        self->queue_due_us = now_us + QUEUE_STALL_US;
+        restart_stall_timer(self, now_us);
     }
     conn->intake.is_queued = true;
     conn->intake.prev = self->last;
@@ -89,15 +103,43 @@ static void leave_queue(intake_t *self, conn_t *conn)
 
 /* ---- grants ---- */
 
-static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes, uint64_t now_us)
+/* One huge request, such as a restore, must not stop the queue either, however fast it arrives. */
+static void handle_stall(intake_t *self, uint64_t now_us)
+{
+    bool is_blocked = self->arrived_bytes < SLOW_BYTES || self->recent_bytes >= GRANTED_BYTES;
+    if (is_blocked && self->granted_bytes <= EARLIER_BYTES_MAX) {
+        self->epoch++;
+        self->recent_bytes = 0;
+    }
+    restart_stall_timer(self, now_us);
+}
+
+static void update_epoch(const intake_t *self, intake_share_t *share)
+{
+    share->recent_bytes = share->epoch == self->epoch ? share->recent_bytes : 0;
+    share->epoch = self->epoch;
+}
+
+static void add_grant(intake_t *self, conn_t *conn, size_t bytes, uint64_t now_us)
+{
+    intake_share_t *share = &conn->intake;
+    if (self->first == conn) {
+        restart_stall_timer(self, now_us);
+    }
+    intake_withdraw(self, conn);
+    update_epoch(self, share);
+    share->granted_bytes += bytes;
+    share->recent_bytes += bytes;
+    self->granted_bytes += bytes;
+    self->recent_bytes += bytes;
+}
+
+static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes)
 {
     bool is_first = self->first == conn;
-    if (is_first && self->queue_due_us <= now_us) {
-        return self->granted_bytes + bytes <= OVERCOMMITTED_BYTES;
-    }
     size_t compared_bytes = bytes < COMPARED_BYTES_MAX ? bytes : COMPARED_BYTES_MAX;
     return (is_first || !self->first || bytes <= OVERTAKING_BYTES_MAX) &&
-           self->granted_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= GRANTED_BYTES;
+           self->recent_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= GRANTED_BYTES;
 }
 
 bool intake_grant(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us)
@@ -112,14 +154,12 @@ bool intake_grant(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64
         id_map_put(&self->resumable, conn->id, conn);
         return false;
     }
-    bool is_granted = has_space(self, conn, bytes, now_us);
-    if (self->first == conn && (is_granted || self->queue_due_us <= now_us)) {
-        self->queue_due_us = now_us + QUEUE_STALL_US;
+    if (self->first == conn && self->queue_due_us <= now_us) {
+        handle_stall(self, now_us);
     }
+    bool is_granted = has_space(self, conn, bytes);
     if (is_granted) {
-        leave_queue(self, conn);
-        share->granted_bytes += bytes;
-        self->granted_bytes += bytes;
+        add_grant(self, conn, bytes, now_us);
     } else if (share->granted_bytes == 0 && !share->is_queued) {
         join_queue(self, conn, now_us);
     }
@@ -137,9 +177,14 @@ void intake_withdraw(intake_t *self, conn_t *conn)
 
 void intake_release(intake_t *self, conn_t *conn, size_t bytes)
 {
-    assert(bytes <= conn->intake.granted_bytes);
-    conn->intake.granted_bytes -= bytes;
+    intake_share_t *share = &conn->intake;
+    assert(bytes <= share->granted_bytes);
+    update_epoch(self, share);
+    size_t recent_bytes = bytes < share->recent_bytes ? bytes : share->recent_bytes;
+    share->granted_bytes -= bytes;
+    share->recent_bytes -= recent_bytes;
     self->granted_bytes -= bytes;
+    self->recent_bytes -= recent_bytes;
     wake_first(self);
 }
 
@@ -171,12 +216,15 @@ size_t intake_exchange_bytes(const exchange_t *x)
 
 /* ---- bytes that have arrived ---- */
 
+/* A connection that stays within its grants is never refused, whatever the others hold. */
 bool intake_charge(intake_t *self, conn_t *conn, size_t bytes)
 {
-    if (!conn_may_hold(conn->intake.charged_bytes + bytes, self->charged_bytes + bytes,
-                       LIMIT_RECEIVING_BYTES)) {
+    size_t own_bytes = conn->intake.charged_bytes + bytes;
+    if (own_bytes > conn->intake.granted_bytes + UNGRANTED_BYTES &&
+        !conn_may_hold(own_bytes, self->charged_bytes + bytes, LIMIT_RECEIVING_BYTES)) {
         return false;
     }
+    self->arrived_bytes += bytes;
     conn->intake.charged_bytes += bytes;
     self->charged_bytes += bytes;
     return true;
@@ -194,11 +242,17 @@ size_t intake_charged_bytes(const intake_t *self)
     return self->charged_bytes;
 }
 
+void intake_note_call(conn_t *conn, method_t method)
+{
+    conn->intake.has_leases |= method == METHOD_LEASE_GRANT || method == METHOD_LEASE_KEEP_ALIVE;
+}
+
 bool intake_must_pause(const intake_t *self, const conn_t *conn)
 {
     const intake_share_t *share = &conn->intake;
     return self->charged_bytes > PAUSE_BYTES && (share->is_queued || share->awaits_resume) &&
-           share->granted_bytes == 0 && share->charged_bytes > INTAKE_SMALL_BYTES;
+           share->granted_bytes == 0 && share->charged_bytes > INTAKE_SMALL_BYTES &&
+           !share->has_leases;
 }
 
 /* What is read with the start of a large request stays in memory while that request waits. */

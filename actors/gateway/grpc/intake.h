@@ -17,9 +17,12 @@ enum { INTAKE_SMALL_BYTES = 16384 }; /* one HTTP/2 frame */
 /* A connection's state, embedded in its conn_t. */
 typedef struct {
     size_t charged_bytes, granted_bytes;
+    size_t recent_bytes; /* of granted_bytes, those that were granted in `epoch` */
+    uint64_t epoch;
     struct conn *prev, *next; /* in the queue for a grant */
     bool is_queued;
     bool awaits_resume; /* from the request core */
+    bool has_leases;    /* it has granted or renewed one */
 } intake_share_t;
 
 intake_t *intake_new(struct calls *calls);
@@ -42,8 +45,10 @@ bool intake_charge(intake_t *self, struct conn *conn, size_t bytes);
 void intake_refund(intake_t *self, struct conn *conn, size_t bytes);
 size_t intake_charged_bytes(const intake_t *self);
 
+/* Call this at the start of each call. */
+void intake_note_call(struct conn *conn, method_t method);
 /* Returns true if an HTTP/2 connection must not be read until its next grant, because windows that were opened earlier
- * have let too much in. */
+ * have let too much in. A connection with leases is always read, or they could expire. */
 bool intake_must_pause(const intake_t *self, const struct conn *conn);
 /* Returns how many bytes to read from the connection's socket at a time. `conn` is NULL before its first bytes. */
 size_t intake_read_bytes(const intake_t *self, const struct conn *conn);

@@ -133,6 +133,7 @@ static bool begin_call(json_call_t *self)
             slice_str(api_error_text(API_TOO_MANY_REQUESTS)));
         return false;
     }
+    intake_note_call(self->conn.outer, self->method->method);
     slice_t has_leader = exchange_header(x, "grpc-metadata-hasleader");
     api_call_t info = {
         .method = self->method->method,

@@ -484,6 +484,55 @@ static void assert_closed_with(rig_t *rig, int status)
     assert_memory_equal(rig->text.data + rig->text.len - sizeof frame, frame, sizeof frame);
 }
 
+TEST(parts_form_one_websocket_message_that_a_failure_leaves_unfinished)
+{
+    for (int fails = 0; fails <= 1; fails++) {
+        rig_t *rig = rig_new(NULL);
+        feed(rig, "GET /v3/kv/range HTTP/1.1\r\n" SOCKET "\r\n");
+        say(rig, "{}");
+        uint64_t id = begin_range_in_parts(rig, 4);
+        send_part(rig, id, "\x18\x01", 2);
+        assert_said(rig, "HTTP/1.1 101 ", "\x01\x0c{\"more\":true");
+        assert_int_equal(rig->api.calls[0].sent_bytes, 2);
+        buf_clear(&rig->text);
+        if (!fails) {
+            send_part(rig, id, "\x20\x01", 2);
+        }
+        fake_finish(&rig->api, id, fails ? GRPC_UNAVAILABLE : GRPC_OK, "");
+        assert_closed_with(rig, fails ? 1011 : 1000);
+        assert_said(rig, fails ? "\x88" : "\x80\x0d,\"count\":\"1\"}\x88", "");
+        rig_destroy(rig);
+    }
+}
+
+TEST(a_large_websocket_message_waits_for_a_grant_and_returns_it)
+{
+    enum { PIECE_BYTES = 100 };
+    char spaces[PIECE_BYTES + 1] = {0};
+    memset(spaces, ' ', PIECE_BYTES);
+    rig_t *rig = rig_new(NULL);
+    const conn_ops_t *ops = rig->conn->ops;
+    rig->api.busy_connection = rig->conn->id;
+    feed(rig, "GET /v3/watch HTTP/1.1\r\n" SOCKET "\r\n");
+    collect(rig, 100);
+    say(rig, "{\"create_request\":");
+    for (int i = 0; i < INTAKE_SMALL_BYTES / PIECE_BYTES; i++) {
+        say(rig, spaces);
+    }
+    assert_false(ops->want_input(rig->conn));
+    assert_true(ops->deadline(rig->conn) == DEADLINE_NONE);
+    rig->api.busy_connection = 0;
+    rig->api.sink.resume(rig->api.sink.context, rig->conn->id);
+    collect(rig, 100);
+    assert_true(ops->want_input(rig->conn));
+    assert_true(ops->deadline(rig->conn) != DEADLINE_NONE);
+    say(rig, "{}}");
+    assert_int_equal(rig->api.calls[0].messages, 1);
+    assert_int_equal(rig->conn->intake.granted_bytes, 0);
+    assert_true(ops->deadline(rig->conn) == DEADLINE_NONE);
+    rig_destroy(rig);
+}
+
 static rig_t *open_watch_socket(void)
 {
     rig_t *rig = rig_new(NULL);
