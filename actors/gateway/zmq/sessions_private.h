@@ -106,9 +106,8 @@ struct session {
     native_pace_t pace; /* used only with accepts_parts */
     session_upload_t upload;
     uint64_t sent, acknowledged;
-    fifo_t on_the_way; /* session_sent_t */
-    fifo_t
-        unreported; /* session_sent_t: produced parts that are reported once they are acknowledged */
+    fifo_t on_the_way;    /* session_sent_t */
+    fifo_t unreported;    /* session_sent_t: parts that are reported when acknowledged */
     size_t parts_bytes;   /* `unreported` of all its calls, with accepts_parts */
     size_t joining_bytes; /* of all its calls */
     size_t burst_bytes;   /* sent since another session had a turn */
@@ -139,14 +138,14 @@ typedef struct {
     bool is_read;   /* a range in the request core that may still return a whole response */
     bool has_parts; /* a response has been announced with sessions_begin_parts */
     bool is_in_joins;
-    uint32_t waiting; /* its requests in the session's `waiting` */
+    uint32_t waiting;      /* its requests in the session's `waiting` */
     response_ends_t parts; /* for the slow request log */
-    size_t parts_left;    /* bytes of the announced response that have not been produced */
-    size_t unreported;    /* bytes of its parts that api_call_sent has not reported */
-    size_t joining_bytes; /* allocated for `join`, unless the response is large */
-    session_join_t *join; /* or NULL */
-    bytes_t *answer;      /* of a call with one answer: leaves with its DONE */
-    bytes_t *asked;       /* its request, for those who are told of slow ones; or NULL */
+    size_t parts_left;     /* bytes of the announced response that have not been produced */
+    size_t unreported;     /* bytes of its parts that api_call_sent has not reported */
+    size_t joining_bytes;  /* allocated for `join`, unless the response is large */
+    session_join_t *join;  /* or NULL */
+    bytes_t *answer;       /* of a call with one answer: leaves with its DONE */
+    bytes_t *asked;        /* its request, for those who are told of slow ones; or NULL */
     uint64_t asked_us;
 } session_call_t;
 

@@ -240,7 +240,8 @@ static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t numb
     self->queued++;
     backlog_wait(&self->backlog, number);
     if (self->sink.queued) {
-        self->sink.queued(self->sink.context, &subscriber->client, frames, count, self->scratch.len);
+        self->sink.queued(self->sink.context, &subscriber->client, frames, count,
+                          self->scratch.len);
     }
     zmtp_server_wake(&self->server, &subscriber->client);
 }

@@ -277,7 +277,8 @@ char *zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd, bool is_unix)
                                        .backlog_max = LIMIT_NATIVE_BACKLOG,
                                        .backlog_bytes_max = LIMIT_NATIVE_BACKLOG_BYTES,
                                        .handshake_us = HANDSHAKE_US};
-        const subscribers_sink_t sink = {.context = self, .subscription = on_subscription, .queued = on_queued};
+        const subscribers_sink_t sink = {
+            .context = self, .subscription = on_subscription, .queued = on_queued};
         self->subscribers = subscribers_new(&cfg, &sink, self->cfg.metrics);
         /* Of what is on its way to one subscriber the kernel keeps a bounded part: by itself it would be megabytes. */
         self->publishing = (zmtp_service_t){.server = subscribers_server(self->subscribers),
