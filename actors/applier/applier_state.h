@@ -32,10 +32,11 @@ typedef struct {
     api_error_t error;
     bool until_compacted; /* physical compaction: answered only when the work is done */
     buf_t body;           /* the answer's fields after the header */
-    /* Transactions and deletes use these instead of `body`: apply_response.c. */
+    /* Transactions, deletes and puts with prev_kv use these instead of `body`: apply_response.c. */
     bool has_response;
     mvcc_response_t *response; /* reused until it has to be deferred */
     mvcc_budget_t budget;      /* what the entry may still read inline */
+    size_t bytes_max;          /* of the response */
     uint64_t work_us;          /* how long the entry took to apply */
 } answer_t;
 
@@ -188,7 +189,7 @@ int apply_restoration(applier_t *self, slice_t request, answer_t *answer);
 /* A configuration entry's payload. *asked: who waits for the change. */
 int apply_configuration(applier_t *self, slice_t encoded, envelope_t *asked);
 /* ---- apply_response.c ---- */
-/* Starts the response to a transaction or a delete, and returns its literal bytes. */
+/* Starts the response to a transaction, a put or a delete, and returns its literal bytes. */
 buf_t *answer_begin_response(const applier_t *self, answer_t *answer);
 /* Appends the header of an operation's response. */
 void answer_add_header(const applier_t *self, answer_t *answer);
@@ -196,8 +197,8 @@ void answer_add_header(const applier_t *self, answer_t *answer);
 int answer_add_range(applier_t *self, answer_t *answer, const mvcc_range_t *range)
     __attribute__((warn_unused_result));
 /* These two make a change, and append its response if the answer is wanted. 0 or < 0. */
-int answer_put(applier_t *self, answer_t *answer, const mvcc_put_t *put, bool prev_kv)
-    __attribute__((warn_unused_result));
+int answer_put(applier_t *self, answer_t *answer, const mvcc_put_t *put, bool prev_kv,
+               bool with_header) __attribute__((warn_unused_result));
 int answer_delete(applier_t *self, answer_t *answer, const mvcc_interval_t *interval, bool prev_kv,
                   bool with_header) __attribute__((warn_unused_result));
 /* Moves the response into the result, after the end of its entry. */

@@ -1,6 +1,5 @@
 /* Puts, deletes, compactions. */
 #include "actors/applier/applier_state.h"
-#include "messages/field_numbers.h"
 
 int apply_put(applier_t *self, slice_t request, answer_t *answer)
 {
@@ -29,13 +28,9 @@ int apply_put(applier_t *self, slice_t request, answer_t *answer)
     if (!answer->wanted || !op.prev_kv) {
         return mvcc_put(self->mvcc, &put, NULL, &existed);
     }
-    buf_t prev = {0};
-    rc = mvcc_put(self->mvcc, &put, &prev, &existed);
-    if (existed) {
-        buf_field_bytes(&answer->body, PB_PUT_RESPONSE_PREV_KV, buf_slice(&prev));
-    }
-    buf_deinit(&prev);
-    return rc;
+    answer_begin_response(self, answer);
+    answer->bytes_max = SIZE_MAX; /* --max-response-bytes never refuses a single value */
+    return answer_put(self, answer, &put, true, false);
 }
 
 int apply_delete_range(applier_t *self, slice_t request, answer_t *answer)

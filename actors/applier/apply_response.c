@@ -1,4 +1,4 @@
-/* The reads in the response to a transaction or a delete. The applier makes them itself while they are cheap. Once an
+/* The reads in the response to a transaction, a put or a delete. The applier makes them itself while they are cheap. Once an
  * entry has used up its budget, it only describes them, and the gateway reads them from a snapshot
  * (store/mvcc/mvcc_response.h). Both give the same bytes, and neither affects what is applied. */
 #include "actors/applier/applier_state.h"
@@ -10,8 +10,9 @@ _Static_assert(PB_RANGE_RESPONSE_HEADER == PB_TXN_RESPONSE_HEADER &&
                "one function writes the header of all these responses");
 
 /* An entry's reads may take about 0.1 ms, as a few dozen puts do. That is also the most that is wasted on a read which
- * turns out to be too large. */
-enum { INLINE_ROWS = 512, INLINE_BYTES = 64 << 10 };
+ * turns out to be too large. Nothing makes these bytes wait for a client that reads slowly, and a connection can have
+ * thousands of writes queued, so they must be few. */
+enum { INLINE_ROWS = 512, INLINE_BYTES = 16 << 10 };
 
 buf_t *answer_begin_response(const applier_t *self, answer_t *answer)
 {
@@ -20,6 +21,7 @@ buf_t *answer_begin_response(const applier_t *self, answer_t *answer)
                                      .bytes = budget.bytes ? budget.bytes : INLINE_BYTES};
     answer->response = answer->response ? answer->response : mvcc_response_new();
     answer->has_response = true;
+    answer->bytes_max = self->cfg.response_bytes_max ? self->cfg.response_bytes_max : SIZE_MAX;
     buf_t *literal = mvcc_response_literal(answer->response);
     buf_clear(literal);
     return literal;
@@ -77,14 +79,15 @@ void answer_add_header(const applier_t *self, answer_t *answer)
     buf_field_u64(out, PB_RESPONSE_HEADER_REVISION, revision);
 }
 
-int answer_put(applier_t *self, answer_t *answer, const mvcc_put_t *put, bool prev_kv)
+int answer_put(applier_t *self, answer_t *answer, const mvcc_put_t *put, bool prev_kv,
+               bool with_header)
 {
     mvcc_place_t place = next_place(self);
     bool is_inline = answer->wanted && prev_kv && answer->budget.bytes > 0;
     bool existed = false;
     buf_t previous = {0};
     int rc = mvcc_put(self->mvcc, put, is_inline ? &previous : NULL, &existed);
-    if (answer->wanted) {
+    if (answer->wanted && with_header) {
         answer_add_header(self, answer);
     }
     if (answer->wanted && prev_kv && existed) {
@@ -136,32 +139,41 @@ static void destroy_response(void *object)
 
 void answer_end_response(applier_t *self, answer_t *answer, result_t *result)
 {
-    const buf_t *literal = mvcc_response_literal(answer->response);
-    size_t bytes_max = self->cfg.response_bytes_max ? self->cfg.response_bytes_max : SIZE_MAX;
+    buf_t *literal = mvcc_response_literal(answer->response);
     api_error_t too_large = mvcc_entry_changed(self->mvcc) ? API_APPLIED_RESPONSE_TOO_LARGE
                                                            : API_UNCHANGED_RESPONSE_TOO_LARGE;
     self->result_bytes += literal->len;
     if (mvcc_response_has_reads(answer->response)) {
-        mvcc_response_limit(answer->response, bytes_max, too_large);
+        /* The response may wait for long, and abandoned reads have enlarged its buffer. */
+        buf_t enlarged = *literal;
+        *literal = (buf_t){0};
+        buf_append(literal, enlarged.data, enlarged.len);
+        buf_deinit(&enlarged);
+        mvcc_response_limit(answer->response, answer->bytes_max, too_large);
         result->too_large = too_large;
         result->deferred = shared_new(answer->response, destroy_response);
         answer->response = NULL;
-    } else if (literal->len > bytes_max) {
+    } else if (literal->len > answer->bytes_max) {
         result->error = too_large;
     } else if (literal->len > 0) {
         result->body = buf_bytes(literal);
     }
 }
 
-/* A compaction later in the span has only changed the head so far, because rows are deleted between spans. */
+/* A compaction later in the span has only changed the head so far, because rows are deleted between spans.
+ * Each snapshot costs the next write a LevelDB iterator, so a gateway's results share one. */
 void results_pin(applier_t *self)
 {
     for (unsigned gateway = 0; gateway < GATEWAY_COUNT; gateway++) {
         const results_t *results = &self->results[gateway];
+        mvcc_response_t *first = NULL;
         for (size_t i = 0; i < results->count; i++) {
-            if (results->items[i].deferred) {
-                mvcc_response_pin(shared_object(results->items[i].deferred), self->cfg.store,
-                                  mvcc_current(self->mvcc));
+            shared_t *deferred = results->items[i].deferred;
+            if (deferred && first) {
+                mvcc_response_share_pin(shared_object(deferred), first);
+            } else if (deferred) {
+                first = shared_object(deferred);
+                mvcc_response_pin(first, self->cfg.store, mvcc_current(self->mvcc));
             }
         }
     }

@@ -177,7 +177,7 @@ static int execute_put(run_t *run, const Etcdserverpb__PutRequest *pb)
     mvcc_put_t put = put_of(pb);
     metrics_add(run->applier->metrics, METRIC_PUTS, 1);
     metrics_add(run->applier->metrics, METRIC_PUT_BYTES, put.key.len + put.value.len);
-    return answer_put(run->applier, run->answer, &put, pb->prev_kv);
+    return answer_put(run->applier, run->answer, &put, pb->prev_kv, true);
 }
 
 static int execute_delete_range(run_t *run, const Etcdserverpb__DeleteRangeRequest *pb)

@@ -203,7 +203,8 @@ int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position
 {
     log_row_key_t key;
     place = place.file ? place : kv_expect(reader, row_key(at, &key));
-    bool is_plausible = mvcc_log_row_parse(kv_peek(reader, place), row) == 0 && row->has_kv;
+    bool is_plausible =
+        mvcc_log_row_parse(kv_peek(reader, place), row) == 0 && row->has_kv && !row->is_delete;
     return is_plausible ? 0 : get_row(reader, place, at, row);
 }
 

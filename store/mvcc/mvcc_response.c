@@ -35,14 +35,18 @@ typedef struct {
     buf_t next_key;        /* ITEM_LEASE_KEYS */
 } response_read_t;
 
+typedef struct {
+    shared_t *store;
+    kv_snapshot_t *snapshot;
+} response_pin_t;
+
 struct mvcc_response {
     buf_t literal;
     response_item_t *items;
     size_t count, capacity;
     size_t bytes_max;
     api_error_t too_large;
-    shared_t *store;
-    kv_snapshot_t *snapshot;
+    shared_t *pin; /* response_pin_t, or NULL */
     const kv_reader_t *reader;
     mvcc_head_t head;
 
@@ -84,8 +88,7 @@ void mvcc_response_destroy(mvcc_response_t **self_p)
     }
     close_read(&self->read);
     mvcc_cursor_destroy(&self->measured_cursor);
-    kv_snapshot_destroy(&self->snapshot);
-    shared_unref(&self->store);
+    shared_unref(&self->pin);
     for (size_t i = 0; i < self->count; i++) {
         free(self->items[i].interval_bytes);
     }
@@ -190,11 +193,26 @@ void mvcc_response_bind(mvcc_response_t *self, const kv_reader_t *reader, const 
     self->size = self->literal.len;
 }
 
+static void destroy_pin(void *object)
+{
+    response_pin_t *pin = object;
+    kv_snapshot_destroy(&pin->snapshot);
+    shared_unref(&pin->store);
+    free(pin);
+}
+
 void mvcc_response_pin(mvcc_response_t *self, shared_t *store, const mvcc_head_t *head)
 {
-    self->store = shared_ref(store);
-    self->snapshot = kv_snapshot_new(shared_object(store));
-    mvcc_response_bind(self, kv_snapshot_reader(self->snapshot), head);
+    response_pin_t *pin = xmalloc(sizeof *pin);
+    *pin = (response_pin_t){shared_ref(store), kv_snapshot_new(shared_object(store))};
+    self->pin = shared_new(pin, destroy_pin);
+    mvcc_response_bind(self, kv_snapshot_reader(pin->snapshot), head);
+}
+
+void mvcc_response_share_pin(mvcc_response_t *self, const mvcc_response_t *pinned)
+{
+    self->pin = shared_ref(pinned->pin);
+    mvcc_response_bind(self, pinned->reader, &pinned->head);
 }
 
 static bool is_readable(const mvcc_response_t *self, const mvcc_head_t *head)
@@ -226,8 +244,7 @@ bool mvcc_response_move(mvcc_response_t *self, const kv_reader_t *reader, const 
             mvcc_cursor_move(cursors[i], reader, head);
         }
     }
-    kv_snapshot_destroy(&self->snapshot);
-    shared_unref(&self->store);
+    shared_unref(&self->pin);
     self->reader = reader;
     self->head = *head;
     return true;

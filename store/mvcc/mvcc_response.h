@@ -49,8 +49,10 @@ void mvcc_response_limit(mvcc_response_t *self, size_t bytes_max, api_error_t er
 void mvcc_response_bind(mvcc_response_t *self, const kv_reader_t *reader, const mvcc_head_t *head);
 /* Like mvcc_response_bind, but takes a snapshot of `store` (kv_t), and holds both until the response is destroyed. */
 void mvcc_response_pin(mvcc_response_t *self, shared_t *store, const mvcc_head_t *head);
+/* The same with the snapshot of a pinned response. Both responses must then be used by the same thread. */
+void mvcc_response_share_pin(mvcc_response_t *self, const mvcc_response_t *pinned);
 /* Continues on a newer state of the store, so that a slow reader does not keep an old one alive. Call it between
- * slices. It releases the response's own snapshot. Returns false and changes nothing if `head` is older, if it is
+ * slices. It releases the pinned snapshot. Returns false and changes nothing if `head` is older, if it is
  * compacted beyond what is still to be read, or while a sort by value is in progress. */
 bool mvcc_response_move(mvcc_response_t *self, const kv_reader_t *reader, const mvcc_head_t *head);
 

@@ -44,7 +44,7 @@ typedef enum {
       KV, api_on_range_stream, .check_read = api_check_read_range, .read = api_range_stream_read, \
       .slice = api_range_stream_slice, .destroy = api_range_stream_destroy) \
     X(PUT, "etcdserverpb.KV", "Put", RPC_UNARY, NEEDS_RIGHTS, decode_put, \
-      KV, api_on_put, .costs_its_size = true) \
+      KV, api_on_put, .slice = api_response_slice, .costs_its_size = true) \
     X(DELETE_RANGE, "etcdserverpb.KV", "DeleteRange", RPC_UNARY, NEEDS_RIGHTS, decode_delete_range, \
       KV, api_on_delete_range, .slice = api_response_slice) \
     X(TXN, "etcdserverpb.KV", "Txn", RPC_UNARY, NEEDS_RIGHTS, decode_txn, \

@@ -164,7 +164,9 @@ static buf_t random_txn(prng_t *prng, int64_t revision, int depth)
 static void add_random_entry(prng_t *prng, applier_rig_t *rigs[2], int64_t revision)
 {
     uint32_t op = one_in(prng, 12) ? RIG_COMPACTION : one_in(prng, 8) ? RIG_DELETE_RANGE : RIG_TXN;
+    op = one_in(prng, 8) ? RIG_PUT : op;
     buf_t request = op == RIG_TXN            ? random_txn(prng, revision, 0)
+                    : op == RIG_PUT          ? random_put(prng)
                     : op == RIG_DELETE_RANGE ? random_delete(prng)
                                              : (buf_t){0};
     if (op == RIG_COMPACTION) { /* often beyond what the entries before it in the batch read */
@@ -391,6 +393,27 @@ TEST(expensive_reads_are_deferred_even_if_their_results_are_small)
         is_deferred(apply_op(rig, DELETE, 0, 20, OPTIONS(TAG(DELETE_RANGE_REQUEST_PREV_KV), 1))));
     assert_true(is_deferred(
         apply_op(rig, DELETE, 0, MANY_KEYS, OPTIONS(TAG(DELETE_RANGE_REQUEST_PREV_KV), 1))));
+    rig_destroy(&rig);
+}
+
+TEST(a_large_previous_value_of_a_put_is_deferred_and_never_refused)
+{
+    applier_rig_t *rig = filled_rig(1000);
+    for (uint64_t key = MANY_KEYS - 1; key <= MANY_KEYS; key++) {
+        buf_t put = {0};
+        add_key(&put, PB_PUT_REQUEST_KEY, key);
+        buf_field_u64(&put, PB_PUT_REQUEST_PREV_KV, 1);
+        rig_add_request_of(rig, RIG_ORIGIN, RIG_PUT, buf_slice(&put));
+        buf_deinit(&put);
+    }
+    result_t results[2] = {0};
+    assert_int_equal(apply(rig, results), 2);
+    assert_false(is_deferred(results[0]));
+    assert_non_null(results[1].deferred);
+    mvcc_response_t *response = shared_object(results[1].deferred);
+    assert_int_equal(mvcc_response_prepare(response, 0, &(mvcc_budget_t){SIZE_MAX, SIZE_MAX}), 0);
+    assert_in_range(mvcc_response_size(response), LARGE_BYTES, LARGE_BYTES + 100);
+    shared_unref(&results[1].deferred);
     rig_destroy(&rig);
 }
 

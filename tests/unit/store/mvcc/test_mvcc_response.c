@@ -48,8 +48,9 @@ static kv_iter_t *reader_iter(const kv_reader_t *reader)
     return kv_iter_new(store);
 }
 
-/* Returns the result of emitting all keys, whose rows seem to be `error` bytes longer than they are. */
-static int emit_with_error(mvcc_t *mvcc, int error)
+/* Returns the result of emitting all keys, whose rows seem to be `error` bytes longer than they are, and seem to have
+ * the bit with the number `flipped` inverted, unless that is negative. */
+static int emit_with_error(mvcc_t *mvcc, int error, int flipped)
 {
     static const kv_reader_t reader = {.get = reader_get,
                                        .appended = reader_appended,
@@ -64,13 +65,19 @@ static int emit_with_error(mvcc_t *mvcc, int error)
     buf_byte(&peeked, 0);
     peeked.len = row.len + error;
     mvcc_range_t range = {.interval = {slice_str("a"), slice_str("z")}};
+    if (flipped >= 0) {
+        peeked.data[flipped / 8] ^= (uint8_t)(1 << flipped % 8);
+        range.sort_order = error ? SORT_NONE : SORT_DESCEND;
+        range.limit = KEYS;
+    }
     mvcc_response_t *response = mvcc_response_new();
     mvcc_response_add_range(response, &range, (mvcc_place_t){.revision = 3});
     mvcc_response_bind(response, &reader, mvcc_current(mvcc));
     mvcc_budget_t budget = {SIZE_MAX, SIZE_MAX};
     verified_reads = 0;
     assert_int_equal(mvcc_response_prepare(response, 0, &budget), 0);
-    assert_int_equal(verified_reads, 0);
+    assert_true(verified_reads == 0 || flipped >= 0);
+    assert_in_range(mvcc_response_size(response), 0, KEYS * (row.len + 100));
     buf_t out = {0};
     int rc = mvcc_response_emit(response, &budget, &out);
     assert_true(rc != 0 || out.len == mvcc_response_size(response));
@@ -96,9 +103,16 @@ TEST(sizing_reads_no_values_and_a_wrong_size_is_an_error)
     mvcc_entry_end(mvcc);
     assert_int_equal(mvcc_commit(mvcc), 0);
     store = kv_latest(kv);
-    assert_int_equal(emit_with_error(mvcc, 0), 0);
-    assert_int_equal(emit_with_error(mvcc, 1), KV_ECORRUPT);
-    assert_int_equal(emit_with_error(mvcc, -1), KV_ECORRUPT);
+    assert_int_equal(emit_with_error(mvcc, 0, -1), 0);
+    assert_int_equal(emit_with_error(mvcc, 1, -1), KV_ECORRUPT);
+    assert_int_equal(emit_with_error(mvcc, -1, -1), KV_ECORRUPT);
+    /* Only the verified read may report damage, because it names the file. */
+    for (int bit = 0; bit < 8 * 32; bit++) {
+        for (int excess = 0; excess < 2; excess++) {
+            int rc = emit_with_error(mvcc, excess, bit);
+            assert_true(rc == 0 || rc == KV_ECORRUPT);
+        }
+    }
     mvcc_destroy(&mvcc);
     kv_close(&kv);
 }
