@@ -81,7 +81,7 @@
 #define LIMIT_FOLLOWER_BACKLOG_ENTRIES 100000
 /* Committed entries that a start keeps in memory. With one segment and the replay it stays below LIMIT_LOG_BYTES. */
 #define LIMIT_WAL_START_BYTES (16u << 20)
-#define LIMIT_ANSWER_BYTES    (256u << 20) /* answers under construction, per gateway */
+#define LIMIT_ANSWER_BYTES    (256u << 20) /* the largest read budget of a gateway */
 /* The range of the default of --max-response-bytes. A protobuf message must stay below 2 GiB. */
 #define LIMIT_RESPONSE_BYTES_MIN (16u << 20)
 #define LIMIT_RESPONSE_BYTES_MAX (1u << 30)
@@ -166,9 +166,9 @@
 #define LIMIT_TURN_KEYS       4000 /* keys all ranges together read in one turn of a gateway */
 #define LIMIT_RANGE_SLICE_KEYS                                                                     \
     1000 /* keys a range reads before other streams get a turn (about 0.2 ms) */
-#define LIMIT_RANGE_SLICE_BYTES (1u << 20)
-#define LIMIT_CATCHUP_EVENTS    1000 /* events read from the store per catch-up slice */
-#define LIMIT_CATCHUP_WATCHERS  256  /* served by one slice */
+#define LIMIT_RANGE_SLICE_BYTES (256u << 10) /* what such a slice copies at most */
+#define LIMIT_CATCHUP_EVENTS    1000         /* events read from the store per catch-up slice */
+#define LIMIT_CATCHUP_WATCHERS  256          /* served by one slice */
 #define LIMIT_CATCHUP_BYTES                                                                        \
     (1u << 20) /* of a fragment; a slice ends with the revision that passes it */
 #define LIMIT_CATCHUP_BYTES_MAX                                                                    \
@@ -218,7 +218,7 @@
 #define LIMIT_NATIVE_RECEIVE_QUEUE 32768
 /* DONEs that wait for one client, which keeps calling without reading: about 150 bytes each. Its session then ends. */
 #define LIMIT_NATIVE_UNSENT_RESULTS 65536
-#define LIMIT_NATIVE_BURST          1024        /* messages taken in before the end of the turn */
+#define LIMIT_NATIVE_BURST          1024 /* messages taken in before the end of the turn */
 
 /* ---- pools in libquoral ---- */
 #define LIMIT_POOL_REQUESTS 10000 /* unfinished or not received, as for asynchronous requests */

@@ -83,6 +83,8 @@
     X(THROTTLED,           GAUGE,   "quoral_client_throttled_connections", "", "Connections that flow control has paused because too many of their writes are waiting.") \
     X(OVER_SHARE,          COUNTER, "quoral_client_requests_refused_total", "", "Requests refused because their client exceeded its share of a limit.") \
     X(WRITE_WINDOW,        GAUGE,   "quoral_write_window_bytes", "", "Bytes of writes that this member currently allows between proposal and result.") \
+    X(READ_MEMORY,         GAUGE,   "quoral_read_memory_bytes", "", "Bytes used or reserved for responses and sorts in progress.") \
+    X(READ_MEMORY_WAITING, GAUGE,   "quoral_read_memory_waiting_requests", "", "Requests whose responses are waiting for memory.") \
     X(PROTOCOL_ERRORS,     COUNTER, "quoral_client_protocol_errors_total", "", "Client connections closed because of a protocol error or a flood.") \
     X(TLS_ACCEPTED,        COUNTER, "quoral_client_tls_handshakes_total", "result=\"accepted\"", "TLS handshakes of gRPC and HTTP clients.") \
     X(TLS_REFUSED,         COUNTER, "quoral_client_tls_handshakes_total", "result=\"refused\"", "TLS handshakes of gRPC and HTTP clients.") \

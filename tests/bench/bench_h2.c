@@ -64,6 +64,13 @@ bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)
     return true;
 }
 
+void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)
+{
+    (void)self;
+    (void)connection;
+    (void)is_backlogged;
+}
+
 void api_call_sent(api_t *self, uint64_t call, size_t bytes)
 {
     (void)self;

@@ -26,6 +26,7 @@ struct api {
     bool hold; /* unary calls are not echoed */
     bool has_users;
     uint64_t busy_connection; /* api_may_receive returns false for it */
+    size_t backlogged;        /* connections */
     bool is_starting; /* and does not know that */
     fake_call_t calls[FAKE_CALLS_MAX]; /* in the order of their begin */
     size_t count;
@@ -210,6 +211,12 @@ void api_space_metrics(api_t *self, buf_t *out)
 void api_call_sent(api_t *self, uint64_t call, size_t bytes)
 {
     fake_find(self, call)->sent_bytes += bytes;
+}
+
+void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)
+{
+    (void)connection;
+    self->backlogged += is_backlogged ? 1 : (size_t)-1;
 }
 
 bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)

@@ -2,6 +2,7 @@
  *
  * While a call is in progress, the request core limits its unsent bytes, and it produces large responses only as fast
  * as they are sent. So the backlog holds only what is left when a call ends, and one large response cannot fill it.
+ * Thousands of requests may be delivered before the first response, so the core is also told to delay their responses.
  *
  * Messages of bidirectional streams (watches, lease keepalives) never wait here. */
 #include "actors/gateway/grpc/h2_private.h"
@@ -17,9 +18,14 @@ void h2_backlog_set(h2_conn_t *conn, h2_stream_t *stream, size_t unsent_bytes)
     size_t bytes = stream->answered && unsent_bytes > 0
                        ? STREAM_OVERHEAD_BYTES + stream->sent_bytes + unsent_bytes
                        : 0;
+    bool was_full = h2_backlog_is_full(conn);
     conn->backlog_bytes = conn->backlog_bytes - stream->backlog_bytes + bytes;
     stream->backlog_bytes = bytes;
     stream->unsent_bytes = unsent_bytes;
+    if (h2_backlog_is_full(conn) != was_full) {
+        calls_touch(conn->env->calls);
+        api_set_backlogged(conn->env->api, conn->conn.id, !was_full);
+    }
 }
 
 bool h2_backlog_is_full(const h2_conn_t *conn)

@@ -269,6 +269,10 @@ static void report_queues(api_t *self)
     metrics_set(self->metrics, METRIC_QUEUED_BYTES, clients->used[API_SHARE_WRITES]);
     metrics_set(self->metrics, METRIC_THROTTLED, clients->paused_count);
     metrics_set(self->metrics, METRIC_WRITE_WINDOW, self->core->writes.window.size);
+    const read_memory_t *memory = &self->core->responses.memory;
+    metrics_set(self->metrics, METRIC_READ_MEMORY, memory->buffer_bytes + memory->bulk_bytes);
+    metrics_set(self->metrics, METRIC_READ_MEMORY_WAITING,
+                memory->waiting_count + memory->bulk_waiters.count);
 }
 
 static void end_of_turn(api_t *self)

@@ -23,6 +23,8 @@ enum {
     WINDOW_PARTS = 8, /* unsent while memory is plentiful; as much as a turn produces */
     SLICE_PARTS = 4,  /* read by one slice of that pass */
     STREAM_WINDOW_PARTS = 16,
+    BACKLOGGED_DIVISOR =
+        64, /* a smaller response takes less memory than the call that would wait */
 
     TURN_BYTES = 512 << 10, /* copied by all reads together in one turn */
     SLICE_OVERHEAD_KEYS = 16,
@@ -68,9 +70,15 @@ struct api_response {
     uint64_t started_us; /* by the metrics clock, plus the time spent paused */
 };
 
-size_t api_small_response_bytes(const api_t *self)
+size_t api_small_response_bytes(const api_t *self, const call_t *call)
 {
-    return self->core->responses.memory.part_bytes;
+    const read_memory_t *memory = &self->core->responses.memory;
+    return memory->part_bytes / (read_memory_is_backlogged(memory, call) ? BACKLOGGED_DIVISOR : 1);
+}
+
+void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)
+{
+    read_memory_set_backlogged(&self->core->responses.memory, connection, is_backlogged);
 }
 
 size_t api_slice_cost(size_t keys, size_t copied_bytes)
@@ -189,7 +197,7 @@ static bool begin_preparing(api_t *self, call_t *call)
     if (admit(self, call, waits)) {
         response->keep_bytes = read_memory_is_plentiful(memory, call)
                                    ? KEEP_PARTS * memory->part_bytes
-                                   : memory->part_bytes / 2;
+                                   : read_memory_reserved(call) / 2;
     } else if (waits) {
         return false;
     }
@@ -203,7 +211,7 @@ static bool begin_emitting(api_t *self, call_t *call)
     const read_memory_t *memory = &self->core->responses.memory;
     api_response_t *response = call->response;
     size_t len = response->left_bytes = response->out.len + mvcc_response_size(response->fields);
-    if (len <= memory->part_bytes) {
+    if (len <= api_small_response_bytes(self, call)) {
         response->stage = STAGE_WHOLE;
         return true;
     }
@@ -213,6 +221,10 @@ static bool begin_emitting(api_t *self, call_t *call)
     }
     if (!admit(self, call, true)) {
         return false;
+    }
+    if (len <= memory->part_bytes) {
+        response->stage = STAGE_WHOLE;
+        return true;
     }
     if (api_begin_parts(self, call, len)) {
         response->stage = STAGE_PARTS;
@@ -245,7 +257,7 @@ static int emit_whole(api_t *self, call_t *call, mvcc_budget_t *budget)
 static bool may_send_part(const api_t *self, const call_t *call)
 {
     const read_memory_t *memory = &self->core->responses.memory;
-    if (call->unsent_bytes < memory->part_bytes / 2) {
+    if (call->unsent_bytes < read_memory_reserved(call) / 2) {
         return true;
     }
     size_t parts = call->response->left_bytes > memory->part_bytes ? WINDOW_PARTS : 1;
@@ -263,7 +275,8 @@ static int emit_part(api_t *self, call_t *call, mvcc_budget_t *budget)
         call_list_leave(call);
         return MVCC_MORE_WORK;
     }
-    size_t capacity = memory->part_bytes / (read_memory_is_plentiful(memory, call) ? 1 : 2);
+    size_t capacity = read_memory_is_plentiful(memory, call) ? memory->part_bytes
+                                                             : read_memory_reserved(call) / 2;
     size_t bytes = capacity - capacity / 16; /* the budget is not exact */
     mvcc_budget_t part = {.keys = budget->keys, .bytes = bytes};
     buf_reserve(&response->out, capacity);
@@ -304,7 +317,7 @@ static void run_slice(api_t *self, call_t *call, mvcc_budget_t *budget)
     if (response->stage == STAGE_PREPARED && !begin_emitting(self, call)) {
         return;
     }
-    if (rc == 0 && (budget->keys == 0 || budget->bytes < api_small_response_bytes(self))) {
+    if (rc == 0 && (budget->keys == 0 || budget->bytes < self->core->responses.memory.part_bytes)) {
         rc = MVCC_MORE_WORK;
     } else if (rc == 0) {
         rc = response->stage == STAGE_WHOLE ? emit_whole(self, call, budget)
@@ -322,7 +335,7 @@ static void run_slice(api_t *self, call_t *call, mvcc_budget_t *budget)
 size_t api_response_slice(api_t *self, call_t *call)
 {
     const mvcc_budget_t all = {.keys = LIMIT_RANGE_SLICE_KEYS,
-                               .bytes = SLICE_PARTS * api_small_response_bytes(self)};
+                               .bytes = SLICE_PARTS * self->core->responses.memory.part_bytes};
     mvcc_budget_t left = all;
     if (call->response->is_paused) {
         resume(self, call);
@@ -348,14 +361,16 @@ size_t api_stream_next(api_t *self, call_t *call)
         call_list_add(&all->paused_streams, call);
         return 0;
     }
-    /* Any message may turn out to be one value of the largest size. */
+    /* Any message may end with a value of the largest size. */
     size_t bytes = self->cfg.max_request_bytes;
     if (!read_memory_admit(&all->memory, call, bytes, true)) {
         return 0;
     }
     bool is_reduced =
         bytes > all->memory.part_bytes && !read_memory_is_plentiful(&all->memory, call);
-    return is_reduced ? all->memory.part_bytes : bytes;
+    size_t message_bytes = is_reduced ? all->memory.part_bytes : bytes;
+    read_memory_reserve(&all->memory, call, call->unsent_bytes + message_bytes + bytes);
+    return message_bytes;
 }
 
 void api_stream_hold(api_t *self, call_t *call, size_t bytes)
@@ -371,7 +386,7 @@ void api_stream_send(api_t *self, call_t *call, bytes_t **message_p)
 
 void api_stream_end(api_t *self, call_t *call)
 {
-    if (call->unsent_bytes <= api_small_response_bytes(self)) {
+    if (call->unsent_bytes <= self->core->responses.memory.part_bytes) {
         api_finish(self, call, GRPC_OK, "");
     } else {
         call_list_leave(call);
@@ -394,8 +409,8 @@ void api_response_sent(api_t *self, call_t *call)
         call_list_leave(call);
         api_read_soon(self, call, true); /* its revision is fixed, so any later view will do */
     } else if (call->list == &all->ending_streams && call->unsent_bytes <= all->memory.part_bytes) {
-        call_list_leave(
-            call); /* the protocol is in the middle of writing, so it must not end now */
+        /* The protocol is in the middle of writing, so the call must not end now. */
+        call_list_leave(call);
         call_list_add(&all->ended_streams, call);
     }
 }

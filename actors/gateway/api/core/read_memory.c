@@ -3,18 +3,22 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/gateway/api/core/clients.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
 enum {
     PART_BYTES = 64 << 10, /* fits in the CPU's cache, and in one ZeroMQ message */
     POOL_BYTES = 32 << 20, /* full windows for dozens of connections */
-    MINIMUM_PARTS = 4      /* what a connection may use even when the pool is exhausted */
+    MINIMUM_PARTS = 4,     /* what a connection may use even when the pool is full */
+    USER_FACTOR = 3,       /* a user may hold this multiple of what is left before exhaustion */
+    MINIMAL_DIVISOR = 8 /* the buffer that is granted after exhaustion, as a fraction of a part */
 };
 
 struct memory_account {
     uint64_t key;
-    size_t shares;
+    size_t refs;            /* of calls or, for a user, of its clients' accounts */
+    memory_account_t *user; /* or NULL; a user's account only counts buffer_bytes */
     size_t buffer_bytes, bulk_bytes;
     call_list_t waiting;
     memory_account_t *prev, *next; /* among the accounts whose calls wait */
@@ -57,24 +61,46 @@ void read_memory_deinit(read_memory_t *self)
     assert(self->accounts.count == 0);
     assert(self->buffer_bytes == 0 && self->bulk_bytes == 0);
     id_map_deinit(&self->accounts);
+    id_map_deinit(&self->backlogged);
 }
 
 /* ---- accounts ---- */
+
+static memory_account_t *ref_account(read_memory_t *self, uint64_t key)
+{
+    memory_account_t *account = id_map_get(&self->accounts, key);
+    if (!account) {
+        account = xcalloc(1, sizeof *account);
+        account->key = key;
+        account->waiting.total = &self->waiting_count;
+        id_map_put(&self->accounts, key, account);
+    }
+    account->refs++;
+    return account;
+}
+
+static void unref_account(read_memory_t *self, memory_account_t *account)
+{
+    while (account && --account->refs == 0) {
+        memory_account_t *user = account->user;
+        id_map_remove(&self->accounts, account->key);
+        free(account);
+        account = user;
+    }
+}
 
 static memory_share_t *share_of(read_memory_t *self, call_t *call)
 {
     if (call->share) {
         return call->share;
     }
-    /* Local calls serve unrelated clients, so each has an account of its own. */
-    uint64_t key = call->connection ? call->connection << 1 : call->id << 1 | 1;
-    memory_account_t *account = id_map_get(&self->accounts, key);
-    if (!account) {
-        account = xcalloc(1, sizeof *account);
-        account->key = key;
-        id_map_put(&self->accounts, key, account);
+    /* Clients and users outlive their calls, so their addresses serve as keys. Local calls without a connection serve
+     * unrelated clients, so each has an account of its own, with an odd key. */
+    memory_account_t *account =
+        ref_account(self, call->connection ? (uintptr_t)call->client : call->id << 1 | 1);
+    if (call->client->user && !account->user) {
+        account->user = ref_account(self, (uintptr_t)call->client->user);
     }
-    account->shares++;
     call->share = xcalloc(1, sizeof *call->share);
     call->share->call = call;
     call->share->account = account;
@@ -105,6 +131,9 @@ static void count_buffers(read_memory_t *self, memory_share_t *share, size_t byt
     self->may_wake |= bytes < share->counted_bytes && self->first_waiting;
     share->counted_bytes = bytes;
     share->account->buffer_bytes += change;
+    if (share->account->user) {
+        share->account->user->buffer_bytes += change;
+    }
     self->buffer_bytes += change;
 }
 
@@ -129,14 +158,15 @@ void read_memory_yield(read_memory_t *self, call_t *call)
 }
 
 /* It takes thousands of connections that do not read, or a hundred with the largest values, to get here. */
-static bool is_exhausted(const read_memory_t *self)
+static bool is_exhausted(const read_memory_t *self, const memory_account_t *account)
 {
-    return self->buffer_bytes >= self->bulk_bytes_max / 2;
+    size_t user_bytes = account->user ? account->user->buffer_bytes : 0;
+    return user_bytes >= USER_FACTOR * left_of(self->bulk_bytes_max / 2, self->buffer_bytes);
 }
 
 static bool has_space(const read_memory_t *self, const memory_account_t *account)
 {
-    return !is_exhausted(self) &&
+    return !is_exhausted(self, account) &&
            (account->buffer_bytes < MINIMUM_PARTS * self->part_bytes ||
             account->buffer_bytes < left_of(self->pool_bytes, self->buffer_bytes) / 2);
 }
@@ -147,6 +177,25 @@ static void grant(read_memory_t *self, call_t *call)
     read_memory_update(self, call);
 }
 
+/* Unlike a stream, whose messages hold whole values, a unary response can be sent through a buffer of any size. */
+static bool try_to_grant(read_memory_t *self, call_t *call)
+{
+    memory_share_t *share = call->share;
+    size_t minimal_bytes = self->part_bytes / MINIMAL_DIVISOR;
+    if (read_memory_is_backlogged(self, call)) {
+        return false;
+    }
+    if (!has_space(self, share->account)) {
+        if (!call->response || share->account->buffer_bytes >= minimal_bytes ||
+            self->buffer_bytes + self->bulk_bytes >= self->bulk_bytes_max) {
+            return false;
+        }
+        share->reserved_bytes = minimal_bytes;
+    }
+    grant(self, call);
+    return true;
+}
+
 bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool waits)
 {
     memory_share_t *share = share_of(self, call);
@@ -155,10 +204,9 @@ bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool wai
         return true;
     }
     share->reserved_bytes = bytes;
-    bool is_local_unary = call->local && call->response; /* such as a health check */
-    if (is_local_unary || (account->waiting.count == 0 && has_space(self, account))) {
+    if (call->local && call->response) { /* such as a health check */
         grant(self, call);
-    } else if (waits) {
+    } else if ((account->waiting.count || !try_to_grant(self, call)) && waits) {
         call_list_leave(call);
         call_list_add(&account->waiting, call);
         if (!account->is_listed) {
@@ -166,6 +214,32 @@ bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool wai
         }
     }
     return share->is_admitted;
+}
+
+size_t read_memory_reserved(const call_t *call)
+{
+    return call->share->reserved_bytes;
+}
+
+void read_memory_reserve(read_memory_t *self, call_t *call, size_t bytes)
+{
+    call->share->reserved_bytes = bytes;
+    read_memory_update(self, call);
+}
+
+void read_memory_set_backlogged(read_memory_t *self, uint64_t connection, bool is_backlogged)
+{
+    id_map_remove(&self->backlogged, connection);
+    if (is_backlogged) {
+        id_map_put(&self->backlogged, connection, self);
+    } else {
+        self->may_wake |= self->waiting_count > 0;
+    }
+}
+
+bool read_memory_is_backlogged(const read_memory_t *self, const call_t *call)
+{
+    return self->backlogged.count && id_map_get(&self->backlogged, call->connection);
 }
 
 bool read_memory_is_plentiful(const read_memory_t *self, const call_t *call)
@@ -180,12 +254,10 @@ bool read_memory_is_plentiful(const read_memory_t *self, const call_t *call)
 static void wake_accounts(read_memory_t *self, call_list_t *woken)
 {
     memory_account_t *account = self->first_waiting;
-    while (account && !is_exhausted(self)) {
+    while (account) {
         memory_account_t *next = account->next;
-        if (has_space(self, account)) {
-            call_t *call = call_list_take(&account->waiting);
-            grant(self, call);
-            call_list_add(woken, call);
+        if (try_to_grant(self, account->waiting.first)) {
+            call_list_add(woken, call_list_take(&account->waiting));
             unlist_account(self, account);
             if (account->waiting.count) {
                 list_account(self, account);
@@ -210,7 +282,8 @@ static void count_bulk(read_memory_t *self, memory_share_t *share, size_t bytes)
         *(share->newer ? &share->newer->older : &self->newest) = share->older;
     }
     size_t change = bytes - share->bulk_bytes; /* wraps around for a decrease */
-    self->may_wake |= bytes < share->bulk_bytes && self->bulk_waiters.count;
+    self->may_wake |=
+        bytes < share->bulk_bytes && (self->bulk_waiters.count || self->waiting_count);
     share->bulk_bytes = bytes;
     share->account->bulk_bytes += change;
     self->bulk_bytes += change;
@@ -279,10 +352,8 @@ void read_memory_release(read_memory_t *self, call_t *call)
     if (account->is_listed && account->waiting.count == 0) {
         unlist_account(self, account);
     }
-    if (--account->shares == 0) {
-        id_map_remove(&self->accounts, account->key);
-        free(account);
-    }
+    self->may_wake |= account->is_listed; /* it may have been a stream that others waited behind */
+    unref_account(self, account);
     free(share);
     call->share = NULL;
 }

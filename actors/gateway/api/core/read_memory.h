@@ -1,12 +1,14 @@
 /* read_memory: bounds the memory of all responses that a gateway is producing, by making calls wait. Pure; one instance
  * per request core.
  *
- * Memory is shared between connections, not users, because it is a connection that stops reading. There are two pools:
+ * Memory is shared between the clients of clients.h, which are connections, because it is a connection that stops
+ * reading. There are two pools:
  *
  *   buffers  cursors, chunks and unsent parts. A call waits once, for admission, and holds nothing while it does. An
  *            admitted call can always send a small part, so it depends only on its own client. A connection is limited
  *            to a fraction of what is free, which leaves memory for the next one (Choudhury and Hahne, "Dynamic queue
- *            length thresholds for shared-memory packet switches").
+ *            length thresholds for shared-memory packet switches"). The same rule limits all connections of a user.
+ *            When many stalled connections have exhausted the pool, another one still gets a minimal buffer.
  *   bulk     sorts, and responses that must be built whole. Their size is not known in advance, so calls may wait while
  *            they hold some. The oldest holder never waits, which rules out deadlock. */
 #pragma once
@@ -21,8 +23,10 @@ typedef struct {
     size_t pool_bytes;     /* of buffers, before connections are limited to a minimum */
     size_t bulk_bytes_max; /* for one call */
 
-    id_map_t accounts; /* by connection */
+    id_map_t accounts;   /* of clients and of users */
+    id_map_t backlogged; /* a set of connections */
     size_t buffer_bytes;
+    size_t waiting_count;                           /* of calls that await admission */
     memory_account_t *first_waiting, *last_waiting; /* accounts with calls that await admission */
 
     size_t bulk_bytes;
@@ -37,9 +41,15 @@ void read_memory_init(read_memory_t *self, size_t read_bytes);
 /* All calls must have been released. */
 void read_memory_deinit(read_memory_t *self);
 
-/* Returns true if the call is admitted, which reserves `bytes` for it until it yields. Otherwise, if `waits`, the call
- * leaves its list, and read_memory_wake returns it once it has been admitted. */
+/* Returns true if the call is admitted, which reserves `bytes` for it until it yields. A unary response may get less.
+ * Otherwise, if `waits`, the call leaves its list, and read_memory_wake returns it once it has been admitted. */
 bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool waits);
+/* These get and change what the call's admission has reserved. */
+size_t read_memory_reserved(const call_t *call);
+void read_memory_reserve(read_memory_t *self, call_t *call, size_t bytes);
+/* A backlogged connection has too many finished responses that it has not read. None of its calls is admitted. */
+void read_memory_set_backlogged(read_memory_t *self, uint64_t connection, bool is_backlogged);
+bool read_memory_is_backlogged(const read_memory_t *self, const call_t *call);
 /* Ends the call's admission and frees its buffers. Its unsent bytes still count. */
 void read_memory_yield(read_memory_t *self, call_t *call);
 /* Sets the size of the call's buffers. */

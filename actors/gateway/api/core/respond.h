@@ -10,8 +10,8 @@
 /* ---- unary calls ---- */
 
 enum {
-    RESPOND_FEW_KEYS =
-        1, /* it is probably small, so it does not queue behind the connection's lists */
+    /* It is probably small, so it does not queue behind the connection's lists. */
+    RESPOND_FEW_KEYS = 1,
     RESPOND_IS_RANGE = 2 /* its duration goes into HISTOGRAM_RANGE */
 };
 /* Responds with the header of `view` and the described fields, which are read from `view`. Takes the description. The
@@ -19,10 +19,8 @@ enum {
 void api_respond(api_t *self, call_t *call, mvcc_response_t **fields_p, view_t *view,
                  unsigned flags);
 api_slice_hook_t api_response_slice;
-/* Responses up to this size may be sent with api_answer. */
-size_t api_small_response_bytes(const api_t *self);
-/* What a slice of any read should copy at most. */
-enum { API_SLICE_BYTES = 256 << 10 };
+/* A response up to this size may be sent with api_answer. It is lower while the client is behind with reading. */
+size_t api_small_response_bytes(const api_t *self, const call_t *call);
 /* What a slice counts against LIMIT_TURN_KEYS. Large values count by their size. */
 size_t api_slice_cost(size_t keys, size_t copied_bytes);
 

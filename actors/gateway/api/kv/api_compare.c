@@ -79,7 +79,8 @@ static int open_interval(compare_run_t *self, const view_t *view,
 int compare_run(compare_run_t *self, const view_t *view, const Etcdserverpb__Compare *compare,
                 size_t *keys)
 {
-    static const mvcc_budget_t budget = {.keys = LIMIT_RANGE_SLICE_KEYS, .bytes = API_SLICE_BYTES};
+    static const mvcc_budget_t budget = {.keys = LIMIT_RANGE_SLICE_KEYS,
+                                         .bytes = LIMIT_RANGE_SLICE_BYTES};
     if (compare->range_end.len == 0) {
         *keys += 1;
         return run_key(view, compare);

@@ -62,7 +62,7 @@ static bool answer_simple(api_t *self, call_t *call)
         api_broken(self, rc);
         return true;
     }
-    if (rc == 0 && call->range.key.len + record.wire.len > api_small_response_bytes(self)) {
+    if (rc == 0 && call->range.key.len + record.wire.len > api_small_response_bytes(self, call)) {
         kv_value_deinit(&value);
         return false;
     }

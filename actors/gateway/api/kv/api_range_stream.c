@@ -233,7 +233,8 @@ size_t api_range_stream_slice(api_t *self, call_t *call)
     int64_t wanted = job->by_chunk ? LIMIT_RANGE_SLICE_KEYS : job->chunk_keys - in_chunk;
     mvcc_budget_t budget = {
         .keys = wanted < LIMIT_RANGE_SLICE_KEYS ? (size_t)wanted : LIMIT_RANGE_SLICE_KEYS,
-        .bytes = job->chunk_bytes < API_SLICE_BYTES ? job->chunk_bytes : API_SLICE_BYTES};
+        .bytes = job->chunk_bytes < LIMIT_RANGE_SLICE_BYTES ? job->chunk_bytes
+                                                            : LIMIT_RANGE_SLICE_BYTES};
     size_t len_before = job->out.len;
     int rc = mvcc_cursor_step(job->cursor, budget, &job->out);
     size_t cost = api_slice_cost(budget.keys, job->out.len - len_before);

@@ -342,9 +342,11 @@ TEST(requests_wait_until_finished_responses_are_sent_in_full)
     bytes_until(f, large.stream, LIMIT_CONNECTION_BYTES - 2 * FRAME);
     request_pair_t put = ask(f, PUT, ONE_KEY);
     assert_int_equal(put.call->messages, 0);
+    assert_int_equal(f->env.api->backlogged, 1);
     h2_peer_pump(f->peer);
     pass_time(f, 0);
     assert_int_equal(put.call->messages, 1);
+    assert_int_equal(f->env.api->backlogged, 0);
 }
 
 TEST(a_client_that_does_not_read_is_not_read_for_long)

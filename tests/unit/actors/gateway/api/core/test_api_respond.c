@@ -3,6 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "messages/version.h"
+#include "store/mvcc/auth_rows.h"
+#include "store/mvcc/mvcc_auth.h"
 #include "store/mvcc/mvcc_response.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
@@ -284,6 +287,98 @@ TEST(stalled_lists_block_neither_another_connection_nor_short_reads)
     expect_keys(rig, call, KEYS);
 }
 
+/* Starts streams of large values that are never read, each on a connection of its own. */
+static void stall_streams(api_rig_t *rig, const char *user)
+{
+    Etcdserverpb__RangeRequest request = range_of("b", "c");
+    for (uint64_t i = 0; i < 100; i++) {
+        rig->connection = 100 + i;
+        api_rig_send(rig, api_rig_begin_as(rig, METHOD_RANGE_STREAM, NULL, user), &request);
+    }
+    api_rig_serve(rig);
+    assert_in_range(metrics_get(&rig->metrics, METRIC_READ_MEMORY), READ_BYTES / 4, READ_BYTES * 5 / 8);
+    assert_in_range(metrics_get(&rig->metrics, METRIC_READ_MEMORY_WAITING), 50, 99);
+    rig->connection = 1;
+}
+
+TEST(stalled_connections_that_exhaust_the_memory_block_no_list_of_another)
+{
+    api_rig_t *rig = *state;
+    fill(rig, 'b', 3, 8000);
+    stall_streams(rig, NULL);
+    uint64_t first = list(rig, "k00001", "k00004");
+    list(rig, "k", "l");
+    sorted_list(rig, "k", "k00020");
+    list(rig, "b00000", "");
+    read_all(rig, first, first + 3);
+    const size_t counts[] = {3, KEYS, 20, 1};
+    for (size_t i = 0; i < 4; i++) {
+        expect_keys(rig, first + i, counts[i]);
+    }
+    for (uint64_t call = 1; call < first; call++) {
+        api_call_cancel(rig->api, call);
+    }
+    api_rig_serve(rig);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_READ_MEMORY), 0);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_READ_MEMORY_WAITING), 0);
+}
+
+static void enable_users(api_rig_t *rig)
+{
+    api_rig_level(rig, FEATURE_LEVEL);
+    mvcc_entry_begin(rig->mvcc, ++rig->index, RIG_TERM, 0);
+    const char *names[] = {"careless", "modest"};
+    for (size_t i = 0; i < 2; i++) {
+        buf_t row = {0};
+        auth_user_t user = {.name = slice_str(names[i])};
+        auth_user_add_role(&user, slice_str("root"));
+        auth_user_encode(&user, &row);
+        assert_int_equal(mvcc_auth_put(rig->mvcc, AUTH_USER, user.name, buf_slice(&row)), 0);
+        auth_user_deinit(&user);
+        buf_deinit(&row);
+    }
+    assert_int_equal(mvcc_auth_set_state(rig->mvcc, &(auth_state_t){.is_enabled = true, .revision = 3}), 0);
+    mvcc_entry_end(rig->mvcc);
+    assert_int_equal(mvcc_commit(rig->mvcc), 0);
+    rig->users_index = rig->index;
+    api_rig_applied(rig);
+}
+
+TEST(a_user_with_many_stalled_connections_blocks_no_stream_of_another_user)
+{
+    api_rig_t *rig = *state;
+    fill(rig, 'b', 3, 8000);
+    enable_users(rig);
+    stall_streams(rig, "careless");
+    rig->connection = 100; /* through a proxy, which shares the connection */
+    Etcdserverpb__RangeRequest request = range_of("k", "l");
+    uint64_t call = api_rig_begin_as(rig, METHOD_RANGE_STREAM, NULL, "modest");
+    api_rig_send(rig, call, &request);
+    read_all(rig, call, call);
+    assert_int_equal(streamed_keys(rig, call), KEYS);
+}
+
+/* Each of these responses is one message, which no longer counts as read memory once its call has ended. */
+TEST(reads_wait_while_their_connection_is_backlogged)
+{
+    api_rig_t *rig = *state;
+    uint64_t get = list(rig, "k00001", "");
+    uint64_t range = list(rig, "k00001", "k00004");
+    api_set_backlogged(rig->api, 1, true);
+    rig->connection = 2;
+    uint64_t other = list(rig, "k00001", "");
+    wait_seconds(rig, 20);
+    expect_keys(rig, other, 1);
+    api_rig_expect_open(rig, get);
+    api_rig_expect_open(rig, range);
+    assert_true(api_ops.deadline(rig->api) > rig->core.now_us);
+    api_set_backlogged(rig->api, 1, false);
+    assert_true(api_ops.deadline(rig->api) <= rig->core.now_us);
+    api_rig_serve(rig);
+    expect_keys(rig, get, 1);
+    expect_keys(rig, range, 3);
+}
+
 TEST(canceled_lists_make_way_for_those_that_wait)
 {
     api_rig_t *rig = *state;
@@ -444,6 +539,50 @@ TEST(a_shutdown_does_not_invite_a_retry_of_an_applied_write)
     api_rig_turn(rig);
     api_rig_expect_error(rig, read, API_STOPPED);
     expect_failure(rig, write, GRPC_UNKNOWN, "the write was applied");
+}
+
+TEST(a_repair_does_not_invite_a_retry_of_an_applied_write)
+{
+    api_rig_t *rig = *state;
+    uint64_t read = list(rig, "k", "l");
+    uint64_t write = write_deferred(rig, 1);
+    msg_t *msg = msg_new(MSG_APPLIED);
+    msg->u.applied = (msg_applied_t){.index = rig->index, .level = 2, .is_in_repair = true};
+    core_test_send(&rig->core, ACTOR_APPLIER, &msg);
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, read, API_UNHEALTHY);
+    expect_failure(rig, write, GRPC_UNKNOWN, "the write was applied");
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_READ_MEMORY), 0);
+}
+
+/* The installed snapshot has the same history, and a later write. */
+TEST(responses_continue_on_an_installed_snapshot_and_release_the_old_store)
+{
+    api_rig_t *rig = *state;
+    fill(rig, 'b', 1, 20000); /* the responses stop in the middle of this value */
+    uint64_t fast = list(rig, "a", "z");
+    read_all(rig, fast, fast);
+    uint64_t read = list(rig, "a", "z");
+    uint64_t write = write_deferred(rig, 1);
+    void *other_state = NULL;
+    setup(&other_state);
+    api_rig_t *other = other_state;
+    fill(other, 'b', 1, 20000);
+    api_rig_delete(other, "k00199");
+    mvcc_destroy(&rig->mvcc);
+    shared_unref(&rig->store);
+    rig->store = shared_ref(other->store);
+    rig->kv = other->kv;
+    rig->mvcc = other->mvcc;
+    rig->index = other->index;
+    other->mvcc = NULL;
+    teardown(&other_state);
+    api_rig_restored(rig);
+    wait_seconds(rig, 400); /* longer than they could stay on the old store */
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_OPEN_READS), 1);
+    read_all(rig, read, write);
+    expect_same(rig, fast, read);
+    expect_same(rig, fast, write);
 }
 
 TEST(a_response_beyond_the_limit_of_protobuf_is_refused_before_it_begins)
