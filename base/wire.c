@@ -98,13 +98,43 @@ static int skip_group(slice_t *rest, uint32_t number)
     return 0;
 }
 
-int wire_next(slice_t *rest, wire_field_t *field)
+/* Not inlined, so that common fields do not pay for its stack frame. */
+__attribute__((noinline)) static int take_any_field(slice_t *rest, wire_field_t *field)
 {
-    if (rest->len == 0) {
-        return WIRE_END;
-    }
     if (take_tag(rest, field)) {
         return WIRE_MALFORMED;
     }
     return field->type == WIRE_GROUP ? skip_group(rest, field->number) : take_value(rest, field);
+}
+
+/* Nearly every field is a one-byte tag followed by a number or a length. Anything else, including every error, is left
+ * to take_any_field. */
+int wire_next(slice_t *rest, wire_field_t *field)
+{
+    const uint8_t *in = rest->data;
+    size_t left = rest->len;
+    if (left < 2 || in[0] < 1 << 3 || in[0] >= 0x80) {
+        return left ? take_any_field(rest, field) : WIRE_END;
+    }
+    uint8_t type = in[0] & 7;
+    uint32_t number = in[0] >> 3;
+    uint64_t value = in[1] & 0x7f;
+    size_t used = 2;
+    for (; in[used - 1] >= 0x80; used++) {
+        if (used == left || used == VARINT_BYTES_MAX) {
+            return take_any_field(rest, field);
+        }
+        value |= (uint64_t)(in[used] & 0x7f) << (7 * (used - 1));
+    }
+    if (type == WIRE_VARINT) {
+        *field = (wire_field_t){.number = number, .type = type, .value = value};
+    } else if (type == WIRE_LEN && value <= left - used) {
+        slice_t data = slice(in + used, (size_t)value);
+        *field = (wire_field_t){.number = number, .type = type, .data = data};
+        used += data.len;
+    } else {
+        return take_any_field(rest, field);
+    }
+    *rest = slice(in + used, left - used);
+    return 0;
 }

@@ -17,23 +17,29 @@ enum {
 };
 enum { VARINT_MAX = 10 };
 
-static int take_varint(slice_t *rest, int64_t *value)
+/* Like wire_varint, but inlined, because a range parses two records for each key. */
+static inline int take_varint(slice_t *rest, int64_t *value)
 {
-    if (rest->len > 0 && rest->data[0] < 0x80) { /* nearly always */
-        *value = rest->data[0];
-        *rest = slice(rest->data + 1, rest->len - 1);
-        return 0;
-    }
     uint64_t number = 0;
-    if (wire_varint(rest, &number)) {
+    for (size_t i = 0; i < rest->len && i < VARINT_MAX - 1; i++) {
+        number |= (uint64_t)(rest->data[i] & 0x7f) << (7 * i);
+        if (rest->data[i] < 0x80) {
+            *rest = slice(rest->data + i + 1, rest->len - i - 1);
+            *value = (int64_t)number;
+            return 0;
+        }
+    }
+    slice_t copy = *rest; /* lets the caller keep `rest` in registers */
+    if (wire_varint(&copy, &number)) {
         return KV_ECORRUPT;
     }
+    *rest = copy;
     *value = (int64_t)number;
     return 0;
 }
 
 /* The field may be missing: proto3 leaves out zero. */
-static int take_field(slice_t *rest, uint8_t tag, int64_t *value)
+static inline int take_field(slice_t *rest, uint8_t tag, int64_t *value)
 {
     if (rest->len == 0 || rest->data[0] != tag) {
         *value = 0;

@@ -1,6 +1,7 @@
 /* wire: fields off untrusted bytes; what is cut off or impossible is refused, groups are skipped. */
 #include <string.h>
 
+#include "base/buf.h"
 #include "base/wire.h"
 #include "tests/support/test.h"
 
@@ -26,6 +27,49 @@ TEST(fields_of_every_type)
     assert_int_equal(field.type, 5);
     assert_int_equal(field.value, 2);
     assert_int_equal(wire_next(&rest, &field), WIRE_END);
+}
+
+/* wire_next has a fast path for short tags, values and lengths. */
+TEST(numbers_and_lengths_of_every_size)
+{
+    static const uint8_t zeros[1 << 15];
+    static const size_t values[] = {0, 1, 127, 128, 129, 16383, 16384, sizeof zeros};
+    for (uint32_t number = 1; number <= 17; number++) {
+        for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
+            buf_t buf = {0};
+            buf_varint(&buf, number << 3 | WIRE_VARINT);
+            buf_varint(&buf, values[i]);
+            buf_field_bytes(&buf, number, slice(zeros, values[i]));
+            slice_t rest = buf_slice(&buf);
+            wire_field_t field;
+            assert_int_equal(wire_next(&rest, &field), 0);
+            assert_true(field.number == number && field.value == values[i] && field.data.len == 0);
+            slice_t cut = slice(rest.data, rest.len - 1);
+            assert_int_equal(wire_next(&cut, &field), WIRE_MALFORMED);
+            assert_int_equal(wire_next(&rest, &field), 0);
+            assert_true(field.number == number && field.value == 0 && field.data.len == values[i]);
+            assert_ptr_equal(field.data.data, buf.data + buf.len - values[i]);
+            assert_int_equal(wire_next(&rest, &field), WIRE_END);
+            buf_deinit(&buf);
+        }
+    }
+}
+
+TEST(fields_with_long_numbers)
+{
+    for (unsigned bits = 0; bits < 64; bits++) {
+        buf_t buf = {0};
+        buf_field_u64(&buf, 1, UINT64_MAX >> bits);
+        slice_t rest = buf_slice(&buf);
+        slice_t cut = slice(rest.data, rest.len - 1);
+        wire_field_t field;
+        assert_int_equal(wire_next(&cut, &field), WIRE_MALFORMED);
+        assert_int_equal(wire_next(&rest, &field), 0);
+        assert_true(field.value == UINT64_MAX >> bits && rest.len == 0);
+        buf_deinit(&buf);
+    }
+    slice_t too_long = SLICE("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02");
+    assert_int_equal(wire_next(&too_long, &(wire_field_t){0}), WIRE_MALFORMED);
 }
 
 TEST(groups_are_skipped)
