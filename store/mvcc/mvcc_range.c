@@ -145,6 +145,7 @@ int64_t mvcc_cursor_emitted(const mvcc_cursor_t *self)
 
 slice_t mvcc_cursor_last_key(const mvcc_cursor_t *self)
 {
+    assert(!self->may_split);
     return buf_slice(&self->last_key);
 }
 
@@ -182,8 +183,10 @@ static void emit_kv(mvcc_cursor_t *self, slice_t key, slice_t wire, bool is_in_l
                                            is_in_log && self->may_split, &budget->bytes);
     self->size += out->len - before + self->rest.bytes.len;
     self->emitted++;
-    buf_clear(&self->last_key);
-    buf_append(&self->last_key, key.data, key.len);
+    if (!self->may_split) { /* only callers of mvcc_cursor_step resume from a key */
+        buf_clear(&self->last_key);
+        buf_append(&self->last_key, key.data, key.len);
+    }
 }
 
 /* ---- records that are sorted ---- */
