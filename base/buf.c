@@ -48,10 +48,16 @@ void buf_number(buf_t *self, uint64_t value)
 {
     uint8_t text[20];
     size_t at = sizeof text;
+    static const char pairs[] = "00010203040506070809101112131415161718192021222324"
+                                "25262728293031323334353637383940414243444546474849"
+                                "50515253545556575859606162636465666768697071727374"
+                                "75767778798081828384858687888990919293949596979899";
     do {
-        text[--at] = (uint8_t)('0' + value % 10);
-        value /= 10;
+        at -= 2;
+        memcpy(text + at, pairs + 2 * (value % 100), 2);
+        value /= 100;
     } while (value);
+    at += text[at] == '0';
     buf_append(self, text + at, sizeof text - at);
 }
 

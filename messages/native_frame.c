@@ -113,12 +113,14 @@ static const rule_t *find_rule(native_side_t from, native_command_t command)
 /* "package.Service/Method": printable and without blanks, so that it can stand in a log. */
 static bool is_method(slice_t name)
 {
-    for (size_t i = 0; i < name.len; i++) {
-        if (name.data[i] <= ' ' || name.data[i] >= 0x7f) {
-            return false;
-        }
+    if (name.len == 0 || name.len > NATIVE_METHOD_BYTES_MAX) {
+        return false;
     }
-    return name.len > 0 && name.len <= NATIVE_METHOD_BYTES_MAX;
+    uint8_t is_bad = 0; /* no early exit, so that the compiler vectorizes the loop */
+    for (size_t i = 0; i < name.len; i++) {
+        is_bad |= name.data[i] <= ' ' || name.data[i] >= 0x7f;
+    }
+    return !is_bad;
 }
 
 native_error_t native_decode(native_side_t from, const slice_t *frames, size_t count,

@@ -95,13 +95,21 @@ static const ProtobufCFieldDescriptor *begin_value(buf_t *out,
                                                    bool is_first)
 {
     bool is_list = field->label == PROTOBUF_C_LABEL_REPEATED;
-    buf_text(out, open && open != field ? "]" : "");
-    buf_text(out, is_first ? "" : ",");
-    if (open != field) {
-        buf_byte(out, '"');
-        buf_text(out, field->name);
-        buf_text(out, is_list ? "\":[" : "\":");
+    size_t name_len = open != field ? strlen(field->name) : 0;
+    uint8_t *at = buf_reserve(out, name_len + sizeof "],\"\":[");
+    if (open && open != field) {
+        *at++ = ']';
     }
+    if (!is_first) {
+        *at++ = ',';
+    }
+    if (open != field) {
+        *at++ = '"';
+        at = mempcpy(at, field->name, name_len);
+        memcpy(at, "\":[", 3);
+        at += 2 + is_list;
+    }
+    out->len = (size_t)(at - out->data);
     return is_list ? field : NULL;
 }
 

@@ -73,7 +73,7 @@ void id_map_put(id_map_t *self, uint64_t id, void *value)
     assert(!self->slots[at].value);
     self->slots[at] = (id_slot_t){.id = id, .value = value};
     self->count++;
-    if (!self->is_keyed && is_in_long_run(self, at)) {
+    if (self->count > ID_MAP_RUN_MAX && !self->is_keyed && is_in_long_run(self, at)) {
         self->is_keyed = true;
         rebuild(self, self->mask + 1);
     }
