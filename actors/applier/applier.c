@@ -476,6 +476,7 @@ static void apply_span(applier_t *self, uint64_t now_us, outbox_t *out)
     self->clock_us = began_us;
     mvcc_collect_changes(self->mvcc, changes_wanted(self));
     mvcc_limit_entry_bytes(self->mvcc, self->cfg.entry_bytes_max);
+    mvcc_count_parts(self->mvcc, &self->metrics->parts_written);
     for (size_t count = 0; can_go_on(self, count) && (entry = next_entry(self)); count++) {
         assert(entry->index == mvcc_current(self->mvcc)->applied_index + 1);
         if (!apply_entry(self, entry, out)) {

@@ -10,6 +10,7 @@
 #include "store/mvcc/mvcc_write.h"
 
 #include <assert.h>
+#include <stdatomic.h>
 
 #include "messages/version.h"
 #include "store/kv/kv_group.h"
@@ -27,6 +28,11 @@ void mvcc_limit_entry_bytes(mvcc_t *self, size_t bytes)
 {
     assert(bytes > 0);
     self->entry_bytes_max = bytes;
+}
+
+void mvcc_count_parts(mvcc_t *self, _Atomic uint64_t *counter)
+{
+    self->parts.counter = counter;
 }
 
 /* ---- progress: varint changes, varint complete operations, then the plan ---- */
@@ -112,7 +118,11 @@ int mvcc_parts_write_if_full(mvcc_t *self)
     parts->written_changes = (uint64_t)self->next_sub;
     parts->written_operations = parts->operations - 1;
     parts->memory_before = 0;
-    return mvcc_write_batch(self);
+    int rc = mvcc_write_batch(self);
+    if (rc == 0 && parts->counter) {
+        atomic_fetch_add_explicit(parts->counter, 1, memory_order_relaxed);
+    }
+    return rc;
 }
 
 /* Versions before LEVEL_ENTRY_PARTS refuse a store whose head is partial. While a rollback to them is possible, the

@@ -25,6 +25,7 @@ typedef struct {
     /* The progress that the last part has stored. */
     uint64_t written_changes, written_operations;
     buf_t plan;
+    _Atomic uint64_t *counter; /* see mvcc_count_parts; may be NULL */
 } mvcc_parts_t;
 
 struct mvcc {

@@ -21,6 +21,8 @@ const kv_reader_t *mvcc_reader(mvcc_t *self);
 
 /* Replaces LIMIT_ENTRY_BYTES, so that tests can treat small entries as large. */
 void mvcc_limit_entry_bytes(mvcc_t *self, size_t bytes);
+/* Increments *counter after each part of a large entry, so that other threads can see the progress. */
+void mvcc_count_parts(mvcc_t *self, _Atomic uint64_t *counter);
 
 /* ---- one entry: begin, any operations, end ---- */
 /* time_ms: when the leader appended it, in milliseconds since 1970; 0: none was said. */

@@ -86,7 +86,8 @@ extern const core_ops_t api_ops;
 enum {
     CALL_REQUIRE_LEADER = 1, /* metadata hasleader: true */
     /* The protocol limits the wait for the call's only request, so the request timeout starts when that arrives. */
-    CALL_TIMES_UPLOAD = 2
+    CALL_TIMES_UPLOAD = 2,
+    CALL_HEALTH_CHECK = 4 /* a read whose result is discarded: it need not wait for a large entry */
 };
 typedef struct {
     method_t method;

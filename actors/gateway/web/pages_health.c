@@ -103,7 +103,8 @@ static void begin_read(exchange_t *x, health_check_id_t id)
                                              .is_serializable = id == CHECK_SERIALIZABLE_READ,
                                              .keys_only = true});
     check->exchange = x;
-    check->read = (local_call_t){.context = check, .finish = on_read_end, .is_own = true};
+    check->read = (local_call_t){
+        .context = check, .finish = on_read_end, .is_own = true, .flags = CALL_HEALTH_CHECK};
     local_call_unary(&check->read, self->env->api, METHOD_RANGE, &request, x->now_us);
 }
 

@@ -10,6 +10,8 @@
  * enough for a read index it has reached, and for a client that has seen no later result. */
 #include "actors/gateway/api/core/core_private.h"
 
+enum { HEALTH_POLL_US = 20000 };
+
 void api_read_soon(api_t *self, call_t *call, bool serializable)
 {
     bool waits_for_leader = (call->flags & CALL_REQUIRE_LEADER) && !self->has_seen_leader;
@@ -50,6 +52,52 @@ static void wake_behind(api_t *self)
             self->core->behind_min = call->min_revision;
         }
     }
+}
+
+/* ---- health checks ----
+ *
+ * A large entry occupies the appliers of all members at the same time, so failing their health checks would leave a load
+ * balancer with no member at all. A check discards the result of its read. It therefore runs on the older store once a
+ * quorum has confirmed its read index and the applier has written a part of a large entry during the check. A member
+ * whose applier is stuck or far behind still fails. The applier sends no messages during an entry, so the check
+ * polls. */
+
+static void sample_parts(api_t *self)
+{
+    api_core_t *core = self->core;
+    uint64_t parts = atomic_load_explicit(&self->cfg.applier->parts_written, memory_order_relaxed);
+    if (parts != core->parts_seen) {
+        core->parts_grew_after_us = core->parts_sampled_us;
+    }
+    core->parts_seen = parts;
+    core->parts_sampled_us = self->now_us;
+}
+
+static void poll_later(api_t *self, call_t *call)
+{
+    call_heap_set(&self->core->heap, call, self->now_us + HEALTH_POLL_US);
+}
+
+static bool is_polled(const api_t *self, const call_t *call)
+{
+    return (call->flags & CALL_HEALTH_CHECK) && self->cfg.applier;
+}
+
+bool api_poll_health_check(api_t *self, call_t *call)
+{
+    if (!is_polled(self, call) || self->now_us >= call->started_us + self->cfg.request_timeout_us) {
+        return false;
+    }
+    sample_parts(self);
+    if (call->list == &self->core->reads_applying && self->store &&
+        self->core->parts_grew_after_us >= call->started_us &&
+        call->read_index <= self->applied_index + LIMIT_APPLY_BACKLOG) {
+        call->read_index = 0;
+        call_list_leave(call);
+        call_list_add(&self->core->reads_ready, call);
+    }
+    poll_later(self, call);
+    return true;
 }
 
 /* ---- read indexes ---- */
@@ -137,6 +185,10 @@ void api_on_read_at(api_t *self, const msg_read_t *read)
     }
     for (call_t *call = round->calls.first; call; call = call->next) {
         call->read_index = read->index;
+        if (is_polled(self, call)) {
+            sample_parts(self);
+            poll_later(self, call);
+        }
     }
     bool applied = self->store && read->index <= self->applied_index;
     call_list_move(applied ? &self->core->reads_ready : &self->core->reads_applying, &round->calls);

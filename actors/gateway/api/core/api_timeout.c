@@ -95,6 +95,9 @@ void api_expire_calls(api_t *self)
             api_set_timeout(self, call, self->now_us);
             continue;
         }
+        if (api_poll_health_check(self, call)) {
+            continue;
+        }
         /* Waiting for the client's turn does not count as long as the member keeps serving requests. */
         uint64_t progress_us =
             call->proposal ? api_write_progress(self, call) : api_read_progress(self, call);

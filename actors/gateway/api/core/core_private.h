@@ -121,6 +121,8 @@ struct api_core {
     call_list_t reads_applying; /* wait until their read index is applied; in index order */
     call_list_t reads_behind;   /* wait for their min_revision */
     int64_t behind_min;         /* the lowest of those revisions */
+    /* For health checks: the applier's parts_written as last sampled, and a time after which it has grown. */
+    uint64_t parts_seen, parts_sampled_us, parts_grew_after_us;
     call_list_t reads_ready;
     uint64_t read_progress_us; /* when reads were last served */
 
@@ -265,6 +267,8 @@ void api_on_recall(api_t *self);
 void api_on_applied(api_t *self, uint64_t index);
 /* Returns true if the call waits for a read index, whether or not it has been requested yet. */
 bool api_waits_for_read_index(const api_t *self, const call_t *call);
+/* Handles a call whose timer has expired. Returns true if it is a health check that has not timed out. */
+bool api_poll_health_check(api_t *self, call_t *call);
 /* Requests read indexes and runs the reads that are ready. */
 void api_run_reads(api_t *self);
 

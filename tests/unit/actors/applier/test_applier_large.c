@@ -211,6 +211,16 @@ static bool survives_crash_after(add_fn add_entry, uint64_t parts, applier_rig_t
     return is_partial;
 }
 
+TEST(each_part_is_counted_for_health_checks)
+{
+    applier_rig_t *rig = filled_rig(FEATURE_LEVEL, PART_BYTES);
+    assert_int_equal(rig->metrics.parts_written, 0);
+    add_delete(rig);
+    apply_all(rig);
+    assert_true(rig->metrics.parts_written > 1);
+    rig_destroy(&rig);
+}
+
 TEST(a_crash_after_any_part_leads_to_the_same_store_as_one_batch)
 {
     for (size_t i = 0; i < LARGE_ENTRIES; i++) {

@@ -1,6 +1,7 @@
 /* How local calls differ from a client's calls. */
 #include "actors/gateway/api/local_calls.h"
 #include "base/xalloc.h"
+#include "messages/limits.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -50,6 +51,41 @@ TEST(a_local_call_is_answered_but_not_counted)
     assert_int_equal(rpc->handled[METHOD_RANGE][GRPC_OK], 0);
     assert_int_equal(rpc->client_count, 0);
     api_rig_free(&rig);
+}
+
+/* Returns the status of a read whose index is `behind` entries ahead of an applier that never finishes an entry. */
+static grpc_code_t read_during_large_entry(unsigned flags, uint64_t behind, bool is_progressing)
+{
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.counts_load = true});
+    api_rig_ready(rig);
+    rig->applier_metrics.parts_written++; /* before the check, so it proves nothing */
+    rig->core.now_us++;
+    received_t received = {0};
+    local_call_t call = {.context = &received, .finish = on_finish, .is_own = true, .flags = flags};
+    bytes_t *request = range_of_a();
+    local_call_unary(&call, rig->api, METHOD_RANGE, &request, rig->core.now_us);
+    api_rig_turn(rig);
+    msg_t *read = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_READ);
+    msg_t *reply = msg_new(MSG_READ_AT);
+    reply->u.read = (msg_read_t){.read_id = read->u.read.read_id, .index = rig->index + behind};
+    core_test_send(&rig->core, ACTOR_REPLICATOR, &reply);
+    msg_free(&read);
+    for (int turn = 0; received.ends == 0; turn++) {
+        assert_true(turn < 1000);
+        rig->applier_metrics.parts_written += is_progressing;
+        rig->core.now_us += 50000;
+        api_rig_turn(rig);
+    }
+    api_rig_free(&rig);
+    return received.code;
+}
+
+TEST(a_health_check_passes_during_a_large_entry_only_if_the_applier_makes_progress)
+{
+    assert_int_equal(read_during_large_entry(CALL_HEALTH_CHECK, 1, true), GRPC_OK);
+    assert_int_equal(read_during_large_entry(CALL_HEALTH_CHECK, 1, false), GRPC_UNAVAILABLE);
+    assert_int_equal(read_during_large_entry(CALL_HEALTH_CHECK, LIMIT_APPLY_BACKLOG + 1, true), GRPC_UNAVAILABLE);
+    assert_int_equal(read_during_large_entry(0, 1, true), GRPC_UNAVAILABLE);
 }
 
 TEST(a_learner_serves_it)
