@@ -56,7 +56,7 @@ static void wake_behind(api_t *self)
 
 /* ---- health checks ----
  *
- * A large entry occupies the appliers of all members at the same time, so failing their health checks would leave a load
+ * A large entry occupies the appliers of all members at once, so failing their health checks would leave a load
  * balancer with no member at all. A check discards the result of its read. It therefore runs on the older store once a
  * quorum has confirmed its read index and the applier has written a part of a large entry during the check. A member
  * whose applier is stuck or far behind still fails. The applier sends no messages during an entry, so the check

@@ -374,7 +374,7 @@ TEST(a_member_in_repair_reports_that)
     end(&cluster);
 }
 
-/* It cannot catch up without a snapshot, and gets none while the check is open. So the check must not wait for its vote. */
+/* It cannot catch up without a snapshot, and gets none while the check is open. So its vote is not awaited. */
 TEST(a_member_that_has_not_applied_its_repair_counts_as_being_repaired)
 {
     cluster_t cluster;
