@@ -65,10 +65,12 @@ static size_t send_some(replicator_t *self, const batch_t *batch, proposal_t *it
     return sent;
 }
 
+/* This member's own backlog does not count. Other members' clients may have caused it, and refusing a proposal would
+ * only move it further back in the log. */
 static bool has_room(const replicator_t *self, const outbox_t *out)
 {
     return outbox_room(out, ACTOR_PEER) && self->forwarded.count < LIMIT_FORWARDED &&
-           self->forwarded_bytes + self->unapplied_bytes <= LIMIT_INFLIGHT_BYTES;
+           self->forwarded_bytes < LIMIT_INFLIGHT_BYTES;
 }
 
 void replicator_forward(replicator_t *self, batch_t *batch, outbox_t *out)

@@ -523,6 +523,9 @@ TEST(acknowledgements_wait_while_too_much_is_committed_and_not_applied)
     repl_expect_no_peer(repl, 2, PEER_APPEND_ACK);
     msg_t *alive = repl_expect_peer(repl, 2, PEER_HB_ACK);
     msg_free(&alive);
+    repl_propose(repl, 5, "x"); /* its own clients are not refused */
+    msg_t *forward = repl_expect_peer(repl, 2, PEER_PROPOSE_FWD);
+    msg_free(&forward);
     repl_applied(repl, 5);
     repl_flush(repl);
     expect_ack(repl, ENTRIES + 2);
