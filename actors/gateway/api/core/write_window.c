@@ -201,8 +201,11 @@ static void update_base(write_window_t *self, uint64_t own_bytes)
     uint64_t queue_us = total_bytes / SLOW_BYTES_PER_US;
     uint64_t estimate_us = self->sample_us > queue_us ? self->sample_us - queue_us : 0;
     if (!self->has_base) {
+        /* If all writes are large, the cautious estimate can be zero even on a slow disk, and the window would then
+         * stay at one write. Any small write corrects a first estimate that is too high. */
         self->has_base = true;
-        self->base_us = estimate_us;
+        self->base_us =
+            self->sample_us - earlier(self->sample_us, total_bytes / WINDOW_BYTES_PER_US);
         self->quiet_us[0] = self->quiet_us[1] = UINT64_MAX;
         self->busy_rounds = self->probe_rounds = PROBE_ROUNDS_MIN;
     }

@@ -136,8 +136,10 @@ TEST(a_flood_through_another_gateway_adds_little_latency)
 TEST(a_slow_disk_or_a_long_link_keeps_its_throughput)
 {
     expect((scenario_t){.sync_us = 5000, .bytes_per_us = 200, SMALL_PUTS, .floods = 1}, 50, 80);
+    expect((scenario_t){.sync_us = 5000, .bytes_per_us = 200, LARGE_PUTS, .floods = 1}, 80, 80);
+    expect((scenario_t){.sync_us = 10000, .bytes_per_us = 200, LARGE_PUTS, .floods = 1}, 100, 80);
     expect((scenario_t){.sync_us = 50000, .bytes_per_us = 200, SMALL_PUTS, .floods = 1}, 200, 80);
-    expect((scenario_t){.sync_us = 50000, .bytes_per_us = 200, LARGE_PUTS, .floods = 1}, 200, 50);
+    expect((scenario_t){.sync_us = 50000, .bytes_per_us = 200, LARGE_PUTS, .floods = 1}, 350, 70);
     expect((scenario_t){.sync_us = 1000, .link_us = 50000, .bytes_per_us = 200, SMALL_PUTS, .floods = 1}, 200, 80);
     expect((scenario_t){.sync_us = 1000, .link_us = 50000, .bytes_per_us = 200, LARGE_PUTS, .floods = 1}, 200, 80);
 }
