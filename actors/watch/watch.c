@@ -312,7 +312,8 @@ static void on_create(watch_t *self, actor_id_t gateway, msg_watch_create_t *cre
     assert(!watcher_set_find(&self->set, gateway, create->stream,
                              create->watch_id)); /* api keeps ids apart */
     self->quiet_spans = 0;
-    bool full = self->set.watchers.count >= LIMIT_WATCHERS;
+    /* The gateways limit each client. This bounds their reserves for light clients too. */
+    bool full = self->set.watchers.count >= 2 * (size_t)LIMIT_WATCHERS;
     watcher_t *watcher = watcher_set_add(&self->set, gateway, create);
     watch_queue_item(self, watcher, WATCH_ITEM_CREATED, self->position);
     if (full) {

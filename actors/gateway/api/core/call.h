@@ -23,6 +23,8 @@ typedef enum {
     API_SHARE_HELD, /* bytes of requests that wait for the store, a token, a feature level or an alarm's state */
     API_SHARE_LEASE_ASKS,
     API_SHARE_LOGINS,
+    API_SHARE_WATCHERS,
+    API_SHARE_REPORT_WAITS,
     API_SHARE_COUNT
 } api_share_t;
 

@@ -266,11 +266,15 @@ static void request_reports(api_t *self, call_t *call, uint64_t patience_us, boo
 {
     const applied_job_t *job = call->state;
     reports_service_t *service = call->service;
-    if (service->pending >= LIMIT_REPORTS_ASKED || !outbox_room(self->out, ACTOR_LEASE)) {
+    /* `pending` also counts the requests of calls that have ended. */
+    if (!api_may_hold(self, call, API_SHARE_REPORT_WAITS, 1, LIMIT_REPORTS_ASKED) ||
+        service->pending >= 2 * (size_t)LIMIT_REPORTS_ASKED ||
+        !outbox_room(self->out, ACTOR_LEASE)) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return;
     }
     service->pending++;
+    api_hold(self, call, API_SHARE_REPORT_WAITS, 1);
     uint64_t left_us = job->until_us > self->now_us ? job->until_us - self->now_us : 0;
     msg_t *msg = msg_new(MSG_REPORTS_ASK);
     msg->u.reports_ask =
@@ -481,6 +485,7 @@ static void on_reports(api_t *self, reports_service_t *service, const msg_report
         return; /* the call has ended */
     }
     api_end_request(self, call);
+    api_hold(self, call, API_SHARE_REPORT_WAITS, 0);
     continue_waiting(self, call, reports);
 }
 

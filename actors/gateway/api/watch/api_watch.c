@@ -58,7 +58,6 @@ typedef struct {
 typedef struct {
     watch_queue_t queue;
     call_list_t consumed; /* streams with consumed bytes to report */
-    size_t watcher_count;
 } watch_service_t;
 
 /* ---- the queue towards the watch actor ---- */
@@ -107,12 +106,11 @@ static watch_stream_t *stream_of(call_t *call)
     return call->state;
 }
 
-static void free_watcher(watch_service_t *service, watcher_t *watcher)
+static void free_watcher(watcher_t *watcher)
 {
     bytes_unref(&watcher->key);
     bytes_unref(&watcher->range_end);
     free(watcher);
-    service->watcher_count--;
 }
 
 void api_watch_destroy(api_t *self, call_t *call)
@@ -128,7 +126,7 @@ void api_watch_destroy(api_t *self, call_t *call)
     size_t at = 0;
     watcher_t *watcher = NULL;
     while ((watcher = id_map_next(&stream->watchers, &at))) {
-        free_watcher(call->service, watcher);
+        free_watcher(watcher);
     }
     id_map_deinit(&stream->watchers);
     for (size_t i = 0; i < stream->answer_count; i++) {
@@ -147,12 +145,13 @@ static watcher_t *find_watcher(const watch_stream_t *stream, int64_t id)
     return id_map_get(&stream->watchers, (uint64_t)id);
 }
 
-static void remove_watcher(const call_t *call, int64_t id)
+static void remove_watcher(api_t *self, call_t *call, int64_t id)
 {
     watch_stream_t *stream = call->state;
     watcher_t *watcher = id_map_remove(&stream->watchers, (uint64_t)id);
     if (watcher) {
-        free_watcher(call->service, watcher);
+        free_watcher(watcher);
+        api_hold(self, call, API_SHARE_WATCHERS, stream->watchers.count);
     }
 }
 
@@ -277,7 +276,7 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
         create->key = slice("\0", 1);
     }
     const char *reason = check_create(self, call, create);
-    if (!reason && service->watcher_count >= LIMIT_WATCHERS) {
+    if (!reason && !api_may_hold(self, call, API_SHARE_WATCHERS, 1, LIMIT_WATCHERS)) {
         reason = watch_cancel_reason(API_TOO_MANY_REQUESTS);
     }
     if (reason) {
@@ -288,7 +287,7 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
     watcher->id = pick_id(stream, create->watch_id);
     watcher->fragment = create->fragment;
     id_map_put(&stream->watchers, (uint64_t)watcher->id, watcher);
-    service->watcher_count++;
+    api_hold(self, call, API_SHARE_WATCHERS, stream->watchers.count);
     add_answer(stream, (answer_t){.watch_id = watcher->id});
     stream->known = true;
     msg_t *msg = msg_new(MSG_WATCH_CREATE);
@@ -306,11 +305,11 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
 }
 
 /* The id is free from now on; what is still under way of its events comes before the answer. */
-static void on_cancel(call_t *call, int64_t id)
+static void on_cancel(api_t *self, call_t *call, int64_t id)
 {
     const watcher_t *watcher = find_watcher(stream_of(call), id);
     if (watcher && !watcher->refusal) {
-        remove_watcher(call, id);
+        remove_watcher(self, call, id);
         queue_simple(MSG_WATCH_CANCEL, call, id);
     }
 }
@@ -327,7 +326,7 @@ void api_on_watch(api_t *self, call_t *call, request_t *request)
     }
     switch (request->watch.type) {
     case WATCH_REQUEST_CREATE: on_create(self, call, &request->watch.create); break;
-    case WATCH_REQUEST_CANCEL: on_cancel(call, request->watch.cancel_id); break;
+    case WATCH_REQUEST_CANCEL: on_cancel(self, call, request->watch.cancel_id); break;
     case WATCH_REQUEST_PROGRESS:
         if (stream_of(call)->known) { /* else it has no watchers, and gets no answer */
             queue_simple(MSG_WATCH_PROGRESS, call, 0);
@@ -488,19 +487,19 @@ static void on_events(api_t *self, call_t *call, const watch_item_t *item)
 }
 
 /* The watch actor has ended it. True: the client knows already. */
-static bool forget(call_t *call, int64_t id)
+static bool forget(api_t *self, call_t *call, int64_t id)
 {
     const watcher_t *watcher = find_watcher(call->state, id);
     bool is_told = watcher && watcher->refusal;
     if (watcher && watcher->created) {
-        remove_watcher(call, id);
+        remove_watcher(self, call, id);
     }
     return is_told;
 }
 
 static void on_compacted(api_t *self, call_t *call, const watch_item_t *item)
 {
-    if (!forget(call, item->watch_id)) {
+    if (!forget(self, call, item->watch_id)) {
         say(self, call,
             &(watch_response_t){
                 .watch_id = item->watch_id, .canceled = true, .compact_revision = item->revision});
@@ -511,7 +510,7 @@ static void on_compacted(api_t *self, call_t *call, const watch_item_t *item)
  * clientv3 drops the reason and closes the channel without an error, and its caller would retry the same revision. */
 static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
 {
-    if (forget(call, item->watch_id)) {
+    if (forget(self, call, item->watch_id)) {
         return;
     }
     char *reason =
@@ -530,7 +529,7 @@ static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
 /* If it is still known, it was not by the client: the node has too many watchers. */
 static void on_canceled(api_t *self, call_t *call, const watch_item_t *item)
 {
-    if (!forget(call, item->watch_id)) {
+    if (!forget(self, call, item->watch_id)) {
         say(self, call,
             &(watch_response_t){
                 .revision = item->revision, .watch_id = item->watch_id, .canceled = true});

@@ -142,6 +142,21 @@ TEST(the_call_returns_when_all_instances_have_applied_the_revision)
     api_rig_free_message(said);
 }
 
+TEST(too_many_waiting_calls_refuse_only_their_own_client)
+{
+    api_rig_t *rig = *state;
+    register_instance(rig, "a", ONE, LEASE);
+    rig->connection = 1;
+    for (size_t i = 0; i < LIMIT_REPORTS_ASKED; i++) {
+        ask(rig, 2, (char *)(uintptr_t) "/config/x", 60000);
+        expect_request(rig, 1);
+    }
+    api_rig_expect_error(rig, ask(rig, 2, (char *)(uintptr_t) "/config/x", 60000), API_TOO_MANY_REQUESTS);
+    rig->connection = 2;
+    api_rig_expect_open(rig, ask(rig, 2, (char *)(uintptr_t) "/config/x", 60000));
+    expect_request(rig, 1);
+}
+
 /* ---- expired leases ---- */
 
 /* Sets up a store that records why and when keys were removed. */
