@@ -8,7 +8,7 @@ import os
 
 import pytest
 
-from harness import protocols, resources
+from harness import protocols, released, resources
 from harness.client import prefix_end, rpc
 
 VALUE = os.urandom(1 << 20)
@@ -80,3 +80,20 @@ def test_lists_in_writing_transactions(members, entry, protocol):
     client = connect(protocol, members, entry, "app")
     response = client.parse(client.call("KV/Txn", PUT_AND_LIST), rpc.TxnResponse)
     assert [kv.value for kv in response.responses[1].response_range.kvs] == [VALUE] * LISTED_KEYS
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("old_role", ["leader", "follower"])
+def test_floods_in_a_mixed_cluster(new_cluster, old_role):
+    """A 0.8.0 member refuses writes above 64 MiB. The upgraded one retries them, and each is applied once."""
+    members = new_cluster(size=2, start=False, timing=CALM)
+    new, old = members.members
+    old.binary = released.version("0.8.0", "quorald").server
+    members.start().lead(old if old_role == "leader" else new)
+    client = connect("gRPC", members, old, "app")
+    with concurrent.futures.ThreadPoolExecutor(100) as threads:
+        for _ in range(300):  # the old member may refuse its own client
+            threads.submit(client.call, "KV/Put", rpc.PutRequest(key=b"app/old", value=VALUE))
+        flood_beside_modest_client(members, new, "gRPC", "KV/Put", PUT, 100)
+    response = client.parse(client.call("KV/Range", rpc.RangeRequest(key=PUT.key)), rpc.RangeResponse)
+    assert response.kvs[0].version == 100
