@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "net/http/gzip.h"
+#include "net/http/websocket.h"
 #include "base/deadline.h"
 #include "messages/limits.h"
 
@@ -169,6 +170,19 @@ slice_t exchange_header(const exchange_t *x, const char *name)
 slice_t exchange_subpath(const exchange_t *x)
 {
     return slice_skip(buf_slice(&x->path), strlen(x->route->path));
+}
+
+slice_t exchange_token(const exchange_t *x)
+{
+    static const char bearer[] = "Bearer ";
+    const slice_t scheme = slice(bearer, sizeof bearer - 1);
+    slice_t token = exchange_header(x, "grpc-metadata-token");
+    token = token.len ? token : exchange_header(x, "authorization");
+    token = token.len || !x->is_websocket ? token : websocket_token(&x->fields);
+    if (slice_starts_with(token, scheme)) {
+        token = slice_skip(token, scheme.len);
+    }
+    return token.len ? token : slice(NULL, 0);
 }
 
 slice_t exchange_body(const exchange_t *x)

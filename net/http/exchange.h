@@ -81,6 +81,8 @@ struct exchange {
 slice_t exchange_header(const exchange_t *x, const char *name);
 /* Returns the part of the path after the route's prefix. */
 slice_t exchange_subpath(const exchange_t *x);
+/* Returns the request's authentication token without "Bearer ". Its data is NULL if there is none. */
+slice_t exchange_token(const exchange_t *x);
 /* Returns the body bytes that have arrived and are not consumed yet. No more follow once x->has_whole_body is set. */
 slice_t exchange_body(const exchange_t *x);
 /* Invalidates the slice that exchange_body() returned. */

@@ -64,6 +64,24 @@ bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)
     return true;
 }
 
+api_error_t api_find_user(api_t *self, slice_t token, const bytes_t *common_name, uint64_t now_us, buf_t *name)
+{
+    (void)self;
+    (void)token;
+    (void)common_name;
+    (void)now_us;
+    (void)name;
+    return API_NONE;
+}
+
+bool api_is_user_light(const api_t *self, slice_t user, size_t bytes)
+{
+    (void)self;
+    (void)user;
+    (void)bytes;
+    return false;
+}
+
 void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)
 {
     (void)self;

@@ -219,6 +219,14 @@ void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)
     self->backlogged += is_backlogged ? 1 : (size_t)-1;
 }
 
+bool api_is_user_light(const api_t *self, slice_t user, size_t bytes)
+{
+    (void)self;
+    (void)user;
+    (void)bytes;
+    return true;
+}
+
 bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)
 {
     (void)bytes;

@@ -114,6 +114,9 @@ void api_call_sent(api_t *self, uint64_t call, size_t bytes);
  * the protocol stops reading or withholds its flow control window until the sink's `resume`. Requests that arrive
  * anyway are queued, up to a limit. */
 bool api_may_receive(api_t *self, uint64_t connection, size_t bytes);
+/* Returns true if this user's queued writes and `bytes` more are a small share. Such requests need not wait for
+ * api_may_receive, which knows only connections. */
+bool api_is_user_light(const api_t *self, slice_t user, size_t bytes);
 /* Reports whether the connection has too many finished responses that its client has not read. If so, its reads wait
  * before they produce more. The protocol must clear this when the connection closes, and may call it from the sink. */
 void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged);

@@ -191,6 +191,11 @@ static void refund_consumed(h2_exchange_t *self)
     }
 }
 
+slice_t h2_exchange_token(const h2_stream_t *stream)
+{
+    return exchange_token(&stream->exchange->exchange);
+}
+
 /* A stream that has a grant always has a timeout, so that it cannot keep the grant. */
 static void update_grant(h2_conn_t *conn, h2_stream_t *stream)
 {

@@ -52,15 +52,17 @@ struct h2_stream {
     h2_exchange_t *exchange; /* NULL = gRPC */
     uint64_t begun_us;
     method_t method;
-    bool received;      /* its only request message is complete (unary, server streams) */
-    bool remote_closed; /* END_STREAM has come */
-    bool answered;      /* the status is known: nothing of the request matters any more */
-    bool submitted;     /* response headers have been given to nghttp2 */
-    bool answer_sent;   /* bytes of a message have left for the socket */
-    bool deferred;      /* nghttp2 waits for data, and then for nghttp2_session_resume_data */
-    bool accepts_gzip;  /* grpc-encoding is gzip: request messages may be compressed */
-    bool is_uploading;  /* counted in h2_upload_t.stream_count */
-    uint8_t extensions; /* of the timeout of its request */
+    bool received;        /* its only request message is complete (unary, server streams) */
+    bool remote_closed;   /* END_STREAM has come */
+    bool answered;        /* the status is known: nothing of the request matters any more */
+    bool submitted;       /* response headers have been given to nghttp2 */
+    bool answer_sent;     /* bytes of a message have left for the socket */
+    bool deferred;        /* nghttp2 waits for data, and then for nghttp2_session_resume_data */
+    bool accepts_gzip;    /* grpc-encoding is gzip: request messages may be compressed */
+    bool is_uploading;    /* counted in h2_upload_t.stream_count */
+    bool is_by_proxy;     /* as in h2_headers_t */
+    uint8_t extensions;   /* of the timeout of its request */
+    nghttp2_rcbuf *token; /* the metadata that carries it, or NULL */
     h2_link_t links[LINK_COUNT];
 
     /* The message coming in. */
@@ -245,6 +247,8 @@ void h2_queue_put(h2_conn_t *conn, h2_stream_t *stream, h2_piece_t piece);
 /* Copies exactly len <= unsent_bytes bytes, prefixes included; returns how many of them are message. */
 size_t h2_queue_copy(h2_conn_t *conn, h2_stream_t *stream, uint8_t *out, size_t len);
 bool h2_is_unary(const h2_stream_t *stream);
+/* Returns the token of a gRPC call, in the form that api_call_t expects. */
+slice_t h2_stream_token(const h2_stream_t *stream);
 
 /* ---- h2_exchange.c ---- */
 /* A header field that may belong to such a request. */
@@ -253,6 +257,7 @@ void h2_exchange_header(h2_conn_t *conn, slice_t name, slice_t value);
 void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended);
 void h2_exchange_data(h2_conn_t *conn, h2_stream_t *stream, slice_t data);
 void h2_exchange_end(h2_conn_t *conn, h2_stream_t *stream);
+slice_t h2_exchange_token(const h2_stream_t *stream);
 /* Its request has not come in time. */
 void h2_exchange_timeout(h2_conn_t *conn, h2_stream_t *stream);
 /* Copies the next `len` bytes of its answer. */

@@ -218,18 +218,6 @@ static uint64_t call_deadline(h2_conn_t *conn)
                                                          : conn->now_us + timeout_us;
 }
 
-/* No data = the client shows none. */
-static slice_t token_of(const h2_headers_t *headers)
-{
-    slice_t bearer = slice_str("Bearer ");
-    nghttp2_rcbuf *shown = headers->token ? headers->token : headers->authorization;
-    if (!shown) {
-        return slice(NULL, 0);
-    }
-    slice_t token = h2_text(shown);
-    return slice_starts_with(token, bearer) ? slice_skip(token, bearer.len) : token;
-}
-
 static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
 {
     uint64_t deadline_us = call_deadline(conn);
@@ -253,14 +241,19 @@ static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
     if (method_info(stream->method)->type != RPC_BIDI_STREAM) {
         h2_list_append(&conn->requests, stream, conn->now_us + LIMIT_REQUEST_US);
     }
+    if (conn->headers.token || conn->headers.authorization) {
+        keep(&stream->token,
+             conn->headers.token ? conn->headers.token : conn->headers.authorization);
+    }
+    stream->is_by_proxy = conn->headers.is_by_proxy;
     intake_note_call(&conn->conn, stream->method);
     api_call_t info = {.method = stream->method,
                        .deadline_us = deadline_us,
                        .flags =
                            CALL_TIMES_UPLOAD | (conn->headers.has_leader ? CALL_REQUIRE_LEADER : 0),
                        .client_version = conn->headers.client_version ? version : slice(NULL, 0),
-                       .token = token_of(&conn->headers),
-                       .common_name = conn->headers.is_by_proxy ? NULL : conn->conn.common_name,
+                       .token = h2_stream_token(stream),
+                       .common_name = stream->is_by_proxy ? NULL : conn->conn.common_name,
                        .connection = conn->conn.id};
     api_call_begin(conn->env->api, stream->call, &info, conn->now_us);
 }

@@ -82,6 +82,9 @@ void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream)
     conn->turns.current = conn->turns.current == stream ? NULL : conn->turns.current;
     h2_request_discard(conn, stream);
     bytes_unref(&stream->asked);
+    if (stream->token) {
+        nghttp2_rcbuf_decref(stream->token);
+    }
     for (size_t i = 0; i < stream->queue_count; i++) {
         bytes_unref(&stream->queue[stream->queue_first + i].bytes);
     }
@@ -116,6 +119,16 @@ void h2_streams_deinit(h2_conn_t *conn)
 bool h2_is_unary(const h2_stream_t *stream)
 {
     return stream->method == METHOD_UNKNOWN || method_info(stream->method)->type == RPC_UNARY;
+}
+
+slice_t h2_stream_token(const h2_stream_t *stream)
+{
+    if (!stream->token) {
+        return slice(NULL, 0);
+    }
+    slice_t bearer = slice_str("Bearer ");
+    slice_t token = h2_text(stream->token);
+    return slice_starts_with(token, bearer) ? slice_skip(token, bearer.len) : token;
 }
 
 void h2_list_append(h2_list_t *list, h2_stream_t *stream, uint64_t deadline_us)

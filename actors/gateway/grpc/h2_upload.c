@@ -145,8 +145,12 @@ bool h2_upload_is_waiting(const h2_stream_t *stream)
 
 static bool ask_for_grant(h2_conn_t *conn, const h2_stream_t *stream)
 {
-    return intake_grant(calls_intake(conn->env->calls), conn->env->api, &conn->conn,
-                        stream->grant_bytes, conn->now_us);
+    intake_request_t request = {.bytes = stream->grant_bytes,
+                                .token = stream->exchange ? h2_exchange_token(stream)
+                                                          : h2_stream_token(stream),
+                                .common_name = stream->is_by_proxy ? NULL : conn->conn.common_name};
+    return intake_grant(calls_intake(conn->env->calls), conn->env->api, &conn->conn, request,
+                        conn->now_us);
 }
 
 bool h2_upload_begin(h2_conn_t *conn, h2_stream_t *stream, size_t bytes)

@@ -2,6 +2,9 @@
  * can therefore hold a third of GRANTED_BYTES, many connections get equal shares, and space is always left for a
  * smaller request. A connection without any grant waits in a queue. The others ask again when one of theirs ends.
  *
+ * The queue is fair to connections, not to users. While authentication is enabled, each user may therefore have a few
+ * priority grants, which skip it.
+ *
  * Slow senders can hold their grants for minutes. When the queue stands still and little arrives, a new epoch begins,
  * and the grants of earlier epochs no longer count against GRANTED_BYTES. */
 #include "actors/gateway/grpc/intake.h"
@@ -12,6 +15,7 @@
 #include "actors/gateway/api/id_map.h"
 #include "actors/gateway/grpc/conn.h"
 #include "base/deadline.h"
+#include "base/hash.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/http/exchange_transport.h"
@@ -20,6 +24,8 @@ enum {
     GRANTED_BYTES = 32 << 20,
     /* A larger request, such as a restore, needs no more free space than one of this size. */
     COMPARED_BYTES_MAX = GRANTED_BYTES / 8,
+    PRIORITY_GRANTS = 16,
+    PRIORITY_GRANTS_PER_USER = 4,
     /* A request up to this size skips the queue if it fits. */
     OVERTAKING_BYTES_MAX = 256 << 10,
     /* The senders are slow if the queue has not moved for this long, and less than SLOW_BYTES has arrived. */
@@ -32,11 +38,18 @@ enum {
     UNKNOWN_LENGTH_BYTES = 2 << 20 /* assumed for a body without Content-Length */
 };
 
+typedef struct {
+    const conn_t *conn; /* NULL = unused */
+    uint64_t user;      /* a hash of the name */
+    size_t bytes;
+} priority_grant_t;
+
 struct intake {
     calls_t *calls;
     size_t charged_bytes, granted_bytes;
     size_t recent_bytes; /* of granted_bytes, those that were granted in this epoch */
     uint64_t epoch;
+    priority_grant_t priority[PRIORITY_GRANTS];
     conn_t *first, *last;  /* the queue */
     uint64_t queue_due_us; /* when it counts as stalled */
     size_t arrived_bytes;  /* since queue_due_us was set */
@@ -142,7 +155,7 @@ static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes)
            self->recent_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= GRANTED_BYTES;
 }
 
-bool intake_grant(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us)
+static bool grant_in_turn(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us)
 {
     intake_share_t *share = &conn->intake;
     if (share->awaits_resume) {
@@ -166,6 +179,46 @@ bool intake_grant(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64
     return is_granted;
 }
 
+static bool grant_with_priority(intake_t *self, const api_t *api, conn_t *conn, slice_t name,
+                                size_t bytes, uint64_t now_us)
+{
+    uint64_t user = hash_slice(name);
+    priority_grant_t *unused = NULL;
+    size_t user_count = 0;
+    size_t user_bytes = bytes;
+    for (size_t i = 0; i < PRIORITY_GRANTS; i++) {
+        priority_grant_t *grant = &self->priority[i];
+        if (!grant->conn) {
+            unused = grant;
+        } else if (grant->user == user) {
+            user_count++;
+            user_bytes += grant->bytes;
+        }
+    }
+    if (!unused || user_count == PRIORITY_GRANTS_PER_USER || user_bytes > COMPARED_BYTES_MAX ||
+        !api_is_user_light(api, name, user_bytes)) {
+        return false;
+    }
+    *unused = (priority_grant_t){.conn = conn, .user = user, .bytes = bytes};
+    add_grant(self, conn, bytes, now_us);
+    return true;
+}
+
+bool intake_grant(intake_t *self, api_t *api, conn_t *conn, intake_request_t request,
+                  uint64_t now_us)
+{
+    if (grant_in_turn(self, api, conn, request.bytes, now_us)) {
+        return true;
+    }
+    buf_t name = {0};
+    bool is_granted =
+        api_find_user(api, request.token, request.common_name, now_us, &name) == API_NONE &&
+        name.len > 0 &&
+        grant_with_priority(self, api, conn, buf_slice(&name), request.bytes, now_us);
+    buf_deinit(&name);
+    return is_granted;
+}
+
 void intake_withdraw(intake_t *self, conn_t *conn)
 {
     leave_queue(self, conn);
@@ -185,6 +238,13 @@ void intake_release(intake_t *self, conn_t *conn, size_t bytes)
     share->recent_bytes -= recent_bytes;
     self->granted_bytes -= bytes;
     self->recent_bytes -= recent_bytes;
+    /* A connection's grants of the same size are interchangeable. */
+    for (size_t i = 0; i < PRIORITY_GRANTS; i++) {
+        if (self->priority[i].conn == conn && self->priority[i].bytes == bytes) {
+            self->priority[i].conn = NULL;
+            break;
+        }
+    }
     wake_first(self);
 }
 

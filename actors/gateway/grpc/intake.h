@@ -25,11 +25,18 @@ typedef struct {
     bool has_leases;    /* it has granted or renewed one */
 } intake_share_t;
 
+typedef struct {
+    size_t bytes;
+    slice_t token; /* the credentials are borrowed, and have the same form as in api_call_t */
+    const bytes_t *common_name;
+} intake_request_t;
+
 intake_t *intake_new(struct calls *calls);
 void intake_destroy(intake_t **self_p);
 
 /* Asks for a grant. A connection asks for one request at a time, until it succeeds or calls intake_withdraw(). */
-bool intake_grant(intake_t *self, api_t *api, struct conn *conn, size_t bytes, uint64_t now_us);
+bool intake_grant(intake_t *self, api_t *api, struct conn *conn, intake_request_t request,
+                  uint64_t now_us);
 void intake_withdraw(intake_t *self, struct conn *conn);
 /* Returns a grant, when its request is complete or has failed. */
 void intake_release(intake_t *self, struct conn *conn, size_t bytes);

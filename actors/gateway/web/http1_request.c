@@ -131,8 +131,9 @@ void http1_update_grant(http1_conn_t *self)
     intake_t *intake = calls_intake(self->env->calls);
     size_t bytes = self->busy ? intake_exchange_bytes(&self->exchange) : 0;
     if (bytes > 0 && self->granted_bytes == 0) {
+        intake_request_t request = {bytes, exchange_token(&self->exchange), self->conn.common_name};
         self->awaits_grant =
-            !intake_grant(intake, self->env->api, &self->conn, bytes, self->now_us);
+            !intake_grant(intake, self->env->api, &self->conn, request, self->now_us);
         self->granted_bytes = self->awaits_grant ? 0 : bytes;
         self->body.due_us = self->now_us + LIMIT_REQUEST_US;
         if (!self->awaits_grant) {

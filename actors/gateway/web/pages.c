@@ -9,7 +9,6 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
-#include "net/http/websocket.h"
 
 static const char plain_text[] = "text/plain; charset=utf-8";
 
@@ -45,19 +44,6 @@ static void page_metrics(exchange_t *x)
     buf_deinit(&body);
 }
 
-slice_t page_token(const exchange_t *x)
-{
-    static const char bearer[] = "Bearer ";
-    const slice_t scheme = slice(bearer, sizeof bearer - 1);
-    slice_t token = exchange_header(x, "grpc-metadata-token");
-    token = token.len ? token : exchange_header(x, "authorization");
-    token = token.len || !x->is_websocket ? token : websocket_token(&x->fields);
-    if (slice_starts_with(token, scheme)) {
-        token = slice_skip(token, scheme.len);
-    }
-    return token.len ? token : slice(NULL, 0);
-}
-
 caller_t *page_caller(const exchange_t *x, slice_t token)
 {
     caller_t *caller = caller_new(token, x->client_name);
@@ -91,7 +77,7 @@ static bool require_root(exchange_t *x)
                               "check permissions yet");
         return false;
     }
-    api_error_t error = api_check_root(api, page_token(x), x->client_name, x->now_us);
+    api_error_t error = api_check_root(api, exchange_token(x), x->client_name, x->now_us);
     if (error) {
         exchange_respond_text(x, error == API_INVALID_AUTH_TOKEN ? 401 : 403,
                               api_error_text(error));

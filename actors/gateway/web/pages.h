@@ -45,8 +45,6 @@ typedef enum {
 /* `self` must not move while connections use its site. `env` is borrowed. */
 void pages_init(pages_t *self, pages_kind_t kind, const conn_env_t *env, const http_pages_t *texts);
 
-/* Returns the request's authentication token, in the form that api_call_t expects. */
-slice_t page_token(const exchange_t *x);
 /* Returns a new caller with the client's token, certificate name and address, for local calls on its behalf. */
 caller_t *page_caller(const exchange_t *x, slice_t token);
 /* Checks whether the client may see the instances in a folder. It must be allowed to read their keys and, in another

@@ -97,7 +97,7 @@ void console_filter(exchange_t *x, bool is_browser)
         return;
     }
     slice_t token = find_cookie(x);
-    if (token.len && !page_token(x).data) {
+    if (token.len && !exchange_token(x).data) {
         buf_t copy = {0};
         buf_append(&copy, token.data, token.len);
         http_fields_add(&x->fields, slice_str("authorization"), buf_slice(&copy));
@@ -165,7 +165,7 @@ static void describe_session(exchange_t *x, slice_t token)
  * the cookie. */
 void page_console_session(exchange_t *x)
 {
-    slice_t token = page_token(x);
+    slice_t token = exchange_token(x);
     exchange_add_header(x, "Cache-Control", "no-store");
     if (slice_equal(x->method, slice_str("GET"))) {
         describe_session(x, token);

@@ -410,7 +410,7 @@ static event_stream_t *event_stream_new(exchange_t *x)
     event_stream_t *self = xcalloc(1, sizeof *self);
     self->exchange = x;
     self->env = pages->env;
-    self->caller = page_caller(x, page_token(x));
+    self->caller = page_caller(x, exchange_token(x));
     self->text.cluster_id = api_status(pages->env->api).cluster_id;
     self->keepalive_us = x->now_us + KEEPALIVE_US;
     return self;

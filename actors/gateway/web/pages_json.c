@@ -140,7 +140,7 @@ static bool begin_call(json_call_t *self)
         .deadline_us = deadline_us,
         .flags = slice_equal(has_leader, slice_str("true")) ? CALL_REQUIRE_LEADER : 0,
         .client_version = version.len && utf8_is_valid(version) ? version : slice(NULL, 0),
-        .token = page_token(x),
+        .token = exchange_token(x),
         .common_name = x->client_name,
         .connection = self->conn.outer->id};
     api_call_begin(self->env->api, self->call, &info, x->now_us);

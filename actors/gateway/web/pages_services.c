@@ -105,7 +105,7 @@ void page_services(exchange_t *x)
         x->state = self = xcalloc(1, sizeof *self);
         *self = (services_page_t){.exchange = x,
                                   .env = pages->env,
-                                  .caller = page_caller(x, page_token(x)),
+                                  .caller = page_caller(x, exchange_token(x)),
                                   .waiter = {.wake = wake, .context = x},
                                   .due_us = x->now_us + LOAD_TIMEOUT_US};
         exchange_add_header(x, "Cache-Control", "no-store");

@@ -155,7 +155,7 @@ static void begin(exchange_t *x)
     *self = (targets_page_t){.exchange = x,
                              .env = pages->env,
                              .service = name.len ? xstrndup(name.data, name.len) : NULL,
-                             .caller = page_caller(x, page_token(x)),
+                             .caller = page_caller(x, exchange_token(x)),
                              .waiter = {.wake = wake, .context = x},
                              .due_us = x->now_us + LOAD_TIMEOUT_US};
     self->targets.only = self->service;

@@ -79,6 +79,11 @@ bool api_may_receive(api_t *self, uint64_t connection, size_t bytes)
     return clients_may_receive(&self->core->clients, connection, bytes);
 }
 
+bool api_is_user_light(const api_t *self, slice_t user, size_t bytes)
+{
+    return clients_is_user_light(&self->core->clients, user, bytes);
+}
+
 /* Local calls are not counted in the RPC metrics. */
 static void count(_Atomic uint64_t *cell, const local_call_t *local)
 {

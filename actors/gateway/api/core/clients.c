@@ -19,16 +19,25 @@ enum {
 
 /* ---- users and clients ---- */
 
-static api_user_t *open_user(api_clients_t *self, const bytes_t *name)
+static api_user_t *find_user(const api_clients_t *self, slice_t name, uint64_t hash)
 {
-    uint64_t hash = hash_slice(bytes_slice(name));
     size_t cursor = 0;
     api_user_t *user = NULL;
     while ((user = table_next(&self->users, hash, &cursor))) {
-        if (slice_equal(bytes_slice(user->name), bytes_slice(name))) {
-            user->refs++;
+        if (slice_equal(bytes_slice(user->name), name)) {
             return user;
         }
+    }
+    return NULL;
+}
+
+static api_user_t *open_user(api_clients_t *self, const bytes_t *name)
+{
+    uint64_t hash = hash_slice(bytes_slice(name));
+    api_user_t *user = find_user(self, bytes_slice(name), hash);
+    if (user) {
+        user->refs++;
+        return user;
     }
     user = xmalloc(sizeof *user);
     *user = (api_user_t){.name = bytes_ref(name),
@@ -233,6 +242,14 @@ bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes)
     }
     clients_unref(self, &client);
     return may;
+}
+
+/* Light users divide only half of the gateway's queue, so that they cannot keep the others paused. */
+bool clients_is_user_light(const api_clients_t *self, slice_t name, size_t bytes)
+{
+    const api_user_t *user = find_user(self, name, hash_slice(name));
+    size_t queued_bytes = user ? user->used[API_SHARE_WRITES] : 0;
+    return queued_bytes + bytes <= GATEWAY_QUEUE_BYTES / 2 / (self->write_turns.count + 1);
 }
 
 void clients_resume(api_clients_t *self, const api_sink_t *sink)

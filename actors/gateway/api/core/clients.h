@@ -67,6 +67,8 @@ void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t a
 
 /* See api_may_receive. */
 bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes);
+/* See api_is_user_light. */
+bool clients_is_user_light(const api_clients_t *self, slice_t name, size_t bytes);
 /* Tells the sink which paused connections may send again. */
 void clients_resume(api_clients_t *self, const api_sink_t *sink);
 

@@ -526,7 +526,7 @@ TEST(json_requests_wait_like_grpc_ones)
 
 static bool grant(fixture_t *f, conn_t *conn, size_t bytes, uint64_t now_us)
 {
-    return intake_grant(calls_intake(f->env.calls), &f->api, conn, bytes, now_us);
+    return intake_grant(calls_intake(f->env.calls), &f->api, conn, (intake_request_t){.bytes = bytes}, now_us);
 }
 
 TEST(connections_share_the_grants_and_wait_in_order)

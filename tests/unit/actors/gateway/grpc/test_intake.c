@@ -39,7 +39,7 @@ FIXTURE(set_up_others, tear_down_others)
 
 static bool grant(fixture_t *f, conn_t *conn, size_t bytes, uint64_t now_us)
 {
-    return intake_grant(intake(f), &f->api, conn, bytes, now_us);
+    return intake_grant(intake(f), &f->api, conn, (intake_request_t){.bytes = bytes}, now_us);
 }
 
 /* Returns the first of the other connections that has to wait. */
@@ -76,6 +76,34 @@ static void receive_output(fixture_t *f)
     slice_t out = f->conn->ops->output(f->conn, f->peer->now_us);
     assert_int_equal(nghttp2_session_mem_recv(f->peer->session, out.data, out.len), out.len);
     f->conn->ops->written(f->conn, out.len);
+}
+
+/* ---- users ---- */
+
+TEST(a_user_does_not_wait_for_the_many_connections_of_another)
+{
+    enum { BODY_BYTES = 400000 };
+    static uint8_t body[BODY_BYTES];
+    fixture_t *f = *state;
+    const intake_request_t flood = {.bytes = MIB, .token = slice_str("root")};
+    size_t granted = 0;
+    for (size_t i = 0; i < OTHERS; i++) {
+        granted += intake_grant(intake(f), &f->api, &others[i], flood, f->peer->now_us);
+    }
+    assert_in_range(granted, 30, 40);
+    memset(body, ' ', sizeof body);
+    for (size_t i = 0; i < 20; i++) {
+        bool is_json = i % 2;
+        const char *pairs[] = {":method", "POST", ":scheme", "http", ":authority", "localhost",
+                               ":path", is_json ? "/v3/kv/put" : "/etcdserverpb.KV/Put",
+                               "content-type", is_json ? "application/json" : "application/grpc",
+                               "authorization", "Bearer alice", NULL};
+        peer_stream_t *stream = h2_peer_headers(f->peer, pairs, false);
+        (is_json ? h2_peer_data : h2_peer_message)(f->peer, stream, body, sizeof body, true);
+        h2_peer_pump(f->peer);
+        assert_int_equal(f->api.calls[i].messages, 1);
+    }
+    assert_false(put(f)->closed); /* without a user */
 }
 
 /* ---- slow senders ---- */

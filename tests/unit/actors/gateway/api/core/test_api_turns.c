@@ -218,6 +218,19 @@ TEST(users_take_turns_and_so_do_the_connections_of_one_user)
     assert_in_range(count_succeeded(rig, first + 400, 200), 99, 101);
 }
 
+TEST(a_user_stays_light_while_the_connections_of_another_fill_the_queue)
+{
+    api_rig_t *rig = *state;
+    enable_users(rig);
+    for (uint64_t i = 0; i < 24; i++) {
+        put_as(rig, 10 + i, "many", MIB);
+    }
+    assert_false(api_is_user_light(rig->api, slice_str("many"), 1));
+    assert_true(api_is_user_light(rig->api, slice_str("one"), 2 * MIB));
+    put_as(rig, MODEST, "one", MIB);
+    assert_false(api_is_user_light(rig->api, slice_str("one"), 2 * MIB));
+}
+
 TEST(only_the_client_over_its_share_is_paused_and_refused)
 {
     api_rig_t *rig = *state;
