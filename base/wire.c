@@ -113,7 +113,7 @@ int wire_next(slice_t *rest, wire_field_t *field)
 {
     const uint8_t *in = rest->data;
     size_t left = rest->len;
-    if (left < 2 || in[0] < 1 << 3 || in[0] >= 0x80) {
+    if (left < 2 || in[0] >> 3 == 0 || in[0] >= 0x80) {
         return left ? take_any_field(rest, field) : WIRE_END;
     }
     uint8_t type = in[0] & 7;
