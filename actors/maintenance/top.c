@@ -6,7 +6,12 @@
 #include "base/deadline.h"
 #include "messages/field_numbers.h"
 
-enum { WINDOW_US = TOP_WINDOW_S * 1000000, SCAN_VALID_US = 5000000 };
+enum {
+    WINDOW_US = TOP_WINDOW_S * 1000000,
+    SCAN_VALID_US = 5000000,
+    /* A sample of large values can be gigabytes. It is reused for longer, so that a live view reads at most 20 MB/s. */
+    SCAN_BYTES_PER_US = 20
+};
 
 /* ---- this member's load ---- */
 
@@ -102,7 +107,8 @@ void top_step(maintenance_t *self, uint64_t now_us, outbox_t *out)
     } else {
         top->largest_count =
             prefix_sizes_list(top->scan, top->used_bytes, top->largest, TOP_LIMIT_MAX);
-        top->scan_expires_us = now_us + SCAN_VALID_US;
+        top->scan_expires_us =
+            now_us + SCAN_VALID_US + prefix_sizes_read_bytes(top->scan) / SCAN_BYTES_PER_US;
     }
     end_scan(top);
 }

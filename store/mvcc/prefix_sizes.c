@@ -7,9 +7,11 @@
 #include "store/mvcc/mvcc_internal.h"
 
 enum {
-    SAMPLE_POINTS = 512,
+    SAMPLE_POINTS = 512, /* for the compacted revisions, and again for the later ones */
     ROWS_PER_POINT = 16,
     POINTS_PER_STEP = 16,
+    BYTES_PER_STEP = 1 << 20,
+    ROW_OVERHEAD_BYTES = 64, /* a record's header and its row in the index, without the key */
     KEY_BYTES = PREFIX_SIZE_KEY_BYTES,
     SHOWN = 3,
     DOMINANT_PERCENT = 80 /* a child with this share of its parent is reported in its place */
@@ -23,8 +25,9 @@ typedef struct {
 
 struct prefix_sizes {
     kv_iter_t *iter;
-    int64_t revisions; /* the store's revision */
-    unsigned point;    /* the next sampling point */
+    int64_t next;           /* the first revision of the next interval */
+    int64_t compacted, end; /* the history is [compacted, end) */
+    uint64_t read_bytes;
     key_sample_t *samples;
     size_t count, capacity;
     buf_t key;
@@ -34,7 +37,9 @@ prefix_sizes_t *prefix_sizes_new(const kv_reader_t *reader, const mvcc_head_t *h
 {
     prefix_sizes_t *self = xcalloc(1, sizeof *self);
     self->iter = kv_iter_new(reader);
-    self->revisions = head->revision;
+    self->next = 1;
+    self->compacted = head->compacted > 1 ? head->compacted : 1;
+    self->end = head->revision + 1;
     return self;
 }
 
@@ -58,7 +63,8 @@ static void add_sample(prefix_sizes_t *self, slice_t key, size_t bytes)
     key_sample_t *sample = &self->samples[self->count++];
     sample->len = key.len < KEY_BYTES ? key.len : KEY_BYTES;
     memcpy(sample->key, key.data, sample->len);
-    sample->bytes = (double)bytes;
+    sample->bytes = (double)(bytes + key.len + ROW_OVERHEAD_BYTES);
+    self->read_bytes += bytes;
 }
 
 static bool has_row(prefix_sizes_t *self, mvcc_position_t position)
@@ -104,7 +110,24 @@ static void add_rest_of_revision(prefix_sizes_t *self, size_t start, mvcc_positi
     }
 }
 
-/* Samples the first rows of the revisions [first, end), and scales their sizes up to represent the whole interval. */
+/* Returns the revision after the last row before revision `end`. There is such a row. */
+static int64_t end_of_rows(prefix_sizes_t *self, int64_t end)
+{
+    const kv_iter_ops_t *ops = self->iter->ops;
+    mvcc_position_t at;
+    mvcc_key_log(&self->key, (mvcc_position_t){.main = end});
+    ops->seek(self->iter, buf_slice(&self->key));
+    if (!ops->valid(self->iter)) {
+        return end;
+    }
+    ops->prev(self->iter);
+    bool is_row = ops->valid(self->iter) && mvcc_in_column(ops->key(self->iter), COLUMN_LOG) &&
+                  mvcc_log_key_parse(ops->key(self->iter), &at) == 0;
+    return is_row ? at.main + 1 : end;
+}
+
+/* Samples the first rows of the revisions [first, end), and scales their sizes up to represent the whole interval.
+ * Compaction leaves long runs of revisions without rows, so the interval is first trimmed at both ends. */
 static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
 {
     const kv_iter_ops_t *ops = self->iter->ops;
@@ -124,8 +147,10 @@ static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
         if (at.main >= end) {
             break;
         }
+        first = self->count == before ? at.main : first;
         if (self->count - before == ROWS_PER_POINT) {
             next = at.main;
+            end = first < self->compacted ? end_of_rows(self, end) : end;
             if (at.main == revision) {
                 next++;
                 add_rest_of_revision(self, revision_start, at,
@@ -147,13 +172,25 @@ static int sample_interval(prefix_sizes_t *self, int64_t first, int64_t end)
 
 int prefix_sizes_step(prefix_sizes_t *self)
 {
-    int64_t distance = self->revisions / SAMPLE_POINTS + 1;
+    uint64_t read_limit = self->read_bytes + BYTES_PER_STEP;
     int rc = 0;
-    for (unsigned i = 0; rc == 0 && i < POINTS_PER_STEP && self->point < SAMPLE_POINTS; i++) {
-        int64_t first = 1 + distance * self->point++;
-        rc = first <= self->revisions ? sample_interval(self, first, first + distance) : 0;
+    for (unsigned i = 0;
+         rc == 0 && i < POINTS_PER_STEP && self->read_bytes < read_limit && self->next < self->end;
+         i++) {
+        /* The history may be a tiny fraction of all revisions and still hold most rows, so it is sampled separately. */
+        int64_t first = self->next;
+        int64_t low = first < self->compacted ? 1 : self->compacted;
+        int64_t high = first < self->compacted ? self->compacted : self->end;
+        int64_t distance = (high - low) / SAMPLE_POINTS + 1;
+        self->next = distance < high - first ? first + distance : high;
+        rc = sample_interval(self, first, self->next);
     }
-    return rc ? rc : self->point < SAMPLE_POINTS ? MVCC_MORE_WORK : 0;
+    return rc ? rc : self->next < self->end ? MVCC_MORE_WORK : 0;
+}
+
+uint64_t prefix_sizes_read_bytes(const prefix_sizes_t *self)
+{
+    return self->read_bytes;
 }
 
 /* ---- reporting ---- */

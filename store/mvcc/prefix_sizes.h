@@ -19,8 +19,10 @@ typedef struct {
 prefix_sizes_t *prefix_sizes_new(const kv_reader_t *reader, const mvcc_head_t *head);
 /* Call this before releasing the reader. Accepts NULL. */
 void prefix_sizes_destroy(prefix_sizes_t **self_p);
-/* Samples a few hundred rows. Returns 0 when done, MVCC_MORE_WORK, or < 0. */
+/* Samples a few hundred rows, or fewer large ones. Returns 0 when done, MVCC_MORE_WORK, or < 0. */
 int prefix_sizes_step(prefix_sizes_t *self) __attribute__((warn_unused_result));
+/* Returns the size of the rows that have been sampled. */
+uint64_t prefix_sizes_read_bytes(const prefix_sizes_t *self);
 /* Call this when sampling is done. Appends the largest prefixes, each with its share of `bytes`:
  *
  *     "/registry/pods/" 1.2 GiB, "/registry/events/" 210.0 MiB

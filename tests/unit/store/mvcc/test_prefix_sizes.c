@@ -5,6 +5,7 @@
 #include "base/xalloc.h"
 #include "messages/version.h"
 #include "store/mvcc/prefix_sizes.h"
+#include "store/mvcc/mvcc_state.h"
 #include "store/mvcc/mvcc_write.h"
 #include "tests/support/test.h"
 
@@ -93,7 +94,7 @@ TEST(a_prefix_common_to_all_keys_is_not_reported)
     put_many(rig, "/registry/events/", 10, 1000);
     put_many(rig, "/registry/leases/", 5, 1000);
     put_many(rig, "/registry/x/", 1, 1000);
-    char *got = report(rig, 46 << 20);
+    char *got = report(rig, 47500 << 10);
     assert_non_null(strstr(got, "\"/registry/pods/\" 30."));
     assert_non_null(strstr(got, " MiB, \"/registry/events/\" 10."));
     assert_non_null(strstr(got, " MiB, \"/registry/leases/\" 5."));
@@ -222,6 +223,39 @@ TEST(all_rows_of_a_large_transaction_count)
     mvcc_entry_end(rig->mvcc);
     put_many(rig, "single/", 100, 1000);
     expect_list(rig, 10, "batch/ 80, single/ 20");
+}
+
+/* Stands for revisions whose rows have all been compacted. */
+static void skip_revisions(rig_t *rig, int64_t count)
+{
+    rig->mvcc->head.revision += count;
+}
+
+TEST(compacted_revisions_do_not_distort_the_shares)
+{
+    rig_t *rig = *state;
+    put_many(rig, "first/", 200, 1000);
+    skip_revisions(rig, 5000000);
+    put_many(rig, "middle/", 300, 1000);
+    skip_revisions(rig, 5000000);
+    put(rig, slice_str("middle/x"), 1000);
+    skip_revisions(rig, 1000);
+    mvcc_entry_begin(rig->mvcc, ++rig->index, 1, 0);
+    assert_int_equal(mvcc_compact(rig->mvcc, mvcc_current(rig->mvcc)->revision), 0);
+    mvcc_entry_end(rig->mvcc);
+    put_many(rig, "history/", 500, 1000);
+    expect_list(rig, 10, "history/ 50, middle/ 30, first/ 20");
+}
+
+TEST(a_step_reads_few_large_values)
+{
+    rig_t *rig = *state;
+    put_many(rig, "blobs/", 8, 1 << 20);
+    assert_int_equal(mvcc_commit(rig->mvcc), 0);
+    prefix_sizes_t *sizes = prefix_sizes_new(kv_latest(rig->kv), mvcc_current(rig->mvcc));
+    assert_int_equal(prefix_sizes_step(sizes), MVCC_MORE_WORK);
+    assert_in_range(prefix_sizes_read_bytes(sizes), 1 << 20, 2 << 20);
+    prefix_sizes_destroy(&sizes);
 }
 
 /* The number of sampled rows is the same for any store, and their sizes are extrapolated to the rest. */
