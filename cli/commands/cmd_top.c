@@ -18,7 +18,7 @@ static const flag_def_t top_flags[] = {
     {0},
 };
 
-enum { NS_PER_MS = 1000000, MS_PER_SECOND = 1000, INTERVAL_MS_MIN = 100 };
+enum { NS_PER_MS = 1000000, MS_PER_SECOND = 1000, INTERVAL_MS_MIN = 100, RETRY_PAUSE_MS = 25 };
 
 typedef struct {
     cli_t *cli;
@@ -101,15 +101,33 @@ static int fail(top_command_t *self, const char *error)
     return cli_fail(cli, EXIT_ERROR, "%s", error);
 }
 
+/* During an upgrade, only some endpoints know the call. The others get --dial-timeout to connect. */
+static bool should_try_next(const top_command_t *self, int64_t begin_ms)
+{
+    const cli_t *cli = self->cli;
+    return self->status.code == GRPC_UNIMPLEMENTED && grpc_client_endpoints(cli->client) > 1 &&
+           cli_now_ms() - begin_ms < flags_duration_ns(&cli->flags, "dial-timeout") / NS_PER_MS;
+}
+
 /* Replaces self->top. Returns 0, or an exit code after printing the error. */
 static int fetch(top_command_t *self)
 {
     cli_t *cli = self->cli;
     cli_call_t call = {call_once, self, cli_command_timeout_ms(cli), RETRY_LEADERLESS};
     char *error = NULL;
-    /* This stays if the search for a member times out before the call is sent. */
-    grpc_status_set(&self->status, GRPC_UNAVAILABLE, "");
-    int code = cli_repeat(cli, cli->client, &call, &error) == 0 ? EXIT_DONE : fail(self, error);
+    for (int64_t begin_ms = cli_now_ms();; free(error)) {
+        /* This stays if the search for a member times out before the call is sent. */
+        grpc_status_set(&self->status, GRPC_UNAVAILABLE, "");
+        if (cli_repeat(cli, cli->client, &call, &error) == 0) {
+            return EXIT_DONE;
+        }
+        if (!should_try_next(self, begin_ms)) {
+            break;
+        }
+        grpc_client_move_on(cli->client);
+        nanosleep(&(struct timespec){.tv_nsec = (long)RETRY_PAUSE_MS * NS_PER_MS}, NULL);
+    }
+    int code = fail(self, error);
     free(error);
     return code;
 }
@@ -186,11 +204,10 @@ const command_t command_top = {
     .summary = "Shows the clients and keys that cause the most load",
     .text =
         "Shows the users, hosts, connections, key prefixes and keys that caused the most load in\n"
-        "the whole cluster over the last ten seconds, and the largest prefixes. Rows are sorted "
-        "by\n"
-        "the time that members spent working on them. The last columns name the prefix, user and\n"
-        "connection behind most of a row's load. With authentication, it requires the role "
-        "root.\n\n"
+        "the whole cluster over the last ten seconds, and the largest prefixes. Rows are sorted\n"
+        "by the time that members spent working on them. The last columns name the prefix, user\n"
+        "and connection behind most of a row's load. With authentication, it requires the root\n"
+        "role.\n\n"
         "On a terminal it refreshes until you press q. Press s to sort by the next measure, and t\n"
         "to show one table at a time. In a pipe, or with -w json, it prints one report.\n\n"
         "  top --sort written --limit 3 --once\n"

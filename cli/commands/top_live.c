@@ -9,12 +9,15 @@
 #include "cli/screen.h"
 #include "etcd/auth.pb-c.h"
 
+enum { SLOW_CALL_MS = 1000 };
+
 typedef struct {
     cli_t *cli;
     screen_t screen;
     top_layout_t layout;
     Quoral__TopResponse *top;
-    int64_t interval_ms, due_ms;
+    int64_t interval_ms;
+    int64_t due_ms; /* of the next call or, during a call, of the warning that it is slow */
     bool needs_redraw, has_quit, has_failed;
 
     /* While the screen is in use, cli->err writes to this text, which is shown above the tables. */
@@ -117,6 +120,7 @@ static void start_call(top_live_t *self)
         login.second = cli->login.password;
         grpc_client_set_token(cli->client, NULL);
     }
+    self->due_ms = cli_now_ms() + SLOW_CALL_MS;
     self->call = grpc_client_start(
         cli->client,
         &(grpc_stream_cfg_t){.path = self->is_login ? "/etcdserverpb.Auth/Authenticate" : TOP_PATH,
@@ -166,22 +170,34 @@ static void on_input(top_live_t *self, int input)
     }
 }
 
+static void on_due(top_live_t *self)
+{
+    if (!self->call) {
+        start_call(self);
+        return;
+    }
+    self->due_ms = INT64_MAX;
+    if (ftell(self->cli->err) == 0) { /* an earlier error says more */
+        fputs("Out of date, waiting for a response\n", self->cli->err);
+    }
+}
+
 static void run_turn(top_live_t *self)
 {
     grpc_client_t *client = self->cli->client;
     struct pollfd fds[SCREEN_POLLFDS + GRPC_CLIENT_ENDPOINTS_MAX];
     size_t trouble_len = self->trouble_len;
+    if (self->due_ms <= cli_now_ms()) {
+        on_due(self);
+    }
     fflush(self->cli->err);
     if (self->needs_redraw || self->trouble_len != trouble_len) {
         draw(self);
     }
     int64_t pause_ms = self->due_ms - cli_now_ms();
-    if (!self->call && pause_ms <= 0) {
-        start_call(self);
-    }
     int wait_ms = grpc_client_wait_ms(client);
-    if (!self->call && (wait_ms < 0 || pause_ms < wait_ms)) {
-        wait_ms = pause_ms < INT_MAX ? (int)pause_ms : INT_MAX;
+    if (wait_ms < 0 || pause_ms < wait_ms) {
+        wait_ms = pause_ms < 0 ? 0 : pause_ms < INT_MAX ? (int)pause_ms : INT_MAX;
     }
     screen_pollfds(&self->screen, fds);
     grpc_client_pollfds(client, fds + SCREEN_POLLFDS);

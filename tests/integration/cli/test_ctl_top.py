@@ -80,8 +80,8 @@ def test_a_pipe_gets_one_report(client, ctl):
 
     wait_until("the text names the key", lambda: re.search(r"^KEY .*\n%s +\d+%% " % re.escape(ESCAPED), report(), re.M))
     assert re.fullmatch(r"[ -~\n]+", report())
-    keys = wait_until("JSON names the key", lambda: json.loads(report("-w", "json"))["keys"])
-    assert [base64.b64decode(key["name"]) for key in keys] == [HOSTILE] and keys[0]["load"]["written_bytes"] >= 1000
+    wait_until("JSON names the key", lambda: [(base64.b64decode(key["name"]), key["load"]["written_bytes"] >= 1000)
+                                              for key in json.loads(report("-w", "json"))["keys"]] == [(HOSTILE, True)])
 
 
 def test_reports_repeat_through_a_restart(member, ctl):
@@ -108,9 +108,12 @@ def test_etcd_has_no_top(build, new_member, etcd):
     assert done.returncode == 1 and "top needs a Quoral server" in done.stderr
 
 
-def test_an_older_member_has_no_top(build, new_member):
-    done = Ctl(build.ctl, new_member(binary=released.version(released.OLDEST).server)).run("top")
+def test_an_older_member_has_no_top_and_is_skipped(build, new_member):
+    old, new = new_member(binary=released.version(released.OLDEST).server), new_member()
+    done = Ctl(build.ctl, old).run("top")
     assert done.returncode == 1 and "this member is too old" in done.stderr
+    for members in ((old, new), (old, old, new), (new, old)):
+        assert "1 of 1 member" in Ctl(build.ctl, *members)("top", "--dial-timeout=%ds" % support.PATIENCE_S)
 
 
 def test_the_terminal_is_fitted_and_restored(member, client, ctl):
@@ -163,11 +166,12 @@ def test_the_live_view_needs_root_and_survives_a_restart(build, new_member):
     assert terminal.is_restored()
 
 
-def test_q_works_while_the_member_hangs(member, ctl):
+def test_a_warning_shows_and_q_works_while_the_member_hangs(member, ctl):
     terminal = Terminal(*ctl.command, "--command-timeout=1h", "--keepalive-time=1h", "top", "--interval=100ms")
     terminal.see("1 of 1 member")
     member.pause()
     wait_until("a request is waiting", lambda: has_unread_request(member))
+    terminal.see("Out of date")
     terminal.type("q")
     assert terminal.wait() == 0
     member.process.send_signal(signal.SIGCONT)
