@@ -205,13 +205,15 @@ enum { TOP_LIMIT_MAX = 50 }; /* deeper ranks would only show the noise of the sa
 typedef struct {
     uint64_t member;
     bytes_t *text; /* fields of quoral.MemberOverview, or for Top of quoral.Load; NULL = missing */
-    bool is_too_old; /* for Top: its version does not report load */
+    bool is_too_old;  /* for Top: its version does not report load */
+    bool is_withheld; /* for Top: it knows users or roles that the caller was not checked against */
 } overview_item_t;
 typedef struct {
     uint64_t req_id;
     overview_item_t *items;
     size_t count;
-    uint32_t top_limit; /* the limit of Native/Top; 0 = Native/Overview */
+    uint32_t top_limit;     /* the limit of Native/Top; 0 = Native/Overview */
+    uint64_t auth_revision; /* for Top: that admitted the caller; 0 = authentication is disabled */
     bytes_t *top_head, *top_tail; /* the fields of quoral.TopResponse before and after `members` */
 } msg_overview_t;
 typedef struct {
@@ -268,7 +270,7 @@ typedef struct {
     shared_t *deferred;
     api_error_t too_large; /* the error to return if `deferred` is too large to deliver */
     bool will_follow;      /* it is applied, and answered when the work that it has begun is done */
-    uint64_t work_us; /* how long the applier worked on the entry */
+    uint64_t work_us;      /* how long the applier worked on the entry */
 } result_t;
 typedef struct {
     result_t *items;
@@ -566,7 +568,7 @@ typedef struct msg {
         msg_hash_t hash;         /* HASH, HASHED */
         msg_overview_t overview; /* OVERVIEW_ASK, OVERVIEW */
         msg_load_t load;
-        msg_export_t exported;   /* EXPORT, EXPORTED */
+        msg_export_t exported; /* EXPORT, EXPORTED */
         msg_compared_t compared;
         msg_transfer_t transfer;
         msg_peer_t peer;

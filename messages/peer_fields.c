@@ -101,7 +101,8 @@ static const peer_field_t reports_fields[] = {
 static const peer_field_t overview_fields[] = {
     {PB_PEER_OVERVIEW_TEXT, BYTES, AT(overview.text)},
     {PB_PEER_OVERVIEW_IS_LOAD, FLAG, AT(overview.is_load)},
-    {PB_PEER_OVERVIEW_SUPPORTS_LOAD, FLAG, AT(overview.supports_load)}};
+    {PB_PEER_OVERVIEW_SUPPORTS_LOAD, FLAG, AT(overview.supports_load)},
+    {PB_PEER_OVERVIEW_AUTH_REVISION, NUMBER, AT(overview.auth_revision)}};
 static const peer_field_t overview_ask_fields[] = {
     {PB_PEER_OVERVIEW_ASK_IS_LOAD, FLAG, AT(overview.is_load)}};
 

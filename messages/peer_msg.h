@@ -174,9 +174,10 @@ typedef struct {
 } peer_reports_t;
 
 typedef struct {
-    bool is_load;       /* about the member's load instead of its status */
-    bytes_t *text;      /* OVERVIEW: fields of quoral.MemberOverview, or a load report */
-    bool supports_load; /* OVERVIEW: false from versions before 0.9.0, which ignore is_load */
+    bool is_load;           /* about the member's load instead of its status */
+    bytes_t *text;          /* OVERVIEW: fields of quoral.MemberOverview, or a load report */
+    bool supports_load;     /* OVERVIEW: false from versions before 0.9.0, which ignore is_load */
+    uint64_t auth_revision; /* OVERVIEW with is_load: 0 = authentication is disabled */
 } peer_overview_t;
 
 typedef struct {

@@ -5,6 +5,7 @@
 #include "actors/maintenance/maintenance_private.h"
 #include "base/deadline.h"
 #include "base/xalloc.h"
+#include "store/mvcc/mvcc_auth.h"
 
 enum { CACHE_US = 1000000, TIMEOUT_US = 2000000 };
 
@@ -65,6 +66,19 @@ static void store_report(overview_report_t *report, bytes_t *text, uint64_t now_
     report->answered_us = now_us;
 }
 
+/* Returns 0 if authentication is disabled, or if the store is not open yet. */
+static uint64_t auth_revision(maintenance_t *self, outbox_t *out)
+{
+    auth_state_t state = {0};
+    maintenance_view_t view = {0};
+    if (self->store && maintenance_view_open(self, &view, out) &&
+        mvcc_auth_state(view.reader, &state) < 0) {
+        maintenance_fail(self, out);
+    }
+    maintenance_view_close(&view);
+    return state.is_enabled ? state.revision : 0;
+}
+
 void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out)
 {
     peer_overview_t *content = &peer->content->u.overview;
@@ -72,6 +86,7 @@ void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us,
         peer_overview_t reply = {.is_load = content->is_load, .supports_load = true};
         reply.text = content->is_load ? top_own_report(&self->top, now_us)
                                       : maintenance_own_overview(self, now_us);
+        reply.auth_revision = content->is_load ? auth_revision(self, out) : 0;
         send_to_peer(peer->member, PEER_OVERVIEW, reply, out);
         return;
     }
@@ -79,6 +94,7 @@ void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us,
     bytes_t *text = bytes_take(&content->text);
     if (content->is_load) { /* an idle member's report is empty */
         store_report(&from->load, text ? text : bytes_new(NULL, 0), now_us);
+        from->load.auth_revision = content->auth_revision;
         return;
     }
     store_report(&from->status, text, now_us);
@@ -127,7 +143,10 @@ static void answer(maintenance_t *self, overview_request_t *request, uint64_t no
             item->text = is_top ? top_own_report(&self->top, now_us)
                                 : maintenance_own_overview(self, now_us);
         } else if (is_fresh(report, request)) {
-            item->text = bytes_ref(report->text);
+            /* A lagging member checks its callers against old users and roles, or against none. That must not give
+             * them the current keys of the other members. */
+            item->is_withheld = report->auth_revision > request->asked.auth_revision;
+            item->text = item->is_withheld ? NULL : bytes_ref(report->text);
             item->is_too_old = is_top && !report->text;
         }
     }

@@ -10,6 +10,7 @@
 typedef struct {
     uint64_t asked_us, answered_us; /* 0 = never */
     bytes_t *text;                  /* NULL = the member's version has no such report */
+    uint64_t auth_revision;         /* of the member, when it sent its load */
 } overview_report_t;
 
 typedef struct {

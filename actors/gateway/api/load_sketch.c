@@ -10,13 +10,13 @@ static uint8_t copy_name(uint8_t *out, size_t capacity, slice_t name)
 {
     size_t len = name.len < capacity ? name.len : capacity;
     if (len) {
-        memmove(out, name.data,
-                len); /* gcc would expand memcpy to `rep movs`, which starts slowly */
+        /* gcc would expand memcpy to `rep movs`, which starts slowly. */
+        memmove(out, name.data, len);
     }
     return (uint8_t)len;
 }
 
-/* A range that ends at the successor of a prefix lies within that prefix, also if it starts in its middle, as the later
+/* A range that ends at the successor of a prefix lies within that prefix, even if it starts in the middle, as the later
  * pages of a list do. */
 static size_t covering_prefix_len(slice_t key, slice_t range_end)
 {

@@ -172,7 +172,7 @@ typedef enum {
     X(NATIVE_OVERVIEW, "quoral.Native", "Overview", RPC_UNARY, NEEDS_USER, decode_number, \
       MAINTENANCE, api_on_native_overview, .for_learners = true, .while_joining = true, .in_repair = true) \
     X(NATIVE_TOP, "quoral.Native", "Top", RPC_UNARY, NEEDS_ROOT, decode_top, \
-      MAINTENANCE, api_on_native_top, .for_learners = true, .while_joining = true, .in_repair = true) \
+      MAINTENANCE, api_on_native_top, .for_learners = true) \
     X(NATIVE_MEMBER, "quoral.Native", "Member", RPC_UNARY, NEEDS_USER, decode_empty, \
       STATUS, api_on_native_member, .for_learners = true, .while_joining = true, .in_repair = true)
 /* clang-format on */

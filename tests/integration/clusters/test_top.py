@@ -1,5 +1,6 @@
 """Native/Top: any member reports the load of the whole cluster, and says which members it lacks."""
 
+import http.client
 import os
 
 import grpc
@@ -69,15 +70,16 @@ def test_each_measure_names_its_client(cluster):
         return [leader_by(response.clients, measure)
                 for measure in ("written_bytes", "read_bytes", "requests", "watch_events")]
 
-    response = wait_for_top(
-        "each measure has its client", lambda: top(first), load,
-        lambda response: [entry.prefix for entry in leaders(response)] == [b"blobs/", b"blobs/", b"config/", b"logs/"]
-        and len({entry.name for entry in leaders(response)}) == 4 and not missing(response)
-        and response.largest_prefixes and response.largest_prefixes[0].prefix == b"blobs/")
+    def is_complete(response):
+        return ([entry.prefix for entry in leaders(response)] == [b"blobs/", b"blobs/", b"config/", b"logs/"]
+                and len({entry.name for entry in leaders(response)}) == 4 and not missing(response)
+                and leaders(response)[2].name == b"127.0.0.1:%d" % poller.connection().sock.getsockname()[1]
+                and leader_by(response.keys, "requests").name == b"config/flag"
+                and any(entry.name == b"blobs/" and entry.load.time_us for entry in response.prefixes)
+                and [size.prefix for size in response.largest_prefixes[:1]] == [b"blobs/"])
+
+    response = wait_for_top("each measure has its client", lambda: top(first), load, is_complete)
     assert list(by_name(response.hosts)) == ["127.0.0.1"] and not response.users
-    assert leaders(response)[2].name == b"127.0.0.1:%d" % poller.connection().sock.getsockname()[1]
-    assert leader_by(response.keys, "requests").name == b"config/flag"
-    assert by_name(response.prefixes)["blobs/"].load.time_us > 0
     assert sum(member.total.requests for member in response.members) == response.total.requests
     assert [member.name for member in top(second, only_this_member=True).members] == [second.label]
 
@@ -90,19 +92,38 @@ def test_each_measure_names_its_client(cluster):
         top(first, limit=51)
 
 
+def test_a_program_that_reconnects_for_each_request_shows_as_its_host(member):
+    def load():
+        for _ in range(10):
+            connection = http.client.HTTPConnection(member.target, timeout=support.PATIENCE_S,
+                                                    source_address=("127.0.0.2", 0))
+            connection.request("POST", "/v3/kv/range", '{"key": "am9icy8x"}')  # jobs/1
+            assert connection.getresponse().status == 200
+            connection.close()
+
+    def is_named(response):
+        host = leader_by(response.hosts, "requests")
+        return (host.name, host.prefix, host.client) == (b"127.0.0.2", b"jobs/", "")
+
+    wait_for_top("the host shows", lambda: top(member), load, is_named)
+
+
 def test_users_are_named_and_only_root_may_ask(new_cluster):
-    members = new_cluster(zeromq=True, secured=["app/"], size=1)
+    members = new_cluster(zeromq=True, secured=["app/"], size=2)
     member = members.members[0]
     app, root = (connect("ZeroMQ", member, members.credentials(user)).client for user in ("app", "root"))
     with pytest.raises(Exception, match="permission denied"):
         app.call("quoral.Native/Top", b"")
-    response = wait_for_top(
+
+    def is_named(response):
+        user = leader_by(response.users, "written_bytes")
+        return ((user.name, user.prefix) == (b"app", b"app/") and user.client.startswith("127.0.0.1#")
+                and (b"app/x", "app") in [(key.name, key.user) for key in response.keys] and not missing(response))
+
+    wait_for_top(
         "the user shows", lambda: native.TopResponse.FromString(root.call("quoral.Native/Top", b"")),
         lambda: app.call("etcdserverpb.KV/Put", rpc.PutRequest(key=b"app/x", value=VALUE).SerializeToString()),
-        lambda response: "app/x" in by_name(response.keys))
-    user = leader_by(response.users, "written_bytes")
-    assert (user.name, user.prefix) == (b"app", b"app/") and user.client.startswith("127.0.0.1#")
-    assert by_name(response.keys)["app/x"].user == "app"
+        is_named)
 
 
 def test_an_older_member_is_reported_and_still_gets_overviews(new_cluster):

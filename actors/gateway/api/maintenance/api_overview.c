@@ -5,6 +5,7 @@
 #include "actors/gateway/api/maintenance/maintenance_private.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
+#include "store/mvcc/rights.h"
 
 enum { TOP_DEFAULT_LIMIT = 10 };
 
@@ -22,6 +23,7 @@ void api_on_native_top(api_t *self, call_t *call, request_t *request)
         return;
     }
     call->range.limit = request->top.limit ? (int64_t)request->top.limit : TOP_DEFAULT_LIMIT;
+    call->range.revision = self->rights ? (int64_t)rights_revision(shared_object(self->rights)) : 0;
     call->member_id = request->top.only_this_member ? self->cfg.member_id : 0;
     api_maintenance_ask(self, call);
 }
@@ -40,6 +42,7 @@ void api_ask_overview(api_t *self, const call_t *call)
     msg_overview_t *asked = &msg->u.overview;
     asked->req_id = call->request_id;
     asked->top_limit = (uint32_t)call->range.limit;
+    asked->auth_revision = (uint64_t)call->range.revision;
     asked->items = xcalloc(all + 1, sizeof *asked->items);
     for (size_t i = 0; i < all; i++) {
         if (is_queried(self, call, members->members[i]->id)) {
@@ -67,6 +70,10 @@ static slice_t why_missing(const api_t *self, const Quoral__ConfigurationMember 
 {
     if (item->is_too_old) {
         return slice_str("it runs a version before 0.9.0, which does not report its load");
+    }
+    if (item->is_withheld) {
+        return slice_str(
+            "it and this member have not yet applied the same changes to users and roles");
     }
     if (!member->name[0]) {
         return slice_str("it has never been started");

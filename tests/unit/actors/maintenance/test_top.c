@@ -9,6 +9,8 @@
 #include "actors/maintenance/top_tables.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
+#include "store/mvcc/mvcc_auth.h"
+#include "store/mvcc/mvcc_write.h"
 #include "tests/support/core_test.h"
 #include "tests/support/test.h"
 
@@ -18,6 +20,7 @@ typedef struct {
     core_test_t test;
     metrics_t metrics;
     buf_t report;
+    uint64_t auth_revision; /* of the gateway that asks */
     Quoral__TopResponse *top;
     overview_item_t other; /* of the last response; `text` only shows whether it was missing */
 } rig_t;
@@ -74,6 +77,7 @@ static void ask(rig_t *rig, size_t members, uint32_t limit)
     msg_t *msg = msg_new(MSG_OVERVIEW_ASK);
     msg->u.overview = (msg_overview_t){
         .items = xcalloc(members, sizeof(overview_item_t)), .count = members, .top_limit = limit};
+    msg->u.overview.auth_revision = rig->auth_revision;
     for (size_t i = 0; i < members; i++) {
         msg->u.overview.items[i].member = ME + i;
     }
@@ -168,7 +172,7 @@ TEST(the_load_of_all_members_is_added)
     report_load(rig, ACTOR_ZMQ_GATEWAY);
     ask_both(rig);
     add(rig, LOAD_REQUESTS, 4, "app", "h:2", "k");
-    from_peer(rig, PEER_OVERVIEW, (peer_overview_t){true, take_report(rig), true});
+    from_peer(rig, PEER_OVERVIEW, (peer_overview_t){true, take_report(rig), true, 0});
     const Quoral__TopResponse *top = expect_response(rig);
     assert_int_equal(FIND(top, users, "app")->load->requests, 7);
     assert_int_equal(FIND(top, hosts, "h")->load->requests, 7);
@@ -199,6 +203,49 @@ TEST(idle_old_and_silent_members_are_told_apart)
     core_test_flush(&rig->test);
     expect_response(rig);
     assert_true(!rig->other.text && !rig->other.is_too_old);
+}
+
+TEST(a_member_that_has_missed_a_change_of_users_shows_no_load_of_the_others)
+{
+    rig_t *rig = *state;
+    ask_both(rig);
+    add(rig, LOAD_REQUESTS, 4, "app", "h:2", "secret");
+    from_peer(rig, PEER_OVERVIEW, (peer_overview_t){true, take_report(rig), true, 7});
+    assert_int_equal(expect_response(rig)->n_keys, 0);
+    for (rig->auth_revision = 6; rig->auth_revision <= 8; rig->auth_revision++) {
+        ask(rig, 2, 10);
+        assert_int_equal(expect_response(rig)->n_keys, rig->auth_revision >= 7);
+        assert_int_equal(rig->other.is_withheld, rig->auth_revision < 7);
+    }
+}
+
+static void close_store(void *object)
+{
+    kv_t *kv = object;
+    kv_close(&kv);
+}
+
+TEST(a_report_carries_the_auth_revision_while_authentication_is_enabled)
+{
+    rig_t *rig = *state;
+    kv_t *kv = kv_memory_new();
+    mvcc_t *mvcc = NULL;
+    char *error = NULL;
+    assert_int_equal(mvcc_new(&mvcc, kv, &error), 0);
+    msg_t *msg = msg_new(MSG_RESTORED);
+    msg->u.restored.store = shared_new(kv, close_store);
+    core_test_send(&rig->test, ACTOR_APPLIER, &msg);
+    for (uint64_t is_enabled = 0; is_enabled <= 1; is_enabled++) {
+        mvcc_entry_begin(mvcc, 1 + is_enabled, 1, 0);
+        assert_int_equal(mvcc_auth_set_state(mvcc, &(auth_state_t){is_enabled, 7}), 0);
+        mvcc_entry_end(mvcc);
+        assert_int_equal(mvcc_commit(mvcc), 0);
+        from_peer(rig, PEER_OVERVIEW_ASK, (peer_overview_t){.is_load = true});
+        msg = core_test_expect(&rig->test, ACTOR_PEER, MSG_PEER);
+        assert_int_equal(msg->u.peer.content->u.overview.auth_revision, 7 * is_enabled);
+        msg_free(&msg);
+    }
+    mvcc_destroy(&mvcc);
 }
 
 TEST(another_member_gets_a_report_that_protobuf_can_read)

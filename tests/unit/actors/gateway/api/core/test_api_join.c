@@ -125,7 +125,7 @@ TEST(only_calls_about_the_member_itself_are_served)
     api_rig_t *rig = *state;
     for (method_t method = 0; method < METHOD_COUNT; method++) {
         bool is_served = method == METHOD_STATUS || method == METHOD_NATIVE_MEMBER ||
-                         method == METHOD_NATIVE_OVERVIEW || method == METHOD_NATIVE_TOP ||
+                         method == METHOD_NATIVE_OVERVIEW ||
                          strcmp(method_info(method)->service, "grpc.health.v1.Health") == 0;
         uint64_t call = call_empty(rig, method);
         actor_id_t to = ACTOR_NONE;
