@@ -95,7 +95,7 @@
     (4u << 20) /* unsent bytes of one stream before its watchers fall back to catch-up */
 #define LIMIT_WATCH_UNSENT_BYTES                                                                   \
     (256u << 20)               /* unsent events of all streams; each has an equal share */
-#define LIMIT_WATCHERS 1000000 /* per node; about 200 bytes each */
+#define LIMIT_WATCHERS 1000000 /* per gateway, before the reserve; about 200 bytes each */
 
 /* ---- the store ---- */
 #define LIMIT_KEY_INDEX_BYTES (16u << 20) /* two million keys whose records are found at once */

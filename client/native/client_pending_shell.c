@@ -140,7 +140,7 @@ static bool reserve(quoral_client_t *client, size_t bytes, quoral_queue_t *queue
     client_pendings_t *all = &client->pendings;
     size_t n = atomic_fetch_add(&all->async_n, 1);
     size_t sum = atomic_fetch_add(&all->async_bytes, bytes);
-    if (n < CLIENT_ASYNC_MAX && sum < CLIENT_ASYNC_BYTES_MAX &&
+    if (n < CLIENT_ASYNC_MAX && sum < CLIENT_ASYNC_BYTES_MAX && bytes <= CLIENT_ASYNC_BYTES_MAX &&
         (!queue || client_queue_reserve(queue))) {
         return true;
     }
