@@ -2,12 +2,14 @@
  *
  * A proposal that may have entered the log is never sent again, because only its result can tell what happened to it.
  * One that was refused because there was no leader, or the leader was overloaded, has not entered the log. It is queued
- * again (api_write_turns.c) until its call times out. */
+ * again (api_write_turns.c) until its call times out. So is one that had no effect because users or roles changed
+ * before it was applied. */
 #include <assert.h>
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
 
+#include "base/wire.h"
 #include "base/xalloc.h"
 
 /* ---- the entry ---- */
@@ -238,6 +240,36 @@ void api_on_refusal(api_t *self, msg_kind_t kind, const msg_refusal_t *refusal)
     }
 }
 
+/* The applier rejects every write that was proposed before the latest change of users or roles, whoever that change
+ * concerned. etcd's clients recover by logging in again, which a client with a certificate or CURVE key cannot do. So
+ * the write is proposed again if the caller's credentials are still valid, and the applier then checks it against the
+ * new permissions. Revoked tokens are already known, because the applier sends them before its results. */
+static bool propose_again(api_t *self, call_t *call)
+{
+    int rc = api_refresh_view(self);
+    if (rc < 0) {
+        api_broken(self, rc);
+        return false;
+    }
+    const rights_t *rights = self->rights ? shared_object(self->rights) : NULL;
+    principal_t who;
+    if (!rights || api_identify(self, call, rights, &who) ||
+        who.revision != rights_revision(rights)) {
+        return false;
+    }
+    slice_t rest = bytes_slice(call->proposal);
+    wire_field_t operation = {.number = OP_ID};
+    while (operation.number == OP_ID && wire_next(&rest, &operation) == 0) {
+    }
+    bytes_t *rejected = bytes_take(&call->proposal);
+    api_end_request(self, call);
+    call->proposal = wrap(self->cfg.origin, operation.number, operation.data,
+                          api_request_id(self, call), api_caller_fields(self, call));
+    bytes_unref(&rejected);
+    api_requeue_write(self, call);
+    return true;
+}
+
 void api_on_result(api_t *self, msg_result_t *result)
 {
     self->core->view_stale =
@@ -255,6 +287,9 @@ void api_on_result(api_t *self, msg_result_t *result)
         }
         if (item->will_follow) {
             api_clear_timeout(self, call); /* it takes what it takes, as in etcd */
+            continue;
+        }
+        if (item->error == API_AUTH_OLD_REVISION && call->proposal && propose_again(self, call)) {
             continue;
         }
         api_measured(self, call, true); /* also an error is what the log has answered */

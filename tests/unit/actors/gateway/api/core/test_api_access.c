@@ -926,3 +926,60 @@ TEST(an_early_client_is_identified_once_the_store_is_open)
     assert_int_equal(api_rig_call(rig, stream)->count, 0);
     api_rig_free(&rig);
 }
+
+/* Returns the next proposal, or NULL. */
+static Etcdserverpb__InternalRaftRequest *next_proposal(api_rig_t *rig)
+{
+    Etcdserverpb__InternalRaftRequest *entry = NULL;
+    actor_id_t to = ACTOR_NONE;
+    api_rig_turn(rig);
+    for (msg_t *msg; (msg = core_test_take(&rig->core, &to)); msg_free(&msg)) {
+        if (msg->kind == MSG_PROPOSE) {
+            slice_t payload = bytes_slice(msg->u.propose.items[0].payload);
+            entry = etcdserverpb__internal_raft_request__unpack(NULL, payload.len, payload.data);
+        }
+    }
+    return entry;
+}
+
+static void apply_proposal(api_rig_t *rig, Etcdserverpb__InternalRaftRequest *entry, api_error_t error)
+{
+    msg_t *msg = msg_new(MSG_RESULT);
+    result_t result = {.req_id = entry->header->id, .revision = 2, .error = error};
+    msg->u.result = (msg_result_t){.items = xmemdup(&result, sizeof result), .count = 1};
+    core_test_send(&rig->core, ACTOR_APPLIER, &msg);
+    api_rig_free_message(entry);
+}
+
+TEST(a_write_that_a_change_of_users_overtook_is_proposed_again_if_its_credentials_are_valid)
+{
+    enum { CERTIFICATE, TOKEN, REVOKED_TOKEN };
+    api_rig_t *rig = *state;
+    for (uint64_t kind = CERTIFICATE; kind <= REVOKED_TOKEN; kind++) {
+        uint64_t call = api_rig_begin_as(rig, METHOD_PUT, kind == CERTIFICATE ? NULL : "writerwriterwrit.2", "writer");
+        api_rig_send_bytes(rig, call, "\x0a\003a/x", 5);
+        Etcdserverpb__InternalRaftRequest *entry = next_proposal(rig);
+        assert_int_equal(entry->header->auth_revision, 9 + kind);
+        if (kind == REVOKED_TOKEN) {
+            msg_t *msg = msg_new(MSG_TOKENS);
+            msg->u.tokens = (msg_tokens_t){.change = TOKENS_OF_USER, .user = bytes_new("writer", 6)};
+            core_test_send(&rig->core, ACTOR_APPLIER, &msg);
+        }
+        begin(rig);
+        put_user(rig, "reader", NULL);
+        commit(rig, 10 + kind);
+        apply_proposal(rig, entry, API_AUTH_OLD_REVISION);
+        entry = next_proposal(rig);
+        if (kind == REVOKED_TOKEN) {
+            assert_null(entry);
+            api_rig_expect_error(rig, call, API_AUTH_OLD_REVISION);
+            break;
+        }
+        api_rig_expect_open(rig, call);
+        assert_int_equal(entry->header->auth_revision, 10 + kind);
+        assert_string_equal(entry->header->username, "writer");
+        assert_memory_equal(entry->put->key.data, "a/x", 3);
+        apply_proposal(rig, entry, API_NONE);
+        assert_true(api_rig_call(rig, call)->finished && api_rig_call(rig, call)->code == GRPC_OK);
+    }
+}
