@@ -50,6 +50,19 @@ bool log_limiter_admit(log_limiter_t *self, unsigned kind, slice_t source, uint6
     return true;
 }
 
+bool log_burst_admit(log_burst_t *self, uint64_t now_us, uint64_t *suppressed)
+{
+    uint64_t refilled_us = (self->refilled_us > now_us ? self->refilled_us : now_us) + SECOND_US;
+    if (refilled_us - now_us > (uint64_t)LOG_BURST_LINES * SECOND_US) {
+        self->suppressed++;
+        return false;
+    }
+    self->refilled_us = refilled_us;
+    *suppressed = self->suppressed;
+    self->suppressed = 0;
+    return true;
+}
+
 bool log_pause_is_active(const log_pause_t *self, uint64_t now_us)
 {
     return now_us < self->until_us;

@@ -24,6 +24,16 @@ bool log_limiter_admit(log_limiter_t *self, unsigned kind, slice_t source, uint6
 /* Applies only the total rate: repetitions are admitted too. */
 bool log_limiter_admit_any(log_limiter_t *self, uint64_t now_us, uint64_t *suppressed);
 
+/* For lines that are all wanted when there are few: admits a burst of LOG_BURST_LINES, and then one line per second
+ * for as long as the flood lasts. */
+enum { LOG_BURST_LINES = 100 };
+typedef struct {
+    uint64_t refilled_us; /* when a whole burst is admitted again */
+    uint64_t suppressed;  /* since the last admitted line */
+} log_burst_t;            /* zero-initialised is ready */
+
+bool log_burst_admit(log_burst_t *self, uint64_t now_us, uint64_t *suppressed);
+
 /* A stricter limit, for lines that can repeat with every message: after a line, the next one waits for a second. */
 typedef struct {
     uint64_t until_us;

@@ -10,8 +10,8 @@
 #include "base/xalloc.h"
 #include "base/go_value.h"
 
-/* Logging must not slow down a member further when every request is slow, or at the debug level. Like etcd's logger,
- * this samples instead of limiting: in each second it writes the first 100 lines, and then every 100th. */
+/* Logging must not slow down a member at the debug level. Like etcd's logger, this samples the fast requests: in each
+ * second it writes the first 100 lines, and then every 100th. */
 enum { SAMPLE_INITIAL = 100, SAMPLE_THEREAFTER = 100 };
 
 static bool is_sampled(request_log_t *self)
@@ -29,7 +29,10 @@ static bool is_sampled(request_log_t *self)
 static void log_request(void *context, const void *client, const completed_call_t *call)
 {
     request_log_t *self = context;
-    if (!is_sampled(self)) {
+    bool is_slow = call->took_us >= self->slow_us;
+    uint64_t suppressed = 0;
+    if (is_slow ? !log_burst_admit(&self->warnings, clock_monotonic_us(), &suppressed)
+                : !is_sampled(self)) {
         return;
     }
     char took[GO_DURATION_BYTES];
@@ -43,8 +46,7 @@ static void log_request(void *context, const void *client, const completed_call_
     go_format_duration((int64_t)call->took_us * 1000, took);
     self->address(client, remote);
     log_time(&start, clock_unix_us() - call->took_us);
-    log_write(self->log, call->took_us < self->slow_us ? LEVEL_DEBUG : LEVEL_WARN, LOG_HERE,
-              "request stats",
+    log_write(self->log, is_slow ? LEVEL_WARN : LEVEL_DEBUG, LOG_HERE, "request stats",
               LOG_FIELDS(log_slice("start time", buf_slice(&start)), log_text("time spent", took),
                          log_text("remote", remote),
                          log_text("response type", method_info(call->method)->path),
@@ -52,7 +54,8 @@ static void log_request(void *context, const void *client, const completed_call_
                          log_i64("request size", stats.request_size),
                          log_i64("response count", stats.response_count),
                          log_i64("response size", stats.response_size),
-                         log_slice("request content", buf_slice(&content))));
+                         log_slice("request content", buf_slice(&content)),
+                         log_if(suppressed > 0, log_u64("others-not-logged", suppressed))));
     buf_deinit(&start);
     buf_deinit(&content);
 }

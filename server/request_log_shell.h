@@ -3,12 +3,15 @@
 #pragma once
 
 #include "actors/gateway/api/slow_calls.h"
+#include "messages/log_limiter.h"
 #include "server/log/log_shell.h"
 
 typedef struct {
     log_t *log;
     uint64_t slow_us;
-    uint64_t second; /* the current second of the monotonic clock, and its number of requests */
+    log_burst_t warnings; /* a flood makes all of its client's requests slow */
+    uint64_t
+        second; /* the current second of the monotonic clock, and its number of fast requests */
     unsigned in_second;
     void (*address)(const void *client, char text[CLIENT_ADDRESS_BYTES]);
 } request_log_t;

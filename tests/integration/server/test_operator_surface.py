@@ -141,6 +141,18 @@ def test_slow_requests_are_logged_as_in_etcd_without_values(new_member):
         assert plain_text(ours["request content"]) == plain_text(theirs["request content"])
 
 
+def test_a_flood_of_slow_requests_is_counted_instead_of_logged(new_member):
+    server = new_member("--warning-unary-request-duration=1ns")
+    client = Client(server)
+
+    def flood():
+        for _ in range(150):
+            client.call("KV/Range", rpc.RangeRequest(key=b"a", serializable=True))
+        return any(entry.get("others-not-logged") for entry in stats_in(server))
+
+    wait_until("a line says how many were left out", flood, interval=0.5)
+
+
 def test_fast_requests_are_not_logged(new_member):
     server = new_member("--warning-unary-request-duration=1h")
     slow_requests(server)

@@ -72,3 +72,20 @@ TEST(a_pause_lasts_one_second_from_the_last_line)
     assert_true(log_pause_is_active(&pause, START + SECOND - 1));
     assert_false(log_pause_is_active(&pause, START + SECOND));
 }
+
+TEST(a_flood_gets_one_burst_and_then_a_line_per_second)
+{
+    log_burst_t burst = {0};
+    uint64_t suppressed = 0;
+    for (uint64_t start = START; start < 3000u * SECOND; start += 1000u * SECOND) {
+        unsigned lines = 0;
+        for (int i = 0; i < 500; i++) {
+            lines += log_burst_admit(&burst, start, &suppressed);
+        }
+        assert_int_equal(lines, LOG_BURST_LINES);
+        assert_false(log_burst_admit(&burst, start + SECOND - 1, &suppressed));
+        assert_true(log_burst_admit(&burst, start + SECOND, &suppressed));
+        assert_int_equal(suppressed, 501 - LOG_BURST_LINES);
+        assert_false(log_burst_admit(&burst, start + SECOND, &suppressed));
+    }
+}
