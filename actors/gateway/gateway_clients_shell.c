@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "actors/gateway/api/load_estimates.h"
 #include "actors/gateway/gateway_private_shell.h"
 #include "base/xalloc.h"
 
@@ -92,6 +93,7 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
     }
     client->conn->owner = client;
     client->conn->is_secure = client->stream.tls != NULL;
+    api_load_on_connection(self->cfg.env.api, client->conn->id, client->conn->is_secure);
     if (self->cfg.names_users) {
         client->conn->common_name = client->common_name = common_name_of(client);
     }

@@ -164,6 +164,7 @@ void top_respond(top_t *self, msg_overview_t *response)
     buf_clear(&fields);
     top_tables_append(tables, response->top_limit, &fields);
     append_largest(self, response->top_limit, &fields);
+    top_tables_append_resolution(tables, &fields);
     response->top_tail = buf_bytes(&fields);
     buf_deinit(&fields);
 }

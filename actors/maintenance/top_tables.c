@@ -22,23 +22,24 @@ enum {
 /* The tables whose entries can be named as the main cause or target of an entry in another table. */
 static const struct {
     top_group_t group;
-    uint32_t field;
-} relations[] = {{TOP_USERS, PB_NATIVE_TOP_ENTRY_USER},
-                 {TOP_CLIENTS, PB_NATIVE_TOP_ENTRY_CLIENT},
-                 {TOP_PREFIXES, PB_NATIVE_TOP_ENTRY_PREFIX}};
+    uint32_t entry_field, cause_field;
+} relations[] = {{TOP_USERS, PB_NATIVE_TOP_ENTRY_USER, PB_NATIVE_TOP_CAUSE_USER},
+                 {TOP_CLIENTS, PB_NATIVE_TOP_ENTRY_CLIENT, PB_NATIVE_TOP_CAUSE_CLIENT},
+                 {TOP_PREFIXES, PB_NATIVE_TOP_ENTRY_PREFIX, PB_NATIVE_TOP_CAUSE_PREFIX}};
 enum { RELATIONS = sizeof relations / sizeof *relations };
 
 typedef struct top_row top_row_t;
+typedef struct {
+    const top_row_t *row;
+    uint64_t votes;
+} top_candidate_t;
+
 struct top_row {
     slice_t name;
     uint64_t load[LOAD_MEASURES];
     uint32_t samples[LOAD_MEASURES];
-    size_t rank;                 /* its best position by any measure, from 1; 0 = not listed */
-    load_measure_t main_measure; /* in which it has its largest share */
-    struct {
-        const top_row_t *row;
-        uint64_t votes;
-    } related[RELATIONS];
+    size_t rank; /* its best position by any measure, from 1; 0 = not listed */
+    top_candidate_t (*candidates)[RELATIONS]; /* for each measure; only listed rows have them */
 };
 
 typedef struct {
@@ -61,7 +62,7 @@ typedef struct {
 } top_entry_t;
 
 struct top_tables {
-    uint64_t total[LOAD_MEASURES];
+    uint64_t total[LOAD_MEASURES], resolution[LOAD_MEASURES];
     uint64_t (*report_totals)[LOAD_MEASURES];
     buf_t encoded;
     top_entry_t entries[TOP_TABLES * LOAD_MEASURES * TOP_LIMIT_MAX];
@@ -92,6 +93,7 @@ static void free_rows(table_t *table)
     size_t cursor = 0;
     top_row_t *row = NULL;
     while ((row = table_each(table, &cursor))) {
+        free(row->candidates);
         free(row);
     }
     table_deinit(table);
@@ -206,11 +208,6 @@ static size_t insert_row(top_row_t **rows, size_t count, size_t capacity, top_ro
     return count + (count < capacity);
 }
 
-static double share(const top_builder_t *self, const top_row_t *row, load_measure_t measure)
-{
-    return row->load[measure] ? (double)row->load[measure] / (double)self->total[measure] : 0;
-}
-
 static void rank_rows(const top_builder_t *self, top_group_t group, load_measure_t measure)
 {
     top_row_t *best[TOP_LIMIT_MAX];
@@ -221,11 +218,11 @@ static void rank_rows(const top_builder_t *self, top_group_t group, load_measure
         if (row->samples[measure] >= (group == TOP_KEYS ? HOT_KEY_SAMPLES : 1)) {
             count = insert_row(best, count, TOP_LIMIT_MAX, row, measure);
         }
-        if (share(self, row, measure) > share(self, row, row->main_measure)) {
-            row->main_measure = measure;
-        }
     }
     for (size_t i = 0; i < count; i++) {
+        if (!best[i]->rank) {
+            best[i]->candidates = xcalloc(LOAD_MEASURES, sizeof *best[i]->candidates);
+        }
         best[i]->rank = best[i]->rank && best[i]->rank <= i ? best[i]->rank : i + 1;
     }
 }
@@ -235,48 +232,82 @@ static void rank_rows(const top_builder_t *self, top_group_t group, load_measure
 /* Boyer and Moore's majority vote, with weights. Afterwards each candidate is the majority, if there is one. */
 static void vote(top_row_t *row, const top_sample_t *s)
 {
+    top_candidate_t *candidates = row->candidates[s->sample.measure];
     for (size_t r = 0; r < RELATIONS; r++) {
         const top_row_t *choice = s->rows[relations[r].group];
         uint64_t amount = s->sample.amount;
-        if (row->related[r].row == choice) {
-            row->related[r].votes += amount;
-        } else if (row->related[r].votes >= amount) {
-            row->related[r].votes -= amount;
+        if (candidates[r].row == choice) {
+            candidates[r].votes += amount;
+        } else if (candidates[r].votes >= amount) {
+            candidates[r].votes -= amount;
         } else {
-            row->related[r].row = choice;
-            row->related[r].votes = amount - row->related[r].votes;
+            candidates[r].row = choice;
+            candidates[r].votes = amount - candidates[r].votes;
         }
     }
 }
 
 static void reset_votes(top_row_t *row, const top_sample_t *s)
 {
-    (void)s;
+    top_candidate_t *candidates = row->candidates[s->sample.measure];
     for (size_t r = 0; r < RELATIONS; r++) {
-        row->related[r].votes = 0;
+        candidates[r].votes = 0;
     }
 }
 
 static void recount_votes(top_row_t *row, const top_sample_t *s)
 {
+    top_candidate_t *candidates = row->candidates[s->sample.measure];
     for (size_t r = 0; r < RELATIONS; r++) {
-        bool is_for = row->related[r].row == s->rows[relations[r].group];
-        row->related[r].votes += is_for ? s->sample.amount : 0;
+        bool is_for = candidates[r].row == s->rows[relations[r].group];
+        candidates[r].votes += is_for ? s->sample.amount : 0;
     }
 }
 
-/* Visits the samples of each listed row's main measure. */
+/* Visits the samples of each listed row. */
 static void visit_samples(const top_builder_t *self,
                           void (*visit)(top_row_t *row, const top_sample_t *s))
 {
     for (const top_sample_t *s = self->samples; s < self->samples + self->count; s++) {
         for (top_group_t group = 0; group < TOP_TABLES; group++) {
             top_row_t *row = s->rows[group];
-            if (row && row->rank && row->main_measure == s->sample.measure) {
+            if (row && row->rank) {
                 visit(row, s);
             }
         }
     }
+}
+
+typedef struct {
+    const top_row_t *rows[RELATIONS]; /* NULL = nothing has a majority */
+} top_cause_t;
+
+static top_cause_t cause_of(top_group_t group, const top_row_t *row, load_measure_t measure)
+{
+    top_cause_t cause = {0};
+    for (size_t r = 0; r < RELATIONS; r++) {
+        top_group_t other = relations[r].group;
+        bool is_obvious = other == group || (other == TOP_PREFIXES && group == TOP_KEYS);
+        const top_candidate_t *candidate = &row->candidates[measure][r];
+        if (!is_obvious && candidate->votes > row->load[measure] / 2) {
+            cause.rows[r] = candidate->row;
+        }
+    }
+    return cause;
+}
+
+static double share(const top_tables_t *self, const top_row_t *row, load_measure_t measure)
+{
+    return row->load[measure] ? (double)row->load[measure] / (double)self->total[measure] : 0;
+}
+
+static load_measure_t main_measure(const top_tables_t *self, const top_row_t *row)
+{
+    load_measure_t best = LOAD_TIME_US;
+    for (load_measure_t m = 0; m < LOAD_MEASURES && row->load[LOAD_TIME_US] == 0; m++) {
+        best = share(self, row, m) > share(self, row, best) ? m : best;
+    }
+    return best;
 }
 
 /* ---- encoding ---- */
@@ -317,7 +348,37 @@ static slice_t shown_name(top_group_t group, slice_t name)
     return slice(name.data, len);
 }
 
-static void append_row(top_group_t group, const top_row_t *row, buf_t *out)
+static void append_causes(const top_tables_t *self, top_group_t group, const top_row_t *row,
+                          buf_t *out)
+{
+    static const char *const measure_names[LOAD_MEASURES] = {
+        "requests", "read_bytes", "written_bytes", "time_us", "watch_events"};
+    const top_cause_t main_cause = cause_of(group, row, main_measure(self, row));
+    for (size_t r = 0; r < RELATIONS; r++) {
+        if (main_cause.rows[r]) {
+            buf_field_bytes(out, relations[r].entry_field,
+                            shown_name(relations[r].group, main_cause.rows[r]->name));
+        }
+    }
+    for (load_measure_t m = 0; m < LOAD_MEASURES; m++) {
+        const top_cause_t cause = cause_of(group, row, m);
+        if (row->load[m] == 0 || memcmp(&cause, &main_cause, sizeof cause) == 0) {
+            continue;
+        }
+        buf_t fields = {0};
+        buf_field_bytes(&fields, PB_NATIVE_TOP_CAUSE_MEASURE, slice_str(measure_names[m]));
+        for (size_t r = 0; r < RELATIONS; r++) {
+            if (cause.rows[r]) {
+                buf_field_bytes(&fields, relations[r].cause_field,
+                                shown_name(relations[r].group, cause.rows[r]->name));
+            }
+        }
+        buf_field_bytes(out, PB_NATIVE_TOP_ENTRY_CAUSES, buf_slice(&fields));
+        buf_deinit(&fields);
+    }
+}
+
+static void append_row(top_tables_t *self, top_group_t group, const top_row_t *row)
 {
     static const uint32_t table_fields[TOP_TABLES] = {
         PB_NATIVE_TOP_RESPONSE_USERS, PB_NATIVE_TOP_RESPONSE_HOSTS, PB_NATIVE_TOP_RESPONSE_CLIENTS,
@@ -327,16 +388,8 @@ static void append_row(top_group_t group, const top_row_t *row, buf_t *out)
     buf_field_bytes(&fields, PB_NATIVE_TOP_ENTRY_NAME, name);
     buf_field_u64(&fields, PB_NATIVE_TOP_ENTRY_IS_TRUNCATED, name.len < row->name.len);
     append_load(PB_NATIVE_TOP_ENTRY_LOAD, row->load, &fields);
-    for (size_t r = 0; r < RELATIONS; r++) {
-        top_group_t other = relations[r].group;
-        bool is_obvious = other == group || (other == TOP_PREFIXES && group == TOP_KEYS);
-        if (!is_obvious && row->related[r].row &&
-            row->related[r].votes > row->load[row->main_measure] / 2) {
-            buf_field_bytes(&fields, relations[r].field,
-                            shown_name(other, row->related[r].row->name));
-        }
-    }
-    buf_field_bytes(out, table_fields[group], buf_slice(&fields));
+    append_causes(self, group, row, &fields);
+    buf_field_bytes(&self->encoded, table_fields[group], buf_slice(&fields));
     buf_deinit(&fields);
 }
 
@@ -351,7 +404,7 @@ static void encode_table(top_tables_t *self, const table_t *table, top_group_t g
         count = row->rank ? insert_row(listed, count, LISTED_MAX, row, LOAD_TIME_US) : count;
     }
     for (size_t i = 0; i < count; i++) {
-        append_row(group, listed[i], &self->encoded);
+        append_row(self, group, listed[i]);
         self->entries[self->entry_count++] =
             (top_entry_t){.rank = listed[i]->rank, .end = self->encoded.len};
     }
@@ -368,6 +421,9 @@ static void read_report(top_tables_t *self, top_builder_t *builder, size_t numbe
         builder->samples[builder->count++] = (top_sample_t){.sample = sample};
         self->total[sample.measure] += sample.amount;
         self->report_totals[number][sample.measure] += sample.amount;
+        if (!sample.is_exact && sample.amount > self->resolution[sample.measure]) {
+            self->resolution[sample.measure] = sample.amount;
+        }
     }
 }
 
@@ -431,6 +487,11 @@ bytes_t *top_tables_report_total(const top_tables_t *self, size_t report)
 void top_tables_append_total(const top_tables_t *self, buf_t *out)
 {
     append_load(PB_NATIVE_TOP_RESPONSE_TOTAL, self->total, out);
+}
+
+void top_tables_append_resolution(const top_tables_t *self, buf_t *out)
+{
+    append_load(PB_NATIVE_TOP_RESPONSE_RESOLUTION, self->resolution, out);
 }
 
 void top_tables_append(const top_tables_t *self, size_t limit, buf_t *out)

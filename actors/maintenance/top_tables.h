@@ -16,5 +16,7 @@ void top_tables_destroy(top_tables_t **self_p);
 bytes_t *top_tables_report_total(const top_tables_t *self, size_t report);
 /* Appends TopResponse.total. */
 void top_tables_append_total(const top_tables_t *self, buf_t *out);
+/* Appends TopResponse.resolution. */
+void top_tables_append_resolution(const top_tables_t *self, buf_t *out);
 /* Appends the tables, each with its first `limit` entries by every measure. `limit` is at most TOP_LIMIT_MAX. */
 void top_tables_append(const top_tables_t *self, size_t limit, buf_t *out);

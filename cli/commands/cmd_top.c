@@ -139,7 +139,7 @@ static void print(top_command_t *self)
     buf_t text = {0};
     top_sort(self->top, self->layout.sort);
     if (self->is_json) {
-        top_json(&text, self->top, self->layout.limit, self->layout.is_hex);
+        top_json(&text, self->top, self->layout.sort, self->layout.limit, self->layout.is_hex);
     } else {
         top_text(&text, self->top, &self->layout);
         buf_text(&text, self->repeats ? "\n" : "");

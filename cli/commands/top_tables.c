@@ -8,6 +8,8 @@
 #include "base/utf8.h"
 
 const char *const top_sort_names[TOP_BY_COUNT] = {"time", "requests", "read", "written", "events"};
+static const char *const load_fields[TOP_BY_COUNT] = {"time_us", "requests", "read_bytes",
+                                                      "written_bytes", "watch_events"};
 
 uint64_t top_amount(const Quoral__Load *load, top_sort_t measure)
 {
@@ -17,6 +19,16 @@ uint64_t top_amount(const Quoral__Load *load, top_sort_t measure)
     const uint64_t amounts[TOP_BY_COUNT] = {load->time_us, load->requests, load->read_bytes,
                                             load->written_bytes, load->watch_events};
     return amounts[measure];
+}
+
+Quoral__TopCause top_cause(const Quoral__TopEntry *row, top_sort_t measure)
+{
+    for (size_t i = 0; i < row->n_causes; i++) {
+        if (strcmp(row->causes[i]->measure, load_fields[measure]) == 0) {
+            return *row->causes[i];
+        }
+    }
+    return (Quoral__TopCause){.user = row->user, .client = row->client, .prefix = row->prefix};
 }
 
 size_t top_row_count(const Quoral__TopResponse *top, top_section_t section, size_t limit)
@@ -64,11 +76,9 @@ void top_sort(Quoral__TopResponse *top, top_sort_t measure)
 
 static void write_load(json_writer_t *json, const char *name, const Quoral__Load *load)
 {
-    static const char *const fields[TOP_BY_COUNT] = {"time_us", "requests", "read_bytes",
-                                                     "written_bytes", "watch_events"};
     json_write_open(json, name, '{');
     for (top_sort_t measure = 0; measure < TOP_BY_COUNT; measure++) {
-        json_write_u64(json, fields[measure], top_amount(load, measure));
+        json_write_u64(json, load_fields[measure], top_amount(load, measure));
     }
     json_write_close(json, '}');
 }
@@ -93,7 +103,7 @@ static void write_members(json_writer_t *json, const Quoral__TopResponse *top, b
 }
 
 static void write_row(json_writer_t *json, const Quoral__TopResponse *top, top_section_t section,
-                      size_t index)
+                      size_t index, top_sort_t sort)
 {
     if (section == TOP_OF_SIZES) {
         const Quoral__PrefixSize *size = top->largest_prefixes[index];
@@ -107,9 +117,10 @@ static void write_row(json_writer_t *json, const Quoral__TopResponse *top, top_s
                                                     slice(row->name.data, row->name.len));
     json_write_bool(json, "is_truncated", row->is_truncated);
     write_load(json, "load", row->load);
-    json_write_text(json, "user", row->user);
-    json_write_text(json, "client", row->client);
-    json_write_base64(json, "prefix", slice(row->prefix.data, row->prefix.len));
+    Quoral__TopCause cause = top_cause(row, sort);
+    json_write_text(json, "user", cause.user);
+    json_write_text(json, "client", cause.client);
+    json_write_base64(json, "prefix", slice(cause.prefix.data, cause.prefix.len));
 }
 
 /* JSON allows DEL, C1 controls and bidirectional marks in strings, but a terminal would act on them. */
@@ -126,7 +137,8 @@ static void append_inert(buf_t *out, slice_t json)
     }
 }
 
-void top_json(buf_t *out, const Quoral__TopResponse *top, size_t limit, bool has_hex_ids)
+void top_json(buf_t *out, const Quoral__TopResponse *top, top_sort_t sort, size_t limit,
+              bool has_hex_ids)
 {
     static const char *const names[TOP_OF_COUNT] = {"users",    "hosts", "clients",
                                                     "prefixes", "keys",  "largest_prefixes"};
@@ -135,12 +147,13 @@ void top_json(buf_t *out, const Quoral__TopResponse *top, size_t limit, bool has
     json_write_open(&json, NULL, '{');
     json_write_u64(&json, "window_ms", top->window_ms);
     write_load(&json, "total", top->total);
+    write_load(&json, "resolution", top->resolution);
     write_members(&json, top, has_hex_ids);
     for (top_section_t section = 0; section < TOP_OF_COUNT; section++) {
         json_write_open(&json, names[section], '[');
         for (size_t i = 0; i < top_row_count(top, section, limit); i++) {
             json_write_open(&json, NULL, '{');
-            write_row(&json, top, section, i);
+            write_row(&json, top, section, i, sort);
             json_write_close(&json, '}');
         }
         json_write_close(&json, ']');

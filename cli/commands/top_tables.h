@@ -32,6 +32,8 @@ extern const char *const top_sort_names[TOP_BY_COUNT];
 
 /* `load` may be NULL. */
 uint64_t top_amount(const Quoral__Load *load, top_sort_t measure);
+/* Returns the user, connection and prefix that account for most of a row's load in one measure. */
+Quoral__TopCause top_cause(const Quoral__TopEntry *row, top_sort_t measure);
 
 /* Returns the number of rows in a table, up to `limit`. */
 size_t top_row_count(const Quoral__TopResponse *top, top_section_t section, size_t limit);
@@ -41,4 +43,5 @@ Quoral__TopEntry **top_rows(const Quoral__TopResponse *top, top_section_t sectio
 void top_sort(Quoral__TopResponse *top, top_sort_t measure);
 
 /* Appends one line of JSON with up to `limit` rows of each table. `has_hex_ids` is for --hex. */
-void top_json(buf_t *out, const Quoral__TopResponse *top, size_t limit, bool has_hex_ids);
+void top_json(buf_t *out, const Quoral__TopResponse *top, top_sort_t sort, size_t limit,
+              bool has_hex_ids);

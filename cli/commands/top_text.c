@@ -17,6 +17,7 @@ enum {
     CAUSE_WIDTH_MIN = 8,
     CAUSE_WIDTH_FAIR = 24,
     CELL_BYTES = 32,
+    ROUGH_SAMPLES = 10, /* a figure from fewer samples has a standard error above 30 % */
 };
 
 static const char *const section_titles[TOP_OF_COUNT] = {"USER",   "HOST", "CONNECTION",
@@ -37,7 +38,8 @@ typedef struct {
     size_t columns, lines_left;
     size_t row_counts[TOP_OF_COUNT];
     bool has_measure[TOP_BY_COUNT];
-    size_t name_width, numbers_width;
+    size_t client_width, key_width; /* of the names in the first column */
+    size_t numbers_width;
 } top_page_t;
 
 static size_t smaller(size_t a, size_t b)
@@ -109,10 +111,11 @@ static slice_t text_cell(top_page_t *self, top_section_t section, size_t index, 
                           : slice_str(no_name);
     }
     const Quoral__TopEntry *row = top_rows(self->top, section)[index];
+    Quoral__TopCause cause = top_cause(row, self->layout->sort);
     switch (column) {
-    case TEXT_PREFIX: return escaped(self, slice(row->prefix.data, row->prefix.len), true);
-    case TEXT_USER: return escaped(self, slice_str(row->user), false);
-    case TEXT_CLIENT: return escaped(self, slice_str(row->client), false);
+    case TEXT_PREFIX: return escaped(self, slice(cause.prefix.data, cause.prefix.len), true);
+    case TEXT_USER: return escaped(self, slice_str(cause.user), false);
+    case TEXT_CLIENT: return escaped(self, slice_str(cause.client), false);
     default: break;
     }
     escaped(self, slice(row->name.data, row->name.len), section >= TOP_OF_PREFIXES);
@@ -169,7 +172,8 @@ static void format_rate(char cell[CELL_BYTES], top_sort_t measure, uint64_t amou
     }
 }
 
-static void add_load(top_page_t *self, const Quoral__Load *load)
+/* `resolution` is NULL if the load is exact. */
+static void add_load(top_page_t *self, const Quoral__Load *load, const Quoral__Load *resolution)
 {
     uint64_t total = top_amount(self->top->total, self->layout->sort);
     uint64_t part = top_amount(load, self->layout->sort);
@@ -177,8 +181,10 @@ static void add_load(top_page_t *self, const Quoral__Load *load)
     double share = part == 0 ? 0 : part >= total ? 1 : (double)part / (double)total;
     buf_printf(&self->line, "%*.0f%%", SHARE_WIDTH - 1, share * 100);
     for (top_sort_t measure = 0; measure < TOP_BY_COUNT; measure++) {
-        char cell[CELL_BYTES];
-        format_rate(cell, measure, top_amount(load, measure), self->top->window_ms);
+        char cell[1 + CELL_BYTES] = "~";
+        uint64_t amount = top_amount(load, measure);
+        bool is_rough = amount / ROUGH_SAMPLES < top_amount(resolution, measure);
+        format_rate(cell + is_rough, measure, amount, self->top->window_ms);
         if (self->has_measure[measure]) {
             buf_printf(&self->line, " %*s", measures[measure].width - 1, cell);
         }
@@ -215,7 +221,24 @@ static void choose_rows(top_page_t *self)
     }
 }
 
-/* All tables share the width of their names, so that the numbers line up. */
+/* Returns one width for the names of several tables, so that their numbers line up. */
+static size_t choose_name_width(top_page_t *self, top_section_t first, top_section_t end)
+{
+    size_t wanted = NAME_WIDTH_MIN;
+    for (top_section_t section = first; section < end; section++) {
+        wanted = larger(wanted, widest_cell(self, section, TEXT_NAME));
+    }
+    size_t space = remainder_of(self->columns, self->numbers_width);
+    size_t fair = larger(NAME_WIDTH_FAIR, remainder_of(space, GAP + CAUSE_WIDTH_FAIR));
+    size_t allowed = self->layout->is_zoomed ? space : smaller(space, fair);
+    return larger(1, smaller(wanted, allowed));
+}
+
+static size_t name_width(const top_page_t *self, top_section_t section)
+{
+    return section < TOP_OF_PREFIXES ? self->client_width : self->key_width;
+}
+
 static void choose_columns(top_page_t *self)
 {
     self->numbers_width = SHARE_WIDTH + (size_t)measures[self->layout->sort].width;
@@ -227,26 +250,23 @@ static void choose_columns(top_page_t *self)
             self->numbers_width = width;
         }
     }
-    size_t wanted = NAME_WIDTH_MIN;
-    for (top_section_t section = 0; section < TOP_OF_COUNT; section++) {
-        wanted = larger(wanted, widest_cell(self, section, TEXT_NAME));
-    }
-    size_t space = remainder_of(self->columns, self->numbers_width);
-    size_t fair = larger(NAME_WIDTH_FAIR, remainder_of(space, GAP + CAUSE_WIDTH_FAIR));
-    size_t allowed = self->layout->is_zoomed ? space : smaller(space, fair);
-    self->name_width = larger(1, smaller(wanted, allowed));
+    self->client_width = choose_name_width(self, TOP_OF_USERS, TOP_OF_PREFIXES);
+    self->key_width = choose_name_width(self, TOP_OF_PREFIXES, TOP_OF_COUNT);
 }
 
 /* Sets the widths of the columns after the numbers; 0 omits one. A column that fits whole has priority, because half an
- * address identifies nobody. */
+ * address identifies nobody. But space is kept for the prefix, which is still useful when shortened. */
 static void choose_causes(top_page_t *self, top_section_t section, size_t widths[TEXT_COUNT])
 {
-    size_t space = remainder_of(self->columns, self->name_width + self->numbers_width);
+    size_t space = remainder_of(self->columns, name_width(self, section) + self->numbers_width);
+    bool has_prefix = widest_cell(self, section, TEXT_PREFIX) > 0;
     for (int may_shorten = 0; may_shorten <= 1; may_shorten++) {
         for (top_column_t column = TEXT_PREFIX; column < TEXT_COUNT; column++) {
             size_t widest = widths[column] ? 0 : widest_cell(self, section, column);
             size_t wanted = larger(widest, strlen(cause_titles[column]));
-            size_t width = smaller(wanted, remainder_of(space, GAP));
+            bool keeps_space = has_prefix && column != TEXT_PREFIX && !widths[TEXT_PREFIX];
+            size_t kept = keeps_space ? GAP + CAUSE_WIDTH_MIN : 0;
+            size_t width = smaller(wanted, remainder_of(space, GAP + kept));
             bool is_enough = may_shorten && column != TEXT_CLIENT && width >= CAUSE_WIDTH_MIN;
             if (widest > 0 && (width == wanted || is_enough)) {
                 widths[column] = width;
@@ -260,13 +280,13 @@ static void choose_causes(top_page_t *self, top_section_t section, size_t widths
 
 static void add_sizes(top_page_t *self)
 {
-    add_text(self, slice_str(section_titles[TOP_OF_SIZES]), self->name_width);
+    add_text(self, slice_str(section_titles[TOP_OF_SIZES]), self->key_width);
     buf_printf(&self->line, "%*s", SHARE_WIDTH, "SIZE");
     end_line(self, true);
     for (size_t i = 0; i < self->row_counts[TOP_OF_SIZES]; i++) {
         char cell[CELL_BYTES];
         format_scaled(cell, (double)self->top->largest_prefixes[i]->bytes, byte_units, false);
-        add_text(self, text_cell(self, TOP_OF_SIZES, i, TEXT_NAME), self->name_width);
+        add_text(self, text_cell(self, TOP_OF_SIZES, i, TEXT_NAME), self->key_width);
         buf_printf(&self->line, " %*s", SHARE_WIDTH - 1, cell);
         end_line(self, false);
     }
@@ -278,11 +298,12 @@ static void add_table(top_page_t *self, top_section_t section)
     choose_causes(self, section, widths);
     for (size_t line = 0; line <= self->row_counts[section]; line++) {
         if (line == 0) {
-            add_text(self, slice_str(section_titles[section]), self->name_width);
+            add_text(self, slice_str(section_titles[section]), name_width(self, section));
             add_load_titles(self);
         } else {
-            add_text(self, text_cell(self, section, line - 1, TEXT_NAME), self->name_width);
-            add_load(self, top_rows(self->top, section)[line - 1]->load);
+            add_text(self, text_cell(self, section, line - 1, TEXT_NAME),
+                     name_width(self, section));
+            add_load(self, top_rows(self->top, section)[line - 1]->load, self->top->resolution);
         }
         for (top_column_t column = TEXT_PREFIX; column < TEXT_COUNT; column++) {
             if (widths[column]) {
@@ -330,11 +351,11 @@ static void add_heading(top_page_t *self)
 
 static void add_total(top_page_t *self)
 {
-    add_text(self, slice_str("CLUSTER"), self->name_width);
+    add_text(self, slice_str("CLUSTER"), self->client_width);
     add_load_titles(self);
     end_line(self, true);
-    add_text(self, slice_str("total"), self->name_width);
-    add_load(self, self->top->total);
+    add_text(self, slice_str("total"), self->client_width);
+    add_load(self, self->top->total, NULL);
     end_line(self, false);
 }
 

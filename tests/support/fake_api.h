@@ -3,6 +3,7 @@
  * Contains definitions: include it in one file of a program, which then does not link the real one. */
 #pragma once
 
+#include "actors/gateway/api/load_estimates.h"
 #include "actors/gateway/api/local_calls.h"
 #include "base/xalloc.h"
 
@@ -211,6 +212,13 @@ void api_space_metrics(api_t *self, buf_t *out)
 void api_call_sent(api_t *self, uint64_t call, size_t bytes)
 {
     fake_find(self, call)->sent_bytes += bytes;
+}
+
+void api_load_on_connection(api_t *self, uint64_t connection, bool is_encrypted)
+{
+    (void)self;
+    (void)connection;
+    (void)is_encrypted;
 }
 
 void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/gateway/api/load_estimates.h"
 #include "base/buf.h"
 #include "base/deadline.h"
 #include "base/wire.h"
@@ -393,6 +394,7 @@ static void on_hello(sessions_t *self, session_t *session, slice_t route,
         clear(self, session);
     } else {
         session = add(self, route);
+        api_load_on_connection(self->api, session->number, self->log.key != NULL);
     }
     const char *address = self->log.sender ? self->log.sender(self->log.context) : NULL;
     session->address = address ? xstrdup(address) : NULL;

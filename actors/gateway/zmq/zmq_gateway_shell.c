@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "actors/gateway/api/load_estimates.h"
 #include "actors/curve/handshakes_shell.h"
 #include "actors/gateway/zmq/curve_sockets_shell.h"
 #include "actors/gateway/zmq/router.h"
@@ -253,6 +254,10 @@ static void on_queued(void *context, const zmtp_client_t *client, const slice_t 
     }
     if (events && load_sketch_offer(sketch, LOAD_READ_BYTES, bytes)) {
         keep_events(sketch, LOAD_READ_BYTES, bytes, client, frames[0]);
+    }
+    uint64_t time_us = load_events_us(events, bytes);
+    if (events && load_sketch_offer(sketch, LOAD_TIME_US, time_us)) {
+        keep_events(sketch, LOAD_TIME_US, time_us, client, frames[0]);
     }
 }
 

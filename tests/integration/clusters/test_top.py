@@ -31,6 +31,10 @@ def leader_by(entries, measure):
     return max(entries, key=lambda entry: getattr(entry.load, measure), default=native.TopEntry())
 
 
+def prefix_by(entry, measure):
+    return next((cause for cause in entry.causes if cause.measure == measure), entry).prefix
+
+
 def connect(protocol, member, credentials=None):
     client = protocols.CLIENTS[protocol](member, credentials)
     resources.defer(client.close)
@@ -66,12 +70,13 @@ def test_each_measure_names_its_client(cluster):
         for _ in range(10):
             poller.call("KV/Range", rpc.RangeRequest(key=b"config/flag"))
 
+    measures = ("written_bytes", "read_bytes", "requests", "watch_events")
+
     def leaders(response):
-        return [leader_by(response.clients, measure)
-                for measure in ("written_bytes", "read_bytes", "requests", "watch_events")]
+        return [leader_by(response.clients, measure) for measure in measures]
 
     def is_complete(response):
-        return ([entry.prefix for entry in leaders(response)] == [b"blobs/", b"blobs/", b"config/", b"logs/"]
+        return (list(map(prefix_by, leaders(response), measures)) == [b"blobs/", b"blobs/", b"config/", b"logs/"]
                 and len({entry.name for entry in leaders(response)}) == 4 and not missing(response)
                 and leaders(response)[2].name == b"127.0.0.1:%d" % poller.connection().sock.getsockname()[1]
                 and leader_by(response.keys, "requests").name == b"config/flag"
@@ -80,6 +85,7 @@ def test_each_measure_names_its_client(cluster):
 
     response = wait_for_top("each measure has its client", lambda: top(first), load, is_complete)
     assert list(by_name(response.hosts)) == ["127.0.0.1"] and not response.users
+    assert leaders(response)[3].load.time_us > 0
     assert sum(member.total.requests for member in response.members) == response.total.requests
     assert [member.name for member in top(second, only_this_member=True).members] == [second.label]
 
@@ -124,6 +130,25 @@ def test_users_are_named_and_only_root_may_ask(new_cluster):
         "the user shows", lambda: native.TopResponse.FromString(root.call("quoral.Native/Top", b"")),
         lambda: app.call("etcdserverpb.KV/Put", rpc.PutRequest(key=b"app/x", value=VALUE).SerializeToString()),
         is_named)
+
+
+@pytest.mark.parametrize("protocol", ["gRPC", "ZeroMQ"])
+def test_handshakes_are_charged_to_their_user(new_cluster, protocol):
+    members = new_cluster(zeromq=True, secured=["app/"], size=1)
+    member = members.members[0]
+    root = connect("ZeroMQ", member, members.credentials("root")).client
+
+    def reconnect():
+        for _ in range(5):
+            client = protocols.CLIENTS[protocol](member, members.credentials("app"))
+            client.call("KV/Range", rpc.RangeRequest(key=b"app/x"))
+            client.close()
+
+    response = wait_for_top(
+        "the user shows", lambda: native.TopResponse.FromString(root.call("quoral.Native/Top", b"")), reconnect,
+        lambda response: "app" in by_name(response.users))
+    load = by_name(response.users)["app"].load
+    assert load.time_us >= 1000 * load.requests > 0
 
 
 def test_an_older_member_is_reported_and_still_gets_overviews(new_cluster):

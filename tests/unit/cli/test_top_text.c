@@ -123,13 +123,46 @@ TEST(a_long_name_keeps_both_ends)
     expect_part(&sample, (top_layout_t){.limit = 1, .columns = 80, .lines = 24}, "\n/registry...name-1234 ");
 }
 
+TEST(long_keys_and_prefixes_do_not_push_out_the_prefix_column)
+{
+    sample_t sample;
+    sample_init(&sample);
+    const top_layout_t layout = {.limit = 1, .columns = 80, .lines = 24};
+    sample.size.prefix = binary("/registry/pods/kube-system/a-very-long-name-1234/");
+    sample.entries[1].prefix = binary("/registry/pods/");
+    expect_part(&sample, layout, "  /registry/pods/\n");
+    sample.entries[1].prefix = sample.size.prefix;
+    expect_part(&sample, layout, "  /registr...me-1234/\n");
+}
+
+TEST(the_cause_is_that_of_the_sorted_measure)
+{
+    sample_t sample;
+    sample_init(&sample);
+    Quoral__TopCause cause = {.measure = "requests", .user = "", .client = "h:2", .prefix = binary("/web/")};
+    sample.entries[1].n_causes = 1;
+    sample.entries[1].causes = (Quoral__TopCause *[]){&cause};
+    expect_part(&sample, (top_layout_t){.limit = ROWS, .sort = TOP_BY_WRITTEN}, "/jobs/  10.0.0.7:51234\n");
+    expect_part(&sample, (top_layout_t){.limit = ROWS, .sort = TOP_BY_REQUESTS}, "/web/   h:2\n");
+}
+
+TEST(figures_from_too_few_samples_are_marked)
+{
+    sample_t sample;
+    sample_init(&sample);
+    sample.top.resolution = &(Quoral__Load){.read_bytes = 100000, .time_us = 1000};
+    expect_part(&sample, (top_layout_t){.limit = ROWS}, "100%  200ms   200      0   9.9kB");
+    expect_part(&sample, (top_layout_t){.limit = ROWS}, "3%  6.0ms   200     ~0   9.9kB        0");
+    expect_part(&sample, (top_layout_t){.limit = ROWS}, "0% ~100us     0  1.2MB       0");
+}
+
 TEST(json_has_text_for_users_and_base64_for_keys)
 {
     sample_t sample;
     buf_t out = {0};
     sample_init(&sample);
     sample.entries[0].name = binary("a\x7f\xc2\x9b\xff");
-    top_json(&out, &sample.top, 1, true);
+    top_json(&out, &sample.top, TOP_BY_TIME, 1, true);
     char *text = buf_take_text(&out);
     assert_non_null(strstr(text, "\"members\":[{\"id\":\"ab\",\"name\":\"m1\""));
     assert_non_null(strstr(text, "\"users\":[{\"name\":\"a\\u007f\\u009b\\ufffd\",\"is_truncated\":false,"));
@@ -196,7 +229,7 @@ TEST(any_response_fits_any_terminal_without_control_characters)
         free(text);
 
         buf_t out = {0};
-        top_json(&out, &sample.top, ROWS, false);
+        top_json(&out, &sample.top, layout.sort, ROWS, false);
         json_t *json = json_loadb((char *)out.data, out.len, JSON_DECODE_INT_AS_REAL, NULL);
         assert_non_null(json);
         json_decref(json);

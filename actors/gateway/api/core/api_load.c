@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/core/core_private.h"
+#include "actors/gateway/api/load_estimates.h"
 #include "actors/gateway/api/request_keys.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
@@ -11,6 +12,7 @@
 enum {
     INTERVAL_US = 1000000,
     ADDRESS_SLOTS = 1024, /* a protocol needs a system call to find an address */
+    NEW_CONNECTION_SLOTS = 1024,
     ABANDONED_SLOTS = 64,
     ABANDONED_US = 60 * 1000000 /* after this time, the proposal's result is no longer expected */
 };
@@ -20,6 +22,12 @@ typedef struct {
     uint8_t len;
     uint8_t text[LOAD_NAME_BYTES];
 } cached_address_t;
+
+/* A connection that has not been charged yet. Its user and keys are only known once it sends a request. */
+typedef struct {
+    uint64_t connection;
+    uint64_t time_us; /* 0 = the slot is free */
+} new_connection_t;
 
 /* A proposal whose call has timed out or was cancelled. Such calls are often the most expensive ones. */
 typedef struct {
@@ -39,6 +47,7 @@ struct api_load {
     } applying;
     buf_t scratch;
     cached_address_t addresses[ADDRESS_SLOTS];
+    new_connection_t new_connections[NEW_CONNECTION_SLOTS];
     abandoned_proposal_t abandoned[ABANDONED_SLOTS];
 };
 
@@ -141,11 +150,33 @@ void api_load_add_events(api_t *self, call_t *call, const bytes_t *key, const by
                          slice_t events)
 {
     uint64_t count = 0;
+    size_t bytes = events.len;
     for (wire_field_t field; wire_next(&events, &field) == 0;) {
         count++;
     }
     load_key_set(&call->load_key, bytes_slice(key), bytes_slice(range_end));
     api_load_add(self, call, LOAD_WATCH_EVENTS, count);
+    api_load_add(self, call, LOAD_TIME_US, load_events_us(count, bytes));
+}
+
+void api_load_on_connection(api_t *self, uint64_t connection, bool is_encrypted)
+{
+    if (self->load) {
+        self->load->new_connections[connection % NEW_CONNECTION_SLOTS] =
+            (new_connection_t){.connection = connection,
+                               .time_us = is_encrypted ? LOAD_HANDSHAKE_US : LOAD_CONNECTION_US};
+    }
+}
+
+/* A request that needs no credentials, such as a login, leaves the cost to the next one, which names the user. */
+static void charge_connection(api_t *self, const call_t *call)
+{
+    new_connection_t *slot = &self->load->new_connections[call->connection % NEW_CONNECTION_SLOTS];
+    if (slot->time_us && slot->connection == call->connection &&
+        (!self->rights || call->client->user || call->ops->needs != NEEDS_NOTHING)) {
+        api_load_add(self, call, LOAD_TIME_US, slot->time_us);
+        slot->time_us = 0;
+    }
 }
 
 void api_load_on_request(api_t *self, call_t *call, const request_t *request)
@@ -167,6 +198,7 @@ void api_load_on_request(api_t *self, call_t *call, const request_t *request)
         call->load_key = main_key;
     }
     api_load_add(self, call, LOAD_REQUESTS, 1);
+    charge_connection(self, call);
     if (call->load_key.scope == LOAD_KEY_PREFIX) {
         cache_address(self, call); /* it may be expensive and outlive its connection */
     }

@@ -305,6 +305,27 @@ TEST(a_client_that_reconnects_for_each_request_shows_in_its_host)
     assert_int_equal(top->n_clients, 10);
 }
 
+TEST(each_measure_of_a_shared_host_names_its_own_cause)
+{
+    rig_t *rig = *state;
+    add(rig, LOAD_REQUESTS, 60, "web", "h:1", "/web/x");
+    add(rig, LOAD_TIME_US, 3, "web", "h:1", "/web/x");
+    add(rig, LOAD_REQUESTS, 4, "batch", "h:2", "/jobs/*");
+    add(rig, LOAD_TIME_US, 97, "batch", "h:2", "/jobs/*");
+    add(rig, LOAD_READ_BYTES, 5000, "batch", "h:2", "/jobs/*");
+    const Quoral__TopResponse *top = own_top(rig, 10);
+    const Quoral__TopEntry *host = FIND(top, hosts, "h");
+    assert_string_equal(host->user, "batch");
+    assert_string_equal(host->client, "h:2");
+    assert_true(is(host->prefix, "/jobs/"));
+    assert_int_equal(host->n_causes, 1);
+    assert_string_equal(host->causes[0]->measure, "requests");
+    assert_string_equal(host->causes[0]->user, "web");
+    assert_string_equal(host->causes[0]->client, "h:1");
+    assert_true(is(host->causes[0]->prefix, "/web/"));
+    assert_true(top->resolution->read_bytes == 5000 && top->resolution->time_us == 0);
+}
+
 TEST(prefixes_are_as_deep_as_their_load_is_concentrated)
 {
     rig_t *rig = *state;

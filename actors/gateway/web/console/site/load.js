@@ -4,13 +4,25 @@ import {call} from './api.js';
 import {from64} from './bytes.js';
 import {may} from './session.js';
 import {t} from './texts.js';
-import {button, choice, duration, facts, failure, keyLink, mark, name, rate, safeText, size, table, waiting}
-    from './ui.js';
+import {button, choice, duration, facts, failure, keyLink, mark, name, rate, safeText, table, waiting} from './ui.js';
 import {h} from './view.js';
 
 const ROWS = 5;
 const ROWS_MAX = 50; /* the largest limit that a member accepts */
 const TABLES = ['users', 'hosts', 'clients', 'prefixes', 'keys'];
+
+/* A figure from fewer samples has a standard error above 30 %. */
+const ROUGH_SAMPLES = 10;
+
+/* Uses decimal units, like `quoralctl top`. */
+function size(bytes) {
+    const units = ['B', 'kB', 'MB', 'GB', 'TB'];
+    let at = 0;
+    for (; bytes >= 999.5 && at < units.length - 1; at++) {
+        bytes /= 1000;
+    }
+    return (at && bytes < 9.95 ? bytes.toFixed(1) : Math.round(bytes)) + ' ' + units[at];
+}
 
 /* The fields of Load in native.proto, and how their rates are formatted. */
 const MEASURES = {time_us: duration, requests: rate, read_bytes: size, written_bytes: size, watch_events: rate};
@@ -38,9 +50,11 @@ async function refresh() {
 
 const amount = (load, measure) => Number(load?.[measure] || 0);
 
-function formatRate(load, measure) {
+/* `resolution` is omitted if the load is exact. */
+function formatRate(load, measure, resolution) {
     const sum = amount(load, measure);
-    return sum && state.top.window_ms ? MEASURES[measure](sum * 1000 / state.top.window_ms) : '–';
+    const text = sum && state.top.window_ms && MEASURES[measure](sum * 1000 / state.top.window_ms);
+    return sum < ROUGH_SAMPLES * amount(resolution, measure) ? '~' + (text || 0) : text || '–';
 }
 
 /* Rows are estimates, and may exceed the total. */
@@ -49,8 +63,9 @@ function share(part, total) {
     return [Math.round(value * 100) + '%', h('meter', {max: 1, value, 'aria-hidden': 'true'})];
 }
 
-/* Returns what caused most of a row's load. */
-function causes(row) {
+/* Returns what caused most of a row's load, in the measure that the rows are sorted by. */
+function causes(entry) {
+    const row = entry.causes?.find((each) => each.measure === state.sort) || entry;
     const parts = [row.user && safeText(row.user), row.client && safeText(row.client),
         row.prefix && rowName('prefixes', {name: row.prefix})].filter(Boolean);
     return parts.length ? h('span', {class: 'several'}, parts) : '';
@@ -89,7 +104,7 @@ function busiest(id, redraw) {
         {text: t('load-cause'), class: 'cause'}];
     return section(id, heads, rows.map((row) => ({key: `${row.name} ${row.is_truncated}`, cells: [rowName(id, row),
         share(amount(row.load, state.sort), amount(state.top.total, state.sort)),
-        ...measures.map((each) => formatRate(row.load, each)), causes(row)]})), redraw);
+        ...measures.map((each) => formatRate(row.load, each, state.top.resolution)), causes(row)]})), redraw);
 }
 
 function sizes(redraw) {

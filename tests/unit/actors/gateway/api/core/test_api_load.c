@@ -1,6 +1,7 @@
 /* What a gateway reports about its clients' work, and when. */
 #include <stdlib.h>
 
+#include "actors/gateway/api/load_estimates.h"
 #include "base/xalloc.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
@@ -201,4 +202,20 @@ TEST(watch_events_count_for_the_watched_prefix)
     core_test_send(&rig->api->core, ACTOR_WATCH, &msg);
     end_interval(rig);
     assert_int_equal(load(rig, LOAD_WATCH_EVENTS, "host:1", "w/"), 3);
+    assert_int_equal(load(rig, LOAD_TIME_US, "host:1", "w/"), 3 * LOAD_EVENT_US);
+}
+
+TEST(the_first_request_of_a_connection_pays_for_it)
+{
+    rig_t *rig = *state;
+    api_load_on_connection(rig->api->api, 1, true);
+    api_load_on_connection(rig->api->api, 2, false);
+    for (uint64_t i = 0; i < 6; i++) {
+        uint64_t call = 0;
+        rig->api->connection = 1 + i % 2;
+        propose_delete(rig, &call);
+    }
+    end_interval(rig);
+    assert_int_equal(load(rig, LOAD_TIME_US, "host:1", "old/"), LOAD_HANDSHAKE_US);
+    assert_int_equal(load(rig, LOAD_TIME_US, "host:2", "old/"), LOAD_CONNECTION_US);
 }
