@@ -10,10 +10,10 @@ enum {
      * With group commit, a write waits for the sync in progress and then for its own, so a factor of two or less would
      * leave no time for the data. */
     BASE_FACTOR = 3,
-    QUEUE_US = 8000,
+    QUEUE_US = 3000,
     LARGEST_BYTES_MAX = 2 << 20, /* larger proposals go one at a time */
     /* Latency is attributed to queueing as far as a pipeline this slow would explain it. */
-    SLOW_BYTES_PER_US = 50,
+    SLOW_BYTES_PER_US = 150,
     /* A proposal measures the base latency if at most this much was applied with it, from all gateways. */
     QUIET_BYTES = WINDOW_BYTES_MIN + 2 * WINDOW_EXPRESS_BYTES,
     /* Rounds without such a measurement after which the gateway drains its window for one. A probe costs about two
