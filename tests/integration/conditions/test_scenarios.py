@@ -143,25 +143,19 @@ def test_kv(deployment, runner, quoral, connect, new_writer, etcdctl):
     counter = writer.client.get("/app/kv/counter")
     assert len(set(increments)) == len(increments) and max(increments) <= int(counter.value) == counter.version - 1
     assert len(deployment.revisions("/app/kv/count/")) == int(counter.value)
-    assert_archive_is_readable_or_refused(deployment, quoral, writer.client, etcdctl)
+    assert_archive_is_readable(deployment, writer.client, etcdctl)
     deployment.assert_members_agree()
     deployment.assert_conditions_held(runner)
 
 
-def assert_archive_is_readable_or_refused(deployment, quoral, client, etcdctl):
-    """A range that does not fit into a member's memory is refused, and can be read in pages."""
+def assert_archive_is_readable(deployment, client, etcdctl):
+    """A range is streamed, so it can be read even if it does not fit into a member's memory."""
     keys = deployment.archive_keys()
-    if len(keys) > PAGE_KEYS:
-        assert "ResourceExhausted" in etcdctl.run("get", "--prefix", ARCHIVE).stderr
-        with pytest.raises(quoral.Error) as refusal:
-            client.get_all(ARCHIVE)
-        assert refusal.value.code.name == "RESOURCE_EXHAUSTED"
-    page = keys[:PAGE_KEYS]
-    lines = etcdctl("get", "--prefix", ARCHIVE, "--limit=%d" % PAGE_KEYS).split()
-    assert lines[::2] == page
-    assert [key for key, value in zip(page, lines[1::2]) if value.encode() != deployment.value(key)] == []
-    found = client.get_all(ARCHIVE, limit=PAGE_KEYS)
-    assert [kv.key.decode() for kv in found if kv.value == deployment.value(kv.key.decode())] == page
+    lines = etcdctl("get", "--prefix", ARCHIVE).split()
+    assert lines[::2] == keys
+    assert [key for key, value in zip(keys, lines[1::2]) if value.encode() != deployment.value(key)] == []
+    found = client.get_all(ARCHIVE)
+    assert [kv.key.decode() for kv in found if kv.value == deployment.value(kv.key.decode())] == keys
 
 
 @under_conditions()

@@ -217,7 +217,7 @@ class World:
     def watch_probes(self):
         for probe in self.probes:
             if probe.process.poll() is not None:
-                raise Different(probe.read())
+                raise Different("%s ended with %d:\n%s" % (probe.name, probe.process.returncode, probe.read()))
 
     def heal(self):
         """Nothing is lost any more, everybody is there and runs."""
