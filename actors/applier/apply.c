@@ -21,7 +21,8 @@ void results_add_commit_time(applier_t *self, uint64_t span_began_us)
     double factor = entries_us ? (double)commit_us / (double)entries_us : 0;
     for (results_t *results = self->results; results < self->results + GATEWAY_COUNT; results++) {
         for (size_t i = 0; i < results->count; i++) {
-            results->items[i].work_us += (uint64_t)((double)results->items[i].work_us * factor + 0.5);
+            results->items[i].work_us +=
+                (uint64_t)((double)results->items[i].work_us * factor + 0.5);
         }
     }
     atomic_store_explicit(&self->metrics->applying, 0, memory_order_relaxed);

@@ -106,8 +106,11 @@ static const ProtobufCFieldDescriptor *begin_value(buf_t *out,
     if (open != field) {
         *at++ = '"';
         at = mempcpy(at, field->name, name_len);
-        memcpy(at, "\":[", 3);
-        at += 2 + is_list;
+        *at++ = '"';
+        *at++ = ':';
+        if (is_list) {
+            *at++ = '[';
+        }
     }
     out->len = (size_t)(at - out->data);
     return is_list ? field : NULL;

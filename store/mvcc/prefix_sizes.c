@@ -397,7 +397,7 @@ void prefix_sizes_report(prefix_sizes_t *self, uint64_t bytes, buf_t *out)
     }
     prefix_group_t parent = sort_samples(self);
     double all = parent.bytes;
-    prefix_group_t groups[SHOWN];
+    prefix_group_t groups[SHOWN] = {0};
     size_t shown = largest_children(self, &parent, groups);
     /* A prefix that holds nearly everything is uninformative, so descend into it. */
     while (groups[0].len > parent.len && groups[0].bytes * 100 >= parent.bytes * DOMINANT_PERCENT) {

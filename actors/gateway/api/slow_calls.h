@@ -31,7 +31,7 @@ typedef struct {
     method_t method;
     uint64_t took_us; /* from the request to the response */
     slice_t request;
-    slice_t response;      /* no data = the call failed, or its response was sent in parts */
+    slice_t response;             /* no data = the call failed, or its response was sent in parts */
     const response_ends_t *parts; /* of a successful response; NULL or empty = it was whole */
 } completed_call_t;
 

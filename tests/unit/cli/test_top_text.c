@@ -106,6 +106,7 @@ TEST(names_are_escaped_and_contain_no_spaces)
     sample_t sample;
     sample_init(&sample);
     locale_t utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
+    /* NOLINTNEXTLINE(misc-misleading-bidirectional): must be escaped */
     sample.entries[1].name = binary("\033[2J a\\\n\xc2\x9b\xff\xe2\x80\xae键");
     sample.entries[1].is_truncated = true;
     expect_part(&sample, (top_layout_t){.limit = 1, .locale = utf8},
@@ -174,6 +175,7 @@ TEST(json_has_text_for_users_and_base64_for_keys)
 static char *random_text(prng_t *prng)
 {
     static const char *const pieces[] = {"a", "/", " ", "\033[2J", "\n", "\r", "\x7f", "\xc2\x9b", "\xff", "\xe9\x94",
+                                         /* NOLINTNEXTLINE(misc-misleading-bidirectional): must be escaped */
                                          "键", "e\xcc\x81", "\xf0\x9f\x98\x80", "\xe2\x80\xae"};
     buf_t text = {0};
     for (uint64_t n = prng_below(prng, 40); n > 0; n--) {

@@ -36,7 +36,7 @@ typedef struct api_response api_response_t; /* api_respond.c */
 typedef struct memory_share memory_share_t; /* read_memory.c */
 
 struct call {
-    uint64_t id; /* the framing's */
+    uint64_t id;         /* the framing's */
     uint64_t connection; /* as in api_call_t */
     method_t method;
     const api_method_t *ops;        /* the method's row */
@@ -80,7 +80,8 @@ struct call {
     api_response_t *response; /* that the core is producing, or NULL */
     memory_share_t *share;    /* NULL = it uses no read memory */
     bool has_written;         /* its write is applied, so no error may invite a retry */
-    load_key_t load_key; /* that its work is attributed to; last, because new calls do not clear its bytes */
+    load_key_t
+        load_key; /* that its work is attributed to; last, because new calls do not clear its bytes */
 };
 
 /* Appends; the call must be in no list. */

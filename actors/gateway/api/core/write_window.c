@@ -239,7 +239,7 @@ static void end_round(write_window_t *self, uint64_t now_us)
     } else if (!self->is_probing && wanted < self->size && self->sample_us > target_us) {
         resize(self, (self->size + wanted) / 2);
     }
-    if (self->size <= 2 * WINDOW_BYTES_MIN) {
+    if (self->size <= (size_t)2 * WINDOW_BYTES_MIN) {
         self->probe_rounds = PROBE_ROUNDS_MIN;
     }
     if (self->was_full && self->busy_rounds >= self->probe_rounds) {

@@ -25,7 +25,8 @@ static void flush_queued(api_t *self, maintenance_service_t *service)
     call_t *call = NULL;
     while ((call = call_list_take(&service->queued))) {
         bool is_transfer = call->method == METHOD_MOVE_LEADER;
-        bool is_overview = call->method == METHOD_NATIVE_OVERVIEW || call->method == METHOD_NATIVE_TOP;
+        bool is_overview =
+            call->method == METHOD_NATIVE_OVERVIEW || call->method == METHOD_NATIVE_TOP;
         if (!outbox_room(self->out, is_transfer   ? ACTOR_REPLICATOR
                                     : is_overview ? ACTOR_MAINTENANCE
                                                   : ACTOR_KEEPER)) {

@@ -368,7 +368,7 @@ TEST(long_names_are_truncated_between_characters)
     char user[LOAD_NAME_BYTES + 2] = {0};
     memset(key, 'k', LOAD_KEY_BYTES + 1);
     memset(user, 'u', LOAD_NAME_BYTES - 1);
-    memcpy(user + LOAD_NAME_BYTES - 1, "\xc3\xa4", 2);
+    memcpy(user + LOAD_NAME_BYTES - 1, "\xc3\xa4", 3);
     add(rig, LOAD_REQUESTS, 1, user, "", key);
     const Quoral__TopResponse *top = own_top(rig, 10);
     assert_true(top->keys[0]->is_truncated && top->keys[0]->name.len == LOAD_KEY_BYTES);

@@ -297,8 +297,8 @@ TEST(one_large_request_does_not_pause_a_connection_beside_many_floods)
 {
     rig_t *rig = start_full_size(state);
     sessions_set_ready(rig->sessions, false, rig->now_us); /* all requests are held */
-    for (char i = '0'; i < '0' + 40; i++) {
-        const char route[] = {'b', i, 0};
+    for (int i = '0'; i < '0' + 40; i++) {
+        const char route[] = {'b', (char)i, 0};
         say(rig, route, NATIVE_HELLO, 1);
         put_mib(rig, route, 1);
         put_mib(rig, route, 2);
