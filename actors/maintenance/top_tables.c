@@ -227,7 +227,7 @@ static void rank_rows(const top_builder_t *self, top_group_t group, load_measure
     }
 }
 
-/* ---- who is behind an entry ---- */
+/* ---- the causes of an entry's load ---- */
 
 /* Boyer and Moore's majority vote, with weights. Afterwards each candidate is the majority, if there is one. */
 static void vote(top_row_t *row, const top_sample_t *s)

@@ -77,7 +77,7 @@ void publisher_call_began(publisher_t *self);
 bytes_t *publisher_next_request(publisher_t *self, uint64_t now_us);
 /* Publishes the events of one WatchResponse, and subtracts the effort from *work. Returns false if it stops early:
  * the caller then keeps the response valid, and passes it again until it is done or the call has ended. */
-enum { PUBLISHER_TURN_WORK = 8192 }; /* in events that nobody wants; takes about a millisecond */
+enum { PUBLISHER_TURN_WORK = 8192 }; /* in events without subscribers; about a millisecond */
 bool publisher_response(publisher_t *self, slice_t response, size_t *work, uint64_t now_us);
 /* What it has told was of a store that differs from what most members have, and is replaced. Before the call ends. */
 void publisher_store_differed(publisher_t *self);

@@ -265,7 +265,7 @@ bool session_admits(const sessions_t *self, const session_t *session,
                     const session_request_t *request);
 /* A range has been answered, or was begun and is no more (0 octets). */
 void session_read_ended(session_t *session, uint64_t octets);
-/* Puts a PART, REPLY or DONE on its way. Takes the body. `call`: the call that goes on when the client has it, or 0. */
+/* Sends a PART, REPLY or DONE, and takes the body. `call` resumes when the client has received it; 0 = none. */
 void session_answer(sessions_t *self, session_t *session, session_out_t out, uint64_t call);
 /* The client says it has received so much. NATIVE_OK or NATIVE_BAD_OCTETS. */
 native_error_t session_acknowledge(sessions_t *self, session_t *session, uint64_t octets);
