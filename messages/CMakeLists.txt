@@ -1,6 +1,6 @@
 # Generated code goes to the build tree, is compiled without our warnings and never to git.
 set(generated ${PROJECT_BINARY_DIR}/generated)
-set(protos etcd/kv etcd/rpc etcd/auth etcd/auth_names etcd/raft_internal etcd/health etcd/lock etcd/election membership native peer)
+set(protos etcd/kv etcd/rpc etcd/auth etcd/auth_names etcd/raft_internal etcd/health etcd/lock etcd/election membership join native peer)
 set(proto_sources "")
 foreach(proto ${protos})
     add_custom_command(

@@ -40,7 +40,9 @@
     X(HASHED,      KEEPER,     2) /* hash: that, or why not */ \
     X(REPORTS,     LEASE,      5) /* reports: what holders of leases have said here */ \
     X(OVERVIEW_ASK, MAINTENANCE,    5) /* overview: requests a report */ \
-    X(OVERVIEW,    MAINTENANCE,     5) /* overview: the report */
+    X(OVERVIEW,    MAINTENANCE,     5) /* overview: the report */ \
+    X(JOIN,        REPLICATOR, 8) /* join: a quoral.JoinRequest, from a process that need not be a member */ \
+    X(JOIN_REPLY,  PEER,       8) /* join: a quoral.JoinReply, sent on the connection of the request */
 /* clang-format on */
 
 typedef enum {
@@ -181,6 +183,10 @@ typedef struct {
 } peer_overview_t;
 
 typedef struct {
+    bytes_t *encoded; /* a message of messages/join.proto */
+} peer_join_t;
+
+typedef struct {
     peer_kind_t kind;
     uint64_t term;
     uint64_t incarnation; /* of the sending process: set by the peer actors on both sides */
@@ -204,6 +210,7 @@ typedef struct {
         peer_hash_t hash;
         peer_reports_t reports;
         peer_overview_t overview;
+        peer_join_t join;
     } u;
 } peer_msg_t;
 

@@ -7,10 +7,10 @@
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
  * new belongs to a level and is used only once every member has it: docs/reference/versions.md, which lists the
  * levels. */
-#define FEATURE_LEVEL 7
+#define FEATURE_LEVEL 8
 
-/* The level that a cluster reaches unless it uses lease checkpoints. Level 7 adds nothing else, so clusters that do not
- * need it stay below it and can still be rolled back. */
+/* The level that a cluster reaches unless it uses lease checkpoints or --join. Levels 7 and 8 add nothing else, so
+ * clusters that do not need them stay below them and can still be rolled back. */
 #define FEATURE_LEVEL_DEFAULT 6
 
 /* What begins with a level. */
@@ -26,6 +26,7 @@
 #define LEVEL_REMOVALS      5 /* the store says why a key has gone */
 #define LEVEL_ENTRY_PARTS   6 /* all members can resume a partly written entry: mvcc_parts.c */
 #define LEVEL_CHECKPOINTS   7 /* the remaining TTL of leases: actors/lease/lease_checkpoints.c */
+#define LEVEL_JOIN          8 /* the leader manages the members that run with --join */
 
 /* What clients and tools see: they compare it with the versions of etcd. */
 #define API_VERSION         "3.7.1"

@@ -52,6 +52,14 @@ typedef struct {
     bool checks_origin; /* a certificate must match the connection's source address */
 } tls_options_t;
 
+/* The settings of --join. */
+typedef struct {
+    urls_t founders;  /* one peer URL for each founder, sorted; empty without --join */
+    bool is_founder;  /* this member is one of them */
+    bool never_votes; /* --replica */
+    bool is_open;     /* --allow-open-join: peer connections are not authenticated */
+} join_options_t;
+
 /* The settings for authentication tokens and password hashing. */
 typedef struct {
     char *sign_method;             /* NULL for simple tokens */
@@ -92,6 +100,7 @@ typedef struct {
     bool has_initial_cluster;                 /* --initial-cluster was given */
     bool join_existing;                       /* --initial-cluster-state=existing */
     bool force_new_cluster;
+    join_options_t join;
     bool pre_vote, tick_advance;
     bool strict_reconfig;
     size_t max_learners;

@@ -85,9 +85,9 @@ static void propose_level(api_t *self, publish_t *publish, uint64_t level)
 /* The highest level that all members know and that this one needs. */
 static uint64_t wanted_level(const api_t *self)
 {
-    _Static_assert(FEATURE_LEVEL == LEVEL_CHECKPOINTS || FEATURE_LEVEL == FEATURE_LEVEL_DEFAULT,
+    _Static_assert(FEATURE_LEVEL == LEVEL_JOIN || FEATURE_LEVEL == FEATURE_LEVEL_DEFAULT,
                    "raise FEATURE_LEVEL_DEFAULT too, or most clusters never reach the new level");
-    uint64_t needed = self->cfg.lease_checkpoints ? FEATURE_LEVEL : FEATURE_LEVEL_DEFAULT;
+    uint64_t needed = self->cfg.lease_checkpoints ? LEVEL_CHECKPOINTS : FEATURE_LEVEL_DEFAULT;
     return self->peers_level < needed ? self->peers_level : needed;
 }
 
