@@ -123,7 +123,10 @@ typedef enum {
       "quoral: the write was applied, but its response is larger than --max-response-bytes") \
     X(UNCHANGED_RESPONSE_TOO_LARGE, GRPC_RESOURCE_EXHAUSTED, \
       "quoral: the transaction changed nothing, and its response is larger than --max-response-bytes") \
-    X(JOINING,              GRPC_UNAVAILABLE,         "quoral: this member is still catching up with the cluster")
+    X(JOINING,              GRPC_UNAVAILABLE,         "quoral: this member is still catching up with the cluster") \
+    X(NOT_MANAGED,          GRPC_FAILED_PRECONDITION, \
+      "quoral: this cluster does not use --join, so it has no target number of voters: use member add and member remove") \
+    X(TOO_MANY_VOTERS,      GRPC_INVALID_ARGUMENT,    "quoral: the number of voters must be between 1 and 64")
 /* clang-format on */
 
 typedef enum {

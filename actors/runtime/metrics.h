@@ -18,6 +18,9 @@
     X(HAS_LEADER,          GAUGE,   "etcd_server_has_leader", "", "Whether or not a leader exists. 1 is existence, 0 is not.") \
     X(IS_LEADER,           GAUGE,   "etcd_server_is_leader", "", "Whether or not this member is a leader. 1 if is, 0 otherwise.") \
     X(IS_LEARNER,          GAUGE,   "etcd_server_is_learner", "", "Whether or not this member is a learner. 1 if is, 0 otherwise.") \
+    X(IS_REPLICA,          GAUGE,   "quoral_is_replica", "", "1 if this member is a read replica, 0 otherwise.") \
+    X(VOTERS,              GAUGE,   "quoral_voters", "", "Number of voting members in the cluster, whether or not they are running.") \
+    X(VOTERS_TARGET,       GAUGE,   "quoral_voters_target", "", "Number of voting members that the cluster maintains. 0 if it does not use --join.") \
     X(LEADER_CHANGES,      COUNTER, "etcd_server_leader_changes_seen_total", "", "The number of leader changes seen.") \
     X(PROPOSALS_COMMITTED, GAUGE,   "etcd_server_proposals_committed_total", "", "The total number of consensus proposals committed.") \
     X(PROPOSALS_APPLIED,   GAUGE,   "etcd_server_proposals_applied_total", "", "The total number of consensus proposals applied.") \
