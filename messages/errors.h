@@ -126,7 +126,9 @@ typedef enum {
     X(JOINING,              GRPC_UNAVAILABLE,         "quoral: this member is still catching up with the cluster") \
     X(NOT_MANAGED,          GRPC_FAILED_PRECONDITION, \
       "quoral: this cluster does not use --join, so it has no target number of voters: use member add and member remove") \
-    X(TOO_MANY_VOTERS,      GRPC_INVALID_ARGUMENT,    "quoral: the number of voters must be between 1 and 64")
+    X(TOO_MANY_VOTERS,      GRPC_INVALID_ARGUMENT,    "quoral: the number of voters must be between 1 and 64") \
+    X(NEVER_VOTES,          GRPC_FAILED_PRECONDITION, \
+      "quoral: this member runs with --replica and cannot be promoted: restart it without that flag")
 /* clang-format on */
 
 typedef enum {

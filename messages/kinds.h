@@ -56,6 +56,8 @@
     X(PEER_ENDED)        /* peer to election: the process of a member seems to have ended */ \
     X(UNSENT)            /* peer's sockets to peer, peer to replicator: forwards that were never sent */ \
     X(PUBLISHED)         /* applier to peer: members that have published themselves were up once */ \
+    X(APPLICATION)       /* peer to replicator: a process asks to join the cluster, or to update its entry */ \
+    X(VERDICT)           /* replicator to peer: the leader's decision on an application */ \
     X(OVERVIEW_ASK)      /* gateways to maintenance: what do these members say of themselves? */ \
     X(OVERVIEW)          /* maintenance to gateways: that, of those who have answered */ \
     X(LOAD)              /* gateways to maintenance: samples of the work that clients have caused */ \

@@ -166,6 +166,11 @@ static void free_cluster_content(msg_t *self)
     case MSG_PEER: peer_msg_free(&self->u.peer.content); break;
     case MSG_UNSENT: free(self->u.unsent.ids); break;
     case MSG_PUBLISHED: bytes_unref(&self->u.published.ids); break;
+    case MSG_APPLICATION:
+    case MSG_VERDICT:
+        bytes_unref(&self->u.application.application);
+        free(self->u.application.reason);
+        break;
     case MSG_OVERVIEW_ASK:
     case MSG_OVERVIEW: free_overview(&self->u.overview); break;
     case MSG_LOAD: bytes_unref(&self->u.load.report); break;

@@ -136,6 +136,7 @@ typedef struct {
     uint64_t level; /* APPLIED: the feature level in force */
     bool
         is_in_repair; /* APPLIED: the store differs from what most members have: it is read by nobody */
+    bool has_auth;        /* APPLIED: authentication is enabled */
     alarm_types_t alarms; /* APPLIED: those in force */
 } msg_applied_t;          /* APPLIED, FLUSH and FLUSHED (index only) */
 /* SUBSCRIBE_APPLIED, from the native gateway: whether it wants APPLIED. A gateway without clients is not woken by
@@ -482,6 +483,13 @@ typedef struct {
     bytes_t *ids; /* little-endian, 8 bytes each */
 } msg_published_t;
 
+/* APPLICATION and VERDICT. Either may be lost, because applicants repeat their requests. */
+typedef struct {
+    bytes_t *application; /* an encoded quoral.JoinApplication, which peer has validated */
+    int verdict;          /* VERDICT: a quoral.JoinReply.Verdict */
+    char *reason;         /* VERDICT: for the applicant's log; or NULL */
+} msg_application_t;
+
 /* ---- the peer actor's sockets (pseudo port NETWORK) ---- */
 /* LINK, to the port: connect to these URLs from now on, dropping what was queued before; no URL: the
  * member is gone. */
@@ -577,6 +585,7 @@ typedef struct msg {
         msg_peer_ended_t peer_ended; /* PEER_ENDED, CLOSED */
         msg_unsent_t unsent;
         msg_published_t published;
+        msg_application_t application; /* APPLICATION, VERDICT */
         msg_link_t link;
         msg_frame_t frame;
         msg_disk_write_t disk_write;

@@ -105,6 +105,8 @@ static const peer_field_t overview_fields[] = {
     {PB_PEER_OVERVIEW_AUTH_REVISION, NUMBER, AT(overview.auth_revision)}};
 static const peer_field_t overview_ask_fields[] = {
     {PB_PEER_OVERVIEW_ASK_IS_LOAD, FLAG, AT(overview.is_load)}};
+static const peer_field_t join_fields[] = {
+    {PB_PEER_JOIN_ENCODED, BYTES, AT(join.encoded)}};
 
 #define CONTENT(number, fields) {number, fields, sizeof(fields) / sizeof *(fields)}
 const peer_content_t peer_contents[PEER_KINDS_COUNT] = {
@@ -138,5 +140,7 @@ const peer_content_t peer_contents[PEER_KINDS_COUNT] = {
     [PEER_REPORTS] = CONTENT(PB_PEER_FRAME_REPORTS, reports_fields),
     [PEER_OVERVIEW_ASK] = CONTENT(PB_PEER_FRAME_OVERVIEW_ASK, overview_ask_fields),
     [PEER_OVERVIEW] = CONTENT(PB_PEER_FRAME_OVERVIEW, overview_fields),
+    [PEER_JOIN] = CONTENT(PB_PEER_FRAME_JOIN, join_fields),
+    [PEER_JOIN_REPLY] = CONTENT(PB_PEER_FRAME_JOIN, join_fields),
 };
 /* clang-format on */

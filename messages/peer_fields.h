@@ -6,10 +6,7 @@
 #include "messages/peer_msg.h"
 
 /* The range of field numbers in PeerFrame's oneof `content`. */
-enum {
-    FRAME_CONTENT_FIRST = PB_PEER_FRAME_VOTE_REQUEST,
-    FRAME_CONTENT_LAST = PB_PEER_FRAME_OVERVIEW_ASK
-};
+enum { FRAME_CONTENT_FIRST = PB_PEER_FRAME_VOTE_REQUEST, FRAME_CONTENT_LAST = PB_PEER_FRAME_JOIN };
 
 typedef enum {
     NUMBER, /* at most LIMIT_PEER_NUMBER */

@@ -57,6 +57,8 @@ void peer_msg_free(peer_msg_t **self_p)
     case PEER_DOUBTS_ANSWER: bytes_unref(&self->u.doubts.rows); break;
     case PEER_REPORTS: bytes_unref(&self->u.reports.pairs); break;
     case PEER_OVERVIEW: bytes_unref(&self->u.overview.text); break;
+    case PEER_JOIN:
+    case PEER_JOIN_REPLY: bytes_unref(&self->u.join.encoded); break;
     default: break; /* plain numbers */
     }
     free(self);
@@ -118,6 +120,8 @@ size_t peer_msg_cost(const peer_msg_t *self)
     case PEER_DOUBTS_ANSWER: cost += bytes_len(self->u.doubts.rows); break;
     case PEER_REPORTS: cost += bytes_len(self->u.reports.pairs); break;
     case PEER_OVERVIEW: cost += bytes_len(self->u.overview.text); break;
+    case PEER_JOIN:
+    case PEER_JOIN_REPLY: cost += bytes_len(self->u.join.encoded); break;
     default: break;
     }
     return cost;

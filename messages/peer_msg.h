@@ -41,7 +41,7 @@
     X(REPORTS,     LEASE,      5) /* reports: what holders of leases have said here */ \
     X(OVERVIEW_ASK, MAINTENANCE,    5) /* overview: requests a report */ \
     X(OVERVIEW,    MAINTENANCE,     5) /* overview: the report */ \
-    X(JOIN,        REPLICATOR, 8) /* join: a quoral.JoinRequest, from a process that need not be a member */ \
+    X(JOIN,        PEER,       8) /* join: a quoral.JoinRequest, from a process that need not be a member */ \
     X(JOIN_REPLY,  PEER,       8) /* join: a quoral.JoinReply, sent on the connection of the request */
 /* clang-format on */
 

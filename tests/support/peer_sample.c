@@ -286,6 +286,8 @@ peer_msg_t *peer_sample(peer_kind_t kind, prng_t *prng)
         msg->u.overview.auth_revision = prng_below(prng, 300);
         break;
     case PEER_OVERVIEW_ASK: msg->u.overview.is_load = coin(prng); break;
+    case PEER_JOIN:
+    case PEER_JOIN_REPLY: msg->u.join.encoded = text(prng, 0); break;
     case PEER_TIMEOUT_NOW:
     case PEER_WHO: break;
     default: fill_replication(msg, prng);
@@ -317,6 +319,7 @@ typedef union {
     Quoral__PeerReports reports;
     Quoral__PeerOverview overview;
     Quoral__PeerOverviewAsk overview_ask;
+    Quoral__PeerJoin join;
 } content_t;
 
 static ProtobufCBinaryData lend(const bytes_t *bytes)
@@ -493,6 +496,11 @@ static void lend_snapshot(Quoral__PeerFrame *frame, content_t *content, const pe
     case PEER_OVERVIEW_ASK:
         USE(frame, content, overview_ask, OVERVIEW_ASK, quoral__peer_overview_ask__init);
         content->overview_ask.is_load = msg->u.overview.is_load;
+        break;
+    case PEER_JOIN:
+    case PEER_JOIN_REPLY:
+        USE(frame, content, join, JOIN, quoral__peer_join__init);
+        content->join.encoded = lend(msg->u.join.encoded);
         break;
     default: lend_replication(frame, content, msg);
     }
