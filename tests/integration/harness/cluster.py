@@ -1,6 +1,7 @@
 """A cluster of members of one program on loopback ports, for tests."""
 
 import os
+import shutil
 import signal
 
 import grpc
@@ -11,14 +12,17 @@ from harness import resources, support
 TIMING = ["--heartbeat-interval=200", "--election-timeout=2000"]
 # For tests that fail with any election. Members start as fast, and need two seconds to replace a leader that has ended.
 CALM = ["--heartbeat-interval=200", "--election-timeout=10000"]
+# For tests that wait until the leader replaces, promotes or removes a member, which takes several election timeouts.
+BRISK = ["--heartbeat-interval=50", "--election-timeout=500"]
 STEP_S = support.PATIENCE_S  # for what members agree on: a leader, a configuration
 
 
 class Cluster:
     """Members m0, m1, …: servers of support.Server. start() from the main thread only."""
 
-    def __init__(self, binary, directory, size=3, timing=None, extra=(), make=support.Server):
-        """Each member is make(binary, data_dir, label=name), and gets the flags in `extra`."""
+    def __init__(self, binary, directory, size=3, timing=None, extra=(), make=support.Server, join=False):
+        """Each member is make(binary, data_dir, label=name), and gets the flags in `extra`. With `join`, the members
+        are the founders of a cluster that uses --join."""
         self.binary, self.directory = binary, directory
         self.timing = (TIMING if timing is None else timing) + list(extra)
         self.make = make
@@ -26,9 +30,9 @@ class Cluster:
         self.channels = {}
         resources.defer(self.disconnect)
         self.members = [self.new_server("m%d" % i) for i in range(size)]
-        initial = ",".join("%s=%s" % (m.label, m.peer_url) for m in self.members)
+        self.founders = ",".join("%s=%s" % (m.label, m.peer_url) for m in self.members)
         for member in self.members:
-            member.extra += self.flags(member, initial, "new")
+            member.extra += self.joining_flags(member) if join else self.flags(member, self.founders, "new")
 
     def server_class(self, _name):
         return self.make
@@ -45,6 +49,29 @@ class Cluster:
             "--initial-cluster=" + initial_cluster,
             "--initial-cluster-state=" + state,
         ]
+
+    def join_flags(self):
+        """--join, and --allow-open-join unless the members have peer certificates or CURVE keys."""
+        flags = self.timing + self.members[0].extra
+        is_secured = any(flag.startswith(("--peer-cert-file", "--peer-curve-secret-key")) for flag in flags)
+        return ["--join=" + self.founders] + ([] if is_secured else ["--allow-open-join"])
+
+    def joining_flags(self, server):
+        is_relayed = server.peer_url != server.listen_peer_url
+        advertised = ["--initial-advertise-peer-urls=" + server.peer_url] if is_relayed else []
+        return self.timing + ["--name=" + server.label] + advertised + self.join_flags()
+
+    def add(self, name, *flags, start=True, wait=True):
+        """Creates a member that is not a founder and joins with --join."""
+        member = self.new_server(name)
+        member.extra += self.joining_flags(member) + list(flags)
+        self.members.append(member)
+        return member.start(wait=wait) if start else member
+
+    def wipe(self, member):
+        """Kills the member if it runs, and deletes its data directory."""
+        member.stop()
+        shutil.rmtree(member.data_dir)
 
     def start(self):
         for member in self.members:
@@ -86,9 +113,22 @@ class Cluster:
         return self.rpc.MemberListResponse.FromString(
             self.call(member, "Cluster/MemberList", self.rpc.MemberListRequest(linearizable=linearizable))).members
 
+    def _names(self, is_learner):
+        """Asks the leader, which has applied the most. The read is serializable, so it survives an election."""
+        return sorted(m.name for m in self.list(self.leader(), linearizable=False) if m.isLearner == is_learner)
+
+    def voters(self):
+        return self._names(is_learner=False)
+
+    def replicas(self):
+        return self._names(is_learner=True)
+
     # ---- what is waited for ----
 
     wait = staticmethod(support.wait_until)
+
+    def wait_for_voters(self, *names):
+        self.wait("the voters are " + ", ".join(names), lambda: self.voters() == sorted(names), interval=0.1)
 
     def is_led_by(self, leader):
         """All members that run take this one for the leader."""

@@ -362,18 +362,19 @@ class Server:
             function()
 
     def command(self):
+        joins = any(flag.startswith("--join=") for flag in self.extra)  # such a member works out its own URLs
+        bootstrap = [] if joins else ["--advertise-client-urls=http://localhost:2379",
+                                      "--initial-advertise-peer-urls=http://localhost:2380",
+                                      "--initial-cluster=default=http://localhost:2380"]
         return shlex.split(os.environ.get("QUORAL_WRAP", "")) + [
             self.binary,
             "--name=default",
             "--data-dir=" + self.data_dir,
             "--listen-client-urls=" + self.url,
-            "--advertise-client-urls=http://localhost:2379",
             "--listen-peer-urls=" + self.listen_peer_url,
-            "--initial-advertise-peer-urls=http://localhost:2380",
-            "--initial-cluster=default=http://localhost:2380",
             "--logger=zap",
             "--log-outputs=stderr",
-        ] + self.extra
+        ] + bootstrap + self.extra
 
     def environment(self):
         """A flag and a variable that say the same are an error."""
