@@ -67,7 +67,8 @@ typedef struct {
 typedef struct {
     uint64_t term;
     uint64_t member;
-} msg_term_t; /* OPEN, LEAD, STEP_DOWN, and from the replicator:
+    bool is_manual; /* LEAD: a client moved the leadership to this member */
+} msg_term_t;       /* OPEN, LEAD, STEP_DOWN, and from the replicator:
                * HIGHER_TERM: `member` has spoken of a term above the fence
                * LEADER_SEEN: a valid append or heartbeat of the term came from `member`
                * QUORUM_SEEN: a quorum has answered in the term that is led

@@ -24,13 +24,30 @@ static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_ROUND, NUMBER, AT(append_ack.round)},
     {PB_PEER_APPEND_ACK_WATCHED, FLAG, AT(append_ack.is_watched)},
     {PB_PEER_APPEND_ACK_CLOCK_MS, NUMBER, AT(append_ack.clock_ms)},
-    {PB_PEER_APPEND_ACK_REPAIR_ABOVE, NUMBER, AT(append_ack.repair_above)}};
+    {PB_PEER_APPEND_ACK_REPAIR_ABOVE, NUMBER, AT(append_ack.repair_above)},
+    {PB_PEER_APPEND_ACK_PRIORITY_PLUS_ONE, NUMBER, AT(append_ack.condition.priority.plus_one)},
+    {PB_PEER_APPEND_ACK_SYNC_MS, NUMBER, AT(append_ack.condition.latency.sync_ms)},
+    {PB_PEER_APPEND_ACK_APPLY_MS, NUMBER, AT(append_ack.condition.latency.apply_ms)},
+    {PB_PEER_APPEND_ACK_SUSPECT, FLAG, AT(append_ack.condition.is_suspect)},
+    {PB_PEER_APPEND_ACK_SLOW, FLAG, AT(append_ack.condition.is_slow)},
+    {PB_PEER_APPEND_ACK_WANTS_UNREADY, FLAG, AT(append_ack.condition.wants_unready)},
+    {PB_PEER_APPEND_ACK_UNREADY, FLAG, AT(append_ack.condition.is_unready)}};
 static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMIT, NUMBER, AT(heartbeat.commit)},
     {PB_PEER_HEARTBEAT_ROUND, NUMBER, AT(heartbeat.round)},
     {PB_PEER_HEARTBEAT_WATCHED, FLAG, AT(heartbeat.is_watched)},
     {PB_PEER_HEARTBEAT_CLOCK_MS, NUMBER, AT(heartbeat.clock_ms)},
-    {PB_PEER_HEARTBEAT_REPAIR_ABOVE, NUMBER, AT(heartbeat.repair_above)}};
+    {PB_PEER_HEARTBEAT_REPAIR_ABOVE, NUMBER, AT(heartbeat.repair_above)},
+    {PB_PEER_HEARTBEAT_PRIORITY_PLUS_ONE, NUMBER, AT(heartbeat.condition.priority.plus_one)},
+    {PB_PEER_HEARTBEAT_SYNC_MS, NUMBER, AT(heartbeat.condition.latency.sync_ms)},
+    {PB_PEER_HEARTBEAT_APPLY_MS, NUMBER, AT(heartbeat.condition.latency.apply_ms)},
+    {PB_PEER_HEARTBEAT_SUSPECT, FLAG, AT(heartbeat.condition.is_suspect)},
+    {PB_PEER_HEARTBEAT_SLOW, FLAG, AT(heartbeat.condition.is_slow)},
+    {PB_PEER_HEARTBEAT_WANTS_UNREADY, FLAG, AT(heartbeat.condition.wants_unready)},
+    {PB_PEER_HEARTBEAT_UNREADY, FLAG, AT(heartbeat.condition.is_unready)},
+    {PB_PEER_HEARTBEAT_TYPICAL_SYNC_MS, NUMBER, AT(heartbeat.typical.sync_ms)},
+    {PB_PEER_HEARTBEAT_TYPICAL_APPLY_MS, NUMBER, AT(heartbeat.typical.apply_ms)},
+    {PB_PEER_HEARTBEAT_MAY_BE_UNREADY, FLAG, AT(heartbeat.may_be_unready)}};
 static const peer_field_t read_fields[] = {
     {PB_PEER_READ_ID, NUMBER, AT(read.id)},
     {PB_PEER_READ_INDEX, NUMBER, AT(read.index)},
@@ -105,6 +122,8 @@ static const peer_field_t overview_fields[] = {
     {PB_PEER_OVERVIEW_AUTH_REVISION, NUMBER, AT(overview.auth_revision)}};
 static const peer_field_t overview_ask_fields[] = {
     {PB_PEER_OVERVIEW_ASK_IS_LOAD, FLAG, AT(overview.is_load)}};
+static const peer_field_t timeout_now_fields[] = {
+    {PB_PEER_TIMEOUT_NOW_MANUAL, FLAG, AT(timeout_now.is_manual)}};
 static const peer_field_t join_fields[] = {
     {PB_PEER_JOIN_ENCODED, BYTES, AT(join.encoded)}};
 
@@ -114,7 +133,7 @@ const peer_content_t peer_contents[PEER_KINDS_COUNT] = {
     [PEER_PREVOTE] = CONTENT(PB_PEER_FRAME_VOTE, vote_fields),
     [PEER_REQ_VOTE] = CONTENT(PB_PEER_FRAME_VOTE_REQUEST, vote_request_fields),
     [PEER_VOTE] = CONTENT(PB_PEER_FRAME_VOTE, vote_fields),
-    [PEER_TIMEOUT_NOW] = {0},
+    [PEER_TIMEOUT_NOW] = CONTENT(PB_PEER_FRAME_TIMEOUT_NOW, timeout_now_fields),
     [PEER_APPEND] = CONTENT(PB_PEER_FRAME_APPEND, append_fields),
     [PEER_APPEND_ACK] = CONTENT(PB_PEER_FRAME_APPEND_ACK, append_ack_fields),
     [PEER_HEARTBEAT] = CONTENT(PB_PEER_FRAME_HEARTBEAT, heartbeat_fields),

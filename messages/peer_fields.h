@@ -6,7 +6,10 @@
 #include "messages/peer_msg.h"
 
 /* The range of field numbers in PeerFrame's oneof `content`. */
-enum { FRAME_CONTENT_FIRST = PB_PEER_FRAME_VOTE_REQUEST, FRAME_CONTENT_LAST = PB_PEER_FRAME_JOIN };
+enum {
+    FRAME_CONTENT_FIRST = PB_PEER_FRAME_VOTE_REQUEST,
+    FRAME_CONTENT_LAST = PB_PEER_FRAME_TIMEOUT_NOW
+};
 
 typedef enum {
     NUMBER, /* at most LIMIT_PEER_NUMBER */

@@ -6,6 +6,7 @@
 
 #include "messages/entry.h"
 #include "messages/errors.h"
+#include "messages/leader_priority.h"
 
 /* X(kind, who handles it at the receiver, the feature level that a process needs to know it). Whoever says something
  * new need not ask: what a member's process does not know is not sent to it, and counted as dropped. */
@@ -15,7 +16,7 @@
     X(PREVOTE,     ELECTION,   0) /* vote; granted: term as asked, else the voter's */ \
     X(REQ_VOTE,    ELECTION,   0) /* vote_request */ \
     X(VOTE,        ELECTION,   0) /* vote */ \
-    X(TIMEOUT_NOW, ELECTION,   0) /* stand now: the leader hands over */ \
+    X(TIMEOUT_NOW, ELECTION,   0) /* timeout_now: campaign at once, the leader hands over */ \
     X(APPEND,      REPLICATOR, 0) /* append */ \
     X(APPEND_ACK,  REPLICATOR, 0) /* append_ack */ \
     X(HEARTBEAT,   REPLICATOR, 0) /* heartbeat */ \
@@ -63,6 +64,22 @@ typedef struct {
     bool granted;
 } peer_vote_t;
 typedef struct {
+    bool is_manual; /* a client asked for the transfer (MoveLeader) */
+} peer_timeout_now_t;
+/* How long a member takes to make entries durable, and to apply committed ones. 0 = unknown. */
+typedef struct {
+    uint64_t sync_ms, apply_ms;
+} peer_latency_t;
+/* What a follower reports about itself in every acknowledgment. All zero from versions before 0.10.0. */
+typedef struct {
+    leader_priority_t priority;
+    peer_latency_t latency;
+    bool is_suspect;    /* its latest measurements were slow, or it is marked as slow */
+    bool is_slow;       /* it is marked as persistently slow */
+    bool wants_unready; /* it asks for permission to fail its readiness check */
+    bool is_unready;    /* it has that permission, perhaps from an earlier leader */
+} peer_condition_t;
+typedef struct {
     uint64_t prev_index, prev_term;
     uint64_t commit;   /* the leader's */
     uint64_t round;    /* of confirming leadership: numbered by the leader, per term (read index) */
@@ -78,6 +95,7 @@ typedef struct {
     uint64_t clock_ms; /* the sender's, since 1970; 0 = not known */
     uint64_t
         repair_above; /* it is being repaired: it needs a store above this index; 0 = it is not */
+    peer_condition_t condition;
 } peer_append_ack_t;
 typedef struct {
     uint64_t commit; /* HEARTBEAT: min(the leader's commit, the follower's match) */
@@ -85,6 +103,9 @@ typedef struct {
     bool is_watched;       /* HB_ACK: as in an acknowledgement of appends */
     uint64_t clock_ms;     /* HEARTBEAT: the time that the members agree on; HB_ACK: the sender's */
     uint64_t repair_above; /* HB_ACK: as in an acknowledgement of appends */
+    peer_condition_t condition; /* HB_ACK */
+    peer_latency_t typical;     /* HEARTBEAT: the median latency of the voters */
+    bool may_be_unready;        /* HEARTBEAT: the follower may fail its readiness check */
 } peer_heartbeat_t;
 typedef struct {
     uint64_t id; /* grows per sender incarnation; a repeated question has a new one */
@@ -193,6 +214,7 @@ typedef struct {
     union {
         peer_vote_request_t vote_request;
         peer_vote_t vote;
+        peer_timeout_now_t timeout_now;
         peer_append_t append;
         peer_append_ack_t append_ack;
         peer_heartbeat_t heartbeat;

@@ -18,6 +18,7 @@ typedef struct {
     uint64_t heartbeat_us;        /* unanswered requests for votes are repeated this often */
     uint64_t election_timeout_us; /* randomised between this and twice this */
     uint64_t seed;
+    leader_priority_t priority; /* a member with priority 0 campaigns late */
 } election_cfg_t;
 
 election_t *election_new(const election_cfg_t *cfg, metrics_t *metrics);

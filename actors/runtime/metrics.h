@@ -50,6 +50,11 @@
     X(DOUBTFUL_KEYS,       GAUGE,   "quoral_doubtful_keys", "", "Keys that may have reappeared after being deleted: docs/internals/data_directory.md.") \
     X(IN_REPAIR,           GAUGE,   "quoral_in_repair", "", "1 while this member has diverged from the majority and is being resynchronized: docs/guides/recovery.md.") \
     X(REPAIRS,             COUNTER, "quoral_repairs_total", "", "Completed resynchronizations of this member after it diverged from the majority.") \
+    X(LEADER_PRIORITY,     GAUGE,   "quoral_leader_priority", "", "The --leader-priority of this member.") \
+    X(PRIORITY_TRANSFERS,  COUNTER, "quoral_leader_priority_transfers_total", "", "Leadership transfers that this member started because another voter has a higher priority.") \
+    X(SLOW_SYNCS,          GAUGE,   "quoral_slow", "stage=\"sync\"", "1 while this member is persistently slower than the other voters: docs/guides/leader_placement.md.") \
+    X(SLOW_APPLIES,        GAUGE,   "quoral_slow", "stage=\"apply\"", "1 while this member is persistently slower than the other voters: docs/guides/leader_placement.md.") \
+    X(SLOW_UNREADY,        GAUGE,   "quoral_slow_unready", "", "1 while this member fails the not_slow check of /readyz.") \
     X(CHECK_EQUAL,         GAUGE,   "quoral_consistency_check_members", "result=\"equal\"", "Number of other members with each result in the last consistency check that this member ran: docs/guides/recovery.md.") \
     X(CHECK_DIFFERENT,     GAUGE,   "quoral_consistency_check_members", "result=\"different\"", "Number of other members with each result in the last consistency check that this member ran: docs/guides/recovery.md.") \
     X(CHECK_NOT_COMPARED,  GAUGE,   "quoral_consistency_check_members", "result=\"not_compared\"", "Number of other members with each result in the last consistency check that this member ran: docs/guides/recovery.md.") \
@@ -152,6 +157,7 @@
     X(READYZ_SERIALIZABLE, RESULT, "etcd_server_healthcheck", "name=\"serializable_read\",type=\"readyz\"", "The result of each kind of healthcheck.") \
     X(READYZ_LINEARIZABLE, RESULT, "etcd_server_healthcheck", "name=\"linearizable_read\",type=\"readyz\"", "The result of each kind of healthcheck.") \
     X(READYZ_LEARNER, RESULT, "etcd_server_healthcheck", "name=\"non_learner\",type=\"readyz\"", "The result of each kind of healthcheck.") \
+    X(READYZ_SLOW, RESULT, "etcd_server_healthcheck", "name=\"not_slow\",type=\"readyz\"", "The result of each kind of healthcheck.") \
     X(LIVEZ_SERIALIZABLE_OK, COUNTER, "etcd_server_healthchecks_total", "name=\"serializable_read\",status=\"success\",type=\"livez\"", "The total number of each kind of healthcheck.") \
     X(LIVEZ_SERIALIZABLE_FAILED, COUNTER, "etcd_server_healthchecks_total", "name=\"serializable_read\",status=\"error\",type=\"livez\"", "The total number of each kind of healthcheck.") \
     X(READYZ_CORRUPTION_OK, COUNTER, "etcd_server_healthchecks_total", "name=\"data_corruption\",status=\"success\",type=\"readyz\"", "The total number of each kind of healthcheck.") \
@@ -160,6 +166,8 @@
     X(READYZ_SERIALIZABLE_FAILED, COUNTER, "etcd_server_healthchecks_total", "name=\"serializable_read\",status=\"error\",type=\"readyz\"", "The total number of each kind of healthcheck.") \
     X(READYZ_LINEARIZABLE_OK, COUNTER, "etcd_server_healthchecks_total", "name=\"linearizable_read\",status=\"success\",type=\"readyz\"", "The total number of each kind of healthcheck.") \
     X(READYZ_LINEARIZABLE_FAILED, COUNTER, "etcd_server_healthchecks_total", "name=\"linearizable_read\",status=\"error\",type=\"readyz\"", "The total number of each kind of healthcheck.") \
+    X(READYZ_SLOW_OK, COUNTER, "etcd_server_healthchecks_total", "name=\"not_slow\",status=\"success\",type=\"readyz\"", "The total number of each kind of healthcheck.") \
+    X(READYZ_SLOW_FAILED, COUNTER, "etcd_server_healthchecks_total", "name=\"not_slow\",status=\"error\",type=\"readyz\"", "The total number of each kind of healthcheck.") \
     X(READYZ_LEARNER_OK, COUNTER, "etcd_server_healthchecks_total", "name=\"non_learner\",status=\"success\",type=\"readyz\"", "The total number of each kind of healthcheck.") \
     X(READYZ_LEARNER_FAILED, COUNTER, "etcd_server_healthchecks_total", "name=\"non_learner\",status=\"error\",type=\"readyz\"", "The total number of each kind of healthcheck.")
 

@@ -22,6 +22,7 @@
     X(HEARTBEAT, "heartbeat-interval", UINT, "100", ON, MEMBER, true, "", "Time (in milliseconds) of a heartbeat interval.") \
     X(ELECTION, "election-timeout", UINT, "1000", ON, MEMBER, true, "", "Time (in milliseconds) for an election to timeout.") \
     X(TICK_ADVANCE, "initial-election-tick-advance", BOOL, "true", ON, MEMBER, true, "", "Start an election early if no leader is found after startup.") \
+    X(LEADER_PRIORITY, "leader-priority", UINT, "1", ON, MEMBER, true, "", "Preference for this member as leader, from 0 to 100. The leader hands over to a healthy voter with a higher priority.") \
     X(LISTEN_PEER, "listen-peer-urls", URLS, "http://localhost:2380", RULE, MEMBER, true, "", "List of URLs to listen on for peer traffic.") \
     X(LISTEN_CLIENT, "listen-client-urls", URLS, "http://localhost:2379", RULE, MEMBER, true, "", "List of URLs to listen on for client traffic, gRPC and HTTP.") \
     X(LISTEN_NATIVE, "listen-native-urls", STRING, "", RULE, MEMBER, true, "", "List of URLs to listen on for ZeroMQ requests; 'none' or empty closes the port. Defaults to the first client URL's host and its port + 2.") \

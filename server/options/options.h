@@ -6,6 +6,7 @@
 #pragma once
 
 #include "actors/gateway/web/console/console.h"
+#include "messages/leader_priority.h"
 #include "net/bootstrap.h"
 #include "server/options/flags.h"
 #include "server/log/log_line.h"
@@ -81,6 +82,7 @@ typedef struct {
     char *wal_dir;                                     /* NULL = inside the data directory */
     uint64_t snapshot_count, snapshot_catchup_entries; /* never 0 */
     uint32_t heartbeat_ms, election_ms;
+    leader_priority_t leader_priority;
 
     urls_t listen_peer, listen_client, listen_metrics;
     urls_t listen_client_http; /* if empty, listen_client also serves HTTP */

@@ -211,6 +211,12 @@ static char *check_times(const check_t *self)
                          "50000ms",
                          (unsigned long long)election);
     }
+    uint64_t priority = value_of(self, FLAG_LEADER_PRIORITY)->number;
+    if (priority > LEADER_PRIORITY_MAX) {
+        return xasprintf("--leader-priority must be between 0 and %d (set to %llu)",
+                         LEADER_PRIORITY_MAX, (unsigned long long)priority);
+    }
+    self->options->leader_priority = leader_priority_of(priority);
     self->options->heartbeat_ms = (uint32_t)heartbeat;
     self->options->election_ms = (uint32_t)election;
     return NULL;
