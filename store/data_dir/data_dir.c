@@ -128,27 +128,10 @@ static bool parse_generation(const char *text, char end, uint64_t *generation)
 
 static int write_current(const data_dir_t *self, uint64_t generation, char **error)
 {
-    char *temporary = xasprintf("%s.tmp", self->current);
     char *text = xasprintf("%" PRIu64 "\n", generation);
-    io_file_t *file = NULL;
-    int rc = io_open(self->io, temporary, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
-    if (rc == 0) {
-        rc = io_write(self->io, file, slice_str(text), 0);
-    }
-    if (rc == 0) {
-        rc = io_sync(self->io, file);
-    }
-    int closed = io_close(self->io, &file);
-    rc = rc == 0 ? closed : rc;
-    if (rc == 0) {
-        rc = io_rename(self->io, temporary, self->current);
-    }
-    if (rc == 0) {
-        rc = io_sync_dir(self->io, self->root);
-    }
+    int rc = dir_replace_file(self->io, self->root, "CURRENT", slice_str(text), error);
     free(text);
-    free(temporary);
-    return rc < 0 ? io_error(error, rc, "cannot write %s", self->current) : 0;
+    return rc;
 }
 
 /* 0, -ENOENT without an error text, DATA_DIR_CORRUPT or < 0. */
@@ -241,30 +224,14 @@ int data_dir_check_new(const data_dir_t *self, char **error)
     return rc;
 }
 
-static char *limited_path(const data_dir_t *self)
-{
-    return xasprintf("%s/LIMITED", self->member);
-}
-
 int data_dir_limit(const data_dir_t *self, char **error)
 {
-    char *path = limited_path(self);
-    io_file_t *file = NULL;
-    int rc = io_open(self->io, path, IO_WRITE | IO_CREATE, &file);
-    if (rc == 0) {
-        rc = io_close(self->io, &file);
-    }
-    if (rc == 0) {
-        rc = io_sync_dir(self->io, self->member);
-    }
-    rc = rc < 0 ? io_error(error, rc, "cannot create %s", path) : 0;
-    free(path);
-    return rc;
+    return dir_create_file(self->io, self->member, LIMITED_FILE, error);
 }
 
 bool data_dir_is_limited(const data_dir_t *self)
 {
-    char *path = limited_path(self);
+    char *path = xasprintf("%s/" LIMITED_FILE, self->member);
     bool yes = dir_has_file(self->io, path);
     free(path);
     return yes;
@@ -410,8 +377,11 @@ static bool has_log(const data_dir_t *self)
 
 /* A log without a store means that the store was lost. Whether an empty one can replace it is not known until the log
  * has been read. */
-static int open_store(data_dir_t *self, char **error)
+int data_dir_load(data_dir_t *self, char **error)
 {
+    free(self->store);
+    self->store = NULL;
+    self->is_store_missing = false;
     int rc = read_current(self, error);
     if (rc != -ENOENT) {
         return rc;
@@ -423,7 +393,7 @@ static int open_store(data_dir_t *self, char **error)
     return rc || has_log(self) ? rc : make_first(self, error);
 }
 
-static int open_all(data_dir_t *self, const data_dir_cfg_t *cfg, char **error)
+static int lock_all(data_dir_t *self, const data_dir_cfg_t *cfg, char **error)
 {
     int rc = check_foreign(self, cfg->path, error);
     if (rc == 0) {
@@ -438,25 +408,36 @@ static int open_all(data_dir_t *self, const data_dir_cfg_t *cfg, char **error)
     if (rc == 0 && cfg->wal_path) {
         rc = lock_dir(self->io, self->wal, &self->wal_lock, error);
     }
-    return rc == 0 ? open_store(self, error) : rc;
+    return rc == 0 ? finish_setting_aside(self, error) : rc;
 }
 
-int data_dir_open(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char **error)
+int data_dir_lock(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char **error)
 {
     assert(cfg->path && *cfg->path);
     data_dir_t *self = xcalloc(1, sizeof *self);
     self->io = io;
+    self->path = xstrdup(cfg->path);
     self->member = xasprintf("%s/member", cfg->path);
     self->wal = cfg->wal_path ? xstrdup(cfg->wal_path) : xasprintf("%s/wal", self->member);
     self->root = xasprintf("%s/store", self->member);
     self->current = xasprintf("%s/CURRENT", self->root);
     self->scratch = xasprintf("%s/scratch.tmp", self->root);
     *error = NULL;
-    int rc = open_all(self, cfg, error);
+    int rc = lock_all(self, cfg, error);
     if (rc != 0) {
         data_dir_close(&self);
     }
     *self_p = self;
+    return rc;
+}
+
+int data_dir_open(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char **error)
+{
+    int rc = data_dir_lock(self_p, io, cfg, error);
+    rc = rc ? rc : data_dir_load(*self_p, error);
+    if (rc != 0) {
+        data_dir_close(self_p);
+    }
     return rc;
 }
 
@@ -470,6 +451,7 @@ void data_dir_close(data_dir_t **self_p)
     int unlocked = io_close(self->io, &self->wal_lock);
     unlocked |= io_close(self->io, &self->lock);
     (void)unlocked;
+    free(self->path);
     free(self->member);
     free(self->wal);
     free(self->root);

@@ -36,6 +36,11 @@ typedef struct {
  * 0, DATA_DIR_… or a negative errno; all but 0 leave *self_p NULL and set *error (yours). */
 int data_dir_open(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char **error)
     __attribute__((warn_unused_result));
+/* The two steps of data_dir_open, for callers that keep a damaged directory locked. Until data_dir_load has returned 0,
+ * only data_dir_wal and the functions of data_dir_join.h may be used. */
+int data_dir_lock(data_dir_t **self_p, io_t *io, const data_dir_cfg_t *cfg, char **error)
+    __attribute__((warn_unused_result));
+int data_dir_load(data_dir_t *self, char **error) __attribute__((warn_unused_result));
 /* Unlocks. Close WAL and store first. */
 void data_dir_close(data_dir_t **self_p);
 

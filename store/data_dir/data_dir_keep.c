@@ -11,29 +11,9 @@
 
 static const char list_name[] = "differing-keys.jsonl";
 
-static int write_file(io_t *io, const char *path, slice_t text)
-{
-    io_file_t *file = NULL;
-    int rc = io_open(io, path, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
-    rc = rc == 0 ? io_write(io, file, text, 0) : rc;
-    rc = rc == 0 ? io_sync(io, file) : rc;
-    int closed = io_close(io, &file);
-    return rc == 0 ? closed : rc;
-}
-
 int data_dir_keep(data_dir_t *self, slice_t differing_keys, char **error)
 {
-    char *path = xasprintf("%s/%s", self->store, list_name);
-    char *temporary = xasprintf("%s.tmp", path);
-    int rc = write_file(self->io, temporary, differing_keys);
-    rc = rc == 0 ? io_rename(self->io, temporary, path) : rc;
-    rc = rc == 0 ? io_sync_dir(self->io, self->store) : rc;
-    if (rc < 0) {
-        io_error(error, rc, "cannot write %s", path);
-    }
-    free(temporary);
-    free(path);
-    return rc;
+    return dir_replace_file(self->io, self->store, list_name, differing_keys, error);
 }
 
 int keep_or_remove(data_dir_t *self, const char *path, char **error)

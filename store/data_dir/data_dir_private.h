@@ -1,15 +1,20 @@
 /* data_dir_private: the state that the files of data_dir share. No other module includes this.
  *
- *   data_dir.c        the layout, the lock, and which generation is active
- *   data_dir_keep.c   keeps the store of a diverged member when it is replaced
- *   restore.c         creates a new directory with a preloaded store */
+ *   data_dir.c           the layout, the lock, and which generation is active
+ *   data_dir_keep.c      keeps the store of a diverged member when it is replaced
+ *   data_dir_promise.c   stores a founder's promise
+ *   data_dir_damage.c    marks damaged data and sets it aside
+ *   restore.c            creates a new directory with a preloaded store */
 #pragma once
 
 #include "store/data_dir/data_dir.h"
 #include "store/io/dir.h"
 
+#define LIMITED_FILE "LIMITED"
+
 struct data_dir {
     io_t *io;
+    char *path;
     char *member;
     char *wal;
     char *root;    /* member/store */
@@ -30,3 +35,7 @@ char *generation_path(const data_dir_t *self, uint64_t generation);
 /* ---- data_dir_keep.c ---- */
 /* Removes the generation in `path`, or renames it to "<path>.kept" if data_dir_keep has marked it. */
 int keep_or_remove(data_dir_t *self, const char *path, char **error);
+
+/* ---- data_dir_damage.c ---- */
+/* Completes data_dir_set_aside if it has begun, and otherwise does nothing. */
+int finish_setting_aside(const data_dir_t *self, char **error);

@@ -85,3 +85,43 @@ int dir_is_empty(io_t *io, const char *path, bool *yes, char **error)
     *yes = rc == 0 && count == 0;
     return rc < 0 ? io_error(error, rc, "cannot list %s", path) : 0;
 }
+
+int dir_create_file(io_t *io, const char *dir, const char *name, char **error)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    io_file_t *file = NULL;
+    int rc = io_open(io, path, IO_WRITE | IO_CREATE, &file);
+    rc = rc ? rc : io_close(io, &file);
+    rc = rc ? rc : io_sync_dir(io, dir);
+    rc = rc ? io_error(error, rc, "cannot create %s", path) : 0;
+    free(path);
+    return rc;
+}
+
+int dir_replace_file(io_t *io, const char *dir, const char *name, slice_t content, char **error)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    char *temporary = xasprintf("%s.tmp", path);
+    io_file_t *file = NULL;
+    int rc = io_open(io, temporary, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
+    rc = rc ? rc : io_write(io, file, content, 0);
+    rc = rc ? rc : io_sync(io, file);
+    int closed = io_close(io, &file);
+    rc = rc ? rc : closed;
+    rc = rc ? rc : io_rename(io, temporary, path);
+    rc = rc ? rc : io_sync_dir(io, dir);
+    rc = rc ? io_error(error, rc, "cannot write %s", path) : 0;
+    free(temporary);
+    free(path);
+    return rc;
+}
+
+int dir_delete_file(io_t *io, const char *dir, const char *name, char **error)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    int rc = io_remove(io, path);
+    rc = rc ? rc : io_sync_dir(io, dir);
+    rc = rc ? io_error(error, rc, "cannot remove %s", path) : 0;
+    free(path);
+    return rc;
+}

@@ -31,6 +31,13 @@ static bool parse_name(const char *name, uint64_t *sequence)
     return *sequence != 0;
 }
 
+bool wal_is_own_file(const char *name)
+{
+    uint64_t sequence;
+    wal_end_t end;
+    return parse_name(name, &sequence) || wal_end_parse(name, &end);
+}
+
 /* In ascending order, since names sort like numbers. */
 static int list_segments(io_t *io, const char *dir, sequences_t *found, char **error)
 {

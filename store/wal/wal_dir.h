@@ -11,6 +11,9 @@
 
 enum { WAL_ABSENT = 4, WAL_PRESENT = 5 }; /* besides WAL_CORRUPT */
 
+/* Returns true if `name` is that of a segment or an end marker. */
+bool wal_is_own_file(const char *name);
+
 /* What a new log begins with. */
 typedef struct {
     wal_identity_t identity;

@@ -104,6 +104,23 @@ static bool is_in(const char *name, const char *dir)
     return strncmp(name, dir, len) == 0 && name[len] == '/' && !strchr(name + len + 1, '/');
 }
 
+static bool is_under(const char *name, const char *dir)
+{
+    size_t len = strlen(dir);
+    return strncmp(name, dir, len) == 0 && name[len] == '/';
+}
+
+/* Drops the contents of a directory, at any depth. */
+static void drop_names_under(names_t *names, const char *dir)
+{
+    for (size_t i = names->count; i-- > 0;) {
+        if (is_under(names->items[i].name, dir)) {
+            free(names->items[i].name);
+            names->items[i] = names->items[--names->count];
+        }
+    }
+}
+
 /* Names of one directory, from one table to the other. */
 static void copy_names(const names_t *from, names_t *to, const char *dir)
 {
@@ -419,20 +436,19 @@ static int fault_lock(io_t *io, io_file_t *file)
 static void move_dir(fault_io_t *self, const char *from, const char *to)
 {
     size_t from_len = strlen(from);
-    const names_t empty = {.count = 0};
     names_t *tables[] = {&self->seen, &self->durable};
     for (size_t t = 0; t < 2; t++) {
-        names_t inside = {.count = 0};
-        copy_names(&empty, tables[t], to);
-        copy_names(tables[t], &inside, from);
-        for (size_t i = 0; i < inside.count; i++) {
-            char *name = xasprintf("%s%s", to, inside.items[i].name + from_len);
-            set_name(tables[t], name, inside.items[i].inode);
-            free(name);
+        drop_names_under(tables[t], to);
+        for (size_t i = tables[t]->count; i-- > 0;) {
+            name_t item = tables[t]->items[i];
+            if (is_under(item.name, from)) {
+                char *name = xasprintf("%s%s", to, item.name + from_len);
+                set_name(tables[t], name, item.inode);
+                free(name);
+            }
         }
-        clear_names(&inside);
     }
-    copy_names(&empty, &self->seen, from);
+    drop_names_under(&self->seen, from);
 }
 
 static int fault_rename(io_t *io, const char *from, const char *to)
@@ -482,11 +498,25 @@ static int fault_make_dir(io_t *io, const char *path)
     return 0;
 }
 
+/* Once the removal or renaming of a subdirectory is durable, its files cannot reappear under its old path. */
+static void forget_former_subdirs(fault_io_t *self, const char *path)
+{
+    names_t former = {.count = 0};
+    copy_names(&self->durable, &former, path);
+    for (size_t i = 0; i < former.count; i++) {
+        if (former.items[i].inode == 0 && !find(&self->seen, former.items[i].name)) {
+            drop_names_under(&self->durable, former.items[i].name);
+        }
+    }
+    clear_names(&former);
+}
+
 static int fault_sync_dir(io_t *io, const char *path)
 {
     fault_io_t *self = self_of(io);
     int rc = change(self);
     if (rc == 0) {
+        forget_former_subdirs(self, path);
         copy_names(&self->seen, &self->durable, path);
     }
     return rc;

@@ -1,0 +1,52 @@
+/* data_dir_join: the files that a member with --join keeps in its data directory, and setting damaged data aside.
+ * Not pure: reads and writes through the directory's io. The caller holds the directory (store/data_dir/data_dir.h).
+ *
+ *   <data>/member/PROMISE         the cluster that this member has promised to found
+ *   <data>/member/DAMAGED         the running member found damage, and is trying to replace itself
+ *   <data>/member/SHORT_LOG       the log lacks acknowledged entries, so its member ID must never vote again
+ *   <data>/member/SETTING_ASIDE   data_dir_set_aside has begun; the next start finishes it
+ *   <data>/set-aside/member/      the data of the member that this one has replaced
+ *   <wal>/set-aside/              its write-ahead log, if that had a directory of its own
+ *
+ * Functions that return int return 0, or a negative errno with a message in *error, which the caller frees. Their
+ * changes are durable when they return 0. */
+#pragma once
+
+#include "base/bytes.h"
+#include "store/data_dir/data_dir.h"
+
+/* ---- the founding promise: opaque bytes that server/joiner.h encodes and verifies ---- */
+
+/* Sets *promise_p, which the caller unrefs, to NULL if there is none. */
+int data_dir_read_promise(const data_dir_t *self, bytes_t **promise_p, char **error)
+    __attribute__((warn_unused_result));
+/* Replaces the file atomically. */
+int data_dir_save_promise(const data_dir_t *self, slice_t promise, char **error)
+    __attribute__((warn_unused_result));
+/* It is not an error if there is no promise. */
+int data_dir_delete_promise(const data_dir_t *self, char **error)
+    __attribute__((warn_unused_result));
+
+/* ---- the damage markers ---- */
+
+typedef enum {
+    DATA_MARK_NONE,
+    DATA_MARK_DAMAGED,
+    DATA_MARK_SHORT_LOG /* takes precedence if both markers exist */
+} data_mark_t;
+
+int data_dir_read_mark(const data_dir_t *self, data_mark_t *mark, char **error)
+    __attribute__((warn_unused_result));
+int data_dir_mark(const data_dir_t *self, data_mark_t mark, char **error)
+    __attribute__((warn_unused_result));
+/* Removes both markers. */
+int data_dir_clear_marks(const data_dir_t *self, char **error) __attribute__((warn_unused_result));
+
+/* ---- setting data aside ---- */
+
+/* Moves the log and the store away, and leaves the directory locked, loaded and as empty as a new one. Close the log and
+ * the store first. Returns -EEXIST and changes nothing if data is already set aside. After a crash or a failure, either
+ * nothing has moved or the next data_dir_lock moves the rest. */
+int data_dir_set_aside(data_dir_t *self, char **error) __attribute__((warn_unused_result));
+/* Returns the path of a directory with data that was set aside, which the caller frees, or NULL if there is none. */
+char *data_dir_find_set_aside(const data_dir_t *self);
