@@ -151,6 +151,7 @@ def test_handshakes_are_charged_to_their_user(new_cluster, protocol):
     assert load.time_us >= 1000 * load.requests > 0
 
 
+@pytest.mark.hunt  # needs a release that .ci/run does not build
 def test_an_older_member_is_reported_and_still_gets_overviews(new_cluster):
     members = new_cluster(size=2, start=False)
     new, old = members.members
