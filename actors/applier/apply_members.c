@@ -82,6 +82,7 @@ static void keep_attributes(Quoral__Configuration *members, Quoral__Configuratio
         member->name = known->name;
         member->client_urls = known->client_urls;
         member->n_client_urls = known->n_client_urls;
+        member->native_port = known->native_port;
         known->name = swap.name;
         known->client_urls = swap.client_urls;
         known->n_client_urls = swap.n_client_urls;
@@ -150,6 +151,7 @@ static int store_attributes(applier_t *self, Quoral__Configuration *members,
     member->name = attributes->name;
     member->client_urls = attributes->client_urls;
     member->n_client_urls = attributes->n_client_urls;
+    member->native_port = attributes->native_port;
     int rc = store(self, members);
     *member = own;
     return rc;

@@ -20,7 +20,7 @@ API = "actors/gateway/api"
 # The layers of the api: helpers, the request core, services that do not know each other, and the assembly.
 API_CORE, API_ASSEMBLY = f"{API}/core", f"{API}/services.c"
 API_SERVICES = [f"{API}/{name}" for name in (
-    "auth", "cluster", "kv", "lease", "locks", "maintenance", "reports", "status", "watch")]
+    "auth", "cluster", "endpoints", "kv", "lease", "locks", "maintenance", "reports", "status", "watch")]
 API_LIBRARIES = {API: f"{API}/libapi_helpers", API_ASSEMBLY: f"{API}/libapi",
                  **{folder: f"{folder}/libapi_{folder.split('/')[-1]}" for folder in (API_CORE, *API_SERVICES)}}
 GRPC, WEB, DISCOVERY = "actors/gateway/grpc", "actors/gateway/web", "actors/gateway/discovery"

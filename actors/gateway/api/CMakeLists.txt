@@ -7,7 +7,7 @@ target_link_libraries(api_helpers PUBLIC quoral_flags runtime mvcc jwt)
 add_subdirectory(core)
 
 add_library(api STATIC services.c)
-foreach(service auth cluster kv lease locks maintenance reports status watch)
+foreach(service auth cluster endpoints kv lease locks maintenance reports status watch)
     add_subdirectory(${service})
     target_link_libraries(api PUBLIC api_${service})
 endforeach()

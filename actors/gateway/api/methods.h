@@ -32,6 +32,7 @@ typedef enum {
     API_SERVICE_REPORTS,
     API_SERVICE_MAINTENANCE,
     API_SERVICE_STATUS,
+    API_SERVICE_ENDPOINTS,
     API_SERVICE_COUNT
 } api_service_id_t;
 
@@ -173,6 +174,8 @@ typedef enum {
       MAINTENANCE, api_on_native_overview, .for_learners = true, .while_joining = true, .in_repair = true) \
     X(NATIVE_TOP, "quoral.Native", "Top", RPC_UNARY, NEEDS_ROOT, decode_top, \
       MAINTENANCE, api_on_native_top, .for_learners = true) \
+    X(NATIVE_ENDPOINTS, "quoral.Native", "Endpoints", RPC_SERVER_STREAM, NEEDS_USER, decode_empty, \
+      ENDPOINTS, api_on_endpoints, .is_endless = true, .works_leaderless = true) \
     X(NATIVE_MEMBER, "quoral.Native", "Member", RPC_UNARY, NEEDS_USER, decode_empty, \
       STATUS, api_on_native_member, .for_learners = true, .while_joining = true, .in_repair = true)
 /* clang-format on */

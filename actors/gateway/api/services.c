@@ -1,6 +1,7 @@
 /* Assembles the api from the request core and its services. No other file knows all of them. */
 #include "actors/gateway/api/auth/api_auth.h"
 #include "actors/gateway/api/cluster/api_cluster.h"
+#include "actors/gateway/api/endpoints/api_endpoints.h"
 #include "actors/gateway/api/kv/api_kv.h"
 #include "actors/gateway/api/lease/api_lease.h"
 #include "actors/gateway/api/locks/api_locks.h"
@@ -30,6 +31,7 @@ static const api_service_t *const services[API_SERVICE_COUNT] = {
     [API_SERVICE_REPORTS] = &api_reports_service,
     [API_SERVICE_MAINTENANCE] = &api_maintenance_service,
     [API_SERVICE_STATUS] = &api_status_service,
+    [API_SERVICE_ENDPOINTS] = &api_endpoints_service,
 };
 
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics)

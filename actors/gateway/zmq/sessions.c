@@ -253,6 +253,7 @@ static void welcome(sessions_t *self, session_t *session)
     buf_append(&body, urls.data, urls.len);
     buf_field_u64(&body, PB_NATIVE_WELCOME_PUBLISH_PORT, self->cfg.publish_port);
     buf_field_u64(&body, PB_NATIVE_WELCOME_ACCEPTS_PARTS, session->accepts_parts);
+    buf_field_u64(&body, PB_NATIVE_WELCOME_LISTS_ENDPOINTS, self->cfg.lists_endpoints);
     native_header_t header = {.command = NATIVE_WELCOME, .call = session->hello};
     session_control(self, session, &header, buf_bytes(&body));
     buf_deinit(&body);

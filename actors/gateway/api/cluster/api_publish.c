@@ -21,6 +21,7 @@ typedef struct {
     uint64_t attributes_next_us, version_next_us, level_next_us; /* earliest retries */
     uint64_t retry_us;
     bool is_level_logged; /* a restored cluster's level is in the log, or has been proposed */
+    uint32_t native_port; /* to publish */
 } publish_t;
 
 static void check_soon(api_t *self, publish_t *publish)
@@ -57,6 +58,7 @@ static void propose_attributes(api_t *self, publish_t *publish)
         buf_field_bytes(&attributes, PB_MEMBER_ATTRIBUTES_CLIENT_URLS,
                         slice_str(self->cfg.client_urls[i]));
     }
+    buf_field_u64(&attributes, PB_MEMBER_ATTRIBUTES_NATIVE_PORT, publish->native_port);
     buf_field_u64(&request, PB_CLUSTER_MEMBER_ATTR_SET_REQUEST_MEMBER_ID, self->cfg.member_id);
     buf_field_bytes(&request, PB_CLUSTER_MEMBER_ATTR_SET_REQUEST_MEMBER_ATTRIBUTES,
                     buf_slice(&attributes));
@@ -99,7 +101,7 @@ static bool may_raise_level(const api_t *self)
 
 static bool is_published(const api_t *self, const Quoral__ConfigurationMember *me)
 {
-    if (!me || strcmp(me->name, self->cfg.name) != 0 ||
+    if (strcmp(me->name, self->cfg.name) != 0 ||
         me->n_client_urls != self->cfg.client_url_count) {
         return false;
     }
@@ -205,8 +207,10 @@ static void look(api_t *self, publish_t *publish)
         return;
     }
     const Quoral__Configuration *members = self->members;
-    self->is_published = members && is_published(self, members_find(members, self->cfg.member_id));
-    if (!self->is_published) {
+    const Quoral__ConfigurationMember *me =
+        members ? members_find(members, self->cfg.member_id) : NULL;
+    self->is_published = me && is_published(self, me);
+    if (!self->is_published || me->native_port != publish->native_port) {
         if (may_propose(self, publish, &publish->attributes_next_us)) {
             propose_attributes(self, publish);
         }
@@ -223,12 +227,25 @@ static bool can_propose(const api_t *self)
     return self->store && !self->is_in_repair && self->role.leader != 0 && !self->is_stopping;
 }
 
+/* The ZeroMQ port is published only in a cluster that uses --join. In any other, a member of an earlier version would
+ * ignore it, and its store would then differ from the others. */
+static void update_native_port(api_t *self, publish_t *publish)
+{
+    uint32_t port = self->members && self->members->voters > 0 ? self->native_port : 0;
+    if (port != publish->native_port) {
+        publish->native_port = port;
+        publish->done = !self->cfg.publishes;
+        check_soon(self, publish);
+    }
+}
+
 static void flush(api_t *self, void *state)
 {
     publish_t *publish = state;
     if (!can_propose(self)) {
         return;
     }
+    update_native_port(self, publish);
     if (publish->request.request_id && self->now_us >= publish->due_us) {
         end_request(self, publish, false);
         publish->is_level_logged = false;

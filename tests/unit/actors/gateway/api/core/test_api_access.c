@@ -309,6 +309,7 @@ static const struct {
     {METHOD_NATIVE_APPLIED,     {NU, PD, PD, OK, TK, PD}},
     {METHOD_NATIVE_OVERVIEW,    {NU, OK, OK, OK, TK, OK}},
     {METHOD_NATIVE_TOP,         {NU, PD, PD, OK, TK, NF}},
+    {METHOD_NATIVE_ENDPOINTS,   {NU, OK, OK, OK, TK, OK}},
     {METHOD_NATIVE_MEMBER,      {NU, OK, OK, OK, TK, OK}},
 };
 /* clang-format on */

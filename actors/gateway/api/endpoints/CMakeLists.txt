@@ -1,0 +1,1 @@
+quoral_library(api_endpoints api_core)
