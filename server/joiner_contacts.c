@@ -1,0 +1,295 @@
+/* Keeps the list of URLs that the joiner polls, and validates and stores what comes back. */
+#include <stdlib.h>
+
+#include "base/xalloc.h"
+#include "server/joiner_private.h"
+
+static bool has_url(const urls_t *urls, const char *text)
+{
+    for (size_t i = 0; i < urls->count; i++) {
+        if (strcmp(urls->items[i].text, text) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool joiner_has_any_url(const Quoral__ConfigurationMember *member, const urls_t *urls)
+{
+    for (size_t i = 0; i < member->n_peer_urls; i++) {
+        if (has_url(urls, member->peer_urls[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- the list ---- */
+
+static joiner_contact_t *find_contact(joiner_t *self, const char *url)
+{
+    for (size_t i = 0; i < self->contact_count; i++) {
+        if (strcmp(self->contacts[i].url, url) == 0) {
+            return &self->contacts[i];
+        }
+    }
+    return NULL;
+}
+
+static void drop_reply(joiner_contact_t *contact)
+{
+    quoral__join_reply__free_unpacked(contact->reply, NULL);
+    quoral__configuration__free_unpacked(contact->configuration, NULL);
+    contact->reply = NULL;
+    contact->configuration = NULL;
+}
+
+/* Removes the oldest contact that is silent and not a founder, if there is one. */
+static void evict_contact(joiner_t *self)
+{
+    for (size_t i = self->founders.count; i < self->contact_count; i++) {
+        if (!self->contacts[i].reply) {
+            free(self->contacts[i].url);
+            self->contact_count--;
+            memmove(&self->contacts[i], &self->contacts[i + 1],
+                    (self->contact_count - i) * sizeof *self->contacts);
+            return;
+        }
+    }
+}
+
+static bool is_valid_url(const char *url)
+{
+    urls_t parsed = {0};
+    char *error = urls_parse_each(&parsed, &url, 1);
+    bool is_valid = !error;
+    free(error);
+    urls_deinit(&parsed);
+    return is_valid;
+}
+
+/* Only a running member is asked at its own URL: it may be the leader. */
+static bool is_local(const joiner_t *self, const char *url)
+{
+    return self->cfg.mode != JOINER_REGISTERING && has_url(&self->peer_urls, url);
+}
+
+static void add_contact(joiner_t *self, const char *url)
+{
+    if (find_contact(self, url) || is_local(self, url) || !is_valid_url(url)) {
+        return;
+    }
+    if (self->contact_count == JOINER_CONTACTS_MAX) {
+        evict_contact(self);
+    }
+    if (self->contact_count < JOINER_CONTACTS_MAX) {
+        self->contacts[self->contact_count++] = (joiner_contact_t){.url = xstrdup(url)};
+    }
+}
+
+void joiner_contacts_add_member(joiner_t *self, const Quoral__ConfigurationMember *member)
+{
+    for (size_t i = 0; i < member->n_peer_urls && i < LIMIT_URLS; i++) {
+        add_contact(self, member->peer_urls[i]);
+    }
+}
+
+void joiner_contacts_init(joiner_t *self, slice_t configuration)
+{
+    for (size_t i = 0; i < self->founders.count; i++) {
+        const char *url = self->founders.items[i].text;
+        self->contacts[self->contact_count++] = (joiner_contact_t){
+            .url = xstrdup(url), .is_founder = true, .is_local = is_local(self, url)};
+    }
+    Quoral__Configuration *known = join_configuration_decode(configuration);
+    for (size_t i = 0; known && i < known->n_members; i++) {
+        joiner_contacts_add_member(self, known->members[i]);
+    }
+    quoral__configuration__free_unpacked(known, NULL);
+    for (size_t i = 0; i < self->peer_urls.count; i++) {
+        add_contact(self, self->peer_urls.items[i].text);
+    }
+}
+
+void joiner_contacts_deinit(joiner_t *self)
+{
+    for (size_t i = 0; i < self->contact_count; i++) {
+        drop_reply(&self->contacts[i]);
+        free(self->contacts[i].url);
+    }
+    self->contact_count = 0;
+}
+
+/* ---- evidence of a cluster ---- */
+
+/* A PING may come from an unrelated cluster that once had a member at this address. A name alone proves nothing,
+ * because two deployments often use the same names. */
+bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact)
+{
+    if (!contact->configuration) {
+        return false;
+    }
+    bool is_related =
+        contact->is_founder || contact->reply->cluster_id == self->founders_cluster_id;
+    for (size_t i = 0; !is_related && i < contact->configuration->n_members; i++) {
+        const Quoral__ConfigurationMember *member = contact->configuration->members[i];
+        is_related =
+            joiner_has_any_url(member, &self->founders) ||
+            (strcmp(member->name, self->name) == 0 && joiner_has_any_url(member, &self->peer_urls));
+    }
+    return is_related;
+}
+
+uint64_t joiner_earlier_cluster(const joiner_t *self)
+{
+    uint64_t cluster_id = self->founders_cluster_id;
+    for (size_t i = 0; cluster_id == 0 && i < self->pinger_count; i++) {
+        cluster_id = self->pingers[i].is_foreign ? 0 : self->pingers[i].cluster_id;
+    }
+    return cluster_id;
+}
+
+static joiner_pinger_t *find_pinger(joiner_t *self, uint64_t cluster_id)
+{
+    for (size_t i = 0; i < self->pinger_count; i++) {
+        if (self->pingers[i].cluster_id == cluster_id) {
+            return &self->pingers[i];
+        }
+    }
+    return NULL;
+}
+
+/* Returns NULL if the table is full of clusters that already rule out founding. */
+static joiner_pinger_t *add_pinger(joiner_t *self, uint64_t cluster_id)
+{
+    size_t at = 0;
+    while (at < self->pinger_count &&
+           (self->pinger_count < JOINER_PINGERS_MAX || !self->pingers[at].is_foreign)) {
+        at++;
+    }
+    if (at == JOINER_PINGERS_MAX) {
+        return NULL;
+    }
+    self->pinger_count += at == self->pinger_count;
+    self->pingers[at] = (joiner_pinger_t){.cluster_id = cluster_id};
+    return &self->pingers[at];
+}
+
+void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls)
+{
+    if (cluster_id == 0 || urls.len > LIMIT_PEER_URLS_BYTES) {
+        return;
+    }
+    const joiner_pinger_t *pinger = find_pinger(self, cluster_id);
+    pinger = pinger ? pinger : add_pinger(self, cluster_id);
+    if (!pinger || pinger->is_foreign) {
+        return;
+    }
+    self->has_news = true;
+    char *texts = xcalloc(urls.len + 1, 1);
+    if (urls.len) {
+        memcpy(texts, urls.data, urls.len);
+    }
+    for (size_t at = 0, count = 0; at < urls.len && count < LIMIT_URLS; count++) {
+        add_contact(self, texts + at);
+        at += strlen(texts + at) + 1;
+    }
+    free(texts);
+}
+
+/* ---- replies ---- */
+
+static bool is_recent(const joiner_t *self, const Quoral__JoinReply *reply)
+{
+    return self->poll - reply->round < self->recent_polls;
+}
+
+static void note_member(joiner_t *self, joiner_contact_t *contact)
+{
+    const Quoral__JoinReply *reply = contact->reply;
+    contact->configuration =
+        join_configuration_decode(slice(reply->configuration.data, reply->configuration.len));
+    if (contact->is_founder) {
+        self->founders_cluster_id = reply->cluster_id;
+    }
+    joiner_pinger_t *pinger = find_pinger(self, reply->cluster_id);
+    if (pinger) {
+        pinger->is_foreign = !joiner_is_related(self, contact);
+    }
+}
+
+/* A current version answers both JOIN and WHO, and its JOIN_REPLY says more. */
+static bool supersedes(const joiner_contact_t *contact, const Quoral__JoinReply *reply,
+                       bool is_legacy)
+{
+    if (!contact->reply || contact->is_legacy) {
+        return true;
+    }
+    return !is_legacy && reply->round >= contact->reply->round;
+}
+
+static void store_reply(joiner_t *self, joiner_contact_t *contact, slice_t encoded, bool is_legacy)
+{
+    Quoral__JoinReply *reply = contact ? join_reply_decode(encoded) : NULL;
+    bool is_member = reply && reply->state == QUORAL__JOIN_REPLY__STATE__MEMBER;
+    if (!reply || (is_member && reply->cluster_id == 0) || !is_recent(self, reply) ||
+        !supersedes(contact, reply, is_legacy)) {
+        quoral__join_reply__free_unpacked(reply, NULL);
+        return;
+    }
+    drop_reply(contact);
+    contact->reply = reply;
+    contact->is_legacy = is_legacy;
+    self->has_news = true;
+    if (is_member) {
+        note_member(self, contact);
+    }
+}
+
+void joiner_on_reply(joiner_t *self, const char *url, slice_t reply)
+{
+    store_reply(self, find_contact(self, url), reply, false);
+}
+
+void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uint64_t member_id,
+                       const peer_cluster_t *cluster)
+{
+    uint64_t published[LIMIT_MEMBERS] = {0};
+    slice_t ids = bytes_slice(cluster->published);
+    size_t count = ids.len / 8 < LIMIT_MEMBERS ? ids.len / 8 : LIMIT_MEMBERS;
+    for (size_t i = 0; i < 8 * count; i++) {
+        published[i / 8] |= (uint64_t)ids.data[i] << (8 * (i % 8));
+    }
+    slice_t configuration = bytes_slice(cluster->configuration);
+    Quoral__JoinReply reply = QUORAL__JOIN_REPLY__INIT;
+    reply.round = self->poll;
+    reply.state = QUORAL__JOIN_REPLY__STATE__MEMBER;
+    reply.member_id = member_id;
+    reply.cluster_id = cluster_id;
+    reply.configuration = (ProtobufCBinaryData){.len = configuration.len,
+                                                .data = (uint8_t *)(uintptr_t)configuration.data};
+    reply.index = cluster->index;
+    reply.is_committed = cluster->is_committed;
+    reply.published = published;
+    reply.n_published = count;
+    reply.level = cluster->level;
+    bytes_t *encoded = join_message_encode(&reply.base);
+    store_reply(self, find_contact(self, url), bytes_slice(encoded), true);
+    bytes_unref(&encoded);
+}
+
+void joiner_contacts_poll(joiner_t *self)
+{
+    for (size_t i = 0; i < self->contact_count; i++) {
+        joiner_contact_t *contact = &self->contacts[i];
+        if (contact->reply && !is_recent(self, contact->reply)) {
+            drop_reply(contact);
+        }
+        contact->is_send_due = !contact->is_local;
+        if (contact->is_local) {
+            bytes_t *reply = joiner_answer(self, bytes_slice(self->request));
+            store_reply(self, contact, bytes_slice(reply), false);
+            bytes_unref(&reply);
+        }
+    }
+}

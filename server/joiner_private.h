@@ -1,0 +1,114 @@
+/* The state that the files of the joiner share. Pure.
+ *
+ *   joiner.c           polls, reports and actions
+ *   joiner_contacts.c  the URLs that are polled, and their latest replies
+ *   joiner_found.c     founding: proposals and promises
+ *   joiner_apply.c     applying to an existing cluster */
+#pragma once
+
+#include "base/prng.h"
+#include "messages/join_messages.h"
+#include "messages/limits.h"
+#include "server/joiner.h"
+
+enum {
+    JOINER_CONTACTS_MAX = 2 * LIMIT_MEMBERS, /* all founders, and as many other members */
+    JOINER_PINGERS_MAX = 8                   /* more than one is already a misconfiguration */
+};
+
+typedef struct {
+    char *url;
+    bool is_founder;
+    bool is_local; /* the URL is this process's own, and joiner_answer replies directly */
+    bool is_send_due;
+    Quoral__JoinReply *reply;             /* the latest one; NULL if there is no recent reply */
+    Quoral__Configuration *configuration; /* the reply's, if its state is MEMBER */
+    bool is_legacy;                       /* the reply was converted from a CLUSTER frame */
+} joiner_contact_t;
+
+/* A cluster whose members send PINGs to this process's address. */
+typedef struct {
+    uint64_t cluster_id;
+    bool is_foreign; /* its configuration has shown that it has nothing to do with these founders */
+} joiner_pinger_t;
+
+struct joiner {
+    joiner_cfg_t cfg; /* without its pointers and slices, which are copied below */
+    char *name;
+    urls_t peer_urls, founders;
+    prng_t prng;
+    uint64_t started_us;
+
+    /* Every poll sends one request to each contact. Its number is the requests' `round`. */
+    uint64_t poll, poll_due_us, poll_interval_us;
+    uint64_t recent_polls; /* a reply to an older poll is dropped */
+    bytes_t *request;
+    joiner_contact_t contacts[JOINER_CONTACTS_MAX]; /* the founders come first, in their order */
+    size_t contact_count;
+    bool has_news; /* an input has arrived since the last decision */
+
+    /* Evidence of an existing cluster. It is kept for as long as the process runs. */
+    uint64_t founders_cluster_id; /* the cluster last seen at a founder's address */
+    joiner_pinger_t pingers[JOINER_PINGERS_MAX];
+    size_t pinger_count;
+
+    /* Founding: */
+    uint64_t founder_id;
+    uint64_t round_first_poll;
+    bytes_t *promised; /* the configuration; NULL if there is no promise */
+    uint64_t promised_cluster_id;
+    bool is_withdrawn;
+
+    /* Applying: */
+    uint64_t applicant_id;
+    uint64_t target_cluster_id; /* 0 = requests carry no application */
+    uint64_t replaces;
+    uint64_t leader_id; /* the member that gave the latest verdict */
+
+    /* What the member waits for: at present, at the previous poll, and as last logged. */
+    char *status, *polled_status, *logged_status;
+    bool is_log_due;
+
+    joiner_action_t action;
+    bytes_t *action_bytes;
+    bool has_action, is_done;
+};
+
+/* ---- joiner.c ---- */
+
+uint64_t joiner_draw_id(joiner_t *self);
+/* Queues the one action that a decision may have. Takes ownership of `bytes`, which may be NULL. */
+void joiner_act(joiner_t *self, joiner_action_t action, bytes_t *bytes);
+/* Both take ownership of `text`. */
+void joiner_wait(joiner_t *self, char *text);
+void joiner_fail(joiner_t *self, char *text);
+
+/* ---- joiner_contacts.c ---- */
+
+void joiner_contacts_init(joiner_t *self, slice_t configuration);
+void joiner_contacts_deinit(joiner_t *self);
+/* Drops old replies, and schedules a request to every contact. */
+void joiner_contacts_poll(joiner_t *self);
+void joiner_contacts_add_member(joiner_t *self, const Quoral__ConfigurationMember *member);
+bool joiner_has_any_url(const Quoral__ConfigurationMember *member, const urls_t *urls);
+/* Returns whether the contact is a member of a cluster that these founders may have formed. */
+bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact);
+/* Returns a cluster that rules out founding a new one, or 0. */
+uint64_t joiner_earlier_cluster(const joiner_t *self);
+
+/* ---- joiner_found.c ---- */
+
+void joiner_found_init(joiner_t *self, slice_t promise);
+/* Called when no member of any cluster answers. */
+void joiner_found_decide(joiner_t *self, uint64_t now_us);
+/* Founds the promised cluster. */
+void joiner_found_complete(joiner_t *self);
+
+/* ---- joiner_apply.c ---- */
+
+/* Returns false if no member of a cluster that this one could belong to answers. */
+bool joiner_apply_decide(joiner_t *self);
+/* Returns the encoded JoinRequest of the current poll. */
+bytes_t *joiner_apply_request(const joiner_t *self);
+/* Returns the texts of the URLs, for a protobuf message. The caller frees only the array. */
+char **joiner_url_texts(const urls_t *urls);
