@@ -120,13 +120,15 @@ static tally_t count_votes(const agreement_answer_t *answers, size_t count)
     return tally;
 }
 
-/* Members are repaired one at a time. A repair stays open until a check has compared the repaired member again. */
+/* Members are repaired one at a time. A repair stays open until a check has compared the repaired member again.
+ * A member that neither votes nor responds does not delay the repair of others. */
 static bool is_repair_open(const tally_t *tally)
 {
     for (size_t i = 0; i < tally->count; i++) {
         const agreement_answer_t *answer = &tally->answers[i];
         bool is_known = agreement_relate(answer, tally->best) != RELATION_UNKNOWN;
-        if (answer->is_in_repair || (answer->was_repaired && !is_known)) {
+        bool is_awaited = answer->is_voter || answer->has_response;
+        if (answer->is_in_repair || (answer->was_repaired && is_awaited && !is_known)) {
             return true;
         }
     }

@@ -282,6 +282,23 @@ uint64_t replicator_lead_due_us(const replicator_t *self)
     return due_us;
 }
 
+static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick,
+                          bool has_new_round, outbox_t *out)
+{
+    if (is_tick) {
+        mind_kept(self, follower);
+        if (progress_tick(follower)) {
+            ask_after(self, follower, out);
+        }
+        replicator_run_repair(self, follower, out);
+    }
+    if (is_tick || has_new_round) {
+        send_heartbeat(self, follower, out);
+    }
+    send_appends(self, follower, out);
+    tell_commit(self, follower, out);
+}
+
 void replicator_lead(replicator_t *self, bool has_new_round, outbox_t *out)
 {
     if (self->follower_count == 0) {
@@ -292,20 +309,17 @@ void replicator_lead(replicator_t *self, bool has_new_round, outbox_t *out)
         report_quorum(self, self->tick_us, out);
         self->tick_us = self->now_us;
     }
+    /* Voters come first: commits wait for them, and the other members could use up the credit for the peer actor. */
     for (size_t i = 0; i < self->follower_count; i++) {
-        progress_t *follower = &self->followers[i];
-        if (is_tick) {
-            mind_kept(self, follower);
-            if (progress_tick(follower)) {
-                ask_after(self, follower, out);
-            }
-            replicator_run_repair(self, follower, out);
+        if (self->followers[i].is_voter) {
+            lead_follower(self, &self->followers[i], is_tick, has_new_round, out);
         }
-        if (is_tick || has_new_round) {
-            send_heartbeat(self, follower, out);
+    }
+    /* Only voters can confirm a read (Raft dissertation, 6.4), so the other members get no heartbeat for a new round. */
+    for (size_t i = 0; i < self->follower_count; i++) {
+        if (!self->followers[i].is_voter) {
+            lead_follower(self, &self->followers[i], is_tick, false, out);
         }
-        send_appends(self, follower, out);
-        tell_commit(self, follower, out);
     }
     replicator_say_taken(self, out);
 }

@@ -63,6 +63,9 @@ void replicator_send_snapshot(replicator_t *self, progress_t *follower, outbox_t
     if (!replicator_is_alive(self, follower) || self->is_in_repair) {
         return; /* it would be built for nobody, or of what nobody should have */
     }
+    if (!follower->is_voter && self->sending_count + 1 >= LIMIT_SNAPSHOT_SENDS) {
+        return; /* one transfer is reserved for voters, which must not wait for slow replicas */
+    }
     msg_t *msg = msg_new(MSG_SNAP_READ);
     msg->u.snap = (msg_snap_t){.id = replicator_begin_sending(self, follower->member),
                                .member = follower->member,

@@ -162,6 +162,24 @@ TEST(one_member_is_repaired_at_a_time)
     expect(answers, 5, AGREEMENT_DIFFERS, 4);
 }
 
+TEST(a_silent_replica_does_not_delay_the_repair_of_a_voter)
+{
+    agreement_answer_t answers[4];
+    fill(answers, (const uint64_t[]){7, 7, 8, 0}, 4);
+    answers[3].is_voter = false;
+    answers[3].was_repaired = true;
+    expect(answers, 4, AGREEMENT_DIFFERS, 3);
+}
+
+TEST(replicas_do_not_outvote_the_voters)
+{
+    agreement_answer_t answers[5];
+    fill(answers, (const uint64_t[]){7, 7, 8, 8, 8}, 5);
+    answers[3].is_voter = false;
+    answers[4].is_voter = false;
+    expect(answers, 5, AGREEMENT_DIFFERS, 3);
+}
+
 TEST(a_member_that_diverges_again_is_reported_first)
 {
     agreement_answer_t answers[5];
