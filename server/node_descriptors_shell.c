@@ -103,8 +103,11 @@ char *node_descriptors_for_members(const wal_recovered_t *log)
         process_cfg.members = configuration.count;
     }
     configuration_deinit(&configuration);
-    admission_set_members(process_cfg.members);
-    return check();
+    char *error = check();
+    if (!error) {
+        admission_set_members(process_cfg.members);
+    }
+    return error;
 }
 
 size_t node_descriptors_tables(void)

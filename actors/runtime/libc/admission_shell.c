@@ -243,11 +243,29 @@ void admission_listen(int fd, connection_kind_t kind)
     pthread_mutex_unlock(&admission.lock);
 }
 
+/* Members can join without an operator, who would otherwise learn of the shortage only at the next start. */
+static void warn_of_low_limit(void)
+{
+    const descriptors_cfg_t *cfg = &admission.cfg.descriptors;
+    admission.cfg.log(admission.cfg.log_context, LEVEL_WARN,
+                      "the limit on open files is too low for this many members: client "
+                      "connections may be refused, and this member will not start again until you "
+                      "raise the hard limit (LimitNOFILE= in systemd, or ulimit -Hn)",
+                      LOG_FIELDS(log_u64("members", cfg->members),
+                                 log_u64("open-files-limit", cfg->limit),
+                                 log_u64("needed", admission.shares.limit_min)));
+}
+
 void admission_set_members(size_t members)
 {
     pthread_mutex_lock(&admission.lock);
+    bool has_grown = members > admission.cfg.descriptors.members;
     admission.cfg.descriptors.members = members;
     admission.shares = descriptors_share(&admission.cfg.descriptors);
+    if (admission.is_on && has_grown &&
+        admission.cfg.descriptors.limit < admission.shares.limit_min) {
+        warn_of_low_limit();
+    }
     pthread_mutex_unlock(&admission.lock);
 }
 

@@ -121,7 +121,8 @@ TEST(a_burst_is_admitted_up_to_the_limit)
     size_t capacity = descriptors_alone(&rig->shares, CONNECTION_NATIVE);
     assert_true(capacity > 10 && capacity < CLIENTS / 2);
     assert_int_equal(admit_burst(rig), capacity);
-    assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_CONNECTIONS_REFUSED), CLIENTS - capacity);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_NATIVE_CONNECTIONS_REFUSED),
+                     CLIENTS - capacity);
     assert_int_equal(rig->lines, 1);
     close_clients(rig);
 }
@@ -218,4 +219,32 @@ TEST(without_any_descriptor_the_process_lives)
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
     assert_true(is_admitted(waiting));
     close(waiting);
+}
+
+static void count_low_limits(void *context, log_level_t level, const char *text,
+                             const log_field_t *fields)
+{
+    assert_int_equal(level, LEVEL_WARN);
+    assert_non_null(strstr(text, "too low for this many members"));
+    assert_string_equal(fields[0].name, "members");
+    ++*(unsigned *)context;
+}
+
+FIXTURE(NULL, NULL)
+
+TEST(a_cluster_that_outgrows_the_limit_on_open_files_is_reported)
+{
+    unsigned lines = 0;
+    metrics_t metrics = {0};
+    admission_cfg_t cfg = {.descriptors = {.members = 3, .limit = 1024, .has_tls = true},
+                           .metrics = &metrics,
+                           .log = count_low_limits,
+                           .log_context = &lines};
+    admission_begin(&cfg);
+    admission_set_members(7);
+    assert_int_equal(lines, 0);
+    admission_set_members(LIMIT_MEMBERS);
+    admission_set_members(LIMIT_MEMBERS);
+    assert_int_equal(lines, 1);
+    admission_end();
 }
