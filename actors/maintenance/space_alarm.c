@@ -4,12 +4,15 @@
  * raised it for a rejected write. It is cleared automatically once ample space has been free for a while, so that the
  * returning writes do not raise it again at once. An alarm that an operator has raised or taken over is left alone.
  *
+ * The disk of a read replica raises no alarm: the cluster can do without the replica, but not without writes.
+ *
  * While the alarm is raised, the largest key prefixes are computed, a few hundred rows per step, and attached as a
  * note. */
 #include <assert.h>
 
 #include "actors/maintenance/maintenance_private.h"
 #include "base/deadline.h"
+#include "membership.pb-c.h"
 #include "messages/operations.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_alarm.h"
@@ -75,11 +78,12 @@ static const alarm_t *own_alarm(const maintenance_t *self, const alarms_t *alarm
 }
 
 static space_alarm_change_t wanted_change(const maintenance_t *self, const alarm_t *alarm,
-                                          uint64_t now_us)
+                                          bool is_replica, uint64_t now_us)
 {
     const space_alarm_t *space = &self->space;
     if (!alarm) {
-        return free_bytes(&space->now) == 0 ? SPACE_ALARM_RAISE : SPACE_ALARM_KEEP;
+        bool is_full = space->now.quota_left == 0 || (space->now.disk.left == 0 && !is_replica);
+        return is_full ? SPACE_ALARM_RAISE : SPACE_ALARM_KEEP;
     }
     if (!alarm->by_server) {
         return SPACE_ALARM_KEEP;
@@ -163,10 +167,11 @@ static void step_prefix_scan(maintenance_t *self, uint64_t now_us, outbox_t *out
     stop_prefix_scan(&self->space);
 }
 
-static void change(maintenance_t *self, const alarm_t *alarm, uint64_t now_us, outbox_t *out)
+static void change(maintenance_t *self, const alarm_t *alarm, bool is_replica, uint64_t now_us,
+                   outbox_t *out)
 {
     space_alarm_t *space = &self->space;
-    space_alarm_change_t wanted = wanted_change(self, alarm, now_us);
+    space_alarm_change_t wanted = wanted_change(self, alarm, is_replica, now_us);
     if (wanted == space->proposed && now_us - space->proposed_us < APPLY_MAX_US) {
         return; /* the change is in flight, or none is needed */
     }
@@ -226,22 +231,41 @@ static void record_usage(space_alarm_t *space, const store_capacity_t *now, bool
     }
 }
 
+/* Sets *is_replica from the applied members. Returns 0 or < 0. */
+static int read_role(const maintenance_t *self, const kv_reader_t *reader, bool *is_replica)
+{
+    kv_value_t value = {0};
+    int rc = mvcc_meta_get(reader, MVCC_META_MEMBERS, &value);
+    Quoral__Configuration *members =
+        rc ? NULL : quoral__configuration__unpack(NULL, value.len, value.data);
+    *is_replica = false;
+    for (size_t i = 0; members && i < members->n_members; i++) {
+        const Quoral__ConfigurationMember *member = members->members[i];
+        *is_replica |= member->id == self->cfg.member_id && member->learner && member->is_managed;
+    }
+    quoral__configuration__free_unpacked(members, NULL);
+    kv_value_deinit(&value);
+    return rc == KV_ABSENT ? 0 : rc;
+}
+
 static void check_space(maintenance_t *self, uint64_t now_us, outbox_t *out)
 {
     maintenance_view_t view;
     alarms_t alarms = {0};
     store_capacity_t now = {0};
+    bool is_replica = false; /* only read when it matters */
     if (maintenance_view_open(self, &view, out)) {
         int rc = capacity_measure(&self->cfg.quota, shared_object(self->store), view.reader, &now);
         rc = rc ? rc : mvcc_alarms(view.reader, &alarms);
         record_usage(&self->space, &now, own_alarm(self, &alarms) != NULL, now_us);
         rc = rc ? rc : defragment_if_tight(self, &view);
+        rc = rc || now.disk.left ? rc : read_role(self, view.reader, &is_replica);
         if (rc < 0) {
             maintenance_fail(self, out);
         } else if (!can_change(self, own_alarm(self, &alarms))) {
             self->space.due_us = DEADLINE_NONE;
         } else if (view.head.level >= LEVEL_ALARMS) { /* quotas require this feature level */
-            change(self, own_alarm(self, &alarms), now_us, out);
+            change(self, own_alarm(self, &alarms), is_replica, now_us, out);
         }
     }
     alarms_deinit(&alarms);

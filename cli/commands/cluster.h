@@ -15,3 +15,4 @@ int cluster_endpoints(cli_t *cli, strings_t *list) __attribute__((warn_unused_re
 
 extern const command_t endpoint_health; /* a file of its own */
 extern const command_t endpoint_overview;
+extern const command_t member_voters;

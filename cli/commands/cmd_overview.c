@@ -102,7 +102,10 @@ static const char *role_of(const Quoral__MemberOverview *member)
     if (member->missing[0]) {
         return "missing";
     }
-    return member->is_learner ? "learner" : member->leader == member->id ? "leader" : "follower";
+    if (member->is_learner) {
+        return member->is_replica ? "replica" : "learner";
+    }
+    return member->leader == member->id ? "leader" : "follower";
 }
 
 static void fill(row_t row, const Quoral__MemberOverview *member, uint64_t commit_index)
@@ -148,11 +151,27 @@ static void print_problems(FILE *out, const Quoral__MemberOverview *member)
 {
     const char *name = member->name[0] ? member->name : "a new member";
     if (member->missing[0]) {
-        fprintf(out, "%s: %s\n", name, member->missing);
+        fprintf(out, "%s: %s%s\n", name, member->missing,
+                member->is_replica ? ". It is a replica, so the quorum is not affected." : "");
     }
     for (size_t i = 0; i < member->n_problems; i++) {
         const Quoral__Problem *problem = member->problems[i];
         fprintf(out, "%s: %s. %s\n", name, problem->what, problem->remedy);
+    }
+}
+
+static void print_missing_voters(FILE *out, const Quoral__OverviewResponse *answer)
+{
+    uint32_t voters = 0;
+    for (size_t i = 0; i < answer->n_members; i++) {
+        voters += !answer->members[i]->is_learner;
+    }
+    if (voters < answer->voters_target) {
+        (void)fprintf(out,
+                      "The cluster has %" PRIu32 " of %" PRIu32
+                      " voters. Start more members without --replica, or lower the target with "
+                      "`quoralctl member voters`.\n",
+                      voters, answer->voters_target);
     }
 }
 
@@ -174,6 +193,7 @@ static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
     for (size_t i = 0; i < answer->n_members; i++) {
         print_problems(cli->out, answer->members[i]);
     }
+    print_missing_voters(cli->out, answer);
     free(rows);
 }
 

@@ -153,6 +153,9 @@ static void store_members(api_rig_t *self, const rig_member_t *list, size_t coun
         quoral__configuration_member__init(&members[i]);
         members[i].id = list[i].id ? list[i].id : RIG_MEMBER_ID;
         members[i].learner = list[i].learner;
+        members[i].is_managed = list[i].is_managed;
+        members[i].is_founder = list[i].is_founder;
+        members[i].never_votes = list[i].never_votes;
         members[i].name = (char *)(uintptr_t)(list[i].name ? list[i].name : "");
         members[i].n_client_urls = list[i].name != NULL && !self->no_client_urls;
         members[i].client_urls = client_urls;
@@ -160,6 +163,7 @@ static void store_members(api_rig_t *self, const rig_member_t *list, size_t coun
         members[i].peer_urls = (char **)(uintptr_t)&list[i].peer_url;
         pointers[i] = &members[i];
     }
+    configuration.voters = self->voters_target;
     configuration.n_members = count;
     configuration.members = pointers;
     uint8_t packed[8192];
@@ -177,6 +181,12 @@ static void publish_member(api_rig_t *self)
     assert_int_equal(mvcc_meta_put(self->mvcc, "cluster_version", slice_str("3.7.0")), 0);
     mvcc_entry_end(self->mvcc);
     assert_int_equal(mvcc_commit(self->mvcc), 0);
+}
+
+static disk_capacity_t full_disk(void *context)
+{
+    (void)context;
+    return (disk_capacity_t){.left = 0};
 }
 
 api_rig_t *api_rig_new(const rig_options_t *options)
@@ -206,7 +216,8 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .unix_offset_us = RIG_UNIX_S * UINT64_C(1000000),
         .seed = 1,
         .applier = options->counts_load ? &self->applier_metrics : NULL,
-        .quota = {.quota_bytes = options->quota_bytes},
+        .quota = {.quota_bytes = options->quota_bytes,
+                  .disk = options->has_full_disk ? full_disk : NULL},
     };
     api_sink_t sink = {.context = self,
                        .message = on_message,

@@ -38,6 +38,7 @@ typedef struct {
     uint64_t index;                  /* applied */
     alarm_types_t alarms;            /* in force */
     uint64_t members_index;          /* of the entry that last changed the members */
+    uint32_t voters_target;          /* stored by api_rig_members */
     uint64_t users_index;            /* the same of users and roles */
     rig_call_t calls[RIG_CALLS_MAX]; /* by call id */
     uint64_t last_call;
@@ -52,6 +53,7 @@ typedef struct {
 typedef struct {
     size_t max_request_bytes, max_txn_ops, read_bytes;
     int64_t quota_bytes;
+    bool has_full_disk;
     bool unpublished;    /* the store does not know the member's name yet */
     bool has_joined;     /* the log says so, whatever the store knows */
     bool no_client_urls; /* --advertise-client-urls is empty */
@@ -77,6 +79,7 @@ typedef struct {
     uint64_t id; /* 0 = the rig's own */
     const char *name, *peer_url;
     bool learner;
+    bool is_managed, is_founder, never_votes;
 } rig_member_t;
 void api_rig_members(api_rig_t *self, const rig_member_t *members, size_t count);
 void api_rig_put(api_rig_t *self, const char *key, const char *value);

@@ -134,7 +134,8 @@ typedef struct {
     uint64_t leader; /* 0 = none */
     uint64_t term;
     role_t role;
-    bool is_learner;
+    bool is_learner;       /* false for a read replica */
+    bool awaits_promotion; /* a founder that has rejoined, and whose vote the cluster still lacks */
     int64_t revision;
     uint64_t applied_index, commit_index;
     int64_t compacted;

@@ -176,6 +176,9 @@ typedef enum {
       MAINTENANCE, api_on_native_top, .for_learners = true) \
     X(NATIVE_ENDPOINTS, "quoral.Native", "Endpoints", RPC_SERVER_STREAM, NEEDS_USER, decode_empty, \
       ENDPOINTS, api_on_endpoints, .is_endless = true, .works_leaderless = true) \
+    X(NATIVE_VOTERS, "quoral.Native", "Voters", RPC_UNARY, NEEDS_ROOT, decode_number, \
+      CLUSTER, api_on_native_voters, .read = api_voters_read, .applied = api_change_applied, \
+      .in_doubt = api_change_in_doubt) \
     X(NATIVE_MEMBER, "quoral.Native", "Member", RPC_UNARY, NEEDS_USER, decode_empty, \
       STATUS, api_on_native_member, .for_learners = true, .while_joining = true, .in_repair = true)
 /* clang-format on */

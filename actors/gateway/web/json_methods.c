@@ -71,6 +71,7 @@ static const json_method_t methods[] = {
     ROW("quoral/member", NATIVE_MEMBER, quoral__member_request, quoral__member_response),
     ROW("quoral/overview", NATIVE_OVERVIEW, quoral__overview_request, quoral__overview_response),
     ROW("quoral/top", NATIVE_TOP, quoral__top_request, quoral__top_response),
+    ROW("quoral/voters", NATIVE_VOTERS, quoral__voters_request, quoral__voters_response),
     ROW("quoral/events", NATIVE_EVENTS, quoral__events_request, quoral__events_response),
     ROW("quoral/snapshot", NATIVE_SNAPSHOT, quoral__snapshot_request, quoral__snapshot_response),
     ROW("quoral/applied", NATIVE_APPLIED, quoral__applied_request, quoral__applied_response),

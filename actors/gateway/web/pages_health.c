@@ -181,6 +181,8 @@ static void start_check(exchange_t *x, health_check_id_t id)
         begin_read(x, id);
     } else if (id == CHECK_NON_LEARNER && status.is_learner) {
         self->checks[id].error = xstrdup("not supported for learner");
+    } else if (id == CHECK_NON_LEARNER && status.awaits_promotion) {
+        self->checks[id].error = xstrdup("this founder has not been promoted to a voter yet");
     } else if (id == CHECK_DATA_CORRUPTION && (status.alarms & alarm_bit(ALARM_CORRUPT))) {
         self->checks[id].error = xstrdup("alarm activated: CORRUPT");
     }

@@ -132,19 +132,24 @@ static api_error_t api_may_promote(const api_t *self, uint64_t id)
 
 /* ---- changes ---- */
 
+void api_propose_membership(api_t *self, call_t *call, Quoral__MembershipChange *change)
+{
+    change->origin = self->cfg.origin;
+    change->request_id = api_request_id(self, call);
+    uint8_t *room = NULL;
+    bytes_t *payload = bytes_alloc(quoral__membership_change__get_packed_size(change), &room);
+    quoral__membership_change__pack(change, room);
+    api_propose_change(self, call, &payload);
+}
+
 static void propose(api_t *self, call_t *call, Quoral__MembershipChange__Kind kind,
                     Quoral__ConfigurationMember *member)
 {
     Quoral__MembershipChange change = QUORAL__MEMBERSHIP_CHANGE__INIT;
     change.kind = kind;
     change.member = member;
-    change.origin = self->cfg.origin;
-    change.request_id = api_request_id(self, call);
     call->member_id = member->id;
-    uint8_t *room = NULL;
-    bytes_t *payload = bytes_alloc(quoral__membership_change__get_packed_size(&change), &room);
-    quoral__membership_change__pack(&change, room);
-    api_propose_change(self, call, &payload);
+    api_propose_membership(self, call, &change);
 }
 
 /* As terminated texts. NULL: they are no URLs, or more than any member has. */

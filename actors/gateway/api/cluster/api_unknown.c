@@ -62,6 +62,11 @@ static const char *noun_of(method_t method)
 
 static void append_advice(const api_t *self, buf_t *out, const call_t *call)
 {
+    if (call->method == METHOD_NATIVE_VOTERS) {
+        buf_text(out, "; the new number of voters may already be in effect. Once the cluster has a "
+                      "leader, check 'member voters'");
+        return;
+    }
     buf_printf(out, "; the %s of member %" PRIx64 " may already be in effect. To finish it, ",
                noun_of(call->method), call->member_id);
     if (call->method == METHOD_MEMBER_ADD) {

@@ -86,6 +86,7 @@ api_status_t api_status(const api_t *self)
         .term = self->role.term,
         .role = self->role.role,
         .is_learner = self->has_joined && self->is_learner,
+        .awaits_promotion = self->has_joined && !self->core->members.has_settled_role,
         .revision = self->revision,
         .applied_index = self->applied_index,
         .commit_index = self->commit_index,

@@ -53,6 +53,23 @@ const Quoral__ConfigurationMember *members_find(const Quoral__Configuration *mem
     return NULL;
 }
 
+bool member_is_replica(const Quoral__ConfigurationMember *member)
+{
+    return member->learner && member->is_managed;
+}
+
+member_roles_t members_count_roles(const Quoral__Configuration *members)
+{
+    member_roles_t roles = {0};
+    for (size_t i = 0; i < members->n_members; i++) {
+        const Quoral__ConfigurationMember *member = members->members[i];
+        roles.voters += !member->learner;
+        roles.replicas += member_is_replica(member);
+        roles.candidates += member_is_replica(member) && !member->never_votes;
+    }
+    return roles;
+}
+
 void api_members_changed(api_t *self, uint64_t index)
 {
     if (index != self->core->members.index) {
@@ -71,6 +88,25 @@ static void forget_others(const api_t *self, member_tracking_t *members)
         }
     }
     members->other_count = kept;
+}
+
+/* The gauges of all actors are added up, so only one gateway sets these. */
+static void measure_roles(api_t *self)
+{
+    if (self->cfg.publishes) {
+        metrics_set(self->metrics, METRIC_IS_REPLICA, self->is_replica);
+        metrics_set(self->metrics, METRIC_VOTERS, members_count_roles(self->members).voters);
+        metrics_set(self->metrics, METRIC_VOTERS_TARGET, self->members->voters);
+    }
+}
+
+/* A founder that rejoins an incomplete cluster is about to be promoted. If it were ready before that, an orchestrator
+ * might stop one of the remaining voters. Later changes of role do not affect its readiness. */
+static void settle_role(api_t *self, const Quoral__ConfigurationMember *me)
+{
+    bool awaits_seat = self->is_replica && me->is_founder &&
+                       members_count_roles(self->members).voters < self->members->voters;
+    self->core->members.has_settled_role |= self->has_joined && !awaits_seat;
 }
 
 void api_refresh_members(api_t *self)
@@ -92,8 +128,11 @@ void api_refresh_members(api_t *self)
     self->members = applied;
     members->is_stale = false;
     const Quoral__ConfigurationMember *me = members_find(applied, self->cfg.member_id);
-    self->is_learner = me && me->learner;
+    self->is_replica = me && member_is_replica(me);
+    self->is_learner = me && me->learner && !self->is_replica;
+    measure_roles(self);
     api_check_joined(self, me);
+    settle_role(self, me);
 }
 
 /* ---- who can be reached ---- */

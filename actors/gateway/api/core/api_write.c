@@ -52,7 +52,8 @@ static uint64_t free_bytes(api_t *self)
     if (!self->store || self->level < LEVEL_ALARMS || api_read_space(self, &space) < 0) {
         return UINT64_MAX;
     }
-    uint64_t disk_left = space.disk.left / DISK_SHARE;
+    /* The cluster does not depend on a replica, so a replica's full disk must not stop writes. */
+    uint64_t disk_left = self->is_replica ? UINT64_MAX : space.disk.left / DISK_SHARE;
     return space.quota_left < disk_left ? space.quota_left : disk_left;
 }
 

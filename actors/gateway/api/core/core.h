@@ -40,10 +40,11 @@ struct api {
     bool is_in_repair;    /* the store has diverged and must not be read */
     bool is_stopping;
     Quoral__Configuration *members; /* as applied; NULL = not known yet */
-    bool is_learner;
-    bool is_removed;      /* other members report that this one was removed */
-    uint64_t level;       /* the cluster's feature level */
-    uint64_t peers_level; /* the level that all members support; 0 = unknown */
+    bool is_learner;                /* etcd's learner, which serves only a few methods */
+    bool is_replica;                /* it does not vote either, but serves everything */
+    bool is_removed;                /* other members report that this one was removed */
+    uint64_t level;                 /* the cluster's feature level */
+    uint64_t peers_level;           /* the level that all members support; 0 = unknown */
 
     shared_t *store; /* NULL until the store is open */
     uint64_t applied_index, commit_index;
@@ -176,6 +177,15 @@ int members_read(Quoral__Configuration **members_p, const kv_reader_t *reader)
 void members_free(Quoral__Configuration **members_p);
 /* Returns NULL if there is no such member. */
 const Quoral__ConfigurationMember *members_find(const Quoral__Configuration *members, uint64_t id);
+/* A read replica is a learner that runs with --join. */
+bool member_is_replica(const Quoral__ConfigurationMember *member);
+
+typedef struct {
+    size_t voters, replicas;
+    size_t candidates; /* the replicas that may be promoted */
+} member_roles_t;
+member_roles_t members_count_roles(const Quoral__Configuration *members);
+
 /* Returns true if the member is this one, or has been reachable without interruption since before `at_us`. */
 bool api_reaches(const api_t *self, uint64_t member, uint64_t at_us);
 

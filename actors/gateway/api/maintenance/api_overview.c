@@ -94,6 +94,7 @@ static void append_overview_fields(const api_t *self, const Quoral__Configuratio
                         slice_str(member->client_urls[i]));
     }
     buf_field_u64(fields, PB_NATIVE_MEMBER_OVERVIEW_IS_LEARNER, member->learner);
+    buf_field_u64(fields, PB_NATIVE_MEMBER_OVERVIEW_IS_REPLICA, member_is_replica(member));
     if (item->text) {
         buf_append(fields, bytes_slice(item->text).data, bytes_len(item->text));
     } else {
@@ -149,6 +150,8 @@ void api_on_overview(api_t *self, msg_overview_t *overview)
     }
     if (!members) {
         append_member(self, &me, overview, &out);
+    } else if (!overview->top_limit) {
+        buf_field_u64(&out, PB_NATIVE_OVERVIEW_RESPONSE_VOTERS_TARGET, members->voters);
     }
     buf_append(&out, bytes_slice(overview->top_tail).data, bytes_len(overview->top_tail));
     api_answer_buf(self, call, &out);

@@ -310,6 +310,7 @@ static const struct {
     {METHOD_NATIVE_OVERVIEW,    {NU, OK, OK, OK, TK, OK}},
     {METHOD_NATIVE_TOP,         {NU, PD, PD, OK, TK, NF}},
     {METHOD_NATIVE_ENDPOINTS,   {NU, OK, OK, OK, TK, OK}},
+    {METHOD_NATIVE_VOTERS,      {NU, PD, PD, OK, TK, NF}},
     {METHOD_NATIVE_MEMBER,      {NU, OK, OK, OK, TK, OK}},
 };
 /* clang-format on */
@@ -943,7 +944,8 @@ static Etcdserverpb__InternalRaftRequest *next_proposal(api_rig_t *rig)
     return entry;
 }
 
-static void apply_proposal(api_rig_t *rig, Etcdserverpb__InternalRaftRequest *entry, api_error_t error)
+static void apply_proposal(api_rig_t *rig, Etcdserverpb__InternalRaftRequest *entry,
+                           api_error_t error)
 {
     msg_t *msg = msg_new(MSG_RESULT);
     result_t result = {.req_id = entry->header->id, .revision = 2, .error = error};
@@ -957,13 +959,15 @@ TEST(a_write_that_a_change_of_users_overtook_is_proposed_again_if_its_credential
     enum { CERTIFICATE, TOKEN, REVOKED_TOKEN };
     api_rig_t *rig = *state;
     for (uint64_t kind = CERTIFICATE; kind <= REVOKED_TOKEN; kind++) {
-        uint64_t call = api_rig_begin_as(rig, METHOD_PUT, kind == CERTIFICATE ? NULL : "writerwriterwrit.2", "writer");
+        uint64_t call = api_rig_begin_as(
+            rig, METHOD_PUT, kind == CERTIFICATE ? NULL : "writerwriterwrit.2", "writer");
         api_rig_send_bytes(rig, call, "\x0a\003a/x", 5);
         Etcdserverpb__InternalRaftRequest *entry = next_proposal(rig);
         assert_int_equal(entry->header->auth_revision, 9 + kind);
         if (kind == REVOKED_TOKEN) {
             msg_t *msg = msg_new(MSG_TOKENS);
-            msg->u.tokens = (msg_tokens_t){.change = TOKENS_OF_USER, .user = bytes_new("writer", 6)};
+            msg->u.tokens =
+                (msg_tokens_t){.change = TOKENS_OF_USER, .user = bytes_new("writer", 6)};
             core_test_send(&rig->core, ACTOR_APPLIER, &msg);
         }
         begin(rig);
