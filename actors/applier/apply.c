@@ -209,7 +209,8 @@ bool apply_entry(applier_t *self, const entry_t *entry, outbox_t *out)
     }
     if (rc == APPLY_DIFFERS_AGAIN) {
         self->failed = true;
-        outbox_fatal(out, "this member's store has diverged from the majority again after a "
+        outbox_fatal_with(out, DAMAGE_FILES,
+                          "this member's store has diverged from the majority again after a "
                           "repair: its disk or memory may be faulty" DAMAGE_REMEDY);
     } else if (rc == APPLY_LATER_VERSION) {
         self->failed = true;

@@ -52,7 +52,8 @@ static void keeper_destroy(void **self_p)
 void keeper_fail(keeper_t *self, outbox_t *out, const char *what, const kv_t *kv, char *text)
 {
     self->is_broken = true;
-    outbox_fatal(out, "%s: %s", what, text ? text : kv_error_or(kv, DAMAGE_MALFORMED));
+    bool is_active_store = !text && self->store && kv == shared_object(self->store);
+    outbox_fatal_with(out, is_active_store ? kv_damage(kv) : DAMAGE_NONE, "%s: %s", what, text ? text : kv_error_or(kv, DAMAGE_MALFORMED));
     free(text);
 }
 

@@ -43,8 +43,9 @@ static void maintenance_destroy(void **self_p)
 
 void maintenance_fail(const maintenance_t *self, outbox_t *out)
 {
-    outbox_fatal(out, "the store cannot be read: %s",
-                 kv_error_or(shared_object(self->store), DAMAGE_MALFORMED));
+    const kv_t *kv = shared_object(self->store);
+    outbox_fatal_with(out, kv_damage(kv), "the store cannot be read: %s",
+                      kv_error_or(kv, DAMAGE_MALFORMED));
 }
 
 bool maintenance_view_open(maintenance_t *self, maintenance_view_t *view, outbox_t *out)

@@ -130,6 +130,10 @@ static void stop_node_if_broken(runtime_t *self)
     const char *text = outbox_fatal_text(self->outbox);
     if (text) {
         self->cfg.log(self->cfg.log_context, LEVEL_FATAL, self->cfg.id, text, NULL);
+        damage_t damage = outbox_fatal_damage(self->outbox);
+        if (damage != DAMAGE_NONE && self->cfg.on_damage) {
+            self->cfg.on_damage(damage);
+        }
         _exit(1); /* nothing may be acknowledged any more: no orderly stop */
     }
 }

@@ -28,6 +28,8 @@ typedef struct {
     /* The core wants the node to stop in good order (outbox_end_node). Called once, on the actor's thread. */
     void (*end_node)(void *context, actor_id_t actor, const char *text);
     void *end_context;
+    /* Called before the process exits because its data is damaged. It need not return. May be NULL. */
+    void (*on_damage)(damage_t damage);
     void (*log)(void *context, log_level_t level, actor_id_t actor, const char *text,
                 const log_field_t *fields);
     void *log_context;

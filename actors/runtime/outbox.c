@@ -25,6 +25,7 @@ struct outbox {
     outbox_line_t *lines;
     size_t line_count, line_capacity, line_taken;
     char *fatal;
+    damage_t damage;
     char *end;
     bool stopped;
 };
@@ -174,6 +175,23 @@ void outbox_fatal(outbox_t *self, const char *format, ...)
     va_start(args, format);
     self->fatal = xvasprintf(format, args);
     va_end(args);
+}
+
+void outbox_fatal_with(outbox_t *self, damage_t damage, const char *format, ...)
+{
+    if (self->fatal) {
+        return;
+    }
+    va_list args;
+    va_start(args, format);
+    self->fatal = xvasprintf(format, args);
+    va_end(args);
+    self->damage = damage;
+}
+
+damage_t outbox_fatal_damage(const outbox_t *self)
+{
+    return self->damage;
 }
 
 const char *outbox_end_text(const outbox_t *self)

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "base/log_field.h"
+#include "messages/damage.h"
 #include "messages/msg.h"
 
 typedef struct outbox outbox_t;
@@ -45,6 +46,7 @@ typedef struct {
 } outbox_line_t;
 const outbox_line_t *outbox_next_line(outbox_t *self);
 const char *outbox_fatal_text(const outbox_t *self); /* NULL = all is well */
+damage_t outbox_fatal_damage(const outbox_t *self);
 bool outbox_is_stopped(const outbox_t *self);
 /* NULL, or why the node shall stop by itself, in good order. */
 const char *outbox_end_text(const outbox_t *self);
@@ -65,6 +67,9 @@ void outbox_put(outbox_t *self, actor_id_t to, msg_t **msg_p);
 void outbox_log(outbox_t *self, log_level_t level, const char *text, const log_field_t *fields);
 /* The environment is broken: the node stops with this text. The first one counts. */
 void outbox_fatal(outbox_t *self, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Like outbox_fatal, for a failure that may be caused by damage to this member's own data. */
+void outbox_fatal_with(outbox_t *self, damage_t damage, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 /* Nothing is broken, but this member has no place in the cluster any more: the node stops in good order,
  * with this text in its log. The first one counts. */
 void outbox_end_node(outbox_t *self, const char *text);

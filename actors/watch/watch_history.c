@@ -331,7 +331,7 @@ void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
                    LOG_FIELDS(log_i64("revision", self->too_large)));
     }
     if (rc < 0) {
-        outbox_fatal(out, "cannot read the store for watchers: %s",
-                     kv_error_or(kv, DAMAGE_MALFORMED));
+        outbox_fatal_with(out, kv_damage(kv), "cannot read the store for watchers: %s",
+                          kv_error_or(kv, DAMAGE_MALFORMED));
     }
 }

@@ -16,7 +16,7 @@
 #define SETTING_ASIDE_FILE "SETTING_ASIDE"
 
 static const char *const mark_files[] = {
-    [DATA_MARK_DAMAGED] = "DAMAGED", [DATA_MARK_SHORT_LOG] = "SHORT_LOG"};
+    [DAMAGE_FILES] = "DAMAGED", [DAMAGE_SHORT_LOG] = "SHORT_LOG"};
 
 /* Unlike dir_has_file, this reports errors, so that a lack of descriptors is not mistaken for a missing marker. */
 static int has_marker(const data_dir_t *self, const char *name, bool *yes, char **error)
@@ -31,27 +31,26 @@ static int has_marker(const data_dir_t *self, const char *name, bool *yes, char 
     return rc;
 }
 
-int data_dir_read_mark(const data_dir_t *self, data_mark_t *mark, char **error)
+int data_dir_read_mark(const data_dir_t *self, damage_t *mark, char **error)
 {
     bool is_short = false;
     bool is_damaged = false;
-    int rc = has_marker(self, mark_files[DATA_MARK_SHORT_LOG], &is_short, error);
-    rc = rc ? rc : has_marker(self, mark_files[DATA_MARK_DAMAGED], &is_damaged, error);
-    *mark = is_short ? DATA_MARK_SHORT_LOG : is_damaged ? DATA_MARK_DAMAGED : DATA_MARK_NONE;
+    int rc = has_marker(self, mark_files[DAMAGE_SHORT_LOG], &is_short, error);
+    rc = rc ? rc : has_marker(self, mark_files[DAMAGE_FILES], &is_damaged, error);
+    *mark = is_short ? DAMAGE_SHORT_LOG : is_damaged ? DAMAGE_FILES : DAMAGE_NONE;
     return rc;
 }
 
-int data_dir_mark(const data_dir_t *self, data_mark_t mark, char **error)
+int data_dir_mark(const data_dir_t *self, damage_t mark, char **error)
 {
-    assert(mark != DATA_MARK_NONE);
+    assert(mark != DAMAGE_NONE);
     return dir_create_file(self->io, self->member, mark_files[mark], error);
 }
 
 int data_dir_clear_marks(const data_dir_t *self, char **error)
 {
-    int rc = dir_delete_file(self->io, self->member, mark_files[DATA_MARK_DAMAGED], error);
-    return rc ? rc
-              : dir_delete_file(self->io, self->member, mark_files[DATA_MARK_SHORT_LOG], error);
+    int rc = dir_delete_file(self->io, self->member, mark_files[DAMAGE_FILES], error);
+    return rc ? rc : dir_delete_file(self->io, self->member, mark_files[DAMAGE_SHORT_LOG], error);
 }
 
 /* ---- setting data aside ---- */

@@ -13,6 +13,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "messages/damage.h"
 #include "store/data_dir/data_dir.h"
 
 /* ---- the founding promise: opaque bytes that server/joiner.h encodes and verifies ---- */
@@ -29,15 +30,10 @@ int data_dir_delete_promise(const data_dir_t *self, char **error)
 
 /* ---- the damage markers ---- */
 
-typedef enum {
-    DATA_MARK_NONE,
-    DATA_MARK_DAMAGED,
-    DATA_MARK_SHORT_LOG /* takes precedence if both markers exist */
-} data_mark_t;
-
-int data_dir_read_mark(const data_dir_t *self, data_mark_t *mark, char **error)
+/* DAMAGE_SHORT_LOG takes precedence if both markers exist. */
+int data_dir_read_mark(const data_dir_t *self, damage_t *mark, char **error)
     __attribute__((warn_unused_result));
-int data_dir_mark(const data_dir_t *self, data_mark_t mark, char **error)
+int data_dir_mark(const data_dir_t *self, damage_t mark, char **error)
     __attribute__((warn_unused_result));
 /* Removes both markers. */
 int data_dir_clear_marks(const data_dir_t *self, char **error) __attribute__((warn_unused_result));

@@ -147,6 +147,11 @@ const char *kv_error_or(const kv_t *kv, const char *otherwise)
     return text ? text : otherwise;
 }
 
+damage_t kv_damage(const kv_t *kv)
+{
+    return !atomic_load(&kv->error) || atomic_load(&kv->is_damaged) ? DAMAGE_FILES : DAMAGE_NONE;
+}
+
 const char *kv_error(const kv_t *kv)
 {
     return kv_error_or(kv, "no error");
@@ -168,6 +173,7 @@ void kv_init(kv_t *self, const kv_ops_t *ops)
     self->ops = ops;
     self->keys = key_index_new();
     atomic_init(&self->error, NULL);
+    atomic_init(&self->is_damaged, false);
     self->group = NULL;
     int error = pthread_mutex_init(&self->group_lock, NULL);
     assert(error == 0);
@@ -188,4 +194,12 @@ void kv_fail(kv_t *self, const char *text)
     if (!atomic_compare_exchange_strong(&self->error, &none, mine)) {
         free(mine);
     }
+}
+
+void kv_fail_with(kv_t *self, bool is_damage, const char *text)
+{
+    if (is_damage) {
+        atomic_store(&self->is_damaged, true);
+    }
+    kv_fail(self, text);
 }

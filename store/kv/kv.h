@@ -6,6 +6,7 @@
 #pragma once
 
 #include "base/slice.h"
+#include "messages/damage.h"
 #include "store/kv_results.h"
 
 typedef struct kv kv_t;
@@ -121,6 +122,9 @@ int kv_defragmented(kv_t *kv) __attribute__((warn_unused_result));
 const char *kv_error(const kv_t *kv);
 /* The same, or `otherwise` when the store itself has not failed: then what it holds is malformed. */
 const char *kv_error_or(const kv_t *kv, const char *otherwise);
+/* Classifies the failure after a call has returned < 0. As in kv_error_or, a store that has not failed itself holds
+ * malformed rows, which is damage too. */
+damage_t kv_damage(const kv_t *kv);
 /* Closes the store. All snapshots and iterators must be gone. */
 void kv_close(kv_t **self_p);
 

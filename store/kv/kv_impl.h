@@ -3,6 +3,7 @@
 #pragma once
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #include "base/shared.h"
 #include "store/kv/kv.h"
@@ -12,6 +13,7 @@ struct kv {
     const struct kv_ops *ops;
     struct key_index *keys; /* for all readers */
     _Atomic(char *) error;  /* text of the first failure; never replaced, so readers need no lock */
+    atomic_bool is_damaged; /* some failure was due to a corrupt or missing file */
     _Atomic uint64_t other_rows;
     shared_t *group; /* the open group of batches (store/kv/kv_group.c), or NULL */
     pthread_mutex_t
@@ -49,3 +51,5 @@ void kv_init(kv_t *self, const kv_ops_t *ops);
 void kv_deinit(kv_t *self);
 /* Keeps the text of the first failure. Thread-safe. */
 void kv_fail(kv_t *self, const char *text);
+/* Like kv_fail, for a failure that may be due to a corrupt or missing file. */
+void kv_fail_with(kv_t *self, bool is_damage, const char *text);

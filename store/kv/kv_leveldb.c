@@ -97,7 +97,7 @@ int store_fail(store_t *self, char **text_p)
     char *text = xasprintf("%s%s%s%s%s", is_named ? "" : self->path, is_named ? "" : ": ", cause,
                            is_lost ? " (the table is missing or truncated)" : "",
                            is_lost || error == KV_ECORRUPT ? DAMAGE_REMEDY : "");
-    kv_fail(&self->kv, text);
+    kv_fail_with(&self->kv, is_lost || error == KV_ECORRUPT, text);
     free(text);
     free(cause);
     leveldb_free(*text_p);

@@ -163,7 +163,7 @@ static void add_to_record_log(const appended_batch_t *self, record_log_t *record
 
 static int fail(store_t *self, int rc, char *text)
 {
-    kv_fail(&self->kv, text);
+    kv_fail_with(&self->kv, rc == KV_ECORRUPT, text);
     free(text);
     return rc == KV_ECORRUPT ? rc : KV_EIO;
 }
@@ -250,7 +250,7 @@ int store_record_get_prefetched(store_t *self, const record_log_view_t *view, kv
     record_place_t record_place = {.file = place.file, .offset = place.offset};
     int rc = record_log_get_prefetched(view, record_place, read_position(key.data + 1), value);
     if (rc < 0) {
-        kv_fail(&self->kv, record_log_damage(self->records));
+        kv_fail_with(&self->kv, true, record_log_damage(self->records));
     }
     return rc;
 }
@@ -260,7 +260,7 @@ int store_record_get(store_t *self, const record_log_view_t *view, record_positi
 {
     int rc = record_log_get(view, at, value);
     if (rc < 0) {
-        kv_fail(&self->kv, record_log_damage(self->records));
+        kv_fail_with(&self->kv, true, record_log_damage(self->records));
     }
     return rc;
 }

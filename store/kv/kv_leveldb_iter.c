@@ -114,7 +114,7 @@ static void cursor_moved(store_iter_t *self)
     }
     self->error = record_log_cursor_error(self->cursor);
     if (self->error) {
-        kv_fail(&self->store->kv, record_log_damage(self->store->records));
+        kv_fail_with(&self->store->kv, true, record_log_damage(self->store->records));
     }
 }
 

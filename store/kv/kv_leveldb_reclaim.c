@@ -15,7 +15,7 @@ static int reclaim_once(store_t *self)
     char *text = NULL;
     int rc = record_log_reclaim(self->records, self->reclaimed_frame, &self->is_closing, &text);
     if (rc < 0) {
-        kv_fail(&self->kv, text);
+        kv_fail_with(&self->kv, rc == KV_ECORRUPT, text);
         atomic_store(&self->reclaim_error, rc == KV_ECORRUPT ? rc : KV_EIO);
     }
     free(text);

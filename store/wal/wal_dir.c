@@ -241,6 +241,7 @@ static int read_segment(io_t *io, const char *dir, uint64_t sequence, bool is_ne
     int rc = wal_segment_load(io, path, buffer_p, &len, error);
     if (rc == 0 &&
         wal_recover_segment(recovered, slice(*buffer_p, len), sequence, is_newest, &fault)) {
+        recovered->may_be_newer = wal_may_be_newer(fault.reason);
         rc = wal_segment_corrupt(path, fault, error);
     }
     if (rc == 0 && is_newest) {

@@ -136,6 +136,26 @@ uint32_t wal_header_encode(const wal_header_t *self, uint8_t *out)
     return seed;
 }
 
+/* A newer version may write these, so they do not prove damage. */
+enum { NEWER_FORMAT, NEWER_DETAILS, NEWER_ENTRY, NEWER_FLAGS, NEWER_RECORD, NEWER_COUNT };
+static const char *const newer[NEWER_COUNT] = {
+    [NEWER_FORMAT] = "the segment was written in a format that this version does not support",
+    [NEWER_DETAILS] = "an entry has details that this version does not support",
+    [NEWER_ENTRY] = "an entry is of an unknown type",
+    [NEWER_FLAGS] = "a record has unknown flags",
+    [NEWER_RECORD] = "a record is of an unknown type",
+};
+
+bool wal_may_be_newer(const char *reason)
+{
+    for (size_t i = 0; i < NEWER_COUNT; i++) {
+        if (reason == newer[i]) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int corrupt(const char **reason, const char *text)
 {
     *reason = text;
@@ -153,8 +173,7 @@ int wal_header_decode(slice_t file, wal_header_t *self, uint32_t *seed, size_t *
         return corrupt(reason, "this is not a segment header");
     }
     if (get_u32(in + AT_VERSION) != WAL_FORMAT_VERSION) {
-        return corrupt(reason,
-                       "the segment was written in a format that this version does not support");
+        return corrupt(reason, newer[NEWER_FORMAT]);
     }
     size_t size = get_u32(in + AT_HEADER_BYTES);
     size_t configuration_len = get_u32(in + AT_CONFIGURATION_LEN);
@@ -408,7 +427,7 @@ static int take_details(slice_t details, wal_record_t *record, const char **reas
     while ((rc = wire_next(&details, &field)) == 0) {
         if (field.number != PB_WAL_ENTRY_DETAILS_TIME_MS || field.type != 0 || field.value == 0 ||
             field.value > LIMIT_TIME_MS) {
-            return corrupt(reason, "an entry has details that this version does not support");
+            return corrupt(reason, newer[NEWER_DETAILS]);
         }
         record->time_ms = field.value;
     }
@@ -419,7 +438,7 @@ static int take_entry(const uint8_t *in, size_t len, wal_record_t *record, const
 {
     size_t details = get_u16(in + R_DETAILS_LEN);
     if (in[R_FLAG] > ENTRY_CONFIGURATION) {
-        return corrupt(reason, "an entry is of an unknown type");
+        return corrupt(reason, newer[NEWER_ENTRY]);
     }
     if (details > len || (details > 0) != (record->type == WAL_RECORD_ENTRY_DETAILS)) {
         return corrupt(reason, "an entry's details have an invalid length");
@@ -447,7 +466,7 @@ int wal_record_next(slice_t *rest, wal_record_t *record, const char **reason)
         return corrupt(reason, "a record is longer than its batch");
     }
     if (details != 0 && in[R_TYPE] != WAL_RECORD_ENTRY_DETAILS) {
-        return corrupt(reason, "a record has unknown flags");
+        return corrupt(reason, newer[NEWER_FLAGS]);
     }
     *record = (wal_record_t){.type = (wal_record_type_t)in[R_TYPE], .term = get_u64(in + R_TERM)};
     int rc = 0;
@@ -461,7 +480,7 @@ int wal_record_next(slice_t *rest, wal_record_t *record, const char **reason)
     case WAL_RECORD_ENTRY:
     case WAL_RECORD_ENTRY_DETAILS: rc = take_entry(in, len, record, reason); break;
     case WAL_RECORD_SNAPSHOT: rc = take_snapshot(in, len, record, reason); break;
-    default: return corrupt(reason, "a record is of an unknown type");
+    default: return corrupt(reason, newer[NEWER_RECORD]);
     }
     if (rc) {
         return rc;

@@ -105,3 +105,6 @@ int wal_record_next(slice_t *rest, wal_record_t *record, const char **reason)
     __attribute__((warn_unused_result));
 /* An ENTRY record as an entry with a copy of the payload, which is yours. */
 entry_t wal_record_to_entry(const wal_record_t *record);
+
+/* Takes a *reason that came with WAL_CORRUPT. Returns true if a newer version may have written those bytes. */
+bool wal_may_be_newer(const char *reason);

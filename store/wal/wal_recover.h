@@ -70,6 +70,7 @@ typedef struct {
     uint64_t torn_end;         /* the end of what wal_repair overwrites with zeros */
     wal_end_t recorded_end;    /* what the end marker says (wal_end.h) */
     uint64_t damaged_sequence; /* the segment that is damaged or missing; 0 = none */
+    bool may_be_newer;         /* that segment may be intact, and written by a newer version */
 
     /* While segments are fed: the ones so far replace entries that went with deleted segments, so
      * the log can only be told from a later segment's header on. */

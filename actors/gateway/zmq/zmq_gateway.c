@@ -314,7 +314,8 @@ static void report(zmq_gateway_t *self, outbox_t *out)
                    "the permissions of a subscriber have changed: all subscribers reconnect", NULL);
     }
     if (self->store_error) {
-        outbox_fatal(out, "reading users and roles from the store failed (%d)", self->store_error);
+        outbox_fatal_with(out, self->store_error == KV_ECORRUPT ? DAMAGE_FILES : DAMAGE_NONE,
+                          "reading users and roles from the store failed (%d)", self->store_error);
         self->store_error = 0;
     }
 }

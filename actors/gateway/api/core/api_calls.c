@@ -214,8 +214,10 @@ void api_broken(api_t *self, int error)
 {
     assert(error < 0);
     assert(self->out);
-    outbox_fatal(self->out, "reading the store failed (%d): %s", error,
-                 self->store ? kv_error_or(shared_object(self->store), DAMAGE_MALFORMED) : "");
+    const kv_t *kv = self->store ? shared_object(self->store) : NULL;
+    outbox_fatal_with(self->out, kv ? kv_damage(kv) : DAMAGE_NONE,
+                      "reading the store failed (%d): %s", error,
+                      kv ? kv_error_or(kv, DAMAGE_MALFORMED) : "");
 }
 
 /* Returns API_NONE, or the reason why the call may not start. Clients abandon a watch that is rejected for lack of a

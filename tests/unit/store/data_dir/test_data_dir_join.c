@@ -53,7 +53,7 @@ static fault_io_t *used_disk(const data_dir_cfg_t *cfg, uint64_t seed)
     put(disk, data_dir_wal(dir), "unrelated");
     assert_int_equal(data_dir_limit(dir, &error), 0);
     assert_int_equal(data_dir_save_promise(dir, slice_str("old"), &error), 0);
-    assert_int_equal(data_dir_mark(dir, DATA_MARK_SHORT_LOG, &error), 0);
+    assert_int_equal(data_dir_mark(dir, DAMAGE_SHORT_LOG, &error), 0);
     data_dir_close(&dir);
     return disk;
 }
@@ -69,9 +69,9 @@ static bool has_promise(const data_dir_t *dir, const char *expected)
     return is_equal;
 }
 
-static data_mark_t mark_of(const data_dir_t *dir)
+static damage_t mark_of(const data_dir_t *dir)
 {
-    data_mark_t mark;
+    damage_t mark;
     char *error = NULL;
     assert_int_equal(data_dir_read_mark(dir, &mark, &error), 0);
     return mark;
@@ -125,9 +125,8 @@ TEST(a_promise_is_saved_and_deleted_atomically_and_durably)
 
 TEST(markers_survive_a_power_failure_and_a_short_log_takes_precedence)
 {
-    static const data_mark_t steps[][2] = {{DATA_MARK_DAMAGED, DATA_MARK_SHORT_LOG},
-                                           {DATA_MARK_NONE, DATA_MARK_NONE},
-                                           {DATA_MARK_DAMAGED, DATA_MARK_DAMAGED}};
+    static const damage_t steps[][2] = {
+        {DAMAGE_FILES, DAMAGE_SHORT_LOG}, {DAMAGE_NONE, DAMAGE_NONE}, {DAMAGE_FILES, DAMAGE_FILES}};
     fault_io_t *disk = used_disk(&one_disk, 1);
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         data_dir_t *dir = must_open(disk, &one_disk);
@@ -157,7 +156,7 @@ static bool is_set_aside(fault_io_t *disk, const data_dir_t *dir, const data_dir
     assert_int_equal(has(disk, data_dir_store(dir), "table"), !is_moved);
     assert_int_equal(data_dir_is_limited(dir), !is_moved);
     assert_true(has_promise(dir, is_moved ? "" : "old"));
-    assert_int_equal(mark_of(dir), is_moved ? DATA_MARK_NONE : DATA_MARK_SHORT_LOG);
+    assert_int_equal(mark_of(dir), is_moved ? DAMAGE_NONE : DAMAGE_SHORT_LOG);
     assert_true(has(disk, data_dir_wal(dir), "unrelated"));
     return is_moved;
 }
