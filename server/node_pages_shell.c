@@ -18,6 +18,12 @@ static void metrics_text_of(void *context, buf_t *out)
     metrics_page_text(&page, out);
 }
 
+static bool is_too_slow(void *context)
+{
+    const node_pages_t *self = context;
+    return metrics_get(self->blocks[ACTOR_REPLICATOR], METRIC_SLOW_UNREADY) != 0;
+}
+
 static uint64_t unix_seconds(void *context)
 {
     (void)context;
@@ -174,6 +180,7 @@ void node_pages_init(node_pages_t *self, runtime_t *const *actors, const metrics
     self->pages = (http_pages_t){.context = self,
                                  .metrics_text = metrics_text_of,
                                  .vars_text = vars_text,
+.is_too_slow = is_too_slow,
                                  .debug_text = debug ? debug_text : NULL,
                                  .unix_seconds = unix_seconds};
 }

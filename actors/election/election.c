@@ -21,6 +21,9 @@ static const sm_state_t states[] = {
 enum { FIRST_HEARTBEATS = 3 }; /* intervals in which a leader would be heard after a start */
 enum { REPAIR_TIMEOUTS = 3 };  /* that a member in repair leaves to the others before it stands */
 enum { GONE_HEARTBEATS = 2 };  /* and by whom it was said to be gone, were it not true */
+/* A member with priority 0 campaigns this many election timeouts later, when the others have had their turn. It must
+ * still campaign, because its log may be the only complete one (Raft paper, section 5.4.1). */
+enum { ZERO_PRIORITY_TIMEOUTS = 2 };
 
 /* ---- life ---- */
 
@@ -97,6 +100,12 @@ int election_learn(election_t *self, const bytes_t *configuration, uint64_t inde
 
 /* ---- time ---- */
 
+static uint64_t priority_delay_us(const election_t *self)
+{
+    bool is_late = leader_priority_value(self->cfg.priority) == 0 && election_may_stand(self);
+    return is_late ? ZERO_PRIORITY_TIMEOUTS * self->cfg.election_timeout_us : 0;
+}
+
 /* Without another voter there is nobody to wait for. Who may not stand wants to know
  * nevertheless when the leader is gone. */
 void election_schedule(election_t *self, uint64_t now_us)
@@ -107,7 +116,7 @@ void election_schedule(election_t *self, uint64_t now_us)
     } else if (!election_may_stand(self) && self->leader == 0) {
         self->deadline_us = DEADLINE_NONE;
     } else {
-        uint64_t others_us = self->is_in_repair ? REPAIR_TIMEOUTS * base_us : 0;
+        uint64_t others_us = self->is_in_repair ? REPAIR_TIMEOUTS * base_us : priority_delay_us(self);
         self->deadline_us = now_us + base_us + others_us + prng_below(&self->prng, base_us);
     }
 }
@@ -120,7 +129,7 @@ static void schedule_first(election_t *self, uint64_t now_us)
     uint64_t base_us = self->cfg.election_timeout_us;
     if (self->cfg.tick_advance && self->deadline_us != DEADLINE_NONE &&
         self->deadline_us > now_us) {
-        uint64_t first_us = now_us + FIRST_HEARTBEATS * self->cfg.heartbeat_us +
+        uint64_t first_us = now_us + FIRST_HEARTBEATS * self->cfg.heartbeat_us + priority_delay_us(self) +
                             prng_below(&self->prng, base_us / 2 + 1);
         self->deadline_us = earlier(first_us, self->deadline_us);
     }
@@ -186,6 +195,7 @@ void election_tell_replicator(election_t *self, msg_kind_t kind, outbox_t *out)
 {
     msg_t *msg = msg_new(kind);
     msg->u.term = (msg_term_t){.term = self->term, .member = self->cfg.member_id};
+    msg->u.term.is_manual = kind == MSG_LEAD && self->term == self->manual_term;
     outbox_put(out, ACTOR_REPLICATOR, &msg);
 }
 
@@ -342,7 +352,7 @@ static void on_gone(election_t *self, uint64_t member, uint64_t now_us)
         return;
     }
     self->gone_us = now_us;
-    uint64_t sooner_us = now_us + GONE_HEARTBEATS * self->cfg.heartbeat_us +
+    uint64_t sooner_us = now_us + GONE_HEARTBEATS * self->cfg.heartbeat_us + priority_delay_us(self) +
                          prng_below(&self->prng, self->cfg.election_timeout_us / 2 + 1);
     if (sooner_us < self->deadline_us) {
         self->deadline_us = sooner_us;

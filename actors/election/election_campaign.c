@@ -211,5 +211,6 @@ void election_on_timeout_now(election_t *self, uint64_t member, const peer_msg_t
     }
     outbox_log(out, LEVEL_INFO, "starting an election for a leadership transfer",
                LOG_FIELDS(log_u64("term", self->term)));
+    self->manual_term = request->u.timeout_now.is_manual ? self->term + 1 : 0;
     fence_and_stand(self, true, out);
 }

@@ -76,6 +76,16 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
             "No action is needed. If it takes long, check that the cluster has a leader and that "
             "another member is running.");
     }
+    if (sum(self, METRIC_SLOW_SYNCS)) {
+        put_problem(out, slice_str("it syncs its log much more slowly than the other voters"),
+                    "Check the disk of the write-ahead log, and what else uses it. If this member "
+                    "is the leader, run `quoralctl move-leader`.");
+    }
+    if (sum(self, METRIC_SLOW_APPLIES)) {
+        put_problem(out, slice_str("it applies writes much more slowly than the other voters"),
+                    "Check its CPU, its memory and the disk of the data directory. If this member "
+                    "is the leader, run `quoralctl move-leader`.");
+    }
     if (sum(self, METRIC_BACKUP_RESULT) == METRIC_FAILED) {
         put_problem(
             out, slice_str("the last backup has failed"),

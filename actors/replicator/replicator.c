@@ -21,6 +21,7 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
         self->cfg.snapshot_log_bytes = LIMIT_LOG_SNAPSHOT_BYTES_MIN;
     }
     self->metrics = metrics;
+    replicator_init_placement(self);
     raft_log_init(&self->log, cfg->base_index, cfg->base_term, cfg->configuration_index,
                   cfg->configuration);
     self->latest_ms = cfg->latest_ms;
@@ -164,11 +165,15 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
 {
     replicator_release_held(self, out);
     replicator_make_changes(self, out);
+    if (self->lead) {
+        replicator_run_placement(self, out);
+    }
     replicator_mind_handover(self, out);
     replicator_tell_members(self, out);
     replicator_write_log(self, out);
     replicator_mind_install(self, out); /* before anything behind it is delivered */
     replicator_deliver(self, out);
+    replicator_measure(self, out);
     bool must_leave = replicator_must_leave(self);
     bool has_new_round = replicator_confirm_reads(self, out);
     if (self->lead) {
@@ -204,7 +209,7 @@ static void replicator_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_FENCE: replicator_on_fence(self, &msg->u.fence, out); break;
     case MSG_QUERY_POS: replicator_send_position(self, MSG_POS, &msg->u.fence, out); break;
     case MSG_OPEN: replicator_on_open(self, msg->u.term.term); break;
-    case MSG_LEAD: replicator_on_lead(self, msg->u.term.term, out); break;
+    case MSG_LEAD: replicator_on_lead(self, &msg->u.term, out); break;
     case MSG_STEP_DOWN:
         if (msg->u.term.term == self->lead) {
             replicator_stop_leading(self, out);
@@ -226,6 +231,7 @@ static uint64_t replicator_deadline(const void *context)
 {
     const replicator_t *self = context;
     uint64_t due_us = earlier(replicator_stall_due_us(self), replicator_handover_due_us(self));
+    due_us = earlier(due_us, slowness_due_us(&self->slowness));
     if (self->lead) {
         return earlier(due_us, replicator_lead_due_us(self));
     }

@@ -21,6 +21,9 @@ bool replicator_heard_leader(replicator_t *self, const msg_peer_t *peer, outbox_
         return false;
     }
     bool is_new = self->leader == 0;
+    if (is_new) {
+        succession_note_leader(&self->succession, peer->member, self->open, self->now_us);
+    }
     self->leader = peer->member;
     self->leader_run = is_new ? peer->content->incarnation : self->leader_run;
     self->heard_us = self->now_us;
@@ -75,6 +78,8 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
     learn_commit(self, heartbeat->commit);
     self->commit_was_told = true;
     replicator_observe_time(self, heartbeat->clock_ms);
+    slowness_hear_leader(&self->slowness, self->open, heartbeat->typical, heartbeat->may_be_unready,
+                         self->now_us);
     self->heartbeat_ack_due = true;
 }
 
@@ -124,6 +129,7 @@ static void refuse(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
     ack->round = self->round_seen;
     ack->is_watched = self->is_watched;
     ack->repair_above = replicator_repair_above(self);
+    ack->condition = replicator_condition(self);
     replicator_say(peer->member, &answer, out);
 }
 
@@ -206,6 +212,7 @@ static void acknowledge(replicator_t *self, outbox_t *out)
         .is_watched = self->is_watched,
         .clock_ms = wall_clock_ms(&self->cfg.clock),
         .repair_above = replicator_repair_above(self),
+        .condition = replicator_condition(self),
     };
     self->acked_term = self->open;
     self->ack_due = false;
@@ -220,6 +227,7 @@ static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
     answer->u.heartbeat.is_watched = self->is_watched;
     answer->u.heartbeat.clock_ms = wall_clock_ms(&self->cfg.clock);
     answer->u.heartbeat.repair_above = replicator_repair_above(self);
+    answer->u.heartbeat.condition = replicator_condition(self);
     self->heartbeat_ack_due = false;
     replicator_say(self->leader, &answer, out);
 }

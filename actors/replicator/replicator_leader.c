@@ -210,6 +210,8 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
     content->u.heartbeat.commit = committed_there(self, follower);
     content->u.heartbeat.round = self->round;
     content->u.heartbeat.clock_ms = replicator_clock_ms(self);
+    content->u.heartbeat.typical = self->placement.typical;
+    content->u.heartbeat.may_be_unready = follower->standing.may_be_unready;
     follower->commit_told = content->u.heartbeat.commit;
     replicator_say(follower->member, &content, out);
 }
@@ -383,6 +385,7 @@ void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox
         return;
     }
     follower->repair_above = ack->repair_above;
+    follower->standing.condition = ack->condition;
     if (!ack->ok) {
         on_refusal(self, follower, ack, out);
     } else if (ack->index > raft_log_last_index(&self->log)) {
@@ -405,5 +408,6 @@ void replicator_on_heartbeat_ack(replicator_t *self, const msg_peer_t *peer, out
     progress_t *follower = heard(self, peer, ack->round, ack->is_watched, ack->clock_ms, out);
     if (follower) {
         follower->repair_above = ack->repair_above;
+        follower->standing.condition = ack->condition;
     }
 }

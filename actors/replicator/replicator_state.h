@@ -14,9 +14,11 @@
  *   replicator_alone.c     reads of a member without others, which needs none
  *   replicator_members.c   the configuration in force, and changes to it
  *   replicator_transfer.c  handing the leadership over
+ *   replicator_placement.c leader priorities and slow members
  *   replicator_snapshot.c  followers too far behind, and being one
  *   replicator_repair.c    followers whose store differs, and being one
  *   progress.h, membership.h, raft_log.h, lease_entries.h  the parts without actors
+ *   slowness.h, standing.h, succession.h  the decisions behind replicator_placement.c
  *
  * Invariants (asserted where they could break; S numbers as in docs/internals/consensus.md):
  * 1. fence and open only grow; open <= fence. Entries are appended only while open == fence, as leader
@@ -35,6 +37,8 @@
 #include "actors/replicator/progress.h"
 #include "actors/replicator/raft_log.h"
 #include "actors/replicator/replicator.h"
+#include "actors/replicator/slowness.h"
+#include "actors/replicator/succession.h"
 #include "messages/log_limiter.h"
 
 /* A record on its way to the disk. */
@@ -76,7 +80,7 @@ typedef struct {
     handover_state_t state;
     uint64_t target;
     uint64_t req_id;
-    actor_id_t from; /* who asked for it; ACTOR_NONE: this member stops */
+    actor_id_t from; /* who asked for it; ACTOR_NONE: this member itself */
     uint64_t began_us;
     uint64_t told_us; /* the target, to stand; 0 = not yet */
 } handover_t;
@@ -129,6 +133,20 @@ typedef struct {
         round; /* leader: confirmed by this one or a later one; follower: answered by this READ_FWD
                       * or a later one */
 } waiting_read_t;
+
+/* A leader's state for replicator_placement.c. */
+typedef struct {
+    standing_t own;
+    peer_latency_t typical;
+    /* A follower has caught up if it has what was committed an election timeout ago. */
+    uint64_t caught_up_index;
+    uint64_t interval_us, interval_commit, interval_last; /* when the interval began, and the log then */
+    /* It could take over at once if it has what was committed a heartbeat interval ago. */
+    uint64_t close_index;
+    uint64_t tick_commit;
+    uint64_t hold_end_us; /* after a manual transfer, priorities are not followed before this */
+    bool is_hold_logged;
+} placement_t;
 
 struct replicator {
     replicator_cfg_t cfg;
@@ -221,6 +239,11 @@ struct replicator {
     handover_t handover;
     held_batches_t held;
     bool is_stopping, is_stopped;
+
+    /* Leader priorities and slow members. */
+    slowness_t slowness;
+    succession_t succession;
+    placement_t placement;
 };
 
 /* ---- replicator.c ---- */
@@ -235,7 +258,7 @@ void replicator_send_position(replicator_t *self, msg_kind_t kind, const msg_fen
                               outbox_t *out);
 void replicator_on_fence(replicator_t *self, const msg_fence_t *fence, outbox_t *out);
 void replicator_on_open(replicator_t *self, uint64_t term);
-void replicator_on_lead(replicator_t *self, uint64_t term, outbox_t *out);
+void replicator_on_lead(replicator_t *self, const msg_term_t *won, outbox_t *out);
 /* The term that is led ends here; who waits is told. */
 void replicator_stop_leading(replicator_t *self, outbox_t *out);
 /* Nobody is known to lead the open term, or nobody any more; who waits for it is told. */
@@ -363,11 +386,26 @@ uint64_t replicator_alone_until(const replicator_t *self);
 /* ---- replicator_transfer.c ---- */
 void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out);
 void replicator_on_stop(replicator_t *self, outbox_t *out);
+/* Begins a transfer that no client waits for. */
+void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbox_t *out);
 bool replicator_is_handing_over(const replicator_t *self);
 /* Leadership has ended. */
 void replicator_handed_over(replicator_t *self, outbox_t *out);
 void replicator_mind_handover(replicator_t *self, outbox_t *out);
 uint64_t replicator_handover_due_us(const replicator_t *self);
+
+/* ---- replicator_placement.c ---- */
+void replicator_init_placement(replicator_t *self);
+/* Times the WAL and the applier, and updates this member's condition. Called at the end of each turn. */
+void replicator_measure(replicator_t *self, outbox_t *out);
+/* What this member reports in its acknowledgments. */
+peer_condition_t replicator_condition(const replicator_t *self);
+/* This member begins to lead. `is_manual`: a client moved the leadership here. */
+void replicator_begin_placement(replicator_t *self, bool is_manual);
+/* Leader: decides which slow members may be unready, and hands over to a voter with a higher priority. */
+void replicator_run_placement(replicator_t *self, outbox_t *out);
+/* A leader that must hand over at once prefers the follower with the highest rank. */
+uint64_t replicator_successor_rank(const replicator_t *self, const progress_t *follower);
 
 /* ---- replicator_repair.c ---- */
 /* What the applier says of the store. */

@@ -78,8 +78,9 @@ void replicator_on_open(replicator_t *self, uint64_t term)
     }
 }
 
-void replicator_on_lead(replicator_t *self, uint64_t term, outbox_t *out)
+void replicator_on_lead(replicator_t *self, const msg_term_t *won, outbox_t *out)
 {
+    uint64_t term = won->term;
     if (term != self->fence || term != self->open || self->led >= term) {
         return; /* overtaken by a newer fence, or an old story */
     }
@@ -93,6 +94,7 @@ void replicator_on_lead(replicator_t *self, uint64_t term, outbox_t *out)
     self->led = term;
     self->lead_first = raft_log_last_index(&self->log) + 1;
     replicator_begin_leading(self);
+    replicator_begin_placement(self, won->is_manual);
     /* The no-op that commits what earlier terms left. */
     entry_t noop = {.index = self->lead_first, .term = term, .type = ENTRY_NORMAL};
     replicator_append(self, &noop);

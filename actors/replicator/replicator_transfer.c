@@ -15,14 +15,22 @@ bool replicator_is_handing_over(const replicator_t *self)
 
 /* ---- asked for ---- */
 
-/* Who will have the whole log first. NULL: nobody could lead. */
+/* Between equal ranks, the follower with the longer log wins, because it can take over sooner. */
+static bool is_better(const replicator_t *self, const progress_t *follower, const progress_t *other)
+{
+    uint64_t rank = replicator_successor_rank(self, follower);
+    uint64_t other_rank = replicator_successor_rank(self, other);
+    return rank != other_rank ? rank > other_rank : follower->match > other->match;
+}
+
+/* Returns the best successor, or NULL if no follower could lead. */
 static const progress_t *best_voter(const replicator_t *self)
 {
     const progress_t *best = NULL;
     for (size_t i = 0; i < self->follower_count; i++) {
         const progress_t *follower = &self->followers[i];
         if (follower->is_voter && follower->repair_above == 0 &&
-            replicator_is_alive(self, follower) && (!best || follower->match > best->match)) {
+            replicator_is_alive(self, follower) && (!best || is_better(self, follower, best))) {
             best = follower;
         }
     }
@@ -49,6 +57,12 @@ static void begin(replicator_t *self, const progress_t *target, actor_id_t from,
     handover->told_us = 0;
     outbox_log(out, LEVEL_INFO, "transferring leadership",
                LOG_FIELDS(log_u64("term", self->lead), log_hex("target", target->member)));
+}
+
+void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbox_t *out)
+{
+    assert(self->lead != 0 && target->is_voter && !replicator_is_handing_over(self));
+    begin(self, target, ACTOR_NONE, 0, out);
 }
 
 void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out)
@@ -113,6 +127,7 @@ static void tell_target(replicator_t *self, outbox_t *out)
     }
     handover->told_us = self->now_us;
     peer_msg_t *content = peer_msg_new(PEER_TIMEOUT_NOW, self->lead);
+    content->u.timeout_now.is_manual = handover->from != ACTOR_NONE;
     replicator_say(handover->target, &content, out);
 }
 

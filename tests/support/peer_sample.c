@@ -200,6 +200,18 @@ static void fill_vote(peer_msg_t *msg, prng_t *prng)
     }
 }
 
+static peer_condition_t condition(prng_t *prng)
+{
+    peer_condition_t result = {.priority = {number(prng)}};
+    result.latency.sync_ms = number(prng);
+    result.latency.apply_ms = number(prng);
+    result.is_suspect = coin(prng);
+    result.is_slow = coin(prng);
+    result.wants_unready = coin(prng);
+    result.is_unready = coin(prng);
+    return result;
+}
+
 static void fill_replication(peer_msg_t *msg, prng_t *prng)
 {
     switch (msg->kind) {
@@ -213,6 +225,7 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
                                                 .is_watched = coin(prng),
                                                 .clock_ms = number(prng),
                                                 .repair_above = number(prng)};
+        msg->u.append_ack.condition = condition(prng);
         break;
     case PEER_HEARTBEAT:
     case PEER_HB_ACK:
@@ -221,6 +234,10 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
                                               .is_watched = coin(prng),
                                               .clock_ms = number(prng),
                                               .repair_above = number(prng)};
+        msg->u.heartbeat.condition = condition(prng);
+        msg->u.heartbeat.typical.sync_ms = number(prng);
+        msg->u.heartbeat.typical.apply_ms = number(prng);
+        msg->u.heartbeat.may_be_unready = coin(prng);
         break;
     case PEER_READ_FWD:
     case PEER_READ_FWD_AT:
@@ -288,7 +305,7 @@ peer_msg_t *peer_sample(peer_kind_t kind, prng_t *prng)
     case PEER_OVERVIEW_ASK: msg->u.overview.is_load = coin(prng); break;
     case PEER_JOIN:
     case PEER_JOIN_REPLY: msg->u.join.encoded = text(prng, 0); break;
-    case PEER_TIMEOUT_NOW:
+    case PEER_TIMEOUT_NOW: msg->u.timeout_now.is_manual = coin(prng); break;
     case PEER_WHO: break;
     default: fill_replication(msg, prng);
     }
@@ -301,6 +318,7 @@ peer_msg_t *peer_sample(peer_kind_t kind, prng_t *prng)
 typedef union {
     Quoral__PeerVoteRequest vote_request;
     Quoral__PeerVote vote;
+    Quoral__PeerTimeoutNow timeout_now;
     Quoral__PeerAppend append;
     Quoral__PeerAppendAck append_ack;
     Quoral__PeerHeartbeat heartbeat;
@@ -380,6 +398,18 @@ static void lend_items(Quoral__PeerPropose *propose, const peer_propose_t *from)
     }
 }
 
+/* PeerAppendAck and PeerHeartbeat have the same fields for it. */
+#define COPY_CONDITION(to, from) \
+    do { \
+        (to).priority_plus_one = (from).priority.plus_one; \
+        (to).sync_ms = (from).latency.sync_ms; \
+        (to).apply_ms = (from).latency.apply_ms; \
+        (to).suspect = (from).is_suspect; \
+        (to).slow = (from).is_slow; \
+        (to).wants_unready = (from).wants_unready; \
+        (to).unready = (from).is_unready; \
+    } while (0)
+
 static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const peer_msg_t *msg)
 {
     switch (msg->kind) {
@@ -401,6 +431,7 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->append_ack.watched = msg->u.append_ack.is_watched;
         content->append_ack.clock_ms = msg->u.append_ack.clock_ms;
         content->append_ack.repair_above = msg->u.append_ack.repair_above;
+        COPY_CONDITION(content->append_ack, msg->u.append_ack.condition);
         break;
     case PEER_HEARTBEAT:
     case PEER_HB_ACK:
@@ -410,6 +441,10 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->heartbeat.watched = msg->u.heartbeat.is_watched;
         content->heartbeat.clock_ms = msg->u.heartbeat.clock_ms;
         content->heartbeat.repair_above = msg->u.heartbeat.repair_above;
+        COPY_CONDITION(content->heartbeat, msg->u.heartbeat.condition);
+        content->heartbeat.typical_sync_ms = msg->u.heartbeat.typical.sync_ms;
+        content->heartbeat.typical_apply_ms = msg->u.heartbeat.typical.apply_ms;
+        content->heartbeat.may_be_unready = msg->u.heartbeat.may_be_unready;
         break;
     case PEER_READ_FWD:
     case PEER_READ_FWD_AT:
@@ -515,6 +550,10 @@ static void lend_content(Quoral__PeerFrame *frame, content_t *content, const pee
         content->vote_request.last_term = msg->u.vote_request.last_term;
         content->vote_request.last_index = msg->u.vote_request.last_index;
         content->vote_request.transfer = msg->u.vote_request.transfer;
+        break;
+    case PEER_TIMEOUT_NOW:
+        USE(frame, content, timeout_now, TIMEOUT_NOW, quoral__peer_timeout_now__init);
+        content->timeout_now.manual = msg->u.timeout_now.is_manual;
         break;
     case PEER_PREVOTE:
     case PEER_VOTE:

@@ -19,6 +19,8 @@ typedef struct {
     void (*vars_text)(void *context, const api_status_t *status, buf_t *out);
     /* Returns the time for the Date header. NULL omits the header. */
     uint64_t (*unix_seconds)(void *context);
+    /* Returns true while this member reports itself as not ready because it is slow. NULL means never. */
+    bool (*is_too_slow)(void *context);
     console_mode_t console;
     uint64_t cluster_id;
     http_access_t access; /* its strings are borrowed */

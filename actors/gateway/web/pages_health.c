@@ -14,12 +14,14 @@ typedef enum {
     CHECK_SERIALIZABLE_READ,
     CHECK_LINEARIZABLE_READ,
     CHECK_NON_LEARNER,
+    CHECK_NOT_SLOW,
     CHECK_COUNT
 } health_check_id_t;
 
 typedef struct {
     exchange_t *exchange;
     bool wanted;
+    bool is_quiet; /* not listed if it passes */
     local_call_t read;
     char *error; /* NULL = passed */
 } health_check_t;
@@ -59,6 +61,7 @@ static const struct {
     [CHECK_LINEARIZABLE_READ] = {"linearizable_read", NOT_IN_PROBE,
                                  CHECK_METRICS(READYZ_LINEARIZABLE)},
     [CHECK_NON_LEARNER] = {"non_learner", NOT_IN_PROBE, CHECK_METRICS(READYZ_LEARNER)},
+    [CHECK_NOT_SLOW] = {"not_slow", NOT_IN_PROBE, CHECK_METRICS(READYZ_SLOW)},
 };
 
 static bool is_in_probe(probe_kind_t kind, unsigned id)
@@ -172,6 +175,12 @@ static void start_health(exchange_t *x, const probe_query_t *params)
     }
 }
 
+static bool is_too_slow(const exchange_t *x)
+{
+    const pages_t *pages = x->site->context;
+    return pages->texts.is_too_slow && pages->texts.is_too_slow(pages->texts.context);
+}
+
 static void start_check(exchange_t *x, health_check_id_t id)
 {
     health_request_t *self = x->state;
@@ -185,6 +194,8 @@ static void start_check(exchange_t *x, health_check_id_t id)
         self->checks[id].error = xstrdup("this founder has not been promoted to a voter yet");
     } else if (id == CHECK_DATA_CORRUPTION && (status.alarms & alarm_bit(ALARM_CORRUPT))) {
         self->checks[id].error = xstrdup("alarm activated: CORRUPT");
+    } else if (id == CHECK_NOT_SLOW && is_too_slow(x)) {
+        self->checks[id].error = xstrdup("this member is persistently slower than the others");
     }
 }
 
@@ -208,6 +219,8 @@ static void begin(exchange_t *x, probe_kind_t kind, health_check_id_t only)
             start_check(x, (health_check_id_t)i);
         }
     }
+    /* etcd has no such check, and a healthy member's list of checks is the same as etcd's. */
+    self->checks[CHECK_NOT_SLOW].is_quiet = only != CHECK_NOT_SLOW;
 }
 
 void page_health_cleanup(exchange_t *x)
@@ -262,7 +275,7 @@ static void answer_checks(exchange_t *x)
         }
         char *line = check->error ? xasprintf("[-]%s failed: %s\n", table[i].name, check->error)
                                   : xasprintf("[+]%s ok\n", table[i].name);
-        buf_text(&lines, line);
+        buf_text(&lines, check->error || !check->is_quiet ? line : "");
         free(line);
         failed = failed || check->error;
         count_check(self, i, !check->error);
