@@ -11,12 +11,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is unreachable"
 
+      # Learners and read replicas do not count. A member that is down cannot report its role, so the number of voters
+      # comes from the others. Without that metric, every scraped member is assumed to vote.
       - alert: QuoralNoQuorum
-        expr: sum by (job, cluster) (up{job=~".*etcd.*"}) <= count by (job, cluster) (up{job=~".*etcd.*"}) / 2
+        expr: |
+          sum by (job, cluster) (up{job=~".*etcd.*"}
+              unless on (job, cluster, instance) etcd_server_is_learner{job=~".*etcd.*"} == 1
+              or 0 * up{job=~".*etcd.*"})
+            <= (min by (job, cluster) (quoral_voters{job=~".*etcd.*"} > 0)
+              or count by (job, cluster) (up{job=~".*etcd.*"})) / 2
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: only {{ $value }} members are reachable, but writes need a majority"
+          summary: "{{ $labels.cluster }}: only {{ $value }} voting members are reachable, but writes need a majority"
 
       - alert: QuoralNoLeader
         expr: etcd_server_has_leader{job=~".*etcd.*"} == 0

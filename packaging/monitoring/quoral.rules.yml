@@ -58,6 +58,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: no compaction for a day, and {{ $value | humanizePercentage }} of the storage quota is in use"
 
+      # Only the leader's numbers count, because a lagging member has old ones.
+      - alert: QuoralVotersMissing
+        expr: |
+          max by (job, cluster) (quoral_voters_target - quoral_voters and etcd_server_is_leader == 1) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} is {{ $value }} short of its target number of voters; start more members or lower the target"
+
       - alert: QuoralUpgradeUnfinished
         expr: quoral_feature_level{of="process"} > ignoring (of) quoral_feature_level{of="cluster"}
         for: 1d

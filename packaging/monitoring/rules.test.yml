@@ -52,6 +52,68 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{alertname="QuoralMemberDown"}', value: 1}, {labels: '{alertname="QuoralNoQuorum"}', value: 1}]
+  - name: one voter and two replicas are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", cluster="c", instance="m1"}', values: '1+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m2"}', values: '1+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m3"}', values: '0+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="r1"}', values: '0+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="r2"}', values: '0+0x10'}
+      - {series: 'etcd_server_is_learner{job="etcd", cluster="c", instance="m1"}', values: '0+0x10'}
+      - {series: 'quoral_voters{job="etcd", cluster="c", instance="m1"}', values: '3+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralMemberDown"}', value: 1}]
+  - name: two of three voters are down, and two replicas are up
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", cluster="c", instance="m1"}', values: '1+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m2"}', values: '0+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="m3"}', values: '0+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="r1"}', values: '1+0x10'}
+      - {series: 'up{job="etcd", cluster="c", instance="r2"}', values: '1+0x10'}
+      - {series: 'etcd_server_is_learner{job="etcd", cluster="c", instance="r1"}', values: '1+0x10'}
+      - {series: 'etcd_server_is_learner{job="etcd", cluster="c", instance="r2"}', values: '1+0x10'}
+      - {series: 'quoral_voters{job="etcd", cluster="c", instance="r1"}', values: '3+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralMemberDown"}', value: 1}, {labels: '{alertname="QuoralNoQuorum"}', value: 1}]
+  - name: service discovery lists only a replica
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", cluster="c", instance="r1"}', values: '1+0x10'}
+      - {series: 'etcd_server_is_learner{job="etcd", cluster="c", instance="r1"}', values: '1+0x10'}
+      - {series: 'quoral_voters{job="etcd", cluster="c", instance="r1"}', values: '3+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralNoQuorum"}', value: 1}]
+  - name: a voter is missing
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_is_leader{job="etcd", cluster="c", instance="m1"}', values: '1+0x20'}
+      - {series: 'quoral_voters{job="etcd", cluster="c", instance="m1"}', values: '2+0x20'}
+      - {series: 'quoral_voters_target{job="etcd", cluster="c", instance="m1"}', values: '3+0x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="QuoralVotersMissing"}', value: 1}]
+  - name: only a lagging member believes that a voter is missing
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_is_leader{job="etcd", cluster="c", instance="m1"}', values: '1+0x20'}
+      - {series: 'quoral_voters{job="etcd", cluster="c", instance="m1"}', values: '3+0x20'}
+      - {series: 'quoral_voters_target{job="etcd", cluster="c", instance="m1"}', values: '3+0x20'}
+      - {series: 'etcd_server_is_leader{job="etcd", cluster="c", instance="r1"}', values: '0+0x20'}
+      - {series: 'quoral_voters{job="etcd", cluster="c", instance="r1"}', values: '2+0x20'}
+      - {series: 'quoral_voters_target{job="etcd", cluster="c", instance="r1"}', values: '3+0x20'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
   - name: no leader
     interval: 1m
     input_series:
