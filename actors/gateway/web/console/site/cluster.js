@@ -52,7 +52,8 @@ function role(member) {
     }
     return member.missing ? mark('bad', t('no-answer-short'))
         : member === leader() ? mark('lead', t('leader'))
-            : member.isLearner ? mark('half', t('learner')) : mark('good', t('follower'));
+            : member.isReplica ? mark('good', t('replica'))
+                : member.isLearner ? mark('half', t('learner')) : mark('good', t('follower'));
 }
 
 function lagCell(member) {

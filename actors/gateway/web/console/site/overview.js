@@ -7,7 +7,7 @@ import {clock} from './ui.js';
 
 /** The latest overview, which the header of every page also shows. `asked` is the member that served this page,
  * and `at` is when it arrived. */
-export const overview = {members: null, asked: '', at: 0, error: null};
+export const overview = {members: null, votersTarget: 0, asked: '', at: 0, error: null};
 
 const CURRENT_MS = 20000; /* several refreshes; a hidden tab or a suspended computer makes none */
 
@@ -32,6 +32,7 @@ export async function refresh() {
         for (const each of overview.members.filter((one) => one.missing)) {
             each.figures = before.get(each.id)?.figures || []; /* keep the metrics that it reported earlier */
         }
+        overview.votersTarget = n(answer.voters_target);
         overview.asked = String(answer.header.member_id);
         const own = overview.members.find((each) => each.id === overview.asked);
         link.hasLeader = (!own || own.leader !== '0') && !isQuorumLost();
@@ -60,7 +61,8 @@ function metricsOf(json = {}) {
 function memberOf(json) {
     return {
         id: String(json.id), name: json.name || '', urls: json.client_urls || [],
-        isLearner: Boolean(json.is_learner),
+        isLearner: Boolean(json.is_learner), /* it does not vote */
+        isReplica: Boolean(json.is_replica),
         missing: json.missing || '', /* why the member did not respond */
         version: json.version || '', started: n(json.started_ms),
         leader: String(json.leader || 0),
@@ -118,6 +120,10 @@ export function verdict() {
     if (gone.length) {
         return {kind: 'warn', title: t(gone.length > 1 ? 'do-not-answer' : 'does-not-answer', gone.join(', ')),
             text: there < needed ? t('leader-elsewhere') : t('goes-on') + ' ' + reserve};
+    }
+    if (voters < overview.votersTarget) {
+        return {kind: 'warn', title: t('few-voters', voters, overview.votersTarget),
+            text: t('add-voters') + ' ' + reserve};
     }
     if (members.some((each) => each.problems.length)) {
         return {kind: 'warn', title: t('has-problems'), text: reserve};
