@@ -55,11 +55,11 @@ static void learn_commit(replicator_t *self, uint64_t commit)
 static void exit_with_lost_entries(const replicator_t *self, uint64_t index, outbox_t *out)
 {
     assert(self->open == self->fence && index <= self->acked_index);
-    outbox_fatal(out,
-                 "this member has acknowledged entry %" PRIu64 " to leader %" PRIx64
-                 " in term %" PRIu64 " and no longer has it (its log ends at %" PRIu64
-                 "): " LOST_LOG_REMEDY,
-                 index, self->leader, self->open, raft_log_last_index(&self->log));
+    outbox_fatal_with(out, DAMAGE_SHORT_LOG,
+                      "this member has acknowledged entry %" PRIu64 " to leader %" PRIx64
+                      " in term %" PRIu64 " and no longer has it (its log ends at %" PRIu64
+                      "): " LOST_LOG_REMEDY,
+                      index, self->leader, self->open, raft_log_last_index(&self->log));
 }
 
 void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
