@@ -9,6 +9,10 @@
 /* For a removed member that has since been added again with a new id. */
 #define REMOVED_AND_ADDED_REMEDY                                                                   \
     REMOVED_MEMBER " and then added again with a different ID: " REJOIN_START
+/* For a cluster that uses --join, where a member is also removed when a successor replaces it. */
+#define REMOVED_MANAGED_REMEDY                                                                     \
+    REMOVED_MEMBER "; to bring it back, start it with an empty data directory and --join; if it "  \
+                   "was removed with `member remove`, add it again with `member add` first"
 
 #define LOST_LOG_REMEDY                                                                            \
     "its data directory is an old copy, or its disk has lost synced writes; "                      \

@@ -36,6 +36,11 @@ static bool has_lease_checkpoints(const options_t *options)
     return gates_has(options->gates, "LeaseCheckpoint");
 }
 
+static bool uses_join(const options_t *options)
+{
+    return options->join.founders.count > 0;
+}
+
 static uint64_t heartbeat_us(const options_t *options)
 {
     return (uint64_t)options->heartbeat_ms * 1000;
@@ -122,6 +127,7 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const gateway_origins_t *o
         .repair_term = repair ? repair->term : 0,
         .compares_first = cfg->options->initial_corrupt_check,
         .lease_checkpoints = has_lease_checkpoints(options),
+        .uses_join = uses_join(options),
         .flush_entries = options->snapshot_count,
         .catchup_entries = options->snapshot_catchup_entries,
         .compaction_rows = options->compaction_batch_limit,
@@ -212,6 +218,8 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .election_timeout_us = election_timeout_us(cfg->options),
         .heartbeat_us = heartbeat_us(cfg->options),
         .max_learners = cfg->options->max_learners,
+        .uses_join = uses_join(cfg->options),
+        .is_open_join = cfg->options->join.is_open,
     };
     return replicator_new(&replicator, &cfg->metrics[ACTOR_REPLICATOR]);
 }
@@ -305,6 +313,7 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls)
                         .configuration_index = index,
                         .configuration_is_committed = index <= cfg->log->commit,
                         .urls = urls,
+                        .uses_join = uses_join(cfg->options),
                         .heartbeat_us = heartbeat_us(cfg->options),
                         .election_timeout_us = election_timeout_us(cfg->options)};
 }
@@ -328,6 +337,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .handling_times = options->metrics_extensive,
         .lease_ttl_min_s = lease_ttl_min_s(options),
         .lease_checkpoints = has_lease_checkpoints(options),
+        .uses_join = uses_join(options),
         .strict_reconfig = options->strict_reconfig,
         .unix_offset_us = cfg->unix_offset_us,
         .tokens = {.key = cfg->token_key,

@@ -251,6 +251,9 @@ static bytes_t *pack_alone(const Quoral__Configuration *existing, uint64_t membe
     alone.n_members = 1;
     alone.removed_ids = ids;
     alone.n_removed_ids = removed;
+    alone.voters = existing->voters;
+    alone.removed_names = existing->removed_names;
+    alone.n_removed_names = existing->n_removed_names;
     bytes_t *encoded = pack(&alone);
     free(texts);
     free(ids);

@@ -114,6 +114,8 @@ struct applier {
     uint64_t latest_ms;   /* as the store has it: store/mvcc/time_bound.h */
     alarm_types_t alarms; /* in force, the open span included */
     users_t users;
+    uint64_t term_reported; /* to the replicator, with --join: see report_auth */
+    bool auth_reported;
     /* What waits: whole messages, in order. */
     burst_t *bursts;
     size_t burst_count, burst_capacity;

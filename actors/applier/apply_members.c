@@ -1,7 +1,8 @@
 /* The applied projection of members (meta "members", a quoral.Configuration), the cluster's version and its
  * feature level. MemberList and snapshots read it; votes are never counted by it.
  * Name and client URLs are what members publish about themselves; configuration entries change who is
- * a member, not these. */
+ * a member, not these. The exception is the name of a managed member, which only configuration entries set: a snapshot
+ * turns this projection into its receiver's configuration, and the leader identifies successors by name. */
 #include <membership.pb-c.h>
 #include <etcd/raft_internal.pb-c.h>
 
@@ -79,11 +80,13 @@ static void keep_attributes(Quoral__Configuration *members, Quoral__Configuratio
             continue;
         }
         Quoral__ConfigurationMember swap = *member;
-        member->name = known->name;
+        if (!member->is_managed) {
+            member->name = known->name;
+            known->name = swap.name;
+        }
         member->client_urls = known->client_urls;
         member->n_client_urls = known->n_client_urls;
         member->native_port = known->native_port;
-        known->name = swap.name;
         known->client_urls = swap.client_urls;
         known->n_client_urls = swap.n_client_urls;
     }
@@ -148,7 +151,7 @@ static int store_attributes(applier_t *self, Quoral__Configuration *members,
                             const Etcdserverpb__MemberAttributes *attributes)
 {
     Quoral__ConfigurationMember own = *member;
-    member->name = attributes->name;
+    member->name = member->is_managed ? member->name : attributes->name;
     member->client_urls = attributes->client_urls;
     member->n_client_urls = attributes->n_client_urls;
     member->native_port = attributes->native_port;
@@ -215,7 +218,8 @@ int apply_feature_level(applier_t *self, slice_t request)
 void apply_measure_level(const applier_t *self)
 {
     uint64_t in_use = mvcc_current(self->mvcc)->level;
-    uint64_t wanted = self->cfg.lease_checkpoints ? FEATURE_LEVEL : FEATURE_LEVEL_DEFAULT;
+    uint64_t wanted = self->cfg.lease_checkpoints ? LEVEL_CHECKPOINTS : FEATURE_LEVEL_DEFAULT;
+    wanted = self->cfg.uses_join ? LEVEL_JOIN : wanted;
     metrics_set(self->metrics, METRIC_LEVEL_KNOWN, wanted > in_use ? wanted : in_use);
     metrics_set(self->metrics, METRIC_LEVEL_IN_FORCE, in_use);
 }

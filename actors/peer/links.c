@@ -9,6 +9,7 @@ void links_deinit(links_t *self)
 {
     for (size_t i = 0; i < self->count; i++) {
         bytes_unref(&self->items[i].urls);
+        bytes_unref(&self->items[i].configured_urls);
     }
     free(self->items);
     *self = (links_t){0};
@@ -36,6 +37,7 @@ peer_link_t *links_add(links_t *self, uint64_t id, const bytes_t *urls)
 void links_remove(links_t *self, peer_link_t *link)
 {
     bytes_unref(&link->urls);
+    bytes_unref(&link->configured_urls);
     *link = self->items[--self->count];
 }
 

@@ -8,6 +8,9 @@
 typedef struct {
     uint64_t id;
     bytes_t *urls;     /* NUL between them; never NULL */
+    bytes_t *configured_urls; /* its URLs in the configuration, if it is a member; or NULL */
+    bool is_managed;          /* it runs with --join, and may therefore move */
+    uint64_t move_after_us;   /* the earliest time at which the link changes its URLs again */
     bool is_member;    /* of the newest configuration; else a guest */
     bool is_active;    /* heard of within the election timeout */
     uint64_t heard_us; /* last; a guest that was never heard: when it came */

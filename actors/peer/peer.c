@@ -20,6 +20,7 @@ enum { PING_LEAST_US = 250000 };
 enum { BULK_FRAME_BYTES = 128 << 10, CONGESTED_BYTES = 512 << 10 };
 enum { GUEST_STAYS = 10 }; /* of what makes it silent */
 enum { RETRIES_PER_TIMEOUT = 2 };
+enum { MOVE_PAUSES = 3 }; /* of silent_us: time to connect, before a link tries other URLs */
 enum { LARGE_BYTES = 4096 }; /* a larger frame may delay a PING noticeably on a slow link */
 
 peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_member)
@@ -54,6 +55,7 @@ static void peer_destroy(void **self_p)
         bytes_unref(&self->configuration);
         bytes_unref(&self->own_urls);
         bytes_unref(&self->published);
+        join_verdicts_deinit(&self->verdicts);
         msg_free(&self->unsent);
         free(self);
     }
@@ -178,18 +180,55 @@ static void set_member(peer_link_t *link, bool is_member, uint64_t now_us, outbo
 
 /* ---- who belongs to the cluster ---- */
 
+static bool is_same(const bytes_t *a, const bytes_t *b)
+{
+    return slice_equal(bytes_slice(a), bytes_slice(b));
+}
+
+static void move_link(peer_t *self, peer_link_t *link, const bytes_t *urls, uint64_t now_us,
+                      outbox_t *out)
+{
+    bytes_unref(&link->urls);
+    link->urls = bytes_ref(urls);
+    link->state = LINK_CONNECTING;
+    connect_link(self, link, now_us, out);
+}
+
+/* Updating the configuration takes a leader, and electing one may take the vote of the member that has moved. The link
+ * therefore follows the member's PINGs, unless it works as it is. If the URLs in the PINGs do not work either, it
+ * alternates between them and the configured ones: a member that runs without --join repeats those of its own log. */
+void peer_follow_member(peer_t *self, peer_link_t *link, const bytes_t *urls, uint64_t now_us,
+                        outbox_t *out)
+{
+    if (!link->is_managed || link->state == LINK_CONFIRMED || now_us < link->move_after_us ||
+        bytes_len(urls) == 0 || bytes_len(urls) > LIMIT_PEER_URLS_BYTES) {
+        return;
+    }
+    bool has_failed = link->state == LINK_STALLED && is_same(link->urls, urls);
+    const bytes_t *next = has_failed ? link->configured_urls : urls;
+    if (!is_same(link->urls, next)) {
+        link->move_after_us = now_us + MOVE_PAUSES * self->silent_us;
+        outbox_log(out, LEVEL_INFO, "connecting to a member at other peer URLs",
+                   LOG_FIELDS(log_hex("peer-id", link->id),
+                              log_text("source", has_failed ? "configuration" : "member")));
+        move_link(self, link, next, now_us, out);
+    }
+}
+
 static void adopt_member(peer_t *self, const roster_member_t *member, uint64_t now_us,
                          outbox_t *out)
 {
     peer_link_t *link = links_find(&self->links, member->id);
     if (!link) {
         link = peer_add_link(self, member->id, member->urls, now_us, out);
-    } else if (!slice_equal(bytes_slice(link->urls), bytes_slice(member->urls))) {
-        bytes_unref(&link->urls);
-        link->urls = bytes_ref(member->urls);
-        link->state = LINK_CONNECTING;
-        connect_link(self, link, now_us, out);
     }
+    bool may_have_moved = member->is_managed && is_same(link->configured_urls, member->urls);
+    if (!may_have_moved && !is_same(link->urls, member->urls)) {
+        move_link(self, link, member->urls, now_us, out);
+    }
+    bytes_unref(&link->configured_urls);
+    link->configured_urls = bytes_ref(member->urls);
+    link->is_managed = member->is_managed;
     set_member(link, true, now_us, out);
 }
 
@@ -206,7 +245,7 @@ static void adopt(peer_t *self, uint64_t now_us, outbox_t *out)
         const roster_member_t *member = &roster.members[i];
         if (member->id != self->cfg.member_id) {
             adopt_member(self, member, now_us, out);
-        } else if (bytes_len(member->urls) > 0) {
+        } else if (bytes_len(member->urls) > 0 && !self->cfg.uses_join) {
             bytes_unref(&self->own_urls);
             self->own_urls = bytes_ref(member->urls);
         }
@@ -393,11 +432,9 @@ peer_msg_t *peer_cluster_message(const peer_t *self)
     return msg;
 }
 
-void peer_answer(const peer_t *self, bytes_t **route_p, outbox_t *out)
+void peer_answer(const peer_t *self, const peer_msg_t *msg, bytes_t **route_p, outbox_t *out)
 {
-    peer_msg_t *msg = peer_cluster_message(self);
     put_frame((msg_frame_t){.route = bytes_take(route_p), .frame = encode(self, 0, msg)}, out);
-    peer_msg_free(&msg);
 }
 
 /* ---- time ---- */
@@ -497,6 +534,7 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_FRAME: peer_on_frame(self, &in->msg->u.frame, in->now_us, out); break;
     case MSG_CLOSED: peer_on_closed(self, in->msg->u.peer_ended.member, in->now_us, out); break;
     case MSG_UNSENT: on_unsent(self, &in->msg->u.unsent); break;
+    case MSG_VERDICT: join_verdicts_put(&self->verdicts, &in->msg->u.application, in->now_us); break;
     case MSG_STOP: outbox_stopped(out); break;
     default: assert(!"a message that the wiring table does not send to peer");
     }

@@ -3,9 +3,9 @@
  *
  * In:  PEERS (replicator: who belongs to the cluster), PUBLISHED (applier: who was up once), APPLIED (applier: the
  *      feature level in force), PEER (election, replicator, lease, keeper: to be sent), FRAME (network: what came
- *      in), CLOSED (network: a connection has ended, or none can be made), STOP.
+ *      in), CLOSED (network: a connection has ended, or none can be made), VERDICT (replicator), STOP.
  * Out: PEER (to whom the kind belongs, messages/peer_msg.h), PEER_STATUS and PEERS_LEVEL (gateways), PEER_ENDED
- *      (election), LINK and FRAME (network).
+ *      (election), APPLICATION (replicator), LINK and FRAME (network).
  *
  * What comes in is checked here, so that nobody behind it has to: cluster, receiver, membership, checksum.
  * Nothing is queued: a message that cannot be sent or passed on now is lost, and is said again.
@@ -34,6 +34,7 @@ typedef struct {
     bool configuration_is_committed;
     const bytes_t
         *urls; /* where this member listens, until the log says so: NUL between them; borrowed */
+    bool uses_join; /* --join: `urls` stay in effect, because the log may be out of date */
     uint64_t heartbeat_us, election_timeout_us;
 } peer_cfg_t;
 

@@ -1,13 +1,16 @@
 /* The state of the peer actor, shared by its own files only.
  *
- *     peer.c          lifecycle, links, membership, sending and timers
- *     peer_receive.c  validates incoming frames and routes them to other actors */
+ *     peer.c             lifecycle, links, membership, sending and timers
+ *     peer_receive.c     validates incoming frames and routes them to other actors
+ *     peer_applicants.c  answers processes that run with --join */
 #pragma once
 
 #include "actors/peer/links.h"
 #include "actors/peer/peer.h"
 #include "actors/peer/roster.h"
+#include "actors/peer/join_verdicts.h"
 #include "messages/log_limiter.h"
+#include "messages/peer_codec.h"
 
 enum { PINGS_LOST = 3 }; /* a member counts as down only after missing at least this many PINGs */
 
@@ -22,6 +25,7 @@ struct peer {
     roster_t committed; /* the newest committed configuration; its removals are final */
     bytes_t *published; /* ids of the members that have started at least once */
     bytes_t *own_urls;
+    join_verdicts_t verdicts;
     msg_t *unsent;  /* proposals that could not be sent, or NULL; bounded by the replicator */
     uint64_t level; /* the cluster's feature level; older processes are refused */
     uint64_t reported_level; /* the last level sent in PEERS_LEVEL */
@@ -49,10 +53,18 @@ void peer_send(const peer_t *self, peer_link_t *link, const peer_msg_t *msg, out
 /* Reports forwarded proposals that were never sent to the replicator. The report must precede any message from the
  * leader, because the leader's reply to a later proposal would be taken to cover these too. */
 void peer_report_unsent(peer_t *self, outbox_t *out);
-/* Sends CLUSTER to a process that asked over its own connection. Takes the route. */
-void peer_answer(const peer_t *self, bytes_t **route_p, outbox_t *out);
+/* Lets the link follow a managed member whose PING lists these URLs. */
+void peer_follow_member(peer_t *self, peer_link_t *link, const bytes_t *urls, uint64_t now_us,
+                        outbox_t *out);
+/* Answers a process that asked over its own connection. Takes the route. */
+void peer_answer(const peer_t *self, const peer_msg_t *msg, bytes_t **route_p, outbox_t *out);
 peer_msg_t *peer_cluster_message(const peer_t *self);
 
 /* ---- peer_receive.c ---- */
 void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *out);
 void peer_on_closed(peer_t *self, uint64_t member, uint64_t now_us, outbox_t *out);
+
+/* ---- peer_applicants.c ---- */
+/* Answers a JOIN frame, and takes the route. Returns false if the frame is malformed. */
+bool peer_on_join(peer_t *self, const peer_frame_t *frame, bytes_t **route_p, uint64_t now_us,
+                  outbox_t *out);

@@ -73,7 +73,9 @@ static void refuse_unreadable(peer_t *self, const peer_frame_t *frame, int rc, u
 static void on_who(const peer_t *self, bytes_t **route_p, outbox_t *out)
 {
     if (*route_p) {
-        peer_answer(self, route_p, out);
+        peer_msg_t *msg = peer_cluster_message(self);
+        peer_answer(self, msg, route_p, out);
+        peer_msg_free(&msg);
     }
 }
 
@@ -110,8 +112,10 @@ static peer_link_t *link_unknown_sender(peer_t *self, const peer_frame_t *frame,
     return link;
 }
 
-static void on_ping(const peer_t *self, peer_link_t *link, const peer_msg_t *ping, outbox_t *out)
+static void on_ping(peer_t *self, peer_link_t *link, const peer_msg_t *ping, uint64_t now_us,
+                    outbox_t *out)
 {
+    peer_follow_member(self, link, ping->u.ping.urls, now_us, out);
     ping_check_on_ping(&link->check);
     peer_msg_t *pong = peer_msg_new(PEER_PONG, 0);
     pong->u.ping.sent_us = ping->u.ping.sent_us;
@@ -145,7 +149,8 @@ static void stop_as_removed(const peer_t *self, const roster_t *roster, uint64_t
     }
     msg_peer_status_t status = {.member = self->cfg.member_id, .since_us = now_us};
     peer_notify_gateways(&status, out);
-    outbox_end_node(out, is_added_again ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY);
+    const char *remedy = is_added_again ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY;
+    outbox_end_node(out, roster->is_managed ? REMOVED_MANAGED_REMEDY : remedy);
 }
 
 /* Handles an unsolicited CLUSTER. It means that this member was removed while it was down, or by a request that it
@@ -225,9 +230,10 @@ static void dispatch(peer_t *self, peer_link_t *link, peer_msg_t **content_p, ui
                      outbox_t *out)
 {
     switch ((*content_p)->kind) {
-    case PEER_PING: on_ping(self, link, *content_p, out); break;
+    case PEER_PING: on_ping(self, link, *content_p, now_us, out); break;
     case PEER_PONG: on_pong(self, link, *content_p, now_us, out); break;
     case PEER_CLUSTER: on_cluster(self, &(*content_p)->u.cluster, now_us, out); break;
+    case PEER_JOIN_REPLY: break; /* Applicants receive these on connections of their own. */
     default: route_to_actor(self, handler_of((*content_p)->kind), link->id, content_p, out);
     }
     peer_msg_free(content_p);
@@ -330,6 +336,10 @@ void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *
         refuse_unreadable(self, &opened, rc, now_us, out);
     } else if (opened.kind == PEER_WHO) {
         on_who(self, &frame->route, out);
+    } else if (opened.kind == PEER_JOIN) {
+        if (!peer_on_join(self, &opened, &frame->route, now_us, out)) {
+            refuse(self, &opened, peer_frame_error(PEER_FRAME_MALFORMED), now_us, out);
+        }
     } else {
         receive(self, &opened, bytes_len(frame->frame), now_us, out);
     }

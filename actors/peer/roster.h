@@ -8,6 +8,7 @@ typedef struct {
     uint64_t id;
     bytes_t *urls; /* NUL between them; empty when it has none */
     bool is_learner;
+    bool is_managed; /* it runs with --join */
 } roster_member_t;
 
 typedef struct {
@@ -15,6 +16,7 @@ typedef struct {
     size_t count;
     uint64_t *removed; /* ids that were members once, ascending */
     size_t removed_count;
+    bool is_managed; /* the cluster uses --join */
 } roster_t; /* zero-initialised is empty */
 
 /* Replaces the content. 0, or 1 when the bytes are not a configuration; *self is then unchanged. */

@@ -5,8 +5,8 @@
 
 #include "base/scan.h"
 #include "base/xalloc.h"
-#include "membership.pb-c.h"
 #include "messages/configuration.h"
+#include "messages/join_messages.h"
 #include "messages/limits.h"
 
 typedef Quoral__Configuration configuration_message_t;
@@ -32,7 +32,8 @@ static change_t *decode_change(slice_t encoded)
         return NULL;
     }
     change_t *change = quoral__membership_change__unpack(NULL, encoded.len, encoded.data);
-    if (change && (!change->member || change->member->id == 0)) {
+    if (change && change->kind != QUORAL__MEMBERSHIP_CHANGE__KIND__SET_VOTERS &&
+        (!change->member || change->member->id == 0)) {
         quoral__membership_change__free_unpacked(change, NULL);
         return NULL;
     }
@@ -52,7 +53,7 @@ bool membership_is_valid(slice_t encoded)
     return rc == 0 && count > 0 && count <= LIMIT_MEMBERS;
 }
 
-static bool was_removed(const configuration_message_t *configuration, uint64_t member)
+bool membership_has_removed(const configuration_message_t *configuration, uint64_t member)
 {
     for (size_t i = 0; i < configuration->n_removed_ids; i++) {
         if (configuration->removed_ids[i] == member) {
@@ -62,10 +63,20 @@ static bool was_removed(const configuration_message_t *configuration, uint64_t m
     return false;
 }
 
+bool membership_bars_name(const configuration_message_t *configuration, const char *name)
+{
+    for (size_t i = 0; i < configuration->n_removed_names; i++) {
+        if (strcmp(configuration->removed_names[i], name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool membership_is_removed(slice_t encoded, uint64_t member)
 {
     configuration_message_t *configuration = decode(encoded);
-    bool is_removed = configuration && was_removed(configuration, member);
+    bool is_removed = configuration && membership_has_removed(configuration, member);
     quoral__configuration__free_unpacked(configuration, NULL);
     return is_removed;
 }
@@ -82,9 +93,10 @@ bool membership_change_of(slice_t encoded, membership_kind_t *kind, uint64_t *me
     case QUORAL__MEMBERSHIP_CHANGE__KIND__REMOVE: *kind = MEMBERSHIP_REMOVE; break;
     case QUORAL__MEMBERSHIP_CHANGE__KIND__UPDATE: *kind = MEMBERSHIP_UPDATE; break;
     case QUORAL__MEMBERSHIP_CHANGE__KIND__PROMOTE: *kind = MEMBERSHIP_PROMOTE; break;
+    case QUORAL__MEMBERSHIP_CHANGE__KIND__SET_VOTERS: *kind = MEMBERSHIP_SET_VOTERS; break;
     default: is_known = false; /* from a later version */
     }
-    *member = change->member->id;
+    *member = change->member ? change->member->id : 0;
     quoral__membership_change__free_unpacked(change, NULL);
     return is_known;
 }
@@ -101,20 +113,31 @@ static member_message_t *find(const configuration_message_t *configuration, uint
     return NULL;
 }
 
-static size_t count_members(const configuration_message_t *configuration, bool learners)
+size_t membership_count_voters(const configuration_message_t *configuration)
 {
     size_t count = 0;
     for (size_t i = 0; i < configuration->n_members; i++) {
-        count += (configuration->members[i]->learner != 0) == learners;
+        count += !configuration->members[i]->learner;
     }
     return count;
 }
 
-static bool has_url(const member_message_t *member, const char *url)
+static size_t count_plain_learners(const configuration_message_t *configuration)
 {
-    for (size_t i = 0; i < member->n_peer_urls; i++) {
-        if (strcmp(member->peer_urls[i], url) == 0) {
-            return true;
+    size_t count = 0;
+    for (size_t i = 0; i < configuration->n_members; i++) {
+        count += configuration->members[i]->learner && !configuration->members[i]->is_managed;
+    }
+    return count;
+}
+
+bool membership_share_url(const member_message_t *a, const member_message_t *b)
+{
+    for (size_t i = 0; i < a->n_peer_urls; i++) {
+        for (size_t k = 0; k < b->n_peer_urls; k++) {
+            if (strcmp(a->peer_urls[i], b->peer_urls[k]) == 0) {
+                return true;
+            }
         }
     }
     return false;
@@ -128,10 +151,8 @@ static api_error_t check_urls(const configuration_message_t *configuration,
     }
     for (size_t i = 0; i < configuration->n_members; i++) {
         const member_message_t *other = configuration->members[i];
-        for (size_t k = 0; other->id != member->id && k < member->n_peer_urls; k++) {
-            if (has_url(other, member->peer_urls[k])) {
-                return API_PEER_URL_EXISTS;
-            }
+        if (other->id != member->id && membership_share_url(other, member)) {
+            return API_PEER_URL_EXISTS;
         }
     }
     return API_NONE;
@@ -140,7 +161,7 @@ static api_error_t check_urls(const configuration_message_t *configuration,
 static api_error_t check_add(const configuration_message_t *configuration,
                              const member_message_t *member, const membership_rules_t *rules)
 {
-    if (was_removed(configuration, member->id)) {
+    if (membership_has_removed(configuration, member->id)) {
         return API_MEMBER_NOT_FOUND; /* as etcd tells who adds the same URLs twice in a second */
     }
     if (find(configuration, member->id)) {
@@ -150,7 +171,7 @@ static api_error_t check_add(const configuration_message_t *configuration,
     if (error) {
         return error;
     }
-    if (member->learner && count_members(configuration, true) >= rules->learners_max) {
+    if (member->learner && count_plain_learners(configuration) >= rules->learners_max) {
         return API_TOO_MANY_LEARNERS;
     }
     return configuration->n_members >= LIMIT_MEMBERS ? API_TOO_MANY_REQUESTS : API_NONE;
@@ -161,14 +182,28 @@ static api_error_t check_promote(const member_message_t *present, const membersh
     if (!present->learner) {
         return API_MEMBER_NOT_LEARNER;
     }
+    if (present->never_votes) {
+        return API_NEVER_VOTES;
+    }
     bool is_ready =
         rules->match >= rules->last / 100 * READY_PERCENT + rules->last % 100 * READY_PERCENT / 100;
     return is_ready ? API_NONE : API_LEARNER_NOT_READY;
 }
 
+static api_error_t check_voters(const configuration_message_t *configuration, uint32_t voters)
+{
+    if (configuration->voters == 0) {
+        return API_NOT_MANAGED;
+    }
+    return voters == 0 || voters > LIMIT_MEMBERS ? API_TOO_MANY_VOTERS : API_NONE;
+}
+
 static api_error_t check(const configuration_message_t *configuration, const change_t *change,
                          const membership_rules_t *rules)
 {
+    if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__SET_VOTERS) {
+        return check_voters(configuration, change->voters);
+    }
     const member_message_t *present = find(configuration, change->member->id);
     if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__ADD) {
         return check_add(configuration, change->member, rules);
@@ -178,7 +213,7 @@ static api_error_t check(const configuration_message_t *configuration, const cha
     }
     switch (change->kind) {
     case QUORAL__MEMBERSHIP_CHANGE__KIND__REMOVE:
-        return !present->learner && count_members(configuration, false) == 1
+        return !present->learner && membership_count_voters(configuration) == 1
                    ? API_MEMBER_NOT_ENOUGH_STARTED
                    : API_NONE;
     case QUORAL__MEMBERSHIP_CHANGE__KIND__UPDATE: return check_urls(configuration, change->member);
@@ -196,48 +231,95 @@ static int by_id(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-/* Lends the parts of the old one and of the change to the new one while it is packed. */
-static bytes_t *make(const configuration_message_t *old, const change_t *change)
+static void edit_removed_names(const configuration_message_t *old, const membership_edit_t *edit,
+                               configuration_message_t *made)
+{
+    const char *cleared = edit->member && edit->member->is_managed ? edit->member->name : NULL;
+    made->removed_names = xcalloc(old->n_removed_names + 1, sizeof(char *));
+    for (size_t i = 0; i < old->n_removed_names; i++) {
+        if (!cleared || strcmp(old->removed_names[i], cleared) != 0) {
+            made->removed_names[made->n_removed_names++] = old->removed_names[i];
+        }
+    }
+    if (edit->bars_name) {
+        made->removed_names[made->n_removed_names++] = find(old, edit->dropped)->name;
+    }
+}
+
+/* The new configuration borrows the parts of the old one and of the edit while it is packed. */
+bytes_t *membership_edit(const configuration_message_t *old, const membership_edit_t *edit)
 {
     configuration_message_t made = QUORAL__CONFIGURATION__INIT;
     member_message_t member = QUORAL__CONFIGURATION_MEMBER__INIT;
-    bool removes = change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__REMOVE;
     made.members = xcalloc(old->n_members + 1, sizeof(member_message_t *));
+    if (edit->member) {
+        member = *edit->member;
+        made.members[made.n_members++] = &member;
+    }
+    for (size_t i = 0; i < old->n_members; i++) {
+        if (old->members[i]->id != member.id && old->members[i]->id != edit->dropped) {
+            made.members[made.n_members++] = old->members[i];
+        }
+    }
+    qsort(made.members, made.n_members, sizeof *made.members, by_id);
     made.removed_ids = xcalloc(old->n_removed_ids + 1, sizeof(uint64_t));
     for (size_t i = 0; i < old->n_removed_ids; i++) {
         made.removed_ids[made.n_removed_ids++] = old->removed_ids[i];
     }
-    for (size_t i = 0; i < old->n_members; i++) {
-        if (old->members[i]->id == change->member->id) {
-            member = *old->members[i];
-        } else {
-            made.members[made.n_members++] = old->members[i];
-        }
+    if (edit->retires_id) {
+        made.removed_ids[made.n_removed_ids++] = edit->dropped;
     }
-    if (removes) {
-        made.removed_ids[made.n_removed_ids++] = change->member->id;
-    } else {
-        bool promotes = change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__PROMOTE;
-        if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__ADD) {
-            member.id = change->member->id;
-            member.learner = change->member->learner;
-        }
-        member.learner = member.learner && !promotes;
-        if (!promotes) {
-            member.n_peer_urls = change->member->n_peer_urls;
-            member.peer_urls = change->member->peer_urls;
-        }
-        made.members[made.n_members++] = &member;
-    }
-    qsort(made.members, made.n_members, sizeof *made.members, by_id);
-    made.origin = change->origin;
-    made.request_id = change->request_id;
-    uint8_t *room = NULL;
-    bytes_t *encoded = bytes_alloc(quoral__configuration__get_packed_size(&made), &room);
-    quoral__configuration__pack(&made, room);
+    edit_removed_names(old, edit, &made);
+    made.voters = edit->voters;
+    made.origin = edit->origin;
+    made.request_id = edit->request_id;
+    assert(membership_count_voters(&made) > 0);
+    bytes_t *encoded = join_message_encode(&made.base);
     free(made.members);
     free(made.removed_ids);
+    free(made.removed_names);
+    if (!membership_is_valid(bytes_slice(encoded))) {
+        bytes_unref(&encoded);
+    }
     return encoded;
+}
+
+/* Carries out an operator's change that `check` has accepted. */
+static bytes_t *make(const configuration_message_t *old, const change_t *change)
+{
+    membership_edit_t edit = {
+        .voters = old->voters, .origin = change->origin, .request_id = change->request_id};
+    if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__SET_VOTERS) {
+        edit.voters = change->voters;
+        return membership_edit(old, &edit);
+    }
+    const member_message_t *present = find(old, change->member->id);
+    if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__REMOVE) {
+        edit.dropped = present->id;
+        edit.retires_id = true;
+        edit.bars_name = present->is_managed;
+        return membership_edit(old, &edit);
+    }
+    member_message_t member = QUORAL__CONFIGURATION_MEMBER__INIT;
+    if (present) {
+        member = *present;
+    } else {
+        member.id = change->member->id;
+        member.learner = change->member->learner;
+    }
+    if (change->kind == QUORAL__MEMBERSHIP_CHANGE__KIND__PROMOTE) {
+        member.learner = false;
+    } else {
+        member.n_peer_urls = change->member->n_peer_urls;
+        member.peer_urls = change->member->peer_urls;
+    }
+    /* Without a higher target, the leader would answer the operator's new voter by demoting another one. */
+    bool adds_voter = !member.learner && (!present || present->learner);
+    if (adds_voter && old->voters > 0 && membership_count_voters(old) >= old->voters) {
+        edit.voters++;
+    }
+    edit.member = &member;
+    return membership_edit(old, &edit);
 }
 
 api_error_t membership_apply(slice_t encoded, slice_t encoded_change,
@@ -253,10 +335,7 @@ api_error_t membership_apply(slice_t encoded, slice_t encoded_change,
     api_error_t error = check(configuration, change, rules);
     if (!error) {
         *result = make(configuration, change);
-        if (bytes_len(*result) > LIMIT_WAL_CONFIGURATION_BYTES) {
-            bytes_unref(result);
-            error = API_TOO_MANY_REQUESTS;
-        }
+        error = *result ? API_NONE : API_TOO_MANY_REQUESTS;
     }
     quoral__configuration__free_unpacked(configuration, NULL);
     quoral__membership_change__free_unpacked(change, NULL);

@@ -21,6 +21,7 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
         self->cfg.snapshot_log_bytes = LIMIT_LOG_SNAPSHOT_BYTES_MIN;
     }
     self->metrics = metrics;
+    self->join = replicator_join_new();
     replicator_init_placement(self);
     raft_log_init(&self->log, cfg->base_index, cfg->base_term, cfg->configuration_index,
                   cfg->configuration);
@@ -62,6 +63,7 @@ static void replicator_destroy(void **self_p)
         lease_entries_deinit(&self->lease_entries);
         replicator_forget_snapshot(self);
         configuration_deinit(&self->configuration);
+        replicator_join_destroy(&self->join);
         free(self->inflight);
         free(self->pending.items);
         free(self->forwarded.items);
@@ -158,7 +160,7 @@ static void leave(replicator_t *self, outbox_t *out)
         replicator_report(self, MSG_RESIGNED, self->lead, self->cfg.member_id, out);
         replicator_stop_leading(self, out);
     }
-    outbox_end_node(out, REMOVED_REMEDY);
+    outbox_end_node(out, replicator_is_managed(self) ? REMOVED_MANAGED_REMEDY : REMOVED_REMEDY);
 }
 
 static void end_of_burst(replicator_t *self, outbox_t *out)
@@ -222,6 +224,7 @@ static void replicator_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_SNAP_INSTALLED: replicator_on_snap_installed(self, &msg->u.snap); break;
     case MSG_SUBSCRIBE_EVENTS: replicator_on_interest(self, &msg->u.subscribe_events); break;
     case MSG_TRANSFER: replicator_on_transfer(self, msg, out); break;
+    case MSG_APPLICATION: replicator_on_application(self, &msg->u.application); break;
     case MSG_STOP: replicator_on_stop(self, out); break;
     default: assert(!"a message that the wiring table does not send to replicator");
     }

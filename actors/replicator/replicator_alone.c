@@ -20,8 +20,8 @@ bool replicator_grant_local_reads(replicator_t *self, actor_id_t reader)
 {
     bool is_alone = self->lead && self->commit >= self->lead_first && self->follower_count == 0 &&
                     replicator_is_quorum(self) && self->is_settled;
-    if (!is_alone || self->change_count || !is_gateway(reader) ||
-        (self->recalled & bit_of(reader))) {
+    if (!is_alone || self->change_count || replicator_has_applications(self) ||
+        !is_gateway(reader) || (self->recalled & bit_of(reader))) {
         return false;
     }
     self->free_readers |= bit_of(reader);

@@ -29,6 +29,7 @@ void replicator_adopt_configuration(replicator_t *self)
     int rc = configuration_decode(&self->configuration, bytes_slice(newest->encoded));
     assert(rc == 0); /* validated before it was appended, or when the log was read */
     (void)rc;
+    replicator_join_adopt(self, bytes_slice(newest->encoded));
     self->members_due = true;
     self->peers_due = true;
     self->is_settled = false;
@@ -184,14 +185,14 @@ static void say_made(replicator_t *self, const batch_t *change, uint64_t index, 
 
 /* What the first voter had committed by itself is on no other disk before the second one has answered. Until then every
  * quorum must go on containing the first: two that know nothing would outvote it. */
-static bool is_safe_next(replicator_t *self, const bytes_t *encoded)
+bool replicator_is_safe_next(replicator_t *self, const bytes_t *encoded)
 {
     if (replicator_quorum_match(self) >= raft_log_configuration(&self->log)->index) {
         return true;
     }
     configuration_t next = {0};
     int rc = configuration_decode(&next, bytes_slice(encoded));
-    assert(rc == 0); /* membership_apply has made it */
+    assert(rc == 0); /* membership_edit has validated it */
     (void)rc;
     bool is_safe =
         configuration_voters(&next) <= 2 && configuration_is_voter(&next, self->cfg.member_id);
@@ -212,6 +213,17 @@ static bool leaves_only_repairs(const replicator_t *self, uint64_t removed)
     return has_repair && !is_left;
 }
 
+void replicator_append_configuration(replicator_t *self, const bytes_t *configuration)
+{
+    entry_t entry = {.index = raft_log_last_index(&self->log) + 1,
+                     .term = self->lead,
+                     .type = ENTRY_CONFIGURATION,
+                     .time_ms = replicator_next_time(self),
+                     .payload = bytes_ref(configuration)};
+    replicator_append(self, &entry);
+    bytes_unref(&entry.payload);
+}
+
 static void make_change(replicator_t *self, batch_t *change, outbox_t *out)
 {
     slice_t encoded = bytes_slice(change->items[0].payload);
@@ -229,14 +241,11 @@ static void make_change(replicator_t *self, batch_t *change, outbox_t *out)
         .match = follower ? follower->match : 0,
         .last = raft_log_last_index(&self->log),
     };
-    entry_t entry = {.index = rules.last + 1,
-                     .term = self->lead,
-                     .type = ENTRY_CONFIGURATION,
-                     .time_ms = replicator_next_time(self)};
+    bytes_t *configuration = NULL;
     api_error_t error = membership_apply(bytes_slice(raft_log_configuration(&self->log)->encoded),
-                                         encoded, &rules, &entry.payload);
-    if (!error && !is_safe_next(self, entry.payload)) {
-        bytes_unref(&entry.payload);
+                                         encoded, &rules, &configuration);
+    if (!error && !replicator_is_safe_next(self, configuration)) {
+        bytes_unref(&configuration);
         error = API_UNHEALTHY;
     }
     if (promotes) {
@@ -246,21 +255,27 @@ static void make_change(replicator_t *self, batch_t *change, outbox_t *out)
         replicator_refuse(self, change, error, out);
         return;
     }
-    replicator_append(self, &entry);
-    bytes_unref(&entry.payload);
-    say_made(self, change, entry.index, out);
+    replicator_append_configuration(self, configuration);
+    bytes_unref(&configuration);
+    say_made(self, change, raft_log_last_index(&self->log), out);
     proposals_free(&change->items, change->count);
 }
 
 /* One uncommitted change at a time, and only after an entry of this term is committed: without the second
  * rule two leaders can change the same configuration in ways that share no quorum (conf.pml). */
+bool replicator_may_change(const replicator_t *self)
+{
+    return self->lead && self->commit >= self->lead_first && is_committed(self) &&
+           !replicator_is_handing_over(self);
+}
+
 void replicator_make_changes(replicator_t *self, outbox_t *out)
 {
-    while (self->change_count && self->lead && self->commit >= self->lead_first &&
-           is_committed(self) && !replicator_is_handing_over(self) &&
+    while (self->change_count && replicator_may_change(self) &&
            replicator_recall_readers(self, out)) {
         batch_t change;
         take_change(self, 0, &change);
         make_change(self, &change, out);
     }
+    replicator_run_join_policy(self, out);
 }

@@ -13,6 +13,7 @@
  *   replicator_reads.c     read indexes
  *   replicator_alone.c     reads of a member without others, which needs none
  *   replicator_members.c   the configuration in force, and changes to it
+ *   replicator_join.c      the changes that the leader makes automatically for members with --join
  *   replicator_transfer.c  handing the leadership over
  *   replicator_placement.c leader priorities and slow members
  *   replicator_snapshot.c  followers too far behind, and being one
@@ -148,6 +149,8 @@ typedef struct {
     bool is_hold_logged;
 } placement_t;
 
+typedef struct join_state join_state_t; /* private to replicator_join.c */
+
 struct replicator {
     replicator_cfg_t cfg;
     metrics_t *metrics;
@@ -164,6 +167,8 @@ struct replicator {
     bool was_alone;                /* this member, by the one before it, and votes in both */
     batch_t changes[LIMIT_WAITING_CHANGES]; /* of one item each, until one may be made */
     size_t change_count;
+    join_state_t *join;
+    bool has_auth; /* authentication is enabled, as of `applied` */
 
     /* Terms. */
     uint64_t fence, open;
@@ -375,6 +380,11 @@ void replicator_submit_change(replicator_t *self, const batch_t *batch, proposal
                               outbox_t *out);
 void replicator_make_changes(replicator_t *self, outbox_t *out);
 void replicator_drop_changes(replicator_t *self, outbox_t *out);
+/* Whether this member leads, and Raft allows it to append a configuration now. */
+bool replicator_may_change(const replicator_t *self);
+/* Whether this configuration may follow the newest one, given what is on the voters' disks. */
+bool replicator_is_safe_next(replicator_t *self, const bytes_t *encoded);
+void replicator_append_configuration(replicator_t *self, const bytes_t *configuration);
 /* Has this member been removed for good? */
 bool replicator_must_leave(const replicator_t *self);
 bool replicator_is_voter(const replicator_t *self);
@@ -382,6 +392,19 @@ bool replicator_is_voter(const replicator_t *self);
 bool replicator_is_quorum(const replicator_t *self);
 /* Up to here what this member has on its disk is committed, whoever leads. */
 uint64_t replicator_alone_until(const replicator_t *self);
+
+/* ---- replicator_join.c ---- */
+join_state_t *replicator_join_new(void);
+void replicator_join_destroy(join_state_t **join_p);
+/* Notes the log's newest configuration. */
+void replicator_join_adopt(replicator_t *self, slice_t configuration);
+/* Whether the cluster uses --join. */
+bool replicator_is_managed(const replicator_t *self);
+/* Takes the application if this member leads. */
+void replicator_on_application(replicator_t *self, msg_application_t *received);
+bool replicator_has_applications(const replicator_t *self);
+/* Decides on waiting applications, and promotes, demotes or removes a member if that is due. */
+void replicator_run_join_policy(replicator_t *self, outbox_t *out);
 
 /* ---- replicator_transfer.c ---- */
 void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out);

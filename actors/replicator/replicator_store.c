@@ -125,6 +125,7 @@ void replicator_on_applied(replicator_t *self, const msg_applied_t *applied)
     }
     self->applied = applied->index;
     self->level = applied->level;
+    self->has_auth = applied->has_auth;
     replicator_note_repair(self, applied->is_in_repair);
     lease_entries_forget(&self->lease_entries, &self->log, self->applied);
     trim(self);

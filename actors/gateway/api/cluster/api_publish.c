@@ -89,7 +89,11 @@ static uint64_t wanted_level(const api_t *self)
 {
     _Static_assert(FEATURE_LEVEL == LEVEL_JOIN || FEATURE_LEVEL == FEATURE_LEVEL_DEFAULT,
                    "raise FEATURE_LEVEL_DEFAULT too, or most clusters never reach the new level");
+    if (self->members && self->members->voters > 0) {
+        return LEVEL_JOIN; /* Every member of a managed cluster knows it, including the silent ones. */
+    }
     uint64_t needed = self->cfg.lease_checkpoints ? LEVEL_CHECKPOINTS : FEATURE_LEVEL_DEFAULT;
+    needed = self->cfg.uses_join ? LEVEL_JOIN : needed;
     return self->peers_level < needed ? self->peers_level : needed;
 }
 
@@ -99,9 +103,10 @@ static bool may_raise_level(const api_t *self)
     return self->role.role == ROLE_LEADER && wanted_level(self) > self->level;
 }
 
+/* A managed member's name is set by its registration with the leader, not by this proposal. */
 static bool is_published(const api_t *self, const Quoral__ConfigurationMember *me)
 {
-    if (strcmp(me->name, self->cfg.name) != 0 ||
+    if ((!me->is_managed && strcmp(me->name, self->cfg.name) != 0) ||
         me->n_client_urls != self->cfg.client_url_count) {
         return false;
     }
@@ -239,6 +244,19 @@ static void update_native_port(api_t *self, publish_t *publish)
     }
 }
 
+/* A read replica that expires loses its entry. When it has rejoined, it has to publish itself again. */
+static void check_readmission(api_t *self, publish_t *publish)
+{
+    if (!publish->done || !self->cfg.publishes || !self->members || self->members->voters == 0) {
+        return;
+    }
+    const Quoral__ConfigurationMember *me = members_find(self->members, self->cfg.member_id);
+    if (me && !is_published(self, me)) {
+        publish->done = false;
+        check_soon(self, publish);
+    }
+}
+
 static void flush(api_t *self, void *state)
 {
     publish_t *publish = state;
@@ -246,6 +264,7 @@ static void flush(api_t *self, void *state)
         return;
     }
     update_native_port(self, publish);
+    check_readmission(self, publish);
     if (publish->request.request_id && self->now_us >= publish->due_us) {
         end_request(self, publish, false);
         publish->is_level_logged = false;

@@ -1,0 +1,195 @@
+/* Keeps the number of voters at its target, and removes replicas that stay away.
+ *
+ * The changes converge. With the target reached, a replica is promoted only if it ranks above a managed voter. The
+ * demotion that follows picks a voter that is down, which cannot be promoted again until it is back, or else the lowest
+ * rank, which is below that of the promoted member. */
+#include "actors/replicator/join_policy.h"
+
+#include <assert.h>
+
+typedef Quoral__ConfigurationMember member_t;
+
+/* A member's claim to a voter's seat. */
+typedef enum { RANK_DOWN, RANK_NEVER_VOTES, RANK_ORDINARY, RANK_FOUNDER } rank_t;
+
+static rank_t rank_of(const member_t *member)
+{
+    if (member->never_votes) {
+        return RANK_NEVER_VOTES;
+    }
+    return member->is_founder ? RANK_FOUNDER : RANK_ORDINARY;
+}
+
+bool policy_may_vote(const member_t *member)
+{
+    return member->is_managed && member->learner && !member->never_votes;
+}
+
+bool policy_is_down(const policy_view_t *view, size_t position)
+{
+    return view->health[position].silent_us >= POLICY_SILENT_TIMEOUTS * view->election_timeout_us;
+}
+
+bool policy_has_healthy_majority(const policy_view_t *view, uint64_t excluded)
+{
+    size_t voters = 0;
+    size_t healthy = 0;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const member_t *member = view->configuration->members[i];
+        if (!member->learner && member->id != excluded) {
+            voters++;
+            healthy += view->health[i].is_healthy;
+        }
+    }
+    return healthy > voters / 2;
+}
+
+static policy_decision_t decision_about(const policy_view_t *view, policy_action_t action,
+                                        const member_t *member)
+{
+    if (!member) {
+        return (policy_decision_t){.action = POLICY_NOTHING};
+    }
+    policy_decision_t decision = {
+        .action = action, .member = *member, .voters = view->configuration->voters};
+    if (action == POLICY_PROMOTE || action == POLICY_DEMOTE) {
+        decision.member.learner = action == POLICY_DEMOTE;
+    }
+    return decision;
+}
+
+/* ---- promotion ---- */
+
+static bool outranks_a_voter(const policy_view_t *view, const member_t *replica)
+{
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const member_t *member = view->configuration->members[i];
+        if (member->is_managed && !member->learner && rank_of(member) < rank_of(replica)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A new voter must have caught up first, or it could stall commits (Raft dissertation, 4.2.1). */
+static const member_t *choose_promotion(const policy_view_t *view, bool has_free_seat)
+{
+    const member_t *best = NULL;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const member_t *member = view->configuration->members[i];
+        const member_health_t *health = &view->health[i];
+        bool is_stable = health->is_healthy &&
+                         health->healthy_us >= POLICY_STABLE_TIMEOUTS * view->election_timeout_us;
+        if (policy_may_vote(member) && is_stable && (!best || rank_of(member) > rank_of(best))) {
+            best = member;
+        }
+    }
+    return best && (has_free_seat || outranks_a_voter(view, best)) ? best : NULL;
+}
+
+/* ---- demotion ---- */
+
+/* Whether a voter has not answered lately, but is not known to be down either, as after an election. */
+static bool has_uncertain_voter(const policy_view_t *view)
+{
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        if (!view->configuration->members[i]->learner && !view->health[i].is_alive &&
+            !policy_is_down(view, i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Orders the voters for demotion, lowest first: by rank, then unhealthy before healthy, and the leader last. */
+static unsigned demotion_order(const policy_view_t *view, size_t position)
+{
+    const member_t *member = view->configuration->members[position];
+    unsigned rank = policy_is_down(view, position) ? RANK_DOWN : rank_of(member);
+    return rank << 2 | (unsigned)view->health[position].is_healthy << 1 |
+           (member->id == view->leader);
+}
+
+/* If the chosen voter is needed for a healthy majority, the leader waits. Demoting a higher rank instead would only be
+ * undone later. */
+static const member_t *choose_demotion(const policy_view_t *view)
+{
+    const member_t *chosen = NULL;
+    unsigned lowest = 0;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const member_t *member = view->configuration->members[i];
+        unsigned order = demotion_order(view, i);
+        if (member->is_managed && !member->learner && (!chosen || order < lowest)) {
+            chosen = member;
+            lowest = order;
+        }
+    }
+    bool is_safe =
+        chosen && !has_uncertain_voter(view) && policy_has_healthy_majority(view, chosen->id);
+    return is_safe ? chosen : NULL;
+}
+
+static const member_t *choose_next_leader(const policy_view_t *view)
+{
+    const member_t *best = NULL;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const member_t *member = view->configuration->members[i];
+        if (!member->learner && member->id != view->leader && view->health[i].is_healthy &&
+            (!best || rank_of(member) > rank_of(best))) {
+            best = member;
+        }
+    }
+    return best;
+}
+
+static policy_decision_t demote(const policy_view_t *view)
+{
+    const member_t *member = choose_demotion(view);
+    return member && member->id == view->leader
+               ? decision_about(view, POLICY_HAND_OVER, choose_next_leader(view))
+               : decision_about(view, POLICY_DEMOTE, member);
+}
+
+/* ---- the next change ---- */
+
+static const member_t *choose_expiry(const policy_view_t *view)
+{
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const member_t *member = view->configuration->members[i];
+        if (member->is_managed && member->learner &&
+            view->health[i].silent_us >= POLICY_EXPIRY_TIMEOUTS * view->election_timeout_us) {
+            return member;
+        }
+    }
+    return NULL;
+}
+
+policy_decision_t policy_maintain(const policy_view_t *view)
+{
+    size_t target = view->configuration->voters;
+    size_t voters = membership_count_voters(view->configuration);
+    if (target == 0 || !policy_has_healthy_majority(view, 0)) {
+        return (policy_decision_t){.action = POLICY_NOTHING};
+    }
+    policy_decision_t decision =
+        voters > target
+            ? demote(view)
+            : decision_about(view, POLICY_PROMOTE, choose_promotion(view, voters < target));
+    return decision.action != POLICY_NOTHING
+               ? decision
+               : decision_about(view, POLICY_EXPIRE, choose_expiry(view));
+}
+
+bytes_t *policy_apply(const policy_view_t *view, const policy_decision_t *decision)
+{
+    assert(decision->action != POLICY_NOTHING && decision->action != POLICY_HAND_OVER);
+    membership_edit_t edit = {.voters = decision->voters};
+    if (decision->action == POLICY_EXPIRE) {
+        edit.dropped = decision->member.id; /* It may rejoin with its ID and its data. */
+    } else {
+        edit.member = &decision->member;
+        edit.dropped = decision->replaced;
+        edit.retires_id = decision->replaced != 0;
+    }
+    return membership_edit(view->configuration, &edit);
+}
