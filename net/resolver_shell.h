@@ -12,7 +12,7 @@
 
 typedef struct resolver resolver_t;
 
-/* Called before each retry, for every name that did not resolve. */
+/* Called before each retry, for every name that did not resolve. It may be NULL if resolver_retry is not used. */
 typedef void (*resolver_warn_t)(void *context, const char *host, const char *reason);
 
 resolver_t *resolver_new(resolver_warn_t warn, void *context);

@@ -36,16 +36,16 @@ static char *local_address(int fd)
                                                : xasprintf("%s:%s", host, port);
 }
 
-static void log_address(const log_listeners_t *self, const char *text, int fd)
+static void log_address(log_t *log, const char *text, int fd)
 {
     char *address = local_address(fd);
-    log_write(self->log, LEVEL_INFO, LOG_HERE, text, LOG_FIELDS(log_text("address", address)));
+    log_write(log, LEVEL_INFO, LOG_HERE, text, LOG_FIELDS(log_text("address", address)));
     free(address);
 }
 
-void log_listeners_add_peer(const log_listeners_t *self, int fd)
+void log_listeners_add_peer(log_t *log, int fd)
 {
-    log_address(self, "serving peer traffic", fd);
+    log_address(log, "serving peer traffic", fd);
 }
 
 static void add_client(log_listeners_t *self, listener_kind_t kind, bool has_tls, int fd)
@@ -62,7 +62,7 @@ void log_listeners_add(log_listeners_t *self, listener_kind_t kind, listener_tls
                        int fd)
 {
     if (kind == LISTENER_METRICS) {
-        log_address(self, "serving metrics", fd);
+        log_address(self->log, "serving metrics", fd);
         return;
     }
     if (tls_mode != LISTENER_TLS_REQUIRED) {

@@ -21,7 +21,7 @@ typedef struct {
 void log_listeners_deinit(log_listeners_t *self);
 
 /* Both borrow a listening socket. Listeners for peers and metrics are logged at once. */
-void log_listeners_add_peer(const log_listeners_t *self, int fd);
+void log_listeners_add_peer(log_t *log, int fd);
 void log_listeners_add(log_listeners_t *self, listener_kind_t kind, listener_tls_mode_t tls_mode,
                        int fd);
 

@@ -60,7 +60,7 @@ static void say_what_starts(const options_t *options, log_t *log)
     buf_deinit(&listeners);
 }
 
-static int serve(const options_t *options, log_t *log)
+static int serve(options_t *options, log_t *log)
 {
     signals_begin_startup(log);
     bus_error_install_handler();

@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "actors/runtime/libc/admission_shell.h"
 #include "base/xalloc.h"
+#include "server/log_listeners_shell.h"
 #include "server/port_handover_shell.h"
 
 enum { GROUPS = 7 };
@@ -18,14 +20,15 @@ typedef struct {
 typedef struct {
     flag_t flag;
     const urls_t *urls;
-    bool is_derived;    /* the addresses are derived defaults, not configured */
+    bool is_derived; /* the addresses are derived defaults, not configured */
+    bool is_open;
     bool is_incomplete; /* at least one address could not be opened */
     bound_socket_t *listeners;
     size_t count, capacity;
 } listen_group_t;
 
 struct node_listeners {
-    bool reuse_port, is_open;
+    bool reuse_port, serves_peers;
     log_t *log;
     listen_group_t groups[GROUPS]; /* in the order in which they are opened */
 };
@@ -114,14 +117,30 @@ static char *open_configured(const node_listeners_t *self, listen_group_t *group
     return error;
 }
 
+static char *open_group(const node_listeners_t *self, listen_group_t *group)
+{
+    char *error = group->is_open || group->is_derived ? NULL : open_configured(self, group);
+    group->is_open = true;
+    return error;
+}
+
 char *node_listeners_open(node_listeners_t *self)
 {
     char *error = NULL;
-    for (size_t i = 0; i < GROUPS && !error && !self->is_open; i++) {
-        listen_group_t *group = &self->groups[i];
-        error = group->is_derived ? NULL : open_configured(self, group);
+    for (size_t i = 0; i < GROUPS && !error; i++) {
+        error = open_group(self, &self->groups[i]);
     }
-    self->is_open = true;
+    return error;
+}
+
+char *node_listeners_probe(node_listeners_t *self)
+{
+    assert(!self->serves_peers);
+    char *error = node_listeners_open(self);
+    for (size_t i = 0; i < GROUPS; i++) {
+        close_group(&self->groups[i]);
+        self->groups[i].is_open = false;
+    }
     return error;
 }
 
@@ -150,6 +169,50 @@ char *node_listeners_hand_over(node_listeners_t *self, flag_t flag, listen_take_
     error = tolerate_if_derived(self, group, error);
     *all_p = !group->is_incomplete;
     return error;
+}
+
+listener_tls_mode_t node_listeners_tls_mode(const urls_t *urls, const url_t *url)
+{
+    bool has_tls = url_is_encrypted(url);
+    bool has_plain = !has_tls;
+    for (size_t i = 0; i < urls->count; i++) {
+        if (urls_share_socket(url, &urls->items[i])) {
+            has_tls |= url_is_encrypted(&urls->items[i]);
+            has_plain |= !url_is_encrypted(&urls->items[i]);
+        }
+    }
+    return !has_tls ? LISTENER_TLS_OFF : has_plain ? LISTENER_TLS_OPTIONAL : LISTENER_TLS_REQUIRED;
+}
+
+typedef struct {
+    log_t *log;
+    const urls_t *urls;
+    inbound_t *inbound;
+} peer_listeners_t;
+
+static char *take_for_peers(void *context, const url_t *url, int fd)
+{
+    const peer_listeners_t *peers = context;
+    listener_tls_mode_t tls_mode = node_listeners_tls_mode(peers->urls, url);
+    admission_listen(fd, CONNECTION_PEER);
+    log_listeners_add_peer(peers->log, fd);
+    return tls_mode == LISTENER_TLS_OFF ? inbound_listen(peers->inbound, url->text, fd)
+                                        : inbound_listen_tls(peers->inbound, url->text, fd,
+                                                             tls_mode == LISTENER_TLS_OPTIONAL);
+}
+
+char *node_listeners_serve_peers(node_listeners_t *self, inbound_t *inbound)
+{
+    if (self->serves_peers) {
+        return NULL;
+    }
+    self->serves_peers = true;
+    listen_group_t *group = find(self, FLAG_LISTEN_PEER);
+    peer_listeners_t peers = {.log = self->log, .urls = group->urls, .inbound = inbound};
+    bool all = false;
+    char *error = open_group(self, group);
+    return error ? error
+                 : node_listeners_hand_over(self, FLAG_LISTEN_PEER, take_for_peers, &peers, &all);
 }
 
 void node_listeners_destroy(node_listeners_t **self_p)

@@ -31,6 +31,7 @@
 #include "server/node_wal_shell.h"
 #include "server/node_native_shell.h"
 #include "server/node_pages_shell.h"
+#include "server/registration_shell.h"
 #include "server/request_log_shell.h"
 #include "server/node_store_shell.h"
 #include "server/node_tls_shell.h"
@@ -39,8 +40,9 @@
 #include "store/data_dir/data_dir.h"
 
 struct node {
-    const options_t *options;
+    options_t *options;
     log_t *log;
+    uint64_t incarnation;
     node_listeners_t *listeners;
     log_listeners_t listeners_log;
     data_dir_t *dir;
@@ -54,8 +56,10 @@ struct node {
     curve_t *curve;                 /* NULL if CURVE is not used */
     peer_metrics_t peer_metrics;
     snapshot_metrics_t snapshot_metrics;
+    inbound_t *inbound; /* until the peer shell takes it over */
     peer_shell_t *peer_shell;
-    affinity_shell_t *affinity; /* places the actors' threads; may be NULL */
+    registration_t *registration; /* NULL without --join */
+    affinity_shell_t *affinity;   /* places the actors' threads; may be NULL */
     runtime_t *actors[ACTOR_COUNT];
     calls_t *calls;
     tls_files_t *tls;        /* for clients; NULL without TLS */
@@ -105,15 +109,26 @@ static char *start_curve(node_t *self)
 }
 
 /* Runs before a new WAL is created. */
-static char *prepare_new(void *context)
+static char *prepare_new(void *context, bool is_founding)
 {
     const node_t *self = context;
     char *error = NULL;
     if (data_dir_check_new(self->dir, &error) ||
-        (!self->options->join_existing && data_dir_limit(self->dir, &error))) {
+        (is_founding && data_dir_limit(self->dir, &error))) {
         return error;
     }
     return node_listeners_open(self->listeners);
+}
+
+static node_join_cfg_t join_cfg(const node_t *self)
+{
+    return (node_join_cfg_t){.options = self->options,
+                             .log = self->log,
+                             .curve = curve_domain(self->curve, CURVE_PEER),
+                             .relay = self->peer_relay,
+                             .dir = self->dir,
+                             .listeners = self->listeners,
+                             .inbound = self->inbound};
 }
 
 /* Nothing in an existing data directory is changed until the WAL and the store have passed every check. The WAL is made
@@ -122,7 +137,9 @@ static char *open_data(node_t *self)
 {
     const options_t *options = self->options;
     wal_recovered_t *wal = &self->recovered;
+    const node_join_cfg_t join = join_cfg(self);
     const node_wal_cfg_t cfg = {.options = options,
+                                .join = &join,
                                 .log = self->log,
                                 .curve = curve_domain(self->curve, CURVE_PEER),
                                 .relay = self->peer_relay,
@@ -190,6 +207,7 @@ static uint64_t read_clock_ms(void *context)
 static char *make_cores(node_t *self, cores_t *cores)
 {
     uint64_t now_us = clock_unix_us();
+    self->incarnation = now_us;
     uint8_t secret_seed[AUTH_SEED_BYTES];
     if (getrandom(secret_seed, sizeof secret_seed, 0) != sizeof secret_seed) {
         return xstrdup("cannot generate authentication tokens: getrandom() failed");
@@ -242,7 +260,7 @@ static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)
                             .log_context = self->log,
                             .election = &self->metrics[ACTOR_ELECTION],
                             .core = &cores->peer};
-    return peer_shell_new(&cfg);
+    return peer_shell_new(&cfg, &self->inbound);
 }
 
 static void on_serving(void *context)
@@ -352,31 +370,6 @@ static void make_actors(node_t *self, const cores_t *cores)
 
 /* ---- listeners ---- */
 
-/* Returns the TLS mode of a URL's socket. If http and https share an address, each client chooses. */
-static listener_tls_mode_t tls_mode_of(const urls_t *urls, const url_t *url)
-{
-    bool has_tls = url_is_encrypted(url);
-    bool has_plain = !has_tls;
-    for (size_t i = 0; i < urls->count; i++) {
-        if (urls_share_socket(url, &urls->items[i])) {
-            has_tls |= url_is_encrypted(&urls->items[i]);
-            has_plain |= !url_is_encrypted(&urls->items[i]);
-        }
-    }
-    return !has_tls ? LISTENER_TLS_OFF : has_plain ? LISTENER_TLS_OPTIONAL : LISTENER_TLS_REQUIRED;
-}
-
-static char *take_for_peers(void *context, const url_t *url, int fd)
-{
-    const node_t *self = context;
-    listener_tls_mode_t tls_mode = tls_mode_of(&self->options->listen_peer, url);
-    admission_listen(fd, CONNECTION_PEER);
-    log_listeners_add_peer(&self->listeners_log, fd);
-    return tls_mode == LISTENER_TLS_OFF ? peer_shell_listen(self->peer_shell, url->text, fd)
-                                        : peer_shell_listen_tls(self->peer_shell, url->text, fd,
-                                                                tls_mode == LISTENER_TLS_OPTIONAL);
-}
-
 typedef struct {
     node_t *node;
     listener_kind_t kind;
@@ -387,7 +380,7 @@ static char *take_for_clients(void *context, const url_t *url, int fd)
 {
     const client_listener_t *listener = context;
     admission_listen(fd, CONNECTION_CLIENT);
-    listener_tls_mode_t tls_mode = tls_mode_of(listener->urls, url);
+    listener_tls_mode_t tls_mode = node_listeners_tls_mode(listener->urls, url);
     log_listeners_add(&listener->node->listeners_log, listener->kind, tls_mode, fd);
     gateway_add_listener(listener->node->gateway, listener->kind, tls_mode, fd);
     return NULL;
@@ -427,24 +420,15 @@ static void listen_for_health(node_t *self)
     free(error);
 }
 
-/* A member that has data starts listening only now, so clients and probes are refused at once while its store is
- * opened. */
-static char *listen_for_all(node_t *self, api_t *api, zmq_gateway_t *native)
+static char *serve_listeners(node_t *self, api_t *api, zmq_gateway_t *native)
 {
     node_listeners_t *listeners = self->listeners;
-    bool all = false;
-    char *error = node_listeners_open(listeners);
-    if (!error) {
-        error = node_listeners_hand_over(listeners, FLAG_LISTEN_PEER, take_for_peers, self, &all);
-    }
-    if (!error) {
-        self->native = (node_native_t){.options = self->options,
-                                       .log = self->log,
-                                       .shell = self->native_shell,
-                                       .core = native,
-                                       .grpc_api = api};
-        error = node_native_listen(&self->native, listeners);
-    }
+    self->native = (node_native_t){.options = self->options,
+                                   .log = self->log,
+                                   .shell = self->native_shell,
+                                   .core = native,
+                                   .grpc_api = api};
+    char *error = node_native_listen(&self->native, listeners);
     error = error ? error : listen_for_clients(self);
     listen_for_health(self);
     return error ? error
@@ -460,7 +444,11 @@ static char *make_member(node_t *self)
     self->listeners_log = (log_listeners_t){.log = self->log, .identity = self->recovered.identity};
     self->calls = calls_new();
     self->native_shell = new_native_shell(self);
-    char *error = make_cores(self, &cores);
+    /* A member that has data starts listening only now, so clients and probes are refused at once while its store is
+     * opened. */
+    char *error = node_listeners_open(self->listeners);
+    error = error ? error : node_listeners_serve_peers(self->listeners, self->inbound);
+    error = error ? error : make_cores(self, &cores);
     if (error) {
         return error;
     }
@@ -471,7 +459,7 @@ static char *make_member(node_t *self)
     self->gateway = new_gateway(self, api);
     make_actors(self, &cores);
     cores_deinit(&cores);
-    return listen_for_all(self, api, native);
+    return serve_listeners(self, api, native);
 }
 
 static char *assemble(node_t *self)
@@ -487,10 +475,16 @@ static char *assemble(node_t *self)
                       : node_tls_open_relay(self->options, self->log, &self->metrics[ACTOR_NONE],
                                             &self->peer_relay);
         error = error ? error : node_auth_key(self->options, &self->token_key);
+        self->inbound = inbound_new(curve_domain(self->curve, CURVE_PEER), self->peer_relay);
         error = error ? error : open_data(self);
     }
     if (!error) {
         error = make_member(self);
+    }
+    if (!error && self->options->join.founders.count > 0) {
+        const node_join_cfg_t join = join_cfg(self);
+        error = registration_start(&join, &self->recovered, self->incarnation,
+                                   &self->metrics[ACTOR_ELECTION], &self->registration);
     }
     entries_deinit(&self->recovered.entries); /* the replicator has its own references */
     return error;
@@ -510,7 +504,7 @@ static void start_by_stage(node_t *self)
     }
 }
 
-char *node_start(const options_t *options, log_t *log, node_t **node_p)
+char *node_start(options_t *options, log_t *log, node_t **node_p)
 {
     node_t *self = xcalloc(1, sizeof *self);
     self->options = options;
@@ -563,6 +557,7 @@ void node_stop(node_t **node_p)
     if (!self) {
         return;
     }
+    registration_destroy(&self->registration);
     certificate_watch_destroy(&self->certificates);
     stop_by_stage(self);
     record_end_of_log(self);
@@ -570,6 +565,7 @@ void node_stop(node_t **node_p)
     tls_files_destroy(&self->tls);
     jwt_key_unref(&self->token_key);
     peer_shell_destroy(&self->peer_shell);
+    inbound_destroy(&self->inbound);
     tls_relay_destroy(&self->peer_relay);
     zmq_gateway_shell_destroy(&self->native_shell);
     node_native_deinit(&self->native);

@@ -9,8 +9,8 @@
 typedef struct node node_t;
 
 /* Opens everything and starts serving. NULL = *node_p runs; else why not, yours. `log` must outlive
- * the node. */
-char *node_start(const options_t *options, log_t *log, node_t **node_p)
+ * the node. With --join, it fills in the advertised URLs of `options`. */
+char *node_start(options_t *options, log_t *log, node_t **node_p)
     __attribute__((warn_unused_result));
 /* Stops taking requests, answers those in flight, stops all actors in reverse order of their start,
  * closes log and store. Nulls the pointer. */

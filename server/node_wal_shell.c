@@ -17,6 +17,7 @@
 #include "server/join.h"
 #include "server/srv_discovery.h"
 #include "server/srv_discovery_shell.h"
+#include "store/data_dir/data_dir_join.h"
 #include "store/wal/wal_dir.h"
 
 enum { BOOTSTRAPPED_US = 1000000, JOIN_US = 5000000 };
@@ -35,16 +36,24 @@ static void warn_unresolved(void *context, const char *host, const char *reason)
                          log_text("error", reason)));
 }
 
-static char *create(const node_wal_cfg_t *cfg, const wal_initial_t *initial, const char *what)
+/* An initial member starts with the configuration as its first entry. A joining member starts with an empty log and term
+ * 0, and receives everything from the leader; the configuration only tells it which members to connect to. */
+static char *create(const node_wal_cfg_t *cfg, bool is_founding, wal_identity_t identity,
+                    bytes_t *configuration)
 {
-    char *error = cfg->before_new(cfg->context);
-    if (error || wal_create(io_posix(), cfg->dir, initial, &error)) {
-        return error;
+    wal_initial_t initial =
+        is_founding ? wal_initial_cluster(identity, configuration)
+                    : (wal_initial_t){.identity = identity, .configuration = configuration};
+    char *error = cfg->before_new(cfg->context, is_founding);
+    if (!error && wal_create(io_posix(), cfg->dir, &initial, &error) == 0) {
+        log_write(cfg->log, LEVEL_INFO, LOG_HERE,
+                  is_founding ? "initialized a new member"
+                              : "initialized a member to join an existing cluster",
+                  LOG_FIELDS(log_hex("member-id", identity.member_id),
+                             log_hex("cluster-id", identity.cluster_id)));
     }
-    log_write(cfg->log, LEVEL_INFO, LOG_HERE, what,
-              LOG_FIELDS(log_hex("member-id", initial->identity.member_id),
-                         log_hex("cluster-id", initial->identity.cluster_id)));
-    return NULL;
+    entries_deinit(&initial.entries);
+    return error;
 }
 
 static char *already_bootstrapped(uint64_t member_id)
@@ -121,9 +130,7 @@ static char *bootstrap_cluster(const node_wal_cfg_t *cfg, const bootstrap_t *boo
     bytes_t *configuration = bootstrap_configuration(bootstrap);
     wal_identity_t identity = {.cluster_id = bootstrap->cluster_id,
                                .member_id = bootstrap->own->id};
-    wal_initial_t initial = wal_initial_cluster(identity, configuration);
-    error = create(cfg, &initial, "initialized a new member");
-    entries_deinit(&initial.entries);
+    error = create(cfg, true, identity, configuration);
     bytes_unref(&configuration);
     return error;
 }
@@ -167,16 +174,12 @@ static char *query_cluster(const node_wal_cfg_t *cfg, const join_context_t *join
     return NULL;
 }
 
-/* A joining member starts with an empty log and term 0, and receives everything from the leader. The configuration only
- * tells it which members to connect to. */
 static char *create_joining(const node_wal_cfg_t *cfg, const join_answer_t *answer,
                             uint64_t member_id)
 {
     bytes_t *configuration = join_configuration(bytes_slice(answer->configuration), member_id);
-    const wal_initial_t initial = {
-        .identity = {.cluster_id = answer->cluster_id, .member_id = member_id},
-        .configuration = configuration};
-    char *error = create(cfg, &initial, "initialized a member to join an existing cluster");
+    const wal_identity_t identity = {.cluster_id = answer->cluster_id, .member_id = member_id};
+    char *error = create(cfg, false, identity, configuration);
     bytes_unref(&configuration);
     return error;
 }
@@ -219,8 +222,21 @@ static char *read_initial_cluster(const options_t *options, const host_lookup_t 
     return error;
 }
 
+char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)
+{
+    node_join_result_t result;
+    char *error = node_join(cfg->join, damage, &result);
+    error = error ? error : create(cfg, result.is_founding, result.identity, result.configuration);
+    bytes_unref(&result.configuration);
+    return error;
+}
+
 static char *create_wal(const node_wal_cfg_t *cfg)
 {
+    if (cfg->options->join.founders.count > 0) {
+        return cfg->options->refuses_new ? options_explain_refusal(cfg->options)
+                                         : node_wal_join(cfg, NULL);
+    }
     resolver_t *resolver = resolver_new(warn_unresolved, cfg->log);
     bootstrap_t bootstrap = {0};
     char *error = NULL;
@@ -389,6 +405,8 @@ char *node_wal_open(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool 
     }
     if (!error && !*is_new) {
         log_already_initialized(cfg, recovered);
+        error =
+            cfg->options->join.founders.count > 0 ? node_join_resume(cfg->join, recovered) : NULL;
     }
     return error;
 }
@@ -396,6 +414,11 @@ char *node_wal_open(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool 
 char *node_wal_make_writable(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool is_new)
 {
     char *error = repair(cfg->dir, recovered);
+    /* With the promise, a member that lost only its WAL could start over under the same ID, and vote twice in a term
+     * (Raft paper, 5.2). */
+    if (!error && data_dir_delete_promise(cfg->join->dir, &error) != 0) {
+        return error;
+    }
     if (!error && cfg->options->force_new_cluster && !is_new) {
         error = force_new_cluster(cfg, recovered);
     }

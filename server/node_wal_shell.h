@@ -1,23 +1,25 @@
 /* node_wal: prepares the write-ahead log at startup. It reads an existing WAL, or creates one to bootstrap or join a
- * cluster, and it implements --force-new-cluster. Touches files and sockets, and blocks the main thread for a bounded
- * time. */
+ * cluster, and it implements --force-new-cluster. Touches files and sockets, and blocks the main thread: with --join
+ * until the member has a cluster, and otherwise for a bounded time. */
 #pragma once
 
 #include "actors/curve/curve_shell.h"
 #include "net/tls/tls_relay_shell.h"
 #include "server/log/log_shell.h"
+#include "server/node_join_shell.h"
 #include "server/options/options.h"
 #include "store/wal/wal_recover.h"
 
 typedef struct {
     const options_t *options;
+    const node_join_cfg_t *join;
     log_t *log;
     curve_domain_t *curve; /* for peers; NULL without CURVE */
     tls_relay_t *relay;    /* for peers with https URLs */
     const char *dir;       /* the WAL directory */
-    /* Called before a new WAL is created, to acquire what the member cannot run without. Returns NULL, or an error that
-     * the caller frees. */
-    char *(*before_new)(void *context);
+    /* Called before a new WAL is created, to acquire what the member cannot run without. `is_founding` is set for
+     * the initial members of a cluster. Returns NULL, or an error that the caller frees. */
+    char *(*before_new)(void *context, bool is_founding);
     void *context;
 } node_wal_cfg_t;
 
@@ -25,7 +27,11 @@ typedef struct {
  * or an error that the caller frees. Call wal_recovered_deinit in either case. */
 char *node_wal_open(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool *is_new)
     __attribute__((warn_unused_result));
-/* Erases a torn last write, and applies --force-new-cluster. Call it only after all startup checks have passed. Returns
- * NULL, or an error that the caller frees. */
+/* Creates the WAL of a member that runs with --join, once it has founded a cluster or has been admitted to one. `damage`
+ * is that of node_join. Returns NULL, or an error that the caller frees. */
+char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)
+    __attribute__((warn_unused_result));
+/* Erases a torn last write, deletes a founding promise, and applies --force-new-cluster. Call it only after all
+ * startup checks have passed. Returns NULL, or an error that the caller frees. */
 char *node_wal_make_writable(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool is_new)
     __attribute__((warn_unused_result));

@@ -4,10 +4,7 @@
 #include <czmq.h>
 #include <stdlib.h>
 
-#include "actors/curve/handshakes_shell.h"
-#include "actors/peer/endpoint.h"
-#include "actors/peer/peer_socket_shell.h"
-#include "actors/peer/reach_shell.h"
+#include "actors/peer/contact_shell.h"
 #include "base/buf.h"
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
@@ -15,21 +12,17 @@
 #include "messages/peer_codec.h"
 #include "messages/version.h"
 
-enum { ASK_AGAIN_US = 300000, POLL_MS = 50, REACH_US = 1000000 };
+enum { ASK_AGAIN_US = 300000, POLL_MS = 50 };
 
 typedef struct {
-    const char *url;
-    zsock_t *socket;  /* NULL = leads nowhere */
-    zsock_t *monitor; /* tells of attempts that failed */
-    bool has_failed;
-    bool was_connected;
-    const char *refusal; /* why, if a key or its lack was the reason */
+    contact_t contact;
     bool has_answered;
     join_answer_t answer;
 } asked_t;
 
 typedef struct {
     const join_question_t *question;
+    contact_env_t env;
     asked_t *asked;
     size_t count;
     uint64_t asker; /* random: stands where a member's id would */
@@ -57,109 +50,27 @@ bool join_answer_has_published(const join_answer_t *self, uint64_t member)
     return false;
 }
 
-/* ---- sockets ---- */
-
-/* False = no certificate says what to expect there. */
-static bool take_keys(asked_t *asked, curve_domain_t *curve)
-{
-    uint8_t key[CURVE_KEY_BYTES];
-    if (!curve || curve_connect(curve, asked->socket, asked->url, 0, key)) {
-        return true;
-    }
-    asked->refusal = "no allowed CURVE certificate has this peer URL";
-    return false;
-}
-
-static void open_socket(const round_t *self, size_t place)
-{
-    asked_t *asked = &self->asked[place];
-    char *endpoint = endpoint_of(asked->url);
-    asked->socket = endpoint ? peer_socket_new(ZMQ_DEALER) : NULL;
-    if (asked->socket) {
-        peer_socket_place(asked->socket,
-                          self->question->places ? self->question->places[place] : 1 + place);
-        zsock_set_immediate(asked->socket, 1);
-        zsock_set_ipv6(asked->socket, endpoint_is_ipv6(endpoint, self->question->names_are_ipv6));
-        asked->monitor =
-            handshakes_watch(asked->socket, ZMQ_EVENT_CONNECTED | ZMQ_EVENT_CLOSED |
-                                                ZMQ_EVENT_CONNECT_RETRIED | HANDSHAKES_EVENTS);
-        if (!take_keys(asked, self->question->curve) ||
-            !peer_socket_connect(asked->socket, endpoint, self->question->relay)) {
-            handshakes_unwatch(asked->socket, &asked->monitor);
-            zsock_destroy(&asked->socket);
-        }
-    }
-    asked->has_failed = asked->socket == NULL;
-    free(endpoint);
-}
-
-static void close_sockets(round_t *self)
-{
-    for (size_t i = 0; i < self->count; i++) {
-        handshakes_unwatch(self->asked[i].socket, &self->asked[i].monitor);
-        zsock_destroy(&self->asked[i].socket);
-    }
-}
-
 /* ---- asking ---- */
 
-static void ask(const round_t *self, const asked_t *asked)
+static void receive(asked_t *asked)
 {
-    const peer_header_t header = {.from = self->asker, .level = FEATURE_LEVEL};
-    peer_msg_t *msg = peer_msg_new(PEER_WHO, 0);
-    bytes_t *frame = peer_frame_encode(&header, msg);
-    slice_t bytes = bytes_slice(frame);
-    /* Not connected yet: the next time. */
-    (void)zmq_send(zsock_resolve(asked->socket), bytes.data, bytes.len, ZMQ_DONTWAIT);
-    bytes_unref(&frame);
-    peer_msg_free(&msg);
-}
-
-static void take_answer(asked_t *asked, slice_t bytes)
-{
-    peer_frame_t frame;
-    peer_msg_t *msg = NULL;
-    if (peer_frame_open(bytes, FEATURE_LEVEL, &frame) || frame.kind != PEER_CLUSTER ||
-        peer_frame_decode(&frame, &msg)) {
-        return;
-    }
-    join_answer_deinit(&asked->answer);
-    asked->has_answered = true;
-    asked->answer = (join_answer_t){
-        .cluster_id = frame.header.cluster_id,
-        .member_id = frame.header.from,
-        .index = msg->u.cluster.index,
-        .is_committed = msg->u.cluster.is_committed,
-        .configuration = bytes_take(&msg->u.cluster.configuration),
-        .published = bytes_take(&msg->u.cluster.published),
-        .level = msg->u.cluster.level,
-    };
-    peer_msg_free(&msg);
-}
-
-static void receive(const round_t *self, asked_t *asked)
-{
-    zmq_msg_t msg;
-    zmq_msg_init(&msg);
-    while (zmq_msg_recv(&msg, zsock_resolve(asked->socket), ZMQ_DONTWAIT) >= 0) {
-        take_answer(asked, slice(zmq_msg_data(&msg), zmq_msg_size(&msg)));
-    }
-    zmq_msg_close(&msg);
-    unsigned event = 0;
-    unsigned value = 0;
-    char address[256];
-    while (asked->monitor &&
-           handshakes_next(asked->monitor, &event, &value, address, sizeof address)) {
-        const char *why = NULL;
-        if (event == ZMQ_EVENT_CONNECTED) {
-            asked->was_connected = true;
+    peer_header_t header;
+    for (peer_msg_t *msg; (msg = contact_receive(&asked->contact, &header)) != NULL;
+         peer_msg_free(&msg)) {
+        if (msg->kind != PEER_CLUSTER) {
             continue;
         }
-        asked->has_failed = true; /* whatever else the event is: an attempt has ended */
-        if (handshakes_explain(event, value, HANDSHAKES_CLIENT, self->question->curve != NULL,
-                               &why)) {
-            asked->refusal = why;
-        }
+        join_answer_deinit(&asked->answer);
+        asked->has_answered = true;
+        asked->answer = (join_answer_t){
+            .cluster_id = header.cluster_id,
+            .member_id = header.from,
+            .index = msg->u.cluster.index,
+            .is_committed = msg->u.cluster.is_committed,
+            .configuration = bytes_take(&msg->u.cluster.configuration),
+            .published = bytes_take(&msg->u.cluster.published),
+            .level = msg->u.cluster.level,
+        };
     }
 }
 
@@ -173,8 +84,8 @@ static bool is_done(const round_t *self, uint64_t now_us, uint64_t end_us)
             question->is_enough(question->context, &asked->answer)) {
             return true;
         }
-        all = all && (!asked->socket || (asked->has_answered && !question->is_enough) ||
-                      (question->is_hasty && (asked->has_answered || asked->has_failed)));
+        all = all && (!asked->contact.socket || (asked->has_answered && !question->is_enough) ||
+                      (question->is_hasty && (asked->has_answered || asked->contact.has_failed)));
     }
     return all || now_us >= end_us;
 }
@@ -189,20 +100,20 @@ static void wait_for_answers(round_t *self)
         int open = 0;
         for (size_t i = 0; i < self->count; i++) {
             asked_t *asked = &self->asked[i];
-            if (asked->socket) {
-                items[open++] =
-                    (zmq_pollitem_t){.socket = zsock_resolve(asked->socket), .events = ZMQ_POLLIN};
+            if (asked->contact.socket) {
+                items[open++] = (zmq_pollitem_t){.socket = zsock_resolve(asked->contact.socket),
+                                                 .events = ZMQ_POLLIN};
                 if (again || !asked->has_answered) {
-                    ask(self, asked);
+                    /* Not connected yet: the next time. */
+                    (void)contact_send(&asked->contact, self->asker,
+                                       &(peer_msg_t){.kind = PEER_WHO});
                 }
             }
         }
         self->ask_due_us = again ? now_us + ASK_AGAIN_US : self->ask_due_us;
         zmq_poll(items, open, POLL_MS);
         for (size_t i = 0; i < self->count; i++) {
-            if (self->asked[i].socket) {
-                receive(self, &self->asked[i]);
-            }
+            receive(&self->asked[i]);
         }
     }
 }
@@ -233,37 +144,18 @@ static bool is_better(const round_t *self, const asked_t *a, const asked_t *b)
 /* Why each does not answer; NULL where one does. After the sockets are closed. */
 static void explain_silence(const round_t *self, char **why)
 {
-    reach_t *unreached = xcalloc(self->count + 1, sizeof *unreached);
-    size_t *places = xcalloc(self->count + 1, sizeof *places);
+    const contact_t *silent[LIMIT_JOIN_URLS] = {0};
+    char *reasons[LIMIT_JOIN_URLS];
     size_t count = 0;
     for (size_t i = 0; i < self->count; i++) {
-        const asked_t *asked = &self->asked[i];
-        why[i] = NULL;
-        if (asked->has_answered) {
-            continue;
-        }
-        tls_relay_t *relay = self->question->relay;
-        why[i] = relay ? tls_relay_last_error(relay, asked->url) : NULL;
-        if (why[i]) {
-            continue;
-        }
-        if (asked->refusal) {
-            why[i] = xstrdup(asked->refusal);
-        } else if (asked->was_connected) {
-            why[i] = xstrdup("connected, but got no response: check that this is the peer URL of a "
-                             "running member");
-        } else {
-            places[count] = i;
-            unreached[count++].url = asked->url;
+        if (!self->asked[i].has_answered) {
+            silent[count++] = &self->asked[i].contact;
         }
     }
-    reach_try(unreached, count, self->question->names_are_ipv6, REACH_US);
-    for (size_t i = 0; i < count; i++) {
-        why[places[i]] =
-            unreached[i].why ? unreached[i].why : xstrdup("timed out waiting for a response");
+    contact_explain(silent, count, reasons);
+    for (size_t i = self->count; i-- > 0;) {
+        why[i] = self->asked[i].has_answered ? NULL : reasons[--count];
     }
-    free(unreached);
-    free(places);
 }
 
 static char *nobody_answers(const round_t *self)
@@ -276,7 +168,7 @@ static char *nobody_answers(const round_t *self)
     }
     for (size_t i = 0; i < self->count && why[i]; i++) {
         buf_text(&text, i ? "; " : " (");
-        buf_text(&text, self->asked[i].url);
+        buf_text(&text, self->asked[i].contact.url);
         buf_text(&text, ": ");
         buf_text(&text, why[i]);
         buf_text(&text, i + 1 == self->count ? ")" : "");
@@ -296,8 +188,8 @@ static char *choose(const round_t *self, join_answer_t *answer)
         }
         if (best && best->answer.cluster_id != asked->answer.cluster_id) {
             return xasprintf("the peer URLs belong to different clusters: %s to %llx, %s to %llx",
-                             best->url, (unsigned long long)best->answer.cluster_id, asked->url,
-                             (unsigned long long)asked->answer.cluster_id);
+                             best->contact.url, (unsigned long long)best->answer.cluster_id,
+                             asked->contact.url, (unsigned long long)asked->answer.cluster_id);
         }
         if (is_better(self, asked, best)) {
             best = asked;
@@ -309,7 +201,7 @@ static char *choose(const round_t *self, join_answer_t *answer)
     if (best->answer.level > FEATURE_LEVEL) {
         return xasprintf("the cluster of %s is at feature level %llu, but this version only "
                          "supports up to %d: run a newer version",
-                         best->url, (unsigned long long)best->answer.level, FEATURE_LEVEL);
+                         best->contact.url, (unsigned long long)best->answer.level, FEATURE_LEVEL);
     }
     *answer = best->answer;
     best->answer = (join_answer_t){0};
@@ -318,21 +210,28 @@ static char *choose(const round_t *self, join_answer_t *answer)
 
 static void run_round(round_t *self, const join_question_t *question)
 {
-    *self = (round_t){.question = question, .asker = clock_random_seed() | 1};
+    *self = (round_t){.question = question,
+                      .env = {.names_are_ipv6 = question->names_are_ipv6,
+                              .curve = question->curve,
+                              .relay = question->relay},
+                      .asker = clock_random_seed() | 1};
     self->count = question->count < LIMIT_JOIN_URLS ? question->count : LIMIT_JOIN_URLS;
     self->asked = xcalloc(self->count + 1, sizeof *self->asked);
     for (size_t i = 0; i < self->count; i++) {
-        self->asked[i].url = question->urls[i];
-        open_socket(self, i);
+        contact_init(&self->asked[i].contact, &self->env, question->urls[i],
+                     question->places ? question->places[i] : 1 + i);
     }
     wait_for_answers(self);
-    close_sockets(self);
+    for (size_t i = 0; i < self->count; i++) {
+        contact_close(&self->asked[i].contact);
+    }
 }
 
 static void end_round(round_t *self)
 {
     for (size_t i = 0; i < self->count; i++) {
         join_answer_deinit(&self->asked[i].answer);
+        contact_deinit(&self->asked[i].contact);
     }
     free(self->asked);
 }

@@ -1,15 +1,11 @@
 #include "actors/peer/peer_shell.h"
 
 #include <assert.h>
-#include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "actors/curve/handshakes_shell.h"
 #include "actors/peer/peer_probe_shell.h"
 #include "actors/peer/outbound_shell.h"
-#include "actors/peer/peer_socket_shell.h"
 #include "actors/runtime/libc/admission_shell.h"
 #include "actors/runtime/libc/poll_shell.h"
 #include "base/clock_shell.h"
@@ -27,22 +23,13 @@ typedef struct {
     peer_member_metrics_t *metrics;
 } dealers_t;
 
-/* With CURVE the ROUTER is made anew when a key is revoked: what it listens on stays open. */
-typedef struct {
-    char *url;
-    int fd;
-} kept_listener_t;
-
 struct peer_shell {
     peer_shell_cfg_t cfg;
     handshakes_t handshakes;
     outbound_env_t outbound_env;
     peer_probe_t *peer_probe; /* or NULL */
     bool monitors_wet;        /* as router_wet, of all monitors */
-    kept_listener_t *listeners;
-    size_t listener_count, listener_capacity;
-    zsock_t *router;
-    bool has_entrance;       /* for what comes in by TLS */
+    inbound_t *inbound;
     zsock_t *router_monitor; /* NULL = not watched, see after_attempt */
     bool
         router_wet; /* the last look did not end with "nothing there": its descriptor tells nothing yet */
@@ -58,29 +45,24 @@ struct peer_shell {
 static void watch_router(peer_shell_t *self)
 {
     if (!self->router_monitor) {
-        self->router_monitor = handshakes_watch(self->router, HANDSHAKES_EVENTS);
+        self->router_monitor = handshakes_watch(self->inbound->router, HANDSHAKES_EVENTS);
         self->monitors_wet = true;
     }
 }
 
-static void open_router(peer_shell_t *self)
+static void begin_receiving(peer_shell_t *self)
 {
-    self->router = peer_socket_router(self->cfg.curve);
     self->router_wet = true;
     if (self->cfg.curve) {
         watch_router(self);
     }
 }
 
-static void close_router(peer_shell_t *self)
-{
-    handshakes_unwatch(self->router, &self->router_monitor);
-    zsock_destroy(&self->router);
-}
-
-peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg)
+peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg, inbound_t **inbound_p)
 {
     peer_shell_t *self = xcalloc(1, sizeof *self);
+    self->inbound = *inbound_p;
+    *inbound_p = NULL;
     self->cfg = *cfg;
     self->handshakes = (handshakes_t){.has_curve = cfg->curve != NULL,
                                       .flag = "--peer-curve-secret-key",
@@ -105,55 +87,22 @@ peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg)
                                                               .logs_mismatch = true});
         self->cfg.core = NULL;
     }
-    open_router(self);
+    for (size_t i = 0; i < self->inbound->count; i++) {
+        peer_probe_add_listener(self->peer_probe, self->inbound->listeners[i].url);
+    }
+    begin_receiving(self);
     return self;
 }
 
-static char *bind_copy(peer_shell_t *self, const kept_listener_t *listener)
-{
-    int fd = fcntl(listener->fd, F_DUPFD_CLOEXEC, 0);
-    return fd < 0 ? xasprintf("cannot listen on %s: %s", listener->url, strerror(errno))
-                  : peer_socket_bind(self->router, listener->url, fd);
-}
-
-char *peer_shell_listen(peer_shell_t *self, const char *url, int fd)
-{
-    peer_probe_add_listener(self->peer_probe, url);
-    if (!self->cfg.curve) {
-        return peer_socket_bind(self->router, url, fd);
-    }
-    self->listeners = xgrow(self->listeners, &self->listener_capacity, self->listener_count + 1,
-                            sizeof *self->listeners);
-    kept_listener_t *listener = &self->listeners[self->listener_count++];
-    *listener = (kept_listener_t){.url = xstrdup(url), .fd = fd};
-    return bind_copy(self, listener);
-}
-
-char *peer_shell_listen_tls(peer_shell_t *self, const char *url, int fd, bool may_be_plain)
-{
-    char *error = self->has_entrance ? NULL : peer_socket_bind_relay(self->router, self->cfg.relay);
-    self->has_entrance = true;
-    if (error) {
-        close(fd);
-        return error;
-    }
-    peer_probe_add_listener(self->peer_probe, url);
-    tls_relay_listen(self->cfg.relay, fd, may_be_plain);
-    return NULL;
-}
-
-/* A key was revoked: everybody has to come through ZAP again. Who connects meanwhile waits in the kernel's queue. */
 static void reopen_router(peer_shell_t *self)
 {
-    close_router(self);
-    open_router(self);
-    for (size_t i = 0; i < self->listener_count; i++) {
-        char *error = bind_copy(self, &self->listeners[i]);
-        if (error) {
-            self->cfg.log(self->cfg.log_context, LEVEL_FATAL, ACTOR_PEER, error, NULL);
-            abort(); /* no descriptors left */
-        }
+    handshakes_unwatch(self->inbound->router, &self->router_monitor);
+    char *error = inbound_reopen(self->inbound);
+    if (error) {
+        self->cfg.log(self->cfg.log_context, LEVEL_FATAL, ACTOR_PEER, error, NULL);
+        abort(); /* no descriptors left */
     }
+    begin_receiving(self);
 }
 
 /* ---- links ---- */
@@ -246,9 +195,7 @@ static void follow_keys(peer_shell_t *self)
 
 static void answer_stranger(peer_shell_t *self, const msg_frame_t *frame)
 {
-    if (peer_socket_send(self->router, frame->route, ZMQ_SNDMORE)) {
-        (void)peer_socket_send(self->router, frame->frame, 0);
-    }
+    inbound_reply(self->inbound, frame->route, frame->frame);
     self->router_wet = true; /* sending may have taken the wake-up of what came in */
 }
 
@@ -300,19 +247,12 @@ void peer_shell_network(void *shell, msg_t **msg_p)
 /* Who speaks, and one frame; anything else is not ours. False = nothing there. */
 static bool receive(peer_shell_t *self, runtime_t *runtime, uint64_t now_us, size_t *bytes)
 {
-    bool more = false;
-    bytes_t *route = peer_socket_receive(self->router, &more);
-    if (!route) {
+    bytes_t *route = NULL;
+    bytes_t *frame = NULL;
+    if (!inbound_receive(self->inbound, &route, &frame, bytes)) {
         return false;
     }
-    bytes_t *frame = more ? peer_socket_receive(self->router, &more) : NULL;
-    bool alone = frame && !more;
-    while (more) {
-        bytes_t *rest = peer_socket_receive(self->router, &more);
-        bytes_unref(&rest);
-    }
-    *bytes += bytes_len(frame);
-    if (alone) {
+    if (frame) {
         msg_t *msg = msg_new(MSG_FRAME);
         msg->u.frame = (msg_frame_t){.route = route, .frame = frame};
         runtime_deliver(runtime, now_us, &msg);
@@ -320,7 +260,6 @@ static bool receive(peer_shell_t *self, runtime_t *runtime, uint64_t now_us, siz
     }
     metrics_add(self->cfg.metrics, METRIC_PEER_REFUSED, 1);
     bytes_unref(&route);
-    bytes_unref(&frame);
     return true;
 }
 
@@ -454,7 +393,7 @@ static size_t collect_fds(peer_shell_t *self, runtime_t *runtime)
     for (int i = 0; i < RUNTIME_FDS; i++) {
         self->fds[i] = readable(own[i]);
     }
-    self->fds[FD_ROUTER] = readable((int)zsock_fd(self->router));
+    self->fds[FD_ROUTER] = readable((int)zsock_fd(self->inbound->router));
     self->fds[FD_CURVE] = readable(self->cfg.curve ? curve_change_fd(self->cfg.curve) : -1);
     self->fds[FD_MONITORS] = readable(monitor_fd(self->router_monitor));
     for (size_t i = 0; i < self->count; i++) {
@@ -512,12 +451,8 @@ void peer_shell_destroy(peer_shell_t **self_p)
     for (size_t i = 0; i < self->count; i++) {
         outbound_deinit(&self->dealers[i].outbound);
     }
-    close_router(self);
-    for (size_t i = 0; i < self->listener_count; i++) {
-        free(self->listeners[i].url);
-        close(self->listeners[i].fd);
-    }
-    free(self->listeners);
+    handshakes_unwatch(self->inbound->router, &self->router_monitor);
+    inbound_destroy(&self->inbound);
     free(self->dealers);
     free(self->fds);
     free(self);

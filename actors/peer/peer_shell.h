@@ -6,6 +6,7 @@
 #pragma once
 
 #include "actors/curve/curve_shell.h"
+#include "actors/peer/inbound_shell.h"
 #include "actors/peer/peer.h"
 #include "actors/peer/peer_metrics.h"
 #include "actors/runtime/actor_shell.h"
@@ -29,14 +30,8 @@ typedef struct {
         *core; /* then: what the core is made of; borrowed until peer_shell_new returns */
 } peer_shell_cfg_t;
 
-peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg);
-/* Takes a listening stream socket, of which `url` says what family it is. Before the actor starts. NULL, or
- * why not, yours. */
-char *peer_shell_listen(peer_shell_t *self, const char *url, int fd)
-    __attribute__((warn_unused_result));
-/* The same for one where members speak TLS, or, with `may_be_plain`, decide. */
-char *peer_shell_listen_tls(peer_shell_t *self, const char *url, int fd, bool may_be_plain)
-    __attribute__((warn_unused_result));
+/* Takes the ROUTER, whose listeners must be open. */
+peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg, inbound_t **inbound_p);
 /* For runtime_cfg_t: .network with the shell as .port_context, .loop with the shell as .loop_context. */
 void peer_shell_network(void *shell, msg_t **msg_p);
 void peer_shell_loop(runtime_t *runtime, void *shell);

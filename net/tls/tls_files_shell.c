@@ -11,6 +11,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/pem/pem.h"
+#include "net/tls/tls_certificate.h"
 
 /* File timestamps have the resolution of a kernel tick, or of a second. A file that was modified this recently can
  * change again without getting a new timestamp. */
@@ -339,6 +340,19 @@ bool tls_files_read_validity(const char *path, int64_t *from_s, int64_t *until_s
     free(error);
     wipe(&bytes); /* the key may be in the same file */
     return is_read;
+}
+
+bool tls_files_matches_host(const char *path, const char *host)
+{
+    buf_t bytes = {0};
+    STACK_OF(X509) *chain = NULL;
+    char *error = read_file(path, &bytes);
+    error = error ? error : pem_read_chain(buf_slice(&bytes), &chain, NULL);
+    bool matches = !error && tls_certificate_matches_host(sk_X509_value(chain, 0), host);
+    pem_certificates_destroy(&chain);
+    free(error);
+    wipe(&bytes);
+    return matches;
 }
 
 /* ---- lifecycle ---- */

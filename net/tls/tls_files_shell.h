@@ -40,5 +40,7 @@ tls_context_t *tls_files_reload_and_log(tls_files_t *self, bool is_first, const 
                                         tls_log_fn_t log, void *context);
 /* Applies pem_read_validity to a file. Returns false if it cannot be read. */
 bool tls_files_read_validity(const char *path, int64_t *from_s, int64_t *until_s);
+/* Returns whether the first certificate in a file is valid for the host, and false if the file cannot be read. */
+bool tls_files_matches_host(const char *path, const char *host);
 /* Returns the current context, which is borrowed until the next reload. */
 tls_context_t *tls_files_context(const tls_files_t *self);

@@ -6,6 +6,7 @@
 #include "base/go_quote.h"
 #include "base/confusable.h"
 #include "base/xalloc.h"
+#include "server/options/founders.h"
 #include "server/options/options_steps.h"
 
 void options_note(options_t *self, log_level_t level, const char *text, const log_field_t *fields)
@@ -49,6 +50,7 @@ void options_deinit(options_t *self)
     free(self->native_curve_allowed_keys);
     options_deinit_tls(&self->client_tls);
     options_deinit_tls(&self->peer_tls);
+    founders_deinit(&self->join.founders, &self->join.names);
     options_deinit_auth(&self->auth);
     urls_deinit(&self->listen_peer);
     urls_deinit(&self->listen_client);
@@ -61,6 +63,26 @@ void options_deinit(options_t *self)
     urls_deinit(&self->listen_publish);
     urls_deinit(&self->advertise_publish);
     *self = (options_t){0};
+}
+
+void options_list_known_hosts(options_t *self)
+{
+    const urls_t *advertised = &self->advertise_client;
+    buf_t known = {0};
+    for (size_t i = 0; i < advertised->count; i++) {
+        if (!url_is_unix(&advertised->items[i])) {
+            buf_printf(&known, "%s%s", known.len ? "," : "", advertised->items[i].host);
+        }
+    }
+    free(self->known_hosts);
+    self->known_hosts = buf_take_text(&known);
+}
+
+void options_set_advertised(options_t *self, const urls_t *peer, const urls_t *client)
+{
+    urls_copy(&self->advertise_peer, peer);
+    urls_copy(&self->advertise_client, client);
+    options_list_known_hosts(self);
 }
 
 void options_refuse_new(options_t *self, char *reason)
@@ -212,7 +234,9 @@ static int parse(flag_set_t *flags, int argc, char *const *argv, char *const *en
         return code;
     }
     size_t checked = self->note_count;
-    char *error = options_check(flags, self);
+    char *error = options_prepare_join(flags, self);
+    error = error ? error : options_check(flags, self);
+    error = error ? error : options_check_join(flags, self);
     options_check_suspicious(flags, self);
     for (; checked < self->note_count; checked++) {
         self->notes[checked].text = options_locate(self, self->notes[checked].text);
@@ -250,6 +274,11 @@ static bool bootstrap_with_own_address(const options_t *self, bootstrap_cfg_t cf
     return is_valid;
 }
 
+char *options_explain_refusal(const options_t *self)
+{
+    return options_locate(self, xstrdup(self->refuses_new));
+}
+
 char *options_bootstrap(const options_t *self, const host_lookup_t *names, bootstrap_t *out)
 {
     const bootstrap_cfg_t cfg = {.name = self->name,
@@ -266,7 +295,7 @@ char *options_bootstrap(const options_t *self, const host_lookup_t *names, boots
     }
     if (self->refuses_new) { /* it is the likely cause of any other error */
         free(error);
-        error = xstrdup(self->refuses_new);
+        return options_explain_refusal(self);
     }
     return error ? options_locate(self, error) : NULL;
 }

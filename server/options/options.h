@@ -55,11 +55,16 @@ typedef struct {
 
 /* The settings of --join. */
 typedef struct {
-    urls_t founders;  /* one peer URL for each founder, sorted; empty without --join */
-    bool is_founder;  /* this member is one of them */
+    urls_t founders; /* one peer URL for each founder, sorted; empty without --join */
+    char **names;    /* for each of them, the NAME in its entry, or "" */
+    bool is_founder; /* this member is one of them; set by own_address_apply */
+    bool advertise_client_is_given;
     bool never_votes; /* --replica */
     bool is_open;     /* --allow-open-join: peer connections are not authenticated */
 } join_options_t;
+
+#define REPLICA_IS_FOUNDER                                                                         \
+    "--replica is set, but --join lists this member as a founder, and founders vote"
 
 /* The settings for authentication tokens and password hashing. */
 typedef struct {
@@ -71,6 +76,7 @@ typedef struct {
 
 typedef struct {
     options_action_t action;
+    char host_name[256];  /* an input of options_parse: with --join, the default of --name */
     option_note_t *notes; /* in order; with exit code 1, the last one is the error */
     size_t note_count, note_capacity;
     char *file; /* the configuration file, or NULL */
@@ -155,8 +161,8 @@ typedef struct {
  * frees. */
 typedef char *(*options_read_t)(const char *path, buf_t *content);
 
-/* Parses and checks the configuration. `environment` is a NULL-terminated array of "NAME=value". `self` must be zeroed,
- * and needs options_deinit whatever the result. Returns:
+/* Parses and checks the configuration. `environment` is a NULL-terminated array of "NAME=value". `self` must be zeroed
+ * apart from `host_name`, and needs options_deinit whatever the result. Returns:
  * - 0 on success. The caller performs self->action.
  * - 1 on an error that the last note describes.
  * - 2 on a usage error. The caller prints *message to stderr and frees it. In the other cases *message is NULL. */
@@ -164,7 +170,11 @@ int options_parse(int argc, char *const *argv, char *const *environment, options
                   options_t *self, char **message) __attribute__((warn_unused_result));
 void options_deinit(options_t *self);
 void options_note(options_t *self, log_level_t level, const char *text, const log_field_t *fields);
+/* Replaces the advertised URLs with copies of these. */
+void options_set_advertised(options_t *self, const urls_t *peer, const urls_t *client);
 
+/* Returns `refuses_new`, which must be set, as an error that the caller frees. */
+char *options_explain_refusal(const options_t *self);
 /* Computes the cluster that this member bootstraps or joins, from --initial-cluster. It applies only to a new data
  * directory. Returns NULL, or an error that the caller frees. Call bootstrap_deinit in either case. If `names` is NULL,
  * host names are compared as text. */

@@ -508,14 +508,7 @@ static char *set_identity(const check_t *self)
 static void set_access(const check_t *self)
 {
     options_t *options = self->options;
-    const urls_t *advertised = &options->advertise_client;
-    buf_t known = {0};
-    for (size_t i = 0; i < advertised->count; i++) {
-        if (!url_is_unix(&advertised->items[i])) {
-            buf_printf(&known, "%s%s", known.len ? "," : "", advertised->items[i].host);
-        }
-    }
-    options->known_hosts = buf_take_text(&known);
+    options_list_known_hosts(options);
     options->cors = xstrdup(text_of(self, FLAG_CORS));
     options->host_whitelist = xstrdup(text_of(self, FLAG_HOST_WHITELIST));
     options->json_gateway = value_of(self, FLAG_GATEWAY)->yes;
@@ -559,7 +552,7 @@ char *options_check(const flag_set_t *flags, options_t *options)
     if (!error) {
         error = check_times(&self);
     }
-    if (!error && flags->values[FLAG_LISTEN_CLIENT].is_set &&
+    if (!error && options->join.founders.count == 0 && flags->values[FLAG_LISTEN_CLIENT].is_set &&
         !flags->values[FLAG_ADVERTISE_CLIENT].is_set) {
         error = xstrdup("--advertise-client-urls is required when --listen-client-urls is set "
                         "explicitly");

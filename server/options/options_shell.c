@@ -101,6 +101,9 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
 {
     char *message = NULL;
     *log_p = NULL;
+    if (gethostname(options->host_name, sizeof options->host_name - 1) != 0) {
+        options->host_name[0] = '\0';
+    }
     int code = options_parse(argc, argv, environment, options_read_file, options, &message);
     if (code == 2) {
         fputs(message, stderr);

@@ -26,6 +26,14 @@ char *options_parse_yaml(flag_set_t *flags, slice_t content, options_t *self)
  * search for it. The names of the flags come before or after that text. */
 char *options_check(const flag_set_t *flags, options_t *self) __attribute__((warn_unused_result));
 
+/* Parses --join, and changes the defaults of other flags for it. It runs before options_check. */
+char *options_prepare_join(flag_set_t *flags, options_t *self) __attribute__((warn_unused_result));
+/* Checks that joining is authorized, and that no flag conflicts with it. The other flags must have been checked. */
+char *options_check_join(const flag_set_t *flags, options_t *self)
+    __attribute__((warn_unused_result));
+/* Sets `known_hosts` from the advertised client URLs. */
+void options_list_known_hosts(options_t *self);
+
 #define NO_DISCOVERY                                                                               \
     "discovery services are not supported: use --initial-cluster or --discovery-srv"
 

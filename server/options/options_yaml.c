@@ -183,7 +183,8 @@ static const char *expected_form_hint(flag_t flag)
 
 static void on_list(config_reader_t *self, flag_t flag, const char *key)
 {
-    if (flag_info(flag)->type != FLAG_TYPE_STRINGS || flag == FLAG_HOST_WHITELIST) {
+    bool takes_list = flag_info(flag)->type == FLAG_TYPE_STRINGS || flag == FLAG_JOIN;
+    if (!takes_list || flag == FLAG_HOST_WHITELIST) {
         fail(self, self->event.line,
              xasprintf("%s must not be a list%s", key, expected_form_hint(flag)));
         return;

@@ -68,7 +68,7 @@ static bytes_t *members_at(const char *other_url)
 }
 
 /* `address`: NULL = TCP, else a socket file. Returns the URL, yours. */
-static char *listen_somewhere(peer_shell_t *shell, const char *path)
+static char *listen_somewhere(inbound_t *inbound, const char *path)
 {
     const char *host = path ? path : "127.0.0.1";
     url_t address = {
@@ -85,7 +85,7 @@ static char *listen_somewhere(peer_shell_t *shell, const char *path)
         assert_int_equal(getsockname(fd, (struct sockaddr *)&name, &len), 0);
         url = xasprintf("http://127.0.0.1:%u", ntohs(name.sin_port));
     }
-    error = peer_shell_listen(shell, url, fd);
+    error = inbound_listen(inbound, url, fd);
     assert_null(error);
     return url;
 }
@@ -127,8 +127,9 @@ static rig_t *start(const char *path)
     rig_t *rig = &rigs[used++];
     peer_shell_cfg_t shell_cfg = {
         .metrics = &rig->metrics, .by_member = &rig->by_member, .log = no_log};
-    rig->shell = peer_shell_new(&shell_cfg);
-    rig->url = listen_somewhere(rig->shell, path);
+    inbound_t *inbound = inbound_new(NULL, NULL);
+    rig->url = listen_somewhere(inbound, path);
+    rig->shell = peer_shell_new(&shell_cfg, &inbound);
     char *other_url = NULL;
     rig->router = other_router("127.0.0.1", "127.0.0.1", &other_url);
     rig->dealer = other_dealer(rig->url);
@@ -592,8 +593,9 @@ static bool check_url_change(void)
     char *new_url = NULL;
     zsock_t *old_router = other_router("127.0.0.1", "127.0.0.1", &old_url);
     zsock_t *new_router = other_router("127.0.0.1", "127.0.0.1", &new_url);
+    inbound_t *inbound = inbound_new(NULL, NULL);
     peer_shell_t *shell = peer_shell_new(
-        &(peer_shell_cfg_t){.metrics = &metrics, .by_member = &by_member, .log = no_log});
+        &(peer_shell_cfg_t){.metrics = &metrics, .by_member = &by_member, .log = no_log}, &inbound);
     assert_true(reaches(shell, old_url, old_router));
     uint64_t start_us = clock_monotonic_us();
     link_to(shell, new_url);
@@ -644,11 +646,13 @@ TEST(names_are_looked_up)
         }
         static metrics_t metrics;
         static peer_metrics_t by_member;
+        inbound_t *inbound = inbound_new(NULL, NULL);
         peer_shell_t *shell =
             peer_shell_new(&(peer_shell_cfg_t){.metrics = &metrics,
                                                .by_member = &by_member,
                                                .names_are_ipv6 = cases[i].names_are_ipv6,
-                                               .log = no_log});
+                                               .log = no_log},
+                           &inbound);
         assert_true(reaches(shell, url, router));
         peer_shell_destroy(&shell);
         zsock_destroy(&router);

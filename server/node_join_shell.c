@@ -1,0 +1,95 @@
+#include "server/node_join_shell.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "base/clock_shell.h"
+#include "base/xalloc.h"
+#include "server/joiner_shell.h"
+#include "server/own_address_shell.h"
+#include "store/data_dir/data_dir_join.h"
+
+static char *find_addresses(const node_join_cfg_t *cfg, uint64_t member_id, slice_t configuration,
+                            uint64_t timeout_us)
+{
+    const own_address_cfg_t own = {.log = cfg->log,
+                                   .curve = cfg->curve,
+                                   .relay = cfg->relay,
+                                   .member_id = member_id,
+                                   .configuration = configuration,
+                                   .timeout_us = timeout_us};
+    return own_address_apply(&own, cfg->options);
+}
+
+static char *run_joiner(const node_join_cfg_t *cfg, joiner_shell_t *shell,
+                        node_join_result_t *result)
+{
+    char *error = NULL;
+    joiner_action_t action;
+    while (joiner_shell_next(shell, &action)) {
+        if (action.kind == JOINER_SAVE_PROMISE) {
+            if (data_dir_save_promise(cfg->dir, bytes_slice(action.bytes), &error) != 0) {
+                return error;
+            }
+        } else if (action.kind == JOINER_DROP_PROMISE) {
+            if (data_dir_delete_promise(cfg->dir, &error) != 0) {
+                return error;
+            }
+        } else {
+            break;
+        }
+    }
+    if (action.kind == JOINER_FAIL) {
+        return xstrdup(action.text);
+    }
+    assert(action.kind == JOINER_FOUND || action.kind == JOINER_JOIN);
+    *result = (node_join_result_t){
+        .is_founding = action.kind == JOINER_FOUND,
+        .identity = {.cluster_id = action.cluster_id, .member_id = action.member_id},
+        .configuration = bytes_ref(action.bytes)};
+    return NULL;
+}
+
+char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
+                node_join_result_t *result)
+{
+    *result = (node_join_result_t){0};
+    const node_join_damage_t former = damage ? *damage : (node_join_damage_t){0};
+    char *error = node_listeners_probe(cfg->listeners);
+    error = error ? error
+                  : find_addresses(cfg, former.identity.member_id, former.configuration,
+                                   former.timeout_us);
+    error = error ? error : node_listeners_serve_peers(cfg->listeners, cfg->inbound);
+    bytes_t *promise = NULL;
+    if (error || (!damage && data_dir_read_promise(cfg->dir, &promise, &error) != 0)) {
+        return error;
+    }
+    char *set_aside = data_dir_find_set_aside(cfg->dir);
+    const joiner_shell_cfg_t shell_cfg = {.options = cfg->options,
+                                          .log = cfg->log,
+                                          .curve = cfg->curve,
+                                          .relay = cfg->relay,
+                                          .inbound = cfg->inbound,
+                                          .stop_fd = -1};
+    joiner_shell_t *shell =
+        joiner_shell_new(&shell_cfg, (joiner_cfg_t){.mode = damage ? JOINER_DAMAGED : JOINER_EMPTY,
+                                                    .incarnation = clock_unix_us(),
+                                                    .timeout_us = former.timeout_us,
+                                                    .promise = bytes_slice(promise),
+                                                    .has_set_aside = set_aside != NULL,
+                                                    .cluster_id = former.identity.cluster_id,
+                                                    .member_id = former.identity.member_id,
+                                                    .configuration = former.configuration});
+    free(set_aside);
+    bytes_unref(&promise);
+    error = run_joiner(cfg, shell, result);
+    joiner_shell_destroy(&shell);
+    return error;
+}
+
+char *node_join_resume(const node_join_cfg_t *cfg, const wal_recovered_t *recovered)
+{
+    uint64_t index = 0;
+    const bytes_t *configuration = wal_recovered_configuration(recovered, &index);
+    return find_addresses(cfg, recovered->identity.member_id, bytes_slice(configuration), 0);
+}

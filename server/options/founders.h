@@ -1,0 +1,22 @@
+/* founders: parses the value of --join, and finds a member's name in it. Pure. */
+#pragma once
+
+#include "net/urls.h"
+
+enum { FOUNDERS_DEFAULT_PORT = 2380 };
+
+/* Parses a comma-separated list of [NAME=][SCHEME://]HOST[:PORT]. An entry without a scheme gets `scheme`. On success,
+ * *urls has one URL for each founder, and (*names_p)[i] is the NAME of urls->items[i], or "". Returns NULL, or an error
+ * that the caller frees. Call founders_deinit in either case. */
+char *founders_parse(const char *text, const char *scheme, urls_t *urls, char ***names_p)
+    __attribute__((warn_unused_result));
+void founders_deinit(urls_t *urls, char ***names_p);
+
+/* Returns the only founder whose entry has this name, or NULL. An entry has the name before its "=", if there is one.
+ * Otherwise it has the name of its host, where either of the two may be shortened to its first DNS label. */
+const url_t *founders_find_name(const urls_t *urls, char *const *names, const char *name);
+
+/* Returns whether the text consists of the characters of a DNS name, and is not too long for one. */
+bool founders_is_host_name(const char *text);
+/* Returns SCHEME://HOST:PORT, with brackets around an IPv6 address. The caller frees it. */
+char *founders_format_url(const char *scheme, const char *host, const char *port);

@@ -1,0 +1,213 @@
+/* The flags --join, --replica and --allow-open-join, and the defaults that --join changes. */
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/utf8.h"
+#include "base/xalloc.h"
+#include "server/options/founders.h"
+#include "server/options/options_steps.h"
+
+static bool is_on(const flag_set_t *flags, flag_t flag)
+{
+    const flag_value_t *value = &flags->values[flag];
+    return flag_info(flag)->type == FLAG_TYPE_BOOL ? value->yes : value->is_set && *value->text;
+}
+
+/* Returns the first of the flags that is on, or FLAG_COUNT, which also ends the list. */
+static flag_t first_on(const flag_set_t *flags, const flag_t *list)
+{
+    while (*list != FLAG_COUNT && !is_on(flags, *list)) {
+        list++;
+    }
+    return *list;
+}
+
+/* ---- defaults ---- */
+
+static void set_default(flag_set_t *flags, flag_t flag, const char *text)
+{
+    if (!is_on(flags, flag)) {
+        char *error = flag_set_put(flags, flag, text);
+        assert(!error);
+        flags->values[flag].is_set = false;
+    }
+}
+
+static const char *peer_scheme(const flag_set_t *flags)
+{
+    bool has_tls = is_on(flags, FLAG_LISTEN_PEER)
+                       ? strcasestr(flags->values[FLAG_LISTEN_PEER].text, "https://") != NULL
+                       : is_on(flags, FLAG_PEER_CERT_FILE) || is_on(flags, FLAG_PEER_AUTO_TLS);
+    return has_tls ? "https" : "http";
+}
+
+static void default_peer_listener(flag_set_t *flags, const join_options_t *join)
+{
+    const urls_t *founders = &join->founders;
+    const url_t *own = founders_find_name(founders, join->names, flags->values[FLAG_NAME].text);
+    bool is_common = true;
+    for (size_t i = 1; i < founders->count; i++) {
+        is_common = is_common && strcmp(founders->items[i].port, founders->items[0].port) == 0;
+    }
+    const url_t *model = own ? own : is_common ? &founders->items[0] : NULL;
+    char *url = model ? xasprintf("%s://0.0.0.0:%s", peer_scheme(flags), model->port)
+                      : xasprintf("%s://0.0.0.0:%d", peer_scheme(flags), FOUNDERS_DEFAULT_PORT);
+    set_default(flags, FLAG_LISTEN_PEER, url);
+    free(url);
+}
+
+char *options_prepare_join(flag_set_t *flags, options_t *self)
+{
+    join_options_t *join = &self->join;
+    if (!is_on(flags, FLAG_JOIN)) {
+        flag_t flag = first_on(flags, (flag_t[]){FLAG_REPLICA, FLAG_OPEN_JOIN, FLAG_COUNT});
+        return flag == FLAG_COUNT ? NULL : xasprintf("--%s requires --join", flag_info(flag)->name);
+    }
+    char *reason = founders_parse(flags->values[FLAG_JOIN].text, peer_scheme(flags),
+                                  &join->founders, &join->names);
+    if (reason) {
+        char *error = xasprintf("--join: %s", reason);
+        free(reason);
+        return error;
+    }
+    join->never_votes = is_on(flags, FLAG_REPLICA);
+    join->is_open = is_on(flags, FLAG_OPEN_JOIN);
+    /* With a configuration file, `is_set` is always true for this flag. */
+    join->advertise_client_is_given = is_on(flags, FLAG_ADVERTISE_CLIENT) &&
+                                      (!self->file || self->places[FLAG_ADVERTISE_CLIENT].key);
+    if (!flags->values[FLAG_NAME].is_set) {
+        if (!self->host_name[0] || strcmp(self->host_name, "localhost") == 0) {
+            return xstrdup("--join requires --name, because this machine has no unique host name");
+        }
+        set_default(flags, FLAG_NAME, self->host_name);
+        /* A member that adopts --join, or gets a new host name, must still find its data. */
+        set_default(flags, FLAG_DATA_DIR, "default.etcd");
+    }
+    default_peer_listener(flags, join);
+    if (is_on(flags, FLAG_CERT_FILE) || is_on(flags, FLAG_AUTO_TLS)) {
+        set_default(flags, FLAG_LISTEN_CLIENT, "https://0.0.0.0:2379");
+    } else if (join->is_open) {
+        set_default(flags, FLAG_LISTEN_CLIENT, "http://0.0.0.0:2379");
+    }
+    return NULL;
+}
+
+/* ---- who may join ---- */
+
+/* Any TLS or CURVE setting shows that the data is meant to be protected, which open joining would defeat. */
+static char *check_open(const flag_set_t *flags)
+{
+    static const flag_t protections[] = {
+        FLAG_PEER_CERT_FILE, FLAG_PEER_CLIENT_CERT,    FLAG_PEER_CA_FILE,     FLAG_PEER_CERT_AUTH,
+        FLAG_PEER_AUTO_TLS,  FLAG_PEER_CURVE_SECRET,   FLAG_CERT_FILE,        FLAG_TRUSTED_CA_FILE,
+        FLAG_AUTO_TLS,       FLAG_NATIVE_CURVE_SECRET, FLAG_CLIENT_CERT_AUTH, FLAG_COUNT};
+    flag_t flag = first_on(flags, protections);
+    return flag == FLAG_COUNT
+               ? NULL
+               : xasprintf("--allow-open-join and --%s are mutually exclusive: anyone who can "
+                           "reach the peer port could join and read all data. Authenticate "
+                           "members with peer TLS or peer CURVE instead",
+                           flag_info(flag)->name);
+}
+
+static char *check_certificates(const options_t *self)
+{
+    const tls_options_t *tls = &self->peer_tls;
+    if (!tls->is_on) {
+        return xstrdup("--join gives new members access to all data, so they must be "
+                       "authenticated: set up peer TLS (--peer-cert-file) or peer CURVE "
+                       "(--peer-curve-secret-key), or use --allow-open-join on a trusted network");
+    }
+    if (tls->is_auto) {
+        return xstrdup("--join and --peer-auto-tls are mutually exclusive: self-signed "
+                       "certificates cannot be verified, so anyone could join");
+    }
+    if (!*tls->ca) {
+        return xstrdup("--join with peer TLS requires --peer-trusted-ca-file, to verify the "
+                       "certificates of new members");
+    }
+    if (!*tls->allowed_names && !*tls->allowed_cns) {
+        return xstrdup("--join with peer TLS requires --peer-cert-allowed-hostname or "
+                       "--peer-cert-allowed-cn: otherwise any certificate of the CA could join, "
+                       "including a client's");
+    }
+    for (size_t i = 0; i < self->listen_peer.count; i++) {
+        const url_t *url = &self->listen_peer.items[i];
+        if (!url_is_encrypted(url)) {
+            return xasprintf("--join with peer TLS requires https in all of --listen-peer-urls: "
+                             "anyone could join through %s",
+                             url->text);
+        }
+    }
+    return NULL;
+}
+
+/* ---- conflicts ---- */
+
+static char *check_urls(const options_t *self)
+{
+    bool has_tcp = false;
+    for (size_t i = 0; i < self->listen_peer.count; i++) {
+        const url_t *url = &self->listen_peer.items[i];
+        has_tcp |= !url_is_unix(url) && strtoul(url->port, NULL, 10) != 0;
+    }
+    if (!has_tcp) {
+        return xstrdup("--join requires a URL with a fixed TCP port in --listen-peer-urls");
+    }
+    for (size_t i = 0; i < self->join.founders.count; i++) {
+        const url_t *url = &self->join.founders.items[i];
+        if (url_is_encrypted(url) != self->peer_tls.is_on) {
+            return xasprintf("--join lists %s, but this member's peer port %s TLS", url->text,
+                             self->peer_tls.is_on ? "uses" : "does not use");
+        }
+    }
+    return NULL;
+}
+
+/* A member that adopts --join in a rolling restart may still have the flags that it was first started with. Only for a
+ * member without data is it unclear which of the two applies. */
+static void check_bootstrap_flags(const flag_set_t *flags, options_t *self)
+{
+    static const flag_t list[] = {FLAG_INITIAL_CLUSTER, FLAG_CLUSTER_STATE, FLAG_CLUSTER_TOKEN,
+                                  FLAG_DISCOVERY_SRV};
+    for (size_t i = 0; i < sizeof list / sizeof *list; i++) {
+        if (is_on(flags, list[i])) {
+            options_warn(self, list[i],
+                         "has no effect with --join; remove it, or this member cannot replace "
+                         "itself if it loses its data");
+            options_refuse_new(self, xasprintf("--join and --%s are mutually exclusive for a "
+                                               "member without data: remove one of them",
+                                               flag_info(list[i])->name));
+        }
+    }
+    if (is_on(flags, FLAG_FORCE_NEW)) {
+        options_refuse_new(self, xstrdup("--force-new-cluster requires the data of a member, but "
+                                         "the data directory is empty"));
+    }
+}
+
+char *options_check_join(const flag_set_t *flags, options_t *self)
+{
+    const join_options_t *join = &self->join;
+    if (join->founders.count == 0) {
+        return NULL;
+    }
+    char *error = NULL;
+    if (join->is_open) {
+        error = check_open(flags);
+    } else if (!self->peer_curve_secret_key) {
+        error = check_certificates(self);
+    }
+    error = error ? error : check_urls(self);
+    if (!error && !utf8_is_valid(slice_str(self->name))) {
+        error = xstrdup("--join requires a --name that is valid UTF-8");
+    }
+    if (!error && join->never_votes &&
+        founders_find_name(&join->founders, join->names, self->name)) {
+        error = xstrdup(REPLICA_IS_FOUNDER);
+    }
+    self->advertise_peer_is_given = is_on(flags, FLAG_ADVERTISE_PEER);
+    check_bootstrap_flags(flags, self);
+    return error;
+}

@@ -1,0 +1,40 @@
+/* own_address: works out whether a member that runs with --join is a founder, and which URLs it advertises
+ * (docs/reference/configuration.md). Pure: the caller supplies the facts about the network. */
+#pragma once
+
+#include "server/options/options.h"
+
+typedef struct {
+    const host_lookup_t *names;
+    bool (*is_local)(void *context, const struct in6_addr *address);
+    /* Finds the local address from which `target` is reached. If `target` is NULL, finds the machine's only address
+     * apart from loopback and link-local ones. Returns false if there is none. */
+    bool (*find_source)(void *context, const struct in6_addr *target, struct in6_addr *source);
+    /* Returns whether the certificate in the file `path` is valid for the host. */
+    bool (*is_certified)(void *context, const char *path, const char *host);
+    void *context;
+
+    urls_t key_urls;  /* with peer CURVE: the peer URLs in this member's key file */
+    urls_t last_urls; /* for a member that has data: its peer URLs in the cluster's configuration */
+    bool was_founder; /* likewise */
+} own_facts_t;
+
+/* What a later attempt, with more DNS records, could change. */
+typedef enum {
+    OWN_CERTAIN,
+    OWN_MAY_HAVE_NAME, /* the member's own DNS name does not resolve, so the URLs have an IP address */
+    OWN_MAY_BE_FOUNDER, /* a founder's name does not resolve, and may be this member's */
+    OWN_UNKNOWN         /* no URLs were found; this never applies if there are `last_urls` */
+} own_certainty_t;
+
+typedef struct {
+    bool is_founder;
+    urls_t peer_urls, client_urls;
+    own_certainty_t certainty;
+    char *doubt; /* unless OWN_CERTAIN: the reason, for the log */
+} own_address_t;
+
+/* Returns NULL, or an error that the caller frees. Call own_address_deinit in either case. */
+char *own_address_find(const options_t *options, const own_facts_t *facts, own_address_t *out)
+    __attribute__((warn_unused_result));
+void own_address_deinit(own_address_t *self);
