@@ -123,6 +123,17 @@ client_call_t *client_calls_any_flight(const client_calls_t *self)
     return call;
 }
 
+bool client_calls_are_idle(const client_calls_t *self)
+{
+    for (size_t slot = 0; slot < CLIENT_CALLS_FLIGHT_MAX; slot++) {
+        const client_call_t *call = self->flight[slot];
+        if (call && (call->yields || !call->on_message || call->deadline_us != UINT64_MAX)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Most calls end long before their deadline, so all of them are looked at only when the first one may have passed. */
 client_call_t *client_calls_expired(client_calls_t *self, uint64_t now_us)
 {

@@ -1,6 +1,7 @@
 #include "client/native/client_lookup_shell.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -103,6 +104,47 @@ client_lookup_t *client_lookup_new(const char *host, const char *port,
         return NULL;
     }
     return self;
+}
+
+client_lookup_t *client_lookup_url(const char *url, struct addrinfo **addresses_p)
+{
+    const char *text = url + strlen("tcp://");
+    const char *colon = strrchr(text, ':');
+    size_t len = (size_t)(colon - text);
+    bool is_bracketed = len >= 2 && text[0] == '[' && text[len - 1] == ']';
+    char *host = is_bracketed ? xstrndup(text + 1, len - 2) : xstrndup(text, len);
+    client_lookup_t *lookup = client_lookup_new(host, colon + 1, addresses_p);
+    free(host);
+    return lookup;
+}
+
+bool client_lookup_is_done(const client_lookup_t *self)
+{
+    return poll(&(struct pollfd){.fd = self->fd, .events = POLLIN}, 1, 0) > 0;
+}
+
+/* IPv4 is preferred, because members listen on it far more often. */
+char *client_lookup_to_url(struct addrinfo **addresses_p)
+{
+    const struct addrinfo *address = *addresses_p;
+    if (!address) {
+        return NULL;
+    }
+    while (address && address->ai_family != AF_INET) {
+        address = address->ai_next;
+    }
+    address = address ? address : *addresses_p;
+    char host[NI_MAXHOST];
+    char port[NI_MAXSERV];
+    char *url = NULL;
+    if (getnameinfo(address->ai_addr, address->ai_addrlen, host, sizeof host, port, sizeof port,
+                    NI_NUMERICHOST | NI_NUMERICSERV) == 0) {
+        url = address->ai_family == AF_INET ? xasprintf("tcp://%s:%s", host, port)
+                                            : xasprintf("tcp://[%s]:%s", host, port);
+    }
+    freeaddrinfo(*addresses_p);
+    *addresses_p = NULL;
+    return url;
 }
 
 int client_lookup_fd(const client_lookup_t *self)

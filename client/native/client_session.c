@@ -5,18 +5,17 @@
  *   3. `received` is what the member has sent in this session, as far as it has arrived. */
 #include "client/native/client_session_private.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_welcome.h"
 
 enum {
     FLIGHT_MAX = 4096,       /* what servers take */
     SILENT_INTERVALS = 3,    /* docs/reference/protocol.md, "Heartbeats" */
-    PAUSE_FIRST_US = 100000, /* after all endpoints have failed in turn; doubles */
-    PAUSE_MAX_US = 2000000,
+    RETURN_RETRY_US = 100000, /* a busy client postpones its return to a configured endpoint */
     REFUSALS_IN_A_ROW = 3,      /* from one member: it has no leader, another one may */
     MOVE_PATIENCE_US = 5000000, /* for writes in flight, before a member is left for another */
     CONTROL_MAX = 2 * CLIENT_CALLS_FLIGHT_MAX,
@@ -25,11 +24,11 @@ enum {
 
 client_session_t *client_session_new(const client_session_cfg_t *cfg)
 {
-    assert(cfg->endpoints_n > 0 && cfg->first < cfg->endpoints_n);
     client_session_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->hello = cfg->nonce;
-    self->endpoint = cfg->first;
+    client_failover_init(&self->failover, cfg->endpoints, cfg->endpoints_n, cfg->first,
+                         cfg->dial_timeout_us, cfg->nonce);
     client_calls_init(&self->calls);
     client_login_init(&self->login);
     return self;
@@ -41,6 +40,7 @@ void client_session_destroy(client_session_t **self_p)
     *self_p = NULL;
     if (self) {
         client_session_login(self, slice(NULL, 0), LOGIN_ACCEPTED); /* wipes the passwords */
+        client_failover_deinit(&self->failover);
         free(self->controls);
         free(self);
     }
@@ -60,8 +60,7 @@ static void finish(client_call_t *call, grpc_code_t code, slice_t text, bool may
 /* Callers may have several endpoints: a reason says which one it is about. */
 static void tell_reason(const client_session_t *self, const char *what, char reason[REASON_BYTES])
 {
-    snprintf(reason, REASON_BYTES, "%.125s: %.255s", self->cfg.endpoints[self->link.endpoint],
-             what);
+    snprintf(reason, REASON_BYTES, "%.125s: %.255s", self->failover.url, what);
 }
 
 static void add_control(client_session_t *self, native_command_t command, uint64_t call)
@@ -77,9 +76,11 @@ static void add_control(client_session_t *self, native_command_t command, uint64
 
 static void dial(client_session_t *self, uint64_t now_us)
 {
+    if (!client_failover_next(&self->failover, now_us, &self->phase_until_us)) {
+        return;
+    }
     self->phase = DIALLING;
-    self->phase_until_us = now_us + self->cfg.dial_timeout_us;
-    self->link = (client_link_t){.number = ++self->links, .endpoint = self->endpoint};
+    self->link = (client_link_t){.number = ++self->links, .is_learned = self->failover.is_learned};
     self->controls_n = 0;
     self->seen[0] = '\0';
     self->counts.links++;
@@ -113,10 +114,14 @@ static void abandon_flight(client_session_t *self, uint64_t now_us)
 }
 
 /* The link is of no use. With `stay` the same endpoint is dialled at once, since it did answer. */
-static void lose(client_session_t *self, const char *reason, bool stay, uint64_t now_us)
+static void give_up(client_session_t *self, const char *reason, client_loss_t loss, bool stay,
+                    uint64_t now_us)
 {
     bool was_up = self->phase == UP;
-    tell_reason(self, reason, self->reason);
+    /* Users need to know why their own endpoints fail. Learned ones may never be reachable from here. */
+    if (was_up || !self->link.is_learned) {
+        tell_reason(self, reason, self->reason);
+    }
     self->phase = PAUSED;
     self->phase_until_us = now_us;
     self->link = (client_link_t){0};
@@ -124,25 +129,25 @@ static void lose(client_session_t *self, const char *reason, bool stay, uint64_t
     self->refusals = 0;
     self->controls_n = 0;
     self->generation += was_up;
-    if (was_up && !self->is_learner) {
-        self->failures = 0;
-    } else {
-        self->failures++;
-    }
-    if (!stay) {
-        self->endpoint = (self->endpoint + 1) % self->cfg.endpoints_n;
-    }
-    size_t rounds = self->failures / self->cfg.endpoints_n;
-    if (rounds > 0 && self->failures % self->cfg.endpoints_n == 0) {
-        uint64_t pause_us = (uint64_t)PAUSE_FIRST_US << (rounds < 6 ? rounds - 1 : 5);
-        self->phase_until_us += pause_us < PAUSE_MAX_US ? pause_us : PAUSE_MAX_US;
+    client_failover_lost(&self->failover, was_up && !self->is_learner ? loss : CLIENT_LOSS_FAILED,
+                         stay, now_us);
+    if (client_calls_has(&self->calls, &self->endpoints_call)) {
+        client_calls_remove(&self->calls, &self->endpoints_call); /* the next member may lack it */
     }
     abandon_flight(self, now_us);
+}
+
+static void lose(client_session_t *self, const char *reason, bool stay, uint64_t now_us)
+{
+    give_up(self, reason, CLIENT_LOSS_BROKEN, stay, now_us);
 }
 
 void client_session_login(client_session_t *self, slice_t request, client_login_outcome_t outcome)
 {
     client_login_set(&self->login, &self->calls, request, outcome);
+    if (outcome == LOGIN_ACCEPTED) {
+        self->ask_endpoints_us = 0;
+    }
 }
 
 static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
@@ -152,7 +157,13 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
         lose(self, "the server's WELCOME message is malformed", false, now_us);
         return;
     }
+    if (!client_failover_connected(&self->failover, read.member.cluster_id, read.member.member_id,
+                                   now_us)) {
+        lose(self, "the server belongs to another cluster", false, now_us);
+        return;
+    }
     self->phase = UP;
+    self->ask_endpoints_us = 0;
     self->is_learner = false;
     self->is_voter = false;
     self->member = read.member;
@@ -355,7 +366,8 @@ void client_session_seen(client_session_t *self, uint64_t link, const char *what
 
 void client_session_move(client_session_t *self, uint64_t now_us)
 {
-    if (self->phase == UP && self->cfg.endpoints_n > 1 && !self->is_failing_over) {
+    if (self->phase == UP && !self->is_failing_over &&
+        client_failover_has_alternative(&self->failover)) {
         self->is_failing_over = true;
         self->failover_until_us = now_us + MOVE_PATIENCE_US;
     }
@@ -414,7 +426,7 @@ void client_session_timeout_text(const client_session_t *self, char text[CLIENT_
     }
     if (self->phase == UP) {
         snprintf(text, CLIENT_TIMEOUT_TEXT_BYTES, "quoral: no answer in time from %.125s",
-                 self->cfg.endpoints[self->link.endpoint]);
+                 self->failover.url);
     } else {
         snprintf(text, CLIENT_TIMEOUT_TEXT_BYTES,
                  "quoral: no member could be reached in time%s%s%s", reason[0] ? " (" : "", reason,
@@ -459,12 +471,21 @@ static void step_up(client_session_t *self, uint64_t now_us)
     }
     bool may_leave = self->calls.flight_writes == 0 || now_us >= self->failover_until_us;
     if (self->is_failing_over && may_leave) {
-        lose(self,
-             self->is_learner ? "it is a learner, which does not serve clients until it is promoted"
-                              : "the member was unable to serve requests",
-             false, now_us);
+        give_up(self,
+                self->is_learner
+                    ? "it is a learner, which does not serve clients until it is promoted"
+                    : "the member was unable to serve requests",
+                CLIENT_LOSS_UNUSABLE, false, now_us);
         return;
     }
+    if (now_us >= self->failover.return_us) {
+        if (client_calls_are_idle(&self->calls)) {
+            give_up(self, "returning to a configured endpoint", CLIENT_LOSS_RETURN, false, now_us);
+            return;
+        }
+        self->failover.return_us = now_us + RETURN_RETRY_US;
+    }
+    client_session_ask_endpoints(self, now_us);
     bool is_silent = now_us >= self->heard_us + self->heartbeat_us &&
                      now_us >= self->asked_us + self->heartbeat_us;
     if (is_silent || self->received - self->acknowledged >= self->window / 4) {
@@ -505,6 +526,8 @@ uint64_t client_session_deadline(const client_session_t *self)
         uint64_t gone_us = self->heard_us + SILENT_INTERVALS * self->heartbeat_us + 1;
         phase_us = since_us + self->heartbeat_us;
         phase_us = gone_us < phase_us ? gone_us : phase_us;
+        phase_us = earlier(phase_us, self->failover.return_us);
+        phase_us = earlier(phase_us, client_session_endpoints_deadline(self));
         if (self->is_failing_over) {
             uint64_t leave_us = self->calls.flight_writes == 0 ? 0 : self->failover_until_us;
             phase_us = leave_us < phase_us ? leave_us : phase_us;

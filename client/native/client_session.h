@@ -17,13 +17,14 @@
 typedef struct client_session client_session_t;
 
 typedef struct {
-    char *const *endpoints; /* their addresses, for reasons; borrowed */
+    char *const *endpoints; /* the configured addresses; borrowed */
     size_t endpoints_n;     /* at least 1 */
     size_t first;           /* the endpoint to begin with */
     uint64_t dial_timeout_us;
     uint32_t heartbeat_ms; /* to ask for; 0: the server's */
     size_t waiting_max;    /* calls that have not been sent; more are refused */
     uint64_t nonce;        /* a random number: HELLOs of different clients differ */
+    bool learns;           /* it asks the cluster for further endpoints */
 } client_session_cfg_t;
 
 /* Who is at the other end. */
@@ -33,11 +34,12 @@ typedef struct {
     uint64_t progress_us;  /* interval of marks */
     char publish_url[128]; /* of the member, or empty: none was configured */
     uint16_t publish_port; /* then: on the endpoint's host; 0: there are no events here */
+    bool lists_endpoints;  /* it serves Native/Endpoints */
 } client_member_t;
 
 typedef struct {
     uint64_t number; /* 0: no link should be there */
-    size_t endpoint;
+    bool is_learned; /* its endpoint came from the cluster */
 } client_link_t;
 
 typedef struct {
@@ -72,13 +74,19 @@ void client_session_broken(client_session_t *self, uint64_t link, const char *re
 /* What is seen of a link that has not answered yet: the reason if it does not in time. Copied. */
 void client_session_seen(client_session_t *self, uint64_t link, const char *what);
 /* This member does not do; another one should be tried. Waits, within bounds, for the end of writes in flight.
- * Without effect if there is only one endpoint. */
+ * Without effect if no other endpoint is known. */
 void client_session_move(client_session_t *self, uint64_t now_us);
 /* Time has passed. */
 void client_session_step(client_session_t *self, uint64_t now_us);
 uint64_t client_session_deadline(const client_session_t *self);
 
 client_link_t client_session_link(const client_session_t *self);
+/* Returns the address of the current or latest link. It is overwritten when the next link is made. */
+const char *client_session_endpoint(const client_session_t *self);
+/* Turning learning off drops the learned endpoints, and leaves one that is in use. */
+void client_session_set_learning(client_session_t *self, bool learns, uint64_t now_us);
+/* Appends the configured endpoints and then the learned ones, separated by commas. */
+void client_session_list_endpoints(const client_session_t *self, buf_t *out);
 /* One message to send on the link, or false. The frames are borrowed until the next call of any function. */
 bool client_session_output(client_session_t *self, uint64_t now_us,
                            slice_t frames[NATIVE_FRAMES_MAX], size_t *count);

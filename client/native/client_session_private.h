@@ -1,7 +1,8 @@
-/* client_session_private: the state that client_session.c and client_session_output.c share. Pure. */
+/* client_session_private: the state that the client_session*.c files share. Pure. */
 #pragma once
 
 #include "client/native/client_calls.h"
+#include "client/native/client_failover.h"
 #include "client/native/client_session.h"
 #include "client/native/client_upload.h"
 
@@ -18,9 +19,8 @@ struct client_session {
     client_session_cfg_t cfg;
     client_session_phase_t phase;
     client_link_t link;
-    uint64_t links;          /* number of links created so far */
-    size_t endpoint;         /* endpoint of the current or next link */
-    size_t failures;         /* consecutive endpoints that failed or are learners */
+    uint64_t links; /* number of links created so far */
+    client_failover_t failover;
     uint64_t phase_until_us; /* PAUSED: when to dial; DIALLING: when to give up */
     uint64_t generation;
     uint64_t hello;
@@ -45,7 +45,9 @@ struct client_session {
 
     client_calls_t calls;
     client_login_t login;
-    uint64_t stepped_us; /* time of the last client_session_step */
+    client_call_t endpoints_call;
+    uint64_t ask_endpoints_us; /* earliest time to open it */
+    uint64_t stepped_us;       /* time of the last client_session_step */
 
     client_session_control_t *controls;
     size_t controls_n;
@@ -56,3 +58,8 @@ struct client_session {
     char seen[REASON_BYTES]; /* what is known about the link being dialled, for error messages */
     client_session_counts_t counts;
 };
+
+/* Opens the Native/Endpoints call if it is due. */
+void client_session_ask_endpoints(client_session_t *self, uint64_t now_us);
+/* Returns when that call is due, or DEADLINE_NONE. */
+uint64_t client_session_endpoints_deadline(const client_session_t *self);

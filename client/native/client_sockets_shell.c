@@ -44,6 +44,7 @@ void client_sockets_deinit(client_sockets_t *self)
 {
     client_port_close(&self->look.port);
     client_stream_close(&self->stream);
+    client_lookup_destroy(&self->lookup);
     close_socket(&self->requests);
     close_socket(&self->events);
     if (self->context) {
@@ -225,19 +226,43 @@ static int open_requests(client_sockets_t *self, uint64_t number, const char *ur
     return 0;
 }
 
-static void follow_session(client_sockets_t *self, client_session_t *session,
-                           char *const *endpoints, uint64_t now_us)
+/* Opens the request socket to one of the addresses, which it frees. NULL means that the name did not resolve. */
+static void open_resolved(client_sockets_t *self, client_session_t *session,
+                          struct addrinfo *addresses, uint64_t now_us)
+{
+    uint64_t number = self->requests.number;
+    char *url = client_lookup_to_url(&addresses);
+    if (!url || open_requests(self, number, url)) {
+        client_session_broken(session, number, connect_trouble(ZMQ_EVENT_CONNECT_RETRIED), now_us);
+    }
+    free(url);
+}
+
+static void follow_session(client_sockets_t *self, client_session_t *session, uint64_t now_us)
 {
     client_link_t link = client_session_link(session);
     if (link.number == self->requests.number) {
+        if (self->lookup && client_lookup_is_done(self->lookup)) {
+            open_resolved(self, session, client_lookup_take(self->lookup), now_us);
+            client_lookup_destroy(&self->lookup);
+        }
         return;
     }
+    client_lookup_destroy(&self->lookup);
     close_socket(&self->requests);
     client_stream_close(&self->stream);
     self->has_more = false;
     client_port_close(&self->look.port);
     self->look = (client_sockets_look_t){.begin_us = now_us + self->patience_us};
-    if (link.number && open_requests(self, link.number, endpoints[link.endpoint])) {
+    if (link.is_learned && self->server_key[0]) {
+        /* libzmq resolves names on its I/O thread, where a slow lookup would delay all later connections. */
+        struct addrinfo *addresses = NULL;
+        self->requests.number = link.number;
+        self->lookup = client_lookup_url(client_session_endpoint(session), &addresses);
+        if (!self->lookup) {
+            open_resolved(self, session, addresses, now_us);
+        }
+    } else if (link.number && open_requests(self, link.number, client_session_endpoint(session))) {
         client_session_broken(session, self->requests.number, zmq_strerror(errno), now_us);
     }
     client_session_seen(session, self->requests.number, no_connection);
@@ -310,10 +335,10 @@ bool client_sockets_send(client_sockets_t *self, client_session_t *session, uint
     return self->stream.is_open && !self->stream.is_writer && !self->stream.is_ready;
 }
 
-void client_sockets_follow(client_sockets_t *self, client_session_t *session,
-                           char *const *endpoints, client_feeds_t *feeds, uint64_t now_us)
+void client_sockets_follow(client_sockets_t *self, client_session_t *session, client_feeds_t *feeds,
+                           uint64_t now_us)
 {
-    follow_session(self, session, endpoints, now_us);
+    follow_session(self, session, now_us);
     step_look(self, session, now_us);
     follow_feeds(self, feeds, now_us);
     send_all(self, session, now_us);
@@ -346,7 +371,8 @@ void client_sockets_watch(const client_sockets_t *self, struct pollfd items[CLIE
 {
     const client_port_probe_t *look = &self->look.port;
     const client_stream_t *stream = &self->stream;
-    items[REQUESTS] = watch_end(&self->requests.end);
+    items[REQUESTS] = self->lookup ? watch(true, client_lookup_fd(self->lookup), POLLIN)
+                                   : watch_end(&self->requests.end);
     items[REQUESTS_MONITOR] = watch_end(&self->requests.monitor);
     items[EVENTS] = watch_end(&self->events.end);
     items[EVENTS_MONITOR] = watch_end(&self->events.monitor);
@@ -361,7 +387,7 @@ void client_sockets_busy(client_sockets_t *self)
 
 void client_sockets_woken(client_sockets_t *self, const struct pollfd items[CLIENT_SOCKETS_ITEMS])
 {
-    self->requests.end.is_unread |= items[REQUESTS].revents != 0;
+    self->requests.end.is_unread |= items[REQUESTS].revents != 0 && !self->lookup;
     self->requests.monitor.is_unread |= items[REQUESTS_MONITOR].revents != 0;
     self->events.end.is_unread |= items[EVENTS].revents != 0;
     self->events.monitor.is_unread |= items[EVENTS_MONITOR].revents != 0;

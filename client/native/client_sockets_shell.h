@@ -32,6 +32,7 @@ typedef struct {
     void *context;
     client_socket_t requests; /* closed, but for its number, while `stream` is open */
     client_stream_t stream;   /* the same without libzmq */
+    client_lookup_t *lookup;  /* resolves a learned endpoint before `requests` is opened */
     bool has_more;            /* in the stream's memory */
     client_socket_t events;
     const char *events_seen;    /* what has happened to its connection last, for people */
@@ -48,8 +49,8 @@ void client_sockets_init(client_sockets_t *self, uint64_t dial_timeout_us, const
                          const char *public_key, const char *secret_key);
 void client_sockets_deinit(client_sockets_t *self);
 /* Opens and closes what the cores want to be different, and sends what they have to say. */
-void client_sockets_follow(client_sockets_t *self, client_session_t *session,
-                           char *const *endpoints, client_feeds_t *feeds, uint64_t now_us);
+void client_sockets_follow(client_sockets_t *self, client_session_t *session, client_feeds_t *feeds,
+                           uint64_t now_us);
 /* When client_sockets_follow is needed even if nothing comes. */
 uint64_t client_sockets_deadline(const client_sockets_t *self);
 /* Whether there is nothing to do before something comes. */

@@ -10,8 +10,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/xalloc.h"
-
 enum { PARTS = 16, READS = 4 /* per step */ };
 
 /* ---- addresses ---- */
@@ -29,19 +27,6 @@ bool client_stream_supports(const char *url)
     const char *host = after(url, "tcp://");
     return (path && path[0] == '/' && strlen(path) < sizeof((struct sockaddr_un *)0)->sun_path) ||
            (host && !strchr(host, ';') && strrchr(host, ':'));
-}
-
-/* Starts resolving the URL's host. Returns as client_lookup_new does. */
-static client_lookup_t *look_up(const char *url, struct addrinfo **addresses_p)
-{
-    const char *text = after(url, "tcp://");
-    const char *colon = strrchr(text, ':');
-    size_t len = (size_t)(colon - text);
-    bool is_bracketed = len >= 2 && text[0] == '[' && text[len - 1] == ']';
-    char *host = is_bracketed ? xstrndup(text + 1, len - 2) : xstrndup(text, len);
-    client_lookup_t *lookup = client_lookup_new(host, colon + 1, addresses_p);
-    free(host);
-    return lookup;
 }
 
 /* ---- connecting ---- */
@@ -108,7 +93,7 @@ void client_stream_open(client_stream_t *self, const char *url)
         snprintf(address.sun_path, sizeof address.sun_path, "%s", path);
         try_address(self, (const struct sockaddr *)&address, sizeof address);
     } else {
-        self->lookup = look_up(url, &self->addresses);
+        self->lookup = client_lookup_url(url, &self->addresses);
         self->next = self->addresses;
         if (self->lookup) {
             self->fd = client_lookup_fd(self->lookup);

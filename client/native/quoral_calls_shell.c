@@ -137,6 +137,7 @@ static void set_login(quoral_client_t *client, const buf_t *request, client_logi
 {
     pthread_mutex_lock(&client->lock);
     client_session_login(client->session, buf_slice(request), outcome);
+    client_wake(client);
     pthread_mutex_unlock(&client->lock);
 }
 

@@ -100,7 +100,7 @@ void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char
                       (const char *)refusal.data);
     } else {
         client_refuse("timed out waiting for %s (connected to %s)", what,
-                      self->endpoints[client_session_link(self->session).endpoint]);
+                      client_session_endpoint(self->session));
     }
 }
 
@@ -173,7 +173,7 @@ static void tell_connection(quoral_client_t *self, uint64_t now_us)
         char line[512];
         if (is_connected) {
             snprintf(line, sizeof line, "connected to %s, member %016llx",
-                     self->endpoints[client_session_link(self->session).endpoint],
+                     client_session_endpoint(self->session),
                      (unsigned long long)member->member_id);
         } else {
             snprintf(line, sizeof line, "not connected: %s", client_session_reason(self->session));
@@ -231,8 +231,7 @@ static uint64_t turn(quoral_client_t *self, uint64_t now_us)
     client_session_step(self->session, now_us);
     tell_connection(self, now_us);
     log_queued_lines(self);
-    client_link_t link = client_session_link(self->session);
-    client_feeds_step(&self->feeds, self->session, self->endpoints[link.endpoint], now_us);
+    client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
     client_caches_turn(self, now_us, &deadline_us);
     client_discoveries_turn(self, now_us, &deadline_us);
     if (self->on_turn) {
@@ -244,10 +243,10 @@ static uint64_t turn(quoral_client_t *self, uint64_t now_us)
     client_shards_turn(self, now_us, &deadline_us);
     client_locks_turn(self, now_us, &deadline_us);
     /* What the objects did may have left questions to ask, or a member to leave. */
-    client_feeds_step(&self->feeds, self->session, self->endpoints[link.endpoint], now_us);
+    client_feeds_step(&self->feeds, self->session, client_session_endpoint(self->session), now_us);
     client_session_step(self->session, now_us);
     tell_events(self, now_us);
-    client_sockets_follow(&self->sockets, self->session, self->endpoints, &self->feeds, now_us);
+    client_sockets_follow(&self->sockets, self->session, &self->feeds, now_us);
     if (self->is_stopping && self->stop_us < deadline_us) {
         deadline_us = self->stop_us;
     }
@@ -311,7 +310,7 @@ static void *run(void *arg)
     log_queued_lines(self);
     client_session_close(self->session, now_us);
     client_pendings_close(self, now_us);
-    client_sockets_follow(&self->sockets, self->session, self->endpoints, &self->feeds, now_us);
+    client_sockets_follow(&self->sockets, self->session, &self->feeds, now_us);
     client_pendings_deliver(self);
     pthread_cond_broadcast(&self->changed);
     pthread_mutex_unlock(&self->lock);
@@ -363,7 +362,7 @@ static uint32_t or_default(uint32_t value, uint32_t instead)
     return value ? value : instead;
 }
 
-static void make_cores(quoral_client_t *self, const quoral_client_options_t *options)
+static void make_cores(quoral_client_t *self, const quoral_client_options_t *options, bool learns)
 {
     client_session_cfg_t cfg = {
         .endpoints = self->endpoints,
@@ -373,7 +372,8 @@ static void make_cores(quoral_client_t *self, const quoral_client_options_t *opt
             (uint64_t)or_default(options->dial_timeout_ms, DIAL_TIMEOUT_MS) * US_PER_MS,
         .heartbeat_ms = options->heartbeat_ms,
         .waiting_max = WAITING_MAX,
-        .nonce = client_random()};
+        .nonce = client_random(),
+        .learns = learns};
     self->session = client_session_new(&cfg);
     client_sockets_init(&self->sockets, cfg.dial_timeout_us, options->server_key,
                         options->public_key, options->secret_key);
@@ -408,9 +408,21 @@ static quoral_client_t *refuse(char **error_p, char *error)
     return NULL;
 }
 
+/* Returns NULL, or a message that the caller frees. */
+static char *read_learning_variable(bool *learns)
+{
+    const char *value = secure_getenv("QUORAL_LEARN_ENDPOINTS");
+    *learns = !value || !value[0] || strcmp(value, "true") == 0;
+    return *learns || strcmp(value, "false") == 0
+               ? NULL
+               : xstrdup("QUORAL_LEARN_ENDPOINTS must be true or false");
+}
+
 static quoral_client_t *new_client(const quoral_client_options_t *options, char **error_p)
 {
     char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
+    bool learns = true;
+    error = error ? error : read_learning_variable(&learns);
     if (error) {
         return refuse(error_p, error);
     }
@@ -428,7 +440,7 @@ static quoral_client_t *new_client(const quoral_client_options_t *options, char 
         free_client(self);
         return refuse(error_p, error);
     }
-    make_cores(self, options);
+    make_cores(self, options, learns);
     /* The thread waits for the lock before it looks at its own number. */
     pthread_mutex_lock(&self->lock);
     int rc = pthread_create(&self->thread, NULL, run, self);

@@ -14,7 +14,7 @@ typedef struct quoral_client quoral_client_t;
 /* Options of quoral_client_new. Only `endpoints` is required. */
 typedef struct {
     /* The members' ZeroMQ request sockets, separated by commas: "tcp://10.0.0.1:2381,10.0.0.2:2381,ipc:///run/q". The
-     * client tries them in order, starting at a random one. */
+     * client tries them in order, starting at a random one. See also quoral_client_learn_endpoints. */
     const char *endpoints;
     uint32_t timeout_ms; /* default timeout of requests; 0 means 5000 */
     /* How long to wait for a member's first response before trying the next member. 0 means 1000. */
@@ -59,6 +59,16 @@ QUORAL_API void quoral_client_destroy(quoral_client_t **self_p);
 
 /* Returns whether the client currently has a session with a member. */
 QUORAL_API bool quoral_client_is_connected(quoral_client_t *self);
+
+/* Turns the learning of endpoints on or off. A client of a cluster that uses `quorald --join` learns the endpoints of
+ * all voters and read replicas, and fails over to them when none of its configured endpoints works. Learning is on
+ * unless the environment variable QUORAL_LEARN_ENDPOINTS is "false". Turning it off drops the learned endpoints, so
+ * the client then uses only the configured ones. */
+QUORAL_API void quoral_client_learn_endpoints(quoral_client_t *self, bool is_enabled);
+
+/* Returns the configured endpoints followed by the learned ones, separated by commas. The caller frees the string with
+ * free(). Returns NULL if `self` is NULL. */
+QUORAL_API QUORAL_MUST_USE char *quoral_client_endpoints(quoral_client_t *self);
 
 /* Authenticates as `user` and waits for the response. While authentication is enabled, all later requests of this
  * client run as that user. The client keeps the credentials and logs in again automatically. A client whose CURVE key

@@ -6,6 +6,7 @@
 
 #include "client/native/client_endpoints.h"
 #include "client/native/client_feeds.h"
+#include "client/native/client_learned.h"
 #include "messages/instance.h"
 #include "client/native/client_request.h"
 #include "client/native/client_welcome.h"
@@ -162,6 +163,13 @@ static void run_texts(input_t *in)
     instance_deinit(&instance);
     client_welcome_t read;
     assert(client_welcome_read(slice(in->data, in->len), &read) <= 1);
+    client_learned_t learned = {0};
+    if (client_learned_update(&learned, slice(in->data, in->len))) {
+        for (size_t i = 0; i < learned.n; i++) {
+            assert(!strpbrk(learned.members[i].url, ",; \n"));
+        }
+    }
+    client_learned_clear(&learned);
     char *list = malloc(in->len + 1);
     memcpy(list, in->data, in->len);
     list[in->len] = '\0';

@@ -571,8 +571,8 @@ TEST(members_keep_what_they_have_published)
     rig_start(rig, 0, 1000, one);
     core_test_flush(&rig->test);
     rig_drain(rig);
-    /* member 1 publishes name "n" and URL "u"; member 9 does not exist */
-    rig_add_request_of(rig, RIG_ORIGIN, RIG_ATTR_SET, slice("\x08\1\x12\6\n\1n\x12\1u", 10));
+    /* member 1 publishes name "n", URL "u" and port 5; member 9 does not exist */
+    rig_add_request_of(rig, RIG_ORIGIN, RIG_ATTR_SET, slice("\x08\1\x12\x09\n\1n\x12\1u\xc0\x3e\5", 13));
     rig_add_request_of(rig, RIG_ORIGIN, RIG_ATTR_SET, slice("\x08\x09\x12\3\n\1x", 7));
     rig_add_request_of(rig, RIG_ORIGIN, RIG_VERSION_SET,
                        slice("\n\x05"
@@ -586,6 +586,7 @@ TEST(members_keep_what_they_have_published)
     assert_string_equal(members->members[0]->name, "n");
     assert_int_equal(members->members[0]->n_client_urls, 1);
     assert_string_equal(members->members[0]->client_urls[0], "u");
+    assert_int_equal(members->members[0]->native_port, 5);
     assert_string_equal(members->members[1]->name, "");
     quoral__configuration__free_unpacked(members, NULL);
     kv_value_t version = {0};

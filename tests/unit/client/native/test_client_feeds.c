@@ -1,4 +1,5 @@
 /* client_feeds, when a member answers requests but its publish socket is unreachable. */
+#include <stdio.h>
 #include "client/native/client_feeds.h"
 #include "native.pb-c.h"
 #include "tests/support/test.h"
@@ -9,7 +10,6 @@ typedef struct {
     client_session_t *session;
     client_feeds_t feeds;
     uint64_t now_us;
-    char **endpoints;
     char asked[200]; /* methods that were called first */
     size_t cancelled;
 } rig_t;
@@ -48,9 +48,9 @@ static void serve(rig_t *rig)
 
 static void turn(rig_t *rig)
 {
-    const char *endpoint = rig->endpoints[client_session_link(rig->session).endpoint];
     client_session_step(rig->session, rig->now_us);
-    client_feeds_step(&rig->feeds, rig->session, endpoint, rig->now_us);
+    client_feeds_step(&rig->feeds, rig->session, client_session_endpoint(rig->session),
+                      rig->now_us);
     serve(rig);
 }
 
@@ -58,8 +58,9 @@ static void turn(rig_t *rig)
 static unsigned fail_until_it_moves(rig_t *rig)
 {
     unsigned failures = 0;
-    size_t first = client_session_link(rig->session).endpoint;
-    while (client_session_link(rig->session).endpoint == first ||
+    char first[32];
+    snprintf(first, sizeof first, "%s", client_session_endpoint(rig->session));
+    while (strcmp(client_session_endpoint(rig->session), first) == 0 ||
            !client_session_member(rig->session)) {
         turn(rig);
         const client_feeds_link_t *link = client_feeds_link(&rig->feeds);
@@ -82,7 +83,7 @@ static rig_t begin(char **endpoints, size_t endpoints_n)
                                 .waiting_max = 10};
     client_cache_cfg_t cache = {
         .key = slice_str("a"), .prefix = true, .queue_max = 10, .queue_bytes_max = 1000};
-    rig_t rig = {.session = client_session_new(&cfg), .now_us = 10000000, .endpoints = endpoints};
+    rig_t rig = {.session = client_session_new(&cfg), .now_us = 10000000};
     client_feed_t *feed = client_feed_new(&cache);
     client_feeds_add(&rig.feeds, &feed, rig.session, rig.now_us);
     client_session_step(rig.session, rig.now_us);
@@ -102,7 +103,7 @@ TEST(a_member_whose_events_cannot_be_reached_is_left)
     char *endpoints[] = {"tcp://a:1", "tcp://b:1"};
     rig_t rig = begin(endpoints, 2);
     assert_true(fail_until_it_moves(&rig) > 1);
-    assert_int_equal(client_session_link(rig.session).endpoint, 1);
+    assert_string_equal(client_session_endpoint(rig.session), "tcp://b:1");
     /* The next member gets the same number of attempts. */
     assert_true(fail_until_it_moves(&rig) > 1);
     end(&rig);

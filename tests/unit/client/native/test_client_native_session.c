@@ -280,7 +280,7 @@ TEST(a_lost_link_repeats_reads_and_owns_up_to_writes)
     assert_int_equal(sent->call.code, GRPC_UNAVAILABLE);
     assert_true(sent->call.may_have_happened);
     bring_up(&rig);
-    assert_int_equal(client_session_link(rig.client).endpoint, 1);
+    assert_string_equal(client_session_endpoint(rig.client), "tcp://b:1");
     expect(&rig, NATIVE_CALL);
     assert_true(slice_equal(rig.got.body, slice_str("r")));
     say(&rig, NATIVE_DONE, rig.got.header.call, 0, slice_str(""));
@@ -412,7 +412,7 @@ TEST(hello_first_means_a_new_session_with_the_same_member)
         client_session_reason(rig.client),
         "tcp://a:1: the server has dropped this client's session, for example after a long silence");
     bring_up(&rig);
-    assert_int_equal(client_session_link(rig.client).endpoint, 0);
+    assert_string_equal(client_session_endpoint(rig.client), "tcp://a:1");
     free_probe(&probe);
     end(&rig);
 }
@@ -513,7 +513,7 @@ TEST(reads_that_are_refused_are_repeated_and_then_another_member_is_asked)
     say(&rig, NATIVE_DONE, id_write, GRPC_UNAVAILABLE, slice_str("etcdserver: no leader"));
     assert_false(write->call.may_have_happened);
     bring_up(&rig);
-    assert_int_equal(client_session_link(rig.client).endpoint, 1);
+    assert_string_equal(client_session_endpoint(rig.client), "tcp://b:1");
     rig.now_us += 500000;
     expect(&rig, NATIVE_CALL);
     say(&rig, NATIVE_DONE, rig.got.header.call, 0, slice_str("ok"));
@@ -545,7 +545,7 @@ TEST(what_a_learner_refuses_another_member_gets_in_the_same_order)
     say(&rig, NATIVE_DONE, first, GRPC_FAILED_PRECONDITION,
         slice_str(api_error_text(API_NOT_SUPPORTED_FOR_LEARNER)));
     bring_up(&rig);
-    assert_int_equal(client_session_link(rig.client).endpoint, 1);
+    assert_string_equal(client_session_endpoint(rig.client), "tcp://b:1");
     for (int i = 0; i < 3; i++) {
         assert_int_equal(probes[i]->done, 0);
         expect(&rig, NATIVE_CALL);
@@ -630,7 +630,7 @@ TEST(endpoints_are_tried_in_turn_with_pauses_between_rounds)
     for (int round = 0; round < 8; round++) {
         for (size_t endpoint = 0; endpoint < 2; endpoint++) {
             expect(&rig, NATIVE_HELLO);
-            assert_int_equal(client_session_link(rig.client).endpoint, endpoint);
+            assert_string_equal(client_session_endpoint(rig.client), endpoint ? "tcp://b:1" : "tcp://a:1");
             rig.now_us += DIAL_US;
             client_session_step(rig.client, rig.now_us);
         }
