@@ -142,6 +142,10 @@ class Calls:
     def all(self) -> List[Call]:
         return [*self.waiting(), *self.flight.values()]
 
+    def are_idle(self) -> bool:
+        """Returns whether nothing is in flight but the library's endless streams, which any member can resume."""
+        return all(call.on_message and not call.yields and call.deadline == math.inf for call in self.flight.values())
+
     def expired(self, now: float) -> List[Call]:
         """Returns the expired calls. Most calls finish early, so it scans only after `first_deadline` has passed."""
         if now < self.first_deadline:

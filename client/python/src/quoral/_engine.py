@@ -144,15 +144,15 @@ class Engine:
     """
 
     def __init__(self, endpoints: Sequence[str], keys: Optional[Keys], timeout: float, dial_timeout: float,
-                 heartbeat: float):
+                 heartbeat: float, learns: bool = False):
         self.pid, self.timeout = os.getpid(), timeout
         self.lock = threading.RLock()
         self.changed = threading.Condition(self.lock)
         self.session = Session(endpoints, random.randrange(len(endpoints)), random.getrandbits(63), dial_timeout,
-                               heartbeat)
+                               heartbeat, learns)
         self.feeds = Feeds()
         self.parts: List[Part] = []
-        self.sockets = Sockets(keys)
+        self.sockets = Sockets(keys, self.wake)
         self.wake_reader, self.wake_writer = socket.socketpair()
         self.wake_reader.setblocking(False)
         self.wake_writer.setblocking(False)

@@ -217,6 +217,7 @@ class Member(NamedTuple):
     publish_url: str
     publish_port: int
     accepts_parts: bool = False
+    lists_endpoints: bool = False
 
 
 def read_welcome(body: bytes) -> Optional[Member]:
@@ -233,7 +234,8 @@ def read_welcome(body: bytes) -> Optional[Member]:
     port = read.number(_pb.NATIVE_WELCOME_PUBLISH_PORT)
     return Member(read.number(_pb.NATIVE_WELCOME_CLUSTER_ID), read.number(_pb.NATIVE_WELCOME_MEMBER_ID), heartbeat,
                   calls_max, window, progress or heartbeat, urls[0] if urls else "", port if port <= 0xFFFF else 0,
-                  bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_PARTS)))
+                  bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_PARTS)),
+                  bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)))
 
 
 def publish_url(member: Member, endpoint: str) -> str:

@@ -14,14 +14,17 @@ from typing import Deque, List, NamedTuple, Optional, Sequence, Tuple
 from . import _native
 from ._call import (AUTH_DISABLED_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE, NO_USER_TEXT, Call, Calls,
                     may_be_done)
+from ._failover import Failover, Loss
 from ._upload import Upload
 from .errors import Code, Error
 
 SILENT_INTERVALS = 3
-PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # backoff after all endpoints have failed in turn; doubles
 REFUSALS_IN_A_ROW = 3  # UNAVAILABLE errors before failing over, since this member probably has no leader
 FAILOVER_TIMEOUT = 5.0  # how long a failover waits for writes in flight
 PART_TIMEOUT = 5.0  # allowed between two PARTs, for a call whose deadline is extended
+RETURN_RETRY = 0.1  # a busy client postpones its return to a configured endpoint
+ENDPOINTS_RETRY = 30.0  # a refused Native/Endpoints call is repeated after one to two of these, or after a login
+AUTHENTICATE = "etcdserverpb.Auth/Authenticate"
 WAITING_MAX = 10000
 PAUSED, DIALLING, UP, CLOSED = range(4)
 
@@ -31,20 +34,23 @@ class Link(NamedTuple):
 
     number: int = 0
     endpoint: str = ""
+    is_learned: bool = False  # the endpoint came from the cluster
 
 
 class Session:
     """The owner calls `step` at `deadline` and after any input, then sends `output` until it returns None."""
 
     def __init__(self, endpoints: Sequence[str], first: int = 0, nonce: int = 0, dial_timeout: float = 1.0,
-                 heartbeat: float = 0.0):
-        self.endpoints, self.at = list(endpoints), first
-        self.dial_timeout, self.requested_heartbeat = dial_timeout, heartbeat
+                 heartbeat: float = 0.0, learns: bool = False):
+        self.endpoints = list(endpoints)  # the configured ones
+        self.failover = Failover(endpoints, first, dial_timeout, nonce)
+        self.requested_heartbeat, self.learns = heartbeat, learns
+        self.endpoints_call: Optional[Call] = None  # Native/Endpoints
+        self.ask_endpoints_at = 0.0  # earliest time to open it
         self.phase = PAUSED
         self.until = 0.0  # PAUSED: when to dial; DIALLING: when to give up
         self.links = 0
         self.link = Link()
-        self.failures = 0  # consecutive endpoints that gave no session or are learners
         self.generation = 0  # changes whenever a session begins or ends
         self.hello = nonce
         self.member: Optional[_native.Member] = None
@@ -66,28 +72,31 @@ class Session:
     # ---- the link ----
 
     def _dial(self, now: float) -> None:
-        self.phase, self.until = DIALLING, now + self.dial_timeout
+        is_due, self.until = self.failover.next(now)
+        if not is_due:
+            return
+        self.phase = DIALLING
         self.links += 1
-        self.link = Link(self.links, self.endpoints[self.at])
+        self.link = Link(self.links, self.failover.url, self.failover.is_learned)
         self.seen = ""
         self.hello += 1
         self.controls.clear()
         self.controls.append((_native.HELLO, self.hello))
 
-    def _lose(self, reason: str, now: float, stay: bool = False) -> None:
+    def _lose(self, reason: str, now: float, stay: bool = False, loss: Loss = Loss.BROKEN) -> None:
         """Drops the link. With `stay`, redials the same endpoint at once, because it did respond."""
         was_up = self.phase == UP
-        self.reason = "%s: %s" % (self.link.endpoint, reason)
+        # Users need to know why their own endpoints fail. Learned ones may never be reachable from here.
+        if was_up or not self.link.is_learned:
+            self.reason = "%s: %s" % (self.link.endpoint, reason)
         self.phase, self.until = PAUSED, now
         self.link, self.member, self.moving_until, self.refusals = Link(), None, None, 0
         self.controls.clear()
         self.generation += was_up
-        self.failures = 0 if was_up and not self.is_learner else self.failures + 1
-        if not stay:
-            self.at = (self.at + 1) % len(self.endpoints)
-        rounds, rest = divmod(self.failures, len(self.endpoints))
-        if rounds and not rest:
-            self.until += min(PAUSE_FIRST * 2 ** min(rounds - 1, 5), PAUSE_MAX)
+        self.failover.lost(loss if was_up and not self.is_learner else Loss.FAILED, stay, now)
+        if self.endpoints_call:
+            self.calls.remove(self.endpoints_call)  # the next member may lack the method
+        self.endpoints_call, self.ask_endpoints_at = None, 0.0
         self._abandon_flight(now)
 
     def _abandon_flight(self, now: float) -> None:
@@ -122,7 +131,7 @@ class Session:
 
     def move(self, now: float) -> None:
         """Fails over to the next member once the writes in flight have completed."""
-        if self.phase == UP and len(self.endpoints) > 1 and self.moving_until is None:
+        if self.phase == UP and self.moving_until is None and self.failover.has_alternative():
             self.moving_until = now + FAILOVER_TIMEOUT
         self.refusals = 0
 
@@ -147,6 +156,9 @@ class Session:
         member = _native.read_welcome(body)
         if member is None:
             self._lose("the server's WELCOME message is malformed", now)
+            return
+        if not self.failover.connected(member.cluster_id, member.member_id, now):
+            self._lose("the server belongs to another cluster", now)
             return
         self.phase, self.member, self.is_learner, self.reason = UP, member, False, ""
         self.received = self.acknowledged = 0
@@ -223,6 +235,26 @@ class Session:
             self.calls.remove(call)
             self._fail(call, Code.INTERNAL, "quoral: " + text, False, now)
 
+    # ---- learned endpoints ----
+
+    def _endpoints_deadline(self) -> float:
+        """Returns when the Native/Endpoints call is due."""
+        may_ask = self.learns and self.member and self.member.lists_endpoints and not self.endpoints_call
+        return self.ask_endpoints_at if may_ask else math.inf
+
+    def _ask_endpoints(self, now: float) -> None:
+        if any(call.method == AUTHENTICATE for call in self.calls.others):
+            # The call would overtake the program's login, and be refused.
+            self.ask_endpoints_at = now + ENDPOINTS_RETRY
+            return
+        self.endpoints_call = Call("quoral.Native/Endpoints", b"", self._endpoints_ended, is_repeatable=True,
+                                   on_message=self.failover.learn)
+        self.call(self.endpoints_call, now)
+
+    def _endpoints_ended(self, call: Call, now: float) -> None:
+        self.endpoints_call = None
+        self.ask_endpoints_at = now + ENDPOINTS_RETRY * self.failover.random.uniform(1, 2)
+
     # ---- authentication ----
 
     def login_ended(self, call: Call) -> None:
@@ -234,6 +266,7 @@ class Session:
         is_right = call.error is None or call.error.text == AUTH_DISABLED_TEXT
         if is_right or (not self.login_body and call.code != Code.INVALID_ARGUMENT):
             self.login_body = call.body
+        self.ask_endpoints_at = 0.0
         was_open = self.login is not None and self.calls.has(self.login)
         if self.login and was_open:
             self.calls.remove(self.login)
@@ -244,7 +277,7 @@ class Session:
 
     def _log_in(self) -> None:
         if self.login_body and self.login is None:
-            self.login = Call("etcdserverpb.Auth/Authenticate", self.login_body, self._logged_in, is_repeatable=True)
+            self.login = Call(AUTHENTICATE, self.login_body, self._logged_in, is_repeatable=True)
             self.calls.wait(self.login, in_front=True)
 
     def _logged_in(self, call: Call, now: float) -> None:
@@ -310,6 +343,10 @@ class Session:
             self._step_up(now)
         elif self.phase == DIALLING and now >= self.until:
             self._lose(self.seen or "no answer to hello", now)
+        if now >= self.failover.return_at:
+            self.failover.return_at = now + RETURN_RETRY
+        if now >= self._endpoints_deadline():
+            self._ask_endpoints(now)
         if self.phase == PAUSED and now >= self.until:
             self._dial(now)
 
@@ -321,7 +358,9 @@ class Session:
         elif self.moving_until is not None and (not self.calls.flight_writes or now >= self.moving_until):
             self.calls.sort()
             self._lose("it is a learner, which does not serve clients until it is promoted" if self.is_learner
-                       else "the member was unable to serve requests", now)
+                       else "the member was unable to serve requests", now, loss=Loss.UNUSABLE)
+        elif now >= self.failover.return_at and self.calls.are_idle():
+            self._lose("returning to a configured endpoint", now, loss=Loss.RETURN)
         elif (now >= max(self.received_at, self.pinged_at) + interval
               or self.received - self.acknowledged >= self.member.window // 4):
             self.controls.append((_native.PING, 0))
@@ -339,7 +378,8 @@ class Session:
             interval = self.member.heartbeat
             moving = math.inf if self.moving_until is None else self.moving_until if self.calls.flight_writes else 0.0
             return min(calls, max(self.received_at, self.pinged_at) + interval,
-                       self.received_at + SILENT_INTERVALS * interval + 0.001, moving)
+                       self.received_at + SILENT_INTERVALS * interval + 0.001, moving, self.failover.return_at,
+                       self._endpoints_deadline())
         return calls
 
     # ---- output ----

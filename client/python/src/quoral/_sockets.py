@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import struct
 import time
-from typing import List, NamedTuple, Optional
+from typing import Callable, List, NamedTuple, Optional
 
 import zmq
 
 from ._feed import Feeds
+from ._lookup import Lookup
 from ._session import Session
 
 REQUESTS_HWM = 1000  # for sending; the session has its own limits
@@ -119,8 +120,10 @@ class MonitoredSocket:
 class Sockets:
     """The request socket and the event socket of a client. Not thread-safe."""
 
-    def __init__(self, keys: Optional[Keys]):
-        self.keys = keys
+    def __init__(self, keys: Optional[Keys], wake: Callable[[], None] = lambda: None):
+        self.keys, self.wake = keys, wake  # `wake` is called on another thread when `follow` has work to do
+        self.link_number = 0  # of the session's link that `requests` or `lookup` is for
+        self.lookup: Optional[Lookup] = None
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.poller = zmq.Poller()
         self.requests: Optional[MonitoredSocket] = None
@@ -143,17 +146,29 @@ class Sockets:
 
     # ---- connections and output ----
 
-    def follow(self, session: Session, feeds: Feeds, now: float) -> None:
+    def _open_requests(self, session: Session, url: str, now: float) -> None:
+        self.requests = self._open(zmq.DEALER, self.link_number, url) if url else None
+        session.note_progress(self.link_number, "no connection yet; the host may be down or behind a firewall")
+        if self.requests is None:
+            session.broken(self.link_number, "the address is invalid, or the process is out of sockets", now)
+
+    def _follow_session(self, session: Session, now: float) -> None:
         link = session.link
-        if link.number != (self.requests.number if self.requests else 0):
+        if link.number != self.link_number:
             if self.requests:
                 self.requests.close()
-            self.requests, self.unsent = None, None
-            if link.number:
-                self.requests = self._open(zmq.DEALER, link.number, link.endpoint)
-                session.note_progress(link.number, "no connection yet; the host may be down or behind a firewall")
-                if self.requests is None:
-                    session.broken(link.number, "the address is invalid, or the process is out of sockets", now)
+            self.link_number, self.requests, self.unsent, self.lookup = link.number, None, None, None
+            if link.is_learned:
+                # libzmq resolves names on its I/O thread, where a slow lookup would delay all later connections.
+                self.lookup = Lookup(link.endpoint, self.wake)
+            elif link.number:
+                self._open_requests(session, link.endpoint, now)
+        if self.lookup and self.lookup.is_done:
+            url, self.lookup = self.lookup.url, None
+            self._open_requests(session, url, now)
+
+    def follow(self, session: Session, feeds: Feeds, now: float) -> None:
+        self._follow_session(session, now)
         if feeds.number != (self.events.number if self.events else 0):
             if self.events:
                 self.events.close()

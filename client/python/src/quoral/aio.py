@@ -418,6 +418,11 @@ class Client:
         """Whether the client currently has a session with a member."""
         return self._client.is_connected
 
+    @property
+    def endpoints(self) -> List[str]:
+        """The configured endpoints, followed by those that the client has learned from the cluster."""
+        return self._client.endpoints
+
     # ---- requests ----
 
     def begin(self, operation: Operation[T], timeout: Optional[float] = None) -> asyncio.Future[T]:

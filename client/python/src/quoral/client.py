@@ -48,14 +48,18 @@ class Client:
 
     For CURVE, pass either all three keys or `credentials`, a client's directory from `quoralutl certificates`. With
     neither, the environment variable QUORAL_CREDENTIALS names the directory; `credentials=""` ignores the variable.
+
+    A client of a cluster that uses `quorald --join` learns the endpoints of all voters and read replicas, and fails
+    over to them when none of `endpoints` works. `learn_endpoints=False` turns that off. By default, it is on unless the
+    environment variable QUORAL_LEARN_ENDPOINTS is "false".
     """
 
     def __init__(self, endpoints: Union[str, Iterable[str]], timeout: float = 5.0, *, dial_timeout: float = 1.0,
                  heartbeat: float = 0.0, server_key: Key = "", public_key: Key = "", secret_key: Key = "",
-                 credentials: Union[str, os.PathLike[str], None] = None):
+                 credentials: Union[str, os.PathLike[str], None] = None, learn_endpoints: Optional[bool] = None):
         self._engine = Engine(parse_endpoints(endpoints), find_keys(credentials, server_key, public_key, secret_key),
                               _checks.seconds("timeout", timeout), _checks.seconds("dial_timeout", dial_timeout, 0.001),
-                              _checks.seconds("heartbeat", heartbeat, 0, HEARTBEAT_MAX))
+                              _checks.seconds("heartbeat", heartbeat, 0, HEARTBEAT_MAX), should_learn(learn_endpoints))
         self._end = weakref.finalize(self, self._engine.abandon)
         self._end.atexit = False  # _engine's own exit handler stops the thread and waits for it
 
@@ -77,6 +81,11 @@ class Client:
     def is_connected(self) -> bool:
         """Whether the client currently has a session with a member."""
         return not self._engine.is_over and self._engine.session.member is not None
+
+    @property
+    def endpoints(self) -> List[str]:
+        """The configured endpoints, followed by those that the client has learned from the cluster."""
+        return self._engine.session.failover.endpoints()
 
     # ---- arbitrary operations ----
 
@@ -316,6 +325,16 @@ def parse_endpoints(endpoints: Union[str, Iterable[str]]) -> List[str]:
     if not 1 <= len(found) <= ENDPOINTS_MAX:
         raise Error(Code.INVALID_ARGUMENT, "quoral: expected 1 to 64 endpoints, got %d" % len(found))
     return found
+
+
+def should_learn(choice: Optional[bool]) -> bool:
+    """Returns whether to learn endpoints. The program's choice takes precedence over the environment."""
+    if choice is not None:
+        return _checks.one("learn_endpoints", choice, bool)
+    value = os.environ.get("QUORAL_LEARN_ENDPOINTS") or "true"
+    if value not in ("true", "false"):
+        raise _checks.refuse("QUORAL_LEARN_ENDPOINTS must be true or false")
+    return value == "true"
 
 
 def find_keys(credentials: Union[str, os.PathLike[str], None], *keys: Key) -> Optional[Keys]:

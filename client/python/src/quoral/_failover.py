@@ -1,0 +1,209 @@
+"""Chooses the endpoint that a session connects to next. No I/O. Keep it equal to libquoral's client_failover.c.
+
+The configured endpoints are tried in turn, with a growing pause after each round that fails. Learned endpoints are
+tried only in a *fallback period*, which normally is that pause. They may be unreachable from where the client runs, and
+this way they do not delay its return to a configured endpoint.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+import random
+import re
+from dataclasses import dataclass
+from typing import Dict, List, Optional, Sequence, Tuple
+
+from . import _pb, _wire
+
+PAUSE_FIRST, PAUSE_MAX = 0.1, 2.0  # after all configured endpoints have failed in turn; doubles
+STABLE = 30.0  # a session that lasts this long shows that its endpoint works
+RETURN_MIN = 1.0  # lets a member that has restarted catch up
+RETURN_SPREAD_FIRST, RETURN_SPREAD_MAX = 10.0, 600.0  # clients return at random times within this interval; doubles
+LEARNED_MAX, URL_BYTES_MAX, NAME_BYTES_MAX = 64, 255, 1024
+# Only a host and a port, because libzmq gives other characters a meaning, such as a source address.
+LEARNED_URL = re.compile(rb"tcp://(?:[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):([0-9]{1,5})")
+
+
+class Loss(enum.Enum):
+    """Why a connection was given up."""
+
+    FAILED = enum.auto()  # it gave no session, or the member is a learner
+    BROKEN = enum.auto()  # its session ended
+    UNUSABLE = enum.auto()  # the member could not serve the client, for example without a leader
+    RETURN = enum.auto()  # the client returns to a configured endpoint
+
+
+@dataclass
+class Learned:
+    """A member that the cluster has reported."""
+
+    id: int
+    name: bytes
+    url: str
+    is_active: bool  # the reporting member can reach it
+    is_tried: bool = False  # in the current fallback period
+    failures: int = 0  # connections to it that failed or ended
+
+    @property
+    def penalty(self) -> int:
+        return self.failures + (not self.is_active)
+
+
+def read_endpoints(response: bytes) -> List[Learned]:
+    """Returns the usable entries of an EndpointsResponse. Raises ValueError if it is malformed."""
+    members = []
+    for entry in map(_wire.Message, _wire.Message(response).all(_pb.NATIVE_ENDPOINTS_RESPONSE_ENDPOINTS)):
+        name, url = entry.delimited(_pb.NATIVE_MEMBER_ENDPOINT_NAME), entry.delimited(_pb.NATIVE_MEMBER_ENDPOINT_URL)
+        match = LEARNED_URL.fullmatch(url) if len(url) <= URL_BYTES_MAX else None
+        if match and 0 < int(match[1]) <= 0xFFFF and 0 < len(name) <= NAME_BYTES_MAX and b"\0" not in name:
+            members.append(Learned(entry.number(_pb.NATIVE_MEMBER_ENDPOINT_ID), name, url.decode(),
+                                   bool(entry.number(_pb.NATIVE_MEMBER_ENDPOINT_IS_ACTIVE))))
+    return members[:LEARNED_MAX]
+
+
+def backoff(count: int, first: float, most: float) -> float:
+    return min(first * (1 << min(count, 20)), most)
+
+
+class Failover:
+    """The configured and learned endpoints of a session."""
+
+    def __init__(self, configured: Sequence[str], first: int, dial_timeout: float, seed: int):
+        self.configured, self.dial_timeout, self.random = list(configured), dial_timeout, random.Random(seed)
+        self.at = first  # the configured endpoint in use, or the next one to try
+        self.failures = 0  # consecutive configured endpoints that failed
+        self.departures = 0  # consecutive configured endpoints that were unusable
+        self.pause_until = self.fallback_until = 0.0
+        self.url, self.is_learned = "", False  # of the latest connection
+        self.member_id = 0  # who is at `url`; 0 if that is unknown
+        self.connected_at = 0.0
+        self.learned: List[Learned] = []  # replaced rather than modified, because other threads read it
+        self.cluster_id = 0  # of the latest session, and therefore of `learned`
+        self.names: Dict[int, bytes] = {}  # of the member last seen at each configured endpoint
+        self.return_at = math.inf  # when to leave a learned endpoint, because the member of a configured one is back
+        self.returns = 0  # since the last long session on a configured endpoint
+        self.is_returning = False
+
+    def forget(self) -> None:
+        """Drops all learned endpoints."""
+        self.learned, self.names, self.return_at = [], {}, math.inf
+
+    def _fallbacks(self) -> List[Learned]:
+        return [member for member in self.learned if member.url not in self.configured]
+
+    def _find(self, member_id: int) -> Optional[Learned]:
+        return next((member for member in self.learned if member.id == member_id), None)
+
+    def endpoints(self) -> List[str]:
+        return self.configured + [member.url for member in self._fallbacks()]
+
+    def has_alternative(self) -> bool:
+        """Returns whether there is a member to fail over to."""
+        return (len(self.configured) > 1 or self.is_learned
+                or any(member.id != self.member_id for member in self._fallbacks()))
+
+    # ---- the next endpoint ----
+
+    def next(self, now: float) -> Tuple[bool, float]:
+        """Returns true and the time at which to give up if `url` should be dialed, or false and when to ask again."""
+        untried = [member for member in self._fallbacks() if not member.is_tried and now < self.fallback_until]
+        if untried:
+            # Ties are broken at random, to spread clients.
+            member = min(untried, key=lambda member: (member.penalty, self.random.random()))
+            member.is_tried = True
+            self.url, self.is_learned, self.member_id = member.url, True, member.id
+            return True, min(now + self.dial_timeout, self.fallback_until)
+        if now < self.pause_until:
+            return False, self.pause_until
+        self.url, self.is_learned, self.member_id, self.fallback_until = self.configured[self.at], False, 0, 0.0
+        return True, now + self.dial_timeout
+
+    def connected(self, cluster_id: int, member_id: int, now: float) -> bool:
+        """Reports a WELCOME. Returns false if a learned endpoint belongs to another cluster, and must not be used."""
+        if cluster_id != self.cluster_id:
+            if self.is_learned:
+                return False
+            self.forget()
+        self.cluster_id, self.member_id, self.connected_at, self.is_returning = cluster_id, member_id, now, False
+        self.pause_until = self.fallback_until = 0.0
+        return True
+
+    # ---- lost connections ----
+
+    def _start_fallback(self, until: float) -> None:
+        self.fallback_until = until
+        for member in self.learned:
+            member.is_tried = False
+
+    def _pause_after(self, count: int) -> float:
+        """Returns the pause after `count` consecutive configured endpoints have been given up; 0 within a round."""
+        rounds, rest = divmod(count, len(self.configured))
+        return backoff(rounds - 1, PAUSE_FIRST, PAUSE_MAX) if rounds and not rest else 0.0
+
+    def _lose_configured(self, loss: Loss, stay: bool, now: float) -> None:
+        if loss != Loss.FAILED and now >= self.connected_at + STABLE:
+            self.departures = self.returns = 0
+        self.failures = self.failures + 1 if loss == Loss.FAILED else 0
+        self.departures += loss == Loss.UNUSABLE
+        if not stay:
+            self.at = (self.at + 1) % len(self.configured)
+        pause = self._pause_after(self.failures)
+        self.pause_until = now + pause
+        # Members that respond but cannot serve are retried without a pause. They may be in a minority partition.
+        period = self._pause_after(self.departures) if loss == Loss.UNUSABLE else pause
+        # A slow network may need a dial timeout above the longest pause.
+        if self.is_returning or PAUSE_MAX == period < self.dial_timeout:
+            period = self.dial_timeout
+        self.is_returning = False
+        self._start_fallback(now + period)
+
+    def _active_configured(self) -> List[int]:
+        """Returns the indexes of the configured endpoints whose members are active, the next one first.
+
+        Members are compared by name, because one that has lost its data comes back with a new ID.
+        """
+        active = {member.name for member in self.learned if member.is_active}
+        return sorted((at for at, name in self.names.items() if name in active),
+                      key=lambda at: (at - self.at) % len(self.configured))
+
+    def lost(self, loss: Loss, stay: bool, now: float) -> None:
+        """Reports the end of the connection. With `stay`, the same member is worth another try."""
+        self.return_at = math.inf
+        if loss == Loss.RETURN:
+            self.at, self.is_returning = self._active_configured()[0], True
+            self.returns += 1
+            return
+        if not self.is_learned:
+            self._lose_configured(loss, stay, now)
+        elif loss != Loss.FAILED:
+            self.failures = 0
+            # Learned endpoints work from here, and the configured ones did not when they were last tried.
+            self._start_fallback(now + self.dial_timeout if loss == Loss.BROKEN else 0.0)
+        member = self._find(self.member_id)
+        if member and not stay:
+            member.failures += 1
+            member.is_tried = True
+
+    # ---- the list ----
+
+    def learn(self, response: bytes, now: float) -> None:
+        """Takes an EndpointsResponse of the current session. Ignores a malformed one."""
+        try:
+            members = read_endpoints(response)
+        except ValueError:
+            return
+        for member in members:
+            old = self._find(member.id)
+            # A member that has moved or come back starts without failures.
+            if old and old.url == member.url and (old.is_active or not member.is_active):
+                member.failures = old.failures
+        self.learned = members
+        if not self.is_learned:
+            current = self._find(self.member_id)
+            self.names[self.at] = current.name if current else b""
+        elif not self._active_configured():
+            self.return_at = math.inf
+        elif self.return_at == math.inf:
+            spread = backoff(self.returns, RETURN_SPREAD_FIRST, RETURN_SPREAD_MAX)
+            self.return_at = now + RETURN_MIN + self.random.uniform(0, spread)

@@ -1,0 +1,273 @@
+"""Learned endpoints, tested through Session against scripted servers, like libquoral's test_client_failover.c."""
+
+import os
+import random
+import socket
+import threading
+import unittest
+from collections import Counter
+from unittest import mock
+
+import quoral
+from quoral import _failover, _lookup, _native, _wire
+from quoral._call import NO_USER_TEXT, Call
+from quoral._session import AUTHENTICATE, Session
+from quoral.errors import Code
+
+HOME, M1, M2, M3, M4 = URLS = ["tcp://localhost:1", "tcp://m1:1", "tcp://m2:1", "tcp://m3:1", "tcp://m4:1"]
+ENDPOINTS = "quoral.Native/Endpoints"
+
+
+def entry(number, url, is_active=True):
+    return _wire.delimited(1, _wire.number(1, number) + _wire.delimited(2, b"m%d" % number)
+                           + _wire.delimited(3, url.encode()) + _wire.number(4, is_active))
+
+
+class Rig:
+    """HOME is the configured endpoint, and the same member as M1. Servers refuse unless they serve or are silent."""
+
+    def __init__(self, serving=(), silent=(), seed=1, learns=True, wants_login=False):
+        self.serving, self.silent, self.foreign = {HOME, *serving}, set(silent), set()
+        self.is_old, self.wants_login = False, wants_login
+        self.session = Session([HOME], nonce=seed, learns=learns)
+        self.now, self.sent, self.stream = 1.0, 0, 0
+        self.dials, self.calls = [], []
+        self.run_for(0)
+
+    @property
+    def on(self):
+        return self.session.link.endpoint if self.session.member else None
+
+    @property
+    def streams(self):
+        return sum(method == ENDPOINTS for _, method in self.calls)
+
+    def dial_times(self, url):
+        return [round(when, 6) for dialed, when in self.dials if dialed == url]
+
+    def say(self, command, call=0, code=0, *body):
+        frames = [_native.header(command, call, code, self.sent), *body]
+        self.sent += sum(map(len, frames)) if command in (_native.REPLY, _native.DONE) else 0
+        self.session.message(self.session.link.number, frames, self.now)
+
+    def answer(self, frames):
+        url, command, call = self.session.link.endpoint, frames[0][3], _native.HEADER.unpack(frames[0])[5]
+        if command == _native.HELLO:
+            self.dials.append((url, self.now))
+            if url in self.serving:
+                fields = {1: 7 + (url in self.foreign), 2: URLS.index(url) or 1, 4: 1000, 5: 64, 6: 1 << 20,
+                          12: not self.is_old}
+                self.sent = 0
+                self.say(_native.WELCOME, call, 0, b"".join(_wire.number(*field) for field in fields.items()))
+            elif url not in self.silent:
+                self.session.broken(self.session.link.number, "refused", self.now)
+        elif command == _native.PING:
+            self.say(_native.PONG)
+        elif command == _native.CALL:
+            self.calls.append((url, frames[1].decode()))
+            if frames[1].decode() == AUTHENTICATE:
+                self.say(_native.DONE, call, 0, b"")
+            elif frames[1].decode() == ENDPOINTS:
+                self.stream = call
+                if self.wants_login:
+                    self.say(_native.DONE, call, Code.INVALID_ARGUMENT, NO_USER_TEXT.encode())
+
+    def run_for(self, seconds):
+        """Steps the session only when it has had input or its deadline has come, as the engine does."""
+        end = self.now + seconds
+        while True:
+            self.session.step(self.now)
+            frames = self.session.output(self.now)
+            if frames:
+                self.answer(frames)
+                continue
+            assert self.session.deadline() > self.now
+            if self.session.deadline() > end:
+                self.now = end
+                return
+            self.now = self.session.deadline()
+
+    def report(self, states):
+        """`states` has a character for each member, from m1: "+" is active, "-" inactive, and " " not listed."""
+        self.say(_native.REPLY, self.stream, 0, b"".join(entry(i, URLS[i], state == "+")
+                                                         for i, state in enumerate(states, 1) if state != " "))
+
+    def stop_current(self):
+        self.serving.remove(self.on)
+        self.session.broken(self.session.link.number, "lost", self.now)
+        self.run_for(0)
+
+    def move(self):
+        self.session.move(self.now)
+        self.run_for(0)
+
+    def log_in(self):
+        self.session.call(Call(AUTHENTICATE, b"secret", lambda call, now: self.session.login_ended(call),
+                               is_repeatable=True, yields=True), self.now)
+        self.run_for(0)
+
+
+class FailoverTest(unittest.TestCase):
+    def on_fallback(self):
+        rig = Rig([M2])
+        rig.report("++")
+        rig.stop_current()
+        self.assertEqual(rig.on, M2)
+        return rig
+
+    def test_a_client_follows_the_cluster_through_members_that_it_was_never_given(self):
+        rig = self.on_fallback()
+        rig.report(" + +")
+        self.assertEqual(rig.session.failover.endpoints(), [HOME, M2, M4])
+        rig.silent.add(HOME)
+        rig.serving.add(M4)
+        rig.stop_current()
+        self.assertEqual((rig.on, rig.streams), (M4, 3))
+
+    def test_unreachable_learned_endpoints_neither_delay_the_configured_one_nor_hide_its_error(self):
+        rigs = [Rig(silent=[M1, M3]) for _ in range(2)]
+        for rig, states in zip(rigs, ("", "+++")):
+            rig.report(states)
+            rig.stop_current()
+            rig.run_for(10)
+            self.assertEqual(rig.session.reason, HOME + ": refused")
+        self.assertEqual({url for url, _ in rigs[1].dials}, {HOME, M1, M2, M3})
+        self.assertEqual(rigs[0].dial_times(HOME), rigs[1].dial_times(HOME))
+
+    def test_another_cluster_at_a_learned_endpoint_gets_no_password_and_no_call(self):
+        rig = Rig([M2])
+        rig.foreign.add(M2)
+        rig.log_in()
+        rig.report("++")
+        rig.stop_current()
+        rig.run_for(10)
+        self.assertTrue(rig.dial_times(M2))
+        self.assertEqual((rig.on, {url for url, _ in rig.calls}), (None, {HOME}))
+
+    def test_another_cluster_at_a_configured_endpoint_replaces_the_list(self):
+        rig = Rig()
+        rig.report("++")
+        rig.stop_current()
+        rig.serving.add(HOME)
+        rig.foreign.add(HOME)
+        rig.run_for(1)
+        self.assertEqual((rig.on, rig.session.failover.endpoints()), (HOME, [HOME]))
+
+    def test_clients_spread_over_the_active_members(self):
+        chosen = Counter()
+        for seed in range(20):
+            rig = Rig([M2, M3, M4], seed=seed)
+            rig.report("++-+")
+            rig.stop_current()
+            chosen[rig.on] += 1
+        self.assertEqual(set(chosen), {M2, M4})
+
+    def test_a_member_that_cannot_serve_is_left_for_a_learned_one_and_not_for_itself(self):
+        rig = Rig([M1, M2])
+        rig.report("+")
+        rig.move()
+        self.assertEqual(len(rig.dials), 1)
+        rig.report("+-")
+        rig.move()
+        self.assertEqual(rig.on, M2)
+        rig.move()
+        self.assertEqual(rig.on, HOME)
+
+    def test_a_client_returns_when_its_member_is_back_and_no_request_is_in_flight(self):
+        rig = self.on_fallback()
+        dials = len(rig.dials)
+        rig.report("-+")
+        rig.run_for(60)
+        self.assertEqual(len(rig.dials), dials)
+        write = Call("a.B/Write", b"", lambda call, now: None, yields=True)
+        rig.session.call(write, rig.now)
+        rig.serving.add(HOME)
+        rig.report("++")
+        rig.run_for(60)
+        self.assertEqual(rig.on, M2)
+        rig.say(_native.DONE, write.id, 0, b"")
+        rig.run_for(1)
+        self.assertEqual(rig.on, HOME)
+
+    def test_returns_that_fail_become_rare(self):
+        rig = self.on_fallback()
+        for _ in range(1200):
+            rig.report("++")
+            rig.run_for(1)
+            self.assertEqual(rig.on, M2)
+        self.assertIn(len(rig.dial_times(HOME)), range(8, 20))
+
+    def test_a_member_without_join_is_not_asked(self):
+        rig = self.on_fallback()
+        rig.is_old = True
+        rig.serving.add(HOME)
+        rig.stop_current()
+        rig.run_for(100)
+        self.assertEqual((rig.on, rig.streams), (HOME, 2))
+
+    def test_a_refused_call_is_repeated_rarely_or_after_a_login(self):
+        rig = Rig(wants_login=True)
+        rig.run_for(29)
+        self.assertEqual(rig.streams, 1)
+        rig.run_for(30.999)
+        self.assertEqual(rig.streams, 2)
+        rig.wants_login = False
+        rig.log_in()
+        self.assertEqual(rig.streams, 3)
+
+    def test_the_call_does_not_overtake_the_first_login(self):
+        rig = Rig()
+        rig.stop_current()
+        rig.calls.clear()
+        rig.log_in()
+        rig.serving.add(HOME)
+        rig.run_for(1)
+        self.assertEqual(rig.calls, [(HOME, AUTHENTICATE), (HOME, ENDPOINTS)])
+
+    def test_learning_can_be_turned_off(self):
+        self.assertEqual(Rig(learns=False).calls, [])
+        for value, choice, expected in (("", None, True), ("false", None, False), ("false", True, True),
+                                        ("true", False, False)):
+            with mock.patch.dict(os.environ, QUORAL_LEARN_ENDPOINTS=value):
+                self.assertEqual(quoral.client.should_learn(choice), expected)
+        with mock.patch.dict(os.environ, QUORAL_LEARN_ENDPOINTS="off"):
+            self.assertRaisesRegex(quoral.Error, "must be true or false", quoral.Client, "ipc:///nonexistent/quoral")
+
+
+class ListTest(unittest.TestCase):
+    def test_only_tcp_urls_with_a_host_and_a_port_are_learned(self):
+        for url in ("ipc:///run/q", "tcp://a", "tcp://a:", "tcp://:1", "tcp://a:0", "tcp://*:1", "tcp://a:65536",
+                    "tcp://a:1;b:1", "tcp://a,b:1", "tcp://a\n:1", "tcp://[::1:1", "tcp://[]:1", "tcp://a:1\n",
+                    "tcp://::1:1", "tcp://a:000001"):
+            self.assertEqual(_failover.read_endpoints(entry(1, url)), [], url)
+        self.assertEqual(len(_failover.read_endpoints(entry(1, "tcp://[fd00::1]:65535"))), 1)
+        self.assertEqual(len(_failover.read_endpoints(entry(1, "tcp://quoral_1.my-zone:2381") * 100)), 64)
+
+    def test_a_damaged_response_is_ignored_or_yields_plain_urls(self):
+        rng, failover = random.Random(1), _failover.Failover([HOME], 0, 1.0, 0)
+        for _ in range(1000):
+            body = bytearray(entry(1, M1) + entry(2, "tcp://[::1]:2381"))
+            body[rng.randrange(len(body))] = rng.randrange(256)
+            failover.learn(bytes(body[:rng.choice([len(body), rng.randrange(len(body))])]), 0.0)
+            for url in failover.endpoints():
+                self.assertRegex(url, r"\Atcp://[^,;*\s/]+:\d+\Z")
+
+    def test_a_slow_lookup_does_not_block_its_caller(self):
+        answered, woken = threading.Event(), threading.Event()
+
+        def getaddrinfo(host, port, type, flags):
+            if flags & socket.AI_NUMERICHOST:
+                raise socket.gaierror()
+            answered.wait()
+            return [(socket.AF_INET6, type, 0, "", ("::1", 1, 0, 0)), (socket.AF_INET, type, 0, "", ("127.0.0.1", 1))]
+
+        with mock.patch("socket.getaddrinfo", getaddrinfo):
+            lookup = _lookup.Lookup(M1, woken.set)
+            self.assertFalse(lookup.is_done)
+            answered.set()
+            woken.wait()
+        self.assertEqual((lookup.is_done, lookup.url), (True, "tcp://127.0.0.1:1"))
+
+
+if __name__ == "__main__":
+    unittest.main()
