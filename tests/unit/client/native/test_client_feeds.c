@@ -1,5 +1,6 @@
 /* client_feeds, when a member answers requests but its publish socket is unreachable. */
 #include <stdio.h>
+
 #include "client/native/client_feeds.h"
 #include "native.pb-c.h"
 #include "tests/support/test.h"
