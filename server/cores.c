@@ -187,6 +187,7 @@ static election_t *new_election(const cores_cfg_t *cfg, uint64_t seed)
         .configuration = wal_recovered_configuration(cfg->log, &index),
         .pre_vote = cfg->options->pre_vote,
         .tick_advance = cfg->options->tick_advance,
+        .priority = cfg->options->leader_priority,
         .heartbeat_us = heartbeat_us(cfg->options),
         .election_timeout_us = election_timeout_us(cfg->options),
         .seed = seed,
@@ -218,6 +219,7 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .election_timeout_us = election_timeout_us(cfg->options),
         .heartbeat_us = heartbeat_us(cfg->options),
         .max_learners = cfg->options->max_learners,
+        .priority = cfg->options->leader_priority,
         .uses_join = uses_join(cfg->options),
         .is_open_join = cfg->options->join.is_open,
     };

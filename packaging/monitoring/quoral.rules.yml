@@ -32,6 +32,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} had diverged and was resynchronized from a snapshot; check its disk and memory"
 
+      # The member sets this metric only after 30 election timeouts of slowness.
+      - alert: QuoralMemberSlow
+        expr: quoral_slow == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} takes much longer than the other voters to {{ $labels.stage }} writes"
+
       - alert: QuoralDoubtfulKeys
         expr: quoral_doubtful_keys > 0
         labels: {severity: info}

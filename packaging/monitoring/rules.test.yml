@@ -23,6 +23,7 @@ tests:
       - {series: 'quoral_backup_result{job="etcd", cluster="c", instance="m1"}', values: '1+0x120'}
       - {series: 'quoral_backup_last_seconds{job="etcd", cluster="c", instance="m1"}', values: '60+0x120'}
       - {series: 'quoral_in_repair{job="etcd", cluster="c", instance="m1"}', values: '0+0x120'}
+      - {series: 'quoral_slow{job="etcd", cluster="c", instance="m1", stage="sync"}', values: '0+0x120'}
       - {series: 'quoral_feature_level{job="etcd", cluster="c", instance="m1", of="process"}', values: '5+0x120'}
       - {series: 'quoral_feature_level{job="etcd", cluster="c", instance="m1", of="cluster"}', values: '5+0x120'}
       - {series: 'quoral_native_publications_dropped_total{job="etcd", cluster="c", instance="m1"}', values: '7+0x120'}
@@ -228,6 +229,17 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{alertname="QuoralRepaired"}', value: 1}]
+  - name: a member is briefly slow, and later stays slow
+    interval: 1m
+    input_series:
+      - {series: 'quoral_slow{job="etcd", cluster="c", instance="m1", stage="sync"}', values: '1+0x2 0+0x5 1+0x10'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="QuoralMemberSlow"}', value: 1}]
   - name: unverified keys
     interval: 1m
     input_series:

@@ -196,6 +196,7 @@ TEST(content_must_be_the_kinds)
     slice_t none = slice_str("");
     assert_int_equal(outcome_of_parts(PEER_HEARTBEAT, 11, none), 0);
     assert_int_equal(outcome_of_parts(PEER_WHO, 0, none), 0);
+    assert_int_equal(outcome_of_parts(PEER_TIMEOUT_NOW, 0, none), 0); /* before version 0.10.0 */
     assert_int_equal(outcome_of_parts(PEER_WHO, 200, none), 0); /* of a later version */
     assert_int_equal(outcome_of_parts(PEER_HEARTBEAT, 0, none), PEER_FRAME_MALFORMED);
     assert_int_equal(outcome_of_parts(PEER_HEARTBEAT, 10, none), PEER_FRAME_MALFORMED);

@@ -371,6 +371,25 @@ TEST(test_learner)
     assert_non_null(strstr(get(rig, "/readyz/non_learner"), "503 Service Unavailable\r\n"));
 }
 
+static bool always(void *context)
+{
+    (void)context;
+    return true;
+}
+
+TEST(a_slow_member_fails_only_readyz_and_only_the_check_not_slow)
+{
+    rig_t *rig = *state;
+    assert_non_null(strstr(get(rig, "/readyz/not_slow?verbose"), "\r\n\r\n[+]not_slow ok\nok\n"));
+    rig->pages.texts.is_too_slow = always;
+    assert_non_null(strstr(get(rig, "/readyz"), "503 Service Unavailable\r\n"));
+    assert_non_null(strstr(rig->text, "[+]non_learner ok\n[-]not_slow failed: this member is "));
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_READYZ_SLOW), METRIC_FAILED);
+    assert_non_null(strstr(get(rig, "/readyz?exclude=not_slow"), "\r\n\r\nok\n"));
+    assert_non_null(strstr(get(rig, "/livez"), "\r\n\r\nok\n"));
+    assert_string_equal(get(rig, "/health"), HEALTHY);
+}
+
 TEST(test_no_leader)
 {
     rig_t *rig = *state;
