@@ -71,14 +71,15 @@ static bool outranks_a_voter(const policy_view_t *view, const member_t *replica)
     return false;
 }
 
-/* A new voter must have caught up first, or it could stall commits (Raft dissertation, 4.2.1). */
+/* A new voter must have caught up first, or it could stall commits (Raft dissertation, 4.2.1). It must also
+ * have answered just now: promoting a replica that has crashed can cost a small cluster its quorum. */
 static const member_t *choose_promotion(const policy_view_t *view, bool has_free_seat)
 {
     const member_t *best = NULL;
     for (size_t i = 0; i < view->configuration->n_members; i++) {
         const member_t *member = view->configuration->members[i];
         const member_health_t *health = &view->health[i];
-        bool is_stable = health->is_healthy &&
+        bool is_stable = health->is_healthy && health->silent_us < view->election_timeout_us / 2 &&
                          health->healthy_us >= POLICY_STABLE_TIMEOUTS * view->election_timeout_us;
         if (policy_may_vote(member) && is_stable && (!best || rank_of(member) > rank_of(best))) {
             best = member;

@@ -29,6 +29,7 @@ void rig_start(applier_rig_t *rig, uint64_t start_commit, uint64_t flush_entries
         .response_bytes_max = rig->response_bytes_max,
         .inline_budget = rig->inline_budget,
         .entry_bytes_max = rig->entry_bytes_max,
+        .uses_join = rig->uses_join,
         .configuration = members,
     };
     char *error = NULL;

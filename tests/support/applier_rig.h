@@ -36,6 +36,7 @@ typedef struct {
     uint64_t repair_index, repair_term;
     size_t response_bytes_max, entry_bytes_max;
     mvcc_budget_t inline_budget;
+    bool uses_join;
     uint64_t index, request_id;
     msg_t *batch;               /* COMMITTED under construction */
     const char *user, *address; /* of the next requests; NULL = nobody */

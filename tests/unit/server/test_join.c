@@ -9,6 +9,7 @@
 #include "base/xalloc.h"
 #include "tests/support/fault_io.h"
 #include "store/wal/wal_dir.h"
+#include "tests/support/managed_sample.h"
 #include "tests/support/test.h"
 
 /* Member n has the URLs n of this list. */
@@ -202,4 +203,15 @@ TEST(alone_all_others_are_removed)
     assert_int_equal(decoded->n_removed_ids, 4);
     quoral__configuration__free_unpacked(decoded, NULL);
     assert_null(alone_of(1, 1)); /* it is alone */
+}
+
+TEST(a_forced_managed_cluster_keeps_its_target_and_bars_no_further_names)
+{
+    bytes_t *existing = managed_sample_configuration("1f 2f 3f 4r /3 -8 !8");
+    bytes_t *alone = alone_configuration(bytes_slice(existing), 4, &(urls_t){0});
+    char *text = managed_sample_describe(bytes_slice(alone));
+    assert_string_equal(text, "4 /3 -8 -1 -2 -3 !8");
+    free(text);
+    bytes_unref(&alone);
+    bytes_unref(&existing);
 }

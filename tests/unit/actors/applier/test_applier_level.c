@@ -98,10 +98,10 @@ TEST(a_level_of_a_later_version_stops_the_applier)
     applier_rig_t *rig = rig_new(1000);
     add_raise(rig, FEATURE_LEVEL + 1);
     rig_send(rig);
-    assert_string_equal(
-        outbox_fatal_text(rig->test.outbox),
-        "entry 1 of term 3 raises the cluster's feature level above 7, the highest that this version supports: "
-        "run a newer version; no further entries are applied");
+    assert_string_equal(outbox_fatal_text(rig->test.outbox),
+                        "entry 1 of term 3 raises the cluster's feature level above 8, the highest "
+                        "that this version supports: "
+                        "run a newer version; no further entries are applied");
     assert_int_equal(level_of(rig), 0);
     rig_destroy(&rig);
 }
@@ -119,8 +119,8 @@ TEST(a_store_of_a_later_version_is_refused)
     mvcc_t *mvcc = NULL;
     char *error = NULL;
     assert_true(mvcc_new(&mvcc, kv, &error) < 0);
-    assert_string_equal(
-        error, "the store is at feature level 8, but this version only supports up to 7: run a newer version");
+    assert_string_equal(error, "the store is at feature level 9, but this version only supports up "
+                               "to 8: run a newer version");
     free(error);
     kv_close(&kv);
 }

@@ -128,6 +128,9 @@ TEST(what_comes_goes_to_whom_it_belongs)
     peer_rig_say(&test, 2, 20, PEER_HEARTBEAT);
     peer_rig_skip_all(&test);
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        if (cases[i].kind == PEER_JOIN) {
+            continue; /* It needs valid content: see test_peer_applicants.c. */
+        }
         peer_rig_say(&test, 2, 20, cases[i].kind);
         if (cases[i].to == ACTOR_PEER) {
             peer_rig_skip_all(&test);

@@ -102,7 +102,36 @@ TEST(a_leader_with_lease_checkpoints_raises_it_as_far_as_all_members_allow)
     expect_rest(rig);
     rig->core.now_us += rig->api->cfg.request_timeout_us;
     api_rig_peers_level(rig, FEATURE_LEVEL);
-    expect_raise(rig, FEATURE_LEVEL);
+    expect_raise(rig, LEVEL_CHECKPOINTS);
+}
+
+TEST(a_leader_with_join_raises_it_as_far_as_all_members_allow)
+{
+    api_rig_t *rig = *state;
+    rig->api->cfg.uses_join = true;
+    api_rig_peers_level(rig, LEVEL_JOIN - 1);
+    apply_raise(rig, expect_raise(rig, LEVEL_JOIN - 1), LEVEL_JOIN - 1);
+    rig->core.now_us += rig->api->cfg.request_timeout_us;
+    api_rig_peers_level(rig, FEATURE_LEVEL);
+    expect_raise(rig, LEVEL_JOIN);
+}
+
+/* The configuration has this member under another name, which must not cause a proposal. */
+TEST(a_managed_cluster_reaches_the_level_of_join_even_if_a_member_is_silent)
+{
+    api_rig_t *rig = *state;
+    rig->voters_target = 1;
+    api_rig_members(rig, &(rig_member_t){.name = "former", .is_managed = true}, 1);
+    api_rig_role(rig, ROLE_LEADER, RIG_MEMBER_ID);
+    api_rig_turn(rig);
+    apply_raise(rig, expect_raise(rig, LEVEL_JOIN), LEVEL_JOIN);
+    expect_rest(rig);
+
+    /* A member that has expired and rejoined publishes itself again. */
+    api_rig_members(rig, &(rig_member_t){.is_managed = true}, 1);
+    api_rig_turn(rig);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    msg_free(&msg);
 }
 
 TEST(a_follower_raises_it_when_it_leads)
