@@ -19,10 +19,12 @@ if(NOT QUORAL_SANITIZE)
         target_compile_options(${name} PRIVATE -Wall -Wextra -Werror)
     endforeach()
 endif()
-# test_space.py preloads it into the server.
-add_library(past_clock MODULE programs/past_clock.c)
-target_compile_definitions(past_clock PRIVATE _GNU_SOURCE)
-target_compile_options(past_clock PRIVATE -Wall -Wextra -Werror)
+# test_space.py and test_leader_placement.py preload these into the server.
+foreach(name past_clock slow_sync)
+    add_library(${name} MODULE programs/${name}.c)
+    target_compile_definitions(${name} PRIVATE _GNU_SOURCE)
+    target_compile_options(${name} PRIVATE -Wall -Wextra -Werror)
+endforeach()
 # test_go_chains.py compares its verdicts on certificate chains with Go's.
 add_executable(judge_chains programs/judge_chains.c ../support/certificates.c)
 target_link_libraries(judge_chains PRIVATE tls)

@@ -318,6 +318,7 @@ static const struct {
     {"--version x", "\\\"x\\\" is not a valid flag"},
     {"--heartbeat-interval=0", "--heartbeat-interval must be >0 (set to 0ms)"},
     {"--election-timeout=0", "--election-timeout must be >0 (set to 0ms)"},
+    {"--leader-priority=101", "--leader-priority must be between 0 and 100 (set to 101)"},
     {"--heartbeat-interval=16 --election-timeout=10",
      "--election-timeout[10ms] should be at least as 5 times as --heartbeat-interval[16ms]"},
     {"--election-timeout=50001",
