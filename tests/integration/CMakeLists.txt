@@ -42,7 +42,7 @@ if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()
 # Service instances and their clients.
-foreach(name service_holder service_worker service_client service_follower shard_worker slow_client)
+foreach(name learning_client service_holder service_worker service_client service_follower shard_worker slow_client)
     add_executable(${name} programs/${name}.c)
     target_link_libraries(${name} PRIVATE quoral Threads::Threads)
     target_compile_definitions(${name} PRIVATE _GNU_SOURCE)
