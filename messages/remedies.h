@@ -2,7 +2,8 @@
  * same case, the text starts with it, because scripts match on it. */
 #pragma once
 
-#define REJOIN_START   "start it with an empty data directory and --initial-cluster-state=existing"
+#define REJOIN_START                                                                               \
+    "start it with an empty data directory and --initial-cluster-state=existing (or --join)"
 #define REMOVED_MEMBER "the member has been permanently removed from the cluster"
 #define REMOVED_REMEDY                                                                             \
     REMOVED_MEMBER "; to bring it back, add it again with `member add`, then " REJOIN_START
@@ -27,4 +28,5 @@
 #define OTHER_CLUSTER_REMEDY                                                                       \
     "one of the two members was first started with a different --initial-cluster or "              \
     "--initial-cluster-token, or without --initial-cluster-state=existing; restart that member "   \
-    "with an empty data directory and the correct flags"
+    "with an empty data directory and the correct flags; with --join, delete the data of the "     \
+    "member that belongs to the wrong cluster"

@@ -48,7 +48,8 @@ static bool is_certified(void *context, const char *path, const char *host)
 static void read_key_urls(const char *path, urls_t *urls)
 {
     curve_certificate_t key;
-    char *error = keys_dir_read_certificate(path, &key, NULL);
+    unsigned mode = 0;
+    char *error = keys_dir_read_certificate(path, &key, &mode);
     free(error ? error : urls_parse(urls, key.peer_urls));
     curve_certificate_deinit(&key);
 }

@@ -1,6 +1,6 @@
-"""Runs the commands of docs/guides/cluster.md and docs/guides/curve.md as printed.
+"""Runs the commands of cluster.md, membership.md and curve.md in docs/guides as printed.
 
-The machines of the cluster guide are addresses on the sandbox's loopback interface.
+The machines of the membership guide are addresses on the sandbox's loopback interface.
 """
 
 import os
@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness import manual, support
+from harness import manual, netns, support
 
 
 def code_blocks(page, heading):
@@ -31,15 +31,41 @@ def start_member(reader, code):
     return reader.start(command)
 
 
+def test_every_machine_runs_the_same_command(network, build, directory):
+    """Each machine has its own network namespace, host name and working directory."""
+    def blocks(heading):
+        return [code.replace("10.0.0.", netns.PREFIX) for code in code_blocks("cluster.md", heading)]
+
+    def start_machine(name):
+        node = network.add_node()
+        os.mkdir(os.path.join(directory, name))
+        return reader.start("nsenter --net=/proc/%d/fd/%d unshare --uts --wd=%s/%s sh -c 'hostname %s; exec %s'"
+                            % (os.getpid(), node.namespace, directory, name, name, start.strip()))
+
+    support.need_programs("nsenter", "hostname")
+    reader = manual.Newcomer(build.programs)
+    start, put, output = blocks("Start three members")
+    for member in [start_machine(name) for name in "abcde"]:
+        member.expect(manual.SERVING)
+    assert reader.run(put) == output
+    reader.run(*blocks("Add a member"))
+
+    def voters():
+        rows = [line.split(", ") for line in reader.run("quoralctl member list").splitlines()]
+        return sorted(row[2] for row in rows if row[-1] == "false")
+
+    support.wait_until("all five members vote", lambda: voters() == list("abcde"), interval=0.3)
+
+
 @manual.sandboxed
 def test_members_start_on_separate_machines(reader):
     """Starts a single member that listens on the network, and then a cluster of three."""
-    single, put, output = code_blocks("cluster.md", "Start a single member")
+    single, put, output = code_blocks("membership.md", "Start a single member")
     start_member(reader, single).expect(manual.SERVING)
     assert reader.run(put) == output
     reader.stop(*manual.commands(single))
 
-    first, member_list, output = code_blocks("cluster.md", "Start three members")
+    first, member_list, output = code_blocks("membership.md", "Start three members")
     members = [start_member(reader, first.replace("name=m1 ip=10.0.0.1", "name=m%d ip=10.0.0.%d" % (i, i)))
                for i in (1, 2, 3)]
     for member in members:
