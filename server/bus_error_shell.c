@@ -1,5 +1,5 @@
-/* The SIGBUS handler can interrupt a thread that holds locks. It therefore calls only open, read and write, and does
- * not allocate. */
+/* The SIGBUS handler can interrupt a thread that holds locks. It therefore calls only async-signal-safe functions, and does not
+ * allocate. */
 #include "server/bus_error_shell.h"
 
 #include <errno.h>
@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "messages/damage.h"
+#include "server/damage_restart_shell.h"
 #include "server/log/fatal_shell.h"
 
 /* ---- finding the mapped file ---- */
@@ -101,6 +102,7 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
         "server/bus_error_shell.c:" LOG_LINE_TEXT(__LINE__),
         "cannot read a memory-mapped file: it was truncated, or its disk is failing" DAMAGE_REMEDY,
         LOG_FIELDS(log_text("signal", "SIGBUS"), log_text("file", *path ? path : "unknown")));
+    damage_restart_for_file(path);
     signal(number, SIG_DFL);
     if (info->si_code <= 0) { /* sent with kill(), so no access will be repeated */
         raise(number);

@@ -9,6 +9,7 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "base/hash_shell.h"
+#include "server/damage_restart_shell.h"
 #include "server/dir_permissions_shell.h"
 #include "server/bus_error_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
@@ -60,9 +61,10 @@ static void say_what_starts(const options_t *options, log_t *log)
     buf_deinit(&listeners);
 }
 
-static int serve(options_t *options, log_t *log)
+static int serve(char **argv, options_t *options, log_t *log)
 {
     signals_begin_startup(log);
+    damage_restart_init(argv);
     bus_error_install_handler();
     memory_trim_configure();
     /* Before the first socket. Native clients with keys have one of their own; those without need none. */
@@ -105,7 +107,7 @@ int main(int argc, char **argv)
     } else if (code < 0 && options.action == OPTIONS_HEALTH) {
         code = health_socket_query(stdout);
     } else if (code < 0) {
-        code = serve(&options, log);
+        code = serve(argv, &options, log);
     }
     log_close(&log);
     options_deinit(&options);

@@ -20,20 +20,20 @@
 #include "messages/version.h"
 #include "server/backup_disk_shell.h"
 #include "server/cores.h"
+#include "server/damage_restart_shell.h"
 #include "server/disk_watch_shell.h"
 #include "server/health_socket_shell.h"
 #include "server/log_listeners_shell.h"
 #include "server/node_auth_shell.h"
+#include "server/node_data_shell.h"
 #include "server/node_descriptors_shell.h"
 #include "server/node_dns_shell.h"
 #include "server/node_libc_shell.h"
 #include "server/node_listeners_shell.h"
-#include "server/node_wal_shell.h"
 #include "server/node_native_shell.h"
 #include "server/node_pages_shell.h"
 #include "server/registration_shell.h"
 #include "server/request_log_shell.h"
-#include "server/node_store_shell.h"
 #include "server/node_tls_shell.h"
 #include "server/log/notify_shell.h"
 #include "server/process_shell.h"
@@ -48,10 +48,7 @@ struct node {
     data_dir_t *dir;
     data_disks_t data_disks, backup_disks;
     disk_watch_t *disk_watch;
-    wal_recovered_t recovered;
-    wal_disk_t *disk;
-    generations_t *generations;
-    shared_t *store;                /* until the applier takes it over */
+    node_data_t data;
     metrics_t metrics[ACTOR_COUNT]; /* ACTOR_NONE holds those that belong to no actor */
     curve_t *curve;                 /* NULL if CURVE is not used */
     peer_metrics_t peer_metrics;
@@ -108,18 +105,6 @@ static char *start_curve(node_t *self)
     return curve_start(&cfg, &self->curve);
 }
 
-/* Runs before a new WAL is created. */
-static char *prepare_new(void *context, bool is_founding)
-{
-    const node_t *self = context;
-    char *error = NULL;
-    if (data_dir_check_new(self->dir, &error) ||
-        (is_founding && data_dir_limit(self->dir, &error))) {
-        return error;
-    }
-    return node_listeners_open(self->listeners);
-}
-
 static node_join_cfg_t join_cfg(const node_t *self)
 {
     return (node_join_cfg_t){.options = self->options,
@@ -129,41 +114,6 @@ static node_join_cfg_t join_cfg(const node_t *self)
                              .dir = self->dir,
                              .listeners = self->listeners,
                              .inbound = self->inbound};
-}
-
-/* Nothing in an existing data directory is changed until the WAL and the store have passed every check. The WAL is made
- * durable before the store is opened, since a snapshot record in it may decide which generation is kept. */
-static char *open_data(node_t *self)
-{
-    const options_t *options = self->options;
-    wal_recovered_t *wal = &self->recovered;
-    const node_join_cfg_t join = join_cfg(self);
-    const node_wal_cfg_t cfg = {.options = options,
-                                .join = &join,
-                                .log = self->log,
-                                .curve = curve_domain(self->curve, CURVE_PEER),
-                                .relay = self->peer_relay,
-                                .dir = data_dir_wal(self->dir),
-                                .before_new = prepare_new,
-                                .context = self};
-    bool is_new = false;
-    char *error = node_wal_open(&cfg, wal, &is_new);
-    if (!error && !options->force_new_cluster) {
-        error = node_descriptors_for_members(wal);
-    }
-    self->generations = node_store_new(self->dir, self->log, &self->metrics[ACTOR_APPLIER]);
-    error = error ? error : node_store_verify(self->generations, options, wal, self->metrics);
-    error = error ? error : node_wal_make_writable(&cfg, wal, is_new);
-    if (!error && options->force_new_cluster) { /* the other members have now been removed */
-        error = node_descriptors_for_members(wal);
-    }
-    if (error || generations_open(self->generations, wal->generation, &self->store, &error)) {
-        return error;
-    }
-    io_t *io = options->unsafe_no_fsync ? io_posix_unsynced() : io_posix();
-    int rc = wal_disk_new(io, cfg.dir, wal, LIMIT_WAL_SEGMENT_BYTES,
-                          &self->metrics[ACTOR_WAL_WRITER], &self->disk, &error);
-    return rc ? error : NULL;
 }
 
 /* ---- actors ---- */
@@ -220,9 +170,9 @@ static char *make_cores(node_t *self, cores_t *cores)
     backup_disk_warn(&self->data_disks, self->options->backup_dir, self->log);
     cores_cfg_t cfg = {
         .options = self->options,
-        .log = &self->recovered,
-        .store = self->store,
-        .generations = self->generations,
+        .log = &self->data.recovered,
+        .store = self->data.store,
+        .generations = self->data.generations,
         .level = FEATURE_LEVEL,
         .incarnation = now_us,
         .unix_offset_us = now_us - clock_monotonic_us(),
@@ -244,7 +194,7 @@ static char *make_cores(node_t *self, cores_t *cores)
     char *error = cores_new(&cfg, cores);
     explicit_bzero(secret_seed, sizeof secret_seed);
     /* A snapshot may replace the store, so only the cores keep references to it. */
-    shared_unref(&self->store);
+    shared_unref(&self->data.store);
     return error;
 }
 
@@ -283,9 +233,9 @@ static void init_pages(node_t *self, const api_t *api, const zmq_gateway_t *nati
     const rpc_metrics_t *rpc[GATEWAY_COUNT] = {api_rpc_metrics(api),
                                                zmq_gateway_rpc_metrics(native)};
     node_pages_init(&self->pages, self->actors, self->metrics, rpc,
-                    self->recovered.identity.member_id, options->enable_pprof);
+                    self->data.recovered.identity.member_id, options->enable_pprof);
     self->pages.pages.console = options->console;
-    self->pages.pages.cluster_id = self->recovered.identity.cluster_id;
+    self->pages.pages.cluster_id = self->data.recovered.identity.cluster_id;
     self->pages.pages.access = (http_access_t){.origins = options->cors,
                                                .hosts = options->host_whitelist,
                                                .known_hosts = options->known_hosts};
@@ -344,7 +294,7 @@ static void make_actors(node_t *self, const cores_t *cores)
                            .slow_turn = slow_apply,
                            .slow_context = self},
         [ACTOR_WAL_WRITER] = {.port = wal_disk_port,
-                              .port_context = self->disk,
+                              .port_context = self->data.disk,
                               .nicer = WAL_PRIORITY_BOOST},
         [ACTOR_PEER] = {.network = peer_shell_network,
                         .port_context = self->peer_shell,
@@ -361,6 +311,7 @@ static void make_actors(node_t *self, const cores_t *cores)
         cfg->metrics = &self->metrics[id];
         cfg->end_node = end_node;
         cfg->end_context = self->log;
+        cfg->on_damage = damage_restart;
         cfg->log = log_for_core;
         cfg->log_context = &self->listeners_log;
         cfg->affinity = does_background_work((actor_id_t)id) ? NULL : self->affinity;
@@ -441,7 +392,8 @@ static char *serve_listeners(node_t *self, api_t *api, zmq_gateway_t *native)
 static char *make_member(node_t *self)
 {
     cores_t cores = {0};
-    self->listeners_log = (log_listeners_t){.log = self->log, .identity = self->recovered.identity};
+    self->listeners_log =
+        (log_listeners_t){.log = self->log, .identity = self->data.recovered.identity};
     self->calls = calls_new();
     self->native_shell = new_native_shell(self);
     /* A member that has data starts listening only now, so clients and probes are refused at once while its store is
@@ -469,24 +421,25 @@ static char *assemble(node_t *self)
     error = node_descriptors_begin(self->options, self->log, &self->metrics[ACTOR_NONE]);
     error = error ? error : node_libc_start(self->options, self->log, &self->affinity);
     error = error ? error : start_curve(self);
-    if (!error && data_dir_open(&self->dir, io_posix(), &dir, &error) == 0) {
+    if (!error && data_dir_lock(&self->dir, io_posix(), &dir, &error) == 0) {
         error = node_tls_open(self->options, self->log, &self->tls);
         error = error ? error
                       : node_tls_open_relay(self->options, self->log, &self->metrics[ACTOR_NONE],
                                             &self->peer_relay);
         error = error ? error : node_auth_key(self->options, &self->token_key);
         self->inbound = inbound_new(curve_domain(self->curve, CURVE_PEER), self->peer_relay);
-        error = error ? error : open_data(self);
+        const node_join_cfg_t join = join_cfg(self);
+        error = error ? error : node_data_open(&self->data, &join, self->metrics);
     }
     if (!error) {
         error = make_member(self);
     }
     if (!error && self->options->join.founders.count > 0) {
         const node_join_cfg_t join = join_cfg(self);
-        error = registration_start(&join, &self->recovered, self->incarnation,
+        error = registration_start(&join, &self->data.recovered, self->incarnation,
                                    &self->metrics[ACTOR_ELECTION], &self->registration);
     }
-    entries_deinit(&self->recovered.entries); /* the replicator has its own references */
+    entries_deinit(&self->data.recovered.entries); /* the replicator has its own references */
     return error;
 }
 
@@ -544,7 +497,7 @@ static void stop_by_stage(node_t *self)
 static void record_end_of_log(node_t *self)
 {
     char *error = NULL;
-    if (self->disk && wal_disk_record_end(self->disk, &error) != 0) {
+    if (self->data.disk && wal_disk_record_end(self->data.disk, &error) != 0) {
         log_write(self->log, LEVEL_WARN, LOG_HERE, error, NULL);
         free(error);
     }
@@ -557,6 +510,7 @@ void node_stop(node_t **node_p)
     if (!self) {
         return;
     }
+    damage_restart_disable();
     registration_destroy(&self->registration);
     certificate_watch_destroy(&self->certificates);
     stop_by_stage(self);
@@ -578,10 +532,7 @@ void node_stop(node_t **node_p)
     log_listeners_deinit(&self->listeners_log);
     affinity_shell_destroy(&self->affinity);
     calls_destroy(&self->calls);
-    wal_disk_destroy(&self->disk);
-    wal_recovered_deinit(&self->recovered);
-    shared_unref(&self->store);
-    generations_destroy(&self->generations);
+    node_data_deinit(&self->data);
     disk_watch_destroy(&self->disk_watch);
     data_dir_close(&self->dir);
     free(self);

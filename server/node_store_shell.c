@@ -2,8 +2,10 @@
 
 #include <stdlib.h>
 
+#include "messages/version.h"
 #include "server/node_descriptors_shell.h"
 #include "server/log/notify_shell.h"
+#include "store/mvcc/mvcc_read.h"
 
 static void observe_write(void *context, uint64_t micros)
 {
@@ -28,14 +30,25 @@ generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_me
     return generations_leveldb_new(&cfg);
 }
 
+static bool is_from_newer_version(kv_t *kv)
+{
+    mvcc_head_t head;
+    return mvcc_head(kv_latest(kv), &head) == 0 && head.level > FEATURE_LEVEL;
+}
+
 char *node_store_verify(generations_t *generations, const options_t *options,
-                        const wal_recovered_t *wal, metrics_t metrics[ACTOR_COUNT])
+                        const wal_recovered_t *wal, metrics_t metrics[ACTOR_COUNT],
+                        bool *is_damaged)
 {
     cores_cfg_t cfg = {
         .options = options, .log = wal, .generations = generations, .metrics = metrics};
     char *error = NULL;
-    if (generations_leveldb_inspect(generations, wal->generation, &cfg.store, &error) == 0) {
+    int rc = generations_leveldb_inspect(generations, wal->generation, &cfg.store, &error);
+    *is_damaged = rc == DATA_DIR_CORRUPT || rc == KV_ECORRUPT;
+    if (rc == 0) {
+        kv_t *kv = shared_object(cfg.store);
         error = cores_check(&cfg);
+        *is_damaged = error && kv_damage(kv) != DAMAGE_NONE && !is_from_newer_version(kv);
     }
     shared_unref(&cfg.store);
     return error;

@@ -10,7 +10,7 @@
 generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_metrics);
 
 /* Returns NULL if the member can start from this store and WAL, or else an error that the caller frees. Writes
- * nothing. */
+ * nothing. Sets *is_damaged if the error is due to damage. */
 char *node_store_verify(generations_t *generations, const options_t *options,
-                        const wal_recovered_t *wal, metrics_t metrics[ACTOR_COUNT])
-    __attribute__((warn_unused_result));
+                        const wal_recovered_t *wal, metrics_t metrics[ACTOR_COUNT],
+                        bool *is_damaged) __attribute__((warn_unused_result));

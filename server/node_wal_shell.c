@@ -231,7 +231,7 @@ char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)
     return error;
 }
 
-static char *create_wal(const node_wal_cfg_t *cfg)
+char *node_wal_create(const node_wal_cfg_t *cfg)
 {
     if (cfg->options->join.founders.count > 0) {
         return cfg->options->refuses_new ? options_explain_refusal(cfg->options)
@@ -255,10 +255,11 @@ static char *create_wal(const node_wal_cfg_t *cfg)
 
 /* ---- an existing WAL ---- */
 
-static int read_wal(const char *dir, wal_recovered_t *recovered, char **error)
+int node_wal_read(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, char **error)
 {
-    const wal_read_cfg_t cfg = {.memory_bytes_max = LIMIT_WAL_START_BYTES};
-    return wal_read(io_posix(), dir, &cfg, recovered, error);
+    const wal_read_cfg_t limits = {.memory_bytes_max = LIMIT_WAL_START_BYTES};
+    wal_recovered_deinit(recovered);
+    return wal_read(io_posix(), cfg->dir, &limits, recovered, error);
 }
 
 static char *repair(const char *dir, wal_recovered_t *recovered)
@@ -361,13 +362,6 @@ static char *append_in_new_term(const wal_recovered_t *log, const char *dir,
     return error;
 }
 
-static char *reread(const char *dir, wal_recovered_t *recovered)
-{
-    char *error = NULL;
-    wal_recovered_deinit(recovered);
-    return read_wal(dir, recovered, &error) ? error : NULL;
-}
-
 static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recovered)
 {
     uint64_t index = 0;
@@ -379,8 +373,10 @@ static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recov
     }
     char *error = append_in_new_term(recovered, cfg->dir, alone);
     bytes_unref(&alone);
-    error = error ? error : reread(cfg->dir, recovered);
-    error = error ? error : repair(cfg->dir, recovered);
+    if (error || node_wal_read(cfg, recovered, &error) != 0) {
+        return error;
+    }
+    error = repair(cfg->dir, recovered);
     if (!error) {
         log_write(cfg->log, LEVEL_WARN, LOG_HERE, "forced a new cluster with only this member",
                   LOG_FIELDS(log_hex("member-id", recovered->identity.member_id),
@@ -389,24 +385,11 @@ static char *force_new_cluster(const node_wal_cfg_t *cfg, wal_recovered_t *recov
     return error;
 }
 
-char *node_wal_open(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool *is_new)
+char *node_wal_check_member(const node_wal_cfg_t *cfg, const wal_recovered_t *recovered)
 {
-    char *error = NULL;
-    *is_new = read_wal(cfg->dir, recovered, &error) == WAL_ABSENT;
-    if (*is_new) {
-        free(error);
-        error = create_wal(cfg);
-        if (!error) {
-            error = reread(cfg->dir, recovered);
-        }
-    }
+    char *error = check_not_removed(recovered);
     if (!error) {
-        error = check_not_removed(recovered);
-    }
-    if (!error && !*is_new) {
         log_already_initialized(cfg, recovered);
-        error =
-            cfg->options->join.founders.count > 0 ? node_join_resume(cfg->join, recovered) : NULL;
     }
     return error;
 }

@@ -23,10 +23,14 @@ typedef struct {
     void *context;
 } node_wal_cfg_t;
 
-/* Reads the WAL into *recovered, without changing it. If there is none, it creates one and sets *is_new. Returns NULL,
- * or an error that the caller frees. Call wal_recovered_deinit in either case. */
-char *node_wal_open(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool *is_new)
+/* Reads the WAL without changing it, and replaces the content of *recovered. Returns what wal_read does. */
+int node_wal_read(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, char **error)
     __attribute__((warn_unused_result));
+/* For a WAL that existed at startup. Returns an error, which the caller frees, if the member has been removed. */
+char *node_wal_check_member(const node_wal_cfg_t *cfg, const wal_recovered_t *recovered)
+    __attribute__((warn_unused_result));
+/* Creates the WAL of an empty member. Returns NULL, or an error that the caller frees. */
+char *node_wal_create(const node_wal_cfg_t *cfg) __attribute__((warn_unused_result));
 /* Creates the WAL of a member that runs with --join, once it has founded a cluster or has been admitted to one. `damage`
  * is that of node_join. Returns NULL, or an error that the caller frees. */
 char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)

@@ -142,7 +142,8 @@ uint64_t applier_latest_ms(const applier_t *self)
 void applier_fail(applier_t *self, outbox_t *out, int rc)
 {
     self->failed = true;
-    outbox_fatal(out, "the store failed (%d): %s", rc, kv_error_or(self->kv, DAMAGE_MALFORMED));
+    outbox_fatal_with(out, kv_damage(self->kv), "the store failed (%d): %s", rc,
+                      kv_error_or(self->kv, DAMAGE_MALFORMED));
 }
 
 /* ---- what waits ---- */

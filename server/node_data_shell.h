@@ -1,0 +1,23 @@
+/* node_data: opens a member's WAL and store at startup. If they are missing it creates them, and if they are damaged it
+ * lets a member with --join replace itself. Touches files and sockets, and blocks the main thread. Embedded in the
+ * node. */
+#pragma once
+
+#include "actors/wal_writer/wal_disk.h"
+#include "server/node_join_shell.h"
+#include "server/set_aside_watch_shell.h"
+#include "store/data_dir/generations.h"
+
+typedef struct {
+    wal_recovered_t recovered;
+    wal_disk_t *disk;
+    generations_t *generations;
+    shared_t *store; /* until the applier takes it over */
+    set_aside_watch_t *set_aside;
+} node_data_t;
+
+/* cfg->dir must be locked, and need not be loaded. *self must be zeroed. Returns NULL, or an error that the caller
+ * frees. Call node_data_deinit in either case. */
+char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t metrics[ACTOR_COUNT])
+    __attribute__((warn_unused_result));
+void node_data_deinit(node_data_t *self);
