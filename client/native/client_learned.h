@@ -1,4 +1,4 @@
-/* client_learned: the endpoints that a cluster has reported with Native/Endpoints. Pure; embedded in client_failover. */
+/* client_learned: the endpoints that a cluster has reported with Native/Endpoints. Pure; part of client_failover. */
 #pragma once
 
 #include "base/slice.h"

@@ -1,5 +1,5 @@
-/* A client with a lease, a watch cache of /app/ and a service instance, for test_learned_endpoints.py. It prints its log
- * and all changes, and runs commands from its standard input.
+/* A client with a lease, a watch cache of /app/ and a service instance, for test_learned_endpoints.py. It prints its
+ * log and all changes, and runs commands from its standard input.
  *
  *   learning_client ENDPOINTS NAME [PASSWORD]     PASSWORD is that of the user "app"
  *

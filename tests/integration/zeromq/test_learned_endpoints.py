@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from harness import support
+from harness.cluster import BRISK
 from harness.program import Program, python_program
 from harness.support import equal, wait_until
 from services.world import World
@@ -54,7 +55,6 @@ def by_name(member):
 def use_host_name(member):
     """Clients then have to resolve the member's endpoint."""
     member.extra.append("--advertise-client-urls=" + member.url.replace(member.host, "localhost"))
-    return member
 
 
 def followers(cluster):
@@ -82,9 +82,6 @@ def test_clients_outlive_their_only_configured_member(build, new_cluster, protec
         return json.loads(ctl("put", "/app/n", "x", "-w", "json"))["header"]["revision"]
 
     clients = Clients(build, cluster, first, *([] if is_curve else ["secret"]))
-    if is_curve:
-        cluster.issue("replica=127.0.0.1")
-    replica = use_host_name(cluster.add("replica", "--replica", start=False)).start()
     if not is_curve:
         for user in ("root", "app"):
             ctl("user", "add", user + ":secret")
@@ -118,20 +115,39 @@ def test_clients_outlive_their_only_configured_member(build, new_cluster, protec
     wait_until("the remaining TTL of every lease has risen", are_renewed, interval=0.5)
 
     ctl("member", "remove", first_id)
-    clients.wait_for_endpoints([first.native, *map(by_name, [leader, second, replica])])
+    clients.wait_for_endpoints([first.native, *map(by_name, [leader, second])])
     clients.end()
 
 
 @pytest.mark.hunt
-def test_clients_of_a_replica_return_to_it(build, new_cluster):
-    cluster = new_cluster(join=True, zeromq=True, size=1)
+def test_clients_of_a_replica_learn_new_members_and_return_to_it(build, new_cluster):
+    cluster = new_cluster(join=True, zeromq=True, size=1, timing=BRISK)
     replica = cluster.add("replica", "--replica")
     clients = Clients(build, cluster, replica)
+    late = cluster.add("late", "--replica")
     clients.wait_for_endpoints([member.native for member in cluster.members])
     cluster.wipe(replica)
-    clients.expect("^connected to " + cluster.members[0].native)
+    clients.expect("^connected to (%s|%s)" % (cluster.members[0].native, late.native))
     replica.start()
     clients.expect("^connected to " + replica.native)
+    equal(clients.ask("put"), ["ok", "ok"])
+    clients.end()
+
+
+@pytest.mark.hunt
+def test_learned_names_that_do_not_resolve_are_skipped(build, new_cluster):
+    host = "x" * 70  # too long for a DNS label, so the resolver fails without sending a query
+    cluster = new_cluster(join=True, secured=PREFIXES, start=False)
+    for member in cluster.members:
+        member.extra.append("--advertise-client-urls=" + member.url.replace(member.host, host))
+    cluster.start()
+    first = followers(cluster)[0]
+    clients = Clients(build, cluster, first)
+    clients.wait_for_endpoints([first.native, *(m.native.replace(m.host, host) for m in cluster.members)])
+    first.kill()
+    clients.expect("^not connected: " + first.native)
+    first.start()
+    clients.expect("^connected to " + first.native)
     equal(clients.ask("put"), ["ok", "ok"])
     clients.end()
 
