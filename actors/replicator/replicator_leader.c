@@ -317,7 +317,7 @@ void replicator_lead(replicator_t *self, bool has_new_round, outbox_t *out)
             lead_follower(self, &self->followers[i], is_tick, has_new_round, out);
         }
     }
-    /* Only voters can confirm a read (Raft dissertation, 6.4), so the other members get no heartbeat for a new round. */
+    /* Only voters can confirm a read (Raft dissertation, 6.4), so the others get no heartbeat for a new round. */
     for (size_t i = 0; i < self->follower_count; i++) {
         if (!self->followers[i].is_voter) {
             lead_follower(self, &self->followers[i], is_tick, false, out);

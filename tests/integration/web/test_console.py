@@ -377,6 +377,15 @@ def test_leases_are_paged_searched_and_revoked(page, server, scale):
     page.see("It no longer has a lease, so it will not expire.")
 
 
+def test_the_cluster_page_shows_replicas_and_missing_voters(page, build):
+    members = GatewayCluster(build.server, support.scratch("console", in_memory=True), size=1, join=True).start()
+    edge = members.add("edge", "--replica")
+    page.open(edge.url + "/#/cluster")
+    page.see("All 2 members are healthy", "replica")
+    post(edge, "quoral/voters", {"target": 3})
+    page.see("The cluster has 1 of 3 voting members", "Start more members")
+
+
 def streams(server):
     """Returns the number of watches on a member."""
     members = post(server, "quoral/overview", {})["members"]
