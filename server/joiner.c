@@ -11,7 +11,8 @@ enum {
     POLLS_PER_TIMEOUT = 4,
     POLL_MIN_US = 50000,
     POLL_MAX_US = 500000, /* well below the time for which a leader keeps its verdict */
-    RECENT_POLLS_MIN = 8
+    RECENT_POLLS_MIN = 8,
+    QUIET_POLLS = 7 /* about as long as a first election can take */
 };
 
 uint64_t joiner_draw_id(joiner_t *self)
@@ -107,12 +108,13 @@ static void decide(joiner_t *self, uint64_t now_us)
     }
 }
 
-/* Logs a status only if it has lasted from one poll to the next, so that a normal start stays quiet. */
+/* Logs a status only after it has lasted for several polls, so that a normal start stays quiet. */
 static void review_status(joiner_t *self)
 {
-    bool has_lasted = self->polled_status && strcmp(self->polled_status, self->status) == 0;
+    bool is_same = self->polled_status && strcmp(self->polled_status, self->status) == 0;
+    self->status_polls = is_same ? self->status_polls + 1 : 0;
     bool is_logged = self->logged_status && strcmp(self->logged_status, self->status) == 0;
-    if (has_lasted && !is_logged && self->status[0]) {
+    if (self->status_polls >= QUIET_POLLS && !is_logged && self->status[0]) {
         free(self->logged_status);
         self->logged_status = xstrdup(self->status);
         self->is_log_due = true;

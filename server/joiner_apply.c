@@ -196,8 +196,8 @@ static uint64_t find_added_id(const joiner_t *self, const joiner_contact_t *view
     return 0;
 }
 
-/* One member that lags behind may not know that an ID has run. The added ID counts itself, because the cluster may have
- * no quorum without it. */
+/* One member that lags behind may not know that an ID has run. A majority of the other voters overlaps every quorum
+ * that the ID has been part of. It is also the majority that has added the ID, so the ID is not needed for it. */
 static bool does_quorum_answer(const joiner_t *self, const joiner_contact_t *view,
                                uint64_t added_id)
 {
@@ -205,14 +205,15 @@ static bool does_quorum_answer(const joiner_t *self, const joiner_contact_t *vie
     size_t answering = 0;
     for (size_t i = 0; i < view->configuration->n_members; i++) {
         const Quoral__ConfigurationMember *member = view->configuration->members[i];
-        bool answers = member->id == added_id;
+        bool answers = false;
         for (size_t k = 0; !answers && k < self->contact_count; k++) {
             const joiner_contact_t *contact = &self->contacts[k];
             answers =
                 is_in(contact, view->reply->cluster_id) && contact->reply->member_id == member->id;
         }
-        voters += !member->learner;
-        answering += !member->learner && answers;
+        bool counts = !member->learner && member->id != added_id;
+        voters += counts;
+        answering += counts && answers;
     }
     return answering > voters / 2;
 }

@@ -149,6 +149,16 @@ uint64_t joiner_earlier_cluster(const joiner_t *self)
     return cluster_id;
 }
 
+bool joiner_was_pinged_by(const joiner_t *self, uint64_t cluster_id)
+{
+    for (size_t i = 0; i < self->pinger_count; i++) {
+        if (self->pingers[i].cluster_id == cluster_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static joiner_pinger_t *find_pinger(joiner_t *self, uint64_t cluster_id)
 {
     for (size_t i = 0; i < self->pinger_count; i++) {

@@ -335,6 +335,11 @@ static void wait_for_silent(joiner_t *self)
 
 void joiner_found_decide(joiner_t *self, uint64_t now_us)
 {
+    if (self->promised && self->founders_cluster_id == 0 &&
+        joiner_was_pinged_by(self, self->promised_cluster_id)) {
+        joiner_found_complete(self); /* the sender has seen the promises of all founders */
+        return;
+    }
     char *reason = survivor_reason(self);
     if (reason) {
         joiner_wait(

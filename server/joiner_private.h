@@ -67,6 +67,7 @@ struct joiner {
 
     /* What the member waits for: at present, at the previous poll, and as last logged. */
     char *status, *polled_status, *logged_status;
+    uint64_t status_polls; /* for how long the status has been the same */
     bool is_log_due;
 
     joiner_action_t action;
@@ -93,6 +94,7 @@ void joiner_contacts_add_member(joiner_t *self, const Quoral__ConfigurationMembe
 bool joiner_has_any_url(const Quoral__ConfigurationMember *member, const urls_t *urls);
 /* Returns whether the contact is a member of a cluster that these founders may have formed. */
 bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact);
+bool joiner_was_pinged_by(const joiner_t *self, uint64_t cluster_id);
 /* Returns a cluster that rules out founding a new one, or 0. */
 uint64_t joiner_earlier_cluster(const joiner_t *self);
 

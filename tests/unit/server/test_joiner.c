@@ -16,7 +16,7 @@
 
 enum { TIMEOUT_US = 1000000, CLUSTER = 0x77, OLD_A = 0xa, B = 0xb, C = 0xc, D = 0xd };
 /* More than a founder needs to listen for survivors, and for old replies to expire. */
-enum { MANY_POLLS = 12 };
+enum { MANY_POLLS = 20 };
 
 static char url_a[] = "http://a:1", url_b[] = "http://b:1", url_c[] = "http://c:1";
 static char url_d[] = "http://d:1";
@@ -326,6 +326,14 @@ TEST(a_withdrawn_founder_completes_a_cluster_that_another_has_founded)
     expect_end(JOINER_FOUND);
 }
 
+TEST(a_ping_from_the_promised_cluster_completes_it)
+{
+    uint64_t cluster_id = reach_promise();
+    joiner_on_ping(t.joiner, cluster_id, slice_str(url_b));
+    expect_end(JOINER_FOUND);
+    assert_int_equal(t.last.cluster_id, cluster_id);
+}
+
 TEST(replies_to_an_earlier_round_do_not_count)
 {
     uint64_t cluster_id = reach_promise();
@@ -467,7 +475,7 @@ TEST(an_older_version_counts_as_a_member)
     t.replies[1].member_id = t.replies[2].member_id = 0;
     peer_cluster_t cluster = {.configuration = join_message_encode(&t.configuration.base)};
     start();
-    for (int i = 0; i < 4; i++) {
+    for (int i = 0; i < MANY_POLLS; i++) {
         poll(1);
         joiner_on_cluster(t.joiner, url_b, CLUSTER, B, &cluster);
     }
