@@ -9,6 +9,7 @@ target_link_libraries(sim PRIVATE test_support native_client)
 #   --history      members compact automatically
 #   --instances    instances of a service take a share of the steps
 #   --checkpoints  members record the remaining TTL of leases
+#   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
 #   --unattended   a long run in which nobody administers the cluster
 add_test(NAME sim.short COMMAND sim --seeds 15)
 set_tests_properties(sim.short PROPERTIES TIMEOUT ${TEST_TIMEOUT})
@@ -17,6 +18,7 @@ if(QUORAL_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
     ci_test(sim.instances sim --first 21 --seeds 3 --instances)
     ci_test(sim.checkpoints sim --first 26 --seeds 3 --checkpoints)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 600)
+    ci_test(sim.join sim --seeds 4 --join)
     hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 20)
 else()
     # With 100 seeds or more, the simulator also checks that each kind of fault has occurred.
@@ -25,10 +27,16 @@ else()
     ci_test(sim.instances sim --seeds 20 --instances)
     ci_test(sim.checkpoints sim --seeds 10 --checkpoints)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 1800)
+    ci_test(sim.join sim --seeds 100 --join)
+    ci_test(sim.join_scenarios sim --seeds 20 --scenario each)
     hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 400)
     hunt_test(sim.history $<TARGET_FILE:sim> --first @SEED@ --seeds 60 --history 1000)
     hunt_test(sim.instances $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --instances)
     hunt_test(sim.checkpoints $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --checkpoints)
+    hunt_test(sim.join $<TARGET_FILE:sim> --first @SEED@ --seeds 600 --join)
+    hunt_test(sim.join_long $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --join --seconds 120)
+    hunt_test(sim.join_scenarios $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --scenario each)
+    hunt_test(sim.join_founding $<TARGET_FILE:sim> --first @SEED@ --seeds 500 --scenario troubled_founding)
     hunt_test(sim.unattended $<TARGET_FILE:sim> --first @SEED@ --seeds 1 --unattended --seconds 14400)
 endif()
 if(QUORAL_PLANTED_BUGS)

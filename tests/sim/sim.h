@@ -16,6 +16,7 @@
  *   sim_loss.c      a log without its newest segments, an old copy of a directory
  *   sim_instances.c instances of a service, and who has applied what
  *   sim_unattended.c hours without anybody who looks after the cluster
+ *   sim_join*.c     members that run with --join: see sim_join.h
  *
  * Everything random comes from sim->prng, everything timed from sim->now_us: equal seeds give equal runs,
  * which the trace's hash proves. */
@@ -40,6 +41,7 @@ typedef struct admin admin_t;
 typedef struct consensus consensus_t;
 typedef struct instances instances_t;
 typedef struct loss loss_t;
+typedef struct join_world join_world_t;
 
 #define SIM_WAL_DIR  "/data/wal"
 #define SIM_BEGAN_MS UINT64_C(1700000000000) /* the time of day when a run begins */
@@ -93,7 +95,9 @@ typedef enum {
     EVENT_INSTANCE, /* a: its wake-up */
     EVENT_ADMIN,
     EVENT_DAMAGE,
-    EVENT_FAULT /* the nemesis acts */
+    EVENT_JOIN,       /* for a process of sim_join_machine.c; p: bytes_t or NULL */
+    EVENT_JOIN_FAULT, /* sim_join_faults.c acts */
+    EVENT_FAULT       /* the nemesis acts */
 } event_kind_t;
 
 typedef struct {
@@ -186,6 +190,8 @@ void member_crash(member_t *self, crash_t how);
 void member_upgrade(member_t *self);
 void member_handle(member_t *self, occurrence_t *event);
 void member_receive_frame(member_t *self, uint32_t from, bytes_t **frame_p);
+/* Passes the message to the peer actor, and frees it. */
+void member_from_network(member_t *self, msg_t *msg);
 kv_t *member_kv(const member_t *self);
 /* After api_call_*: the gateway's turn will end. */
 /* Calls are made at both gateways, as their ids have it. */
@@ -212,6 +218,8 @@ network_t *network_new(sim_t *sim);
 void network_destroy(network_t **self_p);
 /* From a member's peer actor. False = it is lost, like any other that does not arrive. */
 bool network_send(network_t *self, uint32_t from, uint64_t to_id, bytes_t **frame_p);
+/* The same for the frame in `arrival.p`, to the process in `arrival.slot`. It takes ownership of the frame. */
+bool network_deliver(network_t *self, uint32_t from, occurrence_t arrival);
 /* The others see their connections to this member close; with or without reason. */
 void network_close(network_t *self, uint32_t slot);
 void network_cut(network_t *self, uint32_t from, uint32_t to, bool cut); /* one way */
@@ -276,6 +284,8 @@ consensus_t *consensus_new(sim_t *sim);
 void consensus_destroy(consensus_t **self_p);
 /* A process has read its log. */
 void consensus_started(consensus_t *self, const member_t *member);
+/* The member's disk is about to be wiped. What it has acknowledged may still complete a quorum. */
+void consensus_wiped(consensus_t *self, const member_t *member);
 /* One of its actors has put a message. */
 void consensus_look(consensus_t *self, const member_t *member, actor_id_t to, const msg_t *msg);
 
@@ -379,6 +389,8 @@ void nemesis_act(nemesis_t *self, uint64_t what, uint32_t slot);
 void nemesis_look(nemesis_t *self, member_t *member, actor_id_t to, const msg_t *msg);
 /* A member that is made while the cluster runs. */
 void nemesis_start_later(nemesis_t *self, const member_t *member);
+/* Causes no further faults. */
+void nemesis_stop(nemesis_t *self);
 /* Ends all faults, starts all members. */
 void nemesis_heal(nemesis_t *self);
 
@@ -387,6 +399,29 @@ void nemesis_heal(nemesis_t *self);
 bool checkpoints_are_on(const sim_t *sim, uint32_t slot);
 /* Called when all faults are healed: a long lease must expire although the leader keeps changing. */
 void checkpoints_finish(sim_t *sim);
+
+/* ---- --join: sim->join is NULL in all other modes, in which these functions must not be called ---- */
+/* Sets up the machines and starts them. `scenario` is NULL for random faults. */
+void join_begin(sim_t *sim, const char *scenario);
+void join_destroy(sim_t *sim);
+/* Runs the scenario, if there is one. Returns false for random faults. */
+bool join_run_scenario(sim_t *sim);
+void join_fault_act(sim_t *sim, const occurrence_t *event);
+/* Called when the nemesis has healed its faults. Returns false if the quorum is lost for good. */
+bool join_converge(sim_t *sim);
+/* An EVENT_JOIN, or an EVENT_FRAME for a machine on which no member runs. */
+void machine_handle(member_t *member, const occurrence_t *event);
+/* The peer actor's LINK or FRAME. Returns false if a frame is lost. */
+bool machine_send(member_t *member, msg_t *msg);
+/* Sets the options of the process that is about to start. */
+void machine_configure(member_t *member);
+void machine_on_start(member_t *member);
+void machine_on_crash(member_t *member);
+/* An actor has put a message, or is given one. */
+void join_rules_look(member_t *member, actor_id_t to, const msg_t *msg);
+void join_rules_delivered(member_t *member, actor_id_t to, const msg_t *msg);
+/* The reference has a new configuration. */
+void join_rules_committed(sim_t *sim);
 
 /* ---- the world ---- */
 /* clang-format off */
@@ -400,7 +435,10 @@ void checkpoints_finish(sim_t *sim);
     X(MEMBER_CHANGES) X(SNAPSHOTS) X(COMPACTIONS) X(AUTO_COMPACTIONS) X(EVENTS_WANTED) X(LEASES_EXPIRED) \
     X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) X(RESPONSES_IN_PARTS) \
     X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) \
-    X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED)
+    X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED) \
+    /* The rest occur only with --join. */ \
+    X(FOUNDINGS) X(PROMISES_RELEASED) X(CRASHES_IN_JOINING) X(WIPES) X(SET_ASIDE) X(MOVES) X(ADOPTIONS) \
+    X(ADMISSIONS) X(REPLACEMENTS) X(PROMOTIONS) X(DEMOTIONS) X(OPERATOR_REMOVALS) X(REFUSALS) X(CONVERGED)
 /* clang-format on */
 typedef enum {
 #define X(name) COUNT_##name,
@@ -436,6 +474,7 @@ struct sim {
     nemesis_t *nemesis;
     instances_t *instances;
     loss_t *loss;
+    join_world_t *join;
     uint64_t cluster_id;
     uint64_t leader_of_term[262144]; /* election safety */
     uint64_t trace_hash;
@@ -458,6 +497,8 @@ typedef struct {
     bool is_unattended;
     bool has_instances;
     bool has_checkpoints;
+    bool has_join;
+    const char *scenario; /* of sim_join_scenarios.c, or NULL */
 } sim_wishes_t;
 
 sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes);
@@ -487,7 +528,7 @@ typedef struct {
     const char *name,
         *rule; /* rule: extended regular expression, to be found in what the failure says */
     uint64_t first, seeds, steps, seconds;
-    bool has_instances, has_checkpoints;
+    sim_wishes_t wishes;
     bool all; /* goes on after the first finding: how often is it found? */
 } bug_hunt_t;
 

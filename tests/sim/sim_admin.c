@@ -247,6 +247,9 @@ static void join(sim_t *sim, const bytes_t *encoded, const Quoral__Configuration
 
 void admin_on_appended(admin_t *self, const bytes_t *encoded)
 {
+    if (self->sim->join) {
+        return; /* members find their place on their own */
+    }
     Quoral__Configuration *now = decode(encoded);
     for (size_t i = 0; i < now->n_members; i++) {
         if (!sim_member(self->sim, now->members[i]->id)) {
@@ -276,5 +279,8 @@ void admin_on_configuration(admin_t *self)
         }
     }
     sim->counts[COUNT_MEMBER_CHANGES]++;
+    if (sim->join) {
+        join_rules_committed(sim);
+    }
     quoral__configuration__free_unpacked(now, NULL);
 }

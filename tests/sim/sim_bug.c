@@ -20,9 +20,8 @@ static int run_alone(const bug_hunt_t *hunt, uint64_t seed, sim_finding_t *findi
     fflush(NULL);
     pid_t child = fork();
     if (child == 0) {
-        sim_wishes_t wishes = {.finding = finding,
-                               .has_instances = hunt->has_instances,
-                               .has_checkpoints = hunt->has_checkpoints};
+        sim_wishes_t wishes = hunt->wishes;
+        wishes.finding = finding;
         sim_t *sim = sim_new(seed, &wishes);
         sim_run(sim, hunt->steps, hunt->seconds * 1000000);
         sim_finish(sim);

@@ -63,9 +63,17 @@ typedef struct {
     uint64_t led;  /* highest term that anybody led when it was first seen to be committed */
 } committed_t;
 
+/* The log that a member had on disk before the disk was wiped. */
+typedef struct {
+    uint64_t id;
+    log_t disk;
+} wiped_t;
+
 struct consensus {
     sim_t *sim;
     view_t views[SIM_MEMBERS_MAX];
+    wiped_t *wiped;
+    size_t wiped_count, wiped_capacity;
     committed_t *committed; /* by index - 1 */
     size_t committed_count, committed_capacity;
     uint64_t led;   /* highest term that anybody led */
@@ -175,20 +183,39 @@ static void forget_fates(view_t *view)
     }
 }
 
+static void view_deinit(view_t *view)
+{
+    forget_records(view, view->record_count);
+    free(view->records);
+    free(view->written.terms);
+    free(view->disk.terms);
+    free(view->ballots);
+    forget_fates(view);
+    bytes_unref(&view->configuration);
+    *view = (view_t){0};
+}
+
+void consensus_wiped(consensus_t *self, const member_t *member)
+{
+    view_t *view = &self->views[member->slot];
+    self->wiped =
+        xgrow(self->wiped, &self->wiped_capacity, self->wiped_count + 1, sizeof *self->wiped);
+    self->wiped[self->wiped_count++] = (wiped_t){.id = member->id, .disk = view->disk};
+    view->disk = (log_t){0};
+    view_deinit(view);
+}
+
 void consensus_destroy(consensus_t **self_p)
 {
     consensus_t *self = *self_p;
     *self_p = NULL;
     for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
-        view_t *view = &self->views[i];
-        forget_records(view, view->record_count);
-        free(view->records);
-        free(view->written.terms);
-        free(view->disk.terms);
-        free(view->ballots);
-        forget_fates(view);
-        bytes_unref(&view->configuration);
+        view_deinit(&self->views[i]);
     }
+    for (size_t i = 0; i < self->wiped_count; i++) {
+        free(self->wiped[i].disk.terms);
+    }
+    free(self->wiped);
     free(self->committed);
     free(self);
 }
@@ -265,6 +292,10 @@ static bool is_on_quorum(const consensus_t *self, const bytes_t *encoded, uint64
         const member_t *member = &self->sim->members[i];
         count += member->exists && configuration_is_voter(&configuration, member->id) &&
                  holds(&self->views[i].disk, index, term);
+    }
+    for (size_t i = 0; i < self->wiped_count; i++) {
+        count += configuration_is_voter(&configuration, self->wiped[i].id) &&
+                 holds(&self->wiped[i].disk, index, term);
     }
     bool is_enough = count >= configuration_quorum(&configuration);
     configuration_deinit(&configuration);

@@ -169,7 +169,7 @@ static generations_t *copy_store(const member_t *member)
 void loss_started(loss_t *self, const member_t *member)
 {
     directory_copy_t *copy = &self->copies[member->slot];
-    if (member->has_old_copy || member->was_damaged ||
+    if (member->has_old_copy || member->was_damaged || self->sim->join ||
         generations_current(member->generations) != 1 ||
         (copy->disk && prng_below(&self->prng, 3) != 0)) {
         return;

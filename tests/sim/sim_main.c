@@ -4,6 +4,8 @@
  *        --history MS                                               automatic compaction keeps so much
  *        --instances                                                of a service, that follow what clients write
  *        --checkpoints                                              members record the remaining TTL of leases
+ *        --join                                                     members form and repair the cluster
+ *        --scenario NAME                                            one of sim_join_scenarios.c, or "each"
  *        --unattended                                               see sim_unattended.c; for long runs
  *        sim --bug NAME --rule REGEX [--seeds N] …                  NAME is planted: a seed must break the rule
  *        … --all                                                    and how many do?
@@ -69,6 +71,10 @@ static arguments_t parse(int argc, char **argv)
             arguments.wishes.has_checkpoints = true;
             continue;
         }
+        if (strcmp(argv[i], "--join") == 0) {
+            arguments.wishes.has_join = true;
+            continue;
+        }
         if (strcmp(argv[i], "--all") == 0) {
             arguments.all = true;
             continue;
@@ -80,6 +86,11 @@ static arguments_t parse(int argc, char **argv)
         const char *name = argv[i++];
         if (strcmp(name, "--bug") == 0 || strcmp(name, "--rule") == 0) {
             *(name[2] == 'b' ? &arguments.bug : &arguments.rule) = argv[i];
+            continue;
+        }
+        if (strcmp(name, "--scenario") == 0) {
+            arguments.wishes.has_join = true;
+            arguments.wishes.scenario = argv[i];
             continue;
         }
         uint64_t value = number(argv[i]);
@@ -161,6 +172,9 @@ static void report(const arguments_t *arguments, const totals_t *totals)
 
 static bool is_excused(const sim_wishes_t *wishes, size_t count)
 {
+    if (wishes->has_join || count >= COUNT_FOUNDINGS) {
+        return wishes->has_join != (count >= COUNT_FOUNDINGS) || wishes->scenario;
+    }
     switch (count) {
     case COUNT_SNAPSHOTS: return wishes->without_snapshots;
     case COUNT_AUTO_COMPACTIONS: return wishes->history_ms == 0 && !wishes->is_unattended;
@@ -178,7 +192,12 @@ static bool is_excused(const sim_wishes_t *wishes, size_t count)
 /* Many seeds that pass say something only if a lot has happened in them. */
 static int judge(const arguments_t *arguments, const totals_t *totals)
 {
-    if (totals->lively * 100 < arguments->seeds * 95) {
+    if (arguments->wishes.has_join && !arguments->wishes.scenario &&
+        totals->counts[COUNT_CONVERGED] * 100 < arguments->seeds * 60) {
+        fprintf(stderr, "FAILED: too many seeds lose their quorum for good\n");
+        return 3;
+    }
+    if (!arguments->wishes.has_join && totals->lively * 100 < arguments->seeds * 95) {
         fprintf(stderr, "FAILED: too few seeds commit ten entries and change the leader\n");
         return 3;
     }
@@ -203,8 +222,7 @@ int main(int argc, char **argv)
                                           .seeds = arguments.seeds,
                                           .steps = arguments.steps,
                                           .seconds = arguments.seconds,
-                                          .has_instances = arguments.wishes.has_instances,
-                                          .has_checkpoints = arguments.wishes.has_checkpoints,
+                                          .wishes = arguments.wishes,
                                           .all = arguments.all});
     }
     for (uint64_t seed = arguments.first; seed < arguments.first + arguments.seeds; seed++) {

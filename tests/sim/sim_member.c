@@ -139,6 +139,7 @@ void member_destroy(member_t *self)
         options_deinit(&self->options);
         free(self->reactions);
         self->reactions = NULL;
+        self->reaction_capacity = 0;
         self->exists = false;
     }
 }
@@ -172,6 +173,9 @@ void member_crash(member_t *self, crash_t how)
     clients_member_gone(sim->clients, self);
     tear_write(self);
     forget_process(self);
+    if (sim->join) {
+        machine_on_crash(self);
+    }
     network_close(sim->network, self->slot);
     fault_io_crash(self->disk, how);
     generations_memory_crash(self->generations, sim_below(sim, 1000000));
@@ -265,6 +269,7 @@ static void choose_version(member_t *self)
     sim_t *sim = self->sim;
     uint32_t permille = sim->options.old_permille / (reference_level(sim->reference) ? 3 : 1);
     bool is_old = prng_below(&sim->versions, 1000) < permille || self->goes_back;
+    is_old = is_old && self->options.join.founders.count == 0;
     uint64_t before = self->level;
     self->level = is_old && !sim->is_upgraded && opens_with_old(self) ? 0 : FEATURE_LEVEL;
     self->goes_back = false;
@@ -400,6 +405,9 @@ void member_start(member_t *self)
     sim_t *sim = self->sim;
     assert(self->exists && !self->up);
     self->life++;
+    if (sim->join) {
+        machine_configure(self);
+    }
     loss_before_start(sim->loss, self);
     open_log(self);
     uint64_t applied = make_cores(self);
@@ -409,6 +417,9 @@ void member_start(member_t *self)
     }
     self->up = true;
     damage_started(self);
+    if (sim->join) {
+        machine_on_start(self);
+    }
     int64_t least = reference_revision_at(sim->reference, self->recovered.commit);
     /* What its log knows to be committed is the least it may show from now on. */
     for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
@@ -443,6 +454,9 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
     damage_observe(self, msg);
     unattended_observe(self, from, msg);
     nemesis_look(sim->nemesis, self, to, msg);
+    if (sim->join) {
+        join_rules_look(self, to, msg);
+    }
     if (msg->kind == MSG_LEAD) {
         uint64_t term = msg->u.term.term;
         assert(term < sizeof sim->leader_of_term / sizeof *sim->leader_of_term);
@@ -525,10 +539,12 @@ static void begin_write(member_t *self, msg_t *request)
 }
 
 /* What is lost was refused by the socket, or had already left: only of the first one may the member hear. */
-static void send_frame(member_t *self, msg_frame_t *frame)
+static void send_frame(member_t *self, msg_t *msg)
 {
     sim_t *sim = self->sim;
-    bool is_lost = !network_send(sim->network, self->slot, frame->member, &frame->frame);
+    msg_frame_t *frame = &msg->u.frame;
+    bool is_lost = sim->join ? !machine_send(self, msg)
+                             : !network_send(sim->network, self->slot, frame->member, &frame->frame);
     if (is_lost && frame->forward_id && sim_chance(sim, 500)) {
         sim->counts[COUNT_FORWARDS_UNSENT]++;
         sim_schedule(sim, 0,
@@ -542,7 +558,9 @@ static void send_frame(member_t *self, msg_frame_t *frame)
 static void to_network(member_t *self, msg_t *msg)
 {
     if (msg->kind == MSG_FRAME) {
-        send_frame(self, &msg->u.frame);
+        send_frame(self, msg);
+    } else if (self->sim->join) {
+        machine_send(self, msg);
     }
     msg_free(&msg);
 }
@@ -689,6 +707,9 @@ static void deliver(member_t *self, actor_id_t to, msg_t *msg)
         }
         uint32_t life = self->life;
         damage_delivered(self, to, msg);
+        if (self->sim->join) {
+            join_rules_delivered(self, to, msg);
+        }
         member_step(self, to, msg);
         if (!self->up || self->life != life) {
             return;
@@ -735,7 +756,7 @@ static void end_write(member_t *self)
     }
 }
 
-static void network_tells(member_t *self, msg_t *msg)
+void member_from_network(member_t *self, msg_t *msg)
 {
     msg->from = PORT_NETWORK;
     member_step(self, ACTOR_PEER, msg);
@@ -749,14 +770,14 @@ static void see_closed(member_t *self, uint32_t other)
 {
     msg_t *msg = msg_new(MSG_CLOSED);
     msg->u.peer_ended.member = self->sim->members[other].id;
-    network_tells(self, msg);
+    member_from_network(self, msg);
 }
 
 static void see_unsent(member_t *self, uint64_t forward_id)
 {
     msg_t *msg = NULL;
     msg_add_unsent(&msg, forward_id);
-    network_tells(self, msg);
+    member_from_network(self, msg);
 }
 
 void member_handle(member_t *self, occurrence_t *event)
@@ -798,7 +819,7 @@ void member_receive_frame(member_t *self, uint32_t from, bytes_t **frame_p)
     msg_t *msg = msg_new(MSG_FRAME);
     msg->u.frame = (msg_frame_t){.member = self->sim->members[from].id, .frame = *frame_p};
     *frame_p = NULL;
-    network_tells(self, msg);
+    member_from_network(self, msg);
 }
 
 kv_t *member_kv(const member_t *self)

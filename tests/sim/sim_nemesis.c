@@ -493,6 +493,9 @@ static void harm(nemesis_t *self, uint64_t what, member_t *member)
 void nemesis_act(nemesis_t *self, uint64_t what, uint32_t slot)
 {
     sim_t *sim = self->sim;
+    if (self->over && !sim->is_upgraded) {
+        return; /* it was stopped, and a scenario decides which members run */
+    }
     restart(self, false);
     if (self->over) {
         return;
@@ -509,6 +512,12 @@ void nemesis_act(nemesis_t *self, uint64_t what, uint32_t slot)
         strike(self);
     }
 }
+
+void nemesis_stop(nemesis_t *self)
+{
+    self->over = true;
+}
+
 /* A pause ends by itself: what has waited for its end keeps its order. */
 void nemesis_heal(nemesis_t *self)
 {

@@ -32,9 +32,10 @@ void network_destroy(network_t **self_p)
     *self_p = NULL;
 }
 
-static void arrive(network_t *self, uint32_t from, uint32_t to, const bytes_t *frame)
+static void arrive(network_t *self, uint32_t from, occurrence_t arrival)
 {
     sim_t *sim = self->sim;
+    uint32_t to = arrival.slot;
     uint64_t at_us = sim->now_us + 50 + sim_below(sim, self->delay_us);
     if (self->late[from][to].until_us > sim->now_us) {
         sim->counts[COUNT_FRAMES_REORDERED]++;
@@ -48,25 +49,34 @@ static void arrive(network_t *self, uint32_t from, uint32_t to, const bytes_t *f
         *last_us = at_us;
     }
     /* life 0: a restarted process gets what was on its way to the one before */
-    sim_schedule_at(
-        sim, at_us,
-        (occurrence_t){.kind = EVENT_FRAME, .slot = to, .a = from, .p = bytes_ref(frame)});
+    arrival.p = bytes_ref(arrival.p);
+    sim_schedule_at(sim, at_us, arrival);
 }
 
 bool network_send(network_t *self, uint32_t from, uint64_t to_id, bytes_t **frame_p)
 {
+    const member_t *to = sim_member(self->sim, to_id);
+    return network_deliver(self, from,
+                           (occurrence_t){.kind = EVENT_FRAME,
+                                          .slot = to ? to->slot : SIM_MEMBERS_MAX,
+                                          .a = from,
+                                          .p = bytes_take(frame_p)});
+}
+
+bool network_deliver(network_t *self, uint32_t from, occurrence_t arrival)
+{
     sim_t *sim = self->sim;
-    member_t *to = sim_member(sim, to_id);
-    bytes_t *frame = bytes_take(frame_p);
+    bytes_t *frame = arrival.p;
     sim->counts[COUNT_FRAMES]++;
-    bool is_lost = !to || self->cut[from][to->slot] || sim_chance(sim, self->loss);
+    bool is_lost = arrival.slot == SIM_MEMBERS_MAX || self->cut[from][arrival.slot] ||
+                   sim_chance(sim, self->loss);
     if (is_lost) {
         sim->counts[COUNT_FRAMES_LOST]++;
     } else {
-        arrive(self, from, to->slot, frame);
+        arrive(self, from, arrival);
         if (sim_chance(sim, self->duplicate)) {
             sim->counts[COUNT_FRAMES_DUPLICATED]++;
-            arrive(self, from, to->slot, frame);
+            arrive(self, from, arrival);
         }
     }
     bytes_unref(&frame);

@@ -149,7 +149,7 @@ static void free_event(occurrence_t *event)
     if (event->kind == EVENT_DELIVER) {
         msg_t *msg = event->p;
         msg_free(&msg);
-    } else if (event->kind == EVENT_FRAME) {
+    } else if (event->kind == EVENT_FRAME || event->kind == EVENT_JOIN) {
         bytes_t *frame = event->p;
         bytes_unref(&frame);
     }
@@ -160,7 +160,8 @@ static bool for_member(const occurrence_t *event)
 {
     return event->kind != EVENT_CLIENT && event->kind != EVENT_WATCHER &&
            event->kind != EVENT_INSTANCE && event->kind != EVENT_DAMAGE &&
-           event->kind != EVENT_ADMIN && event->kind != EVENT_FAULT;
+           event->kind != EVENT_ADMIN && event->kind != EVENT_FAULT &&
+           event->kind != EVENT_JOIN_FAULT;
 }
 
 static void dispatch(sim_t *self, occurrence_t *event)
@@ -189,7 +190,15 @@ static void dispatch(sim_t *self, occurrence_t *event)
         nemesis_act(self->nemesis, event->a, event->slot);
         return;
     }
+    if (event->kind == EVENT_JOIN_FAULT) {
+        join_fault_act(self, event);
+        return;
+    }
     member_t *member = &self->members[event->slot];
+    if (event->kind == EVENT_JOIN || (self->join && !member->up && event->kind == EVENT_FRAME)) {
+        machine_handle(member, event);
+        return;
+    }
     if (!member->up || (event->life && event->life != member->life)) {
         return; /* the process it was meant for is gone */
     }
@@ -301,6 +310,11 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     if (wishes->is_unattended) {
         unattended_options(&self->options);
     }
+    if (wishes->has_join) { /* runs are long, so clients are few and slow */
+        self->options.clients = 3;
+        self->options.think_us *= 20;
+        self->options.corrupt_check_us = 0;
+    }
     if (wishes->without_snapshots) {
         self->options.catchup_entries = 1000000;
         self->options.flush_entries = 1000000;
@@ -320,6 +334,11 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     self->nemesis = nemesis_new(self);
     self->loss = loss_new(self);
     damage_init(self);
+    if (wishes->has_join) {
+        bytes_unref(&configuration);
+        join_begin(self, wishes->scenario);
+        return self;
+    }
     self->member_count = self->options.members;
     for (size_t i = 0; i < self->member_count; i++) {
         member_create(&self->members[i], configuration, false);
@@ -338,6 +357,9 @@ void sim_destroy(sim_t **self_p)
     sim_t *self = *self_p;
     *self_p = NULL;
     instances_destroy(&self->instances);
+    if (self->join) {
+        join_destroy(self);
+    }
     for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
         member_destroy(&self->members[i]);
     }
@@ -400,6 +422,9 @@ member_t *sim_old_leader(sim_t *self)
 
 void sim_run(sim_t *self, uint64_t steps_min, uint64_t micros_min)
 {
+    if (self->join && join_run_scenario(self)) {
+        return;
+    }
     uint64_t steps_until = self->counts[COUNT_STEPS] + steps_min;
     uint64_t until_us = self->now_us + micros_min;
     while ((self->counts[COUNT_STEPS] < steps_until || self->now_us < until_us) && sim_step(self)) {
@@ -461,6 +486,9 @@ void sim_finish(sim_t *self)
     nemesis_heal(self->nemesis);
     self->healed = true;
     sim_trace(self, "all faults are healed");
+    if (self->join && !join_converge(self)) {
+        return;
+    }
     clients_probe(self->clients);
     demand(self, probed, 60 * 1000000ull + unattended_grace_us(self), "a put is not answered");
     demand(self, level_has_risen, 60 * 1000000ull,

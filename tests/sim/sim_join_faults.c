@@ -1,0 +1,245 @@
+/* Random runs with --join. Machines are wiped, damaged and moved, and an operator changes the cluster. The nemesis adds
+ * its crashes, pauses, partitions and disk faults.
+ *
+ * Two faults are left out, because docs/internals/joining.md lists them as limits: wiping the last founder that has
+ * data, and wiping a member that `member add` has created before it has registered. */
+#include <inttypes.h>
+
+#include "etcd/rpc.pb-c.h"
+#include "native.pb-c.h"
+#include "tests/sim/sim_join.h"
+
+enum { FAULT_ANY, FAULT_WIPE };
+enum { OPERATOR = 255 }; /* the low byte of its calls, as in sim_admin.c */
+enum { MACHINES_MAX = 7 };
+
+static void schedule(sim_t *sim, uint64_t delay_us, uint64_t what, uint64_t slot)
+{
+    sim_schedule(sim, delay_us,
+                 (occurrence_t){.kind = EVENT_JOIN_FAULT, .a = what, .slot = (uint32_t)slot});
+}
+
+static void restart_soon(member_t *member)
+{
+    sim_t *sim = member->sim;
+    machine_start_after(member, 1 + sim_below(sim, sim_chance(sim, 600) ? 200000 : 5 * SECOND_US));
+}
+
+/* ---- the operator ---- */
+
+static void call(sim_t *sim, method_t method, const ProtobufCMessage *message)
+{
+    member_t *member = sim->join->scenario ? join_leader(sim) : sim_some_member(sim);
+    if (!member) {
+        return;
+    }
+    sim_trace(sim, "the operator asks m%u %s", member->slot, method_info(method)->path);
+    uint64_t id = ++sim->join->last_call << 8 | OPERATOR;
+    uint64_t local_us = member_local_us(member);
+    bytes_t *request = join_message_encode(message);
+    const api_call_t info = {.method = method, .deadline_us = DEADLINE_NONE};
+    api_call_begin(member_api(member, id), id, &info, local_us);
+    api_call_message(member_api(member, id), id, &request, local_us);
+    api_call_half_close(member_api(member, id), id, local_us);
+    member_poke_gateway(member, id);
+    bytes_unref(&request);
+}
+
+void operator_set_voters(sim_t *sim, uint32_t voters)
+{
+    Quoral__VotersRequest request = QUORAL__VOTERS_REQUEST__INIT;
+    request.target = voters;
+    call(sim, METHOD_NATIVE_VOTERS, &request.base);
+}
+
+void operator_remove(sim_t *sim, uint64_t id)
+{
+    Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    request.id = id;
+    call(sim, METHOD_MEMBER_REMOVE, &request.base);
+}
+
+void operator_add(member_t *member, bool is_learner)
+{
+    char url[MACHINE_URL_BYTES];
+    char *urls[] = {url};
+    machine_url(machine_of(member), url);
+    Etcdserverpb__MemberAddRequest request = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    request.peerurls = urls;
+    request.n_peerurls = 1;
+    request.islearner = is_learner;
+    call(member->sim, METHOD_MEMBER_ADD, &request.base);
+}
+
+/* ---- faults ---- */
+
+static bool is_last_founder_with_data(const member_t *member)
+{
+    const sim_t *sim = member->sim;
+    bool is_last = member->slot < sim->join->founder_count;
+    for (size_t i = 0; i < sim->join->founder_count; i++) {
+        is_last &= i == member->slot || !sim->members[i].exists;
+    }
+    return is_last;
+}
+
+static bool may_lose_log(const member_t *member)
+{
+    const sim_t *sim = member->sim;
+    if (!member->exists) {
+        return !machine_of(member)->is_damaged;
+    }
+    const Quoral__ConfigurationMember *entry = join_entry(join_committed(sim), member->id);
+    bool has_name = entry ? entry->name[0] != '\0' : member->removed || !join_was_led(sim);
+    if (!has_name || (is_last_founder_with_data(member) && join_was_led(sim))) {
+        return false;
+    }
+    /* Only a cluster that has adopted --join replaces members. */
+    bool is_managed = !join_committed(sim) || join_committed(sim)->voters > 0;
+    return is_managed && (sim->join->is_reckless || join_has_quorum(sim, member));
+}
+
+static void wipe(member_t *member)
+{
+    if (may_lose_log(member)) {
+        sim_chance(member->sim, 800) ? machine_wipe(member) : machine_lose_log(member);
+        restart_soon(member);
+    }
+}
+
+static void damage(member_t *member)
+{
+    if (member->exists && join_was_led(member->sim) && may_lose_log(member)) {
+        machine_damage(member, sim_chance(member->sim, 700));
+        restart_soon(member);
+    }
+}
+
+static bool may_move(const member_t *member)
+{
+    const join_world_t *world = member->sim->join;
+    return machine_of(member)->has_join && !machine_of(member)->is_barred &&
+           (world->has_aliases || member->slot >= world->founder_count);
+}
+
+/* Two machines that restart together may swap their addresses. Members find each other only as long as one of every
+ * two knows the other's address, so addresses change only in a cluster that has caught up with all earlier changes. */
+static void move(member_t *member)
+{
+    sim_t *sim = member->sim;
+    member_t *other = &sim->members[sim_below(sim, sim->join->count)];
+    if (!may_move(member) || (sim->join->cluster_id && join_find_unsettled(sim))) {
+        return;
+    }
+    machine_t *machine = machine_of(member);
+    unsigned vacated = machine->address;
+    machine_stop(member);
+    machine->address = ++sim->join->last_address;
+    sim->counts[COUNT_MOVES]++;
+    sim_trace(sim, "m%u MOVES to h%u", member->slot, machine->address);
+    restart_soon(member);
+    const Quoral__ConfigurationMember *entry = join_entry(join_committed(sim), other->id);
+    if (other != member && may_move(other) && entry && entry->learner) {
+        machine_stop(other);
+        machine_of(other)->address = vacated;
+        sim_trace(sim, "m%u MOVES to h%u", other->slot, vacated);
+        restart_soon(other);
+    }
+}
+
+/* A machine of a cluster that was started with --initial-cluster gets --join with its restart. */
+static void restart(member_t *member)
+{
+    machine_stop(member);
+    machine_of(member)->has_join = true;
+    restart_soon(member);
+}
+
+static void operate(member_t *member)
+{
+    sim_t *sim = member->sim;
+    if (machine_of(member)->is_barred) {
+        if (member->exists) {
+            wipe(member);
+        } else {
+            operator_add(member, machine_of(member)->never_votes || sim_chance(sim, 500));
+        }
+    } else if (sim_chance(sim, 600)) {
+        operator_set_voters(sim, 1 + (uint32_t)sim_below(sim, 5));
+    } else if (member->belongs && machine_of(member)->has_join &&
+               !is_last_founder_with_data(member)) {
+        operator_remove(sim, member->id);
+    }
+}
+
+static void strike(sim_t *sim)
+{
+    member_t *member = &sim->members[sim_below(sim, sim->join->count)];
+    switch (machine_of(member)->has_join || !member->exists ? sim_below(sim, 10) : 0) {
+    case 0:
+    case 1: restart(member); break;
+    case 2:
+    case 3:
+    case 4: wipe(member); break;
+    case 5: damage(member); break;
+    case 6: move(member); break;
+    default: operate(member);
+    }
+}
+
+void join_fault_act(sim_t *sim, const occurrence_t *event)
+{
+    if (sim->healed) {
+        return;
+    }
+    if (event->a == FAULT_WIPE) {
+        wipe(&sim->members[event->slot]);
+        return;
+    }
+    schedule(sim, 1 + sim_below(sim, 2 * sim->options.admin_pause_us), FAULT_ANY, 0);
+    strike(sim);
+}
+
+/* Wipes a founder, or delays one founder's messages to another, while the others act on what it has said. */
+void join_faults_after_action(member_t *member)
+{
+    sim_t *sim = member->sim;
+    uint32_t permille = sim->healed ? 0 : sim->join->crash_permille;
+    size_t count = sim->join->founder_count;
+    if (sim_chance(sim, permille)) {
+        uint64_t slot = sim_below(sim, count);
+        schedule(sim, sim_below(sim, sim_chance(sim, 500) ? 2000 : 500000), FAULT_WIPE, slot);
+    }
+    if (sim_chance(sim, 2 * permille)) {
+        uint32_t from = (uint32_t)sim_below(sim, count);
+        uint32_t to = (uint32_t)sim_below(sim, count);
+        uint64_t window_us = sim_below(sim, SECOND_US);
+        network_hold(sim->network, from, to, window_us, sim_below(sim, 2 * SECOND_US));
+    }
+}
+
+void join_faults_begin(sim_t *sim)
+{
+    static const uint32_t crash_permilles[] = {0, 50, 200};
+    join_world_t *world = sim->join;
+    bool adopts = sim->seed % 4 == 3;
+    bool has_priorities = sim_chance(sim, 500);
+    world->founder_count = sim->options.members;
+    world->has_aliases = sim_chance(sim, 500);
+    world->crash_permille = crash_permilles[sim_below(sim, 3)];
+    world->is_reckless = sim_chance(sim, 200);
+    sim->options.old_permille = adopts ? sim->options.old_permille : 0;
+    sim->options.fault_pause_us *= 3; /* repairs take several election timeouts of calm */
+    size_t count = world->founder_count + sim_below(sim, 4);
+    while (world->count < count && world->count < MACHINES_MAX) {
+        member_t *member = machine_add(sim);
+        machine_of(member)->never_votes =
+            member->slot >= world->founder_count && sim_chance(sim, 300);
+        machine_of(member)->priority = has_priorities ? sim_below(sim, 4) : LEADER_PRIORITY_DEFAULT;
+        machine_start_after(member, sim_below(sim, 2 * SECOND_US));
+    }
+    if (adopts) {
+        machines_bootstrap(sim, world->founder_count);
+    }
+    schedule(sim, sim_below(sim, 4 * SECOND_US), FAULT_ANY, 0);
+}
