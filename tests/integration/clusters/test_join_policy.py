@@ -1,0 +1,73 @@
+"""The leader's rules for members with --join, in the cases that need several real processes at once."""
+
+import pytest
+
+from harness import membership, support
+from harness.client import Ctl
+from harness.cluster import BRISK
+
+
+def test_a_voter_at_a_new_address_restores_the_quorum(build, new_cluster):
+    cluster = new_cluster(join=True, size=1, timing=BRISK)
+    founder, mover = cluster.members[0], cluster.add("mover")
+    Ctl(build.ctl, founder)("member", "voters", "2")
+    cluster.wait_for_voters("m0", "mover")
+    membership.synchronize(cluster)
+    membership.kill(cluster, founder, mover)
+    mover.peer_port, = support.free_ports(1)
+    founder.start(wait=False)
+    mover.start()
+
+    def listed_urls():
+        return {m.name: list(m.peerURLs) for m in cluster.list(cluster.leader(), linearizable=False)}
+
+    cluster.wait("the new address is listed", lambda: listed_urls()["mover"] == [mover.peer_url])
+    membership.put(cluster, founder, b"k")
+
+
+@pytest.mark.hunt
+def test_open_joining_admits_nobody_while_authentication_is_enabled(build, new_cluster):
+    cluster = new_cluster("--bcrypt-cost=4", join=True, size=1, timing=BRISK)
+    founder = cluster.members[0]
+    ctl = Ctl(build.ctl, founder)
+    ctl("user", "add", "root:secret")
+    ctl("auth", "enable")
+    late = cluster.add("late", wait=False)
+    membership.ends(late, "authentication is enabled, so --allow-open-join admits no new members")
+
+    membership.kill(cluster, founder)  # A new leader knows nothing of authentication at first.
+    late.start(wait=False)
+    founder.start()
+    membership.ends(late, "authentication is enabled, so --allow-open-join admits no new members")
+
+    ctl("--user=root:secret", "auth", "disable")
+    late.start()
+    assert cluster.replicas() == ["late"]
+
+
+@pytest.mark.hunt
+def test_a_leader_that_loses_its_seat_hands_over_first(build, new_cluster):
+    cluster = new_cluster(join=True, size=1, timing=BRISK)
+    founder, other = cluster.members[0], cluster.add("a")
+    cluster.add("b")
+    ctl = Ctl(build.ctl, founder)
+    ctl("member", "voters", "3")
+    cluster.wait_for_voters("a", "b", "m0")
+    cluster.lead(other)
+    ctl("member", "voters", "1")
+    cluster.wait_for_voters("m0")
+    assert membership.log_has(other, "transferring leadership")
+    membership.put(cluster, other, b"k")
+
+
+@pytest.mark.hunt
+def test_a_second_process_with_the_same_name_replaces_the_first_only_once_that_is_silent(new_cluster):
+    cluster = new_cluster(join=True, size=1, timing=BRISK)
+    first = cluster.add("first")
+    second = cluster.add("second", "--name=first", wait=False)
+    second.wait_for_log("has the same name")
+    membership.kill(cluster, first)
+    second.wait_ready(support.PATIENCE_S)
+    assert [list(m.peerURLs) for m in cluster.list(second) if m.name == "first"] == [[second.peer_url]]
+    first.start(wait=False)
+    membership.ends(first, "start it with an empty data directory and --join")
