@@ -8,6 +8,7 @@
 #include "base/secret.h"
 #include "base/shared.h"
 #include "messages/alarm.h"
+#include "messages/application.h"
 #include "messages/errors.h"
 #include "messages/kinds.h"
 #include "messages/lease_change.h"
@@ -483,13 +484,6 @@ typedef struct {
 typedef struct {
     bytes_t *ids; /* little-endian, 8 bytes each */
 } msg_published_t;
-
-/* APPLICATION and VERDICT. Either may be lost, because applicants repeat their requests. */
-typedef struct {
-    bytes_t *application; /* an encoded quoral.JoinApplication, which peer has validated */
-    int verdict;          /* VERDICT: a quoral.JoinReply.Verdict */
-    char *reason;         /* VERDICT: for the applicant's log; or NULL */
-} msg_application_t;
 
 /* ---- the peer actor's sockets (pseudo port NETWORK) ---- */
 /* LINK, to the port: connect to these URLs from now on, dropping what was queued before; no URL: the

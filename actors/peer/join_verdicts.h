@@ -2,8 +2,8 @@
  * core. A verdict belongs to the exact bytes of its application, so a changed application never gets an old one. */
 #pragma once
 
+#include "messages/application.h"
 #include "messages/limits.h"
-#include "messages/msg.h"
 
 typedef struct {
     msg_application_t decision; /* unused if its application is NULL */
@@ -17,7 +17,7 @@ typedef struct {
 void join_verdicts_deinit(join_verdicts_t *self);
 /* Takes the content of `decision`. If the table is full, the oldest verdict is dropped. */
 void join_verdicts_put(join_verdicts_t *self, msg_application_t *decision, uint64_t now_us);
-/* Removes and returns the verdict on this application, or 0 if there is no recent one. The caller frees *reason_p, which
- * may be NULL. */
+/* Removes and returns the verdict on this application, or 0 if there is no recent one. The caller frees *reason_p,
+ * which may be NULL. */
 int join_verdicts_take(join_verdicts_t *self, slice_t application, uint64_t now_us,
                        char **reason_p);

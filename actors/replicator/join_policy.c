@@ -7,12 +7,10 @@
 
 #include <assert.h>
 
-typedef Quoral__ConfigurationMember member_t;
-
 /* A member's claim to a voter's seat. */
 typedef enum { RANK_DOWN, RANK_NEVER_VOTES, RANK_ORDINARY, RANK_FOUNDER } rank_t;
 
-static rank_t rank_of(const member_t *member)
+static rank_t rank_of(const policy_member_t *member)
 {
     if (member->never_votes) {
         return RANK_NEVER_VOTES;
@@ -20,7 +18,7 @@ static rank_t rank_of(const member_t *member)
     return member->is_founder ? RANK_FOUNDER : RANK_ORDINARY;
 }
 
-bool policy_may_vote(const member_t *member)
+bool policy_may_vote(const policy_member_t *member)
 {
     return member->is_managed && member->learner && !member->never_votes;
 }
@@ -35,7 +33,7 @@ bool policy_has_healthy_majority(const policy_view_t *view, uint64_t excluded)
     size_t voters = 0;
     size_t healthy = 0;
     for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const member_t *member = view->configuration->members[i];
+        const policy_member_t *member = view->configuration->members[i];
         if (!member->learner && member->id != excluded) {
             voters++;
             healthy += view->health[i].is_healthy;
@@ -45,7 +43,7 @@ bool policy_has_healthy_majority(const policy_view_t *view, uint64_t excluded)
 }
 
 static policy_decision_t decision_about(const policy_view_t *view, policy_action_t action,
-                                        const member_t *member)
+                                        const policy_member_t *member)
 {
     if (!member) {
         return (policy_decision_t){.action = POLICY_NOTHING};
@@ -60,10 +58,10 @@ static policy_decision_t decision_about(const policy_view_t *view, policy_action
 
 /* ---- promotion ---- */
 
-static bool outranks_a_voter(const policy_view_t *view, const member_t *replica)
+static bool outranks_a_voter(const policy_view_t *view, const policy_member_t *replica)
 {
     for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const member_t *member = view->configuration->members[i];
+        const policy_member_t *member = view->configuration->members[i];
         if (member->is_managed && !member->learner && rank_of(member) < rank_of(replica)) {
             return true;
         }
@@ -73,11 +71,11 @@ static bool outranks_a_voter(const policy_view_t *view, const member_t *replica)
 
 /* A new voter must have caught up first, or it could stall commits (Raft dissertation, 4.2.1). It must also
  * have answered just now: promoting a replica that has crashed can cost a small cluster its quorum. */
-static const member_t *choose_promotion(const policy_view_t *view, bool has_free_seat)
+static const policy_member_t *choose_promotion(const policy_view_t *view, bool has_free_seat)
 {
-    const member_t *best = NULL;
+    const policy_member_t *best = NULL;
     for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const member_t *member = view->configuration->members[i];
+        const policy_member_t *member = view->configuration->members[i];
         const member_health_t *health = &view->health[i];
         bool is_stable = health->is_healthy && health->silent_us < view->election_timeout_us / 2 &&
                          health->healthy_us >= POLICY_STABLE_TIMEOUTS * view->election_timeout_us;
@@ -105,7 +103,7 @@ static bool has_uncertain_voter(const policy_view_t *view)
 /* Orders the voters for demotion, lowest first: by rank, then unhealthy before healthy, and the leader last. */
 static unsigned demotion_order(const policy_view_t *view, size_t position)
 {
-    const member_t *member = view->configuration->members[position];
+    const policy_member_t *member = view->configuration->members[position];
     unsigned rank = policy_is_down(view, position) ? RANK_DOWN : rank_of(member);
     return rank << 2 | (unsigned)view->health[position].is_healthy << 1 |
            (member->id == view->leader);
@@ -113,12 +111,12 @@ static unsigned demotion_order(const policy_view_t *view, size_t position)
 
 /* If the chosen voter is needed for a healthy majority, the leader waits. Demoting a higher rank instead would only be
  * undone later. */
-static const member_t *choose_demotion(const policy_view_t *view)
+static const policy_member_t *choose_demotion(const policy_view_t *view)
 {
-    const member_t *chosen = NULL;
+    const policy_member_t *chosen = NULL;
     unsigned lowest = 0;
     for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const member_t *member = view->configuration->members[i];
+        const policy_member_t *member = view->configuration->members[i];
         unsigned order = demotion_order(view, i);
         if (member->is_managed && !member->learner && (!chosen || order < lowest)) {
             chosen = member;
@@ -130,11 +128,11 @@ static const member_t *choose_demotion(const policy_view_t *view)
     return is_safe ? chosen : NULL;
 }
 
-static const member_t *choose_next_leader(const policy_view_t *view)
+static const policy_member_t *choose_next_leader(const policy_view_t *view)
 {
-    const member_t *best = NULL;
+    const policy_member_t *best = NULL;
     for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const member_t *member = view->configuration->members[i];
+        const policy_member_t *member = view->configuration->members[i];
         if (!member->learner && member->id != view->leader && view->health[i].is_healthy &&
             (!best || rank_of(member) > rank_of(best))) {
             best = member;
@@ -145,7 +143,7 @@ static const member_t *choose_next_leader(const policy_view_t *view)
 
 static policy_decision_t demote(const policy_view_t *view)
 {
-    const member_t *member = choose_demotion(view);
+    const policy_member_t *member = choose_demotion(view);
     return member && member->id == view->leader
                ? decision_about(view, POLICY_HAND_OVER, choose_next_leader(view))
                : decision_about(view, POLICY_DEMOTE, member);
@@ -153,10 +151,10 @@ static policy_decision_t demote(const policy_view_t *view)
 
 /* ---- the next change ---- */
 
-static const member_t *choose_expiry(const policy_view_t *view)
+static const policy_member_t *choose_expiry(const policy_view_t *view)
 {
     for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const member_t *member = view->configuration->members[i];
+        const policy_member_t *member = view->configuration->members[i];
         if (member->is_managed && member->learner &&
             view->health[i].silent_us >= POLICY_EXPIRY_TIMEOUTS * view->election_timeout_us) {
             return member;

@@ -10,6 +10,8 @@
 #include "actors/replicator/member_health.h"
 #include "actors/replicator/membership.h"
 
+typedef Quoral__ConfigurationMember policy_member_t;
+
 /* In election timeouts. */
 enum {
     POLICY_SILENT_TIMEOUTS = 3,  /* a member counts as down, and its successor may replace it */
@@ -43,7 +45,7 @@ typedef enum {
 typedef struct {
     policy_action_t action;
     /* The member that the action is about. It borrows from the view and from the application. */
-    Quoral__ConfigurationMember member;
+    policy_member_t member;
     uint64_t replaced; /* for POLICY_REPLACE */
     uint32_t voters;   /* the target after the change */
     /* For an application that causes no change. The caller frees the reason, which may be NULL. */
@@ -67,4 +69,4 @@ bool policy_is_down(const policy_view_t *view, size_t position);
 /* Whether a majority of the voters is healthy, in the configuration without `excluded`, which may be 0. */
 bool policy_has_healthy_majority(const policy_view_t *view, uint64_t excluded);
 /* Whether the member is a read replica that may be promoted. */
-bool policy_may_vote(const Quoral__ConfigurationMember *member);
+bool policy_may_vote(const policy_member_t *member);

@@ -12,7 +12,6 @@
 #include "messages/remedies.h"
 #include "net/urls.h"
 
-typedef Quoral__ConfigurationMember member_t;
 typedef Quoral__JoinApplication application_t;
 
 /* Both take ownership of the reason. */
@@ -37,18 +36,18 @@ static size_t position_of(const policy_view_t *view, uint64_t id)
     return position;
 }
 
-static bool has_same_name(const member_t *a, const member_t *b)
+static bool has_same_name(const policy_member_t *a, const policy_member_t *b)
 {
     return strcmp(a->name, b->name) == 0;
 }
 
 /* Returns a member that prevents the applicant from using its name or URLs, other than `ignored`. A managed member may
  * share a URL with the applicant for a while: addresses get reassigned, and it reports its new one when it is back. */
-static const member_t *find_conflict(const policy_view_t *view, const member_t *applicant,
-                                     uint64_t ignored)
+static const policy_member_t *find_conflict(const policy_view_t *view,
+                                            const policy_member_t *applicant, uint64_t ignored)
 {
     for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const member_t *other = view->configuration->members[i];
+        const policy_member_t *other = view->configuration->members[i];
         bool conflicts = has_same_name(other, applicant) ||
                          (!other->is_managed && membership_share_url(other, applicant));
         if (conflicts && other->id != applicant->id && other->id != ignored) {
@@ -58,7 +57,8 @@ static const member_t *find_conflict(const policy_view_t *view, const member_t *
     return NULL;
 }
 
-static policy_decision_t wait_for_conflict(const member_t *other, const member_t *applicant)
+static policy_decision_t wait_for_conflict(const policy_member_t *other,
+                                           const policy_member_t *applicant)
 {
     return wait_because(xasprintf("member %" PRIx64 " has the same %s; each member needs its own",
                                   other->id,
@@ -67,9 +67,10 @@ static policy_decision_t wait_for_conflict(const member_t *other, const member_t
 
 /* Builds the change that gives `entry` the attributes in the application. The first one makes the cluster managed. */
 static policy_decision_t change_entry(const policy_view_t *view, policy_action_t action,
-                                      const member_t *entry, const application_t *application)
+                                      const policy_member_t *entry,
+                                      const application_t *application)
 {
-    const member_t *applicant = application->member;
+    const policy_member_t *applicant = application->member;
     policy_decision_t decision = {
         .action = action, .member = *entry, .voters = view->configuration->voters};
     decision.member.name = applicant->name;
@@ -87,7 +88,7 @@ static policy_decision_t change_entry(const policy_view_t *view, policy_action_t
 
 /* ---- members of the configuration ---- */
 
-static bool is_up_to_date(const member_t *entry, const member_t *applicant)
+static bool is_up_to_date(const policy_member_t *entry, const policy_member_t *applicant)
 {
     bool is_same = entry->is_managed && has_same_name(entry, applicant) &&
                    !entry->is_founder == !applicant->is_founder &&
@@ -102,7 +103,7 @@ static bool is_up_to_date(const member_t *entry, const member_t *applicant)
 static policy_decision_t decide_on_member(const policy_view_t *view, size_t position,
                                           const application_t *application)
 {
-    const member_t *entry = view->configuration->members[position];
+    const policy_member_t *entry = view->configuration->members[position];
     const member_health_t *health = &view->health[position];
     if (is_up_to_date(entry, application->member)) {
         return (policy_decision_t){.verdict = QUORAL__JOIN_REPLY__VERDICT__ACCEPTED};
@@ -110,7 +111,7 @@ static policy_decision_t decide_on_member(const policy_view_t *view, size_t posi
     if (health->is_alive && application->incarnation < health->incarnation) {
         return wait_because(xstrdup("a process that started later is running as this member"));
     }
-    const member_t *other = find_conflict(view, application->member, 0);
+    const policy_member_t *other = find_conflict(view, application->member, 0);
     return other ? wait_for_conflict(other, application->member)
                  : change_entry(view, POLICY_UPDATE, entry, application);
 }
@@ -118,7 +119,7 @@ static policy_decision_t decide_on_member(const policy_view_t *view, size_t posi
 /* ---- new members ---- */
 
 /* Returns a replica that is expected to take a free seat, or NULL. */
-static const member_t *find_pending_voter(const policy_view_t *view)
+static const policy_member_t *find_pending_voter(const policy_view_t *view)
 {
     const Quoral__Configuration *configuration = view->configuration;
     bool has_free_seat = membership_count_voters(configuration) < configuration->voters;
@@ -132,9 +133,9 @@ static const member_t *find_pending_voter(const policy_view_t *view)
 
 /* Returns why the member at this position cannot be replaced yet, or NULL. */
 static char *check_replacement(const policy_view_t *view, size_t position,
-                               const member_t *applicant)
+                               const policy_member_t *applicant)
 {
-    const member_t *holder = view->configuration->members[position];
+    const policy_member_t *holder = view->configuration->members[position];
     const char *shared = has_same_name(holder, applicant) ? "name" : "peer URL";
     if (!policy_is_down(view, position)) {
         return xasprintf("member %" PRIx64 " has the same %s, and is replaced only after it has "
@@ -150,7 +151,7 @@ static char *check_replacement(const policy_view_t *view, size_t position,
                          "--replica cannot replace; start this member without --replica",
                          holder->id, shared);
     }
-    const member_t *pending = find_pending_voter(view);
+    const policy_member_t *pending = find_pending_voter(view);
     if (pending) {
         return xasprintf("voters are replaced one at a time, and member %" PRIx64
                          " is still catching up to become one",
@@ -160,7 +161,7 @@ static char *check_replacement(const policy_view_t *view, size_t position,
 }
 
 /* Whether the applicant is the successor of this member. A replica that was merely given a voter's address is not. */
-static bool is_successor(const member_t *holder, const member_t *applicant)
+static bool is_successor(const policy_member_t *holder, const policy_member_t *applicant)
 {
     if (has_same_name(holder, applicant)) {
         return true;
@@ -171,13 +172,13 @@ static bool is_successor(const member_t *holder, const member_t *applicant)
 
 static policy_decision_t admit(const policy_view_t *view, const application_t *application)
 {
-    const member_t *applicant = application->member;
+    const policy_member_t *applicant = application->member;
     size_t count = view->configuration->n_members;
     size_t position = position_of(view, application->replaces);
     bool replaces =
         position < count && is_successor(view->configuration->members[position], applicant);
     uint64_t replaced = replaces ? application->replaces : 0;
-    const member_t *other = find_conflict(view, applicant, replaced);
+    const policy_member_t *other = find_conflict(view, applicant, replaced);
     if (other) {
         return wait_for_conflict(other, applicant);
     }
@@ -192,7 +193,7 @@ static policy_decision_t admit(const policy_view_t *view, const application_t *a
     if (!policy_has_healthy_majority(view, 0)) {
         return wait_because(xstrdup("the cluster has no majority of healthy voters"));
     }
-    member_t entry = QUORAL__CONFIGURATION_MEMBER__INIT;
+    policy_member_t entry = QUORAL__CONFIGURATION_MEMBER__INIT;
     entry.id = applicant->id;
     entry.learner = true;
     policy_decision_t decision =
@@ -226,7 +227,7 @@ static policy_decision_t decide_on_newcomer(const policy_view_t *view,
 
 /* ---- all applications ---- */
 
-static char *check_urls(const member_t *applicant)
+static char *check_urls(const policy_member_t *applicant)
 {
     urls_t urls = {0};
     char *error =

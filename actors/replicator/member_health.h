@@ -1,8 +1,8 @@
 /* member_health: for how long a member has been silent or healthy, as its leader sees it. Pure; embedded in the
  * replicator, one per member, for one term.
  *
- * Both durations start at 0 when the leader begins to observe the member. A new leader therefore never mistakes a member
- * that has not answered yet for one that has been silent for long. */
+ * Both durations start at 0 when the leader begins to observe the member. A new leader therefore never mistakes a
+ * member that has not answered yet for one that has been silent for long. */
 #pragma once
 
 #include "actors/replicator/progress.h"

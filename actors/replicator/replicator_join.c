@@ -12,7 +12,7 @@
 /* Writes pause during a leadership transfer, so a failed one is retried only after this many election timeouts. */
 enum { HAND_OVER_PAUSE_TIMEOUTS = 10 };
 
-struct join_state {
+struct policy_state {
     Quoral__Configuration *configuration; /* the newest in the log; NULL if there is none */
     bytes_t *applications[LIMIT_MEMBERS]; /* encoded and distinct, oldest first */
     size_t application_count;
@@ -24,21 +24,21 @@ struct join_state {
 
 /* ---- lifecycle ---- */
 
-join_state_t *replicator_join_new(void)
+policy_state_t *replicator_join_new(void)
 {
-    return xcalloc(1, sizeof(join_state_t));
+    return xcalloc(1, sizeof(policy_state_t));
 }
 
-static void drop_applications(join_state_t *join)
+static void drop_applications(policy_state_t *join)
 {
     while (join->application_count) {
         bytes_unref(&join->applications[--join->application_count]);
     }
 }
 
-void replicator_join_destroy(join_state_t **join_p)
+void replicator_join_destroy(policy_state_t **join_p)
 {
-    join_state_t *join = *join_p;
+    policy_state_t *join = *join_p;
     *join_p = NULL;
     if (join) {
         drop_applications(join);
@@ -62,7 +62,7 @@ bool replicator_is_managed(const replicator_t *self)
 
 static member_health_t observe_member(replicator_t *self, uint64_t id)
 {
-    const join_state_t *join = self->join;
+    const policy_state_t *join = self->join;
     const progress_t *follower = replicator_find_follower(self, id);
     if (!follower) {
         assert(id == self->cfg.member_id);
@@ -84,7 +84,7 @@ static member_health_t observe_member(replicator_t *self, uint64_t id)
 /* Updates the health of all members. The result is valid until the configuration changes. */
 static policy_view_t observe(replicator_t *self)
 {
-    join_state_t *join = self->join;
+    policy_state_t *join = self->join;
     member_health_t health[LIMIT_MEMBERS];
     size_t count = join->configuration->n_members;
     for (size_t i = 0; i < count; i++) {
@@ -125,7 +125,7 @@ static void log_change(const policy_decision_t *decision, outbox_t *out)
                    log_u64("target-voters", decision->voters)));
 }
 
-/* Returns NULL if the change was appended, which invalidates the view and the decision. Otherwise returns the reason. */
+/* Appends the change, which invalidates the view and the decision. Returns NULL, or the reason why it cannot. */
 static const char *make_change(replicator_t *self, const policy_view_t *view,
                                const policy_decision_t *decision, outbox_t *out)
 {
@@ -148,7 +148,7 @@ static const char *make_change(replicator_t *self, const policy_view_t *view,
 
 void replicator_on_application(replicator_t *self, msg_application_t *received)
 {
-    join_state_t *join = self->join;
+    policy_state_t *join = self->join;
     if (!self->lead || join->application_count == LIMIT_MEMBERS) {
         return; /* Applicants repeat their requests. */
     }
@@ -166,7 +166,7 @@ bool replicator_has_applications(const replicator_t *self)
 }
 
 /* Removes the oldest application from the queue, and passes the verdict to the peer actor. Takes the reason. */
-static void send_verdict(join_state_t *join, const policy_decision_t *decision, outbox_t *out)
+static void send_verdict(policy_state_t *join, const policy_decision_t *decision, outbox_t *out)
 {
     msg_t *msg = msg_new(MSG_VERDICT);
     msg->u.application = (msg_application_t){.application = join->applications[0],
@@ -209,7 +209,7 @@ static bool decide_oldest(replicator_t *self, outbox_t *out)
 
 static void maintain(replicator_t *self, const policy_view_t *view, outbox_t *out)
 {
-    join_state_t *join = self->join;
+    policy_state_t *join = self->join;
     policy_decision_t decision = policy_maintain(view);
     if (decision.action == POLICY_HAND_OVER) {
         if (self->now_us >= join->next_hand_over_us) {
@@ -231,7 +231,7 @@ static bool may_act(const replicator_t *self)
 
 void replicator_run_join_policy(replicator_t *self, outbox_t *out)
 {
-    join_state_t *join = self->join;
+    policy_state_t *join = self->join;
     if (!self->lead || !join->configuration) {
         drop_applications(join);
         return;

@@ -149,7 +149,7 @@ typedef struct {
     bool is_hold_logged;
 } placement_t;
 
-typedef struct join_state join_state_t; /* private to replicator_join.c */
+typedef struct policy_state policy_state_t; /* private to replicator_join.c */
 
 struct replicator {
     replicator_cfg_t cfg;
@@ -167,7 +167,7 @@ struct replicator {
     bool was_alone;                /* this member, by the one before it, and votes in both */
     batch_t changes[LIMIT_WAITING_CHANGES]; /* of one item each, until one may be made */
     size_t change_count;
-    join_state_t *join;
+    policy_state_t *join;
     bool has_auth; /* authentication is enabled, as of `applied` */
 
     /* Terms. */
@@ -394,8 +394,8 @@ bool replicator_is_quorum(const replicator_t *self);
 uint64_t replicator_alone_until(const replicator_t *self);
 
 /* ---- replicator_join.c ---- */
-join_state_t *replicator_join_new(void);
-void replicator_join_destroy(join_state_t **join_p);
+policy_state_t *replicator_join_new(void);
+void replicator_join_destroy(policy_state_t **join_p);
 /* Notes the log's newest configuration. */
 void replicator_join_adopt(replicator_t *self, slice_t configuration);
 /* Whether the cluster uses --join. */

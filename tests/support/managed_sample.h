@@ -2,10 +2,10 @@
  *
  *     "1f 2f 4 5r 6rn 7u /3 -9 !8"
  *
- * A member is its ID and its flags: `f` founder, `r` learner, `n` never votes, `u` unmanaged. Capital letters are left to
- * the test. `/3` is the target number of voters, `-9` a removed ID, and `!8` the barred name m8. The last digit of an ID
- * gives the name m<digit> and the peer URL http://m<digit>:1, so member 13 has the name and URL of member 3. Unmanaged
- * members have no name. */
+ * A member is its ID and its flags: `f` founder, `r` learner, `n` never votes, `u` unmanaged. Capital letters are left
+ * to the test. `/3` is the target number of voters, `-9` a removed ID, and `!8` the barred name m8. The last digit of
+ * an ID gives the name m<digit> and the peer URL http://m<digit>:1, so member 13 has the name and URL of member 3.
+ * Unmanaged members have no name. */
 #pragma once
 
 #include "messages/join_messages.h"

@@ -532,11 +532,6 @@ static void lend_snapshot(Quoral__PeerFrame *frame, content_t *content, const pe
         USE(frame, content, overview_ask, OVERVIEW_ASK, quoral__peer_overview_ask__init);
         content->overview_ask.is_load = msg->u.overview.is_load;
         break;
-    case PEER_JOIN:
-    case PEER_JOIN_REPLY:
-        USE(frame, content, join, JOIN, quoral__peer_join__init);
-        content->join.encoded = lend(msg->u.join.encoded);
-        break;
     default: lend_replication(frame, content, msg);
     }
 }
@@ -589,6 +584,11 @@ static void lend_content(Quoral__PeerFrame *frame, content_t *content, const pee
         content->cluster.n_published = bytes_len(msg->u.cluster.published) / 8;
         content->cluster.published = lend_ids(msg->u.cluster.published);
         content->cluster.level = msg->u.cluster.level;
+        break;
+    case PEER_JOIN:
+    case PEER_JOIN_REPLY:
+        USE(frame, content, join, JOIN, quoral__peer_join__init);
+        content->join.encoded = lend(msg->u.join.encoded);
         break;
     default: lend_snapshot(frame, content, msg);
     }

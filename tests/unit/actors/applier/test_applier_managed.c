@@ -52,7 +52,7 @@ TEST(only_the_log_names_a_managed_member_and_all_its_flags_are_stored)
     rig_destroy(&rig);
 }
 
-/* Applies one request. Returns whether the replicator is told that authentication is enabled, or -1 if it is not told. */
+/* Applies one request. Returns `has_auth` as reported to the replicator, or -1 if there is no report. */
 static int reported_after(applier_rig_t *rig, uint32_t op, const char *request)
 {
     rig_add_request_of(rig, RIG_ORIGIN, op, slice_str(request));

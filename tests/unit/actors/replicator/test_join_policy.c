@@ -1,5 +1,5 @@
 /* The leader's rules for members with --join, in the notation of managed_sample.h. Member 1 leads. A member is healthy
- * and stable, unless it is marked: `Y` healthy only recently, `L` lagging, `Q` briefly silent, `D` down, `X` expired. */
+ * and stable, unless it is marked: `Y` newly healthy, `L` lagging, `Q` briefly silent, `D` down, `X` expired. */
 #include <stdio.h>
 #include <stdlib.h>
 
