@@ -1,6 +1,10 @@
 # An example worker and subscriber for the members of quoral.yaml. Both run as the user `app`, whose directory from
 # `quoralutl certificates` is in the secret quoral-app. Your own programs need the same volume and QUORAL_CREDENTIALS.
-# Set your image's name before applying this file.
+# Set your image's name in this file, then run:
+#
+#   kubectl create secret generic quoral-app --from-file=certificates/app
+#   kubectl apply -f packaging/kubernetes/clients.yaml
+#   kubectl logs -f deployment/subscriber       # logs "added worker-… ready" when the worker has registered
 
 # Registers each pod as an instance of the service `resize`. To wrap a real program, use `service run ... -- PROGRAM`.
 apiVersion: apps/v1

@@ -1,33 +1,41 @@
-# A three-member Quoral cluster for Kubernetes, with TLS for clients and peers, and CURVE for ZeroMQ clients. Set your
-# image's name before applying this file. docs/guides/kubernetes.md covers its use and membership changes.
+# A three-member Quoral cluster for Kubernetes, with TLS for clients and peers, and CURVE for ZeroMQ clients. Before you
+# apply this file, set your image's name and create the secret quoral-certificates (docs/guides/kubernetes.md).
 #
-# All members share the secret quoral-certificates. It holds the directory certificates/quoral that this command
-# creates:
-#
-#   quoralutl certificates quoral=quoral,quoral-0.quoral,quoral-1.quoral,quoral-2.quoral --clients root,app
-
-# The members' settings. The first two affect only new members. Changes take effect when a member restarts.
+# Generated from the Helm chart by packaging/helm/write-manifest.
+---
+# Source: quoral/templates/quoral.yaml
+# Draining a node evicts a member only while all the other members are ready. A pod that waits to join is not ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: "quoral"
+  labels: {app.kubernetes.io/name: "quoral"}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: "quoral"}
+---
+# Source: quoral/templates/quoral.yaml
+# The members' settings. Changes take effect when a member restarts.
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: quoral
-  labels: {app.kubernetes.io/name: quoral}
+  name: "quoral"
+  labels: {app.kubernetes.io/name: "quoral"}
 data:
-  QUORAL_INITIAL_CLUSTER: >-
-    quoral-0=https://quoral-0.quoral:2380,quoral-1=https://quoral-1.quoral:2380,quoral-2=https://quoral-2.quoral:2380
-  QUORAL_INITIAL_CLUSTER_STATE: new
   QUORAL_AUTO_COMPACTION_RETENTION: 1h
 ---
+# Source: quoral/templates/quoral.yaml
 # Gives each member its DNS name: quoral-0.quoral and so on.
 apiVersion: v1
 kind: Service
 metadata:
-  name: quoral
-  labels: {app.kubernetes.io/name: quoral}
+  name: "quoral"
+  labels: {app.kubernetes.io/name: "quoral"}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # members have to find each other before any is ready
-  selector: {app.kubernetes.io/name: quoral}
+  selector: {app.kubernetes.io/name: "quoral"}
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
@@ -35,39 +43,31 @@ spec:
     - {name: zmq-publish, port: 2382}
     - {name: zmq-requests, port: 2383}
 ---
-# Draining a node evicts a member only while all the other members are ready.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: quoral
-  labels: {app.kubernetes.io/name: quoral}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: quoral}
----
+# Source: quoral/templates/quoral.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: quoral
-  labels: {app.kubernetes.io/name: quoral}
+  name: "quoral"
+  labels: {app.kubernetes.io/name: "quoral"}
 spec:
-  serviceName: quoral
-  replicas: 3
-  podManagementPolicy: Parallel # the first member cannot become ready without a quorum
+  serviceName: "quoral"
+  replicas: 3 # never fewer than the founders in --join; further pods are read replicas
+  podManagementPolicy: Parallel # the founders can only form the cluster together
   minReadySeconds: 10
   selector:
-    matchLabels: {app.kubernetes.io/name: quoral}
+    matchLabels: {app.kubernetes.io/name: "quoral"}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: quoral}
+      labels: {app.kubernetes.io/name: "quoral"}
+      annotations: # Helm restarts the pods when the settings change
+        checksum/settings: "28fa64586816e586"
     spec:
       affinity:
         podAntiAffinity: # one member per node
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {app.kubernetes.io/name: quoral}
+                matchLabels: {app.kubernetes.io/name: "quoral"}
       automountServiceAccountToken: false
       enableServiceLinks: false # their variables also start with QUORAL_, and would be read as settings
       securityContext:
@@ -79,10 +79,11 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: quoral
-          image: quoral
+          image: "quoral"
           imagePullPolicy: IfNotPresent
           args:
             - --name=$(POD_NAME)
+            - --join=quoral-0.quoral,quoral-1.quoral,quoral-2.quoral
             - --data-dir=/var/lib/quoral/data
             - --listen-client-urls=https://0.0.0.0:2379
             - --advertise-client-urls=https://$(POD_NAME).quoral:2379
@@ -103,7 +104,7 @@ spec:
             - --native-curve-secret-key=/certificates/native_secret
             - --native-curve-allowed-keys=/certificates/native-clients.keys
           envFrom:
-            - configMapRef: {name: quoral}
+            - configMapRef: {name: "quoral"}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -118,7 +119,7 @@ spec:
             - {name: metrics, containerPort: 2381}
             - {name: zmq-publish, containerPort: 2382}
             - {name: zmq-requests, containerPort: 2383}
-          startupProbe: # replaying the log may take a while
+          startupProbe: # the port is closed while the pod waits to join or replays its log; a restart then is safe
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 15
@@ -136,13 +137,15 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           resources:
-            requests: {cpu: 500m, memory: 512Mi}
+            requests:
+              cpu: 500m
+              memory: 512Mi
           volumeMounts:
             - {name: data, mountPath: /var/lib/quoral}
             - {name: certificates, mountPath: /certificates, readOnly: true}
       volumes:
         - name: certificates
-          secret: {secretName: quoral-certificates, defaultMode: 0440}
+          secret: {secretName: "quoral-certificates", defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

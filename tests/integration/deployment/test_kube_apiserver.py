@@ -1,11 +1,10 @@
-"""A real kube-apiserver 1.34 runs on Quoral, set up as in docs/guides/kubernetes.md.
+"""A real kube-apiserver 1.34 runs on Quoral, set up as in docs/guides/kube_apiserver.md.
 
 tests/kubernetes/build compiles the programs on first use, which needs Go. The tests need root.
 """
 
 import json
 import os
-import re
 import shutil
 import subprocess
 from typing import Any, List, Optional
@@ -13,7 +12,7 @@ from typing import Any, List, Optional
 import pytest
 import yaml
 
-from deployment.test_kubernetes import MANIFEST, POLL_S, Client, Pod, StatefulSet, kubeadm_command
+from deployment.test_kubernetes import POLL_S, Client, Pod, StatefulSet, kubeadm_command, started
 from harness import netns, resources, support
 from harness.support import wait_until
 
@@ -43,15 +42,19 @@ discovery: {file: {kubeConfigPath: /etc/kubernetes/admin.conf}}
 """
 
 
-@pytest.fixture(scope="session")
-def kubernetes() -> str:
-    """The directory with kube-apiserver, kubeadm and kubectl. It is built before a test leaves the host's network."""
-    done = subprocess.run([os.path.join(support.ROOT, "tests", "kubernetes", "build")], capture_output=True, text=True,
-                          check=False)
+def built(*programs: str) -> str:
+    """Returns the directory with these programs. Call it from a session fixture: Go needs the host's network."""
+    done = subprocess.run([os.path.join(support.ROOT, "tests", "kubernetes", "build"), *programs], capture_output=True,
+                          text=True, check=False)
     if done.returncode == support.SKIPPED:
         support.skip(done.stderr.strip())
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
+
+
+@pytest.fixture(scope="session")
+def kubernetes() -> str:
+    return built("kube-apiserver", "kubeadm", "kubectl")
 
 
 class Apiserver:
@@ -113,24 +116,9 @@ def on_members(kubernetes: str, directory: str) -> Apiserver:
                                           "--insecure-skip-tls-verify", "--token=word"])
 
 
-def apply_manifest(kube: Apiserver) -> None:
-    """Applies the manifest; no pods are created here. The secret must contain the files that the containers use."""
-    if kube("apply", "--dry-run=server", "-f", MANIFEST).count("(server dry run)") != 4:
-        support.fail("the manifest is refused")
-    kube("create", "secret", "generic", "quoral-certificates", "--from-file=certificates/quoral")
-    files = json.loads(kube("get", "secret", "quoral-certificates", "-o", "json"))["data"]
-    with open(MANIFEST, encoding="utf-8") as file:
-        if missing := set(re.findall(r"=/certificates/(\S+)", file.read())) - set(files):
-            support.fail("the secret lacks " + " ".join(missing))
-    printed = kube("apply", "-f", MANIFEST)
-    if printed.count(" created\n") != 4:
-        support.fail("the manifest is not applied:\n" + printed)
-    kube("delete", "-f", MANIFEST)
-
-
 def compacted(members: StatefulSet) -> int:
     """Returns the revision up to which the first member has compacted its history."""
-    printed = json.loads(members.client(members.pods["quoral-0"])("endpoint", "hashkv", "-w", "json"))
+    printed = json.loads(members.client(0)("endpoint", "hashkv", "-w", "json"))
     return int(printed[0]["HashKV"].get("compact_revision", 0))
 
 
@@ -151,12 +139,13 @@ def restore(members: StatefulSet, backup: str) -> None:
     """Restores all members from the same backup, with the flags from the manual."""
     for pod in members.pods.values():
         pod.stop()
+    cluster = ",".join("%s=https://%s.quoral:2380" % (name, name) for name in members.pods)
     for name, pod in members.pods.items():
         data = "%s/%s/data" % (members.directory, name)
         shutil.rmtree(data)
         subprocess.run([members.build.utl, "snapshot", "restore", backup, "--data-dir", data,
                         "--name", name, "--initial-advertise-peer-urls", "https://%s.quoral:2380" % name,
-                        "--initial-cluster", members.configuration["QUORAL_INITIAL_CLUSTER"],
+                        "--initial-cluster", cluster,
                         "--bump-revision", "1000000000", "--mark-compacted"], check=True, stdout=subprocess.DEVNULL,
                        stderr=subprocess.DEVNULL)
         pod.start()
@@ -166,7 +155,7 @@ def restore(members: StatefulSet, backup: str) -> None:
 def restore_under_a_watch(kube: Apiserver, members: StatefulSet) -> None:
     """Restores while the apiserver keeps running. Watches are terminated, and clients then read the backup's data."""
     backup, seen = members.directory + "/backup.db", members.directory + "/watch"
-    members.client(members.pods["quoral-0"])("snapshot", "save", backup)
+    members.client(0)("snapshot", "save", backup)
     before = kube.names()
     watch = kube.popen([*kube.kubectl, "get", "configmaps", "--watch", "--output-watch-events"], seen)
     wait_until("the watch has listed the objects", lambda: os.path.getsize(seen))
@@ -191,10 +180,9 @@ def restore_under_a_watch(kube: Apiserver, members: StatefulSet) -> None:
 
 
 def test_apiserver_survives_member_failures_and_a_restore(kubernetes, network, build):
-    members = StatefulSet(build, network, "kube-apiserver")
+    members = started(build, network, "kube-apiserver")
     kube = on_members(kubernetes, members.directory)
     kube.start()
-    apply_manifest(kube)
     written = lose_each_member(kube, members)
     assert len(kube.names()) == written
     before = compacted(members)
@@ -237,7 +225,7 @@ class Machine:
         with open(path, encoding="utf-8") as file:
             spec = yaml.safe_load(file)["spec"]
         if "runAsUser" in json.dumps(spec):
-            support.fail("kubeadm sets a user, and docs/guides/kubernetes.md says that it does not")
+            support.fail("kubeadm sets a user, and docs/guides/kube_apiserver.md says that it does not")
         return list(spec["containers"][0]["command"])
 
     def placed(self, what: str) -> List[str]:

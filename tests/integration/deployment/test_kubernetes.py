@@ -4,11 +4,13 @@ Commands, environment variables and probes come from the manifests; only the dir
 address (netns.py) and the DNS names that a headless service would give it. Needs root.
 """
 
+import json
 import os
+import pathlib
 import re
 import shutil
 import subprocess
-from typing import Any, Dict, List, Optional
+from typing import Any, Callable, Dict, List, Optional
 
 import pytest
 import yaml
@@ -19,6 +21,7 @@ from harness.support import wait_until
 
 MANIFEST = os.path.join(support.ROOT, "docker", "kubernetes", "quoral.yaml")
 CLIENTS = os.path.join(support.ROOT, "docker", "kubernetes", "clients.yaml")
+CHART = os.path.join(support.ROOT, "packaging", "helm", "quoral")
 PAGE = os.path.join(support.ROOT, "docs", "guides", "kubernetes.md")
 POLL_S = 0.3  # each poll starts a process
 PKI = "/etc/kubernetes/pki/etcd"
@@ -173,64 +176,111 @@ def test_kubeadm_pods_form_a_cluster(network, build):
 
 # ---- the StatefulSet ----
 
+def objects_in(manifest: str) -> Dict[str, Any]:
+    """Returns the objects of a manifest by their kind."""
+    return {each["kind"]: each for each in yaml.safe_load_all(manifest) if each}
+
+
+def plain_manifest(replicas: int = 3) -> str:
+    return pathlib.Path(MANIFEST).read_text("utf-8").replace("replicas: 3", "replicas: %d" % replicas)
+
+
 class StatefulSet:
     """Manages its pods as the StatefulSet controller and the kubelet would."""
 
-    def __init__(self, build: Any, network: netns.Network, clients: str) -> None:
-        """Starts three pods, which share one certificate. The clients get certificates too."""
+    def __init__(self, build: Any, network: netns.Network, clients: str, hosts_in_certificate: str = "") -> None:
+        """Creates the members' certificate as the manual does, and certificates for the clients."""
         self.build, self.network = build, network
         self.directory = support.scratch("kubernetes", in_memory=True)
-        names = ",".join(["quoral"] + ["quoral-%d.quoral" % i for i in range(5)])
+        names = hosts_in_certificate or re.findall(r"^names='(.*)'$", pathlib.Path(PAGE).read_text("utf-8"), re.M)[0]
         subprocess.run([build.utl, "certificates", "quoral=" + names, "--dir=" + self.directory + "/certificates",
                         "--clients=" + clients], check=True, stdout=subprocess.DEVNULL)
-        with open(MANIFEST, encoding="utf-8") as file:
-            found = {d["kind"]: d for d in yaml.safe_load_all(file)}
-        self.configuration: Dict[str, str] = found["ConfigMap"]["data"]
-        self.service = found["Service"]["metadata"]["name"]
-        self.set = found["StatefulSet"]
-        self.container = self.set["spec"]["template"]["spec"]["containers"][0]
+        self.server = build.server  # stands for the image
+        self.objects: Dict[str, Any] = {}
         self.pods: Dict[str, Pod] = {}
         self.addresses: Dict[str, str] = {}
-        for number in range(3):
+
+    @property
+    def template(self) -> Any:
+        return self.objects["StatefulSet"]["spec"]["template"]
+
+    def apply(self, manifest: str) -> None:
+        """Scales to the manifest's number of pods, and performs a rolling update if their template has changed."""
+        previous = self.template if self.objects else None
+        self.objects = objects_in(manifest)
+        replicas, running = self.objects["StatefulSet"]["spec"]["replicas"], len(self.pods)
+        for number in range(replicas, running):
+            self.delete(number)
+        for number in range(running, replicas):
             self.start(number)
         self.ready()
+        if self.template != previous:
+            for number in reversed(range(min(running, replicas))):
+                self.recreate(number)
 
-    def start(self, number: int) -> Pod:
+    def name(self, number: int) -> str:
+        return "%s-%d" % (self.objects["StatefulSet"]["metadata"]["name"], number)
+
+    def host(self, name: str) -> str:
+        return "%s.%s" % (name, self.objects["Service"]["metadata"]["name"])
+
+    def start(self, number: int) -> None:
         """Starts a pod, which gets a new address each time."""
-        name = "%s-%d" % (self.set["metadata"]["name"], number)
-        node = self.network.add_node()
-        place = os.path.join(self.directory, name)
-        os.makedirs(place, exist_ok=True)
-        variables = dict(self.configuration)
-        for item in self.container["env"]:
+        name, node, container = self.name(number), self.network.add_node(), self.template["spec"]["containers"][0]
+        variables = dict(self.objects["ConfigMap"]["data"])
+        for item in container["env"]:
             variables[item["name"]] = item["value"] if "value" in item else name
-        mounts = {"/var/lib/quoral": place, "/certificates": self.directory + "/certificates/quoral"}
+        volumes = {"data": name, "certificates": "certificates/quoral", "backups": "backups"}
+        mounts = {m["mountPath"]: os.path.join(self.directory, volumes[m["name"]]) for m in container["volumeMounts"]}
+        for path in mounts.values():
+            os.makedirs(path, exist_ok=True)
 
         def expand(value: str) -> str:
             value = re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], value)
-            for inside, outside in mounts.items():
-                value = value.replace(inside, outside)
-            return value
+            return re.sub("|".join(mounts), lambda m: mounts[m[0]], value)
 
-        if {m["mountPath"] for m in self.container["volumeMounts"]} != set(mounts):
-            support.fail("the manifest has other mounts")
-        pod = Pod(name, node, [self.build.server] + [expand(a) for a in self.container["args"]],
-                  {key: expand(value) for key, value in variables.items()}, self.directory)
-        self.addresses["%s.%s" % (name, self.service)] = node.address
+        self.pods[name] = Pod(name, node, [self.server] + [expand(a) for a in container["args"]],
+                              {key: expand(value) for key, value in variables.items()}, self.directory)
+        self.addresses[self.host(name)] = node.address
         hosts(self.directory, self.addresses)
-        self.pods[name] = pod
-        pod.start()
-        return pod
+        self.pods[name].start()
 
-    def ready(self) -> None:
-        ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
-        for pod in self.pods.values():
+    def delete(self, number: int) -> None:
+        """Deletes a pod and its DNS name, and retains its volume claim."""
+        self.pods.pop(self.name(number)).stop()
+        del self.addresses[self.host(self.name(number))]
+        hosts(self.directory, self.addresses)
+
+    def recreate(self, number: int, keeps_claim: bool = True) -> None:
+        self.delete(number)
+        if not keeps_claim:
+            shutil.rmtree(os.path.join(self.directory, self.name(number)))
+        self.start(number)
+        self.ready([self.pods[self.name(number)]])
+
+    def ready(self, pods: Optional[List[Pod]] = None) -> None:
+        container = self.template["spec"]["containers"][0]
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        for pod in pods or self.pods.values():
             for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
-                action = self.container[kind]["httpGet"]
+                action = container[kind]["httpGet"]
                 pod.wait_for_probes("%s:%d" % (pod.node.address, ports[action["port"]]), action["path"])
 
-    def client(self, pod: Pod) -> Client:
-        return Client(self.build, pod, [])
+    def client(self, number: int) -> Client:
+        return Client(self.build, self.pods[self.name(number)], [])
+
+    def members(self) -> Dict[str, Any]:
+        """Returns the cluster's members by name."""
+        return {each["name"]: each for each in json.loads(self.client(0)("member", "list", "-w", "json"))["members"]}
+
+    def voters(self) -> List[str]:
+        return sorted(name for name, each in self.members().items() if not each.get("isLearner"))
+
+
+def started(build: Any, network: netns.Network, clients: str) -> StatefulSet:
+    pods = StatefulSet(build, network, clients)
+    pods.apply(plain_manifest())
+    return pods
 
 
 def start_client(pods: StatefulSet, deployment: Any) -> Pod:
@@ -250,8 +300,8 @@ def start_client(pods: StatefulSet, deployment: Any) -> Pod:
 
 def test_worker_and_subscriber_pods_find_each_other(network, build):
     """The commands of docs/guides/kubernetes.md enable authentication first."""
-    pods = StatefulSet(build, network, "root,app")
-    client = pods.client(pods.pods["quoral-0"])
+    pods = started(build, network, "root,app")
+    client = pods.client(0)
     with open(PAGE, encoding="utf-8") as file:
         for line in re.findall(r"^\$ctl (.*)$", file.read(), re.M):
             client(*line.split())
@@ -265,27 +315,39 @@ def test_worker_and_subscriber_pods_find_each_other(network, build):
     subscriber.stop()
 
 
-def test_statefulset_replaces_adds_and_moves_members(network, build):
-    """A volume is lost, a fourth member is added, and a pod comes back at another address."""
-    pods = StatefulSet(build, network, "root")
-    client = pods.client(pods.pods["quoral-0"])
-    client("put", "greeting", "hello")
+def repair_and_scale(pods: StatefulSet, manifest: Callable[[int], str]) -> None:
+    """Forms a cluster, loses a volume, and scales up, down and up again. `manifest` takes the number of pods."""
+    pods.apply(manifest(3))
+    founders = [pods.name(number) for number in range(3)]
+    pods.client(0)("put", "greeting", "hello")
 
-    pods.configuration["QUORAL_INITIAL_CLUSTER_STATE"] = "existing"
-    pods.pods["quoral-1"].stop()
-    shutil.rmtree(pods.directory + "/quoral-1")
-    client.changes("member", "remove", client.id_of("https://quoral-1.quoral:2380"))
-    client.changes("member", "add", "quoral-1", "--peer-urls=https://quoral-1.quoral:2380")
-    pods.start(1)
-    pods.ready()
+    former = pods.members()[founders[0]]["ID"]
+    pods.recreate(0, keeps_claim=False)  # charts for etcd have let an empty first pod start a second cluster
+    assert pods.members()[founders[0]]["ID"] != former
+    assert pods.voters() == founders, "the disruption budget counts a ready founder as a voter"
 
-    client.changes("member", "add", "quoral-3", "--peer-urls=https://quoral-3.quoral:2380")
-    pods.configuration["QUORAL_INITIAL_CLUSTER"] += ",quoral-3=https://quoral-3.quoral:2380"
-    pods.start(3)
-    pods.ready()
+    pods.apply(manifest(5))
+    assert len(pods.members()) == 5
+    pods.apply(manifest(3))
+    assert pods.voters() == founders
+    pods.client(1)("put", "greeting", "hello again")
+    pods.apply(manifest(4))  # with its retained claim, and at a new address
+    for number in range(4):
+        assert pods.client(number)("get", "greeting", "--print-value-only") == "hello again\n", number
+    assert pods.voters() == founders
 
-    pods.pods["quoral-2"].stop()  # done last, because a membership change needs all members connected for 5 s
-    pods.start(2)
-    pods.ready()
-    for pod in pods.pods.values():
-        assert pods.client(pod)("get", "greeting", "--print-value-only") == "hello\n", pod.name
+
+def test_statefulset_repairs_and_scales_without_quoralctl(network, build):
+    repair_and_scale(StatefulSet(build, network, "root"), plain_manifest)
+
+
+@pytest.mark.smoke
+def test_manifest_follows_the_chart():
+    """Compares the fixed text of the chart's template with the manifest. test_helm.py compares the real rendering."""
+    template = pathlib.Path(CHART, "templates", "quoral.yaml").read_text("utf-8")
+    template = re.sub(r"(?s)\s*\{\{- if \.Values\.(backup|storage).*?\{\{- end }}", "", template)  # off by default
+    pattern = "".join(r"(?:\n .*)*?" if part.endswith("}}") and "nindent" in part
+                      else "" if "{{-" in part else r".+" if part.startswith("{{") else re.escape(part)
+                      for part in re.split(r"(\s*\{\{-.*?}}|\{\{.*?}})", template))
+    rendered = re.sub(r"(?m)^# Source: .*\n", "", plain_manifest())
+    assert re.search(pattern + r"\Z", rendered), "run packaging/helm/write-manifest"
