@@ -20,3 +20,8 @@ services:
     environment:
       <<: *environment
       QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:${QUORAL_PUBLISH_PORT3:-32382}
+
+  replica:
+    environment:
+      <<: *environment
+      QUORAL_LISTEN_PUBLISH_URLS: tcp://0.0.0.0:2382

@@ -6,12 +6,12 @@
 # quoral1/member.crt, member.key and ca.crt, and so on. The ZeroMQ ports stay closed without compose.native.yaml.
 
 x-environment: &environment
-  QUORAL_INITIAL_CLUSTER: quoral1=https://quoral1:2380,quoral2=https://quoral2:2380,quoral3=https://quoral3:2380
+  QUORAL_ALLOW_OPEN_JOIN: "" # joining requires a certificate for one of the allowed host names
   QUORAL_LISTEN_PEER_URLS: https://0.0.0.0:2380
   QUORAL_PEER_CERT_FILE: /certificates/member.crt
   QUORAL_PEER_KEY_FILE: /certificates/member.key
   QUORAL_PEER_TRUSTED_CA_FILE: /certificates/ca.crt
-  QUORAL_PEER_CERT_ALLOWED_HOSTNAME: ${QUORAL_PEER_CERT_ALLOWED_HOSTNAME:-}
+  QUORAL_PEER_CERT_ALLOWED_HOSTNAME: ${QUORAL_PEER_CERT_ALLOWED_HOSTNAME:-quoral1,quoral2,quoral3,replica}
   QUORAL_LISTEN_CLIENT_URLS: https://0.0.0.0:2379
   QUORAL_CERT_FILE: /certificates/member.crt
   QUORAL_KEY_FILE: /certificates/member.key
@@ -24,10 +24,14 @@ x-environment: &environment
   QUORALCTL_CERT: /certificates/member.crt
   QUORALCTL_KEY: /certificates/member.key
 
+x-founder: &founder
+  <<: *environment
+  QUORAL_INITIAL_CLUSTER: quoral1=https://quoral1:2380,quoral2=https://quoral2:2380,quoral3=https://quoral3:2380
+
 services:
   quoral1:
     environment:
-      <<: *environment
+      <<: *founder
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral1:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral1:2379
     volumes:
@@ -35,7 +39,7 @@ services:
 
   quoral2:
     environment:
-      <<: *environment
+      <<: *founder
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral2:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral2:2379
     volumes:
@@ -43,8 +47,15 @@ services:
 
   quoral3:
     environment:
-      <<: *environment
+      <<: *founder
       QUORAL_INITIAL_ADVERTISE_PEER_URLS: https://quoral3:2380
       QUORAL_ADVERTISE_CLIENT_URLS: https://quoral3:2379
     volumes:
       - ${QUORAL_CERTIFICATES:-./certificates}/quoral3:/certificates:ro
+
+  replica:
+    environment:
+      <<: *environment
+      SCHEME: https
+    volumes:
+      - ${QUORAL_CERTIFICATES:-./certificates}/quoral-replica:/certificates:ro

@@ -7,7 +7,8 @@
 #   ZeroMQ pub/sub    127.0.0.1:12382, 22382, 32382    quoral1:12382, quoral2:22382, quoral3:32382
 #
 # The pub/sub port must have the same number on the host and in the container, because clients learn that number from
-# the member. docs/guides/containers.md explains this, and how to replace a member that has lost its volume.
+# the member. A member that has lost its volume rejoins at the next `up`, and `up --scale replica=2` adds read replicas.
+# See docs/guides/containers.md.
 
 x-member: &member
   image: ${QUORAL_IMAGE:-quoral}
@@ -23,10 +24,17 @@ x-member: &member
   security_opt:
     - no-new-privileges:true
 
+x-join: &join
+  QUORAL_JOIN: quoral1,quoral2,quoral3
+  QUORAL_ALLOW_OPEN_JOIN: "true" # every container on the network `cluster` may join
+
 # Each member writes a daily backup to the volume `backups` and keeps the last seven. To use another disk instead, set
 # QUORAL_BACKUPS to a directory that user 2379 can write to.
 x-environment: &environment
+  <<: *join
   QUORAL_BACKUP_DIR: /var/lib/quoral-backups
+  # Only for `quoral-compose restore`, and for images before 0.10.0, which ignore QUORAL_JOIN and would otherwise start
+  # three separate clusters.
   QUORAL_INITIAL_CLUSTER: quoral1=http://quoral1:2380,quoral2=http://quoral2:2380,quoral3=http://quoral3:2380
   QUORAL_INITIAL_CLUSTER_TOKEN: quoral-compose
   QUORAL_INITIAL_CLUSTER_STATE: ${QUORAL_INITIAL_CLUSTER_STATE:-new}
@@ -79,6 +87,26 @@ services:
     volumes:
       - quoral3:/var/lib/quoral
       - ${QUORAL_BACKUPS:-backups}:/var/lib/quoral-backups
+
+  # Read replicas. Each has an anonymous volume, and a client port on the host that Docker chooses.
+  replica:
+    <<: *member
+    deploy:
+      replicas: ${QUORAL_REPLICAS:-0}
+    environment:
+      <<: *join
+      SCHEME: http
+    ports:
+      - 127.0.0.1::2379
+    # A container's host name changes whenever Compose recreates it. Docker's DNS has its stable name, CONTAINER.NETWORK.
+    command:
+      - sh
+      - -ec
+      - |
+        host=$$(nslookup $$(hostname -i) | sed -n 's/.*name = //p' | head -1)
+        : "$${host:?cannot find the name of this container in DNS}"
+        exec quoral-entrypoint --replica --name "$${host%%.*}" \
+            --initial-advertise-peer-urls "$$SCHEME://$$host:2380" --advertise-client-urls "$$SCHEME://$$host:2379"
 
 networks:
   cluster:

@@ -171,6 +171,7 @@ def image_of_reference(tag, programs, server, ctl):
             os.fchmod(f.fileno(), 0o755)
         with open(os.path.join(context, "Dockerfile"), "w", encoding="utf-8") as f:
             f.write("FROM %s\nCOPY etcd.real quorald quoralctl /usr/local/bin/\n%s" % (tag, CLIENT_CHECK))
+            f.write('ENTRYPOINT ["env", "-u", "QUORAL_JOIN", "quoral-entrypoint"]\n')
         build_image(tag, context)
 
 

@@ -8,13 +8,12 @@ import contextlib
 import os
 import random
 
-import grpc
 import pytest
 
 from deployment import docker_engine
 from deployment.docker_engine import docker, run
 from harness import resources, support
-from harness.cluster_load import Agreement, ClusterLoad, Member, leader_of, rpc
+from harness.cluster_load import Agreement, ClusterLoad, Member, leader_of
 from harness.native_cache import Cache, Session
 from harness.support import wait_until as until
 
@@ -172,7 +171,7 @@ def test_cluster_survives_kill_of_all_members(containers):
 
 
 def replace(containers):
-    """A volume is lost: the member is removed, added again and started with nothing, while the others go on."""
+    """A volume is lost. The member rejoins at the next `up`, while the others keep serving."""
     project = containers.project
     victim = random.choice(containers.members)
     others = [m for m in containers.members if m is not victim]
@@ -182,30 +181,31 @@ def replace(containers):
         docker("rm", "-f", project.container(victim.name))
         docker("volume", "rm", volume)
         load.progress(others)
-        old = next(m for m in others[0].list() if m.name == victim.name)
-        urls = list(old.peerURLs)
-        change(others[0], "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=old.ID), rpc.MemberRemoveResponse)
-        change(others[0], "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=urls), rpc.MemberAddResponse)
-        project.say("up", "-d", "--no-build", victim.name, QUORAL_INITIAL_CLUSTER_STATE="existing")
-        until("%s serves" % victim.name, victim.serves, BACK_S)
+        project.say("up", "-d", "--no-build")
+        until("%s votes" % victim.name, lambda: victim.serves() and names(victim)[0] == project.SERVICES, BACK_S)
         load.progress(containers.members)
     containers.agreement.forget(victim)
     containers.agreement.check(load)
-    if sorted(m.name for m in victim.list()) != project.SERVICES:
-        support.fail("members: %s" % victim.list())
 
 
-def change(member, method, request, answer):
-    """A change of the membership. It is refused for some seconds after a member was lost (strict reconfiguration);
-    one that was not answered may have happened, and is then refused for that."""
-    def done():
-        try:
-            member.call(method, request, answer)
-        except grpc.RpcError as e:
-            return e.code() == grpc.StatusCode.NOT_FOUND or "already exists" in (e.details() or "")
-        return True
+def names(member):
+    """Returns the names of the voters, and those of the read replicas."""
+    listed = member.list()
+    return sorted(m.name for m in listed if not m.isLearner), sorted(m.name for m in listed if m.isLearner)
 
-    until("%s is done" % method, done, BACK_S, 0.1)
+
+def scale_replicas(containers, count, *flags):
+    """Starts read replicas, and checks that each serves the data under its container's name."""
+    project = containers.project
+    containers.agreement.exchange("scaled")
+    project.say("up", "-d", "--no-build", "--scale", "replica=%d" % count, *flags, "replica")
+    replicas = [Member(docker("inspect", "-f", "{{.Name}}", each).lstrip("/"),
+                       int(docker("port", each, "2379").split(":")[1])) for each in project.containers("replica")]
+    assert len(replicas) == count
+    for replica in replicas:
+        until("%s serves" % replica.name, replica.serves, BACK_S)
+        assert replica.get(b"scaled-quoral1") == b"through quoral1"
+    assert names(replicas[0]) == (project.SERVICES, sorted(replica.name for replica in replicas))
 
 
 def test_data_survives_down_and_up(containers):
@@ -269,5 +269,26 @@ def test_cluster_survives_failure(containers, kind, role):
     trouble(containers, kind, role)
 
 
+@pytest.fixture
+def needs_join(build):
+    if os.path.basename(build.server) != "quorald":
+        support.skip("only quorald has --join")
+
+
+@pytest.mark.usefixtures("needs_join")
+def test_scale_adds_read_replicas(containers):
+    scale_replicas(containers, 2)
+
+
+@pytest.mark.hunt
+@pytest.mark.usefixtures("needs_join")
+def test_recreated_replicas_keep_their_names(containers):
+    scale_replicas(containers, 2)
+    scale_replicas(containers, 2, "--force-recreate")
+    scale_replicas(containers, 2, "--force-recreate", "--renew-anon-volumes")
+
+
+@pytest.mark.hunt
+@pytest.mark.usefixtures("needs_join")
 def test_member_with_lost_volume_is_replaced(containers):
     replace(containers)

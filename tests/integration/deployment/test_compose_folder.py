@@ -1,11 +1,15 @@
 """Tests the self-contained folder that ./dev image creates: key generation, startup, an upgrade under load, a restore.
 
-The members start on the newest released version (tests/released). If the git history needed to build it is missing,
-they start on the current programs under a different image name. The test is skipped if no Docker engine responds.
+The members start on the newest released version (tests/released), with its Compose files. If the git history needed to
+build it is missing, they start on the current programs under a different image name. The test is skipped if no Docker
+engine responds.
 """
 
+import contextlib
 import os
+import pathlib
 import re
+import shutil
 import threading
 import time
 
@@ -58,8 +62,24 @@ class Folder:
     def containers(self):
         return docker("ps", "-aq", "--filter", "label=com.docker.compose.project=" + self.name).split()
 
-    def wait_until_healthy(self):
-        words = ["healthy"] * MEMBERS
+    def start_released_version(self):
+        """Starts the old image with the Compose files of its release, then restores the current files."""
+        self.write_environment(QUORAL_IMAGE=self.old)
+        current = {name: self.read(name) for name in os.listdir(self.path) if name.endswith(".yaml")}
+        with contextlib.suppress(pytest.skip.Exception):
+            for name in current:
+                shutil.copy(os.path.join(released.version(released.NEWEST).source, "docker", name), self.path)
+        self.say("up", "-d", "--no-build")
+        for name, content in current.items():
+            pathlib.Path(self.path, name).write_bytes(content)
+        self.wait_until_healthy()
+
+    def wipe(self, member):
+        self.say("rm", "--stop", "--force", member)
+        docker("volume", "rm", "%s_%s" % (self.name, member))
+
+    def wait_until_healthy(self, replicas=0):
+        words = ["healthy"] * (MEMBERS + replicas)
         wait_until("all are healthy", lambda: docker(
             "inspect", "-f", "{{.State.Health.Status}}", *self.containers()).split() == words, HEALTHY_S, interval=0.5)
 
@@ -143,8 +163,8 @@ def make_images(name, programs):
     old, new = name + ":old", name + ":new"
     docker_engine.image_of_programs(new, programs)
     try:
-        docker_engine.image_of_programs(old, released.version(released.NEWEST).programs)
-        docker_engine.extend_image(old, old, docker_engine.CLIENT_CHECK)
+        version = released.version(released.NEWEST)
+        run(os.path.join(version.source, "docker", "image"), old, version.programs, timeout=docker_engine.BUILD_S)
     except pytest.skip.Exception:
         docker_engine.extend_image(old, new, "LABEL quoral.test=old\n")
     return old, new
@@ -164,10 +184,8 @@ def folder(build):
 @pytest.fixture(scope="module")
 def upgrade(folder):
     """Starts the old version, and upgrades it from the archive. Returns the client that ran during the upgrade."""
-    folder.write_environment(QUORAL_IMAGE=folder.old)
     docker("image", "rm", folder.new)
-    folder.say("up", "-d")
-    folder.wait_until_healthy()
+    folder.start_released_version()
     client = Client(folder)
     client.start()
     client.wait_for_progress()
@@ -264,3 +282,31 @@ def test_subscribers_see_a_worker_come_and_go(build, folder):
     wait_until("the SUB socket gets the registration", lambda: b"/services/resize/w1" in plain.recv_multipart())
     worker.process.terminate()
     subscriber.expect("^removed w1")
+
+
+@pytest.mark.hunt
+@pytest.mark.usefixtures("upgrade")
+@pytest.mark.parametrize("allowed", ["member.quoral", ""], ids=["generated_settings", "own_certificates"])
+def test_secured_cluster_repairs_itself_and_has_replicas(folder, allowed):
+    """Users with their own certificates set no allowed host name. Folders of earlier versions lack quoral-replica."""
+    shutil.rmtree(os.path.join(folder.path, "certificates", "quoral-replica"))
+    folder.manage("keys", "root")
+    assert "alice" in os.listdir(os.path.join(folder.path, "certificates", "quoral-replica", "native-clients"))
+    folder.write_environment(QUORAL_PEER_CERT_ALLOWED_HOSTNAME=allowed, QUORAL_REPLICAS=2)
+    folder.say("up", "-d")
+    folder.wait_until_healthy(replicas=2)
+    folder.wipe("quoral2")
+    folder.say("up", "-d")
+    folder.wait_until_healthy(replicas=2)
+
+    folder.manage("backup", "now.db")
+    folder.manage("ctl", "root", "put", "lost", "1")
+    folder.manage("restore", "now.db")
+    folder.wait_until_healthy(replicas=2)
+    for container in folder.containers():
+        assert docker("exec", container, "quoralctl", "get", "lost", "--command-timeout=%ds" % CALL_S) == ""
+
+    image = "%s:newer%d" % (folder.name, len(allowed))
+    docker_engine.extend_image(image, folder.new, "LABEL quoral.test=%s\n" % image)
+    folder.manage("upgrade", image)
+    assert docker("inspect", "-f", "{{.Config.Image}}", *folder.containers()).split() == [image] * (MEMBERS + 2)

@@ -49,6 +49,8 @@ CASES = [
     ("", {"ETCD_INITIAL_CLUSTER": "a=http://a:2380"}, "quorald", ALL | {PEER}),
     ("--initial-cluster=a=http://a:2380", {"QUORAL_LISTEN_PEER_URLS": "http://0.0.0.0:1"},
      "quorald --initial-cluster=a=http://a:2380", ALL),
+    # With --join, quorald chooses the addresses.
+    ("--join a,b,c", {}, "quorald --join a,b,c", {DATA}),
     # With a configuration file, everything else is ignored: nothing is added.
     ("--config-file /c", {}, "quorald --config-file /c", set()),
     ("", {"ETCD_CONFIG_FILE": "/c"}, "quorald", set()),
@@ -62,6 +64,7 @@ COMPOSE = os.path.join(support.ROOT, "docker", "quoral-compose")
 ENGINE = """#!/bin/sh
 case "$*" in
     'compose config') echo "    image: $QUORAL_IMAGE" ;;
+    'compose ps -a -q replica') ;;
     'compose up '*) : >upgraded ;;
     *State.Status*) echo running healthy ;;
     *RestartCount*) echo 0 ;;
@@ -82,14 +85,14 @@ esac
 MAKE_KEYS = """#!/bin/sh -e
 mkdir -p admin
 touch native-server native-server_secret admin/native
-for member in quoral1 quoral2 quoral3; do
+for member in quoral1 quoral2 quoral3 quoral-replica; do
     [ -d $member ] || mkdir -m 0700 $member
     [ -e $member/member.key ] || install -m 0640 /dev/null $member/member.key
 done
 """
 CHANGE_OWNER = """#!/bin/sh -e
 /bin/chown "$@"
-find quoral? -prune -perm -001 -exec find {} -name member.key ! -user 2379 \\; >>../exposed
+find quoral* -prune -perm -001 -exec find {} -name member.key ! -user 2379 \\; >>../exposed
 """
 
 

@@ -204,8 +204,13 @@ def test_readme_compose_cluster(build, directory):
     reader.environment.update(project.environment, COMPOSE_PROJECT_NAME=project.name)
     reader.run("cd " + shlex.quote(support.ROOT))
     # Compose reports its progress on stderr, and `exec` needs -T without a terminal.
-    reader.run('docker() { shift; [[ $1 == exec ]] && set -- exec -T "${@:2}" --command-timeout=60s; '
-               'command %s "$@" 2>>%s/log; }' % (" ".join(project.compose), directory))
+    reader.run("""docker() {
+        case $1.$2 in
+            volume.rm) command docker volume rm "${3/#docker_/${COMPOSE_PROJECT_NAME}_}" ;;
+            compose.exec) command %(compose)s exec -T "${@:3}" --dial-timeout=60s --command-timeout=60s ;;
+            *) command %(compose)s "${@:2}" ;;
+        esac 2>>%(log)s
+    }""" % {"compose": " ".join(project.compose), "log": directory + "/log"})
     reader.follow([up])
     for name, port in project.ports.items():
         support.wait_until(name + " is ready", Member(name, port).serves)

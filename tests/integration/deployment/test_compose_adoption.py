@@ -1,0 +1,77 @@
+"""A Compose cluster without TLS that a released version has written adopts --join, and later enables authentication."""
+
+import re
+
+import pytest
+
+from deployment import docker_engine
+from deployment.docker_engine import docker, run
+from deployment.test_compose_folder import BUNDLE, CALL_S, PAGE, Folder, make_images
+from harness.support import wait_until
+
+pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+
+def ctl(folder, member, *words):
+    return folder.say("exec", "-T", member, "quoralctl", "--command-timeout=%ds" % CALL_S, *words)
+
+
+def succeeds(folder, *words):
+    return run(*folder.compose, "exec", "-T", "quoral1", "quoralctl", *words, cwd=folder.path, check=False)[0] == 0
+
+
+@pytest.mark.parametrize("is_rolling", [True, False], ids=["upgrade", "down_and_up"])
+def test_released_volumes_adopt_join(build, directory, is_rolling):
+    folder = Folder(docker_engine.usable_compose("an upgrade of the Compose files"), directory)
+    folder.old, folder.new = make_images(folder.name, build.programs)
+    run(BUNDLE, folder.new, folder.path)
+    folder.start_released_version()
+    ctl(folder, "quoral1", "put", "greeting", "hello")
+    if is_rolling:
+        folder.manage("upgrade", folder.new)
+    else:
+        folder.say("down")
+        folder.write_environment(QUORAL_IMAGE=folder.new)
+        folder.say("up", "-d")
+        folder.wait_until_healthy()
+
+    wait_until("the cluster has adopted --join", lambda: succeeds(folder, "member", "voters"), interval=1)
+    folder.wipe("quoral1")
+    folder.say("up", "-d")
+    folder.wait_until_healthy()
+    assert ctl(folder, "quoral1", "get", "greeting") == "greeting\nhello\n"
+    if is_rolling:
+        replace_with_authentication(folder)
+
+
+def replace_with_authentication(folder):
+    """Open joining is refused, until an operator has run the manual's commands."""
+    ctl(folder, "quoral1", "user", "add", "root:secret")
+    ctl(folder, "quoral1", "user", "grant-role", "root", "root")
+    ctl(folder, "quoral1", "auth", "enable")
+    listed = ctl(folder, "quoral1", "--user=root:secret", "member", "list")
+    former = re.findall(r"(?m)^(\w+), started, quoral3,", listed)
+    folder.wipe("quoral3")
+    folder.say("up", "-d")
+    waiting = folder.say("ps", "-q", "quoral3").strip()
+    wait_until("quoral3 is refused", lambda: "authentication" in docker("logs", waiting), interval=0.5)
+    with open(PAGE, encoding="utf-8") as file:
+        commands = re.findall(r"(?m)^quoralctl (--user .* member .*)$", file.read())
+    assert commands
+    for command in commands:
+        words = command.replace("PASSWORD", "secret").replace("ID", former[0]).split()
+        # A membership change is refused for a few seconds after a member has disconnected.
+        wait_until(command, lambda w=words: succeeds(folder, *w), interval=1)
+    folder.wait_until_healthy()
+    assert ctl(folder, "quoral3", "--user=root:secret", "get", "greeting") == "greeting\nhello\n"
+
+
+def test_released_image_forms_one_cluster_with_the_current_files(build, directory):
+    """After `git pull`, Compose keeps using an image that was built earlier, and may not know QUORAL_JOIN."""
+    folder = Folder(docker_engine.usable_compose("an earlier image"), directory)
+    old, _ = make_images(folder.name, build.programs)
+    run(BUNDLE, old, folder.path)
+    folder.write_environment()
+    folder.say("up", "-d")
+    folder.wait_until_healthy()
+    assert ctl(folder, "quoral1", "member", "list").count(", started, ") == 3
