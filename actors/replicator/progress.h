@@ -53,7 +53,7 @@ typedef struct {
     progress_append_t window[LIMIT_PEER_INFLIGHT_APPENDS]; /* ring: appends not acknowledged yet */
     size_t window_head, window_count;
     size_t window_bytes;
-    standing_t standing;
+    member_standing_t standing;
 } progress_t;
 
 void progress_init(progress_t *self, uint64_t member, uint64_t next);

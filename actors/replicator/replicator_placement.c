@@ -86,10 +86,10 @@ uint64_t replicator_successor_rank(const replicator_t *self, const progress_t *f
 /* Returns the standings of all members. The caller frees `items`. */
 static standings_t update_standings(replicator_t *self)
 {
-    standings_t all = {.items = xcalloc(self->follower_count + 1, sizeof(standing_t *)),
+    standings_t all = {.items = xcalloc(self->follower_count + 1, sizeof(member_standing_t *)),
                        .now_us = self->now_us,
                        .election_timeout_us = self->cfg.election_timeout_us};
-    standing_t *own = &self->placement.own;
+    member_standing_t *own = &self->placement.own;
     own->member = self->cfg.member_id;
     own->is_voter = replicator_is_voter(self);
     own->condition = replicator_condition(self);
@@ -111,7 +111,7 @@ static standings_t update_standings(replicator_t *self)
 static bool needs_probe(const replicator_t *self, const standings_t *all)
 {
     for (size_t i = 0; i < all->count; i++) {
-        const standing_t *standing = all->items[i];
+        const member_standing_t *standing = all->items[i];
         const peer_condition_t *condition = &standing->condition;
         bool is_preferred = standing->is_voter && leader_priority_value(condition->priority) >
                                                       leader_priority_value(self->cfg.priority);
@@ -146,7 +146,7 @@ static void follow_priorities(replicator_t *self, const standings_t *all, outbox
     if (is_busy || self->is_stopping || replicator_is_handing_over(self)) {
         return;
     }
-    const standing_t *target = succession_choose(&self->succession, all, self->cfg.priority);
+    const member_standing_t *target = succession_choose(&self->succession, all, self->cfg.priority);
     if (!target) {
         return;
     }

@@ -137,11 +137,12 @@ typedef struct {
 
 /* A leader's state for replicator_placement.c. */
 typedef struct {
-    standing_t own;
+    member_standing_t own;
     peer_latency_t typical;
     /* A follower has caught up if it has what was committed an election timeout ago. */
     uint64_t caught_up_index;
-    uint64_t interval_us, interval_commit, interval_last; /* when the interval began, and the log then */
+    uint64_t interval_us, interval_commit,
+        interval_last; /* when the interval began, and the log then */
     /* It could take over at once if it has what was committed a heartbeat interval ago. */
     uint64_t close_index;
     uint64_t tick_commit;

@@ -1,6 +1,6 @@
 #include "actors/replicator/standing.h"
 
-void standing_update(standing_t *self, bool is_up, uint64_t incarnation, uint64_t now_us)
+void standing_update(member_standing_t *self, bool is_up, uint64_t incarnation, uint64_t now_us)
 {
     is_up &= self->incarnation == 0 || self->incarnation == incarnation;
     bool is_fit = is_up && self->is_voter && !self->condition.is_suspect;
@@ -13,7 +13,7 @@ void standing_update(standing_t *self, bool is_up, uint64_t incarnation, uint64_
 
 /* ---- the typical latency ---- */
 
-static uint64_t reported_ms(const standing_t *standing, bool is_sync)
+static uint64_t reported_ms(const member_standing_t *standing, bool is_sync)
 {
     const peer_latency_t *latency = &standing->condition.latency;
     if (!standing->is_voter) {
@@ -48,14 +48,14 @@ peer_latency_t standings_typical(const standings_t *self)
 
 /* ---- permissions ---- */
 
-static bool may_hold_permit(const standings_t *self, const standing_t *standing)
+static bool may_hold_permit(const standings_t *self, const member_standing_t *standing)
 {
     return standing->condition.is_unready || self->now_us < standing->permit_end_us;
 }
 
 /* A new permission has stricter conditions than a renewal: a member that has only just come back may fail again, and
  * one whose permission was withdrawn may not know that yet. */
-static bool is_ready(const standings_t *self, const standing_t *standing, bool is_renewal)
+static bool is_ready(const standings_t *self, const member_standing_t *standing, bool is_renewal)
 {
     uint64_t steady_us = STANDING_STEADY_TIMEOUTS * self->election_timeout_us;
     if (!standing->is_up || standing->may_be_unready) {
@@ -65,12 +65,12 @@ static bool is_ready(const standings_t *self, const standing_t *standing, bool i
            (self->now_us - standing->up_since_us >= steady_us && !may_hold_permit(self, standing));
 }
 
-static bool is_dispensable(const standings_t *self, const standing_t *slow, bool is_renewal)
+static bool is_dispensable(const standings_t *self, const member_standing_t *slow, bool is_renewal)
 {
     size_t members = 0;
     size_t ready = 0;
     for (size_t i = 0; i < self->count; i++) {
-        const standing_t *other = self->items[i];
+        const member_standing_t *other = self->items[i];
         if (other->is_voter || !slow->is_voter) {
             members++;
             ready += other != slow && is_ready(self, other, is_renewal);
@@ -82,7 +82,7 @@ static bool is_dispensable(const standings_t *self, const standing_t *slow, bool
 static void permit_group(const standings_t *self, bool is_voter, bool is_renewal)
 {
     for (size_t i = 0; i < self->count; i++) {
-        standing_t *standing = self->items[i];
+        member_standing_t *standing = self->items[i];
         if (standing->is_voter == is_voter && standing->condition.wants_unready &&
             may_hold_permit(self, standing) == is_renewal &&
             is_dispensable(self, standing, is_renewal)) {

@@ -18,18 +18,18 @@ typedef struct {
     uint64_t fit_since_us;
     bool may_be_unready;    /* the leader's current decision */
     uint64_t permit_end_us; /* until then, it may be acting on an earlier decision */
-} standing_t;
+} member_standing_t;
 
 /* The standings of all members. The array is borrowed. */
 typedef struct {
-    standing_t **items;
+    member_standing_t **items;
     size_t count;
     uint64_t now_us, election_timeout_us;
 } standings_t;
 
 /* Call once per heartbeat interval, after setting `is_voter` and `condition`. A member that has restarted since the
  * last call counts as down. */
-void standing_update(standing_t *self, bool is_up, uint64_t incarnation, uint64_t now_us);
+void standing_update(member_standing_t *self, bool is_up, uint64_t incarnation, uint64_t now_us);
 /* Returns the lower median of the latencies that the voters report. */
 peer_latency_t standings_typical(const standings_t *self);
 /* Sets `may_be_unready` for each member, so that a majority of the voters stays ready. A non-voter gets the

@@ -43,8 +43,8 @@ void succession_note_leader(succession_t *self, uint64_t member, uint64_t term, 
 }
 
 /* The first attempt does not lengthen the wait, because every leader has made one. */
-static uint64_t due_us(const succession_t *self, const standing_t *candidate, uint64_t timeouts,
-                       uint64_t now_us)
+static uint64_t due_us(const succession_t *self, const member_standing_t *candidate,
+                       uint64_t timeouts, uint64_t now_us)
 {
     succession_record_t record = recall(self, candidate->member, now_us);
     uint64_t since_us =
@@ -53,16 +53,16 @@ static uint64_t due_us(const succession_t *self, const standing_t *candidate, ui
     return since_us + (timeouts << doublings) * self->election_timeout_us;
 }
 
-const standing_t *succession_choose(const succession_t *self, const standings_t *standings,
-                                    leader_priority_t own)
+const member_standing_t *succession_choose(const succession_t *self, const standings_t *standings,
+                                           leader_priority_t own)
 {
     uint64_t now_us = standings->now_us;
     uint64_t best_priority = leader_priority_value(own);
     uint64_t timeouts = best_priority ? SUCCESSION_WAIT : SUCCESSION_WAIT_AT_ZERO;
-    const standing_t *best = NULL;
+    const member_standing_t *best = NULL;
     uint64_t best_due_us = 0;
     for (size_t i = 0; i < standings->count; i++) {
-        const standing_t *candidate = standings->items[i];
+        const member_standing_t *candidate = standings->items[i];
         uint64_t priority = leader_priority_value(candidate->condition.priority);
         if (!candidate->is_fit || priority < best_priority) {
             continue;

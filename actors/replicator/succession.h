@@ -36,5 +36,5 @@ void succession_note_transfer(succession_t *self, uint64_t member, uint64_t term
 /* Records that `member` leads `term`, unless that attempt is already counted. */
 void succession_note_leader(succession_t *self, uint64_t member, uint64_t term, uint64_t now_us);
 /* Returns the member to which a leader with this priority should hand over now, or NULL. */
-const standing_t *succession_choose(const succession_t *self, const standings_t *standings,
-                                    leader_priority_t own);
+const member_standing_t *succession_choose(const succession_t *self, const standings_t *standings,
+                                           leader_priority_t own);

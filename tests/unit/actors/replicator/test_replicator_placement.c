@@ -179,6 +179,20 @@ TEST(a_preferred_member_that_keeps_restarting_never_gets_the_leadership)
     repl_destroy(&scene.repl);
 }
 
+TEST(a_transfer_waits_for_a_membership_change)
+{
+    scene_t scene = scene_of(1, 2, 1);
+    assert_int_equal(until_transfer(&scene, 2), NEVER);
+    scene.played[2].is_stuck = scene.played[3].is_stuck = true;
+    repl_propose_change(scene.repl, 1, 'u', 3);
+    assert_int_equal(until_transfer(&scene, 20), NEVER);
+    assert_int_equal(metrics_get(&scene.repl->metrics, METRIC_PRIORITY_TRANSFERS), 0);
+    scene.played[2].is_stuck = false;
+    tick(&scene);
+    assert_int_equal(scene.target, 2);
+    repl_destroy(&scene.repl);
+}
+
 TEST(the_wait_doubles_after_each_failed_transfer)
 {
     scene_t scene = scene_of(1, 2, 1);
@@ -216,9 +230,9 @@ TEST(terms_that_other_leaders_handed_over_also_count)
 TEST(a_day_of_failed_transfers_is_bounded_and_later_forgotten)
 {
     succession_t succession = {.election_timeout_us = 1};
-    standing_t preferred = {
+    member_standing_t preferred = {
         .member = 2, .is_fit = true, .condition.priority = leader_priority_of(2)};
-    standing_t *items[] = {&preferred};
+    member_standing_t *items[] = {&preferred};
     standings_t all = {.items = items, .count = 1, .election_timeout_us = 1};
     unsigned transfers = 0;
     for (; all.now_us < 86400; all.now_us++) {

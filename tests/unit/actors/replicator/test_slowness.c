@@ -17,7 +17,7 @@ typedef struct {
     bool is_old; /* a version that reports nothing and grants nothing */
     bool was_slow, was_unready;
     unsigned slow_changes, ready_changes;
-    standing_t standing;
+    member_standing_t standing;
 } model_member_t;
 
 typedef struct {
@@ -38,7 +38,8 @@ static void elect(model_t *model, size_t leader)
     model->leader = leader;
     model->term++;
     for (size_t i = 0; i < model->count; i++) {
-        model->members[i].standing = (standing_t){.member = i + 1, .is_voter = i < model->voters};
+        model->members[i].standing =
+            (member_standing_t){.member = i + 1, .is_voter = i < model->voters};
         model->members[i].heard_us = 0;
     }
 }
@@ -79,7 +80,7 @@ static bool is_reachable(const model_t *model, size_t i)
 static void step(model_t *model)
 {
     uint64_t now_us = model->now_us += STEP_US;
-    standing_t *items[MEMBERS_MAX];
+    member_standing_t *items[MEMBERS_MAX];
     standings_t all = {items, model->count, now_us, TIMEOUT_US};
     for (size_t i = 0; i < model->count; i++) {
         model_member_t *member = &model->members[i];
@@ -326,6 +327,22 @@ TEST(two_slow_voters_do_not_take_turns)
     assert_true(first->was_slow && second->was_slow);
     assert_int_equal(first->ready_changes, 1);
     assert_int_equal(second->ready_changes, 0);
+}
+
+TEST(a_permission_is_not_given_while_another_voter_still_reports_an_old_one)
+{
+    model_t model = model_of(3, 0);
+    run(&model, STANDING_STEADY_TIMEOUTS + 2);
+    member_standing_t *items[] = {&model.members[0].standing, &model.members[1].standing,
+                                  &model.members[2].standing};
+    standings_t all = {items, 3, model.now_us, TIMEOUT_US};
+    items[1]->condition.wants_unready = true;
+    items[2]->condition.is_unready = true;
+    standings_permit(&all);
+    assert_false(items[1]->may_be_unready);
+    items[2]->condition.is_unready = false;
+    standings_permit(&all);
+    assert_true(items[1]->may_be_unready);
 }
 
 TEST(slow_replicas_leave_a_majority_of_all_members_ready)
