@@ -239,6 +239,7 @@ static void update_native_port(api_t *self, publish_t *publish)
     uint32_t port = self->members && self->members->voters > 0 ? self->native_port : 0;
     if (port != publish->native_port) {
         publish->native_port = port;
+        publish->attributes_next_us = self->now_us; /* this is no retry of the last proposal */
         publish->done = !self->cfg.publishes;
         check_soon(self, publish);
     }

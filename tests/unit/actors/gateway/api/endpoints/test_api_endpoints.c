@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/buf.h"
+#include "base/xalloc.h"
 #include "store/mvcc/mvcc_auth.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
@@ -120,6 +121,30 @@ TEST(the_port_is_published_only_once_the_cluster_uses_join)
     assert_true(api_status(rig->api).serving);
     api_rig_free_message(entry);
     msg_free(&msg);
+}
+
+/* A joining member first publishes itself before its store shows that the cluster uses --join. */
+TEST(the_port_is_published_without_delay_after_the_client_urls)
+{
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = true});
+    api_set_native_port(rig->api, 2381);
+    api_rig_role(rig, ROLE_FOLLOWER, 2);
+    api_rig_restored(rig);
+    api_rig_turn(rig);
+    msg_t *proposal = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    msg_t *result = msg_new(MSG_RESULT);
+    result->u.result.count = 1;
+    result->u.result.items = xcalloc(1, sizeof(result_t));
+    result->u.result.items[0].req_id = proposal->u.propose.items[0].req_id;
+    msg_free(&proposal);
+
+    test_member_t members[] = {ME(0)};
+    apply_members(rig, 1, members, 1);
+    core_test_send(&rig->core, ACTOR_APPLIER, &result);
+    api_rig_turn(rig);
+    proposal = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    msg_free(&proposal);
+    api_rig_free(&rig);
 }
 
 TEST(voters_and_replicas_with_a_tcp_port_are_listed)
