@@ -179,7 +179,7 @@ typedef struct {
     uint64_t one_in;  /* one in this many deleted rows is put back */
     bool with_counts; /* including counts that a merge of blocks deleted */
     uint64_t live, counts, unnamed;
-} damage_t;
+} legacy_damage_t;
 
 static void copy_row(void *context, slice_t key, slice_t value)
 {
@@ -188,7 +188,7 @@ static void copy_row(void *context, slice_t key, slice_t value)
 
 static void put_back(void *context, slice_t key, slice_t value)
 {
-    damage_t *self = context;
+    legacy_damage_t *self = context;
     kv_value_t there = {0};
     if (!has_row(self->world->kv, key, &there) &&
         prng_below(&self->world->prng, key.data[0] == COLUMN_COUNT ? 2 : self->one_in) == 0 &&
@@ -200,7 +200,7 @@ static void put_back(void *context, slice_t key, slice_t value)
     kv_value_deinit(&there);
 }
 
-static void repair(damage_t *self)
+static void repair(legacy_damage_t *self)
 {
     prng_t *prng = &self->world->prng;
     legacy_repair_t *job = NULL;
@@ -269,7 +269,7 @@ static bool is_unverified(kv_t *kv, slice_t key)
 
 static void must_be_kept(void *context, slice_t key, slice_t value)
 {
-    damage_t *self = context;
+    legacy_damage_t *self = context;
     kv_value_t kept = {0};
     if (key.data[0] == COLUMN_COUNT) {
         return; /* only the total matters, which is checked below */
@@ -284,7 +284,7 @@ static void must_be_kept(void *context, slice_t key, slice_t value)
 static void must_be_valid_or_unverified(void *context, slice_t key, slice_t value)
 {
     (void)value;
-    damage_t *self = context;
+    legacy_damage_t *self = context;
     kv_value_t there = {0};
     bool is_true = has_row(self->world->kv, key, &there);
     kv_value_deinit(&there);
@@ -332,11 +332,11 @@ static void counts_are_right(kv_t *kv)
     mvcc_destroy(&mvcc);
 }
 
-static damage_t run(uint64_t seed, uint64_t one_in, bool with_counts)
+static legacy_damage_t run(uint64_t seed, uint64_t one_in, bool with_counts)
 {
     world_t world;
     world_init(&world, seed);
-    damage_t damage = {
+    legacy_damage_t damage = {
         .world = &world, .kv = kv_memory_new(), .one_in = one_in, .with_counts = with_counts};
     each_row(world.kv, copy_row, damage.kv);
     each_row(world.ever, put_back, &damage);
@@ -356,7 +356,7 @@ TEST(resurrected_rows_are_deleted_or_unverified)
     uint64_t live = 0;
     uint64_t counts = 0;
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
-        damage_t damage = run(seed, 1 + seed % 50, seed % 2);
+        legacy_damage_t damage = run(seed, 1 + seed % 50, seed % 2);
         if (damage.unnamed) {
             fail_msg("seed %d: %d rows are back and not named", (int)seed, (int)damage.unnamed);
         }
@@ -497,7 +497,7 @@ TEST(versions_written_over_a_resurrected_key_are_renumbered)
         for (size_t rows = 1; rows < 20; rows += 6) {
             kv_t *right = lives(cases[i].steps, SIZE_MAX);
             kv_t *kv = lives(cases[i].steps, cases[i].resurrect_at);
-            damage_t both = {.kv = kv};
+            legacy_damage_t both = {.kv = kv};
             kv_value_t newest = {0};
             bool is_live = has_row(kv, slice_str("Kkey"), &newest);
             number_anew(kv, rows);
