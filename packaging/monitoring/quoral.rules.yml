@@ -40,6 +40,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes much longer than the other voters to {{ $labels.stage }} writes"
 
+      - alert: QuoralDataSetAside
+        expr: quoral_data_set_aside == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} replaced itself because its data was damaged; check its disk, then delete set-aside/"
+
       - alert: QuoralDoubtfulKeys
         expr: quoral_doubtful_keys > 0
         labels: {severity: info}

@@ -240,6 +240,17 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="QuoralMemberSlow"}', value: 1}]
+  - name: damaged data is set aside, and later deleted
+    interval: 1m
+    input_series:
+      - {series: 'quoral_data_set_aside{job="etcd", cluster="c", instance="m1"}', values: '1+0x5 0+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="QuoralDataSetAside"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
   - name: unverified keys
     interval: 1m
     input_series:

@@ -178,7 +178,7 @@ def test_members_are_stopped_and_restarted_under_load(runner, three):
 @manual.sandboxed
 @pytest.mark.usefixtures("runner")
 def test_removed_member_is_added_again(three):
-    """A removed member comes back as docs/guides/recovery.md says, and a restart that is in vain says why."""
+    """A removed member comes back as docs/guides/membership.md says, and a restart that is in vain says why."""
     first, back = three[0], three[2]
     url = "http://127.0.0.1:%d" % (back.port + 1)
     wanted = next(m.ID for m in first.list() if m.name == back.name)
