@@ -56,7 +56,7 @@ def zmtp_mechanism(port):
 
 
 class Deployment:
-    def __init__(self, build, new_cluster, conditions, link=None):
+    def __init__(self, build, new_cluster, conditions, link=None, join=False):
         """Creates the members without starting them. `link` is an existing SlowLink to use."""
         self.build, self.new_cluster, self.conditions = build, new_cluster, conditions
         self.value_bytes = LARGE_VALUE_BYTES if {SLOW_LINK, TIGHT_MEMORY} & conditions else 200
@@ -67,7 +67,7 @@ class Deployment:
             directory=support.scratch("conditions", in_memory=TIGHT_MEMORY not in conditions),
             timing=cluster.TIMING if RESTARTS in conditions else cluster.CALM,
             make=lambda binary, data_dir, label: Member(binary, data_dir, label, conditions),
-            zeromq=True, secured=PREFIXES if SECURED in conditions else None, start=False)
+            zeromq=True, secured=PREFIXES if SECURED in conditions else None, start=False, join=join)
         self.members = self.cluster.members
         self.root_password = None  # set while a scenario uses passwords
         self.link = link or (SlowLink() if SLOW_LINK in conditions else None)
