@@ -141,8 +141,8 @@ typedef struct {
     peer_latency_t typical;
     /* A follower has caught up if it has what was committed an election timeout ago. */
     uint64_t caught_up_index;
-    uint64_t interval_us, interval_commit,
-        interval_last; /* when the interval began, and the log then */
+    uint64_t interval_us;                    /* when the current interval began */
+    uint64_t interval_commit, interval_last; /* the commit index and the last index then */
     /* It could take over at once if it has what was committed a heartbeat interval ago. */
     uint64_t close_index;
     uint64_t tick_commit;
