@@ -1,5 +1,5 @@
-/* join_verdicts: the leader's decisions on applications, kept until each applicant asks again. Pure; embedded in the peer
- * core. A verdict belongs to the exact bytes of its application, so a changed application never gets an old one. */
+/* join_verdicts: the leader's decisions on applications, kept until each applicant asks again. Pure; embedded in the
+ * peer core. A verdict belongs to the exact bytes of its application, so a changed one never gets an old verdict. */
 #pragma once
 
 #include "messages/application.h"

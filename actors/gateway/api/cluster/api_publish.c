@@ -92,8 +92,10 @@ static uint64_t wanted_level(const api_t *self)
     if (self->members && self->members->voters > 0) {
         return LEVEL_JOIN; /* Every member of a managed cluster knows it, including the silent ones. */
     }
+    if (self->cfg.uses_join && self->peers_level >= LEVEL_JOIN) {
+        return LEVEL_JOIN;
+    }
     uint64_t needed = self->cfg.lease_checkpoints ? LEVEL_CHECKPOINTS : FEATURE_LEVEL_DEFAULT;
-    needed = self->cfg.uses_join ? LEVEL_JOIN : needed;
     return self->peers_level < needed ? self->peers_level : needed;
 }
 

@@ -105,12 +105,12 @@ TEST(a_leader_with_lease_checkpoints_raises_it_as_far_as_all_members_allow)
     expect_raise(rig, LEVEL_CHECKPOINTS);
 }
 
-TEST(a_leader_with_join_raises_it_as_far_as_all_members_allow)
+TEST(a_leader_with_join_leaves_the_default_level_only_once_all_members_know_join)
 {
     api_rig_t *rig = *state;
     rig->api->cfg.uses_join = true;
     api_rig_peers_level(rig, LEVEL_JOIN - 1);
-    apply_raise(rig, expect_raise(rig, LEVEL_JOIN - 1), LEVEL_JOIN - 1);
+    apply_raise(rig, expect_raise(rig, FEATURE_LEVEL_DEFAULT), FEATURE_LEVEL_DEFAULT);
     rig->core.now_us += rig->api->cfg.request_timeout_us;
     api_rig_peers_level(rig, FEATURE_LEVEL);
     expect_raise(rig, LEVEL_JOIN);
