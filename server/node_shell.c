@@ -55,8 +55,8 @@ struct node {
     snapshot_metrics_t snapshot_metrics;
     inbound_t *inbound; /* until the peer shell takes it over */
     peer_shell_t *peer_shell;
-    registration_t *registration; /* NULL without --join */
-    affinity_shell_t *affinity;   /* places the actors' threads; may be NULL */
+    join_registration_t *registration; /* NULL without --join */
+    affinity_shell_t *affinity;        /* places the actors' threads; may be NULL */
     runtime_t *actors[ACTOR_COUNT];
     calls_t *calls;
     tls_files_t *tls;        /* for clients; NULL without TLS */

@@ -36,8 +36,8 @@ static void warn_unresolved(void *context, const char *host, const char *reason)
                          log_text("error", reason)));
 }
 
-/* An initial member starts with the configuration as its first entry. A joining member starts with an empty log and term
- * 0, and receives everything from the leader; the configuration only tells it which members to connect to. */
+/* An initial member starts with the configuration as its first entry. A joining member starts with an empty log and
+ * term 0, and receives everything from the leader; the configuration only tells it where to connect. */
 static char *create(const node_wal_cfg_t *cfg, bool is_founding, wal_identity_t identity,
                     bytes_t *configuration)
 {
@@ -273,8 +273,9 @@ static char *check_not_removed(const wal_recovered_t *log)
     roster_t roster = {0};
     int rc = roster_decode(&roster, bytes_slice(wal_recovered_committed_configuration(log)));
     bool is_removed = rc == 0 && roster_has_removed(&roster, log->identity.member_id);
+    const char *remedy = roster.is_managed ? REMOVED_MANAGED_REMEDY : REMOVED_REMEDY;
     roster_deinit(&roster);
-    return is_removed ? xstrdup(REMOVED_REMEDY) : NULL;
+    return is_removed ? xstrdup(remedy) : NULL;
 }
 
 /* Logs that the bootstrap flags are ignored because the member has data. It is a warning if they describe another

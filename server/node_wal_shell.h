@@ -31,8 +31,8 @@ char *node_wal_check_member(const node_wal_cfg_t *cfg, const wal_recovered_t *re
     __attribute__((warn_unused_result));
 /* Creates the WAL of an empty member. Returns NULL, or an error that the caller frees. */
 char *node_wal_create(const node_wal_cfg_t *cfg) __attribute__((warn_unused_result));
-/* Creates the WAL of a member that runs with --join, once it has founded a cluster or has been admitted to one. `damage`
- * is that of node_join. Returns NULL, or an error that the caller frees. */
+/* Creates the WAL of a member that runs with --join, once it has founded a cluster or has been admitted to one.
+ * `damage` is that of node_join. Returns NULL, or an error that the caller frees. */
 char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)
     __attribute__((warn_unused_result));
 /* Erases a torn last write, deletes a founding promise, and applies --force-new-cluster. Call it only after all

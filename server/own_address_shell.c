@@ -119,13 +119,15 @@ static char *find_patiently(const own_address_cfg_t *cfg, const options_t *optio
                             own_facts_t *facts, own_address_t *own)
 {
     uint64_t started_us = clock_monotonic_us();
+    uint64_t unknown_us = 0; /* the part of the wait in which no founder was known */
     uint64_t log_due_us = 0;
     uint64_t pause_us = LOG_PAUSE_US;
     for (;;) {
         char *error = find_once(options, facts, own);
         uint64_t waited_us = clock_monotonic_us() - started_us;
+        unknown_us = own->certainty == OWN_UNKNOWN ? waited_us : unknown_us;
         if (error || facts->last_urls.count > 0 ||
-            !is_worth_waiting(cfg, options, own->certainty, waited_us)) {
+            !is_worth_waiting(cfg, options, own->certainty, waited_us - unknown_us)) {
             return error;
         }
         if (cfg->timeout_us > 0 && waited_us >= cfg->timeout_us) {

@@ -16,7 +16,7 @@ enum {
     REFUSED_TIMEOUTS = 30    /* only an operator can remove the cause of a refusal */
 };
 
-struct registration {
+struct join_registration {
     joiner_shell_cfg_t shell;
     joiner_cfg_t joiner;
     bytes_t *configuration; /* as it was at the start */
@@ -27,7 +27,7 @@ struct registration {
 
 /* Waits for a number of consecutive election timeouts, or for as many without a leader. Returns false if the thread has
  * to stop. */
-static bool wait_for_timeouts(const registration_t *self, unsigned count, bool is_leaderless)
+static bool wait_for_timeouts(const join_registration_t *self, unsigned count, bool is_leaderless)
 {
     struct pollfd stop = {.fd = self->shell.stop_fd, .events = POLLIN};
     for (unsigned passed = 0; passed < count;) {
@@ -39,7 +39,7 @@ static bool wait_for_timeouts(const registration_t *self, unsigned count, bool i
     return true;
 }
 
-static void log_outcome(registration_t *self, const joiner_action_t *action)
+static void log_outcome(join_registration_t *self, const joiner_action_t *action)
 {
     bool is_refused = action->kind == JOINER_FAIL;
     if (!is_refused) {
@@ -54,7 +54,7 @@ static void log_outcome(registration_t *self, const joiner_action_t *action)
 
 static void *run_registration(void *context)
 {
-    registration_t *self = context;
+    join_registration_t *self = context;
     for (bool is_running = true; is_running;) {
         joiner_shell_t *shell = joiner_shell_new(&self->shell, self->joiner);
         joiner_action_t action;
@@ -71,7 +71,8 @@ static void *run_registration(void *context)
 }
 
 char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *recovered,
-                         uint64_t incarnation, const metrics_t *election, registration_t **self_p)
+                         uint64_t incarnation, const metrics_t *election,
+                         join_registration_t **self_p)
 {
     int stop_fd = eventfd(0, EFD_CLOEXEC);
     if (stop_fd < 0) {
@@ -79,27 +80,27 @@ char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *reco
     }
     uint64_t index = 0;
     bytes_t *configuration = bytes_ref(wal_recovered_configuration(recovered, &index));
-    registration_t *self = xcalloc(1, sizeof *self);
-    *self = (registration_t){.shell = {.options = cfg->options,
-                                       .log = cfg->log,
-                                       .curve = cfg->curve,
-                                       .relay = cfg->relay,
-                                       .stop_fd = stop_fd},
-                             .joiner = {.mode = JOINER_REGISTERING,
-                                        .incarnation = incarnation,
-                                        .cluster_id = recovered->identity.cluster_id,
-                                        .member_id = recovered->identity.member_id,
-                                        .configuration = bytes_slice(configuration)},
-                             .configuration = configuration,
-                             .election = election};
+    join_registration_t *self = xcalloc(1, sizeof *self);
+    *self = (join_registration_t){.shell = {.options = cfg->options,
+                                            .log = cfg->log,
+                                            .curve = cfg->curve,
+                                            .relay = cfg->relay,
+                                            .stop_fd = stop_fd},
+                                  .joiner = {.mode = JOINER_REGISTERING,
+                                             .incarnation = incarnation,
+                                             .cluster_id = recovered->identity.cluster_id,
+                                             .member_id = recovered->identity.member_id,
+                                             .configuration = bytes_slice(configuration)},
+                                  .configuration = configuration,
+                                  .election = election};
     self->thread = thread_start("registration", run_registration, self);
     *self_p = self;
     return NULL;
 }
 
-void registration_destroy(registration_t **self_p)
+void registration_destroy(join_registration_t **self_p)
 {
-    registration_t *self = *self_p;
+    join_registration_t *self = *self_p;
     *self_p = NULL;
     if (!self) {
         return;

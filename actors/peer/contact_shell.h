@@ -31,8 +31,8 @@ void contact_deinit(contact_t *self);
 
 /* Sends a message without waiting. `sender` stands for a member ID. Returns false if there is no connection. */
 bool contact_send(contact_t *self, uint64_t sender, const peer_msg_t *msg);
-/* Returns the next valid message, which the caller frees, or NULL if there is none. Call it regularly even if the socket
- * is not readable, because it also reads the monitor. */
+/* Returns the next valid message, which the caller frees, or NULL if there is none. Call it regularly even if the
+ * socket is not readable, because it also reads the monitor. */
 peer_msg_t *contact_receive(contact_t *self, peer_header_t *header);
 
 /* Sets why[i] to the reason why contacts[i] does not answer. The caller frees the texts. Blocks for up to a second,

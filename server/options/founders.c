@@ -175,7 +175,8 @@ char *founders_parse(const char *text, const char *scheme, urls_t *urls, char **
         char *item = trim(strsep(&rest, ","));
         char *quoted = quoted_as_typed(item);
         founder_entry_t *entry = &entries[count];
-        *entry = (founder_entry_t){.name = "", .scheme = scheme, .port = FOUNDERS_DEFAULT_PORT};
+        *entry = (founder_entry_t){
+            .name = "", .scheme = scheme, .host = "", .port = FOUNDERS_DEFAULT_PORT};
         const char *problem = *item ? parse_entry(item, entry) : "it is empty";
         problem = problem ? problem : find_duplicate(entries, count, entry);
         error = problem ? xasprintf("invalid entry %s: %s", quoted, problem) : NULL;

@@ -101,6 +101,16 @@ def test_two_empty_founders_do_not_found_beside_a_survivor(new_cluster):
     cluster.wait_for_voters(*NAMES)
 
 
+def test_an_empty_founder_hears_a_survivor_that_is_not_a_founder(new_cluster):
+    # The founder listens for a number of election timeouts, and a busy machine must not outlast them.
+    cluster = new_cluster(join=True, size=1)
+    founder = cluster.members[0]
+    cluster_id = "%x" % cluster.status(cluster.add("survivor")).header.cluster_id
+    cluster.wipe(founder)
+    waits_for(founder.start(wait=False), cluster_id)
+    assert not has_log(founder)
+
+
 def test_an_empty_member_fails_early(new_member):
     flags = ["--join=127.0.0.1:1", "--allow-open-join"]
     member = new_member(*flags, "--initial-cluster-state=existing", start=False).start(wait=False)

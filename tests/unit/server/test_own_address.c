@@ -94,23 +94,26 @@ TEST(bootstrap_flags_stop_only_a_member_without_data)
 
 TEST(join_changes_the_defaults)
 {
-    static const char *const cases[][5] = {
-        {OPEN "--join=a,b", "box", "default.etcd", "http://0.0.0.0:2380", "http://0.0.0.0:2379"},
-        {OPEN "--join=a:1,b:2 --name=b", "b", "b.etcd", "http://0.0.0.0:2", "http://0.0.0.0:2379"},
-        {CURVE "--join=a:7,b:7", "box", "default.etcd", "http://0.0.0.0:7",
+    static const struct {
+        const char *flags, *name, *data_dir, *peer_url, *client_url;
+    } cases[] = {
+        {(OPEN "--join=a,b"), "box", "default.etcd", "http://0.0.0.0:2380", "http://0.0.0.0:2379"},
+        {(OPEN "--join=a:1,b:2 --name=b"), "b", "b.etcd", "http://0.0.0.0:2",
+         "http://0.0.0.0:2379"},
+        {(CURVE "--join=a:7,b:7"), "box", "default.etcd", "http://0.0.0.0:7",
          "http://localhost:2379"},
-        {PEER_TLS "--join=a --auto-tls --data-dir=d", "box", "d", "https://0.0.0.0:2380",
+        {(PEER_TLS "--join=a --auto-tls --data-dir=d"), "box", "d", "https://0.0.0.0:2380",
          "https://0.0.0.0:2379"},
         {"--join=", "default", "default.etcd", "http://localhost:2380", "http://localhost:2379"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         options_t options;
-        assert_null(parse(cases[i][0], "QUORAL_JOIN=", &options));
+        assert_null(parse(cases[i].flags, "QUORAL_JOIN=", &options));
         assert_null(options.refuses_new);
-        assert_string_equal(options.name, cases[i][1]);
-        assert_string_equal(options.data_dir, cases[i][2]);
-        assert_string_equal(options.listen_peer.items[0].text, cases[i][3]);
-        assert_string_equal(options.listen_client.items[0].text, cases[i][4]);
+        assert_string_equal(options.name, cases[i].name);
+        assert_string_equal(options.data_dir, cases[i].data_dir);
+        assert_string_equal(options.listen_peer.items[0].text, cases[i].peer_url);
+        assert_string_equal(options.listen_client.items[0].text, cases[i].client_url);
         options_deinit(&options);
     }
 }
