@@ -14,9 +14,11 @@
 enum {
     RECONNECT_MAX_MS =
         400, /* bounds the rate of DNS queries, and the delay until a new founder is seen */
-    /* A connection without replies is replaced after this long: it may be half open, and ZeroMQ does not retry after a
-     * CURVE key was refused. It is longer than a TLS relay waits for a connection or a greeting. */
+    /* A connection without replies is replaced after this long, because it may be half open. It is longer than a TLS
+     * relay waits for a connection or a greeting. */
     SILENT_US = 6000000,
+    REFUSED_US =
+        1000000, /* likewise, because ZeroMQ does not retry after a CURVE key was refused */
     UNUSED_US = 10000000,  /* a connection to a URL that the joiner has stopped asking is closed */
     SLEEP_MAX_US = 250000, /* monitors and CURVE keys are checked this often */
     LOG_GAP_US = 1000000,  /* the shortest time between two log lines */
@@ -127,7 +129,8 @@ static join_target_t *connect_to(joiner_shell_t *self, const char *url, uint64_t
     join_target_t *target = &self->targets[i];
     uint64_t active_us =
         target->heard_us > target->opened_us ? target->heard_us : target->opened_us;
-    if (!target->contact.socket || now_us - active_us >= SILENT_US) {
+    uint64_t patience_us = target->contact.refusal ? REFUSED_US : SILENT_US;
+    if (!target->contact.socket || now_us - active_us >= patience_us) {
         contact_deinit(&target->contact);
         contact_init(&target->contact, &self->env, url, place_of(self, target, url));
         target->opened_us = now_us;

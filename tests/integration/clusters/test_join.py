@@ -82,6 +82,7 @@ def test_members_wait_for_the_last_founder_and_say_why(new_cluster, directory):
     assert (cluster.voters(), cluster.replicas()) == (NAMES, ["early"])
 
 
+@pytest.mark.hunt
 def test_two_empty_founders_do_not_found_beside_a_survivor(new_cluster):
     cluster = new_cluster(join=True, timing=BRISK)
     survivor, *others = cluster.members
@@ -101,6 +102,7 @@ def test_two_empty_founders_do_not_found_beside_a_survivor(new_cluster):
     cluster.wait_for_voters(*NAMES)
 
 
+@pytest.mark.hunt
 def test_an_empty_founder_hears_a_survivor_that_is_not_a_founder(new_cluster):
     # The founder listens for a number of election timeouts, and a busy machine must not outlast them.
     cluster = new_cluster(join=True, size=1)
@@ -144,7 +146,7 @@ def test_only_an_allowed_curve_key_can_join(new_cluster, build, directory):
         keys.make(label, server.peer_url, allow=label != "late")
         return server
 
-    cluster = new_cluster(join=True, timing=BRISK, size=2, make=with_key)
+    cluster = new_cluster(join=True, timing=BRISK, size=1, make=with_key)
     late = cluster.add("late", wait=False)
     cluster.members[0].wait_for_log("refused a connection")
     assert not has_log(late)
@@ -227,6 +229,7 @@ class Pod(support.Server):
                 "--allow-open-join"] + self.extra
 
 
+@pytest.mark.hunt
 def test_members_work_out_their_addresses(network, new_cluster, build, directory):
     support.own_mounts()
     for name, text in ("hosts", "127.0.0.1 localhost\n"), ("nsswitch.conf", "passwd: files\nhosts: files\n"):
