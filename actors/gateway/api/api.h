@@ -136,7 +136,7 @@ typedef struct {
     uint64_t term;
     role_t role;
     bool is_learner;       /* false for a read replica */
-    bool awaits_promotion; /* a founder that has rejoined, and whose vote the cluster still lacks */
+    bool awaits_promotion; /* it has just joined, and is about to take a missing voter's seat */
     int64_t revision;
     uint64_t applied_index, commit_index;
     int64_t compacted;

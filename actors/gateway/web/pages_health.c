@@ -191,7 +191,7 @@ static void start_check(exchange_t *x, health_check_id_t id)
     } else if (id == CHECK_NON_LEARNER && status.is_learner) {
         self->checks[id].error = xstrdup("not supported for learner");
     } else if (id == CHECK_NON_LEARNER && status.awaits_promotion) {
-        self->checks[id].error = xstrdup("this founder has not been promoted to a voter yet");
+        self->checks[id].error = xstrdup("this member is waiting to be promoted to a voter");
     } else if (id == CHECK_DATA_CORRUPTION && (status.alarms & alarm_bit(ALARM_CORRUPT))) {
         self->checks[id].error = xstrdup("alarm activated: CORRUPT");
     } else if (id == CHECK_NOT_SLOW && is_too_slow(x)) {

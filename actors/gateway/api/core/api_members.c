@@ -100,11 +100,11 @@ static void measure_roles(api_t *self)
     }
 }
 
-/* A founder that rejoins an incomplete cluster is about to be promoted. If it were ready before that, an orchestrator
+/* A member that joins while a voter is missing is about to be promoted. If it were ready before that, an orchestrator
  * might stop one of the remaining voters. Later changes of role do not affect its readiness. */
 static void settle_role(api_t *self, const Quoral__ConfigurationMember *me)
 {
-    bool awaits_seat = self->is_replica && me->is_founder &&
+    bool awaits_seat = self->is_replica && !me->never_votes &&
                        members_count_roles(self->members).voters < self->members->voters;
     self->core->members.has_settled_role |= self->has_joined && !awaits_seat;
 }

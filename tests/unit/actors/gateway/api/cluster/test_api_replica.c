@@ -124,10 +124,10 @@ TEST(calls_survive_promotion_and_demotion)
 
 FIXTURE(NULL, NULL)
 
-static bool awaits_promotion(api_rig_t *rig, bool is_founder, bool is_replica)
+static bool awaits_promotion(api_rig_t *rig, bool may_vote, bool is_replica)
 {
     const rig_member_t members[] = {
-        {.name = "m1", .learner = is_replica, .is_managed = true, .is_founder = is_founder},
+        {.name = "m1", .learner = is_replica, .is_managed = true, .never_votes = !may_vote},
         {.id = LEADER, .name = "leader", .is_managed = true},
     };
     rig->voters_target = 2;
@@ -137,7 +137,7 @@ static bool awaits_promotion(api_rig_t *rig, bool is_founder, bool is_replica)
     return api_status(rig->api).awaits_promotion;
 }
 
-TEST(a_founder_that_rejoins_is_not_ready_until_its_first_promotion)
+TEST(a_member_that_fills_a_free_seat_is_not_ready_until_its_first_promotion)
 {
     api_rig_t *rig = api_rig_new(&(rig_options_t){.unpublished = true});
     assert_true(awaits_promotion(rig, true, true));
