@@ -1,5 +1,5 @@
-/* The SIGBUS handler can interrupt a thread that holds locks. It therefore calls only async-signal-safe functions, and does not
- * allocate. */
+/* The SIGBUS handler can interrupt a thread that holds locks. It therefore calls only async-signal-safe functions,
+ * and does not allocate. */
 #include "server/bus_error_shell.h"
 
 #include <errno.h>

@@ -53,7 +53,8 @@ void keeper_fail(keeper_t *self, outbox_t *out, const char *what, const kv_t *kv
 {
     self->is_broken = true;
     bool is_active_store = !text && self->store && kv == shared_object(self->store);
-    outbox_fatal_with(out, is_active_store ? kv_damage(kv) : DAMAGE_NONE, "%s: %s", what, text ? text : kv_error_or(kv, DAMAGE_MALFORMED));
+    outbox_fatal_with(out, is_active_store ? kv_damage(kv) : DAMAGE_NONE, "%s: %s", what,
+                      text ? text : kv_error_or(kv, DAMAGE_MALFORMED));
     free(text);
 }
 

@@ -40,9 +40,9 @@ int data_dir_clear_marks(const data_dir_t *self, char **error) __attribute__((wa
 
 /* ---- setting data aside ---- */
 
-/* Moves the log and the store away, and leaves the directory locked, loaded and as empty as a new one. Close the log and
- * the store first. Returns -EEXIST and changes nothing if data is already set aside. After a crash or a failure, either
- * nothing has moved or the next data_dir_lock moves the rest. */
+/* Moves the log and the store away, and leaves the directory locked, loaded and as empty as a new one. Close the log
+ * and the store first. Returns -EEXIST and changes nothing if data is already set aside. After a crash or a failure,
+ * either nothing has moved or the next data_dir_lock moves the rest. */
 int data_dir_set_aside(data_dir_t *self, char **error) __attribute__((warn_unused_result));
 /* Returns the path of a directory with data that was set aside, which the caller frees, or NULL if there is none. */
 char *data_dir_find_set_aside(const data_dir_t *self);

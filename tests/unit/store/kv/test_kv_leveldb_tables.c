@@ -2,8 +2,10 @@
 #include <dirent.h>
 #include <dlfcn.h>
 #include <leveldb/c.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -83,6 +85,28 @@ TEST(a_table_that_is_not_kept_open_is_missed)
         failed += rc < 0;
     }
     assert_int_equal(failed, TABLES - KEPT_OPEN);
+    assert_int_equal(kv_damage(kv), DAMAGE_FILES);
+    kv_close(&kv);
+    tmpdir_destroy(&path);
+}
+
+TEST(a_failed_write_is_not_damage)
+{
+    char *path = tmpdir_new_in_memory();
+    kv_t *kv = NULL;
+    char *error = NULL;
+    assert_int_equal(kv_leveldb_open(&kv, &(kv_leveldb_cfg_t){.path = path}, &error), 0);
+    kv_batch_t *batch = kv_batch_new(kv);
+    kv_batch_put(batch, slice_str("key"), slice_str("value"));
+    struct rlimit before;
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &before), 0);
+    assert_true(signal(SIGXFSZ, SIG_IGN) != SIG_ERR);
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &(struct rlimit){1, before.rlim_max}), 0);
+    int rc = kv_write(kv, batch);
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &before), 0);
+    assert_int_equal(rc, KV_EIO);
+    assert_int_equal(kv_damage(kv), DAMAGE_NONE);
+    kv_batch_destroy(&batch);
     kv_close(&kv);
     tmpdir_destroy(&path);
 }
