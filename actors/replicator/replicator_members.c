@@ -269,8 +269,16 @@ bool replicator_may_change(const replicator_t *self)
            !replicator_is_handing_over(self);
 }
 
+/* A demoted voter can win an election while its demotion is not committed, because its log may be the only complete one.
+ * Once the change is committed, it must give up the leadership (Raft dissertation, 4.2.2). */
+static bool leads_as_replica(const replicator_t *self)
+{
+    return self->lead && !replicator_is_voter(self) && !self->is_removed && is_committed(self);
+}
+
 void replicator_make_changes(replicator_t *self, outbox_t *out)
 {
+    self->is_to_hand_over |= leads_as_replica(self);
     while (self->change_count && replicator_may_change(self) &&
            replicator_recall_readers(self, out)) {
         batch_t change;
