@@ -38,18 +38,17 @@ static bool is_intact(const sim_t *sim, const Quoral__ConfigurationMember *voter
     for (size_t i = 0; i < sim->join->count; i++) {
         const member_t *member = &sim->members[i];
         const machine_t *machine = &sim->join->machines[i];
-        char url[MACHINE_URL_BYTES];
-        machine_url(machine, url);
         bool is_promised = machine->promise && !machine->is_damaged &&
                            read_be(bytes_slice(machine->promise).data, 8) == voter->id;
-        bool is_added = !voter->name[0] && !member->exists && strcmp(voter->peer_urls[0], url) == 0;
-        if (member != excluded && (member->id == voter->id || is_promised || is_added)) {
+
+        if (member != excluded && (member->id == voter->id || is_promised)) {
             return true;
         }
     }
     return false;
 }
 
+/* An ID from `member add` counts only once it has a log: it may need a majority of the others to get one. */
 static bool is_quorum_intact(const sim_t *sim, const bytes_t *encoded, const member_t *excluded)
 {
     Quoral__Configuration *configuration = join_configuration_decode(bytes_slice(encoded));
@@ -104,8 +103,12 @@ static const char *find_unsettled_machine(const member_t *member)
 const char *join_find_unsettled(sim_t *sim)
 {
     const Quoral__Configuration *committed = join_committed(sim);
-    if (!committed || !join_leader(sim)) {
+    const member_t *leader = join_leader(sim);
+    if (!committed || !leader) {
         return "there is no leader";
+    }
+    if (!join_entry(committed, leader->id) || join_entry(committed, leader->id)->learner) {
+        return "the leader is not a voter";
     }
     size_t candidates = 0;
     bool has_idle_founder = false;
@@ -138,7 +141,7 @@ static void clear_dead_ends(sim_t *sim)
     for (size_t i = 0; sim->healed && i < sim->join->count; i++) {
         member_t *member = &sim->members[i];
         machine_t *machine = machine_of(member);
-        if (member->removed || member->ended) {
+        if (member->removed || member->ended || (machine->is_barred && machine->is_damaged)) {
             machine_wipe(member);
             machine_start(member);
         }

@@ -101,6 +101,28 @@ static void troubled_founding(sim_t *sim, member_t *m)
     }
 }
 
+/* A founder is wiped just after its promise, which reaches only one of the other two, and late. That one then founds the
+ * cluster. The third must have kept its own promise, or the cluster would never have a quorum. */
+static void late_promise(sim_t *sim, member_t *m)
+{
+    machine_start(&m[0]);
+    machine_start(&m[2]);
+    machine_start_after(&m[1], SECOND_US);
+    while (!machine_of(&m[1])->promise) {
+        sim_step(sim);
+        expect(sim, sim->now_us < A_WHILE_US, "the founders do not promise");
+    }
+    network_cut(sim->network, 0, 1, true);
+    network_cut(sim->network, 1, 0, true);
+    network_hold(sim->network, 1, 2, A_WHILE_US, SECOND_US);
+    join_run_for(sim, SECOND_US / 2);
+    come_back_empty(&m[1]);
+    network_heal(sim->network);
+    network_cut(sim->network, 0, 2, true);
+    network_cut(sim->network, 2, 0, true);
+    join_run_for(sim, 2 * SECOND_US);
+}
+
 /* hashicorp/raft#122: two empty servers formed a new cluster, and rolled the survivor back. The survivor is down at
  * first, and then runs. */
 static void one_survivor(sim_t *sim, member_t *m)
@@ -140,11 +162,14 @@ static void set_aside_survivor(sim_t *sim, member_t *m)
     expect_no_commits(sim);
 }
 
-/* The only founder comes back empty. It can learn of the cluster only from the replica's PINGs. */
+/* The only founder comes back empty. It can learn of the cluster only from the replica's PINGs, and must remember it
+ * when the replica stops. */
 static void replica_survives(sim_t *sim, member_t *m)
 {
     form(sim, 2);
     come_back_empty(&m[0]);
+    expect_no_commits(sim);
+    machine_stop(&m[1]);
     expect_no_commits(sim);
 }
 
@@ -201,12 +226,13 @@ static void long_absence(sim_t *sim, member_t *m)
     expect(sim, m[3].id == replica_id, "an expired replica loses its ID");
 }
 
-/* Two of five voters come back empty together. */
+/* Two of five voters are wiped together. The second returns while the first is catching up. */
 static void two_wiped(sim_t *sim, member_t *m)
 {
     form(sim, 5);
     come_back_empty(&m[1]);
-    come_back_empty(&m[3]);
+    machine_wipe(&m[3]);
+    machine_start_after(&m[3], 4 * SECOND_US + sim_below(sim, 2 * SECOND_US));
     join_await_settled(sim);
 }
 
@@ -336,12 +362,38 @@ static void three_five_three(sim_t *sim, member_t *m)
     expect(sim, join_count_voters(join_committed(sim)) == 3, "the cluster does not shrink");
 }
 
+/* The leader crashes, and only the voter that it was demoting has that change. This voter has to lead until the change is
+ * committed, but no longer. */
+static void demoted_voter_leads(sim_t *sim, member_t *m)
+{
+    (void)m;
+    form(sim, 2);
+    member_t *leader = join_leader(sim);
+    uint64_t index = machine_of(leader)->configuration_index;
+    operator_set_voters(sim, 1);
+    for (int changes = 0; changes < 2; index = machine_of(leader)->configuration_index) {
+        sim_step(sim);
+        changes += machine_of(leader)->configuration_index != index;
+        expect(sim, sim->now_us < 2 * A_WHILE_US, "no voter is demoted");
+    }
+    leader->disk_stuck_until_us = sim->now_us + SECOND_US;
+    join_run_for(sim, SECOND_US / 2);
+    machine_stop(leader);
+}
+
 /* The leader and all replicas are a majority of the members, but not of the voters. */
 static void replicas_with_leader(sim_t *sim, member_t *m)
 {
     form(sim, 6);
     member_t *leader = join_leader(sim);
+    sim->options.think_us = 5000;
+    sim->options.ends_are_seen = true;
+    join_run_for(sim, SECOND_US / 2);
+    network_close(sim->network,
+                  leader->slot); /* so that the others elect a leader before this one steps down */
     partition(sim, 1u << leader->slot | 7u << 3);
+    join_run_for(sim, 2 * SECOND_US);
+    sim->options.think_us = SECOND_US / 2;
     expect_writes(sim, A_WHILE_US); /* the rules compare the reads on both sides */
     expect(sim, api_status(leader->apis[0]).role != ROLE_LEADER,
            "replicas keep a leader in office");
@@ -380,6 +432,7 @@ static void preferred_leader_crashes(sim_t *sim, member_t *m)
 /* clang-format on */
 static const join_scenario_t scenarios[] = {
     SCENARIO(troubled_founding, 3, 0),
+    SCENARIO(late_promise, 3, 0),
     SCENARIO(one_survivor, 3, 0),
     SCENARIO(damaged_survivor, 3, 0),
     SCENARIO(set_aside_survivor, 3, 0),
@@ -396,6 +449,7 @@ static const join_scenario_t scenarios[] = {
     SCENARIO(added_then_wiped, 2, 1),
     SCENARIO(grow_from_one, 1, 2),
     SCENARIO(three_five_three, 3, 3),
+    SCENARIO(demoted_voter_leads, 2, 0),
     SCENARIO(replicas_with_leader, 3, 3),
     SCENARIO(preferred_leader_crashes, 3, 0),
 };
