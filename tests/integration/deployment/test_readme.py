@@ -207,7 +207,7 @@ def test_readme_compose_cluster(build, directory):
     reader.run("""docker() {
         case $1.$2 in
             volume.rm) command docker volume rm "${3/#docker_/${COMPOSE_PROJECT_NAME}_}" ;;
-            compose.exec) command %(compose)s exec -T "${@:3}" --dial-timeout=60s --command-timeout=60s ;;
+            compose.exec) command %(compose)s exec -T "${@:3}" --command-timeout=60s ;;
             *) command %(compose)s "${@:2}" ;;
         esac 2>>%(log)s
     }""" % {"compose": " ".join(project.compose), "log": directory + "/log"})
