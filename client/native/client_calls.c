@@ -134,6 +134,17 @@ bool client_calls_are_idle(const client_calls_t *self)
     return true;
 }
 
+bool client_calls_has_application_write(const client_calls_t *self)
+{
+    for (size_t slot = 0; slot < CLIENT_CALLS_FLIGHT_MAX; slot++) {
+        const client_call_t *call = self->flight[slot];
+        if (call && call->yields && !call->is_repeatable) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Most calls end long before their deadline, so all of them are looked at only when the first one may have passed. */
 client_call_t *client_calls_expired(client_calls_t *self, uint64_t now_us)
 {

@@ -38,6 +38,8 @@ client_call_t *client_calls_find(const client_calls_t *self, uint64_t id);
 client_call_t *client_calls_any_flight(const client_calls_t *self);
 /* Returns whether nothing is in flight but the library's endless streams, which any member can resume. */
 bool client_calls_are_idle(const client_calls_t *self);
+/* Returns whether a write of the application, as opposed to one of the library, is in flight. */
+bool client_calls_has_application_write(const client_calls_t *self);
 /* Any one whose deadline has passed; NULL: none. */
 client_call_t *client_calls_expired(client_calls_t *self, uint64_t now_us);
 /* When client_calls_expired may find one, though it may be none yet; or the end of a pause after `since_us`: calls

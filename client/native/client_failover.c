@@ -127,12 +127,16 @@ static void start_fallback(client_failover_t *self, uint64_t until_us)
     }
 }
 
-/* Returns the pause after `count` consecutive configured endpoints have been given up; 0 within a round. */
-static uint64_t pause_after(const client_failover_t *self, size_t count)
+static bool ends_round(const client_failover_t *self, size_t count)
 {
-    bool is_round_over = count > 0 && count % self->configured_n == 0;
-    size_t rounds = count / self->configured_n;
-    return is_round_over
+    return count > 0 && count % self->configured_n == 0;
+}
+
+/* Returns the pause before the next configured endpoint, which is 0 within a round. */
+static uint64_t next_pause(const client_failover_t *self)
+{
+    size_t rounds = self->failures / self->configured_n;
+    return ends_round(self, self->failures)
                ? backoff_delay((unsigned)earlier(rounds - 1, 20), PAUSE_FIRST_US, PAUSE_MAX_US)
                : 0;
 }
@@ -144,20 +148,18 @@ static void lose_configured(client_failover_t *self, client_loss_t loss, bool st
         self->returns = 0;
     }
     self->failures = loss == CLIENT_LOSS_FAILED ? self->failures + 1 : 0;
-    self->departures += loss == CLIENT_LOSS_UNUSABLE;
+    self->departures = loss == CLIENT_LOSS_BROKEN ? 0 : self->departures + 1;
     self->at = stay ? self->at : (self->at + 1) % self->configured_n;
-    uint64_t pause_us = pause_after(self, self->failures);
+    uint64_t pause_us = next_pause(self);
     self->pause_until_us = now_us + pause_us;
-    /* Members that respond but cannot serve are retried without a pause. They may be in a minority partition. */
-    uint64_t period_us =
-        loss == CLIENT_LOSS_UNUSABLE ? pause_after(self, self->departures) : pause_us;
+    /* A member that responds but cannot serve may be in a minority partition. Finding that out again takes seconds, so
+     * the learned endpoints get a whole dial timeout. */
+    bool had_unusable = ends_round(self, self->departures) && self->failures < self->configured_n;
     /* A slow network may need a dial timeout above the longest pause. */
-    bool is_too_short = period_us == PAUSE_MAX_US && period_us < self->dial_timeout_us;
-    if (self->is_returning || is_too_short) {
-        period_us = self->dial_timeout_us;
-    }
+    bool is_too_short = pause_us == PAUSE_MAX_US && pause_us < self->dial_timeout_us;
+    bool is_full = self->is_returning || had_unusable || is_too_short;
     self->is_returning = false;
-    start_fallback(self, now_us + period_us);
+    start_fallback(self, now_us + (is_full ? self->dial_timeout_us : pause_us));
 }
 
 /* Returns the index of a configured endpoint whose member is active, or `configured_n`. Members are compared by name,
@@ -191,7 +193,12 @@ void client_failover_lost(client_failover_t *self, client_loss_t loss, bool stay
     } else if (loss != CLIENT_LOSS_FAILED) {
         self->failures = 0;
         /* Learned endpoints work from here, and the configured ones did not when they were last tried. */
-        start_fallback(self, loss == CLIENT_LOSS_BROKEN ? now_us + self->dial_timeout_us : 0);
+        uint64_t until_us = now_us + self->dial_timeout_us;
+        if (loss == CLIENT_LOSS_BROKEN) {
+            start_fallback(self, until_us);
+        } else {
+            self->fallback_until_us = until_us; /* for the untried ones, so that the period ends */
+        }
     }
     client_learned_member_t *member = client_learned_find(&self->learned, self->member_id);
     if (member && !stay) {

@@ -3,7 +3,7 @@
  *
  * The configured endpoints are tried in turn, with a growing pause after each round that fails. Learned endpoints are
  * tried only in a *fallback period*, which normally is that pause. They may be unreachable from where the client runs,
- * and this way they do not delay its return to a configured endpoint. */
+ * and this way they do not delay a reconnect to a configured endpoint. */
 #pragma once
 
 #include "base/buf.h"
@@ -27,7 +27,7 @@ typedef struct {
 
     size_t at;         /* the configured endpoint in use, or the next one to try */
     size_t failures;   /* consecutive configured endpoints that failed */
-    size_t departures; /* consecutive configured endpoints that were unusable */
+    size_t departures; /* consecutive configured endpoints that failed or were unusable */
     uint64_t pause_until_us;
     uint64_t fallback_until_us;
 

@@ -94,6 +94,7 @@ bool client_learned_update(client_learned_t *self, slice_t response)
         /* A member that has moved or come back starts without failures. */
         if (old && strcmp(old->url, member->url) == 0 && (old->is_active || !member->is_active)) {
             member->failures = old->failures;
+            member->is_tried = old->is_tried;
         }
     }
     client_learned_clear(self);

@@ -13,9 +13,9 @@
 #include "client/native/client_welcome.h"
 
 enum {
-    FLIGHT_MAX = 4096,       /* what servers take */
-    SILENT_INTERVALS = 3,    /* docs/reference/protocol.md, "Heartbeats" */
-    RETURN_RETRY_US = 100000, /* a busy client postpones its return to a configured endpoint */
+    FLIGHT_MAX = 4096,          /* what servers take */
+    SILENT_INTERVALS = 3,       /* docs/reference/protocol.md, "Heartbeats" */
+    RETURN_RETRY_US = 100000,   /* a busy client postpones its return to a configured endpoint */
     REFUSALS_IN_A_ROW = 3,      /* from one member: it has no leader, another one may */
     MOVE_PATIENCE_US = 5000000, /* for writes in flight, before a member is left for another */
     CONTROL_MAX = 2 * CLIENT_CALLS_FLIGHT_MAX,
@@ -113,6 +113,14 @@ static void abandon_flight(client_session_t *self, uint64_t now_us)
     }
 }
 
+/* Forgets a call of the session's own that is meant only for the current member. */
+static void drop_call(client_session_t *self, client_call_t *call)
+{
+    if (client_calls_has(&self->calls, call)) {
+        client_calls_remove(&self->calls, call);
+    }
+}
+
 /* The link is of no use. With `stay` the same endpoint is dialled at once, since it did answer. */
 static void give_up(client_session_t *self, const char *reason, client_loss_t loss, bool stay,
                     uint64_t now_us)
@@ -131,9 +139,8 @@ static void give_up(client_session_t *self, const char *reason, client_loss_t lo
     self->generation += was_up;
     client_failover_lost(&self->failover, was_up && !self->is_learner ? loss : CLIENT_LOSS_FAILED,
                          stay, now_us);
-    if (client_calls_has(&self->calls, &self->endpoints_call)) {
-        client_calls_remove(&self->calls, &self->endpoints_call); /* the next member may lack it */
-    }
+    drop_call(self, &self->endpoints_call);
+    drop_call(self, &self->status_call);
     abandon_flight(self, now_us);
 }
 
@@ -194,6 +201,9 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     client_calls_remove(&self->calls, call);
     self->refusals = code == GRPC_UNAVAILABLE ? self->refusals + 1 : 0;
     self->is_voter |= code == GRPC_OK && !call->is_repeatable;
+    if (code == GRPC_DEADLINE_EXCEEDED) {
+        client_session_check_leader(self, call, now_us);
+    }
     uint64_t again_us = now_us + client_call_backoff_us(call);
     if (client_call_needs_voter(code, message->body) && self->cfg.endpoints_n > 1 &&
         !call->is_bare) {
@@ -440,6 +450,9 @@ static void expire(client_session_t *self, client_call_t *call, uint64_t now_us)
     char text[CLIENT_TIMEOUT_TEXT_BYTES];
     client_session_timeout_text(self, text);
     take_back(self, call);
+    if (is_sent) {
+        client_session_check_leader(self, call, now_us);
+    }
     finish(call, GRPC_DEADLINE_EXCEEDED, slice_str(text), is_sent && !call->is_repeatable, now_us);
 }
 

@@ -45,6 +45,7 @@ struct client_session {
 
     client_calls_t calls;
     client_login_t login;
+    client_call_t status_call; /* asks whether the member has a leader */
     client_call_t endpoints_call;
     uint64_t ask_endpoints_us; /* earliest time to open it */
     uint64_t stepped_us;       /* time of the last client_session_step */
@@ -59,6 +60,9 @@ struct client_session {
     client_session_counts_t counts;
 };
 
+/* Called when a call that was sent has timed out. Fails over if the member runs with --join and has no leader. */
+void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
+                                 uint64_t now_us);
 /* Opens the Native/Endpoints call if it is due. */
 void client_session_ask_endpoints(client_session_t *self, uint64_t now_us);
 /* Returns when that call is due, or DEADLINE_NONE. */

@@ -15,7 +15,7 @@ from quoral._session import AUTHENTICATE, Session
 from quoral.errors import Code
 
 HOME, M1, M2, M3, M4 = URLS = ["tcp://localhost:1", "tcp://m1:1", "tcp://m2:1", "tcp://m3:1", "tcp://m4:1"]
-ENDPOINTS = "quoral.Native/Endpoints"
+ENDPOINTS, STATUS = "quoral.Native/Endpoints", "etcdserverpb.Maintenance/Status"
 
 
 def entry(number, url, is_active=True):
@@ -32,6 +32,7 @@ class Rig:
         self.session = Session([HOME], nonce=seed, learns=learns)
         self.now, self.sent, self.stream = 1.0, 0, 0
         self.dials, self.calls = [], []
+        self.leader = 0  # what Maintenance/Status reports
         self.run_for(0)
 
     @property
@@ -67,6 +68,8 @@ class Rig:
             self.calls.append((url, frames[1].decode()))
             if frames[1].decode() == AUTHENTICATE:
                 self.say(_native.DONE, call, 0, b"")
+            elif frames[1].decode() == STATUS:
+                self.say(_native.DONE, call, 0, _wire.number(4, self.leader))
             elif frames[1].decode() == ENDPOINTS:
                 self.stream = call
                 if self.wants_login:
@@ -100,6 +103,13 @@ class Rig:
     def move(self):
         self.session.move(self.now)
         self.run_for(0)
+
+    def send_write(self, is_application, timeout):
+        """Sends a write that the member never answers."""
+        call = Call("a.B/Write", b"", lambda call, now: None, self.now + timeout, yields=is_application)
+        self.session.call(call, self.now)
+        self.run_for(0)
+        return call
 
     def log_in(self):
         self.session.call(Call(AUTHENTICATE, b"secret", lambda call, now: self.session.login_ended(call),
@@ -172,6 +182,55 @@ class FailoverTest(unittest.TestCase):
         self.assertEqual(rig.on, M2)
         rig.move()
         self.assertEqual(rig.on, HOME)
+
+    def test_a_timeout_causes_a_failover_only_if_the_member_has_no_leader(self):
+        rig = Rig([M2])
+        rig.leader = 2
+        rig.send_write(True, 1)
+        rig.run_for(1)
+        self.assertNotIn((HOME, STATUS), rig.calls)  # there is nowhere to go
+        rig.report("+-")
+        rig.send_write(True, 1)
+        rig.run_for(10)
+        self.assertEqual((rig.on, rig.calls.count((HOME, STATUS))), (HOME, 1))
+        rig.leader = 0
+        rig.send_write(False, 4)  # such as a lease renewal
+        rig.say(_native.DONE, rig.send_write(True, 1).id, Code.DEADLINE_EXCEEDED, b"late")
+        rig.run_for(0)
+        self.assertEqual(rig.on, M2)
+
+    def test_leaving_a_member_without_a_leader_waits_for_the_writes_of_the_application(self):
+        rig = Rig([M2])
+        rig.report("+-")
+        rig.send_write(True, 1)
+        rig.send_write(True, 3)
+        rig.run_for(2)
+        self.assertEqual(rig.on, HOME)
+        rig.run_for(1)
+        self.assertEqual(rig.on, M2)
+
+    def test_a_client_leaves_a_minority_partition_without_visiting_a_member_twice(self):
+        rig = Rig([M1, M2], silent=[M3])
+        for expected in (M2, M3):
+            rig.report("++-")
+            rig.move()
+            rig.run_for(0.5)
+            self.assertEqual(rig.session.link.endpoint, expected)
+        rig.run_for(0.5)
+        self.assertEqual(rig.on, HOME)
+        rig.serving.remove(M2)
+        rig.move()
+        rig.run_for(0.999)
+        self.assertEqual(rig.session.link.endpoint, M3)  # it gets a whole dial timeout
+
+    def test_a_failed_and_an_unusable_configured_endpoint_make_a_round(self):
+        failover = _failover.Failover([HOME, M1], 0, 1.0, 0)
+        failover.learn(entry(2, M2), 0.0)
+        for loss in (_failover.Loss.UNUSABLE, _failover.Loss.FAILED):
+            failover.next(0.0)
+            self.assertFalse(failover.is_learned)
+            failover.lost(loss, False, 0.0)
+        self.assertEqual((failover.next(0.0), failover.url), ((True, 1.0), M2))
 
     def test_a_client_returns_when_its_member_is_back_and_no_request_is_in_flight(self):
         rig = self.on_fallback()
@@ -251,6 +310,13 @@ class ListTest(unittest.TestCase):
             failover.learn(bytes(body[:rng.choice([len(body), rng.randrange(len(body))])]), 0.0)
             for url in failover.endpoints():
                 self.assertRegex(url, r"\Atcp://[^,;*\s/]+:\d+\Z")
+
+    def test_a_forked_child_does_not_count_the_lookups_of_its_parent(self):
+        with mock.patch.object(_lookup, "threads", threading.BoundedSemaphore(1)), _lookup.threads:
+            child = os.fork()
+            if child == 0:
+                os._exit(not _lookup.threads.acquire(blocking=False))
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
 
     def test_a_slow_lookup_does_not_block_its_caller(self):
         answered, woken = threading.Event(), threading.Event()

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import support
+from harness import netns, support
 from harness.cluster import BRISK
 from harness.program import Program, python_program
 from harness.support import equal, wait_until
@@ -132,6 +132,21 @@ def test_clients_of_a_replica_learn_new_members_and_return_to_it(build, new_clus
     clients.expect("^connected to " + replica.native)
     equal(clients.ask("put"), ["ok", "ok"])
     clients.end()
+
+
+@pytest.mark.hunt
+def test_clients_leave_a_partitioned_member_and_return_to_it(network, build, new_cluster):
+    cluster = new_cluster(join=True, zeromq=True, timing=BRISK,
+                          make=lambda *arguments, label: netns.PlacedServer(network.add_node(), *arguments, label))
+    first = followers(cluster)[0]
+    others = [member for member in cluster.members if member is not first]
+    clients = Clients(build, cluster, first)
+    clients.wait_for_endpoints([member.native for member in cluster.members])
+    netns.cut([first.node], [member.node for member in others])
+    clients.expect("^connected to (%s|%s)" % (others[0].native, others[1].native))
+    for member in cluster.members:
+        member.node.heal()
+    clients.expect("^connected to " + first.native)
 
 
 @pytest.mark.hunt

@@ -146,6 +146,10 @@ class Calls:
         """Returns whether nothing is in flight but the library's endless streams, which any member can resume."""
         return all(call.on_message and not call.yields and call.deadline == math.inf for call in self.flight.values())
 
+    def has_application_write(self) -> bool:
+        """Returns whether a write of the application, as opposed to one of the library, is in flight."""
+        return any(call.yields and not call.is_repeatable for call in self.flight.values())
+
     def expired(self, now: float) -> List[Call]:
         """Returns the expired calls. Most calls finish early, so it scans only after `first_deadline` has passed."""
         if now < self.first_deadline:

@@ -2,7 +2,7 @@
 
 The configured endpoints are tried in turn, with a growing pause after each round that fails. Learned endpoints are
 tried only in a *fallback period*, which normally is that pause. They may be unreachable from where the client runs, and
-this way they do not delay its return to a configured endpoint.
+this way they do not delay a reconnect to a configured endpoint.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class Failover:
         self.configured, self.dial_timeout, self.random = list(configured), dial_timeout, random.Random(seed)
         self.at = first  # the configured endpoint in use, or the next one to try
         self.failures = 0  # consecutive configured endpoints that failed
-        self.departures = 0  # consecutive configured endpoints that were unusable
+        self.departures = 0  # consecutive configured endpoints that failed or were unusable
         self.pause_until = self.fallback_until = 0.0
         self.url, self.is_learned = "", False  # of the latest connection
         self.member_id = 0  # who is at `url`; 0 if that is unknown
@@ -136,27 +136,30 @@ class Failover:
         for member in self.learned:
             member.is_tried = False
 
-    def _pause_after(self, count: int) -> float:
-        """Returns the pause after `count` consecutive configured endpoints have been given up; 0 within a round."""
-        rounds, rest = divmod(count, len(self.configured))
-        return backoff(rounds - 1, PAUSE_FIRST, PAUSE_MAX) if rounds and not rest else 0.0
+    def _ends_round(self, count: int) -> bool:
+        return count > 0 and count % len(self.configured) == 0
+
+    def _next_pause(self) -> float:
+        """Returns the pause before the next configured endpoint, which is 0 within a round."""
+        rounds = self.failures // len(self.configured)
+        return backoff(rounds - 1, PAUSE_FIRST, PAUSE_MAX) if self._ends_round(self.failures) else 0.0
 
     def _lose_configured(self, loss: Loss, stay: bool, now: float) -> None:
         if loss != Loss.FAILED and now >= self.connected_at + STABLE:
             self.departures = self.returns = 0
         self.failures = self.failures + 1 if loss == Loss.FAILED else 0
-        self.departures += loss == Loss.UNUSABLE
+        self.departures = 0 if loss == Loss.BROKEN else self.departures + 1
         if not stay:
             self.at = (self.at + 1) % len(self.configured)
-        pause = self._pause_after(self.failures)
+        pause = self._next_pause()
         self.pause_until = now + pause
-        # Members that respond but cannot serve are retried without a pause. They may be in a minority partition.
-        period = self._pause_after(self.departures) if loss == Loss.UNUSABLE else pause
+        # A member that responds but cannot serve may be in a minority partition. Finding that out again takes seconds,
+        # so the learned endpoints get a whole dial timeout.
+        had_unusable = self._ends_round(self.departures) and self.failures < len(self.configured)
         # A slow network may need a dial timeout above the longest pause.
-        if self.is_returning or PAUSE_MAX == period < self.dial_timeout:
-            period = self.dial_timeout
+        is_full = self.is_returning or had_unusable or PAUSE_MAX == pause < self.dial_timeout
         self.is_returning = False
-        self._start_fallback(now + period)
+        self._start_fallback(now + (self.dial_timeout if is_full else pause))
 
     def _active_configured(self) -> List[int]:
         """Returns the indexes of the configured endpoints whose members are active, the next one first.
@@ -179,7 +182,10 @@ class Failover:
         elif loss != Loss.FAILED:
             self.failures = 0
             # Learned endpoints work from here, and the configured ones did not when they were last tried.
-            self._start_fallback(now + self.dial_timeout if loss == Loss.BROKEN else 0.0)
+            if loss == Loss.BROKEN:
+                self._start_fallback(now + self.dial_timeout)
+            else:
+                self.fallback_until = now + self.dial_timeout  # for the untried ones, so that the period ends
         member = self._find(self.member_id)
         if member and not stay:
             member.failures += 1
@@ -197,7 +203,7 @@ class Failover:
             old = self._find(member.id)
             # A member that has moved or come back starts without failures.
             if old and old.url == member.url and (old.is_active or not member.is_active):
-                member.failures = old.failures
+                member.failures, member.is_tried = old.failures, old.is_tried
         self.learned = members
         if not self.is_learned:
             current = self._find(self.member_id)

@@ -2,12 +2,24 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import threading
 from typing import Callable
 
 # Limits the lookup threads of the whole process, so that retries cannot pile them up while DNS is slow.
-threads = threading.BoundedSemaphore(64)
+THREADS_MAX = 64
+threads = threading.BoundedSemaphore(THREADS_MAX)
+
+
+def reset_threads() -> None:
+    """A forked child has none of its parent's lookup threads, so nothing would release what they hold."""
+    global threads
+    threads = threading.BoundedSemaphore(THREADS_MAX)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=reset_threads)
 
 
 def resolve(url: str, flags: int = 0) -> str:

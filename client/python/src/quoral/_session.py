@@ -11,7 +11,7 @@ import math
 from collections import deque
 from typing import Deque, List, NamedTuple, Optional, Sequence, Tuple
 
-from . import _native
+from . import _native, _pb, _wire
 from ._call import (AUTH_DISABLED_TEXT, FLIGHT_MAX, LEARNER_TEXT, LOGIN_TEXTS, NO_USER_NOTE, NO_USER_TEXT, Call, Calls,
                     may_be_done)
 from ._failover import Failover, Loss
@@ -25,6 +25,7 @@ PART_TIMEOUT = 5.0  # allowed between two PARTs, for a call whose deadline is ex
 RETURN_RETRY = 0.1  # a busy client postpones its return to a configured endpoint
 ENDPOINTS_RETRY = 30.0  # a refused Native/Endpoints call is repeated after one to two of these, or after a login
 AUTHENTICATE = "etcdserverpb.Auth/Authenticate"
+STATUS_TIMEOUT = 5.0
 WAITING_MAX = 10000
 PAUSED, DIALLING, UP, CLOSED = range(4)
 
@@ -45,6 +46,7 @@ class Session:
         self.endpoints = list(endpoints)  # the configured ones
         self.failover = Failover(endpoints, first, dial_timeout, nonce)
         self.requested_heartbeat, self.learns = heartbeat, learns
+        self.status_call: Optional[Call] = None  # asks whether the member has a leader
         self.endpoints_call: Optional[Call] = None  # Native/Endpoints
         self.ask_endpoints_at = 0.0  # earliest time to open it
         self.phase = PAUSED
@@ -94,9 +96,10 @@ class Session:
         self.controls.clear()
         self.generation += was_up
         self.failover.lost(loss if was_up and not self.is_learner else Loss.FAILED, stay, now)
-        if self.endpoints_call:
-            self.calls.remove(self.endpoints_call)  # the next member may lack the method
-        self.endpoints_call, self.ask_endpoints_at = None, 0.0
+        for call in (self.endpoints_call, self.status_call):  # they are meant only for this member
+            if call:
+                self.calls.remove(call)
+        self.endpoints_call, self.status_call, self.ask_endpoints_at = None, None, 0.0
         self._abandon_flight(now)
 
     def _abandon_flight(self, now: float) -> None:
@@ -202,6 +205,8 @@ class Session:
         text = answer.body.decode(errors="replace") if code else ""
         self.calls.remove(call)
         self.refusals = self.refusals + 1 if code == Code.UNAVAILABLE else 0
+        if code == Code.DEADLINE_EXCEEDED:
+            self._check_leader(now)
         if code == Code.OK:
             call.answer = answer.body
             call.on_done(call, now)
@@ -234,6 +239,31 @@ class Session:
         elif call and answer.argument != _native.BAD_CALL:
             self.calls.remove(call)
             self._fail(call, Code.INTERNAL, "quoral: " + text, False, now)
+
+    # ---- members without a leader ----
+
+    def _check_leader(self, now: float) -> None:
+        """Called when a call that was sent has timed out. Fails over if the member runs with --join and has no leader.
+
+        A member in a minority partition answers heartbeats, and holds each request for longer than the client waits.
+        The client therefore sees only timeouts, as it does on a slow member. Maintenance/Status tells the two apart.
+        """
+        if self.member and self.member.lists_endpoints and not self.status_call and self.failover.has_alternative():
+            self.status_call = Call("etcdserverpb.Maintenance/Status", b"", self._status_ended, now + STATUS_TIMEOUT,
+                                    is_repeatable=True)
+            self.call(self.status_call, now)
+
+    def _status_ended(self, call: Call, now: float) -> None:
+        self.status_call = None
+        try:
+            if call.error or _wire.Message(call.answer).number(_pb.STATUS_RESPONSE_LEADER):
+                return
+        except _wire.Malformed:
+            return
+        self.move(now)
+        # The library retries its own writes, and waiting for them could let a lease expire.
+        if self.moving_until is not None and not self.calls.has_application_write():
+            self.moving_until = now
 
     # ---- learned endpoints ----
 
@@ -319,6 +349,8 @@ class Session:
         return "quoral: no member could be reached in time" + (" (%s)" % reason if reason else "")
 
     def _expire(self, call: Call, now: float) -> None:
+        if call.id:
+            self._check_leader(now)
         maybe = self._withdraw(call)
         self._fail(call, Code.DEADLINE_EXCEEDED, self.timeout_text(), maybe, now)
 

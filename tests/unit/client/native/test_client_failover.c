@@ -24,6 +24,8 @@ typedef struct {
     uint64_t foreign_server; /* it belongs to another cluster; 0 = none */
     bool is_old;             /* WELCOME lacks lists_endpoints */
     bool wants_login;
+    uint64_t leader;   /* what Maintenance/Status reports */
+    unsigned statuses; /* the number of such calls */
     uint64_t sent;
     uint64_t stream;           /* the ID of the latest Native/Endpoints call */
     unsigned streams;          /* the number of such calls */
@@ -89,6 +91,12 @@ static void answer(rig_t *rig, const native_message_t *message)
         rig->calls[server]++;
         if (slice_equal(message->method, slice_str("etcdserverpb.Auth/Authenticate"))) {
             say(rig, NATIVE_DONE, call, GRPC_OK, slice_str(""));
+        } else if (slice_equal(message->method, slice_str("etcdserverpb.Maintenance/Status"))) {
+            buf_t body = {0};
+            buf_field_u64(&body, PB_STATUS_RESPONSE_LEADER, rig->leader);
+            rig->statuses++;
+            say(rig, NATIVE_DONE, call, GRPC_OK, body.len ? buf_slice(&body) : slice_str(""));
+            buf_deinit(&body);
         } else if (slice_equal(message->method, slice_str("quoral.Native/Endpoints"))) {
             rig->stream = call;
             rig->streams++;
@@ -293,6 +301,74 @@ TEST(a_member_that_cannot_serve_is_left_for_a_learned_one_and_not_for_itself)
 static void ignore_result(client_call_t *call, uint64_t now_us)
 {
     (void)call, (void)now_us;
+}
+
+/* Sends a write that the member never answers. */
+static void send_write(rig_t *rig, client_call_t *call, bool is_application, uint64_t timeout_us)
+{
+    *call = (client_call_t){.method = "a.B/Write",
+                            .yields = is_application,
+                            .deadline_us = rig->now_us + timeout_us,
+                            .on_done = ignore_result};
+    client_session_call(rig->session, call, rig->now_us);
+    run_for(rig, 0);
+}
+
+TEST(a_timeout_causes_a_failover_only_if_the_member_has_no_leader)
+{
+    rig_t rig = {.behavior[2] = SERVES, .leader = 2};
+    client_call_t calls[2];
+    connect_rig(&rig, 1);
+    send_write(&rig, &calls[0], true, SECOND_US);
+    run_for(&rig, SECOND_US);
+    assert_int_equal(rig.statuses, 0); /* there is nowhere to go */
+    report(&rig, "+-");
+    send_write(&rig, &calls[0], true, SECOND_US);
+    run_for(&rig, 10 * SECOND_US);
+    assert_int_equal(rig.statuses, 1);
+    expect_on(&rig, 0);
+
+    rig.leader = 0;
+    send_write(&rig, &calls[0], false, 4 * SECOND_US); /* such as a lease renewal */
+    send_write(&rig, &calls[1], true, SECOND_US);
+    say(&rig, NATIVE_DONE, calls[1].id, GRPC_DEADLINE_EXCEEDED, slice_str("late"));
+    run_for(&rig, 0);
+    expect_on(&rig, 2);
+    end(&rig);
+}
+
+TEST(leaving_a_member_without_a_leader_waits_for_the_writes_of_the_application)
+{
+    rig_t rig = {.behavior[2] = SERVES};
+    client_call_t calls[2];
+    connect_rig(&rig, 1);
+    report(&rig, "+-");
+    send_write(&rig, &calls[0], true, SECOND_US);
+    send_write(&rig, &calls[1], true, 3 * SECOND_US);
+    run_for(&rig, 2 * SECOND_US);
+    expect_on(&rig, 0);
+    run_for(&rig, SECOND_US);
+    expect_on(&rig, 2);
+    end(&rig);
+}
+
+TEST(a_client_leaves_a_minority_partition_without_visiting_a_member_twice)
+{
+    rig_t rig = {.behavior = {[1] = SERVES, [2] = SERVES, [3] = SILENT}};
+    connect_rig(&rig, 1);
+    for (size_t expected = 2; expected <= 3; expected++) {
+        report(&rig, "++-");
+        client_session_move(rig.session, rig.now_us);
+        run_for(&rig, SECOND_US / 2);
+        assert_int_equal(server_of(&rig), expected);
+    }
+    run_for(&rig, SECOND_US / 2);
+    expect_on(&rig, 0);
+    rig.behavior[2] = REFUSES;
+    client_session_move(rig.session, rig.now_us);
+    run_for(&rig, SECOND_US - 1);
+    assert_int_equal(server_of(&rig), 3); /* it gets a whole dial timeout */
+    end(&rig);
 }
 
 TEST(a_client_returns_when_its_member_is_back_and_no_request_is_in_flight)
