@@ -403,19 +403,6 @@ static void tell_level(applier_t *self, outbox_t *out)
     self->level_told = level;
 }
 
-/* With open joining, the leader admits new members only while authentication is disabled. It learns of each change at
- * once, and of the first entry of each term: before that entry is applied, its information may be out of date. */
-static void report_auth(applier_t *self, outbox_t *out)
-{
-    uint64_t term = mvcc_current(self->mvcc)->term;
-    bool has_auth = self->users.state.is_enabled;
-    if (self->cfg.uses_join && (term != self->term_reported || has_auth != self->auth_reported)) {
-        self->term_reported = term;
-        self->auth_reported = has_auth;
-        applier_send_position(self, ACTOR_REPLICATOR, out);
-    }
-}
-
 static void update_metrics(applier_t *self)
 {
     const mvcc_head_t *head = mvcc_current(self->mvcc);
@@ -430,7 +417,7 @@ static void update_metrics(applier_t *self)
 static void tell(applier_t *self, changes_t *changes, outbox_t *out)
 {
     tell_level(self, out);
-    report_auth(self, out);
+    users_report_auth(self, out);
     users_send_token_changes(self, out);
     if (self->restore.phase == RESTORE_SERVING) {
         /* In this order: once a client has its result, its gateway knows how far the store is, and

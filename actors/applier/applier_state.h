@@ -114,7 +114,7 @@ struct applier {
     uint64_t latest_ms;   /* as the store has it: store/mvcc/time_bound.h */
     alarm_types_t alarms; /* in force, the open span included */
     users_t users;
-    uint64_t term_reported; /* to the replicator, with --join: see report_auth */
+    uint64_t term_reported; /* to the replicator, with --join: see users_report_auth */
     bool auth_reported;
     /* What waits: whole messages, in order. */
     burst_t *bursts;
@@ -236,6 +236,8 @@ int users_changed(applier_t *self) __attribute__((warn_unused_result));
 void users_note_tokens(applier_t *self, tokens_change_t change, slice_t user, slice_t letters);
 /* The span is written: gateways hear what has become of tokens, unless they have no store yet. */
 void users_send_token_changes(applier_t *self, outbox_t *out);
+/* Notifies the replicator of whether authentication is enabled, if this member runs with --join. */
+void users_report_auth(applier_t *self, outbox_t *out);
 int apply_auth(applier_t *self, const envelope_t *envelope, answer_t *answer);
 
 /* Before the first entry of a new store: the members it starts with. */

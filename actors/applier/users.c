@@ -180,3 +180,16 @@ void users_send_token_changes(applier_t *self, outbox_t *out)
     }
     users->token_count = 0;
 }
+
+/* With open joining, the leader admits new members only while authentication is disabled. It learns of each change at
+ * once, and of the first entry of each term: before that entry is applied, its information may be out of date. */
+void users_report_auth(applier_t *self, outbox_t *out)
+{
+    uint64_t term = mvcc_current(self->mvcc)->term;
+    bool has_auth = self->users.state.is_enabled;
+    if (self->cfg.uses_join && (term != self->term_reported || has_auth != self->auth_reported)) {
+        self->term_reported = term;
+        self->auth_reported = has_auth;
+        applier_send_position(self, ACTOR_REPLICATOR, out);
+    }
+}
