@@ -205,6 +205,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .client_url_count = options->no_client_urls ? 0 : 1,
         .has_no_client_urls = options->no_client_urls,
         .has_joined = options->has_joined,
+        .uses_join = options->uses_join,
         .max_request_bytes =
             options->max_request_bytes ? options->max_request_bytes : LIMIT_REQUEST_BYTES,
         .max_txn_ops = options->max_txn_ops ? options->max_txn_ops : LIMIT_TXN_OPS,

@@ -56,6 +56,7 @@ typedef struct {
     bool has_full_disk;
     bool unpublished;    /* the store does not know the member's name yet */
     bool has_joined;     /* the log says so, whatever the store knows */
+    bool uses_join;      /* --join */
     bool no_client_urls; /* --advertise-client-urls is empty */
     bool loose_changes;  /* --strict-reconfig-check=false */
     bool counts_load;    /* for Native/Top; each connection then has the address "host:NUMBER" */

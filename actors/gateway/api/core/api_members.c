@@ -106,7 +106,9 @@ static void settle_role(api_t *self, const Quoral__ConfigurationMember *me)
 {
     bool awaits_seat = self->is_replica && !me->never_votes &&
                        members_count_roles(self->members).voters < self->members->voters;
-    self->core->members.has_settled_role |= self->has_joined && !awaits_seat;
+    /* After a crash, the store may be back at a state from before this member's admission. */
+    bool is_role_known = me || !self->cfg.uses_join;
+    self->core->members.has_settled_role |= self->has_joined && is_role_known && !awaits_seat;
 }
 
 void api_refresh_members(api_t *self)

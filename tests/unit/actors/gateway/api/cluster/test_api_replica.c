@@ -150,6 +150,18 @@ TEST(a_member_that_fills_a_free_seat_is_not_ready_until_its_first_promotion)
     api_rig_free(&rig);
 }
 
+TEST(a_successor_that_restarts_before_its_promotion_is_still_not_ready)
+{
+    api_rig_t *rig =
+        api_rig_new(&(rig_options_t){.unpublished = true, .has_joined = true, .uses_join = true});
+    api_rig_members(rig, &(rig_member_t){.id = LEADER, .name = "leader", .is_managed = true}, 1);
+    api_rig_restored(rig);
+    api_rig_turn(rig);
+    assert_true(awaits_promotion(rig, true, true));
+    assert_false(awaits_promotion(rig, true, false));
+    api_rig_free(&rig);
+}
+
 TEST(a_full_disk_stops_writes_only_if_the_member_votes)
 {
     api_rig_t *rig = new_replica(&(rig_options_t){.has_full_disk = true});
