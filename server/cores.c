@@ -11,6 +11,7 @@
 #include "actors/keeper/keeper.h"
 #include "actors/lease/lease.h"
 #include "actors/replicator/replicator.h"
+#include "actors/replicator/slowness.h"
 #include "actors/maintenance/maintenance.h"
 #include "actors/wal_writer/wal_writer.h"
 #include "actors/watch/watch.h"
@@ -130,6 +131,7 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const gateway_origins_t *o
         .uses_join = uses_join(options),
         .flush_entries = options->snapshot_count,
         .catchup_entries = options->snapshot_catchup_entries,
+        .report_interval_us = SLOWNESS_APPLY_REPORT_US,
         .compaction_rows = options->compaction_batch_limit,
         .compaction_sleep_us = options->compaction_sleep_us,
         .response_bytes_max = options->derives_response_bytes ? 0 : options->max_response_bytes,

@@ -340,21 +340,6 @@ void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
     outbox_put(out, to, &msg);
 }
 
-/* It refuses proposals and forgets entries by what it knows to be applied; knowing less than there is errs on
- * the side of refusing and keeping. */
-static void report(applier_t *self, outbox_t *out)
-{
-    enum { PARTS = 8 }; /* of what it keeps */
-    uint64_t applied = mvcc_current(self->mvcc)->applied_index;
-    uint64_t entries = 1 + self->cfg.catchup_entries / PARTS;
-    entries = entries < LIMIT_REPORT_ENTRIES ? entries : LIMIT_REPORT_ENTRIES;
-    if (applied - self->reported >= entries || self->unreported_bytes >= LIMIT_REPORT_BYTES) {
-        self->reported = applied;
-        self->unreported_bytes = 0;
-        applier_send_position(self, ACTOR_REPLICATOR, out);
-    }
-}
-
 /* A gateway knows how far the store is before its clients have their results. */
 void applier_tell_gateways(applier_t *self, outbox_t *out)
 {
@@ -434,7 +419,7 @@ static void tell(applier_t *self, changes_t *changes, outbox_t *out)
         self->lease_change_count = 0; /* lease gets all there are when the replay is over */
         assert(self->result_bytes == 0);
     }
-    report(self, out);
+    position_report_span(self, out);
 }
 
 /* ---- spans ---- */
@@ -558,6 +543,7 @@ static void applier_step(void *context, const step_in_t *in, outbox_t *out)
     }
     if (!in->msg) {
         pump(self, in->now_us, out);
+        position_report_step(self, in->now_us, out);
         return;
     }
     switch (in->msg->kind) {
@@ -590,7 +576,7 @@ static uint64_t applier_deadline(const void *context)
     }
     uint64_t compaction_us =
         mvcc_compact_pending(self->mvcc) ? self->next_compaction_us : DEADLINE_NONE;
-    return earlier(compaction_us, self->flush_due_us);
+    return earlier(earlier(compaction_us, self->flush_due_us), position_report_due_us(self));
 }
 
 const core_ops_t applier_ops = {

@@ -33,6 +33,8 @@ typedef struct {
     uint64_t flush_entries;   /* --snapshot-count: entries between forced flushes */
     uint64_t catchup_entries; /* --snapshot-catchup-entries: what the replicator keeps; 0 = nothing,
                                    * and it hears of every span */
+    /* The longest time for which the replicator is not told of an applied entry; 0 = no limit. */
+    uint64_t report_interval_us;
     size_t compaction_rows;   /* --compaction-batch-limit */
     uint64_t compaction_sleep_us; /* --compaction-sleep-interval */
     size_t response_bytes_max;    /* --max-response-bytes, if it was given; 0 = no limit */

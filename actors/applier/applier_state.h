@@ -140,6 +140,7 @@ struct applier {
     uint64_t lease_awaits;           /* lease waits for this to be applied; 0 = for nothing */
     uint64_t reported;               /* applied index of the last APPLIED to the replicator, */
     size_t unreported_bytes;         /* and what has been applied since */
+    uint64_t next_report_us;         /* the earliest time for the next periodic report */
     uint64_t applied_bytes;          /* of all payloads since the start */
     msg_settle_t settle;             /* waits until its index is applied */
     bool
@@ -274,6 +275,13 @@ void flush_step(applier_t *self, uint64_t now_us, outbox_t *out);
 
 /* Background work of compaction that is due; answers clients whose physical compaction is done. */
 void compaction_step(applier_t *self, uint64_t now_us, outbox_t *out);
+
+/* ---- position_report.c ---- */
+/* After a span: reports to the replicator if much has been applied since the last report. */
+void position_report_span(applier_t *self, outbox_t *out);
+/* At the end of a turn: reports whatever is left, at most once per interval. */
+void position_report_step(applier_t *self, uint64_t now_us, outbox_t *out);
+uint64_t position_report_due_us(const applier_t *self);
 /* Holds back the answer to a physical compaction. */
 void compaction_hold(applier_t *self, unsigned gateway, const result_t *result, int64_t revision);
 bool compaction_is_crowded(const applier_t *self);

@@ -12,6 +12,8 @@ enum {
     SLOWNESS_INTERVALS = 30,
     SLOWNESS_DOUBLINGS_MAX = 4,
     SLOWNESS_SAMPLES = 5, /* the latency is their median, so two outliers have no effect */
+    /* The applier reports an entry within this time, which is far below the latency that counts as slow. */
+    SLOWNESS_APPLY_REPORT_US = 50000,
 };
 
 typedef enum { STAGE_SYNC, STAGE_APPLY, STAGE_COUNT } slowness_stage_t;

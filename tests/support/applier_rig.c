@@ -24,6 +24,7 @@ void rig_start(applier_rig_t *rig, uint64_t start_commit, uint64_t flush_entries
         .repair_term = rig->repair_term,
         .flush_entries = flush_entries,
         .catchup_entries = rig->catchup_entries,
+        .report_interval_us = rig->report_interval_us,
         .compaction_rows = RIG_ROWS,
         .compaction_sleep_us = RIG_SLEEP_US,
         .response_bytes_max = rig->response_bytes_max,

@@ -33,6 +33,7 @@ typedef struct {
     core_test_t test;
     metrics_t metrics;
     uint64_t catchup_entries; /* of the next start; likewise: */
+    uint64_t report_interval_us;
     uint64_t repair_index, repair_term;
     size_t response_bytes_max, entry_bytes_max;
     mvcc_budget_t inline_budget;
