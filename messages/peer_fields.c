@@ -31,7 +31,8 @@ static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_SUSPECT, FLAG, AT(append_ack.condition.is_suspect)},
     {PB_PEER_APPEND_ACK_SLOW, FLAG, AT(append_ack.condition.is_slow)},
     {PB_PEER_APPEND_ACK_WANTS_UNREADY, FLAG, AT(append_ack.condition.wants_unready)},
-    {PB_PEER_APPEND_ACK_UNREADY, FLAG, AT(append_ack.condition.is_unready)}};
+    {PB_PEER_APPEND_ACK_UNREADY, FLAG, AT(append_ack.condition.is_unready)},
+    {PB_PEER_APPEND_ACK_UNREACHABLE_VOTERS, NUMBER, AT(append_ack.condition.unreachable_voters)}};
 static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMIT, NUMBER, AT(heartbeat.commit)},
     {PB_PEER_HEARTBEAT_ROUND, NUMBER, AT(heartbeat.round)},
@@ -47,7 +48,8 @@ static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_UNREADY, FLAG, AT(heartbeat.condition.is_unready)},
     {PB_PEER_HEARTBEAT_TYPICAL_SYNC_MS, NUMBER, AT(heartbeat.typical.sync_ms)},
     {PB_PEER_HEARTBEAT_TYPICAL_APPLY_MS, NUMBER, AT(heartbeat.typical.apply_ms)},
-    {PB_PEER_HEARTBEAT_MAY_BE_UNREADY, FLAG, AT(heartbeat.may_be_unready)}};
+    {PB_PEER_HEARTBEAT_MAY_BE_UNREADY, FLAG, AT(heartbeat.may_be_unready)},
+    {PB_PEER_HEARTBEAT_UNREACHABLE_VOTERS, NUMBER, AT(heartbeat.condition.unreachable_voters)}};
 static const peer_field_t read_fields[] = {
     {PB_PEER_READ_ID, NUMBER, AT(read.id)},
     {PB_PEER_READ_INDEX, NUMBER, AT(read.index)},

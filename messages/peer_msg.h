@@ -74,10 +74,11 @@ typedef struct {
 typedef struct {
     leader_priority_t priority;
     peer_latency_t latency;
-    bool is_suspect;    /* its latest measurements were slow, or it is marked as slow */
-    bool is_slow;       /* it is marked as persistently slow */
-    bool wants_unready; /* it asks for permission to fail its readiness check */
-    bool is_unready;    /* it has that permission, perhaps from an earlier leader */
+    bool is_suspect;             /* its latest measurements were slow, or it is marked as slow */
+    bool is_slow;                /* it is marked as persistently slow */
+    bool wants_unready;          /* it asks for permission to fail its readiness check */
+    bool is_unready;             /* it has that permission, perhaps from an earlier leader */
+    uint64_t unreachable_voters; /* how many do not answer its PINGs; set by the peer actor */
 } peer_condition_t;
 typedef struct {
     uint64_t prev_index, prev_term;

@@ -50,6 +50,16 @@ size_t links_guests(const links_t *self)
     return guests;
 }
 
+size_t links_unreachable_voters(const links_t *self)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < self->count; i++) {
+        const peer_link_t *link = &self->items[i];
+        count += link->is_member && link->is_voter && link->state != LINK_CONFIRMED;
+    }
+    return count;
+}
+
 uint64_t links_level(const links_t *self, uint64_t own)
 {
     uint64_t lowest = own;

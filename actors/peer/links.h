@@ -12,6 +12,7 @@ typedef struct {
     bool is_managed;          /* it runs with --join, and may therefore move */
     uint64_t move_after_us;   /* the earliest time at which the link changes its URLs again */
     bool is_member;    /* of the newest configuration; else a guest */
+    bool is_voter; /* in that configuration, if it is a member */
     bool is_active;    /* heard of within the election timeout */
     uint64_t heard_us; /* last; a guest that was never heard: when it came */
     uint64_t since_us; /* is_active has been what it is */
@@ -43,6 +44,8 @@ peer_link_t *links_find(const links_t *self, uint64_t id);
 peer_link_t *links_add(links_t *self, uint64_t id, const bytes_t *urls);
 void links_remove(links_t *self, peer_link_t *link);
 size_t links_guests(const links_t *self);
+/* Counts the voters that do not answer PINGs. */
+size_t links_unreachable_voters(const links_t *self);
 
 /* The lowest feature level of all members' processes, `own` included; 0 also when one of them is silent. */
 uint64_t links_level(const links_t *self, uint64_t own);

@@ -114,6 +114,7 @@ peer_link_t *peer_add_link(peer_t *self, uint64_t id, const bytes_t *urls, uint6
 {
     peer_link_t *link = links_add(&self->links, id, urls);
     link->metrics = peer_metrics_of(self->by_member, id);
+    link->metrics->is_reusable = false;
     link->heard_us = now_us;
     connect_link(self, link, now_us, out);
     self->due_us = now_us; /* a PING is due */
@@ -127,6 +128,7 @@ static void drop_link(peer_t *self, peer_link_t *link, outbox_t *out)
     outbox_put(out, PORT_NETWORK, &msg);
     peer_gauge(&link->metrics->is_known, 0);
     peer_gauge(&link->metrics->is_active, 0);
+    link->metrics->is_reusable = true;
     links_remove(&self->links, link);
 }
 
@@ -229,6 +231,7 @@ static void adopt_member(peer_t *self, const roster_member_t *member, uint64_t n
     bytes_unref(&link->configured_urls);
     link->configured_urls = bytes_ref(member->urls);
     link->is_managed = member->is_managed;
+    link->is_voter = !member->is_learner;
     set_member(link, true, now_us, out);
 }
 
@@ -397,6 +400,17 @@ static void send_to_all(peer_t *self, const peer_msg_t *content, outbox_t *out)
     }
 }
 
+/* Completes the condition in an acknowledgment. The leader needs it to choose a successor, and only this actor knows
+ * the state of the links. */
+static void add_reachability(const peer_t *self, peer_msg_t *msg)
+{
+    if (msg->kind == PEER_APPEND_ACK) {
+        msg->u.append_ack.condition.unreachable_voters = links_unreachable_voters(&self->links);
+    } else if (msg->kind == PEER_HB_ACK) {
+        msg->u.heartbeat.condition.unreachable_voters = links_unreachable_voters(&self->links);
+    }
+}
+
 /* From election, replicator, lease or keeper. */
 static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbox_t *out)
 {
@@ -413,6 +427,7 @@ static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbo
         }
         return;
     }
+    add_reachability(self, peer->content);
     bytes_t *frame = encode(self, link->id, peer->content);
     if (link->state == LINK_STALLED && link->is_active && bytes_len(frame) > LARGE_BYTES) {
         /* A new connection is replaced unless a PING gets through soon, so that PING must not wait for this frame. */

@@ -1,14 +1,16 @@
 /* peer_metrics: what is counted per other member. Pure.
- * One block per node. The peer actor's thread is the only writer; pages read with relaxed loads. A member
- * keeps its place as long as the process lives. */
+ * One block per node. The peer actor's thread is the only writer; pages read with relaxed loads. A former
+ * member keeps its place until another member needs it. */
 #pragma once
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "messages/limits.h"
 
-enum { PEER_METRICS_MEMBERS = 32, PEER_RTT_BUCKETS = 16, PEER_RTT_FIRST_US = 100 };
+enum { PEER_METRICS_MEMBERS = LIMIT_MEMBERS, PEER_RTT_BUCKETS = 16, PEER_RTT_FIRST_US = 100 };
 
 typedef struct {
     _Atomic uint64_t member; /* 0 = free */
@@ -17,6 +19,7 @@ typedef struct {
     _Atomic uint64_t sent_bytes, sent_failures, received_bytes, received_failures;
     _Atomic uint64_t rtt[PEER_RTT_BUCKETS + 1]; /* each twice the last; the last is "above" */
     _Atomic uint64_t rtt_sum_us;
+    bool is_reusable; /* its link is gone; pages do not read this */
 } peer_member_metrics_t;
 
 typedef struct {

@@ -209,6 +209,7 @@ static peer_condition_t condition(prng_t *prng)
     result.is_slow = coin(prng);
     result.wants_unready = coin(prng);
     result.is_unready = coin(prng);
+    result.unreachable_voters = number(prng);
     return result;
 }
 
@@ -408,6 +409,7 @@ static void lend_items(Quoral__PeerPropose *propose, const peer_propose_t *from)
         (to).slow = (from).is_slow; \
         (to).wants_unready = (from).wants_unready; \
         (to).unready = (from).is_unready; \
+        (to).unreachable_voters = (from).unreachable_voters; \
     } while (0)
 
 static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const peer_msg_t *msg)

@@ -10,6 +10,7 @@
 #include "messages/peer_codec.h"
 #include "messages/remedies.h"
 #include "base/xalloc.h"
+#include "tests/support/managed_sample.h"
 #include "tests/support/peer_rig.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/test.h"
@@ -70,6 +71,62 @@ TEST(a_new_configuration_links_and_unlinks)
         msg_free(&msg);
     }
     assert_true(unlinked);
+    core_test_end(&test);
+}
+
+TEST(a_new_member_gets_the_metrics_of_a_former_one_if_no_others_are_free)
+{
+    core_test_t test = peer_rig_start("12");
+    core_test_flush(&test);
+    peer_member_metrics_t *place = peer_metrics_of(&peer_rig_by_member, 2);
+    peer_count(&place->sent_bytes, 70);
+    for (uint64_t id = 100; id < 100 + PEER_METRICS_MEMBERS; id++) {
+        peer_metrics_of(&peer_rig_by_member, id);
+    }
+    peer_rig_peers(&test, 2, "1", "", true);
+    for (int i = 0; i < 11; i++) {
+        peer_rig_wait_until(&test, TIMEOUT);
+        peer_rig_skip_all(&test);
+    }
+    peer_rig_peers(&test, 3, "13", "", true);
+    assert_int_equal(place->member, 3);
+    assert_int_equal(place->is_known, 1);
+    assert_int_equal(place->sent_bytes, 0);
+    peer_rig_skip_all(&test);
+    core_test_end(&test);
+}
+
+static void expect_unreachable_voters(core_test_t *test, uint64_t count)
+{
+    peer_rig_skip_all(test);
+    peer_rig_send(test, ACTOR_REPLICATOR, 2, PEER_HB_ACK);
+    peer_msg_t *ack = peer_rig_expect_frame(test, 2, PEER_HB_ACK);
+    assert_int_equal(ack->u.heartbeat.condition.unreachable_voters, count);
+    peer_msg_free(&ack);
+    peer_rig_send(test, ACTOR_REPLICATOR, 2, PEER_APPEND_ACK);
+    ack = peer_rig_expect_frame(test, 2, PEER_APPEND_ACK);
+    assert_int_equal(ack->u.append_ack.condition.unreachable_voters, count);
+    peer_msg_free(&ack);
+}
+
+TEST(acknowledgments_count_the_voters_that_do_not_answer_pings)
+{
+    core_test_t test = peer_rig_start("1");
+    msg_t *msg = msg_new(MSG_PEERS);
+    msg->u.members.configuration = managed_sample_configuration("1f 2f 3f 4r /3");
+    core_test_send(&test, ACTOR_REPLICATOR, &msg);
+    core_test_flush(&test);
+    peer_rig_say(&test, 3, 30, PEER_HEARTBEAT); /* This proves only one direction. */
+    expect_unreachable_voters(&test, 2);
+    peer_msg_t *pong = peer_msg_new(PEER_PONG, 0);
+    pong->u.ping.sent_us = test.now_us;
+    peer_header_t header = {
+        .cluster_id = CLUSTER, .from = 3, .to = ME, .incarnation = 30, .level = FEATURE_LEVEL};
+    peer_rig_give(&test, &header, pong, "route");
+    peer_msg_free(&pong);
+    expect_unreachable_voters(&test, 1);
+    peer_rig_closed(&test, 3);
+    expect_unreachable_voters(&test, 2);
     core_test_end(&test);
 }
 

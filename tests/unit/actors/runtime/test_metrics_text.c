@@ -382,7 +382,7 @@ TEST(test_other_members)
          id++) { /* more than there are places for */
         peer_count(&peer_metrics_of(&peers, id)->sent_failures, 1);
     }
-    assert_int_equal(peers.others.sent_failures, 2 * PEER_METRICS_MEMBERS - 1 - 30);
+    assert_int_equal(peers.others.sent_failures, PEER_METRICS_MEMBERS + 1);
 }
 
 TEST(test_snapshots)
