@@ -128,25 +128,33 @@ static const policy_member_t *choose_demotion(const policy_view_t *view)
     return is_safe ? chosen : NULL;
 }
 
-static const policy_member_t *choose_next_leader(const policy_view_t *view)
+bool policy_is_surplus(const Quoral__Configuration *configuration, uint64_t id)
 {
-    const policy_member_t *best = NULL;
-    for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const policy_member_t *member = view->configuration->members[i];
-        if (!member->learner && member->id != view->leader && view->health[i].is_healthy &&
-            (!best || rank_of(member) > rank_of(best))) {
-            best = member;
+    size_t voters = membership_count_voters(configuration);
+    if (configuration->voters == 0 || voters <= configuration->voters) {
+        return false;
+    }
+    const policy_member_t *voter = NULL;
+    size_t by_rank[RANK_FOUNDER + 1] = {0};
+    for (size_t i = 0; i < configuration->n_members; i++) {
+        const policy_member_t *member = configuration->members[i];
+        if (member->is_managed && !member->learner) {
+            by_rank[rank_of(member)]++;
+            voter = member->id == id ? member : voter;
         }
     }
-    return best;
+    size_t position = 0; /* in the order of demotion, where a leader is the last of its rank */
+    for (size_t rank = 0; voter && rank <= rank_of(voter); rank++) {
+        position += by_rank[rank];
+    }
+    return voter && position <= voters - configuration->voters;
 }
 
 static policy_decision_t demote(const policy_view_t *view)
 {
     const policy_member_t *member = choose_demotion(view);
-    return member && member->id == view->leader
-               ? decision_about(view, POLICY_HAND_OVER, choose_next_leader(view))
-               : decision_about(view, POLICY_DEMOTE, member);
+    bool is_leader = member && member->id == view->leader;
+    return decision_about(view, is_leader ? POLICY_HAND_OVER : POLICY_DEMOTE, member);
 }
 
 /* ---- the next change ---- */

@@ -39,7 +39,7 @@ typedef enum {
     POLICY_PROMOTE,
     POLICY_DEMOTE,
     POLICY_EXPIRE,
-    POLICY_HAND_OVER /* the leader itself is to be demoted, so `member` should lead instead */
+    POLICY_HAND_OVER /* the leader itself is to be demoted, so another voter must lead */
 } policy_action_t;
 
 typedef struct {
@@ -68,5 +68,7 @@ bytes_t *policy_apply(const policy_view_t *view, const policy_decision_t *decisi
 bool policy_is_down(const policy_view_t *view, size_t position);
 /* Whether a majority of the voters is healthy, in the configuration without `excluded`, which may be 0. */
 bool policy_has_healthy_majority(const policy_view_t *view, uint64_t excluded);
+/* Whether this voter is to be demoted even if it leads, because there are more voters than the target. */
+bool policy_is_surplus(const Quoral__Configuration *configuration, uint64_t id);
 /* Whether the member is a read replica that may be promoted. */
 bool policy_may_vote(const policy_member_t *member);

@@ -58,6 +58,11 @@ bool replicator_is_managed(const replicator_t *self)
     return self->join->configuration && self->join->configuration->voters > 0;
 }
 
+bool replicator_is_surplus(const replicator_t *self, uint64_t member)
+{
+    return self->join->configuration && policy_is_surplus(self->join->configuration, member);
+}
+
 /* ---- the policy's input ---- */
 
 static member_health_t observe_member(replicator_t *self, uint64_t id)
@@ -215,7 +220,7 @@ static void maintain(replicator_t *self, const policy_view_t *view, outbox_t *ou
         if (self->now_us >= join->next_hand_over_us) {
             join->next_hand_over_us =
                 self->now_us + HAND_OVER_PAUSE_TIMEOUTS * self->cfg.election_timeout_us;
-            replicator_hand_over_to(self, replicator_find_follower(self, decision.member.id), out);
+            replicator_hand_over(self, out);
         }
     } else if (decision.action != POLICY_NOTHING && replicator_recall_readers(self, out)) {
         (void)make_change(self, view, &decision, out); /* The next check tries again. */

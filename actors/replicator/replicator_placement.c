@@ -76,11 +76,27 @@ void replicator_begin_placement(replicator_t *self, bool is_manual)
                                     .hold_end_us = self->now_us + hold_us};
 }
 
+/* Whether this follower would be a worse leader than this member, whatever its priority: it would leave more voters
+ * without a leader, or would have to hand over again to be demoted. */
+static bool is_unsuitable(const replicator_t *self, const progress_t *follower)
+{
+    uint64_t unreachable = 0;
+    for (size_t i = 0; i < self->follower_count; i++) {
+        const progress_t *other = &self->followers[i];
+        unreachable += other->is_voter && !replicator_is_alive(self, other);
+    }
+    return follower->standing.condition.unreachable_voters > unreachable ||
+           replicator_is_surplus(self, follower->member);
+}
+
 uint64_t replicator_successor_rank(const replicator_t *self, const progress_t *follower)
 {
     const peer_condition_t *condition = &follower->standing.condition;
-    bool is_close = follower->match >= self->placement.close_index;
-    return is_close && !condition->is_slow ? leader_priority_value(condition->priority) + 1 : 0;
+    if (follower->match < self->placement.close_index || condition->is_slow) {
+        return 0;
+    }
+    uint64_t rank = leader_priority_value(condition->priority) + 1;
+    return is_unsuitable(self, follower) ? rank : rank + LEADER_PRIORITY_MAX + 1;
 }
 
 /* Returns the standings of all members. The caller frees `items`. */
@@ -101,6 +117,7 @@ static standings_t update_standings(replicator_t *self)
                      follower->match >= self->placement.caught_up_index;
         follower->standing.member = follower->member;
         follower->standing.is_voter = follower->is_voter;
+        follower->standing.is_unsuitable = follower->is_voter && is_unsuitable(self, follower);
         standing_update(&follower->standing, is_up, follower->incarnation, self->now_us);
         all.items[all.count++] = &follower->standing;
     }
@@ -138,12 +155,26 @@ static void begin_interval(replicator_t *self, const standings_t *all)
     placement->interval_us = self->now_us;
 }
 
+/* A transfer would restart the snapshot from its beginning. Other members do not count, because a replica on a slow
+ * link may need one snapshot after another. */
+static bool is_sending_to_voter(replicator_t *self)
+{
+    for (size_t i = 0; i < self->sending_count; i++) {
+        const progress_t *follower = replicator_find_follower(self, self->sendings[i].member);
+        if (follower && follower->is_voter) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void follow_priorities(replicator_t *self, const standings_t *all, outbox_t *out)
 {
     placement_t *placement = &self->placement;
-    /* A transfer would fail a membership change, and restart a snapshot from its beginning. */
-    bool is_busy = !self->is_settled || self->change_count > 0 || self->sending_count > 0;
-    if (is_busy || self->is_stopping || replicator_is_handing_over(self)) {
+    /* A transfer would make a membership change fail. */
+    bool is_changing = !self->is_settled || self->change_count > 0;
+    if (is_changing || is_sending_to_voter(self) || self->is_stopping ||
+        replicator_is_handing_over(self)) {
         return;
     }
     const member_standing_t *target = succession_choose(&self->succession, all, self->cfg.priority);

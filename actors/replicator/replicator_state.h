@@ -401,6 +401,8 @@ void replicator_join_destroy(policy_state_t **join_p);
 void replicator_join_adopt(replicator_t *self, slice_t configuration);
 /* Whether the cluster uses --join. */
 bool replicator_is_managed(const replicator_t *self);
+/* Whether the policy is going to demote this voter. */
+bool replicator_is_surplus(const replicator_t *self, uint64_t member);
 /* Takes the application if this member leads. */
 void replicator_on_application(replicator_t *self, msg_application_t *received);
 bool replicator_has_applications(const replicator_t *self);
@@ -412,6 +414,8 @@ void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out)
 void replicator_on_stop(replicator_t *self, outbox_t *out);
 /* Begins a transfer that no client waits for. */
 void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbox_t *out);
+/* Begins such a transfer to the best successor. Does nothing if there is none, or if a transfer is in progress. */
+void replicator_hand_over(replicator_t *self, outbox_t *out);
 bool replicator_is_handing_over(const replicator_t *self);
 /* Leadership has ended. */
 void replicator_handed_over(replicator_t *self, outbox_t *out);

@@ -65,6 +65,15 @@ void replicator_hand_over_to(replicator_t *self, const progress_t *target, outbo
     begin(self, target, ACTOR_NONE, 0, out);
 }
 
+void replicator_hand_over(replicator_t *self, outbox_t *out)
+{
+    const progress_t *target =
+        self->lead && !replicator_is_handing_over(self) ? best_voter(self) : NULL;
+    if (target) {
+        replicator_hand_over_to(self, target, out);
+    }
+}
+
 void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out)
 {
     const msg_transfer_t *transfer = &msg->u.transfer;
@@ -89,10 +98,7 @@ void replicator_on_transfer(replicator_t *self, const msg_t *msg, outbox_t *out)
 void replicator_on_stop(replicator_t *self, outbox_t *out)
 {
     self->is_stopping = true;
-    const progress_t *target = self->lead ? best_voter(self) : NULL;
-    if (target && !replicator_is_handing_over(self)) {
-        begin(self, target, ACTOR_NONE, 0, out);
-    }
+    replicator_hand_over(self, out);
 }
 
 /* ---- who waits ---- */
@@ -156,10 +162,8 @@ static void give_up(replicator_t *self, outbox_t *out)
  * like all others. */
 static void leave_lead(replicator_t *self, outbox_t *out)
 {
-    const progress_t *target = self->lead ? best_voter(self) : NULL;
-    if (!replicator_is_handing_over(self) && target) {
-        begin(self, target, ACTOR_NONE, 0, out);
-    } else if (self->lead && self->handover.state == HANDOVER_ASKED &&
+    replicator_hand_over(self, out);
+    if (self->lead && self->handover.state == HANDOVER_ASKED &&
                self->now_us >= replicator_handover_due_us(self)) {
         replicator_report(self, MSG_RESIGNED, self->lead, self->cfg.member_id, out);
         replicator_stop_leading(self, out);

@@ -1,9 +1,13 @@
 #include "actors/replicator/standing.h"
 
+/* The readiness check includes a linearizable read, which waits for the applier. A member that takes longer than this
+ * to apply an entry may fail that check without any permission: Kubernetes gives a probe one second by default. */
+enum { READY_APPLY_MS = 1000 };
+
 void standing_update(member_standing_t *self, bool is_up, uint64_t incarnation, uint64_t now_us)
 {
     is_up &= self->incarnation == 0 || self->incarnation == incarnation;
-    bool is_fit = is_up && self->is_voter && !self->condition.is_suspect;
+    bool is_fit = is_up && self->is_voter && !self->is_unsuitable && !self->condition.is_suspect;
     self->incarnation = incarnation;
     self->up_since_us = self->is_up ? self->up_since_us : now_us;
     self->fit_since_us = self->is_fit ? self->fit_since_us : now_us;
@@ -58,7 +62,8 @@ static bool may_hold_permit(const standings_t *self, const member_standing_t *st
 static bool is_ready(const standings_t *self, const member_standing_t *standing, bool is_renewal)
 {
     uint64_t steady_us = STANDING_STEADY_TIMEOUTS * self->election_timeout_us;
-    if (!standing->is_up || standing->may_be_unready) {
+    if (!standing->is_up || standing->may_be_unready ||
+        standing->condition.latency.apply_ms > READY_APPLY_MS) {
         return false;
     }
     return is_renewal ||

@@ -11,10 +11,11 @@ typedef struct {
     uint64_t member;
     bool is_voter;
     peer_condition_t condition; /* its latest report */
+    bool is_unsuitable;         /* it should not lead, however healthy it is */
     uint64_t incarnation;
     bool is_up; /* it responds, has caught up and is not being repaired */
     uint64_t up_since_us;
-    bool is_fit; /* it is also a voter that shows no sign of slowness, so it could lead */
+    bool is_fit; /* it is also a suitable voter with no sign of slowness, so it could lead */
     uint64_t fit_since_us;
     bool may_be_unready;    /* the leader's current decision */
     uint64_t permit_end_us; /* until then, it may be acting on an earlier decision */
@@ -27,8 +28,8 @@ typedef struct {
     uint64_t now_us, election_timeout_us;
 } standings_t;
 
-/* Call once per heartbeat interval, after setting `is_voter` and `condition`. A member that has restarted since the
- * last call counts as down. */
+/* Call once per heartbeat interval, after setting `is_voter`, `condition` and `is_unsuitable`. A member that has
+ * restarted since the last call counts as down. */
 void standing_update(member_standing_t *self, bool is_up, uint64_t incarnation, uint64_t now_us);
 /* Returns the lower median of the latencies that the voters report. */
 peer_latency_t standings_typical(const standings_t *self);

@@ -8,17 +8,19 @@ import urllib.request
 import grpc
 import pytest
 
-from harness import membership, released, support
+from harness import membership, netns, released, support
 from harness.client import Ctl
 from harness.cluster import BRISK
+from harness.fault_world import pause
 
 SLOW = 'quoral_slow{stage="sync"}'
 TRANSFERS = "quoral_leader_priority_transfers_total"
 MARK_S = 15  # 30 election timeouts of BRISK
+NO_TRANSFER_S = 8  # longer than the 10 election timeouts after which a transfer begins
 
 
-def cluster_with(new_cluster, *priorities):
-    cluster = new_cluster(timing=BRISK, start=False)
+def cluster_with(new_cluster, *priorities, **options):
+    cluster = new_cluster(timing=BRISK, start=False, **options)
     for member, priority in zip(cluster.members, priorities):
         member.extra.append("--leader-priority=%d" % priority)
     return cluster
@@ -41,6 +43,7 @@ def write(cluster, member, key=b"key"):
         return False
 
 
+@pytest.mark.hunt
 def test_leadership_follows_priorities_until_it_is_moved_manually(new_cluster):
     cluster = cluster_with(new_cluster, 0, 1, 2)
     tie_breaker, ordinary, preferred = cluster.members
@@ -73,6 +76,46 @@ def test_a_tie_breaker_with_the_only_complete_log_is_elected_and_hands_over(new_
     tie_breaker.wait_ready(support.PATIENCE_S)
     cluster.agree_on(lagging)
     assert tie_breaker.log_entries("became leader")
+    assert (tie_breaker.metric("quoral_leader_priority"), lagging.metric("quoral_leader_priority")) == (0, 1)
+
+
+@pytest.mark.hunt
+def test_a_preferred_member_leads_only_once_it_reaches_all_voters(network, new_cluster):
+    def place(binary, data_dir, label):
+        return netns.PlacedServer(network.add_node(), binary, data_dir, label)
+
+    cluster = cluster_with(new_cluster, 1, 1, 2, make=place)
+    *others, preferred = cluster.members
+    for member in others:
+        member.start(wait=False)
+    for member in others:
+        member.wait_ready(support.PATIENCE_S)
+    follower = others[others[0] is cluster.leader()]
+    netns.cut([follower.node], [preferred.node])
+    preferred.start()
+    pause(NO_TRANSFER_S)
+    assert [member.metric(TRANSFERS) for member in others] == [0, 0]
+    follower.node.heal()
+    preferred.node.heal()
+    cluster.agree_on(preferred)
+
+
+@pytest.mark.hunt
+def test_a_preferred_member_leads_only_while_it_has_a_seat(build, new_cluster):
+    cluster = cluster_with(new_cluster, 0, 2, 1, join=True).start()
+    founders = list(cluster.members)
+    preferred = cluster.add("preferred", "--leader-priority=9")
+    cluster.add("other")
+    cluster.agree_on(founders[1])
+    ctl = Ctl(build.ctl, founders[0])
+    ctl("member", "voters", "5")
+    cluster.agree_on(preferred)
+    ctl("member", "voters", "3")
+    cluster.wait_for_voters("m0", "m1", "m2")
+    cluster.agree_on(founders[1])
+    transfers = founders[1].metric(TRANSFERS)
+    pause(NO_TRANSFER_S)
+    assert founders[1].metric(TRANSFERS) == transfers
 
 
 @pytest.fixture
@@ -97,10 +140,13 @@ def slow_cluster(build, new_cluster):
     return cluster, switch
 
 
+@pytest.mark.hunt
 def test_a_slow_member_is_reported_and_is_unready_only_while_a_majority_is_ready(build, slow_cluster):
     cluster, _ = slow_cluster
     first, second, slow = cluster.members
     assert [m.metric(SLOW) for m in cluster.members] == [0, 0, 1]
+    entry, = slow.log_entries("persistently slower")
+    assert entry["typical-apply-ms"] < 1000  # A trickle of writes must not look like a slow applier.
     assert "not_slow" not in probe(slow, "/readyz?verbose&exclude=not_slow")
     members = json.loads(Ctl(build.ctl, slow)("endpoint", "overview", "-w", "json"))["members"]
     assert [m["name"] for m in members if "syncs its log much more slowly" in str(m.get("problems"))] == [slow.label]

@@ -68,7 +68,7 @@ static char *describe(const world_t *world, policy_decision_t decision)
 {
     static const char *const verdicts[] = {"nothing", "accepted", "wait: ", "refused: "};
     if (decision.action == POLICY_HAND_OVER) {
-        return xasprintf("hand over to %d", (int)decision.member.id);
+        return xstrdup("hand over");
     }
     if (decision.action == POLICY_NOTHING) {
         char *text =
@@ -313,13 +313,51 @@ TEST(a_demotion_waits_until_it_is_known_to_be_safe)
 
 TEST(the_leader_hands_over_instead_of_demoting_itself)
 {
-    expect_next("1 2fL 3u 4f 5f /4", "hand over to 4");
+    expect_next("1 2fL 3u 4f 5f /4", "hand over");
+}
+
+static void expect_surplus(const char *notation, const char *expected)
+{
+    world_t *world = world_new(notation);
+    char actual[10] = "";
+    for (size_t id = 1, count = 0; id < sizeof actual; id++) {
+        if (policy_is_surplus(world->configuration, id)) {
+            actual[count++] = (char)('0' + id);
+        }
+    }
+    assert_string_equal(actual, expected);
+    world_destroy(&world);
+}
+
+TEST(a_voter_is_surplus_if_leading_would_not_save_its_seat)
+{
+    expect_surplus("1u 2u 3u", "");
+    expect_surplus("1f 2f 3 4r /3", "");
+    expect_surplus("1f 2f 3f 4 5r /3", "4");
+    expect_surplus("1f 2f 3 4 /3", "");
+    expect_surplus("1f 2f 3 4 5n /3", "5");
+    expect_surplus("1f 2f 3f 4 5 /3", "45");
+    expect_surplus("1f 2f 3f 4 5 /1", "45");
+    expect_surplus("1u 2u 3f /1", "3");
 }
 
 TEST(only_managed_replicas_expire_and_their_ids_stay_usable)
 {
     expect_next("1f 2f 3f 4rD 5ruX /3", "nothing");
     expect_next("1f 2f 3f 4rX /3", "1f 2f 3f /3");
+}
+
+/* The policy must converge whichever healthy voter takes over. */
+static uint64_t any_successor(const world_t *world, prng_t *prng)
+{
+    assert_true(policy_has_healthy_majority(&world->view, world->view.leader));
+    for (;;) {
+        size_t i = prng_below(prng, world->configuration->n_members);
+        const policy_member_t *member = world->configuration->members[i];
+        if (!member->learner && member->id != world->view.leader && world->health[i].is_healthy) {
+            return member->id;
+        }
+    }
 }
 
 /* Flapping would show as a run of changes that never ends. */
@@ -354,7 +392,7 @@ TEST(any_cluster_settles_without_losing_its_majority)
             assert_true(step == 0 || policy_has_healthy_majority(&world->view, 0));
             policy_decision_t decision = policy_maintain(&world->view);
             if (decision.action == POLICY_HAND_OVER) {
-                leader = decision.member.id;
+                leader = any_successor(world, &prng);
             } else {
                 free(text);
                 text = decision.action == POLICY_NOTHING ? NULL : describe(world, decision);

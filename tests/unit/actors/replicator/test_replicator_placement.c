@@ -1,5 +1,6 @@
-/* Leader priorities and slow members in the replicator, on virtual time. The test plays members 2 and 3. */
+/* Leader priorities and slow members in the replicator, on virtual time. The test plays the other members. */
 #include "actors/replicator/succession.h"
+#include "tests/support/managed_sample.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
 
@@ -17,7 +18,8 @@ typedef struct {
     uint64_t term, last_index;
     unsigned sync_ticks; /* how long this member's disk takes */
     unsigned ticks;
-    played_t played[4];       /* by member ID */
+    uint64_t last_member;
+    played_t played[6];       /* by member ID */
     uint64_t target;          /* of the last TIMEOUT_NOW */
     peer_timeout_now_t asked; /* its content */
 } scene_t;
@@ -31,18 +33,28 @@ static void lead(scene_t *scene, bool is_manual)
     repl_flush(scene->repl);
 }
 
-static scene_t scene_of(uint64_t own, uint64_t second, uint64_t third)
+/* The members are in the notation of managed_sample.h. Each digit of `priorities` belongs to one member. */
+static scene_t scene_with(const char *members, const char *priorities)
 {
-    bytes_t *configuration = repl_configuration((const uint64_t[]){1, 2, 3, 0}, NULL);
+    bytes_t *configuration = managed_sample_configuration(members);
+    uint64_t own = (uint64_t)(priorities[0] - '0');
     entries_t entries = {0};
     replicator_cfg_t cfg = {
         .configuration = configuration, .entries = &entries, .priority = leader_priority_of(own)};
-    scene_t scene = {.repl = repl_new_with(&cfg)};
+    scene_t scene = {.repl = repl_new_with(&cfg), .last_member = strlen(priorities)};
     bytes_unref(&configuration);
-    scene.played[2].condition.priority = leader_priority_of(second);
-    scene.played[3].condition.priority = leader_priority_of(third);
+    for (uint64_t id = 2; id <= scene.last_member; id++) {
+        scene.played[id].condition.priority =
+            leader_priority_of((uint64_t)(priorities[id - 1] - '0'));
+    }
     lead(&scene, false);
     return scene;
+}
+
+static scene_t scene_of(uint64_t own, uint64_t second, uint64_t third)
+{
+    char priorities[8] = {(char)('0' + own), (char)('0' + second), (char)('0' + third), '\0'};
+    return scene_with("1u 2u 3u", priorities);
 }
 
 static void read_output(scene_t *scene)
@@ -81,7 +93,7 @@ static void tick(scene_t *scene)
     if (scene->ticks++ % (scene->sync_ticks + 1) == 0) {
         repl_durable(repl, 0);
     }
-    for (uint64_t member = 2; member <= 3; member++) {
+    for (uint64_t member = 2; member <= scene->last_member; member++) {
         if (!scene->played[member].is_silent) {
             acknowledge(scene, member);
         }
@@ -107,6 +119,14 @@ static unsigned until_transfer(scene_t *scene, unsigned limit)
         }
     }
     return NEVER;
+}
+
+static uint64_t successor_at_stop(scene_t *scene)
+{
+    msg_t *msg = msg_new(MSG_STOP);
+    repl_send(scene->repl, ACTOR_NONE, &msg);
+    tick(scene);
+    return scene->target;
 }
 
 /* The target leads one term for a moment, and then this member is elected again. */
@@ -284,13 +304,82 @@ TEST(a_stopping_leader_prefers_a_higher_priority_unless_that_member_lags_or_is_s
         for (unsigned i = 0; i < 4; i++) {
             tick(&scene);
         }
-        msg_t *msg = msg_new(MSG_STOP);
-        repl_send(scene.repl, ACTOR_NONE, &msg);
-        tick(&scene);
-        assert_int_equal(scene.target, fault ? 2 : 3);
+        assert_int_equal(successor_at_stop(&scene), fault ? 2 : 3);
         assert_false(scene.asked.is_manual);
         repl_destroy(&scene.repl);
     }
+}
+
+TEST(a_member_that_reaches_fewer_voters_than_the_leader_is_not_chosen)
+{
+    scene_t scene = scene_of(1, 2, 1);
+    scene.played[2].condition.unreachable_voters = 1;
+    assert_int_equal(until_transfer(&scene, 50), NEVER);
+    assert_int_equal(successor_at_stop(&scene), 3);
+    repl_destroy(&scene.repl);
+}
+
+TEST(a_voter_that_is_down_for_everybody_does_not_prevent_a_transfer)
+{
+    scene_t scene = scene_of(0, 1, 1);
+    scene.played[2].condition.unreachable_voters = 1;
+    scene.played[3].is_silent = true;
+    assert_int_equal(until_transfer(&scene, 50), SUCCESSION_WAIT_AT_ZERO);
+    repl_destroy(&scene.repl);
+}
+
+/* ---- priorities in a cluster that uses --join ---- */
+
+TEST(a_preferred_replica_is_ignored_until_it_votes)
+{
+    scene_t scene = scene_with("1f 2f 3f 4r /3", "1119");
+    assert_int_equal(until_transfer(&scene, 50), NEVER);
+    assert_int_equal(successor_at_stop(&scene), 2);
+    repl_destroy(&scene.repl);
+
+    scene = scene_with("1f 2f 3r /3", "119");
+    assert_in_range(until_transfer(&scene, 50), SUCCESSION_WAIT + 3, SUCCESSION_WAIT + 4);
+    assert_int_equal(scene.target, 3);
+    repl_destroy(&scene.repl);
+}
+
+TEST(a_leader_that_loses_its_seat_hands_over_to_the_highest_priority_that_keeps_its_own)
+{
+    scene_t scene = scene_with("1n 2f 3f 4f 5 /3", "10219");
+    until_transfer(&scene, 1);
+    assert_int_equal(scene.target, 3);
+    repl_destroy(&scene.repl);
+}
+
+TEST(a_preferred_member_whose_demotion_is_delayed_does_not_get_the_leadership_back)
+{
+    scene_t scene = scene_with("1f 2f 3u 4 /3", "0009");
+    scene.played[3].is_silent = true; /* The demotion waits until it is known to be down. */
+    assert_int_equal(until_transfer(&scene, 50), NEVER);
+    repl_destroy(&scene.repl);
+}
+
+/* Returns whether a transfer begins while member 3 is receiving a snapshot. */
+static bool hands_over_during_snapshot(const char *members)
+{
+    scene_t scene = scene_with(members, "121");
+    repl_propose(scene.repl, 1, "a");
+    assert_int_equal(until_transfer(&scene, 1), NEVER);
+    peer_msg_t *content = peer_msg_new(PEER_HB_ACK, scene.term);
+    content->u.heartbeat.repair_above = 1;
+    repl_hear(scene.repl, 3, &content);
+    repl_advance(scene.repl, REPL_HEARTBEAT_US);
+    msg_t *request = repl_expect(scene.repl, ACTOR_KEEPER, MSG_SNAP_READ);
+    msg_free(&request);
+    bool hands_over = until_transfer(&scene, 20) != NEVER;
+    repl_destroy(&scene.repl);
+    return hands_over;
+}
+
+TEST(a_transfer_waits_for_the_snapshot_of_a_voter_but_not_of_a_replica)
+{
+    assert_false(hands_over_during_snapshot("1f 2f 3f /3"));
+    assert_true(hands_over_during_snapshot("1f 2f 3rn /2"));
 }
 
 /* ---- slow members ---- */

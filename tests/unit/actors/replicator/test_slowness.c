@@ -345,6 +345,21 @@ TEST(a_permission_is_not_given_while_another_voter_still_reports_an_old_one)
     assert_true(items[1]->may_be_unready);
 }
 
+TEST(a_voter_whose_applier_hangs_does_not_count_as_ready)
+{
+    model_t model = model_of(3, 0);
+    run(&model, STANDING_STEADY_TIMEOUTS + 2);
+    member_standing_t *items[] = {&model.members[0].standing, &model.members[1].standing,
+                                  &model.members[2].standing};
+    standings_t all = {items, 3, model.now_us, TIMEOUT_US};
+    items[1]->condition.wants_unready = true;
+    standings_permit(&all);
+    assert_true(items[1]->may_be_unready);
+    items[2]->condition.latency.apply_ms = 5000; /* It still acknowledges every entry. */
+    standings_permit(&all);
+    assert_false(items[1]->may_be_unready);
+}
+
 TEST(slow_replicas_leave_a_majority_of_all_members_ready)
 {
     model_t model = model_of(3, 4);
