@@ -33,6 +33,7 @@ bytes_t *joiner_apply_request(const joiner_t *self)
     application.replaces = self->replaces;
     application.founders = (uint32_t)self->founders.count;
     application.incarnation = self->cfg.incarnation;
+    application.has_log = is_running;
     Quoral__JoinRequest request = QUORAL__JOIN_REQUEST__INIT;
     request.round = self->poll;
     request.application = application.cluster_id ? &application : NULL;

@@ -160,11 +160,17 @@ static char *check_replacement(const policy_view_t *view, size_t position,
     return NULL;
 }
 
-/* Whether the applicant is the successor of this member. A replica that was merely given a voter's address is not. */
-static bool is_successor(const policy_member_t *holder, const policy_member_t *applicant)
+/* Whether the applicant is the successor of this member. A replica that was merely given a voter's address is not. Nor
+ * is a member that was given the address of a stopped replica, which may come back at another one. */
+static bool is_successor(const policy_view_t *view, size_t position,
+                         const policy_member_t *applicant)
 {
+    const policy_member_t *holder = view->configuration->members[position];
     if (has_same_name(holder, applicant)) {
         return true;
+    }
+    if (holder->is_managed && holder->learner && policy_is_down(view, position)) {
+        return false;
     }
     bool is_other_kind = holder->is_managed && !holder->learner && applicant->never_votes;
     return membership_share_url(holder, applicant) && !is_other_kind;
@@ -175,8 +181,7 @@ static policy_decision_t admit(const policy_view_t *view, const application_t *a
     const policy_member_t *applicant = application->member;
     size_t count = view->configuration->n_members;
     size_t position = position_of(view, application->replaces);
-    bool replaces =
-        position < count && is_successor(view->configuration->members[position], applicant);
+    bool replaces = position < count && is_successor(view, position, applicant);
     uint64_t replaced = replaces ? application->replaces : 0;
     const policy_member_t *other = find_conflict(view, applicant, replaced);
     if (other) {
@@ -209,6 +214,14 @@ static policy_decision_t decide_on_newcomer(const policy_view_t *view,
         return refuse_because(xstrdup(
             "an operator has removed the member with this name; to bring it back, add it again "
             "with `member add`, then start it with an empty data directory"));
+    }
+    /* A restore or --force-new-cluster can keep the cluster ID. A log from before may then hold other entries under the
+     * same index and term, which violates Log Matching (Raft paper, 5.3). */
+    if (application->has_log &&
+        !membership_has_expired(view->configuration, application->member->id)) {
+        return refuse_because(xstrdup(
+            "the cluster has no record of this member, so its data may predate a restore or "
+            "--force-new-cluster; start it with an empty data directory"));
     }
     if (!view->uses_join) {
         return wait_because(xstrdup("the leader admits no new members, because it runs without "

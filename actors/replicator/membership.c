@@ -53,14 +53,24 @@ bool membership_is_valid(slice_t encoded)
     return rc == 0 && count > 0 && count <= LIMIT_MEMBERS;
 }
 
-bool membership_has_removed(const configuration_message_t *configuration, uint64_t member)
+static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
 {
-    for (size_t i = 0; i < configuration->n_removed_ids; i++) {
-        if (configuration->removed_ids[i] == member) {
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i] == id) {
             return true;
         }
     }
     return false;
+}
+
+bool membership_has_removed(const configuration_message_t *configuration, uint64_t member)
+{
+    return has_id(configuration->removed_ids, configuration->n_removed_ids, member);
+}
+
+bool membership_has_expired(const configuration_message_t *configuration, uint64_t member)
+{
+    return has_id(configuration->expired_ids, configuration->n_expired_ids, member);
 }
 
 bool membership_bars_name(const configuration_message_t *configuration, const char *name)
@@ -246,6 +256,22 @@ static void edit_removed_names(const configuration_message_t *old, const members
     }
 }
 
+static void edit_expired_ids(const configuration_message_t *old, const membership_edit_t *edit,
+                             configuration_message_t *made)
+{
+    bool expires = edit->dropped != 0 && !edit->retires_id;
+    size_t first = expires && old->n_expired_ids >= MEMBERSHIP_EXPIRED_IDS_MAX ? 1 : 0;
+    made->expired_ids = xcalloc(old->n_expired_ids + 1, sizeof(uint64_t));
+    for (size_t i = first; i < old->n_expired_ids; i++) {
+        if (!edit->member || old->expired_ids[i] != edit->member->id) {
+            made->expired_ids[made->n_expired_ids++] = old->expired_ids[i];
+        }
+    }
+    if (expires) {
+        made->expired_ids[made->n_expired_ids++] = edit->dropped;
+    }
+}
+
 /* The new configuration borrows the parts of the old one and of the edit while it is packed. */
 bytes_t *membership_edit(const configuration_message_t *old, const membership_edit_t *edit)
 {
@@ -270,6 +296,7 @@ bytes_t *membership_edit(const configuration_message_t *old, const membership_ed
         made.removed_ids[made.n_removed_ids++] = edit->dropped;
     }
     edit_removed_names(old, edit, &made);
+    edit_expired_ids(old, edit, &made);
     made.voters = edit->voters;
     made.origin = edit->origin;
     made.request_id = edit->request_id;
@@ -278,6 +305,7 @@ bytes_t *membership_edit(const configuration_message_t *old, const membership_ed
     free(made.members);
     free(made.removed_ids);
     free(made.removed_names);
+    free(made.expired_ids);
     if (!membership_is_valid(bytes_slice(encoded))) {
         bytes_unref(&encoded);
     }

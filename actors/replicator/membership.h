@@ -35,8 +35,12 @@ api_error_t membership_apply(slice_t configuration, slice_t change, const member
 
 /* ---- on decoded configurations ---- */
 
+enum { MEMBERSHIP_EXPIRED_IDS_MAX = 1024 };
+
 size_t membership_count_voters(const Quoral__Configuration *configuration);
 bool membership_has_removed(const Quoral__Configuration *configuration, uint64_t member);
+/* Whether the member is among the last MEMBERSHIP_EXPIRED_IDS_MAX that were dropped without retiring their IDs. */
+bool membership_has_expired(const Quoral__Configuration *configuration, uint64_t member);
 /* Whether an operator has removed a managed member with this name. */
 bool membership_bars_name(const Quoral__Configuration *configuration, const char *name);
 bool membership_share_url(const Quoral__ConfigurationMember *a,
@@ -47,7 +51,7 @@ typedef struct {
     /* Is added, or overwrites the entry with its ID; or NULL. If it is managed, its name is no longer barred. */
     const Quoral__ConfigurationMember *member;
     uint64_t dropped; /* a member that leaves the configuration; or 0 */
-    bool retires_id;  /* its ID can never be used again */
+    bool retires_id;  /* its ID can never be used again; otherwise it may rejoin with its data */
     bool bars_name;   /* its name cannot join again automatically */
     uint32_t voters;  /* the target after the change */
     uint64_t origin, request_id;

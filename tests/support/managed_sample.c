@@ -41,10 +41,12 @@ bytes_t *managed_sample_configuration(const char *notation)
     sample_member_t samples[LIMIT_MEMBERS];
     Quoral__ConfigurationMember *members[LIMIT_MEMBERS];
     uint64_t removed_ids[LIMIT_MEMBERS];
+    uint64_t expired_ids[LIMIT_MEMBERS];
     char *removed_names[LIMIT_MEMBERS];
     Quoral__Configuration all = QUORAL__CONFIGURATION__INIT;
     all.members = members;
     all.removed_ids = removed_ids;
+    all.expired_ids = expired_ids;
     all.removed_names = removed_names;
     size_t used = 0;
     for (const char *word = notation; *word; word += strspn(word, " ")) {
@@ -52,6 +54,8 @@ bytes_t *managed_sample_configuration(const char *notation)
             all.voters = (uint32_t)strtoul(word + 1, NULL, 10);
         } else if (*word == '-') {
             removed_ids[all.n_removed_ids++] = strtoull(word + 1, NULL, 10);
+        } else if (*word == '~') {
+            expired_ids[all.n_expired_ids++] = strtoull(word + 1, NULL, 10);
         } else if (*word == '!') {
             parse_member(&samples[used], word + 1);
             removed_names[all.n_removed_names++] = samples[used++].name;
@@ -74,6 +78,7 @@ Quoral__JoinApplication *managed_sample_application(const char *member, uint64_t
     application.member = &sample.member;
     application.replaces = replaces;
     application.founders = 3;
+    application.has_log = has_flag(member, 'l');
     bytes_t *encoded = join_message_encode(&application.base);
     Quoral__JoinApplication *decoded = join_application_decode(bytes_slice(encoded));
     bytes_unref(&encoded);

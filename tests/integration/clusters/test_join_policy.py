@@ -1,10 +1,16 @@
 """The leader's rules for members with --join, in the cases that need several real processes at once."""
 
+import os
+import shutil
+
 import pytest
 
-from harness import membership, support
-from harness.client import Ctl
+from harness import membership, released, stores, support
+from harness.client import Client, Ctl
 from harness.cluster import BRISK
+from web.gateway import fetch
+
+LEVEL = 'quoral_feature_level{of="cluster"}'
 
 
 def test_a_voter_at_a_new_address_restores_the_quorum(build, new_cluster):
@@ -71,3 +77,61 @@ def test_a_second_process_with_the_same_name_replaces_the_first_only_once_that_i
     assert [list(m.peerURLs) for m in cluster.list(second) if m.name == "first"] == [[second.peer_url]]
     first.start(wait=False)
     membership.ends(first, "start it with an empty data directory and --join")
+
+
+@pytest.mark.hunt
+def test_a_successor_is_ready_only_once_it_votes(build, new_cluster):
+    cluster = new_cluster(join=True, size=2, timing=BRISK)
+    cluster.add("other")
+    Ctl(build.ctl, cluster.members[0])("member", "voters", "3")
+    cluster.wait_for_voters("m0", "m1", "other")
+    for member, crashes in zip(cluster.members, (False, True, False)):
+        membership.disconnect(cluster, member)
+        cluster.wipe(member)
+        member.start()
+        if crashes:
+            membership.kill(cluster, member)
+            member.start()
+        support.wait_until("the successor is ready", lambda: fetch(member, "/readyz")[0] == 200)
+        assert not cluster.status(member).isLearner
+
+
+@pytest.mark.hunt
+def test_a_restored_cluster_refuses_a_replica_with_the_earlier_data(build, new_cluster, directory):
+    cluster = new_cluster(size=1, timing=BRISK, start=False)
+    founder, backup = cluster.members[0], os.path.join(directory, "backup.db")
+    identity = stores.identity(founder)
+    founder.start().terminate()
+    founder.extra += cluster.join_flags()
+    founder.start()
+    replica = cluster.add("r0", "--replica")
+    cluster_id = cluster.status(founder).header.cluster_id
+    Ctl(build.ctl, founder)("snapshot", "save", backup)
+    membership.put(cluster, replica, b"after the backup")
+
+    membership.kill(cluster, founder)
+    shutil.rmtree(founder.data_dir)
+    stores.run(build.utl, "snapshot", "restore", backup, "--data-dir", founder.data_dir, *identity)
+    assert cluster.status(founder.start()).header.cluster_id == cluster_id
+    replica.wait_for_log("the cluster has no record of this member")
+    assert cluster.replicas() == []
+    assert fetch(replica, "/readyz")[0] == 503
+
+    cluster.wipe(replica)
+    assert Client(replica.start()).range("after the backup").count == 0
+
+
+@pytest.mark.hunt
+def test_a_snapshot_of_a_managed_cluster_suits_etcd_and_earlier_versions(build, new_cluster, directory):
+    cluster = new_cluster(join=True, size=1, timing=BRISK)
+    replica = cluster.add("r0", "--replica")
+    Client(replica).put("k", "saved")
+    cluster.wait("the level is 8", lambda: replica.metric(LEVEL) == 8)
+    backup = stores.save(replica, os.path.join(directory, "backup.db"))
+    assert Client(stores.etcd_from(backup, directory)).get("k") == b"saved"
+
+    restored = stores.quorald_from(build, backup, directory, "restored")
+    assert restored.metric(LEVEL) == 6
+    restored.terminate()
+    restored.binary = released.version("0.9.0").server
+    assert Client(restored.start()).get("k") == b"saved"

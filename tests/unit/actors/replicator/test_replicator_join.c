@@ -61,14 +61,19 @@ static void run(repl_t *repl, int beats, const uint64_t *members)
     }
 }
 
-static void apply_for(repl_t *repl, const char *member, uint64_t replaces)
+/* Takes the application. */
+static void submit(repl_t *repl, Quoral__JoinApplication *application)
 {
-    Quoral__JoinApplication *application = managed_sample_application(member, replaces);
     msg_t *msg = msg_new(MSG_APPLICATION);
     msg->u.application.application = join_message_encode(&application->base);
     quoral__join_application__free_unpacked(application, NULL);
     repl_send(repl, ACTOR_PEER, &msg);
     repl_flush(repl);
+}
+
+static void apply_for(repl_t *repl, const char *member, uint64_t replaces)
+{
+    submit(repl, managed_sample_application(member, replaces));
 }
 
 #define expect_verdict(repl, name) expect_verdict_is(repl, QUORAL__JOIN_REPLY__VERDICT__##name)
@@ -204,9 +209,47 @@ TEST(a_silent_replica_expires_but_not_because_the_leader_was_paused)
     expect_members(repl, "1f 4r /1");
     run(repl, 2 * BEATS, NOBODY);
     expect_members(repl, "1f /1");
-    apply_for(repl, "4", 0);
+    apply_for(repl, "4l", 0);
     run(repl, BEATS, NOBODY);
     expect_members(repl, "1f 4r /1");
+    repl_destroy(&repl);
+}
+
+TEST(a_member_with_a_log_is_admitted_only_if_its_id_has_expired)
+{
+    repl_t *repl = new_leader("1f /1 ~5", false);
+    apply_for(repl, "4l", 0);
+    expect_verdict(repl, REFUSED);
+    apply_for(repl, "5l", 0);
+    expect_members(repl, "1f 5r /1");
+    repl_destroy(&repl);
+}
+
+TEST(only_the_latest_expired_ids_are_kept)
+{
+    bytes_t *encoded = managed_sample_configuration("1f /1");
+    for (uint64_t id = 2; id <= 2 + MEMBERSHIP_EXPIRED_IDS_MAX; id++) {
+        Quoral__Configuration *before = join_configuration_decode(bytes_slice(encoded));
+        bytes_unref(&encoded);
+        encoded = membership_edit(before, &(membership_edit_t){.dropped = id, .voters = 1});
+        quoral__configuration__free_unpacked(before, NULL);
+    }
+    Quoral__Configuration *after = join_configuration_decode(bytes_slice(encoded));
+    assert_int_equal(after->n_expired_ids, MEMBERSHIP_EXPIRED_IDS_MAX);
+    assert_false(membership_has_expired(after, 2));
+    assert_true(membership_has_expired(after, 3));
+    quoral__configuration__free_unpacked(after, NULL);
+    bytes_unref(&encoded);
+}
+
+TEST(a_stopped_replica_is_not_replaced_by_a_member_that_only_has_its_address)
+{
+    repl_t *repl = new_leader("1f 4r /1", false);
+    run(repl, (POLICY_SILENT_TIMEOUTS + 1) * BEATS, NOBODY);
+    Quoral__JoinApplication *application = managed_sample_application("14", 4);
+    application->member->name[0] = 'x';
+    submit(repl, application);
+    expect_members(repl, "1f 4r 14r /1");
     repl_destroy(&repl);
 }
 
