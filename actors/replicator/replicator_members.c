@@ -269,7 +269,7 @@ bool replicator_may_change(const replicator_t *self)
            !replicator_is_handing_over(self);
 }
 
-/* A demoted voter can win an election while its demotion is not committed, because its log may be the only complete one.
+/* A demoted voter can win an election before its demotion is committed, because its log may be the only complete one.
  * Once the change is committed, it must give up the leadership (Raft dissertation, 4.2.2). */
 static bool leads_as_replica(const replicator_t *self)
 {
