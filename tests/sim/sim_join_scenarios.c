@@ -101,8 +101,8 @@ static void troubled_founding(sim_t *sim, member_t *m)
     }
 }
 
-/* A founder is wiped just after its promise, which reaches only one of the other two, and late. That one then founds the
- * cluster. The third must have kept its own promise, or the cluster would never have a quorum. */
+/* A founder is wiped just after its promise, which reaches only one of the other two, and late. That one then founds
+ * the cluster. The third must have kept its own promise, or the cluster would never have a quorum. */
 static void late_promise(sim_t *sim, member_t *m)
 {
     machine_start(&m[0]);
@@ -322,7 +322,7 @@ static void added_then_wiped(sim_t *sim, member_t *m)
     expect_no_commits(sim);
 }
 
-/* tikv/pd#11236: adding a voter to a single member stopped writes. Here, the new member fails as soon as it is added. */
+/* tikv/pd#11236: adding a voter to a single member stopped writes. Here, the new member fails once it is added. */
 static void grow_from_one(sim_t *sim, member_t *m)
 {
     form(sim, 1);
@@ -362,8 +362,8 @@ static void three_five_three(sim_t *sim, member_t *m)
     expect(sim, join_count_voters(join_committed(sim)) == 3, "the cluster does not shrink");
 }
 
-/* The leader crashes, and only the voter that it was demoting has that change. This voter has to lead until the change is
- * committed, but no longer. */
+/* The leader crashes, and only the voter that it was demoting has that change. This voter has to lead until the change
+ * is committed, but no longer. */
 static void demoted_voter_leads(sim_t *sim, member_t *m)
 {
     (void)m;
@@ -389,8 +389,8 @@ static void replicas_with_leader(sim_t *sim, member_t *m)
     sim->options.think_us = 5000;
     sim->options.ends_are_seen = true;
     join_run_for(sim, SECOND_US / 2);
-    network_close(sim->network,
-                  leader->slot); /* so that the others elect a leader before this one steps down */
+    /* The others then elect a leader before this one steps down. */
+    network_close(sim->network, leader->slot);
     partition(sim, 1u << leader->slot | 7u << 3);
     join_run_for(sim, 2 * SECOND_US);
     sim->options.think_us = SECOND_US / 2;

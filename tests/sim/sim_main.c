@@ -47,36 +47,36 @@ static uint64_t number(const char *text)
     return value;
 }
 
+/* Returns the field that an option without a value sets, or NULL for any other option. */
+static bool *find_flag(arguments_t *arguments, const char *name)
+{
+    const struct {
+        const char *name;
+        bool *field;
+    } flags[] = {
+        {"--trace", &arguments->wishes.trace},
+        {"--without-snapshots", &arguments->wishes.without_snapshots},
+        {"--unattended", &arguments->wishes.is_unattended},
+        {"--instances", &arguments->wishes.has_instances},
+        {"--checkpoints", &arguments->wishes.has_checkpoints},
+        {"--join", &arguments->wishes.has_join},
+        {"--all", &arguments->all},
+    };
+    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+        if (strcmp(name, flags[i].name) == 0) {
+            return flags[i].field;
+        }
+    }
+    return NULL;
+}
+
 static arguments_t parse(int argc, char **argv)
 {
     arguments_t arguments = {.seeds = 100, .first = 1, .steps = 3000, .seconds = 20};
     for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--trace") == 0) {
-            arguments.wishes.trace = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--without-snapshots") == 0) {
-            arguments.wishes.without_snapshots = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--unattended") == 0) {
-            arguments.wishes.is_unattended = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--instances") == 0) {
-            arguments.wishes.has_instances = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--checkpoints") == 0) {
-            arguments.wishes.has_checkpoints = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--join") == 0) {
-            arguments.wishes.has_join = true;
-            continue;
-        }
-        if (strcmp(argv[i], "--all") == 0) {
-            arguments.all = true;
+        bool *flag = find_flag(&arguments, argv[i]);
+        if (flag) {
+            *flag = true;
             continue;
         }
         if (i + 1 == argc) {
