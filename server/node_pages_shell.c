@@ -180,7 +180,7 @@ void node_pages_init(node_pages_t *self, runtime_t *const *actors, const metrics
     self->pages = (http_pages_t){.context = self,
                                  .metrics_text = metrics_text_of,
                                  .vars_text = vars_text,
-.is_too_slow = is_too_slow,
+                                 .is_too_slow = is_too_slow,
                                  .debug_text = debug ? debug_text : NULL,
                                  .unix_seconds = unix_seconds};
 }

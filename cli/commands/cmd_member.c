@@ -337,7 +337,8 @@ static const command_t member_list = {.name = "list",
                                       .run = run_list};
 
 static const command_t *const member_commands[] = {
-    &member_add, &member_list, &member_promote, &member_remove, &member_update, &member_voters, NULL,
+    &member_add,    &member_list, &member_promote, &member_remove, &member_update,
+    &member_voters, NULL,
 };
 
 const command_t command_member = {

@@ -173,8 +173,7 @@ static void tell_connection(quoral_client_t *self, uint64_t now_us)
         char line[512];
         if (is_connected) {
             snprintf(line, sizeof line, "connected to %s, member %016llx",
-                     client_session_endpoint(self->session),
-                     (unsigned long long)member->member_id);
+                     client_session_endpoint(self->session), (unsigned long long)member->member_id);
         } else {
             snprintf(line, sizeof line, "not connected: %s", client_session_reason(self->session));
         }
