@@ -37,7 +37,7 @@ static void on_done(client_call_t *call, uint64_t now_us)
 void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
                                  uint64_t now_us)
 {
-    if (self->phase == UP && self->member.lists_endpoints && timed_out != &self->status_call &&
+    if (self->phase == UP && timed_out != &self->status_call &&
         !client_calls_has(&self->calls, &self->status_call) &&
         client_failover_has_alternative(&self->failover)) {
         self->status_call = (client_call_t){.method = "etcdserverpb.Maintenance/Status",

@@ -60,7 +60,7 @@ struct client_session {
     client_session_counts_t counts;
 };
 
-/* Called when a call that was sent has timed out. Fails over if the member runs with --join and has no leader. */
+/* Called when a call that was sent has timed out. Fails over if the member has no leader. */
 void client_session_check_leader(client_session_t *self, const client_call_t *timed_out,
                                  uint64_t now_us);
 /* Opens the Native/Endpoints call if it is due. */

@@ -26,10 +26,11 @@ def entry(number, url, is_active=True):
 class Rig:
     """HOME is the configured endpoint, and the same member as M1. Servers refuse unless they serve or are silent."""
 
-    def __init__(self, serving=(), silent=(), seed=1, learns=True, wants_login=False):
+    def __init__(self, serving=(), silent=(), seed=1, learns=True, wants_login=False, configured=(HOME,),
+                 is_old=False):
         self.serving, self.silent, self.foreign = {HOME, *serving}, set(silent), set()
-        self.is_old, self.wants_login = False, wants_login
-        self.session = Session([HOME], nonce=seed, learns=learns)
+        self.is_old, self.wants_login = is_old, wants_login
+        self.session = Session(list(configured), nonce=seed, learns=learns)
         self.now, self.sent, self.stream = 1.0, 0, 0
         self.dials, self.calls = [], []
         self.leader = 0  # what Maintenance/Status reports
@@ -198,6 +199,13 @@ class FailoverTest(unittest.TestCase):
         rig.say(_native.DONE, rig.send_write(True, 1).id, Code.DEADLINE_EXCEEDED, b"late")
         rig.run_for(0)
         self.assertEqual(rig.on, M2)
+
+    def test_a_client_also_leaves_a_member_without_a_leader_in_a_cluster_without_join(self):
+        rig = Rig([M2], configured=[HOME, M2], is_old=True)
+        first = rig.on
+        rig.send_write(True, 1)
+        rig.run_for(2)
+        self.assertEqual({first, rig.on}, {HOME, M2})
 
     def test_leaving_a_member_without_a_leader_waits_for_the_writes_of_the_application(self):
         rig = Rig([M2])

@@ -243,12 +243,12 @@ class Session:
     # ---- members without a leader ----
 
     def _check_leader(self, now: float) -> None:
-        """Called when a call that was sent has timed out. Fails over if the member runs with --join and has no leader.
+        """Called when a call that was sent has timed out. Fails over if the member has no leader.
 
         A member in a minority partition answers heartbeats, and holds each request for longer than the client waits.
         The client therefore sees only timeouts, as it does on a slow member. Maintenance/Status tells the two apart.
         """
-        if self.member and self.member.lists_endpoints and not self.status_call and self.failover.has_alternative():
+        if self.member and not self.status_call and self.failover.has_alternative():
             self.status_call = Call("etcdserverpb.Maintenance/Status", b"", self._status_ended, now + STATUS_TIMEOUT,
                                     is_repeatable=True)
             self.call(self.status_call, now)

@@ -22,6 +22,7 @@ typedef struct {
     uint64_t now_us;
     behavior_t behavior[SERVERS];
     uint64_t foreign_server; /* it belongs to another cluster; 0 = none */
+    bool has_two_endpoints;  /* the first two servers are configured, instead of only the first */
     bool is_old;             /* WELCOME lacks lists_endpoints */
     bool wants_login;
     uint64_t leader;   /* what Maintenance/Status reports */
@@ -159,7 +160,7 @@ static void report(rig_t *rig, const char *states)
 static void connect_rig(rig_t *rig, uint64_t seed)
 {
     rig->session = client_session_new(&(client_session_cfg_t){.endpoints = urls,
-                                                              .endpoints_n = 1,
+                                                              .endpoints_n = 1 + rig->has_two_endpoints,
                                                               .dial_timeout_us = SECOND_US,
                                                               .waiting_max = 10,
                                                               .nonce = seed,
@@ -334,6 +335,18 @@ TEST(a_timeout_causes_a_failover_only_if_the_member_has_no_leader)
     say(&rig, NATIVE_DONE, calls[1].id, GRPC_DEADLINE_EXCEEDED, slice_str("late"));
     run_for(&rig, 0);
     expect_on(&rig, 2);
+    end(&rig);
+}
+
+TEST(a_client_also_leaves_a_member_without_a_leader_in_a_cluster_without_join)
+{
+    rig_t rig = {.behavior[1] = SERVES, .has_two_endpoints = true, .is_old = true};
+    client_call_t call;
+    connect_rig(&rig, 1);
+    size_t first = server_of(&rig);
+    send_write(&rig, &call, true, SECOND_US);
+    run_for(&rig, 2 * SECOND_US);
+    expect_on(&rig, 1 - first);
     end(&rig);
 }
 
