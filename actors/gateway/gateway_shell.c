@@ -140,8 +140,12 @@ static void serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
 
 static void tell_serving(gateway_t *self)
 {
-    if (!self->has_reported_serving && self->cfg.on_serving &&
-        api_status(self->cfg.env.api).serving) {
+    if (self->has_reported_serving || !self->cfg.on_serving) {
+        return;
+    }
+    /* Once systemd hears that this member is ready, a rolling restart may stop the next voter. */
+    api_status_t status = api_status(self->cfg.env.api);
+    if (status.serving && !status.awaits_promotion) {
         self->has_reported_serving = true;
         self->cfg.on_serving(self->cfg.serving_context);
     }

@@ -158,6 +158,16 @@ static const char *alarm_reason(alarm_types_t alarms)
     return alarms & alarm_bit(ALARM_CORRUPT) ? "ALARM CORRUPT" : "ALARM UNKNOWN";
 }
 
+/* /health is the container's health check. A rolling upgrade stops the next voter once it passes, so a member that is
+ * about to fill a missing voter's seat must not pass before its promotion. */
+static const char *quorum_reason(const api_status_t *status)
+{
+    if (status->leader == 0) {
+        return "RAFT NO LEADER";
+    }
+    return status->awaits_promotion ? "WAITING FOR PROMOTION" : NULL;
+}
+
 /* /health requires no active alarm, a leader (unless the read is serializable), and one successful read. */
 static void start_health(exchange_t *x, const probe_query_t *params)
 {
@@ -167,9 +177,9 @@ static void start_health(exchange_t *x, const probe_query_t *params)
     api_status_t status = api_status(self->env->api);
     alarm_types_t alarms = status.alarms & ~params->excluded_alarms;
     self->checks[read].wanted = true;
-    self->reason = alarms                                        ? alarm_reason(alarms)
-                   : !params->serializable && status.leader == 0 ? "RAFT NO LEADER"
-                                                                 : NULL;
+    self->reason = alarms                 ? alarm_reason(alarms)
+                   : params->serializable ? NULL
+                                          : quorum_reason(&status);
     if (!self->reason) {
         begin_read(x, read);
     }

@@ -218,6 +218,8 @@ static void write_page(void *context, buf_t *out)
 
 static const http_pages_t pages = {.metrics_text = write_page};
 
+static bool awaits_promotion; /* for the next fixture */
+
 static int set_up_door(void **state, listener_kind_t door, bool has_tls, const http_pages_t *site)
 {
     zsys_handler_set(NULL);
@@ -239,6 +241,8 @@ static int set_up_door(void **state, listener_kind_t door, bool has_tls, const h
                          .on_serving = count_served,
                          .serving_context = f};
     f->api.status.serving = true;
+    f->api.status.awaits_promotion = awaits_promotion;
+    awaits_promotion = false;
     f->gateway = gateway_new(&cfg);
     int fd = listen_or_die(&(url_t){.host = "127.0.0.1", .scheme = "http", .port = "0"});
     if (has_tls) { /* its connections have as little room, which fills up soon */
@@ -271,6 +275,12 @@ static int set_up_door(void **state, listener_kind_t door, bool has_tls, const h
 static int set_up(void **state)
 {
     return set_up_door(state, LISTENER_CLIENTS, false, NULL);
+}
+
+static int set_up_successor(void **state)
+{
+    awaits_promotion = true;
+    return set_up(state);
 }
 
 static int set_up_tls(void **state)
@@ -585,6 +595,17 @@ TEST(a_port_in_use_is_refused_on_all_addresses)
         assert_non_null(strstr(error, "Address already in use"));
         free(error);
     }
+}
+
+FIXTURE(set_up_successor, tear_down)
+
+TEST(a_member_that_awaits_promotion_serves_but_does_not_report_it)
+{
+    fixture_t *f = *state;
+    use(f, connect_tcp(f));
+    assert_echo(f);
+    assert_echo(f);
+    assert_int_equal(f->served, 0);
 }
 
 FIXTURE(set_up_http, tear_down)

@@ -371,6 +371,16 @@ TEST(test_learner)
     assert_non_null(strstr(get(rig, "/readyz/non_learner"), "503 Service Unavailable\r\n"));
 }
 
+TEST(a_member_that_awaits_promotion_is_alive_but_neither_healthy_nor_ready)
+{
+    rig_t *rig = *state;
+    rig->api.status.awaits_promotion = true;
+    assert_non_null(strstr(get(rig, "/health"), "\"reason\":\"WAITING FOR PROMOTION\""));
+    assert_non_null(strstr(get(rig, "/readyz"), "[-]non_learner failed: this member is waiting"));
+    assert_string_equal(get(rig, "/health?serializable=true"), HEALTHY);
+    assert_non_null(strstr(get(rig, "/livez"), "\r\n\r\nok\n"));
+}
+
 static bool always(void *context)
 {
     (void)context;
