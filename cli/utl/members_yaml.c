@@ -155,7 +155,8 @@ void members_yaml_print(const members_yaml_t *self, size_t index, buf_t *out)
     buf_text(out, "\ninitial-advertise-peer-urls: ");
     print_url(own, PEERS, out);
     buf_text(out, "\n\n"
-                  "# The initial members. This setting is used only at the first start.\n"
+                  "# The initial members. Rename this setting to \"join\" to have the cluster "
+                  "repair itself.\n"
                   "initial-cluster: ");
     for (size_t i = 0; i < self->count; i++) {
         buf_printf(out, "%s%s=", i > 0 ? "," : "", self->items[i].name);

@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docke
 
 PAGE = os.path.join(support.ROOT, "docs", "guides", "production.md")
 ADDRESSES = "m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3\n"
+REPLACEMENT = "scp certificates/m3/"  # identifies the block that replaces a machine
 # A mail server that receives the alerts that the page's configuration sends to this machine.
 MAIL = """
 import asyncore, smtpd
@@ -164,7 +165,7 @@ CHECKS = [("> ~/quoral.env", check_cluster), ("quoralctl auth enable", check_use
           ("systemctl restart prometheus", check_alerts), ("systemctl stop quorald\nquoralctl", check_lost),
           ("amtool", check_cluster), ("snapshot restore", check_restored), ("endpoint health ||", check_cluster),
           ("do scp certificates", check_renewed), ("--clients billing", check_added),
-          ("member remove", check_cluster)]
+          (REPLACEMENT, check_cluster)]
 
 
 def test_production_guide_works_as_printed(packages, directory):
@@ -173,7 +174,7 @@ def test_production_guide_works_as_printed(packages, directory):
     page = Followed(docker_engine.new_project(), directory)
     left = list(CHECKS)
     for block in blocks_of_page():
-        if "member remove" in block:  # the replaced machine has lost all its data
+        if REPLACEMENT in block:  # the replaced machine has lost all its data
             page.machines[2].sh("systemctl stop quorald; rm -r /var/lib/quoral/m3 /etc/quoral/member.*")
         page.type(block)
         if left and left[0][0] in block:
