@@ -438,7 +438,8 @@ void join_rules_committed(sim_t *sim);
     X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED) \
     /* The rest occur only with --join. */ \
     X(FOUNDINGS) X(PROMISES_RELEASED) X(CRASHES_IN_JOINING) X(WIPES) X(SET_ASIDE) X(MOVES) X(ADOPTIONS) \
-    X(ADMISSIONS) X(REPLACEMENTS) X(PROMOTIONS) X(DEMOTIONS) X(OPERATOR_REMOVALS) X(REFUSALS) X(CONVERGED)
+    X(ADMISSIONS) X(REPLACEMENTS) X(PROMOTIONS) X(DEMOTIONS) X(OPERATOR_REMOVALS) X(REFUSALS) X(CONVERGED) \
+    X(FAULTS_IN_CHANGES)
 /* clang-format on */
 typedef enum {
 #define X(name) COUNT_##name,
@@ -517,7 +518,9 @@ member_t *sim_some_member(sim_t *self);
 member_t *sim_old_leader(sim_t *self);
 uint64_t sim_below(sim_t *self, uint64_t bound); /* random */
 bool sim_chance(sim_t *self, uint32_t permille);
-/* One line of the trace: hashed always, printed on demand. */
+/* False in a search for a planted bug, which needs no trace and is faster without one. */
+bool sim_has_trace(const sim_t *self);
+/* One line of the trace: hashed, and printed on demand. */
 void sim_trace(sim_t *self, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* A rule is broken: prints seed, step and the last lines, then ends the process. So does an assertion of the
  * product that fails. */

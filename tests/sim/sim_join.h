@@ -56,7 +56,7 @@ struct join_world {
     size_t count, founder_count; /* the founders come first */
     bool has_aliases; /* --join has stable names, and founders advertise other addresses */
     unsigned last_address;
-    uint32_t crash_permille; /* around each durable action of a joiner */
+    uint32_t crash_permille; /* the chance of each fault at a critical moment */
     bool is_reckless;        /* wipes may destroy the quorum */
     uint64_t last_call;
     uint64_t cluster_id;      /* 0 until a cluster is founded */
@@ -114,8 +114,14 @@ bool join_was_led(const sim_t *sim);
 /* ---- sim_join_faults.c ---- */
 
 void join_faults_begin(sim_t *sim);
-/* A joiner has completed a durable action, which is a critical moment. */
+/* The critical moments: a joiner takes a durable step, or a member's log gets or commits a configuration. */
 void join_faults_after_action(member_t *member);
+void join_faults_after_change(member_t *member);
+/* These restart the machine soon. They do nothing if the fault would be one of the documented limits. */
+void join_faults_wipe(member_t *member);
+void join_faults_damage(member_t *member);
+/* Separates the machines in `side`, which has one bit for each, from the rest. */
+void join_partition(sim_t *sim, unsigned side);
 /* The operator's commands. They are sent once, and may fail. */
 void operator_set_voters(sim_t *sim, uint32_t voters);
 void operator_remove(sim_t *sim, uint64_t id);

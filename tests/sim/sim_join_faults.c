@@ -9,7 +9,7 @@
 #include "native.pb-c.h"
 #include "tests/sim/sim_join.h"
 
-enum { FAULT_ANY, FAULT_WIPE };
+enum { FAULT_ANY, FAULT_WIPE, FAULT_CRASH, FAULT_ISOLATE, FAULT_HEAL };
 enum { OPERATOR = 255 }; /* the low byte of its calls, as in sim_admin.c */
 enum { MACHINES_MAX = 7 };
 
@@ -73,6 +73,15 @@ void operator_add(member_t *member, bool is_learner)
 
 /* ---- faults ---- */
 
+void join_partition(sim_t *sim, unsigned side)
+{
+    for (uint32_t i = 0; i < sim->join->count; i++) {
+        for (uint32_t k = 0; k < sim->join->count; k++) {
+            network_cut(sim->network, i, k, (side >> i & 1) != (side >> k & 1));
+        }
+    }
+}
+
 static bool is_last_founder_with_data(const member_t *member)
 {
     const sim_t *sim = member->sim;
@@ -99,7 +108,7 @@ static bool may_lose_log(const member_t *member)
     return is_managed && (sim->join->is_reckless || join_has_quorum(sim, member));
 }
 
-static void wipe(member_t *member)
+void join_faults_wipe(member_t *member)
 {
     if (may_lose_log(member)) {
         sim_chance(member->sim, 800) ? machine_wipe(member) : machine_lose_log(member);
@@ -107,7 +116,7 @@ static void wipe(member_t *member)
     }
 }
 
-static void damage(member_t *member)
+void join_faults_damage(member_t *member)
 {
     if (member->exists && join_was_led(member->sim) && may_lose_log(member)) {
         machine_damage(member, sim_chance(member->sim, 700));
@@ -160,7 +169,7 @@ static void operate(member_t *member)
     sim_t *sim = member->sim;
     if (machine_of(member)->is_barred) {
         if (member->exists) {
-            wipe(member);
+            join_faults_wipe(member);
         } else {
             operator_add(member, machine_of(member)->never_votes || sim_chance(sim, 500));
         }
@@ -180,8 +189,8 @@ static void strike(sim_t *sim)
     case 1: restart(member); break;
     case 2:
     case 3:
-    case 4: wipe(member); break;
-    case 5: damage(member); break;
+    case 4: join_faults_wipe(member); break;
+    case 5: join_faults_damage(member); break;
     case 6: move(member); break;
     default: operate(member);
     }
@@ -192,15 +201,43 @@ void join_fault_act(sim_t *sim, const occurrence_t *event)
     if (sim->healed) {
         return;
     }
-    if (event->a == FAULT_WIPE) {
-        wipe(&sim->members[event->slot]);
-        return;
+    member_t *member = &sim->members[event->slot];
+    switch (event->a) {
+    case FAULT_WIPE: join_faults_wipe(member); break;
+    case FAULT_CRASH:
+        machine_stop(member);
+        restart_soon(member);
+        break;
+    case FAULT_ISOLATE:
+        sim_trace(sim, "m%u IS PARTITIONED", member->slot);
+        sim->counts[COUNT_PARTITIONS]++;
+        join_partition(sim, 1u << member->slot);
+        schedule(sim, sim_below(sim, 5 * SECOND_US), FAULT_HEAL, 0);
+        break;
+    case FAULT_HEAL: join_partition(sim, 0); break;
+    default:
+        schedule(sim, 1 + sim_below(sim, 2 * sim->options.admin_pause_us), FAULT_ANY, 0);
+        strike(sim);
     }
-    schedule(sim, 1 + sim_below(sim, 2 * sim->options.admin_pause_us), FAULT_ANY, 0);
-    strike(sim);
 }
 
-/* Wipes a founder, or delays one founder's messages to another, while the others act on what it has said. */
+/* Crashes, partitions or wipes a machine, usually before the change has reached the disks of all members. Every member
+ * reports each change twice, so the chance is divided among them. */
+void join_faults_after_change(member_t *member)
+{
+    static const uint64_t faults[] = {FAULT_CRASH, FAULT_ISOLATE, FAULT_WIPE};
+    sim_t *sim = member->sim;
+    if (sim->healed || !sim_chance(sim, sim->join->crash_permille / (uint32_t)sim->join->count)) {
+        return;
+    }
+    uint64_t slot = sim_chance(sim, 500) ? member->slot : sim_below(sim, sim->join->count);
+    uint64_t delay_us = sim_below(sim, 2 * sim->options.disk_us);
+    sim->counts[COUNT_FAULTS_IN_CHANGES]++;
+    schedule(sim, delay_us, faults[sim_below(sim, 3)], slot);
+}
+
+/* Wipes a founder, partitions the member, or delays one founder's messages to another, while the others act on what
+ * the member has said. */
 void join_faults_after_action(member_t *member)
 {
     sim_t *sim = member->sim;
@@ -209,6 +246,9 @@ void join_faults_after_action(member_t *member)
     if (sim_chance(sim, permille)) {
         uint64_t slot = sim_below(sim, count);
         schedule(sim, sim_below(sim, sim_chance(sim, 500) ? 2000 : 500000), FAULT_WIPE, slot);
+    }
+    if (sim_chance(sim, permille / 2)) {
+        schedule(sim, sim_below(sim, 2000), FAULT_ISOLATE, member->slot);
     }
     if (sim_chance(sim, 2 * permille)) {
         uint32_t from = (uint32_t)sim_below(sim, count);

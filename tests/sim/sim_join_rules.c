@@ -184,6 +184,9 @@ static void check_joining(member_t *member, const joiner_action_t *action)
         join_entry(join_committed(sim), machine->damaged_id)) {
         sim_fail(sim, "m%u sets its data aside before its removal is committed", member->slot);
     }
+    if (machine->is_damaged && machine->has_set_aside) {
+        sim_fail(sim, "m%u sets its data aside for the second time", member->slot);
+    }
     const history_t *history = history_of(sim, action->member_id);
     if (!history->is_committed && !history->is_added_by_operator) {
         sim_fail(sim, "m%u joins before its admission is committed", member->slot);
@@ -427,11 +430,13 @@ void join_rules_look(member_t *member, actor_id_t to, const msg_t *msg)
         note_lead(member);
     } else if (msg->kind == MSG_PEERS && msg->u.members.is_committed) {
         note_committed(member->sim, msg->u.members.configuration);
+        join_faults_after_change(member);
     } else if (msg->kind == MSG_MEMBERS &&
                !join_has_configuration(member, msg->u.members.configuration)) {
         bytes_unref(&machine->previous_configuration);
         machine->previous_configuration = machine->configuration;
         machine->configuration = bytes_ref(msg->u.members.configuration);
+        join_faults_after_change(member);
     }
     if (msg->kind == MSG_MEMBERS) {
         machine->configuration_index = msg->u.members.index;

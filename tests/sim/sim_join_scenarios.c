@@ -55,16 +55,6 @@ static bool votes(const member_t *member)
     return entry && !entry->learner;
 }
 
-/* Separates the machines in `side`, which has one bit for each, from the rest. */
-static void partition(sim_t *sim, unsigned side)
-{
-    for (uint32_t i = 0; i < sim->join->count; i++) {
-        for (uint32_t k = 0; k < sim->join->count; k++) {
-            network_cut(sim->network, i, k, (side >> i & 1) != (side >> k & 1));
-        }
-    }
-}
-
 static void expect_writes(sim_t *sim, uint64_t micros)
 {
     uint64_t index = reference_index(sim->reference);
@@ -88,7 +78,7 @@ static member_t *some_follower(sim_t *sim, size_t count)
 
 /* ---- founding ---- */
 
-/* Crashes, wipes and delays at every step of founding. */
+/* Crashes, wipes, partitions and delays at every step of founding. */
 static void troubled_founding(sim_t *sim, member_t *m)
 {
     sim->join->crash_permille = 100 + (uint32_t)sim_below(sim, 200);
@@ -187,7 +177,7 @@ static void only_founder_returns(sim_t *sim, member_t *m)
 static void first_member_empty(sim_t *sim, member_t *m)
 {
     form(sim, 3);
-    partition(sim, 1);
+    join_partition(sim, 1);
     come_back_empty(&m[0]);
     expect_writes(sim, A_WHILE_US);
     network_heal(sim->network);
@@ -216,7 +206,7 @@ static void long_absence(sim_t *sim, member_t *m)
     clients_stop(sim->clients);
     uint64_t replica_id = m[3].id;
     machine_stop(&m[2]);
-    sim_chance(sim, 500) ? machine_stop(&m[3]) : partition(sim, 1 << 3);
+    sim_chance(sim, 500) ? machine_stop(&m[3]) : join_partition(sim, 1 << 3);
     join_run_for(sim, PAST_EXPIRY_US);
     expect(sim, votes(&m[2]), "a voter loses its seat");
     expect(sim, !m[3].belongs, "a replica does not expire");
@@ -261,22 +251,69 @@ static void voter_returns_as_replica(sim_t *sim, member_t *m)
     machine_of(member)->never_votes = false;
 }
 
-/* A member is damaged while the others have no quorum without it. Its data stays until they have. */
-static void damage_without_quorum(sim_t *sim, member_t *m)
+/* Starts a stopped voter of three, and stops the other follower as soon as the leader has appended the replacement. */
+static void interrupt_replacement(sim_t *sim, member_t *returning)
 {
-    form(sim, 3);
-    member_t *damaged = some_follower(sim, 3);
-    member_t *other = &m[3 - damaged->slot - join_leader(sim)->slot];
-    machine_damage(damaged, sim_chance(sim, 500));
+    member_t *other = &sim->members[3 - returning->slot - join_leader(sim)->slot];
     join_run_for(sim, 4 * SECOND_US);
-    machine_start(damaged);
+    machine_start(returning);
     while (machine_of(join_leader(sim))->configuration_index == sim->join->committed_index) {
         sim_step(sim);
         expect(sim, join_leader(sim) && sim->now_us < 3 * A_WHILE_US, "nothing is replaced");
     }
     machine_stop(other);
     expect_no_commits(sim);
+}
+
+/* An empty member does not join while its admission may still be undone. */
+static void wipe_without_quorum(sim_t *sim, member_t *m)
+{
+    (void)m;
+    form(sim, 3);
+    member_t *wiped = some_follower(sim, 3);
+    machine_wipe(wiped);
+    interrupt_replacement(sim, wiped);
+}
+
+/* A member is damaged while the others have no quorum without it. Its data stays until they have. */
+static void damage_without_quorum(sim_t *sim, member_t *m)
+{
+    (void)m;
+    form(sim, 3);
+    member_t *damaged = some_follower(sim, 3);
+    machine_damage(damaged, sim_chance(sim, 500));
+    interrupt_replacement(sim, damaged);
     expect(sim, machine_of(damaged)->is_damaged, "data is set aside without a quorum");
+}
+
+/* The second damage on one machine needs an operator. */
+static void damaged_twice(sim_t *sim, member_t *m)
+{
+    form(sim, 3);
+    machine_damage(&m[2], true);
+    machine_start(&m[2]);
+    join_await_settled(sim);
+    machine_damage(&m[2], sim_chance(sim, 500));
+    machine_start(&m[2]);
+    expect_writes(sim, A_WHILE_US);
+    expect(sim, machine_of(&m[2])->was_refused, "the member does not exit");
+}
+
+/* Crashes, wipes and partitions at every step of joining, replacing, promoting and demoting. */
+static void troubled_changes(sim_t *sim, member_t *m)
+{
+    form(sim, 3);
+    sim->join->crash_permille = 100 + (uint32_t)sim_below(sim, 200);
+    machine_start(&m[3]);
+    machine_start(&m[4]);
+    join_faults_wipe(&m[sim_below(sim, 3)]);
+    join_run_for(sim, A_WHILE_US);
+    operator_set_voters(sim, 5);
+    join_run_for(sim, A_WHILE_US);
+    join_faults_damage(&m[sim_below(sim, 5)]);
+    join_run_for(sim, A_WHILE_US);
+    operator_set_voters(sim, 3);
+    join_run_for(sim, A_WHILE_US);
 }
 
 /* ---- the operator ---- */
@@ -391,7 +428,7 @@ static void replicas_with_leader(sim_t *sim, member_t *m)
     join_run_for(sim, SECOND_US / 2);
     /* The others then elect a leader before this one steps down. */
     network_close(sim->network, leader->slot);
-    partition(sim, 1u << leader->slot | 7u << 3);
+    join_partition(sim, 1u << leader->slot | 7u << 3);
     join_run_for(sim, 2 * SECOND_US);
     sim->options.think_us = SECOND_US / 2;
     expect_writes(sim, A_WHILE_US); /* the rules compare the reads on both sides */
@@ -425,6 +462,23 @@ static void preferred_leader_crashes(sim_t *sim, member_t *m)
            "the leadership does not return exactly once");
 }
 
+/* The member with priority 0 has the only complete log. It must win the election, and then hand over. */
+static void tie_breaker_has_the_log(sim_t *sim, member_t *m)
+{
+    machine_of(&m[0])->priority = 0;
+    form(sim, 3);
+    join_run_for(sim, A_WHILE_US);
+    member_t *leader = join_leader(sim);
+    expect(sim, leader != &m[0], "the member with priority 0 leads");
+    member_t *lagging = &m[3 - leader->slot];
+    machine_stop(lagging);
+    expect_writes(sim, 4 * SECOND_US);
+    machine_stop(leader);
+    machine_start(lagging);
+    expect_writes(sim, 3 * A_WHILE_US);
+    expect(sim, join_leader(sim) == lagging, "the member with priority 0 does not hand over");
+}
+
 /* ---- all scenarios ---- */
 
 /* clang-format off */
@@ -444,7 +498,10 @@ static const join_scenario_t scenarios[] = {
     SCENARIO(two_wiped, 5, 0),
     SCENARIO(same_name, 3, 1),
     SCENARIO(voter_returns_as_replica, 1, 2),
+    SCENARIO(wipe_without_quorum, 3, 0),
     SCENARIO(damage_without_quorum, 3, 0),
+    SCENARIO(damaged_twice, 3, 0),
+    SCENARIO(troubled_changes, 3, 2),
     SCENARIO(operator_removal, 3, 1),
     SCENARIO(added_then_wiped, 2, 1),
     SCENARIO(grow_from_one, 1, 2),
@@ -452,6 +509,7 @@ static const join_scenario_t scenarios[] = {
     SCENARIO(demoted_voter_leads, 2, 0),
     SCENARIO(replicas_with_leader, 3, 3),
     SCENARIO(preferred_leader_crashes, 3, 0),
+    SCENARIO(tie_breaker_has_the_log, 3, 0),
 };
 
 static const join_scenario_t *find_scenario(const char *name, uint64_t seed)

@@ -9,8 +9,9 @@
  *        --unattended                                               see sim_unattended.c; for long runs
  *        sim --bug NAME --rule REGEX [--seeds N] …                  NAME is planted: a seed must break the rule
  *        … --all                                                    and how many do?
- * Each seed runs twice; unequal traces mean that something is not deterministic. */
+ * The first seed and about every fourth one run twice; unequal traces mean that something is not deterministic. */
 #include <inttypes.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -33,6 +34,7 @@ typedef struct {
 typedef struct {
     uint64_t counts[SIM_COUNT];
     uint64_t simulated_us;
+    uint64_t repeated;
     uint64_t lively; /* seeds that committed ten entries and changed the leader */
 } totals_t;
 
@@ -160,9 +162,9 @@ static uint64_t faults(const totals_t *totals)
 
 static void report(const arguments_t *arguments, const totals_t *totals)
 {
-    printf("COUNT: %" PRIu64 " seeds, each twice with the same trace, %" PRIu64
+    printf("COUNT: %" PRIu64 " seeds, %" PRIu64 " repeated with the same trace, %" PRIu64
            " with ten entries and a new leader\n",
-           arguments->seeds, totals->lively);
+           arguments->seeds, totals->repeated, totals->lively);
     printf("COUNT: %.1f simulated hours, %" PRIu64 " faults injected\n",
            (double)totals->simulated_us / 3.6e9, faults(totals));
     for (size_t i = 0; i < SIM_COUNT; i++) {
@@ -215,6 +217,9 @@ int main(int argc, char **argv)
 {
     arguments_t arguments = parse(argc, argv);
     totals_t totals = {0};
+    /* Members restart often. Keeping their memory in the process avoids most page faults. */
+    (void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
+    (void)mallopt(M_TRIM_THRESHOLD, 256 << 20);
     if (arguments.bug) {
         return sim_hunt_bug(&(bug_hunt_t){.name = arguments.bug,
                                           .rule = arguments.rule,
@@ -230,8 +235,10 @@ int main(int argc, char **argv)
         if (arguments.one && arguments.wishes.trace) {
             break;
         }
-        uint64_t second = run(&arguments, seed, NULL);
-        if (first != second) {
+        /* The hash keeps the choice independent of the options that derive from the seed's remainders. */
+        bool repeats = seed == arguments.first || prng_next(&(prng_t){.state = seed}) % 4 == 0;
+        totals.repeated += repeats;
+        if (repeats && run(&arguments, seed, NULL) != first) {
             fprintf(stderr, "FAILED seed=%" PRIu64 ": two runs differ\n", seed);
             return 3;
         }

@@ -488,9 +488,11 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
     } else if (msg->kind == MSG_LOG_ENTRIES) {
         sim->counts[COUNT_REPLAYED_PIECES]++;
     }
-    char text[160];
-    msg_print(msg, text, sizeof text);
-    sim_trace(sim, "m%u %s -> %s %s", self->slot, actor_name(from), actor_name(to), text);
+    if (sim_has_trace(sim)) {
+        char text[160];
+        msg_print(msg, text, sizeof text);
+        sim_trace(sim, "m%u %s -> %s %s", self->slot, actor_name(from), actor_name(to), text);
+    }
 }
 
 /* ---- delivery ---- */

@@ -23,10 +23,19 @@ static sim_t *running; /* for assertions, which know nobody */
 
 /* ---- trace ---- */
 
+bool sim_has_trace(const sim_t *self)
+{
+    return self->trace_on || !self->finding;
+}
+
 void sim_trace(sim_t *self, const char *format, ...)
 {
+    if (!sim_has_trace(self)) {
+        return;
+    }
     char *line = last_lines[line_count++ % LINES_KEPT];
-    int used = snprintf(line, LINE_BYTES, "[%10.3f ms] ", (double)self->now_us / 1000);
+    int used = snprintf(line, LINE_BYTES, "[%6" PRIu64 ".%03u ms] ", self->now_us / 1000,
+                        (unsigned)(self->now_us % 1000));
     va_list args;
     va_start(args, format);
     vsnprintf(line + used, LINE_BYTES - (size_t)used, format, args);
