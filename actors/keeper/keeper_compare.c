@@ -216,6 +216,16 @@ static bool update_own_position(keeper_t *self, outbox_t *out)
     return rc == 0;
 }
 
+/* A member that waits for a snapshot may be unable to respond until it has one, and that snapshot waits for the verdict
+ * (rule 4). So it counts as being repaired, and the other voters decide without it. */
+static void exclude_recipient(compare_t *self)
+{
+    for (size_t i = 1; self->repair.id && i < self->count; i++) {
+        agreement_answer_t *answer = &self->answers[i];
+        answer->is_in_repair |= answer->member == self->repair.member && !answer->has_response;
+    }
+}
+
 /* Evaluates the responses so far. A member that waits to serve is released as early as possible, but the check
  * continues until it can report on all members. */
 static void evaluate(keeper_t *self, uint64_t now_us, outbox_t *out)
@@ -224,6 +234,7 @@ static void evaluate(keeper_t *self, uint64_t now_us, outbox_t *out)
     if (!compare->answers || !compare->answers[0].has_response || !update_own_position(self, out)) {
         return;
     }
+    exclude_recipient(compare);
     agreement_verdict_t verdict = agreement_verdict(compare->answers, compare->count);
     if (compare->is_awaited && may_serve(compare, verdict.own, false)) {
         release(self, &verdict, out);

@@ -476,6 +476,20 @@ TEST(an_ordinary_snapshot_for_a_repaired_member_is_compared_first)
     }
 }
 
+/* The recipient is silent if it restarts before its repair entry is committed. Waiting for its vote would block the
+ * snapshot that it needs to cast one. */
+TEST(a_silent_member_that_waits_for_the_snapshot_has_no_vote)
+{
+    cluster_t cluster;
+    start(&cluster, (const char *const[]){"x", "y", "z"});
+    record_repair(&cluster);
+    cluster.silent = 1u << 2;
+    send_store(&cluster, 0);
+    pass(&cluster, SILENCE_US);
+    expect(&cluster, AGREEMENT_SPLIT, 2);
+    end(&cluster);
+}
+
 /* The member has not applied its repair entry yet, so its old store's hash is not a second divergence. */
 TEST(a_member_that_has_not_applied_its_repair_entry_is_not_judged)
 {
