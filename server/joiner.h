@@ -67,8 +67,9 @@ joiner_t *joiner_new(const joiner_cfg_t *cfg, uint64_t now_us);
 void joiner_destroy(joiner_t **self_p);
 
 /* Returns the content of the JOIN_REPLY for the content of a JOIN frame, or NULL if the request is invalid. The caller
- * owns it. A running member answers through its peer actor instead. */
-bytes_t *joiner_answer(const joiner_t *self, slice_t request);
+ * owns it. The request is also an input, because it may come from a survivor. A running member answers through its peer
+ * actor instead. */
+bytes_t *joiner_answer(joiner_t *self, slice_t request);
 /* The content of a JOIN_REPLY, on the connection to the `url` of a SEND. */
 void joiner_on_reply(joiner_t *self, const char *url, slice_t reply);
 /* A CLUSTER frame on such a connection. The IDs are those of the frame's header. */

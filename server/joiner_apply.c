@@ -32,6 +32,7 @@ bytes_t *joiner_apply_request(const joiner_t *self)
     application.member = &member;
     application.replaces = self->replaces;
     application.founders = (uint32_t)self->founders.count;
+    application.founders_hash = self->founders_hash;
     application.incarnation = self->cfg.incarnation;
     application.has_log = is_running;
     Quoral__JoinRequest request = QUORAL__JOIN_REQUEST__INIT;
@@ -250,6 +251,37 @@ static void wait_for_leader(joiner_t *self, const joiner_contact_t *view)
     joiner_wait(self, xasprintf("cluster %" PRIx64 " %s", view->reply->cluster_id, why));
 }
 
+/* While a cluster adopts --join, its configuration may know the founders only by other URLs. */
+static bool has_founder(const joiner_t *self, const joiner_contact_t *view)
+{
+    bool has_one = false;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const Quoral__ConfigurationMember *member = view->configuration->members[i];
+        has_one |= member->is_founder || joiner_has_any_url(member, &self->founders);
+    }
+    for (size_t i = 0; i < self->founders.count; i++) {
+        has_one |= is_in(&self->contacts[i], view->reply->cluster_id);
+    }
+    return has_one;
+}
+
+/* After --force-new-cluster or a restore on a member that is not a founder, only that member's requests keep the empty
+ * founders from founding a second cluster. It therefore polls them until one has joined. */
+static void finish_registration(joiner_t *self, const joiner_contact_t *view)
+{
+    if (has_founder(self, view)) {
+        const joiner_action_t registered = {.kind = JOINER_REGISTERED,
+                                            .cluster_id = self->cfg.cluster_id,
+                                            .member_id = self->cfg.member_id};
+        joiner_act(self, registered, NULL);
+    } else {
+        joiner_wait(self, xasprintf("no founder is a member of cluster %" PRIx64
+                                    "; start the founders with empty data directories, or correct "
+                                    "--join",
+                                    view->reply->cluster_id));
+    }
+}
+
 static void follow_verdict(joiner_t *self, const joiner_contact_t *view)
 {
     const Quoral__JoinReply *reply = view->reply;
@@ -264,10 +296,7 @@ static void follow_verdict(joiner_t *self, const joiner_contact_t *view)
         break;
     case QUORAL__JOIN_REPLY__VERDICT__ACCEPTED:
         if (self->cfg.mode == JOINER_REGISTERING) {
-            const joiner_action_t registered = {.kind = JOINER_REGISTERED,
-                                                .cluster_id = self->cfg.cluster_id,
-                                                .member_id = self->cfg.member_id};
-            joiner_act(self, registered, NULL);
+            finish_registration(self, view);
         }
         break;
     default: wait_for_leader(self, view);

@@ -122,6 +122,16 @@ void joiner_contacts_deinit(joiner_t *self)
 
 /* ---- evidence of a cluster ---- */
 
+/* Returns the number of pingers if this cluster is not among them. */
+static size_t pinger_position(const joiner_t *self, uint64_t cluster_id)
+{
+    size_t at = 0;
+    while (at < self->pinger_count && self->pingers[at].cluster_id != cluster_id) {
+        at++;
+    }
+    return at;
+}
+
 /* A PING may come from an unrelated cluster that once had a member at this address. A name alone proves nothing,
  * because two deployments often use the same names. */
 bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact)
@@ -129,8 +139,10 @@ bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact)
     if (!contact->configuration) {
         return false;
     }
-    bool is_related =
-        contact->is_founder || contact->reply->cluster_id == self->founders_cluster_id;
+    size_t at = pinger_position(self, contact->reply->cluster_id);
+    bool is_related = contact->is_founder ||
+                      contact->reply->cluster_id == self->founders_cluster_id ||
+                      (at < self->pinger_count && self->pingers[at].has_same_founders);
     for (size_t i = 0; !is_related && i < contact->configuration->n_members; i++) {
         const Quoral__ConfigurationMember *member = contact->configuration->members[i];
         is_related =
@@ -151,27 +163,22 @@ uint64_t joiner_earlier_cluster(const joiner_t *self)
 
 bool joiner_was_pinged_by(const joiner_t *self, uint64_t cluster_id)
 {
-    for (size_t i = 0; i < self->pinger_count; i++) {
-        if (self->pingers[i].cluster_id == cluster_id) {
-            return true;
-        }
-    }
-    return false;
+    return pinger_position(self, cluster_id) < self->pinger_count;
 }
 
 static joiner_pinger_t *find_pinger(joiner_t *self, uint64_t cluster_id)
 {
-    for (size_t i = 0; i < self->pinger_count; i++) {
-        if (self->pingers[i].cluster_id == cluster_id) {
-            return &self->pingers[i];
-        }
-    }
-    return NULL;
+    size_t at = pinger_position(self, cluster_id);
+    return at < self->pinger_count ? &self->pingers[at] : NULL;
 }
 
-/* Returns NULL if the table is full of clusters that already rule out founding. */
-static joiner_pinger_t *add_pinger(joiner_t *self, uint64_t cluster_id)
+/* Finds or adds the cluster. Returns NULL if the table is full of clusters that already rule out founding. */
+static joiner_pinger_t *note_pinger(joiner_t *self, uint64_t cluster_id)
 {
+    joiner_pinger_t *known = find_pinger(self, cluster_id);
+    if (known) {
+        return known;
+    }
     size_t at = 0;
     while (at < self->pinger_count &&
            (self->pinger_count < JOINER_PINGERS_MAX || !self->pingers[at].is_foreign)) {
@@ -190,8 +197,7 @@ void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls)
     if (cluster_id == 0 || urls.len > LIMIT_PEER_URLS_BYTES) {
         return;
     }
-    const joiner_pinger_t *pinger = find_pinger(self, cluster_id);
-    pinger = pinger ? pinger : add_pinger(self, cluster_id);
+    const joiner_pinger_t *pinger = note_pinger(self, cluster_id);
     if (!pinger || pinger->is_foreign) {
         return;
     }
@@ -205,6 +211,21 @@ void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls)
         at += strlen(texts + at) + 1;
     }
     free(texts);
+}
+
+/* A cluster that has no founder among its members sends them no PINGs, and its configuration does not mention them. */
+void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *application)
+{
+    if (!application->has_log || application->founders_hash != self->founders_hash) {
+        return;
+    }
+    joiner_pinger_t *pinger = note_pinger(self, application->cluster_id);
+    if (pinger) {
+        pinger->has_same_founders = true;
+        pinger->is_foreign = false;
+        joiner_contacts_add_member(self, application->member);
+        self->has_news = true;
+    }
 }
 
 /* ---- replies ---- */

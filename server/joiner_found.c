@@ -20,15 +20,21 @@ enum { PROMISE_HEADER_BYTES = 16 };
     "to start with an empty cluster instead, delete the data of all members, and restart all "     \
     "founders"
 
-/* The result is random because the member IDs in the configuration are. */
-static uint64_t cluster_id_of(slice_t configuration)
+/* Never returns 0. */
+static uint64_t hash_of(slice_t bytes)
 {
-    prng_t mixer = {.state = configuration.len};
-    for (size_t i = 0; i < configuration.len; i++) {
-        mixer.state ^= configuration.data[i];
+    prng_t mixer = {.state = bytes.len};
+    for (size_t i = 0; i < bytes.len; i++) {
+        mixer.state ^= bytes.data[i];
         mixer.state = prng_next(&mixer);
     }
     return mixer.state ? mixer.state : 1;
+}
+
+/* The result is random because the member IDs in the configuration are. */
+static uint64_t cluster_id_of(slice_t configuration)
+{
+    return hash_of(configuration);
 }
 
 /* ---- the promise ---- */
@@ -81,6 +87,9 @@ static void make_promise(joiner_t *self, const bytes_t *proposal)
 
 void joiner_found_init(joiner_t *self, slice_t promise)
 {
+    char *founders = urls_text(&self->founders);
+    self->founders_hash = hash_of(slice_str(founders));
+    free(founders);
     self->founder_id = joiner_draw_id(self);
     self->round_first_poll = self->poll + 1;
     /* An ID has never voted while its promise is on disk, so an unreadable promise is no worse than an empty disk. */
@@ -123,11 +132,14 @@ static Quoral__JoinReply__State promise_state(const joiner_t *self)
                               : QUORAL__JOIN_REPLY__STATE__PROMISED;
 }
 
-bytes_t *joiner_answer(const joiner_t *self, slice_t request)
+bytes_t *joiner_answer(joiner_t *self, slice_t request)
 {
     Quoral__JoinRequest *decoded = join_request_decode(request);
     if (!decoded) {
         return NULL;
+    }
+    if (decoded->application) {
+        joiner_note_applicant(self, decoded->application);
     }
     char *reason = survivor_reason(self);
     Quoral__JoinReply reply = QUORAL__JOIN_REPLY__INIT;

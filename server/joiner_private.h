@@ -26,16 +26,18 @@ typedef struct {
     bool is_legacy;                       /* the reply was converted from a CLUSTER frame */
 } joiner_contact_t;
 
-/* A cluster whose members send PINGs to this process's address. */
+/* A cluster whose members send PINGs or their registrations to this process's address. */
 typedef struct {
     uint64_t cluster_id;
     bool is_foreign; /* its configuration has shown that it has nothing to do with these founders */
+    bool has_same_founders; /* one of its members has the same --join, so it is never foreign */
 } joiner_pinger_t;
 
 struct joiner {
     joiner_cfg_t cfg; /* without its pointers and slices, which are copied below */
     char *name;
     urls_t peer_urls, founders;
+    uint64_t founders_hash;
     prng_t prng;
     uint64_t started_us;
 
@@ -94,6 +96,8 @@ void joiner_contacts_add_member(joiner_t *self, const Quoral__ConfigurationMembe
 bool joiner_has_any_url(const Quoral__ConfigurationMember *member, const urls_t *urls);
 /* Returns whether the contact is a member of a cluster that these founders may have formed. */
 bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact);
+/* Takes note of the applicant's cluster, if the applicant is a running member with the same --join. */
+void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *application);
 bool joiner_was_pinged_by(const joiner_t *self, uint64_t cluster_id);
 /* Returns a cluster that rules out founding a new one, or 0. */
 uint64_t joiner_earlier_cluster(const joiner_t *self);

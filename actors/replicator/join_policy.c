@@ -159,9 +159,21 @@ static policy_decision_t demote(const policy_view_t *view)
 
 /* ---- the next change ---- */
 
+static bool is_last_founder(const Quoral__Configuration *configuration, size_t position)
+{
+    size_t founders = 0;
+    for (size_t i = 0; i < configuration->n_members; i++) {
+        founders += configuration->members[i]->is_founder != 0;
+    }
+    return founders == 1 && configuration->members[position]->is_founder;
+}
+
 static const policy_member_t *choose_expiry(const policy_view_t *view)
 {
     for (size_t i = 0; i < view->configuration->n_members; i++) {
+        if (is_last_founder(view->configuration, i)) {
+            continue; /* The PINGs to its address keep empty founders from founding a second cluster. */
+        }
         const policy_member_t *member = view->configuration->members[i];
         if (member->is_managed && member->learner &&
             view->health[i].silent_us >= POLICY_EXPIRY_TIMEOUTS * view->election_timeout_us) {

@@ -9,7 +9,7 @@ import pytest
 
 from clusters import repair
 from clusters.repair import IMPATIENT, contents, paths, set_aside
-from harness import membership, stores
+from harness import membership, stores, support
 from harness.client import Client, Ctl, rpc
 from harness.cluster import BRISK
 from harness.cluster_load import Member
@@ -186,4 +186,23 @@ def test_lost_quorum_needs_force_new_cluster_and_then_wiped_members_rejoin(build
     survivor.start()
     for server in wiped:
         assert Member(server.label, server.client_port).get(b"kept")
+    cluster.wait_for_voters("m0", "m1", "m2")
+
+
+@hunt
+def test_empty_founders_join_a_replica_that_has_forced_a_new_cluster(new_cluster):
+    # The founders listen for a number of election timeouts, and a busy machine must not outlast them.
+    cluster = new_cluster(join=True)
+    founders, replica = list(cluster.members), cluster.add("r0", "--replica")
+    Client(replica).put("kept", "value")
+    replica.terminate()
+    for server in founders:
+        cluster.wipe(server)
+    replica.extra.append("--force-new-cluster")
+    replica.start().wait_for_log("no founder is a member")
+    for server in founders:
+        server.start(wait=False)
+    for server in founders:
+        server.wait_ready(support.PATIENCE_S)
+        assert Client(server).get("kept") == b"value"
     cluster.wait_for_voters("m0", "m1", "m2")

@@ -538,6 +538,64 @@ TEST(a_running_member_registers_with_its_own_id_and_asks_itself_too)
     expect_end(JOINER_REGISTERED);
 }
 
+/* Runs member d, which is alone in its cluster, as after --force-new-cluster. Returns its request to the founders. */
+static bytes_t *register_without_founders(void)
+{
+    t.configuration.members = &t.list[3];
+    t.configuration.n_members = 1;
+    set_state(3, STATE(MEMBER), CLUSTER);
+    t.replies[3].verdict = VERDICT(ACCEPTED);
+    assert_null(urls_parse(&t.own, url_d));
+    joiner_cfg_t founder = t.cfg;
+    t.cfg.mode = JOINER_REGISTERING;
+    t.cfg.cluster_id = CLUSTER;
+    t.cfg.member_id = D;
+    t.cfg.name = "d";
+    t.cfg.is_founder = false;
+    start();
+    expect_waiting("no founder is a member of cluster 77");
+    t.cfg = founder;
+    return join_message_encode(&t.request->base);
+}
+
+static void start_founder_with_request(bytes_t **request_p)
+{
+    assert_null(urls_parse(&t.own, url_a));
+    t.replies[3].verdict = VERDICT(NONE);
+    start();
+    bytes_t *reply = joiner_answer(t.joiner, bytes_slice(*request_p));
+    bytes_unref(&reply);
+    bytes_unref(request_p);
+    poll(MANY_POLLS);
+}
+
+TEST(a_running_member_polls_the_founders_until_one_has_joined)
+{
+    bytes_t *request = register_without_founders();
+    bytes_unref(&request);
+    t.configuration.members = &t.list[2];
+    t.configuration.n_members = 2;
+    expect_end(JOINER_REGISTERED);
+}
+
+TEST(an_empty_founder_joins_a_cluster_without_founders_that_has_the_same_list)
+{
+    bytes_t *request = register_without_founders();
+    start_founder_with_request(&request);
+    assert_null(t.promise);
+    assert_int_equal(t.request->application->cluster_id, CLUSTER);
+}
+
+TEST(a_running_member_with_another_list_does_not_prevent_founding)
+{
+    assert_null(urls_parse(&t.founders, "http://a:1,http://b:1,http://z:1"));
+    bytes_t *request = register_without_founders();
+    assert_null(urls_parse(&t.founders, "http://a:1,http://b:1,http://c:1"));
+    start_founder_with_request(&request);
+    assert_non_null(t.promise);
+    assert_null(t.request->application);
+}
+
 TEST(a_corrupted_reply_never_creates_a_log)
 {
     prng_t prng = {.state = 2};

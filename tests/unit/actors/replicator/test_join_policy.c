@@ -347,6 +347,13 @@ TEST(only_managed_replicas_expire_and_their_ids_stay_usable)
     expect_next("1f 2f 3f 4rX /3", "1f 2f 3f /3");
 }
 
+TEST(the_last_founder_never_expires)
+{
+    expect_next("1 2frX 3frX /1", "1 3fr /1");
+    expect_next("1 3frX /1", "nothing");
+    expect_next("1 3frX 4rX /1", "1 3fr /1");
+}
+
 /* The policy must converge whichever healthy voter takes over. */
 static uint64_t any_successor(const world_t *world, prng_t *prng)
 {
