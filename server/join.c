@@ -264,8 +264,9 @@ bytes_t *alone_configuration(slice_t configuration, uint64_t member_id, const ur
 {
     Quoral__Configuration *existing = unpack(configuration);
     bytes_t *encoded = NULL;
+    /* If this data is an old copy, the log of an expired replica may continue differently, so its ID is forgotten. */
     if (existing && (existing->n_members != 1 || existing->members[0]->id != member_id ||
-                     existing->members[0]->learner)) {
+                     existing->members[0]->learner || existing->n_expired_ids > 0)) {
         encoded = pack_alone(existing, member_id, urls);
     }
     quoral__configuration__free_unpacked(existing, NULL);

@@ -215,3 +215,15 @@ TEST(a_forced_managed_cluster_keeps_its_target_and_bars_no_further_names)
     bytes_unref(&alone);
     bytes_unref(&existing);
 }
+
+TEST(a_forced_cluster_forgets_expired_replicas_even_if_it_has_one_member)
+{
+    bytes_t *existing = managed_sample_configuration("1f /1 ~2");
+    bytes_t *alone = alone_configuration(bytes_slice(existing), 1, &(urls_t){0});
+    assert_non_null(alone);
+    Quoral__Configuration *decoded = join_configuration_decode(bytes_slice(alone));
+    assert_int_equal(decoded->n_expired_ids, 0);
+    quoral__configuration__free_unpacked(decoded, NULL);
+    bytes_unref(&alone);
+    bytes_unref(&existing);
+}
