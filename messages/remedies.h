@@ -10,10 +10,11 @@
 /* For a removed member that has since been added again with a new id. */
 #define REMOVED_AND_ADDED_REMEDY                                                                   \
     REMOVED_MEMBER " and then added again with a different ID: " REJOIN_START
-/* For a cluster that uses --join, where a member is also removed when a successor replaces it. */
+/* For a cluster that uses --join, where a member is also removed when a successor replaces it. Without --learner, even
+ * a member with --replica would come back as an additional voter. */
 #define REMOVED_MANAGED_REMEDY                                                                     \
     REMOVED_MEMBER "; to bring it back, start it with an empty data directory and --join; if it "  \
-                   "was removed with `member remove`, add it again with `member add` first"
+                   "was removed with `member remove`, first run `member add --learner`"
 
 #define LOST_LOG_REMEDY                                                                            \
     "its data directory is an old copy, or its disk has lost synced writes; "                      \

@@ -213,7 +213,7 @@ static policy_decision_t decide_on_newcomer(const policy_view_t *view,
     if (membership_bars_name(view->configuration, application->member->name)) {
         return refuse_because(xstrdup(
             "an operator has removed the member with this name; to bring it back, add it again "
-            "with `member add`, then start it with an empty data directory"));
+            "with `member add --learner`, then start it with an empty data directory"));
     }
     /* A restore or --force-new-cluster can keep the cluster ID. A log from before may then hold other entries under the
      * same index and term, which violates Log Matching (Raft paper, 5.3). */
@@ -233,7 +233,7 @@ static policy_decision_t decide_on_newcomer(const policy_view_t *view,
     if (view->is_open && view->has_auth) {
         return refuse_because(xstrdup(
             "authentication is enabled, so --allow-open-join admits no new members; secure the "
-            "peer connections with TLS or CURVE, or add this member with `member add`"));
+            "peer connections with TLS or CURVE, or add this member with `member add --learner`"));
     }
     return admit(view, application);
 }
@@ -267,7 +267,8 @@ policy_decision_t policy_decide(const policy_view_t *view, const application_t *
     }
     if (configuration->voters == 0 && !view->has_level) {
         return wait_because(xstrdup("--join takes effect once all members are running version "
-                                    "0.10.0 or later; upgrade, start or remove the others"));
+                                    "0.10.0 or later; upgrade or start the others, and run `member "
+                                    "remove` for any that has lost its data"));
     }
     size_t position = position_of(view, application->member->id);
     return position < configuration->n_members ? decide_on_member(view, position, application)

@@ -158,9 +158,9 @@ def test_removed_member_rejoins_only_after_member_add(cluster):
     repair.corrupt_current(server)
     expect_refusal(server, "removed")
     cluster.wipe(server)
-    expect_fatal_exit(server.start(wait=False), "member add")
+    expect_fatal_exit(server.start(wait=False), "member add --learner")
     assert cluster.voters() == ["m0", "m1"] and not cluster.replicas()
-    membership.change(cluster, "MemberAdd", rpc.MemberAddRequest(peerURLs=[server.peer_url]))
+    membership.change(cluster, "MemberAdd", rpc.MemberAddRequest(peerURLs=[server.peer_url], isLearner=True))
     assert Client(server.start()).get("kept")
     cluster.wait_for_voters("m0", "m1", "m2")
 
