@@ -49,6 +49,20 @@ static void send_reply(const peer_t *self, Quoral__JoinReply *reply, bytes_t **r
     free(reply->published);
 }
 
+/* If two members move at once, their PINGs go to each other's former addresses. Their applications still arrive,
+ * because those go to the addresses in --join. */
+static void follow_applicant(peer_t *self, const Quoral__JoinApplication *application,
+                             uint64_t now_us, outbox_t *out)
+{
+    const Quoral__ConfigurationMember *member = application->member;
+    peer_link_t *link = application->has_log ? links_find(&self->links, member->id) : NULL;
+    if (link) {
+        bytes_t *urls = roster_join_urls(member->peer_urls, member->n_peer_urls);
+        peer_follow_member(self, link, urls, now_us, out);
+        bytes_unref(&urls);
+    }
+}
+
 static Quoral__JoinRequest *decode_request(const peer_frame_t *frame)
 {
     peer_msg_t *msg = NULL;
@@ -78,6 +92,7 @@ bool peer_on_join(peer_t *self, const peer_frame_t *frame, bytes_t **route_p, ui
         reply.reason = reason ? reason : reply.reason;
         submit(self, application, out);
         bytes_unref(&application);
+        follow_applicant(self, request->application, now_us, out);
     }
     send_reply(self, &reply, route_p, out);
     free(reason);

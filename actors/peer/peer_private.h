@@ -53,7 +53,7 @@ void peer_send(const peer_t *self, peer_link_t *link, const peer_msg_t *msg, out
 /* Reports forwarded proposals that were never sent to the replicator. The report must precede any message from the
  * leader, because the leader's reply to a later proposal would be taken to cover these too. */
 void peer_report_unsent(peer_t *self, outbox_t *out);
-/* Lets the link follow a managed member whose PING lists these URLs. */
+/* Lets the link follow a managed member whose PING or application lists these URLs. */
 void peer_follow_member(peer_t *self, peer_link_t *link, const bytes_t *urls, uint64_t now_us,
                         outbox_t *out);
 /* Answers a process that asked over its own connection. Takes the route. */

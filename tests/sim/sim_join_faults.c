@@ -131,13 +131,15 @@ static bool may_move(const member_t *member)
            (world->has_aliases || member->slot >= world->founder_count);
 }
 
-/* Two machines that restart together may swap their addresses. Members find each other only as long as one of every
- * two knows the other's address, so addresses change only in a cluster that has caught up with all earlier changes. */
+/* Two machines that restart together may swap their addresses. Two members that are not founders find each other only
+ * if one knows the other's address, so those move only in a cluster that has caught up with all earlier changes. */
 static void move(member_t *member)
 {
     sim_t *sim = member->sim;
     member_t *other = &sim->members[sim_below(sim, sim->join->count)];
-    if (!may_move(member) || (sim->join->cluster_id && join_find_unsettled(sim))) {
+    bool is_settled = !sim->join->cluster_id || !join_find_unsettled(sim);
+    const Quoral__ConfigurationMember *own = join_entry(join_committed(sim), member->id);
+    if (!may_move(member) || !(is_settled || (own && own->is_founder))) {
         return;
     }
     machine_t *machine = machine_of(member);
@@ -148,7 +150,7 @@ static void move(member_t *member)
     sim_trace(sim, "m%u MOVES to h%u", member->slot, machine->address);
     restart_soon(member);
     const Quoral__ConfigurationMember *entry = join_entry(join_committed(sim), other->id);
-    if (other != member && may_move(other) && entry && entry->learner) {
+    if (is_settled && other != member && may_move(other) && entry && entry->learner) {
         machine_stop(other);
         machine_of(other)->address = vacated;
         sim_trace(sim, "m%u MOVES to h%u", other->slot, vacated);

@@ -216,6 +216,20 @@ static void long_absence(sim_t *sim, member_t *m)
     expect(sim, m[3].id == replica_id, "an expired replica loses its ID");
 }
 
+/* All members restart at new addresses, as pods that advertise their IP addresses do. Only --join still leads to the
+ * founders. */
+static void all_move(sim_t *sim, member_t *m)
+{
+    sim->join->has_aliases = true;
+    form(sim, 4);
+    for (size_t i = 0; i < 4; i++) {
+        machine_stop(&m[i]);
+        machine_of(&m[i])->address = ++sim->join->last_address;
+        machine_start_after(&m[i], sim_below(sim, SECOND_US));
+    }
+    join_await_settled(sim);
+}
+
 /* Two of five voters are wiped together. The second returns while the first is catching up. */
 static void two_wiped(sim_t *sim, member_t *m)
 {
@@ -495,6 +509,7 @@ static const join_scenario_t scenarios[] = {
     SCENARIO(first_member_empty, 3, 0),
     SCENARIO(rolling_reboot, 3, 1),
     SCENARIO(long_absence, 3, 1),
+    SCENARIO(all_move, 3, 1),
     SCENARIO(two_wiped, 5, 0),
     SCENARIO(same_name, 3, 1),
     SCENARIO(voter_returns_as_replica, 1, 2),

@@ -172,6 +172,21 @@ TEST(a_link_follows_only_a_managed_member)
     core_test_end(&test);
 }
 
+TEST(a_link_follows_the_application_of_a_running_member)
+{
+    core_test_t test = start("1f 2f /2");
+    for (int has_log = 0; has_log < 2; has_log++) {
+        Quoral__JoinRequest request = QUORAL__JOIN_REQUEST__INIT;
+        request.application = managed_sample_application("4", 0);
+        request.application->member->id = 2;
+        request.application->has_log = has_log;
+        give_join(&test, join_message_encode(&request.base));
+        quoral__join_application__free_unpacked(request.application, NULL);
+        expect_connected_to(&test, has_log ? "http://m4:1" : "");
+    }
+    core_test_end(&test);
+}
+
 TEST(a_working_link_stays_where_it_is)
 {
     core_test_t test = start("1f 2f /2");
