@@ -193,7 +193,7 @@ def test_member_voters_names_the_version_that_it_needs(build, new_member):
 
 
 def test_users_log_in_on_a_replica_and_only_root_sets_the_voters(build, new_cluster):
-    replica = new_cluster("--bcrypt-cost=4", join=True, size=1).add("r0", "--replica")
+    replica = new_cluster("--bcrypt-cost=4", join=True, size=1, timing=BRISK).add("r0", "--replica")
     ctl = Ctl(build.ctl, replica)
     ctl("user", "add", "root:secret")
     ctl("user", "add", "app:secret")

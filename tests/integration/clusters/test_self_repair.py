@@ -73,6 +73,7 @@ def test_three_voters_become_five_and_three_again(build, new_cluster):
         assert cluster.replicas() == ["m3", "m4"]
 
 
+@hunt
 def test_damaged_member_is_replaced_once_and_then_needs_a_person(build, loaded, directory):
     with loaded:
         server = current_leader(loaded)
@@ -151,6 +152,8 @@ def test_read_that_finds_damage_replaces_the_running_member(new_cluster):
         assert len(read().kvs[0].value) == 200
         assert process_state(server) == state and not sockets(server) & former_sockets
         assert not paths(server, "DAMAGED")
+        assert server.wait_for_log(SET_ASIDE)["path"] == set_aside(server)
+        assert server.metric("quoral_data_set_aside") == 1
     assert server.terminate()[0] == 0
 
 
