@@ -63,6 +63,20 @@ bool replicator_is_surplus(const replicator_t *self, uint64_t member)
     return self->join->configuration && policy_is_surplus(self->join->configuration, member);
 }
 
+bool replicator_leaves_seat_free(const replicator_t *self, uint64_t member)
+{
+    const Quoral__Configuration *configuration = self->join->configuration;
+    if (!configuration || membership_count_voters(configuration) >= configuration->voters) {
+        return false;
+    }
+    for (size_t i = 0; i < configuration->n_members; i++) {
+        if (configuration->members[i]->id == member) {
+            return !policy_may_vote(configuration->members[i]);
+        }
+    }
+    return true;
+}
+
 /* ---- the policy's input ---- */
 
 static member_health_t observe_member(replicator_t *self, uint64_t id)

@@ -58,13 +58,21 @@ uint64_t replicator_begin_sending(replicator_t *self, uint64_t member)
     return self->snapshot_id;
 }
 
+/* Slow replicas may need one snapshot after another. One transfer is therefore reserved for voters, and while a voter
+ * is missing, another one for the replicas that can take its seat. */
+static bool has_free_transfer(const replicator_t *self, const progress_t *follower)
+{
+    size_t reserved = replicator_leaves_seat_free(self, follower->member) ? 2 : 1;
+    return follower->is_voter || self->sending_count + reserved < LIMIT_SNAPSHOT_SENDS;
+}
+
 void replicator_send_snapshot(replicator_t *self, progress_t *follower, outbox_t *out)
 {
     if (!replicator_is_alive(self, follower) || self->is_in_repair) {
         return; /* it would be built for nobody, or of what nobody should have */
     }
-    if (!follower->is_voter && self->sending_count + 1 >= LIMIT_SNAPSHOT_SENDS) {
-        return; /* one transfer is reserved for voters, which must not wait for slow replicas */
+    if (!has_free_transfer(self, follower)) {
+        return;
     }
     msg_t *msg = msg_new(MSG_SNAP_READ);
     msg->u.snap = (msg_snap_t){.id = replicator_begin_sending(self, follower->member),

@@ -403,6 +403,8 @@ void replicator_join_adopt(replicator_t *self, slice_t configuration);
 bool replicator_is_managed(const replicator_t *self);
 /* Whether the policy is going to demote this voter. */
 bool replicator_is_surplus(const replicator_t *self, uint64_t member);
+/* Whether a voter is missing, and this member cannot take its seat. */
+bool replicator_leaves_seat_free(const replicator_t *self, uint64_t member);
 /* Takes the application if this member leads. */
 void replicator_on_application(replicator_t *self, msg_application_t *received);
 bool replicator_has_applications(const replicator_t *self);

@@ -1,5 +1,6 @@
 /* Members that do not vote count toward no quorum, and do not hold up the leader. */
 #include "messages/limits.h"
+#include "tests/support/managed_sample.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
 
@@ -9,10 +10,10 @@
 enum { FIRST_REPLICA = 2, LAST_REPLICA = 6, VOTER = 8, OTHER_VOTER = 9 };
 enum { TERM = 3, BASE = 50, FIRST = BASE + 1 };
 
-/* Returns a leader that has committed its first entry with VOTER. Its log begins after BASE. */
-static repl_t *new_leader(void)
+/* Returns a leader that has committed its first entry with VOTER. Its log begins after BASE. Takes the
+ * configuration. */
+static repl_t *new_leader_with(bytes_t *configuration)
 {
-    bytes_t *configuration = repl_configuration(IDS(1, VOTER, OTHER_VOTER), IDS(2, 3, 4, 5, 6));
     entries_t none = {0};
     replicator_cfg_t cfg = {.term = TERM - 1,
                             .commit = BASE,
@@ -31,6 +32,11 @@ static repl_t *new_leader(void)
     repl_applied(repl, FIRST);
     repl_clear(repl);
     return repl;
+}
+
+static repl_t *new_leader(void)
+{
+    return new_leader_with(repl_configuration(IDS(1, VOTER, OTHER_VOTER), IDS(2, 3, 4, 5, 6)));
 }
 
 static void hear_replicas(repl_t *repl, uint64_t index, uint64_t round)
@@ -108,6 +114,18 @@ TEST(replicas_leave_a_snapshot_transfer_for_a_voter)
     }
     assert_int_equal(take_all(repl, ACTOR_KEEPER, MSG_SNAP_READ), LIMIT_SNAPSHOT_SENDS - 1);
     repl_hear_refusal(repl, OTHER_VOTER, TERM, BASE, 0, 0);
+    assert_int_equal(take_all(repl, ACTOR_KEEPER, MSG_SNAP_READ), 1);
+    repl_destroy(&repl);
+}
+
+TEST(replicas_leave_a_snapshot_transfer_for_the_successor_of_a_voter)
+{
+    repl_t *repl = new_leader_with(managed_sample_configuration("1f 2rn 3rn 4rn 5rn 6fr 8f /3"));
+    for (uint64_t member = FIRST_REPLICA; member < LAST_REPLICA; member++) {
+        repl_hear_refusal(repl, member, TERM, BASE, 0, 0);
+    }
+    assert_int_equal(take_all(repl, ACTOR_KEEPER, MSG_SNAP_READ), LIMIT_SNAPSHOT_SENDS - 2);
+    repl_hear_refusal(repl, LAST_REPLICA, TERM, BASE, 0, 0);
     assert_int_equal(take_all(repl, ACTOR_KEEPER, MSG_SNAP_READ), 1);
     repl_destroy(&repl);
 }
