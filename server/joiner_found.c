@@ -163,13 +163,26 @@ bytes_t *joiner_answer(joiner_t *self, slice_t request)
 
 /* ---- the proposal ---- */
 
-static bool has_same_founders(const joiner_t *self, const Quoral__JoinReply *reply)
+/* Returns both lists if the contact's --join differs from this member's, or NULL. The caller frees the text. */
+static char *compare_founders(const joiner_t *self, const joiner_contact_t *contact)
 {
+    const Quoral__JoinReply *reply = contact->reply;
     bool is_same = reply->n_founders == self->founders.count;
     for (size_t i = 0; is_same && i < reply->n_founders; i++) {
         is_same = strcmp(reply->founders[i], self->founders.items[i].text) == 0;
     }
-    return is_same;
+    if (is_same) {
+        return NULL;
+    }
+    buf_t text = {0};
+    buf_printf(&text, "the founder %s has a different --join (", contact->url);
+    for (size_t i = 0; i < reply->n_founders; i++) {
+        buf_printf(&text, "%s%s", i ? "," : "", reply->founders[i]);
+    }
+    char *own = urls_text(&self->founders);
+    buf_printf(&text, ") from this member (%s); use the same list on all members", own);
+    free(own);
+    return buf_take_text(&text);
 }
 
 /* Returns what two founders must not have in common, or NULL if they are distinct. */
@@ -202,9 +215,9 @@ static char *check_founder(const joiner_t *self, size_t at)
             "of that cluster, or, " START_ANEW,
             url, reply->reason);
     }
-    if (!has_same_founders(self, reply)) {
-        return xasprintf("the founder %s has a different --join; use the same list on all members",
-                         url);
+    char *difference = compare_founders(self, &self->contacts[at]);
+    if (difference) {
+        return difference;
     }
     urls_t urls = {0};
     char *error =
@@ -332,6 +345,15 @@ static void finish_round(joiner_t *self, uint64_t now_us)
 
 static void wait_for_silent(joiner_t *self)
 {
+    /* A typo in --join looks like a founder that is down, until the list is compared with another founder's. */
+    for (size_t i = 0; i < self->founders.count; i++) {
+        const joiner_contact_t *contact = &self->contacts[i];
+        char *difference = contact->reply ? compare_founders(self, contact) : NULL;
+        if (difference) {
+            joiner_wait(self, difference);
+            return;
+        }
+    }
     buf_t text = {0};
     for (size_t i = 0; i < self->founders.count; i++) {
         if (!self->contacts[i].reply) {

@@ -243,6 +243,15 @@ TEST(a_silent_founder_is_logged_once)
     assert_null(t.promise);
 }
 
+TEST(a_different_list_is_reported_even_if_a_founder_is_silent)
+{
+    t.replies[2].member_id = 0;
+    t.replies[1].n_founders = 2;
+    start();
+    expect_waiting("http://b:1 has a different --join (http://a:1,http://b:1) from this member "
+                   "(http://a:1,http://b:1,http://c:1);");
+}
+
 TEST(founders_that_do_not_fit_together_are_reported)
 {
     start();
