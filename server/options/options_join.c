@@ -42,7 +42,8 @@ static const char *peer_scheme(const flag_set_t *flags)
     return has_tls ? "https" : "http";
 }
 
-static void default_peer_listener(flag_set_t *flags, const join_options_t *join)
+/* Returns an error, or NULL. */
+static char *default_peer_listener(flag_set_t *flags, const join_options_t *join)
 {
     const urls_t *founders = &join->founders;
     const url_t *own = founders_find_name(founders, join->names, flags->values[FLAG_NAME].text);
@@ -51,10 +52,17 @@ static void default_peer_listener(flag_set_t *flags, const join_options_t *join)
         is_common = is_common && strcmp(founders->items[i].port, founders->items[0].port) == 0;
     }
     const url_t *model = own ? own : is_common ? &founders->items[0] : NULL;
+    if (model && strcmp(model->port, "2379") == 0 && !is_on(flags, FLAG_LISTEN_PEER) &&
+        !is_on(flags, FLAG_LISTEN_CLIENT)) {
+        return xasprintf("--join lists %s, but 2379 is the client port; list the founders' peer "
+                         "ports, which default to %d",
+                         model->text, FOUNDERS_DEFAULT_PORT);
+    }
     char *url = model ? xasprintf("%s://0.0.0.0:%s", peer_scheme(flags), model->port)
                       : xasprintf("%s://0.0.0.0:%d", peer_scheme(flags), FOUNDERS_DEFAULT_PORT);
     set_default(flags, FLAG_LISTEN_PEER, url);
     free(url);
+    return NULL;
 }
 
 char *options_prepare_join(flag_set_t *flags, options_t *self)
@@ -84,7 +92,10 @@ char *options_prepare_join(flag_set_t *flags, options_t *self)
         /* A member that adopts --join, or gets a new host name, must still find its data. */
         set_default(flags, FLAG_DATA_DIR, "default.etcd");
     }
-    default_peer_listener(flags, join);
+    char *error = default_peer_listener(flags, join);
+    if (error) {
+        return error;
+    }
     if (is_on(flags, FLAG_CERT_FILE) || is_on(flags, FLAG_AUTO_TLS)) {
         set_default(flags, FLAG_LISTEN_CLIENT, "https://0.0.0.0:2379");
     } else if (join->is_open) {

@@ -51,6 +51,7 @@ TEST(conflicting_flags_are_refused)
         {"--replica", "--replica requires --join"},
         {OPEN, "--allow-open-join requires --join"},
         {OPEN "--join=a,a", "listed twice"},
+        {OPEN "--join=a:2379,b:2379", "2379 is the client port"},
         {OPEN "--join=a,box --replica", "lists this member as a founder"},
         {"--join=a", "they must be authenticated"},
         {"--join=a --peer-auto-tls", "--join and --peer-auto-tls"},
