@@ -68,7 +68,12 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
 {
     if (self->overview.role.leader == 0) {
         put_problem(out, slice_str("no leader"),
-                    "A majority of the members must be running and able to reach each other.");
+                    "A majority of the voters must be running and able to reach each other.");
+    }
+    if (sum(self, METRIC_DATA_SET_ASIDE)) {
+        put_problem(out, slice_str("it has replaced its damaged data, and still keeps a copy"),
+                    "Check the disk, then delete set-aside/ in --data-dir and --wal-dir. Until "
+                    "then, the member cannot repair itself again.");
     }
     if (sum(self, METRIC_IN_REPAIR)) {
         put_problem(

@@ -302,6 +302,8 @@ static const command_t member_add = {
         "the environment variables that it prints (with -w simple). A learner receives the data "
         "but\n"
         "does not vote until you run \"member promote\".\n\n"
+        "A cluster that uses --join needs this command only to readmit a removed member. Pass\n"
+        "--learner, and start the member with --join instead of the variables.\n\n"
         "  member add four --peer-urls=http://10.0.0.4:2380 --learner",
     .flags = add_flags,
     .run = run_add};
@@ -326,13 +328,14 @@ static const command_t member_promote = {
     .summary = "Promotes a learner to a voting member",
     .text = "Promotes a learner (a member that receives the data but does not vote) to a voting "
             "member.\n"
-            "The command fails if the learner has not caught up with the leader yet.",
+            "The command fails if the learner has not caught up with the leader yet. In a cluster that\n"
+            "uses --join, it also raises the target of \"member voters\", unless a seat is free.",
     .run = run_promote};
 static const command_t member_list = {.name = "list",
                                       .summary = "Lists the members of the cluster",
                                       .text = "Lists the members of the cluster. With -w simple, "
                                               "the columns are: ID, status, name, peer\n"
-                                              "URLs, client URLs, is learner.",
+                                              "URLs, client URLs, is learner. Read replicas are listed as learners.",
                                       .flags = list_flags,
                                       .run = run_list};
 

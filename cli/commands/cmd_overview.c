@@ -167,11 +167,13 @@ static void print_missing_voters(FILE *out, const Quoral__OverviewResponse *answ
         voters += !answer->members[i]->is_learner;
     }
     if (voters < answer->voters_target) {
-        (void)fprintf(out,
-                      "The cluster has %" PRIu32 " of %" PRIu32
-                      " voters. Start more members without --replica, or lower the target with "
-                      "`quoralctl member voters`.\n",
-                      voters, answer->voters_target);
+        (void)fprintf(
+            out,
+            "The cluster has %" PRIu32 " of %" PRIu32
+            " voters. Members without --replica are promoted once they have caught up. If "
+            "there are too few, start more, or lower the target with `quoralctl member "
+            "voters`.\n",
+            voters, answer->voters_target);
     }
 }
 

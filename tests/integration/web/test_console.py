@@ -383,7 +383,10 @@ def test_the_cluster_page_shows_replicas_and_missing_voters(page, build):
     page.open(edge.url + "/#/cluster")
     page.see("All 2 members are healthy", "replica")
     post(edge, "quoral/voters", {"target": 3})
-    page.see("The cluster has 1 of 3 voting members", "Start more members")
+    page.see("The cluster has 1 of 3 voting members", "start more")
+    page.open(members.members[0].url + "/#/cluster")
+    edge.kill()
+    page.see("edge is not responding", "unreachable replica")
 
 
 def streams(server):

@@ -174,6 +174,17 @@ TEST(a_member_reports_its_problems)
     end(rig);
 }
 
+TEST(a_member_reports_data_that_is_set_aside)
+{
+    rig_t *rig = start();
+    metrics_set(&rig->metrics[ACTOR_NONE], METRIC_DATA_SET_ASIDE, 1);
+    Quoral__MemberOverview *own = own_overview(rig);
+    assert_int_equal(own->n_problems, 2); /* one is the leader's absence */
+    assert_non_null(strstr(own->problems[1]->remedy, "delete set-aside/"));
+    quoral__member_overview__free_unpacked(own, NULL);
+    end(rig);
+}
+
 TEST(a_member_reports_an_expiring_certificate)
 {
     rig_t *rig = start();

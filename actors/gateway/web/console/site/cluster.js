@@ -50,10 +50,12 @@ function role(member) {
     if (!member.missing && !isServing()) {
         return mark('warn', t(member.leader === member.id ? 'no-majority' : 'awaits-leader'));
     }
-    return member.missing ? mark('bad', t('no-answer-short'))
-        : member === leader() ? mark('lead', t('leader'))
-            : member.isReplica ? mark('good', t('replica'))
-                : member.isLearner ? mark('half', t('learner')) : mark('good', t('follower'));
+    if (member.missing) {
+        return member.isReplica ? mark('warn', t('no-answer-replica')) : mark('bad', t('no-answer-short'));
+    }
+    return member === leader() ? mark('lead', t('leader'))
+        : member.isReplica ? mark('good', t('replica'))
+            : member.isLearner ? mark('half', t('learner')) : mark('good', t('follower'));
 }
 
 function lagCell(member) {
