@@ -263,6 +263,19 @@ void consensus_started(consensus_t *self, const member_t *member)
 
 /* ---- commits ---- */
 
+/* The only voter knows at its start that a change on its disk is committed, because every quorum contains that voter.
+ * It may first say so as a leader, if replaying its log takes longer than the election. */
+static bool is_change_by_only_voter(const consensus_t *self, const member_t *member, uint64_t index)
+{
+    configuration_t committed = {0};
+    bool is_alone = configuration_decode(
+                        &committed, bytes_slice(reference_configuration(self->sim->reference))) == 0 &&
+                    configuration_quorum(&committed) == 1 &&
+                    configuration_is_voter(&committed, member->id);
+    configuration_deinit(&committed);
+    return is_alone && index == self->views[member->slot].configuration_index;
+}
+
 /* A leader commits by counting only entries of its own term. So whoever is first to speak of a commit index leads,
  * and has such an entry there. */
 static void speak_of_commit(consensus_t *self, const member_t *member, uint64_t index)
@@ -272,7 +285,7 @@ static void speak_of_commit(consensus_t *self, const member_t *member, uint64_t 
     }
     self->known = index;
     uint64_t term = term_at(&self->views[member->slot].written, index);
-    if (member->leads && term != member->leads) {
+    if (member->leads && term != member->leads && !is_change_by_only_voter(self, member, index)) {
         sim_fail(self->sim,
                  "m%u leads term %" PRIu64 " and commits entry %" PRIu64 " of term %" PRIu64
                  " by counting",
