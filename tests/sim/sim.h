@@ -157,6 +157,7 @@ typedef struct {
     msg_t *writing; /* the request that the disk works on, */
     uint64_t writing_since_us;
     uint64_t disk_slow_until_us, disk_stuck_until_us;
+    uint64_t disk_delay_us; /* added to every write */
     actor_id_t slow_from, slow_to; /* an edge that is slow in this life */
     uint64_t very_slow_until_us;
     sim_actor_t actors[ACTOR_COUNT];

@@ -493,6 +493,30 @@ static void tie_breaker_has_the_log(sim_t *sim, member_t *m)
     expect(sim, join_leader(sim) == lagging, "the member with priority 0 does not hand over");
 }
 
+/* ---- slow members ---- */
+
+static bool is_unready(const member_t *member)
+{
+    return metrics_get(&member->metrics[ACTOR_REPLICATOR], METRIC_SLOW_UNREADY) != 0;
+}
+
+/* Every sync of a follower takes 300 ms. It fails /readyz, but only while the other two voters are ready. */
+static void slow_follower(sim_t *sim, member_t *m)
+{
+    sim->options.disk_us = sim->options.slow_hop_us = 5000; /* the others are clearly faster */
+    form(sim, 3);
+    member_t *slow = some_follower(sim, 3);
+    member_t *other = &m[3 - slow->slot - join_leader(sim)->slot];
+    slow->disk_delay_us = 300000;
+    sim->options.think_us = SECOND_US / 2;
+    join_expect_calm(sim, 6 * A_WHILE_US);
+    expect(sim, is_unready(slow), "the slow member stays ready");
+    machine_stop(other);
+    expect_writes(sim, 4 * SECOND_US);
+    expect(sim, !is_unready(slow), "a majority of the voters is unready");
+    slow->disk_delay_us = 0;
+}
+
 /* ---- all scenarios ---- */
 
 /* clang-format off */
@@ -525,6 +549,7 @@ static const join_scenario_t scenarios[] = {
     SCENARIO(replicas_with_leader, 3, 3),
     SCENARIO(preferred_leader_crashes, 3, 0),
     SCENARIO(tie_breaker_has_the_log, 3, 0),
+    SCENARIO(slow_follower, 3, 0),
 };
 
 static const join_scenario_t *find_scenario(const char *name, uint64_t seed)

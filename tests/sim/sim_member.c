@@ -529,7 +529,7 @@ static void begin_write(member_t *self, msg_t *request)
     assert(!self->writing);
     self->writing = request;
     self->writing_since_us = self->sim->now_us;
-    uint64_t delay_us = 50 + sim_below(sim, sim->options.disk_us);
+    uint64_t delay_us = 50 + self->disk_delay_us + sim_below(sim, sim->options.disk_us);
     if (self->disk_slow_until_us > sim->now_us) {
         delay_us += sim_below(sim, 200000);
     }

@@ -2,6 +2,11 @@
 # linked ahead of the product's libraries. A patch that no longer applies fails the build: plant the bug again.
 add_compile_options(-O1 -g1)
 add_link_options(-Wl,--strip-debug) # halves the time of these links
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=gold QUORAL_HAS_GOLD)
+if(QUORAL_HAS_GOLD)
+    add_link_options(-fuse-ld=gold) # halves it again
+endif()
 file(GLOB patches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.patch)
 foreach(patch ${patches})
     planted_program(${patch} sim_bug $<TARGET_OBJECTS:sim_objects> test_support native_client)
