@@ -263,10 +263,10 @@ def test_zeromq_clients_reach_every_member(build, containers):
     check_native(containers.project, containers.agreement)
 
 
-@pytest.mark.parametrize("kind, role", [("stop", "leader"), ("kill", "follower"), ("pause", "follower"),
-                                        ("disconnect", "leader")])
-def test_cluster_survives_failure(containers, kind, role):
-    trouble(containers, kind, role)
+@pytest.mark.parametrize("kind", ["stop", "disconnect"])
+def test_cluster_survives_failure_of_the_leader(containers, kind):
+    """test_compose_dockerfile.py has every kind of failure, also of a follower."""
+    trouble(containers, kind, "leader")
 
 
 @pytest.fixture
@@ -275,14 +275,9 @@ def needs_join(build):
         support.skip("only quorald has --join")
 
 
-@pytest.mark.usefixtures("needs_join")
-def test_scale_adds_read_replicas(containers):
-    scale_replicas(containers, 2)
-
-
 @pytest.mark.hunt
 @pytest.mark.usefixtures("needs_join")
-def test_recreated_replicas_keep_their_names(containers):
+def test_scale_adds_read_replicas_that_keep_their_names(containers):
     scale_replicas(containers, 2)
     scale_replicas(containers, 2, "--force-recreate")
     scale_replicas(containers, 2, "--force-recreate", "--renew-anon-volumes")
@@ -292,3 +287,31 @@ def test_recreated_replicas_keep_their_names(containers):
 @pytest.mark.usefixtures("needs_join")
 def test_member_with_lost_volume_is_replaced(containers):
     replace(containers)
+
+
+@pytest.mark.hunt
+@pytest.mark.usefixtures("needs_join")
+def test_damaged_member_replaces_itself_without_a_restart_of_its_container(containers):
+    """The server finds that its log is short only while it runs, and then re-executes itself as process 1."""
+    project = containers.project
+    leader = leader_of(containers.members)
+    term = leader.status().raftTerm
+    victim = next(m for m in containers.members if m is not leader)
+    container = project.container(victim.name)
+
+    def edit_volume(script):
+        containers.stop(victim.name)
+        docker("run", "--rm", "--network=none", "--volumes-from", container, project.name, "sh", "-ec", script)
+        containers.start(victim.name)
+        until("%s serves" % victim.name, victim.serves, BACK_S)
+
+    edit_volume("cp -a member old")
+    containers.agreement.exchange("copied")
+    edit_volume("rm -r member; mv old member")
+    until("%s votes" % victim.name, lambda: names(leader)[0] == project.SERVICES, BACK_S)
+    assert victim.get(b"copied-quoral1") == b"through quoral1"
+    containers.agreement.forget(victim)
+    if leader.status().raftTerm != term:
+        support.skip("the leader has changed, and a new leader cannot detect an old copy")
+    docker("exec", container, "rm", "-r", "set-aside")
+    assert project.inspect(victim.name)["RestartCount"] == 0

@@ -292,12 +292,16 @@ def test_secured_cluster_repairs_itself_and_has_replicas(folder, allowed):
     shutil.rmtree(os.path.join(folder.path, "certificates", "quoral-replica"))
     folder.manage("keys", "root")
     assert "alice" in os.listdir(os.path.join(folder.path, "certificates", "quoral-replica", "native-clients"))
+    if "root" not in folder.manage("ctl", "root", "user", "list").split():
+        folder.manage("ctl", "root", "user", "add", "root", "--no-password")
+    folder.manage("ctl", "root", "auth", "enable")
     folder.write_environment(QUORAL_PEER_CERT_ALLOWED_HOSTNAME=allowed, QUORAL_REPLICAS=2)
     folder.say("up", "-d")
     folder.wait_until_healthy(replicas=2)
     folder.wipe("quoral2")
     folder.say("up", "-d")
     folder.wait_until_healthy(replicas=2)
+    folder.manage("ctl", "root", "auth", "disable")
 
     folder.manage("backup", "now.db")
     folder.manage("ctl", "root", "put", "lost", "1")

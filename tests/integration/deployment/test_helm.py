@@ -91,6 +91,15 @@ def test_rendered_pods_repair_scale_and_back_up(helm, network, build):
     wait_until("a pod has written a backup", lambda: list(pathlib.Path(pods.directory, "backups").glob("*.db")))
 
 
+def test_founder_regains_its_seat_from_a_replica_that_is_scaled_down(network, build):
+    """A replica that has already caught up takes the seat of a founder that has lost its claim."""
+    pods = StatefulSet(build, network, "root")
+    pods.apply(plain_manifest(5))
+    pods.recreate(1, keeps_claim=False)
+    pods.apply(plain_manifest(3))
+    wait_until("the founders vote", lambda: pods.voters() == ["quoral-0", "quoral-1", "quoral-2"], interval=POLL_S)
+
+
 def test_expired_replica_returns_with_its_retained_claim(network, build):
     pods = StatefulSet(build, network, "root")
 
