@@ -20,7 +20,7 @@ storage:
   size: 8Gi
   className: ""
 
-# Scheduled backups. `claim` enables them, and names an existing ReadWriteMany volume claim that all pods write to.
+# Scheduled backups. `claim` enables them, and names an existing ReadWriteMany volume claim that user 2379 can write to.
 # Each pod keeps its last `keep` backups; 0 keeps all.
 backup:
   claim: ""

@@ -13,7 +13,7 @@
 {{- fail "the release name is used as a host name: it must start with a letter, contain no dot, and have at most 52 characters" }}
 {{- end }}
 {{- if lt (int .Values.replicas) (int .Values.founders) }}
-{{- fail (printf "replicas (%d) must be at least founders (%d): only read replicas can be scaled down" (int .Values.replicas) (int .Values.founders)) }}
+{{- fail (printf "replicas (%d) must be at least founders (%d): only read replicas can be scaled down, and a smaller cluster needs fewer founders at installation" (int .Values.replicas) (int .Values.founders)) }}
 {{- end }}
 {{- if and (not .Values.backup.claim) (or (ne .Values.backup.interval "24h") (ne (int .Values.backup.keep) 7)) }}
 {{- fail "backup.interval and backup.keep have no effect without backup.claim" }}
