@@ -27,6 +27,10 @@ static void append_join_flags(const api_t *self, buf_t *out,
                               const Quoral__ConfigurationMember *added)
 {
     const Quoral__Configuration *applied = self->members;
+    if (applied && applied->voters > 0) { /* an empty member rejects etcd's flags beside --join */
+        buf_text(out, "--name=NAME and the same --join as the other members");
+        return;
+    }
     buf_t cluster = {0};
     for (size_t i = 0; applied && i < applied->n_members; i++) {
         if (applied->members[i]->id != added->id) {

@@ -80,6 +80,18 @@ TEST(an_addition_in_doubt_says_how_to_start_the_member)
                   "--initial-advertise-peer-urls=http://c:1 ");
 }
 
+TEST(an_addition_to_a_managed_cluster_is_finished_with_join)
+{
+    api_rig_t *rig = *state;
+    rig->voters_target = 3;
+    api_rig_members(rig, &(rig_member_t){.name = "m1", .peer_url = "http://a:1"}, 1);
+    api_rig_turn(rig);
+    uint64_t call = add(rig, "http://c:1", DEADLINE_NONE);
+    lose_outcome(rig);
+    expect_advice(rig, call, LEADER_FAILURE, "the same --join");
+    assert_null(strstr(api_rig_call(rig, call)->text, "--initial-cluster"));
+}
+
 TEST(a_list_that_is_too_long_for_a_status_is_left_out)
 {
     api_rig_t *rig = *state;
