@@ -10,10 +10,13 @@
 #include "messages/limits.h"
 #include "messages/version.h"
 #include "server/log/notify_shell.h"
+#include "server/name_lookup_shell.h"
 
 enum {
-    RECONNECT_MAX_MS =
-        400, /* bounds the rate of DNS queries, and the delay until a new founder is seen */
+    RECONNECT_MAX_MS = 400,   /* bounds the delay until a new founder is seen */
+    LOOKUP_PAUSE_US = 400000, /* between two lookups of a name */
+    STALE_US = 1000000,       /* a name is resolved again if it does not answer for this long */
+    LOOKUP_POLL_US = 10000,   /* a running lookup is checked this often */
     /* A connection without replies is replaced after this long, because it may be half open. It is longer than a TLS
      * relay waits for a connection or a greeting. */
     SILENT_US = 6000000,
@@ -29,8 +32,14 @@ enum {
 };
 
 typedef struct {
-    contact_t contact;
-    bytes_t *unsent; /* the latest request, if there was no connection for it */
+    char *url;
+    contact_t contact;     /* zeroed while the name in `url` has no address */
+    bool has_name;         /* the URL is resolved here, and not by the TLS relay */
+    name_lookup_t *lookup; /* the one that is running, or NULL */
+    char *lookup_error;    /* of the latest one, or NULL */
+    uint64_t lookup_due_us;
+    const char *last_refusal; /* of the previous connection */
+    bytes_t *unsent;          /* the latest request, if there was no connection for it */
     uint64_t opened_us, asked_us;
     uint64_t heard_us; /* 0 = never */
 } join_target_t;
@@ -79,7 +88,10 @@ joiner_shell_t *joiner_shell_new(const joiner_shell_cfg_t *cfg, joiner_cfg_t joi
 static void remove_target(joiner_shell_t *self, size_t index)
 {
     contact_deinit(&self->targets[index].contact);
+    name_lookup_destroy(&self->targets[index].lookup);
     bytes_unref(&self->targets[index].unsent);
+    free(self->targets[index].lookup_error);
+    free(self->targets[index].url);
     self->targets[index] = self->targets[--self->count];
 }
 
@@ -103,37 +115,67 @@ void joiner_shell_destroy(joiner_shell_t **self_p)
 
 /* ---- requests ---- */
 
-/* A slow name lookup blocks its I/O thread. In a running member, all names therefore share the thread that the fewest
- * links to other members use. */
-static size_t place_of(const joiner_shell_t *self, const join_target_t *target, const char *url)
+/* `address` may belong to the connection that this replaces. */
+static void reconnect(const joiner_shell_t *self, join_target_t *target, const char *address,
+                      uint64_t now_us)
 {
-    char *endpoint = endpoint_of(url);
-    bool is_address = !endpoint || endpoint_is_address(endpoint);
-    free(endpoint);
-    if (is_address) {
-        return 0;
+    contact_t previous = target->contact;
+    contact_close(&previous);
+    contact_init(&target->contact, &self->env, target->url, address, 0);
+    target->last_refusal = previous.refusal;
+    target->opened_us = now_us;
+    contact_deinit(&previous);
+}
+
+/* Resolves the name again while it does not answer, and follows it to its new address. */
+static void follow_name(const joiner_shell_t *self, join_target_t *target, uint64_t now_us)
+{
+    const char *address = NULL;
+    const char *error = NULL;
+    bool is_stale = target->heard_us == 0 || now_us - target->heard_us >= STALE_US;
+    if (!target->lookup) {
+        if (target->has_name && is_stale && now_us >= target->lookup_due_us) {
+            target->lookup = name_lookup_new(target->url, self->env.names_are_ipv6);
+        }
+    } else if (name_lookup_result(target->lookup, &address, &error)) {
+        free(target->lookup_error);
+        target->lookup_error = error ? xstrdup(error) : NULL;
+        const char *current = target->contact.address;
+        if (address && (!current || strcmp(current, address) != 0)) {
+            reconnect(self, target, address, now_us);
+        } else if (!address && is_stale) {
+            contact_deinit(&target->contact); /* another machine may get the old address */
+        }
+        name_lookup_destroy(&target->lookup);
+        target->lookup_due_us = now_us + LOOKUP_PAUSE_US;
     }
-    return self->cfg.inbound ? 1 + (size_t)(target - self->targets) : LIMIT_PEER_IO_THREADS - 1;
+}
+
+static join_target_t *find_target(joiner_shell_t *self, const char *url)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        if (strcmp(self->targets[i].url, url) == 0) {
+            return &self->targets[i];
+        }
+    }
+    char *endpoint = endpoint_of(url);
+    self->targets = xgrow(self->targets, &self->capacity, self->count + 1, sizeof *self->targets);
+    self->targets[self->count] = (join_target_t){
+        .url = xstrdup(url), .has_name = endpoint && !endpoint_is_address(endpoint)};
+    free(endpoint);
+    return &self->targets[self->count++];
 }
 
 static join_target_t *connect_to(joiner_shell_t *self, const char *url, uint64_t now_us)
 {
-    size_t i = 0;
-    while (i < self->count && strcmp(self->targets[i].contact.url, url) != 0) {
-        i++;
-    }
-    if (i == self->count) {
-        self->targets = xgrow(self->targets, &self->capacity, i + 1, sizeof *self->targets);
-        self->targets[self->count++] = (join_target_t){0};
-    }
-    join_target_t *target = &self->targets[i];
+    join_target_t *target = find_target(self, url);
+    follow_name(self, target, now_us);
+    const char *address = target->has_name ? target->contact.address : url;
     uint64_t active_us =
         target->heard_us > target->opened_us ? target->heard_us : target->opened_us;
     uint64_t patience_us = target->contact.refusal ? REFUSED_US : SILENT_US;
-    if (!target->contact.socket || now_us - active_us >= patience_us) {
-        contact_deinit(&target->contact);
-        contact_init(&target->contact, &self->env, url, place_of(self, target, url));
-        target->opened_us = now_us;
+    if (address && (!target->contact.socket || now_us - active_us >= patience_us)) {
+        reconnect(self, target, address, now_us);
     }
     return target;
 }
@@ -158,12 +200,13 @@ static void send_request(joiner_shell_t *self, const joiner_action_t *action, ui
 
 static void receive_replies(joiner_shell_t *self, join_target_t *target, uint64_t now_us)
 {
-    const char *url = target->contact.url;
+    const char *url = target->url;
     peer_header_t header;
     peer_msg_t *msg = NULL;
     for (int i = 0; i < LIMIT_PEER_BURST && (msg = contact_receive(&target->contact, &header));
          i++) {
         target->heard_us = now_us;
+        target->last_refusal = NULL;
         if (msg->kind == PEER_JOIN_REPLY) {
             joiner_on_reply(self->joiner, url, bytes_slice(msg->u.join.encoded));
         } else if (msg->kind == PEER_CLUSTER) {
@@ -246,25 +289,43 @@ void joiner_shell_log_wait(log_t *log, const char *reason, const char *unreachab
     buf_deinit(&words);
 }
 
+/* Returns why the target does not answer, or NULL if only contact_explain can tell. */
+static const char *known_reason(const join_target_t *target)
+{
+    if (target->lookup_error) {
+        return target->lookup_error;
+    }
+    if (!target->contact.address) {
+        return "the name server has not answered yet";
+    }
+    return target->contact.refusal ? target->contact.refusal : target->last_refusal;
+}
+
 /* Returns why some URLs do not answer, or NULL if all do. The caller frees it. */
 static char *explain_silence(const joiner_shell_t *self, uint64_t now_us)
 {
-    const contact_t *silent[LIMIT_JOIN_URLS] = {0};
+    const contact_t *unknown[LIMIT_JOIN_URLS] = {0};
     char *why[LIMIT_JOIN_URLS];
     size_t count = 0;
+    buf_t text = {0};
     for (size_t i = 0; i < self->count && count < LIMIT_JOIN_URLS; i++) {
         const join_target_t *target = &self->targets[i];
-        if (target->heard_us == 0 || target->heard_us + REPEAT_US < now_us) {
-            silent[count++] = &target->contact;
+        if (target->heard_us != 0 && target->heard_us + REPEAT_US >= now_us) {
+            continue;
+        }
+        const char *known = known_reason(target);
+        if (known) {
+            buf_printf(&text, "%s%s: %s", text.len ? "; " : "", target->url, known);
+        } else {
+            unknown[count++] = &target->contact;
         }
     }
-    contact_explain(silent, count, why);
-    buf_t text = {0};
+    contact_explain(unknown, count, why);
     for (size_t i = 0; i < count; i++) {
-        buf_printf(&text, "%s%s: %s", i ? "; " : "", silent[i]->url, why[i]);
+        buf_printf(&text, "%s%s: %s", text.len ? "; " : "", unknown[i]->url, why[i]);
         free(why[i]);
     }
-    return count > 0 ? buf_take_text(&text) : NULL;
+    return text.len ? buf_take_text(&text) : NULL;
 }
 
 /* Logs a new reason soon, and an unchanged one at growing intervals. The gap between lines grows with their number, in
@@ -310,15 +371,17 @@ static bool sleep_until_input(joiner_shell_t *self)
         self->items[count++] = (zmq_pollitem_t){.socket = zsock_resolve(self->cfg.inbound->router),
                                                 .events = ZMQ_POLLIN};
     }
+    uint64_t sleep_us = SLEEP_MAX_US;
     for (size_t i = 0; i < self->count; i++) {
         const join_target_t *target = &self->targets[i];
+        sleep_us = target->lookup ? LOOKUP_POLL_US : sleep_us;
         if (target->contact.socket) {
             self->items[count++] =
                 (zmq_pollitem_t){.socket = zsock_resolve(target->contact.socket),
                                  .events = target->unsent ? ZMQ_POLLIN | ZMQ_POLLOUT : ZMQ_POLLIN};
         }
     }
-    uint64_t due_us = earlier(joiner_deadline(self->joiner), clock_monotonic_us() + SLEEP_MAX_US);
+    uint64_t due_us = earlier(joiner_deadline(self->joiner), clock_monotonic_us() + sleep_us);
     (void)zmq_poll(self->items, count, clock_poll_ms(due_us));
     return self->items[0].revents == 0;
 }
@@ -331,6 +394,7 @@ static void take_input(joiner_shell_t *self)
     }
     for (size_t i = self->count; i-- > 0;) {
         receive_replies(self, &self->targets[i], now_us);
+        follow_name(self, &self->targets[i], now_us);
         send_unsent(self, &self->targets[i]);
         if (now_us - self->targets[i].asked_us >= UNUSED_US) {
             remove_target(self, i);

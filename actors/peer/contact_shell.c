@@ -23,11 +23,14 @@ static bool set_keys(contact_t *self)
     return false;
 }
 
-void contact_init(contact_t *self, const contact_env_t *env, const char *url, size_t place)
+void contact_init(contact_t *self, const contact_env_t *env, const char *url, const char *address,
+                  size_t place)
 {
-    char *endpoint = endpoint_of(url);
-    *self = (contact_t){
-        .env = env, .url = xstrdup(url), .socket = endpoint ? peer_socket_new(ZMQ_DEALER) : NULL};
+    char *endpoint = endpoint_of(address);
+    *self = (contact_t){.env = env,
+                        .url = xstrdup(url),
+                        .address = xstrdup(address),
+                        .socket = endpoint ? peer_socket_new(ZMQ_DEALER) : NULL};
     if (self->socket) {
         peer_socket_place(self->socket, place);
         zsock_set_immediate(self->socket, 1);
@@ -54,6 +57,7 @@ void contact_deinit(contact_t *self)
 {
     contact_close(self);
     free(self->url);
+    free(self->address);
     *self = (contact_t){0};
 }
 
@@ -124,7 +128,7 @@ void contact_explain(const contact_t *const *contacts, size_t count, char **why)
     for (size_t i = 0; i < count; i++) {
         why[i] = known_reason(contacts[i]);
         if (!why[i]) {
-            unreached[unknown++].url = contacts[i]->url;
+            unreached[unknown++].url = contacts[i]->address;
         }
     }
     reach_try(unreached, unknown, count > 0 && contacts[0]->env->names_are_ipv6, REACH_US);

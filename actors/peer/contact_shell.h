@@ -15,7 +15,7 @@ typedef struct {
 
 typedef struct {
     const contact_env_t *env;
-    char *url;
+    char *url, *address;
     zsock_t *socket; /* NULL if the URL cannot be connected to, or after contact_close */
     zsock_t *monitor;
     bool has_failed; /* at least one attempt to connect has failed */
@@ -23,8 +23,10 @@ typedef struct {
     const char *refusal; /* why, if CURVE was the reason */
 } contact_t;
 
-/* Borrows `env`. `place` is that of peer_socket_place. */
-void contact_init(contact_t *self, const contact_env_t *env, const char *url, size_t place);
+/* Connects to `address`, which is `url` itself or the result of reach_resolve for it. Borrows `env`. `place` is that of
+ * peer_socket_place. */
+void contact_init(contact_t *self, const contact_env_t *env, const char *url, const char *address,
+                  size_t place);
 /* Closes the sockets, and keeps what contact_explain needs. */
 void contact_close(contact_t *self);
 void contact_deinit(contact_t *self);

@@ -218,7 +218,7 @@ static void run_round(round_t *self, const join_question_t *question)
     self->count = question->count < LIMIT_JOIN_URLS ? question->count : LIMIT_JOIN_URLS;
     self->asked = xcalloc(self->count + 1, sizeof *self->asked);
     for (size_t i = 0; i < self->count; i++) {
-        contact_init(&self->asked[i].contact, &self->env, question->urls[i],
+        contact_init(&self->asked[i].contact, &self->env, question->urls[i], question->urls[i],
                      question->places ? question->places[i] : 1 + i);
     }
     wait_for_answers(self);

@@ -30,6 +30,16 @@ static char *resolve_unix(const char *path, reach_address_t *target)
     return NULL;
 }
 
+static bool has_ipv6_address(const char *host)
+{
+    struct addrinfo *found = NULL;
+    if (getaddrinfo(host, NULL, &(struct addrinfo){.ai_family = AF_INET6}, &found) != 0) {
+        return false;
+    }
+    freeaddrinfo(found);
+    return true;
+}
+
 /* Resolves the host in the address family that ZeroMQ uses; see endpoint_names_are_ipv6. */
 static char *resolve_host(const url_t *url, bool names_are_ipv6, reach_address_t *target)
 {
@@ -39,6 +49,11 @@ static char *resolve_host(const url_t *url, bool names_are_ipv6, reach_address_t
                                    .ai_flags = is_ipv6 ? AI_V4MAPPED : 0};
     struct addrinfo *found = NULL;
     int rc = getaddrinfo(url->host, url->port, &hints, &found);
+    if (rc && rc != EAI_AGAIN && !is_ipv6 && has_ipv6_address(url->host)) {
+        return xasprintf("%s has only IPv6 addresses, which are used only if every host in "
+                         "--listen-peer-urls is IPv6, such as [::]",
+                         url->host);
+    }
     if (rc) {
         return xasprintf("%s cannot be resolved: %s", url->host, gai_strerror(rc));
     }
@@ -62,6 +77,24 @@ static char *resolve_url(const char *text, bool names_are_ipv6, reach_address_t 
     }
     urls_deinit(&urls);
     return why;
+}
+
+char *reach_resolve(const char *url, bool names_are_ipv6, char **address_p)
+{
+    reach_address_t target = {0};
+    char *why = resolve_url(url, names_are_ipv6, &target);
+    if (why) {
+        return why;
+    }
+    char host[NI_MAXHOST];
+    char port[NI_MAXSERV];
+    int rc = getnameinfo((const struct sockaddr *)&target.address, target.len, host, sizeof host,
+                         port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
+    if (rc) {
+        return xstrdup(gai_strerror(rc));
+    }
+    *address_p = xasprintf(strchr(host, ':') ? "http://[%s]:%s" : "http://%s:%s", host, port);
+    return NULL;
 }
 
 /* Starts a connection and returns its socket. Returns -1 if the outcome is already known; *why is then set if it
