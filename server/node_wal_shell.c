@@ -18,6 +18,7 @@
 #include "server/srv_discovery.h"
 #include "server/srv_discovery_shell.h"
 #include "store/data_dir/data_dir_join.h"
+#include "store/io/disk_space.h"
 #include "store/wal/wal_dir.h"
 
 enum { BOOTSTRAPPED_US = 1000000, JOIN_US = 5000000 };
@@ -222,10 +223,24 @@ static char *read_initial_cluster(const options_t *options, const host_lookup_t 
     return error;
 }
 
-char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)
+/* A member that is admitted and then cannot create its WAL is replaced again at every start. Each replacement leaves a
+ * removed ID in the configuration, whose size is limited. */
+static char *check_space(const char *dir)
 {
-    node_join_result_t result;
-    char *error = node_join(cfg->join, damage, &result);
+    uint64_t free_bytes = disk_space_of(dir).free_bytes;
+    return free_bytes >= LIMIT_WAL_SEGMENT_BYTES
+               ? NULL
+               : xasprintf("not enough disk space for a new write-ahead log in %s: it needs %u "
+                           "bytes, but only %" PRIu64 " are free",
+                           dir, LIMIT_WAL_SEGMENT_BYTES, free_bytes);
+}
+
+char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage, bool *is_admitted)
+{
+    node_join_result_t result = {0};
+    char *error = check_space(cfg->dir);
+    error = error ? error : node_join(cfg->join, damage, &result);
+    *is_admitted = !error;
     error = error ? error : create(cfg, result.is_founding, result.identity, result.configuration);
     bytes_unref(&result.configuration);
     return error;
@@ -234,8 +249,9 @@ char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)
 char *node_wal_create(const node_wal_cfg_t *cfg)
 {
     if (cfg->options->join.founders.count > 0) {
+        bool is_admitted = false;
         return cfg->options->refuses_new ? options_explain_refusal(cfg->options)
-                                         : node_wal_join(cfg, NULL);
+                                         : node_wal_join(cfg, NULL, &is_admitted);
     }
     resolver_t *resolver = resolver_new(warn_unresolved, cfg->log);
     bootstrap_t bootstrap = {0};

@@ -32,8 +32,9 @@ char *node_wal_check_member(const node_wal_cfg_t *cfg, const wal_recovered_t *re
 /* Creates the WAL of an empty member. Returns NULL, or an error that the caller frees. */
 char *node_wal_create(const node_wal_cfg_t *cfg) __attribute__((warn_unused_result));
 /* Creates the WAL of a member that runs with --join, once it has founded a cluster or has been admitted to one.
- * `damage` is that of node_join. Returns NULL, or an error that the caller frees. */
-char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage)
+ * `damage` is that of node_join, and *is_admitted tells whether that has succeeded. Returns NULL, or an error that the
+ * caller frees. */
+char *node_wal_join(const node_wal_cfg_t *cfg, const node_join_damage_t *damage, bool *is_admitted)
     __attribute__((warn_unused_result));
 /* Erases a torn last write, deletes a founding promise, and applies --force-new-cluster. Call it only after all
  * startup checks have passed. Returns NULL, or an error that the caller frees. */

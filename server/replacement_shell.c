@@ -90,8 +90,9 @@ static char *check_first_time(const data_dir_t *dir)
     return obstacle;
 }
 
+/* Sets *is_replaced once the cluster has committed the replacement, even if an error follows. */
 static char *try_to_replace(const node_wal_cfg_t *cfg, const wal_recovered_t *former,
-                            const char *damage)
+                            const char *damage, bool *is_replaced)
 {
     const options_t *options = cfg->options;
     uint64_t index = 0;
@@ -101,14 +102,14 @@ static char *try_to_replace(const node_wal_cfg_t *cfg, const wal_recovered_t *fo
         .timeout_us = (uint64_t)options->election_ms * WAIT_ELECTION_TIMEOUTS * 1000};
     char *error = check_former_self(options, former, known.configuration);
     error = error ? error : check_first_time(cfg->join->dir);
-    if (error) {
+    if (error || data_dir_check_movable(cfg->join->dir, &error) != 0) {
         return error;
     }
     log_write(
         cfg->log, LEVEL_WARN, LOG_HERE,
         "this member's data is damaged; trying to replace the member automatically",
         LOG_FIELDS(log_hex("member-id", former->identity.member_id), log_text("error", damage)));
-    return node_wal_join(cfg, &known);
+    return node_wal_join(cfg, &known, is_replaced);
 }
 
 /* The log of a member with a damaged store is intact, so it may run again. The quorum may depend on it, and the damage
@@ -131,9 +132,14 @@ char *replacement_run(const node_wal_cfg_t *cfg, const wal_recovered_t *former, 
     if (!may_replace(cfg->options)) {
         return damage;
     }
-    char *cause = try_to_replace(cfg, former, damage);
+    bool is_replaced = false;
+    char *cause = try_to_replace(cfg, former, damage, &is_replaced);
     char *error = NULL;
-    if (cause) {
+    if (cause && is_replaced) { /* the marker stays, because the former ID can never run again */
+        error = xasprintf("the cluster has replaced this member, but its successor cannot start: "
+                          "%s; fix that, and start the member again",
+                          cause);
+    } else if (cause) {
         allow_next_start(cfg);
         error = xasprintf("this member could not be replaced automatically: %s. The damage: %s",
                           cause, damage);

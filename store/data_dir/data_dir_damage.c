@@ -14,6 +14,7 @@
 
 #define SET_ASIDE_DIR      "set-aside"
 #define SETTING_ASIDE_FILE "SETTING_ASIDE"
+#define TRIAL_FILE         "move.tmp"
 
 static const char *const mark_files[] = {
     [DAMAGE_FILES] = "DAMAGED", [DAMAGE_SHORT_LOG] = "SHORT_LOG"};
@@ -91,16 +92,54 @@ static int make_durable_dir(io_t *io, const char *path, const char *parent, char
     return rc ? io_error(error, rc, "cannot create the directory %s", path) : 0;
 }
 
+/* Moves an empty file from `dir` to the data directory, and removes it. Comparing device numbers would not do, because
+ * rename also fails with EXDEV between two mounts of one file system. */
+static int try_move(const data_dir_t *self, const char *dir, char **error)
+{
+    char *from = xasprintf("%s/" TRIAL_FILE, dir);
+    char *to = xasprintf("%s/" TRIAL_FILE, self->path);
+    io_file_t *file = NULL;
+    int rc = io_open(self->io, from, IO_WRITE | IO_CREATE, &file);
+    rc = rc ? rc : io_close(self->io, &file);
+    rc = rc ? rc : io_rename(self->io, from, to);
+    int removed = io_remove(self->io, rc ? from : to);
+    rc = removed && (rc == 0 || rc == -EXDEV) ? removed : rc;
+    free(to);
+    free(from);
+    return rc ? io_error(error, rc, "cannot move files from %s to %s", dir, self->path) : 0;
+}
+
+/* Without --wal-dir, member/wal can still be a mount point or a link to another disk. */
+static int is_wal_separate(const data_dir_t *self, bool *yes, char **error)
+{
+    int rc = self->wal_lock ? 0 : try_move(self, self->wal, error);
+    *yes = self->wal_lock || rc == -EXDEV;
+    if (rc != -EXDEV) {
+        return rc;
+    }
+    free(*error);
+    *error = NULL;
+    return 0;
+}
+
+int data_dir_check_movable(const data_dir_t *self, char **error)
+{
+    int rc = try_move(self, self->member, error);
+    return rc || dir_is_missing(self->io, self->root) ? rc : try_move(self, self->root, error);
+}
+
 static int move_data(const data_dir_t *self, char **error)
 {
     io_t *io = self->io;
     char *aside = xasprintf("%s/" SET_ASIDE_DIR, self->path);
     char *member = xasprintf("%s/member", aside);
+    bool is_separate = false;
+    int rc = is_wal_separate(self, &is_separate, error);
     char *wal =
-        self->wal_lock ? xasprintf("%s/" SET_ASIDE_DIR, self->wal) : xasprintf("%s/wal", member);
-    int rc = make_durable_dir(io, aside, self->path, error);
+        is_separate ? xasprintf("%s/" SET_ASIDE_DIR, self->wal) : xasprintf("%s/wal", member);
+    rc = rc ? rc : make_durable_dir(io, aside, self->path, error);
     rc = rc ? rc : make_durable_dir(io, member, aside, error);
-    rc = rc ? rc : make_durable_dir(io, wal, self->wal_lock ? self->wal : member, error);
+    rc = rc ? rc : make_durable_dir(io, wal, is_separate ? self->wal : member, error);
     rc = rc ? rc : move_entries(io, self->wal, wal, wal_is_own_file, error);
     rc = rc ? rc : move_entries(io, self->member, member, is_store, error);
     free(wal);

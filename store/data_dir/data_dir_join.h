@@ -6,7 +6,7 @@
  *   <data>/member/SHORT_LOG       the log lacks acknowledged entries, so its member ID must never vote again
  *   <data>/member/SETTING_ASIDE   data_dir_set_aside has begun; the next start finishes it
  *   <data>/set-aside/member/      the data of the member that this one has replaced
- *   <wal>/set-aside/              its write-ahead log, if that had a directory of its own
+ *   <wal>/set-aside/              its write-ahead log, if that is in --wal-dir or on another mount
  *
  * Functions that return int return 0, or a negative errno with a message in *error, which the caller frees. Their
  * changes are durable when they return 0. */
@@ -40,6 +40,10 @@ int data_dir_clear_marks(const data_dir_t *self, char **error) __attribute__((wa
 
 /* ---- setting data aside ---- */
 
+/* Fails if data_dir_set_aside could not move the store, for example because that is on another mount than the data
+ * directory. Leaves nothing behind. */
+int data_dir_check_movable(const data_dir_t *self, char **error)
+    __attribute__((warn_unused_result));
 /* Moves the log and the store away, and leaves the directory locked, loaded and as empty as a new one. Close the log
  * and the store first. Returns -EEXIST and changes nothing if data is already set aside. After a crash or a failure,
  * either nothing has moved or the next data_dir_lock moves the rest. */
