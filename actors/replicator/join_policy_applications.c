@@ -108,6 +108,13 @@ static policy_decision_t decide_on_member(const policy_view_t *view, size_t posi
     if (is_up_to_date(entry, application->member)) {
         return (policy_decision_t){.verdict = QUORAL__JOIN_REPLY__VERDICT__ACCEPTED};
     }
+    /* Single-member clusters that were created with the same flags have the same IDs. */
+    if (entry->id == view->leader && application->incarnation != health->incarnation) {
+        return refuse_because(
+            xstrdup("the leader has the same member ID, so these are separate clusters that were "
+                    "copied or created with the same flags; keep the data of one of them, and "
+                    "start the others with empty data directories"));
+    }
     if (health->is_alive && application->incarnation < health->incarnation) {
         return wait_because(xstrdup("a process that started later is running as this member"));
     }

@@ -180,6 +180,16 @@ TEST(a_late_application_changes_nothing)
     expect_applied("1f 2f 3fD /3", "4", 3, "1f 2f 3f 4r /3"); /* Member 3 is somebody else. */
 }
 
+TEST(only_the_leader_itself_updates_its_entry)
+{
+    world_t *world = world_new("1 /1");
+    expect_in(world, "1f", "1f /1");
+    Quoral__JoinApplication *application = managed_sample_application("1f", 0);
+    application->incarnation = 20;
+    expect_decision(world, application, "refused: the leader has the same member ID");
+    world_destroy(&world);
+}
+
 TEST(a_member_updates_its_entry_unless_a_later_process_runs)
 {
     world_t *world = world_new("1f 2f 3 /3");
