@@ -282,7 +282,7 @@ void joiner_shell_log_wait(log_t *log, const char *reason, const char *unreachab
     const log_field_t *fields = LOG_FIELDS(
         log_text("reason", reason),
         log_if(unreachable != NULL, log_text("unreachable", unreachable ? unreachable : "")));
-    log_write(log, unreachable ? LEVEL_WARN : LEVEL_INFO, LOG_HERE, WAITING_TO_JOIN, fields);
+    log_write(log, LEVEL_WARN, LOG_HERE, WAITING_TO_JOIN, fields);
     buf_t words = {0};
     log_words(&words, WAITING_TO_JOIN, fields);
     notify_status(getenv("NOTIFY_SOCKET"), buf_slice(&words));

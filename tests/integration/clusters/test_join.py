@@ -19,7 +19,9 @@ NAMES = ["m0", "m1", "m2"]
 
 def waits_for(member, text):
     """Waits until the member logs that it is waiting, with this text in any field. Returns the line."""
-    return member.wait_for_log(WAITING, lambda entry: text in str(entry))
+    line = member.wait_for_log(WAITING, lambda entry: text in str(entry))
+    assert line["level"] == "warn"
+    return line
 
 
 def has_log(member):
