@@ -1,6 +1,7 @@
 #include "server/replacement_shell.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/xalloc.h"
 #include "messages/join_messages.h"
@@ -105,10 +106,15 @@ static char *try_to_replace(const node_wal_cfg_t *cfg, const wal_recovered_t *fo
     if (error || data_dir_check_movable(cfg->join->dir, &error) != 0) {
         return error;
     }
+    /* An operator who followed the advice to remove the member would bar its name, and so stop the replacement. */
+    const char *advice = strstr(damage, DAMAGE_REMEDY);
+    char *finding =
+        xasprintf("%.*s", (int)(advice ? (size_t)(advice - damage) : strlen(damage)), damage);
     log_write(
         cfg->log, LEVEL_WARN, LOG_HERE,
         "this member's data is damaged; trying to replace the member automatically",
-        LOG_FIELDS(log_hex("member-id", former->identity.member_id), log_text("error", damage)));
+        LOG_FIELDS(log_hex("member-id", former->identity.member_id), log_text("error", finding)));
+    free(finding);
     return node_wal_join(cfg, &known, is_replaced);
 }
 

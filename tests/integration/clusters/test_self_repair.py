@@ -80,6 +80,8 @@ def test_damaged_member_is_replaced_once_and_then_needs_a_person(build, loaded, 
         damage_while_stopped(loaded, server, repair.corrupt_current)
         assert server.wait_for_log(SET_ASIDE)["path"] == set_aside(server)
         assert server.metric("quoral_data_set_aside") == 1
+        finding = server.wait_for_log("trying to replace")["error"]
+        assert "CURRENT" in finding and "remove this member" not in finding
         assert "CURRENT" in stores.run(build.utl, "verify", set_aside(server), code=2).stdout
         stores.run(build.utl, "salvage", set_aside(server), os.path.join(directory, "saved.db"))
 
