@@ -131,6 +131,23 @@ static bool may_move(const member_t *member)
            (world->has_aliases || member->slot >= world->founder_count);
 }
 
+/* A member follows another one to a new address only if its own log lists that one as managed. */
+static bool is_known_founder(const member_t *member)
+{
+    const sim_t *sim = member->sim;
+    bool is_known = member->exists;
+    for (size_t i = 0; is_known && i < sim->join->count; i++) {
+        if (sim->members[i].exists) {
+            Quoral__Configuration *configuration =
+                join_configuration_decode(bytes_slice(sim->join->machines[i].configuration));
+            const Quoral__ConfigurationMember *entry = join_entry(configuration, member->id);
+            is_known = entry && entry->is_founder;
+            quoral__configuration__free_unpacked(configuration, NULL);
+        }
+    }
+    return is_known;
+}
+
 /* Two machines that restart together may swap their addresses. Two members that are not founders find each other only
  * if one knows the other's address, so those move only in a cluster that has caught up with all earlier changes. */
 static void move(member_t *member)
@@ -138,8 +155,7 @@ static void move(member_t *member)
     sim_t *sim = member->sim;
     member_t *other = &sim->members[sim_below(sim, sim->join->count)];
     bool is_settled = !sim->join->cluster_id || !join_find_unsettled(sim);
-    const Quoral__ConfigurationMember *own = join_entry(join_committed(sim), member->id);
-    if (!may_move(member) || !(is_settled || (own && own->is_founder))) {
+    if (!may_move(member) || !(is_settled || is_known_founder(member))) {
         return;
     }
     machine_t *machine = machine_of(member);
