@@ -315,9 +315,11 @@ static bool is_on_quorum(const consensus_t *self, const bytes_t *encoded, uint64
     return is_enough;
 }
 
-/* S4: on a majority of disks. The leader counts by the newest configuration in its log, which others may not have. */
-static void check_quorum(const consensus_t *self, const entry_t *entry)
+/* S4: on a majority of disks. The leader counts by the newest configuration in its log, which others may not have.
+ * It may also have appended the next one since it counted, if the one that it used is committed in the same batch. */
+static void check_quorum(const consensus_t *self, const entries_t *batch, size_t at)
 {
+    const entry_t *entry = &batch->items[at];
     if (entry->index == 1) {
         return; /* every first member is born with it */
     }
@@ -325,6 +327,10 @@ static void check_quorum(const consensus_t *self, const entry_t *entry)
                               entry->term);
     for (size_t i = 0; !found && i < SIM_MEMBERS_MAX; i++) {
         found = is_on_quorum(self, self->views[i].configuration, entry->index, entry->term);
+    }
+    for (size_t i = at; !found && i < batch->count; i++) {
+        found = batch->items[i].type == ENTRY_CONFIGURATION &&
+                is_on_quorum(self, batch->items[i].payload, entry->index, entry->term);
     }
     if (!found) {
         sim_fail(self->sim, "entry %" PRIu64 " is committed, but on no majority of disks",
@@ -343,7 +349,7 @@ static void check_committed(consensus_t *self, const member_t *member,
                      member->slot, entry->index);
         }
         if (entry->index == self->committed_count + 1) {
-            check_quorum(self, entry);
+            check_quorum(self, &committed->entries, i);
             self->committed = xgrow(self->committed, &self->committed_capacity,
                                     self->committed_count + 1, sizeof *self->committed);
             self->committed[self->committed_count++] =
