@@ -20,6 +20,7 @@
 #include "messages/damage.h"
 #include "messages/limits.h"
 #include "messages/operations.h"
+#include "server/joiner.h"
 #include "server/options/gates.h"
 #include "server/published_entry.h"
 
@@ -318,6 +319,7 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls)
                         .configuration_is_committed = index <= cfg->log->commit,
                         .urls = urls,
                         .uses_join = uses_join(cfg->options),
+                        .founders_hash = joiner_founders_hash(&cfg->options->join.founders),
                         .heartbeat_us = heartbeat_us(cfg->options),
                         .election_timeout_us = election_timeout_us(cfg->options)};
 }

@@ -48,8 +48,8 @@ typedef enum {
      * durably delete the promise before the member runs. Otherwise, losing only the WAL would let an ID vote twice. */
     JOINER_FOUND, /* create the WAL with wal_initial_cluster and the configuration in `bytes` */
     JOINER_JOIN, /* set damaged data aside, then create an empty WAL with the configuration in `bytes` */
-    JOINER_REGISTERED,
-    JOINER_FAIL /* `text` says why, and what to do */
+    JOINER_REGISTERED, /* `text` is a warning for the log, or NULL */
+    JOINER_FAIL        /* `text` says why, and what to do */
 } joiner_action_kind_t;
 
 /* The pointers are borrowed until the next call of any joiner function. `text` can contain names and reasons from other
@@ -61,6 +61,9 @@ typedef struct {
     const char *text;
     uint64_t cluster_id, member_id; /* FOUND, JOIN and REGISTERED */
 } joiner_action_t;
+
+/* Identifies a list of founders. Returns 0 only for an empty list. */
+uint64_t joiner_founders_hash(const urls_t *founders);
 
 /* Call this once the peer listener is open: a founder listens for survivors from `now_us` on. */
 joiner_t *joiner_new(const joiner_cfg_t *cfg, uint64_t now_us);

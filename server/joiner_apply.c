@@ -265,12 +265,25 @@ static bool has_founder(const joiner_t *self, const joiner_contact_t *view)
     return has_one;
 }
 
+/* A different list is only a warning, because the lists also differ during a rolling restart that changes them. */
+static const char *check_leaders_list(const joiner_t *self, const joiner_contact_t *leader)
+{
+    uint64_t hash = leader->reply->founders_hash;
+    if (hash == 0 || hash == self->founders_hash) {
+        return NULL;
+    }
+    return "this member's --join differs from the leader's; use the same list on all members, or "
+           "founders that lose their data may form a second cluster. A longer list adds no voters: "
+           "use `quoralctl member voters` for that";
+}
+
 /* After --force-new-cluster or a restore on a member that is not a founder, only that member's requests keep the empty
  * founders from founding a second cluster. It therefore polls them until one has joined. */
 static void finish_registration(joiner_t *self, const joiner_contact_t *view)
 {
     if (has_founder(self, view)) {
         const joiner_action_t registered = {.kind = JOINER_REGISTERED,
+                                            .text = check_leaders_list(self, view),
                                             .cluster_id = self->cfg.cluster_id,
                                             .member_id = self->cfg.member_id};
         joiner_act(self, registered, NULL);

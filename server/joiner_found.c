@@ -31,6 +31,17 @@ static uint64_t hash_of(slice_t bytes)
     return mixer.state ? mixer.state : 1;
 }
 
+uint64_t joiner_founders_hash(const urls_t *founders)
+{
+    if (founders->count == 0) {
+        return 0;
+    }
+    char *text = urls_text(founders);
+    uint64_t hash = hash_of(slice_str(text));
+    free(text);
+    return hash;
+}
+
 /* The result is random because the member IDs in the configuration are. */
 static uint64_t cluster_id_of(slice_t configuration)
 {
@@ -87,9 +98,7 @@ static void make_promise(joiner_t *self, const bytes_t *proposal)
 
 void joiner_found_init(joiner_t *self, slice_t promise)
 {
-    char *founders = urls_text(&self->founders);
-    self->founders_hash = hash_of(slice_str(founders));
-    free(founders);
+    self->founders_hash = joiner_founders_hash(&self->founders);
     self->founder_id = joiner_draw_id(self);
     self->round_first_poll = self->poll + 1;
     /* An ID has never voted while its promise is on disk, so an unreadable promise is no worse than an empty disk. */

@@ -44,6 +44,9 @@ static void log_outcome(join_registration_t *self, const joiner_action_t *action
     bool is_refused = action->kind == JOINER_FAIL;
     if (!is_refused) {
         log_write(self->shell.log, LEVEL_INFO, LOG_HERE, "registered with the cluster", NULL);
+        if (action->text) {
+            log_write(self->shell.log, LEVEL_WARN, LOG_HERE, action->text, NULL);
+        }
     } else if (!self->refusal || strcmp(self->refusal, action->text) != 0) {
         log_write(self->shell.log, LEVEL_WARN, LOG_HERE, "cannot register with the cluster",
                   LOG_FIELDS(log_text("error", action->text)));

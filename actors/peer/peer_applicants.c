@@ -42,6 +42,7 @@ static void send_reply(const peer_t *self, Quoral__JoinReply *reply, bytes_t **r
     reply->is_committed = self->configuration_is_committed;
     reply->published = decode_ids(bytes_slice(self->published), &reply->n_published);
     reply->level = self->level;
+    reply->founders_hash = self->cfg.founders_hash;
     peer_msg_t *msg = peer_msg_new(PEER_JOIN_REPLY, 0);
     msg->u.join.encoded = join_message_encode(&reply->base);
     peer_answer(self, msg, route_p, out);

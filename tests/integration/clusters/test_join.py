@@ -115,6 +115,15 @@ def test_an_empty_founder_hears_a_survivor_that_is_not_a_founder(new_cluster):
     assert not has_log(founder)
 
 
+def test_a_member_that_appends_itself_to_the_list_is_warned(new_cluster):
+    cluster = new_cluster(join=True, timing=BRISK, size=1)
+    founder, late = cluster.members[0], cluster.add("late", start=False)
+    late.extra.append("--join=%s,late=%s" % (cluster.founders, late.peer_url))
+    assert late.start().wait_for_log("--join differs")["level"] == "warn"
+    founder.wait_for_log(REGISTERED)
+    assert founder.terminate()[0] == 0 and not membership.log_has(founder, "--join differs")
+
+
 def test_an_empty_member_fails_early(new_member):
     flags = ["--join=127.0.0.1:1", "--allow-open-join"]
     member = new_member(*flags, "--initial-cluster-state=existing", start=False).start(wait=False)

@@ -587,6 +587,22 @@ TEST(a_running_member_polls_the_founders_until_one_has_joined)
     expect_end(JOINER_REGISTERED);
 }
 
+TEST(a_registration_warns_only_if_the_leader_has_another_list)
+{
+    run_cluster();
+    t.replies[1].verdict = VERDICT(ACCEPTED);
+    t.cfg.mode = JOINER_REGISTERING;
+    t.cfg.cluster_id = CLUSTER;
+    t.cfg.member_id = OLD_A;
+    const uint64_t hashes[] = {0, joiner_founders_hash(&t.founders), joiner_founders_hash(&t.own)};
+    for (size_t i = 0; i < 3; i++) {
+        t.replies[1].founders_hash = hashes[i];
+        start();
+        expect_end(JOINER_REGISTERED);
+        assert_int_equal(t.last.text != NULL, i == 2);
+    }
+}
+
 TEST(an_empty_founder_joins_a_cluster_without_founders_that_has_the_same_list)
 {
     bytes_t *request = register_without_founders();
