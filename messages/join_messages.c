@@ -2,6 +2,7 @@
 
 #include "base/scan.h"
 #include "base/utf8.h"
+#include "base/xalloc.h"
 #include "messages/configuration.h"
 #include "messages/limits.h"
 
@@ -112,6 +113,16 @@ Quoral__Configuration *join_configuration_decode(slice_t encoded)
     return is_configuration(encoded)
                ? quoral__configuration__unpack(NULL, encoded.len, encoded.data)
                : NULL;
+}
+
+uint64_t *join_ids_decode(slice_t ids, size_t *count)
+{
+    *count = ids.len / sizeof(uint64_t);
+    uint64_t *decoded = xcalloc(*count + 1, sizeof *decoded);
+    for (size_t i = 0; i < *count * sizeof(uint64_t); i++) {
+        decoded[i / 8] |= (uint64_t)ids.data[i] << (8 * (i % 8));
+    }
+    return decoded;
 }
 
 bytes_t *join_message_encode(const ProtobufCMessage *message)

@@ -19,5 +19,8 @@ Quoral__JoinReply *join_reply_decode(slice_t encoded);
 /* A configuration has at least one voter, and at most LIMIT_MEMBERS members with distinct IDs. */
 Quoral__Configuration *join_configuration_decode(slice_t encoded);
 
+/* Converts the packed IDs of msg_published_t or peer_cluster_t for JoinReply.published. The caller frees the result. */
+uint64_t *join_ids_decode(slice_t ids, size_t *count);
+
 /* Packs any protobuf-c message, such as `&request.base`. The caller owns the result. */
 bytes_t *join_message_encode(const ProtobufCMessage *message);

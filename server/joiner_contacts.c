@@ -285,12 +285,8 @@ void joiner_on_reply(joiner_t *self, const char *url, slice_t reply)
 void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uint64_t member_id,
                        const peer_cluster_t *cluster)
 {
-    uint64_t published[LIMIT_MEMBERS] = {0};
-    slice_t ids = bytes_slice(cluster->published);
-    size_t count = ids.len / 8 < LIMIT_MEMBERS ? ids.len / 8 : LIMIT_MEMBERS;
-    for (size_t i = 0; i < 8 * count; i++) {
-        published[i / 8] |= (uint64_t)ids.data[i] << (8 * (i % 8));
-    }
+    size_t count = 0;
+    uint64_t *published = join_ids_decode(bytes_slice(cluster->published), &count);
     slice_t configuration = bytes_slice(cluster->configuration);
     Quoral__JoinReply reply = QUORAL__JOIN_REPLY__INIT;
     reply.round = self->poll;
@@ -302,11 +298,12 @@ void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uin
     reply.index = cluster->index;
     reply.is_committed = cluster->is_committed;
     reply.published = published;
-    reply.n_published = count;
+    reply.n_published = count < LIMIT_MEMBERS ? count : LIMIT_MEMBERS;
     reply.level = cluster->level;
     bytes_t *encoded = join_message_encode(&reply.base);
     store_reply(self, find_contact(self, url), bytes_slice(encoded), true);
     bytes_unref(&encoded);
+    free(published);
 }
 
 void joiner_contacts_poll(joiner_t *self)

@@ -20,7 +20,7 @@ enum { PING_LEAST_US = 250000 };
 enum { BULK_FRAME_BYTES = 128 << 10, CONGESTED_BYTES = 512 << 10 };
 enum { GUEST_STAYS = 10 }; /* of what makes it silent */
 enum { RETRIES_PER_TIMEOUT = 2 };
-enum { MOVE_PAUSES = 3 }; /* of silent_us: time to connect, before a link tries other URLs */
+enum { MOVE_PAUSES = 3 }; /* a link gets this many times silent_us before it tries other URLs */
 enum { LARGE_BYTES = 4096 }; /* a larger frame may delay a PING noticeably on a slow link */
 
 peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_member)

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "actors/peer/peer_private.h"
-#include "base/xalloc.h"
 #include "messages/join_messages.h"
 
 static void submit(peer_t *self, const bytes_t *application, outbox_t *out)
@@ -15,17 +14,6 @@ static void submit(peer_t *self, const bytes_t *application, outbox_t *out)
     msg_t *msg = msg_new(MSG_APPLICATION);
     msg->u.application.application = bytes_ref(application);
     outbox_put(out, ACTOR_REPLICATOR, &msg);
-}
-
-/* Decodes the IDs of msg_published_t. The caller frees the result. */
-static uint64_t *decode_ids(slice_t ids, size_t *count)
-{
-    *count = ids.len / sizeof(uint64_t);
-    uint64_t *decoded = xcalloc(*count + 1, sizeof *decoded);
-    for (size_t i = 0; i < *count * sizeof(uint64_t); i++) {
-        decoded[i / 8] |= (uint64_t)ids.data[i] << (8 * (i % 8));
-    }
-    return decoded;
 }
 
 /* Adds this member's state to the reply, and sends it. Takes the route. */
@@ -40,7 +28,7 @@ static void send_reply(const peer_t *self, Quoral__JoinReply *reply, bytes_t **r
                                                  .data = (uint8_t *)(uintptr_t)configuration.data};
     reply->index = self->configuration_index;
     reply->is_committed = self->configuration_is_committed;
-    reply->published = decode_ids(bytes_slice(self->published), &reply->n_published);
+    reply->published = join_ids_decode(bytes_slice(self->published), &reply->n_published);
     reply->level = self->level;
     reply->founders_hash = self->cfg.founders_hash;
     peer_msg_t *msg = peer_msg_new(PEER_JOIN_REPLY, 0);

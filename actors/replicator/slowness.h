@@ -39,7 +39,7 @@ typedef struct {
     latency_meter_t meters[STAGE_COUNT];
     peer_latency_t typical;
 
-    unsigned slow_intervals;   /* in a row, while not marked */
+    unsigned slow_intervals;   /* consecutive ones, until it is marked */
     bool is_slow[STAGE_COUNT]; /* the mark, by the stages that caused it */
     unsigned hold, hold_left;  /* good intervals that remove the mark */
     slowness_backoff_t relapses;
@@ -54,7 +54,7 @@ void slowness_init(slowness_t *self, uint64_t election_timeout_us);
 /* Reports that entries up to `submitted` have entered the stage, and those up to `completed` have left it. */
 void slowness_measure(slowness_t *self, slowness_stage_t stage, uint64_t submitted,
                       uint64_t completed, uint64_t now_us);
-/* Takes the latest word of the leader of `term`, which may be this member. */
+/* Records the typical latency and the permission from the leader of `term`, which may be this member. */
 void slowness_hear_leader(slowness_t *self, uint64_t term, peer_latency_t typical,
                           bool may_be_unready, uint64_t now_us);
 /* Evaluates the interval if it is over, and ends an expired permission. */

@@ -13,7 +13,7 @@
 
 /* Why a connection was given up. */
 typedef enum {
-    CLIENT_LOSS_FAILED,   /* it gave no session, or the member is a learner */
+    CLIENT_LOSS_FAILED,   /* no session began, or the member is a learner */
     CLIENT_LOSS_BROKEN,   /* its session ended */
     CLIENT_LOSS_UNUSABLE, /* the member could not serve the client, for example without a leader */
     CLIENT_LOSS_RETURN,   /* the client returns to a configured endpoint; see `return_us` */
@@ -33,7 +33,7 @@ typedef struct {
 
     char url[CLIENT_LEARNED_URL_BYTES]; /* of the latest connection */
     bool is_learned;                    /* `url` is not a configured endpoint */
-    uint64_t member_id;                 /* who is at `url`; 0 if that is unknown */
+    uint64_t member_id;                 /* of the member at `url`; 0 if unknown */
     uint64_t connected_us;              /* when the latest session began */
 
     client_learned_t learned;

@@ -11,7 +11,7 @@ typedef struct client_lookup client_lookup_t;
  * Returns NULL with *addresses_p NULL if no descriptor or thread is available. */
 client_lookup_t *client_lookup_new(const char *host, const char *port,
                                    struct addrinfo **addresses_p);
-/* The same for the host and port of tcp://HOST:PORT. */
+/* Like client_lookup_new, for the host and port of tcp://HOST:PORT. */
 client_lookup_t *client_lookup_url(const char *url, struct addrinfo **addresses_p);
 /* Returns a descriptor that becomes readable when the lookup has finished. */
 int client_lookup_fd(const client_lookup_t *self);

@@ -13,7 +13,6 @@
 #include "client/native/client_welcome.h"
 
 enum {
-    FLIGHT_MAX = 4096,          /* what servers take */
     SILENT_INTERVALS = 3,       /* docs/reference/protocol.md, "Heartbeats" */
     RETURN_RETRY_US = 100000,   /* a busy client postpones its return to a configured endpoint */
     REFUSALS_IN_A_ROW = 3,      /* from one member: it has no leader, another one may */

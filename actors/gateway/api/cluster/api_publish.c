@@ -90,7 +90,7 @@ static uint64_t wanted_level(const api_t *self)
     _Static_assert(FEATURE_LEVEL == LEVEL_JOIN || FEATURE_LEVEL == FEATURE_LEVEL_DEFAULT,
                    "raise FEATURE_LEVEL_DEFAULT too, or most clusters never reach the new level");
     if (self->members && self->members->voters > 0) {
-        return LEVEL_JOIN; /* Every member of a managed cluster knows it, including the silent ones. */
+        return LEVEL_JOIN; /* All members of a managed cluster support it, even unreachable ones. */
     }
     if (self->cfg.uses_join && self->peers_level >= LEVEL_JOIN) {
         return LEVEL_JOIN;
@@ -241,7 +241,7 @@ static void update_native_port(api_t *self, publish_t *publish)
     uint32_t port = self->members && self->members->voters > 0 ? self->native_port : 0;
     if (port != publish->native_port) {
         publish->native_port = port;
-        publish->attributes_next_us = self->now_us; /* this is no retry of the last proposal */
+        publish->attributes_next_us = self->now_us; /* a new proposal needs no retry delay */
         publish->done = !self->cfg.publishes;
         check_soon(self, publish);
     }

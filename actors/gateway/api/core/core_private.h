@@ -28,8 +28,7 @@ typedef struct {
     bool is_stale;
     reachable_t others[LIMIT_MEMBERS];
     size_t other_count;
-    bool
-        has_settled_role; /* since it joined, this member was once not waiting for a voter's seat */
+    bool has_settled_role; /* the wait for a promotion after joining is over; never reset */
 } member_tracking_t;
 
 /* An estimate of the free space for writes. */

@@ -28,7 +28,7 @@ LEARNED_URL = re.compile(rb"tcp://(?:[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):([0-9]{
 class Loss(enum.Enum):
     """Why a connection was given up."""
 
-    FAILED = enum.auto()  # it gave no session, or the member is a learner
+    FAILED = enum.auto()  # no session began, or the member is a learner
     BROKEN = enum.auto()  # its session ended
     UNUSABLE = enum.auto()  # the member could not serve the client, for example without a leader
     RETURN = enum.auto()  # the client returns to a configured endpoint
@@ -76,7 +76,7 @@ class Failover:
         self.departures = 0  # consecutive configured endpoints that failed or were unusable
         self.pause_until = self.fallback_until = 0.0
         self.url, self.is_learned = "", False  # of the latest connection
-        self.member_id = 0  # who is at `url`; 0 if that is unknown
+        self.member_id = 0  # of the member at `url`; 0 if unknown
         self.connected_at = 0.0
         self.learned: List[Learned] = []  # replaced rather than modified, because other threads read it
         self.cluster_id = 0  # of the latest session, and therefore of `learned`
