@@ -1,8 +1,8 @@
 /* Random runs with --join. Machines are wiped, damaged and moved, and an operator changes the cluster. The nemesis adds
  * its crashes, pauses, partitions and disk faults.
  *
- * Two faults are left out, because docs/internals/joining.md lists them as limits: wiping the last founder that has
- * data, and wiping a member that `member add` has created before it has registered. */
+ * Some faults are left out, because docs/internals/joining.md lists them as limits: wiping or removing the last founder
+ * that has data, and wiping a member that `member add` has created before it has registered. */
 #include <inttypes.h>
 
 #include "etcd/rpc.pb-c.h"
@@ -182,6 +182,15 @@ static void restart(member_t *member)
     restart_soon(member);
 }
 
+/* A request may take effect much later, so one founder is never asked to leave. */
+static bool may_remove(const member_t *member)
+{
+    const sim_t *sim = member->sim;
+    return member->belongs && machine_of(member)->has_join &&
+           member->slot != sim->seed % sim->join->founder_count &&
+           !is_last_founder_with_data(member);
+}
+
 static void operate(member_t *member)
 {
     sim_t *sim = member->sim;
@@ -193,8 +202,7 @@ static void operate(member_t *member)
         }
     } else if (sim_chance(sim, 600)) {
         operator_set_voters(sim, 1 + (uint32_t)sim_below(sim, 5));
-    } else if (member->belongs && machine_of(member)->has_join &&
-               !is_last_founder_with_data(member)) {
+    } else if (may_remove(member)) {
         operator_remove(sim, member->id);
     }
 }
