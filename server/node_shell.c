@@ -37,6 +37,7 @@
 #include "server/node_tls_shell.h"
 #include "server/log/notify_shell.h"
 #include "server/process_shell.h"
+#include "server/start_timeout_shell.h"
 #include "store/data_dir/data_dir.h"
 
 struct node {
@@ -62,7 +63,8 @@ struct node {
     tls_files_t *tls;        /* for clients; NULL without TLS */
     tls_relay_t *peer_relay; /* TLS for peers */
     certificate_watch_t *certificates;
-    jwt_key_t *token_key; /* NULL for simple tokens */
+    periodic_task_t *start_timeout; /* until the member is ready; may be NULL */
+    jwt_key_t *token_key;           /* NULL for simple tokens */
     gateway_t *gateway;
     node_pages_t pages;
     request_log_t requests, native_requests;
@@ -218,6 +220,7 @@ static void on_serving(void *context)
     node_t *self = context;
     process_forget_start();
     log_begun(self->log);
+    periodic_task_destroy(&self->start_timeout);
     char *error = notify_send(getenv("NOTIFY_SOCKET"), "READY=1\nSTATUS=");
     if (error) {
         char *text = xasprintf("cannot notify the service manager: %s", error);
@@ -471,6 +474,7 @@ char *node_start(options_t *options, log_t *log, node_t **node_p)
         node_stop(&self);
         return error;
     }
+    self->start_timeout = start_timeout_extend_while_catching_up(&self->metrics[ACTOR_ELECTION]);
     start_by_stage(self);
     self->certificates = node_tls_watch(options, log, &self->metrics[ACTOR_NONE]);
     *node_p = self;
@@ -514,6 +518,7 @@ void node_stop(node_t **node_p)
     registration_destroy(&self->registration);
     certificate_watch_destroy(&self->certificates);
     stop_by_stage(self);
+    periodic_task_destroy(&self->start_timeout); /* after the gateway, which may also destroy it */
     record_end_of_log(self);
     gateway_destroy(&self->gateway);
     tls_files_destroy(&self->tls);

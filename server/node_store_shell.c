@@ -1,10 +1,8 @@
 #include "server/node_store_shell.h"
 
-#include <stdlib.h>
-
 #include "messages/version.h"
 #include "server/node_descriptors_shell.h"
-#include "server/log/notify_shell.h"
+#include "server/start_timeout_shell.h"
 #include "store/mvcc/mvcc_read.h"
 
 static void observe_write(void *context, uint64_t micros)
@@ -17,7 +15,7 @@ static void report_migration(void *context, bool is_warning, const char *text,
                              const log_field_t *fields)
 {
     log_write(context, is_warning ? LEVEL_WARN : LEVEL_INFO, LOG_HERE, text, fields);
-    free(notify_send(getenv("NOTIFY_SOCKET"), "EXTEND_TIMEOUT_USEC=60000000"));
+    start_timeout_extend();
 }
 
 generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_metrics)

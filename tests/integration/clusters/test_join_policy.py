@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import socket
 
 import pytest
 
@@ -94,6 +95,23 @@ def test_a_successor_is_ready_only_once_it_votes(build, new_cluster):
             member.start()
         support.wait_until("the successor is ready", lambda: fetch(member, "/readyz")[0] == 200)
         assert not cluster.status(member).isLearner
+
+
+def test_systemd_waits_for_a_member_that_is_catching_up(build, new_cluster, directory):
+    cluster = new_cluster(join=True, size=1, timing=BRISK)
+    founder = cluster.members[0]
+    Ctl(build.ctl, founder)("member", "voters", "3")
+    founder.terminate()
+    founder.extra.append("--election-timeout=50000")  # a promotion now takes longer than the test may run
+    founder.start()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(directory + "/notify")
+        manager.settimeout(support.PATIENCE_S)
+        os.environ["NOTIFY_SOCKET"] = directory + "/notify"
+        cluster.add("other", wait=False)
+        del os.environ["NOTIFY_SOCKET"]
+        states = (state for state in iter(lambda: manager.recv(4096), None) if not state.startswith(b"STATUS="))
+        assert [next(states), next(states)] == [b"EXTEND_TIMEOUT_USEC=60000000"] * 2
 
 
 @pytest.mark.hunt

@@ -212,7 +212,7 @@ def test_configuration_is_read_and_systemd_is_notified(build, new_member, direct
     server.command = lambda: [build.server] + arguments
     server.start(wait=False)
     told = notify.recv(2000)
-    while told.startswith(b"STATUS="):  # warnings, for `systemctl status`
+    while told.startswith((b"STATUS=", b"EXTEND_TIMEOUT_USEC=")):
         told = notify.recv(2000)
     check(told.startswith(b"READY=1"), "systemd is told %r" % told)
     put(server)
