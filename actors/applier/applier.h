@@ -26,16 +26,16 @@ typedef struct {
     uint64_t start_commit; /* nothing is served before this index is applied, */
     uint64_t
         repair_index; /* nor before this one, which may not be committed and says that this store differs; */
-    uint64_t repair_term;     /* unless a later leader has put others in its place */
-    bool compares_first;      /* --feature-gates=InitialCorruptCheck=true: nor before COMPARED */
-    bool lease_checkpoints;   /* --feature-gates=LeaseCheckpoint=true; only for the metrics */
-    bool uses_join;            /* --join: the replicator must know whether authentication is enabled */
-    uint64_t flush_entries;   /* --snapshot-count: entries between forced flushes */
+    uint64_t repair_term;   /* unless a later leader has put others in its place */
+    bool compares_first;    /* --feature-gates=InitialCorruptCheck=true: nor before COMPARED */
+    bool lease_checkpoints; /* --feature-gates=LeaseCheckpoint=true; only for the metrics */
+    bool uses_join;         /* --join: the replicator must know whether authentication is enabled */
+    uint64_t flush_entries; /* --snapshot-count: entries between forced flushes */
     uint64_t catchup_entries; /* --snapshot-catchup-entries: what the replicator keeps; 0 = nothing,
                                    * and it hears of every span */
     /* The longest time for which the replicator is not told of an applied entry; 0 = no limit. */
     uint64_t report_interval_us;
-    size_t compaction_rows;   /* --compaction-batch-limit */
+    size_t compaction_rows;       /* --compaction-batch-limit */
     uint64_t compaction_sleep_us; /* --compaction-sleep-interval */
     size_t response_bytes_max;    /* --max-response-bytes, if it was given; 0 = no limit */
     mvcc_budget_t inline_budget; /* for the reads of one entry; 0 = the default; tests use others */

@@ -116,7 +116,8 @@ void election_schedule(election_t *self, uint64_t now_us)
     } else if (!election_may_stand(self) && self->leader == 0) {
         self->deadline_us = DEADLINE_NONE;
     } else {
-        uint64_t others_us = self->is_in_repair ? REPAIR_TIMEOUTS * base_us : priority_delay_us(self);
+        uint64_t others_us =
+            self->is_in_repair ? REPAIR_TIMEOUTS * base_us : priority_delay_us(self);
         self->deadline_us = now_us + base_us + others_us + prng_below(&self->prng, base_us);
     }
 }
@@ -129,8 +130,8 @@ static void schedule_first(election_t *self, uint64_t now_us)
     uint64_t base_us = self->cfg.election_timeout_us;
     if (self->cfg.tick_advance && self->deadline_us != DEADLINE_NONE &&
         self->deadline_us > now_us) {
-        uint64_t first_us = now_us + FIRST_HEARTBEATS * self->cfg.heartbeat_us + priority_delay_us(self) +
-                            prng_below(&self->prng, base_us / 2 + 1);
+        uint64_t first_us = now_us + FIRST_HEARTBEATS * self->cfg.heartbeat_us +
+                            priority_delay_us(self) + prng_below(&self->prng, base_us / 2 + 1);
         self->deadline_us = earlier(first_us, self->deadline_us);
     }
 }
@@ -352,7 +353,8 @@ static void on_gone(election_t *self, uint64_t member, uint64_t now_us)
         return;
     }
     self->gone_us = now_us;
-    uint64_t sooner_us = now_us + GONE_HEARTBEATS * self->cfg.heartbeat_us + priority_delay_us(self) +
+    uint64_t sooner_us = now_us + GONE_HEARTBEATS * self->cfg.heartbeat_us +
+                         priority_delay_us(self) +
                          prng_below(&self->prng, self->cfg.election_timeout_us / 2 + 1);
     if (sooner_us < self->deadline_us) {
         self->deadline_us = sooner_us;

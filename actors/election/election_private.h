@@ -61,7 +61,7 @@ struct election {
     sm_t phase;
     configuration_t configuration; /* newest heard of: whether to stand, and when */
     uint64_t term, vote;
-    uint64_t led_term; /* the last term that was led */
+    uint64_t led_term;    /* the last term that was led */
     uint64_t manual_term; /* the last term for which a client asked this member to campaign */
     uint64_t
         heard_term;  /* highest one that others spoke of: adopted as soon as nothing is under way */

@@ -7,16 +7,16 @@
 
 typedef struct {
     uint64_t id;
-    bytes_t *urls;     /* NUL between them; never NULL */
+    bytes_t *urls;            /* NUL between them; never NULL */
     bytes_t *configured_urls; /* its URLs in the configuration, if it is a member; or NULL */
     bool is_managed;          /* it runs with --join, and may therefore move */
     uint64_t move_after_us;   /* the earliest time at which the link changes its URLs again */
-    bool is_member;    /* of the newest configuration; else a guest */
-    bool is_voter; /* in that configuration, if it is a member */
-    bool is_active;    /* heard of within the election timeout */
-    uint64_t heard_us; /* last; a guest that was never heard: when it came */
-    uint64_t since_us; /* is_active has been what it is */
-    uint64_t gone_us;  /* active, but it seems to have ended then; 0 = it does not */
+    bool is_member;           /* of the newest configuration; else a guest */
+    bool is_voter;            /* in that configuration, if it is a member */
+    bool is_active;           /* heard of within the election timeout */
+    uint64_t heard_us;        /* last; a guest that was never heard: when it came */
+    uint64_t since_us;        /* is_active has been what it is */
+    uint64_t gone_us;         /* active, but it seems to have ended then; 0 = it does not */
     uint64_t ping_due_us;
     ping_check_t check;
     link_state_t state;

@@ -20,7 +20,7 @@ enum { PING_LEAST_US = 250000 };
 enum { BULK_FRAME_BYTES = 128 << 10, CONGESTED_BYTES = 512 << 10 };
 enum { GUEST_STAYS = 10 }; /* of what makes it silent */
 enum { RETRIES_PER_TIMEOUT = 2 };
-enum { MOVE_PAUSES = 3 }; /* a link gets this many times silent_us before it tries other URLs */
+enum { MOVE_PAUSES = 3 };    /* a link gets this many times silent_us before it tries other URLs */
 enum { LARGE_BYTES = 4096 }; /* a larger frame may delay a PING noticeably on a slow link */
 
 peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_member)
@@ -549,7 +549,9 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_FRAME: peer_on_frame(self, &in->msg->u.frame, in->now_us, out); break;
     case MSG_CLOSED: peer_on_closed(self, in->msg->u.peer_ended.member, in->now_us, out); break;
     case MSG_UNSENT: on_unsent(self, &in->msg->u.unsent); break;
-    case MSG_VERDICT: join_verdicts_put(&self->verdicts, &in->msg->u.application, in->now_us); break;
+    case MSG_VERDICT:
+        join_verdicts_put(&self->verdicts, &in->msg->u.application, in->now_us);
+        break;
     case MSG_STOP: outbox_stopped(out); break;
     default: assert(!"a message that the wiring table does not send to peer");
     }

@@ -34,7 +34,7 @@ typedef struct {
     bool configuration_is_committed;
     const bytes_t
         *urls; /* where this member listens, until the log says so: NUL between them; borrowed */
-    bool uses_join; /* --join: `urls` stay in effect, because the log may be out of date */
+    bool uses_join;         /* --join: `urls` stay in effect, because the log may be out of date */
     uint64_t founders_hash; /* identifies the list in --join; 0 without it */
     uint64_t heartbeat_us, election_timeout_us;
 } peer_cfg_t;

@@ -8,8 +8,8 @@ static uint64_t member_at(const peer_member_metrics_t *self)
 /* Every replaced member and every new replica has a new ID, so a long-running process sees any number of them. */
 static peer_member_metrics_t *reuse(peer_member_metrics_t *place, uint64_t member)
 {
-    _Atomic uint64_t *counters[] = {&place->disconnected,   &place->sent_bytes,
-                                    &place->sent_failures,  &place->received_bytes,
+    _Atomic uint64_t *counters[] = {&place->disconnected,      &place->sent_bytes,
+                                    &place->sent_failures,     &place->received_bytes,
                                     &place->received_failures, &place->rtt_sum_us};
     for (size_t i = 0; i < sizeof counters / sizeof *counters; i++) {
         peer_gauge(counters[i], 0);

@@ -17,7 +17,7 @@ typedef struct {
     uint64_t *removed; /* ids that were members once, ascending */
     size_t removed_count;
     bool is_managed; /* the cluster uses --join */
-} roster_t; /* zero-initialised is empty */
+} roster_t;          /* zero-initialised is empty */
 
 /* Replaces the content. 0, or 1 when the bytes are not a configuration; *self is then unchanged. */
 int roster_decode(roster_t *self, slice_t encoded) __attribute__((warn_unused_result));

@@ -25,8 +25,8 @@ bool membership_change_of(slice_t change, membership_kind_t *kind, uint64_t *mem
 
 typedef struct {
     size_t learners_max; /* read replicas do not count */
-    uint64_t match; /* what the member that is promoted has on its disk, as the leader knows */
-    uint64_t last;  /* the leader's last index */
+    uint64_t match;      /* what the member that is promoted has on its disk, as the leader knows */
+    uint64_t last;       /* the leader's last index */
 } membership_rules_t;
 
 /* API_NONE: *result is the whole new configuration, with who waits for it. Else why not. */

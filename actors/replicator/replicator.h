@@ -29,7 +29,7 @@ typedef struct {
     uint64_t election_timeout_us; /* a log record in flight for longer is a disk stall */
     uint64_t heartbeat_us;        /* a leader says so often that it leads */
     size_t max_learners;          /* --max-learners */
-    bool uses_join;                /* --join: as leader, this member admits others */
+    bool uses_join;               /* --join: as leader, this member admits others */
     bool is_open_join;            /* --allow-open-join */
     leader_priority_t priority;   /* --leader-priority */
 } replicator_cfg_t;

@@ -164,7 +164,7 @@ static void leave_lead(replicator_t *self, outbox_t *out)
 {
     replicator_hand_over(self, out);
     if (self->lead && self->handover.state == HANDOVER_ASKED &&
-               self->now_us >= replicator_handover_due_us(self)) {
+        self->now_us >= replicator_handover_due_us(self)) {
         replicator_report(self, MSG_RESIGNED, self->lead, self->cfg.member_id, out);
         replicator_stop_leading(self, out);
     }

@@ -328,16 +328,18 @@ static const command_t member_promote = {
     .summary = "Promotes a learner to a voting member",
     .text = "Promotes a learner (a member that receives the data but does not vote) to a voting "
             "member.\n"
-            "The command fails if the learner has not caught up with the leader yet. In a cluster that\n"
+            "The command fails if the learner has not caught up with the leader yet. In a cluster "
+            "that\n"
             "uses --join, it also raises the target of \"member voters\", unless a seat is free.",
     .run = run_promote};
-static const command_t member_list = {.name = "list",
-                                      .summary = "Lists the members of the cluster",
-                                      .text = "Lists the members of the cluster. With -w simple, "
-                                              "the columns are: ID, status, name, peer\n"
-                                              "URLs, client URLs, is learner. Read replicas are listed as learners.",
-                                      .flags = list_flags,
-                                      .run = run_list};
+static const command_t member_list = {
+    .name = "list",
+    .summary = "Lists the members of the cluster",
+    .text = "Lists the members of the cluster. With -w simple, "
+            "the columns are: ID, status, name, peer\n"
+            "URLs, client URLs, is learner. Read replicas are listed as learners.",
+    .flags = list_flags,
+    .run = run_list};
 
 static const command_t *const member_commands[] = {
     &member_add,    &member_list, &member_promote, &member_remove, &member_update,
