@@ -6,7 +6,7 @@
 uint64_t clock_monotonic_us(void); /* never jumps; microseconds from an arbitrary point */
 /* Like clock_monotonic_us, but keeps running while the machine is suspended, as lease TTLs do. */
 uint64_t clock_boot_us(void);
-/* A much cheaper clock_monotonic_us that lags by up to one kernel tick (at most 10 ms). */
+/* A much cheaper clock_monotonic_us that lags by one kernel tick, or by several on a busy virtual machine. */
 uint64_t clock_coarse_us(void);
 uint64_t clock_unix_us(void); /* wall-clock time since 1970; may jump */
 /* Converts a deadline to a poll() timeout in milliseconds. The result is rounded up, is 0 if the deadline has passed,

@@ -69,8 +69,10 @@ slow_calls_t request_log_init(request_log_t *self, log_t *log, uint64_t slow_us,
                               void (*address)(const void *client, char text[CLIENT_ADDRESS_BYTES]))
 {
     *self = (request_log_t){.log = log, .slow_us = slow_us, .address = address};
-    return (slow_calls_t){.from_us = log_is_on(log, LEVEL_DEBUG) ? 0 : slow_us,
-                          .coarse_us = clock_coarse_us,
+    uint64_t from_us = log_is_on(log, LEVEL_DEBUG) ? 0 : slow_us;
+    /* Below its lag, the coarse clock could rule out a call only by mistake. */
+    return (slow_calls_t){.from_us = from_us,
+                          .coarse_us = from_us > SLOW_CALLS_LAG_US ? clock_coarse_us : NULL,
                           .report = log_is_on(log, LEVEL_WARN) ? log_request : NULL,
                           .context = self};
 }

@@ -35,7 +35,7 @@ typedef struct {
     const response_ends_t *parts; /* of a successful response; NULL or empty = it was whole */
 } completed_call_t;
 
-enum { SLOW_CALLS_LAG_US = 10000, CLIENT_ADDRESS_BYTES = 64 };
+enum { SLOW_CALLS_LAG_US = 100000, CLIENT_ADDRESS_BYTES = 64 };
 typedef struct {
     uint64_t from_us; /* faster calls are not reported */
     /* An optional cheap clock that lags the metrics clock by at most SLOW_CALLS_LAG_US. It rules out most calls without
