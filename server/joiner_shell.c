@@ -16,7 +16,6 @@ enum {
     RECONNECT_MAX_MS = 400,   /* bounds the delay until a new founder is seen */
     LOOKUP_PAUSE_US = 400000, /* between two lookups of a name */
     STALE_US = 1000000,       /* a name is resolved again if it does not answer for this long */
-    LOOKUP_POLL_US = 10000,   /* a running lookup is checked this often */
     /* A connection without replies is replaced after this long, because it may be half open. It is longer than a TLS
      * relay waits for a connection or a greeting. */
     SILENT_US = 6000000,
@@ -33,11 +32,10 @@ enum {
 
 typedef struct {
     char *url;
-    contact_t contact;     /* zeroed while the name in `url` has no address */
-    bool has_name;         /* the URL is resolved here, and not by the TLS relay */
-    name_lookup_t *lookup; /* the one that is running, or NULL */
-    char *lookup_error;    /* of the latest one, or NULL */
-    uint64_t lookup_due_us;
+    contact_t contact;        /* zeroed while the name in `url` has no address */
+    bool has_name;            /* the URL is resolved here, and not by the TLS relay */
+    char *lookup_error;       /* of the latest lookup, or NULL */
+    uint64_t lookup_due_us;   /* DEADLINE_NONE while one is running */
     const char *last_refusal; /* of the previous connection */
     bytes_t *unsent;          /* the latest request, if there was no connection for it */
     uint64_t opened_us, asked_us;
@@ -88,7 +86,6 @@ joiner_shell_t *joiner_shell_new(const joiner_shell_cfg_t *cfg, joiner_cfg_t joi
 static void remove_target(joiner_shell_t *self, size_t index)
 {
     contact_deinit(&self->targets[index].contact);
-    name_lookup_destroy(&self->targets[index].lookup);
     bytes_unref(&self->targets[index].unsent);
     free(self->targets[index].lookup_error);
     free(self->targets[index].url);
@@ -127,27 +124,47 @@ static void reconnect(const joiner_shell_t *self, join_target_t *target, const c
     contact_deinit(&previous);
 }
 
-/* Resolves the name again while it does not answer, and follows it to its new address. */
-static void follow_name(const joiner_shell_t *self, join_target_t *target, uint64_t now_us)
+static bool is_stale(const join_target_t *target, uint64_t now_us)
 {
-    const char *address = NULL;
-    const char *error = NULL;
-    bool is_stale = target->heard_us == 0 || now_us - target->heard_us >= STALE_US;
-    if (!target->lookup) {
-        if (target->has_name && is_stale && now_us >= target->lookup_due_us) {
-            target->lookup = name_lookup_new(target->url, self->env.names_are_ipv6);
+    return target->heard_us == 0 || now_us - target->heard_us >= STALE_US;
+}
+
+/* Resolves the name again while it does not answer. */
+static void start_lookup(const joiner_shell_t *self, join_target_t *target, uint64_t now_us)
+{
+    if (target->has_name && is_stale(target, now_us) && now_us >= target->lookup_due_us) {
+        target->lookup_due_us = DEADLINE_NONE;
+        name_lookup_start(self->cfg.lookups, target->url, self->env.names_are_ipv6);
+    }
+}
+
+/* Follows the name to its new address. */
+static void finish_lookup(const joiner_shell_t *self, join_target_t *target,
+                          const name_lookup_t *lookup, uint64_t now_us)
+{
+    free(target->lookup_error);
+    target->lookup_error = lookup->error ? xstrdup(lookup->error) : NULL;
+    const char *current = target->contact.address;
+    if (lookup->address && (!current || strcmp(current, lookup->address) != 0)) {
+        reconnect(self, target, lookup->address, now_us);
+    } else if (!lookup->address && is_stale(target, now_us)) {
+        contact_deinit(&target->contact); /* another machine may get the old address */
+    }
+    target->lookup_due_us = now_us + LOOKUP_PAUSE_US;
+}
+
+/* A result is dropped if its target has been removed meanwhile. */
+static void take_lookups(joiner_shell_t *self, uint64_t now_us)
+{
+    background_job_t *job = NULL;
+    while ((job = background_jobs_take_finished(self->cfg.lookups))) {
+        const name_lookup_t *lookup = (const name_lookup_t *)job;
+        for (size_t i = 0; i < self->count; i++) {
+            if (strcmp(self->targets[i].url, lookup->url) == 0) {
+                finish_lookup(self, &self->targets[i], lookup, now_us);
+            }
         }
-    } else if (name_lookup_result(target->lookup, &address, &error)) {
-        free(target->lookup_error);
-        target->lookup_error = error ? xstrdup(error) : NULL;
-        const char *current = target->contact.address;
-        if (address && (!current || strcmp(current, address) != 0)) {
-            reconnect(self, target, address, now_us);
-        } else if (!address && is_stale) {
-            contact_deinit(&target->contact); /* another machine may get the old address */
-        }
-        name_lookup_destroy(&target->lookup);
-        target->lookup_due_us = now_us + LOOKUP_PAUSE_US;
+        job->destroy(job);
     }
 }
 
@@ -169,7 +186,7 @@ static join_target_t *find_target(joiner_shell_t *self, const char *url)
 static join_target_t *connect_to(joiner_shell_t *self, const char *url, uint64_t now_us)
 {
     join_target_t *target = find_target(self, url);
-    follow_name(self, target, now_us);
+    start_lookup(self, target, now_us);
     const char *address = target->has_name ? target->contact.address : url;
     uint64_t active_us =
         target->heard_us > target->opened_us ? target->heard_us : target->opened_us;
@@ -364,24 +381,24 @@ static void log_progress(joiner_shell_t *self, uint64_t now_us)
 /* Returns false if the shell has to stop. */
 static bool sleep_until_input(joiner_shell_t *self)
 {
-    self->items = xgrow(self->items, &self->item_capacity, self->count + 2, sizeof *self->items);
+    self->items = xgrow(self->items, &self->item_capacity, self->count + 3, sizeof *self->items);
     int count = 0;
     self->items[count++] = (zmq_pollitem_t){.fd = self->cfg.stop_fd, .events = ZMQ_POLLIN};
+    self->items[count++] =
+        (zmq_pollitem_t){.fd = background_jobs_fd(self->cfg.lookups), .events = ZMQ_POLLIN};
     if (self->cfg.inbound) {
         self->items[count++] = (zmq_pollitem_t){.socket = zsock_resolve(self->cfg.inbound->router),
                                                 .events = ZMQ_POLLIN};
     }
-    uint64_t sleep_us = SLEEP_MAX_US;
     for (size_t i = 0; i < self->count; i++) {
         const join_target_t *target = &self->targets[i];
-        sleep_us = target->lookup ? LOOKUP_POLL_US : sleep_us;
         if (target->contact.socket) {
             self->items[count++] =
                 (zmq_pollitem_t){.socket = zsock_resolve(target->contact.socket),
                                  .events = target->unsent ? ZMQ_POLLIN | ZMQ_POLLOUT : ZMQ_POLLIN};
         }
     }
-    uint64_t due_us = earlier(joiner_deadline(self->joiner), clock_monotonic_us() + sleep_us);
+    uint64_t due_us = earlier(joiner_deadline(self->joiner), clock_monotonic_us() + SLEEP_MAX_US);
     (void)zmq_poll(self->items, count, clock_poll_ms(due_us));
     return self->items[0].revents == 0;
 }
@@ -392,9 +409,10 @@ static void take_input(joiner_shell_t *self)
     if (self->cfg.inbound) {
         serve_listeners(self);
     }
+    take_lookups(self, now_us);
     for (size_t i = self->count; i-- > 0;) {
         receive_replies(self, &self->targets[i], now_us);
-        follow_name(self, &self->targets[i], now_us);
+        start_lookup(self, &self->targets[i], now_us);
         send_unsent(self, &self->targets[i]);
         if (now_us - self->targets[i].asked_us >= UNUSED_US) {
             remove_target(self, i);

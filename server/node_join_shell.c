@@ -65,12 +65,13 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
         return error;
     }
     char *set_aside = data_dir_find_set_aside(cfg->dir);
-    const joiner_shell_cfg_t shell_cfg = {.options = cfg->options,
-                                          .log = cfg->log,
-                                          .curve = cfg->curve,
-                                          .relay = cfg->relay,
-                                          .inbound = cfg->inbound,
-                                          .stop_fd = -1};
+    joiner_shell_cfg_t shell_cfg = {.options = cfg->options,
+                                    .log = cfg->log,
+                                    .curve = cfg->curve,
+                                    .relay = cfg->relay,
+                                    .lookups = background_jobs_new(),
+                                    .inbound = cfg->inbound,
+                                    .stop_fd = -1};
     joiner_shell_t *shell =
         joiner_shell_new(&shell_cfg, (joiner_cfg_t){.mode = damage ? JOINER_DAMAGED : JOINER_EMPTY,
                                                     .incarnation = clock_unix_us(),
@@ -84,6 +85,7 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
     bytes_unref(&promise);
     error = run_joiner(cfg, shell, result);
     joiner_shell_destroy(&shell);
+    background_jobs_destroy(&shell_cfg.lookups);
     return error;
 }
 
