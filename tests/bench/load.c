@@ -2,6 +2,9 @@
  *
  * load --mode put|get|fill|range|count|limit|fanout|ready --endpoint HOST:PORT [options]
  *
+ *   --endpoint A,B,C           several members, over which the connections are spread
+ *   --cacert FILE              use TLS, and trust this CA
+ *   --cert FILE --key FILE     the client certificate
  *   --connections N   4        --inflight N     64 (over all connections)
  *   --requests N      no bound --seconds S      10; whichever comes first ends the run
  *   --keys N          1        --range-keys N   1000

@@ -24,7 +24,8 @@ typedef enum load_mode {
 typedef struct load_options {
     load_mode_t mode;
     const char *mode_name;
-    const char *endpoint;
+    const char *endpoint;            /* HOST:PORT, or several separated by commas */
+    const char *cacert, *cert, *key; /* PEM files; connections use TLS if cacert is set */
     size_t connections;
     size_t inflight; /* over all connections; for fan-out: puts whose events are on the way */
     uint64_t requests;
@@ -61,15 +62,18 @@ void load_die(const char *format, ...) __attribute__((format(printf, 1, 2), nore
 /* The time of a put, at the beginning of its value. */
 void load_stamp(uint8_t *value, int64_t now_ns);
 
-/* A set of connections to one server, each an instance of the client. */
+/* A set of connections, each an instance of the client. */
 typedef struct load_pool {
     grpc_client_t **clients;
     struct pollfd *fds; /* what epoll_fd waits for of each */
     size_t clients_n;
     int epoll_fd; /* for who waits for something else as well; tells of no timer */
+    grpc_tls_t *tls;
 } load_pool_t;
 
-void load_pool_init(load_pool_t *self, const char *endpoint, size_t connections);
+/* Assigns the connections to the comma-separated endpoints in turn. `options` supplies only the TLS files. */
+void load_pool_init(load_pool_t *self, const load_options_t *options, const char *endpoints,
+                    size_t connections);
 void load_pool_deinit(load_pool_t *self);
 /* One turn over all connections; waits at most timeout_ms. */
 void load_pool_run(load_pool_t *self, int timeout_ms);
@@ -116,8 +120,9 @@ typedef struct load_receivers_ops {
     void (*end)(void *self);
 } load_receivers_ops_t;
 
-extern const load_receivers_ops_t load_watches;     /* over gRPC */
-extern const load_receivers_ops_t load_subscribers; /* over ZeroMQ: docs/reference/protocol.md, "9. Events" */
+extern const load_receivers_ops_t load_watches; /* over gRPC */
+extern const load_receivers_ops_t
+    load_subscribers; /* over ZeroMQ: docs/reference/protocol.md, "9. Events" */
 
 enum { LOAD_THROTTLE_MS = 1000 };
 /* The value of an mvccpb.Event; false when there is none. */

@@ -157,7 +157,7 @@ static uint64_t put_and_receive(fanout_t *fanout, int64_t end_ns)
                      .random = options->seed,
                      .packed = xmalloc(options->value_bytes + 256),
                      .value = xmalloc(options->value_bytes)};
-    load_pool_init(&self.pool, options->endpoint, 1);
+    load_pool_init(&self.pool, options, options->endpoint, 1);
     for (;;) {
         int64_t now = load_now_ns();
         bool open = now < end_ns && self.started < options->requests;

@@ -11,6 +11,9 @@ static const char *const mode_names[] = {"put",   "get",   "fill",   "range",
 enum {
     OPT_MODE,
     OPT_ENDPOINT,
+    OPT_CACERT,
+    OPT_CERT,
+    OPT_KEY,
     OPT_CONNECTIONS,
     OPT_INFLIGHT,
     OPT_REQUESTS,
@@ -33,6 +36,9 @@ enum {
 static const struct option long_options[] = {
     {"mode", required_argument, NULL, OPT_MODE},
     {"endpoint", required_argument, NULL, OPT_ENDPOINT},
+    {"cacert", required_argument, NULL, OPT_CACERT},
+    {"cert", required_argument, NULL, OPT_CERT},
+    {"key", required_argument, NULL, OPT_KEY},
     {"connections", required_argument, NULL, OPT_CONNECTIONS},
     {"inflight", required_argument, NULL, OPT_INFLIGHT},
     {"requests", required_argument, NULL, OPT_REQUESTS},
@@ -95,6 +101,9 @@ static void take(load_options_t *self, int option, const char *text)
         self->mode_name = text;
         break;
     case OPT_ENDPOINT: self->endpoint = text; break;
+    case OPT_CACERT: self->cacert = text; break;
+    case OPT_CERT: self->cert = text; break;
+    case OPT_KEY: self->key = text; break;
     case OPT_CONNECTIONS: self->connections = number(text, 1, 10000); break;
     case OPT_INFLIGHT: self->inflight = number(text, 1, 100000); break;
     case OPT_REQUESTS: self->requests = number(text, 1, 1000000000); break;
@@ -140,6 +149,9 @@ void load_options_parse(load_options_t *self, int argc, char **argv)
     }
     if (optind != argc || self->mode_name == NULL || self->endpoint == NULL) {
         load_die("--mode and --endpoint are needed, words without -- are not");
+    }
+    if ((self->cert == NULL) != (self->key == NULL) || (self->cert != NULL && !self->cacert)) {
+        load_die("--cert and --key need each other, and --cacert");
     }
     if (self->connections > self->inflight && self->mode != LOAD_FANOUT) {
         self->connections = self->inflight;

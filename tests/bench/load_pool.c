@@ -10,16 +10,41 @@
 
 #define ANSWER_BYTES_MAX (64U << 20)
 
-void load_pool_init(load_pool_t *self, const char *endpoint, size_t connections)
+/* Each pool has its own TLS settings, because pools may belong to different threads. */
+static grpc_tls_t *new_tls(const load_options_t *options)
 {
+    grpc_tls_t *tls = xcalloc(1, sizeof *tls);
+    if (options->cacert != NULL) {
+        tls_paths_t paths = {
+            .certificate = options->cert, .key = options->key, .ca = options->cacert};
+        char *error = NULL;
+        tls->is_wanted = true;
+        tls->files = tls_files_new(&paths, &(tls_cfg_t){.verifies = true}, &error);
+        if (tls->files == NULL) {
+            load_die("%s", error);
+        }
+    }
+    return tls;
+}
+
+void load_pool_init(load_pool_t *self, const load_options_t *options, const char *endpoints,
+                    size_t connections)
+{
+    const char *next = endpoints;
+    self->tls = new_tls(options);
     self->clients = xcalloc(connections, sizeof *self->clients);
     self->fds = xcalloc(connections, sizeof *self->fds);
     self->clients_n = connections;
     self->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     for (size_t i = 0; i < connections; i++) {
+        size_t length = strcspn(next, ",");
+        char *copy = memcpy(xcalloc(length + 1, 1), next, length);
+        const char *endpoint = copy;
+        next = next[length] == ',' ? next + length + 1 : endpoints;
         char *error = NULL;
         self->clients[i] = grpc_client_new(&(grpc_client_cfg_t){.endpoints = &endpoint,
                                                                 .endpoints_n = 1,
+                                                                .tls = self->tls,
                                                                 .dial_timeout_ms = 5000,
                                                                 .recv_bytes_max = ANSWER_BYTES_MAX,
                                                                 .send_bytes_max = ANSWER_BYTES_MAX},
@@ -28,6 +53,7 @@ void load_pool_init(load_pool_t *self, const char *endpoint, size_t connections)
             load_die("%s", error);
         }
         self->fds[i].fd = -1;
+        free(copy);
     }
 }
 
@@ -37,6 +63,8 @@ void load_pool_deinit(load_pool_t *self)
         grpc_client_destroy(&self->clients[i]);
     }
     close(self->epoll_fd);
+    grpc_tls_deinit(self->tls);
+    free(self->tls);
     free(self->clients);
     free(self->fds);
     *self = (load_pool_t){0};

@@ -252,7 +252,7 @@ void load_run_requests(const load_options_t *given, load_result_t *result)
                  .packed = xmalloc(options.value_bytes + 256),
                  .value = xmalloc(options.value_bytes)};
     load_pool_t pool;
-    load_pool_init(&pool, options.endpoint, options.connections);
+    load_pool_init(&pool, &options, options.endpoint, options.connections);
     slot_t *slots = xcalloc(options.inflight, sizeof *slots);
     for (size_t i = 0; i < options.inflight; i++) {
         slots[i] = (slot_t){.run = &run, .client = pool.clients[i % options.connections]};
@@ -288,7 +288,7 @@ void load_run_ready(const load_options_t *options, load_result_t *result)
     range.key = key_data(key);
     for (;;) {
         load_pool_t pool;
-        load_pool_init(&pool, options->endpoint, 1);
+        load_pool_init(&pool, options, options->endpoint, 1);
         ProtobufCMessage *answer = NULL;
         grpc_status_t status = {0};
         int rc = grpc_client_call(pool.clients[0], "/etcdserverpb.KV/Range", &range.base,
