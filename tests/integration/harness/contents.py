@@ -21,6 +21,7 @@ LEVEL_DETAILS = 2
 LEVEL_ETCD_HASH = 3  # from this feature level on, HashKV returns the same sum in every version
 LEVEL_USERS = 4
 LEVEL_CHECKPOINTS = 7
+LEVEL_JOIN = 8
 CHECKPOINT_AGE_S = 30  # how much of its TTL a lease has used up in a sample with checkpoints
 PASSWORDS = {"root": "secret", "alice": "word"}
 LEASE_TTL_S = 1000000
@@ -294,6 +295,10 @@ def write_sample(binary, level, directory):
         member.extra.append("--bcrypt-cost=4")
     if level >= LEVEL_CHECKPOINTS:
         member.extra.append("--feature-gates=LeaseCheckpoint=true")
+    if level >= LEVEL_JOIN:  # with the default identity, so that the sample opens like all others
+        member.extra += ["--join=default=http://localhost:2380", "--allow-open-join",
+                         "--initial-advertise-peer-urls=http://localhost:2380",
+                         "--advertise-client-urls=http://localhost:2379"]
     member.start()
     compacted = fill(member, level, rng)
     if level >= LEVEL_CHECKPOINTS:

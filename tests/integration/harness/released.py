@@ -22,9 +22,11 @@ HOME = os.path.join(support.ROOT, "tests", "released")
 with open(os.path.join(HOME, "versions"), encoding="utf-8") as _file:
     LEVELS = {line.split()[0]: int(line.split()[2]) for line in _file if not line.startswith("#")}  # feature levels
 NAMES = list(LEVELS)  # oldest first
-# Sample name -> (version, feature level). Only clusters with lease checkpoints write format 8: it has its own sample.
+# Sample name -> (version, feature level). Only clusters with lease checkpoints write format 8, and only clusters that
+# use --join write format 9, so these formats have their own samples.
 SAMPLES = {name: (name, level) for name, level in LEVELS.items()}
 SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
+SAMPLES["0.10.0-join"] = ("0.10.0", contents.LEVEL_JOIN)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]
 # .ci/run builds two versions. The oldest lacks every feature that mixed clusters must hold back, and the newest has
 # every flag, metric and function that must be kept. The others are built only by ./dev hunt.

@@ -39,4 +39,6 @@ def test_snapshot_file_is_restored(build, new_member, directory, name):
     stores.run(build.utl, "snapshot", "restore", sample.snapshot, "--data-dir", restored, *stores.IDENTITY)
     # The file has etcd's format, which has no place for the details of changes.
     expected = {name: value for name, value in sample.expected.items() if name != "details"}
+    if expected["level"] >= contents.LEVEL_JOIN:  # a restore derives the IDs from its flags, but --join does not
+        del expected["members"]
     contents.verify_writable(contents.verify(new_member(data_dir=restored), expected), sample.revision)
