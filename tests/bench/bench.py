@@ -25,9 +25,12 @@ ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
 import bench_cluster  # noqa: E402  pylint: disable=wrong-import-position
 import bench_fanout  # noqa: E402  pylint: disable=wrong-import-position
+import bench_heartbeats  # noqa: E402  pylint: disable=wrong-import-position
 import bench_json  # noqa: E402  pylint: disable=wrong-import-position
 import bench_native  # noqa: E402  pylint: disable=wrong-import-position
 import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
+import bench_registry  # noqa: E402  pylint: disable=wrong-import-position
+import bench_slow_disk  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
 from bench_fanout import Broken  # noqa: E402  pylint: disable=wrong-import-position
 from harness import support  # noqa: E402  pylint: disable=wrong-import-position
@@ -59,9 +62,12 @@ GOALS = {
     **bench_fanout.GOALS,
     **bench_tls.GOALS,
     **bench_json.GOALS,
+    **bench_heartbeats.GOALS,
+    **bench_registry.GOALS,
 }
 # Goals for quorald's own value, whatever etcd's is.
-OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS}
+OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS, **bench_heartbeats.OWN_GOALS, **bench_registry.OWN_GOALS,
+             **bench_slow_disk.OWN_GOALS}
 UNITS = {"rate": "/s", "cpu": "CPU s/100k", "p50": "p50 ms", "p99": "p99 ms"}
 
 
@@ -303,7 +309,9 @@ class Bench:
             groups = {"one_key": self.one_key, "ways_in": bench_native.NativeRows(self).run, "fan_out": self.fan_out,
                       "many_subscribers": bench_fanout.FanOutRows(self).run, "many_keys": self.many_keys,
                       "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run,
-                      "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run}
+                      "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
+                      "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
+                      "slow_disk": lambda: bench_slow_disk.run(self)}
             for name, group in groups.items():
                 for system in order:
                     if self.options.system in ("both", system):

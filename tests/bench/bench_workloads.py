@@ -37,7 +37,7 @@ class TlsCalls(support.Calls):
 
 
 class Compactor(threading.Thread):
-    """Compacts as the Kubernetes API server does: at each interval, to the revision that it saw one interval earlier."""
+    """Compacts as the Kubernetes API server does: at each interval, to the revision of one interval earlier."""
 
     def __init__(self, members, interval_s):
         super().__init__(daemon=True)

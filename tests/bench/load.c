@@ -1,6 +1,8 @@
 /* load: drives one etcd v3 server and prints one line of JSON.
  *
  * load --mode put|get|fill|range|count|limit|fanout|ready --endpoint HOST:PORT [options]
+ * load --mode heartbeat ...                           see load_heartbeats.c
+ * load --mode register|keepalive|discover|expire ...  see load_registry.c
  *
  *   --endpoint A,B,C           several members, over which the connections are spread
  *   --cacert FILE              use TLS, and trust this CA
@@ -10,6 +12,8 @@
  *   --keys N          1        --range-keys N   1000
  *   --value-bytes N   256      --seed N         1
  *   --order seq|random         of fill
+ *   --serializable             gets are served locally
+ *   --ttl S           600      of leases
  *   --watchers N      1000     --streams N      20 (at most one connection each)
  *   --rate PUTS       0        puts per second of put and fan-out; 0: as fast as --inflight lets it
  *   --watch key|prefix         what the watchers of fan-out watch
@@ -116,6 +120,11 @@ void load_print(const load_options_t *options, const load_result_t *result)
            load_histogram_us(latency, 0.5), load_histogram_us(latency, 0.9),
            load_histogram_us(latency, 0.99), load_histogram_us(latency, 0.999),
            (double)latency->max_ns / 1e3);
+    const load_histogram_t *events = &result->event_latency;
+    printf("\"events\": %" PRIu64 ", \"event_p50_us\": %.1f, \"event_p99_us\": %.1f, "
+           "\"event_max_us\": %.1f, ",
+           events->n, load_histogram_us(events, 0.5), load_histogram_us(events, 0.99),
+           (double)events->max_ns / 1e3);
     printf("\"put_p50_us\": %.1f, \"put_p99_us\": %.1f, \"client_cpu\": %.3f}\n",
            load_histogram_us(&result->put_latency, 0.5),
            load_histogram_us(&result->put_latency, 0.99), cpu_seconds());
@@ -131,6 +140,11 @@ int main(int argc, char **argv)
     switch (options.mode) {
     case LOAD_FANOUT: load_run_fanout(&options, &result); break;
     case LOAD_READY: load_run_ready(&options, &result); break;
+    case LOAD_HEARTBEAT: load_run_heartbeats(&options, &result); break;
+    case LOAD_REGISTER:
+    case LOAD_KEEPALIVE:
+    case LOAD_DISCOVER:
+    case LOAD_EXPIRE: load_run_registry(&options, &result); break;
     default: load_run_requests(&options, &result); break;
     }
     if (options.mode != LOAD_FANOUT) {

@@ -11,14 +11,19 @@
 #include "client/grpc/grpc_client.h"
 
 typedef enum load_mode {
-    LOAD_PUT,    /* a key out of --keys, fresh random value */
-    LOAD_GET,    /* linearizable, a key out of --keys */
-    LOAD_FILL,   /* every key of --keys once */
-    LOAD_RANGE,  /* --range-keys neighbours, with their values */
-    LOAD_COUNT,  /* count_only over all keys */
-    LOAD_LIMIT,  /* limit=1 over all keys */
-    LOAD_FANOUT, /* --watchers, or subscribers, of what one writer changes */
-    LOAD_READY,  /* waits for the first linearizable read */
+    LOAD_PUT,       /* a key out of --keys, fresh random value */
+    LOAD_GET,       /* linearizable, a key out of --keys */
+    LOAD_FILL,      /* every key of --keys once */
+    LOAD_RANGE,     /* --range-keys neighbours, with their values */
+    LOAD_COUNT,     /* count_only over all keys */
+    LOAD_LIMIT,     /* limit=1 over all keys */
+    LOAD_FANOUT,    /* --watchers, or subscribers, of what one writer changes */
+    LOAD_READY,     /* waits for the first linearizable read */
+    LOAD_HEARTBEAT, /* compare-and-put transactions for --keys nodes, with --watchers */
+    LOAD_REGISTER,  /* a lease and a key for each of --keys instances */
+    LOAD_KEEPALIVE, /* renews the leases of LOAD_REGISTER */
+    LOAD_DISCOVER,  /* lists one service of LOAD_REGISTER */
+    LOAD_EXPIRE,    /* lets --keys more instances expire together */
 } load_mode_t;
 
 typedef struct load_options {
@@ -35,6 +40,8 @@ typedef struct load_options {
     size_t value_bytes;
     uint64_t seed;
     bool random_order; /* fill */
+    bool serializable; /* get */
+    uint64_t ttl_s;
     size_t watchers;
     size_t streams;
     const char *watch_at;  /* HOST:PORT of the watchers, if not the endpoint */
@@ -97,7 +104,8 @@ typedef struct load_result {
     char error[160]; /* the first */
     double seconds;
     load_histogram_t latency;
-    load_histogram_t put_latency; /* fan-out at a rate: of the puts themselves */
+    load_histogram_t put_latency;   /* fan-out at a rate: of the puts themselves */
+    load_histogram_t event_latency; /* heartbeat: from the write; expire: from the deadline */
 } load_result_t;
 
 void load_note_error(load_result_t *result, const char *text);
@@ -131,4 +139,6 @@ bool load_event_value(slice_t event, slice_t *value);
 void load_run_requests(const load_options_t *options, load_result_t *result);
 /* Prints its result itself, while the receivers are still there. */
 void load_run_fanout(const load_options_t *options, load_result_t *result);
+void load_run_heartbeats(const load_options_t *options, load_result_t *result);
+void load_run_registry(const load_options_t *options, load_result_t *result);
 void load_run_ready(const load_options_t *options, load_result_t *result);

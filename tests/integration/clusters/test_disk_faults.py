@@ -1,12 +1,11 @@
 """One member's disk is full, slow, or loses its power."""
 
 import os
-import subprocess
 import urllib.request
 
 import pytest
 
-from harness import disks, membership, resources, support
+from harness import disks, membership, support
 from harness.cluster_load import until
 from harness.fault_world import ELECTION_S, World, pause
 from harness.load import Load
@@ -77,57 +76,6 @@ def test_disk_of_one_member_fills_up(options, directory):
 # ---- slow ----
 
 
-class Throttle:
-    """A control group whose processes can be slowed down when they write to one device."""
-
-    NAME = "quoral-test-%d"
-
-    def __init__(self, device):
-        if self.why_not():
-            support.skip(self.why_not())
-        self.device = device
-        name = self.NAME % os.getpid()
-        self.first = os.path.isdir("/sys/fs/cgroup/blkio")
-        self.path = "/sys/fs/cgroup/blkio/" + name if self.first else "/sys/fs/cgroup/" + name
-        try:
-            os.mkdir(self.path)
-        except OSError as error:
-            support.skip("cannot create a control group: %s" % error)
-        resources.defer(self.remove)
-
-    @staticmethod
-    def why_not():
-        if os.path.exists("/sys/fs/cgroup/blkio/blkio.throttle.write_iops_device"):
-            return None
-        try:
-            with open("/sys/fs/cgroup/cgroup.subtree_control", encoding="ascii") as f:
-                if "io" in f.read().split():
-                    return None
-        except OSError:
-            pass
-        return "no control group that limits writes (blkio.throttle, or io in /sys/fs/cgroup/cgroup.subtree_control)"
-
-    def put(self, name, text):
-        with open(os.path.join(self.path, name), "w", encoding="ascii") as f:
-            f.write(text)
-
-    def join(self):
-        """For the child that is to be slow."""
-        self.put("cgroup.procs", str(os.getpid()))
-
-    def limit(self, iops=None, bps=None):
-        """Writes, or bytes, per second; None is no limit."""
-        if self.first:
-            self.put("blkio.throttle.write_iops_device", "%s %d" % (self.device, iops or 0))
-            self.put("blkio.throttle.write_bps_device", "%s %d" % (self.device, bps or 0))
-        else:
-            self.put("io.max", "%s wiops=%s wbps=%s" % (self.device, iops or "max", bps or "max"))
-
-    def remove(self):
-        until("the control group is empty", lambda: not open(os.path.join(self.path, "cgroup.procs")).read().split())
-        os.rmdir(self.path)
-
-
 class Syncs:
     """How long a member's log has waited for its disk so far, from its metrics."""
 
@@ -143,18 +91,12 @@ class Syncs:
         return self.values[self.NAME + "_count"] - self.values['%s_bucket{le="%g"}' % (self.NAME, seconds)]
 
 
-def device_of(image):
-    """major:minor of the loop device."""
-    return subprocess.run(["losetup", "-n", "-O", "MAJ:MIN", "-j", image], check=True, stdout=subprocess.PIPE,
-                          text=True).stdout.strip()
-
-
 @pytest.mark.xdist_group("disks")
 def test_disk_of_the_leader_is_slow(options, directory):
     """The leader's disk becomes slow, and then so slow that nothing is written any more: the others go on."""
     disk = disks.Disk(directory, "ext4")
     disk.mount()
-    throttle = Throttle(device_of(disk.image))
+    throttle = disks.Throttle(disks.device_of(disk.image))
 
     def make(name):
         server = placed(options, directory, name, disk.mount_point if name == "m0" else directory)

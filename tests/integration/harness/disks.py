@@ -1,10 +1,12 @@
-"""File systems for tests: a small tmpfs that can fill up, and a loop-mounted image that can lose power.
+"""File systems for tests: a small tmpfs that can fill up, and a loop-mounted image that can be slowed down or
+lose power.
 
 They are mounted in a private mount namespace, so a test that uses them must be marked `isolated`.
 """
 
 import fcntl
 import os
+import pathlib
 import struct
 import subprocess
 
@@ -117,3 +119,61 @@ class Disk:
                 os.close(root)
             self.unmount()
         self.mount()
+
+
+def device_of(image):
+    """major:minor of the loop device."""
+    return subprocess.run(["losetup", "-n", "-O", "MAJ:MIN", "-j", image], check=True, stdout=subprocess.PIPE,
+                          text=True).stdout.strip()
+
+
+class Throttle:
+    """A control group whose processes can be slowed down when they write to one device."""
+
+    NAME = "quoral-test-%d"
+
+    def __init__(self, device):
+        if self.why_not():
+            support.skip(self.why_not())
+        self.device = device
+        name = self.NAME % os.getpid()
+        self.first = os.path.isdir("/sys/fs/cgroup/blkio")
+        self.path = "/sys/fs/cgroup/blkio/" + name if self.first else "/sys/fs/cgroup/" + name
+        try:
+            os.mkdir(self.path)
+        except OSError as error:
+            support.skip("cannot create a control group: %s" % error)
+        resources.defer(self.remove)
+
+    @staticmethod
+    def why_not():
+        if os.path.exists("/sys/fs/cgroup/blkio/blkio.throttle.write_iops_device"):
+            return None
+        try:
+            with open("/sys/fs/cgroup/cgroup.subtree_control", encoding="ascii") as f:
+                if "io" in f.read().split():
+                    return None
+        except OSError:
+            pass
+        return "no control group that limits writes (blkio.throttle, or io in /sys/fs/cgroup/cgroup.subtree_control)"
+
+    def put(self, name, text):
+        with open(os.path.join(self.path, name), "w", encoding="ascii") as f:
+            f.write(text)
+
+    def join(self):
+        """For the child that is to be slow."""
+        self.put("cgroup.procs", str(os.getpid()))
+
+    def limit(self, iops=None, bps=None):
+        """Writes, or bytes, per second; None is no limit."""
+        if self.first:
+            self.put("blkio.throttle.write_iops_device", "%s %d" % (self.device, iops or 0))
+            self.put("blkio.throttle.write_bps_device", "%s %d" % (self.device, bps or 0))
+        else:
+            self.put("io.max", "%s wiops=%s wbps=%s" % (self.device, iops or "max", bps or "max"))
+
+    def remove(self):
+        processes = pathlib.Path(self.path, "cgroup.procs")
+        support.wait_until("the control group is empty", lambda: not processes.read_text("ascii").split())
+        os.rmdir(self.path)
