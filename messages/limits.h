@@ -253,6 +253,10 @@
 /* How long a starting member waits for another one to release a derived port. The holder may still be starting. */
 #define LIMIT_PORT_HANDOVER_US 10000000
 
+/* ---- gateways ---- */
+/* Of --gateways. Each has a thread and about 20 file descriptors, and beyond this the applier limits the throughput. */
+#define LIMIT_GATEWAYS 16
+
 /* ---- HTTP/2 ---- */
 #define LIMIT_CONNECTIONS       10000 /* of gRPC and HTTP; runtime/descriptors.h may allow fewer */
 #define LIMIT_HEADER_LIST_BYTES 16384

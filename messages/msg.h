@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 #include "base/secret.h"
 #include "base/shared.h"
+#include "messages/actor_id.h"
 #include "messages/alarm.h"
 #include "messages/application.h"
 #include "messages/errors.h"
@@ -21,40 +22,6 @@ typedef enum {
 #undef X
         MSG_KINDS_COUNT
 } msg_kind_t;
-
-/* Actors and the pseudo ports of shells. */
-typedef enum {
-    ACTOR_NONE = 0,
-    ACTOR_ELECTION,
-    ACTOR_REPLICATOR,
-    ACTOR_WAL_WRITER,
-    ACTOR_APPLIER,
-    ACTOR_KEEPER,
-    ACTOR_LEASE,
-    ACTOR_WATCH,
-    ACTOR_PEER,
-    ACTOR_MAINTENANCE,
-    ACTOR_BACKUP,
-    ACTOR_AUTH,
-    ACTOR_GRPC_GATEWAY, /* from here on: the gateways */
-    ACTOR_ZMQ_GATEWAY,
-    ACTOR_COUNT,
-    PORT_DISK = ACTOR_COUNT, /* the WAL writer's files, handled by its shell */
-    PORT_NETWORK,            /* the peer actor's sockets, handled by its shell */
-    PORT_END
-} actor_id_t;
-const char *actor_name(actor_id_t id);
-
-/* Gateways by number, for who tells all of them or has something for each. */
-enum { GATEWAY_COUNT = ACTOR_COUNT - ACTOR_GRPC_GATEWAY };
-static inline actor_id_t gateway_at(unsigned number)
-{
-    return (actor_id_t)(ACTOR_GRPC_GATEWAY + number);
-}
-static inline unsigned gateway_number(actor_id_t gateway)
-{
-    return (unsigned)gateway - ACTOR_GRPC_GATEWAY;
-}
 
 /* ---- log ---- */
 typedef struct {
@@ -141,7 +108,7 @@ typedef struct {
     bool has_auth;        /* APPLIED: authentication is enabled */
     alarm_types_t alarms; /* APPLIED: those in force */
 } msg_applied_t;          /* APPLIED, FLUSH and FLUSHED (index only) */
-/* SUBSCRIBE_APPLIED, from the native gateway: whether it wants APPLIED. A gateway without clients is not woken by
+/* SUBSCRIBE_APPLIED, from the ZeroMQ gateway or one of several gRPC gateways: whether it wants an APPLIED for
  * every span; one that subscribes again is told the position at once. */
 typedef struct {
     bool wanted;
@@ -421,6 +388,8 @@ typedef struct {
     tokens_change_t change;
     uint64_t index; /* of the entry */
     bytes_t *user, *letters;
+    /* ISSUED, with several gRPC gateways: an _Atomic uint64_t in which they note when the token expires. Or NULL. */
+    shared_t *expiry;
 } msg_tokens_t;
 typedef enum {
     AUTH_OP_HASH, /* a new password */

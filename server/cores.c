@@ -114,6 +114,12 @@ typedef struct {
     uint64_t grpc, native;
 } gateway_origins_t;
 
+/* `index` is that of a gRPC gateway. The two low bits stay set, so no origin is 0 or that of the ZeroMQ gateway. */
+static uint64_t grpc_origin(const gateway_origins_t *origins, unsigned index)
+{
+    return origins->grpc ^ (uint64_t)index << 2;
+}
+
 static applier_t *new_applier(const cores_cfg_t *cfg, const gateway_origins_t *origins,
                               char **error_p)
 {
@@ -139,6 +145,9 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const gateway_origins_t *o
         .entry_bytes_max = cfg->entry_bytes,
         .configuration = cfg->log->base_configuration,
     };
+    for (unsigned i = 1; i <= cfg->extra_gateways; i++) {
+        applier.origins[gateway_number(grpc_gateway_at(i))] = grpc_origin(origins, i);
+    }
     return applier_new(&applier, &cfg->metrics[ACTOR_APPLIER], error_p);
 }
 
@@ -288,6 +297,7 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
                                      .member_id = cfg->log->identity.member_id,
                                      .quota = quota_cfg(cfg),
                                      .alarm_clear_us = QUOTA_ALARM_CLEAR_US,
+                                     .extra_gateways = cfg->extra_gateways,
                                      .all_metrics = cfg->metrics,
                                      .makes_backups = cfg->options->backup_dir != NULL,
                                      .unix_offset_us = cfg->unix_offset_us};
@@ -324,7 +334,7 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls)
                         .election_timeout_us = election_timeout_us(cfg->options)};
 }
 
-/* Returns the settings that the request cores of both gateways share. */
+/* Returns the settings that the request cores of all gateways share. */
 static api_cfg_t api_cfg(const cores_cfg_t *cfg)
 {
     const options_t *options = cfg->options;
@@ -357,13 +367,16 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
 
 /* Creates the gRPC gateway's request core. It is the one that publishes this member's name and client URLs through
  * Raft. */
-static api_t *new_api(const cores_cfg_t *cfg, api_cfg_t api)
+static api_t *new_api(const cores_cfg_t *cfg, api_cfg_t api, unsigned index)
 {
     const char *urls[LIMIT_URLS];
-    api.publishes = true;
+    api.publishes = index == 0;
+    api.siblings = cfg->siblings;
+    api.sibling_index = index;
     api.client_url_count = list_url_texts(&cfg->options->advertise_client, urls);
     api.client_urls = urls;
-    return api_new(&api, &cfg->answers, &cfg->metrics[ACTOR_GRPC_GATEWAY]);
+    return api_new(&api, index ? &cfg->extra_answers[index - 1] : &cfg->answers,
+                   &cfg->metrics[grpc_gateway_at(index)]);
 }
 
 static zmq_gateway_t *new_zmq_gateway(const cores_cfg_t *cfg, const api_cfg_t *api)
@@ -399,9 +412,11 @@ static void add_gateways(const cores_cfg_t *cfg, const gateway_origins_t *origin
                          cores_t *out)
 {
     api_cfg_t api = api_cfg(cfg);
-    api.origin = origins->grpc;
-    api.seed = prng_next(prng); /* the two gateways must generate different lease ids */
-    out->actors[ACTOR_GRPC_GATEWAY] = (core_t){&api_ops, new_api(cfg, api)};
+    for (unsigned i = 0; i <= cfg->extra_gateways; i++) {
+        api.origin = grpc_origin(origins, i);
+        api.seed = prng_next(prng); /* the gateways must generate different lease ids */
+        out->actors[grpc_gateway_at(i)] = (core_t){&api_ops, new_api(cfg, api, i)};
+    }
     api.origin = origins->native;
     api.seed = prng_next(prng);
     out->native_api = api;

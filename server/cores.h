@@ -33,7 +33,11 @@ typedef struct {
     /* Tests use smaller limits. 0 selects the default from messages/limits.h. */
     uint64_t segment_bytes;
     size_t watch_stream_bytes, watch_total_bytes, entry_bytes;
-    api_sink_t answers; /* receives the gRPC gateway's responses */
+    api_sink_t answers; /* receives the first gRPC gateway's responses */
+    /* The gRPC gateways beyond the first: their number, a sink for each, and what all of them share. */
+    unsigned extra_gateways;
+    const api_sink_t *extra_answers;
+    siblings_t *siblings;
     /* Receives the ZeroMQ gateway's publications. If it has no function, that gateway is not created. */
     publisher_sink_t publications;
     metrics_t *metrics; /* an array indexed by actor id */
@@ -47,8 +51,8 @@ typedef struct {
 } core_t;
 
 typedef struct {
-    core_t actors[ACTOR_COUNT]; /* indexed by actor id; the caller owns the cores */
-    uint64_t applied;           /* the store's applied index */
+    core_t actors[ACTORS_MAX]; /* indexed by actor id; the caller owns the cores */
+    uint64_t applied;          /* the store's applied index */
     /* The settings of the peer actor and of the ZeroMQ gateway's request core, for shells and test doubles that need
      * the same values. They borrow from the WAL, and are valid until cores_deinit. */
     peer_cfg_t peer;

@@ -12,6 +12,8 @@
 #include "messages/limits.h"
 
 enum { RELAY_DESCRIPTORS = 16 }; /* descriptors used by the threads of the TLS relay */
+/* For each gRPC gateway beyond the first: a socket for each direction of its edges, its mailbox, pipe and epoll. */
+enum { GATEWAY_DESCRIPTORS = 24 };
 
 /* This is global because the descriptor table is per process. */
 static descriptors_cfg_t process_cfg;
@@ -77,11 +79,13 @@ char *node_descriptors_begin(const options_t *options, log_t *log, metrics_t *me
 {
     struct rlimit limit = {.rlim_cur = 1024, .rlim_max = 1024};
     getrlimit(RLIMIT_NOFILE, &limit);
-    process_cfg = (descriptors_cfg_t){.limit = limit.rlim_cur,
-                                      .members = 1,
-                                      .has_tls = options->peer_tls.is_on,
-                                      .extra = open_files() + extra_listener_descriptors(options) +
-                                               (options->peer_tls.is_on ? RELAY_DESCRIPTORS : 0)};
+    process_cfg =
+        (descriptors_cfg_t){.limit = limit.rlim_cur,
+                            .members = 1,
+                            .has_tls = options->peer_tls.is_on,
+                            .extra = open_files() + extra_listener_descriptors(options) +
+                                     (size_t)GATEWAY_DESCRIPTORS * (options->gateways - 1) +
+                                     (options->peer_tls.is_on ? RELAY_DESCRIPTORS : 0)};
     char *error = check();
     if (error) {
         return error;

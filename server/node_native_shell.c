@@ -33,7 +33,9 @@ static char *take(void *context, const url_t *url, int fd)
 static void report_request_port(const node_native_t *self, uint32_t port)
 {
     zmq_gateway_set_port(self->core, port);
-    api_set_native_port(self->grpc_api, port);
+    for (api_t *const *api = self->grpc_apis; *api; api++) {
+        api_set_native_port(*api, port);
+    }
 }
 
 /* ---- handover ---- */

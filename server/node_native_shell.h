@@ -12,7 +12,7 @@ typedef struct {
     log_t *log;
     zmq_gateway_shell_t *shell;
     zmq_gateway_t *core;
-    api_t *grpc_api; /* reports the request port to gRPC clients */
+    api_t *const *grpc_apis; /* report the request port to gRPC clients; ends with NULL */
 
     port_handover_t *handover;                      /* NULL = none */
     const url_t *derived_request, *derived_publish; /* NULL = not derived, or not open */

@@ -64,12 +64,23 @@ static void vars_text(void *context, const api_status_t *status, buf_t *out)
     buf_text(out, "\n}\n");
 }
 
+static void edge_text(const node_pages_t *self, actor_id_t from, actor_id_t to, buf_t *out)
+{
+    const wiring_edge_t *edge = wiring_find(from, to);
+    if (edge && edge->policy != EDGE_FREE) {
+        outbox_load_t load = runtime_load(self->actors[from], to);
+        append_text(out, xasprintf("%-14s %-14s %10u %12u %10" PRIu64 " %12" PRIu64 "\n",
+                                   actor_name(from), actor_name(to), load.messages,
+                                   edge->messages_max, load.bytes, edge->bytes_max));
+    }
+}
+
 /* One line per actor, then one per edge with something in flight. */
 static void actors_text(const node_pages_t *self, buf_t *out)
 {
     append_text(out, xasprintf("%-14s %12s %12s %7s %12s\n", "actor", "turns", "messages", "busy",
                                "max-turn-us"));
-    for (int id = 1; id < ACTOR_COUNT; id++) {
+    for (int id = 1; id < self->actor_count; id++) {
         runtime_stats_t stats = runtime_stats(self->actors[id]);
         uint64_t age_us = clock_monotonic_us() - stats.started_us + 1;
         append_text(out,
@@ -79,15 +90,10 @@ static void actors_text(const node_pages_t *self, buf_t *out)
     }
     append_text(out, xasprintf("\n%-14s %-14s %10s %12s %10s %12s\n", "from", "to", "in-flight",
                                "of", "bytes", "of"));
-    for (size_t i = 0; i < wiring_edge_count; i++) {
-        const wiring_edge_t *edge = &wiring_edges[i];
-        if (edge->policy == EDGE_FREE) {
-            continue;
+    for (int from = 1; from < self->actor_count; from++) {
+        for (int to = 1; to < self->actor_count; to++) {
+            edge_text(self, (actor_id_t)from, (actor_id_t)to, out);
         }
-        outbox_load_t load = runtime_load(self->actors[edge->from], edge->to);
-        append_text(out, xasprintf("%-14s %-14s %10u %12u %10" PRIu64 " %12" PRIu64 "\n",
-                                   actor_name(edge->from), actor_name(edge->to), load.messages,
-                                   edge->messages_max, load.bytes, edge->bytes_max));
     }
 }
 
@@ -111,9 +117,9 @@ static int by_time(const void *a, const void *b)
 /* The last messages of all actors, the newest at the end. */
 static void trace_text(const node_pages_t *self, buf_t *out)
 {
-    taken_t *taken = xcalloc((size_t)ACTOR_COUNT * LIMIT_TRACE_ENTRIES, sizeof *taken);
+    taken_t *taken = xcalloc((size_t)self->actor_count * LIMIT_TRACE_ENTRIES, sizeof *taken);
     size_t count = 0;
-    for (int id = 1; id < ACTOR_COUNT; id++) {
+    for (int id = 1; id < self->actor_count; id++) {
         trace_entry_t entries[LIMIT_TRACE_ENTRIES];
         size_t there = trace_read(runtime_trace(self->actors[id]), entries);
         for (size_t i = 0; i < there; i++) {
@@ -164,18 +170,18 @@ static void debug_text(void *context, const char *page, buf_t *out)
 }
 
 void node_pages_init(node_pages_t *self, runtime_t *const *actors, const metrics_t *blocks,
-                     const rpc_metrics_t *const rpc_blocks[GATEWAY_COUNT], uint64_t member_id,
+                     const rpc_metrics_t *const rpc_blocks[GATEWAYS_MAX], unsigned extra_gateways, uint64_t member_id,
                      bool debug)
 {
-    *self = (node_pages_t){.actors = actors};
+    *self = (node_pages_t){.actors = actors, .actor_count = ACTOR_COUNT + (int)extra_gateways};
     memcpy(self->rpc_blocks, rpc_blocks, sizeof self->rpc_blocks);
-    for (int id = 0; id < ACTOR_COUNT; id++) {
+    for (int id = 0; id < self->actor_count; id++) {
         self->blocks[id] = &blocks[id];
     }
     self->metrics = (metrics_page_t){.blocks = self->blocks,
-                                     .block_count = ACTOR_COUNT,
+                                     .block_count = ACTOR_COUNT + extra_gateways,
                                      .rpc_blocks = self->rpc_blocks,
-                                     .rpc_block_count = GATEWAY_COUNT,
+                                     .rpc_block_count = GATEWAY_COUNT + extra_gateways,
                                      .member_id = member_id};
     self->pages = (http_pages_t){.context = self,
                                  .metrics_text = metrics_text_of,

@@ -28,6 +28,7 @@
 #include "server/node_data_shell.h"
 #include "server/node_descriptors_shell.h"
 #include "server/node_dns_shell.h"
+#include "server/node_gateways_shell.h"
 #include "server/node_libc_shell.h"
 #include "server/node_listeners_shell.h"
 #include "server/node_native_shell.h"
@@ -50,24 +51,24 @@ struct node {
     data_disks_t data_disks, backup_disks;
     disk_watch_t *disk_watch;
     node_data_t data;
-    metrics_t metrics[ACTOR_COUNT]; /* ACTOR_NONE holds those that belong to no actor */
-    curve_t *curve;                 /* NULL if CURVE is not used */
+    metrics_t metrics[ACTORS_MAX]; /* ACTOR_NONE holds those that belong to no actor */
+    curve_t *curve;                /* NULL if CURVE is not used */
     peer_metrics_t peer_metrics;
     snapshot_metrics_t snapshot_metrics;
     inbound_t *inbound; /* until the peer shell takes it over */
     peer_shell_t *peer_shell;
     join_registration_t *registration; /* NULL without --join */
     affinity_shell_t *affinity;        /* places the actors' threads; may be NULL */
-    runtime_t *actors[ACTOR_COUNT];
-    calls_t *calls;
+    runtime_t *actors[ACTORS_MAX];
+    int actor_count;         /* including ACTOR_NONE */
     tls_files_t *tls;        /* for clients; NULL without TLS */
     tls_relay_t *peer_relay; /* TLS for peers */
     certificate_watch_t *certificates;
     periodic_task_t *start_timeout; /* until the member is ready; may be NULL */
     jwt_key_t *token_key;           /* NULL for simple tokens */
-    gateway_t *gateway;
+    node_gateways_t gateways;
     node_pages_t pages;
-    request_log_t requests, native_requests;
+    request_log_t native_requests;
     zmq_gateway_shell_t *native_shell;
     node_native_t native;
 };
@@ -187,7 +188,10 @@ static char *make_cores(node_t *self, cores_t *cores)
         .seed = clock_random_seed(),
         .token_key = self->token_key,
         .secret_seed = secret_seed,
-        .answers = calls_sink(self->calls),
+        .answers = self->gateways.sinks[0],
+        .extra_gateways = self->gateways.count - 1,
+        .extra_answers = &self->gateways.sinks[1],
+        .siblings = self->gateways.siblings,
         .publications = zmq_gateway_shell_sink(self->native_shell),
         .metrics = self->metrics,
         .peer_metrics = &self->peer_metrics,
@@ -230,12 +234,16 @@ static void on_serving(void *context)
     }
 }
 
-static void init_pages(node_t *self, const api_t *api, const zmq_gateway_t *native)
+static void init_pages(node_t *self, const cores_t *cores)
 {
     const options_t *options = self->options;
-    const rpc_metrics_t *rpc[GATEWAY_COUNT] = {api_rpc_metrics(api),
-                                               zmq_gateway_rpc_metrics(native)};
-    node_pages_init(&self->pages, self->actors, self->metrics, rpc,
+    const rpc_metrics_t *rpc[GATEWAYS_MAX] = {0};
+    for (unsigned i = 0; i <= self->gateways.count; i++) {
+        const void *core = cores->actors[gateway_at(i)].core;
+        rpc[i] = gateway_at(i) == ACTOR_ZMQ_GATEWAY ? zmq_gateway_rpc_metrics(core)
+                                                    : api_rpc_metrics(core);
+    }
+    node_pages_init(&self->pages, self->actors, self->metrics, rpc, self->gateways.count - 1,
                     self->data.recovered.identity.member_id, options->enable_pprof);
     self->pages.pages.console = options->console;
     self->pages.pages.cluster_id = self->data.recovered.identity.cluster_id;
@@ -249,34 +257,15 @@ static void init_pages(node_t *self, const api_t *api, const zmq_gateway_t *nati
     self->pages.metrics.snapshots = &self->snapshot_metrics;
 }
 
-static gateway_t *new_gateway(node_t *self, api_t *api)
+static void open_gateways(node_t *self, const cores_t *cores)
 {
-    const options_t *options = self->options;
-    calls_set_address(self->calls, gateway_client_address);
-    gateway_cfg_t cfg = {
+    gateway_cfg_t common = {
         .pages = &self->pages.pages,
-        .env = {.api = api,
-                .calls = self->calls,
-                .metrics = &self->metrics[ACTOR_GRPC_GATEWAY],
-                .max_message_bytes = options->max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES,
-                .max_concurrent_streams = options->max_concurrent_streams,
-                .keepalive_min_us = options->keepalive_min_us,
-                .keepalive_interval_us = options->keepalive_interval_us,
-                .keepalive_timeout_us = options->keepalive_timeout_us,
-                .slow =
-                    request_log_init(&self->requests, self->log, options->warning_unary_request_us,
-                                     gateway_client_address)},
         .tls = {.files = self->tls, .log = log_for_actor, .log_context = self->log},
-        .connections_max = LIMIT_CONNECTIONS,
-        .names_users = options->client_cert_auth,
-        .services = {.api = api,
-                     .metrics = &self->metrics[ACTOR_GRPC_GATEWAY],
-                     .is_permanent = options->listen_dns.count > 0},
-        .dns_without_login = options->dns_without_login,
         .on_serving = on_serving,
         .serving_context = self,
     };
-    return gateway_new(&cfg);
+    node_gateways_open(&self->gateways, &common, self->options, cores, self->metrics, self->log);
 }
 
 /* Every write waits for the WAL writer's thread, which wakes up three times per write and has little to do each time.
@@ -292,7 +281,7 @@ static bool does_background_work(actor_id_t id)
 /* Creates a thread for each core. The table lists the actors that need more than a mailbox. */
 static void make_actors(node_t *self, const cores_t *cores)
 {
-    runtime_cfg_t cfgs[ACTOR_COUNT] = {
+    runtime_cfg_t cfgs[ACTORS_MAX] = {
         [ACTOR_APPLIER] = {.slow_turn_us = self->options->warning_apply_us,
                            .slow_turn = slow_apply,
                            .slow_context = self},
@@ -303,12 +292,16 @@ static void make_actors(node_t *self, const cores_t *cores)
                         .port_context = self->peer_shell,
                         .loop = peer_shell_loop,
                         .loop_context = self->peer_shell},
-        [ACTOR_GRPC_GATEWAY] = {.loop = gateway_loop, .loop_context = self->gateway},
         [ACTOR_ZMQ_GATEWAY] = {.loop = zmq_gateway_shell_loop, .loop_context = self->native_shell},
     };
-    for (int id = 1; id < ACTOR_COUNT; id++) {
+    for (unsigned i = 0; i < self->gateways.count; i++) {
+        cfgs[grpc_gateway_at(i)] =
+            (runtime_cfg_t){.loop = gateway_loop, .loop_context = self->gateways.shells[i]};
+    }
+    for (int id = 1; id < self->actor_count; id++) {
         runtime_cfg_t *cfg = &cfgs[id];
         cfg->id = (actor_id_t)id;
+        cfg->extra_gateways = self->gateways.count - 1;
         cfg->ops = cores->actors[id].ops;
         cfg->core = cores->actors[id].core;
         cfg->metrics = &self->metrics[id];
@@ -336,7 +329,7 @@ static char *take_for_clients(void *context, const url_t *url, int fd)
     admission_listen(fd, CONNECTION_CLIENT);
     listener_tls_mode_t tls_mode = node_listeners_tls_mode(listener->urls, url);
     log_listeners_add(&listener->node->listeners_log, listener->kind, tls_mode, fd);
-    gateway_add_listener(listener->node->gateway, listener->kind, tls_mode, fd);
+    gateway_add_listener(listener->node->gateways.shells[0], listener->kind, tls_mode, fd);
     return NULL;
 }
 
@@ -367,26 +360,26 @@ static void listen_for_health(node_t *self)
     char *error = NULL;
     int fd = health_socket_listen(&error);
     if (fd >= 0) {
-        gateway_add_listener(self->gateway, LISTENER_HEALTH, LISTENER_TLS_OFF, fd);
+        gateway_add_listener(self->gateways.shells[0], LISTENER_HEALTH, LISTENER_TLS_OFF, fd);
     } else if (error) {
         log_write(self->log, LEVEL_WARN, LOG_HERE, error, NULL);
     }
     free(error);
 }
 
-static char *serve_listeners(node_t *self, api_t *api, zmq_gateway_t *native)
+static char *serve_listeners(node_t *self, zmq_gateway_t *native)
 {
     node_listeners_t *listeners = self->listeners;
     self->native = (node_native_t){.options = self->options,
                                    .log = self->log,
                                    .shell = self->native_shell,
                                    .core = native,
-                                   .grpc_api = api};
+                                   .grpc_apis = self->gateways.apis};
     char *error = node_native_listen(&self->native, listeners);
     error = error ? error : listen_for_clients(self);
     listen_for_health(self);
     return error ? error
-                 : node_dns_listen(self->options, listeners, self->gateway,
+                 : node_dns_listen(self->options, listeners, self->gateways.shells[0],
                                    &self->metrics[ACTOR_GRPC_GATEWAY]);
 }
 
@@ -397,7 +390,7 @@ static char *make_member(node_t *self)
     cores_t cores = {0};
     self->listeners_log =
         (log_listeners_t){.log = self->log, .identity = self->data.recovered.identity};
-    self->calls = calls_new();
+    node_gateways_init(&self->gateways, self->options->gateways);
     self->native_shell = new_native_shell(self);
     /* A member that has data starts listening only now, so clients and probes are refused at once while its store is
      * opened. */
@@ -407,14 +400,13 @@ static char *make_member(node_t *self)
     if (error) {
         return error;
     }
-    api_t *api = cores.actors[ACTOR_GRPC_GATEWAY].core;
     zmq_gateway_t *native = cores.actors[ACTOR_ZMQ_GATEWAY].core;
     self->peer_shell = new_peer_shell(self, &cores);
-    init_pages(self, api, native);
-    self->gateway = new_gateway(self, api);
+    init_pages(self, &cores);
+    open_gateways(self, &cores);
     make_actors(self, &cores);
     cores_deinit(&cores);
-    return serve_listeners(self, api, native);
+    return serve_listeners(self, native);
 }
 
 static char *assemble(node_t *self)
@@ -448,10 +440,16 @@ static char *assemble(node_t *self)
 
 static void start_by_stage(node_t *self)
 {
-    for (int id = 1; id < ACTOR_COUNT; id++) {
+    for (int id = 1; id < self->actor_count; id++) {
         runtime_connect(self->actors[id]);
     }
     for (unsigned stage = 0; stage < WIRING_STAGES; stage++) {
+        /* The extra gateways start before the first one, which reports that the member is ready. */
+        for (int id = ACTOR_COUNT; id < self->actor_count; id++) {
+            if (wiring_stage((actor_id_t)id) == stage) {
+                runtime_start(self->actors[id]);
+            }
+        }
         for (int id = 1; id < ACTOR_COUNT; id++) {
             if (wiring_stage((actor_id_t)id) == stage) {
                 runtime_start(self->actors[id]);
@@ -465,8 +463,9 @@ char *node_start(options_t *options, log_t *log, node_t **node_p)
     node_t *self = xcalloc(1, sizeof *self);
     self->options = options;
     self->log = log;
+    self->actor_count = ACTOR_COUNT + (int)options->gateways - 1;
     self->listeners = node_listeners_new(options, log);
-    for (int id = 1; id < ACTOR_COUNT; id++) {
+    for (int id = 1; id < self->actor_count; id++) {
         self->metrics[id].clock_us = clock_monotonic_us;
     }
     char *error = assemble(self);
@@ -483,14 +482,18 @@ char *node_start(options_t *options, log_t *log, node_t **node_p)
 
 static void stop_by_stage(node_t *self)
 {
+    /* The gRPC gateways drain together, so that stopping takes no longer than with one. */
+    for (unsigned i = 0; i < self->gateways.count && self->actors[grpc_gateway_at(i)]; i++) {
+        runtime_begin_stop(self->actors[grpc_gateway_at(i)]);
+    }
     for (unsigned stage = WIRING_STAGES; stage-- > 0;) {
-        for (int id = 1; id < ACTOR_COUNT; id++) {
+        for (int id = 1; id < self->actor_count; id++) {
             if (self->actors[id] && wiring_stage((actor_id_t)id) == stage) {
                 runtime_stop(self->actors[id]);
             }
         }
     }
-    for (int id = 1; id < ACTOR_COUNT; id++) {
+    for (int id = 1; id < self->actor_count; id++) {
         if (self->actors[id]) {
             runtime_join(self->actors[id]);
         }
@@ -520,7 +523,7 @@ void node_stop(node_t **node_p)
     stop_by_stage(self);
     periodic_task_destroy(&self->start_timeout); /* after the gateway, which may also destroy it */
     record_end_of_log(self);
-    gateway_destroy(&self->gateway);
+    node_gateways_close(&self->gateways);
     tls_files_destroy(&self->tls);
     jwt_key_unref(&self->token_key);
     peer_shell_destroy(&self->peer_shell);
@@ -531,12 +534,12 @@ void node_stop(node_t **node_p)
     node_listeners_destroy(&self->listeners);
     curve_stop(&self->curve); /* after the last socket that uses CURVE */
     node_descriptors_end();
-    for (int id = 1; id < ACTOR_COUNT; id++) {
+    for (int id = 1; id < self->actor_count; id++) {
         runtime_destroy(&self->actors[id]);
     }
     log_listeners_deinit(&self->listeners_log);
     affinity_shell_destroy(&self->affinity);
-    calls_destroy(&self->calls);
+    node_gateways_deinit(&self->gateways);
     node_data_deinit(&self->data);
     disk_watch_destroy(&self->disk_watch);
     data_dir_close(&self->dir);

@@ -31,8 +31,11 @@ static void log_request(void *context, const void *client, const completed_call_
     request_log_t *self = context;
     bool is_slow = call->took_us >= self->slow_us;
     uint64_t suppressed = 0;
-    if (is_slow ? !log_burst_admit(&self->warnings, clock_monotonic_us(), &suppressed)
-                : !is_sampled(self)) {
+    pthread_mutex_lock(&self->lock);
+    bool is_logged = is_slow ? log_burst_admit(&self->warnings, clock_monotonic_us(), &suppressed)
+                             : is_sampled(self);
+    pthread_mutex_unlock(&self->lock);
+    if (!is_logged) {
         return;
     }
     char took[GO_DURATION_BYTES];
@@ -68,7 +71,8 @@ void request_log_text_address(const void *client, char text[CLIENT_ADDRESS_BYTES
 slow_calls_t request_log_init(request_log_t *self, log_t *log, uint64_t slow_us,
                               void (*address)(const void *client, char text[CLIENT_ADDRESS_BYTES]))
 {
-    *self = (request_log_t){.log = log, .slow_us = slow_us, .address = address};
+    *self = (request_log_t){
+        .log = log, .slow_us = slow_us, .lock = PTHREAD_MUTEX_INITIALIZER, .address = address};
     uint64_t from_us = log_is_on(log, LEVEL_DEBUG) ? 0 : slow_us;
     /* Below its lag, the coarse clock could rule out a call only by mistake. */
     return (slow_calls_t){.from_us = from_us,

@@ -1,6 +1,8 @@
-/* request_log: writes the "request stats" log lines for slow requests or, at the debug level, for all requests. Each
- * gateway has an instance, which it uses on its own thread. */
+/* request_log: writes the "request stats" log lines for slow requests or, at the debug level, for all requests. The
+ * gRPC gateways share one instance, and the ZeroMQ gateway has another. */
 #pragma once
+
+#include <pthread.h>
 
 #include "actors/gateway/api/slow_calls.h"
 #include "messages/log_limiter.h"
@@ -9,6 +11,7 @@
 typedef struct {
     log_t *log;
     uint64_t slow_us;
+    pthread_mutex_t lock; /* guards the three rate limiting fields that follow */
     log_burst_t warnings; /* a flood makes all of its client's requests slow */
     uint64_t
         second; /* the current second of the monotonic clock, and its number of fast requests */

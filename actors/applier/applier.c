@@ -98,7 +98,7 @@ static void applier_destroy(void **self_p)
         free_burst(&self->bursts[i]);
     }
     free(self->bursts);
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < GATEWAYS_MAX; i++) {
         free_results(&self->results[i]);
     }
     free(self->lease_changes);
@@ -320,11 +320,10 @@ static void send_lease_changes(applier_t *self, outbox_t *out)
     outbox_put(out, ACTOR_LEASE, &msg);
 }
 
-void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
+msg_applied_t applier_position(const applier_t *self)
 {
     const mvcc_head_t *head = mvcc_current(self->mvcc);
-    msg_t *msg = msg_new(MSG_APPLIED);
-    msg->u.applied = (msg_applied_t){
+    return (msg_applied_t){
         .index = head->applied_index,
         .term = head->term,
         .revision = head->revision,
@@ -337,28 +336,13 @@ void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
         .has_auth = self->users.state.is_enabled,
         .alarms = self->alarms,
     };
+}
+
+void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out)
+{
+    msg_t *msg = msg_new(MSG_APPLIED);
+    msg->u.applied = applier_position(self);
     outbox_put(out, to, &msg);
-}
-
-/* A gateway knows how far the store is before its clients have their results. */
-void applier_tell_gateways(applier_t *self, outbox_t *out)
-{
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
-        if (gateway_at(i) != ACTOR_ZMQ_GATEWAY || self->is_subscribed) {
-            applier_send_position(self, gateway_at(i), out);
-        }
-        results_send(&self->results[i], i, out);
-    }
-    self->result_bytes = 0;
-}
-
-static void on_subscribe_applied(applier_t *self, const msg_subscribe_applied_t *subscribe,
-                                 outbox_t *out)
-{
-    self->is_subscribed = subscribe->wanted;
-    if (self->is_subscribed && self->restore.phase == RESTORE_SERVING) {
-        applier_send_position(self, ACTOR_ZMQ_GATEWAY, out); /* otherwise RESTORED tells */
-    }
 }
 
 /* Lease waits for a position only when it has a question to answer. */
@@ -550,7 +534,7 @@ static void applier_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_COMMITTED: on_committed(self, &in->msg->u.committed); break;
     case MSG_SNAP_INSTALL: on_snap_install(self, &in->msg->u.snap); break;
     case MSG_SUBSCRIBE_APPLIED:
-        on_subscribe_applied(self, &in->msg->u.subscribe_applied, out);
+        applier_on_subscribe(self, in->msg, out);
         break;
     case MSG_SETTLE: verdicts_on_message(self, &in->msg->u.settle); break;
     case MSG_COMPARED: self->is_compared_first = false; break;

@@ -21,7 +21,7 @@ typedef struct {
     shared_t *store;            /* kv_t; a reference of its own is taken */
     generations_t *generations; /* where SNAP_INSTALL puts another one in force; borrowed */
     /* By gateway: entries with this InternalRaftRequest.ID are answered to it. The first is not 0. */
-    uint64_t origins[GATEWAY_COUNT];
+    uint64_t origins[GATEWAYS_MAX];
     uint64_t member_id;    /* this one's */
     uint64_t start_commit; /* nothing is served before this index is applied, */
     uint64_t

@@ -122,7 +122,7 @@ struct applier {
     size_t burst_first, entry_next; /* the next entry to apply */
     uint64_t commit;
     /* The open span. */
-    results_t results[GATEWAY_COUNT];
+    results_t results[GATEWAYS_MAX];
     size_t result_bytes; /* of bodies */
     lease_change_t *lease_changes;
     size_t lease_change_count, lease_change_capacity;
@@ -134,7 +134,9 @@ struct applier {
     uint64_t compaction_since_us; /* the one in progress, by the metrics' clock; 0 = none */
     uint64_t
         clock_us; /* last reading of the metrics' clock: entries are measured one to the next */
-    bool is_subscribed;              /* by the native gateway: it wants APPLIED */
+    bool is_subscribed[GATEWAYS_MAX]; /* by gateway: it wants an APPLIED for every span */
+    msg_applied_t announced;          /* the last position that was sent to all gRPC gateways */
+    bool has_sent_tokens;             /* since then */
     msg_subscribe_events_t watching; /* what watch has asked for last */
     bool watch_due;                  /* it has to be told the position */
     uint64_t lease_awaits;           /* lease waits for this to be applied; 0 = for nothing */
@@ -295,6 +297,10 @@ void verdicts_deinit(applier_t *self);
 
 /* How far the store is, and results. */
 void applier_tell_gateways(applier_t *self, outbox_t *out);
+/* Sends RESTORED to the gRPC gateways beyond the first. */
+void applier_tell_store_to_extra_gateways(applier_t *self, outbox_t *out);
+void applier_on_subscribe(applier_t *self, const msg_t *msg, outbox_t *out);
+msg_applied_t applier_position(const applier_t *self);
 /* APPLIED. */
 void applier_send_position(const applier_t *self, actor_id_t to, outbox_t *out);
 /* The environment is broken. */

@@ -19,7 +19,7 @@ void results_add_commit_time(applier_t *self, uint64_t span_began_us)
     uint64_t entries_us = self->clock_us - span_began_us;
     uint64_t commit_us = metrics_clock_us(self->metrics, self->clock_us) - self->clock_us;
     double factor = entries_us ? (double)commit_us / (double)entries_us : 0;
-    for (results_t *results = self->results; results < self->results + GATEWAY_COUNT; results++) {
+    for (results_t *results = self->results; results < self->results + GATEWAYS_MAX; results++) {
         for (size_t i = 0; i < results->count; i++) {
             results->items[i].work_us +=
                 (uint64_t)((double)results->items[i].work_us * factor + 0.5);
@@ -141,11 +141,12 @@ static answer_t *begin_answer(applier_t *self, const envelope_t *asked)
 {
     answer_t *answer = &self->answer;
     answer->gateway = 0;
-    while (answer->gateway < GATEWAY_COUNT &&
-           (asked->origin == 0 || self->cfg.origins[answer->gateway] != asked->origin)) {
+    while (answer->gateway < GATEWAYS_MAX && self->cfg.origins[answer->gateway] &&
+           self->cfg.origins[answer->gateway] != asked->origin) {
         answer->gateway++;
     }
-    answer->wanted = self->restore.phase == RESTORE_SERVING && answer->gateway < GATEWAY_COUNT;
+    answer->wanted = self->restore.phase == RESTORE_SERVING && answer->gateway < GATEWAYS_MAX &&
+                     self->cfg.origins[answer->gateway];
     answer->error = API_NONE;
     answer->until_compacted = false;
     answer->work_us = 0;

@@ -34,7 +34,7 @@ int apply_repair(applier_t *self, slice_t request)
  * snapshot. */
 static void announce_repair(applier_t *self, outbox_t *out)
 {
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < outbox_gateway_count(out); i++) {
         applier_send_position(self, gateway_at(i), out);
     }
     applier_send_position(self, ACTOR_REPLICATOR, out);

@@ -164,7 +164,7 @@ void answer_end_response(applier_t *self, answer_t *answer, result_t *result)
  * Each snapshot costs the next write a LevelDB iterator, so a gateway's results share one. */
 void results_pin(applier_t *self)
 {
-    for (unsigned gateway = 0; gateway < GATEWAY_COUNT; gateway++) {
+    for (unsigned gateway = 0; gateway < GATEWAYS_MAX; gateway++) {
         const results_t *results = &self->results[gateway];
         mvcc_response_t *first = NULL;
         for (size_t i = 0; i < results->count; i++) {

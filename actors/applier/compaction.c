@@ -22,7 +22,7 @@ bool compaction_is_crowded(const applier_t *self)
 static void release(applier_t *self, outbox_t *out)
 {
     size_t done = 0;
-    results_t results[GATEWAY_COUNT] = {{0}};
+    results_t results[GATEWAYS_MAX] = {{0}};
     while (done < self->held_count && self->held[done].revision <= mvcc_compact_done(self->mvcc)) {
         results_add(&results[self->held[done].gateway], &self->held[done].result);
         done++;
@@ -31,7 +31,7 @@ static void release(applier_t *self, outbox_t *out)
     if (done) {
         memmove(self->held, self->held + done, self->held_count * sizeof *self->held);
     }
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < outbox_gateway_count(out); i++) {
         results_send(&results[i], i, out);
     }
 }

@@ -84,6 +84,7 @@ static bool announce(applier_t *self, outbox_t *out)
         }
         restore_tell(self, to, out);
     }
+    applier_tell_store_to_extra_gateways(self, out);
     return true;
 }
 

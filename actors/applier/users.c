@@ -166,15 +166,23 @@ void users_send_token_changes(applier_t *self, outbox_t *out)
 {
     users_t *users = &self->users;
     bool is_wanted = self->restore.phase == RESTORE_SERVING;
+    unsigned gateways = outbox_gateway_count(out);
     for (size_t i = 0; i < users->token_count; i++) {
         msg_tokens_t *change = &users->tokens[i];
-        for (unsigned gateway = 0; is_wanted && gateway < GATEWAY_COUNT; gateway++) {
+        shared_t *expiry = NULL;
+        if (change->change == TOKENS_ISSUED && gateways > GATEWAY_COUNT) {
+            expiry = shared_new(xcalloc(1, sizeof(_Atomic uint64_t)), free);
+        }
+        self->has_sent_tokens = true;
+        for (unsigned gateway = 0; is_wanted && gateway < gateways; gateway++) {
             msg_t *msg = msg_new(MSG_TOKENS);
             msg->u.tokens = *change;
             msg->u.tokens.user = bytes_ref(change->user);
             msg->u.tokens.letters = bytes_ref(change->letters);
+            msg->u.tokens.expiry = expiry ? shared_ref(expiry) : NULL;
             outbox_put(out, gateway_at(gateway), &msg);
         }
+        shared_unref(&expiry);
         bytes_unref(&change->user);
         bytes_unref(&change->letters);
     }

@@ -169,17 +169,17 @@ static void log_leader_change(const election_t *self, outbox_t *out)
 
 void election_announce(election_t *self, role_t role, outbox_t *out)
 {
-    static const actor_id_t listeners[] = {ACTOR_GRPC_GATEWAY, ACTOR_ZMQ_GATEWAY, ACTOR_LEASE,
-                                           ACTOR_MAINTENANCE};
+    static const actor_id_t others[] = {ACTOR_LEASE, ACTOR_MAINTENANCE};
     msg_role_t now = {.term = self->term, .role = role, .leader = self->leader};
     if (self->started && now.term == self->told.term && now.role == self->told.role &&
         now.leader == self->told.leader) {
         return;
     }
-    for (size_t i = 0; i < sizeof listeners / sizeof *listeners; i++) {
+    unsigned gateways = outbox_gateway_count(out);
+    for (unsigned i = 0; i < gateways + sizeof others / sizeof *others; i++) {
         msg_t *msg = msg_new(MSG_ROLE);
         msg->u.role = now;
-        outbox_put(out, listeners[i], &msg);
+        outbox_put(out, i < gateways ? gateway_at(i) : others[i - gateways], &msg);
     }
     if (now.leader != self->told.leader) {
         log_leader_change(self, out);

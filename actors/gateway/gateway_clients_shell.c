@@ -20,20 +20,34 @@ static void log_close_reason(gateway_t *self, client_t *client)
     }
 }
 
-void gateway_close_client(gateway_t *self, client_t *client)
+void gateway_forget_client(gateway_t *self, client_t *client)
+{
+    gateway_bulk_forget(self, client);
+    self->clients[client->index] = self->clients[--self->client_count];
+    self->clients[client->index]->index = client->index;
+    bytes_unref(&client->common_name);
+    free(client);
+    gateway_count_connections(self);
+}
+
+void gateway_end_connection(gateway_t *self, client_t *client)
 {
     if (client->conn) {
         log_close_reason(self, client);
         calls_clear_dirty(self->cfg.env.calls, client->conn);
         client->conn->ops->destroy(&client->conn);
     }
-    gateway_bulk_forget(self, client);
+    if (client->is_assigned) {
+        client->is_assigned = false;
+        gateway_group_release(self->cfg.group, client->gateway);
+    }
+}
+
+void gateway_close_client(gateway_t *self, client_t *client)
+{
+    gateway_end_connection(self, client);
     stream_close(&client->stream, self->read_buffer, sizeof self->read_buffer);
-    self->clients[client->index] = self->clients[--self->client_count];
-    self->clients[client->index]->index = client->index;
-    bytes_unref(&client->common_name);
-    free(client);
-    gateway_count_connections(self);
+    gateway_forget_client(self, client);
 }
 
 client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_t *config)
@@ -78,6 +92,10 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
     if (is_plain_grpc && !client->config->has_grpc) {
         protocol = PROTOCOL_HTTP1; /* the HTTP/1 parser then responds with 505 */
     }
+    bytes = slice(bytes.data + taken, bytes.len - taken);
+    if (protocol != PROTOCOL_UNDECIDED && gateway_handover_begin(self, client, protocol, bytes)) {
+        return true;
+    }
     switch (protocol) {
     case PROTOCOL_UNDECIDED: return true;
     case PROTOCOL_HTTP2:
@@ -100,7 +118,6 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
     calls_mark_dirty(self->cfg.env.calls, client->conn);
     slice_t first = slice(client->first, client->first_len);
     bool is_ok = client->conn->ops->input(client->conn, first, self->now_us) == 0;
-    bytes = slice(bytes.data + taken, bytes.len - taken);
     if (is_ok && bytes.len > 0) {
         is_ok = client->conn->ops->input(client->conn, bytes, self->now_us) == 0;
     }
@@ -111,6 +128,11 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
 /* Passes plaintext to the connection. Returns false if the client must be closed. */
 static bool take_plaintext(gateway_t *self, client_t *client, slice_t bytes)
 {
+    if (client->is_leaving || gateway_handover_back(self, client, bytes)) {
+        buf_append(&client->early_text, bytes.data, bytes.len);
+        return true;
+    }
+    gateway_catch_up(self);
     if (!client->conn) {
         return begin_connection(self, client, bytes);
     }
@@ -170,6 +192,9 @@ static bool take_encrypted(gateway_t *self, client_t *client, slice_t bytes)
             is_ok = take_plaintext(self, client, slice(self->text, len));
         }
     } while (len == LIMIT_READ_BYTES);
+    if (client->is_leaving) {
+        return true; /* its gateway deals with the rest */
+    }
     if (client->conn) {
         calls_mark_dirty(self->cfg.env.calls, client->conn); /* TLS may have output of its own */
     } else {
@@ -181,7 +206,10 @@ static bool take_encrypted(gateway_t *self, client_t *client, slice_t bytes)
 void gateway_begin_client(gateway_t *self, client_t *client, slice_t text)
 {
     bool is_ok = text.len == 0 || take_plaintext(self, client, text);
-    if (!is_ok || !handle_tls_close(self, client) || (!client->conn && !flush_tls(self, client))) {
+    if (client->is_leaving) {
+        gateway_handover_finish(self, client);
+    } else if (!is_ok || !handle_tls_close(self, client) ||
+               (!client->conn && !flush_tls(self, client))) {
         gateway_close_client(self, client);
     }
 }
@@ -212,7 +240,9 @@ void gateway_read_client(gateway_t *self, client_t *client)
     }
     bool is_open = len > 0 ? take_bytes(self, client, slice(self->read_buffer, (size_t)len))
                            : len == 0 && end_reading(self, client);
-    if (!is_open) {
+    if (client->is_leaving) {
+        gateway_handover_finish(self, client);
+    } else if (!is_open) {
         gateway_close_client(self, client);
     }
 }

@@ -23,7 +23,8 @@ void gateway_init_listeners(gateway_t *self)
         }
         for (listener_tls_mode_t tls_mode = 0; tls_mode < LISTENER_TLS_MODE_COUNT; tls_mode++) {
             self->listener_configs[kind][tls_mode] =
-                (listener_config_t){.has_grpc = kinds[kind].has_grpc,
+                (listener_config_t){.number = (size_t)kind * LISTENER_TLS_MODE_COUNT + tls_mode,
+                                    .has_grpc = kinds[kind].has_grpc,
                                     .site = has_http ? &self->pages[kind].site : NULL,
                                     .tls_mode = tls_mode};
             self->listener_configs[kind][tls_mode].handshake =
@@ -87,12 +88,13 @@ static void start_connection(gateway_t *self, int fd, const listener_config_t *c
  * without a certificate cannot lock others out. Eviction is asynchronous, so the limit may be exceeded by one burst. */
 static bool reserve_slot(gateway_t *self)
 {
-    size_t count = connections(self);
+    size_t elsewhere = self->cfg.group ? gateway_group_handed_over(self->cfg.group) : 0;
+    size_t count = connections(self) + elsewhere;
     size_t max = self->cfg.connections_max;
     if (count < max) {
         return true;
     }
-    if (self->client_count >= max || count >= max + LIMIT_ACCEPT_BURST) {
+    if (self->client_count + elsewhere >= max || count >= max + LIMIT_ACCEPT_BURST) {
         return false;
     }
     tls_handshaker_evict_one(self->handshaker);

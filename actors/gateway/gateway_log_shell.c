@@ -5,7 +5,9 @@ void gateway_log_close(gateway_t *self, const stream_t *stream, log_level_t leve
                        const char *reason)
 {
     uint64_t suppressed = 0;
-    if (!log_limiter_admit_any(&self->close_limiter, self->now_us, &suppressed)) {
+    gateway_group_t *group = self->cfg.group;
+    if (group ? !gateway_group_may_log(group, self->now_us, &suppressed)
+              : !log_limiter_admit_any(&self->close_limiter, self->now_us, &suppressed)) {
         return; /* clients reconnect immediately, and many may do so together */
     }
     char address[CLIENT_ADDRESS_BYTES];

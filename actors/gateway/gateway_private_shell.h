@@ -3,6 +3,7 @@
  *
  *     gateway_shell.c            the loop and its timers
  *     gateway_listeners_shell.c  accepts connections
+ *     gateway_handover_shell.c   moves connections to other gateways
  *     gateway_clients_shell.c    reads from and writes to connections
  *     gateway_bulk_shell.c       lets large transfers take turns
  *     gateway_budget_shell.c     limits a connection's unsent bytes
@@ -26,11 +27,13 @@ typedef enum {
     SOURCE_CLIENT,
     SOURCE_RUNTIME,
     SOURCE_HANDSHAKER,
+    SOURCE_HANDOVER,
     SOURCE_DNS
 } gateway_source_t;
 
 /* The protocols and TLS settings of a listening socket. */
 typedef struct {
+    size_t number; /* the same in all gateways */
     bool has_grpc;
     const http_site_t *site; /* NULL = no HTTP */
     listener_tls_mode_t tls_mode;
@@ -70,12 +73,17 @@ struct client {
     uint64_t linger_due_us;
     bool is_close_logged;
     bulk_link_t bulk[BULK_COUNT];
+    bool is_assigned; /* the group counts it for `gateway` */
+    bool is_leaving;  /* for `gateway` */
+    unsigned gateway; /* an index in the group */
+    buf_t early_text; /* received while it is leaving */
 };
 
 struct gateway {
     gateway_cfg_t cfg;
     int epoll;
-    gateway_source_t runtime_source;
+    gateway_source_t runtime_source, handover_source;
+    runtime_t *runtime; /* set when the loop starts */
     pages_t pages[LISTENER_KIND_COUNT];
     listener_config_t listener_configs[LISTENER_KIND_COUNT][LISTENER_TLS_MODE_COUNT];
     gateway_tls_t tls;
@@ -104,6 +112,10 @@ void gateway_watch_fd(const gateway_t *self, int operation, int fd, uint32_t eve
 /* Ensures that the connections' deadlines are checked no later than `deadline_us`. */
 void gateway_scan_by(gateway_t *self, uint64_t deadline_us);
 
+/* Handles the messages that a client may have heard of through another gateway. Call it between reading a request and
+ * passing it on. */
+void gateway_catch_up(gateway_t *self);
+
 /* ---- listeners ---- */
 
 /* Initialises the HTTP routes and the configuration for every kind of listener. */
@@ -112,6 +124,18 @@ void gateway_accept(gateway_t *self, const listener_t *listener);
 /* Collects the connections whose TLS handshake has succeeded or failed. */
 void gateway_collect_handshakes(gateway_t *self);
 void gateway_count_connections(gateway_t *self);
+
+/* ---- handover ---- */
+
+/* Assigns a new connection to a gateway. `rest` is the plaintext after client->first. Returns true if it is another
+ * gateway; the caller then calls gateway_handover_finish() once it has decrypted all that it has read. */
+bool gateway_handover_begin(gateway_t *self, client_t *client, protocol_t protocol, slice_t rest);
+/* The same for plaintext of an established connection. Returns true if it must go back to the first gateway. */
+bool gateway_handover_back(gateway_t *self, client_t *client, slice_t text);
+/* Sends the connection to its gateway, and frees the client. */
+void gateway_handover_finish(gateway_t *self, client_t *client);
+/* Starts serving the connections that other gateways have sent. */
+void gateway_collect_handovers(gateway_t *self);
 
 /* ---- the log ---- */
 
@@ -149,6 +173,10 @@ void gateway_begin_client(gateway_t *self, client_t *client, slice_t text);
 void gateway_serve_client(gateway_t *self, client_t *client, uint32_t events);
 /* Reads once from a readable socket, which may close and free the client. */
 void gateway_read_client(gateway_t *self, client_t *client);
+/* Frees a client that has no connection object, without closing its socket. */
+void gateway_forget_client(gateway_t *self, client_t *client);
+/* Destroys the connection object, which cancels its calls. */
+void gateway_end_connection(gateway_t *self, client_t *client);
 void gateway_close_client(gateway_t *self, client_t *client);
 /* Returns the time at which gateway_expire_client() must be called. */
 uint64_t gateway_client_deadline(const client_t *client);

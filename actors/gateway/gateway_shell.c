@@ -29,15 +29,19 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     assert(cfg->connections_max <= LIMIT_CONNECTIONS);
     gateway_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    gateway_tls_init(&self->tls, &cfg->tls);
+    if (cfg->index == 0) {
+        gateway_tls_init(&self->tls, &cfg->tls);
+    }
     self->text = cfg->tls.files ? xmalloc(LIMIT_READ_BYTES) : NULL;
     self->runtime_source = SOURCE_RUNTIME;
     self->handshaker_source = SOURCE_HANDSHAKER;
+    self->handover_source = SOURCE_HANDOVER;
     self->dns_source = SOURCE_DNS;
     self->services = directory_feed_new(&cfg->services);
     self->cfg.env.services = self->services;
     self->local_services =
-        directory_feed_new(&(directory_feed_cfg_t){.api = cfg->services.api, .is_local = true});
+        directory_feed_new(&(directory_feed_cfg_t){
+            .api = cfg->services.api, .siblings = cfg->services.siblings, .is_local = true});
     self->cfg.env.local_services = self->local_services;
     self->next_scan_us = DEADLINE_NONE;
     self->epoll = epoll_create1(EPOLL_CLOEXEC);
@@ -46,6 +50,10 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     }
     self->acceptor = acceptor(self->epoll);
     gateway_init_listeners(self);
+    if (cfg->group) {
+        gateway_watch_fd(self, EPOLL_CTL_ADD, gateway_group_fd(cfg->group, cfg->index), EPOLLIN,
+                         &self->handover_source);
+    }
     return self;
 }
 
@@ -120,6 +128,16 @@ static void serve_dns(gateway_t *self)
                       self->now_us);
 }
 
+/* An announcement is sent before any client can hear of its change. If the mailbox is empty, none has. */
+void gateway_catch_up(gateway_t *self)
+{
+    size_t handled = LIMIT_STEP_BURST;
+    while (handled >= LIMIT_STEP_BURST && api_has_missed_announcement(self->cfg.env.api)) {
+        runtime_recheck(self->runtime);
+        handled = runtime_turn(self->runtime, self->now_us);
+    }
+}
+
 static void serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
 {
     struct epoll_event events[LIMIT_EPOLL_EVENTS];
@@ -130,6 +148,7 @@ static void serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
         switch (*(const gateway_source_t *)source) {
         case SOURCE_LISTENER: gateway_accept(self, source); break;
         case SOURCE_HANDSHAKER: gateway_collect_handshakes(self); break;
+        case SOURCE_HANDOVER: gateway_collect_handovers(self); break;
         case SOURCE_RUNTIME: runtime_woken(runtime); break;
         case SOURCE_DNS: serve_dns(self); break;
         case SOURCE_CLIENT: gateway_serve_client(self, source, events[i].events); break;
@@ -154,6 +173,7 @@ static void tell_serving(gateway_t *self)
 void gateway_loop(runtime_t *runtime, void *gateway)
 {
     gateway_t *self = gateway;
+    self->runtime = runtime;
     int fds[RUNTIME_FDS];
     runtime_fds(runtime, fds);
     for (int i = 0; i < RUNTIME_FDS; i++) {

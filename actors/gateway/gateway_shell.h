@@ -8,6 +8,7 @@
 #include "actors/gateway/discovery/directory_feed.h"
 #include "actors/gateway/discovery/dns_sockets_shell.h"
 #include "actors/gateway/grpc/conn.h"
+#include "actors/gateway/gateway_group_shell.h"
 #include "actors/gateway/gateway_tls_shell.h"
 #include "actors/gateway/web/pages.h"
 #include "actors/runtime/actor_shell.h"
@@ -43,6 +44,9 @@ typedef struct {
     /* Called once, on the gateway's thread, when the member starts serving clients. May be NULL. */
     void (*on_serving)(void *context);
     void *serving_context;
+    /* NULL if this is the only gRPC gateway. Only the gateway with index 0 gets listeners and DNS. */
+    gateway_group_t *group;
+    unsigned index;
 } gateway_cfg_t;
 
 gateway_t *gateway_new(const gateway_cfg_t *cfg);

@@ -55,9 +55,9 @@ typedef struct {
     bool has_difference;
     const agreement_answer_t *best; /* the answer that the most voters are equal to; NULL = none */
     size_t votes;                   /* for `best`; 0 if a different answer has as many */
-} tally_t;
+} votes_t;
 
-static size_t count_voters(const tally_t *tally, const agreement_answer_t *answer,
+static size_t count_voters(const votes_t *tally, const agreement_answer_t *answer,
                            agreement_relation_t relation)
 {
     size_t voters = 0;
@@ -70,7 +70,7 @@ static size_t count_voters(const tally_t *tally, const agreement_answer_t *answe
 
 /* Returns a member that differs from `answer`, or 0. One that was repaired before comes first: nothing else is repaired
  * as long as it differs. */
-static uint64_t find_other(const tally_t *tally, const agreement_answer_t *answer)
+static uint64_t find_other(const votes_t *tally, const agreement_answer_t *answer)
 {
     uint64_t member = 0;
     for (size_t i = 0; i < tally->count; i++) {
@@ -88,7 +88,7 @@ static uint64_t find_other(const tally_t *tally, const agreement_answer_t *answe
 
 /* Equality is not transitive: a member without a restore id can be equal to two members that differ from each other.
  * Such a member supports both sides, but must not become the reference, which would hide their difference. */
-static void find_best(tally_t *tally)
+static void find_best(votes_t *tally)
 {
     bool is_tied = false;
     for (size_t i = 0; i < tally->count; i++) {
@@ -108,9 +108,9 @@ static void find_best(tally_t *tally)
     tally->votes = is_tied ? 0 : tally->votes;
 }
 
-static tally_t count_votes(const agreement_answer_t *answers, size_t count)
+static votes_t count_votes(const agreement_answer_t *answers, size_t count)
 {
-    tally_t tally = {.answers = answers, .count = count};
+    votes_t tally = {.answers = answers, .count = count};
     for (size_t i = 0; i < count; i++) {
         tally.voters += answers[i].is_voter;
         tally.in_repair += answers[i].is_voter && answers[i].is_in_repair;
@@ -122,7 +122,7 @@ static tally_t count_votes(const agreement_answer_t *answers, size_t count)
 
 /* Members are repaired one at a time. A repair stays open until a check has compared the repaired member again.
  * A member that neither votes nor responds does not delay the repair of others. */
-static bool is_repair_open(const tally_t *tally)
+static bool is_repair_open(const votes_t *tally)
 {
     for (size_t i = 0; i < tally->count; i++) {
         const agreement_answer_t *answer = &tally->answers[i];
@@ -137,7 +137,7 @@ static bool is_repair_open(const tally_t *tally)
 
 /* An older version does not report its position. Its hash counts as a vote, but it may have revisions that the others
  * lack, so the check of that member is incomplete. */
-static bool is_complete(const tally_t *tally)
+static bool is_complete(const votes_t *tally)
 {
     for (size_t i = 0; i < tally->count; i++) {
         const agreement_answer_t *answer = &tally->answers[i];
@@ -149,13 +149,13 @@ static bool is_complete(const tally_t *tally)
     return true;
 }
 
-static size_t healthy_quorum(const tally_t *tally)
+static size_t healthy_quorum(const votes_t *tally)
 {
     return (tally->voters - tally->in_repair) / 2 + 1;
 }
 
 /* True if no member can reach a majority, whatever those that were not compared with it turn out to have. */
-static bool is_split(const tally_t *tally)
+static bool is_split(const votes_t *tally)
 {
     for (size_t i = 0; i < tally->count; i++) {
         const agreement_answer_t *answer = &tally->answers[i];
@@ -167,7 +167,7 @@ static bool is_split(const tally_t *tally)
     return tally->has_difference;
 }
 
-static standing_t own_standing(const tally_t *tally)
+static standing_t own_standing(const votes_t *tally)
 {
     const agreement_answer_t *own = &tally->answers[0];
     agreement_relation_t relation = tally->votes >= healthy_quorum(tally)
@@ -182,7 +182,7 @@ static standing_t own_standing(const tally_t *tally)
 
 agreement_verdict_t agreement_verdict(const agreement_answer_t *answers, size_t count)
 {
-    tally_t tally = count_votes(answers, count);
+    votes_t tally = count_votes(answers, count);
     agreement_verdict_t verdict = {.kind = AGREEMENT_OPEN,
                                    .own = own_standing(&tally),
                                    .has_difference = tally.has_difference};

@@ -102,7 +102,8 @@ typedef struct {
     keeper_view_t view;
     etcd_export_t *file; /* NULL: not begun */
 } export_t;
-enum { EXPORTERS = 2, EXPORTS = EXPORTERS * LIMIT_EXPORTS }; /* the gateways */
+/* The gRPC gateways share LIMIT_EXPORTS, but the end of one's export may arrive after the start of another's. */
+enum { EXPORTS = GATEWAYS_MAX * LIMIT_EXPORTS };
 
 /* Whether all members' stores hold the same. */
 typedef struct {

@@ -23,6 +23,7 @@ maintenance_t *maintenance_new(const maintenance_cfg_t *cfg, metrics_t *metrics)
     self->cfg = *cfg;
     self->metrics = metrics;
     self->overview.stats.blocks = cfg->all_metrics;
+    self->overview.stats.extra_gateways = cfg->extra_gateways;
     return self;
 }
 

@@ -25,6 +25,7 @@ typedef struct {
     capacity_cfg_t quota;
     uint64_t alarm_clear_us;
     /* For this member's part of the overview (overview.h). */
+    unsigned extra_gateways;      /* gRPC gateways beyond the first */
     const metrics_t *all_metrics; /* one block per actor; NULL = report no statistics */
     bool makes_backups;
     uint64_t unix_offset_us; /* added to a step's time, gives Unix time */

@@ -12,7 +12,7 @@ static uint64_t sum(const maintenance_t *self, metric_t id)
 {
     const metrics_t *blocks = self->overview.stats.blocks;
     uint64_t total = 0;
-    for (size_t i = 0; blocks && i < ACTOR_COUNT; i++) {
+    for (size_t i = 0; blocks && i < ACTOR_COUNT + self->overview.stats.extra_gateways; i++) {
         total += metrics_get(&blocks[i], id);
     }
     return total;

@@ -29,15 +29,15 @@ static uint64_t count_of(const latencies_t *self)
 }
 
 /* Returns the totals since startup for the client requests that this member's gateways have answered. */
-static stats_interval_t read_all(const metrics_t *blocks, uint64_t now_us)
+static stats_interval_t read_all(const stats_history_t *self, uint64_t now_us)
 {
     static const histogram_t reads[] = {HISTOGRAM_REQUEST_RANGE, HISTOGRAM_REQUEST_READONLY_TXN};
     static const histogram_t writes[] = {HISTOGRAM_REQUEST_PUT, HISTOGRAM_REQUEST_DELETE_RANGE,
                                          HISTOGRAM_REQUEST_TXN};
     stats_interval_t all = {.ended_us = now_us ? now_us : 1}; /* 0 would mean "never" */
     latencies_t failed = {0};
-    for (size_t i = 0; i < ACTOR_COUNT; i++) {
-        const metrics_t *block = &blocks[i];
+    for (size_t i = 0; i < ACTOR_COUNT + self->extra_gateways; i++) {
+        const metrics_t *block = &self->blocks[i];
         for (size_t k = 0; k < sizeof reads / sizeof *reads; k++) {
             add_timing(&all.reads, block, reads[k]);
             /* each histogram is followed by that of its failures */
@@ -66,7 +66,7 @@ static latencies_t timing_minus(const latencies_t *a, const latencies_t *b)
 static stats_interval_t current_interval(const stats_history_t *self, uint64_t now_us)
 {
     const stats_interval_t *before = &self->before;
-    stats_interval_t now = read_all(self->blocks, now_us);
+    stats_interval_t now = read_all(self, now_us);
     return (stats_interval_t){.began_us = before->ended_us,
                               .ended_us = now_us,
                               .reads = timing_minus(&now.reads, &before->reads),
@@ -89,7 +89,7 @@ void stats_history_step(stats_history_t *self, uint64_t now_us)
         self->first = (self->first + is_full) % STATS_STEPS;
         self->count += !is_full;
     }
-    self->before = read_all(self->blocks, now_us);
+    self->before = read_all(self, now_us);
     self->has_begun = true;
 }
 

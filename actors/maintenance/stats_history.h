@@ -21,6 +21,7 @@ typedef struct {
 
 typedef struct {
     const metrics_t *blocks; /* one block per actor; NULL = disabled */
+    unsigned extra_gateways; /* their blocks follow the first ACTOR_COUNT */
     bool has_begun;
     stats_interval_t before; /* totals since startup, when the current interval began */
     stats_interval_t steps[STATS_STEPS];

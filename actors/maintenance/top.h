@@ -8,7 +8,7 @@
 #include "store/mvcc/prefix_sizes.h"
 
 /* Each gateway reports at most once per second. */
-enum { TOP_WINDOW_S = 10, TOP_INTERVALS = GATEWAY_COUNT * (TOP_WINDOW_S + 1) };
+enum { TOP_WINDOW_S = 10, TOP_INTERVALS = GATEWAYS_MAX * (TOP_WINDOW_S + 1) };
 
 /* Tables are built again only when a report has changed, so frequent requests cost little. */
 typedef struct {

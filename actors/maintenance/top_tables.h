@@ -1,10 +1,11 @@
 /* top_tables: groups the load reports of several members into the tables of quoral.TopResponse. Pure; one owner. */
 #pragma once
 
+#include "messages/limits.h"
 #include "messages/load_report.h"
 
-/* Further samples of a report are ignored. Two gateways produce fewer than this in one window. */
-enum { TOP_REPORT_SAMPLES_MAX = 16384 };
+/* Further samples of a report are ignored. All gateways together produce fewer than this in one window. */
+enum { TOP_REPORT_SAMPLES_MAX = 8192 * (LIMIT_GATEWAYS + 1) };
 
 typedef struct top_tables top_tables_t;
 

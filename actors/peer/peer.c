@@ -134,7 +134,7 @@ static void drop_link(peer_t *self, peer_link_t *link, outbox_t *out)
 
 void peer_notify_gateways(const msg_peer_status_t *status, outbox_t *out)
 {
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < outbox_gateway_count(out); i++) {
         msg_t *msg = msg_new(MSG_PEER_STATUS);
         msg->u.peer_status = *status;
         outbox_put(out, gateway_at(i), &msg);
@@ -517,7 +517,7 @@ static void end_of_burst(peer_t *self, uint64_t now_us, outbox_t *out)
 static void tell_common_level(peer_t *self, outbox_t *out)
 {
     uint64_t level = links_level(&self->links, self->cfg.level);
-    for (unsigned i = 0; level != self->reported_level && i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; level != self->reported_level && i < outbox_gateway_count(out); i++) {
         msg_t *msg = msg_new(MSG_PEERS_LEVEL);
         msg->u.peers_level.level = level;
         outbox_put(out, gateway_at(i), &msg);

@@ -8,12 +8,13 @@
 
 static uint32_t bit_of(actor_id_t actor)
 {
+    _Static_assert(ACTORS_MAX <= 32, "each actor needs a bit");
     return 1u << actor;
 }
 
 static bool is_gateway(actor_id_t actor)
 {
-    return actor == ACTOR_GRPC_GATEWAY || actor == ACTOR_ZMQ_GATEWAY;
+    return actor_kind(actor) == ACTOR_GRPC_GATEWAY || actor == ACTOR_ZMQ_GATEWAY;
 }
 
 bool replicator_grant_local_reads(replicator_t *self, actor_id_t reader)
@@ -30,7 +31,7 @@ bool replicator_grant_local_reads(replicator_t *self, actor_id_t reader)
 
 bool replicator_recall_readers(replicator_t *self, outbox_t *out)
 {
-    for (actor_id_t actor = ACTOR_NONE + 1; actor < ACTOR_COUNT; actor++) {
+    for (actor_id_t actor = ACTOR_NONE + 1; actor < ACTORS_MAX; actor++) {
         if (self->free_readers & ~self->recalled & bit_of(actor)) {
             msg_t *msg = msg_new(MSG_RECALL);
             outbox_put(out, actor, &msg);

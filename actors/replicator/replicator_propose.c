@@ -41,7 +41,7 @@ size_t replicator_settle(pending_queue_t *queue, uint64_t delivered)
 void replicator_tell_fate(msg_kind_t kind, const pending_t *items, size_t count, api_error_t error,
                           outbox_t *out)
 {
-    for (actor_id_t to = ACTOR_NONE + 1; to < ACTOR_COUNT; to++) {
+    for (actor_id_t to = ACTOR_NONE + 1; to < gateway_at(outbox_gateway_count(out)); to++) {
         uint64_t *req_ids = NULL;
         size_t found = 0;
         for (size_t i = 0; i < count; i++) {

@@ -18,20 +18,21 @@
 /* Written by the actor, read by diagnostics. */
 typedef struct {
     _Atomic uint64_t turns, messages, busy_us, step_max_us;
-    _Atomic uint32_t load_messages[ACTOR_COUNT];
-    _Atomic uint64_t load_bytes[ACTOR_COUNT];
+    _Atomic uint32_t load_messages[ACTORS_MAX];
+    _Atomic uint64_t load_bytes[ACTORS_MAX];
 } shared_stats_t;
 
 struct runtime {
     runtime_cfg_t cfg;
     outbox_t *outbox;
     mailbox_t *mailboxes[MAILBOX_COUNT]; /* NULL where no edge leads */
-    mailslot_t *slots[ACTOR_COUNT];      /* by receiver */
-    msg_credit_t owed[ACTOR_COUNT];      /* taken from an edge and not yet given back, by sender */
-    const wiring_edge_t *charged[ACTOR_COUNT]; /* the edge from this sender, if it has credits */
+    mailslot_t *slots[ACTORS_MAX];      /* by receiver */
+    msg_credit_t owed[ACTORS_MAX];      /* taken from an edge and not yet given back, by sender */
+    const wiring_edge_t *charged[ACTORS_MAX]; /* the edge from this sender, if it has credits */
     zactor_t *actor;
     zsock_t *pipe;
     int pipe_fd;
+    bool is_stop_sent; /* used by the main thread */
     bool ended, stopping, stop_answered, end_told;
     /* False once a look at it ended with "nothing there": from then on libzmq makes its descriptor
      * readable for whatever comes next. So nobody asks a quiet socket, which costs a system call. */
@@ -58,18 +59,23 @@ static mailbox_id_t credit_mailbox(actor_id_t actor)
     return MAILBOX_DATA;
 }
 
+static int actor_count(const runtime_t *self)
+{
+    return ACTOR_COUNT + (int)self->cfg.extra_gateways;
+}
+
 runtime_t *runtime_new(const runtime_cfg_t *cfg)
 {
     runtime_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    self->outbox = wiring_outbox(cfg->id);
+    self->outbox = wiring_outbox_with(cfg->id, cfg->extra_gateways);
     bool wanted[MAILBOX_COUNT] = {false};
     wanted[credit_mailbox(cfg->id)] = true;
-    for (size_t i = 0; i < wiring_edge_count; i++) {
-        const wiring_edge_t *edge = &wiring_edges[i];
-        if (edge->to == cfg->id) {
+    for (int from = 1; from < actor_count(self); from++) {
+        const wiring_edge_t *edge = wiring_find((actor_id_t)from, cfg->id);
+        if (edge) {
             wanted[edge->mailbox] = true;
-            self->charged[edge->from] = edge->policy != EDGE_FREE ? edge : NULL;
+            self->charged[from] = edge->policy != EDGE_FREE ? edge : NULL;
         }
     }
     for (int box = 0; box < MAILBOX_COUNT; box++) {
@@ -93,12 +99,13 @@ static void connect_to(runtime_t *self, actor_id_t to, mailbox_id_t mailbox)
 
 void runtime_connect(runtime_t *self)
 {
-    for (size_t i = 0; i < wiring_edge_count; i++) {
-        if (wiring_edges[i].from == self->cfg.id) {
-            connect_to(self, wiring_edges[i].to, wiring_edges[i].mailbox);
+    for (int to = 1; to < actor_count(self); to++) {
+        const wiring_edge_t *edge = wiring_find(self->cfg.id, (actor_id_t)to);
+        if (edge) {
+            connect_to(self, (actor_id_t)to, edge->mailbox);
         }
     }
-    for (int from = 0; from < ACTOR_COUNT; from++) { /* the generated reverse edges, for credits */
+    for (int from = 0; from < actor_count(self); from++) { /* the generated reverse edges, for credits */
         if (self->charged[from]) {
             connect_to(self, (actor_id_t)from, credit_mailbox((actor_id_t)from));
         }
@@ -113,7 +120,7 @@ static void send_to(runtime_t *self, actor_id_t to, msg_t **msg_p)
 
 static void give_credits_back(runtime_t *self)
 {
-    for (int from = 0; from < ACTOR_COUNT; from++) {
+    for (int from = 0; from < actor_count(self); from++) {
         msg_credit_t *owed = &self->owed[from];
         if (owed->messages && wiring_credits_due(self->charged[from], owed)) {
             msg_t *msg = msg_new(MSG_CREDIT);
@@ -252,7 +259,7 @@ static void publish_stats(runtime_t *self, uint64_t start_us, size_t handled)
     if (self->cfg.slow_turn && took_us > self->cfg.slow_turn_us) {
         self->cfg.slow_turn(self->cfg.slow_context, took_us);
     }
-    for (int to = 1; to < ACTOR_COUNT; to++) {
+    for (int to = 1; to < actor_count(self); to++) {
         outbox_load_t load = outbox_load(self->outbox, (actor_id_t)to);
         atomic_store_explicit(&stats->load_messages[to], load.messages, memory_order_relaxed);
         atomic_store_explicit(&stats->load_bytes[to], load.bytes, memory_order_relaxed);
@@ -326,6 +333,12 @@ void runtime_woken(runtime_t *self)
     if (self->cfg.loop && poll_cache_is_enabled()) {
         ask_for_both(self);
     }
+}
+
+void runtime_recheck(runtime_t *self)
+{
+    poll_cache_clear();
+    runtime_woken(self);
 }
 
 bool runtime_pending(const runtime_t *self)
@@ -430,10 +443,18 @@ void runtime_start(runtime_t *self)
     assert(self->actor);
 }
 
+void runtime_begin_stop(runtime_t *self)
+{
+    if (self->actor && !self->is_stop_sent) {
+        self->is_stop_sent = true;
+        zstr_send(self->actor, "STOP");
+    }
+}
+
 void runtime_stop(runtime_t *self)
 {
+    runtime_begin_stop(self);
     if (self->actor) {
-        zstr_send(self->actor, "STOP");
         zsock_wait(self->actor);
     }
 }
@@ -451,7 +472,7 @@ void runtime_destroy(runtime_t **self_p)
         return;
     }
     assert(!self->actor);
-    for (int to = 0; to < ACTOR_COUNT; to++) {
+    for (int to = 0; to < actor_count(self); to++) {
         mailslot_destroy(&self->slots[to]);
     }
     for (int box = 0; box < MAILBOX_COUNT; box++) {

@@ -15,6 +15,7 @@ typedef struct runtime runtime_t;
 
 typedef struct {
     actor_id_t id;
+    unsigned extra_gateways; /* the member's gRPC gateways beyond the first */
     const core_ops_t *ops;
     void *core; /* the runtime destroys it */
     metrics_t *metrics;
@@ -48,7 +49,9 @@ typedef struct {
 runtime_t *runtime_new(const runtime_cfg_t *cfg); /* binds the mailboxes */
 void runtime_connect(runtime_t *self);            /* when all are bound: one socket per edge */
 void runtime_start(runtime_t *self);              /* returns when the thread runs */
-/* Asks the core to finish (MSG_STOP) and waits until it says it has. */
+/* Asks the core to finish (MSG_STOP), without waiting. This lets several actors finish at the same time. */
+void runtime_begin_stop(runtime_t *self);
+/* Asks the core to finish, unless that has been done, and waits until it says it has. */
 void runtime_stop(runtime_t *self);
 /* Ends the thread; call for all before runtime_destroy of any. */
 void runtime_join(runtime_t *self);
@@ -65,6 +68,8 @@ uint64_t runtime_deadline(const runtime_t *self);
 enum { RUNTIME_FDS = 2 };
 void runtime_fds(const runtime_t *self, int fds[RUNTIME_FDS]);
 void runtime_woken(runtime_t *self);
+/* Makes the next turn see every message that has been sent by now, even if no descriptor has reported it yet. */
+void runtime_recheck(runtime_t *self);
 /* Do not sleep: there may be more in the mailbox or the pipe, and no descriptor will tell. */
 bool runtime_pending(const runtime_t *self);
 /* Looks at the control pipe if there may be something. True = leave the loop. */

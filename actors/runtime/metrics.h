@@ -248,6 +248,10 @@ enum { METRIC_FAILED = 1, METRIC_PASSED = 2 }; /* values of a RESULT */
 
 /* RPC counters by method and code live in the gateway's block (actors/gateway/api/rpc_metrics.h). */
 typedef struct {
+    /* The applier's block only, with several gRPC gateways. These are set before the applier sends any message about a
+     * span. `announced_index` is that of the last span which all gateways hear of (applier_tell_gateways). */
+    _Atomic uint64_t announced_index, newest_index;
+    _Atomic int64_t newest_revision;
     _Atomic uint64_t values[METRIC_COUNT];
     histogram_data_t histograms[HISTOGRAM_COUNT];
     /* The applier's block only: the load_request_tag of the entry that it is working on; 0 = none. */

@@ -19,6 +19,7 @@ typedef struct {
 
 struct outbox {
     actor_id_t owner;
+    unsigned gateway_count;
     edge_t edges[PORT_END]; /* by receiver; rule.to == ACTOR_NONE = no edge */
     item_t *items;
     size_t count, capacity, taken;
@@ -39,6 +40,7 @@ outbox_t *outbox_new(actor_id_t self, const outbox_edge_t *edges, size_t count)
         assert(edges[i].policy == EDGE_FREE ||
                (edges[i].messages_max > 0 && edges[i].bytes_max > 0));
         box->edges[edges[i].to].rule = edges[i];
+        box->gateway_count += edges[i].to >= ACTOR_GRPC_GATEWAY && edges[i].to < ACTORS_MAX;
     }
     return box;
 }
@@ -121,6 +123,11 @@ outbox_load_t outbox_load(const outbox_t *self, actor_id_t to)
 {
     assert(to > ACTOR_NONE && to < PORT_END);
     return self->edges[to].load;
+}
+
+unsigned outbox_gateway_count(const outbox_t *self)
+{
+    return self->gateway_count;
 }
 
 bool outbox_has_edge(const outbox_t *self, actor_id_t to)

@@ -58,6 +58,8 @@ typedef struct {
 outbox_load_t outbox_load(const outbox_t *self, actor_id_t to);
 
 /* For cores. */
+/* Returns how many gateways this actor can send to, including the ZeroMQ gateway. See gateway_at(). */
+unsigned outbox_gateway_count(const outbox_t *self);
 bool outbox_has_edge(const outbox_t *self, actor_id_t to);
 /* May one more message be put? Always true on EDGE_FREE. */
 bool outbox_room(const outbox_t *self, actor_id_t to);

@@ -62,6 +62,7 @@ const wiring_edge_t wiring_edges[] = {
      EDGE_FREE, 0, 0, "answers, and one APPLIED per span"},
     {APPLIER,    ZMQ,        MAILBOX_DATA,    {MSG_RESULT, MSG_APPLIED, MSG_RESTORED, MSG_TOKENS},
      EDGE_FREE, 0, 0, "answers, and one APPLIED per span"},
+    {GATEWAY,    APPLIER,    MAILBOX_DATA,    {MSG_SUBSCRIBE_APPLIED}, EDGE_FREE, 0, 0, "with several gateways: two per pause in the waits for the store"},
     {ZMQ,        APPLIER,    MAILBOX_DATA,    {MSG_SUBSCRIBE_APPLIED}, EDGE_FREE, 0, 0, "one when the first client comes, or the last goes"},
 
     {APPLIER,    WATCH,      MAILBOX_DATA,    {MSG_EVENTS, MSG_RESTORED},
@@ -185,7 +186,7 @@ unsigned wiring_stage(actor_id_t actor)
 const wiring_edge_t *wiring_find(actor_id_t from, actor_id_t to)
 {
     for (size_t i = 0; i < wiring_edge_count; i++) {
-        if (wiring_edges[i].from == from && wiring_edges[i].to == to) {
+        if (wiring_edges[i].from == actor_kind(from) && wiring_edges[i].to == actor_kind(to)) {
             return &wiring_edges[i];
         }
     }
@@ -210,13 +211,18 @@ bool wiring_credits_due(const wiring_edge_t *edge, const msg_credit_t *owed)
 
 outbox_t *wiring_outbox(actor_id_t actor)
 {
+    return wiring_outbox_with(actor, 0);
+}
+
+outbox_t *wiring_outbox_with(actor_id_t actor, unsigned extra_gateways)
+{
+    assert(extra_gateways < LIMIT_GATEWAYS);
     outbox_edge_t edges[PORT_END];
     size_t count = 0;
-    for (size_t i = 0; i < wiring_edge_count; i++) {
-        const wiring_edge_t *edge = &wiring_edges[i];
-        if (edge->from == actor) {
-            assert(count < ACTOR_COUNT);
-            edges[count++] = (outbox_edge_t){.to = edge->to,
+    for (actor_id_t to = ACTOR_NONE + 1; to < ACTOR_COUNT + extra_gateways; to++) {
+        const wiring_edge_t *edge = wiring_find(actor, to);
+        if (edge) {
+            edges[count++] = (outbox_edge_t){.to = to,
                                              .policy = edge->policy,
                                              .messages_max = edge->messages_max,
                                              .bytes_max = edge->bytes_max};

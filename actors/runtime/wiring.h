@@ -30,7 +30,7 @@ extern const size_t wiring_edge_count;
 enum { WIRING_STAGES = 5 };
 unsigned wiring_stage(actor_id_t actor);
 
-/* The edge, or NULL. */
+/* The edge, or NULL. Every gRPC gateway has its own instance of each edge of ACTOR_GRPC_GATEWAY. */
 const wiring_edge_t *wiring_find(actor_id_t from, actor_id_t to);
 bool wiring_carries(const wiring_edge_t *edge, msg_kind_t kind);
 /* Do credits of this edge have to go back now? Not while they are less than a quarter of it: each would
@@ -39,6 +39,8 @@ bool wiring_carries(const wiring_edge_t *edge, msg_kind_t kind);
 bool wiring_credits_due(const wiring_edge_t *edge, const msg_credit_t *owed);
 /* An outbox with the credits of all edges that leave `actor`. */
 outbox_t *wiring_outbox(actor_id_t actor);
+/* The same for a member that has more than one gRPC gateway. */
+outbox_t *wiring_outbox_with(actor_id_t actor, unsigned extra_gateways);
 const char *wiring_policy_name(edge_policy_t policy);
 /* The table as Graphviz. */
 void wiring_print(FILE *out);

@@ -36,7 +36,7 @@ watch_t *watch_new(const watch_cfg_t *cfg, metrics_t *metrics)
     }
     self->metrics = metrics;
     self->future_min = INT64_MAX;
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < GATEWAYS_MAX; i++) {
         self->out[i].has_credit = true;
     }
     self->is_wanted = true;
@@ -54,7 +54,7 @@ static void watch_destroy(void **self_p)
     for (size_t i = 0; i < self->early_count; i++) {
         msg_free(&self->early[i]);
     }
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < self->gateway_count; i++) {
         const msg_watch_out_t *out = &self->out[i].items;
         for (size_t k = 0; k < out->count; k++) {
             bytes_unref(&out->items[k].events);
@@ -112,7 +112,7 @@ static void hand_out_to(gateway_output_t *collected, actor_id_t gateway, outbox_
 
 static void hand_out(watch_t *self, outbox_t *out)
 {
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < self->gateway_count; i++) {
         hand_out_to(&self->out[i], gateway_at(i), out);
     }
 }
@@ -476,7 +476,7 @@ static void end_of_burst(watch_t *self, outbox_t *out)
 {
     hand_out(self, out);
     size_t slow = 0;
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < self->gateway_count; i++) {
         if (watch_history_has_work(self, i)) {
             watch_history_step(self, i, out);
         }
@@ -495,6 +495,7 @@ static void watch_step(void *context, const step_in_t *in, outbox_t *out)
 {
     watch_t *self = context;
     self->now_us = in->now_us;
+    self->gateway_count = outbox_gateway_count(out);
     if (!in->msg) {
         end_of_burst(self, out);
         return;
@@ -526,7 +527,7 @@ static uint64_t watch_deadline(const void *context)
 {
     const watch_t *self = context;
     bool has_work = false;
-    for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
+    for (unsigned i = 0; i < self->gateway_count; i++) {
         has_work = has_work || watch_history_has_work(self, i);
     }
     const watcher_stream_t *stream = self->set.notify_first;

@@ -28,7 +28,8 @@ struct watch {
     int64_t future_min;   /* smallest start among future watchers; INT64_MAX = none */
     msg_t **early;        /* requests ahead of position, in order; owned */
     size_t early_count, early_capacity;
-    gateway_output_t out[GATEWAY_COUNT];
+    gateway_output_t out[GATEWAYS_MAX];
+    unsigned gateway_count;              /* as of the last step */
     uint64_t now_us;                     /* of the current step */
     int64_t too_large, too_large_logged; /* the last revision that has cancelled a watcher */
 };

@@ -18,7 +18,8 @@ static const sm_state_t phases[] = {
 
 static uint64_t hash_stream(actor_id_t gateway, uint64_t id)
 {
-    return hash_u64(id ^ (uint64_t)gateway_number(gateway) << 63);
+    uint64_t number = gateway_number(gateway);
+    return hash_u64(id ^ (number & 1) << 63 ^ (number >> 1) << 56);
 }
 
 static uint64_t hash_watcher(actor_id_t gateway, uint64_t stream, int64_t id)

@@ -57,8 +57,8 @@ typedef struct {
     table_t watchers; /* by stream and id */
     table_t streams;  /* by gateway and id */
     watch_index_t index;
-    ready_list_t ready[GATEWAY_COUNT];
-    ready_list_t large[GATEWAY_COUNT];
+    ready_list_t ready[GATEWAYS_MAX];
+    ready_list_t large[GATEWAYS_MAX];
     watcher_stream_t *notify_first, *notify_last; /* streams with a timer, by due time */
     uint64_t outstanding, pending;                /* of all streams */
     size_t previous_count;                        /* watchers with WATCH_PREV_KV */

@@ -29,8 +29,9 @@ struct tls_session {
     size_t sent;
     tls_state_t state;
     unsigned protocols;
-    char *host;    /* the expected server name; NULL on a server */
-    char *refusal; /* why the other side's certificate was rejected, or NULL */
+    bool offers_http1; /* the client, in ALPN */
+    char *host;        /* the expected server name; NULL on a server */
+    char *refusal;     /* why the other side's certificate was rejected, or NULL */
     char *error;
     X509 *refused;     /* the rejected certificate */
     tls_rules_t rules; /* the rules that accepted the other side's certificate */

@@ -71,9 +71,10 @@ static bool is_offered(const unsigned char *offered, size_t len, const unsigned 
 int tls_choose_protocol(SSL *ssl, const unsigned char **chosen, unsigned char *chosen_len,
                         const unsigned char *offered, unsigned offered_len, void *context)
 {
-    const tls_session_t *self = SSL_get_app_data(ssl);
+    tls_session_t *self = SSL_get_app_data(ssl);
     const unsigned char *name = NULL;
     (void)context;
+    self->offers_http1 = is_offered(offered, offered_len, http1);
     if ((self->protocols & TLS_HTTP2) && is_offered(offered, offered_len, http2)) {
         name = http2;
     } else if ((self->protocols & TLS_HTTP1) && is_offered(offered, offered_len, http1)) {
@@ -92,6 +93,11 @@ unsigned tls_session_protocol(const tls_session_t *self)
     unsigned len = 0;
     SSL_get0_alpn_selected(self->ssl, &name, &len);
     return len == 0 ? 0 : len == http2[0] ? TLS_HTTP2 : TLS_HTTP1;
+}
+
+bool tls_session_offers_http1(const tls_session_t *self)
+{
+    return self->offers_http1;
 }
 
 static void offer(const tls_session_t *self)

@@ -43,6 +43,8 @@ void tls_session_sent(tls_session_t *self, size_t len);
 tls_state_t tls_session_state(const tls_session_t *self);
 /* Returns the protocol that ALPN has selected, or 0 if there is none. */
 unsigned tls_session_protocol(const tls_session_t *self);
+/* Returns true if the client has offered HTTP/1.1 in ALPN, whichever protocol was selected. */
+bool tls_session_offers_http1(const tls_session_t *self);
 /* Returns the error in Go's wording, such as "remote error: tls: bad certificate", or NULL. The text is borrowed. */
 const char *tls_session_error(const tls_session_t *self);
 /* Returns the name that the client has requested (SNI), or "". The text is borrowed. */

@@ -1,67 +1,6 @@
 #include "server/options/memory_limit.h"
 
-#include <stdlib.h>
-
-#include "base/xalloc.h"
 #include "messages/limits.h"
-
-/* Reads a file that contains a number of bytes. Returns UINT64_MAX for "max" or any error. */
-static uint64_t read_limit(options_read_t read_file, const char *path)
-{
-    buf_t content = {0};
-    free(read_file(path, &content));
-    char *text = buf_take_text(&content);
-    char *end = text;
-    uint64_t limit = text[0] >= '1' && text[0] <= '9' ? strtoull(text, &end, 10) : 0;
-    bool is_number = end > text && (*end == '\n' || *end == '\0');
-    free(text);
-    return is_number ? limit : UINT64_MAX;
-}
-
-/* Returns the lowest limit of the group and its ancestors, and truncates `group` in place. In a container, the group's
- * own directory may be mounted as the root, so the root is included. */
-static uint64_t lowest_limit(options_read_t read_file, const char *root, char *group,
-                             const char *file)
-{
-    uint64_t lowest = UINT64_MAX;
-    for (char *end = group + strlen(group); end; end = strrchr(group, '/')) {
-        *end = '\0';
-        char *path = xasprintf("%s%s/%s", root, group, file);
-        uint64_t limit = read_limit(read_file, path);
-        lowest = limit < lowest ? limit : lowest;
-        free(path);
-    }
-    return lowest;
-}
-
-/* A line of /proc/self/cgroup is "id:controllers:path"; cgroup v2 names no controllers. */
-static uint64_t limit_of_line(options_read_t read_file, char *line)
-{
-    char *controllers = strchr(line, ':');
-    if (controllers && strncmp(controllers, "::", 2) == 0) {
-        return lowest_limit(read_file, "/sys/fs/cgroup", controllers + 2, "memory.max");
-    }
-    if (controllers && strncmp(controllers, ":memory:", strlen(":memory:")) == 0) {
-        return lowest_limit(read_file, "/sys/fs/cgroup/memory", controllers + strlen(":memory:"),
-                            "memory.limit_in_bytes");
-    }
-    return UINT64_MAX;
-}
-
-uint64_t memory_limit_of_cgroup(options_read_t read_file)
-{
-    buf_t content = {0};
-    free(read_file("/proc/self/cgroup", &content));
-    char *text = buf_take_text(&content);
-    uint64_t lowest = UINT64_MAX;
-    char *rest = NULL;
-    for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest)) {
-        uint64_t limit = limit_of_line(read_file, line);
-        lowest = limit < lowest ? limit : lowest;
-    }
-    free(text);
-    return lowest;
-}
 
 /* A response is copied several times on its way to the client, and more than one can be in flight. */
 size_t memory_limit_response_bytes(uint64_t memory_bytes)

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +12,8 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
+#include "server/options/cgroup.h"
+#include "server/options/gateway_count.h"
 #include "server/options/memory_limit.h"
 #include "server/log/notify_shell.h"
 
@@ -78,7 +81,7 @@ static int fail(const options_t *options, const char *error)
 static uint64_t memory_limit(void)
 {
     uint64_t bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    uint64_t cgroup = memory_limit_of_cgroup(options_read_file);
+    uint64_t cgroup = cgroup_memory_bytes(options_read_file);
     bytes = cgroup < bytes ? cgroup : bytes;
     struct rlimit data;
     return getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur < bytes ? data.rlim_cur : bytes;
@@ -94,6 +97,27 @@ static void derive_response_bytes(options_t *options, uint64_t memory, log_t *lo
     log_write(log, LEVEL_INFO, LOG_HERE, "derived --max-response-bytes from the memory limit",
               LOG_FIELDS(log_u64("memory-bytes", memory),
                          log_u64("max-response-bytes", options->max_response_bytes)));
+}
+
+static uint64_t available_cores(void)
+{
+    cpu_set_t allowed; /* too small for a machine with more than 1,024 cores */
+    uint64_t cores = sched_getaffinity(0, sizeof allowed, &allowed) == 0
+                         ? (uint64_t)CPU_COUNT(&allowed)
+                         : (uint64_t)sysconf(_SC_NPROCESSORS_ONLN);
+    uint64_t quota = cgroup_cpu_cores(options_read_file);
+    return quota < cores ? quota : cores;
+}
+
+/* The member raises its limit on open files to the hard limit. */
+static void derive_gateways(options_t *options, uint64_t memory, log_t *log)
+{
+    struct rlimit files = {.rlim_max = RLIM_INFINITY};
+    (void)getrlimit(RLIMIT_NOFILE, &files);
+    uint64_t cores = available_cores();
+    options->gateways = gateway_count_default(cores, memory, files.rlim_max);
+    log_write(log, LEVEL_INFO, LOG_HERE, "derived --gateways from the available resources",
+              LOG_FIELDS(log_u64("cpu-cores", cores), log_u64("gateways", options->gateways)));
 }
 
 int options_load(int argc, char *const *argv, char *const *environment, options_t *options,
@@ -134,6 +158,9 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
     options->snapshot_log_bytes = memory_limit_snapshot_log_bytes(memory);
     if (options->max_response_bytes == 0) {
         derive_response_bytes(options, memory, *log_p);
+    }
+    if (options->gateways == 0) {
+        derive_gateways(options, memory, *log_p);
     }
     options->read_bytes = memory_limit_read_bytes(memory, options->max_response_bytes);
     return -1;

@@ -1,5 +1,5 @@
 /* Fuzzes the parsing of cgroup files that determines the memory limit. */
-#include "server/options/memory_limit.h"
+#include "server/options/cgroup.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -20,7 +20,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     limit = slice(data + 1, data[0] % size);
     groups = slice(limit.data + limit.len, size - 1 - limit.len);
-    if (memory_limit_of_cgroup(read_file) == 0) {
+    if (cgroup_memory_bytes(read_file) == 0 || cgroup_cpu_cores(read_file) == 0) {
         __builtin_trap();
     }
     return 0;

@@ -216,7 +216,9 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .strict_reconfig = !options->loose_changes,
         .unix_offset_us = RIG_UNIX_S * UINT64_C(1000000),
         .seed = 1,
-        .applier = options->counts_load ? &self->applier_metrics : NULL,
+        .applier = options->counts_load || options->siblings ? &self->applier_metrics : NULL,
+        .siblings = options->siblings,
+        .sibling_index = options->sibling_index,
         .quota = {.quota_bytes = options->quota_bytes,
                   .disk = options->has_full_disk ? full_disk : NULL},
     };

@@ -60,6 +60,8 @@ typedef struct {
     bool no_client_urls; /* --advertise-client-urls is empty */
     bool loose_changes;  /* --strict-reconfig-check=false */
     bool counts_load;    /* for Native/Top; each connection then has the address "host:NUMBER" */
+    siblings_t *siblings; /* shared with other rigs; borrowed */
+    unsigned sibling_index;
 } rig_options_t;
 
 /* Nothing known yet: no leader, no store. */

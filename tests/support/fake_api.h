@@ -202,6 +202,12 @@ void api_keep_token(api_t *self, slice_t token, uint64_t now_us)
     (void)now_us;
 }
 
+bool api_has_missed_announcement(const api_t *self)
+{
+    (void)self;
+    return false;
+}
+
 void api_space_metrics(api_t *self, buf_t *out)
 {
     if (self->status.alarms) {

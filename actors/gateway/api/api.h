@@ -16,6 +16,7 @@
 #include "actors/gateway/api/tokens.h"
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "actors/gateway/api/siblings.h"
 #include "base/bytes.h"
 #include "base/shared.h"
 #include "messages/alarm.h"
@@ -76,6 +77,9 @@ typedef struct {
     capacity_cfg_t quota;     /* of the store */
     const metrics_t *backups; /* of the backup actor; NULL = the member makes none */
     const metrics_t *applier; /* of the applier; NULL = the load of clients is not counted */
+    /* Only with several gRPC gateways: what they share, and this one's index among them. Needs `applier`. */
+    siblings_t *siblings;
+    unsigned sibling_index;
 } api_cfg_t;
 
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);
@@ -121,6 +125,10 @@ bool api_is_user_light(const api_t *self, slice_t user, size_t bytes);
 /* Reports whether the connection has too many finished responses that its client has not read. If so, its reads wait
  * before they produce more. The protocol must clear this when the connection closes, and may call it from the sink. */
 void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged);
+
+/* Returns true if a client may know of a change to members, users or alarms whose message this gateway has not handled.
+ * The gateway must then empty its mailbox before it passes on a request that it has read. */
+bool api_has_missed_announcement(const api_t *self);
 
 /* For local_calls: an id below 2^32. Gateways that make such calls have their clients' ids above. */
 uint64_t api_local_id(api_t *self);

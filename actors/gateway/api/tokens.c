@@ -1,6 +1,7 @@
 #include "actors/gateway/api/tokens.h"
 
 #include <assert.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #include "actors/gateway/api/id_map.h"
@@ -9,12 +10,14 @@
 #include "messages/limits.h"
 
 /* A simple token. They are listed in order of last use, which is also the order of expiry, since all have the same
- * TTL. */
+ * TTL. A token that another gateway has used goes to the end when it is found to be due, so it may stay listed for a
+ * while after it has expired. */
 typedef struct simple simple_token_t;
 struct simple {
     uint64_t index; /* the lookup key; not secret */
     bytes_t *letters, *user;
     uint64_t due_us;
+    shared_t *expiry; /* see msg_tokens_t */
     simple_token_t *prev, *next;
 };
 
@@ -50,9 +53,26 @@ static void unlink_simple(tokens_t *self, simple_token_t *token)
     *(token->next ? &token->next->prev : &self->last) = token->prev;
 }
 
-static void append(tokens_t *self, simple_token_t *token, uint64_t now_us)
+/* Returns when the token expires, according to its last use at any gateway. */
+static uint64_t expiry_of(const simple_token_t *token)
 {
-    token->due_us = now_us + self->cfg.ttl_us;
+    uint64_t shared_us = token->expiry ? *(_Atomic uint64_t *)shared_object(token->expiry) : 0;
+    return shared_us > token->due_us ? shared_us : token->due_us;
+}
+
+/* Small changes are not shared, so that gateways do not write the same memory for every request. */
+static void share_expiry(const simple_token_t *token)
+{
+    enum { STEP_US = 10000 };
+    _Atomic uint64_t *shared_us = token->expiry ? shared_object(token->expiry) : NULL;
+    if (shared_us && token->due_us > *shared_us + STEP_US) {
+        *shared_us = token->due_us;
+    }
+}
+
+static void append(tokens_t *self, simple_token_t *token, uint64_t due_us)
+{
+    token->due_us = due_us;
     token->next = NULL;
     token->prev = self->last;
     *(self->last ? &self->last->next : &self->first) = token;
@@ -65,6 +85,7 @@ static void remove_simple(tokens_t *self, simple_token_t *token)
     id_map_remove(&self->by_index, token->index);
     bytes_unref(&token->letters);
     bytes_unref(&token->user);
+    shared_unref(&token->expiry);
     free(token);
 }
 
@@ -72,7 +93,14 @@ static void remove_expired(tokens_t *self, uint64_t now_us)
 {
     while (self->first &&
            (self->first->due_us <= now_us || self->by_index.count > LIMIT_SIMPLE_TOKENS)) {
-        remove_simple(self, self->first);
+        simple_token_t *token = self->first;
+        uint64_t due_us = expiry_of(token);
+        if (due_us > token->due_us && due_us > now_us) {
+            unlink_simple(self, token);
+            append(self, token, due_us);
+        } else {
+            remove_simple(self, token);
+        }
     }
 }
 
@@ -86,7 +114,8 @@ static void add(tokens_t *self, const msg_tokens_t *issued, uint64_t now_us)
     token->letters = bytes_ref(issued->letters);
     token->user = bytes_ref(issued->user);
     id_map_put(&self->by_index, token->index, token);
-    append(self, token, now_us);
+    token->expiry = issued->expiry ? shared_ref(issued->expiry) : NULL;
+    append(self, token, now_us + self->cfg.ttl_us);
 }
 
 /* Revokes the user's tokens, or all tokens if `user` is NULL. */
@@ -136,11 +165,13 @@ static token_owner_t find_simple(tokens_t *self, slice_t text, uint64_t now_us)
     slice_t letters = parse(text, &index);
     remove_expired(self, now_us);
     simple_token_t *token = index ? id_map_get(&self->by_index, index) : NULL;
-    if (!token || !secret_equal(letters, bytes_slice(token->letters))) {
+    if (!token || !secret_equal(letters, bytes_slice(token->letters)) ||
+        expiry_of(token) <= now_us) {
         return (token_owner_t){0};
     }
     unlink_simple(self, token);
-    append(self, token, now_us);
+    append(self, token, now_us + self->cfg.ttl_us);
+    share_expiry(token);
     return (token_owner_t){.user = token->user, .revision = TOKEN_ANY_REVISION};
 }
 

@@ -1,5 +1,6 @@
 /* tokens: maps authentication tokens to users. Simple tokens come from the log, so every member knows all of them. They
- * expire a TTL after their last use at this gateway. JWTs are verified, and cached because verification is slow. Pure;
+ * expire a TTL after their last use at this gateway, or at any if the member has several gRPC gateways.
+ * JWTs are verified, and cached because verification is slow. Pure;
  * one per gateway. */
 #pragma once
 

@@ -106,6 +106,11 @@ const directory_service_t *directory_at(const directory_t *self, size_t i)
     return self->services[i];
 }
 
+size_t directory_bytes(const directory_t *self)
+{
+    return self->bytes;
+}
+
 uint64_t directory_left_out(const directory_t *self)
 {
     return self->left_out;

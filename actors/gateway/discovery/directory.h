@@ -56,6 +56,8 @@ const directory_service_t *directory_find(const directory_t *self, const char *n
 const directory_service_t *directory_find_any_case(const directory_t *self, const char *name);
 /* Returns the index of the first service whose name does not sort before `name`. */
 size_t directory_lower_bound(const directory_t *self, const char *name);
+/* Returns the memory that counts against `bytes_max`. */
+size_t directory_bytes(const directory_t *self);
 /* Returns how many instances have been dropped because of the memory limit. */
 uint64_t directory_left_out(const directory_t *self);
 /* Returns the recent changes, also of services that no longer have instances. */

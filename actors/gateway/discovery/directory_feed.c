@@ -25,12 +25,14 @@ struct directory_feed {
     uint64_t polled_us; /* the same for a poll that waits for the load */
     uint64_t due_us;    /* when the sources need their next turn */
     directory_waiter_t *waiters;
+    tally_t bytes; /* see cfg.siblings */
 };
 
 directory_feed_t *directory_feed_new(const directory_feed_cfg_t *cfg)
 {
     directory_feed_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    self->bytes.total = cfg->siblings ? &cfg->siblings->spare_directory_bytes : NULL;
     self->shared =
         (directory_shared_t){.api = cfg->api, .metrics = cfg->metrics, .is_local = cfg->is_local};
     return self;
@@ -115,7 +117,8 @@ static uint64_t wanted_until_us(const directory_feed_t *self)
 static bool is_wanted(const directory_feed_t *self)
 {
     bool is_in_use = self->shared.now_us < wanted_until_us(self);
-    return !self->is_stopped && (self->cfg.is_permanent || is_in_use);
+    bool has_memory = self->sources_n > 0 || tally_others(&self->bytes) < LIMIT_DIRECTORY_BYTES;
+    return !self->is_stopped && has_memory && (self->cfg.is_permanent || is_in_use);
 }
 
 /* ---- sources ---- */
@@ -135,6 +138,7 @@ static void close_sources(directory_feed_t *self)
         local_call_cancel(&self->sources[i]->call, self->cfg.api);
     }
     free_sources(self);
+    tally_set(&self->bytes, 0, 1);
     self->is_complete = false;
     self->shared.is_diverged = false;
     self->shared.has_new_map = false;
@@ -226,6 +230,7 @@ void directory_feed_turn(directory_feed_t *self, uint64_t now_us)
     if (self->shared.needs_turn || now_us >= self->due_us) {
         turn_sources(self);
     }
+    tally_set(&self->bytes, directory_bytes(self->shared.directory), 1);
     uint64_t now_ms = directory_shared_time_ms(&self->shared);
     if (now_ms >= directory_deadline_ms(self->shared.directory)) {
         directory_update(self->shared.directory, now_ms);

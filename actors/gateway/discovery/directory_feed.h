@@ -11,8 +11,11 @@
 typedef struct directory_feed directory_feed_t;
 
 typedef struct {
-    api_t *api; /* borrowed */
-    metrics_t *metrics;
+    api_t *api;         /* borrowed */
+    metrics_t *metrics; /* may be NULL */
+    /* Set in the gateways other than the first, which need a directory only for clients that speak nothing but HTTP/2.
+     * Such a feed does not load while the others' copies use LIMIT_DIRECTORY_BYTES. */
+    siblings_t *siblings;
     bool is_permanent; /* never stop, because DNS queries cannot wait for a load */
     bool
         is_local; /* load without a leader, from a store that may be far behind, and set no metrics */

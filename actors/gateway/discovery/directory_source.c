@@ -25,7 +25,7 @@ uint64_t directory_shared_time_ms(const directory_shared_t *shared)
 
 void directory_shared_update_metrics(const directory_shared_t *shared)
 {
-    if (shared->is_local) {
+    if (shared->is_local || !shared->metrics) {
         return;
     }
     metrics_set(shared->metrics, METRIC_DIRECTORY_SERVICES,

@@ -17,13 +17,16 @@ typedef struct {
 
 #define SLOT_NONE UINT32_MAX
 
+enum { TALLY_STEP_CALLS = 64 };
+
 struct calls {
     call_slot_t *slots;
     size_t capacity;
     uint32_t used; /* slots ever used */
     uint32_t free_first;
     size_t open;
-    uint64_t last_connection_id;
+    tally_t open_tally;
+    uint64_t last_connection_id, connection_id_step;
     conn_t *dirty_first, *dirty_last;
     size_t dirty_count;
     intake_t *intake;
@@ -36,9 +39,20 @@ calls_t *calls_new(void)
 {
     calls_t *self = xcalloc(1, sizeof *self);
     self->free_first = SLOT_NONE;
+    self->connection_id_step = 1;
     self->pool = pool_new();
     self->intake = intake_new(self);
     return self;
+}
+
+/* Load reports name clients on Unix sockets by their connection's id, so the gateways must not use the same ids. The
+ * step is odd, because tables of a power-of-two size are indexed by these ids. */
+void calls_share_limits(calls_t *self, siblings_t *siblings, unsigned index)
+{
+    self->open_tally.total = &siblings->open_calls;
+    self->last_connection_id = index;
+    self->connection_id_step = LIMIT_GATEWAYS | 1;
+    intake_share_limits(self->intake, siblings);
 }
 
 void calls_destroy(calls_t **self_p)
@@ -55,7 +69,8 @@ void calls_destroy(calls_t **self_p)
 
 uint64_t calls_next_connection_id(calls_t *self)
 {
-    return ++self->last_connection_id;
+    self->last_connection_id += self->connection_id_step;
+    return self->last_connection_id;
 }
 
 static uint32_t take_slot(calls_t *self)
@@ -79,7 +94,8 @@ static conn_t *outermost(conn_t *conn)
 uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
 {
     assert(conn);
-    if (!conn_may_hold(outermost(conn)->open_calls + 1, self->open + 1, LIMIT_CALLS)) {
+    size_t all = self->open + tally_others(&self->open_tally);
+    if (!conn_may_hold(outermost(conn)->open_calls + 1, all + 1, LIMIT_CALLS)) {
         return 0;
     }
     uint32_t number = take_slot(self);
@@ -89,6 +105,7 @@ uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
     slot->generation++; /* so that no id is 0; wraps after 4 billion calls in one slot */
     slot->generation += slot->generation == 0;
     self->open++;
+    tally_set(&self->open_tally, self->open, TALLY_STEP_CALLS);
     outermost(conn)->open_calls++;
     return (uint64_t)slot->generation << 32 | number;
 }
@@ -112,6 +129,7 @@ void calls_close(calls_t *self, uint64_t call)
     slot->next_free = self->free_first;
     self->free_first = (uint32_t)call;
     self->open--;
+    tally_set(&self->open_tally, self->open, TALLY_STEP_CALLS);
 }
 
 conn_t *calls_find(const calls_t *self, uint64_t call, int32_t *stream_p)

@@ -30,6 +30,8 @@ typedef struct {
     bool (*want_input)(const conn_t *self);
     /* Everything said and done: close once output() is empty. */
     bool (*finished)(const conn_t *self);
+    /* Is it between two requests, with no state that a new connection object would lack? NULL = never. */
+    bool (*is_idle)(const conn_t *self);
     /* Answers for a call of this connection; `stream` is what the connection registered. NULL = it registers none. */
     void (*message)(conn_t *self, int32_t stream, bytes_t **message_p);
     bool (*begin_parts)(conn_t *self, int32_t stream, size_t len);
@@ -84,6 +86,9 @@ void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, completed_call
                        uint64_t asked_us, uint64_t now_us);
 
 calls_t *calls_new(void);
+/* Makes the limits on calls and on incoming requests count the member's other gateways, too. `index` is this gateway's
+ * among them. Call it before the first connection. */
+void calls_share_limits(calls_t *self, siblings_t *siblings, unsigned index);
 void calls_destroy(calls_t **self_p);
 /* Returns a value for conn_t.id that no other connection has had. */
 uint64_t calls_next_connection_id(calls_t *self);

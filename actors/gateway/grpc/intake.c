@@ -6,7 +6,10 @@
  * priority grants, which skip it.
  *
  * Slow senders can hold their grants for minutes. When the queue stands still and little arrives, a new epoch begins,
- * and the grants of earlier epochs no longer count against GRANTED_BYTES. */
+ * and the grants of earlier epochs no longer count against GRANTED_BYTES.
+ *
+ * The gateways that have grants divide GRANTED_BYTES equally, so a connection only ever waits for grants of its own
+ * gateway. The other budgets count the bytes of all gateways. */
 #include "actors/gateway/grpc/intake.h"
 
 #include <assert.h>
@@ -24,6 +27,7 @@ enum {
     GRANTED_BYTES = 32 << 20,
     /* A larger request, such as a restore, needs no more free space than one of this size. */
     COMPARED_BYTES_MAX = GRANTED_BYTES / 8,
+    TALLY_STEP_BYTES = 64 << 10,
     PRIORITY_GRANTS = 16,
     PRIORITY_GRANTS_PER_USER = 4,
     /* A request up to this size skips the queue if it fits. */
@@ -54,6 +58,8 @@ struct intake {
     uint64_t queue_due_us; /* when it counts as stalled */
     size_t arrived_bytes;  /* since queue_due_us was set */
     id_map_t resumable;    /* connections that wait for the request core, by their id */
+    tally_t charged_tally, granted_tally;
+    tally_t receiver_tally; /* 1 while this gateway has grants */
 };
 
 intake_t *intake_new(calls_t *calls)
@@ -61,6 +67,36 @@ intake_t *intake_new(calls_t *calls)
     intake_t *self = xcalloc(1, sizeof *self);
     self->calls = calls;
     return self;
+}
+
+void intake_share_limits(intake_t *self, siblings_t *siblings)
+{
+    self->charged_tally.total = &siblings->charged_bytes;
+    self->granted_tally.total = &siblings->granted_bytes;
+    self->receiver_tally.total = &siblings->receivers;
+}
+
+static void count_granted(intake_t *self, size_t bytes)
+{
+    self->granted_bytes = bytes;
+    tally_set(&self->granted_tally, bytes, TALLY_STEP_BYTES);
+    tally_set(&self->receiver_tally, bytes > 0, 1);
+}
+
+static void count_charged(intake_t *self, size_t bytes)
+{
+    self->charged_bytes = bytes;
+    tally_set(&self->charged_tally, bytes, TALLY_STEP_BYTES);
+}
+
+static size_t all_charged_bytes(const intake_t *self)
+{
+    return self->charged_bytes + tally_others(&self->charged_tally);
+}
+
+static size_t grant_budget(const intake_t *self)
+{
+    return GRANTED_BYTES / (1 + tally_others(&self->receiver_tally));
 }
 
 void intake_destroy(intake_t **self_p)
@@ -119,8 +155,9 @@ static void leave_queue(intake_t *self, conn_t *conn)
 /* One huge request, such as a restore, must not stop the queue either, however fast it arrives. */
 static void handle_stall(intake_t *self, uint64_t now_us)
 {
-    bool is_blocked = self->arrived_bytes < SLOW_BYTES || self->recent_bytes >= GRANTED_BYTES;
-    if (is_blocked && self->granted_bytes <= EARLIER_BYTES_MAX) {
+    bool is_blocked = self->arrived_bytes < SLOW_BYTES || self->recent_bytes >= grant_budget(self);
+    if (is_blocked &&
+        self->granted_bytes + tally_others(&self->granted_tally) <= EARLIER_BYTES_MAX) {
         self->epoch++;
         self->recent_bytes = 0;
     }
@@ -143,16 +180,18 @@ static void add_grant(intake_t *self, conn_t *conn, size_t bytes, uint64_t now_u
     update_epoch(self, share);
     share->granted_bytes += bytes;
     share->recent_bytes += bytes;
-    self->granted_bytes += bytes;
+    count_granted(self, self->granted_bytes + bytes);
     self->recent_bytes += bytes;
 }
 
 static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes)
 {
     bool is_first = self->first == conn;
-    size_t compared_bytes = bytes < COMPARED_BYTES_MAX ? bytes : COMPARED_BYTES_MAX;
+    size_t budget = grant_budget(self);
+    size_t compared_max = budget / (GRANTED_BYTES / COMPARED_BYTES_MAX);
+    size_t compared_bytes = bytes < compared_max ? bytes : compared_max;
     return (is_first || !self->first || bytes <= OVERTAKING_BYTES_MAX) &&
-           self->recent_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= GRANTED_BYTES;
+           self->recent_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= budget;
 }
 
 static bool grant_in_turn(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us)
@@ -236,7 +275,7 @@ void intake_release(intake_t *self, conn_t *conn, size_t bytes)
     size_t recent_bytes = bytes < share->recent_bytes ? bytes : share->recent_bytes;
     share->granted_bytes -= bytes;
     share->recent_bytes -= recent_bytes;
-    self->granted_bytes -= bytes;
+    count_granted(self, self->granted_bytes - bytes);
     self->recent_bytes -= recent_bytes;
     /* A connection's grants of the same size are interchangeable. */
     for (size_t i = 0; i < PRIORITY_GRANTS; i++) {
@@ -281,12 +320,12 @@ bool intake_charge(intake_t *self, conn_t *conn, size_t bytes)
 {
     size_t own_bytes = conn->intake.charged_bytes + bytes;
     if (own_bytes > conn->intake.granted_bytes + UNGRANTED_BYTES &&
-        !conn_may_hold(own_bytes, self->charged_bytes + bytes, LIMIT_RECEIVING_BYTES)) {
+        !conn_may_hold(own_bytes, all_charged_bytes(self) + bytes, LIMIT_RECEIVING_BYTES)) {
         return false;
     }
     self->arrived_bytes += bytes;
     conn->intake.charged_bytes += bytes;
-    self->charged_bytes += bytes;
+    count_charged(self, self->charged_bytes + bytes);
     return true;
 }
 
@@ -294,7 +333,7 @@ void intake_refund(intake_t *self, conn_t *conn, size_t bytes)
 {
     assert(bytes <= conn->intake.charged_bytes);
     conn->intake.charged_bytes -= bytes;
-    self->charged_bytes -= bytes;
+    count_charged(self, self->charged_bytes - bytes);
 }
 
 size_t intake_charged_bytes(const intake_t *self)
@@ -310,7 +349,7 @@ void intake_note_call(conn_t *conn, method_t method)
 bool intake_must_pause(const intake_t *self, const conn_t *conn)
 {
     const intake_share_t *share = &conn->intake;
-    return self->charged_bytes > PAUSE_BYTES && (share->is_queued || share->awaits_resume) &&
+    return all_charged_bytes(self) > PAUSE_BYTES && (share->is_queued || share->awaits_resume) &&
            share->granted_bytes == 0 && share->charged_bytes > INTAKE_SMALL_BYTES &&
            !share->has_leases;
 }

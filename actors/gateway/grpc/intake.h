@@ -32,6 +32,8 @@ typedef struct {
 } intake_request_t;
 
 intake_t *intake_new(struct calls *calls);
+/* Shares the budgets with the member's other gateways. */
+void intake_share_limits(intake_t *self, siblings_t *siblings);
 void intake_destroy(intake_t **self_p);
 
 /* Asks for a grant. A connection asks for one request at a time, until it succeeds or calls intake_withdraw(). */

@@ -260,6 +260,14 @@ static bool http1_finished(const conn_t *conn)
     return self->closing && !self->is_sending;
 }
 
+static bool http1_is_idle(const conn_t *conn)
+{
+    const http1_conn_t *self = const_self_of(conn);
+    return !self->busy && !self->closing && !self->draining && !self->is_websocket &&
+           self->body.kind == BODY_NONE && byte_queue_len(&self->in) == 0 &&
+           byte_queue_len(&self->out) == 0;
+}
+
 /* Is the rest of a body what the connection waits for? */
 static bool awaits_body(const http1_conn_t *self)
 {
@@ -367,6 +375,7 @@ static const conn_ops_t http1_ops = {
     .written = http1_written,
     .want_input = http1_want_input,
     .finished = http1_finished,
+    .is_idle = http1_is_idle,
     .deadline = http1_deadline,
     .timeout = http1_timeout,
     .drain = http1_drain,

@@ -14,6 +14,7 @@
 
 #include "actors/runtime/libc/affinity.h"
 #include "base/xalloc.h"
+#include "messages/limits.h"
 
 enum {
     /* A sample takes 0.1 ms, so it needs both this many turns and this much time. An idle member has few turns, and
@@ -23,7 +24,7 @@ enum {
     TRIAL_US =
         10000, /* the first sample after pinning comes sooner, because a wrong trial delays requests */
     FOLLOW_US = 500000, /* between checks of the main thread's mask */
-    THREADS_MAX = 24
+    THREADS_MAX = 24 + LIMIT_GATEWAYS
 };
 
 /* The names of libzmq's I/O threads, which requests also pass through. */

@@ -14,6 +14,8 @@ from harness.native_cluster import NativeCluster
 from harness.secured_cluster import SecuredCluster
 
 TSAN_TCP = "ignore_interceptors_accesses=1:suppressions=" + os.path.join(support.ROOT, "tests", "tsan_tcp.supp")
+# These folders, and all tests of a sanitizer build, run members with four gateways. The others use the default.
+CLIENT_AREAS = ("api", "cli", "conditions", "security", "services", "web")
 
 
 class Build:
@@ -72,7 +74,10 @@ def _scope():
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _module_scope():
+def _module_scope(request, build):
+    support.gateways.clear()
+    if build.has_zeromq and (build.sanitizers or request.path.parent.name in CLIENT_AREAS):
+        support.gateways[build.server] = 4
     yield from _scope()
 
 

@@ -301,6 +301,9 @@ def thread_states(pid):
 _starts = collections.Counter()  # how often a server was started at each client address
 
 
+gateways = {}  # by the path of a server: its --gateways in the current test module, unless a test sets the flag
+
+
 class Server:
     """One member on free loopback ports. The advertised URLs are etcd's defaults, so that two servers have equal
     member and cluster ids. start() from the main thread only (the child dies with the thread that made it)."""
@@ -380,7 +383,10 @@ class Server:
         """A flag and a variable that say the same are an error."""
         given = [name for name in NATIVE_OFF
                  if any(a.startswith("--" + name[7:].lower().replace("_", "-")) for a in self.extra)]
-        return {name: value for name, value in os.environ.items() if name not in given}
+        environment = {name: value for name, value in os.environ.items() if name not in given}
+        if self.binary in gateways and not any(a.startswith("--gateways") for a in self.extra):
+            environment["QUORAL_GATEWAYS"] = str(gateways[self.binary])
+        return environment
 
     def start(self, timeout=PATIENCE_S, wait=True):
         assert self.process is None

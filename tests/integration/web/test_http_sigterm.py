@@ -292,7 +292,7 @@ def test_debug_pages_need_enable_pprof(member):
 
 @pytest.mark.smoke
 def test_debug_pages_show_the_actors_and_their_messages(build, new_member):
-    server = new_member("--enable-pprof")
+    server = new_member("--enable-pprof", "--gateways=1")  # the wiring table names only one
     load = Load(server.client_port, "d", 1).start()
     load.wait_for(500)
     names = [line.split()[0] for line in page(server, "/debug/").splitlines()]

@@ -266,6 +266,10 @@ static void flush(api_t *self, void *state)
     if (!can_propose(self)) {
         return;
     }
+    if (self->cfg.sibling_index && !self->is_published && self->members) {
+        const Quoral__ConfigurationMember *me = members_find(self->members, self->cfg.member_id);
+        self->is_published = me && is_published(self, me); /* the first gateway proposes it */
+    }
     update_native_port(self, publish);
     check_readmission(self, publish);
     if (publish->request.request_id && self->now_us >= publish->due_us) {

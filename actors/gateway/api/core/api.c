@@ -54,6 +54,7 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     self->core->users.tokens = tokens_new(&cfg->tokens);
     read_memory_init(&self->core->responses.memory, cfg->read_bytes);
     write_window_init(&self->core->writes.window);
+    api_siblings_init(self);
     self->load = api_load_new(cfg);
     api_expire_space(self);
     for (size_t i = 0; i < API_SERVICE_COUNT; i++) {
@@ -76,6 +77,7 @@ void api_set_native_port(api_t *self, uint32_t port)
 
 api_status_t api_status(const api_t *self)
 {
+    uint64_t applied_index = api_newest_index(self);
     return (api_status_t){
         .cluster_id = self->cfg.cluster_id,
         .serving =
@@ -87,9 +89,9 @@ api_status_t api_status(const api_t *self)
         .role = self->role.role,
         .is_learner = self->has_joined && self->is_learner,
         .awaits_promotion = self->has_joined && !self->core->members.has_settled_role,
-        .revision = self->revision,
-        .applied_index = self->applied_index,
-        .commit_index = self->commit_index,
+        .revision = api_newest_revision(self),
+        .applied_index = applied_index,
+        .commit_index = applied_index > self->commit_index ? applied_index : self->commit_index,
         .compacted = self->core->compacted,
         .alarms = self->core->alarms,
     };
@@ -269,7 +271,10 @@ static void report_queues(api_t *self)
     metrics_set(self->metrics, METRIC_QUEUED_READS, clients->read_count);
     metrics_set(self->metrics, METRIC_QUEUED_BYTES, clients->used[API_SHARE_WRITES]);
     metrics_set(self->metrics, METRIC_THROTTLED, clients->paused_count);
-    metrics_set(self->metrics, METRIC_WRITE_WINDOW, self->core->writes.window.size);
+    /* An idle extra gateway's window limits nothing, and would only inflate the member's sum. */
+    const write_window_t *window = &self->core->writes.window;
+    metrics_set(self->metrics, METRIC_WRITE_WINDOW,
+                self->cfg.sibling_index && !window->used ? 0 : window->size);
     const read_memory_t *memory = &self->core->responses.memory;
     metrics_set(self->metrics, METRIC_READ_MEMORY, memory->buffer_bytes + memory->bulk_bytes);
     metrics_set(self->metrics, METRIC_READ_MEMORY_WAITING,
@@ -278,6 +283,9 @@ static void report_queues(api_t *self)
 
 static void end_of_turn(api_t *self)
 {
+    if (self->cfg.siblings) {
+        api_siblings_begin_flush(self);
+    }
     api_expire_calls(self);
     end_leaderless(self);
     self->core->again_us = self->now_us < self->core->again_us ? self->core->again_us : 0;
@@ -293,6 +301,9 @@ static void end_of_turn(api_t *self)
     clients_resume(&self->core->clients, &self->sink);
     report_queues(self);
     api_load_end_turn(self);
+    if (self->cfg.siblings) {
+        api_siblings_end_turn(self);
+    }
     end_of_stop(self);
 }
 
@@ -322,6 +333,7 @@ static uint64_t deadline(const void *state)
     due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
     due_us = earlier(due_us, api_responses_deadline(self));
     due_us = earlier(due_us, api_load_deadline(self));
+    due_us = self->cfg.siblings ? earlier(due_us, api_siblings_deadline(self)) : due_us;
     for (size_t id = 0; id < API_SERVICE_COUNT; id++) {
         const api_service_t *service = self->core->services[id];
         if (service->deadline) {

@@ -361,6 +361,8 @@ void api_call_message(api_t *self, uint64_t id, bytes_t **message_p, uint64_t no
     }
     method_t method = call->method; /* the call may end below */
     count(&self->core->rpc.received[method], call->local);
+    /* The client may have seen a newer store through another gateway. */
+    self->core->view_stale |= self->cfg.siblings != NULL;
     if (call->has_request && method_takes_one_message(method)) {
         api_finish(self, call, GRPC_INTERNAL,
                    "cardinality violation: received more than one request message");

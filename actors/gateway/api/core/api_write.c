@@ -17,6 +17,7 @@
 enum {
     CHECK_US = 250 * 1000,     /* writes through other gateways use space, too */
     CHECK_FULL_US = 10 * 1000, /* while the store seems full; rejecting a write must stay cheap */
+    TALLY_STEP_BYTES = 16 << 10,
     DISK_SHARE = 4 /* a write takes space in the log, in the store, and again in a compaction */
 };
 
@@ -57,9 +58,18 @@ static uint64_t free_bytes(api_t *self)
     return space.quota_left < disk_left ? space.quota_left : disk_left;
 }
 
+static void subtract_siblings(write_space_t *space)
+{
+    size_t others_bytes = tally_others(&space->proposed);
+    size_t new_bytes = others_bytes - space->others_bytes;
+    space->others_bytes = others_bytes;
+    space->left -= new_bytes < space->left ? new_bytes : space->left;
+}
+
 static bool reserve_space(api_t *self, uint64_t cost_bytes)
 {
     write_space_t *space = &self->core->space;
+    subtract_siblings(space);
     uint64_t age_us = self->now_us - space->checked_us;
     if (age_us >= CHECK_US || (cost_bytes >= space->left && age_us >= CHECK_FULL_US)) {
         space->checked_us = self->now_us;
@@ -69,6 +79,8 @@ static bool reserve_space(api_t *self, uint64_t cost_bytes)
         return false;
     }
     space->left -= cost_bytes;
+    space->own_bytes += cost_bytes;
+    tally_set(&space->proposed, space->own_bytes, TALLY_STEP_BYTES);
     return true;
 }
 

@@ -214,7 +214,7 @@ static void send_all_that_fit(api_t *self)
         if (!write_window_admits(&writes->window, cost, client->writes_in_flight == 0)) {
             break;
         }
-        fair_charge(turn, cost);
+        fair_charge(turn, clients_weighted_cost(client, cost));
         send(self, client->writes.first, &propose, &capacity);
     }
     if (propose.count == 0) {

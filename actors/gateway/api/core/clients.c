@@ -14,8 +14,47 @@ enum {
     /* A connection with nothing queued may always send a request of this size. */
     SMALL_REQUEST_BYTES = 64 << 10,
     /* A client may hold this fraction of the free reserve, so the reserve shrinks geometrically and never runs out. */
-    RESERVE_PARTS = 16
+    RESERVE_PARTS = 16,
+    FULL_WEIGHT = 256,
+    LEAST_WEIGHT = FULL_WEIGHT / LIMIT_GATEWAYS / 4
 };
+
+/* How far a gateway's use of a resource may move before the others see it: at most a thousandth of the limit. */
+static const size_t tally_steps[API_SHARE_COUNT] = {
+    [API_SHARE_CALLS] = 64,      [API_SHARE_WRITES] = 16 << 10, [API_SHARE_HELD] = 16 << 10,
+    [API_SHARE_LEASE_ASKS] = 64, [API_SHARE_LOGINS] = 64,       [API_SHARE_WATCHERS] = 64,
+    [API_SHARE_REPORT_WAITS] = 1};
+
+static void link_tallies(tally_t tallies[API_SHARE_COUNT], sibling_usage_t *usage)
+{
+    _Static_assert((int)API_SHARE_COUNT <= SIBLING_SHARES, "each share needs a total");
+    for (size_t share = 0; share < API_SHARE_COUNT; share++) {
+        tallies[share].total = &usage->shares[share];
+    }
+}
+
+void clients_share_limits(api_clients_t *self, siblings_t *siblings)
+{
+    self->siblings = siblings;
+    link_tallies(self->tallies, &siblings->member);
+    self->backlogged_tally.total = &siblings->backlogged_connections;
+}
+
+static size_t used_in_member(const api_clients_t *self, api_share_t share)
+{
+    return self->used[share] + tally_others(&self->tallies[share]);
+}
+
+static size_t used_by_user(const api_user_t *user, api_share_t share)
+{
+    return user->used[share] + tally_others(&user->tallies[share]);
+}
+
+static void add_to_user(api_user_t *user, size_t share, size_t change)
+{
+    user->used[share] += change;
+    tally_set(&user->tallies[share], user->used[share], tally_steps[share]);
+}
 
 /* ---- users and clients ---- */
 
@@ -44,7 +83,11 @@ static api_user_t *open_user(api_clients_t *self, const bytes_t *name)
                          .hash = hash,
                          .refs = 1,
                          .write_turn.parent = &self->write_turns,
-                         .read_turn.parent = &self->read_turns};
+                         .read_turn.parent = &self->read_turns,
+                         .write_weight = FULL_WEIGHT};
+    if (self->siblings) {
+        link_tallies(user->tallies, siblings_user(self->siblings, hash));
+    }
     table_add(&self->users, hash, user);
     return user;
 }
@@ -146,7 +189,7 @@ void clients_set_user(api_clients_t *self, call_t *call, const bytes_t *name)
     for (size_t share = 0; share < API_SHARE_COUNT; share++) {
         head->used[share] -= call->shares[share];
         client->used[share] += call->shares[share];
-        client->user->used[share] += call->shares[share];
+        add_to_user(client->user, share, call->shares[share]);
     }
     call->client = client;
     clients_unref(self, &head);
@@ -179,13 +222,13 @@ static bool fits_reserve(size_t wanted, size_t total, size_t end)
 bool clients_admit(const api_clients_t *self, const api_client_t *client, api_share_t share,
                    size_t amount, size_t limit)
 {
-    size_t total = self->used[share];
+    size_t total = used_in_member(self, share);
     if (total + amount <= limit) {
         return true;
     }
     /* Many programs may share a user, so a heavy user's light connections get the first half of the reserve. */
     size_t wanted = client->used[share] + amount;
-    size_t by_user = client->user ? client->user->used[share] + amount : wanted;
+    size_t by_user = client->user ? used_by_user(client->user, share) + amount : wanted;
     return fits_reserve(by_user, total, 2 * limit) ||
            fits_reserve(wanted, total, limit + limit / 2);
 }
@@ -197,14 +240,39 @@ void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t a
     call->shares[share] = amount;
     client->used[share] += change;
     self->used[share] += change;
+    tally_set(&self->tallies[share], self->used[share], tally_steps[share]);
     if (client->user) {
-        client->user->used[share] += change;
+        add_to_user(client->user, share, change);
     }
     if (share == API_SHARE_WRITES) {
         self->backlogged -= client->head->queued_bytes > 0;
         client->head->queued_bytes += change;
         self->backlogged += client->head->queued_bytes > 0;
+        tally_set(&self->backlogged_tally, self->backlogged, 1);
     }
+}
+
+size_t clients_weigh_writers(api_clients_t *self)
+{
+    size_t sum = 0;
+    for (size_t i = 0; i < self->write_turns.count; i++) {
+        const fair_node_t *turn = self->write_turns.heap[i];
+        if (turn->owner) { /* a client without a user */
+            sum += FULL_WEIGHT;
+            continue;
+        }
+        api_user_t *user = ((const api_client_t *)fair_next(turn)->owner)->user;
+        size_t weight = FULL_WEIGHT * (user->used[API_SHARE_WRITES] + 1) /
+                        (used_by_user(user, API_SHARE_WRITES) + 1);
+        user->write_weight = weight > LEAST_WEIGHT ? weight : LEAST_WEIGHT;
+        sum += user->write_weight;
+    }
+    return sum;
+}
+
+size_t clients_weighted_cost(const api_client_t *client, size_t cost)
+{
+    return client->user ? cost * FULL_WEIGHT / client->user->write_weight : cost;
 }
 
 /* ---- back pressure ---- */
@@ -221,14 +289,20 @@ static bool has_room(size_t queued_bytes, size_t request_bytes, size_t total_byt
             queued_bytes + request_bytes <= GATEWAY_QUEUE_BYTES / (connections + 1));
 }
 
+static size_t backlogged_in_member(const api_clients_t *self)
+{
+    return self->backlogged + tally_others(&self->backlogged_tally);
+}
+
 bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes)
 {
-    size_t total_bytes = self->used[API_SHARE_WRITES];
-    if (total_bytes < CONNECTION_QUEUE_BYTES) {
+    size_t total_bytes = used_in_member(self, API_SHARE_WRITES);
+    /* Only this gateway's own queue causes the turn that resumes a connection, so it must not be empty. */
+    if (total_bytes < CONNECTION_QUEUE_BYTES || self->used[API_SHARE_WRITES] == 0) {
         return true;
     }
     api_client_t *client = clients_open(self, connection);
-    bool may = has_room(client->queued_bytes, bytes, total_bytes, self->backlogged);
+    bool may = has_room(client->queued_bytes, bytes, total_bytes, backlogged_in_member(self));
     if (!may && !client->is_paused) {
         self->paused = xgrow(self->paused, &self->paused_capacity, self->paused_count + 1,
                              sizeof(api_client_t *));
@@ -248,14 +322,14 @@ bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes)
 bool clients_is_user_light(const api_clients_t *self, slice_t name, size_t bytes)
 {
     const api_user_t *user = find_user(self, name, hash_slice(name));
-    size_t queued_bytes = user ? user->used[API_SHARE_WRITES] : 0;
+    size_t queued_bytes = user ? used_by_user(user, API_SHARE_WRITES) : 0;
     return queued_bytes + bytes <= GATEWAY_QUEUE_BYTES / 2 / (self->write_turns.count + 1);
 }
 
 void clients_resume(api_clients_t *self, const api_sink_t *sink)
 {
-    size_t total_bytes = self->used[API_SHARE_WRITES];
-    size_t connections = self->backlogged;
+    size_t total_bytes = used_in_member(self, API_SHARE_WRITES);
+    size_t connections = backlogged_in_member(self);
     size_t kept = 0;
     for (size_t i = 0; i < self->paused_count; i++) {
         api_client_t *client = self->paused[i];

@@ -16,6 +16,8 @@ typedef struct {
     size_t refs;
     size_t used[API_SHARE_COUNT];
     fair_node_t write_turn, read_turn;
+    tally_t tallies[API_SHARE_COUNT]; /* of `used`, for the other gateways */
+    size_t write_weight;              /* see clients_weigh_writers */
 } api_user_t;
 
 struct api_client {
@@ -50,7 +52,17 @@ typedef struct {
     size_t backlogged;                               /* connections with queued writes */
     api_client_t **paused; /* heads, oldest first; each holds a reference */
     size_t paused_count, paused_capacity;
+    siblings_t *siblings; /* NULL = the limits are this gateway's alone */
+    tally_t tallies[API_SHARE_COUNT], backlogged_tally;
 } api_clients_t;
+
+/* Makes all limits count what clients hold at the other gateways, too. Call it before the first client. */
+void clients_share_limits(api_clients_t *self, siblings_t *siblings);
+/* Returns the weight of the clients that have queued writes. Each has the same weight in the whole member, so a user
+ * whose writes also wait at other gateways has only a part of it here. */
+size_t clients_weigh_writers(api_clients_t *self);
+/* Returns what to charge a client's turn for a write, so that its user gets no more than its weight. */
+size_t clients_weighted_cost(const api_client_t *client, size_t cost);
 
 /* Returns a new reference to the connection's client without a user. */
 api_client_t *clients_open(api_clients_t *self, uint64_t connection);

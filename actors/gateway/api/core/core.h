@@ -59,6 +59,11 @@ struct api {
     cluster_time_t time;
 };
 
+/* These return `applied_index` and `revision`, or later values if another gRPC gateway may have shown those to a
+ * client. Requests to other actors carry them, so that the answer is not older than what the client has seen. */
+uint64_t api_newest_index(const api_t *self);
+int64_t api_newest_revision(const api_t *self);
+
 /* ---- admit ----
  *
  * The core has already checked NEEDS_USER and NEEDS_ROOT when a handler runs. The functions that return bool return

@@ -36,6 +36,9 @@ typedef struct {
     uint64_t left;             /* bytes that may be proposed before the next check */
     uint64_t checked_us;       /* when the store was last asked */
     uint64_t alarm_request_id; /* of the last proposed NOSPACE alarm */
+    tally_t proposed;          /* the bytes of all writes so far */
+    size_t own_bytes;          /* this gateway's part of them */
+    size_t others_bytes;       /* the other gateways' part, as far as `left` accounts for it */
 } write_space_t;
 
 typedef struct {
@@ -73,6 +76,13 @@ typedef struct {
     uint64_t retry_us;    /* after an overloaded leader has refused proposals; 0 = it has not */
     uint64_t progress_us; /* when the last result arrived */
 } write_turns_t;
+
+typedef struct {
+    bool is_subscribed; /* the applier sends an APPLIED for every span */
+    uint64_t subscribed_until_us;
+    tally_t weight; /* of the clients whose writes are queued */
+    uint64_t weighed_us;
+} sibling_state_t;
 
 struct api_core {
     const api_method_t *methods;
@@ -128,11 +138,19 @@ struct api_core {
     uint64_t read_progress_us; /* when reads were last served */
 
     responses_t responses;
+    sibling_state_t siblings;
 };
 
 /* ---- api.c ---- */
 /* Runs the `event` hook of all services. */
 void api_notify(api_t *self, api_event_t event);
+
+/* ---- api_siblings.c ---- */
+void api_siblings_init(api_t *self);
+/* These are only for a gateway that has siblings. The first two run before and after the work that ends a turn. */
+void api_siblings_begin_flush(api_t *self);
+void api_siblings_end_turn(api_t *self);
+uint64_t api_siblings_deadline(const api_t *self);
 
 /* ---- api_calls.c ---- */
 /* Frees a call without notifying its client. */

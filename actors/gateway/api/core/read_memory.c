@@ -23,6 +23,7 @@ struct memory_account {
     call_list_t waiting;
     memory_account_t *prev, *next; /* among the accounts whose calls wait */
     bool is_listed;
+    tally_t buffer_tally; /* a user's only */
 };
 
 /* What one call uses. */
@@ -35,6 +36,7 @@ struct memory_share {
     size_t counted_bytes; /* in the totals of buffers */
     size_t bulk_bytes;
     memory_share_t *older, *newer; /* among the holders of bulk memory */
+    uint64_t ticket;               /* orders those of all gateways */
 };
 
 static size_t smaller(size_t a, size_t b)
@@ -54,6 +56,36 @@ void read_memory_init(read_memory_t *self, size_t read_bytes)
     *self = (read_memory_t){.part_bytes = smaller(PART_BYTES, bytes / 256),
                             .pool_bytes = smaller(POOL_BYTES, bytes / 4),
                             .bulk_bytes_max = bytes};
+}
+
+void read_memory_share_limits(read_memory_t *self, siblings_t *siblings, unsigned index)
+{
+    self->siblings = siblings;
+    self->sibling_index = index;
+    self->buffer_tally.total = &siblings->member.buffer_bytes;
+    self->bulk_tally.total = &siblings->bulk_bytes;
+    self->bulk_waiter_tally.total = &siblings->bulk_waiters;
+}
+
+bool read_memory_has_waiters(const read_memory_t *self)
+{
+    return self->waiting_count || self->bulk_waiters.count || self->bulk_waiter_tally.published;
+}
+
+void read_memory_poll(read_memory_t *self)
+{
+    tally_set(&self->bulk_waiter_tally, self->bulk_waiters.count, 1);
+    self->may_wake |= read_memory_has_waiters(self);
+}
+
+static size_t all_buffer_bytes(const read_memory_t *self)
+{
+    return self->buffer_bytes + tally_others(&self->buffer_tally);
+}
+
+static size_t all_bulk_bytes(const read_memory_t *self)
+{
+    return self->bulk_bytes + tally_others(&self->bulk_tally);
 }
 
 void read_memory_deinit(read_memory_t *self)
@@ -100,6 +132,10 @@ static memory_share_t *share_of(read_memory_t *self, call_t *call)
         ref_account(self, call->connection ? (uintptr_t)call->client : call->id << 1 | 1);
     if (call->client->user && !account->user) {
         account->user = ref_account(self, (uintptr_t)call->client->user);
+        if (self->siblings) {
+            account->user->buffer_tally.total =
+                &siblings_user(self->siblings, call->client->user->hash)->buffer_bytes;
+        }
     }
     call->share = xcalloc(1, sizeof *call->share);
     call->share->call = call;
@@ -131,10 +167,13 @@ static void count_buffers(read_memory_t *self, memory_share_t *share, size_t byt
     self->may_wake |= bytes < share->counted_bytes && self->first_waiting;
     share->counted_bytes = bytes;
     share->account->buffer_bytes += change;
-    if (share->account->user) {
-        share->account->user->buffer_bytes += change;
+    memory_account_t *user = share->account->user;
+    if (user) {
+        user->buffer_bytes += change;
+        tally_set(&user->buffer_tally, user->buffer_bytes, MINIMUM_PARTS * self->part_bytes);
     }
     self->buffer_bytes += change;
+    tally_set(&self->buffer_tally, self->buffer_bytes, MINIMUM_PARTS * self->part_bytes);
 }
 
 void read_memory_update(read_memory_t *self, call_t *call)
@@ -160,15 +199,16 @@ void read_memory_yield(read_memory_t *self, call_t *call)
 /* It takes thousands of connections that do not read, or a hundred with the largest values, to get here. */
 static bool is_exhausted(const read_memory_t *self, const memory_account_t *account)
 {
-    size_t user_bytes = account->user ? account->user->buffer_bytes : 0;
-    return user_bytes >= USER_FACTOR * left_of(self->bulk_bytes_max / 2, self->buffer_bytes);
+    const memory_account_t *user = account->user;
+    size_t user_bytes = user ? user->buffer_bytes + tally_others(&user->buffer_tally) : 0;
+    return user_bytes >= USER_FACTOR * left_of(self->bulk_bytes_max / 2, all_buffer_bytes(self));
 }
 
 static bool has_space(const read_memory_t *self, const memory_account_t *account)
 {
     return !is_exhausted(self, account) &&
            (account->buffer_bytes < MINIMUM_PARTS * self->part_bytes ||
-            account->buffer_bytes < left_of(self->pool_bytes, self->buffer_bytes) / 2);
+            account->buffer_bytes < left_of(self->pool_bytes, all_buffer_bytes(self)) / 2);
 }
 
 static void grant(read_memory_t *self, call_t *call)
@@ -187,7 +227,7 @@ static bool try_to_grant(read_memory_t *self, call_t *call)
     }
     if (!has_space(self, share->account)) {
         if (!call->response || share->account->buffer_bytes >= minimal_bytes ||
-            self->buffer_bytes + self->bulk_bytes >= self->bulk_bytes_max) {
+            all_buffer_bytes(self) + all_bulk_bytes(self) >= self->bulk_bytes_max) {
             return false;
         }
         share->reserved_bytes = minimal_bytes;
@@ -245,7 +285,7 @@ bool read_memory_is_backlogged(const read_memory_t *self, const call_t *call)
 bool read_memory_is_plentiful(const read_memory_t *self, const call_t *call)
 {
     const memory_share_t *share = call->share;
-    size_t others = self->buffer_bytes - share->counted_bytes;
+    size_t others = all_buffer_bytes(self) - share->counted_bytes;
     size_t siblings = share->account->buffer_bytes - share->counted_bytes;
     return siblings < left_of(self->pool_bytes, others) / 8;
 }
@@ -270,6 +310,31 @@ static void wake_accounts(read_memory_t *self, call_list_t *woken)
 
 /* ---- bulk ---- */
 
+static void publish_bulk(read_memory_t *self)
+{
+    const memory_share_t *oldest = self->oldest;
+    tally_set(&self->bulk_tally, self->bulk_bytes, 1);
+    self->siblings->oldest_bulk_bytes[self->sibling_index] = oldest ? oldest->bulk_bytes : 0;
+    self->siblings->oldest_bulk_tickets[self->sibling_index] = oldest ? oldest->ticket : 0;
+}
+
+/* Returns the member's oldest holder if it is a call of this gateway, or else NULL. Sets *bytes to what it holds. */
+static const memory_share_t *find_oldest(const read_memory_t *self, size_t *bytes)
+{
+    const memory_share_t *oldest = self->oldest;
+    uint64_t lowest = oldest->ticket;
+    *bytes = oldest->bulk_bytes;
+    for (size_t i = 0; self->siblings && i < LIMIT_GATEWAYS; i++) {
+        uint64_t ticket = self->siblings->oldest_bulk_tickets[i];
+        if (ticket && ticket < lowest) {
+            lowest = ticket;
+            oldest = NULL;
+            *bytes = self->siblings->oldest_bulk_bytes[i];
+        }
+    }
+    return oldest;
+}
+
 static void count_bulk(read_memory_t *self, memory_share_t *share, size_t bytes)
 {
     if (bytes && !share->bulk_bytes) {
@@ -277,6 +342,7 @@ static void count_bulk(read_memory_t *self, memory_share_t *share, size_t bytes)
         share->newer = NULL;
         *(share->older ? &share->older->newer : &self->oldest) = share;
         self->newest = share;
+        share->ticket = self->siblings ? ++self->siblings->last_bulk_ticket : 0;
     } else if (!bytes && share->bulk_bytes) {
         *(share->older ? &share->older->newer : &self->oldest) = share->newer;
         *(share->newer ? &share->newer->older : &self->newest) = share->older;
@@ -287,15 +353,19 @@ static void count_bulk(read_memory_t *self, memory_share_t *share, size_t bytes)
     share->bulk_bytes = bytes;
     share->account->bulk_bytes += change;
     self->bulk_bytes += change;
+    if (self->siblings && change) {
+        publish_bulk(self);
+    }
 }
 
 /* The oldest holder is not counted, so that it cannot block the smaller sorts of others. */
 static bool is_within_bulk_share(const read_memory_t *self, const memory_share_t *share)
 {
-    const memory_share_t *oldest = self->oldest;
-    size_t all = self->bulk_bytes - oldest->bulk_bytes;
-    size_t own =
-        share->account->bulk_bytes - (share->account == oldest->account ? oldest->bulk_bytes : 0);
+    size_t oldest_bytes = 0;
+    const memory_share_t *oldest = find_oldest(self, &oldest_bytes);
+    size_t all = left_of(all_bulk_bytes(self), oldest_bytes);
+    size_t own = share->account->bulk_bytes -
+                 (oldest && share->account == oldest->account ? oldest_bytes : 0);
     return share == oldest || own <= left_of(self->bulk_bytes_max / 2, all) / 2;
 }
 
@@ -314,11 +384,16 @@ bool read_memory_hold_bulk(read_memory_t *self, call_t *call, size_t bytes)
 
 call_t *read_memory_blocker(const read_memory_t *self, bool *blocks_others)
 {
-    *blocks_others = false;
+    *blocks_others = tally_others(&self->bulk_waiter_tally) > 0;
     for (const call_t *call = self->bulk_waiters.first; call; call = call->next) {
         *blocks_others |= call->share->account != self->oldest->account;
     }
-    return self->bulk_waiters.count ? self->oldest->call : NULL;
+    if (!self->oldest || (!self->bulk_waiters.count && !*blocks_others)) {
+        return NULL;
+    }
+    size_t oldest_bytes = 0;
+    const memory_share_t *oldest = find_oldest(self, &oldest_bytes);
+    return oldest ? oldest->call : NULL;
 }
 
 /* ---- both ---- */

@@ -10,7 +10,10 @@
  *            length thresholds for shared-memory packet switches"). The same rule limits all connections of a user.
  *            When many stalled connections have exhausted the pool, another one still gets a minimal buffer.
  *   bulk     sorts, and responses that must be built whole. Their size is not known in advance, so calls may wait while
- *            they hold some. The oldest holder never waits, which rules out deadlock. */
+ *            they hold some. The oldest holder never waits, which rules out deadlock.
+ *
+ * Several gRPC gateways share both pools. Each counts what the others hold, and only the member's oldest holder of bulk
+ * memory is exempt from waiting. */
 #pragma once
 
 #include "actors/gateway/api/core/call.h"
@@ -34,10 +37,20 @@ typedef struct {
     call_list_t bulk_waiters;
 
     bool may_wake; /* memory was released since the waiters were last looked at */
+
+    siblings_t *siblings; /* NULL = the pools are this gateway's alone */
+    unsigned sibling_index;
+    tally_t buffer_tally, bulk_tally, bulk_waiter_tally;
 } read_memory_t;
 
 /* All sizes follow from `read_bytes` (api_cfg_t), so tests get tiny parts from a tiny budget. */
 void read_memory_init(read_memory_t *self, size_t read_bytes);
+/* Shares the pools with the other gateways. Call it before the first call. */
+void read_memory_share_limits(read_memory_t *self, siblings_t *siblings, unsigned index);
+/* With shared pools, call this in each turn, and have frequent turns while there are waiters. It makes
+ * read_memory_wake look for memory that other gateways have freed. */
+void read_memory_poll(read_memory_t *self);
+bool read_memory_has_waiters(const read_memory_t *self);
 /* All calls must have been released. */
 void read_memory_deinit(read_memory_t *self);
 

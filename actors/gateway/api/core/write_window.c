@@ -28,7 +28,7 @@ enum {
 
 void write_window_init(write_window_t *self)
 {
-    *self = (write_window_t){.size = INITIAL_BYTES, .oldest = 1, .next = 1};
+    *self = (write_window_t){.size = INITIAL_BYTES, .oldest = 1, .next = 1, .part = 1, .parts = 1};
 }
 
 void write_window_deinit(write_window_t *self)
@@ -39,7 +39,9 @@ void write_window_deinit(write_window_t *self)
 
 static uint64_t base_target_us(const write_window_t *self)
 {
-    return BASE_FACTOR * self->base_us + QUEUE_US;
+    uint64_t base_us =
+        self->shared_base_us ? earlier(self->shared_base_us, self->base_us) : self->base_us;
+    return BASE_FACTOR * base_us + QUEUE_US;
 }
 
 /* ---- proposals in flight ---- */
@@ -180,10 +182,27 @@ uint64_t write_window_deadline(const write_window_t *self)
 
 /* ---- the size ---- */
 
+/* Never returns less than 2, so that each of the two bursts has room for a proposal. */
+static uint64_t own_part(const write_window_t *self, uint64_t bytes)
+{
+    uint64_t part = bytes * self->part / self->parts;
+    return part > 2 ? part : 2;
+}
+
 static void resize(write_window_t *self, uint64_t size)
 {
-    size = size < WINDOW_BYTES_MAX ? size : WINDOW_BYTES_MAX;
-    self->size = (size_t)(size > WINDOW_BYTES_MIN ? size : WINDOW_BYTES_MIN);
+    uint64_t least = own_part(self, WINDOW_BYTES_MIN);
+    uint64_t most = own_part(self, WINDOW_BYTES_MAX);
+    size = size < most ? size : most;
+    self->size = (size_t)(size > least ? size : least);
+}
+
+void write_window_share(write_window_t *self, size_t part, size_t parts, uint64_t base_us)
+{
+    self->part = part;
+    self->parts = parts;
+    self->shared_base_us = base_us;
+    resize(self, self->size);
 }
 
 void write_window_shrink(write_window_t *self)
@@ -232,14 +251,14 @@ static void end_round(write_window_t *self, uint64_t now_us)
     size_t largest = self->largest < LARGEST_BYTES_MAX ? self->largest : LARGEST_BYTES_MAX;
     uint64_t target_us = base_target_us(self) + largest / WINDOW_BYTES_PER_US;
     uint64_t round_us = now_us > self->round_us ? now_us - self->round_us : 1;
-    uint64_t wanted =
-        (self->delivered - self->round_delivered) * target_us / round_us + INCREASE_BYTES;
+    uint64_t wanted = (self->delivered - self->round_delivered) * target_us / round_us +
+                      own_part(self, INCREASE_BYTES);
     if (!self->is_probing && wanted > self->size && self->was_full) {
         resize(self, wanted < 2 * (uint64_t)self->size ? wanted : 2 * (uint64_t)self->size);
     } else if (!self->is_probing && wanted < self->size && self->sample_us > target_us) {
         resize(self, (self->size + wanted) / 2);
     }
-    if (self->size <= (size_t)2 * WINDOW_BYTES_MIN) {
+    if (self->size <= 2 * own_part(self, WINDOW_BYTES_MIN)) {
         self->probe_rounds = PROBE_ROUNDS_MIN;
     }
     if (self->was_full && self->busy_rounds >= self->probe_rounds) {

@@ -58,6 +58,9 @@ typedef struct {
     bool has_base;
     bool is_probing; /* the pipeline is being drained to measure base_us */
     uint64_t probe;  /* the flight that measures it; 0 = not sent yet */
+
+    size_t part, parts;      /* the fraction of the member's window that this gateway is due */
+    uint64_t shared_base_us; /* the lowest base latency of the gateways that compete; 0 = none */
 } write_window_t;
 
 void write_window_init(write_window_t *self);
@@ -76,6 +79,9 @@ void write_window_deliver(write_window_t *self, uint64_t flight, uint64_t reques
 void write_window_forget(write_window_t *self, uint64_t flight);
 /* Releases all proposals. */
 void write_window_clear(write_window_t *self);
+/* Scales the window's bounds and its growth to `part` of `parts`. Competing windows converge to sizes in proportion to
+ * their growth. `base_us` is the lowest base latency among them, or 0. */
+void write_window_share(write_window_t *self, size_t part, size_t parts, uint64_t base_us);
 /* Halves the window. */
 void write_window_shrink(write_window_t *self);
 /* Notes the member's applied index, and the bytes of all entries that it has applied. */

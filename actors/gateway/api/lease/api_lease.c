@@ -109,7 +109,7 @@ static void send(api_t *self, const msg_lease_ask_t *item)
 {
     msg_t *msg = msg_new(MSG_LEASE_ASK);
     msg->u.lease_ask = *item;
-    msg->u.lease_ask.applied_index = self->applied_index;
+    msg->u.lease_ask.applied_index = api_newest_index(self);
     outbox_put(self->out, ACTOR_LEASE, &msg);
 }
 

@@ -8,6 +8,24 @@
 static const char too_many[] = "quoral: this member is already sending the maximum number of "
                                "snapshots; retry later or use another member";
 
+/* Takes one of the LIMIT_EXPORTS places that the member's gRPC gateways share. */
+static bool reserve_export(const api_t *self)
+{
+    siblings_t *siblings = self->cfg.siblings;
+    if (siblings && siblings->exports++ >= LIMIT_EXPORTS) {
+        siblings->exports--;
+        return false;
+    }
+    return true;
+}
+
+static void release_export(const api_t *self)
+{
+    if (self->cfg.siblings) {
+        self->cfg.siblings->exports--;
+    }
+}
+
 /* As in etcd, only the client's own deadline limits the call. */
 void api_on_snapshot(api_t *self, call_t *call, request_t *request)
 {
@@ -15,7 +33,7 @@ void api_on_snapshot(api_t *self, call_t *call, request_t *request)
     maintenance_service_t *service = call->service;
     for (size_t i = 0; i < LIMIT_EXPORTS; i++) {
         api_export_t *export = &service->exports[i];
-        if (export->id == 0) {
+        if (export->id == 0 && reserve_export(self)) {
             *export = (api_export_t){.id = ++service->last_export_id, .call = call};
             call->state = export;
             api_clear_timeout(self, call);
@@ -27,9 +45,9 @@ void api_on_snapshot(api_t *self, call_t *call, request_t *request)
 
 void api_snapshot_destroy(api_t *self, call_t *call)
 {
-    (void)self;
     api_export_t *export = call->state;
     if (export) {
+        release_export(self);
         export->call = NULL;
     }
 }
@@ -109,6 +127,7 @@ void api_on_exported(api_t *self, maintenance_service_t *service, const msg_expo
     if (piece->is_over) {
         outbox_log(self->out, LEVEL_INFO, "successfully sent database snapshot to client",
                    LOG_FIELDS(log_u64("total-bytes", piece->total)));
+        release_export(self);
         call->state = NULL;
         *export = (api_export_t){0};
         api_finish(self, call, GRPC_OK, "");

@@ -90,7 +90,8 @@ static void flush(api_t *self, void *state)
     if (!self->store) {
         return; /* what "now" is, is not known yet */
     }
-    watch_queue_flush(&service->queue, self->out, self->revision);
+    watch_queue_share_limits(&service->queue, self->cfg.siblings);
+    watch_queue_flush(&service->queue, self->out, api_newest_revision(self));
     report_consumed(self, service);
 }
 
@@ -592,7 +593,7 @@ static void destroy(api_t *self, void *state)
 }
 
 const api_service_t api_watch_service = {.state_size = sizeof(watch_service_t),
-                                         .message = on_message,
+.message = on_message,
                                          .event = on_event,
                                          .end_turn = flush,
                                          .destroy = destroy};

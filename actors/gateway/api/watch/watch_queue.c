@@ -5,6 +5,14 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
+void watch_queue_share_limits(watch_queue_t *self, siblings_t *siblings)
+{
+    if (siblings) {
+        self->count_tally.total = &siblings->watch_requests;
+        self->bytes_tally.total = &siblings->watch_request_bytes;
+    }
+}
+
 void watch_queue_push(watch_queue_t *self, msg_t **msg_p)
 {
     self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
@@ -15,8 +23,8 @@ void watch_queue_push(watch_queue_t *self, msg_t **msg_p)
 
 static bool is_below(const watch_queue_t *self, size_t factor)
 {
-    return self->count < factor * LIMIT_WATCH_WAITING &&
-           self->bytes < factor * LIMIT_WATCH_WAITING_BYTES;
+    return self->count + tally_others(&self->count_tally) < factor * LIMIT_WATCH_WAITING &&
+           self->bytes + tally_others(&self->bytes_tally) < factor * LIMIT_WATCH_WAITING_BYTES;
 }
 
 bool watch_queue_admits(const watch_queue_t *self, size_t *backlog, size_t calls)
@@ -40,6 +48,8 @@ void watch_queue_flush(watch_queue_t *self, outbox_t *out, int64_t revision)
         outbox_put(out, ACTOR_WATCH, &msg);
     }
     self->count -= sent;
+    tally_set(&self->count_tally, self->count, 1);
+    tally_set(&self->bytes_tally, self->bytes, 1);
     if (sent && self->count) {
         memmove(self->items, self->items + sent, self->count * sizeof *self->items);
     }

@@ -4,6 +4,8 @@
 
 #include "base/prng.h"
 #include "base/xalloc.h"
+#include "server/options/cgroup.h"
+#include "server/options/gateway_count.h"
 #include "server/options/memory_limit.h"
 #include "tests/support/test.h"
 
@@ -23,7 +25,7 @@ static char *read_file(const char *path, buf_t *content)
 static uint64_t limit_with(const char *const *these)
 {
     files = these;
-    return memory_limit_of_cgroup(read_file);
+    return cgroup_memory_bytes(read_file);
 }
 
 #define LIMIT_WITH(...) limit_with((const char *const[]){"/proc/self/cgroup", __VA_ARGS__, NULL})
@@ -63,6 +65,45 @@ TEST(the_lowest_limit_among_the_ancestors_applies)
                                     "/sys/fs/cgroup/a.slice/b/memory.max", texts[2]),
                          lowest);
     }
+}
+
+TEST(a_cpu_quota_is_rounded_up_to_whole_cores)
+{
+    prng_t prng = {.state = 1};
+    for (int round = 0; round < 1000; round++) {
+        uint64_t period = 1000 + prng_below(&prng, 1000000);
+        uint64_t quota = 1 + prng_below(&prng, 64 * period);
+        char both[64], quota_text[32], period_text[32];
+        snprintf(both, sizeof both, "%" PRIu64 " %" PRIu64 "\n", quota, period);
+        snprintf(quota_text, sizeof quota_text, "%" PRIu64 "\n", quota);
+        snprintf(period_text, sizeof period_text, "%" PRIu64 "\n", period);
+        files = (const char *const[]){"/proc/self/cgroup",
+                                      "0::/a\n",
+                                      "/sys/fs/cgroup/cpu.max",
+                                      both,
+                                      "/sys/fs/cgroup/a/cpu.max",
+                                      "max 100000\n",
+                                      NULL};
+        assert_int_equal(cgroup_cpu_cores(read_file), (quota + period - 1) / period);
+        files = (const char *const[]){"/proc/self/cgroup",
+                                      "3:cpuset:/\n2:cpuacct,cpu:/a\n",
+                                      "/sys/fs/cgroup/cpu/a/cpu.cfs_quota_us",
+                                      quota_text,
+                                      "/sys/fs/cgroup/cpu/a/cpu.cfs_period_us",
+                                      period_text,
+                                      NULL};
+        assert_int_equal(cgroup_cpu_cores(read_file), (quota + period - 1) / period);
+    }
+}
+
+TEST(the_default_number_of_gateways_follows_the_scarcest_resource)
+{
+    assert_int_equal(gateway_count_default(1, UINT64_MAX, UINT64_MAX), 1);
+    assert_int_equal(gateway_count_default(2, UINT64_MAX, UINT64_MAX), 1);
+    assert_int_equal(gateway_count_default(8, UINT64_MAX, UINT64_MAX), 4);
+    assert_int_equal(gateway_count_default(128, UINT64_MAX, UINT64_MAX), 8);
+    assert_int_equal(gateway_count_default(128, 512 << 20, UINT64_MAX), 2);
+    assert_int_equal(gateway_count_default(128, UINT64_MAX, 400), 1);
 }
 
 TEST(the_default_response_size_follows_the_memory_limit)

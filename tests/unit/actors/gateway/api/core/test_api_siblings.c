@@ -1,0 +1,97 @@
+/* What the request cores of several gRPC gateways share: the store's position, limits and memory. */
+#include <stdlib.h>
+
+#include "actors/gateway/api/core/clients.h"
+#include "actors/gateway/api/core/read_memory.h"
+#include "base/xalloc.h"
+#include "tests/support/api_rig.h"
+#include "tests/support/test.h"
+
+TEST(a_watch_starts_after_a_write_that_only_another_gateway_has_heard_of)
+{
+    siblings_t *siblings = xcalloc(1, sizeof *siblings);
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.siblings = siblings, .sibling_index = 1});
+    api_rig_ready(rig);
+    rig->applier_metrics.newest_revision = 7;
+    rig->applier_metrics.announced_index = rig->applier_metrics.newest_index = rig->index + 6;
+    assert_true(api_has_missed_announcement(rig->api));
+    Etcdserverpb__WatchCreateRequest create = ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &create;
+    api_rig_send(rig, api_rig_begin(rig, METHOD_WATCH), &request);
+    api_rig_turn(rig);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_WATCH, MSG_WATCH_CREATE);
+    assert_int_equal(msg->u.watch_create.head_revision, 7);
+    assert_true(api_has_missed_announcement(rig->api)); /* the position does not replace it */
+    msg_free(&msg);
+    api_rig_free(&rig);
+    free(siblings);
+}
+
+typedef struct {
+    api_clients_t clients;
+    read_memory_t memory;
+    call_t call;
+} sibling_rig_t;
+
+enum { BUDGET = 1 << 20 };
+
+static void open_pair(sibling_rig_t pair[2], siblings_t *siblings)
+{
+    for (unsigned i = 0; i < 2; i++) {
+        clients_share_limits(&pair[i].clients, siblings);
+        read_memory_init(&pair[i].memory, BUDGET);
+        read_memory_share_limits(&pair[i].memory, siblings, i);
+        pair[i].call = (call_t){.connection = 1, .client = clients_open(&pair[i].clients, 1)};
+    }
+}
+
+static void close_pair(sibling_rig_t pair[2], siblings_t *siblings)
+{
+    for (unsigned i = 0; i < 2; i++) {
+        call_list_leave(&pair[i].call);
+        read_memory_release(&pair[i].memory, &pair[i].call);
+        read_memory_deinit(&pair[i].memory);
+        clients_hold(&pair[i].clients, &pair[i].call, API_SHARE_HELD, 0);
+        clients_unref(&pair[i].clients, &pair[i].call.client);
+        clients_deinit(&pair[i].clients);
+    }
+    assert_int_equal(siblings->member.shares[API_SHARE_HELD] + siblings->bulk_bytes, 0);
+    free(siblings);
+}
+
+TEST(one_client_can_use_a_whole_limit_and_then_only_the_reserve_is_left)
+{
+    siblings_t *siblings = xcalloc(1, sizeof *siblings);
+    sibling_rig_t pair[2] = {0};
+    open_pair(pair, siblings);
+    assert_true(
+        clients_admit(&pair[0].clients, pair[0].call.client, API_SHARE_HELD, BUDGET, BUDGET));
+    clients_hold(&pair[0].clients, &pair[0].call, API_SHARE_HELD, BUDGET);
+    const api_client_t *other = pair[1].call.client;
+    assert_false(clients_admit(&pair[1].clients, other, API_SHARE_HELD, BUDGET / 2, BUDGET));
+    assert_true(clients_admit(&pair[1].clients, other, API_SHARE_HELD, BUDGET / 32, BUDGET));
+    close_pair(pair, siblings);
+}
+
+TEST(only_the_oldest_sort_of_the_member_never_waits)
+{
+    siblings_t *siblings = xcalloc(1, sizeof *siblings);
+    sibling_rig_t pair[2] = {0};
+    open_pair(pair, siblings);
+    assert_true(read_memory_hold_bulk(&pair[0].memory, &pair[0].call, BUDGET));
+    assert_false(read_memory_hold_bulk(&pair[1].memory, &pair[1].call, BUDGET / 2));
+    call_list_t woken = {0};
+    read_memory_poll(&pair[1].memory);
+    read_memory_wake(&pair[1].memory, &woken);
+    assert_int_equal(woken.count, 0);
+    bool blocks_others = false;
+    assert_ptr_equal(read_memory_blocker(&pair[0].memory, &blocks_others), &pair[0].call);
+    assert_true(blocks_others);
+    read_memory_release(&pair[0].memory, &pair[0].call);
+    read_memory_poll(&pair[1].memory);
+    read_memory_wake(&pair[1].memory, &woken);
+    assert_ptr_equal(call_list_take(&woken), &pair[1].call);
+    close_pair(pair, siblings);
+}
