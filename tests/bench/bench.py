@@ -31,6 +31,7 @@ import bench_native  # noqa: E402  pylint: disable=wrong-import-position
 import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
 import bench_registry  # noqa: E402  pylint: disable=wrong-import-position
 import bench_slow_disk  # noqa: E402  pylint: disable=wrong-import-position
+import bench_threads  # noqa: E402  pylint: disable=wrong-import-position
 import bench_tls  # noqa: E402  pylint: disable=wrong-import-position
 from bench_fanout import Broken  # noqa: E402  pylint: disable=wrong-import-position
 from harness import support  # noqa: E402  pylint: disable=wrong-import-position
@@ -309,6 +310,7 @@ class Bench:
             groups = {"one_key": self.one_key, "ways_in": bench_native.NativeRows(self).run, "fan_out": self.fan_out,
                       "many_subscribers": bench_fanout.FanOutRows(self).run, "many_keys": self.many_keys,
                       "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run,
+                      "threads": bench_threads.ThreadRows(self).run,
                       "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
                       "slow_disk": lambda: bench_slow_disk.run(self)}

@@ -21,7 +21,6 @@ KEYS, KEYS_PER_TXN = 1000, 125
 WORK = {"put": ("Put", 16), "get": ("Range", 16), "range 1000": ("Range", 1)}  # the method, and calls per connection
 GATEWAYS = (1, 4)
 ESTIMATE = "estimate /s on %d cores" % CORES
-GOALS = {}
 
 
 def row_name(work, gateways):
