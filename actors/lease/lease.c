@@ -19,9 +19,12 @@
 #include "messages/field_numbers.h"
 
 enum {
-    EXPIRY_INTERVAL_US = 500000, /* how often the leader looks, as etcd */
-    EXPIRY_BATCH_MAX = 500,      /* per look: a thousand a second, as etcd */
-    REPROPOSE_US = 5000000,      /* a revoke that was not applied by then is proposed again */
+    EXPIRY_CHECK_US = 100000, /* leases that expire within this time share a proposal */
+    /* The next batch of expiries waits until the previous one is applied, so clients' writes queue behind at most one
+     * batch. It waits no longer than this, because the previous one may have been lost. */
+    EXPIRY_INTERVAL_US = 500000,
+    EXPIRY_BATCH_MAX = 500, /* takes a few milliseconds to apply */
+    REPROPOSE_US = 5000000, /* a revoke that was not applied by then is proposed again */
 };
 
 lease_t *lease_new(const lease_cfg_t *cfg, metrics_t *metrics)
@@ -66,6 +69,9 @@ static void on_revoked(lease_t *self, int64_t id, outbox_t *out)
     if (entry) {
         if (entry->expiring) {
             metrics_add(self->metrics, METRIC_LEASES_EXPIRED, 1);
+        }
+        if (entry->expiring && id == self->last_expiring_id && !self->suspended) {
+            self->next_expiry_us = earlier(self->next_expiry_us, self->next_batch_us);
         }
         lease_table_remove(&self->table, entry);
         lease_release_waiting(self, id, out);
@@ -245,9 +251,12 @@ static void propose_expired(lease_t *self, uint64_t now_us, outbox_t *out)
            first->deadline_us <= now_us) {
         propose->items[propose->count++].payload = encode_revoke(first->id);
         first->expiring = true;
+        self->last_expiring_id = first->id;
         lease_table_move(&self->table, first, now_us + REPROPOSE_US);
     }
     if (propose->count) {
+        self->next_expiry_us = now_us + EXPIRY_INTERVAL_US;
+        self->next_batch_us = now_us + (propose->count < EXPIRY_BATCH_MAX ? EXPIRY_CHECK_US : 0);
         outbox_put(out, ACTOR_REPLICATOR, &msg);
     }
     msg_free(&msg);
@@ -267,7 +276,7 @@ static void expire(lease_t *self, uint64_t now_us, outbox_t *out)
     if (self->term == 0 || self->suspended || now_us < self->next_expiry_us) {
         return;
     }
-    self->next_expiry_us = now_us + EXPIRY_INTERVAL_US;
+    self->next_expiry_us = now_us + EXPIRY_CHECK_US;
     const lease_entry_t *first = lease_table_first(&self->table);
     if (first && first->deadline_us <= now_us && outbox_room(out, ACTOR_REPLICATOR)) {
         renew_for_waiting(self, &self->applying, now_us); /* invariant 7 */

@@ -77,11 +77,13 @@ struct lease {
     msg_role_t role;
     uint64_t term; /* that this member leads; 0 = not the leader */
     uint64_t next_expiry_us;
-    uint64_t applied_index; /* as far as it was asked for */
-    uint64_t changes_index; /* the table has all changes up to here; at least applied_index */
-    bool has_new_changes;   /* keepalives in `applying` may no longer have to wait */
-    bool is_awaiting;       /* NOTIFY_APPLIED_AT is not answered */
-    bool listing;           /* a list of all leases is coming in; RESTORED ends it */
+    int64_t last_expiring_id; /* the last lease in the latest batch of expiries */
+    uint64_t next_batch_us;   /* next_expiry_us moves up to this when that lease is revoked */
+    uint64_t applied_index;   /* as far as it was asked for */
+    uint64_t changes_index;   /* the table has all changes up to here; at least applied_index */
+    bool has_new_changes;     /* keepalives in `applying` may no longer have to wait */
+    bool is_awaiting;         /* NOTIFY_APPLIED_AT is not answered */
+    bool listing;             /* a list of all leases is coming in; RESTORED ends it */
 
     questions_t asked, confirming, applying;
     questions_t waiting;  /* for the outcome of a revoke */

@@ -13,7 +13,7 @@ TEST(a_lease_expires_through_the_log_and_only_after_its_ttl)
     lt_change(&test, LEASE_GRANTED, 7, 5);
     lt_pass(&test, 5 * SECOND - 1);
     core_test_expect_nothing(&test);
-    lt_pass(&test, 1 + SECOND / 2); /* the leader looks every half second */
+    lt_pass(&test, 1 + SECOND / 10); /* the leader checks ten times per second */
     msg_t *propose = core_test_expect(&test, ACTOR_REPLICATOR, MSG_PROPOSE);
     assert_int_equal(propose->u.propose.expect_term, 3);
     assert_int_equal(propose->u.propose.count, 1);
@@ -329,6 +329,72 @@ TEST(a_lost_revoke_is_proposed_again)
         assert_int_equal(propose->u.propose.count, 1);
         msg_free(&propose);
     }
+    core_test_end(&test);
+}
+
+static size_t expect_expiries(core_test_t *test)
+{
+    msg_t *propose = core_test_expect(test, ACTOR_REPLICATOR, MSG_PROPOSE);
+    size_t count = propose->u.propose.count;
+    msg_free(&propose);
+    core_test_expect_nothing(test);
+    return count;
+}
+
+/* Leases 1 to `count` are due, and the first batch has just been proposed. */
+static core_test_t start_mass_expiry(int64_t count)
+{
+    core_test_t test = lt_start();
+    lt_lead(&test, 1);
+    for (int64_t id = 1; id <= count; id++) {
+        lt_change(&test, LEASE_GRANTED, id, 5);
+    }
+    lt_pass(&test, 4 * SECOND);
+    lt_pass(&test, SECOND);
+    return test;
+}
+
+TEST(a_mass_expiry_proceeds_as_fast_as_its_batches_are_applied)
+{
+    enum { LEASES = 20000, BATCH = 500, COMMIT_US = 10000 };
+    core_test_t test = start_mass_expiry(LEASES);
+    uint64_t deadline_us = test.now_us;
+    lt_change(&test, LEASE_GRANTED, LEASES + 1, 1); /* not due, and not swept along */
+    for (int64_t id = 1; id <= LEASES;) {
+        assert_int_equal(expect_expiries(&test), BATCH);
+        for (int i = 1; i < BATCH; i++) {
+            lt_change(&test, LEASE_REVOKED, id++, 0);
+        }
+        lt_pass(&test, COMMIT_US);
+        core_test_expect_nothing(&test); /* clients' writes wait for at most one batch */
+        lt_change(&test, LEASE_REVOKED, id++, 0);
+        core_test_flush(&test);
+    }
+    core_test_expect_nothing(&test);
+    assert_true(test.now_us - deadline_us < SECOND / 2);
+    core_test_end(&test);
+}
+
+TEST(a_lost_batch_of_expiries_delays_the_next_by_half_a_second)
+{
+    core_test_t test = start_mass_expiry(600);
+    assert_int_equal(expect_expiries(&test), 500);
+    lt_pass(&test, SECOND / 2 - 1);
+    core_test_expect_nothing(&test);
+    lt_pass(&test, 1);
+    assert_int_equal(expect_expiries(&test), 100);
+    core_test_end(&test);
+}
+
+TEST(a_pause_interrupts_a_mass_expiry)
+{
+    core_test_t test = start_mass_expiry(600);
+    assert_int_equal(expect_expiries(&test), 500);
+    test.now_us += 2 * SECOND;
+    lt_change(&test, LEASE_REVOKED, 500, 0);
+    lt_confirm(&test); /* the remaining leases get their full TTL again */
+    lt_pass(&test, 2 * SECOND);
+    core_test_expect_nothing(&test);
     core_test_end(&test);
 }
 
