@@ -26,9 +26,11 @@ typedef struct {
     const char *prefix; /* of the services' keys */
     uint64_t lease_seed;
     uint64_t renewals; /* keepalives sent */
+    uint64_t acknowledged;
     uint64_t renewals_max;
-    int64_t end_ns;      /* no keepalive is sent after this time */
-    int64_t *renewed_ns; /* when each instance's last keepalive was sent; 0 once it has expired */
+    int64_t end_ns; /* no keepalive is sent after this time */
+    /* When each instance's grant or last acknowledged keepalive was sent; 0 once it has expired. */
+    int64_t *renewed_ns;
     uint64_t expired;
 } registry_t;
 
@@ -72,6 +74,7 @@ static const char *next_registration(void *arg, uint64_t number, unsigned step, 
     registry_t *self = arg;
     uint64_t instance = load_permute(number, self->options->keys);
     if (step == 0) {
+        self->renewed_ns[instance] = load_now_ns();
         buf_field_u64(request, PB_LEASE_GRANT_REQUEST_TTL, self->options->ttl_s);
         buf_field_u64(request, PB_LEASE_GRANT_REQUEST_ID, lease_of(self, instance));
         return "/etcdserverpb.Lease/LeaseGrant";
@@ -144,7 +147,6 @@ static void send_keepalives(renewer_t *renewer)
            self->renewals < self->renewals_max && now_ns < self->end_ns) {
         uint64_t instance = load_permute(self->renewals++, self->options->keys);
         renewer->ring[renewer->sent++ % renewer->capacity] = (renewal_t){instance, now_ns};
-        self->renewed_ns[instance] = now_ns;
         buf_clear(&renewer->request);
         buf_field_u64(&renewer->request, PB_LEASE_KEEP_ALIVE_REQUEST_ID, lease_of(self, instance));
         grpc_stream_send(renewer->stream, renewer->request.data, renewer->request.len);
@@ -165,6 +167,8 @@ static void on_keepalive(void *arg, const uint8_t *message, size_t size)
         return;
     }
     renewer->answered++;
+    self->renewed_ns[renewal.instance] = renewal.sent_ns;
+    self->acknowledged++;
     self->result->requests++;
     load_histogram_add(&self->result->latency, load_now_ns() - renewal.sent_ns);
     send_keepalives(renewer);
@@ -201,7 +205,7 @@ static void renew(registry_t *self, uint64_t count)
                                                    .arg = renewer});
         send_keepalives(renewer);
     }
-    while (result->errors == 0 && result->requests < self->renewals) {
+    while (result->errors == 0 && self->acknowledged < self->renewals) {
         load_pool_run(&self->pool, 10);
         if (load_now_ns() > self->end_ns + LOAD_GRACE_S * LOAD_SECOND_NS) {
             load_note_error(result, "keepalives got no response");
@@ -232,13 +236,15 @@ static void on_expiry(void *arg, slice_t event)
     slice_t key = load_field(load_field(event, PB_EVENT_KV).data, PB_KEY_VALUE_KEY).data;
     uint64_t instance = load_key_number(key, NAME_DIGITS);
     if (instance >= self->options->keys || self->renewed_ns[instance] == 0) {
-        load_note_error(self->result, "a key was deleted twice, or before its keepalive");
+        load_note_error(self->result, "an unknown key was deleted, or a key was deleted twice");
         return;
     }
     int64_t late_ns =
         load_now_ns() - self->renewed_ns[instance] - (int64_t)self->options->ttl_s * LOAD_SECOND_NS;
     if (late_ns < 0) {
         load_note_error(self->result, "a lease expired early");
+    } else if (self->acknowledged < self->options->keys) {
+        load_note_error(self->result, "--ttl is too short to register and renew all leases");
     }
     self->renewed_ns[instance] = 0;
     self->expired++;
