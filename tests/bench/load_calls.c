@@ -113,7 +113,7 @@ static int start_due(load_calls_t *self, uint64_t limit, int64_t now_ns)
             return wait_ms < WAIT_MS_MAX ? (int)wait_ms : WAIT_MS_MAX;
         }
         slot_t *slot = self->idle[--self->idle_count];
-        /* A closed loop keeps each slot on one connection. At a rate, few slots are in use, so the operations rotate. */
+        /* A closed loop keeps each slot on one connection. At a rate, few slots are in use, so operations rotate. */
         uint64_t position = cfg->rate > 0 ? self->started : (uint64_t)(slot - self->slots);
         slot->client = cfg->pool->clients[position % cfg->connections];
         slot->number = self->started++;
