@@ -74,8 +74,9 @@ typedef struct {
 /* ---- expiries.c: instances of services whose leases expire ---- */
 enum {
     EXPIRY_NAME_BYTES = 256,
-    EXPIRIES_MAX =
-        16, /* services in which instances expire at the same time; more are counted less exactly */
+    /* Services whose expiries are tracked at the same time. With more, they evict each other: a mass expiry may go
+     * unreported, and each eviction costs a recount of a service's keys. */
+    EXPIRIES_MAX = 256,
 };
 
 /* A service in which some have expired. */

@@ -159,6 +159,22 @@ TEST(a_service_that_loses_most_of_its_instances_is_counted_once)
     rig_destroy(&rig);
 }
 
+TEST(many_services_that_expire_together_are_each_counted_once)
+{
+    enum { SERVICES = 40, INSTANCES = 4 * SERVICES };
+    applier_rig_t *rig = rig_new(1000);
+    for (unsigned i = 0; i < INSTANCES; i++) {
+        char key[64];
+        snprintf(key, sizeof key, "/services/s%u/%u", i % SERVICES, i);
+        register_one(rig, i + 1, key);
+    }
+    for (unsigned i = 0; i < INSTANCES; i++) {
+        expire(rig, i + 1);
+    }
+    expect_expired(rig, INSTANCES, SERVICES);
+    rig_destroy(&rig);
+}
+
 TEST(expiries_that_are_far_apart_are_not_a_mass_expiry)
 {
     applier_rig_t *rig = rig_new(1000);
