@@ -29,6 +29,7 @@ import bench_heartbeats  # noqa: E402  pylint: disable=wrong-import-position
 import bench_json  # noqa: E402  pylint: disable=wrong-import-position
 import bench_native  # noqa: E402  pylint: disable=wrong-import-position
 import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
+import bench_objects  # noqa: E402  pylint: disable=wrong-import-position
 import bench_registry  # noqa: E402  pylint: disable=wrong-import-position
 import bench_slow_disk  # noqa: E402  pylint: disable=wrong-import-position
 import bench_threads  # noqa: E402  pylint: disable=wrong-import-position
@@ -63,6 +64,7 @@ GOALS = {
     **bench_fanout.GOALS,
     **bench_tls.GOALS,
     **bench_json.GOALS,
+    **bench_objects.GOALS,
     **bench_heartbeats.GOALS,
     **bench_registry.GOALS,
 }
@@ -311,6 +313,7 @@ class Bench:
                       "many_subscribers": bench_fanout.FanOutRows(self).run, "many_keys": self.many_keys,
                       "three_members": bench_cluster.ClusterRows(self).run, "tls": bench_tls.TlsRows(self).run,
                       "threads": bench_threads.ThreadRows(self).run,
+                      "objects": bench_objects.ObjectRows(self).run,
                       "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
                       "slow_disk": lambda: bench_slow_disk.run(self)}

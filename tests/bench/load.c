@@ -23,8 +23,12 @@
  *   --pause                    fan-out: says "standing" when all watchers stand, and goes on with a line on stdin;
  *                              keeps them after the result until stdin ends
  *
+ * The modes pods-create, pods-update and pods-list work on --keys pods, with --watchers watchers (load_objects.c).
+ * --inflight is the number of writers, or of listers for pods-list, which also updates pods if it has a --rate.
+ *
  * Ends with 1 when any request failed or any answer was wrong. */
 #include <inttypes.h>
+#include <malloc.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -137,6 +141,9 @@ int main(int argc, char **argv)
     load_options_t options;
     load_options_parse(&options, argc, argv);
     raise_descriptor_limit();
+    /* By default, glibc returns the buffers of large responses to the kernel, and then faults them in again. */
+    (void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
+    (void)mallopt(M_TRIM_THRESHOLD, 256 << 20);
     switch (options.mode) {
     case LOAD_FANOUT: load_run_fanout(&options, &result); break;
     case LOAD_READY: load_run_ready(&options, &result); break;
@@ -145,6 +152,9 @@ int main(int argc, char **argv)
     case LOAD_KEEPALIVE:
     case LOAD_DISCOVER:
     case LOAD_EXPIRE: load_run_registry(&options, &result); break;
+    case LOAD_PODS_CREATE:
+    case LOAD_PODS_UPDATE:
+    case LOAD_PODS_LIST: load_run_objects(&options, &result); break;
     default: load_run_requests(&options, &result); break;
     }
     if (options.mode != LOAD_FANOUT) {

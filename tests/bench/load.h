@@ -11,19 +11,22 @@
 #include "client/grpc/grpc_client.h"
 
 typedef enum load_mode {
-    LOAD_PUT,       /* a key out of --keys, fresh random value */
-    LOAD_GET,       /* linearizable, a key out of --keys */
-    LOAD_FILL,      /* every key of --keys once */
-    LOAD_RANGE,     /* --range-keys neighbours, with their values */
-    LOAD_COUNT,     /* count_only over all keys */
-    LOAD_LIMIT,     /* limit=1 over all keys */
-    LOAD_FANOUT,    /* --watchers, or subscribers, of what one writer changes */
-    LOAD_READY,     /* waits for the first linearizable read */
-    LOAD_HEARTBEAT, /* compare-and-put transactions for --keys nodes, with --watchers */
-    LOAD_REGISTER,  /* a lease and a key for each of --keys instances */
-    LOAD_KEEPALIVE, /* renews the leases of LOAD_REGISTER */
-    LOAD_DISCOVER,  /* lists one service of LOAD_REGISTER */
-    LOAD_EXPIRE,    /* lets --keys more instances expire together */
+    LOAD_PUT,         /* a key out of --keys, fresh random value */
+    LOAD_GET,         /* linearizable, a key out of --keys */
+    LOAD_FILL,        /* every key of --keys once */
+    LOAD_RANGE,       /* --range-keys neighbours, with their values */
+    LOAD_COUNT,       /* count_only over all keys */
+    LOAD_LIMIT,       /* limit=1 over all keys */
+    LOAD_FANOUT,      /* --watchers, or subscribers, of what one writer changes */
+    LOAD_READY,       /* waits for the first linearizable read */
+    LOAD_HEARTBEAT,   /* compare-and-put transactions for --keys nodes, with --watchers */
+    LOAD_REGISTER,    /* a lease and a key for each of --keys instances */
+    LOAD_KEEPALIVE,   /* renews the leases of LOAD_REGISTER */
+    LOAD_DISCOVER,    /* lists one service of LOAD_REGISTER */
+    LOAD_EXPIRE,      /* lets --keys more instances expire together */
+    LOAD_PODS_CREATE, /* these three: load_objects.c */
+    LOAD_PODS_UPDATE,
+    LOAD_PODS_LIST,
 } load_mode_t;
 
 typedef struct load_options {
@@ -141,4 +144,5 @@ void load_run_requests(const load_options_t *options, load_result_t *result);
 void load_run_fanout(const load_options_t *options, load_result_t *result);
 void load_run_heartbeats(const load_options_t *options, load_result_t *result);
 void load_run_registry(const load_options_t *options, load_result_t *result);
+void load_run_objects(const load_options_t *options, load_result_t *result);
 void load_run_ready(const load_options_t *options, load_result_t *result);

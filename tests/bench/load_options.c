@@ -5,9 +5,10 @@
 
 #include "tests/bench/load.h"
 
-static const char *const mode_names[] = {"put",       "get",      "fill",  "range",     "count",
-                                         "limit",     "fanout",   "ready", "heartbeat", "register",
-                                         "keepalive", "discover", "expire"};
+static const char *const mode_names[] = {"put",       "get",         "fill",        "range",
+                                         "count",     "limit",       "fanout",      "ready",
+                                         "heartbeat", "register",    "keepalive",   "discover",
+                                         "expire",    "pods-create", "pods-update", "pods-list"};
 
 enum {
     OPT_MODE,
