@@ -16,10 +16,12 @@ from harness import cluster
 from harness import support
 
 GOALS = {
-    ("3 members: put @1", "rate"): (">=", 1.5),
-    ("3 members: put @256", "rate"): (">=", 4.0),
+    ("3 members: put @1", "rate"): (">=", 1.6),
+    ("3 members: put through a follower @1", "rate"): (">=", 1.6),
+    ("3 members: put @256", "rate"): (">=", 4.5),
     ("3 members: put @256", "cpu"): ("<=", 1 / 4),
-    ("3 members: get from leader @256", "rate"): (">=", 3.5),
+    ("3 members: get from leader @1", "rate"): (">=", 1.8),
+    ("3 members: get from leader @256", "rate"): (">=", 5.0),
     ("3 members: get from leader @256", "cpu"): ("<=", 1 / 5),
     ("3 members: get from follower @256", "rate"): (">=", 3.5),
     ("3 members: get from follower @256", "cpu"): ("<=", 1 / 5),
@@ -44,7 +46,8 @@ def part_cores(servers):
 class ClusterRows:
     """The group of rows; `bench` is bench.Bench, whose recording and load it uses."""
 
-    LOAD = ["3 members: put @%d" % n for n in (1, 64, 256)] + [
+    FORWARDED = "3 members: put through a follower @1"
+    LOAD = ["3 members: put @%d" % n for n in (1, 64, 256)] + [FORWARDED] + [
         "3 members: get from %s @%d" % (who, n) for who in ("leader", "follower") for n in (1, 256)]
     WATCH = "3 members: a lone put's event at a follower"
     REST = ["3 members: memory idle", WATCH, "3 members: no writes after kill -9 of the leader",
@@ -92,6 +95,7 @@ class ClusterRows:
         for inflight in (1, 256):
             bench.h2load_row("3 members: get from leader @%d" % inflight, "Range", inflight)
         bench.server = follower
+        bench.h2load_row(self.FORWARDED, "Put", 1)
         for inflight in (1, 256):
             bench.h2load_row("3 members: get from follower @%d" % inflight, "Range", inflight)
         bench.server = None
