@@ -38,6 +38,8 @@ typedef struct {
     bool was_heard;             /* in this term */
     uint64_t heard_us;          /* when it acknowledged anything last */
     uint64_t round;             /* highest confirmed read round: docs/internals/consensus.md */
+    uint64_t round_order;       /* when it confirmed that round, relative to the other followers */
+    uint64_t round_sent;        /* highest round that a heartbeat has asked it to confirm */
     uint64_t epoch_ms;          /* its clock, as replicator_time.c keeps it; 0 = not known */
     uint64_t not_before_us;     /* of the next probe */
     bool is_repeated;           /* the next probe says again what has not been answered */

@@ -177,9 +177,9 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
     replicator_deliver(self, out);
     replicator_measure(self, out);
     bool must_leave = replicator_must_leave(self);
-    bool has_new_round = replicator_confirm_reads(self, out);
+    replicator_confirm_reads(self, out);
     if (self->lead) {
-        replicator_lead(self, has_new_round || must_leave, out);
+        replicator_lead(self, must_leave, out);
     } else {
         replicator_follow(self, out);
     }

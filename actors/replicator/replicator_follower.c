@@ -62,6 +62,15 @@ static void exit_with_lost_entries(const replicator_t *self, uint64_t index, out
                       index, self->leader, self->open, raft_log_last_index(&self->log));
 }
 
+/* A heartbeat that only commits entries which this member has just acknowledged needs no acknowledgment of its own.
+ * A member in repair commits nothing, so to it every heartbeat would look like that. */
+static bool is_commit_notice(const replicator_t *self, const peer_heartbeat_t *heartbeat)
+{
+    return !self->is_in_repair && heartbeat->commit > self->commit &&
+           heartbeat->round <= self->round_seen &&
+           self->now_us < self->acked_us + self->cfg.heartbeat_us / 10;
+}
+
 void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     const peer_heartbeat_t *heartbeat = &peer->content->u.heartbeat;
@@ -74,13 +83,13 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
         exit_with_lost_entries(self, heartbeat->commit, out);
         return;
     }
+    self->heartbeat_ack_due |= !is_commit_notice(self, heartbeat);
     see_round(self, heartbeat->round);
     learn_commit(self, heartbeat->commit);
     self->commit_was_told = true;
     replicator_observe_time(self, heartbeat->clock_ms);
     slowness_hear_leader(&self->slowness, self->open, heartbeat->typical, heartbeat->may_be_unready,
                          self->now_us);
-    self->heartbeat_ack_due = true;
 }
 
 /* ---- appends ---- */
@@ -215,6 +224,7 @@ static void acknowledge(replicator_t *self, outbox_t *out)
         .condition = replicator_condition(self),
     };
     self->acked_term = self->open;
+    self->acked_us = self->now_us;
     self->ack_due = false;
     self->heartbeat_ack_due = false; /* it says as much */
     replicator_say(self->leader, &answer, out);

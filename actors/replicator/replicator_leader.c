@@ -56,6 +56,7 @@ void replicator_begin_leading(replicator_t *self)
 {
     self->follower_count = 0;
     self->round = 0;
+    self->tick_round = 0;
     self->tick_us = self->now_us;
     replicator_renew_followers(self);
 }
@@ -202,6 +203,7 @@ static uint64_t committed_there(const replicator_t *self, const progress_t *foll
 
 static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *out)
 {
+    follower->round_sent = self->round; /* if it is lost, the next heartbeat repeats it */
     if (!outbox_room(out, ACTOR_PEER)) {
         metrics_add(self->metrics, METRIC_HEARTBEAT_FAILURES, 1);
         return;
@@ -277,15 +279,15 @@ static uint64_t tick_due_us(const replicator_t *self)
 
 uint64_t replicator_lead_due_us(const replicator_t *self)
 {
-    uint64_t due_us = tick_due_us(self);
+    uint64_t due_us = earlier(tick_due_us(self), replicator_round_due_us(self));
     for (size_t i = 0; i < self->follower_count; i++) {
         due_us = earlier(due_us, tell_due_us(self, &self->followers[i]));
     }
     return due_us;
 }
 
-static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick,
-                          bool has_new_round, outbox_t *out)
+static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick, bool is_notified,
+                          outbox_t *out)
 {
     if (is_tick) {
         mind_kept(self, follower);
@@ -294,14 +296,14 @@ static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick
         }
         replicator_run_repair(self, follower, out);
     }
-    if (is_tick || has_new_round) {
+    if (is_tick || is_notified || replicator_round_asks(self, follower)) {
         send_heartbeat(self, follower, out);
     }
     send_appends(self, follower, out);
     tell_commit(self, follower, out);
 }
 
-void replicator_lead(replicator_t *self, bool has_new_round, outbox_t *out)
+void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out)
 {
     if (self->follower_count == 0) {
         return;
@@ -310,14 +312,14 @@ void replicator_lead(replicator_t *self, bool has_new_round, outbox_t *out)
     if (is_tick) {
         report_quorum(self, self->tick_us, out);
         self->tick_us = self->now_us;
+        self->tick_round = self->round;
     }
     /* Voters come first: commits wait for them, and the other members could use up the credit for the peer actor. */
     for (size_t i = 0; i < self->follower_count; i++) {
         if (self->followers[i].is_voter) {
-            lead_follower(self, &self->followers[i], is_tick, has_new_round, out);
+            lead_follower(self, &self->followers[i], is_tick, notifies_voters, out);
         }
     }
-    /* Only voters can confirm a read (Raft dissertation, 6.4), so the others get no heartbeat for a new round. */
     for (size_t i = 0; i < self->follower_count; i++) {
         if (!self->followers[i].is_voter) {
             lead_follower(self, &self->followers[i], is_tick, false, out);
@@ -346,7 +348,10 @@ static progress_t *heard(replicator_t *self, const msg_peer_t *peer, uint64_t ro
         return NULL;
     }
     progress_heard(follower, peer->content->incarnation, self->now_us);
-    follower->round = round > follower->round ? round : follower->round;
+    if (round > follower->round) {
+        follower->round = round;
+        follower->round_order = ++self->round_acks;
+    }
     follower->is_watched = is_watched;
     follower->epoch_ms = clock_ms ? replicator_epoch_of(self, clock_ms) : follower->epoch_ms;
     return follower;

@@ -7,13 +7,21 @@
  * term after the read had come, so where leader and asker are a quorum no round is needed. A question that is
  * repeated has a new name, so that no late answer to an older one is taken for it; an answer serves all reads that
  * came before its question was sent. */
+#include <assert.h>
+
 #include "actors/replicator/replicator_state.h"
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
 enum {
     ASK_AGAIN_HEARTBEATS = 5
 }; /* the question or its answer was lost, or the leader can't know yet */
+
+/* For this long, the leader waits for a round before it asks the remaining voters or starts another round. Reads that
+ * arrive meanwhile share the next round. It is also the most that a stalled voter or a slow link adds to a read,
+ * before the actor's timer rounds it up to whole milliseconds. */
+enum { ROUND_PATIENCE_US = 1000 };
 
 /* ---- answers ---- */
 
@@ -114,28 +122,60 @@ void replicator_on_read_forward(replicator_t *self, const msg_peer_t *peer, outb
 
 /* ---- at the leader ---- */
 
-bool replicator_confirm_reads(replicator_t *self, outbox_t *out)
+void replicator_confirm_reads(replicator_t *self, outbox_t *out)
 {
     if (self->lead == 0 || self->read_count == 0) {
-        return false;
+        return;
     }
     bool knows_commit = self->commit >= self->lead_first;
     if (replicator_is_quorum(self)) { /* nobody else has to be asked */
         if (knows_commit) {
             answer_up_to(self, UINT64_MAX, self->commit, API_NONE, out);
         }
-        return false;
+        return;
     }
     uint64_t confirmed = replicator_confirmed_round(self);
     if (knows_commit) {
         answer_up_to(self, confirmed, self->commit, API_NONE, out);
     }
+    bool is_pending = confirmed < self->round;
+    if (is_pending && self->now_us < self->round_us + ROUND_PATIENCE_US) {
+        return;
+    }
+    self->round_asks_all |= is_pending;
     bool is_wanted = self->read_count && self->reads[self->read_count - 1].round > self->round;
-    if (!is_wanted || self->round - confirmed >= LIMIT_READ_ROUNDS) {
+    if (is_wanted && self->round - confirmed < LIMIT_READ_ROUNDS) {
+        /* The first round of each heartbeat interval goes to all voters, to find the fastest ones again. */
+        self->round_asks_all = is_pending || self->round == self->tick_round;
+        self->round_us = self->now_us;
+        self->round++;
+    }
+}
+
+static bool has_confirmed_sooner(const progress_t *a, const progress_t *b)
+{
+    return a->round != b->round ? a->round > b->round : a->round_order < b->round_order;
+}
+
+/* Any majority can confirm the leadership (Raft dissertation, 6.4), so the choice affects only the latency. */
+bool replicator_round_asks(const replicator_t *self, const progress_t *follower)
+{
+    assert(self->lead != 0);
+    if (!follower->is_voter || follower->round_sent == self->round || self->read_count == 0) {
         return false;
     }
-    self->round++;
-    return true;
+    size_t sooner = replicator_is_voter(self);
+    for (size_t i = 0; i < self->follower_count; i++) {
+        sooner +=
+            self->followers[i].is_voter && has_confirmed_sooner(&self->followers[i], follower);
+    }
+    return self->round_asks_all || sooner < configuration_quorum(&self->configuration);
+}
+
+uint64_t replicator_round_due_us(const replicator_t *self)
+{
+    uint64_t due_us = self->round_us + ROUND_PATIENCE_US;
+    return self->read_count && due_us > self->now_us ? due_us : DEADLINE_NONE;
 }
 
 /* ---- at a follower ---- */

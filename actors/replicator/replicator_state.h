@@ -228,6 +228,7 @@ struct replicator {
     uint64_t match;       /* our log agrees with the leader's up to here */
     uint64_t acked_index; /* acknowledged to this leader, perhaps before a restart */
     uint64_t round_seen;  /* highest round to confirm */
+    uint64_t acked_us;    /* when the last acknowledgment was sent */
     uint64_t acked_term;  /* highest term acknowledged in */
     bool ack_due, heartbeat_ack_due;
     bool is_watched; /* somebody waits for events of this member */
@@ -239,6 +240,10 @@ struct replicator {
     uint64_t *counted;    /* room for one number per voter */
     uint64_t tick_us;     /* of the last heartbeats */
     uint64_t round;       /* the last one begun */
+    uint64_t round_us;    /* when it began */
+    uint64_t round_acks;  /* counts confirmations, for progress_t.round_order */
+    uint64_t tick_round;  /* `round` at the last heartbeats */
+    bool round_asks_all;  /* the round goes to every voter, not only to the fastest majority */
     uint64_t snapshot_id; /* the last one given to a transfer */
     sending_t *sendings;  /* one per member at most, until SNAP_DONE or SNAP_DROP */
     size_t sending_count, sending_capacity;
@@ -357,9 +362,12 @@ void replicator_on_read(replicator_t *self, const msg_t *msg, outbox_t *out);
 void replicator_on_read_forward(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
 void replicator_on_read_answer(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
 void replicator_fail_reads(replicator_t *self, api_error_t error, outbox_t *out);
-/* Leader: answers what is confirmed and begins a round for what has come since. True: followers must hear
- * of it. */
-bool replicator_confirm_reads(replicator_t *self, outbox_t *out);
+/* At the leader: answers the confirmed reads, and starts a round for the others when one may start. */
+void replicator_confirm_reads(replicator_t *self, outbox_t *out);
+/* Returns true if the follower should get a heartbeat now, to confirm the current round. */
+bool replicator_round_asks(const replicator_t *self, const progress_t *follower);
+/* When the leader stops waiting for the current round alone, or DEADLINE_NONE. */
+uint64_t replicator_round_due_us(const replicator_t *self);
 /* Follower: asks the leader for what has come since, and again for what got lost. */
 void replicator_ask_reads(replicator_t *self, outbox_t *out);
 uint64_t replicator_reads_due_us(const replicator_t *self);
@@ -478,7 +486,8 @@ bool replicator_is_alive(const replicator_t *self, const progress_t *follower);
 /* One per other member of the configuration; who stays keeps what is known about it. */
 void replicator_renew_followers(replicator_t *self);
 void replicator_begin_leading(replicator_t *self);
-void replicator_lead(replicator_t *self, bool has_new_round, outbox_t *out);
+/* With `notifies_voters`, every voter gets a heartbeat even if none is due. */
+void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out);
 void replicator_advance_commit(replicator_t *self);
 /* Up to here the log is on the disks of a quorum. */
 uint64_t replicator_quorum_match(replicator_t *self);

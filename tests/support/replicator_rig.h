@@ -10,6 +10,7 @@ enum {
     REPL_HEARTBEAT_US = 100000,
     REPL_ELECTION_US = 1000000,
     REPL_COMMIT_WAITS_US = 2000, /* for an append, when nobody is known to wait */
+    REPL_ROUND_PATIENCE_US = 1000,
 };
 
 typedef struct {

@@ -203,6 +203,25 @@ TEST(heartbeats_are_answered_with_their_round)
     repl_destroy(&repl);
 }
 
+TEST(a_heartbeat_that_only_commits_acknowledged_entries_is_not_acknowledged)
+{
+    repl_t *repl = follower_of(2, NULL, 0);
+    repl_hear_append(repl, 2, 2, 0, 0, TERMS(2, 2, 2), 0);
+    repl_durable(repl, 0);
+    repl_clear(repl);
+    repl_hear_heartbeat(repl, 2, 2, 1, 0);
+    repl_expect_no_peer(repl, 2, PEER_HB_ACK);
+
+    repl_hear_heartbeat(repl, 2, 2, 2, 1); /* a read waits for this round */
+    msg_t *msg = repl_expect_peer(repl, 2, PEER_HB_ACK);
+    msg_free(&msg);
+    repl_advance(repl, REPL_HEARTBEAT_US); /* the leader needs a sign of life */
+    repl_hear_heartbeat(repl, 2, 2, 3, 1);
+    msg = repl_expect_peer(repl, 2, PEER_HB_ACK);
+    msg_free(&msg);
+    repl_destroy(&repl);
+}
+
 TEST(election_hears_of_the_leader_now_and_then)
 {
     repl_t *repl = follower_of(2, NULL, 0);

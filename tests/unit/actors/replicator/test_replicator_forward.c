@@ -761,7 +761,7 @@ TEST(questions_at_the_leader_are_bounded)
         hear_question(repl, 3, id);
         repl_clear(repl);
     }
-    for (uint64_t round = LIMIT_READ_ROUNDS; round <= LIMIT_READ_ROUNDS + 1; round++) {
+    for (uint64_t round = 1; round <= 2; round++) {
         repl_hear_heartbeat_ack(repl, 2, 2, round);
         repl_hear_heartbeat_ack(repl, 4, 2, round);
     }

@@ -559,7 +559,7 @@ TEST(a_late_confirmation_does_not_serve_later_reads)
     repl_flush(repl);
     uint64_t first = expect_round(repl, 2);
     repl_read(repl, 6);
-    repl_flush(repl);
+    repl_advance(repl, REPL_ROUND_PATIENCE_US);
     uint64_t second = expect_round(repl, 2);
     assert_int_equal(second, first + 1);
     repl_hear_heartbeat_ack(repl, 2, 2, first);
@@ -602,7 +602,7 @@ TEST(rounds_are_bounded_and_later_reads_share_the_next)
     repl_t *repl = followed_leader(3);
     for (uint64_t i = 1; i <= 10; i++) {
         repl_read(repl, i);
-        repl_flush(repl);
+        repl_advance(repl, REPL_ROUND_PATIENCE_US);
     }
     uint64_t round = 0;
     msg_t *msg = NULL;
@@ -618,6 +618,72 @@ TEST(rounds_are_bounded_and_later_reads_share_the_next)
     for (uint64_t i = 2; i <= 10; i++) {
         expect_read_at(repl, i, 2);
     }
+    repl_destroy(&repl);
+}
+
+/* Starts a read, and returns the members that are asked to confirm it, as bits. */
+static unsigned asked_for_read(repl_t *repl, uint64_t read_id)
+{
+    unsigned members = 0;
+    repl_clear(repl);
+    repl_read(repl, read_id);
+    repl_flush(repl);
+    for (unsigned member = 2; member <= 5; member++) {
+        msg_t *msg = repl_take_peer(repl, member, PEER_HEARTBEAT);
+        members |= msg ? 1u << member : 0;
+        msg_free(&msg);
+    }
+    return members;
+}
+
+TEST(a_round_goes_to_the_majority_that_answered_first)
+{
+    repl_t *repl = followed_leader(5);
+    assert_int_equal(asked_for_read(repl, 1), 1 << 2 | 1 << 3 | 1 << 4 | 1 << 5);
+    const uint64_t fastest_first[] = {5, 3, 2, 4};
+    for (size_t i = 0; i < 4; i++) {
+        repl_hear_heartbeat_ack(repl, fastest_first[i], 2, 1);
+    }
+    assert_int_equal(asked_for_read(repl, 2), 1 << 3 | 1 << 5);
+    repl_hear_heartbeat_ack(repl, 3, 2, 2);
+    repl_expect_none(repl, ACTOR_GRPC_GATEWAY, MSG_READ_AT);
+    repl_hear_heartbeat_ack(repl, 5, 2, 2);
+    expect_read_at(repl, 2, 2);
+
+    repl_advance(repl, REPL_HEARTBEAT_US); /* another member may be faster by now */
+    assert_int_equal(asked_for_read(repl, 3), 1 << 2 | 1 << 3 | 1 << 4 | 1 << 5);
+    repl_destroy(&repl);
+}
+
+TEST(an_overdue_round_goes_to_the_other_voters)
+{
+    repl_t *repl = followed_leader(3);
+    asked_for_read(repl, 1);
+    repl_hear_heartbeat_ack(repl, 2, 2, 1);
+    assert_int_equal(asked_for_read(repl, 2), 1 << 2);
+    assert_int_equal(replicator_ops.deadline(repl->core.core),
+                     repl->core.now_us + REPL_ROUND_PATIENCE_US);
+    repl_advance(repl, REPL_ROUND_PATIENCE_US);
+    assert_int_equal(expect_round(repl, 3), 2);
+    repl_expect_no_peer(repl, 2, PEER_HEARTBEAT);
+    repl_hear_heartbeat_ack(repl, 3, 2, 2);
+    expect_read_at(repl, 2, 2);
+    assert_int_equal(asked_for_read(repl, 3), 1 << 3); /* the silent member delays only one read */
+    repl_destroy(&repl);
+}
+
+TEST(reads_that_arrive_during_a_round_share_the_next)
+{
+    repl_t *repl = followed_leader(3);
+    asked_for_read(repl, 1);
+    assert_int_equal(asked_for_read(repl, 2), 0);
+    assert_int_equal(asked_for_read(repl, 3), 0);
+    repl_hear_heartbeat_ack(repl, 2, 2, 1);
+    expect_read_at(repl, 1, 2);
+    repl_expect_none(repl, ACTOR_GRPC_GATEWAY, MSG_READ_AT);
+    repl_hear_heartbeat_ack(repl, 2, 2, expect_round(repl, 2));
+    expect_read_at(repl, 2, 2);
+    expect_read_at(repl, 3, 2);
     repl_destroy(&repl);
 }
 
