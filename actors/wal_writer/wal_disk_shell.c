@@ -16,6 +16,11 @@
  * before the current segment is full; at least this much, so that small batches get there early. */
 enum { PREPARE_BYTES_MIN = 65536 };
 
+/* Syncing a write into space that was only allocated costs an extra metadata update. Batches of LARGE_BATCH_BYTES
+ * or more on average accept that, because writing zeros first would take longer. If small batches follow, they write
+ * zeros ahead of themselves, so that only one in many pays for the update. */
+enum { LARGE_BATCH_BYTES = 256 << 10, SMALL_BATCH_BYTES = 16 << 10, ZEROS_AHEAD_BYTES = 128 << 10 };
+
 struct wal_disk {
     io_t *io;
     char *dir;
@@ -25,6 +30,8 @@ struct wal_disk {
     io_file_t *file; /* the newest segment */
     uint64_t position;
     uint64_t file_bytes;
+    uint64_t zeros_end;            /* from here on, the segment is only allocated */
+    uint64_t batches, batch_bytes; /* written to this segment by this process */
     wal_spare_t spare;
     uint64_t spare_from; /* no attempt to make one before this position */
     bool lacks_room;     /* the last attempt found the disk full */
@@ -62,7 +69,7 @@ int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
     self->segment_bytes = segment_bytes;
     self->file = file;
     self->position = recovered->position;
-    self->file_bytes = recovered->segment_bytes;
+    self->file_bytes = self->zeros_end = recovered->segment_bytes;
     self->spare = (wal_spare_t){.io = io, .dir = self->dir};
     self->segment_count = recovered->segment_count;
     self->segment_capacity = recovered->segment_count;
@@ -108,11 +115,23 @@ static int fail(wal_disk_t *self, int rc, const char *what, char **error)
     return rc;
 }
 
+static int write_zeros_ahead(wal_disk_t *self, size_t batch_len)
+{
+    uint64_t end = self->position + batch_len;
+    if (batch_len > SMALL_BATCH_BYTES || end <= self->zeros_end) {
+        return 0;
+    }
+    uint64_t rest = self->file_bytes - end;
+    self->zeros_end = end + (rest < ZEROS_AHEAD_BYTES ? rest : ZEROS_AHEAD_BYTES);
+    return io_write_zeros(self->io, self->file, self->zeros_end - end, end);
+}
+
 static int append(wal_disk_t *self, slice_t batch, char **error)
 {
     assert(self->position + batch.len <= self->file_bytes);
     uint64_t start = clock_monotonic_us();
     int rc = io_write(self->io, self->file, batch, self->position);
+    rc = rc ? rc : write_zeros_ahead(self, batch.len);
     if (rc < 0) {
         return fail(self, rc, "writing to", error);
     }
@@ -123,6 +142,8 @@ static int append(wal_disk_t *self, slice_t batch, char **error)
     }
     observe(self, batch.len, written - start, clock_monotonic_us() - written);
     self->position += batch.len;
+    self->batches++;
+    self->batch_bytes += batch.len;
     return 0;
 }
 
@@ -132,6 +153,11 @@ int wal_disk_record_end(wal_disk_t *self, char **error)
     wal_end_t end = {.sequence = self->segments[self->segment_count - 1].sequence,
                      .offset = self->position};
     return wal_end_record(self->io, self->dir, &self->recorded_end, end, error);
+}
+
+static bool has_large_batches(const wal_disk_t *self)
+{
+    return self->batches > 0 && self->batch_bytes / self->batches >= LARGE_BATCH_BYTES;
 }
 
 /* The end marker moves after the new segment is durable, and before anything in it is acknowledged. */
@@ -145,8 +171,12 @@ static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch,
     assert(rc == 0 && size == header_bytes.len); /* the core has just encoded it */
     uint64_t start = clock_monotonic_us();
     io_file_t *file = NULL;
-    rc = wal_spare_publish(&self->spare, header.sequence, header.segment_bytes, header_bytes, batch,
-                           &file, error);
+    if (has_large_batches(self)) {
+        rc = wal_spare_allocate(&self->spare, header.segment_bytes, error);
+    }
+    rc = rc ? rc
+            : wal_spare_publish(&self->spare, header.sequence, header.segment_bytes, header_bytes,
+                                batch, &file, error);
     if (rc < 0) {
         return rc;
     }
@@ -159,6 +189,9 @@ static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch,
     self->file = file;
     self->position = header_bytes.len + batch.len;
     self->file_bytes = header.segment_bytes;
+    self->zeros_end = self->spare.written;
+    self->batches = 1;
+    self->batch_bytes = batch.len;
     self->spare_from = 0;
     self->lacks_room = false;
     self->segments = xgrow(self->segments, &self->segment_capacity, self->segment_count + 1,
@@ -227,7 +260,9 @@ static int prepare_next(wal_disk_t *self, size_t batch_len, char **error)
     }
     uint64_t slice_bytes = 2 * (uint64_t)batch_len;
     slice_bytes = slice_bytes > PREPARE_BYTES_MIN ? slice_bytes : PREPARE_BYTES_MIN;
-    int rc = wal_spare_prepare(&self->spare, self->segment_bytes, slice_bytes, error);
+    int rc =
+        has_large_batches(self) ? wal_spare_allocate(&self->spare, self->segment_bytes, error) : 0;
+    rc = rc ? rc : wal_spare_prepare(&self->spare, self->segment_bytes, slice_bytes, error);
     if (rc == -ENOSPC || rc == -EDQUOT) {
         return put_off_spare(self, error);
     }

@@ -91,6 +91,12 @@ int io_write_zeros(io_t *self, io_file_t *file, uint64_t len, uint64_t offset)
     return 0;
 }
 
+int io_allocate(io_t *self, io_file_t *file, uint64_t len, uint64_t offset)
+{
+    int rc = self->ops->allocate(self, file, offset, len);
+    return rc == -EOPNOTSUPP || rc == -EINTR ? io_write_zeros(self, file, len, offset) : rc;
+}
+
 int io_sync(io_t *self, io_file_t *file)
 {
     /* fdatasync is not documented to be interruptible: no second try, whatever it says. */
@@ -129,6 +135,11 @@ void io_unmap(io_t *self, const uint8_t *data, uint64_t len)
     if (data) {
         self->ops->unmap(self, data, len);
     }
+}
+
+void io_read_ahead(io_t *self, slice_t mapped)
+{
+    self->ops->read_ahead(self, mapped);
 }
 
 int io_lock(io_t *self, io_file_t *file)

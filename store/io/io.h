@@ -33,10 +33,12 @@ typedef struct {
     ssize_t (*write)(io_t *self, io_file_t *file, const void *data, size_t len, uint64_t offset);
     int (*sync)(io_t *self, io_file_t *file);
     void (*write_behind)(io_t *self, io_file_t *file, uint64_t offset, uint64_t len);
+    int (*allocate)(io_t *self, io_file_t *file, uint64_t offset, uint64_t len);
     int (*size)(io_t *self, io_file_t *file, uint64_t *bytes);
     int (*cut)(io_t *self, io_file_t *file, uint64_t bytes);
     int (*map)(io_t *self, io_file_t *file, uint64_t len, const uint8_t **data_p);
     void (*unmap)(io_t *self, const uint8_t *data, uint64_t len);
+    void (*read_ahead)(io_t *self, slice_t mapped);
     int (*lock)(io_t *self, io_file_t *file);
     int (*rename)(io_t *self, const char *from, const char *to);
     int (*remove)(io_t *self, const char *path);
@@ -64,6 +66,9 @@ int io_read(io_t *self, io_file_t *file, void *data, size_t len, uint64_t offset
 int io_write(io_t *self, io_file_t *file, slice_t data, uint64_t offset);
 /* Zeros from `offset` on. */
 int io_write_zeros(io_t *self, io_file_t *file, uint64_t len, uint64_t offset);
+/* Extends the file, which ends at `offset`, by `len` zeros and reserves their disk space. Unlike io_write_zeros, it
+ * writes nothing if the file system allows, so syncing a later write into this range also has to update metadata. */
+int io_allocate(io_t *self, io_file_t *file, uint64_t len, uint64_t offset);
 /* fdatasync: what was written, and the size it needs to be found, is on the disk. */
 int io_sync(io_t *self, io_file_t *file);
 /* Asks the kernel to begin writing these bytes out, so that a later sync is short. A hint. */
@@ -77,6 +82,8 @@ int io_cut(io_t *self, io_file_t *file, uint64_t bytes);
 int io_map(io_t *self, io_file_t *file, uint64_t len, const uint8_t **data_p);
 /* On any thread. Accepts NULL. */
 void io_unmap(io_t *self, const uint8_t *data, uint64_t len);
+/* Asks the kernel to start reading a part of a mapping from the disk, and returns without waiting. A hint. */
+void io_read_ahead(io_t *self, slice_t mapped);
 /* A lock until the file is closed: an exclusive one, but for a file that is only read one that readers share.
  * -EWOULDBLOCK when another process has one that is in the way. */
 int io_lock(io_t *self, io_file_t *file);

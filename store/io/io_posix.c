@@ -68,6 +68,16 @@ static void posix_write_behind(io_t *self, io_file_t *file, uint64_t offset, uin
     (void)sync_file_range(file->fd, (off_t)offset, (off_t)len, SYNC_FILE_RANGE_WRITE);
 }
 
+static int posix_allocate(io_t *self, io_file_t *file, uint64_t offset, uint64_t len)
+{
+    (void)self;
+    if (fallocate(file->fd, 0, (off_t)offset, (off_t)len) == 0) {
+        return 0;
+    }
+    /* Sandboxes and some file systems reject the call with these. */
+    return errno == ENOSYS || errno == EPERM || errno == EINVAL ? -EOPNOTSUPP : -errno;
+}
+
 static int posix_size(io_t *self, io_file_t *file, uint64_t *bytes)
 {
     (void)self;
@@ -105,6 +115,14 @@ static void posix_unmap(io_t *self, const uint8_t *data, uint64_t len)
     int rc = munmap((void *)(uintptr_t)data, len);
     assert(rc == 0);
     (void)rc;
+}
+
+static void posix_read_ahead(io_t *self, slice_t mapped)
+{
+    (void)self;
+    uintptr_t start = (uintptr_t)mapped.data;
+    uintptr_t in_page = start % (uintptr_t)sysconf(_SC_PAGESIZE);
+    (void)madvise((void *)(start - in_page), mapped.len + in_page, MADV_WILLNEED);
 }
 
 static int posix_lock(io_t *self, io_file_t *file)
@@ -183,10 +201,12 @@ io_t *io_posix(void)
         .write = posix_write,
         .sync = posix_sync,
         .write_behind = posix_write_behind,
+        .allocate = posix_allocate,
         .size = posix_size,
         .cut = posix_cut,
         .map = posix_map,
         .unmap = posix_unmap,
+        .read_ahead = posix_read_ahead,
         .lock = posix_lock,
         .rename = posix_rename,
         .remove = posix_remove,
@@ -221,10 +241,12 @@ io_t *io_posix_unsynced(void)
         .write = posix_write,
         .sync = unsynced_sync,
         .write_behind = posix_write_behind,
+        .allocate = posix_allocate,
         .size = posix_size,
         .cut = posix_cut,
         .map = posix_map,
         .unmap = posix_unmap,
+        .read_ahead = posix_read_ahead,
         .lock = posix_lock,
         .rename = posix_rename,
         .remove = posix_remove,

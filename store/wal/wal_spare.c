@@ -28,7 +28,7 @@ static int open_spare(wal_spare_t *self, char **error)
     if (rc < 0) {
         io_error(error, rc, "creating %s", path);
     }
-    self->filled = 0;
+    self->filled = self->written = 0;
     self->is_synced = false;
     free(path);
     return rc;
@@ -42,6 +42,7 @@ static int fill(wal_spare_t *self, uint64_t bytes, char **error)
     }
     io_write_behind(self->io, self->file, self->filled, bytes);
     self->filled += bytes;
+    self->written += bytes;
     self->is_synced = false;
     return 0;
 }
@@ -62,6 +63,21 @@ int wal_spare_prepare(wal_spare_t *self, uint64_t segment_bytes, uint64_t slice_
         }
         self->is_synced = true;
     }
+    return 0;
+}
+
+int wal_spare_allocate(wal_spare_t *self, uint64_t segment_bytes, char **error)
+{
+    int rc = self->file ? 0 : open_spare(self, error);
+    if (rc < 0 || self->filled >= segment_bytes) {
+        return rc;
+    }
+    rc = io_allocate(self->io, self->file, segment_bytes - self->filled, self->filled);
+    if (rc < 0) {
+        return io_error(error, rc, "allocating the next log segment in %s", self->dir);
+    }
+    self->filled = segment_bytes;
+    self->is_synced = false;
     return 0;
 }
 

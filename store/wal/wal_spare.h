@@ -7,17 +7,21 @@
 #include "store/io/io.h"
 
 typedef struct {
-    io_t *io;        /* borrowed */
-    const char *dir; /* borrowed */
-    io_file_t *file; /* NULL: nothing prepared */
-    uint64_t filled; /* zeros written from the start */
-    bool is_synced;  /* all of them are on the disk */
+    io_t *io;         /* borrowed */
+    const char *dir;  /* borrowed */
+    io_file_t *file;  /* NULL: nothing prepared */
+    uint64_t filled;  /* its size */
+    uint64_t written; /* zeros that were written from the start, as opposed to only allocated */
+    bool is_synced;   /* all of them are on the disk */
 } wal_spare_t;
 
 /* Writes up to `slice_bytes` more zeros towards `segment_bytes`; when they are all there, one call
  * syncs them. Nothing to do once that has happened. < 0 with *error. */
 int wal_spare_prepare(wal_spare_t *self, uint64_t segment_bytes, uint64_t slice_bytes,
                       char **error);
+/* Extends it to `segment_bytes` without writing zeros, which halves the disk traffic of large batches. < 0 with
+ * *error. */
+int wal_spare_allocate(wal_spare_t *self, uint64_t segment_bytes, char **error);
 bool wal_spare_is_ready(const wal_spare_t *self, uint64_t segment_bytes);
 /* Makes it the segment `sequence`: fills what is missing, writes header and batch, syncs, renames,
  * syncs the directory. The open file is yours. < 0 with *error. */

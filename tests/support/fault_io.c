@@ -376,6 +376,21 @@ static void fault_write_behind(io_t *io, io_file_t *file, uint64_t offset, uint6
     assert(offset + len <= self_of(io)->inodes[file->inode].len);
 }
 
+static int fault_allocate(io_t *io, io_file_t *file, uint64_t offset, uint64_t len)
+{
+    fault_io_t *self = self_of(io);
+    inode_t *inode = &self->inodes[file->inode];
+    assert(offset == inode->len);
+    int rc = change(self);
+    if (rc == 0 && self->limit && total_bytes(self) + len > self->limit) {
+        rc = -ENOSPC;
+    }
+    if (rc == 0) {
+        resize(inode, (size_t)(offset + len));
+    }
+    return rc;
+}
+
 static int fault_size(io_t *io, io_file_t *file, uint64_t *bytes)
 {
     *bytes = self_of(io)->inodes[file->inode].len;
@@ -422,6 +437,17 @@ static void fault_unmap(io_t *io, const uint8_t *data, uint64_t len)
     *at = mapping->next;
     free(mapping->data);
     free(mapping);
+}
+
+static void fault_read_ahead(io_t *io, slice_t mapped)
+{
+    const mapping_t *mapping = self_of(io)->mappings;
+    uintptr_t start = (uintptr_t)mapped.data;
+    while (mapping && (start < (uintptr_t)mapping->data ||
+                       start + mapped.len > (uintptr_t)mapping->data + mapping->len)) {
+        mapping = mapping->next;
+    }
+    assert(mapping);
 }
 
 static int fault_lock(io_t *io, io_file_t *file)
@@ -548,10 +574,12 @@ fault_io_t *fault_io_new(uint64_t seed)
         .write = fault_write,
         .sync = fault_sync,
         .write_behind = fault_write_behind,
+        .allocate = fault_allocate,
         .size = fault_size,
         .cut = fault_cut,
         .map = fault_map,
         .unmap = fault_unmap,
+        .read_ahead = fault_read_ahead,
         .lock = fault_lock,
         .rename = fault_rename,
         .remove = fault_remove,

@@ -13,7 +13,7 @@ fault_io_t *fault_io_new(uint64_t seed);
 void fault_io_destroy(fault_io_t **self_p);
 io_t *fault_io(fault_io_t *self);
 
-/* Calls that change something: write, sync, cut, rename, remove, make_dir, sync_dir, open with
+/* Calls that change something: write, allocate, sync, cut, rename, remove, make_dir, sync_dir, open with
  * IO_CREATE. */
 uint64_t fault_io_changes(const fault_io_t *self);
 /* The k-th changing call from now on (0 = the next) and all after it fail with -error. A failing

@@ -255,7 +255,8 @@ TEST(an_exchanged_segment_is_refused)
     free(second);
     free(third);
     free(fourth);
-    expect_refusal(&rig, "0000000000000002.wal is corrupt at offset 0: the segment's sequence number does not match");
+    expect_refusal(&rig, "0000000000000002.wal is corrupt at offset 0: the segment's sequence "
+                         "number does not match");
 }
 
 TEST(damage_is_named_with_file_and_offset)
@@ -427,6 +428,106 @@ TEST(a_full_disk_stops_and_loses_nothing)
     wal_rig_crash(&rig, CRASH_LOSE);
     assert_int_equal(wal_rig_start(&rig), 0);
     wal_rig_deinit(&rig);
+}
+
+/* ---- large batches ---- */
+
+enum { LARGE_SEGMENT = 2 << 20, LARGE_ENTRY = 300 << 10, SMALL_ENTRY = 100 };
+
+static struct {
+    const io_ops_t *inner;
+    io_ops_t ops;
+    uint64_t bytes;
+} counted;
+
+static ssize_t counted_write(io_t *io, io_file_t *file, const void *data, size_t len, uint64_t at)
+{
+    counted.bytes += len;
+    return counted.inner->write(io, file, data, len, at);
+}
+
+static int refuse_allocation(io_t *io, io_file_t *file, uint64_t offset, uint64_t len)
+{
+    (void)io;
+    (void)file;
+    (void)offset;
+    (void)len;
+    return -EOPNOTSUPP;
+}
+
+static void start_counted(wal_rig_t *rig, uint64_t seed)
+{
+    wal_rig_init(rig, seed, LARGE_SEGMENT);
+    io_t *io = fault_io(rig->disk);
+    counted.inner = io->ops;
+    counted.ops = *io->ops;
+    counted.ops.write = counted_write;
+    io->ops = &counted.ops;
+    assert_int_equal(wal_rig_create(rig), 0);
+    assert_int_equal(wal_rig_start(rig), 0);
+    counted.bytes = 0;
+}
+
+static int write_batches(wal_rig_t *rig, size_t count, size_t len)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        wal_rig_append(rig, wal_rig_last(rig) + 1, 1, len, 0);
+        rc = wal_rig_settle(rig);
+    }
+    return rc;
+}
+
+static void crash_and_finish(wal_rig_t *rig, crash_t how)
+{
+    wal_rig_crash(rig, how);
+    assert_int_equal(wal_rig_start(rig), 0);
+    wal_rig_deinit(rig);
+}
+
+TEST(large_batches_are_not_preceded_by_zeros)
+{
+    wal_rig_t rig;
+    start_counted(&rig, 1);
+    assert_int_equal(write_batches(&rig, 20, LARGE_ENTRY), 0);
+    assert_in_range(counted.bytes, 20 * LARGE_ENTRY, 21 * LARGE_ENTRY);
+    crash_and_finish(&rig, CRASH_LOSE);
+}
+
+TEST(without_fallocate_segments_are_filled_with_zeros)
+{
+    wal_rig_t rig;
+    start_counted(&rig, 1);
+    counted.ops.allocate = refuse_allocation;
+    assert_int_equal(write_batches(&rig, 20, LARGE_ENTRY), 0);
+    assert_true(counted.bytes > 20 * LARGE_ENTRY + 2 * LARGE_SEGMENT);
+    crash_and_finish(&rig, CRASH_LOSE);
+}
+
+TEST(small_batches_in_an_allocated_segment_write_zeros_ahead_once)
+{
+    wal_rig_t rig;
+    start_counted(&rig, 1);
+    assert_int_equal(write_batches(&rig, 7, LARGE_ENTRY), 0); /* the last one opens a segment */
+    counted.bytes = 0;
+    assert_int_equal(write_batches(&rig, 100, SMALL_ENTRY), 0);
+    assert_in_range(counted.bytes, 128 << 10, 160 << 10);
+    crash_and_finish(&rig, CRASH_LOSE);
+}
+
+TEST(a_fault_at_any_step_of_large_and_small_batches_loses_nothing)
+{
+    for (uint64_t step = 0;; step++) {
+        wal_rig_t rig;
+        start_counted(&rig, step);
+        fault_io_fail(rig.disk, step, EIO);
+        int rc = write_batches(&rig, 7, LARGE_ENTRY);
+        rc = rc ? rc : write_batches(&rig, 2, SMALL_ENTRY);
+        crash_and_finish(&rig, step % 2 ? CRASH_TORN_SECTORS : CRASH_LOSE);
+        if (rc == 0) {
+            break;
+        }
+    }
 }
 
 /* ---- the real file system ---- */
