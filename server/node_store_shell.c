@@ -1,7 +1,11 @@
 #include "server/node_store_shell.h"
 
+#include <unistd.h>
+
 #include "messages/version.h"
 #include "server/node_descriptors_shell.h"
+#include "server/options/cgroup.h"
+#include "server/options/options_shell.h"
 #include "server/start_timeout_shell.h"
 #include "store/mvcc/mvcc_read.h"
 
@@ -18,12 +22,21 @@ static void report_migration(void *context, bool is_warning, const char *text,
     start_timeout_extend();
 }
 
+/* A cgroup also limits the page cache, which RLIMIT_DATA does not. */
+static uint64_t cacheable_bytes(void)
+{
+    uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    uint64_t cgroup = cgroup_memory_bytes(options_read_file);
+    return cgroup < machine ? cgroup : machine;
+}
+
 generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_metrics)
 {
     generations_leveldb_cfg_t cfg = {.dir = dir,
                                      .on_write = observe_write,
                                      .on_write_context = applier_metrics,
                                      .open_tables = node_descriptors_tables(),
+                                     .memory_bytes = cacheable_bytes(),
                                      .migration = {.log = report_migration, .context = log}};
     return generations_leveldb_new(&cfg);
 }

@@ -73,6 +73,7 @@ typedef struct {
     void *on_write_context;
     size_t open_tables;         /* as in kv_leveldb_cfg_t */
     uint64_t record_file_bytes; /* the same */
+    uint64_t memory_bytes;      /* the same */
     migration_cfg_t migration;  /* for a store that has to be migrated at the start */
 } generations_leveldb_cfg_t;
 generations_t *generations_leveldb_new(const generations_leveldb_cfg_t *cfg);

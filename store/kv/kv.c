@@ -42,6 +42,13 @@ kv_iter_t *kv_iter_new(const kv_reader_t *reader)
     return reader->iter(reader);
 }
 
+void kv_iter_scan(kv_iter_t *self)
+{
+    if (self->ops->scan) {
+        self->ops->scan(self);
+    }
+}
+
 void kv_iter_destroy(kv_iter_t **self_p)
 {
     if (*self_p) {

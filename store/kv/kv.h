@@ -31,6 +31,7 @@ typedef struct kv_reader kv_reader_t;
 typedef struct {
     const void *file;
     uint64_t offset;
+    bool is_cold; /* reading it will probably wait for the disk */
 } kv_place_t;
 struct kv_reader {
     int (*get)(const kv_reader_t *self, slice_t key, kv_value_t *value);
@@ -79,8 +80,12 @@ typedef struct kv_iter_ops {
     /* May be NULL. Call it before the first seek. The iterator then shows an appended row whose checksum is wrong with
      * its key and an empty value, instead of failing. */
     void (*tolerate_damage)(kv_iter_t *self);
+    void (*scan)(kv_iter_t *self); /* may be NULL; see kv_iter_scan */
 } kv_iter_ops_t;
 kv_iter_t *kv_iter_new(const kv_reader_t *reader);
+/* Announces that the iterator will move forward over many appended rows. It may then read them through a buffer of a
+ * few hundred KiB, which is faster for a store that is not in memory. */
+void kv_iter_scan(kv_iter_t *self);
 void kv_iter_destroy(kv_iter_t **self_p);
 
 /* ---- snapshots: a view that no later write changes; thread-safe to take and release ---- */
@@ -135,6 +140,7 @@ typedef struct {
     uint64_t record_file_bytes; /* at which such a file is finished; 0 = default */
     size_t write_buffer_bytes;  /* bounds start-up time and memory; 0 = default */
     size_t cache_bytes;         /* block cache; 0 = default */
+    uint64_t memory_bytes;      /* for the process and its page cache; 0 = unlimited */
     uint64_t expected_bytes;    /* what will be written at once; 0 = nothing of that kind */
     size_t open_tables; /* how many LevelDB can keep open; 0 = those that it maps into memory */
     /* Told how long each write took, on the writer's thread; or NULL. */

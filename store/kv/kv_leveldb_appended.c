@@ -214,6 +214,7 @@ int store_records_open(store_t *self, const kv_leveldb_cfg_t *cfg)
         .io = cfg->io ? cfg->io : io_posix(),
         .path = self->path,
         .file_bytes = cfg->record_file_bytes,
+        .memory_bytes = cfg->memory_bytes,
         .disk_space = disk_space_of,
         .is_read_only = self->mirror != NULL,
     };
@@ -241,7 +242,7 @@ int store_records_sync_ahead(store_t *self)
 kv_place_t store_record_prefetch(const record_log_view_t *view, record_position_t at)
 {
     record_place_t place = record_log_prefetch(view, at);
-    return (kv_place_t){.file = place.file, .offset = place.offset};
+    return (kv_place_t){.file = place.file, .offset = place.offset, .is_cold = place.is_cold};
 }
 
 int store_record_get_prefetched(store_t *self, const record_log_view_t *view, kv_place_t place,

@@ -16,6 +16,7 @@ typedef struct {
     bool is_unchecked; /* moved without checking LevelDB's status */
     bool is_appended;  /* positioned on a row of the record log */
     bool tolerates_damage;
+    bool scans;
     int error;
 
     bool is_exact;              /* if false, `appended` may be one frame too new */
@@ -99,6 +100,9 @@ static bool has_cursor(store_iter_t *self)
             self->cursor = record_log_cursor_new(self->records, &self->appended.end);
             if (self->tolerates_damage) {
                 record_log_cursor_tolerate_damage(self->cursor);
+            }
+            if (self->scans) {
+                record_log_cursor_scan(self->cursor);
             }
         }
     }
@@ -268,6 +272,15 @@ static void iter_tolerate_damage(kv_iter_t *base)
     ((store_iter_t *)base)->tolerates_damage = true;
 }
 
+static void iter_scan(kv_iter_t *base)
+{
+    store_iter_t *self = (store_iter_t *)base;
+    self->scans = true;
+    if (self->cursor) {
+        record_log_cursor_scan(self->cursor);
+    }
+}
+
 static const kv_iter_ops_t iter_ops = {
     .seek = iter_seek,
     .seek_last = iter_seek_last,
@@ -280,6 +293,7 @@ static const kv_iter_ops_t iter_ops = {
     .error = iter_error,
     .destroy = iter_destroy,
     .tolerate_damage = iter_tolerate_damage,
+    .scan = iter_scan,
 };
 
 /* The record log is written before LevelDB, so a view created after the LevelDB iterator has every row that the

@@ -214,6 +214,11 @@ static void shared_iter_destroy(kv_iter_t *base)
     free(self);
 }
 
+static void shared_iter_scan(kv_iter_t *base)
+{
+    kv_iter_scan(((shared_iter_t *)base)->view->pin);
+}
+
 static const kv_iter_ops_t shared_iter_ops = {
     .seek = shared_iter_seek,
     .seek_last = shared_iter_seek_last,
@@ -225,6 +230,7 @@ static const kv_iter_ops_t shared_iter_ops = {
     .value = shared_iter_value,
     .error = shared_iter_error,
     .destroy = shared_iter_destroy,
+    .scan = shared_iter_scan,
 };
 
 static kv_iter_t *shared_iter_new(store_view_t *view)

@@ -117,6 +117,7 @@ int mvcc_compact_step(mvcc_t *self, size_t max_rows, size_t *removed)
     mvcc_compaction_t *progress = &self->compaction;
     aim(progress, self->head.compacted);
     kv_iter_t *iter = mvcc_sweep_iter(self->kv);
+    kv_iter_scan(iter);
     mvcc_key_log(&self->key, progress->next);
     iter->ops->seek(iter, buf_slice(&self->key));
     int rc = compact_rows(self, iter, max_rows, removed);

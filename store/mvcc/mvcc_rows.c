@@ -59,6 +59,7 @@ static int begin(mvcc_rows_t *self)
     }
     self->is_complete = self->passed.main == 0;
     self->log = mvcc_column_iter(self->reader, COLUMN_LOG);
+    kv_iter_scan(self->log);
     self->is_started = true;
     return 0;
 }

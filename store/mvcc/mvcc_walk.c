@@ -19,6 +19,9 @@
 /* Rows to step over before a seek pays (measured on LevelDB: a seek costs about as much as ten). */
 enum { STEPS_BEFORE_SEEK = 8 };
 
+/* Waiting for a row from the disk takes as long as reading this many from memory. Counting it keeps slices short. */
+enum { COLD_ROW_COST = 100 };
+
 /* Rows of latest, read ahead: what the log has of them is on its way from memory while others are worked on. */
 enum { AHEAD_MAX = 16 };
 struct mvcc_ahead {
@@ -440,5 +443,9 @@ int mvcc_walk_next(mvcc_walk_t *self, size_t *rows_left, slice_t *key, mvcc_reco
         return next_historical(self, rows_left, key, record);
     }
     *rows_left -= 1;
-    return next_latest(self, key, record);
+    int rc = next_latest(self, key, record);
+    if (rc == 0 && self->loads && record->place.is_cold) {
+        mvcc_spend(rows_left, COLD_ROW_COST);
+    }
+    return rc;
 }

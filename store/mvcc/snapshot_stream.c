@@ -26,6 +26,7 @@ snapshot_reader_t *snapshot_reader_new(const kv_reader_t *reader)
 {
     snapshot_reader_t *self = xcalloc(1, sizeof *self);
     self->iter = kv_iter_new(reader);
+    kv_iter_scan(self->iter);
     self->iter->ops->seek(self->iter, slice(NULL, 0));
     return self;
 }

@@ -528,6 +528,7 @@ void record_log_close(record_log_t **self_p)
     buf_deinit(&self->frame);
     buf_deinit(&self->deleted);
     free(atomic_load(&self->damage));
+    free(atomic_load(&self->requested));
     free(self->path);
     pthread_mutex_destroy(&self->lock);
     pthread_mutex_destroy(&self->update_lock);

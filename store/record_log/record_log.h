@@ -46,6 +46,9 @@ typedef struct {
     io_t *io;
     const char *path;    /* an existing directory; unrelated files in it are ignored */
     uint64_t file_bytes; /* the size at which a file is finished; 0 for the default */
+    /* The memory that the process and its page cache may use; 0 means unlimited. A larger log expects its gets to
+     * miss the cache, and asks the disk for exactly the row. */
+    uint64_t memory_bytes;
     bool is_read_only; /* no file is changed or opened for writing until record_log_make_writable */
     /* called while reclaiming; NULL means unlimited */
     disk_space_t (*disk_space)(const char *path);
@@ -96,6 +99,7 @@ int record_log_get(const record_log_view_t *self, record_position_t at, slice_t 
 typedef struct {
     const struct record_file *file;
     uint64_t offset;
+    bool is_cold; /* the row was requested from the disk, so reading it will probably wait */
 } record_place_t;
 record_place_t record_log_prefetch(const record_log_view_t *self, record_position_t at);
 /* The value at a known place, not verified; empty if its length is impossible. */
@@ -115,6 +119,9 @@ void record_log_cursor_destroy(record_log_cursor_t **self_p); /* accepts NULL */
 /* From now on the cursor shows a row whose checksum is wrong with an empty value, instead of failing. The position
  * comes from the index, so damage to the index is still an error. */
 void record_log_cursor_tolerate_damage(record_log_cursor_t *self);
+/* Announces a long forward scan. From now on the cursor reads through a buffer of its own (record_log_scan.h), so a
+ * value is only valid until the next move. */
+void record_log_cursor_scan(record_log_cursor_t *self);
 /* Moves to the first row at or after `at`. */
 void record_log_cursor_seek(record_log_cursor_t *self, record_position_t at);
 void record_log_cursor_last(record_log_cursor_t *self);

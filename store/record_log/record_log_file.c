@@ -168,7 +168,12 @@ static uint64_t row_units(const record_group_t *group, unsigned row)
     return group->units + (row ? group->step[row - 1] & RECORD_STEP_UNITS : 0u);
 }
 
-static uint64_t end_of_rows(const record_file_t *self)
+uint64_t record_file_row_offset(const record_file_t *self, record_slot_t slot)
+{
+    return row_units(group_at(self, slot.group), slot.row) * UNIT;
+}
+
+uint64_t record_file_rows_end(const record_file_t *self)
 {
     return self->trailer ? self->trailer->body_bytes
                          : atomic_load_explicit(&self->end, memory_order_relaxed);
@@ -176,8 +181,8 @@ static uint64_t end_of_rows(const record_file_t *self)
 
 uint64_t record_file_row_span(const record_file_t *self, record_extent_t extent, record_slot_t slot)
 {
-    uint64_t start = row_units(group_at(self, slot.group), slot.row) * UNIT;
-    uint64_t end = end_of_rows(self);
+    uint64_t start = record_file_row_offset(self, slot);
+    uint64_t end = record_file_rows_end(self);
     if (slot.row + 1 < rows_in(self, extent, slot.group)) {
         end = row_units(group_at(self, slot.group), slot.row + 1) * UNIT;
     } else if (slot.group + 1 < extent.groups) {
@@ -190,8 +195,8 @@ int record_file_row(const record_file_t *self, record_slot_t slot, record_positi
                     slice_t *value)
 {
     record_position_t expected = record_file_position(self, slot);
-    uint64_t offset = row_units(group_at(self, slot.group), slot.row) * UNIT;
-    bool is_intact = record_row_read(self->data, offset, end_of_rows(self), at, value) &&
+    uint64_t offset = record_file_row_offset(self, slot);
+    bool is_intact = record_row_read(self->data, offset, record_file_rows_end(self), at, value) &&
                      record_position_compare(*at, expected) == 0;
     return is_intact ? 0 : KV_ECORRUPT;
 }
@@ -212,25 +217,39 @@ uint64_t record_file_prefetch(const record_file_t *self, record_position_t at)
     if (record_file_seek(self, record_file_extent(self), at, &slot) != 0) {
         return 0;
     }
-    uint64_t offset = row_units(group_at(self, slot.group), slot.row) * UNIT;
+    uint64_t offset = record_file_row_offset(self, slot);
     for (uint64_t line = 0; line < LINES && offset + line * LINE < self->mapped; line++) {
         __builtin_prefetch(self->data + offset + line * LINE);
     }
     return offset;
 }
 
+slice_t record_file_row_bytes(const record_file_t *self, record_position_t at)
+{
+    record_extent_t extent = record_file_extent(self);
+    record_slot_t slot;
+    if (record_file_seek(self, extent, at, &slot) != 0) {
+        return slice(NULL, 0);
+    }
+    uint64_t offset = record_file_row_offset(self, slot);
+    uint64_t span = record_file_row_span(self, extent, slot);
+    return offset + span <= self->mapped ? slice(self->data + offset, (size_t)span)
+                                         : slice(NULL, 0);
+}
+
 int record_file_get_prefetched(const record_file_t *self, uint64_t offset, record_position_t at,
                                slice_t *value)
 {
     record_position_t found;
-    bool is_intact = record_row_read(self->data, offset, end_of_rows(self), &found, value) &&
-                     record_position_compare(found, at) == 0;
+    bool is_intact =
+        record_row_read(self->data, offset, record_file_rows_end(self), &found, value) &&
+        record_position_compare(found, at) == 0;
     return is_intact ? 0 : KV_ECORRUPT;
 }
 
 slice_t record_file_peek(const record_file_t *self, uint64_t offset)
 {
-    uint64_t end = end_of_rows(self);
+    uint64_t end = record_file_rows_end(self);
     if (offset > end || end - offset < RECORD_ROW_HEADER) {
         return slice(NULL, 0);
     }
@@ -294,6 +313,9 @@ int record_file_finished(record_file_t **self_p, io_t *io, io_file_t *file, cons
     if (!self) {
         return rc;
     }
+    /* Otherwise a startup with a cold cache would read a whole read-ahead window of every file. */
+    uint64_t tail = bytes < sizeof(record_trailer_t) ? bytes : sizeof(record_trailer_t);
+    io_read_ahead(io, slice(self->data + bytes - tail, (size_t)tail));
     const record_trailer_t *trailer = record_trailer_find(slice(self->data, (size_t)bytes));
     if (!trailer) {
         record_file_unref(&self);

@@ -60,6 +60,8 @@ int record_file_seek(const record_file_t *self, record_extent_t extent, record_p
 int record_file_get(const record_file_t *self, record_position_t at, slice_t *value);
 /* Prefetches the row at `at` into the CPU cache. Returns its offset, or 0 if it was not found. */
 uint64_t record_file_prefetch(const record_file_t *self, record_position_t at);
+/* Returns where the index places the row at `at`, without touching it, or an empty slice. */
+slice_t record_file_row_bytes(const record_file_t *self, record_position_t at);
 /* Reads the row at an offset from record_file_prefetch. Returns 0 or KV_ECORRUPT. */
 int record_file_get_prefetched(const record_file_t *self, uint64_t offset, record_position_t at,
                                slice_t *value);
@@ -68,6 +70,10 @@ slice_t record_file_peek(const record_file_t *self, uint64_t offset);
 /* Reads the row in an existing slot. Returns 0 or KV_ECORRUPT. */
 int record_file_row(const record_file_t *self, record_slot_t slot, record_position_t *at,
                     slice_t *value);
+/* Returns the offset that the index records for an existing slot. */
+uint64_t record_file_row_offset(const record_file_t *self, record_slot_t slot);
+/* Returns the offset at which the rows end. */
+uint64_t record_file_rows_end(const record_file_t *self);
 /* Returns the position that the index records for an existing slot. */
 record_position_t record_file_position(const record_file_t *self, record_slot_t slot);
 /* Returns the distance in bytes from this row to the next, or to the end of the data. */

@@ -2,6 +2,7 @@
  *
  *     record_log.c           writing and syncing
  *     record_log_view.c      views, gets and cursors
+ *     record_log_scan.c      sequential reads through a buffer
  *     record_log_recover.c   opening
  *     record_log_reclaim.c   replacing files that have many deleted rows
  *     record_log_copy.c      copying their live rows
@@ -21,6 +22,13 @@
  * each flush and may only confirm that flush when it syncs for the next one. */
 enum { RECORD_MARKS = 2 };
 
+/* The pages that gets have recently requested from the disk, as a direct-mapped cache of their numbers. */
+enum { RECORD_REQUESTED_BITS = 14 };
+typedef struct {
+    _Atomic uint32_t tags[1 << RECORD_REQUESTED_BITS];
+    _Atomic uint64_t bytes; /* requested in all */
+} record_requested_t;
+
 /* The file that frames are written to. */
 typedef struct {
     io_file_t *file; /* NULL if the next frame must create a file */
@@ -35,6 +43,8 @@ struct record_log {
     char *path;
     uint64_t file_bytes;
     disk_space_t (*disk_space)(const char *path);
+    uint64_t memory_bytes;
+    _Atomic(record_requested_t *) requested; /* NULL until the log outgrows memory_bytes */
 
     pthread_mutex_t update_lock; /* held while a new set is being built */
     pthread_mutex_t lock;        /* guards the fields up to `marks`; held only briefly */

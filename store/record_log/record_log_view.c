@@ -1,10 +1,11 @@
-/* record_log_view: views, gets and cursors. Apart from reporting damage, reads write to no shared memory but reference
- * counts. */
+/* record_log_view: views, gets and cursors. Apart from reporting damage and requesting rows from the disk, reads write
+ * to no shared memory but reference counts. */
 #include "store/record_log/record_log_private.h"
 
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "store/record_log/record_log_scan.h"
 
 struct record_log_view {
     record_log_t *log;
@@ -41,11 +42,62 @@ static int damaged(const record_log_view_t *self, const record_file_t *file)
     return record_log_damaged(self->log, file->path, "a row or its index entry is invalid", NULL);
 }
 
+/* ---- gets ---- */
+
+static bool exceeds_memory(const record_log_t *log)
+{
+    return atomic_load_explicit(&log->bytes, memory_order_relaxed) > log->memory_bytes;
+}
+
+/* Returns whether the row's last page is missing from a small table of recent requests, and adds it. The table spares
+ * frequently read rows a system call. Its entries expire whenever requests have filled a quarter of the memory, because
+ * their pages may be evicted soon. A wrong answer only costs time. */
+static bool note_request(record_log_t *log, slice_t row)
+{
+    enum { PAGE_BITS = 12, EPOCHS_PER_MEMORY = 4, EPOCH_SHIFT = 24 };
+    record_requested_t *table = atomic_load(&log->requested);
+    if (!table) {
+        record_requested_t *created = xcalloc(1, sizeof *created);
+        if (atomic_compare_exchange_strong(&log->requested, &table, created)) {
+            table = created;
+        } else {
+            free(created);
+        }
+    }
+    uint64_t page = (uintptr_t)(row.data + row.len - 1) >> PAGE_BITS;
+    uint64_t epoch = atomic_load(&table->bytes) * EPOCHS_PER_MEMORY / log->memory_bytes;
+    uint32_t expected = (uint32_t)(page + (epoch << EPOCH_SHIFT));
+    _Atomic uint32_t *tag =
+        &table->tags[page * 0x9e3779b97f4a7c15u >> (64 - RECORD_REQUESTED_BITS)];
+    if (atomic_load_explicit(tag, memory_order_relaxed) == expected) {
+        return false;
+    }
+    atomic_store_explicit(tag, expected, memory_order_relaxed);
+    atomic_fetch_add(&table->bytes, row.len + (1u << PAGE_BITS));
+    return true;
+}
+
+/* A page fault reads the device's whole read-ahead window around the row. That warms the cache of a log that fits in
+ * memory, but in a larger one it only evicts other rows. So the row is requested first, which also lets a range have
+ * several reads in flight. Returns whether it was requested. */
+static bool request_row(record_log_t *log, const record_file_t *file, record_position_t at)
+{
+    slice_t row = record_file_row_bytes(file, at);
+    bool is_cold = row.len > 0 && note_request(log, row);
+    if (is_cold) {
+        io_read_ahead(log->io, row);
+    }
+    return is_cold;
+}
+
 int record_log_get(const record_log_view_t *self, record_position_t at, slice_t *value)
 {
     const record_item_t *item = record_set_find(self->set, at);
     if (!item) {
         return KV_ABSENT;
+    }
+    if (exceeds_memory(self->log)) {
+        request_row(self->log, item->file, at);
     }
     int rc = record_file_get(item->file, at, value);
     return rc == KV_ECORRUPT ? damaged(self, item->file) : rc;
@@ -55,7 +107,9 @@ record_place_t record_log_prefetch(const record_log_view_t *self, record_positio
 {
     const record_item_t *item = record_set_find(self->set, at);
     uint64_t offset = item ? record_file_prefetch(item->file, at) : 0;
-    return (record_place_t){.file = offset ? item->file : NULL, .offset = offset};
+    bool is_cold = offset && exceeds_memory(self->log) && request_row(self->log, item->file, at);
+    return (record_place_t){
+        .file = offset ? item->file : NULL, .offset = offset, .is_cold = is_cold};
 }
 
 slice_t record_log_peek(record_place_t place)
@@ -77,6 +131,8 @@ struct record_log_cursor {
     record_position_t last; /* later rows are not visible */
     bool sees_change;       /* whether the set's last deleting frame is visible */
     bool tolerates_damage;
+    bool scans;
+    record_scan_t scan;
 
     size_t item;
     record_extent_t extent; /* of the current file */
@@ -100,6 +156,9 @@ record_log_cursor_t *record_log_cursor_new(const record_log_view_t *view,
 
 void record_log_cursor_destroy(record_log_cursor_t **self_p)
 {
+    if (*self_p) {
+        record_scan_deinit(&(*self_p)->scan);
+    }
     free(*self_p);
     *self_p = NULL;
 }
@@ -107,6 +166,11 @@ void record_log_cursor_destroy(record_log_cursor_t **self_p)
 void record_log_cursor_tolerate_damage(record_log_cursor_t *self)
 {
     self->tolerates_damage = true;
+}
+
+void record_log_cursor_scan(record_log_cursor_t *self)
+{
+    self->scans = true;
 }
 
 static const record_item_t *item_of(const record_log_cursor_t *self)
@@ -144,10 +208,13 @@ static bool enter_group(record_log_cursor_t *self, uint64_t group)
 }
 
 /* Loads the row in the current slot. */
-static void load_row(record_log_cursor_t *self)
+static void load_row(record_log_cursor_t *self, bool scans)
 {
     const record_file_t *file = item_of(self)->file;
-    if (record_file_row(file, self->slot, &self->position, &self->value) != 0) {
+    int rc = scans ? record_scan_row(&self->scan, file, self->extent, self->slot, &self->position,
+                                     &self->value)
+                   : record_file_row(file, self->slot, &self->position, &self->value);
+    if (rc != 0) {
         if (!self->tolerates_damage) {
             fail(self);
             return;
@@ -163,13 +230,13 @@ static void load_row(record_log_cursor_t *self)
 
 /* Advances to the first live row at or after the current slot, across groups and files. The slot may be one past the
  * end of its group. */
-static void find_live_forward(record_log_cursor_t *self)
+static void find_live_forward(record_log_cursor_t *self, bool scans)
 {
     self->valid = false;
     for (;;) {
         if (self->slot.group < self->extent.groups && self->slot.row < self->rows) {
             if (!is_deleted(self)) {
-                load_row(self);
+                load_row(self, scans);
                 return;
             }
             self->slot.row++;
@@ -200,7 +267,7 @@ static void find_live_backward(record_log_cursor_t *self)
         if (self->slot.row > 0) {
             self->slot.row--;
             if (!is_deleted(self)) {
-                load_row(self);
+                load_row(self, false);
                 return;
             }
             continue;
@@ -243,7 +310,7 @@ static bool find(record_log_cursor_t *self, record_position_t at)
 void record_log_cursor_seek(record_log_cursor_t *self, record_position_t at)
 {
     if (find(self, at)) {
-        find_live_forward(self);
+        find_live_forward(self, false);
     }
 }
 
@@ -258,7 +325,7 @@ void record_log_cursor_next(record_log_cursor_t *self)
 {
     assert(self->valid);
     self->slot.row++;
-    find_live_forward(self);
+    find_live_forward(self, self->scans);
 }
 
 void record_log_cursor_prev(record_log_cursor_t *self)
