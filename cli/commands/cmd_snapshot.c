@@ -13,8 +13,13 @@
 
 enum { HASH_BYTES = 32, BLOCK_BYTES = 512, FILE_MODE = 0600 };
 
+/* The file is written back in steps while it arrives, with a few steps in flight. */
+enum { WRITEBACK_STEP_BYTES = 4 << 20, WRITEBACK_LAG_BYTES = 4 * WRITEBACK_STEP_BYTES };
+
 typedef struct {
     int fd;
+    bool is_own_file;      /* not the standard output, whose offset is unknown */
+    uint64_t written_back; /* writeback has been started up to this offset */
     bool is_done;
     char *error; /* the first error, or NULL */
     char *version;
@@ -46,6 +51,28 @@ static void save_write(save_t *self, const uint8_t *data, size_t len)
         } else if (errno != EINTR) {
             self->error = xasprintf("write: %s", reason(self));
         }
+    }
+}
+
+/* Keeps the disk busy during the transfer, so that the final sync is short, and drops what has reached the disk from
+ * the page cache, so that a backup does not evict the data of a member on the same machine. */
+static void write_back(save_t *self)
+{
+    while (!self->error && self->bytes - self->written_back >= WRITEBACK_STEP_BYTES) {
+        off_t next = (off_t)self->written_back;
+        self->written_back += WRITEBACK_STEP_BYTES;
+        (void)sync_file_range(self->fd, next, WRITEBACK_STEP_BYTES, SYNC_FILE_RANGE_WRITE);
+        off_t old = next - WRITEBACK_LAG_BYTES;
+        if (old < 0) {
+            continue;
+        }
+        /* Waiting consumes a writeback error, so the final fsync would not report it again. */
+        if (sync_file_range(self->fd, old, WRITEBACK_STEP_BYTES, SYNC_FILE_RANGE_WAIT_BEFORE) !=
+                0 &&
+            errno != ENOSYS && errno != EPERM && errno != EINVAL && errno != ESPIPE) {
+            self->error = xasprintf("write: %s", reason(self));
+        }
+        (void)posix_fadvise(self->fd, old, WRITEBACK_STEP_BYTES, POSIX_FADV_DONTNEED);
     }
 }
 
@@ -86,6 +113,9 @@ static void on_message(void *arg, const uint8_t *message, size_t size)
         self->bytes += got->blob.len;
         save_digest(self, got->blob.data, got->blob.len);
         save_write(self, got->blob.data, got->blob.len);
+        if (self->is_own_file) {
+            write_back(self);
+        }
     }
     if (got) {
         etcdserverpb__snapshot_response__free_unpacked(got, NULL);
@@ -175,6 +205,7 @@ static void save_file(save_t *self, cli_t *cli, const char *path)
         free(part);
         return;
     }
+    self->is_own_file = true;
     receive(self, cli);
     if (!self->error && fsync(self->fd) != 0) {
         self->error = xasprintf("could not sync %s (%s)", part, reason(self));
