@@ -1,5 +1,8 @@
 /* As in bbolt, each tree is checked in three passes: its pages, its key order, and then its nested buckets. A broken
- * reference stops the check, because all pages below it would be reported as unreachable. */
+ * reference stops the check, because all pages below it would be reported as unreachable.
+ *
+ * Separate passes only matter for the order of the errors, and each reads the whole file. So a quick check combines
+ * the first two, and they run separately only if it finds anything. */
 #include "store/etcd/bolt_check.h"
 
 #include <inttypes.h>
@@ -14,6 +17,7 @@ typedef struct {
     uint8_t *pages; /* FREE and REACHED flags for each page */
     buf_t *errors;
     size_t count;
+    bool is_quick; /* pages and key order are checked in one pass, up to the first error */
     bool is_stopped;
     uint64_t stack[BOLT_DEPTH_MAX]; /* the path from the root of the tree */
     size_t depth;
@@ -31,7 +35,7 @@ typedef struct {
 static bool begin_error(bolt_checker_t *self)
 {
     self->count++;
-    self->is_stopped = self->is_stopped || self->count >= BOLT_ERRORS_MAX;
+    self->is_stopped = self->is_stopped || self->is_quick || self->count >= BOLT_ERRORS_MAX;
     if (self->count > BOLT_ERROR_LINES) {
         return false;
     }
@@ -254,14 +258,22 @@ static void check_rows(bolt_checker_t *self, uint64_t id, const bolt_node_t *nod
     }
 }
 
-/* Checks the key order of a subtree whose pages have been validated. Sets bounds->last to its last key. */
+/* Checks the key order of a subtree whose pages have been validated, unless the check is quick. Sets bounds->last to
+ * its last key. */
 static void check_order(bolt_checker_t *self, uint64_t id, key_bounds_t *bounds,
                         bolt_bucket_list_t *buckets)
 {
     bolt_node_t node;
     slice_t bytes;
+    if (self->depth == BOLT_DEPTH_MAX || !bolt_page_bytes(self->bolt, id, &bytes)) {
+        self->is_stopped = true;
+        return;
+    }
     self->stack[self->depth++] = id;
-    if (!bolt_page_bytes(self->bolt, id, &bytes) || !read_node(self, id, bytes, &node)) {
+    if (self->is_quick) {
+        mark_reached(self, id, bytes);
+    }
+    if (!read_node(self, id, bytes, &node)) {
         self->is_stopped = true;
     } else if (node.is_leaf) {
         check_rows(self, id, &node, bounds, buckets);
@@ -322,7 +334,9 @@ static void check_tree(bolt_checker_t *self, uint64_t root, size_t nesting)
         stop_with_error(self, root, "buckets are nested too deeply");
         return;
     }
-    reach(self, root);
+    if (!self->is_quick) {
+        reach(self, root);
+    }
     if (!self->is_stopped) {
         check_order(self, root, &bounds, &buckets);
     }
@@ -332,9 +346,10 @@ static void check_tree(bolt_checker_t *self, uint64_t root, size_t nesting)
     free(buckets.items);
 }
 
-size_t bolt_check(const bolt_t *self, buf_t *errors)
+static bolt_checker_t run_check(const bolt_t *self, bool is_quick, buf_t *errors)
 {
-    bolt_checker_t check = {.bolt = self, .pages = xcalloc(self->pages + 2, 1), .errors = errors};
+    bolt_checker_t check = {
+        .bolt = self, .pages = xcalloc(self->pages + 2, 1), .errors = errors, .is_quick = is_quick};
     read_freelist(&check);
     check.pages[0] |= REACHED;
     check.pages[1] |= REACHED;
@@ -345,5 +360,14 @@ size_t bolt_check(const bolt_t *self, buf_t *errors)
         find_unreachable(&check);
     }
     free(check.pages);
-    return check.count;
+    check.pages = NULL;
+    return check;
+}
+
+size_t bolt_check(const bolt_t *self, buf_t *errors)
+{
+    buf_t ignored = {0};
+    bool is_intact = !run_check(self, true, &ignored).is_stopped;
+    buf_deinit(&ignored);
+    return is_intact ? 0 : run_check(self, false, errors).count;
 }

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <openssl/evp.h>
+#include <stdlib.h>
 
 #include "base/buf.h"
 #include "base/file_kind.h"
@@ -125,6 +126,27 @@ static const char *explain_missing_hash(const snapshot_file_t *self)
                : "the file has an unexpected length: it is truncated, or data was appended to it";
 }
 
+/* Reads the file instead of using its mapping, which would cost a page fault for every few pages. Returns 0,
+ * SNAPSHOT_FILE_REFUSED if libcrypto fails, or < 0. */
+static int compute_hash(const snapshot_file_t *self, uint8_t hash[EVP_MAX_MD_SIZE])
+{
+    enum { PIECE_BYTES = 256 << 10 };
+    uint8_t *piece = xmalloc(PIECE_BYTES);
+    EVP_MD_CTX *digest = EVP_MD_CTX_new();
+    int rc = digest && EVP_DigestInit_ex(digest, EVP_sha256(), NULL) ? 0 : SNAPSHOT_FILE_REFUSED;
+    for (size_t at = 0; rc == 0 && at < self->content.len; at += PIECE_BYTES) {
+        size_t rest = self->content.len - at;
+        size_t len = 0;
+        rc =
+            io_read(self->io, self->file, piece, rest < PIECE_BYTES ? rest : PIECE_BYTES, at, &len);
+        rc = rc || EVP_DigestUpdate(digest, piece, len) ? rc : SNAPSHOT_FILE_REFUSED;
+    }
+    rc = rc || EVP_DigestFinal_ex(digest, hash, NULL) ? rc : SNAPSHOT_FILE_REFUSED;
+    EVP_MD_CTX_free(digest);
+    free(piece);
+    return rc;
+}
+
 int snapshot_file_check_hash(const snapshot_file_t *self, char **error)
 {
     uint8_t hash[EVP_MAX_MD_SIZE];
@@ -133,7 +155,11 @@ int snapshot_file_check_hash(const snapshot_file_t *self, char **error)
                            explain_missing_hash(self));
         return SNAPSHOT_FILE_REFUSED;
     }
-    if (EVP_Digest(self->content.data, self->content.len, hash, NULL, EVP_sha256(), NULL) != 1) {
+    int rc = compute_hash(self, hash);
+    if (rc < 0) {
+        return io_error(error, rc, "cannot read the snapshot");
+    }
+    if (rc > 0) {
         *error = xstrdup("libcrypto cannot compute a SHA-256 checksum");
         return SNAPSHOT_FILE_REFUSED;
     }

@@ -29,8 +29,8 @@ int snapshot_file_open(snapshot_file_t *self, io_t *io, const char *path, char *
 void snapshot_file_close(snapshot_file_t *self);
 /* Whether the file is truncated inside the hash that follows the complete database. */
 bool snapshot_file_has_partial_hash(const snapshot_file_t *self);
-/* Reads the whole file and verifies its hash. Returns 0, or SNAPSHOT_FILE_REFUSED with *error if the hash is missing or
- * wrong. */
+/* Reads the whole file and verifies its hash. Returns 0, SNAPSHOT_FILE_REFUSED if the hash is missing or wrong, or < 0.
+ * All but 0 set *error. */
 int snapshot_file_check_hash(const snapshot_file_t *self, char **error)
     __attribute__((warn_unused_result));
 /* Opens the database, which is valid while the file is open. Only the meta pages are checked here. Other pages are
