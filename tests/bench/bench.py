@@ -27,6 +27,7 @@ import bench_cluster  # noqa: E402  pylint: disable=wrong-import-position
 import bench_fanout  # noqa: E402  pylint: disable=wrong-import-position
 import bench_heartbeats  # noqa: E402  pylint: disable=wrong-import-position
 import bench_json  # noqa: E402  pylint: disable=wrong-import-position
+import bench_large  # noqa: E402  pylint: disable=wrong-import-position
 import bench_native  # noqa: E402  pylint: disable=wrong-import-position
 import bench_noisy  # noqa: E402  pylint: disable=wrong-import-position
 import bench_objects  # noqa: E402  pylint: disable=wrong-import-position
@@ -64,13 +65,14 @@ GOALS = {
     **bench_fanout.GOALS,
     **bench_tls.GOALS,
     **bench_json.GOALS,
+    **bench_large.GOALS,
     **bench_objects.GOALS,
     **bench_heartbeats.GOALS,
     **bench_registry.GOALS,
 }
 # Goals for quorald's own value, whatever etcd's is.
 OWN_GOALS = {**bench_native.GOALS, **bench_noisy.GOALS, **bench_heartbeats.OWN_GOALS, **bench_registry.OWN_GOALS,
-             **bench_slow_disk.OWN_GOALS}
+             **bench_slow_disk.OWN_GOALS, **bench_large.OWN_GOALS}
 UNITS = {"rate": "/s", "cpu": "CPU s/100k", "p50": "p50 ms", "p99": "p99 ms"}
 
 
@@ -316,7 +318,8 @@ class Bench:
                       "objects": bench_objects.ObjectRows(self).run,
                       "json": bench_json.JsonRows(self).run, "noisy": bench_noisy.NoisyRows(self).run,
                       "heartbeats": lambda: bench_heartbeats.run(self), "registry": lambda: bench_registry.run(self),
-                      "slow_disk": lambda: bench_slow_disk.run(self)}
+                      "slow_disk": lambda: bench_slow_disk.run(self),
+                      "large": bench_large.LargeRows(self).run, "limited": bench_large.LimitedRows(self).run}
             for name, group in groups.items():
                 for system in order:
                     if self.options.system in ("both", system):
@@ -391,6 +394,7 @@ def parse():
     parser.add_argument("--quorald", metavar="FILE", help="another program than build/release/quorald")
     parser.add_argument("--dir", default=os.path.join(ROOT, "build"), help="where the data goes (default: build/)")
     parser.add_argument("--json", metavar="FILE", help="write all values of all rounds there, after each")
+    bench_large.add_options(parser)
     options = parser.parse_args()
     cores = len(os.sched_getaffinity(0))
     if options.own_cores and cores < bench_cluster.OWN_CORES_MIN:

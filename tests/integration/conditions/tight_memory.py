@@ -23,18 +23,28 @@ def own_cgroup():
     return CGROUPS / paths.get("", ""), 2
 
 
-class CgroupLimit:
-    """A cgroup below the current one. Unlike an rlimit, it also counts the page cache and socket buffers."""
+def delegating_ancestor(own):
+    """With cgroup v2, only the root may both contain processes and limit its children. So a new cgroup goes below the
+    nearest ancestor that has enabled the memory controller for its children."""
+    for path in (own, *own.parents):
+        if path.is_relative_to(CGROUPS) and "memory" in (path / "cgroup.subtree_control").read_text().split():
+            return path
+    raise OSError("the memory controller is not enabled for the children of %s or its ancestors" % own)
 
-    def __init__(self):
+
+class CgroupLimit:
+    """A new memory cgroup. Unlike an rlimit, it also counts the page cache and socket buffers."""
+
+    def __init__(self, limit_bytes=LIMIT_BYTES):
+        self.limit_bytes = limit_bytes
         parent, self.version = own_cgroup()
-        if self.version == 2 and "memory" not in (parent / "cgroup.subtree_control").read_text().split():
-            raise OSError("the memory controller is not enabled for the children of %s" % parent)
+        if self.version == 2:
+            parent = delegating_ancestor(parent)
         self.path = pathlib.Path(tempfile.mkdtemp(prefix="quoral-", dir=parent))
         resources.defer(self.path.rmdir)
-        limit, swap, swap_bytes = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", LIMIT_BYTES),
+        limit, swap, swap_bytes = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", limit_bytes),
                                    2: ("memory.max", "memory.swap.max", 0)}[self.version]
-        (self.path / limit).write_text(str(LIMIT_BYTES))
+        (self.path / limit).write_text(str(limit_bytes))
         if (self.path / swap).exists():
             (self.path / swap).write_text(str(swap_bytes))
         self.wrapper = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.path / "cgroup.procs")]
@@ -45,7 +55,7 @@ class CgroupLimit:
     def assert_applies_to(self, pid):
         assert str(pid) in (self.path / "cgroup.procs").read_text().split()
         if self.version == 1:
-            was_reached = int((self.path / "memory.max_usage_in_bytes").read_text()) > 0.99 * LIMIT_BYTES
+            was_reached = int((self.path / "memory.max_usage_in_bytes").read_text()) > 0.99 * self.limit_bytes
             kills = self.counters("memory.oom_control").get("oom_kill", 0)
         else:
             events = self.counters("memory.events")
