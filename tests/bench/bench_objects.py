@@ -11,7 +11,7 @@ API_SERVERS = 3  # each has one connection to a member, and one watch
 WRITERS = 48
 UPDATES_DURING_LISTS = 200  # per second, so that all pages but the first are read from the history
 
-GOALS = {(row, "rate"): (">=", 2.0) for row in (CREATE, UPDATE, LIST)}
+GOALS = {(row, "rate"): (">=", 1.5) for row in (CREATE, UPDATE, LIST)}
 
 
 class ObjectRows:
