@@ -68,6 +68,7 @@ runtime_t *runtime_new(const runtime_cfg_t *cfg)
 {
     runtime_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    self->started_us = clock_monotonic_us(); /* before any thread that may read it */
     self->outbox = wiring_outbox_with(cfg->id, cfg->extra_gateways);
     bool wanted[MAILBOX_COUNT] = {false};
     wanted[credit_mailbox(cfg->id)] = true;
@@ -424,7 +425,6 @@ static void thread_main(zsock_t *pipe, void *argument)
     runtime_t *self = argument;
     self->pipe = pipe;
     self->pipe_fd = (int)zsock_fd(pipe);
-    self->started_us = clock_monotonic_us();
     prctl(PR_SET_NAME, actor_name(self->cfg.id)); /* what top -H and perf show */
     ask_for_priority(self->cfg.nicer);
     affinity_shell_join(self->cfg.affinity);
