@@ -63,11 +63,12 @@ static void exit_with_lost_entries(const replicator_t *self, uint64_t index, out
 }
 
 /* A heartbeat that only commits entries which this member has just acknowledged needs no acknowledgment of its own.
+ * A round that came with a later append is still unconfirmed, because that acknowledgment waits for the disk.
  * A member in repair commits nothing, so to it every heartbeat would look like that. */
 static bool is_commit_notice(const replicator_t *self, const peer_heartbeat_t *heartbeat)
 {
     return !self->is_in_repair && heartbeat->commit > self->commit &&
-           heartbeat->round <= self->round_seen &&
+           heartbeat->round <= self->round_acked &&
            self->now_us < self->acked_us + self->cfg.heartbeat_us / 10;
 }
 
@@ -225,6 +226,7 @@ static void acknowledge(replicator_t *self, outbox_t *out)
     };
     self->acked_term = self->open;
     self->acked_us = self->now_us;
+    self->round_acked = self->round_seen;
     self->ack_due = false;
     self->heartbeat_ack_due = false; /* it says as much */
     replicator_say(self->leader, &answer, out);
@@ -238,6 +240,7 @@ static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
     answer->u.heartbeat.clock_ms = wall_clock_ms(&self->cfg.clock);
     answer->u.heartbeat.repair_above = replicator_repair_above(self);
     answer->u.heartbeat.condition = replicator_condition(self);
+    self->round_acked = self->round_seen;
     self->heartbeat_ack_due = false;
     replicator_say(self->leader, &answer, out);
 }

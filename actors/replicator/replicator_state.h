@@ -228,6 +228,7 @@ struct replicator {
     uint64_t match;       /* our log agrees with the leader's up to here */
     uint64_t acked_index; /* acknowledged to this leader, perhaps before a restart */
     uint64_t round_seen;  /* highest round to confirm */
+    uint64_t round_acked; /* the round in the last acknowledgment */
     uint64_t acked_us;    /* when the last acknowledgment was sent */
     uint64_t acked_term;  /* highest term acknowledged in */
     bool ack_due, heartbeat_ack_due;

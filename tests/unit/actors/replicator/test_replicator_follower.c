@@ -222,6 +222,26 @@ TEST(a_heartbeat_that_only_commits_acknowledged_entries_is_not_acknowledged)
     repl_destroy(&repl);
 }
 
+TEST(a_round_that_came_with_an_append_is_confirmed_without_waiting_for_the_disk)
+{
+    repl_t *repl = follower_of(2, NULL, 0);
+    repl_hear_append(repl, 2, 2, 0, 0, TERMS(2), 0);
+    repl_durable(repl, 0);
+    repl_clear(repl);
+    peer_msg_t *append = peer_msg_new(PEER_APPEND, 2);
+    append->u.append = (peer_append_t){.prev_index = 1, .prev_term = 2, .round = 1};
+    entry_t entry = {.index = 2, .term = 2, .payload = bytes_new("x", 1)};
+    entries_append(&append->u.append.entries, &entry);
+    bytes_unref(&entry.payload);
+    repl_hear(repl, 2, &append);
+    repl_expect_no_peer(repl, 2, PEER_APPEND_ACK);
+
+    repl_hear_heartbeat(repl, 2, 2, 1, 1); /* the faster voter has not answered */
+    msg_t *msg = repl_expect_peer(repl, 2, PEER_HB_ACK);
+    msg_free(&msg);
+    repl_destroy(&repl);
+}
+
 TEST(election_hears_of_the_leader_now_and_then)
 {
     repl_t *repl = follower_of(2, NULL, 0);
