@@ -18,6 +18,8 @@ static bool must_announce(const applier_t *self, const msg_applied_t *position)
 static void publish(applier_t *self, const msg_applied_t *position, bool is_announced)
 {
     if (is_announced) {
+        self->announced = *position;
+        self->has_sent_tokens = false;
         self->metrics->announced_index = position->index;
     }
     self->metrics->newest_revision = position->revision;
@@ -29,10 +31,6 @@ static void tell_several(applier_t *self, outbox_t *out)
     unsigned count = outbox_gateway_count(out);
     msg_applied_t position = applier_position(self);
     bool is_announced = must_announce(self, &position);
-    if (is_announced) {
-        self->announced = position;
-        self->has_sent_tokens = false;
-    }
     publish(self, &position, is_announced);
     /* An announcement is in every mailbox before a client has its result. The first gateway gets it last, because it
      * reports that the member is ready. */

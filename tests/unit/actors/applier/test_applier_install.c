@@ -3,6 +3,7 @@
  * installed; and what cannot be installed stops the node. */
 #include <stdlib.h>
 
+#include "actors/runtime/wiring.h"
 #include "base/xalloc.h"
 #include "messages/operations.h"
 #include "store/mvcc/mvcc_write.h"
@@ -11,8 +12,8 @@
 
 enum { SNAPSHOT_INDEX = 50, SNAPSHOT_REVISION = 41, OLD_LEASE = 1, NEW_LEASE = 2 };
 
-static const actor_id_t receivers[] = {ACTOR_LEASE,      ACTOR_WATCH,  ACTOR_KEEPER,
-                                       ACTOR_MAINTENANCE,     ACTOR_BACKUP, ACTOR_GRPC_GATEWAY,
+static const actor_id_t receivers[] = {ACTOR_LEASE,       ACTOR_WATCH,  ACTOR_KEEPER,
+                                       ACTOR_MAINTENANCE, ACTOR_BACKUP, ACTOR_GRPC_GATEWAY,
                                        ACTOR_ZMQ_GATEWAY};
 enum { RECEIVERS = sizeof receivers / sizeof *receivers };
 
@@ -344,7 +345,8 @@ TEST(another_store_than_announced_stops_the_node)
         }
         shared_t *store = receive(rig, &generation, off == 0 ? SNAPSHOT_INDEX : SNAPSHOT_INDEX - 1);
         send_install(rig, store, generation);
-        expect_fatal(rig, "the store's applied index or revision does not match the received snapshot");
+        expect_fatal(rig,
+                     "the store's applied index or revision does not match the received snapshot");
         shared_unref(&store);
         rig_destroy(&rig);
     }
@@ -387,4 +389,43 @@ TEST(one_that_waits_is_released_at_the_end)
     shared_unref(&rig->store);
     generations_destroy(&rig->generations);
     free(rig);
+}
+
+/* Returns the alarms that an idle gRPC gateway hears of when a client of another gateway raises NOSPACE. */
+static alarm_types_t raise_alarm_elsewhere(applier_rig_t *rig)
+{
+    const alarm_t alarm = {.member_id = RIG_MEMBER, .type = ALARM_NOSPACE};
+    buf_t request = {0};
+    alarm_request_append(&request, ALARM_ACTIVATE, &alarm);
+    rig_add_request_of(rig, RIG_ORIGIN, OP_ALARM, buf_slice(&request));
+    buf_deinit(&request);
+    rig_send(rig);
+    alarm_types_t heard = 0;
+    actor_id_t to = ACTOR_NONE;
+    msg_t *msg = NULL;
+    while ((msg = core_test_take(&rig->test, &to))) {
+        if (to == grpc_gateway_at(1) && msg->kind == MSG_APPLIED) {
+            heard = msg->u.applied.alarms;
+        }
+        msg_free(&msg);
+    }
+    return heard;
+}
+
+TEST(all_gateways_hear_when_an_entry_undoes_what_the_snapshot_changed)
+{
+    applier_rig_t *rig = rig_new_stopped();
+    rig_start(rig, 0, 1000, NULL);
+    outbox_destroy(&rig->test.outbox);
+    rig->test.outbox = wiring_outbox_with(ACTOR_APPLIER, 1);
+    core_test_flush(&rig->test);
+    rig_drain(rig);
+    assert_int_equal(raise_alarm_elsewhere(rig), alarm_bit(ALARM_NOSPACE));
+
+    shared_t *store = install(rig); /* it has no alarm */
+    core_test_flush(&rig->test);
+    rig_drain(rig);
+    assert_int_equal(raise_alarm_elsewhere(rig), alarm_bit(ALARM_NOSPACE));
+    shared_unref(&store);
+    rig_destroy(&rig);
 }
