@@ -29,6 +29,7 @@ void node_gateways_open(node_gateways_t *self, const gateway_cfg_t *common,
 {
     gateway_cfg_t cfg = *common;
     cfg.env = (conn_env_t){
+        .health_results = &metrics[ACTOR_GRPC_GATEWAY],
         .max_message_bytes = options->max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES,
         .max_concurrent_streams = options->max_concurrent_streams,
         .keepalive_min_us = options->keepalive_min_us,

@@ -73,6 +73,8 @@ typedef struct {
     api_t *api;
     calls_t *calls;
     metrics_t *metrics;
+    /* Where all gateways record the result of a health check, so that the latest one counts. NULL = in `metrics`. */
+    metrics_t *health_results;
     directory_feed_t *services;
     directory_feed_t *local_services; /* for /v3/services while there is no leader */
     size_t max_message_bytes;         /* --max-request-bytes + 512 KiB */

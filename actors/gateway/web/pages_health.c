@@ -73,7 +73,8 @@ static void count_check(const health_request_t *self, unsigned id, bool passed)
 {
     const check_metrics_t *of = self->kind == PROBE_LIVEZ ? &table[id].livez : &table[id].readyz;
     metrics_add(self->env->metrics, passed ? of->passed : of->failed, 1);
-    metrics_set(self->env->metrics, of->result, passed ? METRIC_PASSED : METRIC_FAILED);
+    metrics_t *results = self->env->health_results ? self->env->health_results : self->env->metrics;
+    metrics_set(results, of->result, passed ? METRIC_PASSED : METRIC_FAILED);
 }
 
 /* Returns the probe's check with this name, or CHECK_COUNT if there is none. */

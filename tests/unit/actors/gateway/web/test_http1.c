@@ -174,6 +174,12 @@ TEST(test_pages)
     assert_int_equal(metrics_get(&rig->metrics, METRIC_HEALTH_SUCCESS), 2);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_READYZ_LINEARIZABLE_OK), 2);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_LIVEZ_SERIALIZABLE), METRIC_PASSED);
+
+    static metrics_t first_gateway; /* where another gateway's probe has failed */
+    metrics_set(&first_gateway, METRIC_LIVEZ_SERIALIZABLE, METRIC_FAILED);
+    rig->env.health_results = &first_gateway;
+    get(rig, "/livez");
+    assert_int_equal(metrics_get(&first_gateway, METRIC_LIVEZ_SERIALIZABLE), METRIC_PASSED);
 }
 
 TEST(test_version_before_it_is_known)
