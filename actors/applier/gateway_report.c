@@ -23,6 +23,7 @@ static void publish(applier_t *self, const msg_applied_t *position, bool is_anno
         self->metrics->announced_index = position->index;
     }
     self->metrics->newest_revision = position->revision;
+    self->metrics->newest_commit = position->commit;
     self->metrics->newest_index = position->index;
 }
 

@@ -250,7 +250,7 @@ enum { METRIC_FAILED = 1, METRIC_PASSED = 2 }; /* values of a RESULT */
 typedef struct {
     /* The applier's block only, with several gRPC gateways. These are set before the applier sends any message about a
      * span. `announced_index` is that of the last span which all gateways hear of (applier_tell_gateways). */
-    _Atomic uint64_t announced_index, newest_index;
+    _Atomic uint64_t announced_index, newest_index, newest_commit;
     _Atomic int64_t newest_revision;
     _Atomic uint64_t values[METRIC_COUNT];
     histogram_data_t histograms[HISTOGRAM_COUNT];

@@ -52,6 +52,8 @@ void api_siblings_begin_flush(api_t *self)
 {
     /* Another gateway may have read a span that the applier has written but not published yet. */
     self->core->view_stale = true;
+    uint64_t commit = self->cfg.applier->newest_commit;
+    self->commit_index = commit > self->commit_index ? commit : self->commit_index;
     uint64_t index = api_newest_index(self);
     int64_t revision = api_newest_revision(self);
     if (self->store && index > self->applied_index && !api_has_missed_announcement(self)) {

@@ -29,6 +29,19 @@ TEST(a_watch_starts_after_a_write_that_only_another_gateway_has_heard_of)
     free(siblings);
 }
 
+TEST(an_idle_gateway_knows_how_far_the_applier_is_behind)
+{
+    siblings_t *siblings = xcalloc(1, sizeof *siblings);
+    api_rig_t *rig = api_rig_new(&(rig_options_t){.siblings = siblings, .sibling_index = 1});
+    api_rig_ready(rig);
+    rig->applier_metrics.newest_commit = rig->index + 500;
+    api_rig_turn(rig);
+    api_status_t status = api_status(rig->api);
+    assert_int_equal(status.commit_index - status.applied_index, 500);
+    api_rig_free(&rig);
+    free(siblings);
+}
+
 typedef struct {
     api_clients_t clients;
     read_memory_t memory;
