@@ -150,6 +150,7 @@ static void store_close(kv_t *kv)
     leveldb_cache_destroy(self->cache);
     leveldb_filterpolicy_destroy(self->filter);
     int in_use = pthread_mutex_destroy(&self->views_lock) |
+                 pthread_mutex_destroy(&self->defragment_lock) |
                  pthread_mutex_destroy(&self->turn_lock) | pthread_mutex_destroy(&self->write_lock);
     assert(in_use == 0);
     free(self->torn_manifest);
@@ -206,6 +207,7 @@ static store_t *store_new(const kv_leveldb_cfg_t *cfg)
     store_t *self = xcalloc(1, sizeof *self);
     kv_init(&self->kv, &store_ops);
     int no_lock = pthread_mutex_init(&self->views_lock, NULL) |
+                  pthread_mutex_init(&self->defragment_lock, NULL) |
                   pthread_mutex_init(&self->turn_lock, NULL) |
                   pthread_mutex_init(&self->write_lock, NULL);
     assert(no_lock == 0);

@@ -78,7 +78,9 @@ typedef struct store {
     atomic_bool is_reclaiming;
     atomic_int reclaim_error;     /* if negative, the next write returns it */
     atomic_bool is_defragmenting; /* requested and not yet finished */
-    pthread_t defragment_thread;  /* owned by the thread that set is_defragmenting */
+    pthread_mutex_t
+        defragment_lock; /* guards the next two fields: several gateways may ask at once */
+    pthread_t defragment_thread;
     bool has_defragment_thread;
     atomic_int defragmented; /* the last result: 0, KV_NO_SPACE or < 0 */
     bool is_merging;         /* a manual compaction is running */

@@ -158,12 +158,14 @@ void store_defragment(kv_t *kv)
     if (atomic_exchange(&self->is_defragmenting, true)) {
         return;
     }
+    pthread_mutex_lock(&self->defragment_lock);
     store_defragment_end(self);
     self->has_defragment_thread =
         pthread_create(&self->defragment_thread, NULL, begin_defragmenting, self) == 0;
     if (!self->has_defragment_thread) {
         end_defragmenting(self, KV_NO_SPACE);
     }
+    pthread_mutex_unlock(&self->defragment_lock);
 }
 
 /* Joins the thread that store_defragment started, which is short-lived. */

@@ -69,7 +69,9 @@ void api_run_defragment(api_t *self, defragment_t *defragment)
             end(self, defragment, result);
         }
     }
-    if (!defragment->store && defragment->next.count && self->store) {
+    /* A run that another gateway has started may already have passed what was deleted before these calls. */
+    if (!defragment->store && defragment->next.count && self->store &&
+        kv_defragmented(shared_object(self->store)) != KV_LATER) {
         begin(self, defragment);
     }
     if (self->now_us >= defragment->poll_us) {

@@ -171,7 +171,8 @@ static uint64_t deadline(const api_t *self, const void *state)
 {
     (void)self;
     const maintenance_service_t *service = state;
-    return service->defragment.store ? service->defragment.poll_us : DEADLINE_NONE;
+    const defragment_t *defragment = &service->defragment;
+    return defragment->store || defragment->next.count ? defragment->poll_us : DEADLINE_NONE;
 }
 
 static void destroy(api_t *self, void *state)

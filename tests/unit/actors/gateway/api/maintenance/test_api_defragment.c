@@ -1,4 +1,5 @@
 /* Defragment responds when the store has finished, and does not block other requests. */
+#include "store/kv/kv_impl.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -64,6 +65,30 @@ TEST(calls_during_a_run_share_the_next_run)
     expect_done(rig, second);
     expect_done(rig, third);
     assert_int_equal(core_test_observed(&rig->metrics, HISTOGRAM_DEFRAG), 2);
+}
+
+static int is_still_running(kv_t *kv)
+{
+    (void)kv;
+    return KV_LATER;
+}
+
+TEST(a_call_does_not_join_the_run_of_another_gateway)
+{
+    api_rig_t *rig = *state;
+    const struct kv_ops *idle = rig->kv->ops;
+    struct kv_ops busy = *idle;
+    busy.defragmented = is_still_running;
+    rig->kv->ops = &busy;
+    uint64_t call = defragment(rig);
+    rig->kv->ops = idle;
+    assert_int_equal(api_ops.deadline(rig->core.core), rig->core.now_us + LOOK_US);
+    rig->core.now_us += LOOK_US;
+    api_rig_turn(rig);
+    assert_false(rig->calls[call].finished);
+    rig->core.now_us += LOOK_US;
+    api_rig_turn(rig);
+    expect_done(rig, call);
 }
 
 TEST(cancelling_the_call_does_not_stop_the_run)
