@@ -85,8 +85,10 @@ typedef struct {
     uint64_t until_ms; /* for one TTL from the first of them on */
     uint64_t before;   /* instances that there were then */
     uint64_t gone;
-    uint64_t look_at;    /* how many have to be gone for another look at who is left */
-    bool is_told;        /* that they are most of it */
+    uint64_t look_at;         /* how many have to be gone for another look at who is left */
+    uint64_t counted;         /* `gone` plus the remaining keys, at the last count */
+    uint64_t other_deletions; /* other_deletions() at that count */
+    bool is_told;             /* that they are most of it */
     bool has_suspect_ms; /* one of the expired instances set it, so fewer than three are enough */
     uint64_t last_ms[2]; /* the times of the service's last two expiries, newest first */
 } expiry_t;
@@ -112,8 +114,9 @@ struct applier {
     uint64_t
         level_told; /* to peer and replicator: the feature level; that in force is mvcc_current's */
     expiry_t expiries[EXPIRIES_MAX];
-    uint64_t latest_ms;   /* as the store has it: store/mvcc/time_bound.h */
-    alarm_types_t alarms; /* in force, the open span included */
+    uint64_t expired_instances; /* added to any of those windows */
+    uint64_t latest_ms;         /* as the store has it: store/mvcc/time_bound.h */
+    alarm_types_t alarms;       /* in force, the open span included */
     users_t users;
     uint64_t term_reported; /* to the replicator, with --join: see users_report_auth */
     bool auth_reported;
@@ -138,14 +141,14 @@ struct applier {
     bool is_subscribed[GATEWAYS_MAX]; /* by gateway: it wants an APPLIED for every span */
     msg_applied_t announced;          /* the last position that was sent to all gRPC gateways */
     bool has_sent_tokens;             /* since then */
-    msg_subscribe_events_t watching; /* what watch has asked for last */
-    bool watch_due;                  /* it has to be told the position */
-    uint64_t lease_awaits;           /* lease waits for this to be applied; 0 = for nothing */
-    uint64_t reported;               /* applied index of the last APPLIED to the replicator, */
-    size_t unreported_bytes;         /* and what has been applied since */
-    uint64_t next_report_us;         /* the earliest time for the next periodic report */
-    uint64_t applied_bytes;          /* of all payloads since the start */
-    msg_settle_t settle;             /* waits until its index is applied */
+    msg_subscribe_events_t watching;  /* what watch has asked for last */
+    bool watch_due;                   /* it has to be told the position */
+    uint64_t lease_awaits;            /* lease waits for this to be applied; 0 = for nothing */
+    uint64_t reported;                /* applied index of the last APPLIED to the replicator, */
+    size_t unreported_bytes;          /* and what has been applied since */
+    uint64_t next_report_us;          /* the earliest time for the next periodic report */
+    uint64_t applied_bytes;           /* of all payloads since the start */
+    msg_settle_t settle;              /* waits until its index is applied */
     bool
         is_in_repair; /* the store differs from what most members have: nothing more is applied to it */
     bool is_repair_told; /* and everybody knows */
@@ -174,9 +177,12 @@ int apply_txn(applier_t *self, slice_t request, answer_t *answer);
 int apply_lease_grant(applier_t *self, slice_t request, answer_t *answer);
 int apply_lease_revoke(applier_t *self, slice_t request, answer_t *answer, outbox_t *out);
 int apply_lease_checkpoint(applier_t *self, slice_t request);
-/* Before the lease ends, and behind that. 0 or < 0. */
-int expiries_scan(applier_t *self, int64_t lease, expired_t *expired);
+/* Adds a key of an expiring lease to `context`, an expired_t, before the key is deleted. Returns 0 or < 0. */
+int expiries_note_key(void *context, const kv_reader_t *reader, slice_t key);
+/* Updates the metrics and reports a mass expiry, after the lease's keys are deleted. Returns 0 or < 0. */
 int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, outbox_t *out);
+/* Call it when the store is replaced, so that the services' keys are counted again. */
+void expiries_forget_counts(applier_t *self);
 /* The lease actor hears of it with the next span. */
 void apply_note_lease(applier_t *self, lease_change_t change);
 int apply_alarm(applier_t *self, slice_t request, answer_t *answer, outbox_t *out);

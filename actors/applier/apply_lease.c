@@ -49,15 +49,10 @@ int apply_lease_grant(applier_t *self, slice_t request, answer_t *answer)
 
 static int expire(applier_t *self, int64_t id, outbox_t *out)
 {
-    expired_t expired;
-    int64_t ttl_s = 0;
-    int rc = mvcc_lease_ttl(mvcc_reader(self->mvcc), id, &ttl_s);
-    if (rc == 0) {
-        rc = expiries_scan(self, id, &expired);
-        rc = rc ? rc : mvcc_lease_expire(self->mvcc, id);
-        rc = rc ? rc : expiries_count(self, &expired, ttl_s, out);
-    }
-    return rc == KV_ABSENT ? API_LEASE_NOT_FOUND : rc;
+    expired_t expired = {0};
+    mvcc_lease_visitor_t visitor = {.on_key = expiries_note_key, .context = &expired};
+    int rc = mvcc_lease_expire(self->mvcc, id, &visitor);
+    return rc ? rc : expiries_count(self, &expired, visitor.ttl_s, out);
 }
 
 /* What no client has asked for the leader has: the lease's time is over. */

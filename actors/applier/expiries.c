@@ -3,7 +3,10 @@
  *
  * The rule is that of the service's instance set (in messages/), but ignores instance states. The first expiry in a
  * service opens a window that lasts for that lease's TTL. Within it, the number of expired keys is compared with the
- * number that remain. An instance that has registered again counts as alive. */
+ * number that remain. An instance that has registered again counts as alive.
+ *
+ * The windows feed only a metric and a log message. They are neither stored nor replicated, and may differ between
+ * members. */
 
 #include "actors/applier/applier_state.h"
 #include "base/wire.h"
@@ -72,57 +75,38 @@ static expiry_t *window_of(applier_t *self, const char *name)
     return oldest;
 }
 
-enum { PAST_SERVICES = 1 };
-
-typedef struct {
-    const kv_reader_t *reader;
-    expired_t *expired;
-} expiry_scan_t;
-
 /* Records whether this instance sets suspect_ms, and so becomes a suspect even if fewer than three instances expire.
  * Returns 0 or < 0. */
-static int note_suspect_ms(expiry_scan_t *scan, slice_t key)
+static int note_suspect_ms(expired_t *expired, const kv_reader_t *reader, slice_t key)
 {
     static const char member[] = "suspect_ms";
     kv_value_t value = {0};
     mvcc_record_t record;
     instance_t instance;
-    int rc = mvcc_get(scan->reader, key, &value, &record);
+    int rc = mvcc_get(reader, key, &value, &record);
     if (rc == 0 && record.value.len &&
         memmem(record.value.data, record.value.len, member, sizeof member - 1) &&
         instance_read(record.value, &instance) == 0) {
-        scan->expired->has_suspect_ms |= instance.has_suspect_ms && instance.suspect_ms > 0;
+        expired->has_suspect_ms |= instance.has_suspect_ms && instance.suspect_ms > 0;
         instance_deinit(&instance);
     }
     kv_value_deinit(&value);
     return rc < 0 ? rc : 0;
 }
 
-static int count_key(void *context, slice_t key)
+int expiries_note_key(void *context, const kv_reader_t *reader, slice_t key)
 {
-    expiry_scan_t *scan = context;
-    expired_t *expired = scan->expired;
+    expired_t *expired = context;
     char name[EXPIRY_NAME_BYTES];
-    if (!slice_starts_with(key, slice_str(SERVICES_PREFIX))) {
-        return PAST_SERVICES;
-    }
-    if (parse_service_name(key, name)) {
+    if (slice_starts_with(key, slice_str(SERVICES_PREFIX)) && parse_service_name(key, name)) {
         if (expired->count == 0) {
             memcpy(expired->name, name, sizeof name);
         }
         if (strcmp(expired->name, name) == 0 && ++expired->count < INSTANCE_MASS_EXPIRY_MIN) {
-            return note_suspect_ms(scan, key);
+            return note_suspect_ms(expired, reader, key);
         }
     }
     return 0;
-}
-
-int expiries_scan(applier_t *self, int64_t lease, expired_t *expired)
-{
-    *expired = (expired_t){0};
-    expiry_scan_t scan = {.reader = mvcc_reader(self->mvcc), .expired = expired};
-    int rc = mvcc_lease_keys(scan.reader, lease, slice_str(SERVICES_PREFIX), count_key, &scan);
-    return rc < 0 ? rc : 0;
 }
 
 /* Returns the number of expiries at which to count the remaining keys again. Counting is slower than deleting, so a
@@ -136,6 +120,27 @@ static uint64_t next_recount(uint64_t gone, uint64_t left)
     }
     uint64_t most = gone + (left - gone) / 2;
     return most < 2 * gone ? most : 2 * gone;
+}
+
+/* Returns how many keys have been deleted other than as expired instances. Any of them may have been an instance. */
+static uint64_t other_deletions(const applier_t *self)
+{
+    return mvcc_deletions(self->mvcc) - self->expired_instances;
+}
+
+/* Whether `gone` expiries could outnumber the remaining keys, assuming that all other deletions since the last count
+ * were in this service. */
+static bool may_be_majority(const applier_t *self, const expiry_t *window, uint64_t gone)
+{
+    uint64_t others = other_deletions(self) - window->other_deletions;
+    return others >= window->counted || 2 * gone > window->counted - others;
+}
+
+void expiries_forget_counts(applier_t *self)
+{
+    for (size_t i = 0; i < EXPIRIES_MAX; i++) {
+        self->expiries[i].counted = 0;
+    }
 }
 
 /* Starts a window with `present` instances. Three expiries within one TTL can straddle two windows, so the last two of
@@ -168,10 +173,13 @@ int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, out
         return 0;
     }
     metrics_add(self->metrics, METRIC_INSTANCES_EXPIRED, expired->count);
+    self->expired_instances += expired->count;
     uint64_t now_ms = self->latest_ms;
     expiry_t *window = window_of(self, expired->name);
     bool is_new = now_ms > window->until_ms;
-    if (!is_new && (window->is_told || window->gone + expired->count < window->look_at)) {
+    uint64_t gone = window->gone + expired->count;
+    if (!is_new &&
+        (window->is_told || gone < window->look_at || !may_be_majority(self, window, gone))) {
         add_to_window(window, expired, now_ms);
         return 0;
     }
@@ -185,6 +193,8 @@ int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, out
     }
     add_to_window(window, expired, now_ms);
     window->look_at = next_recount(window->gone, left);
+    window->counted = window->gone + left;
+    window->other_deletions = other_deletions(self);
     uint64_t missing = window->before > left ? window->before - left : 0;
     missing = missing < window->gone ? missing : window->gone;
     if (missing > left && (missing >= INSTANCE_MASS_EXPIRY_MIN || window->has_suspect_ms)) {

@@ -41,6 +41,7 @@ static void replace_store(applier_t *self, msg_snap_t *snap, mvcc_t **mvcc_p)
     snap->store = NULL;
     self->kv = shared_object(self->cfg.store);
     self->latest_ms = snap->latest_ms;
+    expiries_forget_counts(self);
     bytes_unref(&self->configuration); /* this store knows its members */
 }
 

@@ -56,6 +56,8 @@ typedef struct {
     buf_t bytes;
     size_t lens[LIMIT_DELETE_CHUNK_KEYS];
     size_t count;
+    const kv_reader_t *reader;
+    const mvcc_lease_visitor_t *visitor;
 } attached_t;
 
 static int collect(void *context, slice_t key)
@@ -67,7 +69,8 @@ static int collect(void *context, slice_t key)
     }
     attached->lens[attached->count++] = key.len;
     buf_append(&attached->bytes, key.data, key.len);
-    return 0;
+    const mvcc_lease_visitor_t *visitor = attached->visitor;
+    return visitor->on_key ? visitor->on_key(visitor->context, attached->reader, key) : 0;
 }
 
 static int delete_attached(mvcc_t *self, const attached_t *attached)
@@ -94,7 +97,7 @@ static void go_behind(const attached_t *attached, buf_t *from)
     }
 }
 
-static int end_lease(mvcc_t *self, int64_t id, removal_cause_t cause)
+static int end_lease(mvcc_t *self, int64_t id, removal_cause_t cause, mvcc_lease_visitor_t *visitor)
 {
     assert(self->in_entry);
     int64_t ttl_s = 0;
@@ -102,9 +105,13 @@ static int end_lease(mvcc_t *self, int64_t id, removal_cause_t cause)
     if (rc) {
         return rc == KV_ABSENT ? API_LEASE_NOT_FOUND : rc;
     }
+    visitor->ttl_s = ttl_s;
     self->removal = (removal_t){.cause = cause, .ttl_s = cause == REMOVAL_EXPIRED ? ttl_s : 0};
     (void)mvcc_parts_begin_operation(self); /* an entry's only operation is never skipped */
-    attached_t attached = {0};
+    attached_t attached;                    /* `lens` is large, and needs no initialization */
+    attached.bytes = (buf_t){0};
+    attached.reader = overlay_reader(self->overlay);
+    attached.visitor = visitor;
     buf_t from = {0};
     rc = MVCC_MORE_WORK;
     while (rc == MVCC_MORE_WORK) {
@@ -130,12 +137,12 @@ static int end_lease(mvcc_t *self, int64_t id, removal_cause_t cause)
 
 int mvcc_lease_revoke(mvcc_t *self, int64_t id)
 {
-    return end_lease(self, id, REMOVAL_REVOKED);
+    return end_lease(self, id, REMOVAL_REVOKED, &(mvcc_lease_visitor_t){0});
 }
 
-int mvcc_lease_expire(mvcc_t *self, int64_t id)
+int mvcc_lease_expire(mvcc_t *self, int64_t id, mvcc_lease_visitor_t *visitor)
 {
-    return end_lease(self, id, REMOVAL_EXPIRED);
+    return end_lease(self, id, REMOVAL_EXPIRED, visitor);
 }
 
 void mvcc_know_leases(mvcc_t *self, uint64_t count)

@@ -39,9 +39,10 @@ struct mvcc {
     size_t damaged_rows;      /* found by compaction and not reported yet */
     bool
         has_unattached; /* there may be keys with a lease that they are not attached to: mvcc_load.h */
-    uint64_t granted;  /* index of the last entry that may have granted a lease */
-    uint64_t leases;   /* that there are, */
-    bool knows_leases; /* once that has been said */
+    uint64_t granted;   /* index of the last entry that may have granted a lease */
+    uint64_t deletions; /* see mvcc_deletions */
+    uint64_t leases;    /* that there are, */
+    bool knows_leases;  /* once that has been said */
     /* The open entry. */
     bool in_entry;
     uint64_t index, term, time_ms;

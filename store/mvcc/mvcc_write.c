@@ -83,6 +83,11 @@ uint64_t mvcc_keys(const mvcc_t *self)
     return self->blocks.live;
 }
 
+uint64_t mvcc_deletions(const mvcc_t *self)
+{
+    return self->deletions;
+}
+
 const kv_reader_t *mvcc_reader(mvcc_t *self)
 {
     mvcc_blocks_flush(&self->blocks, self->overlay);
@@ -331,6 +336,7 @@ int mvcc_delete_key(mvcc_t *self, slice_t key, const mvcc_record_t *old)
     mvcc_changes_add(self, &row, at, buf_slice(&self->value), old);
     if (old) {
         mvcc_blocks_remove(&self->blocks, self->overlay, key);
+        self->deletions++;
     }
     return 0;
 }

@@ -75,8 +75,18 @@ int mvcc_lease_checkpoint(mvcc_t *self, int64_t id, uint64_t as_of, int64_t *rem
     __attribute__((warn_unused_result));
 /* Removes the lease and deletes its keys, sorted, in one revision. API_LEASE_NOT_FOUND. */
 int mvcc_lease_revoke(mvcc_t *self, int64_t id) __attribute__((warn_unused_result));
-/* The same because its time is over, which its keys' deletions say. */
-int mvcc_lease_expire(mvcc_t *self, int64_t id) __attribute__((warn_unused_result));
+/* Lets the caller of mvcc_lease_expire inspect the lease without reading it a second time. */
+typedef struct {
+    /* Called for each key before it is deleted, in ascending order. Returns 0 or < 0. May be NULL. */
+    int (*on_key)(void *context, const kv_reader_t *reader, slice_t key);
+    void *context;
+    int64_t ttl_s; /* receives the lease's TTL */
+} mvcc_lease_visitor_t;
+/* Like mvcc_lease_revoke, but records the deletions as an expiry. */
+int mvcc_lease_expire(mvcc_t *self, int64_t id, mvcc_lease_visitor_t *visitor)
+    __attribute__((warn_unused_result));
+/* Returns the number of keys deleted since mvcc_new, including those of the open entry. It is not stored. */
+uint64_t mvcc_deletions(const mvcc_t *self);
 /* How many there are, from now on counted here: they count as use of the store. Between entries. */
 void mvcc_know_leases(mvcc_t *self, uint64_t count);
 /* Logical compaction: from now on reads below `revision` fail. API_COMPACTED, API_FUTURE_REVISION. */

@@ -1,6 +1,7 @@
 /* From its feature level on, the store records the reason for each deletion, identically on all members. */
 #include <stdio.h>
 
+#include "messages/limits.h"
 #include "messages/operations.h"
 #include "messages/version.h"
 #include "tests/support/applier_rig.h"
@@ -277,5 +278,50 @@ TEST(a_large_service_is_recounted_when_other_instances_deregister)
         expire(rig, i);
     }
     expect_expired(rig, EXPIRED, 1);
+    rig_destroy(&rig);
+}
+
+/* Only expiries happen in the first service, but revocations shrink the second one. */
+TEST(revocations_make_fewer_expiries_a_majority)
+{
+    enum { INSTANCES = 100, REVOKED = 60, MAJORITY = (INSTANCES - REVOKED) / 2 + 1 };
+    applier_rig_t *rig = rig_new(1000);
+    char key[32];
+    for (unsigned i = 1; i <= 2 * INSTANCES; i++) {
+        snprintf(key, sizeof key, "/services/%s/%u", i <= INSTANCES ? "s" : "t", i);
+        register_one(rig, i, key);
+    }
+    for (unsigned i = 1; i < MAJORITY; i++) {
+        expire(rig, i);
+        expire(rig, INSTANCES + i);
+    }
+    for (unsigned i = 0; i < REVOKED; i++) {
+        uint8_t revoke[] = {0x08, ID(2 * INSTANCES - i)};
+        rig_add_request_of(rig, RIG_ORIGIN, RIG_LEASE_REVOKE, slice(revoke, sizeof revoke));
+        apply(rig);
+    }
+    expire(rig, MAJORITY);
+    expect_expired(rig, 2 * MAJORITY - 1, 0);
+    expire(rig, INSTANCES + MAJORITY);
+    expect_expired(rig, 2 * MAJORITY, 1);
+    rig_destroy(&rig);
+}
+
+TEST(each_instance_of_a_lease_with_many_keys_is_counted_once)
+{
+    enum { LEASE = 1, INSTANCES = 2 * LIMIT_DELETE_CHUNK_KEYS + 1 };
+    static const char *const prefixes[] = {"/", "/services/s/", "/z/s/"};
+    applier_rig_t *rig = rig_new(1000);
+    register_one(rig, LEASE, "/services");
+    for (unsigned i = 0; i < 3 * INSTANCES; i++) {
+        char key[32];
+        snprintf(key, sizeof key, "%s%u", prefixes[i % 3], i);
+        Etcdserverpb__PutRequest request = put_request(key, "1");
+        request.lease = LEASE;
+        rig_add_request(rig, RIG_PUT, &request.base);
+        apply(rig);
+    }
+    expire(rig, LEASE);
+    expect_expired(rig, INSTANCES, 1);
     rig_destroy(&rig);
 }

@@ -151,7 +151,8 @@ TEST(too_many_waiting_calls_refuse_only_their_own_client)
         ask(rig, 2, (char *)(uintptr_t) "/config/x", 60000);
         expect_request(rig, 1);
     }
-    api_rig_expect_error(rig, ask(rig, 2, (char *)(uintptr_t) "/config/x", 60000), API_TOO_MANY_REQUESTS);
+    api_rig_expect_error(rig, ask(rig, 2, (char *)(uintptr_t) "/config/x", 60000),
+                         API_TOO_MANY_REQUESTS);
     rig->connection = 2;
     api_rig_expect_open(rig, ask(rig, 2, (char *)(uintptr_t) "/config/x", 60000));
     expect_request(rig, 1);
@@ -174,7 +175,7 @@ static void begin_with(api_rig_t *rig, size_t instances)
 static void expire(api_rig_t *rig, int64_t lease)
 {
     mvcc_entry_begin(rig->mvcc, ++rig->index, RIG_TERM, rig->wall_ms);
-    assert_int_equal(mvcc_lease_expire(rig->mvcc, lease), 0);
+    assert_int_equal(mvcc_lease_expire(rig->mvcc, lease, &(mvcc_lease_visitor_t){0}), 0);
     mvcc_entry_end(rig->mvcc);
     assert_int_equal(mvcc_commit(rig->mvcc), 0);
     api_rig_applied(rig);
@@ -361,8 +362,7 @@ TEST(a_compaction_does_not_matter_if_instances_cannot_be_suspects)
                       LEASE);
     compact(rig);
     uint64_t call = ask(rig, 2, (char *)(uintptr_t) "/config/x", 0);
-    for (int i = 0; i < 3;
-         i++) { /* it sets suspect_ms, so the full history is scanned */
+    for (int i = 0; i < 3; i++) { /* it sets suspect_ms, so the full history is scanned */
         api_rig_turn(rig);
     }
     answer(rig, expect_request(rig, 1).req_id, (int64_t[]){9}, 1);
