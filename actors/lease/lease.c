@@ -19,11 +19,14 @@
 #include "messages/field_numbers.h"
 
 enum {
-    EXPIRY_CHECK_US = 100000, /* leases that expire within this time share a proposal */
-    /* The next batch of expiries waits until the previous one is applied, so clients' writes queue behind at most one
-     * batch. It waits no longer than this, because the previous one may have been lost. */
+    EXPIRY_CHECK_US = 20000, /* leases that expire within this time share a proposal */
+    /* The time before a term's first check for expired leases, and between two checks for a pause. */
     EXPIRY_INTERVAL_US = 500000,
-    EXPIRY_BATCH_MAX = 500, /* takes a few milliseconds to apply */
+    /* The next batch of expiries waits until the previous one is applied, so clients' writes queue behind at most one
+     * batch. Larger batches delay those writes, and smaller ones spend more time waiting for the disks. */
+    EXPIRY_BATCH_MAX = 250,
+    /* The longest wait for the previous batch, which may have been lost. Even then, 1,000 leases expire per second. */
+    EXPIRY_BATCH_WAIT_US = 250000,
     REPROPOSE_US = 5000000, /* a revoke that was not applied by then is proposed again */
 };
 
@@ -255,7 +258,7 @@ static void propose_expired(lease_t *self, uint64_t now_us, outbox_t *out)
         lease_table_move(&self->table, first, now_us + REPROPOSE_US);
     }
     if (propose->count) {
-        self->next_expiry_us = now_us + EXPIRY_INTERVAL_US;
+        self->next_expiry_us = now_us + EXPIRY_BATCH_WAIT_US;
         self->next_batch_us = now_us + (propose->count < EXPIRY_BATCH_MAX ? EXPIRY_CHECK_US : 0);
         outbox_put(out, ACTOR_REPLICATOR, &msg);
     }

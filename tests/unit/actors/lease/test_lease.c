@@ -13,7 +13,7 @@ TEST(a_lease_expires_through_the_log_and_only_after_its_ttl)
     lt_change(&test, LEASE_GRANTED, 7, 5);
     lt_pass(&test, 5 * SECOND - 1);
     core_test_expect_nothing(&test);
-    lt_pass(&test, 1 + SECOND / 10); /* the leader checks ten times per second */
+    lt_pass(&test, 1 + SECOND / 50); /* the leader checks every 20 ms */
     msg_t *propose = core_test_expect(&test, ACTOR_REPLICATOR, MSG_PROPOSE);
     assert_int_equal(propose->u.propose.expect_term, 3);
     assert_int_equal(propose->u.propose.count, 1);
@@ -356,7 +356,7 @@ static core_test_t start_mass_expiry(int64_t count)
 
 TEST(a_mass_expiry_proceeds_as_fast_as_its_batches_are_applied)
 {
-    enum { LEASES = 20000, BATCH = 500, COMMIT_US = 10000 };
+    enum { LEASES = 20000, BATCH = 250, COMMIT_US = 5000 };
     core_test_t test = start_mass_expiry(LEASES);
     uint64_t deadline_us = test.now_us;
     lt_change(&test, LEASE_GRANTED, LEASES + 1, 1); /* not due, and not swept along */
@@ -375,23 +375,62 @@ TEST(a_mass_expiry_proceeds_as_fast_as_its_batches_are_applied)
     core_test_end(&test);
 }
 
-TEST(a_lost_batch_of_expiries_delays_the_next_by_half_a_second)
+TEST(a_lost_batch_of_expiries_delays_the_next_by_a_quarter_of_a_second)
 {
-    core_test_t test = start_mass_expiry(600);
-    assert_int_equal(expect_expiries(&test), 500);
-    lt_pass(&test, SECOND / 2 - 1);
+    core_test_t test = start_mass_expiry(350);
+    assert_int_equal(expect_expiries(&test), 250);
+    lt_pass(&test, SECOND / 4 - 1);
     core_test_expect_nothing(&test);
     lt_pass(&test, 1);
     assert_int_equal(expect_expiries(&test), 100);
     core_test_end(&test);
 }
 
+TEST(a_keepalive_between_two_batches_saves_a_lease_that_is_not_due)
+{
+    enum { BATCH = 250, LATER = BATCH + 1 };
+    core_test_t test = lt_start();
+    lt_lead(&test, 1);
+    for (int64_t id = 1; id <= BATCH; id++) {
+        lt_change(&test, LEASE_GRANTED, id, 5);
+    }
+    lt_pass(&test, SECOND / 100);
+    lt_change(&test, LEASE_GRANTED, LATER, 5);
+    lt_pass(&test, 4 * SECOND);
+    lt_pass(&test, SECOND - SECOND / 100);
+    assert_int_equal(expect_expiries(&test), BATCH);
+    assert_int_equal(lt_ask_and_confirm(&test, LEASE_OP_KEEPALIVE, LATER).ttl_s, 5);
+    lt_pass(&test, SECOND / 50);
+    for (int64_t id = 1; id <= BATCH; id++) {
+        lt_change(&test, LEASE_REVOKED, id, 0);
+    }
+    lt_pass(&test, SECOND);
+    core_test_expect_nothing(&test);
+    core_test_end(&test);
+}
+
+TEST(a_leader_change_interrupts_a_mass_expiry)
+{
+    core_test_t test = start_mass_expiry(350);
+    assert_int_equal(expect_expiries(&test), 250);
+    lt_lead(&test, 2);
+    for (int64_t id = 1; id <= 250; id++) { /* the batch of the earlier term was committed */
+        lt_change(&test, LEASE_REVOKED, id, 0);
+    }
+    lt_pass(&test, 4 * SECOND);
+    lt_pass(&test, SECOND - 1);
+    core_test_expect_nothing(&test); /* the remaining leases have their full TTL again */
+    lt_pass(&test, 2 * SECOND);
+    assert_int_equal(expect_expiries(&test), 100);
+    core_test_end(&test);
+}
+
 TEST(a_pause_interrupts_a_mass_expiry)
 {
-    core_test_t test = start_mass_expiry(600);
-    assert_int_equal(expect_expiries(&test), 500);
+    core_test_t test = start_mass_expiry(350);
+    assert_int_equal(expect_expiries(&test), 250);
     test.now_us += 2 * SECOND;
-    lt_change(&test, LEASE_REVOKED, 500, 0);
+    lt_change(&test, LEASE_REVOKED, 250, 0);
     lt_confirm(&test); /* the remaining leases get their full TTL again */
     lt_pass(&test, 2 * SECOND);
     core_test_expect_nothing(&test);
