@@ -41,10 +41,10 @@ const char *actor_name(actor_id_t id)
         [PORT_NETWORK] = "network",
     };
     static const char *const extra_gateways[] = {
-        "grpc_gateway_2", "grpc_gateway_3", "grpc_gateway_4", "grpc_gateway_5", "grpc_gateway_6",
-        "grpc_gateway_7", "grpc_gateway_8", "grpc_gateway_9", "grpc_gateway_10", "grpc_gateway_11",
-        "grpc_gateway_12", "grpc_gateway_13", "grpc_gateway_14", "grpc_gateway_15",
-        "grpc_gateway_16"};
+        "grpc_gateway_2",  "grpc_gateway_3",  "grpc_gateway_4",  "grpc_gateway_5",
+        "grpc_gateway_6",  "grpc_gateway_7",  "grpc_gateway_8",  "grpc_gateway_9",
+        "grpc_gateway_10", "grpc_gateway_11", "grpc_gateway_12", "grpc_gateway_13",
+        "grpc_gateway_14", "grpc_gateway_15", "grpc_gateway_16"};
     _Static_assert(sizeof extra_gateways / sizeof *extra_gateways == ACTORS_MAX - ACTOR_COUNT,
                    "every gateway needs a name");
     assert((unsigned)id < sizeof names / sizeof *names);

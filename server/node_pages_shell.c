@@ -170,8 +170,8 @@ static void debug_text(void *context, const char *page, buf_t *out)
 }
 
 void node_pages_init(node_pages_t *self, runtime_t *const *actors, const metrics_t *blocks,
-                     const rpc_metrics_t *const rpc_blocks[GATEWAYS_MAX], unsigned extra_gateways, uint64_t member_id,
-                     bool debug)
+                     const rpc_metrics_t *const rpc_blocks[GATEWAYS_MAX], unsigned extra_gateways,
+                     uint64_t member_id, bool debug)
 {
     *self = (node_pages_t){.actors = actors, .actor_count = ACTOR_COUNT + (int)extra_gateways};
     memcpy(self->rpc_blocks, rpc_blocks, sizeof self->rpc_blocks);

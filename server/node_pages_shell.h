@@ -17,5 +17,5 @@ typedef struct {
 
 /* `debug`: --enable-pprof. */
 void node_pages_init(node_pages_t *self, runtime_t *const *actors, const metrics_t *blocks,
-                     const rpc_metrics_t *const rpc_blocks[GATEWAYS_MAX], unsigned extra_gateways, uint64_t member_id,
-                     bool debug);
+                     const rpc_metrics_t *const rpc_blocks[GATEWAYS_MAX], unsigned extra_gateways,
+                     uint64_t member_id, bool debug);

@@ -26,8 +26,8 @@ struct runtime {
     runtime_cfg_t cfg;
     outbox_t *outbox;
     mailbox_t *mailboxes[MAILBOX_COUNT]; /* NULL where no edge leads */
-    mailslot_t *slots[ACTORS_MAX];      /* by receiver */
-    msg_credit_t owed[ACTORS_MAX];      /* taken from an edge and not yet given back, by sender */
+    mailslot_t *slots[ACTORS_MAX];       /* by receiver */
+    msg_credit_t owed[ACTORS_MAX];       /* taken from an edge and not yet given back, by sender */
     const wiring_edge_t *charged[ACTORS_MAX]; /* the edge from this sender, if it has credits */
     zactor_t *actor;
     zsock_t *pipe;
@@ -106,7 +106,8 @@ void runtime_connect(runtime_t *self)
             connect_to(self, (actor_id_t)to, edge->mailbox);
         }
     }
-    for (int from = 0; from < actor_count(self); from++) { /* the generated reverse edges, for credits */
+    for (int from = 0; from < actor_count(self);
+         from++) { /* the generated reverse edges, for credits */
         if (self->charged[from]) {
             connect_to(self, (actor_id_t)from, credit_mailbox((actor_id_t)from));
         }

@@ -593,7 +593,7 @@ static void destroy(api_t *self, void *state)
 }
 
 const api_service_t api_watch_service = {.state_size = sizeof(watch_service_t),
-.message = on_message,
+                                         .message = on_message,
                                          .event = on_event,
                                          .end_turn = flush,
                                          .destroy = destroy};
