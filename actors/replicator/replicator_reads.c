@@ -19,8 +19,8 @@ enum {
 }; /* the question or its answer was lost, or the leader can't know yet */
 
 /* For this long, the leader waits for a round before it asks the remaining voters or starts another round. Reads that
- * arrive meanwhile share the next round. It is also the most that a stalled voter or a slow link adds to a read,
- * before the actor's timer rounds it up to whole milliseconds. */
+ * arrive meanwhile share the next round. A read can wait this long twice: for the previous round, and for a stalled
+ * voter in its own. The actor's timer rounds each wait up to whole milliseconds. */
 enum { ROUND_PATIENCE_US = 1000 };
 
 /* ---- answers ---- */
