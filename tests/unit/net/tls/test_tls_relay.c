@@ -109,17 +109,22 @@ static void serve(fixture_t *f, const char *names, bool may_be_plain, const char
 
 static void call(fixture_t *f, const char *url, tls_files_t *files)
 {
-    f->client.relay = tls_relay_new(&(tls_relay_cfg_t){
-        .client = files, .greeting_us = f->greeting_us, .log = write_log, .log_context = &f->client});
+    f->client.relay = tls_relay_new(&(tls_relay_cfg_t){.client = files,
+                                                       .greeting_us = f->greeting_us,
+                                                       .log = write_log,
+                                                       .log_context = &f->client});
     f->dealer = zsock_new(ZMQ_DEALER);
     zsock_set_rcvtimeo(f->dealer, WAIT_MS);
     zsock_set_sndtimeo(f->dealer, WAIT_MS);
-    assert_int_equal(
-        zmq_socket_monitor(zsock_resolve(f->dealer), "inproc://monitor", ZMQ_EVENT_DISCONNECTED),
-        0);
+    /* libzmq releases the address of an earlier monitor asynchronously, so each one gets a new address. */
+    static unsigned monitors;
+    char address[32];
+    snprintf(address, sizeof address, "inproc://monitor-%u", monitors++);
+    assert_int_equal(zmq_socket_monitor(zsock_resolve(f->dealer), address, ZMQ_EVENT_DISCONNECTED),
+                     0);
     f->monitor = zsock_new(ZMQ_PAIR);
     zsock_set_rcvtimeo(f->monitor, WAIT_MS);
-    assert_int_equal(zmq_connect(zsock_resolve(f->monitor), "inproc://monitor"), 0);
+    assert_int_equal(zmq_connect(zsock_resolve(f->monitor), address), 0);
     assert_true(peer_socket_connect(f->dealer, url, f->client.relay));
 }
 
@@ -136,7 +141,7 @@ static void assert_logged(member_t *member, const char *text)
     for (int i = 0; i < WAIT_MS && !is_logged; i++) {
         pthread_mutex_lock(&member->lock);
         is_logged = member->log.len &&
-                  memmem(member->log.data, member->log.len, text, strlen(text)) != NULL;
+                    memmem(member->log.data, member->log.len, text, strlen(text)) != NULL;
         pthread_mutex_unlock(&member->lock);
         if (!is_logged) {
             usleep(1000);
@@ -219,7 +224,8 @@ static int count_refusals(void)
         struct sockaddr_storage address;
         socklen_t len = sizeof address;
         char byte = 0;
-        if (!private_socket_is_listener(listener) || getsockname(listener, (struct sockaddr *)&address, &len) != 0) {
+        if (!private_socket_is_listener(listener) ||
+            getsockname(listener, (struct sockaddr *)&address, &len) != 0) {
             continue;
         }
         int fd = socket(AF_UNIX, SOCK_STREAM, 0);
@@ -245,7 +251,8 @@ TEST(another_process_is_refused_on_both_local_sockets)
     int status = 0;
     assert_int_equal(waitpid(child, &status, 0), child);
     assert_true(WIFEXITED(status));
-    assert_int_equal(WEXITSTATUS(status), 4); /* each listener, and the connection that inherited its name */
+    assert_int_equal(WEXITSTATUS(status),
+                     4); /* each listener, and the connection that inherited its name */
     assert_echo(f, 1);
 }
 
@@ -262,7 +269,8 @@ TEST(an_abandoned_handshake_is_closed)
     zsock_destroy(&f->dealer);
     while (read(fd, bytes, sizeof bytes) > 0) {
     }
-    assert_null(tls_relay_last_error(f->client.relay, f->url)); /* it did not wait for the timeout */
+    assert_null(
+        tls_relay_last_error(f->client.relay, f->url)); /* it did not wait for the timeout */
     close(fd);
     close(silent);
 }
@@ -319,7 +327,8 @@ TEST(abandoned_dials_do_not_pile_up)
     int first = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_int_equal(listen(silent, 0), 0); /* After one connection, the kernel drops SYNs. */
     assert_int_equal(connect(first, (struct sockaddr *)&address, sizeof address), 0);
-    f->client.relay = tls_relay_new(&(tls_relay_cfg_t){.log = write_log, .log_context = &f->client});
+    f->client.relay =
+        tls_relay_new(&(tls_relay_cfg_t){.log = write_log, .log_context = &f->client});
     for (int i = 0; i < 30; i++) {
         int abandoned = tls_relay_connect(f->client.relay, f->url);
         /* Once a later call has failed, the relay has seen this one. */
