@@ -2,16 +2,12 @@
  * formats. Pure. */
 #pragma once
 
-#define QUORAL_VERSION "0.11.0"
+#define QUORAL_VERSION "0.12.0"
 
 /* Which log operations, messages of other members and layouts of the store this program knows, as one number. What is
  * new belongs to a level and is used only once every member has it: docs/reference/versions.md, which lists the
  * levels. */
-#define FEATURE_LEVEL 8
-
-/* The level that a cluster reaches unless it uses lease checkpoints or --join. Levels 7 and 8 add nothing else, so
- * clusters that do not need them stay below them and can still be rolled back. */
-#define FEATURE_LEVEL_DEFAULT 6
+#define FEATURE_LEVEL 9
 
 /* What begins with a level. */
 #define LEVEL_RECORD_LOG                                                                           \
@@ -27,6 +23,7 @@
 #define LEVEL_ENTRY_PARTS   6 /* all members can resume a partly written entry: mvcc_parts.c */
 #define LEVEL_CHECKPOINTS   7 /* the remaining TTL of leases: actors/lease/lease_checkpoints.c */
 #define LEVEL_JOIN          8 /* the leader manages the members that run with --join */
+#define LEVEL_COMPRESSION   9 /* the store compresses large values: mvcc_compression.h */
 
 /* What clients and tools see: they compare it with the versions of etcd. */
 #define API_VERSION         "3.7.1"

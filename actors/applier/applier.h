@@ -28,7 +28,6 @@ typedef struct {
         repair_index; /* nor before this one, which may not be committed and says that this store differs; */
     uint64_t repair_term;   /* unless a later leader has put others in its place */
     bool compares_first;    /* --feature-gates=InitialCorruptCheck=true: nor before COMPARED */
-    bool lease_checkpoints; /* --feature-gates=LeaseCheckpoint=true; only for the metrics */
     bool uses_join;         /* --join: the replicator must know whether authentication is enabled */
     uint64_t flush_entries; /* --snapshot-count: entries between forced flushes */
     uint64_t catchup_entries; /* --snapshot-catchup-entries: what the replicator keeps; 0 = nothing,

@@ -213,15 +213,10 @@ int apply_feature_level(applier_t *self, slice_t request)
     return begins_quotas && op.second ? capacity_enable_default_quota(self->mvcc) : 0;
 }
 
-/* An alert takes a process level above the cluster's for an unfinished upgrade, so a level that the process knows but
- * does not need is left out. */
 void apply_measure_level(const applier_t *self)
 {
-    uint64_t in_use = mvcc_current(self->mvcc)->level;
-    uint64_t wanted = self->cfg.lease_checkpoints ? LEVEL_CHECKPOINTS : FEATURE_LEVEL_DEFAULT;
-    wanted = self->cfg.uses_join ? LEVEL_JOIN : wanted;
-    metrics_set(self->metrics, METRIC_LEVEL_KNOWN, wanted > in_use ? wanted : in_use);
-    metrics_set(self->metrics, METRIC_LEVEL_IN_FORCE, in_use);
+    metrics_set(self->metrics, METRIC_LEVEL_KNOWN, FEATURE_LEVEL);
+    metrics_set(self->metrics, METRIC_LEVEL_IN_FORCE, mvcc_current(self->mvcc)->level);
 }
 
 static bytes_t *published(const Quoral__Configuration *members)

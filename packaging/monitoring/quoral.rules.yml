@@ -86,7 +86,7 @@ groups:
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }}: another member still runs an older version, or the LeaseCheckpoint feature gate is enabled here but not on the leader"
+          summary: "{{ $labels.instance }}: another member still runs an older version"
 
   - name: quoral-clients
     rules:

@@ -152,7 +152,6 @@ static char *written(etcd_import_t *self, int rc)
 static int take_checkpoint(etcd_import_t *self, int64_t id, int64_t remaining_s)
 {
     sum_number(self, (uint64_t)remaining_s);
-    mvcc_raise_level(self->mvcc, LEVEL_CHECKPOINTS);
     return mvcc_lease_checkpoint(self->mvcc, id, LOAD_INDEX, &remaining_s);
 }
 

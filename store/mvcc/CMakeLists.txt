@@ -1,1 +1,1 @@
-quoral_library(mvcc kv)
+quoral_library(mvcc kv PkgConfig::LZ4)

@@ -36,7 +36,8 @@ typedef struct {
     slice_t value;
     slice_t wire; /* fields 2..6 of mvccpb.KeyValue, as stored */
     bool in_log;  /* these two lie in the row of the log, and are empty until mvcc_record_load */
-    kv_place_t place; /* of that row, if it is known */
+    kv_place_t place;   /* of that row, if it is known */
+    slice_t compressed; /* `wire` as the log stores it, if it was loaded from a compressed row */
 } mvcc_record_t;
 
 /* Does the store keep this row apart, as one that is written once? (kv_batch_append) */

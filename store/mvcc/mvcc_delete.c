@@ -23,8 +23,9 @@ static int delete_record(mvcc_t *self, slice_t key, mvcc_record_t *record,
                          mvcc_previous_t *previous)
 {
     bool returns_value = previous && !previous->is_too_large;
+    kv_value_t value = {0};
     if (returns_value || mvcc_changes_need_previous(self)) {
-        int rc = mvcc_record_load(overlay_reader(self->overlay), record);
+        int rc = mvcc_record_load(overlay_reader(self->overlay), &value, record);
         if (rc) {
             return rc;
         }
@@ -32,7 +33,9 @@ static int delete_record(mvcc_t *self, slice_t key, mvcc_record_t *record,
     if (returns_value) {
         add_previous(previous, key, record->wire);
     }
-    return mvcc_delete_key(self, key, record);
+    int rc = mvcc_delete_key(self, key, record);
+    kv_value_deinit(&value);
+    return rc;
 }
 
 static int delete_if_live(mvcc_t *self, slice_t key, mvcc_previous_t *previous)

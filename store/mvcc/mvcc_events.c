@@ -16,6 +16,7 @@ typedef struct {
     void *context;
     buf_t stored; /* scratch: a stored key */
     buf_t kv, prev_kv;
+    kv_value_t decompressed;
 } scan_t;
 
 static bool wanted(const scan_t *self, slice_t key)
@@ -123,7 +124,7 @@ static int before_revision(scan_t *self, slice_t key, int64_t revision, buf_t *o
     mvcc_walk_t walk;
     mvcc_record_t record;
     int rc = key_at(self, &walk, key, revision - 1, &record);
-    rc = rc ? rc : mvcc_record_load(self->reader, &record);
+    rc = rc ? rc : mvcc_record_load(self->reader, &walk.value, &record);
     if (rc == 0) {
         mvcc_kv_append(out, key, record.wire);
     }
@@ -161,7 +162,7 @@ static int look_up_kv(scan_t *self, mvcc_position_t at, const mvcc_log_row_t *ro
     return 0;
 }
 
-static int deliver(scan_t *self, mvcc_position_t at, const mvcc_log_row_t *row)
+static int deliver(scan_t *self, mvcc_position_t at, mvcc_log_row_t *row)
 {
     if (at.main == self->head->compacted) {
         int rc = followed_in_revision(self, row->key, at);
@@ -171,7 +172,8 @@ static int deliver(scan_t *self, mvcc_position_t at, const mvcc_log_row_t *row)
     }
     buf_clear(&self->kv);
     buf_clear(&self->prev_kv);
-    int rc = row->has_kv ? 0 : look_up_kv(self, at, row);
+    int rc =
+        row->has_kv ? mvcc_log_row_decompress(row, &self->decompressed) : look_up_kv(self, at, row);
     /* What was superseded at the compacted revision is compacted, whether deleted yet or not. */
     if (rc == 0 && self->want_prev && row->has_superseded && at.main > self->head->compacted) {
         rc = previous_kv(self, at, row);
@@ -220,9 +222,9 @@ static int scan_log(scan_t *self, kv_iter_t *iter, const scan_bounds_t *bounds,
             return 0;
         }
         last = at.main;
-        rows += mvcc_log_row_cost(iter->ops->value(iter));
         mvcc_log_row_t row;
         rc = mvcc_log_row_parse(iter->ops->value(iter), &row);
+        rows += mvcc_log_row_cost(row.compressed.len ? row.kv : iter->ops->value(iter));
         if (rc == 0 && is_selected(self, at, &row)) {
             rc = deliver(self, at, &row);
         }
@@ -247,6 +249,7 @@ static int scan_from(scan_t *self, mvcc_position_t from, const scan_bounds_t *bo
     buf_deinit(&self->stored);
     buf_deinit(&self->kv);
     buf_deinit(&self->prev_kv);
+    kv_value_deinit(&self->decompressed);
     return rc;
 }
 
@@ -386,5 +389,6 @@ int mvcc_removals(const kv_reader_t *reader, const mvcc_head_t *head,
     buf_deinit(&self.stored);
     buf_deinit(&self.kv);
     buf_deinit(&self.prev_kv);
+    kv_value_deinit(&self.decompressed);
     return rc;
 }

@@ -108,12 +108,15 @@ static int take_from_log(mvcc_hasher_t *self, slice_t key)
 {
     mvcc_position_t at = self->in_log;
     mvcc_log_row_t row;
+    kv_value_t value = {0};
     int rc = mvcc_log_row_get(self->reader, at, &row);
+    rc = rc ? rc : mvcc_log_row_decompress(&row, &value);
     self->in_log = (mvcc_position_t){0};
     if (rc == 0) {
         take_version(self, key, at, row.wire);
         go_back(self, at, &row);
     }
+    kv_value_deinit(&value);
     return rc == KV_ABSENT ? 0 : rc;
 }
 

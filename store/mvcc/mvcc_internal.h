@@ -119,12 +119,26 @@ typedef struct {
     removal_t removal; /* of a deletion, from feature level 5 on */
     slice_t kv;        /* mvccpb.KeyValue; of a deletion: key and mod_revision */
     slice_t wire;      /* the same without the key */
+    /* From feature level 9 on. If it is not empty, `kv` and `wire` have only their lengths until
+     * mvcc_log_row_decompress. */
+    slice_t compressed;
 } mvcc_log_row_t;
 /* Without a KeyValue, as below feature level 2. */
 void mvcc_log_row_write(buf_t *out, const mvcc_log_row_t *row);
 /* With the record, or with mod_revision alone for a deletion. row->kv and row->wire point into `out` then. */
 void mvcc_log_row_write_record(buf_t *out, mvcc_log_row_t *row, const mvcc_record_t *record);
+/* Takes the row that mvcc_log_row_write_record has written to `plain`. Returns its compressed form in `scratch`, or
+ * `plain` if the value is too small, too large or incompressible. */
+slice_t mvcc_log_row_compress(buf_t *scratch, slice_t plain, const mvcc_log_row_t *row,
+                              const mvcc_record_t *record);
 int mvcc_log_row_parse(slice_t stored, mvcc_log_row_t *row) __attribute__((warn_unused_result));
+/* Makes row->kv and row->wire readable. For a compressed row, they point into *value, whose previous content is freed.
+ * Returns 0 or KV_ECORRUPT. */
+int mvcc_log_row_decompress(mvcc_log_row_t *row, kv_value_t *value)
+    __attribute__((warn_unused_result));
+/* Decompresses the row of a put in the same way, and parses its record. On failure, frees *value. */
+int mvcc_log_row_record(mvcc_log_row_t *row, mvcc_position_t at, kv_value_t *value,
+                        mvcc_record_t *record) __attribute__((warn_unused_result));
 /* How many rows a stored one counts for where work is cut into slices: each page of it is read and checked. */
 static inline size_t mvcc_log_row_cost(slice_t stored)
 {
@@ -145,11 +159,17 @@ int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position
                       mvcc_log_row_t *row) __attribute__((warn_unused_result));
 /* What the log holds of it is on its way from memory until mvcc_record_load. */
 void mvcc_record_expect(const kv_reader_t *reader, mvcc_record_t *record);
-/* Fills in what the log holds of a record. Good as long as kv_appended says. */
-int mvcc_record_load(const kv_reader_t *reader, mvcc_record_t *record)
+/* Loads the value of a record from the log. It stays valid as long as kv_appended says, and until *value is freed: a
+ * compressed value is decompressed into *value, whose previous content is freed. */
+int mvcc_record_load(const kv_reader_t *reader, kv_value_t *value, mvcc_record_t *record)
     __attribute__((warn_unused_result));
+/* True if the value of a loaded record points into the log, and so outlives the kv_value_t that came with it. */
+static inline bool mvcc_record_is_in_place(const mvcc_record_t *record)
+{
+    return record->in_log && record->compressed.len == 0;
+}
 /* The record of a key that was written at `at`, superseded or not. *value owns what *record points to, unless the
- * log does. 0, KV_ABSENT, < 0. */
+ * record is in place. 0, KV_ABSENT, < 0. */
 int mvcc_record_at(const kv_reader_t *reader, slice_t key, mvcc_position_t at, kv_value_t *value,
                    mvcc_record_t *record) __attribute__((warn_unused_result));
 
@@ -162,6 +182,8 @@ static inline bool mvcc_is_signpost(slice_t history_value)
 
 /* ---- mvccpb.KeyValue on the wire ---- */
 size_t mvcc_kv_size(slice_t key, slice_t wire);
+/* Writes the field `key` alone. Returns its size. */
+size_t mvcc_kv_write_key(uint8_t *out, slice_t key);
 void mvcc_kv_append(buf_t *out, slice_t key, slice_t wire);
 /* The same as a field of an answer. */
 void mvcc_kv_field(buf_t *out, uint32_t field, slice_t key, slice_t wire);

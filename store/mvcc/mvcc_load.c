@@ -25,7 +25,8 @@ void mvcc_load_begin(mvcc_t *self)
     assert(self->head.applied_index == 0);
     mvcc_collect_changes(self, MVCC_COLLECT_NOTHING);
     mvcc_entry_begin(self, LOAD_INDEX, LOAD_TERM, 0);
-    mvcc_raise_level(self, FEATURE_LEVEL_DEFAULT);
+    /* Without compression, a restored store could exceed the quota that the original stayed within. */
+    mvcc_raise_level(self, FEATURE_LEVEL);
 }
 
 /* Commits in the middle of the entry. That is safe because the store has no readers yet. */

@@ -3,11 +3,15 @@
  *
  *     flags | [varint main, varint sub: superseded] | varint length, details | mvccpb.KeyValue
  *
- * The details are a StoredDetails message (messages/store.proto). The KeyValue is copied into responses unchanged. */
+ * The details are a StoredDetails message (messages/store.proto). The KeyValue is copied into responses unchanged. In
+ * a compressed row, the fields that follow its key are replaced by their compressed form (mvcc_compression.h). */
 #include "store/mvcc/mvcc_internal.h"
 
 #include "base/big_endian.h"
+#include "base/xalloc.h"
 #include "messages/field_numbers.h"
+#include "messages/limits.h"
+#include "store/mvcc/mvcc_compression.h"
 
 enum { VARINT_MAX = 10 };
 enum {
@@ -15,7 +19,8 @@ enum {
     ROW_SUPERSEDED = 2,
     ROW_HAS_KV = 4,
     ROW_IN_HISTORY = 8,
-    ROW_FLAGS = ROW_DELETE | ROW_SUPERSEDED | ROW_HAS_KV | ROW_IN_HISTORY,
+    ROW_COMPRESSED = 16,
+    ROW_FLAGS = ROW_DELETE | ROW_SUPERSEDED | ROW_HAS_KV | ROW_IN_HISTORY | ROW_COMPRESSED,
 };
 
 /* ---- writing ---- */
@@ -91,6 +96,19 @@ void mvcc_log_row_write_record(buf_t *out, mvcc_log_row_t *row, const mvcc_recor
     row->wire = slice(out->data + wire, out->len - wire);
 }
 
+slice_t mvcc_log_row_compress(buf_t *scratch, slice_t plain, const mvcc_log_row_t *row,
+                              const mvcc_record_t *record)
+{
+    if (record->value.len < LIMIT_COMPRESSED_VALUE_MIN_BYTES ||
+        record->value.len > LIMIT_COMPRESSED_VALUE_BYTES) {
+        return plain;
+    }
+    buf_clear(scratch);
+    buf_append(scratch, plain.data, plain.len - row->wire.len);
+    scratch->data[0] |= ROW_COMPRESSED;
+    return mvcc_compress(scratch, row->wire) ? buf_slice(scratch) : plain;
+}
+
 /* ---- reading ---- */
 
 static int take_position(slice_t *rest, mvcc_position_t *at)
@@ -142,6 +160,15 @@ static int take_kv(slice_t rest, mvcc_log_row_t *row)
     return 0;
 }
 
+static int take_compressed(mvcc_log_row_t *row)
+{
+    size_t len = mvcc_decompressed_size(row->wire);
+    row->compressed = row->wire;
+    row->kv = (slice_t){.len = mvcc_kv_size(row->key, (slice_t){.len = len})};
+    row->wire = (slice_t){.len = len};
+    return len == 0 || row->is_delete ? KV_ECORRUPT : 0;
+}
+
 int mvcc_log_row_parse(slice_t stored, mvcc_log_row_t *row)
 {
     *row = (mvcc_log_row_t){0};
@@ -159,9 +186,45 @@ int mvcc_log_row_parse(slice_t stored, mvcc_log_row_t *row)
     }
     if (!row->has_kv) {
         row->key = rest;
-        return row->in_history ? KV_ECORRUPT : 0;
+        return flags & (ROW_IN_HISTORY | ROW_COMPRESSED) ? KV_ECORRUPT : 0;
     }
-    return take_details(&rest, row) || take_kv(rest, row) ? KV_ECORRUPT : 0;
+    if (take_details(&rest, row) || take_kv(rest, row)) {
+        return KV_ECORRUPT;
+    }
+    return flags & ROW_COMPRESSED ? take_compressed(row) : 0;
+}
+
+int mvcc_log_row_decompress(mvcc_log_row_t *row, kv_value_t *value)
+{
+    if (row->compressed.len == 0) {
+        return 0;
+    }
+    uint8_t *kv = xmalloc(row->kv.len);
+    uint8_t *wire = kv + mvcc_kv_write_key(kv, row->key);
+    int rc = mvcc_decompress(row->compressed, wire);
+    kv_value_deinit(value);
+    *value = (kv_value_t){.data = kv, .len = row->kv.len};
+    if (rc) {
+        kv_value_deinit(value);
+        return rc;
+    }
+    row->kv.data = kv;
+    row->wire.data = wire;
+    return 0;
+}
+
+int mvcc_log_row_record(mvcc_log_row_t *row, mvcc_position_t at, kv_value_t *value,
+                        mvcc_record_t *record)
+{
+    if (row->is_delete || mvcc_log_row_decompress(row, value) ||
+        mvcc_record_parse_wire(row->wire, record)) {
+        kv_value_deinit(value);
+        return KV_ECORRUPT;
+    }
+    record->sub = at.sub;
+    record->in_log = true;
+    record->compressed = row->compressed;
+    return 0;
 }
 
 bool mvcc_is_appended(slice_t stored, slice_t value)
@@ -215,27 +278,19 @@ bool mvcc_rest_move(mvcc_rest_t *self, const kv_reader_t *reader)
     if (len == 0) {
         return true;
     }
-    if (mvcc_log_row_get(reader, self->at, &row) || row.wire.len < len) {
+    if (mvcc_log_row_get(reader, self->at, &row) || row.compressed.len || row.wire.len < len) {
         return false;
     }
     self->bytes = slice(row.wire.data + row.wire.len - len, len);
     return true;
 }
 
-static int load(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at,
+static int load(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at, kv_value_t *value,
                 mvcc_record_t *record)
 {
     mvcc_log_row_t row;
     int rc = get_row(reader, place, at, &row);
-    if (rc) {
-        return rc;
-    }
-    if (row.is_delete || mvcc_record_parse_wire(row.wire, record)) {
-        return KV_ECORRUPT;
-    }
-    record->sub = at.sub;
-    record->in_log = true;
-    return 0;
+    return rc ? rc : mvcc_log_row_record(&row, at, value, record);
 }
 
 void mvcc_record_expect(const kv_reader_t *reader, mvcc_record_t *record)
@@ -244,12 +299,12 @@ void mvcc_record_expect(const kv_reader_t *reader, mvcc_record_t *record)
     record->place = kv_expect(reader, row_key(mvcc_record_position(record), &key));
 }
 
-int mvcc_record_load(const kv_reader_t *reader, mvcc_record_t *record)
+int mvcc_record_load(const kv_reader_t *reader, kv_value_t *value, mvcc_record_t *record)
 {
     if (!record->in_log || record->wire.len > 0) {
         return 0;
     }
-    int rc = load(reader, record->place, mvcc_record_position(record), record);
+    int rc = load(reader, record->place, mvcc_record_position(record), value, record);
     return rc == KV_ABSENT ? KV_ECORRUPT : rc;
 }
 
@@ -257,7 +312,7 @@ int mvcc_record_at(const kv_reader_t *reader, slice_t key, mvcc_position_t at, k
                    mvcc_record_t *record)
 {
     *value = (kv_value_t){0};
-    int rc = load(reader, (kv_place_t){0}, at, record);
+    int rc = load(reader, (kv_place_t){0}, at, value, record);
     if (rc != KV_ABSENT) {
         return rc;
     }

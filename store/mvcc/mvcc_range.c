@@ -174,13 +174,13 @@ static void append_keys_only_wire(const mvcc_cursor_t *self, const mvcc_record_t
     mvcc_record_append_wire(out, &rest);
 }
 
-/* Only a value in the log stays in place between steps, so only that may be split. */
-static void emit_kv(mvcc_cursor_t *self, slice_t key, slice_t wire, bool is_in_log,
+/* Only an uncompressed value in the log stays in place between steps, so only that may be split. */
+static void emit_kv(mvcc_cursor_t *self, slice_t key, slice_t wire, bool is_in_place,
                     mvcc_budget_t *budget, buf_t *out)
 {
     size_t before = out->len;
     self->rest.bytes = mvcc_kv_field_begin(out, PB_RANGE_RESPONSE_KVS, key, wire,
-                                           is_in_log && self->may_split, &budget->bytes);
+                                           is_in_place && self->may_split, &budget->bytes);
     self->size += out->len - before + self->rest.bytes.len;
     self->emitted++;
     if (!self->may_split) { /* only callers of mvcc_cursor_step resume from a key */
@@ -195,8 +195,9 @@ static void emit_kv(mvcc_cursor_t *self, slice_t key, slice_t wire, bool is_in_l
  * keys_only, which then reads no values, and the key for a record from below feature level 2. */
 static int sort_key(mvcc_cursor_t *self, slice_t key, mvcc_record_t *record, size_t *rows_left)
 {
+    kv_value_t value = {0};
     if (self->range.sort_target == SORT_VALUE) {
-        int rc = mvcc_record_load(self->reader, record);
+        int rc = mvcc_record_load(self->reader, &value, record);
         if (rc) {
             return rc;
         }
@@ -210,6 +211,7 @@ static int sort_key(mvcc_cursor_t *self, slice_t key, mvcc_record_t *record, siz
         append_keys_only_wire(self, record, &self->scratch);
     }
     mvcc_sorter_add(self->sorter, record, buf_slice(&self->scratch), rows_left);
+    kv_value_deinit(&value);
     return 0;
 }
 
@@ -237,6 +239,7 @@ static int take_sorted(mvcc_cursor_t *self, size_t index, mvcc_budget_t *budget,
         rc = out ? mvcc_log_row_get(self->reader, sorted.at, &row)
                  : mvcc_log_row_peek(self->reader, (kv_place_t){0}, sorted.at, &row);
         rc = rc == 0 && row.is_delete ? KV_ECORRUPT : rc;
+        rc = rc == 0 && out ? mvcc_log_row_decompress(&row, &value) : rc;
     } else {
         wire_field_t key;
         rc = wire_next(&sorted.extra, &key);
@@ -250,7 +253,7 @@ static int take_sorted(mvcc_cursor_t *self, size_t index, mvcc_budget_t *budget,
     }
     if (rc == 0 && out) {
         self->rest.at = sorted.at;
-        emit_kv(self, row.key, row.wire, is_in_log, budget, out);
+        emit_kv(self, row.key, row.wire, is_in_log && row.compressed.len == 0, budget, out);
     } else if (rc == 0) {
         self->measured_size += mvcc_kv_field_size(row.key, row.wire);
     }
@@ -281,7 +284,7 @@ static int emit_sorted(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
 /* ---- the scan ---- */
 
 /* The fields after the key. A cursor that only measures may use nothing but their length. */
-static int wire_of(mvcc_cursor_t *self, mvcc_record_t *record, slice_t *wire)
+static int wire_of(mvcc_cursor_t *self, kv_value_t *value, mvcc_record_t *record, slice_t *wire)
 {
     if (self->range.keys_only) {
         buf_clear(&self->scratch);
@@ -296,7 +299,7 @@ static int wire_of(mvcc_cursor_t *self, mvcc_record_t *record, slice_t *wire)
         *wire = row.wire;
         return rc == KV_ABSENT ? KV_ECORRUPT : rc;
     }
-    int rc = mvcc_record_load(self->reader, record);
+    int rc = mvcc_record_load(self->reader, value, record);
     *wire = record->wire;
     return rc;
 }
@@ -317,13 +320,18 @@ static int take_key(mvcc_cursor_t *self, slice_t key, mvcc_record_t *record, mvc
         return 0;
     }
     slice_t wire;
-    int rc = wire_of(self, record, &wire);
+    kv_value_t value = {0};
+    int rc = wire_of(self, &value, record, &wire);
     if (rc == 0 && self->only_measures) {
         self->size += mvcc_kv_field_size(key, wire);
         self->emitted++;
     } else if (rc == 0) {
         self->rest.at = mvcc_record_position(record);
-        emit_kv(self, key, wire, record->in_log && !self->range.keys_only, budget, out);
+        emit_kv(self, key, wire, mvcc_record_is_in_place(record) && !self->range.keys_only, budget,
+                out);
+    }
+    if (value.data) { /* saves a call for each small key */
+        kv_value_deinit(&value);
     }
     return rc;
 }

@@ -166,7 +166,8 @@ void mvcc_index_remove(const kv_reader_t *reader, slice_t key, int64_t revision)
 }
 
 /* The index may name another key's record, or one that this view does not have yet. */
-static int get_indexed(const kv_reader_t *reader, slice_t key, mvcc_record_t *record)
+static int get_indexed(const kv_reader_t *reader, slice_t key, kv_value_t *value,
+                       mvcc_record_t *record)
 {
     uint64_t revision = 0;
     uint64_t sub = 0;
@@ -182,12 +183,7 @@ static int get_indexed(const kv_reader_t *reader, slice_t key, mvcc_record_t *re
     if (row.is_delete || !slice_equal(row.key, key)) {
         return KV_ABSENT;
     }
-    if (mvcc_record_parse_wire(row.wire, record)) {
-        return KV_ECORRUPT;
-    }
-    record->sub = at.sub;
-    record->in_log = true;
-    return 0;
+    return mvcc_log_row_record(&row, at, value, record);
 }
 
 void mvcc_expect(const kv_reader_t *reader, slice_t key)
@@ -228,7 +224,7 @@ int mvcc_get_revisions(const kv_reader_t *reader, slice_t key, kv_value_t *value
                        mvcc_record_t *record)
 {
     *value = (kv_value_t){0};
-    int rc = get_indexed(reader, key, record);
+    int rc = get_indexed(reader, key, value, record);
     return rc == KV_ABSENT ? search(reader, key, value, record) : rc;
 }
 
@@ -236,7 +232,7 @@ int mvcc_get(const kv_reader_t *reader, slice_t key, kv_value_t *value, mvcc_rec
 {
     int rc = mvcc_get_revisions(reader, key, value, record);
     if (rc == 0) {
-        rc = mvcc_record_load(reader, record);
+        rc = mvcc_record_load(reader, value, record);
         if (rc) {
             kv_value_deinit(value);
         }
@@ -268,7 +264,7 @@ static int each_of_range(const kv_reader_t *reader, const mvcc_interval_t *inter
         slice_t key;
         mvcc_record_t record;
         rc = mvcc_walk_next(&walk, &rows_left, &key, &record);
-        rc = rc || !with_values ? rc : mvcc_record_load(reader, &record);
+        rc = rc || !with_values ? rc : mvcc_record_load(reader, &walk.value, &record);
         rc = rc ? rc : fn(context, key, &record);
     }
     mvcc_walk_deinit(&walk);

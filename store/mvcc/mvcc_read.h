@@ -17,8 +17,8 @@ int mvcc_is_compacted(const kv_reader_t *reader, const mvcc_head_t *head, bool *
 int mvcc_level_revision(const kv_reader_t *reader, uint64_t *revision)
     __attribute__((warn_unused_result));
 
-/* The live record of one key, now. KV_ABSENT when there is none. *value owns what *record points to, unless that is
- * in the log: both are good as long as kv_appended says. */
+/* The live record of one key, now. KV_ABSENT when there is none. *record is valid until *value is freed, and no longer
+ * than kv_appended says. */
 int mvcc_get(const kv_reader_t *reader, slice_t key, kv_value_t *value, mvcc_record_t *record)
     __attribute__((warn_unused_result));
 
@@ -33,7 +33,8 @@ void mvcc_expect(const kv_reader_t *reader, slice_t key);
 int mvcc_get_revisions(const kv_reader_t *reader, slice_t key, kv_value_t *value,
                        mvcc_record_t *record) __attribute__((warn_unused_result));
 
-/* All live keys of an interval, now, in key order. A result other than 0 stops and is returned. */
+/* All live keys of an interval, now, in key order. A result other than 0 stops and is returned. The key and
+ * the record are valid only during the call. */
 typedef int (*mvcc_record_fn)(void *context, slice_t key, const mvcc_record_t *record);
 int mvcc_each(const kv_reader_t *reader, const mvcc_interval_t *interval, mvcc_record_fn fn,
               void *context) __attribute__((warn_unused_result));

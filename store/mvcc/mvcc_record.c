@@ -137,7 +137,7 @@ size_t mvcc_kv_size(slice_t key, slice_t wire)
     return 1 + varint_size(key.len) + key.len + wire.len;
 }
 
-static size_t write_kv(uint8_t *out, slice_t key, slice_t wire)
+size_t mvcc_kv_write_key(uint8_t *out, slice_t key)
 {
     uint8_t *end = out;
     *end++ = TAG_KEY;
@@ -145,10 +145,14 @@ static size_t write_kv(uint8_t *out, slice_t key, slice_t wire)
     if (key.len) {
         memcpy(end, key.data, key.len);
     }
-    end += key.len;
-    memcpy(end, wire.data, wire.len);
-    end += wire.len;
-    return (size_t)(end - out);
+    return (size_t)(end - out) + key.len;
+}
+
+static size_t write_kv(uint8_t *out, slice_t key, slice_t wire)
+{
+    size_t key_field = mvcc_kv_write_key(out, key);
+    memcpy(out + key_field, wire.data, wire.len);
+    return key_field + wire.len;
 }
 
 void mvcc_kv_append(buf_t *out, slice_t key, slice_t wire)

@@ -313,8 +313,9 @@ static int take_previous(mvcc_response_t *self, response_item_t *item, int64_t i
         }
         if (rc == 0 && out) {
             self->read.rest.at = change.superseded;
-            self->read.rest.bytes = mvcc_kv_field_begin(out, item->field, change.key, record.wire,
-                                                        record.in_log, &budget->bytes);
+            self->read.rest.bytes =
+                mvcc_kv_field_begin(out, item->field, change.key, record.wire,
+                                    mvcc_record_is_in_place(&record), &budget->bytes);
         } else if (rc == 0) {
             item->size += mvcc_kv_field_size(change.key, record.wire);
         }

@@ -24,6 +24,7 @@ struct mvcc_rows {
     kv_iter_t *history;        /* scanned after `latest` */
     mvcc_position_t scan_from; /* the scan collects positions from here on */
     buf_t kv;
+    kv_value_t decompressed;
     buf_t key;
 };
 
@@ -46,6 +47,7 @@ void mvcc_rows_destroy(mvcc_rows_t **self_p)
         kv_iter_destroy(&self->history);
         mvcc_lowest_destroy(&self->unlogged);
         buf_deinit(&self->kv);
+        kv_value_deinit(&self->decompressed);
         buf_deinit(&self->key);
         free(self);
     }
@@ -170,13 +172,15 @@ static int take_unlogged(mvcc_rows_t *self, mvcc_position_t at, slice_t key, mvc
 }
 
 /* Converts the row at `log`. Returns KV_ABSENT if compaction has deleted its record. */
-static int take_logged(mvcc_rows_t *self, mvcc_position_t at, mvcc_row_t *row)
+static int take_logged(mvcc_rows_t *self, mvcc_position_t at, size_t *rows_left, mvcc_row_t *row)
 {
     mvcc_log_row_t logged;
     int rc = mvcc_log_row_parse(self->log->ops->value(self->log), &logged);
+    rc = rc ? rc : mvcc_log_row_decompress(&logged, &self->decompressed);
     if (rc) {
         return rc;
     }
+    mvcc_spend(rows_left, mvcc_log_row_cost(logged.kv));
     self->is_returned = true;
     *row = (mvcc_row_t){.at = place_of(at),
                         .is_delete = logged.is_delete,
@@ -236,9 +240,7 @@ int mvcc_rows_next(mvcc_rows_t *self, size_t *rows_left, mvcc_row_t *row)
         if (logged.main == INT64_MAX) {
             return KV_ABSENT;
         }
-        size_t cost = mvcc_log_row_cost(self->log->ops->value(self->log));
-        *rows_left -= cost < *rows_left ? cost : *rows_left;
-        rc = take_logged(self, logged, row);
+        rc = take_logged(self, logged, rows_left, row);
         if (rc != KV_ABSENT) {
             return rc;
         }

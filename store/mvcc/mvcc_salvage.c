@@ -91,11 +91,13 @@ static int rebuild_latest(salvage_pass_t *self, slice_t stored, slice_t value)
         return 0;
     }
     mvcc_record_t record;
-    rc = mvcc_record_parse_wire(row.wire, &record);
-    record.sub = at.sub;
-    record.in_log = true;
-    mvcc_record_write(&self->value, &record);
-    put(self, buf_slice(&self->key), buf_slice(&self->value));
+    kv_value_t decompressed = {0};
+    rc = mvcc_log_row_record(&row, at, &decompressed, &record);
+    if (rc == 0) {
+        mvcc_record_write(&self->value, &record);
+        put(self, buf_slice(&self->key), buf_slice(&self->value));
+    }
+    kv_value_deinit(&decompressed);
     return rc;
 }
 

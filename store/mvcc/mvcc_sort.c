@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "store/mvcc/mvcc_compression.h"
 
 enum {
     CHILDREN = 4,             /* they share cache lines, so this is faster than a binary heap */
@@ -30,9 +31,18 @@ typedef struct {
     };
     uint64_t sequence; /* in key order */
     int64_t main;
-    uint32_t sub, value_len;
-    sort_copy_t *copy; /* or NULL */
+    uint32_t sub;
+    uint32_t value_len : 31;
+    bool is_compressed : 1; /* `value` is the compressed record in the log */
+    sort_copy_t *copy;      /* or NULL */
 } sort_item_t;
+
+/* Compressed values are decompressed for each comparison, so that the sorter's memory does not depend on their size. */
+typedef struct {
+    const uint8_t *compressed;
+    buf_t wire;
+    slice_t value;
+} sort_operand_t;
 
 struct mvcc_sorter {
     mvcc_sort_target_t target;
@@ -49,6 +59,7 @@ struct mvcc_sorter {
     bool is_finishing;
     size_t unordered;   /* while finishing: the items below this index have not been sifted yet */
     size_t comparisons; /* that have not been charged yet */
+    sort_operand_t operands[2];
 };
 
 mvcc_sorter_t *mvcc_sorter_new(mvcc_sort_target_t target, mvcc_sort_order_t order, int64_t limit)
@@ -96,6 +107,8 @@ void mvcc_sorter_destroy(mvcc_sorter_t **self_p)
     for (size_t i = 0; i < self->pool_count; i++) {
         free(self->pools[i]);
     }
+    buf_deinit(&self->operands[0].wire);
+    buf_deinit(&self->operands[1].wire);
     free(self->blocks);
     free(self->pools);
     free(self);
@@ -124,19 +137,41 @@ static void charge(mvcc_sorter_t *self, size_t *rows_left)
     self->comparisons %= COMPARISONS_PER_ROW;
 }
 
-/* Compares in steps, so that a long common prefix is charged for. */
-static int compare_values(mvcc_sorter_t *self, const sort_item_t *a, const sort_item_t *b)
+/* A record that was damaged after it was added sorts as an empty value. Emitting it reports the damage. */
+static slice_t value_of(mvcc_sorter_t *self, const sort_item_t *item, sort_operand_t *operand)
 {
-    size_t common = a->value_len < b->value_len ? a->value_len : b->value_len;
+    slice_t stored = slice(item->value, item->value_len);
+    if (!item->is_compressed) {
+        return stored;
+    }
+    if (operand->compressed != stored.data) {
+        mvcc_record_t record;
+        size_t len = mvcc_decompressed_size(stored);
+        uint8_t *wire = buf_reserve(&operand->wire, len);
+        bool is_intact = mvcc_decompress(stored, wire) == 0 &&
+                         mvcc_record_parse_wire(slice(wire, len), &record) == 0;
+        operand->compressed = stored.data;
+        operand->value = is_intact ? record.value : slice(NULL, 0);
+        self->comparisons += len / VALUE_STEP_BYTES;
+    }
+    return operand->value;
+}
+
+/* Compares in steps, so that a long common prefix is charged for. */
+static int compare_values(mvcc_sorter_t *self, const sort_item_t *left, const sort_item_t *right)
+{
+    slice_t a = value_of(self, left, &self->operands[0]);
+    slice_t b = value_of(self, right, &self->operands[1]);
+    size_t common = a.len < b.len ? a.len : b.len;
     for (size_t at = 0; at < common; at += VALUE_STEP_BYTES) {
         size_t len = common - at < VALUE_STEP_BYTES ? common - at : VALUE_STEP_BYTES;
         self->comparisons++;
-        int order = memcmp(a->value + at, b->value + at, len);
+        int order = memcmp(a.data + at, b.data + at, len);
         if (order) {
             return order;
         }
     }
-    return (a->value_len > b->value_len) - (a->value_len < b->value_len);
+    return (a.len > b.len) - (a.len < b.len);
 }
 
 static bool is_above(mvcc_sorter_t *self, const sort_item_t *a, const sort_item_t *b)
@@ -227,10 +262,13 @@ static sort_item_t item_of(const mvcc_sorter_t *self, const mvcc_record_t *recor
     case SORT_VERSION: item.number = record->version; break;
     case SORT_CREATE: item.number = record->create_revision; break;
     case SORT_MOD: item.number = record->mod_revision; break;
-    case SORT_VALUE:
-        item.value = record->value.data;
-        item.value_len = (uint32_t)record->value.len;
+    case SORT_VALUE: {
+        item.is_compressed = record->compressed.len > 0;
+        slice_t stored = item.is_compressed ? record->compressed : record->value;
+        item.value = stored.data;
+        item.value_len = stored.len & INT32_MAX;
         break;
+    }
     }
     return item;
 }

@@ -55,7 +55,7 @@ struct mvcc {
     mvcc_parts_t parts;
     size_t entry_bytes_max;
     /* Scratch, to save allocations: of use within one function only. */
-    buf_t key, value, record;
+    buf_t key, value, record, compressed;
 };
 
 /* *yes: see has_unattached. 0 or < 0. */

@@ -70,6 +70,7 @@ void mvcc_destroy(mvcc_t **self_p)
     buf_deinit(&self->key);
     buf_deinit(&self->value);
     buf_deinit(&self->record);
+    buf_deinit(&self->compressed);
     free(self);
 }
 
@@ -187,7 +188,11 @@ static void record_change(mvcc_t *self, slice_t key, bool is_delete, const mvcc_
             row->removal = self->removal;
         }
         mvcc_log_row_write_record(&self->value, row, record);
-        overlay_append(self->overlay, buf_slice(&self->key), buf_slice(&self->value));
+        slice_t stored = buf_slice(&self->value);
+        if (self->head.level >= LEVEL_COMPRESSION) {
+            stored = mvcc_log_row_compress(&self->compressed, stored, row, record);
+        }
+        overlay_append(self->overlay, buf_slice(&self->key), stored);
     } else {
         mvcc_log_row_write(&self->value, row);
         overlay_put(self->overlay, buf_slice(&self->key), buf_slice(&self->value));
@@ -307,7 +312,7 @@ int mvcc_put(mvcc_t *self, const mvcc_put_t *put, buf_t *prev, bool *existed)
     }
     *existed = rc == 0;
     bool needs_value = prev || put->ignore_value || mvcc_changes_need_previous(self);
-    rc = *existed && needs_value ? mvcc_record_load(reader, &old) : 0;
+    rc = *existed && needs_value ? mvcc_record_load(reader, &value, &old) : 0;
     if (rc == 0) {
         if (*existed && prev) {
             mvcc_kv_append(prev, put->key, old.wire);

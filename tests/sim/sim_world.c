@@ -473,7 +473,7 @@ static bool leases_ended(const sim_t *self)
 
 static bool level_has_risen(const sim_t *self)
 {
-    return reference_level(self->reference) >= FEATURE_LEVEL_DEFAULT;
+    return reference_level(self->reference) >= FEATURE_LEVEL;
 }
 
 static bool same_index(const sim_t *self)

@@ -66,9 +66,7 @@ typedef struct {
     uint64_t progress_notify_us; /* --watch-progress-notify-interval */
     bool handling_times;         /* --metrics=extensive */
     int64_t lease_ttl_min_s;
-    bool
-        lease_checkpoints; /* --feature-gates=LeaseCheckpoint=true: a leader raises the level for them */
-    bool uses_join;        /* --join: a leader raises the level to LEVEL_JOIN */
+    bool uses_join;       /* --join */
     bool strict_reconfig; /* --strict-reconfig-check */
     uint64_t
         unix_offset_us; /* what makes wall-clock time of a step's time: ids of members that are added */

@@ -199,7 +199,7 @@ def test_a_cluster_adopts_join_in_a_rolling_restart(new_cluster, build, version)
     cluster = new_cluster(timing=BRISK, binary=None if version == "current" else released.version(version).server)
     cluster.binary = build.server
     ids = [cluster.id_of(member) for member in cluster.members]
-    cluster.wait("the level has risen", lambda: all(m.metric(LEVEL) == 6 for m in cluster.members))
+    cluster.wait("the level has risen", lambda: all(m.metric(LEVEL) >= 6 for m in cluster.members))
     for member in cluster.members:
         member.binary = build.server
         restart(member, *cluster.join_flags())
@@ -208,7 +208,7 @@ def test_a_cluster_adopts_join_in_a_rolling_restart(new_cluster, build, version)
     for member in cluster.members:
         member.wait_for_log(REGISTERED)
     assert [cluster.id_of(member) for member in cluster.members] == ids
-    cluster.wait("the level is 8", lambda: all(m.metric(LEVEL) == 8 for m in cluster.members))
+    cluster.wait("the cluster uses --join", lambda: all(m.metric("quoral_voters_target") for m in cluster.members))
 
     wiped = cluster.members[0]
     cluster.wipe(wiped)
@@ -218,12 +218,11 @@ def test_a_cluster_adopts_join_in_a_rolling_restart(new_cluster, build, version)
 
 
 @pytest.mark.hunt
-def test_a_cluster_without_join_admits_nobody_and_keeps_its_level(new_cluster):
+def test_a_cluster_without_join_admits_nobody(new_cluster):
     cluster = new_cluster(timing=BRISK)
     late = cluster.add("late", wait=False)
     waits_for(late, "--join")
     late.stop()
-    assert [m.metric(LEVEL) for m in cluster.members[:3]] == [6] * 3
     assert (cluster.voters(), cluster.replicas()) == (NAMES, [])
 
 

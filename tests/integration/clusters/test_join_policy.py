@@ -11,7 +11,6 @@ from harness.client import Client, Ctl
 from harness.cluster import BRISK
 from web.gateway import fetch
 
-LEVEL = 'quoral_feature_level{of="cluster"}'
 
 
 def test_a_voter_at_a_new_address_restores_the_quorum(build, new_cluster):
@@ -144,12 +143,9 @@ def test_a_snapshot_of_a_managed_cluster_suits_etcd_and_earlier_versions(build, 
     cluster = new_cluster(join=True, size=1, timing=BRISK)
     replica = cluster.add("r0", "--replica")
     Client(replica).put("k", "saved")
-    cluster.wait("the level is 8", lambda: replica.metric(LEVEL) == 8)
+    cluster.wait("the cluster uses --join", lambda: replica.metric("quoral_voters_target"))
     backup = stores.save(replica, os.path.join(directory, "backup.db"))
     assert Client(stores.etcd_from(backup, directory)).get("k") == b"saved"
 
-    restored = stores.quorald_from(build, backup, directory, "restored")
-    assert restored.metric(LEVEL) == 6
-    restored.terminate()
-    restored.binary = released.version("0.9.0").server
-    assert Client(restored.start()).get("k") == b"saved"
+    old = released.version("0.9.0")
+    assert Client(stores.quorald_from(old, backup, directory, "restored")).get("k") == b"saved"

@@ -48,15 +48,9 @@ def test_remaining_ttl_survives_a_leader_change_and_a_round_trip_through_etcd(bu
     assert time_to_live(restored.start(), lease) > TTL_S - 1 - (time.monotonic() - renewed_at)
 
 
-def test_only_the_gate_converts_a_store_of_format_7(new_member, directory):
+def test_leases_in_a_store_of_format_7_get_checkpoints(new_member, directory):
     sample = released.sample("0.7.1", directory)
-    member = new_member(data_dir=sample.data_dir, zeromq=True)
-    contents.verify(member, sample.expected)
-    assert [member.metric('quoral_feature_level{of="%s"}' % of) for of in ("process", "cluster")] == [6, 6]
-    member.terminate()
-
     member = new_member(GATES, data_dir=sample.data_dir, zeromq=True)
     wait_for_checkpoints(member, 1)
-    assert member.metric('quoral_feature_level{of="cluster"}') == 7
     member.terminate()
     contents.verify(member.start(), sample.expected)

@@ -22,6 +22,7 @@ LEVEL_ETCD_HASH = 3  # from this feature level on, HashKV returns the same sum i
 LEVEL_USERS = 4
 LEVEL_CHECKPOINTS = 7
 LEVEL_JOIN = 8
+LEVEL_COMPRESSION = 9
 CHECKPOINT_AGE_S = 30  # how much of its TTL a lease has used up in a sample with checkpoints
 PASSWORDS = {"root": "secret", "alice": "word"}
 LEASE_TTL_S = 1000000
@@ -211,6 +212,7 @@ def write_changes(client, level, rng, tag):
     client.call("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=100 + tag))
     client.grant(LEASE_TTL_S + tag, ID=200 + tag)
     client.put("kept/%d" % tag, lease=200 + tag)
+    client.put("compressible", b"%d: text " % tag * 600)
     txn = rpc.TxnRequest()
     for i in range(20):
         txn.success.add(request_put=rpc.PutRequest(key=b"txn/%d" % i, value=b"%d:%d" % (tag, i)))

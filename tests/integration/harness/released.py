@@ -43,6 +43,7 @@ class Version:
         self.programs = os.path.join(directory, "build")
         self.server = os.path.join(self.programs, "quorald")
         self.ctl = os.path.join(self.programs, "quoralctl")
+        self.utl = os.path.join(self.programs, "quoralutl")
         self.library = os.path.join(self.programs, "client", "native", "libquoral.so")
         self.has_maintenance = self.level >= 2  # quotas, automatic compaction, consistency checks
         self.has_users = self.level >= contents.LEVEL_USERS

@@ -18,13 +18,10 @@ def test_old_directory_adopts_join_and_cannot_be_rolled_back(new_member, directo
     member = new_member("--snapshot-count=1" if end == "terminate" else "--snapshot-count=100000",
                         data_dir=sample.data_dir, zeromq=True)
     new, flags = member.binary, member.extra
-    member.terminate()
-    member.binary = old  # without --join, a rollback works
-    contents.verify(member.start(), sample.expected)
+    contents.verify(member, sample.expected)
     member.terminate()
 
-    joining = flags + ["--join=default=" + member.peer_url, "--allow-open-join"]
-    member.binary, member.extra = new, joining
+    member.extra = joining = flags + ["--join=default=" + member.peer_url, "--allow-open-join"]
     member.start()
     support.wait_until("the cluster uses --join", lambda: member.metric("quoral_voters_target") == 1)
     getattr(member, end)()

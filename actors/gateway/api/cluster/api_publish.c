@@ -84,19 +84,11 @@ static void propose_level(api_t *self, publish_t *publish, uint64_t level)
     buf_deinit(&request);
 }
 
-/* The highest level that all members know and that this one needs. */
+/* The highest level that all members support. In a managed cluster, even unreachable members support LEVEL_JOIN. */
 static uint64_t wanted_level(const api_t *self)
 {
-    _Static_assert(FEATURE_LEVEL == LEVEL_JOIN || FEATURE_LEVEL == FEATURE_LEVEL_DEFAULT,
-                   "raise FEATURE_LEVEL_DEFAULT too, or most clusters never reach the new level");
-    if (self->members && self->members->voters > 0) {
-        return LEVEL_JOIN; /* All members of a managed cluster support it, even unreachable ones. */
-    }
-    if (self->cfg.uses_join && self->peers_level >= LEVEL_JOIN) {
-        return LEVEL_JOIN;
-    }
-    uint64_t needed = self->cfg.lease_checkpoints ? LEVEL_CHECKPOINTS : FEATURE_LEVEL_DEFAULT;
-    return self->peers_level < needed ? self->peers_level : needed;
+    bool is_managed = self->members && self->members->voters > 0;
+    return is_managed && self->peers_level < LEVEL_JOIN ? LEVEL_JOIN : self->peers_level;
 }
 
 /* Members are replaced by earlier and later versions at any time: each time peer says so, this is looked at again. */

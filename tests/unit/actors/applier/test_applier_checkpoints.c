@@ -81,7 +81,7 @@ TEST(a_checkpoint_is_stored_and_reported_to_the_lease_actor)
     assert_int_equal(changes[2].type, LEASE_CHECKPOINTS_END);
     msg_free(&msg);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_LEASE_CHECKPOINTS), 1);
-    assert_int_equal(metrics_get(&rig->metrics, METRIC_LEVEL_KNOWN), LEVEL_CHECKPOINTS);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_LEVEL_IN_FORCE), LEVEL_CHECKPOINTS);
     rig_destroy(&rig);
 }
 

@@ -58,7 +58,7 @@ TEST(the_level_rises_once_and_survives_a_restart)
     assert_int_equal(lines_about_levels(rig), 1);
     assert_int_equal(level_of(rig), 1);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_LEVEL_IN_FORCE), 1);
-    assert_int_equal(metrics_get(&rig->metrics, METRIC_LEVEL_KNOWN), FEATURE_LEVEL_DEFAULT);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_LEVEL_KNOWN), FEATURE_LEVEL);
     add_raise(rig, 1); /* a duplicate from another leader */
     rig_send(rig);
     assert_int_equal(told_peer(rig), -1);
@@ -99,7 +99,7 @@ TEST(a_level_of_a_later_version_stops_the_applier)
     add_raise(rig, FEATURE_LEVEL + 1);
     rig_send(rig);
     assert_string_equal(outbox_fatal_text(rig->test.outbox),
-                        "entry 1 of term 3 raises the cluster's feature level above 8, the highest "
+                        "entry 1 of term 3 raises the cluster's feature level above 9, the highest "
                         "that this version supports: "
                         "run a newer version; no further entries are applied");
     assert_int_equal(level_of(rig), 0);
@@ -119,8 +119,9 @@ TEST(a_store_of_a_later_version_is_refused)
     mvcc_t *mvcc = NULL;
     char *error = NULL;
     assert_true(mvcc_new(&mvcc, kv, &error) < 0);
-    assert_string_equal(error, "the store is at feature level 9, but this version only supports up "
-                               "to 8: run a newer version");
+    assert_string_equal(error,
+                        "the store is at feature level 10, but this version only supports up "
+                        "to 9: run a newer version");
     free(error);
     kv_close(&kv);
 }

@@ -45,7 +45,6 @@ TEST(only_the_log_names_a_managed_member_and_all_its_flags_are_stored)
         assert_string_equal(stored->members[i]->name, i == 0 ? "m1" : "m2");
         assert_int_equal(stored->members[i]->n_client_urls, 1);
     }
-    assert_int_equal(metrics_get(&rig->metrics, METRIC_LEVEL_KNOWN), LEVEL_JOIN);
     quoral__configuration__free_unpacked(stored, NULL);
     free(text);
     kv_value_deinit(&value);

@@ -217,7 +217,7 @@ TEST(a_loaded_history_equals_the_original)
         store_init(&first);
         store_init(&second);
         begin(&first);
-        mvcc_raise_level(first.mvcc, FEATURE_LEVEL_DEFAULT);
+        mvcc_raise_level(first.mvcc, FEATURE_LEVEL);
         end(&first);
         happen(&first, seed, ENTRIES);
         copy(&first, &second);

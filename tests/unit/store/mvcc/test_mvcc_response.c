@@ -1,5 +1,6 @@
 /* mvcc_response sizes rows without verifying them. Its other properties are tested with the applier, in
  * test_apply_response.c. */
+#include "messages/limits.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_response.h"
 #include "store/mvcc/mvcc_write.h"
@@ -61,6 +62,7 @@ static int emit_with_error(mvcc_t *mvcc, int error, int flipped)
     slice_t row;
     assert_int_equal(
         kv_appended(store, slice("R\0\0\0\0\0\0\0\2\0\0\0\0", KV_APPENDED_KEY_BYTES), &row), 0);
+    bool is_compressed = row.len < VALUE_BYTES;
     buf_append(&peeked, row.data, row.len);
     buf_byte(&peeked, 0);
     peeked.len = row.len + error;
@@ -77,7 +79,8 @@ static int emit_with_error(mvcc_t *mvcc, int error, int flipped)
     verified_reads = 0;
     assert_int_equal(mvcc_response_prepare(response, 0, &budget), 0);
     assert_true(verified_reads == 0 || flipped >= 0);
-    assert_in_range(mvcc_response_size(response), 0, KEYS * (row.len + 100));
+    assert_in_range(mvcc_response_size(response), 0,
+                    KEYS * (row.len + 100 + (is_compressed ? LIMIT_COMPRESSED_VALUE_BYTES : 0)));
     buf_t out = {0};
     int rc = mvcc_response_emit(response, &budget, &out);
     assert_true(rc != 0 || out.len == mvcc_response_size(response));
@@ -87,7 +90,8 @@ static int emit_with_error(mvcc_t *mvcc, int error, int flipped)
     return rc;
 }
 
-TEST(sizing_reads_no_values_and_a_wrong_size_is_an_error)
+/* A compressed row states the size of its record, so the length of the row does not matter. */
+static void check_sizing(uint64_t level, int after_wrong_length)
 {
     static const uint8_t value[VALUE_BYTES];
     char *error = NULL;
@@ -95,7 +99,7 @@ TEST(sizing_reads_no_values_and_a_wrong_size_is_an_error)
     mvcc_t *mvcc = NULL;
     assert_int_equal(mvcc_new(&mvcc, kv, &error), 0);
     mvcc_entry_begin(mvcc, 1, 1, 1);
-    mvcc_raise_level(mvcc, FEATURE_LEVEL);
+    mvcc_raise_level(mvcc, level);
     for (int i = 0; i < KEYS; i++) {
         mvcc_put_t put = {.key = slice(&"abc"[i], 1), .value = slice(value, sizeof value)};
         assert_int_equal(mvcc_put(mvcc, &put, NULL, &(bool){false}), 0);
@@ -104,8 +108,8 @@ TEST(sizing_reads_no_values_and_a_wrong_size_is_an_error)
     assert_int_equal(mvcc_commit(mvcc), 0);
     store = kv_latest(kv);
     assert_int_equal(emit_with_error(mvcc, 0, -1), 0);
-    assert_int_equal(emit_with_error(mvcc, 1, -1), KV_ECORRUPT);
-    assert_int_equal(emit_with_error(mvcc, -1, -1), KV_ECORRUPT);
+    assert_int_equal(emit_with_error(mvcc, 1, -1), after_wrong_length);
+    assert_int_equal(emit_with_error(mvcc, -1, -1), after_wrong_length);
     /* Only the verified read may report damage, because it names the file. */
     for (int bit = 0; bit < 8 * 32; bit++) {
         for (int excess = 0; excess < 2; excess++) {
@@ -115,4 +119,10 @@ TEST(sizing_reads_no_values_and_a_wrong_size_is_an_error)
     }
     mvcc_destroy(&mvcc);
     kv_close(&kv);
+}
+
+TEST(sizing_reads_no_values_and_a_wrong_size_is_an_error)
+{
+    check_sizing(LEVEL_COMPRESSION - 1, KV_ECORRUPT);
+    check_sizing(LEVEL_COMPRESSION, 0);
 }

@@ -22,7 +22,7 @@ static int setup(void **state)
     char *error = NULL;
     assert_int_equal(mvcc_new(&rig->mvcc, rig->kv, &error), 0);
     mvcc_entry_begin(rig->mvcc, ++rig->index, 1, 0);
-    mvcc_raise_level(rig->mvcc, FEATURE_LEVEL);
+    mvcc_raise_level(rig->mvcc, LEVEL_COMPRESSION - 1); /* the values are all zeros */
     mvcc_entry_end(rig->mvcc);
     *state = rig;
     return 0;

@@ -85,35 +85,15 @@ TEST(the_leader_raises_it_once)
     expect_rest(rig);
 }
 
-TEST(a_leader_without_lease_checkpoints_stops_at_the_default_level)
+TEST(a_leader_raises_the_level_as_far_as_all_members_allow)
 {
     api_rig_t *rig = *state;
-    api_rig_peers_level(rig, FEATURE_LEVEL);
-    apply_raise(rig, expect_raise(rig, FEATURE_LEVEL_DEFAULT), FEATURE_LEVEL_DEFAULT);
-    expect_rest(rig);
-}
-
-TEST(a_leader_with_lease_checkpoints_raises_it_as_far_as_all_members_allow)
-{
-    api_rig_t *rig = *state;
-    rig->api->cfg.lease_checkpoints = true;
-    api_rig_peers_level(rig, LEVEL_CHECKPOINTS - 1);
-    apply_raise(rig, expect_raise(rig, LEVEL_CHECKPOINTS - 1), LEVEL_CHECKPOINTS - 1);
+    api_rig_peers_level(rig, LEVEL_COMPRESSION - 1);
+    apply_raise(rig, expect_raise(rig, LEVEL_COMPRESSION - 1), LEVEL_COMPRESSION - 1);
     expect_rest(rig);
     rig->core.now_us += rig->api->cfg.request_timeout_us;
     api_rig_peers_level(rig, FEATURE_LEVEL);
-    expect_raise(rig, LEVEL_CHECKPOINTS);
-}
-
-TEST(a_leader_with_join_leaves_the_default_level_only_once_all_members_know_join)
-{
-    api_rig_t *rig = *state;
-    rig->api->cfg.uses_join = true;
-    api_rig_peers_level(rig, LEVEL_JOIN - 1);
-    apply_raise(rig, expect_raise(rig, FEATURE_LEVEL_DEFAULT), FEATURE_LEVEL_DEFAULT);
-    rig->core.now_us += rig->api->cfg.request_timeout_us;
-    api_rig_peers_level(rig, FEATURE_LEVEL);
-    expect_raise(rig, LEVEL_JOIN);
+    expect_raise(rig, FEATURE_LEVEL);
 }
 
 /* The configuration has this member under another name, which must not cause a proposal. */

@@ -1,0 +1,14 @@
+/* mvcc_compression: LZ4 compression of the record in a log row. Pure.
+ *
+ *     compressed = varint length of the plain bytes | LZ4 block */
+#pragma once
+
+#include "base/buf.h"
+
+/* Appends the compressed form of `plain` and returns true, if that saves at least an eighth. Otherwise appends nothing.
+ * `plain` must be a record whose value is within LIMIT_COMPRESSED_VALUE_BYTES. */
+bool mvcc_compress(buf_t *out, slice_t plain);
+/* Returns the length of the plain bytes, or 0 if it is missing or above what mvcc_compress accepts. */
+size_t mvcc_decompressed_size(slice_t compressed);
+/* Writes mvcc_decompressed_size bytes to `out`. Returns 0 or KV_ECORRUPT. */
+int mvcc_decompress(slice_t compressed, uint8_t *out) __attribute__((warn_unused_result));
