@@ -8,10 +8,16 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/buf.h"
+#include "base/wire.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
+#include "messages/field_numbers.h"
 
 enum { HASH_BYTES = 32, BLOCK_BYTES = 512, FILE_MODE = 0600 };
+
+/* Large, aligned writes let the kernel use large pages for the file, which cost less to write back and to drop. */
+enum { WRITE_BYTES = 512 << 10 };
 
 /* The file is written back in steps while it arrives, with a few steps in flight. */
 enum { WRITEBACK_STEP_BYTES = 4 << 20, WRITEBACK_LAG_BYTES = 4 * WRITEBACK_STEP_BYTES };
@@ -23,7 +29,8 @@ typedef struct {
     bool is_done;
     char *error; /* the first error, or NULL */
     char *version;
-    uint64_t bytes;
+    uint64_t bytes;     /* hashed and written */
+    buf_t pending;      /* received after those */
     EVP_MD_CTX *digest; /* covers everything but the trailing hash */
     uint8_t last[HASH_BYTES];
     size_t last_len;
@@ -101,25 +108,52 @@ static void save_digest(save_t *self, const uint8_t *data, size_t len)
     }
 }
 
+static void write_pending(save_t *self)
+{
+    self->bytes += self->pending.len;
+    save_digest(self, self->pending.data, self->pending.len);
+    save_write(self, self->pending.data, self->pending.len);
+    buf_clear(&self->pending);
+    if (self->is_own_file) {
+        write_back(self);
+    }
+}
+
+static void add_blob(save_t *self, slice_t blob)
+{
+    while (blob.len > 0) {
+        size_t free_space = WRITE_BYTES - self->pending.len;
+        size_t len = blob.len < free_space ? blob.len : free_space;
+        buf_append(&self->pending, blob.data, len);
+        blob = slice_skip(blob, len);
+        if (len == free_space) {
+            write_pending(self);
+        }
+    }
+}
+
+/* Reads the fields in place, because unpacking would copy the blob. */
 static void on_message(void *arg, const uint8_t *message, size_t size)
 {
     save_t *self = arg;
-    Etcdserverpb__SnapshotResponse *got =
-        etcdserverpb__snapshot_response__unpack(NULL, size, message);
-    if (!got || self->error) {
-        self->error = self->error ? self->error : xstrdup("the server's response is malformed");
-    } else {
-        self->version = self->version ? self->version : xstrdup(got->version);
-        self->bytes += got->blob.len;
-        save_digest(self, got->blob.data, got->blob.len);
-        save_write(self, got->blob.data, got->blob.len);
-        if (self->is_own_file) {
-            write_back(self);
+    slice_t rest = slice(message, size);
+    slice_t blob = slice_str("");
+    slice_t version = slice_str("");
+    wire_field_t field;
+    int rc;
+    while ((rc = wire_next(&rest, &field)) == 0) {
+        if (field.type == WIRE_LEN && field.number == PB_SNAPSHOT_RESPONSE_BLOB) {
+            blob = field.data;
+        } else if (field.type == WIRE_LEN && field.number == PB_SNAPSHOT_RESPONSE_VERSION) {
+            version = field.data;
         }
     }
-    if (got) {
-        etcdserverpb__snapshot_response__free_unpacked(got, NULL);
+    if (rc != WIRE_END || self->error) {
+        self->error = self->error ? self->error : xstrdup("the server's response is malformed");
+        return;
     }
+    self->version = self->version ? self->version : xstrndup(version.data, version.len);
+    add_blob(self, blob);
 }
 
 static void on_done(void *arg, const grpc_status_t *status)
@@ -173,6 +207,8 @@ static void receive(save_t *self, cli_t *cli)
     if (!self->is_done) {
         grpc_stream_cancel(stream);
     }
+    write_pending(self);
+    buf_deinit(&self->pending);
     check(self);
     EVP_MD_CTX_free(self->digest);
 }
