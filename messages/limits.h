@@ -149,7 +149,7 @@
 /* ---- the store as etcd's file ---- */
 #define LIMIT_EXPORTS            4 /* at a time, per gateway: each pins the tables of one view of the store */
 #define LIMIT_EXPORT_BLOCK_BYTES 32768        /* of one message to a client, as etcd has it */
-#define LIMIT_EXPORT_PIECE_BYTES (256u << 10) /* made at a time, unless one row is larger */
+#define LIMIT_EXPORT_PIECE_BYTES (1u << 20) /* made at a time, unless one row is larger */
 #define LIMIT_EXPORT_UNSENT_BYTES                                                                  \
     (512u << 10) /* with more than this unsent a client gets no further piece */
 

@@ -1,5 +1,5 @@
 /* Streams the store in etcd's snapshot format to the gateways. Each export reads its own view of the store, and
- * produces one piece per request. */
+ * sends one piece per request. It prepares the next piece while the gateway sends the previous one. */
 #include <assert.h>
 
 #include "actors/keeper/keeper_state.h"
@@ -39,47 +39,66 @@ void export_on_request(keeper_t *self, const msg_t *msg)
     export->is_wanted = true;
 }
 
-bool export_can_work(const keeper_t *self, size_t slot)
+static bool has_piece(const export_t *export)
 {
-    return self->store && self->exports[slot].is_wanted;
+    return export->is_read ||
+           (export->file && etcd_export_out(export->file)->len >= LIMIT_EXPORT_PIECE_BYTES);
 }
 
-/* Sends only whole blocks, except in the last piece. The remainder stays in the buffer for the next piece. */
-static void send_piece(export_t *export, bool is_over, outbox_t *out)
+bool export_can_work(const keeper_t *self, size_t slot)
+{
+    const export_t *export = &self->exports[slot];
+    return self->store && export->id && (export->is_wanted || !has_piece(export));
+}
+
+/* Sends only whole blocks, except in the last piece. The remainder starts the next piece. */
+static void send_piece(export_t *export, outbox_t *out)
 {
     buf_t *pending = etcd_export_out(export->file);
-    size_t len = is_over ? pending->len : pending->len - pending->len % LIMIT_EXPORT_BLOCK_BYTES;
+    buf_t piece = *pending;
+    *pending = (buf_t){0};
+    if (!export->is_read) {
+        size_t rest = piece.len % LIMIT_EXPORT_BLOCK_BYTES;
+        piece.len -= rest;
+        buf_reserve(pending, LIMIT_EXPORT_PIECE_BYTES + 1); /* the last row overshoots */
+        buf_append(pending, piece.data + piece.len, rest);
+    }
     msg_t *msg = msg_new(MSG_EXPORTED);
     msg->u.exported = (msg_export_t){
         .id = export->id,
-        .is_over = is_over,
-        .bytes = bytes_new(pending->data, len),
+        .is_over = export->is_read,
+        .bytes = buf_take_bytes(&piece),
         .total = etcd_export_bytes(export->file),
         .revision = export->view.head.revision,
     };
-    memmove(pending->data, pending->data + len, pending->len - len);
-    pending->len -= len;
     outbox_put(out, export->from, &msg);
     export->is_wanted = false;
 }
 
-void export_work(keeper_t *self, size_t slot, outbox_t *out)
+/* Adds to the next piece. Returns 0 or < 0. */
+static int read_rows(export_t *export, shared_t *store)
 {
-    export_t *export = &self->exports[slot];
-    int rc = export->file ? 0 : view_open(&export->view, self->store);
+    int rc = export->file ? 0 : view_open(&export->view, store);
     if (rc == 0 && !export->file) {
         export->file = etcd_export_new(export->view.reader, &export->view.head);
     }
     export_budget_t budget = {.rows = LIMIT_HASH_SLICE_ROWS, .bytes = LIMIT_EXPORT_PIECE_BYTES};
     rc = rc ? rc : etcd_export_step(export->file, budget);
-    if (rc < 0) {
+    export->is_read = rc == 0;
+    return rc < 0 ? rc : 0;
+}
+
+void export_work(keeper_t *self, size_t slot, outbox_t *out)
+{
+    export_t *export = &self->exports[slot];
+    if (!has_piece(export) && read_rows(export, self->store) < 0) {
         keeper_fail(self, out, "cannot read the store to create a snapshot",
                     shared_object(self->store), NULL);
-    } else if (rc == 0) {
-        send_piece(export, true, out);
-        end(export);
-    } else if (etcd_export_out(export->file)->len >= LIMIT_EXPORT_PIECE_BYTES) {
-        send_piece(export, false, out);
+    } else if (export->is_wanted && has_piece(export)) {
+        send_piece(export, out);
+        if (export->is_read) {
+            end(export);
+        }
     }
 }
 

@@ -99,6 +99,7 @@ typedef struct {
     actor_id_t from;
     uint64_t id;    /* 0 = free */
     bool is_wanted; /* the next piece */
+    bool is_read;   /* the file's buffer holds the last piece */
     keeper_view_t view;
     etcd_export_t *file; /* NULL: not begun */
 } export_t;

@@ -52,7 +52,8 @@ uint64_t bolt_meta_checksum(const bolt_meta_t *meta)
 
 /* ---- pages ---- */
 
-/* Allocates a zeroed page for `bytes` bytes, writes its header and sets *id_p. Returns NULL while measuring. */
+/* Allocates a page for `bytes` bytes, writes its header, zeroes its padding and sets *id_p. The caller fills in the
+ * rest. Returns NULL while measuring. */
 static uint8_t *begin_page(bolt_writer_t *self, uint16_t flags, size_t count, size_t bytes,
                            uint64_t *id_p)
 {
@@ -68,7 +69,7 @@ static uint8_t *begin_page(bolt_writer_t *self, uint16_t flags, size_t count, si
     }
     uint8_t *page = buf_reserve(&self->pages, pages * BOLT_PAGE_BYTES);
     buf_advance(&self->pages, pages * BOLT_PAGE_BYTES);
-    memset(page, 0, pages * BOLT_PAGE_BYTES);
+    memset(page + bytes, 0, pages * BOLT_PAGE_BYTES - bytes);
     memcpy(page, &header, sizeof header);
     return page;
 }
@@ -83,7 +84,7 @@ static void write_metas(bolt_writer_t *self)
                         .pages = self->layout.pages};
     self->next_page = 0;
     for (uint64_t id = 0; id < FIRST_PAGE; id++) {
-        uint8_t *page = begin_page(self, BOLT_META, 0, BOLT_PAGE_BYTES, &id);
+        uint8_t *page = begin_page(self, BOLT_META, 0, sizeof(bolt_page_t) + sizeof meta, &id);
         meta.txid = FIRST_PAGE - id;
         meta.checksum = bolt_meta_checksum(&meta);
         memcpy(page + sizeof(bolt_page_t), &meta, sizeof meta);

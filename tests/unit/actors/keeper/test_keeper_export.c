@@ -6,7 +6,7 @@
 #include "tests/support/keeper_rig.h"
 #include "tests/support/test.h"
 
-enum { MEMBER = 0xa, KEYS = 3000, VALUE_BYTES = 300 };
+enum { MEMBER = 0xa, KEYS = 3000, VALUE_BYTES = 1000 };
 
 static void ask(keeper_member_t *self, actor_id_t from, uint64_t id, bool is_over)
 {
@@ -85,6 +85,28 @@ TEST(all_pieces_are_of_one_revision)
     assert_memory_equal(files[0].data, files[1].data, files[0].len);
     buf_deinit(&files[0]);
     buf_deinit(&files[1]);
+    keeper_member_deinit(&member);
+}
+
+TEST(exactly_one_piece_is_prepared_ahead)
+{
+    keeper_member_t member;
+    core_test_t *test = &member.test;
+    keeper_member_init(&member, MEMBER);
+    keeper_member_fill(&member, KEYS, VALUE_BYTES);
+    write_more(&member);
+    msg_t *msg = msg_new(MSG_EXPORT);
+    msg->u.exported.id = 7;
+    core_test_send(test, ACTOR_GRPC_GATEWAY, &msg);
+    for (actor_id_t to; !msg; msg = core_test_take(test, &to)) {
+        core_test_flush(test);
+    }
+    assert_int_equal(msg->kind, MSG_EXPORTED);
+    msg_free(&msg);
+    assert_int_equal(test->ops->deadline(test->core), 0);
+    core_test_flush(test);
+    assert_true(test->ops->deadline(test->core) > test->now_us);
+    core_test_expect_nothing(test);
     keeper_member_deinit(&member);
 }
 
