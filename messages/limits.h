@@ -123,7 +123,10 @@
 #define LIMIT_SNAPSHOT_CHUNK_BYTES                                                                 \
     (256u                                                                                          \
      << 10) /* rows of one message, unless one row is larger: well below a bulk connection's buffers */
-#define LIMIT_SNAPSHOT_WINDOW 4 /* chunks sent and not acknowledged: 1 MiB per receiver */
+/* Chunks grow to this size while each is acknowledged within LIMIT_SNAPSHOT_FAST_US. */
+#define LIMIT_SNAPSHOT_FAST_CHUNK_BYTES (1u << 20)
+#define LIMIT_SNAPSHOT_FAST_US          50000
+#define LIMIT_SNAPSHOT_WINDOW           4 /* chunks sent and not acknowledged, per receiver */
 #define LIMIT_SNAPSHOT_SENDS                                                                       \
     4 /* receivers at a time: each pins the tables of one view of the store; others wait and ask again */
 #define LIMIT_SNAPSHOT_AGAIN_US   1000000  /* without progress: repeat the announcement, or probe */
@@ -148,7 +151,7 @@
 
 /* ---- the store as etcd's file ---- */
 #define LIMIT_EXPORTS            4 /* at a time, per gateway: each pins the tables of one view of the store */
-#define LIMIT_EXPORT_BLOCK_BYTES 32768        /* of one message to a client, as etcd has it */
+#define LIMIT_EXPORT_BLOCK_BYTES 32768      /* of one message to a client, as etcd has it */
 #define LIMIT_EXPORT_PIECE_BYTES (1u << 20) /* made at a time, unless one row is larger */
 #define LIMIT_EXPORT_UNSENT_BYTES                                                                  \
     (512u << 10) /* with more than this unsent a client gets no further piece */

@@ -269,10 +269,10 @@ static void end_of_burst(keeper_t *self, uint64_t now_us, outbox_t *out)
 
 /* ---- the core ---- */
 
-static void on_peer(keeper_t *self, const msg_peer_t *peer, uint64_t now_us, outbox_t *out)
+static void on_peer(keeper_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out)
 {
     switch (peer->content->kind) {
-    case PEER_SNAP_CHUNK: receive_on_chunk(self, peer->member, peer->content, now_us, out); break;
+    case PEER_SNAP_CHUNK: receive_on_chunk(self, peer, now_us, out); break;
     case PEER_SNAP_ACK:
         send_on_ack(self, peer->member, &peer->content->u.snap_ack, now_us, out);
         break;

@@ -68,6 +68,9 @@ static void give_up(keeper_t *self)
 
 void receive_deinit(keeper_t *self)
 {
+    while (self->chunks.count > 0) {
+        peer_msg_free(&self->chunks.items[--self->chunks.count].content);
+    }
     forget(&self->receive); /* the next start removes the files, or finishes the installation */
 }
 
@@ -292,11 +295,6 @@ static void say_mended(const receive_t *self, outbox_t *out)
     }
 }
 
-bool receive_can_work(const keeper_t *self)
-{
-    return self->receive.state == RECEIVE_MENDING || self->receive.state == RECEIVE_DIFFERING;
-}
-
 static void mended(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
     receive_t *receive = &self->receive;
@@ -310,7 +308,7 @@ static void mended(keeper_t *self, uint64_t now_us, outbox_t *out)
     }
 }
 
-void receive_work(keeper_t *self, uint64_t now_us, outbox_t *out)
+static void check_rows(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
     receive_t *receive = &self->receive;
     if (receive->state == RECEIVE_DIFFERING) {
@@ -379,8 +377,8 @@ static void take_chunk(keeper_t *self, const peer_snap_chunk_t *chunk, uint64_t 
     }
 }
 
-void receive_on_chunk(keeper_t *self, uint64_t member, const peer_msg_t *msg, uint64_t now_us,
-                      outbox_t *out)
+static void answer_chunk(keeper_t *self, uint64_t member, const peer_msg_t *msg, uint64_t now_us,
+                         outbox_t *out)
 {
     const peer_snap_chunk_t *chunk = &msg->u.snap_chunk;
     receive_t *receive = &self->receive;
@@ -400,6 +398,41 @@ void receive_on_chunk(keeper_t *self, uint64_t member, const peer_msg_t *msg, ui
         take_chunk(self, chunk, now_us, out);
     }
     say_progress(receive, out);
+}
+
+static void answer_oldest_chunk(keeper_t *self, uint64_t now_us, outbox_t *out)
+{
+    chunk_queue_t *queue = &self->chunks;
+    msg_peer_t oldest = queue->items[0];
+    memmove(queue->items, queue->items + 1, --queue->count * sizeof *queue->items);
+    answer_chunk(self, oldest.member, oldest.content, now_us, out);
+    peer_msg_free(&oldest.content);
+}
+
+/* Acknowledgements leave at the end of a turn. If one turn wrote the whole window, the sender would wait for all of it,
+ * and the receiver would then wait for the sender. So each turn writes only one chunk. */
+void receive_on_chunk(keeper_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out)
+{
+    if (self->chunks.count == LIMIT_SNAPSHOT_WINDOW) {
+        answer_oldest_chunk(self, now_us, out);
+    }
+    self->chunks.items[self->chunks.count++] = *peer;
+    peer->content = NULL;
+}
+
+bool receive_can_work(const keeper_t *self)
+{
+    return self->chunks.count > 0 || self->receive.state == RECEIVE_MENDING ||
+           self->receive.state == RECEIVE_DIFFERING;
+}
+
+void receive_work(keeper_t *self, uint64_t now_us, outbox_t *out)
+{
+    if (self->chunks.count > 0) {
+        answer_oldest_chunk(self, now_us, out);
+    } else {
+        check_rows(self, now_us, out);
+    }
 }
 
 /* ---- time ---- */

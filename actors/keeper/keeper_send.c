@@ -145,6 +145,7 @@ void send_on_read(keeper_t *self, const msg_snap_t *read, uint64_t now_us, outbo
     send->member = read->member;
     send->term = read->term;
     send->began_us = now_us;
+    send->chunk_bytes = LIMIT_SNAPSHOT_CHUNK_BYTES;
     send->progress_us = now_us;
     send_t **slot = find_free(self);
     int rc = slot && self->store ? open_send(send, self->store) : KV_ABSENT;
@@ -228,6 +229,7 @@ static void send_ready(send_t *send, uint64_t now_us, outbox_t *out)
         send->numbers[slot].latest = ++send->sent;
         if (send->numbers[slot].first == 0) {
             send->numbers[slot].first = send->sent;
+            send->numbers[slot].first_us = now_us;
         }
         say_chunk(send, send->send_seq++, out);
         send->again_us = now_us + LIMIT_SNAPSHOT_AGAIN_US;
@@ -269,15 +271,27 @@ void send_tick(keeper_t *self, uint64_t now_us, outbox_t *out)
 
 /* ---- what is heard ---- */
 
+/* Larger chunks wake each thread on their path less often. A slow link keeps small ones, because each must arrive
+ * within the silence limit, and because heartbeats may queue behind the window. */
+static void adapt_chunk_bytes(send_t *send, uint64_t round_trip_us)
+{
+    if (round_trip_us > LIMIT_SNAPSHOT_FAST_US) {
+        send->chunk_bytes = LIMIT_SNAPSHOT_CHUNK_BYTES;
+    } else if (send->chunk_bytes < LIMIT_SNAPSHOT_FAST_CHUNK_BYTES) {
+        send->chunk_bytes += LIMIT_SNAPSHOT_CHUNK_BYTES;
+    }
+}
+
 /* Frees the oldest chunk, and corrects the count of answers for messages that were lost or duplicated. If the chunk was
  * resent, any copy may have arrived, so the first one gives only a lower bound. */
-static void release_chunk(send_t *send)
+static void release_chunk(send_t *send, uint64_t now_us)
 {
     size_t slot = send->first_seq++ % LIMIT_SNAPSHOT_WINDOW;
     uint64_t first = send->numbers[slot].first;
     if (first == send->numbers[slot].latest || first > send->answered) {
         send->answered = first;
     }
+    adapt_chunk_bytes(send, now_us - send->numbers[slot].first_us);
     send->numbers[slot].first = 0;
     bytes_unref(&send->window[slot]);
 }
@@ -299,7 +313,7 @@ static void take_progress(send_t *send, uint64_t next_seq, uint64_t now_us)
     send->is_accepted = true;
     send->answered++;
     while (send->first_seq < next_seq) {
-        release_chunk(send);
+        release_chunk(send, now_us);
     }
     if (send->send_seq < send->first_seq) {
         send->send_seq = send->first_seq;
@@ -368,11 +382,13 @@ void send_work(keeper_t *self, size_t slot, uint64_t now_us, outbox_t *out)
 {
     send_t *send = self->sends[slot];
     buf_t chunk = {0};
+    snapshot_reader_set_chunk_bytes(send->reader, send->chunk_bytes);
     if (snapshot_reader_next(send->reader, &chunk, &send->is_read) != 0) {
         keeper_fail(self, out, "cannot read the store to create a snapshot",
                     shared_object(send->view.store), NULL);
     } else {
-        send->window[send->read_seq++ % LIMIT_SNAPSHOT_WINDOW] = buf_bytes(&chunk);
+        send->window[send->read_seq++ % LIMIT_SNAPSHOT_WINDOW] =
+            chunk.len > 0 ? buf_take_bytes(&chunk) : NULL;
         if (send->is_read) {
             metrics_observe(self->metrics, HISTOGRAM_BACKEND_SNAPSHOT, now_us - send->began_us);
         }

@@ -36,11 +36,13 @@ typedef struct {
     uint64_t progress_us;        /* when the other side last got further */
     uint64_t again_us;           /* when to repeat the announcement, or to send a probe */
     uint64_t began_us;
+    size_t chunk_bytes; /* the size of the next chunk */
     /* Loss detection. Announcements, chunks and probes are numbered from 1 in the order of sending. */
     uint64_t sent;     /* the number of the latest message */
     uint64_t answered; /* the messages up to this number have been answered or lost */
     struct {
         uint64_t first, latest;       /* 0 = not sent yet */
+        uint64_t first_us;            /* when the first one was sent */
     } numbers[LIMIT_SNAPSHOT_WINDOW]; /* of the messages that carried each chunk in `window` */
 } send_t;
 
@@ -76,6 +78,12 @@ typedef struct {
     /* After a snapshot did not fit on the disk, new ones are refused until this time. */
     uint64_t refuse_until_us;
 } receive_t;
+
+/* Chunks and probes that have not been handled yet, in the order of their arrival. */
+typedef struct {
+    msg_peer_t items[LIMIT_SNAPSHOT_WINDOW];
+    size_t count;
+} chunk_queue_t;
 
 typedef struct {
     uint64_t req_id;
@@ -163,6 +171,7 @@ struct keeper {
     bool is_broken;
     send_t *sends[LIMIT_SNAPSHOT_SENDS]; /* NULL = free */
     receive_t receive;
+    chunk_queue_t chunks;
     hashes_t hashes;
     export_t exports[EXPORTS];
     unverified_query_t doubts;
@@ -208,9 +217,9 @@ void send_deinit(keeper_t *self);
 /* ---- keeper_receive.c ---- */
 void receive_on_take(keeper_t *self, const msg_snap_t *take, uint64_t now_us, outbox_t *out);
 void receive_on_drop(keeper_t *self, const msg_snap_t *drop);
-void receive_on_chunk(keeper_t *self, uint64_t member, const peer_msg_t *msg, uint64_t now_us,
-                      outbox_t *out);
-/* Looks at some rows of a complete snapshot; hands it over at the end. */
+/* Queues a chunk for receive_work. Takes peer->content. */
+void receive_on_chunk(keeper_t *self, msg_peer_t *peer, uint64_t now_us, outbox_t *out);
+/* Handles one queued chunk, or checks some rows of a complete snapshot and hands it over at the end. */
 bool receive_can_work(const keeper_t *self);
 void receive_work(keeper_t *self, uint64_t now_us, outbox_t *out);
 /* A store is in force. True: it is the one that was received, whose number is now self->generation. */

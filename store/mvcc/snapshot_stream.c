@@ -19,6 +19,7 @@ typedef struct {
 
 struct snapshot_reader {
     kv_iter_t *iter;
+    size_t chunk_bytes;
     totals_t totals;
 };
 
@@ -26,6 +27,7 @@ snapshot_reader_t *snapshot_reader_new(const kv_reader_t *reader)
 {
     snapshot_reader_t *self = xcalloc(1, sizeof *self);
     self->iter = kv_iter_new(reader);
+    self->chunk_bytes = LIMIT_SNAPSHOT_CHUNK_BYTES;
     kv_iter_scan(self->iter);
     self->iter->ops->seek(self->iter, slice(NULL, 0));
     return self;
@@ -41,15 +43,21 @@ void snapshot_reader_destroy(snapshot_reader_t **self_p)
     }
 }
 
+void snapshot_reader_set_chunk_bytes(snapshot_reader_t *self, size_t bytes)
+{
+    self->chunk_bytes = bytes;
+}
+
 int snapshot_reader_next(snapshot_reader_t *self, buf_t *out, bool *is_last)
 {
     const kv_iter_ops_t *ops = self->iter->ops;
     buf_clear(out);
+    buf_reserve(out, self->chunk_bytes);
     while (ops->valid(self->iter)) {
         slice_t key = ops->key(self->iter);
         slice_t value = ops->value(self->iter);
         size_t size = varint_size(key.len) + varint_size(value.len) + key.len + value.len;
-        if (out->len > 0 && out->len + size > LIMIT_SNAPSHOT_CHUNK_BYTES) {
+        if (out->len > 0 && out->len + size > self->chunk_bytes) {
             break;
         }
         buf_varint(out, key.len);

@@ -1,7 +1,7 @@
 /* snapshot_stream: everything in a store as chunks of bytes, and chunks of bytes back into an empty store.
  * Pure over kv.h. The sender makes no file: a chunk is read when it is wanted.
  *
- *   chunk = row*        about LIMIT_SNAPSHOT_CHUNK_BYTES; a larger row is a chunk of its own
+ *   chunk = row*        up to the chunk size; a larger row is a chunk of its own
  *   row   = varint key length, varint value length, key, value; keys ascend over all chunks
  *
  * Number of rows and CRC-32C of all chunks' bytes travel beside the last one. */
@@ -17,6 +17,8 @@ typedef struct snapshot_reader snapshot_reader_t;
 /* `reader`: of a snapshot, so that all chunks show the same; outlives this. */
 snapshot_reader_t *snapshot_reader_new(const kv_reader_t *reader);
 void snapshot_reader_destroy(snapshot_reader_t **self_p);
+/* Sets the size of the following chunks. The default is LIMIT_SNAPSHOT_CHUNK_BYTES. */
+void snapshot_reader_set_chunk_bytes(snapshot_reader_t *self, size_t bytes);
 /* The next chunk replaces what is in `out`. 0 or < 0. After the last one there is no other call. */
 int snapshot_reader_next(snapshot_reader_t *self, buf_t *out, bool *is_last)
     __attribute__((warn_unused_result));

@@ -133,6 +133,41 @@ static msg_t *expect_received(keeper_member_t *receiver)
     return msg;
 }
 
+/* Otherwise the sender could not refill its window while the receiver writes. */
+TEST(each_turn_writes_and_acknowledges_one_chunk)
+{
+    script_t script;
+    keeper_member_t receiver;
+    script_init(&script, 2000);
+    start_receiving(&receiver, &script);
+    for (uint64_t seq = 0; seq < LIMIT_SNAPSHOT_WINDOW; seq++) {
+        give(&receiver, &script, seq);
+    }
+    for (uint64_t seq = 0; seq < LIMIT_SNAPSHOT_WINDOW; seq++) {
+        core_test_expect_nothing(&receiver.test);
+        expect_ack(&receiver, seq + 1, false);
+    }
+    keeper_member_deinit(&receiver);
+    script_deinit(&script);
+}
+
+TEST(more_chunks_than_a_window_are_answered_in_order)
+{
+    script_t script;
+    keeper_member_t receiver;
+    script_init(&script, 2000);
+    start_receiving(&receiver, &script);
+    for (uint64_t seq = 0; seq < LIMIT_SNAPSHOT_WINDOW + 2; seq++) {
+        give(&receiver, &script, seq);
+    }
+    for (uint64_t seq = 0; seq < LIMIT_SNAPSHOT_WINDOW + 2; seq++) {
+        expect_ack(&receiver, seq + 1, false);
+    }
+    give(&receiver, &script, 0); /* still queued at the end */
+    keeper_member_deinit(&receiver);
+    script_deinit(&script);
+}
+
 TEST(chunks_are_taken_in_order)
 {
     script_t script;

@@ -12,12 +12,14 @@ enum {
     HEADER_BYTES = 100,
     QUEUE = 256,
     WINDOW_BYTES = LIMIT_SNAPSHOT_WINDOW * LIMIT_SNAPSHOT_CHUNK_BYTES,
+    FAST_WINDOW_BYTES = LIMIT_SNAPSHOT_WINDOW * LIMIT_SNAPSHOT_FAST_CHUNK_BYTES,
 };
 
 typedef struct {
     uint64_t keys, value_bytes;
     uint64_t rate;       /* bytes per second, in each direction */
     uint64_t delay_us;   /* one way */
+    uint64_t later_rate; /* replaces `rate` after ten chunks; 0 = no change */
     uint64_t install_us; /* the time that the receiver needs to install the snapshot */
     /* Counted from 1; 0 = none. */
     uint64_t lost_chunk, repeated_ack;
@@ -28,6 +30,7 @@ typedef struct {
 typedef struct {
     bool failed;
     uint64_t sent_bytes, elapsed_us;
+    uint64_t chunks, largest_chunk_bytes;
 } transfer_result_t;
 
 /* One direction of the link. Like a TCP connection, it delivers messages in order. */
@@ -45,7 +48,7 @@ typedef struct {
     lane_t forward, back;
     uint64_t began_us, now_us, installed_us; /* the last two are relative to the first */
     msg_t *done, *received;
-    uint64_t chunks, acks;
+    uint64_t chunks, acks, largest_chunk_bytes;
 } link_t;
 
 static uint64_t payload_bytes(const peer_msg_t *msg)
@@ -57,7 +60,13 @@ static void transmit(link_t *self, lane_t *lane, peer_msg_t *msg)
 {
     uint64_t bytes = HEADER_BYTES + payload_bytes(msg);
     uint64_t start_us = lane->busy_until_us > self->now_us ? lane->busy_until_us : self->now_us;
-    lane->busy_until_us = start_us + bytes * SECOND_US / self->scenario->rate;
+    const scenario_t *scenario = self->scenario;
+    uint64_t rate =
+        scenario->later_rate && self->chunks >= 10 ? scenario->later_rate : scenario->rate;
+    lane->busy_until_us = start_us + bytes * SECOND_US / rate;
+    if (payload_bytes(msg) > self->largest_chunk_bytes) {
+        self->largest_chunk_bytes = payload_bytes(msg);
+    }
     lane->bytes += bytes;
     assert_true(lane->tail - lane->head < QUEUE);
     lane->messages[lane->tail % QUEUE] = msg;
@@ -165,7 +174,8 @@ static transfer_result_t transfer(const scenario_t *scenario)
     while (!link.done) {
         step(&link);
     }
-    transfer_result_t result = {link.done->u.snap.failed, link.forward.bytes, link.now_us};
+    transfer_result_t result = {link.done->u.snap.failed, link.forward.bytes, link.now_us,
+                                link.chunks, link.largest_chunk_bytes};
     assert_true(result.failed || link.received);
     discard(&link.forward);
     discard(&link.back);
@@ -186,7 +196,7 @@ static transfer_result_t expect_success(const scenario_t *scenario, uint64_t ext
     return result;
 }
 
-/* A store of 6 MB in two dozen chunks. */
+/* A store of 6 MB, which takes two dozen chunks on a slow link. */
 static scenario_t ordinary(uint64_t rate)
 {
     return (scenario_t){.keys = 300, .value_bytes = 20000, .rate = rate, .delay_us = 1000};
@@ -199,6 +209,25 @@ TEST(ordinary_chunks_are_sent_once_at_any_speed)
         scenario_t scenario = ordinary(rates[i]);
         expect_success(&scenario, 0);
     }
+}
+
+TEST(chunks_grow_only_on_a_fast_link)
+{
+    scenario_t scenario = ordinary(20 * MBIT);
+    assert_true(expect_success(&scenario, 0).largest_chunk_bytes <= LIMIT_SNAPSHOT_CHUNK_BYTES);
+    scenario.rate = 1000 * MBIT;
+    assert_in_range(expect_success(&scenario, 0).largest_chunk_bytes,
+                    LIMIT_SNAPSHOT_FAST_CHUNK_BYTES - 2 * scenario.value_bytes,
+                    LIMIT_SNAPSHOT_FAST_CHUNK_BYTES);
+}
+
+TEST(chunks_shrink_when_the_link_slows_down)
+{
+    scenario_t scenario = ordinary(1000 * MBIT);
+    scenario.keys = 1000;
+    uint64_t fast_chunks = expect_success(&scenario, 0).chunks;
+    scenario.later_rate = MBIT;
+    assert_true(expect_success(&scenario, 0).chunks > fast_chunks + 15);
 }
 
 TEST(large_values_are_sent_once)
@@ -231,11 +260,12 @@ TEST(a_lost_chunk_costs_one_window_on_a_slow_link)
 TEST(a_lost_chunk_is_resent_promptly_on_a_fast_link)
 {
     scenario_t scenario = ordinary(1000 * MBIT);
+    uint64_t chunks = expect_success(&scenario, 0).chunks;
     scenario.lost_chunk = 5;
-    assert_in_range(expect_success(&scenario, WINDOW_BYTES).elapsed_us, 0, SECOND_US / 10);
-    scenario.lost_chunk = 24; /* the last one: only a probe can reveal the loss */
-    assert_in_range(expect_success(&scenario, WINDOW_BYTES).elapsed_us, LIMIT_SNAPSHOT_AGAIN_US,
-                    LIMIT_SNAPSHOT_AGAIN_US + SECOND_US / 10);
+    assert_in_range(expect_success(&scenario, FAST_WINDOW_BYTES).elapsed_us, 0, SECOND_US / 10);
+    scenario.lost_chunk = chunks; /* the last one: only a probe can reveal the loss */
+    assert_in_range(expect_success(&scenario, FAST_WINDOW_BYTES).elapsed_us,
+                    LIMIT_SNAPSHOT_AGAIN_US, LIMIT_SNAPSHOT_AGAIN_US + SECOND_US / 10);
 }
 
 TEST(the_transfer_resumes_promptly_after_an_outage)
@@ -243,7 +273,8 @@ TEST(the_transfer_resumes_promptly_after_an_outage)
     scenario_t scenario = ordinary(1000 * MBIT);
     scenario.outage_from_us = 20000;
     scenario.outage_until_us = 20 * SECOND_US;
-    assert_in_range(expect_success(&scenario, WINDOW_BYTES).elapsed_us, scenario.outage_until_us,
+    assert_in_range(expect_success(&scenario, FAST_WINDOW_BYTES).elapsed_us,
+                    scenario.outage_until_us,
                     scenario.outage_until_us + LIMIT_SNAPSHOT_AGAIN_US + SECOND_US / 10);
 }
 

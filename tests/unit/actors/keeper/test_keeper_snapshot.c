@@ -181,12 +181,12 @@ TEST(everything_arrives)
 {
     pair_t pair;
     network_t network = {0};
-    pair_init(&pair, 3000, 1000); /* about 3 MB: a dozen chunks */
+    pair_init(&pair, 3000, 1000); /* about 3 MB, in growing chunks */
     keeper_read(&pair.sender, TRANSFER, RECEIVER);
     run(&pair, &network);
     check_arrived(&pair);
     assert_int_equal(pair.metas, 1);
-    assert_in_range(pair.chunks, 12, 20);
+    assert_in_range(pair.chunks, 4, 8);
     expect_counts(&received_from(&pair.receiver, SENDER), 1, 1, 0);
     expect_counts(&sent_to(&pair.sender, RECEIVER), 1, 1, 0);
     assert_int_equal(histogram_count(&pair.receiver.metrics, HISTOGRAM_SNAP_DB_SAVE), 1);
@@ -203,7 +203,7 @@ TEST(a_bad_network_only_costs_time)
     for (uint64_t seed = 1; seed <= 60; seed++) {
         pair_t pair;
         network_t network = {.prng = {.state = seed}, .is_bad = true};
-        pair_init(&pair, 2000, 1000);
+        pair_init(&pair, 3000, 1000);
         keeper_read(&pair.sender, TRANSFER, RECEIVER);
         run(&pair, &network);
         check_arrived(&pair);
@@ -296,7 +296,9 @@ TEST(the_announcement_is_repeated)
 TEST(the_window_bounds_what_is_on_its_way)
 {
     keeper_member_t sender;
-    start_sending(&sender);
+    keeper_member_init(&sender, SENDER);
+    keeper_member_fill(&sender, 8000, 1000);
+    keeper_read(&sender, TRANSFER, RECEIVER);
     expect_meta(&sender);
     ack(&sender, TRANSFER, 0);
     for (uint64_t seq = 0; seq < LIMIT_SNAPSHOT_WINDOW; seq++) {
