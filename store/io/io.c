@@ -94,7 +94,7 @@ int io_write_zeros(io_t *self, io_file_t *file, uint64_t len, uint64_t offset)
 int io_allocate(io_t *self, io_file_t *file, uint64_t len, uint64_t offset)
 {
     int rc = self->ops->allocate(self, file, offset, len);
-    return rc == -EOPNOTSUPP || rc == -EINTR ? io_write_zeros(self, file, len, offset) : rc;
+    return rc == -EINTR ? -EOPNOTSUPP : rc;
 }
 
 int io_sync(io_t *self, io_file_t *file)

@@ -67,7 +67,8 @@ int io_write(io_t *self, io_file_t *file, slice_t data, uint64_t offset);
 /* Zeros from `offset` on. */
 int io_write_zeros(io_t *self, io_file_t *file, uint64_t len, uint64_t offset);
 /* Extends the file, which ends at `offset`, by `len` zeros and reserves their disk space. Unlike io_write_zeros, it
- * writes nothing if the file system allows, so syncing a later write into this range also has to update metadata. */
+ * writes nothing, so syncing a later write into this range also has to update metadata. After -EOPNOTSUPP, which also
+ * reports an interruption, the caller must write the zeros. */
 int io_allocate(io_t *self, io_file_t *file, uint64_t len, uint64_t offset);
 /* fdatasync: what was written, and the size it needs to be found, is on the disk. */
 int io_sync(io_t *self, io_file_t *file);

@@ -1,6 +1,7 @@
 #include "store/wal/wal_spare.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -73,6 +74,9 @@ int wal_spare_allocate(wal_spare_t *self, uint64_t segment_bytes, char **error)
         return rc;
     }
     rc = io_allocate(self->io, self->file, segment_bytes - self->filled, self->filled);
+    if (rc == -EOPNOTSUPP) {
+        return 0; /* wal_spare_prepare writes the zeros in slices, which delays no commit for long */
+    }
     if (rc < 0) {
         return io_error(error, rc, "allocating the next log segment in %s", self->dir);
     }

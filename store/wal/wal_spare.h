@@ -19,8 +19,8 @@ typedef struct {
  * syncs them. Nothing to do once that has happened. < 0 with *error. */
 int wal_spare_prepare(wal_spare_t *self, uint64_t segment_bytes, uint64_t slice_bytes,
                       char **error);
-/* Extends it to `segment_bytes` without writing zeros, which halves the disk traffic of large batches. < 0 with
- * *error. */
+/* Extends it to `segment_bytes` without writing zeros, which halves the disk traffic of large batches. Does
+ * nothing if the file system cannot. < 0 with *error. */
 int wal_spare_allocate(wal_spare_t *self, uint64_t segment_bytes, char **error);
 bool wal_spare_is_ready(const wal_spare_t *self, uint64_t segment_bytes);
 /* Makes it the segment `sequence`: fills what is missing, writes header and batch, syncs, renames,

@@ -494,12 +494,16 @@ TEST(large_batches_are_not_preceded_by_zeros)
     crash_and_finish(&rig, CRASH_LOSE);
 }
 
-TEST(without_fallocate_segments_are_filled_with_zeros)
+TEST(without_fallocate_segments_are_filled_with_zeros_in_slices)
 {
     wal_rig_t rig;
     start_counted(&rig, 1);
     counted.ops.allocate = refuse_allocation;
-    assert_int_equal(write_batches(&rig, 20, LARGE_ENTRY), 0);
+    for (int i = 0; i < 20; i++) {
+        uint64_t before = counted.bytes;
+        assert_int_equal(write_batches(&rig, 1, LARGE_ENTRY), 0);
+        assert_in_range(counted.bytes - before, LARGE_ENTRY, LARGE_SEGMENT - 1);
+    }
     assert_true(counted.bytes > 20 * LARGE_ENTRY + 2 * LARGE_SEGMENT);
     crash_and_finish(&rig, CRASH_LOSE);
 }
