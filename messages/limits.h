@@ -30,8 +30,8 @@
 #define LIMIT_ENTRY_BYTES        (4u << 20)
 #define LIMIT_DELETE_CHUNK_KEYS  256        /* copied out of an iterator before they are deleted */
 #define LIMIT_DELETE_CHUNK_BYTES (1u << 20) /* and their bytes, unless one key is larger */
-/* The store compresses values of these sizes. Smaller ones would save little. A compressed value is sent in one piece,
- * so larger ones would cost each slow reader too much memory. The upper bound is part of the format. */
+/* The store compresses values of these sizes. Smaller ones would save little. A slow reader has a value decompressed
+ * again for each piece, so larger ones would cost too much CPU time. The upper bound is part of the format. */
 #define LIMIT_COMPRESSED_VALUE_MIN_BYTES (4u << 10)
 #define LIMIT_COMPRESSED_VALUE_BYTES     (64u << 10)
 #define LIMIT_APPEND_ENTRIES     4096       /* entries of one APPEND_LOG */

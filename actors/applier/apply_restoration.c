@@ -21,15 +21,24 @@ static int compare_keys(const void *a, const void *b)
     return slice_compare(*(const slice_t *)a, *(const slice_t *)b);
 }
 
-static int check_conflict(void *context, const mvcc_event_t *event)
+/* Selects by key, so that no other change has its value read. */
+static mvcc_selection_t select_conflict(void *context, int64_t revision, slice_t key,
+                                        bool is_delete)
 {
+    (void)revision;
+    (void)is_delete;
     const guarded_keys_t *guarded = context;
-    if (!slice_starts_with(event->key, guarded->prefix)) {
-        return 0;
-    }
-    bool conflicts = !guarded->keys || bsearch(&event->key, guarded->keys, guarded->count,
-                                               sizeof *guarded->keys, compare_keys);
-    return conflicts ? API_OVERTAKEN : 0;
+    bool conflicts = slice_starts_with(key, guarded->prefix) &&
+                     (!guarded->keys || bsearch(&key, guarded->keys, guarded->count,
+                                                sizeof *guarded->keys, compare_keys));
+    return conflicts ? MVCC_DELIVER : MVCC_SKIP;
+}
+
+static int report_conflict(void *context, const mvcc_event_t *event)
+{
+    (void)context;
+    (void)event;
+    return API_OVERTAKEN;
 }
 
 static void collect_keys(guarded_keys_t *self, const restore_request_t *restore)
@@ -58,9 +67,9 @@ static int check_unchanged(applier_t *self, const restore_request_t *restore)
     if (restore->only_changes) {
         collect_keys(&guarded, restore);
     }
-    int64_t next = 0;
-    int rc = mvcc_events(mvcc_reader(self->mvcc), head, restore->unchanged_since + 1,
-                         head->revision, NULL, 0, false, SIZE_MAX, check_conflict, &guarded, &next);
+    mvcc_place_t from = {.revision = restore->unchanged_since + 1};
+    int rc = mvcc_events_selected(mvcc_reader(self->mvcc), head, &from, head->revision, SIZE_MAX,
+                                  select_conflict, report_conflict, &guarded);
     free(guarded.keys);
     return rc;
 }

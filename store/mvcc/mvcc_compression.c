@@ -36,10 +36,17 @@ size_t mvcc_decompressed_size(slice_t compressed)
     return take_size(&compressed);
 }
 
-int mvcc_decompress(slice_t compressed, uint8_t *out)
+int mvcc_decompress(slice_t compressed, uint8_t *out, size_t len)
 {
-    int size = (int)take_size(&compressed);
-    bool is_intact = size > 0 && LZ4_decompress_safe((const char *)compressed.data, (char *)out,
-                                                     (int)compressed.len, size) == size;
-    return is_intact ? 0 : KV_ECORRUPT;
+    size_t size = take_size(&compressed);
+    if (len == 0 || len > size) {
+        return KV_ECORRUPT;
+    }
+    const char *block = (const char *)compressed.data;
+    int block_len = (int)compressed.len;
+    /* Only the full decoder checks that the block ends where it should. */
+    int written = len == size ? LZ4_decompress_safe(block, (char *)out, block_len, (int)len)
+                              : LZ4_decompress_safe_partial(block, (char *)out, block_len, (int)len,
+                                                            (int)len);
+    return written == (int)len ? 0 : KV_ECORRUPT;
 }

@@ -8,10 +8,9 @@
 typedef struct {
     const kv_reader_t *reader;
     const mvcc_head_t *head;
-    const mvcc_interval_t *intervals;
-    size_t interval_count;
+    const mvcc_interval_t *interval;
     bool want_prev;
-    mvcc_select_fn select; /* NULL: the intervals and want_prev decide */
+    mvcc_select_fn select; /* NULL: the interval and want_prev decide */
     mvcc_event_fn fn;
     void *context;
     buf_t stored; /* scratch: a stored key */
@@ -19,19 +18,10 @@ typedef struct {
     kv_value_t decompressed;
 } scan_t;
 
-static bool wanted(const scan_t *self, slice_t key)
-{
-    bool in = self->interval_count == 0;
-    for (size_t i = 0; !in && i < self->interval_count; i++) {
-        in = mvcc_interval_contains(&self->intervals[i], key);
-    }
-    return in;
-}
-
 static bool is_selected(scan_t *self, mvcc_position_t at, const mvcc_log_row_t *row)
 {
     if (!self->select) {
-        return wanted(self, row->key);
+        return mvcc_interval_contains(self->interval, row->key);
     }
     mvcc_selection_t selection = self->select(self->context, at.main, row->key, row->is_delete);
     self->want_prev = selection == MVCC_DELIVER_WITH_PREVIOUS;
@@ -253,32 +243,6 @@ static int scan_from(scan_t *self, mvcc_position_t from, const scan_bounds_t *bo
     return rc;
 }
 
-int mvcc_events(const kv_reader_t *reader, const mvcc_head_t *head, int64_t from, int64_t to,
-                const mvcc_interval_t *intervals, size_t interval_count, bool want_prev,
-                size_t max_rows, mvcc_event_fn fn, void *context, int64_t *next_p)
-{
-    *next_p = from;
-    if (from < head->compacted) {
-        return API_COMPACTED;
-    }
-    scan_t self = {
-        .reader = reader,
-        .head = head,
-        .intervals = intervals,
-        .interval_count = interval_count,
-        .want_prev = want_prev,
-        .fn = fn,
-        .context = context,
-    };
-    scan_bounds_t bounds = {.to = to, .max_rows = max_rows, .whole_revisions = true};
-    mvcc_position_t next = {0};
-    int rc = scan_from(&self, (mvcc_position_t){.main = from < 0 ? 0 : from}, &bounds, &next);
-    if (rc == 0) {
-        *next_p = next.main;
-    }
-    return rc;
-}
-
 static int scan_places(scan_t *self, mvcc_place_t *from, const scan_bounds_t *bounds)
 {
     if (from->revision < self->head->compacted) {
@@ -299,8 +263,7 @@ int mvcc_events_from(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_pl
     scan_t self = {
         .reader = reader,
         .head = head,
-        .intervals = interval,
-        .interval_count = 1,
+        .interval = interval,
         .want_prev = want_prev,
         .fn = fn,
         .context = context,
@@ -337,7 +300,7 @@ static int scan_tombstones(scan_t *self, kv_iter_t *iter, const scan_bounds_t *b
             break;
         }
         int rc = mvcc_history_parse(stored, key, &at);
-        if (rc || !wanted(self, buf_slice(key))) {
+        if (rc || !mvcc_interval_contains(self->interval, buf_slice(key))) {
             buf_clear(place);
             return rc;
         }
@@ -369,8 +332,7 @@ int mvcc_removals(const kv_reader_t *reader, const mvcc_head_t *head,
     scan_t self = {
         .reader = reader,
         .head = head,
-        .intervals = interval,
-        .interval_count = 1,
+        .interval = interval,
         .want_prev = true,
         .fn = fn,
         .context = context,

@@ -163,13 +163,8 @@ void mvcc_record_expect(const kv_reader_t *reader, mvcc_record_t *record);
  * compressed value is decompressed into *value, whose previous content is freed. */
 int mvcc_record_load(const kv_reader_t *reader, kv_value_t *value, mvcc_record_t *record)
     __attribute__((warn_unused_result));
-/* True if the value of a loaded record points into the log, and so outlives the kv_value_t that came with it. */
-static inline bool mvcc_record_is_in_place(const mvcc_record_t *record)
-{
-    return record->in_log && record->compressed.len == 0;
-}
 /* The record of a key that was written at `at`, superseded or not. *value owns what *record points to, unless the
- * record is in place. 0, KV_ABSENT, < 0. */
+ * log does. 0, KV_ABSENT, < 0. */
 int mvcc_record_at(const kv_reader_t *reader, slice_t key, mvcc_position_t at, kv_value_t *value,
                    mvcc_record_t *record) __attribute__((warn_unused_result));
 
@@ -188,19 +183,6 @@ void mvcc_kv_append(buf_t *out, slice_t key, slice_t wire);
 /* The same as a field of an answer. */
 void mvcc_kv_field(buf_t *out, uint32_t field, slice_t key, slice_t wire);
 size_t mvcc_kv_field_size(slice_t key, slice_t wire);
-/* The end of a value that did not fit into a slice. */
-typedef struct {
-    slice_t bytes;      /* they lie in the log, */
-    mvcc_position_t at; /* in this row */
-} mvcc_rest_t;
-/* Finds the same bytes through another reader. Returns false if that fails. */
-bool mvcc_rest_move(mvcc_rest_t *self, const kv_reader_t *reader);
-/* Like mvcc_kv_field, and subtracts from *bytes_left. If `may_split`, a large `wire` that does not fit is returned
- * instead of appended: continue with mvcc_append_some. */
-slice_t mvcc_kv_field_begin(buf_t *out, uint32_t field, slice_t key, slice_t wire, bool may_split,
-                            size_t *bytes_left);
-/* Moves up to *bytes_left bytes from the start of *rest to `out`. Returns true if *rest is empty then. */
-bool mvcc_append_some(buf_t *out, slice_t *rest, size_t *bytes_left);
 /* As shared bytes; *key_offset is where the key starts in them. */
 bytes_t *mvcc_kv_bytes(slice_t key, slice_t wire, size_t *key_offset);
 /* What a DELETE event shows: key and mod_revision. */

@@ -201,7 +201,7 @@ int mvcc_log_row_decompress(mvcc_log_row_t *row, kv_value_t *value)
     }
     uint8_t *kv = xmalloc(row->kv.len);
     uint8_t *wire = kv + mvcc_kv_write_key(kv, row->key);
-    int rc = mvcc_decompress(row->compressed, wire);
+    int rc = mvcc_decompress(row->compressed, wire, row->wire.len);
     kv_value_deinit(value);
     *value = (kv_value_t){.data = kv, .len = row->kv.len};
     if (rc) {
@@ -269,20 +269,6 @@ int mvcc_log_row_peek(const kv_reader_t *reader, kv_place_t place, mvcc_position
     bool is_plausible =
         mvcc_log_row_parse(kv_peek(reader, place), row) == 0 && row->has_kv && !row->is_delete;
     return is_plausible ? 0 : get_row(reader, place, at, row);
-}
-
-bool mvcc_rest_move(mvcc_rest_t *self, const kv_reader_t *reader)
-{
-    mvcc_log_row_t row;
-    size_t len = self->bytes.len;
-    if (len == 0) {
-        return true;
-    }
-    if (mvcc_log_row_get(reader, self->at, &row) || row.compressed.len || row.wire.len < len) {
-        return false;
-    }
-    self->bytes = slice(row.wire.data + row.wire.len - len, len);
-    return true;
 }
 
 static int load(const kv_reader_t *reader, kv_place_t place, mvcc_position_t at, kv_value_t *value,

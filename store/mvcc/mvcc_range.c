@@ -15,6 +15,7 @@
 #include "base/xalloc.h"
 #include "messages/errors.h"
 #include "messages/field_numbers.h"
+#include "store/mvcc/mvcc_rest.h"
 #include "store/mvcc/mvcc_sort.h"
 
 typedef enum { PHASE_SCAN, PHASE_COUNT, PHASE_SORT, PHASE_EMIT, PHASE_DONE } phase_t;
@@ -174,14 +175,14 @@ static void append_keys_only_wire(const mvcc_cursor_t *self, const mvcc_record_t
     mvcc_record_append_wire(out, &rest);
 }
 
-/* Only an uncompressed value in the log stays in place between steps, so only that may be split. */
-static void emit_kv(mvcc_cursor_t *self, slice_t key, slice_t wire, bool is_in_place,
+/* Only a record in the log can be found again in a later step, so only that may be split. */
+static void emit_kv(mvcc_cursor_t *self, slice_t key, const mvcc_record_t *record,
                     mvcc_budget_t *budget, buf_t *out)
 {
     size_t before = out->len;
-    self->rest.bytes = mvcc_kv_field_begin(out, PB_RANGE_RESPONSE_KVS, key, wire,
-                                           is_in_place && self->may_split, &budget->bytes);
-    self->size += out->len - before + self->rest.bytes.len;
+    mvcc_rest_begin(&self->rest, out, PB_RANGE_RESPONSE_KVS, key, record,
+                    record->in_log && self->may_split, &budget->bytes);
+    self->size += out->len - before + self->rest.len;
     self->emitted++;
     if (!self->may_split) { /* only callers of mvcc_cursor_step resume from a key */
         buf_clear(&self->last_key);
@@ -252,8 +253,12 @@ static int take_sorted(mvcc_cursor_t *self, size_t index, mvcc_budget_t *budget,
         row = (mvcc_log_row_t){.key = key.data, .wire = record.wire};
     }
     if (rc == 0 && out) {
-        self->rest.at = sorted.at;
-        emit_kv(self, row.key, row.wire, is_in_log && row.compressed.len == 0, budget, out);
+        mvcc_record_t record = {.mod_revision = sorted.at.main,
+                                .sub = sorted.at.sub,
+                                .wire = row.wire,
+                                .in_log = is_in_log,
+                                .compressed = row.compressed};
+        emit_kv(self, row.key, &record, budget, out);
     } else if (rc == 0) {
         self->measured_size += mvcc_kv_field_size(row.key, row.wire);
     }
@@ -264,7 +269,8 @@ static int take_sorted(mvcc_cursor_t *self, size_t index, mvcc_budget_t *budget,
 
 static int emit_sorted(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
 {
-    while (mvcc_append_some(out, &self->rest.bytes, &budget->bytes)) {
+    int rc = mvcc_rest_append(&self->rest, out, &budget->bytes);
+    while (rc == 0 && self->rest.len == 0) {
         if (mvcc_sorter_count(self->sorter) == 0) {
             self->phase = PHASE_DONE;
             return 0;
@@ -272,36 +278,33 @@ static int emit_sorted(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
         if (budget->keys == 0 || budget->bytes == 0) {
             break;
         }
-        int rc = take_sorted(self, 0, budget, out);
-        if (rc) {
-            return rc;
+        rc = take_sorted(self, 0, budget, out);
+        if (rc == 0) {
+            mvcc_sorter_drop(self->sorter, &budget->keys);
         }
-        mvcc_sorter_drop(self->sorter, &budget->keys);
     }
-    return MVCC_MORE_WORK;
+    return rc ? rc : MVCC_MORE_WORK;
 }
 
 /* ---- the scan ---- */
 
-/* The fields after the key. A cursor that only measures may use nothing but their length. */
-static int wire_of(mvcc_cursor_t *self, kv_value_t *value, mvcc_record_t *record, slice_t *wire)
+/* Sets record->wire to the fields after the key. A cursor that only measures may use nothing but their length. */
+static int load_wire(mvcc_cursor_t *self, kv_value_t *value, mvcc_record_t *record)
 {
     if (self->range.keys_only) {
         buf_clear(&self->scratch);
         append_keys_only_wire(self, record, &self->scratch);
-        *wire = buf_slice(&self->scratch);
+        *record = (mvcc_record_t){.wire = buf_slice(&self->scratch)};
         return 0;
     }
     if (self->only_measures && record->in_log && record->wire.len == 0) {
         mvcc_position_t at = mvcc_record_position(record);
         mvcc_log_row_t row = {0};
         int rc = mvcc_log_row_peek(self->reader, record->place, at, &row);
-        *wire = row.wire;
+        record->wire = row.wire;
         return rc == KV_ABSENT ? KV_ECORRUPT : rc;
     }
-    int rc = mvcc_record_load(self->reader, value, record);
-    *wire = record->wire;
-    return rc;
+    return mvcc_record_load(self->reader, value, record);
 }
 
 /* One live key: to the answer, to the sorter, or filtered out. 0 or < 0. */
@@ -319,16 +322,13 @@ static int take_key(mvcc_cursor_t *self, slice_t key, mvcc_record_t *record, mvc
         self->more = true;
         return 0;
     }
-    slice_t wire;
     kv_value_t value = {0};
-    int rc = wire_of(self, &value, record, &wire);
+    int rc = load_wire(self, &value, record);
     if (rc == 0 && self->only_measures) {
-        self->size += mvcc_kv_field_size(key, wire);
+        self->size += mvcc_kv_field_size(key, record->wire);
         self->emitted++;
     } else if (rc == 0) {
-        self->rest.at = mvcc_record_position(record);
-        emit_kv(self, key, wire, mvcc_record_is_in_place(record) && !self->range.keys_only, budget,
-                out);
+        emit_kv(self, key, record, budget, out);
     }
     if (value.data) { /* saves a call for each small key */
         kv_value_deinit(&value);
@@ -377,7 +377,11 @@ static void count_rest(mvcc_cursor_t *self)
 static int scan_keys(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
 {
     const mvcc_cursor_t *measurer = self->sorter ? NULL : self->measurer;
-    while (mvcc_append_some(out, &self->rest.bytes, &budget->bytes)) {
+    int rc = mvcc_rest_append(&self->rest, out, &budget->bytes);
+    if (rc) {
+        return rc;
+    }
+    while (self->rest.len == 0) {
         if (measurer && self->emitted == measurer->emitted) {
             self->more = measurer->more;
             self->seen = measurer->count;
@@ -388,7 +392,7 @@ static int scan_keys(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
         }
         slice_t key;
         mvcc_record_t record;
-        int rc = mvcc_walk_next(&self->walk, &budget->keys, &key, &record);
+        rc = mvcc_walk_next(&self->walk, &budget->keys, &key, &record);
         if (rc) {
             return rc == KV_ABSENT ? 0 : rc;
         }
@@ -497,7 +501,7 @@ int mvcc_cursor_run(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
 {
     self->may_split = true;
     int rc = run_until(self, PHASE_DONE, budget, out);
-    return rc || mvcc_append_some(out, &self->rest.bytes, &budget->bytes) ? rc : MVCC_MORE_WORK;
+    return rc ? rc : mvcc_rest_append(&self->rest, out, &budget->bytes);
 }
 
 void mvcc_cursor_append_end(const mvcc_cursor_t *self, buf_t *out)

@@ -92,18 +92,11 @@ typedef struct {
 } mvcc_event_t;
 /* Called for each event in (revision, sub) order; slices are valid during the call. Non-zero stops. */
 typedef int (*mvcc_event_fn)(void *context, const mvcc_event_t *event);
-/* Events with from <= revision <= to that lie in at least one of the intervals (count 0 = all).
- * Stops at the end of the revision in which `max_rows` log rows have been read; *next_p is the first revision
- * not delivered (to + 1 when done). `want_prev` false saves the look-up. API_COMPACTED when
- * from < compacted (from == compacted is readable). */
-int mvcc_events(const kv_reader_t *reader, const mvcc_head_t *head, int64_t from, int64_t to,
-                const mvcc_interval_t *intervals, size_t interval_count, bool want_prev,
-                size_t max_rows, mvcc_event_fn fn, void *context, int64_t *next_p)
-    __attribute__((warn_unused_result));
 
-/* The same from a place in a revision on, for one interval. Stops wherever `max_rows` log rows have been
- * read, or in front of the event for which `fn` returns 1 (which is returned). *from becomes the place of
- * the first row that is left: (to + 1, 0) when done. API_COMPACTED when *from is below what is compacted. */
+/* Delivers the events of one interval, from a place in a revision up to revision `to`. Stops once it has read
+ * `max_rows` log rows, or before the event for which `fn` returns 1, which it then returns. *from becomes the place of
+ * the first row that is left, which is (to + 1, 0) at the end. Without `want_prev`, previous values are not read.
+ * Returns API_COMPACTED if *from is below the compacted revision. */
 typedef struct {
     int64_t revision;
     int64_t sub;
@@ -112,8 +105,8 @@ int mvcc_events_from(const kv_reader_t *reader, const mvcc_head_t *head, mvcc_pl
                      int64_t to, const mvcc_interval_t *interval, bool want_prev, size_t max_rows,
                      mvcc_event_fn fn, void *context) __attribute__((warn_unused_result));
 
-/* Like mvcc_events, but `select` decides for each change whether `fn` gets it, and whether its previous value is read.
- * Stops in front of the event for which `fn` returns 1 (which is returned). *from is updated as in mvcc_events_from. */
+/* Like mvcc_events_from, but `select` decides for each change whether `fn` gets it, and whether its previous value is
+ * read. After `max_rows` rows, it continues to the end of the revision. */
 typedef enum { MVCC_SKIP, MVCC_DELIVER, MVCC_DELIVER_WITH_PREVIOUS } mvcc_selection_t;
 typedef mvcc_selection_t (*mvcc_select_fn)(void *context, int64_t revision, slice_t key,
                                            bool is_delete);

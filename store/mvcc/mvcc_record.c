@@ -177,33 +177,6 @@ size_t mvcc_kv_field_size(slice_t key, slice_t wire)
     return 1 + varint_size(size) + size;
 }
 
-slice_t mvcc_kv_field_begin(buf_t *out, uint32_t field, slice_t key, slice_t wire, bool may_split,
-                            size_t *bytes_left)
-{
-    enum { SPLIT_ABOVE_BYTES = 4096 };
-    size_t before = out->len;
-    bool splits = may_split && wire.len > SPLIT_ABOVE_BYTES && wire.len > *bytes_left;
-    if (splits) {
-        buf_field_header(out, field, mvcc_kv_size(key, wire));
-        buf_field_bytes(out, PB_KEY_VALUE_KEY, key);
-    } else {
-        mvcc_kv_field(out, field, key, wire);
-    }
-    mvcc_spend(bytes_left, out->len - before);
-    return splits ? wire : slice(NULL, 0);
-}
-
-bool mvcc_append_some(buf_t *out, slice_t *rest, size_t *bytes_left)
-{
-    size_t len = rest->len < *bytes_left ? rest->len : *bytes_left;
-    if (len) {
-        buf_append(out, rest->data, len);
-        *rest = slice(rest->data + len, rest->len - len);
-        *bytes_left -= len;
-    }
-    return rest->len == 0;
-}
-
 bytes_t *mvcc_kv_bytes(slice_t key, slice_t wire, size_t *key_offset)
 {
     uint8_t *room = NULL;

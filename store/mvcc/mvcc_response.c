@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "store/mvcc/mvcc_internal.h"
+#include "store/mvcc/mvcc_rest.h"
 
 enum { OPEN_ROWS = 8 /* opening a cursor takes about as long as reading this many rows */ };
 
@@ -312,10 +312,8 @@ static int take_previous(mvcc_response_t *self, response_item_t *item, int64_t i
             rc = mvcc_record_at(self->reader, change.key, change.superseded, &value, &record);
         }
         if (rc == 0 && out) {
-            self->read.rest.at = change.superseded;
-            self->read.rest.bytes =
-                mvcc_kv_field_begin(out, item->field, change.key, record.wire,
-                                    mvcc_record_is_in_place(&record), &budget->bytes);
+            mvcc_rest_begin(&self->read.rest, out, item->field, change.key, &record, record.in_log,
+                            &budget->bytes);
         } else if (rc == 0) {
             item->size += mvcc_kv_field_size(change.key, record.wire);
         }
@@ -330,19 +328,17 @@ static int read_previous(mvcc_response_t *self, response_item_t *item, mvcc_budg
                          buf_t *out)
 {
     response_read_t *read = &self->read;
-    while (mvcc_append_some(out, &read->rest.bytes, &budget->bytes)) {
+    int rc = mvcc_rest_append(&read->rest, out, &budget->bytes);
+    while (rc == 0 && read->rest.len == 0) {
         if (read->next == item->count) {
             return 0;
         }
         if (budget->keys == 0 || budget->bytes == 0) {
             break;
         }
-        int rc = take_previous(self, item, read->next++, budget, out);
-        if (rc) {
-            return rc;
-        }
+        rc = take_previous(self, item, read->next++, budget, out);
     }
-    return MVCC_MORE_WORK;
+    return rc ? rc : MVCC_MORE_WORK;
 }
 
 typedef struct {
@@ -522,9 +518,12 @@ size_t mvcc_response_held_bytes(const mvcc_response_t *self)
 static void emit_stored(const buf_t *from, size_t *offset, size_t len, mvcc_budget_t *budget,
                         buf_t *out)
 {
-    slice_t rest = slice(from->data + *offset, len);
-    mvcc_append_some(out, &rest, &budget->bytes);
-    *offset += len - rest.len;
+    len = len < budget->bytes ? len : budget->bytes;
+    if (len) {
+        buf_append(out, from->data + *offset, len);
+        *offset += len;
+        budget->bytes -= len;
+    }
 }
 
 /* Sizes come from rows whose checksums were not verified, so the bytes must confirm them. */

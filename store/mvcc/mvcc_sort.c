@@ -7,12 +7,14 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/field_numbers.h"
 #include "store/mvcc/mvcc_compression.h"
 
 enum {
     CHILDREN = 4,             /* they share cache lines, so this is faster than a binary heap */
     COMPARISONS_PER_ROW = 16, /* take about as long as one row of a walk */
     VALUE_STEP_BYTES = 256,   /* of two values, which count as one comparison */
+    PREFIX_BYTES = 256,       /* of a compressed record, which decide most comparisons */
     /* Memory comes in blocks, because growing one large array or freeing a million small copies takes too long. */
     BLOCK_ITEMS = 1024,
     POOL_BYTES = 32 << 10,
@@ -40,7 +42,7 @@ typedef struct {
 /* Compressed values are decompressed for each comparison, so that the sorter's memory does not depend on their size. */
 typedef struct {
     const uint8_t *compressed;
-    buf_t wire;
+    buf_t wire; /* the part that has been decompressed */
     slice_t value;
 } sort_operand_t;
 
@@ -137,31 +139,45 @@ static void charge(mvcc_sorter_t *self, size_t *rows_left)
     self->comparisons %= COMPARISONS_PER_ROW;
 }
 
-/* A record that was damaged after it was added sorts as an empty value. Emitting it reports the damage. */
-static slice_t value_of(mvcc_sorter_t *self, const sort_item_t *item, sort_operand_t *operand)
+/* Returns the start of the value, given the start of a record. */
+static slice_t find_value(slice_t wire)
+{
+    enum { TAG_VALUE = PB_KEY_VALUE_VALUE << 3 | 2 };
+    uint64_t tag = 0;
+    uint64_t number = 0; /* the fields before the value are varints, and so is its length */
+    while (wire_varint(&wire, &tag) == 0 && wire_varint(&wire, &number) == 0) {
+        if (tag == TAG_VALUE) {
+            return slice(wire.data, number < wire.len ? (size_t)number : wire.len);
+        }
+    }
+    return slice(NULL, 0);
+}
+
+/* Returns the item's value, or at least as much of it as is in the first `len` bytes of its record. A record that was
+ * damaged after it was added sorts as an empty value, and emitting it reports the damage. */
+static slice_t value_of(mvcc_sorter_t *self, const sort_item_t *item, sort_operand_t *operand,
+                        size_t len)
 {
     slice_t stored = slice(item->value, item->value_len);
     if (!item->is_compressed) {
         return stored;
     }
-    if (operand->compressed != stored.data) {
-        mvcc_record_t record;
-        size_t len = mvcc_decompressed_size(stored);
-        uint8_t *wire = buf_reserve(&operand->wire, len);
-        bool is_intact = mvcc_decompress(stored, wire) == 0 &&
-                         mvcc_record_parse_wire(slice(wire, len), &record) == 0;
+    size_t size = mvcc_decompressed_size(stored);
+    len = len < size ? len : size;
+    if (operand->compressed != stored.data || operand->wire.len < len) {
+        buf_clear(&operand->wire);
+        int rc = mvcc_decompress(stored, buf_reserve(&operand->wire, len), len);
+        buf_advance(&operand->wire, rc ? 0 : len);
         operand->compressed = stored.data;
-        operand->value = is_intact ? record.value : slice(NULL, 0);
+        operand->value = find_value(buf_slice(&operand->wire));
         self->comparisons += len / VALUE_STEP_BYTES;
     }
     return operand->value;
 }
 
-/* Compares in steps, so that a long common prefix is charged for. */
-static int compare_values(mvcc_sorter_t *self, const sort_item_t *left, const sort_item_t *right)
+/* Compares as many bytes as both have. It works in steps, so that a long common prefix is charged for. */
+static int compare_common(mvcc_sorter_t *self, slice_t a, slice_t b)
 {
-    slice_t a = value_of(self, left, &self->operands[0]);
-    slice_t b = value_of(self, right, &self->operands[1]);
     size_t common = a.len < b.len ? a.len : b.len;
     for (size_t at = 0; at < common; at += VALUE_STEP_BYTES) {
         size_t len = common - at < VALUE_STEP_BYTES ? common - at : VALUE_STEP_BYTES;
@@ -171,7 +187,20 @@ static int compare_values(mvcc_sorter_t *self, const sort_item_t *left, const so
             return order;
         }
     }
-    return (a.len > b.len) - (a.len < b.len);
+    return 0;
+}
+
+static int compare_values(mvcc_sorter_t *self, const sort_item_t *left, const sort_item_t *right)
+{
+    size_t len = left->is_compressed || right->is_compressed ? PREFIX_BYTES : SIZE_MAX;
+    for (;; len = SIZE_MAX) {
+        slice_t a = value_of(self, left, &self->operands[0], len);
+        slice_t b = value_of(self, right, &self->operands[1], len);
+        int order = compare_common(self, a, b);
+        if (order || len == SIZE_MAX) {
+            return order ? order : (a.len > b.len) - (a.len < b.len);
+        }
+    }
 }
 
 static bool is_above(mvcc_sorter_t *self, const sort_item_t *a, const sort_item_t *b)

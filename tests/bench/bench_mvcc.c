@@ -22,6 +22,7 @@
 #include "base/xalloc.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_write.h"
+#include "tests/support/mvcc_events.h"
 
 enum { VALUES_BYTES = 1 << 20, KEY_BYTES = 18 };
 #define NUMBERS (1ull << 56) /* of keys */

@@ -12,7 +12,6 @@ from harness.cluster import BRISK
 from web.gateway import fetch
 
 
-
 def test_a_voter_at_a_new_address_restores_the_quorum(build, new_cluster):
     cluster = new_cluster(join=True, size=1, timing=BRISK)
     founder, mover = cluster.members[0], cluster.add("mover")

@@ -5,6 +5,7 @@
 #include "messages/operations.h"
 #include "messages/version.h"
 #include "tests/support/applier_rig.h"
+#include "tests/support/mvcc_events.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/test.h"
 

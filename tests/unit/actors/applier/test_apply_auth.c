@@ -6,6 +6,7 @@
 #include "store/mvcc/auth_rows.h"
 #include "store/mvcc/mvcc_auth.h"
 #include "tests/support/applier_rig.h"
+#include "tests/support/mvcc_events.h"
 #include "tests/support/test.h"
 
 enum { USER = 1, ROLE = 2, OPTIONS = 3, HASHED = 4, KEY = 2, RANGE_END = 3, LETTERS = 3 };

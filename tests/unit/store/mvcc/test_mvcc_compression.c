@@ -9,6 +9,7 @@
 #include "store/mvcc/mvcc_response.h"
 #include "store/mvcc/mvcc_salvage.h"
 #include "store/mvcc/mvcc_write.h"
+#include "tests/support/mvcc_events.h"
 #include "tests/support/test.h"
 
 enum { KEYS = 12, POD_BYTES = 20000, LEASE = 7, FIRST_REVISION = 2 };
@@ -147,7 +148,9 @@ static void see_response(store_t *self, prng_t *prng, int64_t changes)
     }
     assert_int_equal(rc, 0);
     do {
+        size_t emitted = self->seen.len;
         rc = mvcc_response_emit(response, &(mvcc_budget_t){3, 3000}, &self->seen);
+        assert_in_range(self->seen.len - emitted, 0, 3100); /* large values are split */
         mvcc_response_move(response, reader, head);
     } while (rc == MVCC_MORE_WORK);
     assert_int_equal(rc, 0);

@@ -5,6 +5,7 @@
 #include "messages/version.h"
 #include "store/mvcc/mvcc_internal.h"
 #include "store/mvcc/mvcc_load.h"
+#include "tests/support/mvcc_events.h"
 #include "tests/support/mvcc_model.h"
 #include "tests/support/scale.h"
 #include "tests/support/test.h"

@@ -13,6 +13,7 @@
 #include "store/mvcc/mvcc_rows.h"
 #include "store/mvcc/mvcc_sum.h"
 #include "store/mvcc/mvcc_write.h"
+#include "tests/support/mvcc_events.h"
 #include "tests/support/mvcc_model.h"
 #include "tests/support/test.h"
 

@@ -5,6 +5,7 @@
 #include "messages/version.h"
 #include "store/mvcc/mvcc_internal.h"
 #include "store/mvcc/mvcc_write.h"
+#include "tests/support/mvcc_events.h"
 #include "tests/support/test.h"
 
 enum { VALUE_BYTES = 1 << 20, PUTS = 20, SLICE_ROWS = 1000, FIRST = 2 /* revision */ };
@@ -104,8 +105,8 @@ TEST(a_count_at_an_old_revision_stops_after_some_megabytes)
     rig_t rig;
     set_up(&rig);
     mvcc_interval_t all = {.key = slice("", 1), .range_end = slice("", 1)};
-    mvcc_counter_t *counter =
-        mvcc_counter_new(kv_latest(rig.kv), mvcc_current(rig.mvcc), mvcc_end_of(FIRST), &all, all.key);
+    mvcc_counter_t *counter = mvcc_counter_new(kv_latest(rig.kv), mvcc_current(rig.mvcc),
+                                               mvcc_end_of(FIRST), &all, all.key);
     int slices = 0;
     int rc = MVCC_MORE_WORK;
     for (; rc == MVCC_MORE_WORK; slices++) {
