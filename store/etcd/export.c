@@ -67,6 +67,9 @@ static int add_keys(etcd_export_t *self, const export_budget_t *budget)
 {
     if (!self->rows) {
         self->rows = mvcc_rows_new(self->reader, &self->head, LIMIT_UNLOGGED_BYTES);
+        if (!self->is_measured) {
+            mvcc_rows_lengths_only(self->rows);
+        }
         bolt_writer_bucket(self->writer, ETCD_KEY);
     }
     mvcc_row_t row;

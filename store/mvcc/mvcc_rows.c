@@ -16,6 +16,7 @@ struct mvcc_rows {
     kv_iter_t *log;
     bool is_returned; /* the row at `log` has been returned */
     bool is_started;
+    bool lengths_only;
     /* Records without a log row. All of them are below `passed`. */
     mvcc_position_t passed;
     mvcc_lowest_t *unlogged;
@@ -51,6 +52,11 @@ void mvcc_rows_destroy(mvcc_rows_t **self_p)
         buf_deinit(&self->key);
         free(self);
     }
+}
+
+void mvcc_rows_lengths_only(mvcc_rows_t *self)
+{
+    self->lengths_only = true;
 }
 
 static int begin(mvcc_rows_t *self)
@@ -176,7 +182,7 @@ static int take_logged(mvcc_rows_t *self, mvcc_position_t at, size_t *rows_left,
 {
     mvcc_log_row_t logged;
     int rc = mvcc_log_row_parse(self->log->ops->value(self->log), &logged);
-    rc = rc ? rc : mvcc_log_row_decompress(&logged, &self->decompressed);
+    rc = rc || self->lengths_only ? rc : mvcc_log_row_decompress(&logged, &self->decompressed);
     if (rc) {
         return rc;
     }

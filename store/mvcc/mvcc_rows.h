@@ -23,6 +23,8 @@ typedef struct mvcc_rows mvcc_rows_t;
  * memory for locating records outside the log. */
 mvcc_rows_t *mvcc_rows_new(const kv_reader_t *reader, const mvcc_head_t *head, size_t bytes);
 void mvcc_rows_destroy(mvcc_rows_t **self_p);
+/* Skips decompression. Only the length of a row's `kv` is valid from then on. */
+void mvcc_rows_lengths_only(mvcc_rows_t *self);
 /* Returns 0 with the next row, which is valid until the next call; KV_ABSENT at the end; MVCC_MORE_WORK if the budget
  * *rows_left is used up, in which case call it again; or < 0. */
 int mvcc_rows_next(mvcc_rows_t *self, size_t *rows_left, mvcc_row_t *row)
