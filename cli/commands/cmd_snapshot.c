@@ -68,15 +68,14 @@ static void write_back(save_t *self)
     while (!self->error && self->bytes - self->written_back >= WRITEBACK_STEP_BYTES) {
         off_t next = (off_t)self->written_back;
         self->written_back += WRITEBACK_STEP_BYTES;
-        (void)sync_file_range(self->fd, next, WRITEBACK_STEP_BYTES, SYNC_FILE_RANGE_WRITE);
         off_t old = next - WRITEBACK_LAG_BYTES;
-        if (old < 0) {
-            continue;
+        if (sync_file_range(self->fd, next, WRITEBACK_STEP_BYTES, SYNC_FILE_RANGE_WRITE) != 0 ||
+            old < 0) {
+            continue; /* if the call is unsupported, the final fsync does all the work */
         }
         /* Waiting consumes a writeback error, so the final fsync would not report it again. */
         if (sync_file_range(self->fd, old, WRITEBACK_STEP_BYTES, SYNC_FILE_RANGE_WAIT_BEFORE) !=
-                0 &&
-            errno != ENOSYS && errno != EPERM && errno != EINVAL && errno != ESPIPE) {
+            0) {
             self->error = xasprintf("write: %s", reason(self));
         }
         (void)posix_fadvise(self->fd, old, WRITEBACK_STEP_BYTES, POSIX_FADV_DONTNEED);
