@@ -103,5 +103,7 @@
     X(DISK_DONE)         /* and back: it is written and synced */ \
     X(LINK)              /* peer to its sockets: connect to this member, or let it go */ \
     X(FRAME)             /* peer to its sockets and back: one frame */ \
-    X(CLOSED)            /* its sockets to peer: a connection has ended or cannot be made */
+    X(CLOSED)            /* its sockets to peer: a connection has ended or cannot be made */ \
+    /* between the shells of gRPC gateways */ \
+    X(HANDOVER)          /* the first gateway to another, or back: serve this client connection */
 /* clang-format on */

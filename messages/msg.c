@@ -234,6 +234,7 @@ static void free_content(msg_t *self)
         bytes_unref(&self->u.tokens.letters);
         shared_unref(&self->u.tokens.expiry);
         break;
+    case MSG_HANDOVER: shared_unref(&self->u.handover.connection); break;
     case MSG_AUTH_ASK: free_auth_ask(&self->u.auth_ask); break;
     case MSG_AUTH_ANSWER: bytes_unref(&self->u.auth_answer.text); break;
     case MSG_DISK_WRITE:

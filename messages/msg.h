@@ -488,6 +488,11 @@ typedef struct {
     entries_t entries; /* the piece that was asked for */
 } msg_disk_done_t;
 
+/* HANDOVER. The message holds the only reference to the connection, so freeing it closes the socket. */
+typedef struct {
+    shared_t *connection; /* see actors/gateway/gateway_handover_shell.c */
+} msg_handover_t;
+
 typedef struct {
     uint32_t messages;
     uint64_t bytes;
@@ -554,6 +559,7 @@ typedef struct msg {
         msg_frame_t frame;
         msg_disk_write_t disk_write;
         msg_disk_done_t disk_done;
+        msg_handover_t handover;
     } u;
 } msg_t;
 

@@ -295,8 +295,9 @@ static void make_actors(node_t *self, const cores_t *cores)
         [ACTOR_ZMQ_GATEWAY] = {.loop = zmq_gateway_shell_loop, .loop_context = self->native_shell},
     };
     for (unsigned i = 0; i < self->gateways.count; i++) {
-        cfgs[grpc_gateway_at(i)] =
-            (runtime_cfg_t){.loop = gateway_loop, .loop_context = self->gateways.shells[i]};
+        cfgs[grpc_gateway_at(i)] = (runtime_cfg_t){.loop = gateway_loop,
+                                                   .on_handover = gateway_on_handover,
+                                                   .loop_context = self->gateways.shells[i]};
     }
     for (int id = 1; id < self->actor_count; id++) {
         runtime_cfg_t *cfg = &cfgs[id];

@@ -50,6 +50,16 @@ void gateway_close_client(gateway_t *self, client_t *client)
     gateway_forget_client(self, client);
 }
 
+void gateway_drain_client(gateway_t *self, client_t *client)
+{
+    if (!client->conn) {
+        gateway_close_client(self, client);
+        return;
+    }
+    client->conn->ops->drain(client->conn);
+    calls_mark_dirty(self->cfg.env.calls, client->conn);
+}
+
 client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_t *config)
 {
     client_t *client = xcalloc(1, sizeof *client);
@@ -211,6 +221,8 @@ void gateway_begin_client(gateway_t *self, client_t *client, slice_t text)
     } else if (!is_ok || !handle_tls_close(self, client) ||
                (!client->conn && !flush_tls(self, client))) {
         gateway_close_client(self, client);
+    } else if (self->stopping) {
+        gateway_drain_client(self, client);
     }
 }
 

@@ -27,7 +27,6 @@ typedef enum {
     SOURCE_CLIENT,
     SOURCE_RUNTIME,
     SOURCE_HANDSHAKER,
-    SOURCE_HANDOVER,
     SOURCE_DNS
 } gateway_source_t;
 
@@ -82,7 +81,7 @@ struct client {
 struct gateway {
     gateway_cfg_t cfg;
     int epoll;
-    gateway_source_t runtime_source, handover_source;
+    gateway_source_t runtime_source;
     runtime_t *runtime; /* set when the loop starts */
     pages_t pages[LISTENER_KIND_COUNT];
     listener_config_t listener_configs[LISTENER_KIND_COUNT][LISTENER_TLS_MODE_COUNT];
@@ -98,6 +97,8 @@ struct gateway {
     dns_sockets_t *dns; /* NULL = DNS is disabled */
     client_t **clients;
     size_t client_count, client_capacity;
+    shared_t **arrivals; /* the connections that HANDOVER messages have brought in this turn */
+    size_t arrival_count, arrival_capacity;
     bulk_queue_t bulk[BULK_COUNT];
     uint64_t now_us;
     uint64_t next_scan_us; /* when to check the connections' deadlines next */
@@ -134,8 +135,8 @@ bool gateway_handover_begin(gateway_t *self, client_t *client, protocol_t protoc
 bool gateway_handover_back(gateway_t *self, client_t *client, slice_t text);
 /* Sends the connection to its gateway, and frees the client. */
 void gateway_handover_finish(gateway_t *self, client_t *client);
-/* Starts serving the connections that other gateways have sent. */
-void gateway_collect_handovers(gateway_t *self);
+/* Starts serving the connections that other gateways have sent. Returns true if there were any. */
+bool gateway_adopt_arrivals(gateway_t *self);
 
 /* ---- the log ---- */
 
@@ -171,6 +172,8 @@ client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_
 /* Starts serving a connection after its TLS handshake. `text` is the plaintext that has already arrived. */
 void gateway_begin_client(gateway_t *self, client_t *client, slice_t text);
 void gateway_serve_client(gateway_t *self, client_t *client, uint32_t events);
+/* Starts the graceful shutdown of a connection. Closes and frees the client if its protocol is not known yet. */
+void gateway_drain_client(gateway_t *self, client_t *client);
 /* Reads once from a readable socket, which may close and free the client. */
 void gateway_read_client(gateway_t *self, client_t *client);
 /* Frees a client that has no connection object, without closing its socket. */

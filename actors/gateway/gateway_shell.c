@@ -35,7 +35,6 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     self->text = cfg->tls.files ? xmalloc(LIMIT_READ_BYTES) : NULL;
     self->runtime_source = SOURCE_RUNTIME;
     self->handshaker_source = SOURCE_HANDSHAKER;
-    self->handover_source = SOURCE_HANDOVER;
     self->dns_source = SOURCE_DNS;
     self->services = directory_feed_new(&cfg->services);
     self->cfg.env.services = self->services;
@@ -49,10 +48,6 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     }
     self->acceptor = acceptor(self->epoll);
     gateway_init_listeners(self);
-    if (cfg->group) {
-        gateway_watch_fd(self, EPOLL_CTL_ADD, gateway_group_fd(cfg->group, cfg->index), EPOLLIN,
-                         &self->handover_source);
-    }
     return self;
 }
 
@@ -109,13 +104,7 @@ static void drain(gateway_t *self)
         dns_sockets_close(self->dns);
     }
     for (size_t i = self->client_count; i > 0; i--) {
-        client_t *client = self->clients[i - 1];
-        if (!client->conn) {
-            gateway_close_client(self, client);
-            continue;
-        }
-        client->conn->ops->drain(client->conn);
-        calls_mark_dirty(self->cfg.env.calls, client->conn);
+        gateway_drain_client(self, self->clients[i - 1]);
     }
 }
 
@@ -147,7 +136,6 @@ static void serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
         switch (*(const gateway_source_t *)source) {
         case SOURCE_LISTENER: gateway_accept(self, source); break;
         case SOURCE_HANDSHAKER: gateway_collect_handshakes(self); break;
-        case SOURCE_HANDOVER: gateway_collect_handovers(self); break;
         case SOURCE_RUNTIME: runtime_woken(runtime); break;
         case SOURCE_DNS: serve_dns(self); break;
         case SOURCE_CLIENT: gateway_serve_client(self, source, events[i].events); break;
@@ -167,6 +155,21 @@ static void tell_serving(gateway_t *self)
         self->has_reported_serving = true;
         self->cfg.on_serving(self->cfg.serving_context);
     }
+}
+
+/* Responds to the connections that are still in the mailbox when the loop ends. */
+static void finish_handovers(gateway_t *self)
+{
+    if (!self->stopping) {
+        drain(self);
+    }
+    bool more = true;
+    while (more) {
+        runtime_recheck(self->runtime);
+        more = runtime_turn(self->runtime, self->now_us) >= LIMIT_STEP_BURST;
+        more = gateway_adopt_arrivals(self) || more;
+    }
+    (void)gateway_flush_dirty(self);
 }
 
 void gateway_loop(runtime_t *runtime, void *gateway)
@@ -194,8 +197,12 @@ void gateway_loop(runtime_t *runtime, void *gateway)
         directory_feed_turn(self->services, self->now_us);
         directory_feed_turn(self->local_services, self->now_us);
         runtime_turn(runtime, self->now_us);
-        more = gateway_flush_dirty(self);
+        more = gateway_adopt_arrivals(self);
+        more = gateway_flush_dirty(self) || more;
         tell_serving(self);
+    }
+    if (self->cfg.group) {
+        finish_handovers(self);
     }
     while (self->client_count > 0) {
         gateway_close_client(self, self->clients[self->client_count - 1]);
@@ -209,7 +216,7 @@ void gateway_destroy(gateway_t **self_p)
     if (!self) {
         return;
     }
-    assert(self->client_count == 0);
+    assert(self->client_count == 0 && self->arrival_count == 0);
     acceptor_close(&self->acceptor);
     tls_handshaker_destroy(&self->handshaker);
     dns_sockets_destroy(&self->dns);
@@ -217,6 +224,7 @@ void gateway_destroy(gateway_t **self_p)
     directory_feed_destroy(&self->local_services);
     close(self->epoll);
     free(self->clients);
+    free(self->arrivals);
     free(self->text);
     free(self);
 }

@@ -60,5 +60,7 @@ void gateway_client_address(const void *conn, char text[CLIENT_ADDRESS_BYTES]);
 /* The actor's loop (runtime_cfg_t.loop, with the gateway as .loop_context). Closes all connections before it
  * returns. */
 void gateway_loop(runtime_t *runtime, void *gateway);
+/* For runtime_cfg_t.on_handover. */
+void gateway_on_handover(void *gateway, msg_t *msg);
 /* Call this after the loop has returned. Nulls the pointer. */
 void gateway_destroy(gateway_t **self_p);

@@ -232,7 +232,12 @@ static size_t drain(runtime_t *self, mailbox_t *mailbox, size_t most, uint64_t n
             self->owed[msg->from].messages++;
             self->owed[msg->from].bytes += msg->cost;
         }
-        step(self, now_us, msg);
+        if (msg->kind == MSG_HANDOVER) {
+            trace_note(&self->trace, now_us, msg);
+            self->cfg.on_handover(self->cfg.loop_context, msg);
+        } else {
+            step(self, now_us, msg);
+        }
     }
     mailbox_release(mailbox);
     return handled;
@@ -295,6 +300,11 @@ void runtime_deliver(runtime_t *self, uint64_t now_us, msg_t **msg_p)
 {
     step(self, now_us, *msg_p);
     msg_free(msg_p);
+}
+
+void runtime_put(runtime_t *self, actor_id_t to, msg_t **msg_p)
+{
+    outbox_put(self->outbox, to, msg_p);
 }
 
 uint64_t runtime_deadline(const runtime_t *self)

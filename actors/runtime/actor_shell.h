@@ -42,7 +42,9 @@ typedef struct {
     void *slow_context;
     /* The actor's own loop instead of the generic one, or NULL; returns when runtime_ended(). */
     void (*loop)(runtime_t *self, void *context);
-    void *loop_context;
+    /* Gets HANDOVER instead of the core, during runtime_turn, and borrows the message as a core does. */
+    void (*on_handover)(void *context, msg_t *msg);
+    void *loop_context; /* for both */
 } runtime_cfg_t;
 
 /* ---- main's side ---- */
@@ -63,6 +65,8 @@ void runtime_destroy(runtime_t **self_p);
 size_t runtime_turn(runtime_t *self, uint64_t now_us);
 /* Steps the core with a message that came in through its port, before a turn. Frees the message. */
 void runtime_deliver(runtime_t *self, uint64_t now_us, msg_t **msg_p);
+/* Puts a message of the loop into the outbox, which the next turn sends. Takes the message. */
+void runtime_put(runtime_t *self, actor_id_t to, msg_t **msg_p);
 uint64_t runtime_deadline(const runtime_t *self);
 /* Descriptors for epoll: mailbox and control pipe. Call runtime_woken when one is readable. */
 enum { RUNTIME_FDS = 2 };

@@ -161,6 +161,9 @@ const wiring_edge_t wiring_edges[] = {
      EDGE_FREE, 0, 0, "one transfer per member, one in"},
     {KEEPER,     REPLICATOR, MAILBOX_CONTROL, {MSG_SNAP_DONE, MSG_SNAP_RECEIVED},
      EDGE_FREE, 0, 0, "one per transfer"},
+
+    /* Only members with several gRPC gateways have this edge. It comes last, so that the simulator can skip it. */
+    {GATEWAY,    GATEWAY,    MAILBOX_DATA,    {MSG_HANDOVER}, EDGE_FREE, 0, 0, "at most one per open client connection"},
 };
 /* clang-format on */
 const size_t wiring_edge_count = sizeof wiring_edges / sizeof *wiring_edges;
@@ -185,6 +188,9 @@ unsigned wiring_stage(actor_id_t actor)
 
 const wiring_edge_t *wiring_find(actor_id_t from, actor_id_t to)
 {
+    if (actor_kind(from) == actor_kind(to) && (from == GATEWAY) == (to == GATEWAY)) {
+        return NULL;
+    }
     for (size_t i = 0; i < wiring_edge_count; i++) {
         if (wiring_edges[i].from == actor_kind(from) && wiring_edges[i].to == actor_kind(to)) {
             return &wiring_edges[i];

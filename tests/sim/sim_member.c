@@ -317,7 +317,9 @@ static void choose_slow_edge(member_t *self)
 {
     sim_t *sim = self->sim;
     bool any = sim_chance(sim, 500);
-    const wiring_edge_t *edge = &wiring_edges[sim_below(sim, wiring_edge_count)];
+    size_t count = wiring_edge_count - 1; /* a simulated member has only one gRPC gateway */
+    assert(wiring_carries(&wiring_edges[count], MSG_HANDOVER));
+    const wiring_edge_t *edge = &wiring_edges[sim_below(sim, count)];
     self->slow_from = any ? edge->from : ACTOR_WAL_WRITER;
     self->slow_to = any ? edge->to : ACTOR_REPLICATOR;
 }

@@ -144,7 +144,18 @@ static void socket_written(conn_t *self, size_t len)
 static const conn_ops_t socket_ops = {
     .input = socket_input, .output = socket_output, .written = socket_written};
 
+/* A second gateway. Its tests start its thread. */
 typedef struct {
+    gateway_group_t *group;
+    api_t api;
+    metrics_t metrics;
+    calls_t *calls;
+    gateway_t *gateway;
+    runtime_t *runtime;
+} extra_gateway_t;
+
+typedef struct {
+    extra_gateway_t extra; /* zeroed if there is none */
     api_t api;
     metrics_t metrics;
     calls_t *calls;
@@ -218,7 +229,24 @@ static void write_page(void *context, buf_t *out)
 
 static const http_pages_t pages = {.metrics_text = write_page};
 
-static bool awaits_promotion; /* for the next fixture */
+static bool awaits_promotion, has_extra_gateway; /* for the next fixture */
+
+static void add_extra_gateway(extra_gateway_t *extra, gateway_cfg_t cfg, runtime_cfg_t runtime)
+{
+    extra->group = cfg.group;
+    extra->calls = calls_new();
+    extra->api.sink = calls_sink(extra->calls);
+    extra->api.status.serving = true;
+    cfg.index = 1;
+    cfg.on_serving = NULL;
+    cfg.env.api = runtime.core = &extra->api;
+    cfg.env.calls = extra->calls;
+    cfg.env.metrics = runtime.metrics = &extra->metrics;
+    runtime.id = grpc_gateway_at(1);
+    runtime.loop_context = extra->gateway = gateway_new(&cfg);
+    extra->runtime = runtime_new(&runtime);
+    runtime_connect(extra->runtime);
+}
 
 static int set_up_door(void **state, listener_kind_t door, bool has_tls, const http_pages_t *site)
 {
@@ -242,7 +270,8 @@ static int set_up_door(void **state, listener_kind_t door, bool has_tls, const h
                          .serving_context = f};
     f->api.status.serving = true;
     f->api.status.awaits_promotion = awaits_promotion;
-    awaits_promotion = false;
+    cfg.group = has_extra_gateway ? gateway_group_new(2) : NULL;
+    awaits_promotion = has_extra_gateway = false;
     f->gateway = gateway_new(&cfg);
     int fd = listen_or_die(&(url_t){.host = "127.0.0.1", .scheme = "http", .port = "0"});
     if (has_tls) { /* its connections have as little room, which fills up soon */
@@ -264,8 +293,13 @@ static int set_up_door(void **state, listener_kind_t door, bool has_tls, const h
                              .metrics = &f->metrics,
                              .log = no_log,
                              .loop = gateway_loop,
+                             .on_handover = gateway_on_handover,
+                             .extra_gateways = cfg.group != NULL,
                              .loop_context = f->gateway};
     f->runtime = runtime_new(&runtime);
+    if (cfg.group) {
+        add_extra_gateway(&f->extra, cfg, runtime);
+    }
     runtime_connect(f->runtime);
     runtime_start(f->runtime);
     *state = f;
@@ -288,6 +322,12 @@ static int set_up_tls(void **state)
     return set_up_door(state, LISTENER_CLIENTS, true, NULL);
 }
 
+static int set_up_two(void **state)
+{
+    has_extra_gateway = true;
+    return set_up_tls(state);
+}
+
 static int set_up_pages(void **state)
 {
     return set_up_door(state, LISTENER_CLIENTS, true, &pages);
@@ -304,7 +344,11 @@ static void stop(fixture_t *f)
         runtime_stop(f->runtime);
     }
     runtime_join(f->runtime);
+    if (f->extra.runtime) {
+        runtime_join(f->extra.runtime);
+    }
     runtime_destroy(&f->runtime);
+    runtime_destroy(&f->extra.runtime);
 }
 
 static int tear_down(void **state)
@@ -316,6 +360,10 @@ static int tear_down(void **state)
     gateway_destroy(&f->gateway);
     fake_clear(&f->api);
     calls_destroy(&f->calls);
+    gateway_destroy(&f->extra.gateway);
+    fake_clear(&f->extra.api);
+    calls_destroy(&f->extra.calls);
+    gateway_group_destroy(&f->extra.group);
     if (f->peer) {
         close(f->client.fd);
         h2_peer_destroy(&f->peer);
@@ -742,6 +790,63 @@ TEST(who_says_goodbye_with_its_handshake_is_answered)
     fixture_t *f = *state;
     shake_hands(f, TLS_HTTP1);
     assert_answered_after_goodbye(f);
+}
+
+FIXTURE(set_up_two, tear_down)
+
+/* Gives the first gateway a connection, so that the next one goes to the other. Returns its socket. */
+static int occupy_first_gateway(fixture_t *f)
+{
+    use(f, connect_tcp(f));
+    assert_echo(f);
+    h2_peer_destroy(&f->peer);
+    return f->client.fd;
+}
+
+TEST(the_connection_limit_counts_the_connections_of_all_gateways)
+{
+    fixture_t *f = *state;
+    runtime_start(f->extra.runtime);
+    int first = occupy_first_gateway(f);
+    use_tls(f);
+    assert_echo(f);
+    int last = connect_unix(f);
+    int refused = connect_unix(f);
+    assert_true(is_closed(refused));
+    assert_int_equal(metrics_get(&f->metrics, METRIC_CONNECTIONS_REFUSED), 1);
+    stop(f);
+    assert_int_equal(f->extra.api.count, 1);
+    close(first);
+    close(last);
+    close(refused);
+}
+
+TEST(a_connection_that_reaches_a_stopping_gateway_gets_goaway)
+{
+    fixture_t *f = *state;
+    runtime_start(f->extra.runtime);
+    int first = occupy_first_gateway(f);
+    runtime_stop(f->extra.runtime);
+    use(f, connect_tcp(f));
+    while (!f->client.closed) {
+        h2_peer_pump(f->peer);
+    }
+    assert_true(f->peer->goaway);
+    assert_int_equal(f->peer->goaway_code, NGHTTP2_NO_ERROR);
+    close(first);
+}
+
+TEST(a_connection_in_a_mailbox_that_is_never_read_is_closed)
+{
+    fixture_t *f = *state;
+    int first = occupy_first_gateway(f);
+    use_tls(f);
+    while (gateway_group_handed_over(f->extra.group) == 0) {
+        h2_peer_pump(f->peer);
+    }
+    stop(f);
+    assert_true(is_closed(f->client.fd));
+    close(first);
 }
 
 FIXTURE(NULL, NULL)

@@ -29,15 +29,24 @@ TEST(every_edge_is_there_once_and_says_what_bounds_it)
 {
     for (size_t i = 0; i < wiring_edge_count; i++) {
         const wiring_edge_t *edge = &wiring_edges[i];
-        assert_ptr_equal(wiring_find(edge->from, edge->to), edge);
+        actor_id_t to = edge->to == ACTOR_GRPC_GATEWAY ? grpc_gateway_at(1) : edge->to;
+        assert_ptr_equal(wiring_find(edge->from, to), edge);
         assert_true(edge->why[0] != '\0');
-        assert_int_not_equal(edge->from, edge->to);
+        assert_int_not_equal(edge->from, to);
         if (edge->policy == EDGE_FREE) {
             assert_int_equal(edge->messages_max, 0);
         } else {
             assert_true(edge->messages_max > 0 && edge->bytes_max > 0);
         }
     }
+}
+
+TEST(only_the_first_gateway_is_connected_to_the_others)
+{
+    assert_true(wiring_carries(wiring_find(grpc_gateway_at(0), grpc_gateway_at(2)), MSG_HANDOVER));
+    assert_true(wiring_carries(wiring_find(grpc_gateway_at(2), grpc_gateway_at(0)), MSG_HANDOVER));
+    assert_null(wiring_find(grpc_gateway_at(0), grpc_gateway_at(0)));
+    assert_null(wiring_find(grpc_gateway_at(1), grpc_gateway_at(2)));
 }
 
 TEST(every_actor_has_a_stage)
