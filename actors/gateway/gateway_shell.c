@@ -199,6 +199,9 @@ void gateway_loop(runtime_t *runtime, void *gateway)
         runtime_turn(runtime, self->now_us);
         more = gateway_adopt_arrivals(self);
         more = gateway_flush_dirty(self) || more;
+        if (self->cfg.group) {
+            intake_publish(calls_intake(self->cfg.env.calls));
+        }
         tell_serving(self);
     }
     if (self->cfg.group) {

@@ -4,6 +4,7 @@
  * Everything here is an atomic number that guards no other memory, so no gateway ever waits for another. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/tally.h"
@@ -21,14 +22,31 @@ typedef struct {
     _Atomic size_t buffer_bytes;           /* core/read_memory.h */
 } sibling_usage_t;
 
+/* The size of a write window, and the measurements behind it (core/write_window.h). Any gateway may adjust them. If two
+ * do so at once, one adjustment is lost, and the next round makes up for it. */
+typedef struct {
+    _Atomic size_t size;
+    _Atomic uint64_t base_us;      /* the latency of a small write on an idle cluster */
+    _Atomic uint64_t quiet_us[2];  /* the previous estimates of it */
+    _Atomic unsigned probe_rounds; /* after which the next probe is due */
+    _Atomic unsigned probes;       /* started so far */
+    _Atomic bool has_base;
+    _Atomic bool is_probing; /* the pipeline is being drained to measure base_us */
+} window_control_t;
+
 typedef struct {
     sibling_usage_t member;
     sibling_usage_t users[SIBLING_USER_SLOTS];
 
-    _Atomic size_t backlogged_connections;              /* core/clients.h */
-    _Atomic size_t write_weights;                       /* core/api_siblings.c */
-    _Atomic uint64_t base_latencies_us[LIMIT_GATEWAYS]; /* of those with queued writes; else 0 */
-    _Atomic size_t proposed_bytes; /* core/api_write.c; only grows, and may wrap around */
+    window_control_t window;
+    _Atomic size_t window_used, window_delivered; /* the latter only grows, and may wrap around */
+
+    _Atomic size_t write_weights;                  /* core/api_siblings.c */
+    _Atomic uint64_t write_clocks[LIMIT_GATEWAYS]; /* 0 = it has no queued writes */
+    _Atomic uint64_t write_clock;                  /* the member's */
+
+    _Atomic size_t backlogged_connections; /* core/clients.h */
+    _Atomic size_t proposed_bytes;         /* core/api_write.c; only grows, and may wrap around */
 
     _Atomic size_t bulk_bytes, bulk_waiters; /* core/read_memory.h */
     _Atomic uint64_t last_bulk_ticket;
@@ -41,6 +59,7 @@ typedef struct {
 
     _Atomic size_t open_calls;                              /* grpc/calls.c */
     _Atomic size_t charged_bytes, granted_bytes, receivers; /* grpc/intake.c */
+    _Atomic uint64_t last_overdraft_us;
 } siblings_t;
 
 static inline sibling_usage_t *siblings_user(siblings_t *self, uint64_t name_hash)

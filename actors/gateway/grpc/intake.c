@@ -8,8 +8,8 @@
  * Slow senders can hold their grants for minutes. When the queue stands still and little arrives, a new epoch begins,
  * and the grants of earlier epochs no longer count against GRANTED_BYTES.
  *
- * The gateways that have grants divide GRANTED_BYTES equally, so a connection only ever waits for grants of its own
- * gateway. The other budgets count the bytes of all gateways. */
+ * The gateways that have grants divide GRANTED_BYTES equally, so a connection only waits for grants of its own gateway,
+ * unless its request is larger than that gateway's part. The other budgets count the bytes of all gateways. */
 #include "actors/gateway/grpc/intake.h"
 
 #include <assert.h>
@@ -35,6 +35,8 @@ enum {
     /* The senders are slow if the queue has not moved for this long, and less than SLOW_BYTES has arrived. */
     QUEUE_STALL_US = 100000,
     SLOW_BYTES = 1 << 20,
+    /* Between overdrafts (see fits_member) that grant more than the request core would accept at once. */
+    OVERDRAFT_US = 2000000,
     EARLIER_BYTES_MAX = LIMIT_RECEIVING_BYTES / 2 - GRANTED_BYTES, /* granted in earlier epochs */
     /* What a paused connection can hold: one frame, one more read, and a buffered TLS record. */
     UNGRANTED_BYTES = 3 * INTAKE_SMALL_BYTES,
@@ -60,6 +62,7 @@ struct intake {
     id_map_t resumable;    /* connections that wait for the request core, by their id */
     tally_t charged_tally, granted_tally;
     tally_t receiver_tally; /* 1 while this gateway has grants */
+    siblings_t *siblings;   /* NULL = there are no other gateways */
 };
 
 intake_t *intake_new(calls_t *calls)
@@ -71,16 +74,16 @@ intake_t *intake_new(calls_t *calls)
 
 void intake_share_limits(intake_t *self, siblings_t *siblings)
 {
+    self->siblings = siblings;
     self->charged_tally.total = &siblings->charged_bytes;
     self->granted_tally.total = &siblings->granted_bytes;
     self->receiver_tally.total = &siblings->receivers;
 }
 
-static void count_granted(intake_t *self, size_t bytes)
+void intake_publish(intake_t *self)
 {
-    self->granted_bytes = bytes;
-    tally_set(&self->granted_tally, bytes, TALLY_STEP_BYTES);
-    tally_set(&self->receiver_tally, bytes > 0, 1);
+    tally_set(&self->granted_tally, self->granted_bytes, TALLY_STEP_BYTES);
+    tally_set(&self->receiver_tally, self->granted_bytes > 0, 1);
 }
 
 static void count_charged(intake_t *self, size_t bytes)
@@ -180,7 +183,8 @@ static void add_grant(intake_t *self, conn_t *conn, size_t bytes, uint64_t now_u
     update_epoch(self, share);
     share->granted_bytes += bytes;
     share->recent_bytes += bytes;
-    count_granted(self, self->granted_bytes + bytes);
+    self->granted_bytes += bytes;
+    intake_publish(self);
     self->recent_bytes += bytes;
 }
 
@@ -192,6 +196,22 @@ static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes)
     size_t compared_bytes = bytes < compared_max ? bytes : compared_max;
     return (is_first || !self->first || bytes <= OVERTAKING_BYTES_MAX) &&
            self->recent_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= budget;
+}
+
+/* Without this check, every gateway could receive a huge request at once, and most would then be refused as too many
+ * writes. When queues have stalled, one such request at a time may overdraw the budget, as in a new epoch. */
+static bool fits_member(intake_t *self, size_t bytes, bool is_stalled, uint64_t now_us)
+{
+    size_t others_bytes = tally_others(&self->granted_tally);
+    if (others_bytes == 0 || bytes <= grant_budget(self) ||
+        others_bytes + self->recent_bytes + bytes <= GRANTED_BYTES) {
+        return true;
+    }
+    size_t all_bytes = others_bytes + self->granted_bytes;
+    uint64_t last_us = self->siblings->last_overdraft_us;
+    uint64_t pause_us = all_bytes + bytes <= LIMIT_INFLIGHT_BYTES ? QUEUE_STALL_US : OVERDRAFT_US;
+    return is_stalled && now_us >= last_us + pause_us && all_bytes <= EARLIER_BYTES_MAX &&
+           atomic_compare_exchange_strong(&self->siblings->last_overdraft_us, &last_us, now_us);
 }
 
 static bool grant_in_turn(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us)
@@ -206,10 +226,11 @@ static bool grant_in_turn(intake_t *self, api_t *api, conn_t *conn, size_t bytes
         id_map_put(&self->resumable, conn->id, conn);
         return false;
     }
-    if (self->first == conn && self->queue_due_us <= now_us) {
+    bool is_stalled = self->first == conn && self->queue_due_us <= now_us;
+    if (is_stalled) {
         handle_stall(self, now_us);
     }
-    bool is_granted = has_space(self, conn, bytes);
+    bool is_granted = has_space(self, conn, bytes) && fits_member(self, bytes, is_stalled, now_us);
     if (is_granted) {
         add_grant(self, conn, bytes, now_us);
     } else if (share->granted_bytes == 0 && !share->is_queued) {
@@ -275,7 +296,7 @@ void intake_release(intake_t *self, conn_t *conn, size_t bytes)
     size_t recent_bytes = bytes < share->recent_bytes ? bytes : share->recent_bytes;
     share->granted_bytes -= bytes;
     share->recent_bytes -= recent_bytes;
-    count_granted(self, self->granted_bytes - bytes);
+    self->granted_bytes -= bytes;
     self->recent_bytes -= recent_bytes;
     /* A connection's grants of the same size are interchangeable. */
     for (size_t i = 0; i < PRIORITY_GRANTS; i++) {

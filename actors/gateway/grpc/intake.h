@@ -34,6 +34,9 @@ typedef struct {
 intake_t *intake_new(struct calls *calls);
 /* Shares the budgets with the member's other gateways. */
 void intake_share_limits(intake_t *self, siblings_t *siblings);
+/* Tells the other gateways about the grants that have been released. Call it at the end of each turn: their requests
+ * then count as queued writes, so there is no moment at which they do not count at all. */
+void intake_publish(intake_t *self);
 void intake_destroy(intake_t **self_p);
 
 /* Asks for a grant. A connection asks for one request at a time, until it succeeds or calls intake_withdraw(). */

@@ -132,6 +132,11 @@ static void end_streams(api_t *self, unsigned flags, api_error_t error)
     }
 }
 
+/* Each gateway gets its own ROLE, so one may still name the previous leader and term while another already names the
+ * new ones. No guarantee depends on that, because a member's knowledge of the leader is always only a hint. The
+ * replicator accepts each proposal, read index and transfer according to its own term, and RECALL ends the reads
+ * without an index. A stale role can only delay a request, reject it with "no leader" or "not leader", or show in
+ * Status and in a header's raft_term. */
 static void on_role(api_t *self, const msg_role_t *role)
 {
     if (role->leader != 0 && !self->has_seen_leader) {
@@ -271,10 +276,9 @@ static void report_queues(api_t *self)
     metrics_set(self->metrics, METRIC_QUEUED_READS, clients->read_count);
     metrics_set(self->metrics, METRIC_QUEUED_BYTES, clients->used[API_SHARE_WRITES]);
     metrics_set(self->metrics, METRIC_THROTTLED, clients->paused_count);
-    /* An idle extra gateway's window limits nothing, and would only inflate the member's sum. */
-    const write_window_t *window = &self->core->writes.window;
-    metrics_set(self->metrics, METRIC_WRITE_WINDOW,
-                self->cfg.sibling_index && !window->used ? 0 : window->size);
+    /* The gRPC gateways share one window, so only the first reports it. */
+    size_t window_bytes = self->cfg.sibling_index ? 0 : self->core->writes.window.control->size;
+    metrics_set(self->metrics, METRIC_WRITE_WINDOW, window_bytes);
     const read_memory_t *memory = &self->core->responses.memory;
     metrics_set(self->metrics, METRIC_READ_MEMORY, memory->buffer_bytes + memory->bulk_bytes);
     metrics_set(self->metrics, METRIC_READ_MEMORY_WAITING,

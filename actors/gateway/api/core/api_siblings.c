@@ -11,8 +11,10 @@
 enum {
     /* A gateway stays subscribed this long after a call has waited for the store, since more are likely to. */
     SUBSCRIPTION_US = 20000,
-    WEIGHING_US = 5000,   /* about one round of the write window */
-    MEMORY_POLL_US = 2000 /* no message tells a gateway that another one has freed memory */
+    WEIGHING_US = 5000, /* about one round of the write window */
+    /* No message tells a gateway that another one has freed memory, or room in the write window. */
+    MEMORY_POLL_US = 2000,
+    WINDOW_POLL_US = 1000
 };
 
 void api_siblings_init(api_t *self)
@@ -26,7 +28,9 @@ void api_siblings_init(api_t *self)
     clients_share_limits(&core->clients, siblings);
     read_memory_share_limits(&core->responses.memory, siblings, self->cfg.sibling_index);
     core->space.proposed.total = &siblings->proposed_bytes;
-    core->siblings.weight.total = &siblings->write_weights;
+    write_window_share(&core->writes.window, siblings);
+    core->siblings.weight_tally.total = &siblings->write_weights;
+    core->siblings.clock_offset = 1; /* a published clock is never 0 */
 }
 
 /* ---- the store's position ---- */
@@ -85,46 +89,84 @@ static void update_subscription(api_t *self)
     }
 }
 
-/* ---- the write window ---- */
+/* ---- fair shares of the write window ----
+ *
+ * The clock of a fair queue (fair_queue.h) is the service that each waiting client has received. The gateways with
+ * queued writes keep their clocks close together, so their clients are served as if they waited in one queue. The
+ * gateway with the lowest clock never has to yield. */
 
-/* A gateway that measured its base latency behind the others' writes would aim at a longer queue and crowd them out. */
-static uint64_t exchange_base_latency(const api_t *self, uint64_t own_us)
+static uint64_t own_clock(const api_core_t *core)
 {
-    _Atomic uint64_t *latencies_us = self->cfg.siblings->base_latencies_us;
-    uint64_t lowest_us = 0;
-    latencies_us[self->cfg.sibling_index] = own_us;
-    for (size_t i = 0; own_us && i < LIMIT_GATEWAYS; i++) {
-        uint64_t latency_us = latencies_us[i];
-        lowest_us = latency_us && (!lowest_us || latency_us < lowest_us) ? latency_us : lowest_us;
-    }
-    return lowest_us;
+    return core->clients.write_turns.clock + core->siblings.clock_offset;
 }
 
-/* Gives the window the fraction of the member's waiting clients that wait at this gateway. */
-static void weigh_writers(api_t *self)
+/* A gateway saves no credit while it has no queue. */
+static void skip_idle_time(api_t *self)
+{
+    sibling_state_t *state = &self->core->siblings;
+    uint64_t member_clock = self->cfg.siblings->write_clock;
+    if (!state->has_queue && member_clock > own_clock(self->core)) {
+        state->clock_offset += member_clock - own_clock(self->core);
+    }
+}
+
+/* Returns UINT64_MAX if no other gateway has queued writes. */
+static uint64_t lowest_other_clock(const api_t *self)
+{
+    uint64_t lowest = UINT64_MAX;
+    for (size_t i = 0; i < LIMIT_GATEWAYS; i++) {
+        uint64_t clock = self->cfg.siblings->write_clocks[i];
+        lowest = clock && i != self->cfg.sibling_index && clock < lowest ? clock : lowest;
+    }
+    return lowest;
+}
+
+uint64_t api_siblings_write_clock_end(api_t *self)
 {
     api_core_t *core = self->core;
     sibling_state_t *state = &core->siblings;
-    if (self->now_us < state->weighed_us + WEIGHING_US ||
-        (!core->clients.write_count && !state->weight.published)) {
-        return;
+    skip_idle_time(self);
+    if (!state->weight || self->now_us >= state->weighed_us + WEIGHING_US) {
+        state->weighed_us = self->now_us;
+        state->weight = clients_weigh_writers(&core->clients);
     }
-    state->weighed_us = self->now_us;
-    size_t weight = clients_weigh_writers(&core->clients);
-    tally_set(&state->weight, weight, 1);
-    write_window_t *window = &core->writes.window;
-    uint64_t base_us = exchange_base_latency(self, weight ? window->base_us + 1 : 0);
-    if (weight) {
-        write_window_share(window, weight, weight + tally_others(&state->weight), base_us);
-    } else {
-        write_window_share(window, 1, 1, 0);
+    uint64_t lowest = lowest_other_clock(self);
+    if (lowest == UINT64_MAX) {
+        return UINT64_MAX;
+    }
+    /* With this lead, the gateways can together fill the window before they must hear from each other again. */
+    uint64_t lead = (uint64_t)core->writes.window.control->size * CLIENT_WEIGHT /
+                    (state->weight + tally_others(&state->weight_tally));
+    uint64_t end = lowest + lead + 1;
+    return end > state->clock_offset ? end - state->clock_offset : 0;
+}
+
+static void publish_writes(api_t *self)
+{
+    api_core_t *core = self->core;
+    siblings_t *siblings = self->cfg.siblings;
+    sibling_state_t *state = &core->siblings;
+    write_window_publish(&core->writes.window);
+    bool has_queue = core->clients.write_count > 0 && self->role.leader != 0;
+    if (has_queue || state->has_queue) {
+        skip_idle_time(self);
+        state->has_queue = has_queue;
+        tally_set(&state->weight_tally, has_queue ? state->weight : 0, 1);
+        siblings->write_clocks[self->cfg.sibling_index] = has_queue ? own_clock(core) : 0;
+    }
+    if (own_clock(core) > siblings->write_clock) {
+        uint64_t clock = earlier(own_clock(core), lowest_other_clock(self));
+        if (clock >
+            siblings->write_clock) { /* a race can set it back a little, which is harmless */
+            siblings->write_clock = clock;
+        }
     }
 }
 
 void api_siblings_end_turn(api_t *self)
 {
     update_subscription(self);
-    weigh_writers(self);
+    publish_writes(self);
     view_unref(&self->view); /* no APPLIED may come to release it */
 }
 
@@ -133,10 +175,12 @@ uint64_t api_siblings_deadline(const api_t *self)
     const api_core_t *core = self->core;
     const sibling_state_t *state = &core->siblings;
     uint64_t due_us = state->is_subscribed ? state->subscribed_until_us : DEADLINE_NONE;
-    if (state->weight.published) {
-        due_us = earlier(due_us, state->weighed_us + WEIGHING_US);
+    /* The other gateways wait for a lost proposal to expire, even if this one has nothing more to send. */
+    due_us = earlier(due_us, write_window_deadline(&core->writes.window));
+    if (state->has_queue) {
+        due_us = earlier(due_us, self->now_us + WINDOW_POLL_US);
     }
-    if (read_memory_has_waiters(&core->responses.memory)) {
+    if (read_memory_has_waiters(&core->responses.memory) || core->clients.paused_count) {
         due_us = earlier(due_us, self->now_us + MEMORY_POLL_US);
     }
     return due_us;

@@ -80,6 +80,7 @@ static void join_batch(write_turns_t *writes, call_t *call)
 {
     call_list_add(&writes->batch, call);
     writes->batch_cost += cost_of(call);
+    write_window_reserve(&writes->window, writes->batch_cost);
 }
 
 static void leave_queue(api_t *self, call_t *call)
@@ -99,7 +100,9 @@ bool api_queue_write(api_t *self, call_t *call)
 {
     write_turns_t *writes = &self->core->writes;
     call_list_leave(call);
-    bool has_room = self->role.leader != 0 && self->core->clients.write_count == 0 &&
+    const api_clients_t *clients = &self->core->clients;
+    bool has_room = self->role.leader != 0 && clients->write_count == 0 &&
+                    tally_others(&clients->backlogged_tally) == 0 &&
                     write_window_has_room(&writes->window, writes->batch_cost);
     if (has_room || !takes_turns(call)) {
         join_batch(writes, call);
@@ -207,8 +210,12 @@ static void send_all_that_fit(api_t *self)
     while (writes->batch.first) {
         send(self, writes->batch.first, &propose, &capacity);
     }
+    const fair_node_t *queue = &self->core->clients.write_turns;
+    uint64_t clock_end =
+        self->cfg.siblings && queue->count ? api_siblings_write_clock_end(self) : UINT64_MAX;
     fair_node_t *turn = NULL;
-    while ((turn = fair_next(&self->core->clients.write_turns))) {
+    while ((turn = fair_next(queue))) {
+        writes->window.must_yield = queue->clock >= clock_end;
         api_client_t *client = turn->owner;
         size_t cost = cost_of(client->writes.first); /* may have changed while it waited */
         if (!write_window_admits(&writes->window, cost, client->writes_in_flight == 0)) {
@@ -217,6 +224,7 @@ static void send_all_that_fit(api_t *self)
         fair_charge(turn, clients_weighted_cost(client, cost));
         send(self, client->writes.first, &propose, &capacity);
     }
+    writes->window.must_yield = false;
     if (propose.count == 0) {
         free(propose.items);
         return;

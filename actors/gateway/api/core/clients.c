@@ -15,8 +15,7 @@ enum {
     SMALL_REQUEST_BYTES = 64 << 10,
     /* A client may hold this fraction of the free reserve, so the reserve shrinks geometrically and never runs out. */
     RESERVE_PARTS = 16,
-    FULL_WEIGHT = 256,
-    LEAST_WEIGHT = FULL_WEIGHT / LIMIT_GATEWAYS / 4
+    LEAST_WEIGHT = CLIENT_WEIGHT / LIMIT_GATEWAYS / 4
 };
 
 /* How far a gateway's use of a resource may move before the others see it: at most a thousandth of the limit. */
@@ -84,7 +83,7 @@ static api_user_t *open_user(api_clients_t *self, const bytes_t *name)
                          .refs = 1,
                          .write_turn.parent = &self->write_turns,
                          .read_turn.parent = &self->read_turns,
-                         .write_weight = FULL_WEIGHT};
+                         .write_weight = CLIENT_WEIGHT};
     if (self->siblings) {
         link_tallies(user->tallies, siblings_user(self->siblings, hash));
     }
@@ -258,11 +257,11 @@ size_t clients_weigh_writers(api_clients_t *self)
     for (size_t i = 0; i < self->write_turns.count; i++) {
         const fair_node_t *turn = self->write_turns.heap[i];
         if (turn->owner) { /* a client without a user */
-            sum += FULL_WEIGHT;
+            sum += CLIENT_WEIGHT;
             continue;
         }
         api_user_t *user = ((const api_client_t *)fair_next(turn)->owner)->user;
-        size_t weight = FULL_WEIGHT * (user->used[API_SHARE_WRITES] + 1) /
+        size_t weight = CLIENT_WEIGHT * (user->used[API_SHARE_WRITES] + 1) /
                         (used_by_user(user, API_SHARE_WRITES) + 1);
         user->write_weight = weight > LEAST_WEIGHT ? weight : LEAST_WEIGHT;
         sum += user->write_weight;
@@ -272,7 +271,7 @@ size_t clients_weigh_writers(api_clients_t *self)
 
 size_t clients_weighted_cost(const api_client_t *client, size_t cost)
 {
-    return client->user ? cost * FULL_WEIGHT / client->user->write_weight : cost;
+    return client->user ? cost * CLIENT_WEIGHT / client->user->write_weight : cost;
 }
 
 /* ---- back pressure ---- */
@@ -297,8 +296,7 @@ static size_t backlogged_in_member(const api_clients_t *self)
 bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes)
 {
     size_t total_bytes = used_in_member(self, API_SHARE_WRITES);
-    /* Only this gateway's own queue causes the turn that resumes a connection, so it must not be empty. */
-    if (total_bytes < CONNECTION_QUEUE_BYTES || self->used[API_SHARE_WRITES] == 0) {
+    if (total_bytes < CONNECTION_QUEUE_BYTES) {
         return true;
     }
     api_client_t *client = clients_open(self, connection);
@@ -330,12 +328,13 @@ void clients_resume(api_clients_t *self, const api_sink_t *sink)
 {
     size_t total_bytes = used_in_member(self, API_SHARE_WRITES);
     size_t connections = backlogged_in_member(self);
+    bool is_empty = total_bytes == 0;
     size_t kept = 0;
     for (size_t i = 0; i < self->paused_count; i++) {
         api_client_t *client = self->paused[i];
-        /* Waiting until half of its queue has drained lets the connection send in bulk. With an empty gateway queue,
+        /* Waiting until half of its queue has drained lets the connection send in bulk. When no write is queued,
          * nothing may cause another turn, so all connections resume. */
-        if (self->used[API_SHARE_WRITES] > 0 &&
+        if (!is_empty &&
             !has_room(2 * client->queued_bytes, client->wanted_bytes, total_bytes, connections)) {
             self->paused[kept++] = client;
             continue;

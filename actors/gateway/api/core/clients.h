@@ -10,6 +10,9 @@
 #include "actors/gateway/api/id_map.h"
 #include "base/table.h"
 
+/* The weight of a user, or of a client without one, in the whole member. */
+enum { CLIENT_WEIGHT = 256 };
+
 typedef struct {
     bytes_t *name;
     uint64_t hash;

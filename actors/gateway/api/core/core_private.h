@@ -80,8 +80,12 @@ typedef struct {
 typedef struct {
     bool is_subscribed; /* the applier sends an APPLIED for every span */
     uint64_t subscribed_until_us;
-    tally_t weight; /* of the clients whose writes are queued */
+    size_t weight; /* of the clients whose writes were queued at weighed_us */
     uint64_t weighed_us;
+    tally_t weight_tally;
+    uint64_t
+        clock_offset; /* added to the clock of the write queue, to compare it with the other gateways' */
+    bool has_queue; /* the other gateways wait for its clock */
 } sibling_state_t;
 
 struct api_core {
@@ -151,6 +155,8 @@ void api_siblings_init(api_t *self);
 void api_siblings_begin_flush(api_t *self);
 void api_siblings_end_turn(api_t *self);
 uint64_t api_siblings_deadline(const api_t *self);
+/* Returns the write queue's clock at which this gateway must yield to the others. Writes must be queued. */
+uint64_t api_siblings_write_clock_end(api_t *self);
 
 /* ---- api_calls.c ---- */
 /* Frees a call without notifying its client. */

@@ -16,19 +16,29 @@ enum {
     SLOW_BYTES_PER_US = 150,
     /* A proposal measures the base latency if at most this much was applied with it, from all gateways. */
     QUIET_BYTES = WINDOW_BYTES_MIN + 2 * WINDOW_EXPRESS_BYTES,
-    /* Rounds without such a measurement after which the gateway drains its window for one. A probe costs about two
+    /* Rounds without such a measurement after which the window is drained for one. A probe costs about two
      * rounds, so the interval doubles up to the maximum. It starts over when the base latency has risen, to confirm
      * that, and when the window is near its minimum, because the disk or the link may have become slower. */
     PROBE_ROUNDS_MIN = 4,
     PROBE_ROUNDS_MAX = 64,
     /* Added in each round, so that the windows of competing gateways converge. */
     INCREASE_BYTES = 192 << 10,
-    INITIAL_BYTES = 1 << 20
+    INITIAL_BYTES = 1 << 20,
+    TALLY_STEP_BYTES = 16 << 10
 };
 
 void write_window_init(write_window_t *self)
 {
-    *self = (write_window_t){.size = INITIAL_BYTES, .oldest = 1, .next = 1, .part = 1, .parts = 1};
+    *self = (write_window_t){.control = &self->own_control, .oldest = 1, .next = 1};
+    self->control->size = INITIAL_BYTES;
+}
+
+void write_window_share(write_window_t *self, siblings_t *siblings)
+{
+    self->control = &siblings->window;
+    self->control->size = INITIAL_BYTES;
+    self->used_tally.total = &siblings->window_used;
+    self->delivered_tally.total = &siblings->window_delivered;
 }
 
 void write_window_deinit(write_window_t *self)
@@ -39,9 +49,7 @@ void write_window_deinit(write_window_t *self)
 
 static uint64_t base_target_us(const write_window_t *self)
 {
-    uint64_t base_us =
-        self->shared_base_us ? earlier(self->shared_base_us, self->base_us) : self->base_us;
-    return BASE_FACTOR * base_us + QUEUE_US;
+    return BASE_FACTOR * self->control->base_us + QUEUE_US;
 }
 
 /* ---- proposals in flight ---- */
@@ -69,16 +77,28 @@ static bool fits_express(const write_window_t *self, size_t cost)
 }
 
 /* A whole window sent at once would pass through the log and the applier as one batch, leaving each of them idle while
- * the other works. It is therefore sent in two bursts. */
+ * the other works. It is therefore sent in two bursts. A gateway halves the part that the others do not use. */
 static bool is_burst_full(const write_window_t *self, size_t pending)
 {
-    return self->burst + pending >= self->size / 2;
+    size_t size = self->control->size;
+    size_t others = tally_others(&self->used_tally);
+    size_t burst = self->burst + pending;
+    return burst > 0 && 2 * burst + 1 + others >= size;
+}
+
+static size_t used_in_member(const write_window_t *self)
+{
+    return self->used + tally_others(&self->used_tally);
 }
 
 bool write_window_has_room(const write_window_t *self, size_t pending)
 {
-    size_t used = self->used + pending;
-    return self->is_probing ? used == 0 : used < self->size && !is_burst_full(self, pending);
+    if (self->must_yield) {
+        return false;
+    }
+    size_t used = used_in_member(self) + pending;
+    return self->control->is_probing ? used == 0
+                                     : used < self->control->size && !is_burst_full(self, pending);
 }
 
 bool write_window_admits(write_window_t *self, size_t cost, bool is_express)
@@ -90,6 +110,20 @@ bool write_window_admits(write_window_t *self, size_t cost, bool is_express)
     return is_express && fits_express(self, cost);
 }
 
+void write_window_reserve(write_window_t *self, size_t pending)
+{
+    if (self->used_tally.total && self->used + pending > self->used_tally.published) {
+        tally_set(&self->used_tally, self->used + pending, TALLY_STEP_BYTES);
+    }
+}
+
+static void start_measuring_rate(write_window_t *self, uint64_t now_us)
+{
+    self->round_us = now_us;
+    self->round_delivered = self->delivered;
+    self->round_others = tally_others(&self->delivered_tally);
+}
+
 uint64_t write_window_send(write_window_t *self, uint64_t request_id, size_t cost, uint64_t now_us)
 {
     if (self->next - self->oldest == self->capacity) {
@@ -97,14 +131,13 @@ uint64_t write_window_send(write_window_t *self, uint64_t request_id, size_t cos
     }
     bool is_express = !write_window_has_room(self, 0) && fits_express(self, cost);
     if (self->oldest == self->next) { /* idle time says nothing about the rate */
-        self->round_us = now_us;
-        self->round_delivered = self->delivered;
+        start_measuring_rate(self, now_us);
     }
     if (self->burst == 0) {
         self->burst_end_us = now_us + earlier(self->sample_us, base_target_us(self)) / 4;
     }
     self->burst += is_express ? 0 : cost;
-    if (self->is_probing && !self->probe && self->used == 0) {
+    if (self->control->is_probing && !self->probe && used_in_member(self) == 0) {
         self->probe = self->round_from = self->next;
     }
     *flight_at(self, self->next) = (window_flight_t){.request_id = request_id,
@@ -114,7 +147,14 @@ uint64_t write_window_send(write_window_t *self, uint64_t request_id, size_t cos
                                                      .cost = (uint32_t)cost,
                                                      .is_express = is_express};
     *(is_express ? &self->express_used : &self->used) += cost;
+    write_window_reserve(self, 0);
     return self->next++;
+}
+
+void write_window_publish(write_window_t *self)
+{
+    tally_set(&self->used_tally, self->used, 1);
+    tally_set(&self->delivered_tally, (size_t)self->delivered, 1);
 }
 
 void write_window_forget(write_window_t *self, uint64_t number)
@@ -155,7 +195,9 @@ void write_window_deliver(write_window_t *self, uint64_t number, uint64_t reques
     self->delivered += flight->cost;
     self->largest = flight->cost > self->largest ? flight->cost : self->largest;
     uint64_t latency_us = now_us > flight->sent_us ? now_us - flight->sent_us : 1;
-    self->base_us = earlier(self->base_us, latency_us);
+    if (latency_us < self->control->base_us) {
+        self->control->base_us = latency_us;
+    }
     if (number >= self->round_from) {
         self->sample = *flight;
         self->sample_us = latency_us;
@@ -182,32 +224,15 @@ uint64_t write_window_deadline(const write_window_t *self)
 
 /* ---- the size ---- */
 
-/* Never returns less than 2, so that each of the two bursts has room for a proposal. */
-static uint64_t own_part(const write_window_t *self, uint64_t bytes)
-{
-    uint64_t part = bytes * self->part / self->parts;
-    return part > 2 ? part : 2;
-}
-
 static void resize(write_window_t *self, uint64_t size)
 {
-    uint64_t least = own_part(self, WINDOW_BYTES_MIN);
-    uint64_t most = own_part(self, WINDOW_BYTES_MAX);
-    size = size < most ? size : most;
-    self->size = (size_t)(size > least ? size : least);
-}
-
-void write_window_share(write_window_t *self, size_t part, size_t parts, uint64_t base_us)
-{
-    self->part = part;
-    self->parts = parts;
-    self->shared_base_us = base_us;
-    resize(self, self->size);
+    size = size < WINDOW_BYTES_MAX ? size : WINDOW_BYTES_MAX;
+    self->control->size = (size_t)(size > WINDOW_BYTES_MIN ? size : WINDOW_BYTES_MIN);
 }
 
 void write_window_shrink(write_window_t *self)
 {
-    resize(self, self->size / 2);
+    resize(self, self->control->size / 2);
 }
 
 /* Any lower latency lowers the base. Only a nearly empty pipeline may raise it: otherwise two gateways would mistake
@@ -215,60 +240,84 @@ void write_window_shrink(write_window_t *self)
  * that a stall does not raise it. */
 static void update_base(write_window_t *self, uint64_t own_bytes)
 {
+    window_control_t *control = self->control;
     uint64_t total_bytes = self->applied - self->sample.applied;
     total_bytes = total_bytes > own_bytes ? total_bytes : own_bytes;
     uint64_t queue_us = total_bytes / SLOW_BYTES_PER_US;
     uint64_t estimate_us = self->sample_us > queue_us ? self->sample_us - queue_us : 0;
-    if (!self->has_base) {
+    if (!control->has_base) {
         /* If all writes are large, the cautious estimate can be zero even on a slow disk, and the window would then
          * stay at one write. Any small write corrects a first estimate that is too high. */
-        self->has_base = true;
-        self->base_us =
+        control->base_us =
             self->sample_us - earlier(self->sample_us, total_bytes / WINDOW_BYTES_PER_US);
-        self->quiet_us[0] = self->quiet_us[1] = UINT64_MAX;
-        self->busy_rounds = self->probe_rounds = PROBE_ROUNDS_MIN;
+        control->quiet_us[0] = control->quiet_us[1] = UINT64_MAX;
+        self->busy_rounds = control->probe_rounds = PROBE_ROUNDS_MIN;
+        control->has_base = true;
     }
     self->busy_rounds++;
     if (own_bytes <= self->largest + WINDOW_EXPRESS_BYTES &&
         total_bytes <= self->largest + QUIET_BYTES) {
-        uint64_t lowest_us = earlier(earlier(self->quiet_us[0], self->quiet_us[1]), estimate_us);
-        if (lowest_us > self->base_us) {
-            self->probe_rounds = lowest_us > self->base_us + self->base_us / 4 ? PROBE_ROUNDS_MIN
-                                                                               : self->probe_rounds;
-            self->base_us = lowest_us;
+        uint64_t lowest_us =
+            earlier(earlier(control->quiet_us[0], control->quiet_us[1]), estimate_us);
+        if (lowest_us > control->base_us) {
+            control->probe_rounds = lowest_us > control->base_us + control->base_us / 4
+                                        ? PROBE_ROUNDS_MIN
+                                        : control->probe_rounds;
+            control->base_us = lowest_us;
         }
-        self->quiet_us[1] = self->quiet_us[0];
-        self->quiet_us[0] = estimate_us;
+        control->quiet_us[1] = control->quiet_us[0];
+        control->quiet_us[0] = estimate_us;
         self->busy_rounds = 0;
     }
 }
 
 /* Moves toward the size that would meet the target, by at most a factor of two, so one slow round does little harm. A
  * window that was not full says nothing about a larger one. */
-static void end_round(write_window_t *self, uint64_t now_us)
+static void adjust_size(write_window_t *self, uint64_t delivered, uint64_t now_us)
 {
-    update_base(self, self->delivered - self->sample.delivered);
     size_t largest = self->largest < LARGEST_BYTES_MAX ? self->largest : LARGEST_BYTES_MAX;
     uint64_t target_us = base_target_us(self) + largest / WINDOW_BYTES_PER_US;
     uint64_t round_us = now_us > self->round_us ? now_us - self->round_us : 1;
-    uint64_t wanted = (self->delivered - self->round_delivered) * target_us / round_us +
-                      own_part(self, INCREASE_BYTES);
-    if (!self->is_probing && wanted > self->size && self->was_full) {
-        resize(self, wanted < 2 * (uint64_t)self->size ? wanted : 2 * (uint64_t)self->size);
-    } else if (!self->is_probing && wanted < self->size && self->sample_us > target_us) {
-        resize(self, (self->size + wanted) / 2);
+    uint64_t wanted = delivered * target_us / round_us + INCREASE_BYTES;
+    uint64_t size = self->control->size;
+    if (wanted > size && self->was_full) {
+        resize(self, wanted < 2 * size ? wanted : 2 * size);
+    } else if (wanted < size && self->sample_us > target_us) {
+        resize(self, (size + wanted) / 2);
     }
-    if (self->size <= 2 * own_part(self, WINDOW_BYTES_MIN)) {
-        self->probe_rounds = PROBE_ROUNDS_MIN;
-    }
-    if (self->was_full && self->busy_rounds >= self->probe_rounds) {
-        self->probe_rounds *= self->probe_rounds < PROBE_ROUNDS_MAX ? 2 : 1;
-        self->is_probing = true;
+}
+
+static void probe_if_due(write_window_t *self)
+{
+    window_control_t *control = self->control;
+    if (self->probes_seen != control->probes) { /* another gateway has started one */
+        self->probes_seen = control->probes;
         self->busy_rounds = 0;
     }
+    if (control->size <= (size_t)2 * WINDOW_BYTES_MIN) {
+        control->probe_rounds = PROBE_ROUNDS_MIN;
+    }
+    unsigned rounds = control->probe_rounds;
+    if (self->was_full && self->busy_rounds >= rounds) {
+        control->probe_rounds = rounds < PROBE_ROUNDS_MAX ? 2 * rounds : rounds;
+        control->is_probing = true;
+        self->probes_seen = ++control->probes;
+        self->busy_rounds = 0;
+    }
+}
+
+static void end_round(write_window_t *self, uint64_t now_us)
+{
+    update_base(self, self->delivered - self->sample.delivered);
+    uint64_t own = self->delivered - self->round_delivered;
+    uint64_t all = own + (tally_others(&self->delivered_tally) - self->round_others);
+    /* A gateway with little of the traffic does not know the others' largest proposals, so its target is too low. */
+    if (!self->control->is_probing && own * LIMIT_GATEWAYS >= all) {
+        adjust_size(self, all, now_us);
+    }
+    probe_if_due(self);
     self->round_from = self->next;
-    self->round_us = now_us;
-    self->round_delivered = self->delivered;
+    start_measuring_rate(self, now_us);
     self->sample.cost = 0;
     self->largest = 0;
     self->was_full = false;
@@ -289,7 +338,7 @@ void write_window_update(write_window_t *self, uint64_t now_us)
         write_window_forget(self, self->oldest);
     }
     if (self->probe && self->probe < self->oldest) {
-        self->is_probing = false;
+        self->control->is_probing = false;
         self->probe = 0;
     }
 }

@@ -3,12 +3,16 @@
  * The log and the applier work in order, so a write waits for everything that any gateway has proposed before it. The
  * window keeps that queue short and leaves the backlog in the gateways, where clients take turns. It is sized like a
  * delay-based congestion window: the measured rate of results times a target latency. docs/internals/design.md has the
- * reasoning. */
+ * reasoning.
+ *
+ * A member's gRPC gateways share one window. Each tracks its own proposals, and counts the others' against the size. */
 #pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+#include "actors/gateway/api/siblings.h"
 
 enum {
     WINDOW_BYTES_MIN = 256 << 10,
@@ -32,7 +36,7 @@ typedef struct {
 } window_flight_t;
 
 typedef struct {
-    size_t size;
+    window_control_t *control; /* own_control, or the member's */
     size_t used, express_used;
     window_flight_t *flights; /* a ring, indexed by flight number */
     size_t capacity;          /* a power of two */
@@ -43,6 +47,7 @@ typedef struct {
     /* A round ends with the result of a proposal that was sent during it. */
     uint64_t round_from;
     uint64_t round_us, round_delivered; /* the time and `delivered` at its start */
+    size_t round_others;                /* the same for the other gateways */
     window_flight_t sample;             /* the last such proposal; cost 0 = none yet */
     uint64_t sample_us;                 /* its latency */
     size_t largest;                     /* the highest cost in this round */
@@ -51,25 +56,27 @@ typedef struct {
     size_t burst;          /* the cost of the proposals in the current burst */
     uint64_t burst_end_us; /* when the next burst may start */
 
-    uint64_t base_us;      /* the latency of a small write on an idle cluster */
-    uint64_t quiet_us[2];  /* the previous estimates of it */
-    unsigned busy_rounds;  /* since the last estimate or probe */
-    unsigned probe_rounds; /* after which the next probe is due */
-    bool has_base;
-    bool is_probing; /* the pipeline is being drained to measure base_us */
-    uint64_t probe;  /* the flight that measures it; 0 = not sent yet */
+    unsigned busy_rounds; /* since the last estimate of the base latency, or the last probe */
+    unsigned probes_seen; /* of control->probes */
+    uint64_t probe;       /* the flight that measures the base latency; 0 = not sent yet */
 
-    size_t part, parts;      /* the fraction of the member's window that this gateway is due */
-    uint64_t shared_base_us; /* the lowest base latency of the gateways that compete; 0 = none */
+    bool must_yield; /* set by the caller: any room is for the clients of other gateways */
+    tally_t used_tally, delivered_tally;
+    window_control_t own_control;
 } write_window_t;
 
+/* The window must not be moved afterward. */
 void write_window_init(write_window_t *self);
+/* Makes this the gateway's part of the member's window. Call it before any gateway runs. */
+void write_window_share(write_window_t *self, siblings_t *siblings);
 void write_window_deinit(write_window_t *self);
 
 /* Returns true if there is room for a proposal after others that cost `pending` in total. */
 bool write_window_has_room(const write_window_t *self, size_t pending);
 /* Returns true if a proposal may be sent now. `is_express` says that its client has nothing in flight. */
 bool write_window_admits(write_window_t *self, size_t cost, bool is_express);
+/* Keeps the other gateways from taking the room for proposals that cost `pending` and will be sent in this turn. */
+void write_window_reserve(write_window_t *self, size_t pending);
 /* Returns the proposal's flight number. */
 uint64_t write_window_send(write_window_t *self, uint64_t request_id, size_t cost, uint64_t now_us);
 /* Handles a result. `flight` is 0 if the call has ended; its proposal has still been using the window. */
@@ -79,9 +86,8 @@ void write_window_deliver(write_window_t *self, uint64_t flight, uint64_t reques
 void write_window_forget(write_window_t *self, uint64_t flight);
 /* Releases all proposals. */
 void write_window_clear(write_window_t *self);
-/* Scales the window's bounds and its growth to `part` of `parts`. Competing windows converge to sizes in proportion to
- * their growth. `base_us` is the lowest base latency among them, or 0. */
-void write_window_share(write_window_t *self, size_t part, size_t parts, uint64_t base_us);
+/* Tells the other gateways exactly what is in flight. Call it at the end of each turn if the window is shared. */
+void write_window_publish(write_window_t *self);
 /* Halves the window. */
 void write_window_shrink(write_window_t *self);
 /* Notes the member's applied index, and the bytes of all entries that it has applied. */

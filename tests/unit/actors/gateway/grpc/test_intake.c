@@ -1,6 +1,7 @@
 /* What other connections' large transfers may do to an HTTP/2 connection. */
 #include "actors/gateway/grpc/h2_private.h"
 #include "actors/gateway/web/pages.h"
+#include "base/xalloc.h"
 #include "tests/support/h2_fixture.h"
 
 enum { MIB = 1 << 20, SECOND_US = 1000000, OTHERS = 200 };
@@ -219,4 +220,111 @@ TEST(one_output_encodes_only_a_few_of_many_json_responses)
     for (size_t i = 0; i < COUNT; i++) {
         assert_true(f->peer->streams[i].closed && f->peer->streams[i].body.len > VALUE_BYTES);
     }
+}
+
+/* ---- several gateways ---- */
+
+typedef struct {
+    siblings_t siblings;
+    calls_t *calls[2];
+    api_t api;
+} two_gateways_t;
+
+static int set_up_two(void **state)
+{
+    two_gateways_t *two = *state = xcalloc(1, sizeof *two);
+    for (unsigned i = 0; i < 2; i++) {
+        two->calls[i] = calls_new();
+        calls_share_limits(two->calls[i], &two->siblings, i);
+    }
+    for (size_t i = 0; i < OTHERS; i++) {
+        others[i] = (conn_t){.id = 100 + i};
+    }
+    return 0;
+}
+
+static int tear_down_two(void **state)
+{
+    two_gateways_t *two = *state;
+    calls_destroy(&two->calls[0]);
+    calls_destroy(&two->calls[1]);
+    free(two);
+    return 0;
+}
+
+FIXTURE(set_up_two, tear_down_two)
+
+TEST(bytes_that_one_gateway_has_received_count_at_the_others)
+{
+    two_gateways_t *two = *state;
+    const size_t most = LIMIT_RECEIVING_BYTES / 4 * 3;
+    assert_true(intake_charge(calls_intake(two->calls[0]), &others[0], most));
+    assert_false(intake_charge(calls_intake(two->calls[1]), &others[1], 8 * MIB));
+    intake_refund(calls_intake(two->calls[0]), &others[0], most);
+    assert_true(intake_charge(calls_intake(two->calls[1]), &others[1], 8 * MIB));
+}
+
+/* Asks for a grant every `interval_us`, for one connection after another. Returns how many it got, up to `most`. */
+static size_t take_grants(two_gateways_t *two, size_t gateway, size_t most, uint64_t interval_us)
+{
+    intake_t *own = calls_intake(two->calls[gateway]);
+    conn_t *conns = &others[gateway * OTHERS / 2];
+    const intake_request_t request = {.bytes = 2 * MIB};
+    size_t count = 0;
+    for (uint64_t i = 0; i < OTHERS / 2 && count < most; i++) {
+        count += intake_grant(own, &two->api, &conns[count], request, i * interval_us);
+    }
+    return count;
+}
+
+TEST(gateways_that_receive_large_requests_divide_the_grants)
+{
+    assert_int_equal(take_grants(*state, 0, 1, 0), 1);
+    assert_in_range(take_grants(*state, 1, OTHERS, 0), 6, 8); /* 16 MiB */
+}
+
+TEST(a_huge_request_waits_for_one_at_another_gateway_but_not_forever)
+{
+    two_gateways_t *two = *state;
+    const intake_request_t huge = {.bytes = 30 * MIB};
+    intake_t *second = calls_intake(two->calls[1]);
+    assert_true(intake_grant(calls_intake(two->calls[0]), &two->api, &others[0], huge, 0));
+    assert_false(intake_grant(second, &two->api, &others[1], huge, 0));
+    assert_true(intake_grant(second, &two->api, &others[1], huge, intake_deadline(second, &others[1])));
+    assert_false(intake_grant(second, &two->api, &others[2], huge, SECOND_US));
+    assert_false(intake_grant(second, &two->api, &others[2], huge, 2 * SECOND_US));
+    assert_true(intake_grant(second, &two->api, &others[2], huge, 3 * SECOND_US));
+}
+
+TEST(a_released_grant_counts_at_the_other_gateways_until_the_turn_ends)
+{
+    two_gateways_t *two = *state;
+    const intake_request_t huge = {.bytes = 30 * MIB};
+    intake_t *first = calls_intake(two->calls[0]);
+    intake_t *second = calls_intake(two->calls[1]);
+    assert_true(intake_grant(first, &two->api, &others[0], huge, 0));
+    intake_release(first, &others[0], huge.bytes);
+    assert_false(intake_grant(second, &two->api, &others[1], huge, 0));
+    intake_publish(first);
+    assert_true(intake_grant(second, &two->api, &others[1], huge, 0));
+}
+
+TEST(the_grants_of_stalled_senders_are_bounded_for_the_member)
+{
+    size_t count = take_grants(*state, 0, OTHERS, SECOND_US);
+    count += take_grants(*state, 1, OTHERS, SECOND_US);
+    assert_in_range(2 * count, 100, LIMIT_RECEIVING_BYTES / 2 / MIB + 16);
+}
+
+TEST(calls_that_are_open_at_one_gateway_count_at_the_others)
+{
+    two_gateways_t *two = *state;
+    size_t counts[2] = {0};
+    for (size_t i = 0; i < 2; i++) {
+        while (calls_open(two->calls[i], &others[i], 1)) {
+            counts[i]++;
+        }
+    }
+    assert_in_range(counts[0] + counts[1], LIMIT_CALLS / 2, LIMIT_CALLS);
+    assert_true(counts[1] > 0);
 }

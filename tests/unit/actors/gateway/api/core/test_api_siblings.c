@@ -4,6 +4,7 @@
 #include "actors/gateway/api/core/clients.h"
 #include "actors/gateway/api/core/read_memory.h"
 #include "base/xalloc.h"
+#include "messages/version.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -39,6 +40,38 @@ TEST(an_idle_gateway_knows_how_far_the_applier_is_behind)
     api_status_t status = api_status(rig->api);
     assert_int_equal(status.commit_index - status.applied_index, 500);
     api_rig_free(&rig);
+    free(siblings);
+}
+
+/* Returns true if the gateway proposes the put, and false if it proposes the NOSPACE alarm instead. */
+static bool fits_quota(api_rig_t *rig, size_t bytes)
+{
+    Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
+    request.key = rig_text("k");
+    request.value = (ProtobufCBinaryData){.data = xcalloc(1, bytes), .len = bytes};
+    api_rig_unary(rig, METHOD_PUT, &request);
+    free(request.value.data);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    bool is_put = bytes_len(msg->u.propose.items[0].payload) > bytes;
+    msg_free(&msg);
+    return is_put;
+}
+
+TEST(a_write_in_flight_at_one_gateway_uses_up_the_quota_at_the_others)
+{
+    enum { QUOTA = 200000 };
+    siblings_t *siblings = xcalloc(1, sizeof *siblings);
+    api_rig_t *rigs[2];
+    for (unsigned i = 0; i < 2; i++) {
+        rigs[i] = api_rig_new(&(rig_options_t){.quota_bytes = QUOTA, .siblings = siblings, .sibling_index = i});
+        api_rig_ready(rigs[i]);
+        api_rig_level(rigs[i], LEVEL_ALARMS);
+        assert_true(fits_quota(rigs[i], 10)); /* it measures the free space */
+    }
+    assert_true(fits_quota(rigs[0], QUOTA * 3 / 5));
+    assert_false(fits_quota(rigs[1], QUOTA * 3 / 5));
+    api_rig_free(&rigs[0]);
+    api_rig_free(&rigs[1]);
     free(siblings);
 }
 
@@ -85,6 +118,21 @@ TEST(one_client_can_use_a_whole_limit_and_then_only_the_reserve_is_left)
     const api_client_t *other = pair[1].call.client;
     assert_false(clients_admit(&pair[1].clients, other, API_SHARE_HELD, BUDGET / 2, BUDGET));
     assert_true(clients_admit(&pair[1].clients, other, API_SHARE_HELD, BUDGET / 32, BUDGET));
+    close_pair(pair, siblings);
+}
+
+TEST(a_user_that_is_heavy_at_one_gateway_is_heavy_at_the_others)
+{
+    siblings_t *siblings = xcalloc(1, sizeof *siblings);
+    sibling_rig_t pair[2] = {0};
+    open_pair(pair, siblings);
+    bytes_t *name = bytes_new("heavy", 5);
+    for (size_t i = 0; i < 2; i++) {
+        clients_set_user(&pair[i].clients, &pair[i].call, name);
+    }
+    bytes_unref(&name);
+    clients_hold(&pair[0].clients, &pair[0].call, API_SHARE_HELD, BUDGET * 3 / 2);
+    assert_false(clients_admit(&pair[1].clients, pair[1].call.client, API_SHARE_HELD, 100, BUDGET));
     close_pair(pair, siblings);
 }
 

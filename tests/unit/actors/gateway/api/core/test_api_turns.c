@@ -470,3 +470,145 @@ TEST(long_reads_take_turns_by_client_and_not_by_call)
     }
     assert_int_equal(count_succeeded(rig, modest - 32, 32), 0);
 }
+
+/* ---- several gateways ---- */
+
+enum { GATEWAYS = 4 };
+
+typedef struct {
+    siblings_t siblings;
+    api_rig_t *rigs[GATEWAYS];
+    api_rig_t *senders[RIG_CALLS_MAX]; /* of the proposals in `sent` */
+} member_t;
+
+static int setup_member(void **state)
+{
+    member_t *member = *state = xcalloc(1, sizeof *member);
+    for (unsigned i = 0; i < GATEWAYS; i++) {
+        member->rigs[i] = api_rig_new(&(rig_options_t){.siblings = &member->siblings, .sibling_index = i});
+        api_rig_ready(member->rigs[i]);
+    }
+    memset(&sent, 0, sizeof sent);
+    return 0;
+}
+
+static int teardown_member(void **state)
+{
+    member_t *member = *state;
+    for (size_t i = 0; i < GATEWAYS; i++) {
+        api_rig_free(&member->rigs[i]);
+    }
+    free(member);
+    return 0;
+}
+
+FIXTURE(setup_member, teardown_member)
+
+static void note_sender(member_t *member, api_rig_t *rig, size_t first)
+{
+    while (first < sent.count) {
+        member->senders[first++] = rig;
+    }
+}
+
+static void turn_all(member_t *member, uint64_t after_us)
+{
+    for (size_t i = 0; i < GATEWAYS; i++) {
+        size_t first = sent.count;
+        member->rigs[i]->core.now_us += after_us;
+        turn(member->rigs[i]);
+        note_sender(member, member->rigs[i], first);
+    }
+}
+
+/* The gateway that gets a result is the first to see the room in the window. */
+static void answer_in_member(member_t *member, size_t count, uint64_t interval_us)
+{
+    for (size_t i = 0; i < count; i++) {
+        turn_all(member, interval_us);
+        api_rig_t *rig = member->senders[sent.answered];
+        size_t first = sent.count;
+        answer(rig, 0);
+        note_sender(member, rig, first);
+    }
+}
+
+static uint64_t flood(api_rig_t *rig, uint64_t connection, const char *user, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        put_as(rig, connection, user, 16384);
+    }
+    return rig->last_call + 1 - count;
+}
+
+TEST(all_gateways_together_fill_one_window)
+{
+    member_t *member = *state;
+    for (size_t i = 0; i < GATEWAYS; i++) {
+        put(member->rigs[i], CARELESS, MIB);
+    }
+    uint64_t modest = put(member->rigs[1], MODEST, 10);
+    turn_all(member, 0);
+    assert_true(is_sent(member->rigs[1], modest));
+    assert_int_equal(sent.count, 2);
+    assert_in_range(api_ops.deadline(member->rigs[3]->api), 0, member->rigs[3]->core.now_us + 1000);
+    answer_in_member(member, GATEWAYS + 1, 1000);
+    assert_int_equal(member->siblings.window_used + member->siblings.write_weights, 0);
+}
+
+TEST(a_user_at_one_gateway_gets_as_much_as_a_user_at_all_of_them)
+{
+    member_t *member = *state;
+    for (size_t i = 0; i < GATEWAYS; i++) {
+        enable_users(member->rigs[i]);
+        flood(member->rigs[i], CARELESS, "many", 400);
+    }
+    uint64_t first = flood(member->rigs[2], MODEST, "one", 800);
+    answer_in_member(member, 300, 200);
+    size_t before = count_succeeded(member->rigs[2], first, 800);
+    answer_in_member(member, 800, 200);
+    assert_in_range(count_succeeded(member->rigs[2], first, 800) - before, 330, 470);
+}
+
+TEST(connections_get_equal_shares_wherever_they_are_and_whenever_they_start)
+{
+    member_t *member = *state;
+    for (uint64_t i = 0; i < 3; i++) {
+        flood(member->rigs[0], 10 + i, NULL, 600);
+    }
+    answer_in_member(member, 600, 200);
+    uint64_t first = flood(member->rigs[1], MODEST, NULL, 800);
+    answer_in_member(member, 800, 200);
+    assert_in_range(count_succeeded(member->rigs[1], first, 800), 170, 230);
+}
+
+TEST(a_large_request_waits_for_the_queues_of_other_gateways)
+{
+    member_t *member = *state;
+    api_rig_t *idle = member->rigs[1];
+    idle->api->sink.resume = on_resume;
+    for (uint64_t i = 0; i < 20; i++) {
+        put(member->rigs[0], 10 + i, MIB);
+    }
+    assert_false(api_may_receive(idle->api, MODEST, 8 * MIB));
+    turn_all(member, 0);
+    assert_int_equal(sent.resumed, 0);
+    assert_in_range(api_ops.deadline(idle->api), 0, idle->core.now_us + 2000);
+    answer_in_member(member, 10, 1000);
+    assert_int_equal(sent.resumed, MODEST);
+}
+
+TEST(a_lost_proposal_of_an_idle_gateway_does_not_block_the_others)
+{
+    member_t *member = *state;
+    api_rig_t *idle = member->rigs[1];
+    uint64_t lost = put(idle, CARELESS, MIB);
+    turn_all(member, 0);
+    api_call_cancel(idle->api, lost);
+    uint64_t call = put(member->rigs[2], MODEST, MIB);
+    turn_all(member, SECOND);
+    assert_false(is_sent(member->rigs[2], call));
+    assert_in_range(api_ops.deadline(idle->api), 0, idle->core.now_us + SECOND);
+    turn_all(member, SECOND);
+    assert_true(is_sent(member->rigs[2], call));
+}

@@ -12,6 +12,7 @@ typedef struct {
     size_t cost, outstanding; /* of each flooding gateway */
     size_t floods;            /* the next one starts a second later */
     bool is_unlimited;        /* the window is ignored */
+    bool is_shared;           /* the gateways belong to one member */
     uint64_t stall_at_us;     /* the applier then stops for a second */
     uint64_t slow_at_us;      /* syncs take 1 ms until then */
 } scenario_t;
@@ -24,6 +25,7 @@ typedef struct {
 typedef struct {
     scenario_t is;
     write_window_t windows[GATEWAYS]; /* the last gateway has the modest client */
+    siblings_t siblings;
     size_t in_flight[GATEWAYS];
     entry_t log[RING];
     uint64_t sent, written, applying, applied, applied_bytes;
@@ -89,6 +91,9 @@ static outcome_t run(scenario_t scenario)
     m->is = scenario;
     for (size_t g = 0; g < GATEWAYS; g++) {
         write_window_init(&m->windows[g]);
+        if (scenario.is_shared) {
+            write_window_share(&m->windows[g], &m->siblings);
+        }
     }
     for (m->now_us = TICK_US; m->now_us < 6 * SECOND; m->now_us += TICK_US) {
         apply(m, m->now_us >= 4 * SECOND);
@@ -99,6 +104,7 @@ static outcome_t run(scenario_t scenario)
                    (scenario.is_unlimited || write_window_admits(&m->windows[g], scenario.cost, false))) {
                 propose(m, g, scenario.cost);
             }
+            write_window_publish(&m->windows[g]);
         }
         if (m->now_us % 10000 == 0 && m->in_flight[GATEWAYS - 1] == 0) {
             propose(m, GATEWAYS - 1, SMALL);
@@ -163,6 +169,21 @@ TEST(two_floods_share_the_log_without_raising_each_other_s_target)
         outcome_t outcome = expect(scenarios[i], 50, 80);
         assert_in_range(100 * outcome.bytes[1] / outcome.total, 10, 90);
     }
+}
+
+TEST(a_shared_window_adapts_like_that_of_one_gateway)
+{
+    const scenario_t fast = {.is_shared = true, .floods = 2, .sync_us = 1000, .bytes_per_us = 200, SMALL_PUTS};
+    scenario_t large = fast;
+    large.cost = MIB;
+    large.outstanding = 64;
+    scenario_t slow = fast;
+    slow.sync_us = 50000;
+    slow.slow_at_us = SECOND;
+    slow.outstanding = 2000;
+    expect(fast, 20, 80);
+    expect(large, 40, 80);
+    expect(slow, 200, 80);
 }
 
 TEST(the_window_recovers_from_a_stall)
