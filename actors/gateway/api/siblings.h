@@ -26,10 +26,11 @@ typedef struct {
  * do so at once, one adjustment is lost, and the next round makes up for it. */
 typedef struct {
     _Atomic size_t size;
-    _Atomic uint64_t base_us;      /* the latency of a small write on an idle cluster */
-    _Atomic uint64_t quiet_us[2];  /* the previous estimates of it */
-    _Atomic unsigned probe_rounds; /* after which the next probe is due */
-    _Atomic unsigned probes;       /* started so far */
+    _Atomic uint64_t base_us;             /* the latency of a small write on an idle cluster */
+    _Atomic uint64_t quiet_us[2];         /* the previous estimates of it */
+    _Atomic unsigned probe_rounds;        /* after which the next probe is due */
+    _Atomic unsigned probes;              /* started so far */
+    _Atomic uint64_t overloaded_until_us; /* refusals before this time do not shrink it again */
     _Atomic bool has_base;
     _Atomic bool is_probing; /* the pipeline is being drained to measure base_us */
 } window_control_t;

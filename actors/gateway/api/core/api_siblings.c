@@ -52,8 +52,20 @@ int64_t api_newest_revision(const api_t *self)
     return revision > self->revision ? revision : self->revision;
 }
 
+/* Queued writes wait for the other gateways' proposals too, so their results keep them from timing out. */
+static void note_progress_of_others(api_t *self)
+{
+    api_core_t *core = self->core;
+    size_t delivered = tally_others(&core->writes.window.delivered_tally);
+    if (delivered != core->siblings.others_delivered) {
+        core->siblings.others_delivered = delivered;
+        core->writes.progress_us = self->now_us;
+    }
+}
+
 void api_siblings_begin_flush(api_t *self)
 {
+    note_progress_of_others(self);
     /* Another gateway may have read a span that the applier has written but not published yet. */
     self->core->view_stale = true;
     uint64_t commit = self->cfg.applier->newest_commit;
@@ -121,7 +133,7 @@ static uint64_t lowest_other_clock(const api_t *self)
     return lowest;
 }
 
-uint64_t api_siblings_write_clock_end(api_t *self)
+uint64_t api_siblings_write_credit(api_t *self)
 {
     api_core_t *core = self->core;
     sibling_state_t *state = &core->siblings;
@@ -138,7 +150,7 @@ uint64_t api_siblings_write_clock_end(api_t *self)
     uint64_t lead = (uint64_t)core->writes.window.control->size * CLIENT_WEIGHT /
                     (state->weight + tally_others(&state->weight_tally));
     uint64_t end = lowest + lead + 1;
-    return end > state->clock_offset ? end - state->clock_offset : 0;
+    return end > own_clock(core) ? end - own_clock(core) : 0;
 }
 
 static void publish_writes(api_t *self)

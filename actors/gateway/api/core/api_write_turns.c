@@ -168,8 +168,12 @@ void api_slow_writes(api_t *self)
 {
     write_turns_t *writes = &self->core->writes;
     if (writes->retry_us <= self->now_us) {
-        write_window_shrink(&writes->window);
+        window_control_t *control = writes->window.control;
         writes->retry_us = self->now_us + REFUSED_RETRY_US;
+        if (control->overloaded_until_us <= self->now_us) { /* once for all gateways */
+            control->overloaded_until_us = writes->retry_us;
+            write_window_shrink(&writes->window);
+        }
     }
 }
 
@@ -211,17 +215,24 @@ static void send_all_that_fit(api_t *self)
         send(self, writes->batch.first, &propose, &capacity);
     }
     const fair_node_t *queue = &self->core->clients.write_turns;
-    uint64_t clock_end =
-        self->cfg.siblings && queue->count ? api_siblings_write_clock_end(self) : UINT64_MAX;
+    uint64_t credit =
+        self->cfg.siblings && queue->count ? api_siblings_write_credit(self) : UINT64_MAX;
     fair_node_t *turn = NULL;
     while ((turn = fair_next(queue))) {
-        writes->window.must_yield = queue->clock >= clock_end;
+        writes->window.must_yield = credit == 0;
         api_client_t *client = turn->owner;
         size_t cost = cost_of(client->writes.first); /* may have changed while it waited */
         if (!write_window_admits(&writes->window, cost, client->writes_in_flight == 0)) {
             break;
         }
+        uint64_t before = queue->clock;
         fair_charge(turn, clients_weighted_cost(client, cost));
+        if (credit == 0) {
+            /* An express write needs no credit. If it counted, a stream of them would put this gateway so far ahead of
+             * the others that its larger writes would stall. */
+            self->core->siblings.clock_offset -= queue->clock - before;
+        }
+        credit -= earlier(credit, queue->clock - before);
         send(self, client->writes.first, &propose, &capacity);
     }
     writes->window.must_yield = false;

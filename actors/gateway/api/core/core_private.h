@@ -85,7 +85,8 @@ typedef struct {
     tally_t weight_tally;
     uint64_t
         clock_offset; /* added to the clock of the write queue, to compare it with the other gateways' */
-    bool has_queue; /* the other gateways wait for its clock */
+    size_t others_delivered; /* the cost of the other gateways' results, as last seen */
+    bool has_queue;          /* the other gateways wait for its clock */
 } sibling_state_t;
 
 struct api_core {
@@ -155,8 +156,8 @@ void api_siblings_init(api_t *self);
 void api_siblings_begin_flush(api_t *self);
 void api_siblings_end_turn(api_t *self);
 uint64_t api_siblings_deadline(const api_t *self);
-/* Returns the write queue's clock at which this gateway must yield to the others. Writes must be queued. */
-uint64_t api_siblings_write_clock_end(api_t *self);
+/* Returns how far the write queue's clock may advance before this gateway must yield. Writes must be queued. */
+uint64_t api_siblings_write_credit(api_t *self);
 
 /* ---- api_calls.c ---- */
 /* Frees a call without notifying its client. */

@@ -251,7 +251,8 @@ static void update_base(write_window_t *self, uint64_t own_bytes)
         control->base_us =
             self->sample_us - earlier(self->sample_us, total_bytes / WINDOW_BYTES_PER_US);
         control->quiet_us[0] = control->quiet_us[1] = UINT64_MAX;
-        self->busy_rounds = control->probe_rounds = PROBE_ROUNDS_MIN;
+        self->busy_rounds = PROBE_ROUNDS_MIN;
+        control->probe_rounds = PROBE_ROUNDS_MIN;
         control->has_base = true;
     }
     self->busy_rounds++;

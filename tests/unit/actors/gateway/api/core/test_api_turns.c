@@ -79,7 +79,8 @@ static void answer(api_rig_t *rig, uint64_t after_us)
     msg_t *msg = msg_new(MSG_RESULT);
     msg->u.result.count = 1;
     msg->u.result.items = xcalloc(1, sizeof(result_t));
-    msg->u.result.items[0] = (result_t){.req_id = sent.ids[sent.answered++], .revision = 1, .work_us = sent.work_us};
+    msg->u.result.items[0] =
+        (result_t){.req_id = sent.ids[sent.answered++], .revision = 1, .work_us = sent.work_us};
     core_test_send(&rig->core, ACTOR_APPLIER, &msg);
     turn(rig);
 }
@@ -189,7 +190,8 @@ static void enable_users(api_rig_t *rig)
         auth_user_deinit(&user);
         buf_deinit(&row);
     }
-    assert_int_equal(mvcc_auth_set_state(rig->mvcc, &(auth_state_t){.is_enabled = true, .revision = 3}), 0);
+    assert_int_equal(
+        mvcc_auth_set_state(rig->mvcc, &(auth_state_t){.is_enabled = true, .revision = 3}), 0);
     mvcc_entry_end(rig->mvcc);
     assert_int_equal(mvcc_commit(rig->mvcc), 0);
     rig->users_index = rig->index;
@@ -281,7 +283,8 @@ TEST(writes_that_an_overloaded_leader_refuses_are_sent_again_in_order)
     turn(rig);
     put(rig, MODEST, 10);
     msg_t *msg = msg_new(MSG_REJECTED);
-    msg->u.refusal = (msg_refusal_t){.req_ids = xmemdup(sent.ids, 2 * sizeof *sent.ids), .count = 2,
+    msg->u.refusal = (msg_refusal_t){.req_ids = xmemdup(sent.ids, 2 * sizeof *sent.ids),
+                                     .count = 2,
                                      .error = API_TOO_MANY_REQUESTS};
     core_test_send(&rig->core, ACTOR_REPLICATOR, &msg);
     sent.answered = 2;
@@ -326,7 +329,8 @@ TEST(the_reserve_of_a_shared_limit_is_for_light_clients)
     }
     for (size_t i = 0; i < HEAVY; i++) {
         while (clients_admit(&clients, calls[i].client, API_SHARE_CALLS, 10, LIMIT)) {
-            clients_hold(&clients, &calls[i], API_SHARE_CALLS, calls[i].shares[API_SHARE_CALLS] + 10);
+            clients_hold(&clients, &calls[i], API_SHARE_CALLS,
+                         calls[i].shares[API_SHARE_CALLS] + 10);
         }
         assert_true(clients_admit(&clients, calls[HEAVY].client, API_SHARE_CALLS, 100, LIMIT));
     }
@@ -340,7 +344,8 @@ TEST(the_reserve_of_a_shared_limit_is_for_light_clients)
 }
 
 /* Opens a stream, and sends up to `count` copies of the request. Returns false if it is refused. */
-static bool stream(api_rig_t *rig, uint64_t connection, method_t method, const void *request, size_t count)
+static bool stream(api_rig_t *rig, uint64_t connection, method_t method, const void *request,
+                   size_t count)
 {
     rig->connection = connection;
     uint64_t call = api_rig_begin(rig, method);
@@ -404,7 +409,8 @@ TEST(a_login_passes_a_flood_of_logins)
     enable_users(rig);
     for (size_t i = 0; i <= 300; i++) {
         rig->connection = i < 300 ? CARELESS : MODEST;
-        api_rig_send_bytes(rig, api_rig_begin(rig, METHOD_AUTHENTICATE), "\x0a\x01u\x12\x01p", 6); /* name, password */
+        api_rig_send_bytes(rig, api_rig_begin(rig, METHOD_AUTHENTICATE), "\x0a\x01u\x12\x01p",
+                           6); /* name, password */
     }
     api_rig_turn(rig);
     msg_t *read = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_READ);
@@ -455,7 +461,8 @@ TEST(long_reads_take_turns_by_client_and_not_by_call)
     for (unsigned i = 0; i < 4000; i++) {
         const uint8_t key[] = {'k', (uint8_t)(i >> 8), (uint8_t)i};
         bool existed = false;
-        assert_int_equal(mvcc_put(rig->mvcc, &(mvcc_put_t){.key = slice(key, 3)}, NULL, &existed), 0);
+        assert_int_equal(mvcc_put(rig->mvcc, &(mvcc_put_t){.key = slice(key, 3)}, NULL, &existed),
+                         0);
     }
     mvcc_entry_end(rig->mvcc);
     assert_int_equal(mvcc_commit(rig->mvcc), 0);
@@ -485,7 +492,8 @@ static int setup_member(void **state)
 {
     member_t *member = *state = xcalloc(1, sizeof *member);
     for (unsigned i = 0; i < GATEWAYS; i++) {
-        member->rigs[i] = api_rig_new(&(rig_options_t){.siblings = &member->siblings, .sibling_index = i});
+        member->rigs[i] =
+            api_rig_new(&(rig_options_t){.siblings = &member->siblings, .sibling_index = i});
         api_rig_ready(member->rigs[i]);
     }
     memset(&sent, 0, sizeof sent);
@@ -580,6 +588,54 @@ TEST(connections_get_equal_shares_wherever_they_are_and_whenever_they_start)
     uint64_t first = flood(member->rigs[1], MODEST, NULL, 800);
     answer_in_member(member, 800, 200);
     assert_in_range(count_succeeded(member->rigs[1], first, 800), 170, 230);
+}
+
+TEST(small_writes_that_bypass_the_window_do_not_put_their_gateway_in_debt)
+{
+    member_t *member = *state;
+    api_rig_t *rig = member->rigs[1];
+    enable_users(member->rigs[0]);
+    enable_users(rig);
+    for (uint64_t i = 0; i < 16; i++) {
+        flood(member->rigs[0], 10 + i, "many", 100);
+    }
+    answer_in_member(member, 50, 200);
+    for (size_t i = 0; i < 200; i++) {
+        if (sent.count - sent.answered > 100) {
+            answer_in_member(member, sent.count - sent.answered - 100, 200);
+        }
+        put_as(rig, 100 + i, "many", 4096);
+        answer_in_member(member, 2, 200);
+    }
+    uint64_t call = put_as(rig, MODEST, "one", 100000);
+    for (size_t i = 0; !has_succeeded(rig, call); i++) {
+        assert_true(i < 300);
+        answer_in_member(member, 1, 200);
+    }
+}
+
+TEST(queued_writes_do_not_time_out_while_other_gateways_make_progress)
+{
+    member_t *member = *state;
+    for (size_t i = 0; i < GATEWAYS; i++) {
+        put(member->rigs[i], CARELESS, MIB);
+        put(member->rigs[i], CARELESS, MIB);
+    }
+    turn_all(member, 0);
+    answer_in_member(member, 2 * GATEWAYS, 19 * SECOND / 10);
+    for (size_t i = 0; i < GATEWAYS; i++) {
+        assert_int_equal(count_succeeded(member->rigs[i], member->rigs[i]->last_call - 1, 2), 2);
+    }
+}
+
+TEST(an_overload_that_all_gateways_notice_halves_the_window_once)
+{
+    member_t *member = *state;
+    size_t size = member->siblings.window.size;
+    for (size_t i = 0; i < GATEWAYS; i++) {
+        api_slow_writes(member->rigs[i]->api);
+    }
+    assert_int_equal(member->siblings.window.size, size / 2);
 }
 
 TEST(a_large_request_waits_for_the_queues_of_other_gateways)
