@@ -134,7 +134,8 @@ def verified_load(world, version, build, flags=()):
 
 def check_old_version_is_refused(upgrade, server):
     """After the feature level has risen, the old program exits at the first log entry that it does not understand. With
-    a backup of its old data, the other members refuse it and log why. They continue to serve."""
+    a backup of its old data, the other members refuse it and log why, unless a heartbeat first tells it that its data
+    is outdated, and it exits. The others continue to serve."""
     others = upgrade.world.servers(server)
     server.terminate()
     upgrade.use(server, upgrade.old)
@@ -146,10 +147,12 @@ def check_old_version_is_refused(upgrade, server):
     os.rename(server.data_dir, server.data_dir + ".new")
     os.rename(server.data_dir + ".old", server.data_dir)
     server.start(wait=False)
-    wait_until("the old member is refused", lambda: any(REFUSED.search(other.log_since_start()) for other in others))
+    wait_until("the old member is refused or exits",
+               lambda: any(REFUSED.search(other.log_since_start()) for other in others) or
+               b"its data directory is an old copy" in server.log_since_start())
     upgrade.traffic.progress(upgrade.world.of(others), WRITES)
     assert not upgrade.world.members[server].serves()
-    server.kill()
+    server.stop()
 
     shutil.rmtree(server.data_dir)
     os.rename(server.data_dir + ".new", server.data_dir)
