@@ -329,12 +329,12 @@ class Bench:
                             group()
                         finally:
                             self.drop()
-            self.save()
+                self.save()
 
     # ---- the table ----
 
     def save(self):
-        """After every round: what breaks a later one does not take the earlier ones along."""
+        """Called after each group, so that a failure does not lose the earlier results."""
         if self.options.json:
             with open(self.options.json, "w", encoding="utf-8") as f:
                 json.dump({"reference": self.version, "options": vars(self.options), "results": self.results}, f,
@@ -393,7 +393,7 @@ def parse():
                         help="rows of 3 members: each of them has cores of its own, and the load has the rest")
     parser.add_argument("--quorald", metavar="FILE", help="another program than build/release/quorald")
     parser.add_argument("--dir", default=os.path.join(ROOT, "build"), help="where the data goes (default: build/)")
-    parser.add_argument("--json", metavar="FILE", help="write all values of all rounds there, after each")
+    parser.add_argument("--json", metavar="FILE", help="write all values of all rounds there, after each group")
     bench_large.add_options(parser)
     options = parser.parse_args()
     cores = len(os.sched_getaffinity(0))
