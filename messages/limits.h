@@ -15,7 +15,7 @@
 #define LIMIT_MESSAGE_FIELDS         100000 /* protobuf-c spends ~50 bytes on a two-byte field */
 #define LIMIT_DECODE_BYTES                                                                         \
     (32u << 20)                    /* an unpacked Txn on top of its bytes: ~120 for each field */
-#define LIMIT_CALLS         100000 /* in progress per gateway, streams too: ~500 bytes each */
+#define LIMIT_CALLS         100000 /* in progress per protocol, streams too: ~500 bytes each */
 #define LIMIT_APPLY_BACKLOG 5000   /* commit - applied above which a leader holds proposals */
 
 /* ---- batches ---- */
@@ -34,10 +34,10 @@
  * again for each piece, so larger ones would cost too much CPU time. The upper bound is part of the format. */
 #define LIMIT_COMPRESSED_VALUE_MIN_BYTES (4u << 10)
 #define LIMIT_COMPRESSED_VALUE_BYTES     (64u << 10)
-#define LIMIT_APPEND_ENTRIES     4096       /* entries of one APPEND_LOG */
-#define LIMIT_APPEND_BYTES       (8u << 20) /* bytes of one APPEND_LOG, unless a single entry is larger */
-#define LIMIT_STEP_BURST         64 /* messages a shell steps before it looks at its pipe again */
-#define LIMIT_TRACE_ENTRIES      64 /* messages of each actor in /debug/trace: the last burst */
+#define LIMIT_APPEND_ENTRIES             4096 /* entries of one APPEND_LOG */
+#define LIMIT_APPEND_BYTES               (8u << 20) /* bytes of one APPEND_LOG, unless a single entry is larger */
+#define LIMIT_STEP_BURST                 64 /* messages a shell steps before it looks at its pipe again */
+#define LIMIT_TRACE_ENTRIES              64 /* messages of each actor in /debug/trace: the last burst */
 
 /* ---- members of a cluster ---- */
 #define LIMIT_MEMBERS         64 /* votes cost a message each; seven voters are many already */
@@ -99,7 +99,7 @@
     (4u << 20) /* unsent bytes of one stream before its watchers fall back to catch-up */
 #define LIMIT_WATCH_UNSENT_BYTES                                                                   \
     (256u << 20)               /* unsent events of all streams; each has an equal share */
-#define LIMIT_WATCHERS 1000000 /* per gateway, before the reserve; about 200 bytes each */
+#define LIMIT_WATCHERS 1000000 /* per protocol, before the reserve; about 200 bytes each */
 
 /* ---- the store ---- */
 #define LIMIT_KEY_INDEX_BYTES (16u << 20) /* two million keys whose records are found at once */
@@ -150,21 +150,21 @@
      << 20) /* of places sought at a time where history is needed in another order than it lies */
 
 /* ---- the store as etcd's file ---- */
-#define LIMIT_EXPORTS            4 /* at a time, per gateway: each pins the tables of one view of the store */
+#define LIMIT_EXPORTS            4 /* at a time, per protocol: each pins the tables of one view of the store */
 #define LIMIT_EXPORT_BLOCK_BYTES 32768      /* of one message to a client, as etcd has it */
 #define LIMIT_EXPORT_PIECE_BYTES (1u << 20) /* made at a time, unless one row is larger */
 #define LIMIT_EXPORT_UNSENT_BYTES                                                                  \
     (512u << 10) /* with more than this unsent a client gets no further piece */
 
 /* ---- reads ---- */
-#define LIMIT_WATCH_WAITING       16384 /* watch requests without room on their edge, per gateway */
+#define LIMIT_WATCH_WAITING       16384 /* watch requests without room on their edge, per protocol */
 #define LIMIT_WATCH_WAITING_BYTES (16u << 20) /* and their keys */
-#define LIMIT_LEASE_ASKS          100000      /* unanswered lease questions, per gateway */
+#define LIMIT_LEASE_ASKS          100000      /* unanswered lease questions, per protocol */
 #define LIMIT_LEASE_QUESTIONS                                                                      \
     100000                  /* open in the lease actor, and as many passed on to the leader */
 #define LIMIT_REPORTS 10000 /* told to other members at a time: 160 KB */
 #define LIMIT_REPORTS_ASKED                                                                        \
-    100 /* who wait for reports, per gateway; each holds 8 bytes for an instance */
+    100 /* who wait for reports, per protocol; each holds 8 bytes for an instance */
 #define LIMIT_INSTANCES_ASKED 100000 /* of a service; more are not looked at */
 #define LIMIT_RANGES_ASKED    1000   /* that have changed: each is held against each instance */
 #define LIMIT_SERVICE_NAME    255
@@ -289,7 +289,7 @@
 #define LIMIT_CONNECTION_BYTES        (16u << 20) /* of finished, unread responses: see h2_backlog.c */
 
 #define LIMIT_INFLATE_BYTES   (1u << 20)   /* decompressed per connection and turn */
-#define LIMIT_RECEIVING_BYTES (256u << 20) /* of request messages not complete yet, per gateway */
+#define LIMIT_RECEIVING_BYTES (256u << 20) /* of request messages not complete yet, per protocol */
 #define LIMIT_OUTPUT_BYTES    (256u << 10) /* produced ahead of the socket, per connection */
 #define LIMIT_READ_BYTES      65536        /* per read() */
 #define LIMIT_ACCEPT_BURST    64           /* connections accepted per turn and listening socket */

@@ -300,8 +300,9 @@ static char *check_sizes(const check_t *self)
         return xstrdup("--max-response-bytes must be at least --max-request-bytes");
     }
     if (value_of(self, FLAG_GATEWAYS)->number > LIMIT_GATEWAYS) {
-        return xasprintf("--gateways must be at most %d, or 0 to follow the number of CPU cores",
-                         LIMIT_GATEWAYS);
+        return xasprintf(
+            "--gateways must be at most %d, or 0 to derive it from the number of CPU cores",
+            LIMIT_GATEWAYS);
     }
     options->gateways = (unsigned)value_of(self, FLAG_GATEWAYS)->number;
     options->max_response_bytes = (size_t)response;

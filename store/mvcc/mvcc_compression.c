@@ -5,7 +5,7 @@
 
 #include "base/wire.h"
 #include "messages/limits.h"
-#include "store/kv_results.h"
+#include "store/kv/kv.h"
 
 /* A record also has five tags, four numbers and the length of its value. */
 enum { PLAIN_BYTES_MAX = LIMIT_COMPRESSED_VALUE_BYTES + 64 };

@@ -10,6 +10,6 @@
 bool mvcc_compress(buf_t *out, slice_t plain);
 /* Returns the length of the plain bytes, or 0 if it is missing or above what mvcc_compress accepts. */
 size_t mvcc_decompressed_size(slice_t compressed);
-/* Writes the first `len` plain bytes to `out`. Returns 0, or KV_ECORRUPT if there are fewer or the block is malformed. */
+/* Writes the first `len` plain bytes to `out`. Returns KV_ECORRUPT if there are fewer, or the block is malformed. */
 int mvcc_decompress(slice_t compressed, uint8_t *out, size_t len)
     __attribute__((warn_unused_result));

@@ -1,5 +1,6 @@
 #include "actors/gateway/api/load_sketch.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -169,6 +170,7 @@ static void take_measure(load_sketch_t *self, load_measure_t measure, buf_t *rep
                                 .is_exact = (double)slot->amount >= threshold,
                                 .source = load_names_get(slot->names)};
         if (!sample.is_exact) {
+            assert(sharing > 0);
             /* Rounding at random keeps the remainder from always going to the same heap positions. */
             sample.amount = (rest + prng_below(&self->prng, sharing)) / sharing;
             rest -= sample.amount;
