@@ -104,7 +104,7 @@ static int take_value(slice_t *rest, mvcc_record_t *record)
         return KV_ECORRUPT;
     }
     record->value = slice(rest->data, (size_t)len);
-    *rest = slice(rest->data + len, rest->len - (size_t)len);
+    *rest = slice_skip(*rest, (size_t)len);
     return 0;
 }
 
