@@ -194,6 +194,7 @@
 #define LIMIT_PEER_GUESTS      16          /* who say they are members and are not known yet */
 #define LIMIT_PEER_URLS_BYTES  16384       /* where one of those listens */
 #define LIMIT_PEER_QUEUE       256         /* frames ZeroMQ holds per connection, each way */
+#define LIMIT_PEER_SEND_QUEUE  8192        /* instead, for frames to a member */
 #define LIMIT_PEER_BURST       256         /* frames taken in before the core's end of burst */
 #define LIMIT_PEER_BURST_BYTES (16u << 20) /* and their bytes: two large APPENDs */
 #define LIMIT_JOIN_URLS        64          /* asked at a time which cluster they are */

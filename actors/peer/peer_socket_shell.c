@@ -135,6 +135,9 @@ zsock_t *peer_socket_dealer(size_t place, bool is_ipv6)
         return NULL;
     }
     peer_socket_place(socket, place);
+    /* Each forwarded keepalive is a frame, and a full queue drops heartbeats too. Large frames are bounded by their
+     * senders' windows, and by the replacement of a stalled connection. */
+    set_int(socket, ZMQ_SNDHWM, LIMIT_PEER_SEND_QUEUE);
     set_int(socket, ZMQ_IMMEDIATE, 1); /* nothing is queued for a connection that is not there */
     set_int(socket, ZMQ_RECONNECT_IVL, RECONNECT_MS);
     set_int(socket, ZMQ_RECONNECT_IVL_MAX, RECONNECT_MAX_MS);

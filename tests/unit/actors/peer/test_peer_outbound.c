@@ -1,10 +1,11 @@
-/* outbound: how often a stalled link is redialed, with real sockets. The tests call outbound_retry in place of the
+/* outbound: redialing and queueing, with real sockets. The tests call outbound_retry in place of the
  * shell's timer. */
 #include <arpa/inet.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "actors/peer/outbound_shell.h"
+#include "actors/runtime/wiring.h"
 #include "base/xalloc.h"
 #include "tests/support/test.h"
 
@@ -134,4 +135,19 @@ TEST(without_descriptors_for_spare_attempts_the_primary_one_is_restarted)
         assert_null(f->outbound.spares[LANE_CONSENSUS]);
     }
     assert_int_equal(f->outbound.attempts, 1 + RETRIES / 8);
+}
+
+/* Each forwarded keepalive is a frame, and a dropped one is repeated only after a second. */
+TEST(a_burst_of_as_many_frames_as_the_lease_actor_may_send_is_not_dropped)
+{
+    fixture_t *f = *state;
+    f->router = zsock_new(ZMQ_ROUTER);
+    connect_to(f, zsock_bind(f->router, "tcp://127.0.0.1:*"));
+    wait_for(f->outbound.sockets[LANE_CONSENSUS], ZMQ_POLLOUT);
+    static const uint8_t content[4096]; /* so that the kernel's buffers cannot take the burst */
+    bytes_t *frame = bytes_new(content, sizeof content);
+    for (uint32_t i = 0; i < wiring_find(ACTOR_LEASE, ACTOR_PEER)->messages_max; i++) {
+        assert_true(outbound_send(&f->outbound, LANE_CONSENSUS, frame));
+    }
+    bytes_unref(&frame);
 }
