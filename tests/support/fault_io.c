@@ -142,15 +142,17 @@ static void copy_names(const names_t *from, names_t *to, const char *dir)
 static void resize(inode_t *inode, size_t len)
 {
     if (len > inode->capacity) {
-        size_t sectors = (len + SECTOR - 1) / SECTOR;
+        /* ASan's realloc always copies, so growing by each write would take quadratic time. */
+        size_t capacity = len > 2 * inode->capacity ? len : 2 * inode->capacity;
+        size_t sectors = (capacity + SECTOR - 1) / SECTOR;
         size_t before = (inode->capacity + SECTOR - 1) / SECTOR;
-        size_t more = len - inode->capacity;
-        inode->seen = xrealloc(inode->seen, len);
-        inode->durable = xrealloc(inode->durable, len);
+        size_t more = capacity - inode->capacity;
+        inode->seen = xrealloc(inode->seen, capacity);
+        inode->durable = xrealloc(inode->durable, capacity);
         inode->dirty = xrealloc(inode->dirty, sectors * sizeof *inode->dirty);
         memset(inode->durable + inode->capacity, 0, more);
         memset(inode->dirty + before, 0, (sectors - before) * sizeof *inode->dirty);
-        inode->capacity = len;
+        inode->capacity = capacity;
     }
     if (len > inode->len) {
         memset(inode->seen + inode->len, 0, len - inode->len);

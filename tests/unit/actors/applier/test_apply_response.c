@@ -9,6 +9,7 @@
 #include "store/mvcc/mvcc_response.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/peer_sample.h"
+#include "tests/support/scale.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 
@@ -307,7 +308,7 @@ static void compare_responses(uint64_t seed, const char *directory)
 
 TEST(deferred_responses_have_the_same_bytes_as_inline_ones)
 {
-    enum { SEEDS = 24 };
+    enum { SEEDS = SCALED(24) };
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         char *directory = seed % 2 ? tmpdir_new_in_memory() : NULL;
         compare_responses(seed, directory);

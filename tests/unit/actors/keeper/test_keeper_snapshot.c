@@ -7,6 +7,7 @@
 #include "messages/limits.h"
 #include "store/mvcc/snapshot_stream.h"
 #include "tests/support/keeper_rig.h"
+#include "tests/support/scale.h"
 #include "tests/support/test.h"
 
 enum { SENDER = 0xa, RECEIVER = 0xb, TRANSFER = 7, SECOND_US = 1000000 };
@@ -200,7 +201,7 @@ TEST(everything_arrives)
 
 TEST(a_bad_network_only_costs_time)
 {
-    for (uint64_t seed = 1; seed <= 60; seed++) {
+    for (uint64_t seed = 1; seed <= SCALED(60); seed++) {
         pair_t pair;
         network_t network = {.prng = {.state = seed}, .is_bad = true};
         pair_init(&pair, 3000, 1000);

@@ -6,6 +6,7 @@
 #include "client/native/client_session.h"
 #include "messages/limits.h"
 #include "tests/support/fake_api.h"
+#include "tests/support/scale.h"
 #include "tests/support/test.h"
 
 enum { MS = 1000, SECOND = 1000000, MB = 1000000, MESSAGE_MAX = 12 * MB, LATENCY_US = 5 * MS };
@@ -130,10 +131,8 @@ static rig_t *new_rig(uint64_t bytes_per_s)
                                &rig->metrics);
     sessions_attach(rig->server, &rig->api);
     sessions_set_ready(rig->server, true, rig->now_us);
-    rig->client = client_session_new(&(client_session_cfg_t){.endpoints = endpoints,
-                                                             .endpoints_n = 1,
-                                                             .dial_timeout_us = SECOND,
-                                                             .waiting_max = 1000});
+    rig->client = client_session_new(&(client_session_cfg_t){
+        .endpoints = endpoints, .endpoints_n = 1, .dial_timeout_us = SECOND, .waiting_max = 1000});
     return rig;
 }
 
@@ -280,7 +279,7 @@ TEST(an_oversized_upload_fails_and_the_session_continues)
 
 TEST(calls_of_any_size_arrive_intact_while_others_are_cancelled)
 {
-    enum { SEEDS = 20, CALLS = 30 };
+    enum { SEEDS = SCALED(20), CALLS = 30 };
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         prng_t prng = {seed};
         rig_t *rig = new_rig((1 + prng_below(&prng, 20)) * MB);
