@@ -31,7 +31,7 @@ STYLE = """<style>
 def rates(page, heading):
     """Returns (request, Quoral's rate, etcd's rate) for each row under the heading with IN_FLIGHT requests."""
     section = page.split(f"\n### {heading}\n")[1].split("\n#")[0]
-    rows = [[cell.strip(" †") for cell in line.split("|")[1:-1]] for line in section.splitlines() if line[:1] == "|"]
+    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in section.splitlines() if line[:1] == "|"]
     return [(request, int(quoral.replace(",", "")), int(etcd.replace(",", "")))
             for request, in_flight, quoral, etcd, _ratio in rows if in_flight == IN_FLIGHT]
 
