@@ -169,9 +169,20 @@ static int take_compressed(mvcc_log_row_t *row)
     return len == 0 || row->is_delete ? KV_ECORRUPT : 0;
 }
 
+/* Field by field, because clearing the struct compiles to a string instruction, which slows ranges. */
+static void clear_row(mvcc_log_row_t *row)
+{
+    row->is_delete = row->has_superseded = row->has_kv = row->in_history = false;
+    row->superseded = (mvcc_position_t){0};
+    row->time_ms = 0;
+    row->author = (mvcc_author_t){0};
+    row->removal = (removal_t){0};
+    row->key = row->kv = row->wire = row->compressed = (slice_t){0};
+}
+
 int mvcc_log_row_parse(slice_t stored, mvcc_log_row_t *row)
 {
-    *row = (mvcc_log_row_t){0};
+    clear_row(row);
     if (stored.len == 0 || stored.data[0] > ROW_FLAGS) {
         return KV_ECORRUPT;
     }
@@ -216,7 +227,7 @@ int mvcc_log_row_decompress(mvcc_log_row_t *row, kv_value_t *value)
 int mvcc_log_row_record(mvcc_log_row_t *row, mvcc_position_t at, kv_value_t *value,
                         mvcc_record_t *record)
 {
-    if (row->is_delete || mvcc_log_row_decompress(row, value) ||
+    if (row->is_delete || (row->compressed.len && mvcc_log_row_decompress(row, value)) ||
         mvcc_record_parse_wire(row->wire, record)) {
         kv_value_deinit(value);
         return KV_ECORRUPT;

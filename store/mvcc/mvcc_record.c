@@ -110,7 +110,13 @@ static int take_value(slice_t *rest, mvcc_record_t *record)
 
 int mvcc_record_parse_wire(slice_t wire, mvcc_record_t *record)
 {
-    *record = (mvcc_record_t){.wire = wire};
+    /* Field by field, because clearing the struct compiles to a string instruction, which slows ranges. */
+    record->create_revision = record->mod_revision = record->version = record->lease = 0;
+    record->sub = 0;
+    record->wire = wire;
+    record->value = record->compressed = (slice_t){0};
+    record->in_log = false;
+    record->place = (kv_place_t){0};
     slice_t rest = wire;
     if (take_field(&rest, TAG_CREATE_REVISION, &record->create_revision) ||
         take_field(&rest, TAG_MOD_REVISION, &record->mod_revision) ||
