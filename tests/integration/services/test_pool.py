@@ -155,6 +155,9 @@ def test_killed_workers_lose_only_requests_that_are_not_idempotent(world, servic
     workers = [Worker(world, service, "w%d" % i, kind) for i, kind in enumerate(["rep", "router", "rep"])]
     caller = Caller(world, service)
     caller.start_load(flags)
+    # If the caller knew only the first victim, all its requests would wait there, and it would send no more.
+    for worker in workers:
+        worker.wait_for_work()
     for victim in workers[:2]:
         victim.wait_for_work()
         victim.program.signal(signal.SIGSTOP)
