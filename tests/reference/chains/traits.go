@@ -388,7 +388,10 @@ var others = []trait{
 	}},
 	{"missing policy", func(s *scenario) { requirePolicy(s, ".2") }},
 	{"missing policy in a leaf with its CA's subject", func(s *scenario) {
-		s.intermediate().set(policyConstraints, sequence(tagged(0x80, []byte{1})))
+		ca := s.intermediate()
+		// OpenSSL 3.0.19 leaks the constraints of a certificate that has no policies (policy_cache_new).
+		ca.set(policies, sequence(sequence(oid(privateExtension+".1"))))
+		ca.set(policyConstraints, sequence(tagged(0x80, []byte{1})))
 		s.later(func() { s.leaf.name = s.leaf.signer().name })
 	}},
 	{"negative serial number", func(s *scenario) { s.anyOne().serial = -5 }},
