@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/xalloc.h"
+#include "net/h2_options.h"
 
 /* Windows large enough that a watch or a long range is not throttled by the round trip; what
  * arrives is handed on at once, so they are not a bound on memory. */
@@ -271,8 +272,13 @@ grpc_session_t *grpc_session_new(const char *authority, bool has_tls)
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
-    rc = nghttp2_session_client_new(&self->h2, callbacks, self);
+    nghttp2_option *option = NULL;
+    rc = nghttp2_option_new(&option);
     assert(rc == 0);
+    h2_options_disable_glitch_limit(option);
+    rc = nghttp2_session_client_new2(&self->h2, callbacks, self, option);
+    assert(rc == 0);
+    nghttp2_option_del(option);
     nghttp2_session_callbacks_del(callbacks);
     nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},

@@ -7,6 +7,7 @@
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/h2_options.h"
 
 const uint8_t h2_drain_ping[8] = {'d', 'r', 'a', 'i', 'n', 'i', 'n', 'g'};
 
@@ -342,6 +343,7 @@ static nghttp2_session *session_new(h2_conn_t *conn)
     nghttp2_option_set_max_outbound_ack(option, LIMIT_OUTBOUND_ACKS);
     /* Counted here instead, by what a reset costs us and with the caller's clock. */
     nghttp2_option_set_stream_reset_rate_limit(option, UINT32_MAX, UINT32_MAX);
+    h2_options_disable_glitch_limit(option);
     for (unsigned type = NGHTTP2_CONTINUATION + 1; type <= UINT8_MAX; type++) {
         nghttp2_option_set_user_recv_extension_type(option, (uint8_t)type);
     }

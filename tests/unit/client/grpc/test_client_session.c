@@ -269,6 +269,25 @@ TEST(an_abandoned_call_is_reset_and_silent)
     destroy_pair(&pair);
 }
 
+/* By default, nghttp2 1.67 and 1.68 close the connection after 1,000 such frames. */
+TEST(data_in_flight_for_an_abandoned_call_is_ignored)
+{
+    static const uint8_t data[] = {0, 0, 1, NGHTTP2_DATA, 0, 0, 0, 0, 1, 'x'};
+    pair_t pair = new_pair();
+    probe_t *probe = start(&pair, "x", -1);
+    grpc_session_abandon(pair.client, &probe->call);
+    free_probe(probe);
+    pump(&pair);
+    for (int i = 0; i < 3000; i++) {
+        const char *reason = NULL;
+        assert_int_equal(grpc_session_feed(pair.client, data, sizeof data, &reason), 0);
+    }
+    probe = start(&pair, "y", -1);
+    assert_int_equal(pair.server->streams_n, 2);
+    free_probe(probe);
+    destroy_pair(&pair);
+}
+
 TEST(what_the_server_never_began_may_be_repeated)
 {
     static const struct {

@@ -207,6 +207,18 @@ TEST(answered_calls_may_be_reset_at_any_rate)
     assert_int_equal(fake_open_calls(&f->api), 0);
 }
 
+/* By default, nghttp2 1.67 and 1.68 close the connection after 1,000 such frames. */
+TEST(data_in_flight_for_a_refused_call_is_ignored)
+{
+    fixture_t *f = *state;
+    static const uint8_t data[] = {0, 0, 1, NGHTTP2_DATA, 0, 0, 0, 0, 1, 'x'};
+    const peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.KV/Missing", false);
+    h2_peer_pump(f->peer);
+    assert_true(stream->closed);
+    flood(f, data, sizeof data, FLOOD);
+    assert_false(f->peer->goaway);
+}
+
 /* A stalled server makes a busy client's calls time out all at once. */
 TEST(busy_clients_may_lose_patience)
 {
