@@ -315,11 +315,10 @@ static uint64_t h2_deadline(const conn_t *self)
     return conn->draining && !conn->drained ? earlier(at, conn->drain_us) : at;
 }
 
-/* The client does not take its answer: forget the answer. A watch gets the code after which clients
- * open it again where they were; after CANCEL they would believe that nobody wants it any more.
+/* Drops responses that the client does not read. After CANCEL, clientv3 repeats a unary call, even a write, and
+ * abandons a watch. So only a range gets that code; after INTERNAL_ERROR, a write fails and a watch resumes.
  * A stream is not stalled while it waits for its turn and others send, or while its WINDOW_UPDATE cannot be read. */
-static void reset_stalled(h2_conn_t *conn, h2_list_t *list, uint64_t timeout_us,
-                          uint32_t http2_error)
+static void reset_stalled(h2_conn_t *conn, h2_list_t *list, uint64_t timeout_us)
 {
     while (list_deadline(list) <= conn->now_us) {
         h2_stream_t *stream = list->first;
@@ -329,7 +328,8 @@ static void reset_stalled(h2_conn_t *conn, h2_list_t *list, uint64_t timeout_us,
         if (awaits_turn || conn->is_held_back) {
             h2_list_append(list, stream, conn->now_us + timeout_us);
         } else {
-            h2_reset(conn, stream->id, http2_error);
+            h2_reset(conn, stream->id,
+                     stream->method == METHOD_RANGE ? NGHTTP2_CANCEL : NGHTTP2_INTERNAL_ERROR);
         }
     }
 }
@@ -401,8 +401,8 @@ static void h2_timeout(conn_t *self, uint64_t now_us)
     while (list_deadline(&conn->requests) <= now_us) {
         end_late_request(conn, conn->requests.first);
     }
-    reset_stalled(conn, &conn->sending_unary, LIMIT_UNARY_STALL_US, NGHTTP2_CANCEL);
-    reset_stalled(conn, &conn->sending_stream, LIMIT_STREAM_STALL_US, NGHTTP2_INTERNAL_ERROR);
+    reset_stalled(conn, &conn->sending_unary, LIMIT_UNARY_STALL_US);
+    reset_stalled(conn, &conn->sending_stream, LIMIT_STREAM_STALL_US);
     if (conn->draining && !conn->drained && conn->drain_us <= now_us) {
         finish_drain(conn);
     }

@@ -51,6 +51,7 @@ struct h2_stream {
     uint64_t call;           /* 0 = the request core does not know it, or not any more */
     h2_exchange_t *exchange; /* NULL = gRPC */
     uint64_t begun_us;
+    uint64_t deadline_us; /* of its call, from grpc-timeout */
     method_t method;
     bool received;        /* its only request message is complete (unary, server streams) */
     bool remote_closed;   /* END_STREAM has come */

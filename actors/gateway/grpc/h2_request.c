@@ -220,7 +220,7 @@ static uint64_t call_deadline(h2_conn_t *conn)
 
 static void begin_call(h2_conn_t *conn, h2_stream_t *stream)
 {
-    uint64_t deadline_us = call_deadline(conn);
+    uint64_t deadline_us = stream->deadline_us = call_deadline(conn);
     if (deadline_us <= conn->now_us) {
         h2_response_fail(conn, stream, GRPC_DEADLINE_EXCEEDED,
                          slice_str(api_error_text(API_DEADLINE_EXCEEDED)));

@@ -56,8 +56,30 @@ static void check_submitted(h2_conn_t *conn, const h2_stream_t *stream, int rc)
     }
 }
 
+/* grpc-go ignores the trailers after an incomplete message, and reports Internal ("unexpected EOF"). The two statuses
+ * that clients act on are therefore sent as resets. Returns false if the status must go into trailers.
+ *
+ * CANCEL means DeadlineExceeded to a client whose deadline has passed. Any earlier, clientv3 would repeat the call.
+ * REFUSED_STREAM means Unavailable, and lets clients repeat the call (RFC 9113 section 8.7). That is safe because
+ * api_finish reports every failure of an applied write as Unknown. */
+static bool reset_if_incomplete(h2_conn_t *conn, const h2_stream_t *stream)
+{
+    if (stream->missing_bytes == 0 || !stream->submitted) {
+        return false;
+    }
+    bool is_late = stream->code == GRPC_DEADLINE_EXCEEDED || stream->deadline_us <= conn->now_us;
+    if (!is_late && stream->code != GRPC_UNAVAILABLE) {
+        return false;
+    }
+    h2_reset(conn, stream->id, is_late ? NGHTTP2_CANCEL : NGHTTP2_REFUSED_STREAM);
+    return true;
+}
+
 static void submit_trailers(h2_conn_t *conn, h2_stream_t *stream)
 {
+    if (reset_if_incomplete(conn, stream)) { /* conn->now_us has advanced since the call ended */
+        return;
+    }
     nghttp2_nv fields[2];
     slice_t text = stream->text ? slice_str(stream->text) : slice("", 0);
     size_t count = status_fields(conn, fields, stream->code, text);
@@ -194,16 +216,6 @@ void h2_response_part(h2_conn_t *conn, h2_stream_t *stream, bytes_t **part_p)
     }
 }
 
-/* grpc-go ignores the trailers after an incomplete message, and reports Internal ("unexpected EOF"). Clients must see
- * Unavailable to retry a read on another member, and REFUSED_STREAM is the only other way to say so. RFC 9113 section
- * 8.7 reserves that code for requests that were never processed, because clients may retry them automatically. This
- * deviation is therefore limited to a method that has no effects. */
-static bool should_reset(const h2_stream_t *stream)
-{
-    return stream->missing_bytes > 0 && stream->submitted && stream->code == GRPC_UNAVAILABLE &&
-           stream->method == METHOD_RANGE;
-}
-
 static void finish(h2_conn_t *conn, h2_stream_t *stream, const char *http_status, grpc_code_t code,
                    slice_t text)
 {
@@ -214,8 +226,7 @@ static void finish(h2_conn_t *conn, h2_stream_t *stream, const char *http_status
     h2_request_discard(conn, stream);
     h2_backlog_set(conn, stream, stream->unsent_bytes);
     assert(stream->missing_bytes == 0 || code != GRPC_OK);
-    if (should_reset(stream)) {
-        h2_reset(conn, stream->id, NGHTTP2_REFUSED_STREAM);
+    if (reset_if_incomplete(conn, stream)) {
         return;
     }
     if (!stream->submitted && stream->unsent_bytes == 0) {

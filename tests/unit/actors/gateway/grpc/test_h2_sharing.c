@@ -317,10 +317,52 @@ static const peer_stream_t *fail_between_parts(fixture_t *f, const char *path, g
 TEST(a_failure_between_parts_reaches_the_client)
 {
     fixture_t *f = *state;
-    assert_status(fail_between_parts(f, RANGE, GRPC_DATA_LOSS), GRPC_DATA_LOSS, "why");
-    assert_int_equal(fail_between_parts(f, RANGE, GRPC_UNAVAILABLE)->error, NGHTTP2_REFUSED_STREAM);
-    /* A client would repeat a refused transaction, which may have been applied. */
-    assert_status(fail_between_parts(f, TXN, GRPC_UNAVAILABLE), GRPC_UNAVAILABLE, "why");
+    const char *const paths[] = {RANGE, TXN, "/etcdserverpb.Lease/LeaseTimeToLive"};
+    for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
+        for (grpc_code_t code = GRPC_CANCELLED; code <= GRPC_UNAUTHENTICATED; code++) {
+            const peer_stream_t *stream = fail_between_parts(f, paths[i], code);
+            if (code == GRPC_DEADLINE_EXCEEDED) {
+                assert_int_equal(stream->error, NGHTTP2_CANCEL);
+            } else if (code == GRPC_UNAVAILABLE) {
+                assert_int_equal(stream->error, NGHTTP2_REFUSED_STREAM);
+            } else {
+                assert_status(stream, (int)code, "why");
+            }
+        }
+    }
+}
+
+/* The request core ends an applied write with Unknown, whatever the reason. */
+TEST(an_incomplete_response_to_a_write_is_canceled_only_after_its_deadline)
+{
+    fixture_t *f = *state;
+    const char *pairs[] = {":method", "POST", ":scheme", "http", ":path", TXN, ":authority", "h",
+                           "content-type", "application/grpc", "grpc-timeout", "1S", NULL};
+    for (uint64_t is_late = 0; is_late <= 1; is_late++) {
+        request_pair_t write = {.stream = h2_peer_headers(f->peer, pairs, false)};
+        h2_peer_message(f->peer, write.stream, "x", 1, true);
+        send_input(f);
+        write.call = &f->api.calls[f->api.count - 1];
+        assert_true(f->api.sink.begin_parts(f->api.sink.context, write.call->id, MIB));
+        send_part(f, write, 'a', 2 * FRAME);
+        step(f);
+        pass_time(f, SECOND_US - 1 + is_late);
+        fake_finish(&f->api, write.call->id, GRPC_UNKNOWN, "applied");
+        h2_peer_pump(f->peer);
+        assert_int_equal(write.stream->error, is_late ? NGHTTP2_CANCEL : NGHTTP2_NO_ERROR);
+        assert_int_equal(write.stream->grpc_status, is_late ? -1 : GRPC_UNKNOWN);
+    }
+}
+
+TEST(a_stalled_response_does_not_invite_a_retry_of_a_write)
+{
+    fixture_t *f = *state;
+    request_pair_t write = begin_parts(f, TXN, 2 * MIB);
+    send_part(f, write, 'a', MIB);
+    step(f);
+    pass_time(f, LIMIT_UNARY_STALL_US);
+    h2_peer_pump(f->peer);
+    assert_int_equal(write.stream->error, NGHTTP2_INTERNAL_ERROR);
 }
 
 /* ---- unread responses ---- */
