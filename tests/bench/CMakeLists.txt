@@ -37,13 +37,6 @@ target_link_libraries(pool_load PRIVATE quoral PkgConfig::ZMQ)
 add_executable(tls_load tls_load.c)
 target_link_libraries(tls_load PRIVATE tls_shell)
 
-# What compressing pods would save and cost. Only built on request, and only where both libraries are installed.
-pkg_check_modules(CODECS QUIET IMPORTED_TARGET libzstd liblz4)
-if(CODECS_FOUND)
-    add_executable(pod_compression EXCLUDE_FROM_ALL pod_compression.c load_pod.c load_pod_template.c)
-    target_link_libraries(pod_compression PRIVATE base PkgConfig::CODECS)
-endif()
-
 ci_program(load native_load client_load flood_load pool_load tls_load)
 
 # The load generator for NATS and ZooKeeper. Only ./dev bench compare builds it, because it needs their libraries.
