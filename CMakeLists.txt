@@ -21,7 +21,6 @@ set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 # Nobody replaces our functions at load time; position independent or not, they may be inlined.
 add_compile_options(-fno-semantic-interposition)
 
-option(QUORAL_WERROR "Treat warnings as errors" ON)
 option(QUORAL_TESTS "Build the tests" ON)
 option(QUORAL_FUZZ "Build the fuzzers (needs clang)" OFF)
 option(QUORAL_PLANTED_BUGS "Build programs of tests with bugs planted, one by one (needs patch)" OFF)

@@ -11,13 +11,18 @@ else()
     # protobuf-c's __INIT macros drop a const. gcc knows that they come from a system header.
     target_compile_options(quoral_flags INTERFACE -Wno-cast-qual)
 endif()
-if(CMAKE_C_COMPILER_ID MATCHES "Clang")
-    # protobuf-c's initialisers cast const away. gcc knows that they come from a system header.
-    target_compile_options(quoral_flags INTERFACE -Wno-cast-qual)
+
+# Warnings are errors only with the compilers and headers that CI uses, so that a new warning cannot break a user's
+# build. -DQUORAL_WERROR=ON or OFF overrides this.
+cmake_host_system_information(RESULT system QUERY DISTRIB_VERSION_CODENAME)
+if(NOT DEFINED QUORAL_WERROR AND
+   "${system} ${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}" MATCHES "^bookworm (GNU 12|Clang 14)\\.")
+    set(QUORAL_WERROR ON)
 endif()
 if(QUORAL_WERROR)
-    target_compile_options(quoral_flags INTERFACE -Werror)
+    set(WERROR -Werror)
 endif()
+target_compile_options(quoral_flags INTERFACE ${WERROR})
 target_compile_definitions(quoral_flags INTERFACE _GNU_SOURCE)
 target_include_directories(quoral_flags INTERFACE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
 

@@ -68,7 +68,7 @@ static int read_flags(top_command_t *self)
 
 /* ---- the call ---- */
 
-static int call_once(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
+static int attempt_call(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
 {
     top_command_t *self = arg;
     Quoral__TopRequest request = QUORAL__TOP_REQUEST__INIT;
@@ -113,7 +113,7 @@ static bool should_try_next(const top_command_t *self, int64_t begin_ms)
 static int fetch(top_command_t *self)
 {
     cli_t *cli = self->cli;
-    cli_call_t call = {call_once, self, cli_command_timeout_ms(cli), RETRY_LEADERLESS};
+    cli_call_t call = {attempt_call, self, cli_command_timeout_ms(cli), RETRY_LEADERLESS};
     char *error = NULL;
     for (int64_t begin_ms = cli_now_ms();; free(error)) {
         /* This stays if the search for a member times out before the call is sent. */

@@ -64,7 +64,7 @@ static void print_json(FILE *out, const Quoral__VotersResponse *counts)
 
 /* ---- the call ---- */
 
-static int call_once(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
+static int attempt_call(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
 {
     voters_call_t *self = arg;
     ProtobufCMessage *response = NULL;
@@ -81,7 +81,7 @@ static int call_once(void *arg, grpc_client_t *client, int64_t timeout_ms, grpc_
 /* Sets self->response. Returns 0, or an exit code after printing the error. */
 static int fetch(cli_t *cli, voters_call_t *self)
 {
-    cli_call_t call = {call_once, self, cli_command_timeout_ms(cli),
+    cli_call_t call = {attempt_call, self, cli_command_timeout_ms(cli),
                        self->request.target ? RETRY_NEVER : RETRY_REPEATABLE};
     char *error = NULL;
     if (cli_repeat(cli, cli->client, &call, &error) == 0) {

@@ -1,12 +1,11 @@
 # Embeds the console's files in the program, each compressed and with its content type and ETag.
 file(GLOB site CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/site/*)
-set(jsdiff /usr/share/nodejs/diff/lib/index.mjs) # Debian's node-diff
 set(files ${CMAKE_CURRENT_BINARY_DIR}/files.c)
 add_custom_command(
     OUTPUT ${files}
-    COMMAND ${CMAKE_COMMAND} -DSITE=${CMAKE_CURRENT_SOURCE_DIR}/site -DJSDIFF=${jsdiff} -DOUT=${files}
+    COMMAND ${CMAKE_COMMAND} -DSITE=${CMAKE_CURRENT_SOURCE_DIR}/site -DJSDIFF=${JSDIFF} -DOUT=${files}
         -P ${CMAKE_CURRENT_SOURCE_DIR}/embed.cmake
-    DEPENDS ${site} ${jsdiff} ${CMAKE_CURRENT_SOURCE_DIR}/embed.cmake
+    DEPENDS ${site} ${JSDIFF}/package.json ${CMAKE_CURRENT_SOURCE_DIR}/embed.cmake
     VERBATIM)
 add_library(console STATIC ${files})
 target_link_libraries(console PUBLIC quoral_flags)
