@@ -29,13 +29,8 @@ else()
 endif()
 
 find_program(CLANG_FORMAT clang-format)
-if(CLANG_FORMAT)
-    file(GLOB_RECURSE formatted RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS
-        ${PROJECT_SOURCE_DIR}/base/*.[ch] ${PROJECT_SOURCE_DIR}/messages/*.[ch] ${PROJECT_SOURCE_DIR}/net/*.[ch]
-        ${PROJECT_SOURCE_DIR}/store/*.[ch] ${PROJECT_SOURCE_DIR}/actors/*.[ch] ${PROJECT_SOURCE_DIR}/server/*.[ch]
-        ${PROJECT_SOURCE_DIR}/client/*.[ch] ${PROJECT_SOURCE_DIR}/cli/*.[ch])
-    add_test(NAME tidy.format COMMAND ${CLANG_FORMAT} --dry-run -Werror ${formatted}
-        WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
+if(TIDY_PYTHON AND CLANG_FORMAT)
+    add_test(NAME tidy.format COMMAND ${TIDY_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/format.py)
 else()
     skipped_test(tidy.format "clang-format is not installed" lint)
 endif()

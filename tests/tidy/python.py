@@ -15,12 +15,16 @@ def is_python(name: str) -> bool:
 
 def main() -> int:
     files = [name for name in newer_files("") if is_python(name)]
-    source = [name for name in files if not name.startswith("tests/") and name != "conftest.py"]
-    failures = subprocess.run(["flake8", "--max-line-length", "120", *files], cwd=ROOT, check=False).returncode
-    if source:
+    # mypy checks the whole source if any of it has changed, because a new signature affects the callers.
+    source = [name for name in newer_files("", only_changed=False)
+              if not name.startswith("tests/") and name != "conftest.py" and is_python(name)]
+    failures = 0
+    if files:
+        failures |= subprocess.run(["flake8", "--max-line-length", "120", *files], cwd=ROOT, check=False).returncode
+    if set(source) & set(files):
         command = ["mypy", "--strict", "--scripts-are-modules", "--cache-dir", "/dev/null", *source]
         failures |= subprocess.run(command, cwd=ROOT, check=False).returncode
-    print(f"{len(files)} files, {len(source)} of them with types")
+    print(f"{len(files)} files, {len(set(source) & set(files))} of them with types")
     return 1 if failures else 0
 
 

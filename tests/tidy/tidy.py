@@ -148,7 +148,8 @@ def complain(text):
 
 
 def sources(root):
-    listed = subprocess.run(["git", "-C", str(root), "ls-files", "*.c", "*.h"], capture_output=True, text=True)
+    listed = subprocess.run(["git", "-C", str(root), "ls-files", "-co", "--exclude-standard", "*.[ch]"],
+                            capture_output=True, text=True)
     if listed.returncode == 0 and listed.stdout:
         return [root / name for name in listed.stdout.split()]
     return [p for p in root.rglob("*.[ch]") if "build" not in p.relative_to(root).parts]
