@@ -2,8 +2,8 @@
 #
 #   none   ./dev test: needs only the build's packages and Python with zmq and protobuf
 #   ci     .ci/run
-#   lint   .ci/run
-#   hunt   ./dev hunt, through tests/hunt: searches that start from the seed in QUORAL_SEED
+#   lint   .ci/run, and ./dev check for the changed files
+#   hunt   ./dev hunt: searches that start from the seed in QUORAL_SEED
 
 # Programs that are not part of the default target: planted bugs and benchmarks.
 add_custom_target(ci_programs)

@@ -2,7 +2,8 @@
 
 test_packages=(lld python3-pytest python3-pytest-xdist python3-pytest-timeout python3-etcd3 python3-grpcio
     python3-protobuf python3-zmq python3-yaml python3-markdown-it curl openssl iproute2 bind9-dnsutils xz-utils)
-extended_packages=(git g++ clang libclang-rt-dev clang-format clang-tidy flake8 mypy spin python3-pip python3-venv
+lint_packages=(git clang-format clang-tidy flake8 mypy)
+extended_packages=("${lint_packages[@]}" g++ clang libclang-rt-dev spin python3-pip python3-venv
     python3-wheel python3-wsproto nodejs nghttp2-client etcd-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
     python3-websocket unbound prometheus)
@@ -12,7 +13,6 @@ bench_packages=(nghttp2-client wrk)
 compare_packages=(nats-server libnats-dev zookeeper libzookeeper-mt-dev)
 
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
-export PYTHONDONTWRITEBYTECODE=1
 
 # Go 1.26 builds the reference etcd. Without Go 1.26, the tests use Debian's etcd.
 need_reference() {
@@ -36,11 +36,15 @@ need_docker_tools() {
 
 # ---- steps and their summary ----
 
-begin_suite() {
+resume_suite() {
     suite=$1 logs=build/logs/$1 suite_start=$SECONDS
-    rm -rf "$logs"
     mkdir -p "$logs"
-    : >"$logs/summary"
+    touch "$logs/summary"
+}
+
+begin_suite() {
+    rm -rf "build/logs/$1"
+    resume_suite "$1"
 }
 
 # Prints the counts in the log of ctest or pytest, if there are any.
@@ -62,6 +66,7 @@ step() {
         result=skipped detail=$(tail -1 "$log")
     elif (( code != 0 )); then
         result=FAILED
+        cat "$log" >>"$logs/failures.log" # a resumed hunt replaces the step's own log
         sed -E '/^ *Start +[0-9]+: |^ *[0-9]+\/[0-9]+ Test .* Passed /d' "$log" | cut -c 1-2000 | tail -n 2000
     fi
     printf '%-8s%-28s%5d s  %s\n' "$result" "$name" $((SECONDS - start)) "$detail" | tee -a "$logs/summary"
@@ -70,7 +75,8 @@ step() {
 has_failed() { grep -q '^FAILED' "$logs/summary"; }
 
 failed_and_skipped_tests() {
-    sed -n -E 's/^SKIPPED \[([0-9]+)\] [^ ]+ /            \1 skipped: /p
+    sed -n -E '/passed earlier in this round/d
+               s/^SKIPPED \[([0-9]+)\] [^ ]+ /            \1 skipped: /p
                s/^\s+[0-9]+ - (.*) \(Skipped\)$/            skipped: \1/p
                s/^\s+[0-9]+ - (.* \((Failed|Timeout|SEGFAULT|Subprocess aborted|Not Run)\))/            \1/p
                s/^(FAILED|ERROR) ([^ ]+\.py.{0,200}).*/            \2/p' "$1"
@@ -96,12 +102,14 @@ end_suite_if_failed() { ! has_failed || end_suite; }
 
 run_ctest() { ctest --test-dir "build/$1" --output-on-failure --no-tests=error -j $((jobs + 1)) "${@:2}"; }
 
-# pytest_step NAME PRESET MARKERS [option...]. The tests wait more than they compute, so three share each core.
-pytest_step() {
+# run_pytest NAME PRESET MARKERS [option...]. The tests wait more than they compute, so three share each core.
+run_pytest() {
     local workers=$((jobs < 4 ? 3 * jobs : 12))
-    step "$1" /usr/bin/python3 -m pytest tests/integration -q -n "$workers" --build "build/$2" -m "$3" \
+    /usr/bin/python3 -m pytest tests/integration -q -n "$workers" --build "build/$2" -m "$3" \
         --times "$logs/$1.times" "${@:4}"
 }
+
+pytest_step() { step "$1" run_pytest "$@"; }
 
 # Runs a function in the background. Its processes get only the CPU time that the tests leave unused.
 in_idle_time() {
@@ -118,10 +126,11 @@ finish_background_job() {
 not_in_test='^(ci|hunt|lint)$' # ctest labels
 
 cmd_check() {
-    need "${build_packages[@]}" "${test_packages[@]}"
+    need "${build_packages[@]}" "${test_packages[@]}" "${lint_packages[@]}"
     begin_suite check
     step build compile release all
     end_suite_if_failed
+    QUORAL_LINT_CHANGED=1 step lint run_ctest release -L '^lint$'
     step unit run_ctest release -LE "$not_in_test"
     end_suite
 }
@@ -169,42 +178,86 @@ cmd_test_extended() {
     end_suite
 }
 
-hunt_once() {
-    step arm64 tests/systems/arm64
-    step clang-tidy tests/tidy/clang_tidy.py --full
+# ---- the hunt ----
+
+seeded_parts=(integration integration-asan searches searches-asan fuzzers)
+hunt_parts=("${seeded_parts[@]}" deployment clang-tidy arm64 debian12 debian13 debian-testing)
+
+# Parts may run in several terminals at once, and share the build directories.
+hunt_build() { (flock 9 && compile "$@") 9>"build/$1.lock"; }
+
+# hunt_part NAME SEED
+hunt_part() {
+    local resumable=(--seed "$2" --passed "$logs/$1.passed")
+    case $1 in
+        *-asan) hunt_build asan all ;;
+        fuzzers) hunt_build fuzz fuzzers ;;
+        debian*) ;;
+        *) hunt_build release all ci_programs ;;
+    esac || return
+    case $1 in
+        integration) run_pytest "$1" release 'not deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
+        integration-asan) run_pytest "$1" asan asan "${resumable[@]}" ;;
+        searches) QUORAL_SEED=$2 run_ctest release -L '^hunt$' ;;
+        searches-asan) QUORAL_SEED=$2 run_ctest asan -L '^hunt$' ;;
+        fuzzers) tests/fuzz/run 10 --seed "$2" ;;
+        deployment) run_pytest "$1" release 'deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
+        clang-tidy) tests/tidy/clang_tidy.py --full ;;
+        arm64) tests/systems/arm64 ;;
+        debian12) tests/systems/debian bookworm .ci/run ;;
+        debian13) tests/systems/debian trixie ./dev test ;;
+        debian-testing) tests/systems/debian testing ./dev check ;;
+    esac
 }
 
-hunt_searches() {
-    step "$1-searches" tests/hunt "$2"
-    step "$1-fuzzers" tests/fuzz/run 10
+# Prints the parts of the current round that have failed or have not run.
+remaining_parts() {
+    printf '%s\n' "${hunt_parts[@]}" | grep -vxFf <(awk '$1 != "FAILED" { print $2 }' "$logs/summary") || true
+}
+
+choose_seed() {
+    rm -f "$logs"/*.passed
+    echo $((RANDOM * 32768 + RANDOM + 1)) >"$logs/seed"
+}
+
+run_parts() {
+    local part seed
+    seed=$(<"$logs/seed")
+    say "seed $seed: $*"
+    for part; do # a part that is interrupted must not keep an earlier result
+        sed -i -E "/^\w+ +$part /d" "$logs/summary"
+    done
+    for part; do
+        step "$part" hunt_part "$part" "$seed"
+        grep -q "^FAILED *$part " "$logs/summary" || rm -f "$logs/$part.passed"
+    done
 }
 
 cmd_hunt() {
-    local minutes=${1:-60} round=0 seed
-    [[ $minutes =~ ^[0-9]+$ ]] || { echo "usage: ./dev hunt [minutes]" >&2; exit 2; }
+    local minutes=0 part remaining
+    [[ ! $* =~ ^[0-9]+$ ]] || { minutes=$((10#$1)); shift; }
+    for part; do
+        [[ " ${hunt_parts[*]} " == *" $part "* && $part != *" "* ]] ||
+            { echo "usage: ./dev hunt [minutes | part...]; the parts are: ${hunt_parts[*]}" >&2; exit 2; }
+    done
     need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
     [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
     need_docker_tools
     need_reference
-    begin_suite hunt
-    step build compile release all ci_programs
-    step build-asan compile asan all
-    step build-fuzz compile fuzz fuzzers
-    step build-released tests/released/build --all
-    end_suite_if_failed
-    in_idle_time hunt_once
-    pytest_step deployment release 'deployment and (hunt or scaled)' --hunt
-    step debian13 tests/systems/debian13
-    finish_background_job
-    # At least one round. A round that has started is finished.
-    while (( round == 0 )) || { ! has_failed && (( SECONDS - suite_start < 10#$minutes * 60 )); }; do
-        round=$((round + 1)) seed=$((RANDOM * 32768 + RANDOM))
-        say "round $round, seed $seed"
-        in_idle_time hunt_searches "$round" "$seed"
-        pytest_step "$round-integration" release 'not deployment and (hunt or scaled)' --hunt --seed "$seed"
-        pytest_step "$round-integration-asan" asan asan --seed "$seed"
-        finish_background_job
+    resume_suite hunt
+    if [[ ! -s $logs/seed || -z $(remaining_parts) ]]; then
+        begin_suite hunt
+        choose_seed
+    fi
+    (( $# > 0 )) || set -- $(remaining_parts)
+    run_parts "$@"
+    while ! has_failed && (( SECONDS - suite_start < minutes * 60 )); do
+        choose_seed
+        run_parts "${seeded_parts[@]}"
     done
+    remaining=$(remaining_parts | xargs)
+    [[ -z $remaining ]] || say "the round is not complete; ./dev hunt continues with: $remaining"
+    [[ ! -f $logs/failures.log ]] || echo "Every failure of this round is in $logs/failures.log."
     end_suite
 }
 

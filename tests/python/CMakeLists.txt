@@ -8,7 +8,7 @@ foreach(source ${python_tests})
     if(QUORAL_PYTHON)
         add_test(NAME python.${module} COMMAND ${QUORAL_PYTHON} ${source})
         set_tests_properties(python.${module} PROPERTIES TIMEOUT ${TEST_TIMEOUT}
-            ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1;PYTHONPATH=${PROJECT_SOURCE_DIR}/client/python/src;QUORAL_PROGRAMS=${CMAKE_CURRENT_BINARY_DIR}")
+            ENVIRONMENT "PYTHONPATH=${PROJECT_SOURCE_DIR}/client/python/src;QUORAL_PROGRAMS=${CMAKE_CURRENT_BINARY_DIR}")
     else()
         skipped_test(python.${module} "/usr/bin/python3 is not installed")
     endif()

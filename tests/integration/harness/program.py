@@ -16,7 +16,6 @@ PYTHON_PROGRAMS = os.path.join(support.HERE, "programs", "python")
 def python_program(name):
     """The path of a test program with the Python client, in place of the C program of that name."""
     os.environ["PYTHONPATH"] = os.path.join(support.ROOT, "client", "python", "src")
-    os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
     return os.path.join(PYTHON_PROGRAMS, name + ".py")
 
 

@@ -397,7 +397,7 @@ class PythonCache:
     def __init__(self, source, site, key, user):
         keys = [text.decode() for text in (site.keys.pair("server")[0], *site.keys.pair(key))]
         self.program = Program(sys.executable, "-c", PYTHON_CACHE, site.member.native, *keys, user,
-                               PYTHONPATH=os.path.join(source, "client", "python", "src"), PYTHONDONTWRITEBYTECODE="1")
+                               PYTHONPATH=os.path.join(source, "client", "python", "src"))
 
     def expect(self, revision, value):
         self.program.say("%d\n" % revision)

@@ -69,7 +69,7 @@ class Reader(manual.Newcomer):
 
     def __init__(self, build):
         super().__init__(manual.SCRATCH, build.programs)
-        self.environment.update(HOME=manual.SCRATCH, PYTHONDONTWRITEBYTECODE="1")
+        self.environment.update(HOME=manual.SCRATCH)
         os.mkdir("build")  # the parts of a clone that the setup uses
         os.symlink(build.programs, "build/release")
         os.symlink(os.path.join(support.ROOT, "client"), "client")

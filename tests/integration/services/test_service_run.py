@@ -305,7 +305,7 @@ def test_reports_from_before_a_restore_do_not_count_for_reused_revisions(world, 
     run(world, "b", "--follow=/config/", "--", "sh", "-c", STUBBORN_SHELL, ttl=5, CTL=world.build.ctl,
         ETCDCTL_ENDPOINTS=member.url)
     world.run(sys.executable, "-c", STUBBORN_PYTHON, member.native,
-              PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"), PYTHONDONTWRITEBYTECODE="1")
+              PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"))
     wait_for_reports()
     member.kill()
     shutil.rmtree(member.data_dir)

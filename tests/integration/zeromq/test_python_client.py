@@ -66,7 +66,7 @@ print(prefix.wait(written.revision)["a/b"], prefix.counts.snapshots)
 @pytest.fixture
 def python():
     """An interpreter that imports the client from the sources."""
-    os.environ.update(PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"), PYTHONDONTWRITEBYTECODE="1")
+    os.environ.update(PYTHONPATH=os.path.join(support.ROOT, "client", "python", "src"))
     return sys.executable
 
 

@@ -1,0 +1,102 @@
+"""Tests how ./dev resumes the hunt and selects the files to lint, in small copies of the scripts."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+from harness import support
+
+# Replaces the work of each part. A file fail-PART or interrupt-PART decides its outcome.
+FAKE_PARTS = """
+hunt_parts=(a b c)
+need() { :; }
+need_docker_tools() { :; }
+need_reference() { :; }
+hunt_part() {
+    echo "$1 $2" >>calls
+    [[ ! -e interrupt-$1 ]] || kill -KILL $$
+    [[ ! -e fail-$1 ]] || { echo "the cause"; return 1; }
+}
+"""
+TESTS = """
+import os, pytest
+
+@pytest.fixture
+def crashing():
+    yield
+    assert os.path.exists("fixed")
+
+def test_passes(): pass
+def test_fails(): assert os.path.exists("fixed")
+def test_fails_in_teardown(crashing): pass
+"""
+
+
+def copy(root, *names):
+    for name in names:
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(os.path.join(support.ROOT, name), root / name)
+
+
+def run(root, *command, **environment):
+    return subprocess.run(command, cwd=root, env=dict(os.environ, **environment), capture_output=True, text=True)
+
+
+def test_hunt_resumes_its_round_with_the_same_seed(tmp_path):
+    copy(tmp_path, "dev", "tests/suites.sh")
+    with open(tmp_path / "tests/suites.sh", "a", encoding="utf-8") as file:
+        file.write(FAKE_PARTS)
+    seeds = set()
+
+    def hunt(*arguments, outcome="pass"):
+        (tmp_path / "calls").write_text("")
+        (tmp_path / outcome).touch()
+        code = run(tmp_path, "./dev", "hunt", *arguments).returncode
+        (tmp_path / outcome).unlink()
+        words = (tmp_path / "calls").read_text().split()
+        seeds.update(words[1::2])
+        return code, "".join(words[::2])
+
+    assert hunt("unknown") == (2, "")
+    assert hunt("b") == (0, "b")
+    assert hunt(outcome="interrupt-c") == (-9, "ac")
+    assert hunt(outcome="fail-c") == (1, "c")
+    assert hunt() == (0, "c")
+    assert len(seeds) == 1
+    assert "the cause" in (tmp_path / "build/logs/hunt/failures.log").read_text()
+    assert hunt(outcome="fail-a") == (1, "abc")  # a new round
+
+
+def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path):
+    (tmp_path / "test_three.py").write_text(TESTS)
+    command = sys.executable, "-m", "pytest", "-p", "harness.resuming", "--passed=passed"
+    assert "1 failed, 2 passed, 1 error" in run(tmp_path, *command, PYTHONPATH=support.HERE).stdout
+    (tmp_path / "fixed").touch()
+    assert "2 passed, 1 skipped" in run(tmp_path, *command, PYTHONPATH=support.HERE).stdout
+
+
+def test_check_lints_what_is_not_upstream_yet(tmp_path):
+    support.need_programs("git", "clang-format")
+    upstream, clone = tmp_path / "upstream", tmp_path / "clone"
+
+    def git(root, *arguments):
+        run(root, "git", "-c", "user.name=test", "-c", "user.email=test@localhost", *arguments,
+            GIT_CONFIG_GLOBAL=os.devnull).check_returncode()
+
+    copy(upstream, "tests/tidy/files.py", "tests/tidy/format.py")
+    for name in "unchanged", "committed", "edited":
+        (upstream / (name + ".c")).write_text("int  a;\n")
+    for arguments in ["init"], ["add", "."], ["commit", "-m", "all"], ["clone", ".", clone]:
+        git(upstream, *arguments)
+    for name in "committed", "edited", "new":
+        (clone / (name + ".c")).write_text("int  b;\n")
+    git(clone, "commit", "-m", "one", "committed.c")
+
+    def findings(changed):
+        done = run(clone, "tests/tidy/format.py", QUORAL_LINT_CHANGED=changed)
+        assert done.returncode == 1
+        return {line.partition(".c:")[0] for line in done.stderr.splitlines() if ".c:" in line}
+
+    assert findings("1") == {"committed", "edited", "new"}
+    assert findings("") == {"committed", "edited", "new", "unchanged"}
