@@ -13,6 +13,7 @@ import pytest
 
 from harness import support
 from harness.client import Client, rpc
+from server.mixed_load import MixedLoad
 
 pytestmark = [pytest.mark.asan, pytest.mark.tsan]
 
@@ -24,7 +25,10 @@ def member(new_member):
 
 @pytest.fixture
 def clients(member):
-    """One client on each gateway."""
+    return connect_to_each_gateway(member)
+
+
+def connect_to_each_gateway(member):
     connected = [Client(member) for _ in range(4)]
     for client in connected:
         client.status()
@@ -49,17 +53,32 @@ def threads(member):
     return [open(os.path.join(tasks, task, "comm"), encoding="ascii").read().strip() for task in os.listdir(tasks)]
 
 
-@pytest.mark.smoke
-def test_each_connection_gets_its_own_gateway_and_the_metrics_add_up(member, clients):
-    puts = 50
+def check_one_gateway_each(member, clients, puts):
     for index, client in enumerate(clients):
         before = messages_by_gateway(member)
         for _ in range(puts):
             client.put("k")
         woken = [after - earlier >= puts for earlier, after in zip(before, messages_by_gateway(member))]
         assert woken == [gateway == index for gateway in range(4)]
+
+
+@pytest.mark.smoke
+def test_each_connection_gets_its_own_gateway_and_the_metrics_add_up(member, clients):
+    puts = 50
+    check_one_gateway_each(member, clients, puts)
     assert member.metric('grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",'
                          'grpc_type="unary"}') == 4 * puts
+    assert member.terminate()[0] == 0
+
+
+@pytest.mark.scaled
+def test_watches_leases_locks_logins_and_compactions_run_together(new_member, pytestconfig):
+    """The member has no ZeroMQ port and no peer, so ThreadSanitizer needs no suppression for libzmq."""
+    member = new_member("--gateways=4", "--enable-pprof", "--bcrypt-cost=4")
+    clients = connect_to_each_gateway(member)
+    # The scale fixture ignores --hunt in a sanitizer build.
+    MixedLoad(clients, rounds=1000 if pytestconfig.getoption("hunt") else 40).run()
+    check_one_gateway_each(member, clients, puts=50)
     assert member.terminate()[0] == 0
 
 
