@@ -92,7 +92,8 @@ static int open_replacement(const log_file_t *self, const struct stat *old)
     return fd;
 }
 
-static void replace(log_file_t *self, const struct stat *old)
+/* Returns false if lines still go to the old file. */
+static bool replace(log_file_t *self, const struct stat *old)
 {
     char *rotated_path = unused_rotated_path(self);
     struct stat current;
@@ -107,16 +108,12 @@ static void replace(log_file_t *self, const struct stat *old)
         if (is_in_place && access(self->path, F_OK) != 0) {
             (void)rename(rotated_path, self->path);
         }
-        /* Retry after another eighth of the size limit has been written. */
-        atomic_store(&self->size, size_to_rotate(self) - size_to_rotate(self) / 8);
     } else {
-        struct stat now = {0};
-        (void)fstat(fd, &now);
-        atomic_store(&self->size, (uint64_t)now.st_size);
         (void)dup3(fd, self->fd, O_CLOEXEC); /* cannot fail: both are open */
         close(fd);
     }
     free(rotated_path);
+    return fd >= 0;
 }
 
 static void rotate_if_full(log_file_t *self)
@@ -125,12 +122,18 @@ static void rotate_if_full(log_file_t *self)
     if (!atomic_load(&self->is_full) || fstat(self->fd, &old) != 0) {
         return;
     }
-    if ((uint64_t)old.st_size >= size_to_rotate(self)) {
-        replace(self, &old);
-    } else { /* truncated by an external tool, such as logrotate's copytruncate */
-        atomic_store(&self->size, (uint64_t)old.st_size);
-    }
+    /* The file may be smaller than the count, for example after logrotate's copytruncate. */
+    bool has_failed = (uint64_t)old.st_size >= size_to_rotate(self) && !replace(self, &old);
+    /* The count restarts before the file is measured, so a concurrent line may count twice but is never missed. */
+    atomic_store(&self->size, 0);
     atomic_store(&self->is_full, false);
+    struct stat now;
+    if (has_failed || fstat(self->fd, &now) != 0) {
+        /* Retry after another eighth of the size limit has been written. */
+        log_file_written(self, size_to_rotate(self) - size_to_rotate(self) / 8);
+    } else {
+        log_file_written(self, (size_t)now.st_size);
+    }
 }
 
 /* ---- old files ---- */

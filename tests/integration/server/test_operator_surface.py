@@ -180,17 +180,17 @@ def test_log_is_rotated_compressed_and_pruned(new_member, directory):
     """The file and stderr get the same lines across kill -9, restarts, and outside changes to the file."""
     logs = directory + "/logs"
     path = logs + "/quoral.log"
-    server = new_member("--warning-unary-request-duration=1ns", "--enable-log-rotation", "--log-outputs=stderr," + path,
+    server = new_member("--warning-unary-request-duration=1ns", "--enable-log-rotation",
+                        "--log-outputs=%s,stderr" % path,  # in this order, a line on stderr is already in the file
                         '--log-rotation-config-json={"maxsize": 1, "compress": true}', start=False)
 
     def old(suffix=""):
         return sorted(glob.glob(logs + "/quoral-*.log" + suffix))
 
     def has_space():
-        try:
-            return os.path.getsize(path) < ROTATION_BYTES
-        except FileNotFoundError:  # renamed, and not created again yet
-            return False
+        """Measures the file that the server writes to, which is still the old one when the new one appears."""
+        descriptors = ("/proc/%d/fd/%d" % (server.process.pid, number) for number in range(16))
+        return os.path.getsize(next(fd for fd in descriptors if "/logs/quoral" in os.readlink(fd))) < ROTATION_BYTES
 
     for _ in range(3):
         client = Client(server.start())
