@@ -13,6 +13,7 @@ import pytest
 from deployment import docker_engine
 from deployment.docker_engine import docker, run
 from harness import resources, support
+from harness.client import rpc
 from harness.cluster_load import Agreement, ClusterLoad, Member, leader_of
 from harness.native_cache import Cache, Session
 from harness.support import wait_until as until
@@ -292,26 +293,17 @@ def test_member_with_lost_volume_is_replaced(containers):
 @pytest.mark.hunt
 @pytest.mark.usefixtures("needs_join")
 def test_damaged_member_replaces_itself_without_a_restart_of_its_container(containers):
-    """The server finds that its log is short only while it runs, and then re-executes itself as process 1."""
+    """The server finds the damage while it runs, and then re-executes itself as process 1."""
     project = containers.project
-    leader = leader_of(containers.members)
-    term = leader.status().raftTerm
-    victim = next(m for m in containers.members if m is not leader)
+    victim, witness = containers.members[:2]
     container = project.container(victim.name)
-
-    def edit_volume(script):
-        containers.stop(victim.name)
-        docker("run", "--rm", "--network=none", "--volumes-from", container, project.name, "sh", "-ec", script)
-        containers.start(victim.name)
-        until("%s serves" % victim.name, victim.serves, BACK_S)
-
-    edit_volume("cp -a member old")
-    containers.agreement.exchange("copied")
-    edit_volume("rm -r member; mv old member")
-    until("%s votes" % victim.name, lambda: names(leader)[0] == project.SERVICES, BACK_S)
-    assert victim.get(b"copied-quoral1") == b"through quoral1"
+    former_id = victim.status().header.member_id
+    containers.agreement.exchange("damaged")
+    docker("exec", container, "sh", "-ec", 'for file in member/store/*/records-*; do : >"$file"; done')
+    assert victim.tries("Maintenance/HashKV", rpc.HashKVRequest(), rpc.HashKVResponse, support.PATIENCE_S) is None
+    until("%s votes under a new ID" % victim.name,
+          lambda: any(m.name == victim.name and m.ID != former_id and not m.isLearner for m in witness.list()), BACK_S)
+    assert victim.get(b"damaged-quoral1") == b"through quoral1"
     containers.agreement.forget(victim)
-    if leader.status().raftTerm != term:
-        support.skip("the leader has changed, and a new leader cannot detect an old copy")
     docker("exec", container, "rm", "-r", "set-aside")
     assert project.inspect(victim.name)["RestartCount"] == 0
