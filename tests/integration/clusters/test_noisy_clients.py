@@ -9,7 +9,8 @@ import os
 import pytest
 
 from harness import protocols, released, resources
-from harness.client import prefix_end, rpc
+from harness.client import Client, prefix_end, rpc
+from harness.contents import refusal
 
 VALUE = os.urandom(1 << 20)
 LISTED_KEYS = 10
@@ -94,6 +95,11 @@ def test_floods_in_a_mixed_cluster(new_cluster, old_role):
     with concurrent.futures.ThreadPoolExecutor(100) as threads:
         for _ in range(300):  # the old member may refuse its own client
             threads.submit(client.call, "KV/Put", rpc.PutRequest(key=b"app/old", value=VALUE))
-        flood_beside_modest_client(members, new, "gRPC", "KV/Put", PUT, 100)
-    response = client.parse(client.call("KV/Range", rpc.RangeRequest(key=PUT.key)), rpc.RangeResponse)
-    assert response.kvs[0].version == 100
+        failure = refusal(flood_beside_modest_client, members, new, "gRPC", "KV/Put", PUT, 100)
+    applied = sum(kv.version for kv in Client(members.leader()).range(PUT.key).kvs)
+    if failure:
+        # A stall of five seconds breaks the peer connection at any election timeout, and forwarded writes are lost.
+        assert any(member.log_entries("peer became inactive") for member in members.members), failure
+        assert failure[0] == "UNAVAILABLE" and applied <= 100
+    else:
+        assert applied == 100
