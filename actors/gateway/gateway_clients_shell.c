@@ -4,6 +4,7 @@
 
 #include "actors/gateway/api/load_estimates.h"
 #include "actors/gateway/gateway_private_shell.h"
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 
 void gateway_client_address(const void *conn, char text[CLIENT_ADDRESS_BYTES])
@@ -68,7 +69,7 @@ client_t *gateway_adopt(gateway_t *self, stream_t stream, const listener_config_
     client->events = EPOLLIN;
     client->config = config;
     client->index = self->client_count;
-    client->sniff_due_us = self->now_us + LIMIT_HANDSHAKE_US;
+    client->sniff_due_us = clock_monotonic_us() + LIMIT_HANDSHAKE_US;
     self->clients =
         xgrow(self->clients, &self->client_capacity, self->client_count + 1, sizeof *self->clients);
     self->clients[self->client_count++] = client;
@@ -142,6 +143,7 @@ static bool take_plaintext(gateway_t *self, client_t *client, slice_t bytes)
         buf_append(&client->early_text, bytes.data, bytes.len);
         return true;
     }
+    self->now_us = clock_monotonic_us(); /* the bytes may have arrived after the poll */
     gateway_catch_up(self);
     if (!client->conn) {
         return begin_connection(self, client, bytes);

@@ -61,19 +61,20 @@ void gateway_add_dns(gateway_t *self, dns_sockets_t **dns_p)
 /* ---- time ---- */
 
 /* Deadlines move with all that happens on a connection, so they are not kept in order: every
- * connection is asked, about ten times a second at most unless one of them wants it at once. */
-static void expire_clients(gateway_t *self)
+ * connection is asked, about ten times a second at most unless one of them wants it at once. Input that arrived after
+ * `polled_us` may be unread, so later deadlines wait for the next turn. */
+static void expire_clients(gateway_t *self, uint64_t polled_us)
 {
     const uint64_t scan_interval_us = 100000;
-    if (self->now_us < self->next_scan_us) {
+    if (polled_us < self->next_scan_us) {
         return;
     }
     self->next_scan_us = DEADLINE_NONE;
     for (size_t i = self->client_count; i > 0; i--) {
         client_t *client = self->clients[i - 1];
         uint64_t deadline_us = gateway_client_deadline(client);
-        if (deadline_us > self->now_us) {
-            uint64_t soonest_us = self->now_us + scan_interval_us;
+        if (deadline_us > polled_us) {
+            uint64_t soonest_us = polled_us + scan_interval_us;
             gateway_scan_by(self, deadline_us > soonest_us ? deadline_us : soonest_us);
         } else {
             gateway_expire_client(self, client);
@@ -116,21 +117,31 @@ static void serve_dns(gateway_t *self)
                       self->now_us);
 }
 
+/* Connections pass `now_us` to the core, so it must not lag behind the time of the core's last step. */
+static size_t run_turn(gateway_t *self, uint64_t start_us)
+{
+    size_t handled = runtime_turn(self->runtime, start_us);
+    self->now_us = clock_monotonic_us();
+    return handled;
+}
+
 /* An announcement is sent before any client can hear of its change. If the mailbox is empty, none has. */
 void gateway_catch_up(gateway_t *self)
 {
     size_t handled = LIMIT_STEP_BURST;
     while (handled >= LIMIT_STEP_BURST && api_has_missed_announcement(self->cfg.env.api)) {
         runtime_recheck(self->runtime);
-        handled = runtime_turn(self->runtime, self->now_us);
+        handled = run_turn(self, self->now_us);
     }
 }
 
-static void serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
+/* Returns the time at which it polled the sockets. */
+static uint64_t serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
 {
     struct epoll_event events[LIMIT_EPOLL_EVENTS];
     int count = epoll_wait(self->epoll, events, LIMIT_EPOLL_EVENTS, timeout_ms);
-    self->now_us = clock_monotonic_us();
+    uint64_t polled_us = clock_monotonic_us();
+    self->now_us = polled_us;
     for (int i = 0; i < count; i++) {
         void *source = events[i].data.ptr;
         switch (*(const gateway_source_t *)source) {
@@ -142,6 +153,7 @@ static void serve_events(gateway_t *self, runtime_t *runtime, int timeout_ms)
         }
     }
     gateway_bulk_serve(self, BULK_READ, gateway_read_client);
+    return polled_us;
 }
 
 static void tell_serving(gateway_t *self)
@@ -166,7 +178,7 @@ static void finish_handovers(gateway_t *self)
     bool more = true;
     while (more) {
         runtime_recheck(self->runtime);
-        more = runtime_turn(self->runtime, self->now_us) >= LIMIT_STEP_BURST;
+        more = run_turn(self, self->now_us) >= LIMIT_STEP_BURST;
         more = gateway_adopt_arrivals(self) || more;
     }
     (void)gateway_flush_dirty(self);
@@ -188,15 +200,15 @@ void gateway_loop(runtime_t *runtime, void *gateway)
             more = true; /* the core has been told, and a turn carries out what it wants */
         }
         bool pending = more || runtime_pending(runtime);
-        serve_events(self, runtime, pending ? 0 : sleep_ms(self, runtime));
-        expire_clients(self);
+        uint64_t polled_us = serve_events(self, runtime, pending ? 0 : sleep_ms(self, runtime));
+        expire_clients(self, polled_us);
         acceptor_tick(&self->acceptor, self->now_us);
         if (self->dns) {
-            dns_sockets_tick(self->dns, self->now_us);
+            dns_sockets_tick(self->dns, polled_us);
         }
         directory_feed_turn(self->services, self->now_us);
         directory_feed_turn(self->local_services, self->now_us);
-        runtime_turn(runtime, self->now_us);
+        run_turn(self, polled_us);
         more = gateway_adopt_arrivals(self);
         more = gateway_flush_dirty(self) || more;
         if (self->cfg.group) {

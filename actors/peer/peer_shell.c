@@ -245,7 +245,7 @@ void peer_shell_network(void *shell, msg_t **msg_p)
 /* ---- receiving ---- */
 
 /* Who speaks, and one frame; anything else is not ours. False = nothing there. */
-static bool receive(peer_shell_t *self, runtime_t *runtime, uint64_t now_us, size_t *bytes)
+static bool receive(peer_shell_t *self, runtime_t *runtime, size_t *bytes)
 {
     bytes_t *route = NULL;
     bytes_t *frame = NULL;
@@ -255,7 +255,7 @@ static bool receive(peer_shell_t *self, runtime_t *runtime, uint64_t now_us, siz
     if (frame) {
         msg_t *msg = msg_new(MSG_FRAME);
         msg->u.frame = (msg_frame_t){.route = route, .frame = frame};
-        runtime_deliver(runtime, now_us, &msg);
+        runtime_deliver(runtime, &msg);
         return true;
     }
     metrics_add(self->cfg.metrics, METRIC_PEER_REFUSED, 1);
@@ -263,31 +263,31 @@ static bool receive(peer_shell_t *self, runtime_t *runtime, uint64_t now_us, siz
     return true;
 }
 
-static void receive_burst(peer_shell_t *self, runtime_t *runtime, uint64_t now_us)
+static void receive_burst(peer_shell_t *self, runtime_t *runtime)
 {
     size_t bytes = 0;
     follow_keys(self);
     for (int i = 0; self->router_wet && i < LIMIT_PEER_BURST && bytes < LIMIT_PEER_BURST_BYTES;
          i++) {
-        self->router_wet = receive(self, runtime, now_us, &bytes);
+        self->router_wet = receive(self, runtime, &bytes);
         follow_keys(self); /* before the next message, whoever it is from */
     }
 }
 
 /* Before anything is received: see peer_report_unsent. */
-static void tell_unsent(peer_shell_t *self, runtime_t *runtime, uint64_t now_us)
+static void tell_unsent(peer_shell_t *self, runtime_t *runtime)
 {
     if (self->unsent) {
-        runtime_deliver(runtime, now_us, &self->unsent);
+        runtime_deliver(runtime, &self->unsent);
     }
 }
 
 /* However many connections of a member have ended, they say one thing. */
-static void tell_closed(const dealers_t *dealers, runtime_t *runtime, uint64_t now_us)
+static void tell_closed(const dealers_t *dealers, runtime_t *runtime)
 {
     msg_t *msg = msg_new(MSG_CLOSED);
     msg->u.peer_ended.member = dealers->outbound.member;
-    runtime_deliver(runtime, now_us, &msg);
+    runtime_deliver(runtime, &msg);
 }
 
 static void take_events(peer_shell_t *self, runtime_t *runtime, uint64_t now_us)
@@ -308,7 +308,7 @@ static void take_events(peer_shell_t *self, runtime_t *runtime, uint64_t now_us)
             schedule_retry(self, dealers, now_us);
         }
         if (is_closed) {
-            tell_closed(dealers, runtime, now_us);
+            tell_closed(dealers, runtime);
         }
     }
     self->monitors_wet = more;
@@ -426,8 +426,8 @@ void peer_shell_loop(runtime_t *runtime, void *shell)
     peer_shell_t *self = shell;
     while (!runtime_ended(runtime)) {
         uint64_t now_us = clock_monotonic_us();
-        tell_unsent(self, runtime, now_us);
-        receive_burst(self, runtime, now_us);
+        tell_unsent(self, runtime);
+        receive_burst(self, runtime);
         take_events(self, runtime, now_us);
         uint64_t due_us = connect_refused(self, now_us);
         mind_leader(self, now_us);

@@ -10,6 +10,7 @@
 #include "actors/runtime/mailbox_shell.h"
 #include "actors/runtime/libc/poll_shell.h"
 #include "actors/runtime/trace.h"
+#include "actors/runtime/turn.h"
 #include "actors/runtime/wiring.h"
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
@@ -25,6 +26,7 @@ typedef struct {
 struct runtime {
     runtime_cfg_t cfg;
     outbox_t *outbox;
+    turn_t turn;
     mailbox_t *mailboxes[MAILBOX_COUNT]; /* NULL where no edge leads */
     mailslot_t *slots[ACTORS_MAX];       /* by receiver */
     msg_credit_t owed[ACTORS_MAX];       /* taken from an edge and not yet given back, by sender */
@@ -64,12 +66,20 @@ static int actor_count(const runtime_t *self)
     return ACTOR_COUNT + (int)self->cfg.extra_gateways;
 }
 
+static uint64_t read_clock_us(void *context)
+{
+    (void)context;
+    return clock_monotonic_us();
+}
+
 runtime_t *runtime_new(const runtime_cfg_t *cfg)
 {
     runtime_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->started_us = clock_monotonic_us(); /* before any thread that may read it */
     self->outbox = wiring_outbox_with(cfg->id, cfg->extra_gateways);
+    self->turn = (turn_t){
+        .ops = cfg->ops, .core = cfg->core, .outbox = self->outbox, .read_clock_us = read_clock_us};
     bool wanted[MAILBOX_COUNT] = {false};
     wanted[credit_mailbox(cfg->id)] = true;
     for (int from = 1; from < actor_count(self); from++) {
@@ -156,16 +166,16 @@ static void end_node_if_wanted(runtime_t *self)
     }
 }
 
-static void step(runtime_t *self, uint64_t now_us, msg_t *msg)
+static void step(runtime_t *self, msg_t *msg)
 {
-    step_in_t in = {.now_us = now_us, .msg = msg};
+    step_in_t in = {.now_us = turn_now_us(&self->turn), .msg = msg};
     if (msg) {
-        trace_note(&self->trace, now_us, msg);
+        trace_note(&self->trace, in.now_us, msg);
     }
     self->cfg.ops->step(self->cfg.core, &in, self->outbox);
 }
 
-static void carry_out_port(runtime_t *self, uint64_t now_us, msg_t **request_p)
+static void carry_out_port(runtime_t *self, msg_t **request_p)
 {
     assert(self->cfg.port);
     msg_t *done = NULL;
@@ -176,7 +186,7 @@ static void carry_out_port(runtime_t *self, uint64_t now_us, msg_t **request_p)
         _exit(1);
     }
     msg_free(request_p);
-    step(self, now_us, done);
+    step(self, done);
     msg_free(&done);
 }
 
@@ -190,7 +200,7 @@ static void write_lines(runtime_t *self)
 }
 
 /* Sends what the core has put. A message to the port blocks here and steps the core again. */
-static size_t carry_out(runtime_t *self, uint64_t now_us)
+static size_t carry_out(runtime_t *self)
 {
     size_t port_calls = 0;
     actor_id_t to = ACTOR_NONE;
@@ -199,7 +209,7 @@ static size_t carry_out(runtime_t *self, uint64_t now_us)
     do {
         if (request) {
             port_calls++;
-            carry_out_port(self, now_us, &request);
+            carry_out_port(self, &request);
         }
         write_lines(self);
         stop_node_if_broken(self);
@@ -218,7 +228,7 @@ static size_t carry_out(runtime_t *self, uint64_t now_us)
     return port_calls;
 }
 
-static size_t drain(runtime_t *self, mailbox_t *mailbox, size_t most, uint64_t now_us)
+static size_t drain(runtime_t *self, mailbox_t *mailbox, size_t most)
 {
     size_t handled = 0;
     msg_t *msg = NULL;
@@ -233,30 +243,29 @@ static size_t drain(runtime_t *self, mailbox_t *mailbox, size_t most, uint64_t n
             self->owed[msg->from].bytes += msg->cost;
         }
         if (msg->kind == MSG_HANDOVER) {
-            trace_note(&self->trace, now_us, msg);
+            trace_note(&self->trace, turn_now_us(&self->turn), msg);
             self->cfg.on_handover(self->cfg.loop_context, msg);
         } else {
-            step(self, now_us, msg);
+            step(self, msg);
         }
     }
     mailbox_release(mailbox);
     return handled;
 }
 
-static size_t drain_if_wet(runtime_t *self, mailbox_id_t box, uint64_t now_us)
+static size_t drain_if_wet(runtime_t *self, mailbox_id_t box)
 {
     if (!self->mailbox_wet[box]) {
         return 0;
     }
-    size_t handled = drain(self, self->mailboxes[box], LIMIT_STEP_BURST, now_us);
+    size_t handled = drain(self, self->mailboxes[box], LIMIT_STEP_BURST);
     self->mailbox_wet[box] = handled == LIMIT_STEP_BURST;
     return handled;
 }
 
-static void publish_stats(runtime_t *self, uint64_t start_us, size_t handled)
+static void publish_stats(runtime_t *self, uint64_t took_us, size_t handled)
 {
     shared_stats_t *stats = &self->stats;
-    uint64_t took_us = clock_monotonic_us() - start_us;
     atomic_fetch_add_explicit(&stats->turns, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&stats->messages, handled, memory_order_relaxed);
     atomic_fetch_add_explicit(&stats->busy_us, took_us, memory_order_relaxed);
@@ -282,23 +291,36 @@ static void answer_stop(runtime_t *self)
     }
 }
 
-size_t runtime_turn(runtime_t *self, uint64_t now_us)
+static size_t drain_mailboxes(runtime_t *self)
 {
-    size_t handled = drain_if_wet(self, MAILBOX_CONTROL, now_us);
-    handled += drain_if_wet(self, MAILBOX_DATA, now_us);
-    step(self, now_us, NULL);
-    size_t port_calls = carry_out(self, now_us);
+    size_t handled = drain_if_wet(self, MAILBOX_CONTROL);
+    return handled + drain_if_wet(self, MAILBOX_DATA);
+}
+
+size_t runtime_turn(runtime_t *self, uint64_t start_us)
+{
+    self->turn.start_us = start_us;
+    size_t handled = drain_mailboxes(self);
+    while (!turn_end(&self->turn)) {
+        runtime_recheck(self);
+        handled += drain_mailboxes(self);
+    }
+    size_t port_calls = carry_out(self);
     give_credits_back(self);
     poll_cache_clear();
-    publish_stats(self, now_us, handled);
+    uint64_t end_us = clock_monotonic_us();
+    if (turn_has_stalled(&self->turn, end_us)) {
+        runtime_woken(self); /* the next turn may start without a poll */
+    }
+    publish_stats(self, end_us - start_us, handled);
     answer_stop(self);
-    affinity_shell_turn(self->cfg.affinity, now_us);
+    affinity_shell_turn(self->cfg.affinity, start_us);
     return handled + port_calls;
 }
 
-void runtime_deliver(runtime_t *self, uint64_t now_us, msg_t **msg_p)
+void runtime_deliver(runtime_t *self, msg_t **msg_p)
 {
-    step(self, now_us, *msg_p);
+    step(self, *msg_p);
     msg_free(msg_p);
 }
 
@@ -371,11 +393,10 @@ bool runtime_ended(runtime_t *self)
         } else if (streq(command, "STOP") && !self->stopping) {
             self->stopping = true;
             msg_t *stop = msg_new(MSG_STOP);
-            uint64_t now_us = clock_monotonic_us();
-            step(self, now_us, stop);
+            step(self, stop);
             msg_free(&stop);
-            step(self, now_us, NULL); /* an end of burst, like after any other message */
-            carry_out(self, now_us);
+            step(self, NULL); /* an end of burst, like after any other message */
+            carry_out(self);
             answer_stop(self);
         }
         zstr_free(&command);

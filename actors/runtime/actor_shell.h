@@ -1,5 +1,5 @@
-/* actor_shell: runs an actor core on a thread of its own: mailbox in, outbox out, the clock read once per
- * turn. One generic loop serves every actor; an actor that owns sockets of its own (the gateway)
+/* actor_shell: runs an actor core on a thread of its own: mailbox in, outbox out, the clock read for each
+ * step. One generic loop serves every actor; an actor that owns sockets of its own (the gateway)
  * brings its loop and calls runtime_turn. Main creates all runtimes, connects them, starts them by
  * stage, stops them in reverse. */
 #pragma once
@@ -61,10 +61,12 @@ void runtime_destroy(runtime_t **self_p);
 
 /* ---- the actor's side, for loops of their own ---- */
 /* One turn: steps the core with a bounded burst of waiting messages, then once with NULL, and
- * carries out its outbox. Returns the number of messages handled. */
-size_t runtime_turn(runtime_t *self, uint64_t now_us);
+ * carries out its outbox. Returns the number of messages handled. `start_us` is when the loop polled its sockets.
+ *
+ * A loop that also calls its core directly must read the clock after it receives input, and again after each turn. */
+size_t runtime_turn(runtime_t *self, uint64_t start_us);
 /* Steps the core with a message that came in through its port, before a turn. Frees the message. */
-void runtime_deliver(runtime_t *self, uint64_t now_us, msg_t **msg_p);
+void runtime_deliver(runtime_t *self, msg_t **msg_p);
 /* Puts a message of the loop into the outbox, which the next turn sends. Takes the message. */
 void runtime_put(runtime_t *self, actor_id_t to, msg_t **msg_p);
 uint64_t runtime_deadline(const runtime_t *self);

@@ -8,7 +8,7 @@
 #include "messages/msg.h"
 
 typedef struct {
-    uint64_t now_us; /* monotonic, microseconds; read once per turn of the shell */
+    uint64_t now_us; /* monotonic; never before the arrival of `msg` (turn.h) */
     msg_t *
         msg; /* borrowed for the step, parts may be moved out; NULL = end of burst: flush, check deadlines */
 } step_in_t;

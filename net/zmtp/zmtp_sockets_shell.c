@@ -173,18 +173,19 @@ static void drop(zmtp_sockets_t *self, zmtp_connection_t *connection)
     free(connection);
 }
 
-static void accept_some(zmtp_sockets_t *self, const listener_t *listener, uint64_t now_us)
+static void accept_some(zmtp_sockets_t *self, const listener_t *listener, uint64_t *now_us)
 {
     const zmtp_service_t *service = listener->context;
     for (int i = 0; i < LIMIT_ACCEPT_BURST; i++) {
-        int fd = acceptor_next(&self->acceptor, listener, now_us);
+        int fd = acceptor_next(&self->acceptor, listener, *now_us);
         if (fd < 0) {
             return;
         }
         if (service->server->count >= service->clients_max) {
             refuse(service, fd);
         } else {
-            adopt(self, service, fd, now_us);
+            *now_us = clock_monotonic_us();
+            adopt(self, service, fd, *now_us);
         }
     }
 }
@@ -288,7 +289,7 @@ static void report_mismatch(const zmtp_connection_t *connection, uint64_t now_us
     connection->service->mismatched(connection->service->context, address, now_us);
 }
 
-static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint64_t now_us)
+static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint64_t *now_us)
 {
     ssize_t got = recv(connection->stream.fd, self->buffer, self->read_bytes, MSG_DONTWAIT);
     if (got <= 0) {
@@ -297,11 +298,12 @@ static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint6
         }
         return;
     }
+    *now_us = clock_monotonic_us();
     slice_t bytes = slice(self->buffer, (size_t)got);
-    switch (zmtp_server_input(connection->service->server, connection->client, bytes, now_us)) {
+    switch (zmtp_server_input(connection->service->server, connection->client, bytes, *now_us)) {
     case ZMTP_OK: return;
     case ZMTP_MECHANISM_MISMATCH:
-        report_mismatch(connection, now_us);
+        report_mismatch(connection, *now_us);
         write_to(self, connection); /* our greeting shows the client which mechanism we use */
         break;
     case ZMTP_BROKEN: connection->service->refused(connection->service->context); break;
@@ -310,7 +312,7 @@ static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint6
 }
 
 static void on_connection(zmtp_sockets_t *self, zmtp_connection_t *connection, uint32_t events,
-                          uint64_t now_us)
+                          uint64_t *now_us)
 {
     if (events & EPOLLOUT) {
         await_writable(self, connection, false);
@@ -331,24 +333,26 @@ static void expire(zmtp_sockets_t *self, uint64_t now_us)
     }
 }
 
-void zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *now_us)
+uint64_t zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *now_us)
 {
     struct epoll_event events[LIMIT_EPOLL_EVENTS];
     int count = epoll_wait(self->epoll, events, LIMIT_EPOLL_EVENTS, timeout_ms);
-    *now_us = clock_monotonic_us();
+    uint64_t polled_us = clock_monotonic_us();
+    *now_us = polled_us;
     size_t share = TURN_READ_BYTES / (size_t)(count > 0 ? count : 1);
     share = share > READ_BYTES_MIN ? share : READ_BYTES_MIN;
     self->read_bytes = share < sizeof self->buffer ? share : sizeof self->buffer;
     for (int i = 0; i < count; i++) {
         void *source = events[i].data.ptr;
         switch (*(const zmtp_source_t *)source) {
-        case SOURCE_LISTENER: accept_some(self, source, *now_us); break;
-        case SOURCE_CONNECTION: on_connection(self, source, events[i].events, *now_us); break;
+        case SOURCE_LISTENER: accept_some(self, source, now_us); break;
+        case SOURCE_CONNECTION: on_connection(self, source, events[i].events, now_us); break;
         case SOURCE_OTHER: *((const watched_fd_t *)source)->is_ready = true; break;
         }
     }
     acceptor_tick(&self->acceptor, *now_us);
     expire(self, *now_us);
+    return polled_us;
 }
 
 uint64_t zmtp_sockets_deadline(const zmtp_sockets_t *self)

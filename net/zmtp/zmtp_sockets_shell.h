@@ -39,9 +39,9 @@ void zmtp_sockets_stop_listening(zmtp_sockets_t *self, const zmtp_service_t *ser
 void zmtp_sockets_watch(zmtp_sockets_t *self, int fd, bool *is_ready);
 void zmtp_sockets_forget(zmtp_sockets_t *self, int fd);
 
-/* Waits up to `timeout_ms` for events, and stores the current time in *now_us. Then accepts connections, reads input,
- * and closes connections that have timed out. */
-void zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *now_us);
+/* Waits up to `timeout_ms` for events. Then accepts connections, reads input, and closes connections that have timed
+ * out. Updates *now_us before each input that it passes to a server. Returns the time at which the wait ended. */
+uint64_t zmtp_sockets_receive(zmtp_sockets_t *self, int timeout_ms, uint64_t *now_us);
 /* Writes a bounded number of bytes to a bounded number of connections. Returns true if more output is pending. */
 bool zmtp_sockets_send(zmtp_sockets_t *self);
 /* Stops or resumes reading from a client, so that TCP's flow control slows it down. */

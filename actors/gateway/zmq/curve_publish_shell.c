@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "actors/runtime/libc/poll_shell.h"
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -77,7 +78,6 @@ void curve_publish_send(curve_publish_t *self, const slice_t *frames, size_t cou
 typedef struct {
     curve_publish_t *self;
     zmq_gateway_t *core;
-    uint64_t now_us;
 } publish_turn_t;
 
 static uint64_t *descriptor(curve_publish_t *self, size_t fd)
@@ -97,7 +97,7 @@ static void on_connection(void *context, unsigned fd, bool is_open)
     uint64_t *reused_in = descriptor(turn->self, fd);
     if (!is_open) {
         *reused_in = CLOSED;
-        grants_disconnected(zmq_gateway_grants(turn->core), fd, turn->now_us);
+        grants_disconnected(zmq_gateway_grants(turn->core), fd, clock_monotonic_us());
     } else if (*reused_in == CLOSED) {
         *reused_in = turn->self->batch;
         turn->self->socket.is_readable = true; /* so that the batch ends soon */
@@ -111,7 +111,7 @@ static void read_monitor(publish_turn_t *turn)
     curve_socket_t *socket = &turn->self->socket;
     handshakes_news_t news = {.connection = on_connection, .context = turn};
     while (handshakes_take(socket->cfg->handshakes, socket->monitor, HANDSHAKES_SERVER,
-                           turn->now_us, &news)) {
+                           clock_monotonic_us(), &news)) {
     }
     socket->is_monitor_readable = false;
 }
@@ -177,7 +177,8 @@ static const char *take_frame(publish_turn_t *turn, zmq_msg_t *frame)
         return NULL;
     }
     const grants_sender_t sender = {.connection = (size_t)fd, .user = slice_str(user)};
-    grants_decision_t decision = zmq_gateway_decide(turn->core, sender, message, turn->now_us);
+    grants_decision_t decision =
+        zmq_gateway_decide(turn->core, sender, message, clock_monotonic_us());
     set_topic(self, ZMQ_UNSUBSCRIBE, decision.withdraw);
     set_topic(self, ZMQ_SUBSCRIBE, decision.grant);
     bool is_unverified = reused_in == self->batch;
@@ -228,19 +229,20 @@ static void receive_manually(publish_turn_t *turn)
         socket->cfg->log(socket->cfg->log_context, LEVEL_WARN, ACTOR_ZMQ_GATEWAY,
                          "cannot match a subscription to its connection: all subscribers reconnect",
                          LOG_FIELDS(log_text("reason", reason)));
-        zmq_gateway_disconnect_subscribers(turn->core, turn->now_us);
+        zmq_gateway_disconnect_subscribers(turn->core, clock_monotonic_us());
     }
 }
 
 /* ---- receiving ---- */
 
-void curve_publish_receive(curve_publish_t *self, zmq_gateway_t *core, uint64_t now_us)
+void curve_publish_receive(curve_publish_t *self, zmq_gateway_t *core)
 {
     if (self->socket.is_readable) {
-        zmq_gateway_refresh_users(core, now_us); /* may restart the socket in another mode */
+        zmq_gateway_refresh_users(
+            core, clock_monotonic_us()); /* may restart the socket in another mode */
     }
     if (self->is_manual) {
-        receive_manually(&(publish_turn_t){.self = self, .core = core, .now_us = now_us});
+        receive_manually(&(publish_turn_t){.self = self, .core = core});
         return;
     }
     for (int i = 0; i < LIMIT_NATIVE_BURST; i++) {
@@ -250,9 +252,10 @@ void curve_publish_receive(curve_publish_t *self, zmq_gateway_t *core, uint64_t 
             break;
         }
         if (count == 1) { /* a SUB socket never sends several frames */
-            publisher_subscription(zmq_gateway_publisher(core), curve_frame_slice(&frame), now_us);
+            publisher_subscription(zmq_gateway_publisher(core), curve_frame_slice(&frame),
+                                   clock_monotonic_us());
         }
         zmq_msg_close(&frame);
     }
-    curve_socket_take_handshakes(&self->socket, now_us);
+    curve_socket_take_handshakes(&self->socket);
 }

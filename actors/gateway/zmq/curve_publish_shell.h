@@ -29,7 +29,7 @@ void curve_publish_init(curve_publish_t *self, const curve_sockets_cfg_t *cfg);
 void curve_publish_deinit(curve_publish_t *self);
 
 /* Passes the subscriptions that have arrived to the core. */
-void curve_publish_receive(curve_publish_t *self, zmq_gateway_t *core, uint64_t now_us);
+void curve_publish_receive(curve_publish_t *self, zmq_gateway_t *core);
 void curve_publish_send(curve_publish_t *self, const slice_t *frames, size_t count);
 /* Replaces the socket, which disconnects all subscribers. For publisher_sink_t.restart. */
 void curve_publish_restart(curve_publish_t *self, publish_mode_t mode);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "base/clock_shell.h"
 #include "messages/limits.h"
 
 enum {
@@ -119,7 +120,7 @@ static void release(received_t *received)
 }
 
 static void deliver(curve_requests_t *self, const queued_request_t *request, sessions_t *sessions,
-                    uint64_t now_us, size_t *bytes)
+                    size_t *bytes)
 {
     for (size_t i = 0; i < NATIVE_FRAMES_MAX; i++) {
         *bytes += request->frames[i].len;
@@ -130,17 +131,17 @@ static void deliver(curve_requests_t *self, const queued_request_t *request, ses
     } else if (request->is_closed) {
         sessions_disconnected(sessions, request->route);
     } else {
-        sessions_input(sessions, request->route, request->frames, request->count, now_us);
+        sessions_input(sessions, request->route, request->frames, request->count,
+                       clock_monotonic_us());
     }
     self->current = NULL;
 }
 
-bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, uint64_t now_us,
-                            size_t *bytes)
+bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, size_t *bytes)
 {
     const queued_request_t *queued = request_queue_front(&self->queue);
     if (queued) {
-        deliver(self, queued, sessions, now_us, bytes);
+        deliver(self, queued, sessions, bytes);
         request_queue_pop(&self->queue);
         return true;
     }
@@ -148,7 +149,7 @@ bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, uint64
     if (!receive(self, &received)) {
         return false;
     }
-    deliver(self, &received.request, sessions, now_us, bytes);
+    deliver(self, &received.request, sessions, bytes);
     release(&received);
     return true;
 }

@@ -16,8 +16,7 @@ void curve_requests_init(curve_requests_t *self, const curve_sockets_cfg_t *cfg)
 void curve_requests_deinit(curve_requests_t *self);
 
 /* Passes one request to `sessions` and adds its size to *bytes. Returns false if there is none. */
-bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, uint64_t now_us,
-                            size_t *bytes);
+bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, size_t *bytes);
 /* Call after each burst: empties libzmq's unbounded receive queue into the bounded one. Returns false if it has stopped
  * early, because that one holds more than `bytes_max`. */
 bool curve_requests_drain(curve_requests_t *self, size_t bytes_max);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -175,12 +176,12 @@ bool curve_socket_send(curve_socket_t *self, slice_t bytes, int flags)
     return rc >= 0;
 }
 
-void curve_socket_take_handshakes(curve_socket_t *self, uint64_t now_us)
+void curve_socket_take_handshakes(curve_socket_t *self)
 {
     handshakes_news_t news = {0}; /* only connecting sockets use this */
     if (self->is_monitor_readable) {
-        self->is_monitor_readable =
-            handshakes_take(self->cfg->handshakes, self->monitor, HANDSHAKES_SERVER, now_us, &news);
+        self->is_monitor_readable = handshakes_take(self->cfg->handshakes, self->monitor,
+                                                    HANDSHAKES_SERVER, clock_monotonic_us(), &news);
     }
 }
 

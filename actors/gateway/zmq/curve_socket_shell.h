@@ -60,7 +60,7 @@ size_t curve_socket_receive(curve_socket_t *self, zmq_msg_t *frames, size_t capa
 /* Sends a copy of `bytes` as one frame, without blocking. */
 bool curve_socket_send(curve_socket_t *self, slice_t bytes, int flags);
 /* Counts and logs failed handshakes. */
-void curve_socket_take_handshakes(curve_socket_t *self, uint64_t now_us);
+void curve_socket_take_handshakes(curve_socket_t *self);
 /* Call at the end of a turn. Returns true if there is input that no descriptor may signal. */
 bool curve_socket_pending(curve_socket_t *self);
 

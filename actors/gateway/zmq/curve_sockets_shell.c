@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -12,37 +13,37 @@ enum {
 };
 
 /* After a key was revoked, every client must pass ZAP again before another message is processed. */
-static void check_revocations(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now_us)
+static void check_revocations(curve_sockets_t *self, zmq_gateway_t *core)
 {
     if (curve_take_change(self->cfg.curve) == CURVE_REVOKED) {
         curve_requests_reset(&self->requests, zmq_gateway_sessions(core));
-        zmq_gateway_disconnect_subscribers(core, now_us);
+        zmq_gateway_disconnect_subscribers(core, clock_monotonic_us());
     }
 }
 
-static void process(curve_sockets_t *self, zmq_gateway_t *core, size_t bytes_max, uint64_t now_us)
+static void process(curve_sockets_t *self, zmq_gateway_t *core, size_t bytes_max)
 {
     size_t bytes = 0;
     for (int i = 0; i < LIMIT_NATIVE_BURST && bytes < bytes_max; i++) {
-        if (!curve_requests_receive(&self->requests, zmq_gateway_sessions(core), now_us, &bytes)) {
+        if (!curve_requests_receive(&self->requests, zmq_gateway_sessions(core), &bytes)) {
             break;
         }
-        check_revocations(self, core, now_us); /* the next message may come from the revoked key */
+        check_revocations(self, core); /* the next message may come from the revoked key */
     }
 }
 
 /* A flood of large requests lengthens the turn instead of filling the queue. An overflow there would end the client's
  * session, while the sessions refuse only the requests that do not fit. */
-void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now_us)
+void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core)
 {
-    check_revocations(self, core, now_us);
-    process(self, core, TURN_INPUT_BYTES, now_us);
+    check_revocations(self, core);
+    process(self, core, TURN_INPUT_BYTES);
     for (int i = 1;
          !curve_requests_drain(&self->requests, i < ROUNDS_MAX ? QUEUED_BYTES : SIZE_MAX); i++) {
-        process(self, core, QUEUED_BYTES, now_us);
+        process(self, core, QUEUED_BYTES);
     }
-    curve_socket_take_handshakes(&self->requests.socket, now_us);
-    curve_publish_receive(&self->publish, core, now_us);
+    curve_socket_take_handshakes(&self->requests.socket);
+    curve_publish_receive(&self->publish, core);
 }
 
 bool curve_sockets_pending(curve_sockets_t *self)

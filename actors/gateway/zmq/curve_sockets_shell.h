@@ -18,6 +18,6 @@ curve_sockets_t *curve_sockets_new(const curve_sockets_cfg_t *cfg);
 void curve_sockets_destroy(curve_sockets_t **self_p);
 
 /* Passes a burst of requests and subscriptions to the core. */
-void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core, uint64_t now_us);
+void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core);
 /* Call at the end of a turn. Returns true if there is input that no descriptor may signal. */
 bool curve_sockets_pending(curve_sockets_t *self);

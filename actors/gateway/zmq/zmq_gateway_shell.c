@@ -32,7 +32,7 @@ struct zmq_gateway_shell {
     bool is_closed; /* PUBLISH_CLOSED */
     handshakes_t handshakes;
     bool is_woken;               /* the mailbox or the pipe has something */
-    uint64_t now_us;             /* of this turn */
+    uint64_t now_us;             /* of the latest input */
     const zmtp_client_t *sender; /* of the request that the core looks at */
     char address[CLIENT_ADDRESS_BYTES];
     bool has_had_clients;
@@ -219,7 +219,7 @@ static void on_subscription(void *context, slice_t message)
     zmq_gateway_shell_t *self = context;
     if (self->core) { /* else the actor has ended */
         self->has_had_clients = true;
-        publisher_subscription(zmq_gateway_publisher(self->core), message, self->now_us);
+        publisher_subscription(zmq_gateway_publisher(self->core), message, clock_monotonic_us());
     }
 }
 
@@ -360,9 +360,10 @@ static int sleep_ms(const zmq_gateway_shell_t *self, const runtime_t *runtime)
     return due_us == DEADLINE_NONE ? -1 : clock_poll_ms(due_us);
 }
 
-static void receive(zmq_gateway_shell_t *self, runtime_t *runtime, int timeout_ms)
+/* Returns the time at which it polled the sockets. */
+static uint64_t receive(zmq_gateway_shell_t *self, runtime_t *runtime, int timeout_ms)
 {
-    zmtp_sockets_receive(self->sockets, timeout_ms, &self->now_us);
+    uint64_t polled_us = zmtp_sockets_receive(self->sockets, timeout_ms, &self->now_us);
     if (self->is_woken) {
         self->is_woken = false;
         runtime_woken(runtime);
@@ -372,8 +373,9 @@ static void receive(zmq_gateway_shell_t *self, runtime_t *runtime, int timeout_m
         self->watched.callback(self->watched.context);
     }
     if (self->curve) {
-        curve_sockets_receive(self->curve, self->core, self->now_us);
+        curve_sockets_receive(self->curve, self->core);
     }
+    return polled_us;
 }
 
 void zmq_gateway_shell_loop(runtime_t *runtime, void *shell)
@@ -387,8 +389,8 @@ void zmq_gateway_shell_loop(runtime_t *runtime, void *shell)
     bool has_more = true; /* do not sleep */
     while (!runtime_ended(runtime)) {
         bool is_pending = has_more || runtime_pending(runtime);
-        receive(self, runtime, is_pending ? 0 : sleep_ms(self, runtime));
-        runtime_turn(runtime, self->now_us);
+        uint64_t polled_us = receive(self, runtime, is_pending ? 0 : sleep_ms(self, runtime));
+        runtime_turn(runtime, polled_us);
         has_more = send_outputs(self, runtime_ended(runtime) ? SIZE_MAX : TURN_OUTPUT_BYTES);
         has_more |= zmtp_sockets_send(self->sockets);
         has_more |= self->curve && curve_sockets_pending(self->curve);
