@@ -9,6 +9,7 @@ target_link_libraries(sim PRIVATE test_support native_client)
 #   --history      members compact automatically
 #   --instances    instances of a service take a share of the steps
 #   --checkpoints  members record the remaining TTL of leases
+#   --stalls       actors stop in the middle of a turn
 #   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
 #   --unattended   a long run in which nobody administers the cluster
 add_test(NAME sim.short COMMAND sim --seeds 15)
@@ -26,6 +27,7 @@ else()
     ci_test(sim.history sim --seeds 15 --history 1000)
     ci_test(sim.instances sim --seeds 20 --instances)
     ci_test(sim.checkpoints sim --seeds 10 --checkpoints)
+    ci_test(sim.stalls sim --seeds 10 --stalls)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 1800)
     ci_test(sim.join sim --seeds 40 --join)
     ci_test(sim.join_scenarios sim --seeds 27 --scenario each)
@@ -33,6 +35,7 @@ else()
     hunt_test(sim.history $<TARGET_FILE:sim> --first @SEED@ --seeds 60 --history 1000)
     hunt_test(sim.instances $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --instances)
     hunt_test(sim.checkpoints $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --checkpoints)
+    hunt_test(sim.stalls $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --stalls)
     hunt_test(sim.join $<TARGET_FILE:sim> --first @SEED@ --seeds 600 --join)
     hunt_test(sim.join_long $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --join --seconds 120)
     hunt_test(sim.join_scenarios $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --scenario each)

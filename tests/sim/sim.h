@@ -12,6 +12,7 @@
  *   sim_watch.c     watch streams, each event checked
  *   sim_admin.c     the operator: membership, leadership
  *   sim_nemesis.c   when which fault strikes, and the healing at the end
+ *   sim_stalls.c    an actor that stops in the middle of a turn
  *   sim_damage.c    a store that changes behind its member's back
  *   sim_loss.c      a log without its newest segments, an old copy of a directory
  *   sim_instances.c instances of a service, and who has applied what
@@ -24,6 +25,7 @@
 
 #include "actors/gateway/api/api.h"
 #include "actors/peer/peer_metrics.h"
+#include "actors/runtime/turn.h"
 #include "actors/wal_writer/wal_disk.h"
 #include "base/prng.h"
 #include "server/options/options.h"
@@ -78,6 +80,7 @@ typedef struct {
     int64_t quota_bytes;       /* --quota-backend-bytes */
     bool is_unattended;        /* sim_unattended.c */
     bool has_checkpoints;      /* sim_checkpoints.c */
+    bool has_stalls;           /* sim_stalls.c */
 } sim_options_t;
 
 /* ---- events ---- */
@@ -118,6 +121,8 @@ typedef struct {
     const core_ops_t *ops;
     void *core;
     outbox_t *outbox;
+    turn_t turn;
+    uint64_t stalled_until_us; /* 0 unless the current turn has stalled */
     bool burst_pending;
     uint64_t timer_at_us; /* earliest timer event on its way; DEADLINE_NONE */
     uint64_t edge_at_us
@@ -395,6 +400,10 @@ void nemesis_stop(nemesis_t *self);
 /* Ends all faults, starts all members. */
 void nemesis_heal(nemesis_t *self);
 
+/* ---- stalls ---- */
+/* May stall the actor that the event is for. Returns the time until which the event must wait. */
+uint64_t stalls_hold_until_us(member_t *member, const occurrence_t *event);
+
 /* ---- lease checkpoints ---- */
 /* Does the member in this slot run with --feature-gates=LeaseCheckpoint=true? */
 bool checkpoints_are_on(const sim_t *sim, uint32_t slot);
@@ -435,7 +444,7 @@ void join_rules_committed(sim_t *sim);
     X(UPGRADES) X(SET_BACK) X(LEVELS_RISEN) \
     X(MEMBER_CHANGES) X(SNAPSHOTS) X(COMPACTIONS) X(AUTO_COMPACTIONS) X(EVENTS_WANTED) X(LEASES_EXPIRED) \
     X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) X(RESPONSES_IN_PARTS) \
-    X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) \
+    X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) X(ACTOR_STALLS) \
     X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED) \
     /* The rest occur only with --join. */ \
     X(FOUNDINGS) X(PROMISES_RELEASED) X(CRASHES_IN_JOINING) X(WIPES) X(SET_ASIDE) X(MOVES) X(ADOPTIONS) \
@@ -499,6 +508,7 @@ typedef struct {
     bool is_unattended;
     bool has_instances;
     bool has_checkpoints;
+    bool has_stalls;
     bool has_join;
     const char *scenario; /* of sim_join_scenarios.c, or NULL */
 } sim_wishes_t;

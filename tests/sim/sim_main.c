@@ -4,6 +4,7 @@
  *        --history MS                                               automatic compaction keeps so much
  *        --instances                                                of a service, that follow what clients write
  *        --checkpoints                                              members record the remaining TTL of leases
+ *        --stalls                                                   actors stop in the middle of a turn
  *        --join                                                     members form and repair the cluster
  *        --scenario NAME                                            one of sim_join_scenarios.c, or "each"
  *        --unattended                                               see sim_unattended.c; for long runs
@@ -61,6 +62,7 @@ static bool *find_flag(arguments_t *arguments, const char *name)
         {"--unattended", &arguments->wishes.is_unattended},
         {"--instances", &arguments->wishes.has_instances},
         {"--checkpoints", &arguments->wishes.has_checkpoints},
+        {"--stalls", &arguments->wishes.has_stalls},
         {"--join", &arguments->wishes.has_join},
         {"--all", &arguments->all},
     };
@@ -182,6 +184,7 @@ static bool is_excused(const sim_wishes_t *wishes, size_t count)
     case COUNT_AUTO_COMPACTIONS: return wishes->history_ms == 0 && !wishes->is_unattended;
     case COUNT_WITHOUT_ROOM: return !wishes->is_unattended;
     case COUNT_COMPACTIONS: return wishes->is_unattended;
+    case COUNT_ACTOR_STALLS: return !wishes->has_stalls;
     case COUNT_PROMISES:
     case COUNT_INSTANCES_PAUSED:
     case COUNT_INSTANCES_CRASHED: return !wishes->has_instances;

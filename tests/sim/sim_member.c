@@ -26,6 +26,11 @@ uint64_t member_local_us(const member_t *self)
     return (uint64_t)((int64_t)self->sim->now_us + self->clock_offset_us + drift);
 }
 
+static uint64_t read_clock_us(void *member)
+{
+    return member_local_us(member);
+}
+
 /* The time of day, on clocks that differ a little; and one of them jumps, by a year and by an hour. No random number
  * goes into it: the rest of a run is as it would be without. Where the age of history is checked it goes back less: the
  * earlier one of two clocks counts while nobody hears a third. */
@@ -396,6 +401,11 @@ static uint64_t make_cores(member_t *self)
                                          .core = cores.actors[id].core,
                                          .outbox = wiring_outbox((actor_id_t)id),
                                          .timer_at_us = DEADLINE_NONE};
+        self->actors[id].turn = (turn_t){.ops = cores.actors[id].ops,
+                                         .core = cores.actors[id].core,
+                                         .outbox = self->actors[id].outbox,
+                                         .read_clock_us = read_clock_us,
+                                         .clock_context = self};
     }
     uint64_t applied = cores.applied;
     cores_deinit(&cores);
@@ -674,20 +684,6 @@ void member_consumed(member_t *self, uint64_t call, size_t bytes)
     note_reaction(self, (reaction_t){.call = call, .bytes = bytes});
 }
 
-void member_step(member_t *self, actor_id_t id, msg_t *msg)
-{
-    sim_actor_t *actor = &self->actors[id];
-    step_in_t in = {.now_us = member_local_us(self), .msg = msg};
-    actor->ops->step(actor->core, &in, actor->outbox);
-    if (id >= ACTOR_GRPC_GATEWAY) {
-        react(self);
-    }
-    collect(self, id);
-    if (!stop_if_wanted(self, id)) {
-        arm_timer(self, id);
-    }
-}
-
 static void schedule_burst(member_t *self, actor_id_t id)
 {
     if (!self->actors[id].burst_pending) {
@@ -695,6 +691,27 @@ static void schedule_burst(member_t *self, actor_id_t id)
         sim_schedule(
             self->sim, sim_below(self->sim, 30),
             (occurrence_t){.kind = EVENT_BURST, .slot = self->slot, .life = self->life, .a = id});
+    }
+}
+
+void member_step(member_t *self, actor_id_t id, msg_t *msg)
+{
+    sim_actor_t *actor = &self->actors[id];
+    if (!actor->stalled_until_us) { /* only a stall makes a turn take time */
+        actor->turn.start_us = member_local_us(self);
+    }
+    if (msg) {
+        step_in_t in = {.now_us = turn_now_us(&actor->turn), .msg = msg};
+        actor->ops->step(actor->core, &in, actor->outbox);
+    } else if (!turn_end(&actor->turn)) {
+        schedule_burst(self, id);
+    }
+    if (id >= ACTOR_GRPC_GATEWAY) {
+        react(self);
+    }
+    collect(self, id);
+    if (!stop_if_wanted(self, id)) {
+        arm_timer(self, id);
     }
 }
 
@@ -792,13 +809,15 @@ void member_handle(member_t *self, occurrence_t *event)
     case EVENT_BURST:
         self->actors[id].burst_pending = false;
         member_step(self, id, NULL);
+        self->actors[id].stalled_until_us = 0;
         if (self->up) {
             give_credits_back(self, id);
         }
         break;
     case EVENT_TIMER:
         self->actors[id].timer_at_us = DEADLINE_NONE;
-        if (self->actors[id].ops->deadline(self->actors[id].core) <= member_local_us(self)) {
+        if (self->actors[id].stalled_until_us ||
+            self->actors[id].ops->deadline(self->actors[id].core) <= member_local_us(self)) {
             schedule_burst(self, id);
         } else {
             arm_timer(self, id);

@@ -222,11 +222,13 @@ bool sim_step(sim_t *self)
     occurrence_t event = pop(self);
     assert(event.at_us >= self->now_us);
     self->now_us = event.at_us;
-    if (for_member(&event)) {
-        const member_t *member = &self->members[event.slot];
-        if (member->up && member->paused_until_us > self->now_us) {
-            event.at_us =
-                member->paused_until_us; /* with its old sequence number: the order stays */
+    if (for_member(&event) && self->members[event.slot].up) {
+        member_t *member = &self->members[event.slot];
+        bool is_paused = member->paused_until_us > self->now_us;
+        uint64_t until_us =
+            is_paused ? member->paused_until_us : stalls_hold_until_us(member, &event);
+        if (until_us > self->now_us) {
+            event.at_us = until_us; /* with its old sequence number: the order stays */
             push(self, &event);
             return true;
         }
@@ -316,6 +318,7 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     }
     self->options.history_ms = wishes->history_ms;
     self->options.has_checkpoints = wishes->has_checkpoints;
+    self->options.has_stalls = wishes->has_stalls;
     if (wishes->is_unattended) {
         unattended_options(&self->options);
     }
