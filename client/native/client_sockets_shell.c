@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "client/native/client_shell.h"
 
 enum {
     REQUESTS_HWM = 1000,       /* for sending; the session has its own bounds */
@@ -444,8 +445,7 @@ static bool is_end(uint16_t event)
     return event != 0 && event != ZMQ_EVENT_CONNECTED;
 }
 
-static void on_event(client_sockets_t *self, client_session_t *session, uint16_t event,
-                     uint64_t now_us)
+static void on_event(client_sockets_t *self, client_session_t *session, uint16_t event)
 {
     switch (event) {
     case ZMQ_EVENT_CONNECTED:
@@ -453,29 +453,30 @@ static void on_event(client_sockets_t *self, client_session_t *session, uint16_t
         client_session_seen(session, self->requests.number, client_port_text(CLIENT_PORT_NATIVE));
         return;
     case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH:
-        client_session_broken(session, self->requests.number, key_refused, now_us);
+        client_session_broken(session, self->requests.number, key_refused, client_now_us());
         return;
     default: break;
     }
     bool is_seen = self->look.begin_us == UINT64_MAX && !self->look.port.socket;
     if (client_session_member(session) || (self->look.has_connected && is_seen)) {
-        client_session_broken(session, self->requests.number, "connection lost", now_us);
+        client_session_broken(session, self->requests.number, "connection lost", client_now_us());
     } else if (self->look.has_connected) {
         self->look.has_failed = true;
         self->look.begin_us = 0;
     } else {
-        client_session_broken(session, self->requests.number, connect_trouble(event), now_us);
+        client_session_broken(session, self->requests.number, connect_trouble(event),
+                              client_now_us());
     }
 }
 
 static void receive_monitors(client_sockets_t *self, client_session_t *session,
-                             client_feeds_t *feeds, uint64_t now_us)
+                             client_feeds_t *feeds)
 {
     client_received_t received;
     while (hears(&self->requests.monitor, &received)) {
         uint16_t event = event_of(&received);
         client_received_clear(&received);
-        on_event(self, session, event, now_us);
+        on_event(self, session, event);
     }
     while (hears(&self->events.monitor, &received)) {
         uint16_t event = event_of(&received);
@@ -484,23 +485,23 @@ static void receive_monitors(client_sockets_t *self, client_session_t *session,
             self->events_seen = events_trouble(event);
         }
         if (is_end(event)) {
-            client_feeds_broken(feeds, self->events.number, now_us);
+            client_feeds_broken(feeds, self->events.number, client_now_us());
         }
     }
 }
 
 static void hear_session(client_sockets_t *self, client_session_t *session,
-                         client_received_t *received, uint64_t now_us)
+                         client_received_t *received)
 {
     self->heard = received;
     client_session_message(session, self->requests.number, received->frames,
-                           received->all > received->count ? 0 : received->count, now_us);
+                           received->all > received->count ? 0 : received->count, client_now_us());
     self->heard = NULL;
 }
 
 /* As libzmq's monitor calls it. */
 static void tell_stream(client_sockets_t *self, client_session_t *session,
-                        client_stream_event_t event, uint64_t now_us)
+                        client_stream_event_t event)
 {
     static const uint16_t events[] = {[CLIENT_STREAM_CONNECTED] = ZMQ_EVENT_CONNECTED,
                                       [CLIENT_STREAM_REFUSED] = ZMQ_EVENT_CLOSED,
@@ -509,12 +510,13 @@ static void tell_stream(client_sockets_t *self, client_session_t *session,
     if (event != CLIENT_STREAM_CONNECTED) {
         client_stream_close(&self->stream);
     }
-    on_event(self, session, events[event], now_us);
+    on_event(self, session, events[event]);
 }
 
-static void receive_stream(client_sockets_t *self, client_session_t *session, uint64_t now_us)
+static void receive_stream(client_sockets_t *self, client_session_t *session)
 {
     client_stream_event_t event = client_stream_step(&self->stream);
+    uint64_t now_us = client_now_us();
     slice_t frames[NATIVE_FRAMES_MAX];
     size_t count = 0;
     int rc = 1;
@@ -528,30 +530,48 @@ static void receive_stream(client_sockets_t *self, client_session_t *session, ui
     self->has_more = rc > 0;
     event = rc < 0 ? CLIENT_STREAM_LOST : event;
     if (event != CLIENT_STREAM_NOTHING) {
-        tell_stream(self, session, event, now_us);
+        tell_stream(self, session, event);
     }
 }
 
-void client_sockets_receive(client_sockets_t *self, client_session_t *session,
-                            client_feeds_t *feeds, uint64_t now_us)
+static void receive_burst(client_sockets_t *self, client_session_t *session, client_feeds_t *feeds)
 {
     client_received_t received;
     bool more = false;
     if (self->stream.is_open) {
-        receive_stream(self, session, now_us);
+        receive_stream(self, session);
     }
     for (int i = 0; i < RECEIVE_BURST && hears(&self->requests.end, &received); i++) {
-        hear_session(self, session, &received, now_us);
+        hear_session(self, session, &received);
         client_received_clear(&received);
         more = i + 1 == RECEIVE_BURST;
     }
     for (int i = 0; i < RECEIVE_BURST && hears(&self->events.end, &received); i++) {
-        client_feeds_message(feeds, self->events.number, received.frames, received.count, now_us);
+        client_feeds_message(feeds, self->events.number, received.frames, received.count,
+                             client_now_us());
         client_received_clear(&received);
         more = more || i + 1 == RECEIVE_BURST;
     }
     /* Last: what had come before the connection broke counts. */
     if (!more) {
-        receive_monitors(self, session, feeds, now_us);
+        receive_monitors(self, session, feeds);
     }
+}
+
+uint64_t client_sockets_receive(client_sockets_t *self, client_session_t *session,
+                                client_feeds_t *feeds, uint64_t polled_us)
+{
+    enum { STALL_US = 50000 }; /* longer than a burst takes */
+    receive_burst(self, session, feeds);
+    uint64_t now_us = client_now_us();
+    if (now_us - polled_us <= STALL_US) {
+        return now_us;
+    }
+    /* Responses that arrived during a stall must be read before their calls can time out. */
+    struct pollfd items[CLIENT_SOCKETS_ITEMS];
+    client_sockets_watch(self, items);
+    (void)poll(items, CLIENT_SOCKETS_ITEMS, 0);
+    client_sockets_woken(self, items);
+    receive_burst(self, session, feeds);
+    return client_now_us();
 }

@@ -63,9 +63,10 @@ void client_sockets_woken(client_sockets_t *self, const struct pollfd items[CLIE
 void client_sockets_busy(client_sockets_t *self);
 /* Sends what the session has to say, from any thread, while the client's sleeps. False: that has to see to the rest. */
 bool client_sockets_send(client_sockets_t *self, client_session_t *session, uint64_t now_us);
-/* Takes what came, up to a bound, to the cores. */
-void client_sockets_receive(client_sockets_t *self, client_session_t *session,
-                            client_feeds_t *feeds, uint64_t now_us);
+/* Takes what came, up to a bound, to the cores, each message with the time at which it was read. Returns the time for
+ * the rest of the turn. */
+uint64_t client_sockets_receive(client_sockets_t *self, client_session_t *session,
+                                client_feeds_t *feeds, uint64_t polled_us);
 /* Within the session's on_done: the answer, in the memory in which it came if it is worth that. */
 client_body_t client_sockets_answer(client_sockets_t *self, client_session_t *session,
                                     slice_t answer);

@@ -297,7 +297,7 @@ static void *run(void *arg)
     uint64_t now_us = client_now_us();
     for (;;) {
         bool more = client_pendings_take(self, now_us);
-        client_sockets_receive(&self->sockets, self->session, &self->feeds, now_us);
+        now_us = client_sockets_receive(&self->sockets, self->session, &self->feeds, now_us);
         uint64_t deadline_us = turn(self, now_us);
         if (is_over(self, now_us)) {
             break;

@@ -12,7 +12,7 @@ from unittest import mock
 import quoral
 import quoral.aio
 from no_member import PATIENCE, NoMemberTest
-from quoral import Code, LeaseState, LockState, ServiceState
+from quoral import Code, LeaseState, LockState, ServiceState, _engine, _sockets
 
 PARTS = (lambda client: client.prefix("k"), lambda client: client.lease(), lambda client: client.lock("k"),
          lambda client: client.service("s", "a"), lambda client: client.discover("s"))
@@ -21,6 +21,24 @@ PARTS = (lambda client: client.prefix("k"), lambda client: client.lease(), lambd
 def break_thread(client):
     client._engine.feeds.step = mock.Mock(side_effect=ZeroDivisionError)
     client.begin(quoral.get("k"))
+
+
+class Stalls(unittest.TestCase):
+    def test_a_message_that_arrives_during_a_turn_is_not_backdated(self):
+        clock, inbox = mock.Mock(return_value=1.0), [None, [b"second"], None, [b"first"]]
+
+        def receive():
+            clock.return_value = 9.0
+            return inbox.pop() if inbox else None
+
+        sockets = _sockets.Sockets(None)
+        self.addCleanup(sockets.context.term)
+        sockets.requests = mock.Mock(number=1, receive=receive, monitor_event=lambda: 0)
+        engine = mock.Mock(jobs=[], parts=[], stop_at=1.0, sockets=mock.Mock(receive=sockets.receive))
+        with mock.patch.object(_engine, "clock", clock), mock.patch.object(_sockets, "BURST_SECONDS", PATIENCE):
+            _engine.Engine._turn(engine, clock())
+        self.assertEqual(engine.session.mock_calls[:3], [
+            mock.call.message(1, [b"first"], 9.0), mock.call.message(1, [b"second"], 9.0), mock.call.step(9.0)])
 
 
 class LargeCalls(NoMemberTest):

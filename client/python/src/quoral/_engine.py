@@ -43,6 +43,7 @@ LARGE_ANSWER = 1 << 20  # decoding more than this on the client's thread would d
 SHUTDOWN_GRACE = 0.5  # seconds allowed for revoking leases when the client closes
 CLOSE_TIMEOUT = 5.0  # bounds the wait for a callback, which may need something that the closing thread holds
 TURN_MAX = 1.0  # the longest sleep, as a safeguard against a wrong deadline
+STALL = 0.2  # seconds; longer than a burst from both sockets takes
 CONNECTION_LOG_INTERVAL = 5.0  # minimum seconds between two log messages about connection failures
 EVENTS_LOG_INTERVAL = 60.0
 
@@ -399,7 +400,11 @@ class Engine:
             self.stop_at = now + SHUTDOWN_GRACE
         for _ in range(len(self.jobs)):
             self.jobs.popleft()(now)
-        more = self.sockets.receive(self.session, self.feeds, now)
+        more = self.sockets.receive(self.session, self.feeds, clock)
+        started_at, now = now, clock()
+        if now - started_at > STALL:  # responses that arrived meanwhile must be read before their calls can time out
+            more = self.sockets.receive(self.session, self.feeds, clock)
+            now = clock()
         self.session.step(now)
         self._log_connection(now)
         self.feeds.step(self.session, now)

@@ -199,8 +199,8 @@ class Sockets:
 
     # ---- input ----
 
-    def receive(self, session: Session, feeds: Feeds, now: float) -> bool:
-        """Receives a batch of messages, and returns whether more may be waiting."""
+    def receive(self, session: Session, feeds: Feeds, clock: Callable[[], float]) -> bool:
+        """Receives a batch of messages, and reads the clock after each. Returns whether more may be waiting."""
         more = False
         for end in (self.requests, self.events):
             until = time.monotonic() + BURST_SECONDS
@@ -209,17 +209,17 @@ class Sockets:
                 if not frames:
                     break
                 if end is self.events:
-                    feeds.message(frames, now)
+                    feeds.message(frames, clock())
                 elif end:
-                    session.message(end.number, frames, now)
+                    session.message(end.number, frames, clock())
                 if i + 1 == BURST or time.monotonic() >= until:
                     more = True
                     break
         if not more:  # last, so that messages that arrived before a disconnect are processed
-            self._receive_monitor_events(session, feeds, now)
+            self._receive_monitor_events(session, feeds, clock)
         return more
 
-    def _receive_monitor_events(self, session: Session, feeds: Feeds, now: float) -> None:
+    def _receive_monitor_events(self, session: Session, feeds: Feeds, clock: Callable[[], float]) -> None:
         while self.requests:
             event = self.requests.monitor_event()
             if not event:
@@ -227,13 +227,13 @@ class Sockets:
             if event in PROGRESS:
                 session.note_progress(self.requests.number, PROGRESS[event])
             elif event in HANDSHAKE_FAILED or (event == DISCONNECTED and not session.member):
-                session.broken(self.requests.number, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS, now)
+                session.broken(self.requests.number, FAILED_WITH_KEYS if self.keys else FAILED_WITHOUT_KEYS, clock())
             else:
-                session.broken(self.requests.number, REASONS.get(event, "connection lost"), now)
+                session.broken(self.requests.number, REASONS.get(event, "connection lost"), clock())
         while self.events:
             event = self.events.monitor_event()
             if not event:
                 break
             self.events_status = REASONS.get(event, "connected, but no messages arrive")
             if event not in PROGRESS:
-                feeds.broken(self.events.number, now)
+                feeds.broken(self.events.number, clock())
