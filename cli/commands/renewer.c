@@ -58,8 +58,8 @@ void renewer_tick(renewer_t *self)
     }
     Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     request.id = self->id;
-    grpc_stream_send_message(self->stream, &request.base);
     self->sent_ms = renewer_now_ms();
+    grpc_stream_send_message(self->stream, &request.base);
     self->waiting = true;
 }
 

@@ -27,6 +27,13 @@ static void on_broken(void *arg, const grpc_status_t *status)
     cli_session_note_status(arg, status);
 }
 
+static void on_renewed(void *arg, const Etcdserverpb__LeaseKeepAliveResponse *answer)
+{
+    (void)answer;
+    cli_session_t *self = arg;
+    self->is_renewed = true;
+}
+
 static int grant(cli_session_t *self, int64_t ttl_s)
 {
     cli_t *cli = self->cli;
@@ -45,6 +52,7 @@ static int grant(cli_session_t *self, int64_t ttl_s)
     self->renewer = (renewer_t){.client = cli->client,
                                 .id = lease->id,
                                 .require_leader = true,
+                                .on_renewed = on_renewed,
                                 .on_broken = on_broken,
                                 .arg = self,
                                 .deadline_ms = renewer_now_ms() + lease->ttl * 1000};
@@ -70,7 +78,15 @@ int cli_session_begin(cli_session_t *self, cli_t *cli, int64_t ttl_s)
     sigaddset(&signals, SIGCHLD);
     sigprocmask(SIG_BLOCK, &signals, &self->old_mask);
     self->signals = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
-    return self->signals >= 0 ? EXIT_DONE : cli_fail(cli, EXIT_ERROR, "%s", strerror(errno));
+    if (self->signals < 0) {
+        return cli_fail(cli, EXIT_ERROR, "%s", strerror(errno));
+    }
+    /* The TTL began at some point during the grant, which may have waited long for a connection. Only a renewal gives a
+     * deadline that is certain to precede the server's. */
+    while (ttl_s != 0 && !self->is_renewed && !self->is_interrupted && !cli_session_is_lost(self)) {
+        cli_session_turn(self, -1);
+    }
+    return EXIT_DONE;
 }
 
 static int revoke_lease(cli_session_t *self)
@@ -217,7 +233,7 @@ static cli_session_outcome_t try_once(cli_session_t *self, attempt_t *attempt)
 
 cli_session_outcome_t cli_session_call(cli_session_t *self, cli_session_call_t *call)
 {
-    for (;;) {
+    while (!self->is_interrupted && !cli_session_is_lost(self)) {
         attempt_t attempt = {.call = call};
         cli_session_outcome_t outcome = try_once(self, &attempt);
         bool is_transient = attempt.status.code == GRPC_UNAVAILABLE ||
@@ -232,6 +248,7 @@ cli_session_outcome_t cli_session_call(cli_session_t *self, cli_session_call_t *
         }
         cli_session_turn(self, RETRY_MS);
     }
+    return self->is_interrupted ? SESSION_INTERRUPTED : SESSION_LOST;
 }
 
 int cli_session_print_key(cli_session_t *self, ProtobufCBinaryData key, const char *gone)

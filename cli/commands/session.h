@@ -13,6 +13,7 @@ typedef struct cli_session {
     int signals;       /* a signalfd */
     sigset_t old_mask;
     bool is_interrupted;
+    bool is_renewed;
     bool is_key_gone;      /* only cli_session_run_bound detects this */
     grpc_status_t refusal; /* error of a call in this turn, which may be an expired token */
     int64_t ttl_ms;        /* TTL of the lease */
