@@ -24,12 +24,14 @@
 # The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/pools.md), task_worker.c is
 # a plain REP socket that uses no Quoral API, and task_reports.c uses shards.
 
+x-member: &member
+  depends_on: [member-image]
+  pull_policy: never
+
 x-tasks: &tasks
   image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
-  build:
-    context: ..
-    dockerfile: docker/Dockerfile
-    target: tasks
+  depends_on: [tasks-image]
+  pull_policy: never
   networks:
     - cluster
   # Override the image's data volume and health check, which only members need.
@@ -46,20 +48,29 @@ x-tasks: &tasks
   stop_grace_period: 20s
 
 services:
+  member-image:
+    pull_policy: never
+    extends: {file: compose.yaml, service: member-image}
+
+  # Building after member-image lets this image reuse the compiled programs, even without BuildKit.
+  tasks-image:
+    <<: *member
+    extends: {file: compose.yaml, service: member-image}
+    image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
+    build:
+      target: tasks
+
   quoral1:
-    extends:
-      file: compose.yaml
-      service: quoral1
+    <<: *member
+    extends: {file: members.yaml, service: quoral1}
 
   quoral2:
-    extends:
-      file: compose.yaml
-      service: quoral2
+    <<: *member
+    extends: {file: members.yaml, service: quoral2}
 
   quoral3:
-    extends:
-      file: compose.yaml
-      service: quoral3
+    <<: *member
+    extends: {file: members.yaml, service: quoral3}
 
   worker:
     <<: *tasks

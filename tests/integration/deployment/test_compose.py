@@ -9,10 +9,11 @@ import os
 import random
 
 import pytest
+import yaml
 
 from deployment import docker_engine
 from deployment.docker_engine import docker, run
-from harness import resources, support
+from harness import resources, stores, support
 from harness.client import rpc
 from harness.cluster_load import Agreement, ClusterLoad, Member, leader_of
 from harness.native_cache import Cache, Session
@@ -243,10 +244,20 @@ def containers(build):
 
 
 @pytest.mark.parametrize("files", ["compose.yaml compose.tls.yaml compose.native.yaml", "compose.discovery.yaml"])
-def test_compose_files_are_valid(files):
+def test_compose_files_build_each_image_once_and_pull_none(files):
+    """Since v2, Compose runs the builds of all services at once, unless one depends on the other."""
     docker_engine.usable_compose("the Compose files")
     for compose in docker_engine.composes():
-        run(*compose, *["-f" + os.path.join(docker_engine.DOCKER_DIR, file) for file in files.split()], "config", "-q")
+        flags = ["-f" + os.path.join(docker_engine.DOCKER_DIR, file) for file in files.split()]
+        services = yaml.safe_load(stores.run(*compose, *flags, "config").stdout)["services"]
+        builders = {service["image"]: name for name, service in services.items() if "build" in service}
+        for name, service in services.items():
+            builder = builders[service["image"]]
+            assert name == builder or ("build" not in service and builder in service["depends_on"]), name
+        assert sum("depends_on" not in services[name] for name in builders.values()) == 1
+    # Compose v1 omits pull_policy from its output.
+    with open(os.path.join(docker_engine.DOCKER_DIR, files.split()[0]), encoding="utf-8") as f:
+        assert {service.get("pull_policy") for service in yaml.safe_load(f)["services"].values()} == {"never"}
 
 
 def test_image_runs_a_single_member(containers):
