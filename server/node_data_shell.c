@@ -8,6 +8,7 @@
 #include "server/node_wal_shell.h"
 #include "server/replacement_shell.h"
 #include "store/data_dir/data_dir_join.h"
+#include "store/data_dir/restore_leftovers.h"
 #include "store/wal/wal_dir.h"
 
 typedef struct {
@@ -79,6 +80,13 @@ static char *find_or_create(opening_t *self, bool *is_new)
 {
     node_data_t *data = self->data;
     char *error = check_existing(self);
+    char *leftovers = !error || self->is_damaged
+                          ? restore_check_leftovers(self->wal.join->dir, &data->recovered, error)
+                          : NULL;
+    if (leftovers) { /* replacing the member would undo the operator's restore */
+        free(error);
+        return leftovers;
+    }
     if (self->is_damaged) {
         generations_destroy(&data->generations); /* closes the store */
         error = replacement_run(&self->wal, &data->recovered, &error);

@@ -5,6 +5,7 @@
 #include "base/xalloc.h"
 #include "cli/utl/loss_text.h"
 #include "cli/utl/stopped_member.h"
+#include "store/data_dir/restore_leftovers.h"
 #include "store/mvcc/repairs.h"
 
 static void print_loss(void *out, const mvcc_loss_t *loss)
@@ -87,6 +88,11 @@ static void check_log(const stopped_member_t *member, uint64_t *findings)
 
 static void print_remedy(const stopped_member_t *member)
 {
+    if (member->log.damaged_sequence != 0 && restore_is_unstarted(&member->log)) {
+        fprintf(member->out, "Damage found: a restored member was copied over an older one.\n%s.\n",
+                RESTORE_LEFTOVERS_REMEDY);
+        return;
+    }
     bool has_source = member->store || stopped_member_has_complete_log(member);
     fprintf(member->out,
             "Damage found. If the other members have a quorum, replace this member.\n"

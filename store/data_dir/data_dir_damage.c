@@ -152,6 +152,7 @@ int finish_setting_aside(const data_dir_t *self, char **error)
 {
     bool has_begun = false;
     int rc = has_marker(self, SETTING_ASIDE_FILE, &has_begun, error);
+    rc = rc || !has_begun ? rc : check_not_restored(self, SETTING_ASIDE_FILE, error);
     if (rc != 0 || !has_begun) {
         return rc;
     }

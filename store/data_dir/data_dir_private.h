@@ -4,7 +4,8 @@
  *   data_dir_keep.c      keeps the store of a diverged member when it is replaced
  *   data_dir_promise.c   stores a founder's promise
  *   data_dir_damage.c    marks damaged data and sets it aside
- *   restore.c            creates a new directory with a preloaded store */
+ *   restore.c            creates a new directory with a preloaded store
+ *   restore_leftovers.c  recognizes a restored member that was copied over an older one */
 #pragma once
 
 #include "store/data_dir/data_dir.h"
@@ -39,3 +40,7 @@ int keep_or_remove(data_dir_t *self, const char *path, char **error);
 /* ---- data_dir_damage.c ---- */
 /* Completes data_dir_set_aside if it has begun, and otherwise does nothing. */
 int finish_setting_aside(const data_dir_t *self, char **error);
+
+/* ---- restore_leftovers.c ---- */
+/* Returns DATA_DIR_CORRUPT if the member has just been restored, so that the file `marker` is an older member's. */
+int check_not_restored(const data_dir_t *self, const char *marker, char **error);
