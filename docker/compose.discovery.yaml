@@ -24,14 +24,8 @@
 # The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/pools.md), task_worker.c is
 # a plain REP socket that uses no Quoral API, and task_reports.c uses shards.
 
-x-member: &member
-  depends_on: [member-image]
-  pull_policy: never
-
 x-tasks: &tasks
   image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
-  depends_on: [tasks-image]
-  pull_policy: never
   networks:
     - cluster
   # Override the image's data volume and health check, which only members need.
@@ -48,32 +42,28 @@ x-tasks: &tasks
   stop_grace_period: 20s
 
 services:
-  member-image:
-    pull_policy: never
-    extends: {file: compose.yaml, service: member-image}
-
-  # Building after member-image lets this image reuse the compiled programs, even without BuildKit.
-  tasks-image:
-    <<: *member
-    extends: {file: compose.yaml, service: member-image}
-    image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
-    build:
-      target: tasks
-
   quoral1:
-    <<: *member
-    extends: {file: members.yaml, service: quoral1}
+    extends:
+      file: compose.yaml
+      service: quoral1
 
   quoral2:
-    <<: *member
-    extends: {file: members.yaml, service: quoral2}
+    extends:
+      file: compose.yaml
+      service: quoral2
 
   quoral3:
-    <<: *member
-    extends: {file: members.yaml, service: quoral3}
+    extends:
+      file: compose.yaml
+      service: quoral3
 
   worker:
     <<: *tasks
+    build:
+      context: ..
+      dockerfile: docker/Dockerfile
+      target: tasks
+    depends_on: [quoral1] # so that this build reuses the programs that quoral1's has compiled
     scale: 4
     # A drained worker exits with code 0 and is not restarted.
     restart: on-failure

@@ -244,20 +244,15 @@ def containers(build):
 
 
 @pytest.mark.parametrize("files", ["compose.yaml compose.tls.yaml compose.native.yaml", "compose.discovery.yaml"])
-def test_compose_files_build_each_image_once_and_pull_none(files):
+def test_compose_files_build_each_image_once(files):
     """Since v2, Compose runs the builds of all services at once, unless one depends on the other."""
     docker_engine.usable_compose("the Compose files")
     for compose in docker_engine.composes():
         flags = ["-f" + os.path.join(docker_engine.DOCKER_DIR, file) for file in files.split()]
-        services = yaml.safe_load(stores.run(*compose, *flags, "config").stdout)["services"]
-        builders = {service["image"]: name for name, service in services.items() if "build" in service}
-        for name, service in services.items():
-            builder = builders[service["image"]]
-            assert name == builder or ("build" not in service and builder in service["depends_on"]), name
-        assert sum("depends_on" not in services[name] for name in builders.values()) == 1
-    # Compose v1 omits pull_policy from its output.
-    with open(os.path.join(docker_engine.DOCKER_DIR, files.split()[0]), encoding="utf-8") as f:
-        assert {service.get("pull_policy") for service in yaml.safe_load(f)["services"].values()} == {"never"}
+        services = yaml.safe_load(stores.run(*compose, *flags, "config").stdout)["services"].values()
+        builders = [service for service in services if "build" in service]
+        assert sorted(service["image"] for service in builders) == sorted({service["image"] for service in services})
+        assert sum("depends_on" not in service for service in builders) == 1
 
 
 def test_image_runs_a_single_member(containers):

@@ -67,8 +67,8 @@ class Folder:
         self.write_environment(QUORAL_IMAGE=self.old)
         current = {name: self.read(name) for name in os.listdir(self.path) if name.endswith(".yaml")}
         with contextlib.suppress(pytest.skip.Exception):
-            for file in pathlib.Path(released.version(released.NEWEST).source, "docker").glob("*.yaml"):
-                shutil.copy(file, self.path)
+            for name in current:
+                shutil.copy(os.path.join(released.version(released.NEWEST).source, "docker", name), self.path)
         self.say("up", "-d", "--no-build")
         for name, content in current.items():
             pathlib.Path(self.path, name).write_bytes(content)
