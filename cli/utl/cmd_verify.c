@@ -86,9 +86,10 @@ static void check_log(const stopped_member_t *member, uint64_t *findings)
     }
 }
 
-static void print_remedy(const stopped_member_t *member)
+static void print_remedy(const stopped_member_t *member, const char *data_dir)
 {
-    if (member->log.damaged_sequence != 0 && restore_is_unstarted(&member->log)) {
+    if (member->log.damaged_sequence != 0 &&
+        restore_is_unstarted(io_posix(), data_dir, &member->log)) {
         fprintf(member->out, "Damage found: a restored member was copied over an older one.\n%s.\n",
                 RESTORE_LEFTOVERS_REMEDY);
         return;
@@ -113,7 +114,7 @@ static int run_verify(cli_t *cli, const strings_t *args)
     if (!error) {
         check_log(&member, &findings);
         if (findings) {
-            print_remedy(&member);
+            print_remedy(&member, args->items[0]);
         } else {
             fprintf(cli->out, "No damage found.\n");
         }

@@ -221,7 +221,9 @@ static char *fill_store(const member_restore_t *self, data_dir_t *dir)
         shared_unref(&store);
     }
     generations_destroy(&generations);
-    return error;
+    /* A reclaimed file that returned after a power failure would look like an older store's (restore_leftovers.h). */
+    int synced = error ? 0 : io_sync_dir(self->io, data_dir_store(dir));
+    return synced ? io_failure("sync", data_dir_store(dir), synced) : error;
 }
 
 /* Creates the WAL as it would be after installing a snapshot from another member. */

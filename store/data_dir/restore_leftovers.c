@@ -18,39 +18,56 @@ static bool begins_with_restore(const wal_recovered_t *log)
            log->segments[0].base_index == LOAD_INDEX;
 }
 
-bool restore_is_unstarted(const wal_recovered_t *log)
+/* A member reopens its store before it runs. That remains visible even if its log has lost every write. */
+static bool has_unopened_store(io_t *io, const char *data_dir)
+{
+    char *store = xasprintf("%s/member/store/1", data_dir);
+    bool yes = kv_was_never_reopened(io, store);
+    free(store);
+    return yes;
+}
+
+bool restore_is_unstarted(io_t *io, const char *data_dir, const wal_recovered_t *log)
 {
     /* A member records a new term before any vote or entry. */
     bool is_unused = begins_with_restore(log) && log->segment_count == 1 && log->term == LOAD_TERM;
     bool is_intact = !log->is_torn && (log->last_batch_bytes || log->damaged_sequence > 1);
     bool has_own_marker = log->recorded_end.sequence != 0 && log->damaged_sequence == 0;
-    return is_unused && is_intact && !has_own_marker;
+    return is_unused && is_intact && !has_own_marker && has_unopened_store(io, data_dir);
 }
 
-static bool has_unstarted_log(io_t *io, const char *path)
+static bool has_unstarted_log(const data_dir_t *dir, const char *path)
 {
     const wal_read_cfg_t cfg = {.memory_bytes_max = LIMIT_WAL_START_BYTES};
     wal_recovered_t log = {0};
     char *error = NULL;
-    bool yes = wal_read(io, path, &cfg, &log, &error) >= 0 && restore_is_unstarted(&log);
+    bool yes = wal_read(dir->io, path, &cfg, &log, &error) >= 0 &&
+               restore_is_unstarted(dir->io, dir->path, &log);
     wal_recovered_deinit(&log);
     free(error);
     return yes;
 }
 
-/* All restored stores end at the same index and term, so the log of an earlier restore would be replayed onto a later
- * one. A member reopens its store before it runs, so a log that has been used cannot belong to an unopened store. */
-static bool has_older_log(const data_dir_t *dir, const wal_recovered_t *log, bool is_damaged)
+/* Configuration entries do not count, because --force-new-cluster appends one before the store is opened. */
+static bool has_run(const wal_recovered_t *log)
 {
-    if (log->term <= LOAD_TERM || !dir->store || dir->generation != 1 ||
-        !kv_was_never_reopened(dir->io, dir->store)) {
+    for (size_t i = 0; i < log->entries.count; i++) {
+        if (log->entries.items[i].type != ENTRY_CONFIGURATION) {
+            return true;
+        }
+    }
+    return log->evicted.index > LOAD_INDEX;
+}
+
+/* Returns true if --wal-dir has a used log, while the restored store's own log is in member/wal. All restored stores
+ * end at the same index and term, so the log of an earlier restore would be replayed onto a later one. */
+static bool has_older_log(const data_dir_t *dir, const wal_recovered_t *log)
+{
+    if (!dir->wal_lock || !has_run(log) || !has_unopened_store(dir->io, dir->path)) {
         return false;
     }
-    if (begins_with_restore(log) && kv_has_second_manifest(dir->io, dir->store)) {
-        return true;
-    }
     char *restored_wal = xasprintf("%s/wal", dir->member);
-    bool yes = is_damaged && dir->wal_lock && has_unstarted_log(dir->io, restored_wal);
+    bool yes = has_unstarted_log(dir, restored_wal);
     free(restored_wal);
     return yes;
 }
@@ -64,10 +81,9 @@ static char *copied_over(const data_dir_t *dir, const char *path, const char *le
 
 char *restore_check_leftovers(const data_dir_t *dir, const wal_recovered_t *log, const char *damage)
 {
-    if (!restore_is_unstarted(log)) {
-        return has_older_log(dir, log, damage != NULL)
-                   ? copied_over(dir, dir->wal, "the older write-ahead log")
-                   : NULL;
+    if (!restore_is_unstarted(dir->io, dir->path, log)) {
+        return has_older_log(dir, log) ? copied_over(dir, dir->wal, "the older write-ahead log")
+                                       : NULL;
     }
     if (log->damaged_sequence != 0) {
         return copied_over(dir, dir->wal, "the older log's end marker or segments");
@@ -88,7 +104,7 @@ char *restore_check_leftovers(const data_dir_t *dir, const wal_recovered_t *log,
 
 int check_not_restored(const data_dir_t *self, const char *marker, char **error)
 {
-    if (!has_unstarted_log(self->io, self->wal)) {
+    if (!has_unstarted_log(self, self->wal)) {
         return 0;
     }
     *error = copied_over(self, self->member, marker);

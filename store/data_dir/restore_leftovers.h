@@ -13,8 +13,9 @@
     "Move member/ and the contents of any --wal-dir aside, then restore again or copy the "        \
     "restored files into the empty directory"
 
-/* Returns true if `log`, which wal_read may have rejected, begins with a restored segment that no member has used. */
-bool restore_is_unstarted(const wal_recovered_t *log);
+/* Returns true if no member has used the restored store in `data_dir`, or the restored segment that `log` begins with.
+ * wal_read may have rejected `log`. */
+bool restore_is_unstarted(io_t *io, const char *data_dir, const wal_recovered_t *log);
 
 /* Call this after the startup checks, with the damage that they found, or NULL if they passed. Returns an error, which
  * the caller frees, if the member must be restored again. Otherwise returns NULL. */

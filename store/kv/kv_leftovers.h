@@ -6,6 +6,5 @@
 
 /* Returns true if the store has not been opened for writing since the process that created it closed it. */
 bool kv_was_never_reopened(io_t *io, const char *path);
-bool kv_has_second_manifest(io_t *io, const char *path);
 /* For a store that was closed cleanly: returns true if its records.list may be another store's. */
 bool kv_may_have_older_list(io_t *io, const char *path);

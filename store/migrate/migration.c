@@ -216,6 +216,11 @@ static int make_copy(migration_t *self, migration_dir_t dir, const char *to_path
     if (to) {
         kv_close(&to);
     }
+    /* A store that has never been reopened would look newly restored (store/data_dir/restore_leftovers.h). */
+    rc = rc ? rc : open_database(&to_cfg, NULL, &to, error);
+    if (rc == 0) {
+        kv_close(&to);
+    }
     return rc;
 }
 

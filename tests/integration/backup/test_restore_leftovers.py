@@ -102,6 +102,9 @@ def test_older_log_in_wal_dir(build, new_member, directory):
         save_and_stop(build, member)
         restore_over(build, member)
         assert_refused(member, "older write-ahead log")
+        shutil.rmtree(member.data_dir)
+        restore_over(build, member)
+        assert_refused(member, "older write-ahead log")
         shutil.rmtree(wal)
         follow_remedy(build, member, "--wal-dir", wal)
 
@@ -116,14 +119,38 @@ def test_files_that_are_never_read_do_not_prevent_a_start(build, member):
     assert Client(member.start()).get("key") == b"saved"
 
 
-def test_damage_after_the_first_start_is_still_reported_as_damage(build, member):
+@pytest.mark.parametrize("is_zeroed", [False, True])
+def test_damage_after_the_first_start_is_still_reported_as_damage(build, member, is_zeroed):
     save_and_stop(build, member)
     follow_remedy(build, member)
     member.terminate()
     segment = Path(member.data_dir, "member", "wal", "%016x.wal" % 1)
     data = bytearray(segment.read_bytes())
     batch_mark = bytes.fromhex("D9A7C3B5")
-    data[data.index(batch_mark, data.index(batch_mark) + 1)] ^= 1  # only what the restore wrote remains readable
-    segment.write_bytes(data)
+    restored_bytes = data.index(batch_mark, data.index(batch_mark) + 1) - 44  # the mark's offset in its batch
+    data[restored_bytes] ^= 1  # only what the restore wrote remains readable
+    segment.write_bytes(data[:restored_bytes].ljust(len(data), b"\0") if is_zeroed else data)
     error = refusal(member)
-    assert "is corrupt" in error and CAUSE not in error
+    assert ("ends at offset" if is_zeroed else "is corrupt") in error and CAUSE not in error
+    assert CAUSE not in stores.run(build.utl, "verify", member.data_dir, code=2).stdout
+
+
+@pytest.mark.parametrize("has_wal_dir", [False, True])
+def test_an_interrupted_first_start_with_force_new_cluster_can_be_repeated(build, member, directory, has_wal_dir):
+    save_and_stop(build, member)
+    shutil.rmtree(member.data_dir)
+    restore_over(build, member, "--initial-cluster=default=http://localhost:2380,other=http://localhost:2381")
+    member.extra = member.extra + ["--force-new-cluster"]
+    root = Path(member.data_dir, "member")
+    if has_wal_dir:
+        member.extra.append("--wal-dir=%s" % shutil.copytree(root / "wal", Path(directory, "wal")))
+    lock = root / "store/1/LOCK"
+    lock.unlink()
+    lock.mkdir()  # startup now fails after it has written to the WAL, when LevelDB opens the store
+    assert "LOCK" in refusal(member) and b"forced a new cluster" in member.log_since_start()
+    lock.rmdir()
+    (root / "store/1/MANIFEST-000009").touch()  # as after a crash before LevelDB has updated CURRENT
+    member.start(wait=False)
+    wait_until("the member exits or serves", lambda: not member.alive() or support.READY[0] in member.log_since_start())
+    assert CAUSE.encode() not in member.log_since_start()
+    assert Client(member).get("key") == b"saved"
