@@ -45,7 +45,7 @@ class MixedLoad:
     def __init__(self, clients, rounds):
         self.clients, self.rounds = clients, rounds
         self.events = {client: [] for client in clients}
-        self.activities = [self.count_under_a_lock, self.use_a_lease, self.use_a_token]
+        self.activities = [self.count_under_a_lock, self.use_a_lease, self.use_a_token, self.defragment]
         # Rounds begin together. Otherwise the fast activities would finish before the slow ones had done much.
         self.next_round = threading.Barrier(len(self.activities) * len(clients) + 1)
         self.compacted = 0
@@ -88,6 +88,8 @@ class MixedLoad:
             assert next(responses).created and next(responses).compact_revision == self.compacted
         assert other.get("key/counter", revision=self.compacted)
         other.put("key/compacted")  # gives the next round something to compact
+
+    def defragment(self, client, _other, number):
         if number % 10 == 5:
             client.call("Maintenance/Defragment", rpc.DefragmentRequest())
 
