@@ -19,7 +19,10 @@
  * acquire, where ThreadSanitizer cannot see it: the library is not instrumented. Without this line
  * each read of what another thread has just written is reported. Only calls of memcpy and the like by
  * LevelDB, and by the C++ library that it copies batches with, are left out; what our code touches
- * stays under watch. */
+ * stays under watch.
+ *
+ * The store joins its finished threads when it closes. A signal during startup or a fatal error exits without closing
+ * it, which is not a thread leak. */
 #if defined(__SANITIZE_THREAD__)
 #define UNDER_TSAN 1
 #elif defined(__has_feature)
@@ -31,7 +34,7 @@
 const char *__tsan_default_suppressions(void);
 const char *__tsan_default_suppressions(void)
 {
-    return "called_from_lib:libleveldb.so\ncalled_from_lib:libstdc++.so\n";
+    return "called_from_lib:libleveldb.so\ncalled_from_lib:libstdc++.so\nthread:kv_leveldb_\n";
 }
 #endif
 
