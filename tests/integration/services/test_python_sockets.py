@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import queue
 import signal
 import subprocess
@@ -184,9 +185,11 @@ def test_only_allowed_keys_are_served(client):
                         for public, private in (stranger, friend))
     monitor = refused.get_monitor_socket(zmq.EVENT_HANDSHAKE_FAILED_AUTH)
     resources.defer(monitor.close, 0)
-    for socket, body in ((refused, b"stranger"), (allowed, b"friend")):
-        socket.connect(address)
-        socket.send(body)
+    refused.connect(address)
+    with contextlib.suppress(zmq.Again):  # once it has been refused, the socket has no peer, and would block forever
+        refused.send(b"stranger", zmq.NOBLOCK)
+    allowed.connect(address)
+    allowed.send(b"friend")
     assert monitor.poll(PATIENCE_S * 1000)
     refused.disable_monitor()
     assert allowed.recv() == b"friend"
