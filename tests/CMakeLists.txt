@@ -5,8 +5,10 @@
 #   lint   .ci/run, and ./dev check for the changed files
 #   hunt   ./dev hunt: searches that start from the seed in QUORAL_SEED
 
-# Programs that are not part of the default target: planted bugs and benchmarks.
+# Programs that are not part of the default target: planted bugs and benchmarks. The hunt also builds hunt_programs.
 add_custom_target(ci_programs)
+add_custom_target(hunt_programs)
+add_dependencies(hunt_programs ci_programs)
 function(ci_program)
     set_target_properties(${ARGN} PROPERTIES EXCLUDE_FROM_ALL ON)
     add_dependencies(ci_programs ${ARGN})

@@ -147,15 +147,16 @@ cmd_test() {
     end_suite
 }
 
-build_sanitizers_and_lint() {
+# These steps only compute, so they use the time in which the integration tests wait.
+compute_steps() {
     step build-asan compile asan all
-    step build-tsan compile tsan all
+    step build-tsan compile tsan quorald quoralctl quoralutl
     step lint run_ctest release -L '^lint$'
 }
 
 run_extended_ctests() {
+    step unit-asan run_ctest asan -LE "$not_in_test"
     step simulation-and-faults run_ctest release -L '^ci$'
-    step unit-asan run_ctest asan -LE '^hunt$'
 }
 
 cmd_test_extended() {
@@ -167,21 +168,21 @@ cmd_test_extended() {
     step build-released tests/released/build
     step build-frameworks tests/reference/frameworks/build
     end_suite_if_failed
-    in_idle_time build_sanitizers_and_lint
+    in_idle_time compute_steps
     pytest_step integration release 'not smoke and not hunt'
     finish_background_job
     run_extended_ctests &
     pytest_step integration-asan asan 'asan and not hunt'
-    pytest_step integration-tsan tsan 'tsan and not hunt'
-    step unit-tsan run_ctest tsan -LE '^hunt$'
+    # These three cover the gateways, the peers and the ZeroMQ port. The hunt runs the rest.
+    pytest_step integration-tsan tsan 'tsan and not hunt' -k 'test_gateways or test_process_faults or test_native.py'
     finish_background_job
     end_suite
 }
 
 # ---- the hunt ----
 
-seeded_parts=(integration integration-asan searches searches-asan fuzzers)
-hunt_parts=("${seeded_parts[@]}" deployment clang-tidy arm64 debian12 debian13 debian-testing)
+seeded_parts=(integration integration-asan integration-tsan searches searches-asan fuzzers)
+hunt_parts=("${seeded_parts[@]}" unit-tsan deployment clang-tidy arm64 debian12 debian13 debian-testing)
 
 # Parts may run in several terminals at once, and share the build directories.
 hunt_build() { (flock 9 && compile "$@") 9>"build/$1.lock"; }
@@ -189,17 +190,22 @@ hunt_build() { (flock 9 && compile "$@") 9>"build/$1.lock"; }
 # hunt_part NAME SEED
 hunt_part() {
     local resumable=(--seed "$2" --passed "$logs/$1.passed")
+    echo "commit $(git describe --always --dirty 2>/dev/null)"
     case $1 in
         *-asan) hunt_build asan all ;;
+        *-tsan) hunt_build tsan all ;;
+        searches) hunt_build release all hunt_programs ;;
         fuzzers) hunt_build fuzz fuzzers ;;
         debian*) ;;
         *) hunt_build release all ci_programs ;;
     esac || return
     case $1 in
         integration) run_pytest "$1" release 'not deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
-        integration-asan) run_pytest "$1" asan asan "${resumable[@]}" ;;
+        integration-asan) run_pytest "$1" asan asan --hunt "${resumable[@]}" ;;
+        integration-tsan) run_pytest "$1" tsan tsan --hunt "${resumable[@]}" ;;
+        unit-tsan) run_ctest tsan -LE '^hunt$' ;;
         searches) QUORAL_SEED=$2 run_ctest release -L '^hunt$' ;;
-        searches-asan) QUORAL_SEED=$2 run_ctest asan -L '^hunt$' ;;
+        searches-asan) QUORAL_SEED=$2 run_ctest asan -L '^(ci|hunt)$' ;;
         fuzzers) tests/fuzz/run 10 --seed "$2" ;;
         deployment) run_pytest "$1" release 'deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
         clang-tidy) tests/tidy/clang_tidy.py --full ;;
@@ -244,11 +250,14 @@ cmd_hunt() {
     [[ $(uname -m) != x86_64 ]] || need "${arm64_packages[@]}"
     need_docker_tools
     need_reference
-    resume_suite hunt
-    if [[ ! -s $logs/seed || -z $(remaining_parts) ]]; then
-        begin_suite hunt
-        choose_seed
-    fi
+    {
+        flock 9
+        resume_suite hunt
+        if [[ ! -s $logs/seed || -z $(remaining_parts) ]]; then
+            begin_suite hunt
+            choose_seed
+        fi
+    } 9>build/hunt.lock
     (( $# > 0 )) || set -- $(remaining_parts)
     run_parts "$@"
     while ! has_failed && (( SECONDS - suite_start < minutes * 60 )); do

@@ -79,9 +79,6 @@ int sim_hunt_bug(const bug_hunt_t *hunt)
                " break something else\n",
                found ? "" : "FAILED: ", hunt->name, found, runs, others);
     }
-    if (found == 0 && hunt->seeds == 1) {
-        printf("If the simulation has changed, run tests/sim/bugs/record-seeds.\n");
-    }
     regfree(&rule);
     munmap(finding, sizeof *finding);
     return found ? 0 : FAILED;

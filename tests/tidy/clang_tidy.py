@@ -14,7 +14,7 @@ import shlex
 import subprocess
 import sys
 
-from files import ROOT, newer_files
+from files import ONLY_CHANGED, ROOT, newer_files
 
 # The path-sensitive analyzer gives up on a function after this many states. Its default is 225,000, with which the
 # whole run takes about six times as long.
@@ -49,10 +49,11 @@ def flags_of(path: pathlib.Path, flags: dict[pathlib.Path, list[str]]) -> list[s
     return flags.get(path) or flags[ROOT / "tests/unit/actors/runtime/test_runtime.c"] + [f"-I{ROOT}/client"]
 
 
-def check(names: list[str], flags: list[str], is_bounded: bool, older: set[pathlib.Path]) -> str:
+def check(names: list[str], flags: list[str], is_bounded: bool, analyzes: bool, older: set[pathlib.Path]) -> str:
     """Returns the findings, or an empty string."""
     bound = ["-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={BOUNDED_NODES}"] if is_bounded else []
-    done = subprocess.run(["clang-tidy", "--quiet", *names, "--", "-x", "c", "-w", *flags, *bound],
+    checks = [] if analyzes else ["--checks=-clang-analyzer-*"]
+    done = subprocess.run(["clang-tidy", "--quiet", *checks, *names, "--", "-x", "c", "-w", *flags, *bound],
                           cwd=ROOT, capture_output=True, text=True, errors="replace", check=False)
     starts = list(FINDING.finditer(done.stdout))
     if done.returncode != 0 and (not starts or done.returncode < 0):
@@ -67,7 +68,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("files", nargs="*", type=pathlib.Path)
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build/release", help="default: build/release")
-    parser.add_argument("--full", action="store_true", help="do not bound the analyzer, except in tests/")
+    parser.add_argument("--full", action="store_true", help="run the analyzer, unbounded except in tests/")
     parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)))
     options = parser.parse_args()
 
@@ -81,9 +82,11 @@ def main() -> int:
         is_bounded = not options.full or name.startswith("tests/")
         groups.setdefault((tuple(flags_of(ROOT / name, flags)), is_bounded), []).append(name)
 
+    # Even the bounded analyzer takes as long as all other checks, so only the hunt runs it on the whole tree.
+    analyzes = bool(options.full or options.files or ONLY_CHANGED)
     failed = False
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-        batches = [pool.submit(check, group[start:start + BATCH_FILES], list(group_flags), is_bounded, older)
+        batches = [pool.submit(check, group[start:start + BATCH_FILES], list(group_flags), is_bounded, analyzes, older)
                    for (group_flags, is_bounded), group in groups.items()
                    for start in range(0, len(group), BATCH_FILES)]
         for batch in batches:

@@ -4,6 +4,7 @@ file(GLOB patches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.patch)
 foreach(patch ${patches})
     planted_program(${patch} gap_bug ${CMAKE_CURRENT_SOURCE_DIR}/../programs/gap_caches.c native_client_shell)
     target_include_directories(${program} PRIVATE ${PROJECT_SOURCE_DIR}/client)
+    ci_program(${program})
 endforeach()
 
 # For test_shards.py: a worker whose shards are handed over before it has released them.

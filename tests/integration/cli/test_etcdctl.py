@@ -43,7 +43,8 @@ def test_etcdctl_prints_the_same_as_with_etcd(build, results, whose):
     assert compare("reference", results(ctl, etcd), "server", results(ctl, build.server)) == 0
 
 
-@pytest.mark.parametrize("of", [pytest.param("quorald", marks=pytest.mark.smoke), "etcd"])
+@pytest.mark.parametrize("of", [pytest.param("quorald", marks=pytest.mark.smoke),
+                                pytest.param("etcd", marks=pytest.mark.hunt)])
 def test_quoralctl_prints_the_same_as_etcdctl(build, results, etcd, etcdctl, of):
     binary = etcd if of == "etcd" else build.server
     assert compare("etcdctl", known(results(etcdctl, binary)), "ours", known(results(build.ctl, binary))) == 0

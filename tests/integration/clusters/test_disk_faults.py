@@ -177,6 +177,7 @@ def enlarge(world, server):
 
 @pytest.mark.long
 @pytest.mark.xdist_group("disks")
+@pytest.mark.hunt
 def test_member_loses_power_while_it_receives_a_snapshot(options, directory):
     """A member that was away too long loses its power while it receives a snapshot, at several moments."""
     power = Disks(options, directory)

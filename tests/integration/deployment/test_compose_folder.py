@@ -158,23 +158,20 @@ class Client(threading.Thread):
         wait_until("the client makes progress", lambda: self.done > goal or self.error)
 
 
-def make_images(name, programs):
-    """Returns the image to begin with, and the one to upgrade to."""
-    old, new = name + ":old", name + ":new"
-    docker_engine.image_of_programs(new, programs)
+def make_old_image(old, new):
     try:
         version = released.version(released.NEWEST)
         run(os.path.join(version.source, "docker", "image"), old, version.programs, timeout=docker_engine.BUILD_S)
     except pytest.skip.Exception:
         docker_engine.extend_image(old, new, "LABEL quoral.test=old\n")
-    return old, new
 
 
 @pytest.fixture(scope="module")
 def folder(build):
     """The folder with its keys. No member has been started yet."""
     made = Folder(docker_engine.usable_compose("the folder of ./dev image"), support.scratch("folder"))
-    made.old, made.new = make_images(made.name, build.programs)
+    made.old, made.new = made.name + ":old", made.name + ":new"
+    docker_engine.image_of_programs(made.new, build.programs)
     run(BUNDLE, made.new, made.path)
     made.write_environment()
     made.manage("keys", "--address", "192.0.2.7", "worker", "a late worker", "root", "alice")
@@ -184,6 +181,7 @@ def folder(build):
 @pytest.fixture(scope="module")
 def upgrade(folder):
     """Starts the old version, and upgrades it from the archive. Returns the client that ran during the upgrade."""
+    make_old_image(folder.old, folder.new)
     docker("image", "rm", folder.new)
     folder.start_released_version()
     client = Client(folder)
@@ -193,6 +191,13 @@ def upgrade(folder):
     client.wait_for_progress()
     client.close()
     return client
+
+
+@pytest.fixture(scope="module")
+def running(folder):
+    """Starts the members, unless the upgrade has."""
+    folder.say("up", "-d", "--no-build")
+    folder.wait_until_healthy()
 
 
 def test_bundle_accepts_an_image_name_with_a_registry(directory):
@@ -215,6 +220,7 @@ def test_renewed_keys_keep_their_addresses_and_clients(folder):
     assert sorted(os.listdir(os.path.join(member, "native-clients"))) == ["a late worker", "alice", "root", "worker"]
 
 
+@pytest.mark.hunt
 def test_upgrade_does_not_interrupt_a_client(folder, upgrade):
     assert upgrade.error is None
     assert len(upgrade.unanswered) <= MEMBERS
@@ -222,7 +228,8 @@ def test_upgrade_does_not_interrupt_a_client(folder, upgrade):
     assert folder.old not in folder.say("config")
 
 
-@pytest.mark.usefixtures("upgrade")
+@pytest.mark.usefixtures("running")
+@pytest.mark.hunt
 def test_restore_returns_all_members_to_a_backup(folder):
     client = Client(folder)
     client.put(b"before", b"1")
@@ -235,7 +242,7 @@ def test_restore_returns_all_members_to_a_backup(folder):
     assert (client.get(b"before"), client.get(b"after")) == (b"1", None)
 
 
-@pytest.mark.usefixtures("upgrade")
+@pytest.mark.usefixtures("running")
 def test_zeromq_port_requires_the_generated_keys(build, folder):
     command = [build.ctl, "service", "list", "--native-endpoints=tcp://127.0.0.1:%d" % folder.ports[MEMBERS]]
     keys = os.path.join(folder.path, "certificates", "worker")
@@ -259,7 +266,7 @@ def subscribe(folder, prefix):
     return socket
 
 
-@pytest.mark.usefixtures("upgrade")
+@pytest.mark.usefixtures("running")
 def test_subscribers_see_a_worker_come_and_go(build, folder):
     """Runs the manual's commands, which enable authentication and start a worker and a subscriber."""
     with open(PAGE, encoding="utf-8") as f:
@@ -285,7 +292,7 @@ def test_subscribers_see_a_worker_come_and_go(build, folder):
 
 
 @pytest.mark.hunt
-@pytest.mark.usefixtures("upgrade")
+@pytest.mark.usefixtures("running")
 @pytest.mark.parametrize("allowed", ["member.quoral", ""], ids=["generated_settings", "own_certificates"])
 def test_secured_cluster_repairs_itself_and_has_replicas(folder, allowed):
     """Users with their own certificates set no allowed host name. Folders of earlier versions lack quoral-replica."""

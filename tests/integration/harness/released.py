@@ -28,9 +28,10 @@ SAMPLES = {name: (name, level) for name, level in LEVELS.items()}
 SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
 SAMPLES["0.10.0-join"] = ("0.10.0", contents.LEVEL_JOIN)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]
-# .ci/run builds two versions. The oldest lacks every feature that mixed clusters must hold back, and the newest has
-# every flag, metric and function that must be kept. The others are built only by ./dev hunt.
+# CI tests the programs and data of the oldest and the newest version, and mixed clusters with the newest. The hunt tests
+# all of them.
 LIVE = [pytest.param(name, marks=[] if name in (OLDEST, NEWEST) else [pytest.mark.hunt]) for name in NAMES]
+MIXED = [pytest.param(name, marks=[] if name == NEWEST else [pytest.mark.hunt]) for name in NAMES]
 
 
 class Version:
@@ -58,11 +59,6 @@ def version(name, *targets):
         support.skip(done.stderr.strip())
     assert done.returncode == 0, done.stderr
     return Version(*done.stdout.strip().split("=", 1))
-
-
-def built(everything=False):
-    """The oldest and the newest version, or all of them (for ./dev hunt); oldest first."""
-    return [version(name) for name in (NAMES if everything else (OLDEST, NEWEST))]
 
 
 class Sample:

@@ -50,7 +50,7 @@ def pytest_runtest_logreport(report):
 
 
 def pytest_terminal_summary(config):
-    if config.getoption("times"):
+    if config.getoption("times") and not hasattr(config, "workerinput"):
         rows = sorted(_times.items(), key=lambda row: -row[1][0])
         rows.append(("total", [sum(times[i] for times in _times.values()) for i in (0, 1)]))
         with open(config.getoption("times"), "w", encoding="utf-8") as file:

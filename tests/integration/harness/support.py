@@ -8,6 +8,7 @@ itself; the reference comes from tests/reference/build.
 import collections
 import ctypes
 import fcntl
+import functools
 import glob
 import hashlib
 import json
@@ -177,14 +178,14 @@ def free_ports(count):
     """Ports of 127.0.0.1 that nobody listens on, and no other test will, as long as this test runs."""
     directory = _port_directory()
     ports = []
-    for port in random.SystemRandom().sample(PORTS, len(PORTS)):
+    for port in random.Random().sample(PORTS, count + 500):  # not the generator that the tests seed
         lock = _take_port(port, directory)
         if lock is not None:
             resources.defer(os.close, lock)
             ports.append(port)
         if len(ports) == count:
             return ports
-    fail("all ports from %d to %d are taken" % (PORTS[0], PORTS[-1]))
+    fail("too many ports from %d to %d are taken" % (PORTS[0], PORTS[-1]))
 
 
 def free_port_row(count):
@@ -214,6 +215,7 @@ def scratch(prefix, in_memory=False):
     return path
 
 
+@functools.cache
 def reference_programs():
     """What tests/reference/build prints, as a dictionary."""
     out = subprocess.run([os.path.join(ROOT, "tests", "reference", "build")], check=True,

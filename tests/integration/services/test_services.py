@@ -17,9 +17,10 @@ from harness.cluster import Cluster
 from harness.support import equal, wait_until
 from services.world import LONG_TTL_S, World
 
-SMOKE = [pytest.param("c", marks=pytest.mark.smoke), "python", "secured"]
-ALL = ["c", "python", "secured"]
-FEW = ["c", pytest.param("secured", marks=pytest.mark.hunt)]
+SECURED = pytest.param("secured", marks=pytest.mark.hunt)  # CI has a secured service in conditions/
+SMOKE = [pytest.param("c", marks=pytest.mark.smoke), "python", SECURED]
+ALL = ["c", "python", SECURED]
+FEW = ["c", SECURED]
 
 
 @pytest.fixture

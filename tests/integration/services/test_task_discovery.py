@@ -27,10 +27,11 @@ class Worker(Program):
                          "setpriv", "--pdeathsig=KILL", "--", world.example + "task_worker", address, str(WORK_MS))
 
     def signal_children(self, number):
-        """The worker proper, and who ends it when quoralctl has been killed."""
+        """Spares quoralctl's watchdog process, which would outlive the test if it were stopped."""
         with open("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid), encoding="ascii") as children:
             for child in children.read().split():
-                os.kill(int(child), number)
+                if os.readlink("/proc/%s/exe" % child).endswith("task_worker"):
+                    os.kill(int(child), number)
 
 
 class Processes:

@@ -152,6 +152,7 @@ def limited_cluster(new_cluster, directory):
 
 
 @pytest.mark.long
+@pytest.mark.hunt
 def test_deleting_300_mb_of_watched_values(limited_cluster):
     check_large_delete(limited_cluster(1), 3000, 100000, 0, "range")
 

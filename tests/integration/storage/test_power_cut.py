@@ -95,7 +95,8 @@ def one_cut(server, disk, ledger, rng, mode, number):
     ledger.check(server.target, load)
 
 
-@pytest.mark.parametrize("kind", disks.FILE_SYSTEMS)
+@pytest.mark.parametrize("kind", [pytest.param(kind, marks=[] if kind == "ext4" else [pytest.mark.hunt])
+                                  for kind in disks.FILE_SYSTEMS])
 def test_acknowledged_writes_survive_power_cuts(build, seed, scale, kind):
     rng = random.Random("%d %s" % (seed, kind))
     directory = support.scratch("power", in_memory=True)

@@ -105,7 +105,7 @@ def wait_for_level(world):
         wait_until("%s uses the new feature level" % server.label, lambda: len(set(levels(server))) == 1, interval=0.1)
 
 
-@pytest.fixture(params=released.LIVE)
+@pytest.fixture(params=released.MIXED)
 def version(request):
     return released.version(request.param)
 

@@ -54,7 +54,7 @@ def test_no_metric_is_removed_or_changes_its_type(build, new_member, version):
 def test_released_protocol_tests_pass(build, directory):
     """These tests of the ZeroMQ protocol were released with a client of their own. Every release up to 0.7.0 makes the
     same assertions in these parts, but the earlier ones allow only a few seconds for each step."""
-    source = released.version("0.7.0", "quoral").source
+    source = released.version("0.7.0", "help").source  # this target compiles nothing
     tests = os.path.join(directory, "tests", "integration")
     os.makedirs(tests)
     os.symlink(os.path.join(source, "messages"), os.path.join(directory, "messages"))
@@ -222,7 +222,9 @@ def put_with_short_lease(client, key):
         return False
 
 
-def test_services_and_caches_continue_through_a_rolling_upgrade(build, new_cluster, version):
+@pytest.mark.parametrize("name", released.MIXED)
+def test_services_and_caches_continue_through_a_rolling_upgrade(build, new_cluster, name):
+    version = released.version(name)
     cluster = new_cluster(binary=version.server, zeromq=True, timing=["--election-timeout=4000"])
     caches = [Program(example(each.programs, "cache"), cluster.native, "config/") for each in (version, build)]
     finders = [Program(example(each.programs, "discover"), cluster.native, "resize") for each in (version, build)]

@@ -159,6 +159,7 @@ def test_project_fetches_the_client_from_git(member, directory):
     expect_working(build_project(directory, "fetches", FETCHED % repository, environment), member, environment)
 
 
+@pytest.mark.hunt
 def test_client_built_alone_is_found_by_cmake_and_pkg_config(member, directory):
     support.need_programs("git", "cmake", "ninja")
     environment = without_servers_libraries(directory)
