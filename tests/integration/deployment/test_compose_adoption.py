@@ -6,10 +6,12 @@ import pytest
 
 from deployment import docker_engine
 from deployment.docker_engine import docker, run
-from deployment.test_compose_folder import BUNDLE, CALL_S, PAGE, Folder, make_images
+from deployment.test_compose_folder import BUNDLE, CALL_S, PAGE, Folder
 from harness.support import wait_until
 
 pytestmark = [pytest.mark.hunt, pytest.mark.long, pytest.mark.xdist_group("docker")]
+
+BEFORE_JOIN = "0.9.0"
 
 
 def ctl(folder, member, *words):
@@ -22,8 +24,8 @@ def succeeds(folder, *words):
 
 @pytest.mark.parametrize("is_rolling", [True, False], ids=["upgrade", "down_and_up"])
 def test_released_volumes_adopt_join(build, directory, is_rolling):
-    folder = Folder(docker_engine.usable_compose("an upgrade of the Compose files"), directory)
-    folder.old, folder.new = make_images(folder.name, build.programs)
+    folder = Folder(docker_engine.usable_compose("an upgrade of the Compose files"), directory, build.programs, BEFORE_JOIN)
+    folder.make_old_image()
     run(BUNDLE, folder.new, folder.path)
     folder.start_released_version()
     ctl(folder, "quoral1", "put", "greeting", "hello")
@@ -68,9 +70,9 @@ def replace_with_authentication(folder):
 
 def test_released_image_forms_one_cluster_with_the_current_files(build, directory):
     """After `git pull`, Compose keeps using an image that was built earlier, and may not know QUORAL_JOIN."""
-    folder = Folder(docker_engine.usable_compose("an earlier image"), directory)
-    old, _ = make_images(folder.name, build.programs)
-    run(BUNDLE, old, folder.path)
+    folder = Folder(docker_engine.usable_compose("an earlier image"), directory, build.programs, BEFORE_JOIN)
+    folder.make_old_image()
+    run(BUNDLE, folder.old, folder.path)
     folder.write_environment()
     folder.say("up", "-d")
     folder.wait_until_healthy()

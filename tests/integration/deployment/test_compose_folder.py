@@ -38,11 +38,13 @@ MEMBERS = 3
 class Folder:
     """The deployment folder. As for users, the Compose project is named after it."""
 
-    def __init__(self, compose, directory):
+    def __init__(self, compose, directory, programs, release=released.NEWEST):
         self.name = docker_engine.new_project()
         self.compose = compose
         self.path = os.path.join(directory, self.name)
-        self.old = self.new = None  # the images
+        self.release = release
+        self.old, self.new = self.name + ":old", self.name + ":new"  # the images
+        docker_engine.image_of_programs(self.new, programs)
         self.ports = support.free_ports(3 * MEMBERS)
 
     def write_environment(self, **more):
@@ -62,13 +64,20 @@ class Folder:
     def containers(self):
         return docker("ps", "-aq", "--filter", "label=com.docker.compose.project=" + self.name).split()
 
+    def make_old_image(self):
+        try:
+            version = released.version(self.release)
+            run(version.source + "/docker/image", self.old, version.programs, timeout=docker_engine.BUILD_S)
+        except pytest.skip.Exception:
+            docker_engine.extend_image(self.old, self.new, "LABEL quoral.test=old\n")
+
     def start_released_version(self):
         """Starts the old image with the Compose files of its release, then restores the current files."""
         self.write_environment(QUORAL_IMAGE=self.old)
         current = {name: self.read(name) for name in os.listdir(self.path) if name.endswith(".yaml")}
         with contextlib.suppress(pytest.skip.Exception):
             for name in current:
-                shutil.copy(os.path.join(released.version(released.NEWEST).source, "docker", name), self.path)
+                shutil.copy(os.path.join(released.version(self.release).source, "docker", name), self.path)
         self.say("up", "-d", "--no-build")
         for name, content in current.items():
             pathlib.Path(self.path, name).write_bytes(content)
@@ -158,20 +167,10 @@ class Client(threading.Thread):
         wait_until("the client makes progress", lambda: self.done > goal or self.error)
 
 
-def make_old_image(old, new):
-    try:
-        version = released.version(released.NEWEST)
-        run(os.path.join(version.source, "docker", "image"), old, version.programs, timeout=docker_engine.BUILD_S)
-    except pytest.skip.Exception:
-        docker_engine.extend_image(old, new, "LABEL quoral.test=old\n")
-
-
 @pytest.fixture(scope="module")
 def folder(build):
     """The folder with its keys. No member has been started yet."""
-    made = Folder(docker_engine.usable_compose("the folder of ./dev image"), support.scratch("folder"))
-    made.old, made.new = made.name + ":old", made.name + ":new"
-    docker_engine.image_of_programs(made.new, build.programs)
+    made = Folder(docker_engine.usable_compose("the folder of ./dev image"), support.scratch("folder"), build.programs)
     run(BUNDLE, made.new, made.path)
     made.write_environment()
     made.manage("keys", "--address", "192.0.2.7", "worker", "a late worker", "root", "alice")
@@ -181,7 +180,7 @@ def folder(build):
 @pytest.fixture(scope="module")
 def upgrade(folder):
     """Starts the old version, and upgrades it from the archive. Returns the client that ran during the upgrade."""
-    make_old_image(folder.old, folder.new)
+    folder.make_old_image()
     docker("image", "rm", folder.new)
     folder.start_released_version()
     client = Client(folder)
