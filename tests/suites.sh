@@ -181,6 +181,21 @@ cmd_test_extended() {
 
 # ---- the hunt ----
 
+find_test_programs() {
+    type $(grep -rhoP --include='*.py' 'need_programs\(\K[^)]*' tests | grep -oP '"\K[\w+-]+(?=")' | sort -u | grep -vx go)
+}
+
+# Checks that the package lists provide every header, Python module and program that the tests name.
+cmd_check_packages() {
+    need "${build_packages[@]}" "${test_packages[@]}" "${extended_packages[@]}" "${hunt_packages[@]}"
+    begin_suite check-packages
+    step build compile release all ci_programs
+    step lint run_ctest release -L '^lint$'
+    step modules /usr/bin/python3 -m pytest tests/integration -q --collect-only
+    step programs find_test_programs
+    end_suite
+}
+
 seeded_parts=(integration integration-asan integration-tsan searches searches-asan fuzzers)
 hunt_parts=("${seeded_parts[@]}" unit-tsan deployment clang-tidy arm64 debian12 debian13 debian-testing)
 
@@ -210,7 +225,7 @@ hunt_part() {
         deployment) run_pytest "$1" release 'deployment and (hunt or scaled)' --hunt "${resumable[@]}" ;;
         clang-tidy) tests/tidy/clang_tidy.py --full ;;
         arm64) tests/systems/arm64 ;;
-        debian12) tests/systems/debian bookworm .ci/run ;;
+        debian12) tests/systems/debian bookworm sh -c './dev test && ./dev check-packages' ;;
         debian13) tests/systems/debian trixie ./dev test ;;
         debian-testing) tests/systems/debian testing ./dev check ;;
     esac
