@@ -24,7 +24,7 @@ def succeeds(folder, *words):
 
 @pytest.mark.parametrize("is_rolling", [True, False], ids=["upgrade", "down_and_up"])
 def test_released_volumes_adopt_join(build, directory, is_rolling):
-    folder = Folder(docker_engine.usable_compose("an upgrade of the Compose files"), directory, build.programs, BEFORE_JOIN)
+    folder = Folder(docker_engine.usable_compose("a Compose upgrade"), directory, build.programs, BEFORE_JOIN)
     folder.make_old_image()
     run(BUNDLE, folder.new, folder.path)
     folder.start_released_version()
