@@ -72,6 +72,7 @@ def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path):
     (tmp_path / "test_three.py").write_text(TESTS)
     command = sys.executable, "-m", "pytest", "-p", "harness.resuming", "--passed=passed"
     assert "1 failed, 2 passed, 1 error" in run(tmp_path, *command, PYTHONPATH=support.HERE).stdout
+    assert (tmp_path / "failures.log").read_text().count("FAILED test_three.py::test_fails") == 2
     (tmp_path / "fixed").touch()
     assert "2 passed, 1 skipped" in run(tmp_path, *command, PYTHONPATH=support.HERE).stdout
 

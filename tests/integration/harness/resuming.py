@@ -30,7 +30,11 @@ class PassedTests:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item, call):
-        self.outcomes[call.when] = (yield).get_result().passed
+        report = (yield).get_result()
+        self.outcomes[call.when] = report.passed
+        if report.failed:  # pytest prints failures only at the end, which an interrupted run does not reach
+            with self.path.with_name("failures.log").open("a", encoding="utf-8") as file:
+                file.write("FAILED %s\n%s\n" % (item.nodeid, report.longreprtext))
         if call.when == "teardown":  # this is where a member's crash is found
             if self.outcomes == {"setup": True, "call": True, "teardown": True}:
                 with self.path.open("a", encoding="utf-8") as file:
