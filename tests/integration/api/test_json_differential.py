@@ -18,7 +18,7 @@ from harness import resources, support
 HEADERS = ("Content-Type", "WWW-Authenticate", "Access-Control-Allow-Origin")
 # Calls whose side effects could disturb the test, such as adding a nonexistent member or granting a short lease.
 CALM = ("cluster/member/add", "cluster/member/update", "lease/grant", "maintenance/defragment",
-        "maintenance/transfer-leadership")
+        "maintenance/transfer-leadership", "maintenance/alarm")  # an unknown alarm action crashes etcd
 # Fields that are server-specific or may be slightly stale.
 OWN = {"raft_term", "raftTerm", "raftIndex", "raftAppliedIndex", "dbSize", "dbSizeInUse", "dbSizeQuota", "token",
        "storageVersion"}
