@@ -13,7 +13,9 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#define CMOCKA_DISABLE_DEPRECATION_WARNINGS /* cmocka 1 lacks the replacements */
 #include <cmocka.h>
+#undef stop /* cmocka 2 defines this, and tests have functions of that name */
 
 #ifdef __clang_analyzer__
 #include "tests/support/analyzer_asserts.h"
