@@ -82,7 +82,7 @@ class ArgumentsTest(NoMemberTest):
         with self.assertRaisesRegex(TypeError, "'metdata' is not an option of serve"):
             self.client.serve("resize", bytes, metdata={})
         with self.assertRaisesRegex(quoral.Error, "such as 127.0.0.1, not a host name"):
-            self.client.serve("resize", bytes, bind="tcp://localhost:*")
+            self.client.serve("resize", bytes, bind="tcp://no..name:*")  # libzmq 4.3.5 would resolve a valid name
         with self.assertRaisesRegex(quoral.Error, "a list of keys, not one key"):
             self.client.serve("resize", bytes, allowed_keys=b"k" * 40)
         with self.assertRaisesRegex(TypeError, "at least one frame"):

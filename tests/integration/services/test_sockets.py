@@ -253,7 +253,7 @@ def test_no_signals_leaves_the_default_action(service):
     (("work", zmq.REQ, LOOPBACK), "must be REP, ROUTER"),
     (("serve", zmq.REP, "bind=inproc://a"), "bind does not start with"),
     (("serve", zmq.REP, "bind=tcp://127.0.0.1"), "cannot bind tcp://127.0.0.1: Invalid argument"),
-    (("serve", zmq.REP, "bind=tcp://localhost:*"), "such as 127.0.0.1, not a host name"),
+    (("serve", zmq.REP, "bind=tcp://no..name:*"), "such as 127.0.0.1, not a host name"),
     (("serve", zmq.REP, LOOPBACK, "address=tcp://0.0.0.0:*"), "names no host"),
     (("serve", zmq.REP, LOOPBACK, "secret_key=short"), "40 characters"),
     (("serve", zmq.REP, LOOPBACK, "ttl_s=-1"), "ttl_s is -1"),

@@ -97,7 +97,9 @@ static const identity_t *make(fixture_t *f, spec_t spec)
     X509_gmtime_adj(X509_getm_notBefore(x509), -2L * DAY_S);
     X509_gmtime_adj(X509_getm_notAfter(x509), spec.is_expired ? -DAY_S : DAY_S);
     if (spec.not_after) {
-        assert_true(ASN1_GENERALIZEDTIME_set_string(X509_getm_notAfter(x509), spec.not_after));
+        /* Newer versions of OpenSSL refuse malformed times in their own setter. */
+        X509_getm_notAfter(x509)->type = V_ASN1_GENERALIZEDTIME;
+        assert_true(ASN1_STRING_set(X509_getm_notAfter(x509), spec.not_after, -1));
     }
     X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_UTF8, (const uint8_t *)spec.name, -1, -1, 0);
     X509_set_issuer_name(x509, spec.issuer ? X509_get_subject_name(spec.issuer->x509) : name);
@@ -441,7 +443,8 @@ TEST(an_unusual_end_of_validity_does_not_escape_the_check)
     /* OpenSSL cannot apply an offset to a time before 1900. */
     expect(f, LIST(ending_at(f, "18000101000000+0100")), LIST(f->root), "has expired");
     expect(f, LIST(ending_at(f, "20990101000000+0000")), LIST(f->root), "malformed validity");
-    expect(f, LIST(ending_at(f, "209901010000Z")), LIST(f->root), "malformed validity");
+    /* Newer versions of OpenSSL do not even parse this certificate. */
+    expect(f, LIST(ending_at(f, "209901010000Z")), LIST(f->root), "malformed");
 }
 
 TEST(extensions_must_be_valid_der)
