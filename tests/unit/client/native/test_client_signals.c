@@ -1,13 +1,14 @@
 /* client_signals_shell: listeners in a forked child. tests/integration/services/test_sockets.py tests the rest. */
 #include <semaphore.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "client/native/client_signals_shell.h"
 #include "tests/support/test.h"
 
-/* A sanitizer's runtime does not support threads and signals in the child of a process with threads. */
+/* Neither sanitizers nor qemu-user support threads and signals in the child of a process with threads. */
 #if defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
 #define IS_SANITIZED 1
 #elif defined(__has_feature)
@@ -42,7 +43,7 @@ static int status_of_child(bool listens)
 
 TEST(a_forked_child_handles_signals_only_if_it_has_a_listener_of_its_own)
 {
-    if (IS_SANITIZED) {
+    if (IS_SANITIZED || getenv("QUORAL_QEMU")) {
         skip();
     }
     sem_t called;
