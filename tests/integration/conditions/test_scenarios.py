@@ -34,7 +34,7 @@ def under_conditions(browser=False):
     def case(*conditions):
         in_ci = len(conditions) == 1 and (not browser or conditions == (SECURED,))  # a browser is expensive
         marks = [] if in_ci else [pytest.mark.hunt]
-        if SLOW_LINK in conditions or (SECURED in conditions and browser):
+        if SLOW_LINK in conditions:
             marks.append(pytest.mark.isolated)
         if conditions == (TIGHT_MEMORY,):
             marks.append(pytest.mark.xdist_group(TIGHT_MEMORY))
@@ -151,7 +151,7 @@ def test_kv(deployment, runner, quoral, connect, new_writer, etcdctl):
 def assert_archive_is_readable(deployment, client, etcdctl):
     """A range is streamed, so it can be read even if it does not fit into a member's memory."""
     keys = deployment.archive_keys()
-    lines = etcdctl("get", "--prefix", ARCHIVE).split()
+    lines = etcdctl("get", "--prefix", ARCHIVE, "--command-timeout=10m").split()  # up to 300 MB
     assert lines[::2] == keys
     assert [key for key, value in zip(keys, lines[1::2]) if value.encode() != deployment.value(key)] == []
     found = client.get_all(ARCHIVE)
@@ -419,8 +419,11 @@ def test_backup(deployment, runner, quoral, build, connect, new_writer, director
 
 
 @under_conditions(browser=True)
-def test_console_login(deployment, runner, new_writer):
-    """A user logs in to the console, reads and edits keys, and cannot read the keys of others."""
+def test_console_login(network, deployment, runner, new_writer):
+    """A user logs in to the console, reads and edits keys, and cannot read the keys of others.
+
+    The test has its own network, because Chromium aborts its requests whenever Docker adds or removes an interface.
+    """
     console = Console(deployment)
     writer = new_writer("/app/console/load/")
     if SECURED not in deployment.conditions:
