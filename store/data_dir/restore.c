@@ -17,8 +17,9 @@ typedef struct {
     const restore_cfg_t *cfg;
     char *staging; /* <data>/restoring */
     io_file_t *lock;
-    bool was_missing; /* the data directory did not exist before */
-    bool has_wal_dir; /* this restore owns a separate WAL directory */
+    bool was_missing;   /* the data directory did not exist before */
+    bool has_wal_dir;   /* this restore owns the files in a separate WAL directory */
+    bool keeps_wal_dir; /* the operator made that directory, and it may be a mount point */
 } member_restore_t;
 
 /* ---- directories ---- */
@@ -110,18 +111,51 @@ static char *check_empty(const member_restore_t *self, bool *is_missing)
 
 /* ---- a separate WAL directory ---- */
 
-static char *check_wal_dir(const member_restore_t *self)
+/* An "empty" WAL directory may contain the file system's lost+found, and the LOCK that a failed start leaves. */
+static bool is_wal_content(const char *name)
+{
+    return strcmp(name, "lost+found") != 0 && strcmp(name, "LOCK") != 0;
+}
+
+/* Removes what a restore has written to the WAL directory, and optionally the directory, if that is possible. */
+static int clear_wal_dir(const member_restore_t *self, bool keeps_dir)
+{
+    char **names = NULL;
+    size_t count = 0;
+    int rc = io_list(self->io, self->cfg->wal_dir, &names, &count);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        if (is_wal_content(names[i]) || (!keeps_dir && strcmp(names[i], "LOCK") == 0)) {
+            char *path = xasprintf("%s/%s", self->cfg->wal_dir, names[i]);
+            rc = remove_tree(self->io, path);
+            free(path);
+        }
+    }
+    io_names_free(&names, count);
+    rc = rc || keeps_dir ? rc : io_remove(self->io, self->cfg->wal_dir);
+    return rc == -ENOENT || rc == -EBUSY || rc == -ENOTEMPTY ? 0 : rc;
+}
+
+static char *check_wal_dir(member_restore_t *self)
 {
     const char *wal_dir = self->cfg->wal_dir;
     char **names = NULL;
     size_t count = 0;
-    if (!wal_dir || io_list(self->io, wal_dir, &names, &count) == -ENOENT) {
-        return NULL;
+    int rc = wal_dir ? io_list(self->io, wal_dir, &names, &count) : -ENOENT;
+    bool is_empty = rc == 0;
+    for (size_t i = 0; i < count; i++) {
+        is_empty = is_empty && !is_wal_content(names[i]);
     }
     io_names_free(&names, count);
+    if (rc == -ENOENT) {
+        return NULL;
+    }
     if (is_wal_dir_left(self)) {
-        int rc = remove_tree(self->io, wal_dir);
+        rc = clear_wal_dir(self, true);
         return rc ? io_failure("remove", wal_dir, rc) : NULL;
+    }
+    self->keeps_wal_dir = is_empty;
+    if (is_empty) {
+        return NULL;
     }
     char *quoted = quoted_as_typed(wal_dir);
     char *error = xasprintf("wal-dir %s exists", quoted);
@@ -193,7 +227,7 @@ static void end(member_restore_t *self, bool is_done)
 {
     int rc = 0;
     if (self->lock) {
-        rc = !is_done && self->has_wal_dir ? remove_tree(self->io, self->cfg->wal_dir) : 0;
+        rc = !is_done && self->has_wal_dir ? clear_wal_dir(self, self->keeps_wal_dir) : 0;
         rc = rc ? rc : remove_tree(self->io, self->staging);
         (void)io_close(self->io, &self->lock);
     }

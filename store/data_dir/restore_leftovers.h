@@ -10,8 +10,8 @@
 #include "store/wal/wal_recover.h"
 
 #define RESTORE_LEFTOVERS_REMEDY                                                                   \
-    "Move member/ and the contents of any --wal-dir aside, then restore again or copy the "        \
-    "restored files into the empty directory"
+    "Move everything out of the data directory and any --wal-dir, then restore again with this "   \
+    "member's --data-dir and --wal-dir"
 
 /* Returns true if no member has used the restored store in `data_dir`, or the restored segment that `log` begins with.
  * wal_read may have rejected `log`. */

@@ -106,6 +106,7 @@ def test_older_log_in_wal_dir(build, new_member, directory):
         restore_over(build, member)
         assert_refused(member, "older write-ahead log")
         shutil.rmtree(wal)
+        os.makedirs(wal + "/lost+found")  # like a mount point, which can only be emptied
         follow_remedy(build, member, "--wal-dir", wal)
 
 

@@ -252,6 +252,21 @@ TEST(a_directory_with_something_in_it_is_left_alone)
     free(inside);
 }
 
+TEST(an_empty_wal_directory_is_used_and_survives_a_failure)
+{
+    fixture_t *self = *state;
+    char *inside = xasprintf("%s/lost+found", self->wal);
+    assert_int_equal(io_make_dir(io_posix(), self->wal), 0);
+    assert_int_equal(io_make_dir(io_posix(), inside), 0);
+    self->refusal = "no";
+    expect_error(restore(self, io_posix(), self->wal), "no", "", "");
+    assert_int_equal(count_names(self->wal), 2); /* and LOCK */
+    self->refusal = NULL;
+    assert_null(restore(self, io_posix(), self->wal));
+    expect_member(self, self->wal);
+    free(inside);
+}
+
 TEST(a_failed_restore_leaves_nothing_behind)
 {
     fixture_t *self = *state;
