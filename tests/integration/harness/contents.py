@@ -162,7 +162,7 @@ def describe(client, level, compacted, revision=None):
     return found
 
 
-def verify(member, expected):
+def verify(member, expected, is_sample=True):
     """Asserts that a running member reports what `expected` describes, and returns a client that may do everything.
     The details of changes are compared only if the member has ZeroMQ ports."""
     client = Client(member)
@@ -177,7 +177,8 @@ def verify(member, expected):
         found["details"] = details(member, expected["compacted"]) if hasattr(member, "native") else expected["details"]
     for name, value in expected.items():
         assert found[name] == value, name
-    if expected["level"] >= LEVEL_CHECKPOINTS:  # without its checkpoint, the lease would start with its full TTL
+    # write_sample enables checkpoints. Without its checkpoint, the lease would start with its full TTL.
+    if is_sample and expected["level"] >= LEVEL_CHECKPOINTS:
         assert lease_age(client) >= CHECKPOINT_AGE_S
     return client
 
