@@ -150,7 +150,6 @@ cmd_test() {
 # These steps only compute, so they use the time in which the integration tests wait.
 compute_steps() {
     step build-asan compile asan all
-    step build-tsan compile tsan quorald quoralctl quoralutl
     step lint run_ctest release -L '^lint$'
 }
 
@@ -169,12 +168,10 @@ cmd_test_extended() {
     step build-frameworks tests/reference/frameworks/build
     end_suite_if_failed
     in_idle_time compute_steps
-    pytest_step integration release 'not smoke and not hunt'
+    pytest_step integration release 'not smoke and not asan and not hunt'
     finish_background_job
     run_extended_ctests &
     pytest_step integration-asan asan 'asan and not hunt'
-    # These three cover the gateways, the peers and the ZeroMQ port. The hunt runs the rest.
-    pytest_step integration-tsan tsan 'tsan and not hunt' -k 'test_gateways or test_process_faults or test_native.py'
     finish_background_job
     end_suite
 }

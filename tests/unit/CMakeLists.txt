@@ -51,6 +51,14 @@ set_source_files_properties(server/options/test_options.c
 set_tests_properties(unit.peer_shell unit.peer_join unit.peer_outbound unit.curve_shell unit.tls_relay
     PROPERTIES ENVIRONMENT "${TSAN_TCP}")
 
+# Under ASan, these take more than a third of the time. CI runs them only in the release build.
+if(QUORAL_SANITIZE MATCHES "address")
+    foreach(module api_access api_read api_respond api_turns applier apply_response election_cluster keeper_export
+            keeper_slow_link keeper_snapshot kv_leveldb legacy_repair mvcc_load native_gaps native_parts restore salvage)
+        set_tests_properties(unit.${module} PROPERTIES LABELS hunt)
+    endforeach()
+endif()
+
 if(NOT QUORAL_SANITIZE)
     hunt_test(salvage env "QUORAL_SEEDS=@SEED@ 60" $<TARGET_FILE:unit_tests> salvage)
     hunt_test(client_shards env "QUORAL_SEEDS=@SEED@ 1000" $<TARGET_FILE:unit_tests> client_shards)

@@ -132,6 +132,7 @@ def test_leader_is_killed_on_lossy_links(network, options, directory):
         world.verify(traffic)
 
 
+@pytest.mark.hunt
 def test_links_fail_and_heal_at_random(network, options, directory):
     """Links are cut one by one and healed in another order, in a cluster of five."""
     net = Net(network, options, directory, size=5)

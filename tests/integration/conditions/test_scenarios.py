@@ -1,4 +1,4 @@
-"""The main client scenarios under each condition (.ci/run) and under each pair of conditions (./dev hunt).
+"""The main client scenarios under each condition and each pair of conditions. CI runs the cheaper ones.
 
 secured       TLS, CURVE and authentication, as in docs/guides/production.md
 slow_link     20 Mbit/s between clients and members, with 100 KB values
@@ -29,11 +29,10 @@ LONG_TTL = 600  # does not run out during a test
 PAGE_KEYS = 100
 
 
-def under_conditions(browser=False):
+def under_conditions(in_ci=(SECURED, RESTARTS), browser=False):
     """Runs a scenario under each condition and each pair."""
     def case(*conditions):
-        in_ci = len(conditions) == 1 and (not browser or conditions == (SECURED,))  # a browser is expensive
-        marks = [] if in_ci else [pytest.mark.hunt]
+        marks = [] if len(conditions) == 1 and conditions[0] in in_ci else [pytest.mark.hunt]
         if SLOW_LINK in conditions:
             marks.append(pytest.mark.isolated)
         if conditions == (TIGHT_MEMORY,):
@@ -158,7 +157,7 @@ def assert_archive_is_readable(deployment, client, etcdctl):
     assert [kv.key.decode() for kv in found if kv.value == deployment.value(kv.key.decode())] == keys
 
 
-@under_conditions()
+@under_conditions(in_ci=(SECURED, RESTARTS, SLOW_LINK))
 def test_watch(deployment, runner, new_writer, etcdctl):
     """Watchers get each event once and in order, both live and from the history."""
     def parse_events(output):
@@ -285,7 +284,7 @@ def test_lock(deployment, runner, quoral, connect, etcdctl, directory):
     deployment.assert_conditions_held(runner)
 
 
-@under_conditions()
+@under_conditions(in_ci=(SECURED, RESTARTS, SLOW_LINK))
 def test_subscriber(deployment, runner, connect, new_writer):
     """A watch cache always equals the store, and a plain SUB socket gets each change or can see that it has a gap."""
     writer, client = new_writer("/app/subscriber/"), connect()
@@ -418,7 +417,7 @@ def test_backup(deployment, runner, quoral, build, connect, new_writer, director
         restored.assert_secured()
 
 
-@under_conditions(browser=True)
+@under_conditions(in_ci=(SECURED,), browser=True)
 def test_console_login(network, deployment, runner, new_writer):
     """A user logs in to the console, reads and edits keys, and cannot read the keys of others.
 

@@ -163,6 +163,7 @@ def alone(containers, member):
     docker("exec", container, "quoralctl", "get", "x", "--consistency=s", "--command-timeout=60s")
 
 
+@pytest.mark.hunt
 def test_cluster_survives_kill_of_all_members(containers):
     with containers.load() as load:
         load.progress(containers.members)
@@ -270,10 +271,9 @@ def test_zeromq_clients_reach_every_member(build, containers):
     check_native(containers.project, containers.agreement)
 
 
-@pytest.mark.parametrize("kind", ["stop", "disconnect"])
-def test_cluster_survives_failure_of_the_leader(containers, kind):
+def test_cluster_survives_a_disconnected_leader(containers):
     """test_compose_dockerfile.py has every kind of failure, also of a follower."""
-    trouble(containers, kind, "leader")
+    trouble(containers, "disconnect", "leader")
 
 
 @pytest.fixture

@@ -200,6 +200,7 @@ def test_removed_member_is_added_again(three):
 
 
 @manual.sandboxed
+@pytest.mark.hunt
 def test_cluster_survives_stopping_all_members(runner, three):
     """One by one, while the foreground stays; then with Ctrl-C."""
     agreement = Agreement(three)

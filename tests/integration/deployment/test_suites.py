@@ -12,7 +12,7 @@ FAKE_PARTS = """
 hunt_parts=(a b c)
 need() { :; }
 need_docker_tools() { :; }
-need_reference() { :; }
+need_reference() { mkdir -p build; }
 hunt_part() {
     echo "$1 $2" >>calls
     [[ ! -e interrupt-$1 ]] || kill -KILL $$

@@ -28,8 +28,8 @@ SAMPLES = {name: (name, level) for name, level in LEVELS.items()}
 SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
 SAMPLES["0.10.0-join"] = ("0.10.0", contents.LEVEL_JOIN)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]
-# CI tests the programs and data of the oldest and the newest version, and mixed clusters with the newest. The hunt tests
-# all of them.
+# CI tests the programs and data of the oldest and the newest version, and mixed clusters with the newest. The hunt
+# tests all of them.
 LIVE = [pytest.param(name, marks=[] if name in (OLDEST, NEWEST) else [pytest.mark.hunt]) for name in NAMES]
 MIXED = [pytest.param(name, marks=[] if name == NEWEST else [pytest.mark.hunt]) for name in NAMES]
 

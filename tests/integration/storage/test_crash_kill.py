@@ -42,6 +42,7 @@ def test_acknowledged_writes_survive_a_kill(new_member, directory, seed):
         one_round(server, ledger, rng, number)
 
 
+@pytest.mark.hunt
 def test_acknowledged_writes_survive_many_kills_and_compactions(new_member, directory, seed, scale):
     server, ledger, rng = new_member(*FLAGS, data_dir=directory + "/data"), Ledger(), random.Random(seed + 1)
     for number in range(scale(12, hunt=60)):
