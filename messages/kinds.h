@@ -53,6 +53,7 @@
     X(PEERS)             /* replicator to peer: whom to talk to */ \
     X(PEER_STATUS)       /* peer to gateways: a member can be reached, or not any more */ \
     X(PEERS_LEVEL)       /* peer to gateways: the feature level that all members have */ \
+    X(CONFLICT)          /* replicator to peer, and peer to gateways, maintenance and its shell: messages/conflict.h */ \
     X(PEER_ENDED)        /* peer to election: the process of a member seems to have ended */ \
     X(UNSENT)            /* peer's sockets to peer, peer to replicator: forwards that were never sent */ \
     X(PUBLISHED)         /* applier to peer: members that have published themselves were up once */ \

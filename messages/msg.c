@@ -172,6 +172,7 @@ static void free_cluster_content(msg_t *self)
         break;
     case MSG_PEER: peer_msg_free(&self->u.peer.content); break;
     case MSG_UNSENT: free(self->u.unsent.ids); break;
+    case MSG_CONFLICT: bytes_unref(&self->u.conflict.others); break;
     case MSG_PUBLISHED: bytes_unref(&self->u.published.ids); break;
     case MSG_APPLICATION:
     case MSG_VERDICT:
@@ -394,6 +395,7 @@ static int print_cluster_fields(const msg_t *self, char *text, size_t size)
     case MSG_PEER_ENDED:
     case MSG_CLOSED: return snprintf(text, size, " member=%" PRIx64, self->u.peer_ended.member);
     case MSG_UNSENT: return snprintf(text, size, " forwards=%zu", self->u.unsent.count);
+    case MSG_CONFLICT: return snprintf(text, size, " %s", conflict_name(self->u.conflict.own));
     case MSG_PUBLISHED:
         return snprintf(text, size, " members=%zu", bytes_len(self->u.published.ids) / 8);
     case MSG_SUBSCRIBE_APPLIED:

@@ -10,6 +10,7 @@
 #include "messages/actor_id.h"
 #include "messages/alarm.h"
 #include "messages/application.h"
+#include "messages/conflict.h"
 #include "messages/errors.h"
 #include "messages/kinds.h"
 #include "messages/lease_change.h"
@@ -551,6 +552,7 @@ typedef struct msg {
         msg_peer_t peer;
         msg_peer_status_t peer_status;
         msg_peers_level_t peers_level;
+        msg_conflict_t conflict;
         msg_peer_ended_t peer_ended; /* PEER_ENDED, CLOSED */
         msg_unsent_t unsent;
         msg_published_t published;

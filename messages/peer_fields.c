@@ -92,7 +92,8 @@ static const peer_field_t snap_ack_fields[] = {
     {PB_PEER_SNAP_ACK_IS_DONE, FLAG, AT(snap_ack.is_done)}};
 static const peer_field_t ping_fields[] = {
     {PB_PEER_PING_SENT_US, NUMBER, AT(ping.sent_us)},
-    {PB_PEER_PING_URLS, BYTES, AT(ping.urls)}};
+    {PB_PEER_PING_URLS, BYTES, AT(ping.urls)},
+    {PB_PEER_PING_CLAIM, BYTES, AT(ping.claim)}};
 static const peer_field_t cluster_fields[] = {
     {PB_PEER_CLUSTER_INDEX, NUMBER, AT(cluster.index)},
     {PB_PEER_CLUSTER_IS_COMMITTED, FLAG, AT(cluster.is_committed)},

@@ -48,7 +48,10 @@ void peer_msg_free(peer_msg_t **self_p)
     case PEER_SNAP_META: bytes_unref(&self->u.snap_meta.configuration); break;
     case PEER_SNAP_CHUNK: bytes_unref(&self->u.snap_chunk.rows); break;
     case PEER_PING:
-    case PEER_PONG: bytes_unref(&self->u.ping.urls); break;
+    case PEER_PONG:
+        bytes_unref(&self->u.ping.urls);
+        bytes_unref(&self->u.ping.claim);
+        break;
     case PEER_CLUSTER:
         bytes_unref(&self->u.cluster.configuration);
         bytes_unref(&self->u.cluster.published);
@@ -112,7 +115,7 @@ size_t peer_msg_cost(const peer_msg_t *self)
     case PEER_SNAP_META: cost += bytes_len(self->u.snap_meta.configuration); break;
     case PEER_SNAP_CHUNK: cost += bytes_len(self->u.snap_chunk.rows); break;
     case PEER_PING:
-    case PEER_PONG: cost += bytes_len(self->u.ping.urls); break;
+    case PEER_PONG: cost += bytes_len(self->u.ping.urls) + bytes_len(self->u.ping.claim); break;
     case PEER_CLUSTER:
         cost += bytes_len(self->u.cluster.configuration) + bytes_len(self->u.cluster.published);
         break;

@@ -28,11 +28,12 @@ static char *run_joiner(const node_join_cfg_t *cfg, joiner_shell_t *shell,
     joiner_action_t action;
     while (joiner_shell_next(shell, &action)) {
         if (action.kind == JOINER_SAVE_PROMISE) {
-            if (data_dir_save_promise(cfg->dir, bytes_slice(action.bytes), &error) != 0) {
+            if (data_dir_save_note(cfg->dir, NOTE_PROMISE, bytes_slice(action.bytes), &error) !=
+                0) {
                 return error;
             }
         } else if (action.kind == JOINER_DROP_PROMISE) {
-            if (data_dir_delete_promise(cfg->dir, &error) != 0) {
+            if (data_dir_delete_note(cfg->dir, NOTE_PROMISE, &error) != 0) {
                 return error;
             }
         } else {
@@ -61,7 +62,7 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
                                    former.timeout_us);
     error = error ? error : node_listeners_serve_peers(cfg->listeners, cfg->inbound);
     bytes_t *promise = NULL;
-    if (error || (!damage && data_dir_read_promise(cfg->dir, &promise, &error) != 0)) {
+    if (error || (!damage && data_dir_read_note(cfg->dir, NOTE_PROMISE, &promise, &error) != 0)) {
         return error;
     }
     char *set_aside = data_dir_find_set_aside(cfg->dir);

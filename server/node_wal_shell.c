@@ -416,7 +416,7 @@ char *node_wal_make_writable(const node_wal_cfg_t *cfg, wal_recovered_t *recover
     char *error = repair(cfg->dir, recovered);
     /* With the promise, a member that lost only its WAL could start over under the same ID, and vote twice in a term
      * (Raft paper, 5.2). */
-    if (!error && data_dir_delete_promise(cfg->join->dir, &error) != 0) {
+    if (!error && data_dir_delete_note(cfg->join->dir, NOTE_PROMISE, &error) != 0) {
         return error;
     }
     if (!error && cfg->options->force_new_cluster && !is_new) {

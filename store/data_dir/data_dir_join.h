@@ -1,7 +1,6 @@
 /* data_dir_join: the files that a member with --join keeps in its data directory, and setting damaged data aside.
  * Not pure: reads and writes through the directory's io. The caller holds the directory (store/data_dir/data_dir.h).
  *
- *   <data>/member/PROMISE         the cluster that this member has promised to found
  *   <data>/member/DAMAGED         the running member found damage, and is trying to replace itself
  *   <data>/member/SHORT_LOG       the log lacks acknowledged entries, so its member ID must never vote again
  *   <data>/member/SETTING_ASIDE   data_dir_set_aside has begun; the next start finishes it
@@ -16,16 +15,24 @@
 #include "messages/damage.h"
 #include "store/data_dir/data_dir.h"
 
-/* ---- the founding promise: opaque bytes that server/joiner.h encodes and verifies ---- */
+/* ---- notes: small files in <data>/member, whose content is up to their users ---- */
 
-/* Sets *promise_p, which the caller unrefs, to NULL if there is none. */
-int data_dir_read_promise(const data_dir_t *self, bytes_t **promise_p, char **error)
-    __attribute__((warn_unused_result));
+typedef enum {
+    NOTE_PROMISE,         /* the cluster that this member has promised to found */
+    NOTE_EARLIER_CLUSTER, /* a cluster that this empty member has heard from */
+    NOTE_CONFLICT,        /* why this member has stopped serving: a conflict_name */
+    NOTE_FORCED,          /* it last ran with --force-new-cluster, and its cluster worked */
+    NOTE_COUNT
+} data_dir_note_t;
+
+/* Sets *content_p, which the caller unrefs, to NULL if there is no such note. */
+int data_dir_read_note(const data_dir_t *self, data_dir_note_t note, bytes_t **content_p,
+                       char **error) __attribute__((warn_unused_result));
 /* Replaces the file atomically. */
-int data_dir_save_promise(const data_dir_t *self, slice_t promise, char **error)
+int data_dir_save_note(const data_dir_t *self, data_dir_note_t note, slice_t content, char **error)
     __attribute__((warn_unused_result));
-/* It is not an error if there is no promise. */
-int data_dir_delete_promise(const data_dir_t *self, char **error)
+/* It is not an error if there is no such note. */
+int data_dir_delete_note(const data_dir_t *self, data_dir_note_t note, char **error)
     __attribute__((warn_unused_result));
 
 /* ---- the damage markers ---- */

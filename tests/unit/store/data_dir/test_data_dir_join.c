@@ -52,7 +52,7 @@ static fault_io_t *used_disk(const data_dir_cfg_t *cfg, uint64_t seed)
     put(disk, data_dir_wal(dir), SEGMENT);
     put(disk, data_dir_wal(dir), "unrelated");
     assert_int_equal(data_dir_limit(dir, &error), 0);
-    assert_int_equal(data_dir_save_promise(dir, slice_str("old"), &error), 0);
+    assert_int_equal(data_dir_save_note(dir, NOTE_PROMISE, slice_str("old"), &error), 0);
     assert_int_equal(data_dir_mark(dir, DAMAGE_SHORT_LOG, &error), 0);
     data_dir_close(&dir);
     return disk;
@@ -63,7 +63,7 @@ static bool has_promise(const data_dir_t *dir, const char *expected)
 {
     bytes_t *promise = NULL;
     char *error = NULL;
-    assert_int_equal(data_dir_read_promise(dir, &promise, &error), 0);
+    assert_int_equal(data_dir_read_note(dir, NOTE_PROMISE, &promise, &error), 0);
     bool is_equal = *expected ? slice_equal(bytes_slice(promise), slice_str(expected)) : !promise;
     bytes_unref(&promise);
     return is_equal;
@@ -94,12 +94,12 @@ static bool crash_during(fault_io_t *disk, const data_dir_cfg_t *cfg, uint64_t k
 
 static int save_newer(data_dir_t *dir, char **error)
 {
-    return data_dir_save_promise(dir, slice_str("newer"), error);
+    return data_dir_save_note(dir, NOTE_PROMISE, slice_str("newer"), error);
 }
 
 static int delete_promise(data_dir_t *dir, char **error)
 {
-    return data_dir_delete_promise(dir, error);
+    return data_dir_delete_note(dir, NOTE_PROMISE, error);
 }
 
 static void check_promise_change(int (*change)(data_dir_t *dir, char **error), const char *after)
