@@ -201,7 +201,7 @@ static int search(const kv_reader_t *reader, slice_t key, kv_value_t *value, mvc
 {
     uint8_t room[256]; /* most keys; a longer one is built on the heap */
     buf_t long_key = {0};
-    slice_t stored = slice(room, 1 + key.len);
+    slice_t stored = {.data = room, .len = 1 + key.len};
     if (key.len && key.len < sizeof room) { /* an empty key may be NULL, which memcpy forbids */
         room[0] = COLUMN_LATEST;
         memcpy(room + 1, key.data, key.len);
