@@ -298,6 +298,7 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
                                      .alarm_clear_us = QUOTA_ALARM_CLEAR_US,
                                      .extra_gateways = cfg->extra_gateways,
                                      .all_metrics = cfg->metrics,
+                                     .conflict = cfg->conflict,
                                      .makes_backups = cfg->options->backup_dir != NULL,
                                      .unix_offset_us = cfg->unix_offset_us};
     return maintenance_new(&maintenance, &cfg->metrics[ACTOR_MAINTENANCE]);
@@ -342,6 +343,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .member_id = cfg->log->identity.member_id,
         .name = options->name,
         .has_no_client_urls = options->advertise_client.count == 0,
+        .conflict = cfg->conflict,
         .has_joined = published_entry_is_in_wal(cfg->log),
         .max_request_bytes = options->max_request_bytes,
         .max_txn_ops = options->max_txn_ops,

@@ -1,7 +1,8 @@
 /* Invariants:
  *     1. A leader's proposals are bound to its term, so the replicator rejects those of a deposed leader.
  *     2. No policy runs before the first RESTORED, because there is no store yet.
- *     3. Everything that a policy needs is in the store, so a new leader can continue the work. */
+ *     3. Everything that a policy needs is in the store, so a new leader can continue the work.
+ *     4. No policy runs during a conflict: a sole voter would compact history that the operator may need. */
 #include "actors/maintenance/maintenance.h"
 
 #include <assert.h>
@@ -22,6 +23,7 @@ maintenance_t *maintenance_new(const maintenance_cfg_t *cfg, metrics_t *metrics)
     maintenance_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->metrics = metrics;
+    self->conflict.own = cfg->conflict;
     self->overview.stats.blocks = cfg->all_metrics;
     self->overview.stats.extra_gateways = cfg->extra_gateways;
     return self;
@@ -35,6 +37,7 @@ static void maintenance_destroy(void **self_p)
         space_alarm_deinit(self);
         maintenance_overview_deinit(&self->overview);
         top_deinit(&self->top);
+        bytes_unref(&self->conflict.others);
         shared_unref(&self->store);
         free(self);
     }
@@ -139,9 +142,18 @@ static void on_restored(maintenance_t *self, msg_restored_t *restored, uint64_t 
     begin(self, now_us);
 }
 
+static void on_conflict(maintenance_t *self, msg_conflict_t *conflict, uint64_t now_us)
+{
+    if (conflict->own != self->conflict.own) {
+        begin(self, now_us);
+    }
+    bytes_unref(&self->conflict.others);
+    self->conflict = (msg_conflict_t){conflict->own, bytes_take(&conflict->others)};
+}
+
 static void step_policies(maintenance_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out)
 {
-    for (size_t i = 0; self->store && i < POLICIES; i++) {
+    for (size_t i = 0; self->store && !self->conflict.own && i < POLICIES; i++) {
         policies[i]->step(self, msg, now_us, out);
     }
 }
@@ -161,6 +173,7 @@ static void maintenance_step(void *context, const step_in_t *in, outbox_t *out)
         maintenance_resume_compared(self, in->now_us, out);
         break;
     case MSG_RESTORED: on_restored(self, &in->msg->u.restored, in->now_us); break;
+    case MSG_CONFLICT: on_conflict(self, &in->msg->u.conflict, in->now_us); break;
     case MSG_COMPARED: maintenance_on_compared(self, &in->msg->u.compared, in->now_us, out); break;
     case MSG_REJECTED:
     case MSG_OUTCOME_UNKNOWN:
@@ -181,7 +194,7 @@ static uint64_t maintenance_deadline(const void *context)
 {
     const maintenance_t *self = context;
     uint64_t due_us = self->top.scan ? 0 : maintenance_overview_deadline(self);
-    for (size_t i = 0; self->store && i < POLICIES; i++) {
+    for (size_t i = 0; self->store && !self->conflict.own && i < POLICIES; i++) {
         due_us = earlier(due_us, policies[i]->deadline(self));
     }
     return due_us;

@@ -10,6 +10,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "messages/conflict.h"
 #include "store/mvcc/capacity.h"
 
 typedef struct maintenance maintenance_t;
@@ -27,6 +28,7 @@ typedef struct {
     /* For this member's part of the overview (overview.h). */
     unsigned extra_gateways;      /* gRPC gateways beyond the first */
     const metrics_t *all_metrics; /* one block per actor; NULL = report no statistics */
+    conflict_t conflict;          /* at startup */
     bool makes_backups;
     uint64_t unix_offset_us; /* added to a step's time, gives Unix time */
 } maintenance_cfg_t;

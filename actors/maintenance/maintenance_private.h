@@ -69,6 +69,7 @@ struct maintenance {
     shared_t *store; /* kv_t; NULL until the first RESTORED */
     uint64_t term;   /* the term that this member leads; 0 = not the leader */
     uint64_t last_request_id;
+    msg_conflict_t conflict;
     auto_compaction_t compaction;
     check_schedule_t checks;
     space_alarm_t space;

@@ -20,6 +20,7 @@
 #include "base/bytes.h"
 #include "base/shared.h"
 #include "messages/alarm.h"
+#include "messages/conflict.h"
 #include "messages/errors.h"
 #include "store/mvcc/capacity.h"
 
@@ -58,6 +59,7 @@ typedef struct {
     size_t client_url_count;
     bool has_no_client_urls; /* --advertise-client-urls is empty */
     bool has_joined;         /* according to the log, even if the store does not show it yet */
+    conflict_t conflict;     /* at startup */
     size_t max_request_bytes;
     size_t max_txn_ops;
     size_t read_bytes;           /* the read budget (core/read_memory.h); 0 = LIMIT_ANSWER_BYTES */
@@ -147,6 +149,7 @@ typedef struct {
     uint64_t applied_index, commit_index;
     int64_t compacted;
     alarm_types_t alarms; /* in force */
+    conflict_t conflict;
 } api_status_t;
 api_status_t api_status(const api_t *self);
 

@@ -70,7 +70,7 @@ typedef enum {
       LEASE, api_on_leases, .check_read = api_leases_check_read, .read = api_leases_read, \
       .destroy = api_lease_reply_destroy) \
     X(MEMBER_LIST, "etcdserverpb.Cluster", "MemberList", RPC_UNARY, NEEDS_USER, decode_member_list, \
-      CLUSTER, api_on_member_list, .read = api_members_read) \
+      CLUSTER, api_on_member_list, .read = api_members_read, .in_conflict = true) \
     X(MEMBER_ADD, "etcdserverpb.Cluster", "MemberAdd", RPC_UNARY, NEEDS_ROOT, decode_member_add, \
       CLUSTER, api_on_member_add, .read = api_members_read, .applied = api_change_applied, \
       .in_doubt = api_change_in_doubt) \
@@ -85,7 +85,7 @@ typedef enum {
       .in_doubt = api_change_in_doubt) \
     X(STATUS, "etcdserverpb.Maintenance", "Status", RPC_UNARY, NEEDS_USER, decode_empty, \
       STATUS, api_on_status, .read = api_status_read, .for_learners = true, .while_joining = true, \
-      .in_repair = true) \
+      .in_repair = true, .in_conflict = true) \
     X(ALARM, "etcdserverpb.Maintenance", "Alarm", RPC_UNARY, NEEDS_USER, decode_alarm, \
       MAINTENANCE, api_on_alarm, .read = api_alarm_read) \
     X(DEFRAGMENT, "etcdserverpb.Maintenance", "Defragment", RPC_UNARY, NEEDS_ROOT, decode_empty, \
@@ -97,11 +97,11 @@ typedef enum {
       MAINTENANCE, api_on_downgrade) \
     X(SNAPSHOT, "etcdserverpb.Maintenance", "Snapshot", RPC_SERVER_STREAM, NEEDS_ROOT, decode_empty, \
       MAINTENANCE, api_on_snapshot, .sent = api_snapshot_sent, .destroy = api_snapshot_destroy, \
-      .for_learners = true) \
+      .for_learners = true, .in_conflict = true) \
     X(HASH, "etcdserverpb.Maintenance", "Hash", RPC_UNARY, NEEDS_ROOT, decode_empty, \
-      MAINTENANCE, api_on_hash, .in_repair = true) \
+      MAINTENANCE, api_on_hash, .in_repair = true, .in_conflict = true) \
     X(HASH_KV, "etcdserverpb.Maintenance", "HashKV", RPC_UNARY, NEEDS_ROOT, decode_number, \
-      MAINTENANCE, api_on_hash_kv, .in_repair = true) \
+      MAINTENANCE, api_on_hash_kv, .in_repair = true, .in_conflict = true) \
     X(LOCK, "v3lockpb.Lock", "Lock", RPC_UNARY, NEEDS_RIGHTS, decode_lock, \
       LOCKS, api_on_lock, .destroy = api_composite_destroy, .is_endless = true) \
     X(UNLOCK, "v3lockpb.Lock", "Unlock", RPC_UNARY, NEEDS_RIGHTS, decode_lock, \
@@ -152,11 +152,11 @@ typedef enum {
     X(AUTH_ROLE_REVOKE_PERMISSION, "etcdserverpb.Auth", "RoleRevokePermission", RPC_UNARY, NEEDS_ROOT, decode_auth, \
       AUTH, api_on_auth_change) \
     X(HEALTH_CHECK, "grpc.health.v1.Health", "Check", RPC_UNARY, NEEDS_NOTHING, decode_health, \
-      STATUS, api_on_health_check, .while_joining = true, .in_repair = true) \
+      STATUS, api_on_health_check, .while_joining = true, .in_repair = true, .in_conflict = true) \
     X(HEALTH_LIST, "grpc.health.v1.Health", "List", RPC_UNARY, NEEDS_NOTHING, decode_empty, \
-      STATUS, api_on_health_list, .while_joining = true, .in_repair = true) \
+      STATUS, api_on_health_list, .while_joining = true, .in_repair = true, .in_conflict = true) \
     X(HEALTH_WATCH, "grpc.health.v1.Health", "Watch", RPC_SERVER_STREAM, NEEDS_NOTHING, decode_health, \
-      STATUS, api_on_health_watch, .is_endless = true, .while_joining = true, .in_repair = true) \
+      STATUS, api_on_health_watch, .is_endless = true, .while_joining = true, .in_repair = true, .in_conflict = true) \
     X(NATIVE_SNAPSHOT, "quoral.Native", "Snapshot", RPC_SERVER_STREAM, NEEDS_RIGHTS, decode_snapshot, \
       KV, api_on_native_snapshot, .check_read = api_check_read_range, .read = api_native_snapshot_read, \
       .slice = api_range_stream_slice, .destroy = api_range_stream_destroy) \
@@ -171,7 +171,8 @@ typedef enum {
       REPORTS, api_on_applied_ask, .check_read = api_check_read_range, .read = api_applied_read, \
       .slice = api_applied_slice, .destroy = api_applied_destroy) \
     X(NATIVE_OVERVIEW, "quoral.Native", "Overview", RPC_UNARY, NEEDS_USER, decode_number, \
-      MAINTENANCE, api_on_native_overview, .for_learners = true, .while_joining = true, .in_repair = true) \
+      MAINTENANCE, api_on_native_overview, .for_learners = true, .while_joining = true, .in_repair = true, \
+      .in_conflict = true) \
     X(NATIVE_TOP, "quoral.Native", "Top", RPC_UNARY, NEEDS_ROOT, decode_top, \
       MAINTENANCE, api_on_native_top, .for_learners = true) \
     X(NATIVE_ENDPOINTS, "quoral.Native", "Endpoints", RPC_SERVER_STREAM, NEEDS_USER, decode_empty, \
@@ -180,7 +181,7 @@ typedef enum {
       CLUSTER, api_on_native_voters, .read = api_voters_read, .applied = api_change_applied, \
       .in_doubt = api_change_in_doubt) \
     X(NATIVE_MEMBER, "quoral.Native", "Member", RPC_UNARY, NEEDS_USER, decode_empty, \
-      STATUS, api_on_native_member, .for_learners = true, .while_joining = true, .in_repair = true)
+      STATUS, api_on_native_member, .for_learners = true, .while_joining = true, .in_repair = true, .in_conflict = true)
 /* clang-format on */
 
 typedef enum {

@@ -65,7 +65,9 @@ void directory_feed_destroy(directory_feed_t **self_p)
 
 static const directory_t *loaded(const directory_feed_t *self)
 {
-    return self->is_complete && !self->shared.is_diverged ? self->shared.directory : NULL;
+    /* A source without an open watch does not notice a conflict. */
+    bool is_wrong = self->shared.is_diverged || api_status(self->cfg.api).conflict;
+    return self->is_complete && !is_wrong ? self->shared.directory : NULL;
 }
 
 const directory_t *directory_feed_get(directory_feed_t *self, uint64_t now_us)

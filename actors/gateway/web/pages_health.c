@@ -318,10 +318,34 @@ static void fail_reads_while_joining(health_request_t *self)
     }
 }
 
+/* A member in conflict is alive, because a restart would not help. No query makes it ready. */
+static void answer_conflict(exchange_t *x, conflict_t conflict)
+{
+    health_request_t *self = x->state;
+    if (self->kind == PROBE_HEALTH) {
+        self->reason = conflict_explain(conflict);
+        answer_health(x);
+    } else if (self->kind == PROBE_LIVEZ) {
+        exchange_respond_text(x, 200, "ok");
+    } else {
+        char *line = xasprintf("[-]no_conflict failed: %s: %s", conflict_name(conflict),
+                               conflict_explain(conflict));
+        count_check(self, CHECK_SERIALIZABLE_READ, false);
+        count_check(self, CHECK_LINEARIZABLE_READ, false);
+        exchange_respond_text(x, 503, line);
+        free(line);
+    }
+}
+
 /* Responds once all checks have finished. */
 static void respond_if_done(exchange_t *x)
 {
     health_request_t *self = x->state;
+    conflict_t conflict = api_status(self->env->api).conflict;
+    if (conflict) {
+        answer_conflict(x, conflict);
+        return;
+    }
     fail_reads_while_joining(self);
     for (unsigned i = 0; i < CHECK_COUNT; i++) {
         if (self->checks[i].read.id) {

@@ -89,7 +89,7 @@ static void on_watch_end(void *context, grpc_code_t code, const char *text)
     zmq_gateway_t *self = context;
     (void)code;
     drop_responses(self);
-    if (strcmp(text, api_error_text(API_UNHEALTHY)) == 0) { /* a watch ends so only for a repair */
+    if (strcmp(text, api_error_text(API_UNHEALTHY)) == 0) { /* a repair or a conflict */
         publisher_store_differed(self->publisher);
     }
     publisher_call_ended(self->publisher, self->now_us);

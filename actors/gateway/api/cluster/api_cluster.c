@@ -42,6 +42,11 @@ static void append_member(buf_t *out, uint32_t field, const Quoral__Configuratio
 
 void api_on_member_list(api_t *self, call_t *call, request_t *request)
 {
+    /* etcd's clients replace their endpoints with a linearizable list, and would lose the healthy cluster. */
+    if (self->conflict && request->is_linearizable) {
+        api_fail(self, call, API_UNHEALTHY);
+        return;
+    }
     api_read_soon(self, call, !request->is_linearizable);
 }
 

@@ -223,7 +223,7 @@ static void look(api_t *self, publish_t *publish)
 
 static bool can_propose(const api_t *self)
 {
-    return self->store && !self->is_in_repair && self->role.leader != 0 && !self->is_stopping;
+    return self->store && !api_is_fenced(self) && self->role.leader != 0 && !self->is_stopping;
 }
 
 /* The ZeroMQ port is published only in a cluster that uses --join. In any other, a member of an earlier version would

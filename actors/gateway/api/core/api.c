@@ -43,6 +43,7 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
         urls[i] = xstrdup(cfg->client_urls[i]);
     }
     self->cfg.client_urls = (const char *const *)urls;
+    self->conflict = cfg->conflict;
     self->sink = *sink;
     self->metrics = metrics;
     header_init(&self->header, cfg->cluster_id, cfg->member_id);
@@ -81,8 +82,8 @@ api_status_t api_status(const api_t *self)
     return (api_status_t){
         .cluster_id = self->cfg.cluster_id,
         .serving =
-            self->store && !self->is_in_repair && self->role.leader != 0 && self->is_published,
-        .is_joining = self->store && !self->has_joined,
+            self->store && !api_is_fenced(self) && self->role.leader != 0 && self->is_published,
+        .is_joining = self->store && !self->has_joined && !self->conflict,
         .joining_since_us = self->core->join.since_us,
         .leader = self->role.leader,
         .term = self->role.term,
@@ -94,6 +95,7 @@ api_status_t api_status(const api_t *self)
         .commit_index = applied_index > self->commit_index ? applied_index : self->commit_index,
         .compacted = self->core->compacted,
         .alarms = self->core->alarms,
+        .conflict = self->conflict,
     };
 }
 
@@ -170,16 +172,17 @@ static void on_restored(api_t *self, msg_restored_t *restored)
     api_refresh_members(self);
 }
 
-/* The store has diverged and waits for a snapshot (docs/internals/consensus.md). Until then the member cannot read it
- * or learn the result of a proposal, so clients must fail over. A proposal in flight may still be applied by the other
- * members. */
-static void on_repair(api_t *self)
+/* The store has diverged (docs/internals/consensus.md), or the member is in conflict. It cannot serve the store, catch
+ * up or learn the result of a proposal, so clients must fail over. A proposal in flight may still be applied by the
+ * other members. */
+static void fence(api_t *self)
 {
-    self->is_in_repair = true;
     size_t at = 0;
     call_t *call = NULL;
     while ((call = id_map_next(&self->core->calls, &at))) {
-        if (!call->ops->in_repair) {
+        bool needs_cluster = call->held || api_waits_for_read_index(self, call) ||
+                             call->list == &self->core->reads_applying;
+        if (needs_cluster || api_is_refused_as_fenced(self, call->ops)) {
             api_give_up(self, call,
                         call->proposal || call->request_id ? API_TIMEOUT : API_UNHEALTHY);
             id_map_again(&at);
@@ -187,10 +190,19 @@ static void on_repair(api_t *self)
     }
 }
 
+static void on_conflict(api_t *self, conflict_t own)
+{
+    self->conflict = own;
+    if (own) {
+        fence(self);
+    }
+}
+
 static void on_applied(api_t *self, const msg_applied_t *applied)
 {
     if (applied->is_in_repair && !self->is_in_repair) {
-        on_repair(self);
+        self->is_in_repair = true;
+        fence(self);
     }
     if (applied->revision > self->revision) {
         self->revision = applied->revision;
@@ -224,6 +236,7 @@ static void on_message(api_t *self, msg_t *msg)
     case MSG_ROLE: on_role(self, &msg->u.role); break;
     case MSG_RESTORED: on_restored(self, &msg->u.restored); break;
     case MSG_APPLIED: on_applied(self, &msg->u.applied); break;
+    case MSG_CONFLICT: on_conflict(self, msg->u.conflict.own); break;
     case MSG_RESULT: api_on_result(self, &msg->u.result); break;
     case MSG_REJECTED:
     case MSG_OUTCOME_UNKNOWN: api_on_refusal(self, msg->kind, &msg->u.refusal); break;

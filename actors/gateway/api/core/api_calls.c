@@ -231,7 +231,7 @@ static api_error_t check_begin(const api_t *self, const api_call_t *info)
     if (!info->local && api_is_refused_as_learner(self, method)) {
         return API_NOT_SUPPORTED_FOR_LEARNER;
     }
-    if (self->is_in_repair && !method->in_repair) {
+    if (api_is_refused_as_fenced(self, method)) {
         return API_UNHEALTHY;
     }
     bool waits = method->works_leaderless && self->core->leaderless_due_us != DEADLINE_NONE;

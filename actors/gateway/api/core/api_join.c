@@ -30,7 +30,7 @@ static size_t cost_of(const bytes_t *message)
 
 bool api_hold_until_joined(api_t *self, call_t *call, bytes_t **message_p)
 {
-    if (self->has_joined || call->is_own || call->ops->while_joining) {
+    if (self->has_joined || self->conflict || call->is_own || call->ops->while_joining) {
         return false;
     }
     if (!api_may_hold(self, call, API_SHARE_HELD, cost_of(*message_p), LIMIT_JOIN_HELD_BYTES)) {

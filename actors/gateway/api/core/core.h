@@ -38,6 +38,7 @@ struct api {
     bool has_seen_leader; /* a leader has been known since the start */
     bool has_joined;      /* the store has caught up once; never reset */
     bool is_in_repair;    /* the store has diverged and must not be read */
+    conflict_t conflict;  /* unless CONFLICT_NONE, clients must not use the store */
     bool is_stopping;
     Quoral__Configuration *members; /* as applied; NULL = not known yet */
     bool is_learner;                /* etcd's learner, which serves only a few methods */
@@ -69,6 +70,11 @@ int64_t api_newest_revision(const api_t *self);
  * The core has already checked NEEDS_USER and NEEDS_ROOT when a handler runs. The functions that return bool return
  * true if the request may proceed. Otherwise the handler must leave the call alone. */
 
+/* Returns true if the member withholds its data from clients, because it may not be the cluster's. */
+static inline bool api_is_fenced(const api_t *self)
+{
+    return self->is_in_repair || self->conflict;
+}
 /* Checks that the cluster has the feature level. If it is expected to reach it, the request is held and later passed
  * to the handler again. */
 bool api_require_level(api_t *self, call_t *call, request_t *request, uint64_t level);

@@ -223,6 +223,10 @@ void api_drop_held(api_t *self, call_t *call);
 /* Resumes the held calls if the member has now joined. `me` is its applied entry, or NULL. */
 void api_check_joined(api_t *self, const Quoral__ConfigurationMember *me);
 bool api_is_refused_as_learner(const api_t *self, const api_method_t *method);
+static inline bool api_is_refused_as_fenced(const api_t *self, const api_method_t *method)
+{
+    return (self->is_in_repair && !method->in_repair) || (self->conflict && !method->in_conflict);
+}
 
 /* ---- api_members.c ---- */
 /* Notes the index of the last applied membership change. */

@@ -54,7 +54,10 @@ static void append_errors(const api_t *self, buf_t *out, const alarms_t *alarms)
     if (self->role.leader == 0) {
         buf_field_bytes(out, PB_STATUS_RESPONSE_ERRORS, slice_str(api_error_text(API_NO_LEADER)));
     }
-    if (!self->has_joined) {
+    if (self->conflict) {
+        buf_field_bytes(out, PB_STATUS_RESPONSE_ERRORS,
+                        slice_str(conflict_explain(self->conflict)));
+    } else if (!self->has_joined) {
         buf_field_bytes(out, PB_STATUS_RESPONSE_ERRORS, slice_str(api_error_text(API_JOINING)));
     }
     buf_t text = {0};
@@ -150,7 +153,7 @@ static bytes_t *encode_health(uint64_t status)
 /* As in etcd, a member that has become ready stays SERVING when it loses its leader. */
 static uint64_t health_of(const api_t *self)
 {
-    bool is_serving = self->has_joined && self->has_seen_leader && !self->is_in_repair;
+    bool is_serving = self->has_joined && self->has_seen_leader && !api_is_fenced(self);
     return is_serving ? HEALTH_SERVING : HEALTH_NOT_SERVING;
 }
 

@@ -214,6 +214,20 @@ TEST(without_a_retention_it_sleeps)
     rig_destroy(&rig);
 }
 
+TEST(a_member_keeps_its_history_until_its_conflict_ends)
+{
+    rig_t *rig = rig_new((maintenance_cfg_t){.history_ms = MINUTE_MS, .conflict = CONFLICT_RIVAL},
+                         FEATURE_LEVEL);
+    tell_role(rig, ROLE_LEADER, 2);
+    write_for(rig, 5 * MINUTE_MS, SECOND_MS);
+    assert_int_equal(rig->proposals, 0);
+    msg_t *msg = msg_new(MSG_CONFLICT);
+    core_test_send(&rig->test, ACTOR_PEER, &msg);
+    pass(rig, SECOND_MS);
+    assert_int_equal(rig->proposals, 1);
+    rig_destroy(&rig);
+}
+
 TEST(only_a_leader_compacts)
 {
     rig_t *rig = rig_new((maintenance_cfg_t){.history_ms = MINUTE_MS}, FEATURE_LEVEL);

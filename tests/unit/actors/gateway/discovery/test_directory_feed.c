@@ -239,6 +239,14 @@ TEST(suspects_expire_by_cluster_time)
     assert_int_equal(services(rig), 1);
 }
 
+TEST(a_member_in_conflict_offers_no_directory)
+{
+    rig_t *rig = *state;
+    fill(rig);
+    rig->api.status.conflict = CONFLICT_RIVAL;
+    assert_null(directory_feed_get(rig->feed, rig->now_us));
+}
+
 TEST(an_idle_feed_stops)
 {
     rig_t *rig = *state;

@@ -182,6 +182,20 @@ TEST(test_pages)
     assert_int_equal(metrics_get(&first_gateway, METRIC_LIVEZ_SERIALIZABLE), METRIC_PASSED);
 }
 
+TEST(a_member_in_conflict_is_alive_but_not_ready)
+{
+    rig_t *rig = *state;
+    rig->api.status.conflict = CONFLICT_DUPLICATE;
+    const char *probes[] = {"/readyz", "/readyz?exclude=linearizable_read", "/health"};
+    for (size_t i = 0; i < sizeof probes / sizeof *probes; i++) {
+        const char *response = get(rig, probes[i]);
+        assert_non_null(strstr(response, " 503 "));
+        assert_non_null(strstr(response, conflict_explain(CONFLICT_DUPLICATE)));
+    }
+    rig->api.hold = true;
+    assert_non_null(strstr(get(rig, "/livez"), "200 OK"));
+}
+
 TEST(test_version_before_it_is_known)
 {
     rig_t *rig = *state;
