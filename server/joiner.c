@@ -60,7 +60,7 @@ joiner_t *joiner_new(const joiner_cfg_t *cfg, uint64_t now_us)
     self->cfg = *cfg;
     self->cfg.name = NULL;
     self->cfg.peer_urls = self->cfg.founders = NULL;
-    self->cfg.promise = self->cfg.configuration = (slice_t){0};
+    self->cfg.promise = self->cfg.evidence = self->cfg.configuration = (slice_t){0};
     self->name = xstrdup(cfg->name);
     urls_copy(&self->peer_urls, cfg->peer_urls);
     urls_copy(&self->founders, cfg->founders);
@@ -73,10 +73,11 @@ joiner_t *joiner_new(const joiner_cfg_t *cfg, uint64_t now_us)
     self->applicant_id = cfg->mode == JOINER_REGISTERING ? cfg->member_id : joiner_draw_id(self);
     self->status = xstrdup("");
     joiner_contacts_init(self, cfg->configuration);
+    joiner_evidence_init(self, cfg->evidence);
     joiner_found_init(self, cfg->mode == JOINER_EMPTY ? cfg->promise : (slice_t){0});
     if (cfg->mode == JOINER_DAMAGED && cfg->has_set_aside) {
         joiner_fail(self, xstrdup("this member's data is damaged for the second time; check the "
-                                  "disk, then delete the data that was set aside the first time"));
+                                  "disk, then move set-aside/ out of the data directory"));
     }
     return self;
 }
@@ -91,6 +92,7 @@ void joiner_destroy(joiner_t **self_p)
         urls_deinit(&self->founders);
         bytes_unref(&self->request);
         bytes_unref(&self->promised);
+        bytes_unref(&self->evidence);
         bytes_unref(&self->action_bytes);
         free(self->name);
         free(self->status);
@@ -102,6 +104,9 @@ void joiner_destroy(joiner_t **self_p)
 
 static void decide(joiner_t *self, uint64_t now_us)
 {
+    if (joiner_evidence_save(self)) {
+        return;
+    }
     self->has_news = false;
     if (!joiner_apply_decide(self)) {
         joiner_found_decide(self, now_us);

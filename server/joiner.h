@@ -30,6 +30,7 @@ typedef struct {
     uint64_t timeout_us; /* FAIL after this long; 0 = wait forever */
 
     slice_t promise;    /* EMPTY: the bytes of the last SAVE_PROMISE, if they are still on disk */
+    slice_t evidence;   /* EMPTY: likewise for SAVE_EVIDENCE */
     bool has_set_aside; /* EMPTY: never found a cluster. DAMAGED: FAIL at once. */
 
     /* REGISTERING: the member's identity and newest configuration, whose members are contacted as well as the founders.
@@ -40,12 +41,14 @@ typedef struct {
 
 typedef enum {
     JOINER_SEND, /* send `bytes` to `url` in a JOIN frame, and a WHO frame for older versions */
-    JOINER_SAVE_PROMISE, /* store `bytes` atomically */
-    JOINER_DROP_PROMISE, /* delete them */
+    JOINER_SAVE_PROMISE,  /* store `bytes` atomically */
+    JOINER_DROP_PROMISE,  /* delete them */
+    JOINER_SAVE_EVIDENCE, /* store `bytes` apart from the promise; NULL deletes the evidence */
     JOINER_WAITING, /* log `text`, which says what the member waits for; repeated only if it changes */
 
     /* Each of the following is the last action. After FOUND and JOIN, and at every start with a WAL, the shell must
-     * durably delete the promise before the member runs. Otherwise, losing only the WAL would let an ID vote twice. */
+     * durably delete the promise before the member runs. Otherwise, losing only the WAL would let an ID vote twice.
+     * It deletes the evidence too, whose purpose the WAL now serves. */
     JOINER_FOUND, /* create the WAL with wal_initial_cluster and the configuration in `bytes` */
     JOINER_JOIN, /* set damaged data aside, then create an empty WAL with the configuration in `bytes` */
     JOINER_REGISTERED, /* `text` is a warning for the log, or NULL */

@@ -222,6 +222,20 @@ static bool does_quorum_answer(const joiner_t *self, const joiner_contact_t *vie
 
 /* ---- the application ---- */
 
+/* Returns the ID of the member with this name, or else of one with any of these URLs, or 0. */
+static uint64_t find_holder(const joiner_contact_t *view, const char *name, const urls_t *urls)
+{
+    uint64_t url_holder = 0;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const Quoral__ConfigurationMember *member = view->configuration->members[i];
+        if (strcmp(member->name, name) == 0) {
+            return member->id;
+        }
+        url_holder = joiner_has_any_url(member, urls) ? member->id : url_holder;
+    }
+    return url_holder;
+}
+
 /* Returns the ID of this member's former self in the configuration, or 0. */
 static uint64_t find_former_self(const joiner_t *self, const joiner_contact_t *view)
 {
@@ -231,19 +245,48 @@ static uint64_t find_former_self(const joiner_t *self, const joiner_contact_t *v
     if (find_member(view, self->cfg.member_id)) {
         return self->cfg.member_id;
     }
-    uint64_t url_holder = 0;
-    for (size_t i = 0; i < view->configuration->n_members; i++) {
-        const Quoral__ConfigurationMember *member = view->configuration->members[i];
-        if (strcmp(member->name, self->name) == 0) {
-            return member->id;
+    return find_holder(view, self->name, &self->peer_urls);
+}
+
+/* Returns whether a process without a usable log runs in this member's place. A founder that has promised the cluster
+ * is about to create its log. */
+static bool has_lost_data(const joiner_t *self, const joiner_contact_t *view, uint64_t id)
+{
+    uint64_t cluster_id = view->reply->cluster_id;
+    bool is_lost = id == self->replaces;
+    for (size_t i = 0; i < self->contact_count; i++) {
+        const joiner_contact_t *contact = &self->contacts[i];
+        const Quoral__JoinReply *reply = contact->reply;
+        if (reply && reply->cluster_id == cluster_id && reply->member_id == id) {
+            return false;
         }
-        url_holder = joiner_has_any_url(member, &self->peer_urls) ? member->id : url_holder;
+        if (reply && !contact->configuration) {
+            const urls_t url = {.items = &(url_t){.text = contact->url}, .count = 1};
+            is_lost |= find_holder(view, reply->name, &url) == id;
+        }
     }
-    return url_holder;
+    return is_lost && has_ever_run(self, cluster_id, id);
 }
 
 static void wait_for_leader(joiner_t *self, const joiner_contact_t *view)
 {
+    size_t voters = 0;
+    size_t lost = 0;
+    for (size_t i = 0; i < view->configuration->n_members; i++) {
+        const Quoral__ConfigurationMember *member = view->configuration->members[i];
+        voters += !member->learner;
+        lost += !member->learner && has_lost_data(self, view, member->id);
+    }
+    if (voters - lost <= voters / 2) {
+        joiner_wait(self,
+                    xasprintf("cluster %" PRIx64 " has lost its quorum, with %zu of %zu voters "
+                              "running without their data; check their --data-dir and "
+                              "volumes. If that data is gone, restart one member that still "
+                              "has data, such as %s, with --force-new-cluster: see \"Recover "
+                              "from quorum loss\" in the recovery guide",
+                              view->reply->cluster_id, lost, voters, view->url));
+        return;
+    }
     const char *why =
         view->is_legacy
             ? "runs a version without --join; upgrade all of its members"
@@ -289,8 +332,8 @@ static void finish_registration(joiner_t *self, const joiner_contact_t *view)
         joiner_act(self, registered, NULL);
     } else {
         joiner_wait(self, xasprintf("no founder is a member of cluster %" PRIx64
-                                    "; start the founders with empty data directories, or correct "
-                                    "--join",
+                                    "; start the founders, with any old data moved aside, or "
+                                    "correct --join",
                                     view->reply->cluster_id));
     }
 }

@@ -172,8 +172,7 @@ static joiner_pinger_t *find_pinger(joiner_t *self, uint64_t cluster_id)
     return at < self->pinger_count ? &self->pingers[at] : NULL;
 }
 
-/* Finds or adds the cluster. Returns NULL if the table is full of clusters that already rule out founding. */
-static joiner_pinger_t *note_pinger(joiner_t *self, uint64_t cluster_id)
+joiner_pinger_t *joiner_note_pinger(joiner_t *self, uint64_t cluster_id)
 {
     joiner_pinger_t *known = find_pinger(self, cluster_id);
     if (known) {
@@ -197,7 +196,7 @@ void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls)
     if (cluster_id == 0 || urls.len > LIMIT_PEER_URLS_BYTES) {
         return;
     }
-    const joiner_pinger_t *pinger = note_pinger(self, cluster_id);
+    const joiner_pinger_t *pinger = joiner_note_pinger(self, cluster_id);
     if (!pinger || pinger->is_foreign) {
         return;
     }
@@ -219,7 +218,7 @@ void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *applic
     if (!application->has_log || application->founders_hash != self->founders_hash) {
         return;
     }
-    joiner_pinger_t *pinger = note_pinger(self, application->cluster_id);
+    joiner_pinger_t *pinger = joiner_note_pinger(self, application->cluster_id);
     if (pinger) {
         pinger->has_same_founders = true;
         pinger->is_foreign = false;
@@ -242,10 +241,13 @@ static void note_member(joiner_t *self, joiner_contact_t *contact)
         join_configuration_decode(slice(reply->configuration.data, reply->configuration.len));
     if (contact->is_founder) {
         self->founders_cluster_id = reply->cluster_id;
+        (void)joiner_note_pinger(self, reply->cluster_id);
     }
     joiner_pinger_t *pinger = find_pinger(self, reply->cluster_id);
     if (pinger) {
-        pinger->is_foreign = !joiner_is_related(self, contact);
+        /* The same --join is reason enough not to found a cluster, though not to apply to this one. */
+        pinger->is_foreign =
+            !joiner_is_related(self, contact) && reply->founders_hash != self->founders_hash;
     }
 }
 

@@ -16,10 +16,6 @@ enum { LISTEN_MIN_US = 1000000 };
 /* A stored promise is the member ID, the cluster ID and the configuration. */
 enum { PROMISE_HEADER_BYTES = 16 };
 
-#define START_ANEW                                                                                 \
-    "to start with an empty cluster instead, delete the data of all members, and restart all "     \
-    "founders"
-
 /* Never returns 0. */
 static uint64_t hash_of(slice_t bytes)
 {
@@ -220,9 +216,8 @@ static char *check_founder(const joiner_t *self, size_t at)
     const Quoral__JoinReply *reply = self->contacts[at].reply;
     if (reply->state == QUORAL__JOIN_REPLY__STATE__SURVIVOR) {
         return xasprintf(
-            "the founder %s does not found a new cluster, because %s; start the members "
-            "of that cluster, or, " START_ANEW,
-            url, reply->reason);
+            "the founder %s does not found a new cluster, because %s; its log says what to do", url,
+            reply->reason);
     }
     char *difference = compare_founders(self, &self->contacts[at]);
     if (difference) {
@@ -376,6 +371,21 @@ static void wait_for_silent(joiner_t *self)
     }
 }
 
+/* Any member of the earlier cluster may have the only copy of the data, so no advice deletes anything. */
+static char *advise_survivor(const joiner_t *self, const char *reason)
+{
+    if (self->cfg.mode != JOINER_EMPTY) {
+        return xstrdup("no member of this member's cluster answers; start them, and check --join");
+    }
+    return xasprintf("this member does not found a new cluster, because %s; start any member that "
+                     "still has that cluster's data, or restore a backup. To start an empty "
+                     "cluster instead, stop all members, and %s",
+                     reason,
+                     self->cfg.has_set_aside
+                         ? "move set-aside/ to a safe place, where `quoralutl salvage` can read it"
+                         : "run `quoralutl clear-conflict DATA_DIR` on each founder");
+}
+
 void joiner_found_decide(joiner_t *self, uint64_t now_us)
 {
     if (self->promised && self->founders_cluster_id == 0 &&
@@ -385,14 +395,7 @@ void joiner_found_decide(joiner_t *self, uint64_t now_us)
     }
     char *reason = survivor_reason(self);
     if (reason) {
-        joiner_wait(
-            self,
-            self->cfg.mode != JOINER_EMPTY
-                ? xstrdup(
-                      "no member of this member's cluster answers; start them, and check --join")
-                : xasprintf("this member does not found a new cluster, because %s; start the "
-                            "members of that cluster, or, " START_ANEW,
-                            reason));
+        joiner_wait(self, advise_survivor(self, reason));
         free(reason);
         return;
     }

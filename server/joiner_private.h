@@ -2,6 +2,7 @@
  *
  *   joiner.c           polls, reports and actions
  *   joiner_contacts.c  the URLs that are polled, and their latest replies
+ *   joiner_evidence.c  storing the evidence of earlier clusters
  *   joiner_found.c     founding: proposals and promises
  *   joiner_apply.c     applying to an existing cluster */
 #pragma once
@@ -26,7 +27,7 @@ typedef struct {
     bool is_legacy;                       /* the reply was converted from a CLUSTER frame */
 } joiner_contact_t;
 
-/* A cluster whose members send PINGs or their registrations to this process's address. */
+/* A cluster whose members have sent PINGs or registrations to this address, or have answered at a founder's. */
 typedef struct {
     uint64_t cluster_id;
     bool is_foreign; /* its configuration has shown that it has nothing to do with these founders */
@@ -49,10 +50,11 @@ struct joiner {
     size_t contact_count;
     bool has_news; /* an input has arrived since the last decision */
 
-    /* Evidence of an existing cluster. It is kept for as long as the process runs. */
+    /* Evidence of an existing cluster. */
     uint64_t founders_cluster_id; /* the cluster last seen at a founder's address */
     joiner_pinger_t pingers[JOINER_PINGERS_MAX];
     size_t pinger_count;
+    bytes_t *evidence; /* what is on disk, or NULL */
 
     /* Founding: */
     uint64_t founder_id;
@@ -98,9 +100,17 @@ bool joiner_has_any_url(const Quoral__ConfigurationMember *member, const urls_t 
 bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact);
 /* Takes note of the applicant's cluster, if the applicant is a running member with the same --join. */
 void joiner_note_applicant(joiner_t *self, const Quoral__JoinApplication *application);
+/* Finds or adds the cluster. Returns NULL if the table is full of clusters that already rule out founding. */
+joiner_pinger_t *joiner_note_pinger(joiner_t *self, uint64_t cluster_id);
 bool joiner_was_pinged_by(const joiner_t *self, uint64_t cluster_id);
 /* Returns a cluster that rules out founding a new one, or 0. */
 uint64_t joiner_earlier_cluster(const joiner_t *self);
+
+/* ---- joiner_evidence.c ---- */
+
+void joiner_evidence_init(joiner_t *self, slice_t stored);
+/* Queues SAVE_EVIDENCE and returns true if the disk is out of date. */
+bool joiner_evidence_save(joiner_t *self);
 
 /* ---- joiner_found.c ---- */
 

@@ -26,18 +26,14 @@ static char *run_joiner(const node_join_cfg_t *cfg, joiner_shell_t *shell,
 {
     char *error = NULL;
     joiner_action_t action;
-    while (joiner_shell_next(shell, &action)) {
-        if (action.kind == JOINER_SAVE_PROMISE) {
-            if (data_dir_save_note(cfg->dir, NOTE_PROMISE, bytes_slice(action.bytes), &error) !=
-                0) {
-                return error;
-            }
-        } else if (action.kind == JOINER_DROP_PROMISE) {
-            if (data_dir_delete_note(cfg->dir, NOTE_PROMISE, &error) != 0) {
-                return error;
-            }
-        } else {
-            break;
+    while (joiner_shell_next(shell, &action) && action.kind < JOINER_FOUND) {
+        data_dir_note_t note =
+            action.kind == JOINER_SAVE_EVIDENCE ? NOTE_EARLIER_CLUSTER : NOTE_PROMISE;
+        int rc = action.bytes
+                     ? data_dir_save_note(cfg->dir, note, bytes_slice(action.bytes), &error)
+                     : data_dir_delete_note(cfg->dir, note, &error);
+        if (rc != 0) {
+            return error;
         }
     }
     if (action.kind == JOINER_FAIL) {
@@ -65,6 +61,11 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
     if (error || (!damage && data_dir_read_note(cfg->dir, NOTE_PROMISE, &promise, &error) != 0)) {
         return error;
     }
+    bytes_t *evidence = NULL;
+    if (!damage && data_dir_read_note(cfg->dir, NOTE_EARLIER_CLUSTER, &evidence, &error) != 0) {
+        bytes_unref(&promise);
+        return error;
+    }
     char *set_aside = data_dir_find_set_aside(cfg->dir);
     joiner_shell_cfg_t shell_cfg = {.options = cfg->options,
                                     .log = cfg->log,
@@ -78,12 +79,14 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
                                                     .incarnation = clock_unix_us(),
                                                     .timeout_us = former.timeout_us,
                                                     .promise = bytes_slice(promise),
+                                                    .evidence = bytes_slice(evidence),
                                                     .has_set_aside = set_aside != NULL,
                                                     .cluster_id = former.identity.cluster_id,
                                                     .member_id = former.identity.member_id,
                                                     .configuration = former.configuration});
     free(set_aside);
     bytes_unref(&promise);
+    bytes_unref(&evidence);
     error = run_joiner(cfg, shell, result);
     joiner_shell_destroy(&shell);
     background_jobs_destroy(&shell_cfg.lookups);

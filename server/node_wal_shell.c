@@ -414,6 +414,9 @@ char *node_wal_check_member(const node_wal_cfg_t *cfg, const wal_recovered_t *re
 char *node_wal_make_writable(const node_wal_cfg_t *cfg, wal_recovered_t *recovered, bool is_new)
 {
     char *error = repair(cfg->dir, recovered);
+    if (!error && data_dir_delete_note(cfg->join->dir, NOTE_EARLIER_CLUSTER, &error) != 0) {
+        return error;
+    }
     /* With the promise, a member that lost only its WAL could start over under the same ID, and vote twice in a term
      * (Raft paper, 5.2). */
     if (!error && data_dir_delete_note(cfg->join->dir, NOTE_PROMISE, &error) != 0) {

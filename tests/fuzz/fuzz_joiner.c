@@ -105,6 +105,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                               .incarnation = 1,
                               .election_timeout_us = 1000000,
                               .promise = stored,
+                              .evidence = stored.len % 2 ? stored : (slice_t){0},
                               .configuration = stored,
                               .cluster_id = mode != JOINER_EMPTY,
                               .member_id = mode != JOINER_EMPTY};

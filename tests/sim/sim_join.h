@@ -33,7 +33,7 @@ typedef struct {
     bool is_off; /* nothing starts it but machine_start */
 
     /* What its disk has besides the member's data: */
-    bytes_t *promise;
+    bytes_t *promise, *evidence;
     bool has_set_aside, is_damaged;
     uint64_t damaged_id;
     bytes_t *damaged_configuration; /* NULL if the identity cannot be read either */

@@ -192,7 +192,7 @@ void join_expect_calm(sim_t *sim, uint64_t micros)
     }
 }
 
-/* A founder that has seen a cluster does not found another until it restarts, even if nothing is left of that one. */
+/* A founder that has seen a cluster founds no other until `quoralutl clear-conflict`, even if nothing is left of it. */
 static void start_all(sim_t *sim)
 {
     bool is_anything_left = false;
@@ -203,6 +203,7 @@ static void start_all(sim_t *sim)
         member_t *member = &sim->members[i];
         if (!machine_of(member)->has_join || (!is_anything_left && sim->join->cluster_id)) {
             machine_stop(member);
+            bytes_unref(&machine_of(member)->evidence);
             machine_of(member)->has_join = true;
         }
         machine_start_after(member, is_anything_left ? 0 : 3 * SECOND_US);

@@ -129,6 +129,7 @@ void machine_wipe(member_t *member)
 {
     machine_lose_log(member);
     bytes_unref(&machine_of(member)->promise);
+    bytes_unref(&machine_of(member)->evidence);
     machine_of(member)->has_set_aside = false;
 }
 
@@ -161,6 +162,7 @@ static void start_joiner(member_t *member)
                         .incarnation = machine->incarnation,
                         .election_timeout_us = ELECTION_US,
                         .promise = bytes_slice(machine->promise),
+                        .evidence = bytes_slice(machine->evidence),
                         .has_set_aside = machine->has_set_aside};
     if (member->up) {
         cfg.mode = JOINER_REGISTERING;
@@ -277,8 +279,9 @@ static void write_durably(member_t *member, const joiner_action_t *action)
 
 static void run_joiner(member_t *member)
 {
-    static const char *const names[] = {"SEND",  "SAVE_PROMISE", "DROP_PROMISE", "WAITING",
-                                        "FOUND", "JOIN",         "REGISTERED",   "FAIL"};
+    static const char *const names[] = {"SEND",          "SAVE_PROMISE", "DROP_PROMISE",
+                                        "SAVE_EVIDENCE", "WAITING",      "FOUND",
+                                        "JOIN",          "REGISTERED",   "FAIL"};
     sim_t *sim = member->sim;
     machine_t *machine = machine_of(member);
     joiner_action_t action;
@@ -296,6 +299,9 @@ static void run_joiner(member_t *member)
             machine->was_refused = true;
             sim->counts[COUNT_REFUSALS]++;
             exit_process(member);
+        } else if (action.kind == JOINER_SAVE_EVIDENCE) {
+            bytes_unref(&machine->evidence);
+            machine->evidence = bytes_ref(action.bytes);
         } else if (action.kind != JOINER_WAITING) {
             write_durably(member, &action);
         }
@@ -346,6 +352,7 @@ void machine_on_start(member_t *member)
 {
     machine_t *machine = machine_of(member);
     bytes_unref(&machine->promise);
+    bytes_unref(&machine->evidence);
     bytes_unref(&machine->configuration);
     machine->configuration =
         bytes_ref(wal_recovered_configuration(&member->recovered, &machine->configuration_index));
@@ -516,6 +523,7 @@ void join_destroy(sim_t *sim)
         machine_t *machine = &sim->join->machines[i];
         joiner_destroy(&machine->joiner);
         bytes_unref(&machine->promise);
+        bytes_unref(&machine->evidence);
         bytes_unref(&machine->damaged_configuration);
         bytes_unref(&machine->configuration);
         bytes_unref(&machine->previous_configuration);

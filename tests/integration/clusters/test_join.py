@@ -50,7 +50,7 @@ def test_founders_form_a_cluster_and_another_member_joins_it(new_cluster, build)
     assert listed == {m.label: ([m.peer_url], [m.url]) for m in cluster.members}
     assert (cluster.voters(), cluster.replicas()) == (NAMES, ["late"])
     for member in cluster.members:
-        assert not os.path.exists(os.path.join(member.data_dir, "member", "PROMISE"))
+        assert not {"PROMISE", "EARLIER_CLUSTER"} & set(os.listdir(os.path.join(member.data_dir, "member")))
         assert os.path.exists(os.path.join(member.data_dir, "member", "LIMITED")) == (member is not late)
 
     Ctl(build.ctl, late)("member", "voters", "4")
@@ -94,7 +94,7 @@ def test_two_empty_founders_do_not_found_beside_a_survivor(new_cluster):
     for member in others:
         member.start(wait=False)
     for member in others:
-        waits_for(member, cluster_id)
+        waits_for(member, cluster_id + " has lost its quorum")
         assert not has_log(member)
 
     restart(survivor, "--force-new-cluster")
@@ -113,6 +113,34 @@ def test_an_empty_founder_hears_a_survivor_that_is_not_a_founder(new_cluster):
     cluster.wipe(founder)
     waits_for(founder.start(wait=False), cluster_id)
     assert not has_log(founder)
+
+
+def test_an_empty_founder_remembers_a_cluster_until_that_is_cleared(new_cluster, build, directory):
+    def clear(path):
+        done = subprocess.run([build.utl, "clear-conflict", "--timeout=1ms", path],
+                              capture_output=True, text=True, check=False)
+        return "%d %s" % (done.returncode, done.stdout + done.stderr)
+
+    cluster = new_cluster(join=True, timing=BRISK, size=2)
+    first, second = cluster.members
+    cluster_id = cluster.status(first).header.cluster_id
+    cluster.wipe(first)
+    waits_for(first.start(wait=False), "--force-new-cluster")
+    cluster.wipe(second)
+    first.kill()
+    second.start(wait=False)
+    waits_for(first.start(wait=False), "clear-conflict")
+    waits_for(second, "%x" % cluster_id)
+
+    assert "stop the member first" in clear(first.data_dir)
+    assert clear(directory + "/typo").startswith("1 ") and not os.path.exists(directory + "/typo")
+    first.kill()
+    assert clear(first.data_dir).startswith("0 Cleared the record of an earlier cluster")
+    for name in "CONFLICT", "FORCED":
+        os.mknod(os.path.join(first.data_dir, "member", name))
+    assert clear(first.data_dir).count("Cleared") == 2
+    assert clear(first.data_dir) == "0 Nothing to clear.\n"
+    assert cluster.status(first.start()).header.cluster_id != cluster_id
 
 
 def test_a_member_that_appends_itself_to_the_list_is_warned(new_cluster):

@@ -33,7 +33,7 @@ static struct {
     Quoral__ConfigurationMember *list[4];
     Quoral__Configuration configuration; /* that MEMBER replies show */
     Quoral__JoinRequest *request;        /* the latest one */
-    bytes_t *promise, *result;
+    bytes_t *promise, *evidence, *result;
     joiner_action_t last; /* the action that ended the joiner */
     bool is_done;
     char *text;
@@ -79,6 +79,7 @@ static int tear_down(void **state)
     urls_deinit(&t.founders);
     quoral__join_request__free_unpacked(t.request, NULL);
     bytes_unref(&t.promise);
+    bytes_unref(&t.evidence);
     bytes_unref(&t.result);
     free(t.text);
     return 0;
@@ -91,6 +92,7 @@ static void start(void)
     joiner_destroy(&t.joiner);
     t.cfg.seed++;
     t.cfg.promise = bytes_slice(t.promise);
+    t.cfg.evidence = bytes_slice(t.evidence);
     t.joiner = joiner_new(&t.cfg, t.now_us);
     t.is_done = false;
 }
@@ -141,6 +143,9 @@ static void poll(unsigned times)
             } else if (action.kind == JOINER_SAVE_PROMISE || action.kind == JOINER_DROP_PROMISE) {
                 bytes_unref(&t.promise);
                 t.promise = bytes_ref(action.bytes);
+            } else if (action.kind == JOINER_SAVE_EVIDENCE) {
+                bytes_unref(&t.evidence);
+                t.evidence = bytes_ref(action.bytes);
             } else if (action.kind != JOINER_WAITING) {
                 bytes_unref(&t.result);
                 t.result = bytes_ref(action.bytes);
@@ -341,6 +346,7 @@ TEST(a_ping_from_the_promised_cluster_completes_it)
     joiner_on_ping(t.joiner, cluster_id, slice_str(url_b));
     expect_end(JOINER_FOUND);
     assert_int_equal(t.last.cluster_id, cluster_id);
+    assert_null(t.evidence);
 }
 
 TEST(replies_to_an_earlier_round_do_not_count)
@@ -407,7 +413,73 @@ TEST(a_ping_from_an_unrelated_cluster_is_ignored)
     assert_non_null(t.promise);
 }
 
+TEST(evidence_survives_a_restart_until_it_is_cleared)
+{
+    set_state(2, STATE(MEMBER), CLUSTER);
+    start();
+    poll(1);
+    set_state(2, STATE(EMPTY), 0);
+    start();
+    expect_waiting("a member of cluster 77");
+    expect_waiting("clear-conflict");
+    assert_null(t.promise);
+    bytes_unref(&t.evidence);
+    reach_promise();
+}
+
+TEST(stored_evidence_is_dropped_only_for_a_cluster_that_proves_unrelated)
+{
+    t.configuration.members = &t.list[3];
+    t.configuration.n_members = 1;
+    start();
+    joiner_on_ping(t.joiner, CLUSTER, (slice_t){0});
+    joiner_on_ping(t.joiner, CLUSTER + 1, (slice_t){0});
+    poll(1);
+    start();
+    set_state(3, STATE(MEMBER), CLUSTER);
+    joiner_on_ping(t.joiner, CLUSTER, slice_str(url_d));
+    expect_waiting("a member of cluster 78");
+    set_state(3, STATE(MEMBER), CLUSTER + 1);
+    t.replies[3].founders_hash = joiner_founders_hash(&t.founders);
+    poll(MANY_POLLS);
+    assert_non_null(t.evidence);
+    t.replies[3].founders_hash++;
+    poll(MANY_POLLS);
+    assert_null(t.evidence);
+    assert_non_null(t.promise);
+}
+
+TEST(damaged_evidence_still_prevents_founding)
+{
+    prng_t prng = {.state = 3};
+    for (size_t len = 1; len < 100; len++) {
+        uint8_t *data = NULL;
+        bytes_unref(&t.evidence);
+        t.evidence = bytes_alloc(len, &data);
+        for (size_t i = 0; i < len; i++) {
+            data[i] = len % 3 == 2 ? 0 : (uint8_t)prng_next(&prng);
+        }
+        start();
+        poll(1);
+        start();
+        assert_int_equal(own_state().state, STATE(SURVIVOR));
+    }
+}
+
 /* ---- applying ---- */
+
+TEST(recovery_is_advised_only_if_a_majority_runs_without_its_data)
+{
+    set_state(2, STATE(MEMBER), CLUSTER);
+    t.replies[1].member_id = 0;
+    start();
+    expect_waiting("a majority of its voters must be running");
+    t.replies[1].member_id = 0xbb;
+    expect_waiting("2 of 3 voters running without their data");
+    expect_waiting("such as http://c:1, with --force-new-cluster");
+    set_state(1, STATE(PROMISED), CLUSTER);
+    expect_waiting("a majority of its voters must be running");
+}
 
 TEST(an_empty_member_replaces_its_former_self_once_that_is_committed)
 {
