@@ -238,6 +238,8 @@ void network_shape(network_t *self, uint64_t delay_us, uint32_t loss, uint32_t d
 /* ---- reference ---- */
 reference_t *reference_new(sim_t *sim, const bytes_t *configuration);
 void reference_destroy(reference_t **self_p);
+/* Notes when a leader has appended these entries. */
+void reference_appended(reference_t *self, const member_t *member, const entries_t *entries);
 /* A member's replicator hands these to its applier. Equal to what any other member was handed. */
 void reference_committed(reference_t *self, const member_t *member, const entries_t *entries);
 /* A member's applier hands these to its watch actor: equal to the reference's. */
@@ -261,6 +263,8 @@ typedef struct {
     int64_t create_revision, version, lease;
     uint64_t at_us;   /* when it was first committed anywhere */
     uint64_t time_ms; /* as its leader said */
+    /* When its leader appended it. Without a quorum, any time may pass between that and the commit. */
+    uint64_t appended_us;
 } change_t;
 /* Changes in (revision, sub) order. */
 const change_t *reference_changes(const reference_t *self, size_t *count);

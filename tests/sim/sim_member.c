@@ -480,6 +480,8 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
         }
         sim->leader_of_term[term] = self->id;
         self->leads = term;
+    } else if (msg->kind == MSG_APPEND_LOG) {
+        reference_appended(sim->reference, self, &msg->u.append_log.entries);
     } else if (msg->kind == MSG_COMMITTED) {
         reference_committed(sim->reference, self, &msg->u.committed.entries);
     } else if (msg->kind == MSG_EVENTS) {

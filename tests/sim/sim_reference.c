@@ -24,6 +24,10 @@ typedef struct {
     int64_t revision; /* of the store behind it */
 } committed_t;
 
+typedef struct {
+    uint64_t index, term, at_us;
+} append_time_t;
+
 struct reference {
     sim_t *sim;
     kv_t *kv;
@@ -32,6 +36,8 @@ struct reference {
     core_test_t applier;
     committed_t *log; /* log[i]: index i + 1 */
     size_t log_count, log_capacity;
+    append_time_t *appends;
+    size_t append_count, append_capacity;
     uint64_t latest_ms; /* of its entries' times */
     bytes_t *configuration;
     change_t *changes;
@@ -82,6 +88,7 @@ void reference_destroy(reference_t **self_p)
     shared_unref(&self->store);
     bytes_unref(&self->configuration);
     free(self->log);
+    free(self->appends);
     free(self->changes);
     free(self->crcs);
     free(self->leases);
@@ -131,6 +138,31 @@ static void check_time(reference_t *self, const event_t *event)
     }
 }
 
+void reference_appended(reference_t *self, const member_t *member, const entries_t *entries)
+{
+    for (size_t i = 0; i < entries->count; i++) {
+        const entry_t *entry = &entries->items[i];
+        if (entry->term == member->leads) {
+            self->appends = xgrow(self->appends, &self->append_capacity, self->append_count + 1,
+                                  sizeof *self->appends);
+            self->appends[self->append_count++] =
+                (append_time_t){entry->index, entry->term, self->sim->now_us};
+        }
+    }
+}
+
+/* Returns when the entry that is being applied was appended, or the present if its leader has not written it yet. */
+static uint64_t appended_us(const reference_t *self)
+{
+    uint64_t term = self->log[self->log_count - 1].term;
+    for (size_t i = self->append_count; i-- > 0;) {
+        if (self->appends[i].index == self->log_count && self->appends[i].term == term) {
+            return self->appends[i].at_us;
+        }
+    }
+    return self->sim->now_us;
+}
+
 static void note_change(reference_t *self, const event_t *event)
 {
     check_time(self, event);
@@ -145,6 +177,7 @@ static void note_change(reference_t *self, const event_t *event)
                        .version = record->version,
                        .lease = record->lease,
                        .at_us = self->sim->now_us,
+                       .appended_us = appended_us(self),
                        .time_ms = event->time_ms};
     mvccpb__key_value__free_unpacked(record, NULL);
     if (change.key == OTHER_KEY) {

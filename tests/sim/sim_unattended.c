@@ -2,7 +2,8 @@
  * consistency checks, and no client compacts, disarms alarms or defragments. Clients pause between requests, so that a
  * simulated day takes minutes; faults occur at the usual rate. Rules:
  *
- *     1. History that is younger than the retention period is kept.
+ *     1. History that is younger than the retention period is kept. A revision's age counts from when its leader
+ *        appended it, by the simulator's clock, so a wrong timestamp breaks the rule too.
  *     2. After all faults have ended, older history is compacted and writes succeed.
  *
  * The quota is about the size of the retained history, so it is reached repeatedly. */
@@ -18,7 +19,8 @@ enum {
     CORRUPT_CHECK_US = 1000000,
     THINK_US = 2000000,
     MEMBERS_MIN = 3,     /* so that a single clock that jumps is outvoted */
-    LATE_US = 300000000, /* the longest delay between an entry's timestamp and its commit */
+    LATE_US = 300000000, /* how long a compaction may be overdue */
+    SKEW_US = 60000000,  /* one clock is 30 s behind, and a pause delays what a member hears */
     FIRST_JOIN_US =
         600000000 /* when the first new member may join; doubles for each further one */
 };
@@ -64,11 +66,11 @@ static void check_compaction(sim_t *sim, const member_t *member, int64_t revisio
     const change_t *changes = reference_changes(sim->reference, &count);
     size_t at = reference_find(sim->reference, revision);
     uint64_t history_us = sim->options.history_ms * 1000;
-    if (at < count && changes[at].at_us + history_us > sim->now_us + LATE_US) {
+    if (at < count && changes[at].appended_us + history_us > sim->now_us + SKEW_US) {
         sim_fail(sim,
                  "m%u ends history up to revision %" PRId64
-                 ", which was committed at %.3f s, and has the time %.3f s",
-                 member->slot, revision, (double)changes[at].at_us / 1e6,
+                 ", which was appended at %.3f s, and has the time %.3f s",
+                 member->slot, revision, (double)changes[at].appended_us / 1e6,
                  ((double)changes[at].time_ms - (double)SIM_BEGAN_MS) / 1e3);
     }
 }
