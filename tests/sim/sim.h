@@ -494,6 +494,7 @@ struct sim {
     uint64_t leader_of_term[262144]; /* election safety */
     uint64_t trace_hash;
     bool trace_on;
+    const char *mode;       /* as wished */
     sim_finding_t *finding; /* as wished */
     bool healed;
     bool
@@ -515,6 +516,7 @@ typedef struct {
     bool has_stalls;
     bool has_join;
     const char *scenario; /* of sim_join_scenarios.c, or NULL */
+    const char *mode;     /* the arguments that repeat a seed's run, each after a space */
 } sim_wishes_t;
 
 sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes);

@@ -126,6 +126,22 @@ static arguments_t parse(int argc, char **argv)
     return arguments;
 }
 
+/* Returns the arguments other than those that choose the seeds or the trace, in a static buffer. */
+static const char *mode_of(int argc, char **argv)
+{
+    static char mode[400];
+    for (int i = 1; i < argc; i++) {
+        size_t used = strlen(mode);
+        if (strcmp(argv[i], "--seed") == 0 || strcmp(argv[i], "--seeds") == 0 ||
+            strcmp(argv[i], "--first") == 0) {
+            i++;
+        } else if (strcmp(argv[i], "--trace") != 0) {
+            (void)snprintf(mode + used, sizeof mode - used, " %s", argv[i]);
+        }
+    }
+    return mode;
+}
+
 static uint64_t run(const arguments_t *arguments, uint64_t seed, totals_t *totals)
 {
     sim_t *sim = sim_new(seed, &arguments->wishes);
@@ -219,6 +235,7 @@ static int judge(const arguments_t *arguments, const totals_t *totals)
 int main(int argc, char **argv)
 {
     arguments_t arguments = parse(argc, argv);
+    arguments.wishes.mode = mode_of(argc, argv);
     totals_t totals = {0};
     /* Members restart often. Keeping their memory in the process avoids most page faults. */
     (void)mallopt(M_MMAP_THRESHOLD, 32 << 20);

@@ -73,7 +73,8 @@ _Noreturn void sim_fail(sim_t *self, const char *format, ...)
     }
     fprintf(stderr, "FAILED seed=%" PRIu64 " step=%" PRIu64 " time=%.3fs: %s\n", self->seed,
             self->counts[COUNT_STEPS], (double)self->now_us / 1e6, why);
-    fprintf(stderr, "again, with the whole trace: sim --seed %" PRIu64 " --trace\n", self->seed);
+    fprintf(stderr, "again, with the whole trace: sim --seed %" PRIu64 "%s --trace\n", self->seed,
+            self->mode);
     exit(FAILED_EXIT);
 }
 
@@ -309,6 +310,7 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     self->prng.state = hash_u64(seed);
     self->versions.state = hash_u64(~seed);
     self->trace_on = wishes->trace;
+    self->mode = wishes->mode;
     self->finding = wishes->finding;
     self->trace_hash = 0xcbf29ce484222325u;
     self->cluster_id = 0xc0ffee0000000000u + seed;
