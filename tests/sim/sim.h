@@ -158,6 +158,7 @@ typedef struct {
     wal_recovered_t recovered; /* with all entries, for the checks */
     wal_recovered_t bounded;   /* as the product reads it */
     bool has_old_copy;         /* of its directory: the rules of consensus do not hold for it */
+    conflict_t stored_conflict; /* NOTE_CONFLICT */
     wal_disk_t *files;
     msg_t *writing; /* the request that the disk works on, */
     uint64_t writing_since_us;
@@ -222,6 +223,12 @@ void member_step(member_t *self, actor_id_t id, msg_t *msg);
 /* ---- network ---- */
 network_t *network_new(sim_t *sim);
 void network_destroy(network_t **self_p);
+/* Returns the number in the URL's host name. */
+unsigned network_address(slice_t url);
+/* Frames go to the URL of their link, whose ID need not be that of a member. */
+void network_link(network_t *self, uint32_t from, uint64_t id, slice_t urls);
+/* Returns the slot to which the link leads, or SIM_MEMBERS_MAX. */
+uint32_t network_route(const network_t *self, uint32_t from, uint64_t id);
 /* From a member's peer actor. False = it is lost, like any other that does not arrive. */
 bool network_send(network_t *self, uint32_t from, uint64_t to_id, bytes_t **frame_p);
 /* The same for the frame in `arrival.p`, to the process in `arrival.slot`. It takes ownership of the frame. */
@@ -425,7 +432,9 @@ void join_fault_act(sim_t *sim, const occurrence_t *event);
 bool join_converge(sim_t *sim);
 /* An EVENT_JOIN, or an EVENT_FRAME for a machine on which no member runs. */
 void machine_handle(member_t *member, const occurrence_t *event);
-/* The peer actor's LINK or FRAME. Returns false if a frame is lost. */
+/* Returns the slot of the machine at this address, or SIM_MEMBERS_MAX. */
+uint32_t machine_at(const join_world_t *world, unsigned address);
+/* The peer actor's FRAME. Returns false if it is lost. */
 bool machine_send(member_t *member, msg_t *msg);
 /* Sets the options of the process that is about to start. */
 void machine_configure(member_t *member);

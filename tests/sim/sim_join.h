@@ -20,11 +20,6 @@ typedef struct join_rules join_rules_t;
 typedef struct join_scenario join_scenario_t;
 
 typedef struct {
-    uint64_t id;
-    unsigned address;
-} machine_link_t;
-
-typedef struct {
     /* The command line: */
     char name[8];
     unsigned address;
@@ -41,8 +36,6 @@ typedef struct {
     /* The process: */
     joiner_t *joiner; /* it registers if the member is up */
     uint64_t incarnation, timer_at_us, leader_seen_us;
-    machine_link_t *links;
-    size_t link_count, link_capacity;
     bool was_refused; /* the last process exited with FAIL */
 
     /* For the rules: */

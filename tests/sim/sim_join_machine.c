@@ -34,17 +34,7 @@ void machine_url(const machine_t *machine, char url[MACHINE_URL_BYTES])
     print_url(url, machine->address);
 }
 
-static unsigned address_of(slice_t url)
-{
-    unsigned address = 0;
-    for (size_t i = strlen("http://h"); i < url.len && url.data[i] != ':'; i++) {
-        address = address * 10 + (unsigned)(url.data[i] - '0');
-    }
-    return address;
-}
-
-/* Returns SIM_MEMBERS_MAX if no machine has the address. */
-static uint32_t resolve(const join_world_t *world, unsigned address)
+uint32_t machine_at(const join_world_t *world, unsigned address)
 {
     for (uint32_t slot = 0; slot < world->count; slot++) {
         if (world->machines[slot].address == address || FIRST_ALIAS + slot == address) {
@@ -198,8 +188,8 @@ static void send_frame(const member_t *member, peer_kind_t kind, bytes_t *encode
 
 static void ask(const member_t *member, const joiner_action_t *action)
 {
-    unsigned address = address_of(slice_str(action->url));
-    const occurrence_t arrival = {.slot = resolve(member->sim->join, address),
+    unsigned address = network_address(slice_str(action->url));
+    const occurrence_t arrival = {.slot = machine_at(member->sim->join, address),
                                   .a = JOIN_QUESTION | member->slot << 8 | (uint64_t)address << 16};
     send_frame(member, PEER_JOIN, bytes_ref(action->bytes), arrival);
     if (member->sim->options.old_permille) {
@@ -359,7 +349,7 @@ void machine_on_start(member_t *member)
     machine->is_off = machine->was_refused = false;
     machine->incarnation = member->sim->now_us + 1;
     machine->leader_seen_us = member->sim->now_us;
-    if (machine->has_join) {
+    if (machine->has_join && member->stored_conflict == CONFLICT_NONE) {
         start_joiner(member);
     }
 }
@@ -367,7 +357,6 @@ void machine_on_start(member_t *member)
 void machine_on_crash(member_t *member)
 {
     joiner_destroy(&machine_of(member)->joiner);
-    machine_of(member)->link_count = 0;
 }
 
 /* A member registers again when it has had no leader for a while: its entry may have expired. */
@@ -375,7 +364,7 @@ static void tick(member_t *member)
 {
     machine_t *machine = machine_of(member);
     schedule(member, ELECTION_US, JOIN_TICK);
-    if (!member->up || !machine->has_join || machine->joiner) {
+    if (!member->up || !machine->has_join || machine->joiner || member->stored_conflict) {
         return;
     }
     if (api_status(member->apis[0]).leader) {
@@ -387,26 +376,8 @@ static void tick(member_t *member)
 
 /* ---- frames ---- */
 
-static machine_link_t *find_link(machine_t *machine, uint64_t id)
-{
-    for (size_t i = 0; i < machine->link_count; i++) {
-        if (machine->links[i].id == id) {
-            return &machine->links[i];
-        }
-    }
-    machine->links = xgrow(machine->links, &machine->link_capacity, machine->link_count + 1,
-                           sizeof *machine->links);
-    machine->links[machine->link_count] = (machine_link_t){.id = id};
-    return &machine->links[machine->link_count++];
-}
-
 bool machine_send(member_t *member, msg_t *msg)
 {
-    machine_t *machine = machine_of(member);
-    if (msg->kind == MSG_LINK) {
-        find_link(machine, msg->u.link.member)->address = address_of(bytes_slice(msg->u.link.urls));
-        return true;
-    }
     msg_frame_t *frame = &msg->u.frame;
     occurrence_t arrival = {.kind = EVENT_FRAME, .a = member->slot, .p = bytes_take(&frame->frame)};
     if (frame->route) {
@@ -414,7 +385,7 @@ bool machine_send(member_t *member, msg_t *msg)
         arrival.kind = EVENT_JOIN;
         arrival.slot = arrival.a >> 8 & 0xff;
     } else {
-        arrival.slot = resolve(member->sim->join, find_link(machine, frame->member)->address);
+        arrival.slot = network_route(member->sim->network, member->slot, frame->member);
     }
     return network_deliver(member->sim->network, member->slot, arrival);
 }
@@ -527,7 +498,6 @@ void join_destroy(sim_t *sim)
         bytes_unref(&machine->damaged_configuration);
         bytes_unref(&machine->configuration);
         bytes_unref(&machine->previous_configuration);
-        free(machine->links);
         urls_deinit(&sim->members[i].options.join.founders);
     }
     join_rules_destroy(&sim->join->rules);

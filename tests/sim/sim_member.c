@@ -369,6 +369,7 @@ static uint64_t make_cores(member_t *self)
         .log = &self->bounded,
         .store = store,
         .generations = self->generations,
+        .conflict = self->stored_conflict,
         .level = self->level,
         .incarnation = sim->now_us + 1,
         .clock = {.read_ms = read_clock_ms, .context = self},
@@ -575,8 +576,11 @@ static void to_network(member_t *self, msg_t *msg)
 {
     if (msg->kind == MSG_FRAME) {
         send_frame(self, msg);
-    } else if (self->sim->join) {
-        machine_send(self, msg);
+    } else if (msg->kind == MSG_CONFLICT) {
+        self->stored_conflict = msg->u.conflict.own;
+    } else {
+        network_link(self->sim->network, self->slot, msg->u.link.member,
+                     bytes_slice(msg->u.link.urls));
     }
     msg_free(&msg);
 }

@@ -4,8 +4,19 @@
 #include "base/xalloc.h"
 #include "tests/sim/sim.h"
 
+typedef struct {
+    uint64_t id;
+    unsigned address;
+} sim_link_t;
+
+typedef struct {
+    sim_link_t *items;
+    size_t count, capacity;
+} sim_links_t;
+
 struct network {
     sim_t *sim;
+    sim_links_t links[SIM_MEMBERS_MAX];
     uint64_t delay_us;
     uint32_t loss, duplicate, reorder;                  /* permille */
     bool cut[SIM_MEMBERS_MAX][SIM_MEMBERS_MAX];         /* from, to */
@@ -28,8 +39,52 @@ network_t *network_new(sim_t *sim)
 
 void network_destroy(network_t **self_p)
 {
+    for (size_t i = 0; i < SIM_MEMBERS_MAX; i++) {
+        free((*self_p)->links[i].items);
+    }
     free(*self_p);
     *self_p = NULL;
+}
+
+unsigned network_address(slice_t url)
+{
+    unsigned address = 0;
+    for (size_t i = strlen("http://h"); i < url.len && url.data[i] != ':'; i++) {
+        address = address * 10 + (unsigned)(url.data[i] - '0');
+    }
+    return address;
+}
+
+static sim_link_t *find_link(const sim_links_t *links, uint64_t id)
+{
+    for (size_t i = 0; i < links->count; i++) {
+        if (links->items[i].id == id) {
+            return &links->items[i];
+        }
+    }
+    return NULL;
+}
+
+void network_link(network_t *self, uint32_t from, uint64_t id, slice_t urls)
+{
+    sim_links_t *links = &self->links[from];
+    sim_link_t *old = find_link(links, id);
+    if (old) {
+        *old = links->items[--links->count];
+    }
+    if (urls.len > 0) {
+        links->items = xgrow(links->items, &links->capacity, links->count + 1, sizeof *old);
+        links->items[links->count++] = (sim_link_t){.id = id, .address = network_address(urls)};
+    }
+}
+
+uint32_t network_route(const network_t *self, uint32_t from, uint64_t id)
+{
+    const sim_link_t *link = find_link(&self->links[from], id);
+    if (link && self->sim->join) {
+        return machine_at(self->sim->join, link->address);
+    }
+    return link && self->sim->members[link->address].exists ? link->address : SIM_MEMBERS_MAX;
 }
 
 static void arrive(network_t *self, uint32_t from, occurrence_t arrival)
@@ -55,10 +110,9 @@ static void arrive(network_t *self, uint32_t from, occurrence_t arrival)
 
 bool network_send(network_t *self, uint32_t from, uint64_t to_id, bytes_t **frame_p)
 {
-    const member_t *to = sim_member(self->sim, to_id);
     return network_deliver(self, from,
                            (occurrence_t){.kind = EVENT_FRAME,
-                                          .slot = to ? to->slot : SIM_MEMBERS_MAX,
+                                          .slot = network_route(self, from, to_id),
                                           .a = from,
                                           .p = bytes_take(frame_p)});
 }
