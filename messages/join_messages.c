@@ -4,6 +4,7 @@
 #include "base/utf8.h"
 #include "base/xalloc.h"
 #include "messages/configuration.h"
+#include "messages/conflict.h"
 #include "messages/limits.h"
 
 enum {
@@ -11,7 +12,8 @@ enum {
     REQUEST_BYTES_MAX = 2 * LIMIT_PEER_URLS_BYTES,
     /* A configuration, or the URLs of all founders. */
     REPLY_BYTES_MAX = 2 * LIMIT_WAL_CONFIGURATION_BYTES,
-    DEPTH_MAX = 3 /* request, application, member */
+    CLAIM_BYTES_MAX = 3 * LIMIT_PEER_URLS_BYTES, /* two lists of URLs, a name and the voters */
+    DEPTH_MAX = 3                                /* request, application, member */
 };
 
 static void *unpack(const ProtobufCMessageDescriptor *descriptor, slice_t encoded, size_t bytes_max)
@@ -113,6 +115,19 @@ Quoral__Configuration *join_configuration_decode(slice_t encoded)
     return is_configuration(encoded)
                ? quoral__configuration__unpack(NULL, encoded.len, encoded.data)
                : NULL;
+}
+
+Quoral__PeerClaim *join_claim_decode(slice_t encoded)
+{
+    Quoral__PeerClaim *claim = unpack(&quoral__peer_claim__descriptor, encoded, CLAIM_BYTES_MAX);
+    if (claim &&
+        (claim->urls.len == 0 || claim->urls.len > LIMIT_PEER_URLS_BYTES ||
+         claim->rival_urls.len > LIMIT_PEER_URLS_BYTES || claim->n_voters > LIMIT_MEMBERS ||
+         claim->serving_us > LIMIT_PEER_NUMBER || claim->conflict >= CONFLICT_COUNT)) {
+        quoral__peer_claim__free_unpacked(claim, NULL);
+        return NULL;
+    }
+    return claim;
 }
 
 uint64_t *join_ids_decode(slice_t ids, size_t *count)

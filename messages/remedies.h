@@ -28,6 +28,6 @@
 
 #define OTHER_CLUSTER_REMEDY                                                                       \
     "one of the two members was first started with a different --initial-cluster or "              \
-    "--initial-cluster-token, or without --initial-cluster-state=existing; restart that member "   \
-    "with an empty data directory and the correct flags; with --join, delete the data of the "     \
-    "member that belongs to the wrong cluster"
+    "--initial-cluster-token or without --initial-cluster-state=existing, or it was restored or "  \
+    "has lost its data; decide which cluster to keep, then move the other member's data "          \
+    "directory aside and start it with the correct flags"

@@ -21,6 +21,7 @@
 #include "messages/limits.h"
 #include "messages/operations.h"
 #include "server/joiner.h"
+#include "server/named_peers.h"
 #include "server/options/gates.h"
 #include "server/published_entry.h"
 
@@ -188,7 +189,16 @@ static char *check_applied(const wal_recovered_t *log, const applier_t *applier)
     return NULL;
 }
 
-static election_t *new_election(const cores_cfg_t *cfg, uint64_t seed)
+/* A sole voter waits while `peer` asks the other addresses in its flags for a working cluster. That takes up to four
+ * PINGs, because each side's first one may find no connection yet. */
+static uint64_t asking_us(const options_t *options)
+{
+    enum { ASKING_MIN_US = 1500000 };
+    uint64_t timeout_us = election_timeout_us(options);
+    return timeout_us > ASKING_MIN_US ? timeout_us : ASKING_MIN_US;
+}
+
+static election_t *new_election(const cores_cfg_t *cfg, bool names_others, uint64_t seed)
 {
     uint64_t index = 0;
     election_cfg_t election = {
@@ -201,6 +211,7 @@ static election_t *new_election(const cores_cfg_t *cfg, uint64_t seed)
         .priority = cfg->options->leader_priority,
         .heartbeat_us = heartbeat_us(cfg->options),
         .election_timeout_us = election_timeout_us(cfg->options),
+        .alone_delay_us = names_others ? asking_us(cfg->options) : 0,
         .seed = seed,
     };
     return election_new(&election, &cfg->metrics[ACTOR_ELECTION]);
@@ -316,7 +327,7 @@ static watch_t *new_watch(const cores_cfg_t *cfg)
     return watch_new(&watch, &cfg->metrics[ACTOR_WATCH]);
 }
 
-static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls)
+static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const bytes_t *named_urls)
 {
     uint64_t index = 0;
     const bytes_t *configuration = wal_recovered_configuration(cfg->log, &index);
@@ -328,6 +339,11 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls)
                         .configuration_index = index,
                         .configuration_is_committed = index <= cfg->log->commit,
                         .urls = urls,
+                        .are_urls_given = cfg->options->advertise_peer_is_given,
+                        .name = cfg->options->name,
+                        .named_urls = named_urls,
+                        .conflict = cfg->conflict,
+                        .has_run = cfg->log->term > 1,
                         .uses_join = uses_join(cfg->options),
                         .founders_hash = joiner_founders_hash(&cfg->options->join.founders),
                         .heartbeat_us = heartbeat_us(cfg->options),
@@ -456,11 +472,13 @@ char *cores_new(const cores_cfg_t *cfg, cores_t *out)
     }
     uint64_t segment_bytes = or_limit(cfg->segment_bytes, LIMIT_WAL_SEGMENT_BYTES);
     out->peer_urls = encode_urls(&cfg->options->advertise_peer);
-    out->peer = peer_cfg(cfg, out->peer_urls);
+    out->named_urls = named_peers(cfg->options);
+    out->peer = peer_cfg(cfg, out->peer_urls, out->named_urls);
     peer_t *peer = peer_new(&out->peer, &cfg->metrics[ACTOR_PEER], cfg->peer_metrics);
     core_t *actors = out->actors;
     actors[ACTOR_APPLIER] = (core_t){&applier_ops, applier};
-    actors[ACTOR_ELECTION] = (core_t){&election_ops, new_election(cfg, prng_next(&prng))};
+    actors[ACTOR_ELECTION] =
+        (core_t){&election_ops, new_election(cfg, out->named_urls != NULL, prng_next(&prng))};
     actors[ACTOR_REPLICATOR] = (core_t){&replicator_ops, new_replicator(cfg, applier)};
     actors[ACTOR_WAL_WRITER] = (core_t){&wal_writer_ops, wal_writer_new(cfg->log, segment_bytes)};
     actors[ACTOR_KEEPER] = (core_t){&keeper_ops, new_keeper(cfg)};
@@ -477,5 +495,6 @@ char *cores_new(const cores_cfg_t *cfg, cores_t *out)
 void cores_deinit(cores_t *self)
 {
     bytes_unref(&self->peer_urls);
+    bytes_unref(&self->named_urls);
     *self = (cores_t){0};
 }

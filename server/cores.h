@@ -58,7 +58,7 @@ typedef struct {
      * the same values. They borrow from the WAL, and are valid until cores_deinit. */
     peer_cfg_t peer;
     api_cfg_t native_api;
-    bytes_t *peer_urls;
+    bytes_t *peer_urls, *named_urls;
 } cores_t;
 
 /* Fills *out and returns NULL. If the WAL and the store are unusable or do not match, returns an error that the caller

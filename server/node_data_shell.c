@@ -2,7 +2,9 @@
 
 #include <stdlib.h>
 
+#include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/remedies.h"
 #include "server/node_descriptors_shell.h"
 #include "server/node_store_shell.h"
 #include "server/node_wal_shell.h"
@@ -103,6 +105,36 @@ static char *find_or_create(opening_t *self, bool *is_new)
     return verify_store(self, &is_damaged);
 }
 
+/* Decides whether a member that has data may run. */
+static char *check_conflicts(opening_t *self)
+{
+    node_data_t *data = self->data;
+    const options_t *options = self->wal.options;
+    char *error = force_flag_check(&data->force, &data->recovered);
+    error = error ? error : replacement_explain_mark(options, self->mark);
+    bytes_t *note = NULL;
+    if (error || data_dir_read_note(self->wal.join->dir, NOTE_CONFLICT, &note, &error) != 0 ||
+        !note) {
+        return error;
+    }
+    data->conflict = conflict_named(bytes_slice(note));
+    bytes_unref(&note);
+    if (options->force_new_cluster) { /* the flag may be what has caused the conflict */
+        return xasprintf("--force-new-cluster is refused, because this member is in conflict; to "
+                         "keep its data and give up the cluster's, stop the other members and run "
+                         "`quoralutl clear-conflict %s` first",
+                         options->data_dir);
+    }
+    if (data->conflict == CONFLICT_REMOVED) {
+        return xasprintf(REMOVED_MEMBER ": %s", conflict_explain(CONFLICT_REMOVED));
+    }
+    return data->conflict < CONFLICT_COUNT
+               ? NULL
+               : xasprintf("%s/member/CONFLICT records a conflict that this version does not know; "
+                           "`quoralutl clear-conflict` deletes it",
+                           options->data_dir);
+}
+
 /* The WAL is made durable before the store is opened, since a snapshot record in it may decide which generation is
  * kept. */
 static char *make_writable(const opening_t *self, bool is_new)
@@ -138,9 +170,12 @@ char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t me
                                  .context = &opening},
                          .metrics = metrics};
     bool is_new = false;
-    char *error = replacement_begin(cfg->options, cfg->dir, &opening.mark);
+    char *error = force_flag_init(&self->force, cfg);
+    error = error ? error : replacement_begin(cfg->options, cfg->dir, &opening.mark);
     error = error ? error : find_or_create(&opening, &is_new);
+    error = error || is_new ? error : check_conflicts(&opening);
     error = error ? error : make_writable(&opening, is_new);
+    error = error ? error : force_flag_record(&self->force, &metrics[ACTOR_ELECTION]);
     if (!error) {
         self->set_aside = set_aside_watch_new(cfg->dir, cfg->log, &metrics[ACTOR_NONE]);
     }
@@ -149,6 +184,7 @@ char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t me
 
 void node_data_deinit(node_data_t *self)
 {
+    force_flag_deinit(&self->force);
     set_aside_watch_destroy(&self->set_aside);
     wal_disk_destroy(&self->disk);
     wal_recovered_deinit(&self->recovered);

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "actors/wal_writer/wal_disk.h"
+#include "server/force_shell.h"
 #include "server/node_join_shell.h"
 #include "server/set_aside_watch_shell.h"
 #include "store/data_dir/generations.h"
@@ -14,6 +15,8 @@ typedef struct {
     generations_t *generations;
     shared_t *store; /* until the applier takes it over */
     set_aside_watch_t *set_aside;
+    force_flag_t force;
+    conflict_t conflict; /* as recorded when the member last ran */
 } node_data_t;
 
 /* cfg->dir must be locked, and need not be loaded. *self must be zeroed. Returns NULL, or an error that the caller

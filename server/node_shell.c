@@ -39,7 +39,7 @@
 #include "server/log/notify_shell.h"
 #include "server/process_shell.h"
 #include "server/start_timeout_shell.h"
-#include "store/data_dir/data_dir.h"
+#include "store/data_dir/data_dir_join.h"
 
 struct node {
     options_t *options;
@@ -176,6 +176,7 @@ static char *make_cores(node_t *self, cores_t *cores)
         .log = &self->data.recovered,
         .store = self->data.store,
         .generations = self->data.generations,
+        .conflict = self->data.conflict,
         .level = FEATURE_LEVEL,
         .incarnation = now_us,
         .unix_offset_us = now_us - clock_monotonic_us(),
@@ -204,6 +205,19 @@ static char *make_cores(node_t *self, cores_t *cores)
     return error;
 }
 
+/* If this fails, the member still does not serve, and its next process has to find the conflict again. */
+static void store_conflict(void *context, conflict_t conflict)
+{
+    const node_t *self = context;
+    const char *name = conflict_name(conflict);
+    char *error = NULL;
+    bool is_stored = data_dir_save_note(self->dir, NOTE_CONFLICT, slice_str(name), &error) == 0;
+    log_write(self->log, LEVEL_WARN, LOG_HERE,
+              is_stored ? "recorded the conflict in the data directory" : error,
+              LOG_FIELDS(log_text("conflict", name)));
+    free(error);
+}
+
 static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)
 {
     peer_shell_cfg_t cfg = {.peer = cores->actors[ACTOR_PEER].core,
@@ -214,6 +228,8 @@ static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)
                             .relay = self->peer_relay,
                             .log = log_for_actor,
                             .log_context = self->log,
+                            .store_conflict = store_conflict,
+                            .conflict_context = self,
                             .election = &self->metrics[ACTOR_ELECTION],
                             .core = &cores->peer};
     return peer_shell_new(&cfg, &self->inbound);
@@ -430,7 +446,7 @@ static char *assemble(node_t *self)
     if (!error) {
         error = make_member(self);
     }
-    if (!error && self->options->join.founders.count > 0) {
+    if (!error && self->options->join.founders.count > 0 && self->data.conflict == CONFLICT_NONE) {
         const node_join_cfg_t join = join_cfg(self);
         error = registration_start(&join, &self->data.recovered, self->incarnation,
                                    &self->metrics[ACTOR_ELECTION], &self->registration);

@@ -128,8 +128,10 @@ static void schedule_first(election_t *self, uint64_t now_us)
 {
     election_schedule(self, now_us);
     uint64_t base_us = self->cfg.election_timeout_us;
-    if (self->cfg.tick_advance && self->deadline_us != DEADLINE_NONE &&
-        self->deadline_us > now_us) {
+    if (election_is_alone(self)) {
+        self->deadline_us = now_us + self->cfg.alone_delay_us;
+    } else if (self->cfg.tick_advance && self->deadline_us != DEADLINE_NONE &&
+               self->deadline_us > now_us) {
         uint64_t first_us = now_us + FIRST_HEARTBEATS * self->cfg.heartbeat_us +
                             priority_delay_us(self) + prng_below(&self->prng, base_us / 2 + 1);
         self->deadline_us = earlier(first_us, self->deadline_us);
@@ -169,7 +171,7 @@ static void log_leader_change(const election_t *self, outbox_t *out)
 
 void election_announce(election_t *self, role_t role, outbox_t *out)
 {
-    static const actor_id_t others[] = {ACTOR_LEASE, ACTOR_MAINTENANCE};
+    static const actor_id_t others[] = {ACTOR_LEASE, ACTOR_MAINTENANCE, ACTOR_PEER};
     msg_role_t now = {.term = self->term, .role = role, .leader = self->leader};
     if (self->started && now.term == self->told.term && now.role == self->told.role &&
         now.leader == self->told.leader) {

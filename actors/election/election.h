@@ -17,6 +17,7 @@ typedef struct {
     bool tick_advance;            /* the first time-out after the start is a shorter one */
     uint64_t heartbeat_us;        /* unanswered requests for votes are repeated this often */
     uint64_t election_timeout_us; /* randomised between this and twice this */
+    uint64_t alone_delay_us;      /* before the first campaign of a sole voter */
     uint64_t seed;
     leader_priority_t priority; /* a member with priority 0 campaigns late */
 } election_cfg_t;

@@ -45,9 +45,30 @@ size_t links_guests(const links_t *self)
 {
     size_t guests = 0;
     for (size_t i = 0; i < self->count; i++) {
-        guests += !self->items[i].is_member;
+        guests += !self->items[i].is_member && !self->items[i].is_contact;
     }
     return guests;
+}
+
+size_t links_contacts(const links_t *self)
+{
+    size_t contacts = 0;
+    for (size_t i = 0; i < self->count; i++) {
+        contacts += self->items[i].is_contact;
+    }
+    return contacts;
+}
+
+bool links_await_voter(const links_t *self)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        const peer_link_t *link = &self->items[i];
+        if (link->is_member && link->is_voter && link->state == LINK_CONNECTING &&
+            !link->has_closed) {
+            return true;
+        }
+    }
+    return false;
 }
 
 size_t links_unreachable_voters(const links_t *self)
@@ -74,6 +95,11 @@ uint64_t links_level(const links_t *self, uint64_t own)
 bool link_is_behind(const peer_link_t *self, uint64_t level)
 {
     return self->level_is_known && self->level < level;
+}
+
+bool link_is_held_by_other(const peer_link_t *self, uint64_t incarnation)
+{
+    return self->is_active && self->state == LINK_CONFIRMED && incarnation != self->incarnation;
 }
 
 bool link_is_replaced(const peer_link_t *self, uint64_t incarnation)

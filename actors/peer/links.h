@@ -27,8 +27,12 @@ typedef struct {
     uint64_t confirming_ping_us; /* a PING sent at this time or later follows all of them */
     uint64_t told_us;            /* that it was removed; 0 = never */
     uint64_t incarnation;        /* of the process heard last; 0 = none yet */
-    uint64_t level;              /* its feature level; */
-    bool level_is_known;         /* not before it speaks, nor when it seems to have ended */
+    uint64_t answered_us;        /* when the latest PING that it has answered was sent */
+    bool has_closed;             /* a connection to it has been closed or refused */
+    bool is_contact;       /* it leads to an address, and `id` is no member ID (peer_contacts.c) */
+    uint64_t ask_until_us; /* a contact gets PINGs until then */
+    uint64_t level;        /* its feature level; */
+    bool level_is_known;   /* not before it speaks, nor when it seems to have ended */
     peer_member_metrics_t *metrics;
 } peer_link_t;
 
@@ -44,6 +48,9 @@ peer_link_t *links_find(const links_t *self, uint64_t id);
 peer_link_t *links_add(links_t *self, uint64_t id, const bytes_t *urls);
 void links_remove(links_t *self, peer_link_t *link);
 size_t links_guests(const links_t *self);
+size_t links_contacts(const links_t *self);
+/* Returns whether a voter has neither answered nor failed to answer since its link was created. */
+bool links_await_voter(const links_t *self);
 /* Counts the voters that do not answer PINGs. */
 size_t links_unreachable_voters(const links_t *self);
 
@@ -52,6 +59,8 @@ uint64_t links_level(const links_t *self, uint64_t own);
 
 /* Is the member's process known to be below this feature level? */
 bool link_is_behind(const peer_link_t *self, uint64_t level);
+/* Returns whether a process other than this one answers PINGs at the member's address. */
+bool link_is_held_by_other(const peer_link_t *self, uint64_t incarnation);
 /* Does a later process of the member speak than the one that is heard? Then that one has ended. */
 bool link_is_replaced(const peer_link_t *self, uint64_t incarnation);
 /* Notes which process of the member speaks. False = an earlier one than the one that is heard: what it

@@ -41,7 +41,12 @@ peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_m
     self->configuration_index = cfg->configuration_index;
     self->configuration_is_committed = cfg->configuration_is_committed;
     self->cfg.configuration = NULL;
-    self->cfg.urls = NULL;
+    self->name = cfg->name ? bytes_new(cfg->name, strlen(cfg->name)) : NULL;
+    self->named_urls = bytes_ref(cfg->named_urls);
+    self->given_urls = cfg->are_urls_given ? bytes_ref(cfg->urls) : NULL;
+    self->awaits_voters = cfg->has_run;
+    self->cfg.name = NULL;
+    self->cfg.urls = self->cfg.named_urls = NULL;
     return self;
 }
 
@@ -55,6 +60,10 @@ static void peer_destroy(void **self_p)
         bytes_unref(&self->configuration);
         bytes_unref(&self->own_urls);
         bytes_unref(&self->published);
+        bytes_unref(&self->name);
+        bytes_unref(&self->named_urls);
+        bytes_unref(&self->given_urls);
+        conflicts_deinit(&self->conflicts);
         join_verdicts_deinit(&self->verdicts);
         msg_free(&self->unsent);
         free(self);
@@ -102,6 +111,12 @@ bool peer_is_active(const peer_t *self, uint64_t member)
 {
     const peer_link_t *link = links_find(&self->links, member);
     return link && link->is_active;
+}
+
+bool peer_needs_link(const peer_t *self, uint64_t member)
+{
+    const peer_link_t *link = links_find(&self->links, member);
+    return link && !link->is_contact && !self->conflicts.is_permanent;
 }
 
 uint64_t peer_retry_interval_us(const peer_t *self)
@@ -197,16 +212,16 @@ static void move_link(peer_t *self, peer_link_t *link, const bytes_t *urls, uint
 }
 
 /* Updating the configuration takes a leader, and electing one may take the vote of the member that has moved. The link
- * therefore follows the member's PINGs, unless it works as it is. If the URLs in the PINGs do not work either, it
+ * therefore follows the member's PINGs, but only once it has failed. If the URLs in the PINGs do not work either, it
  * alternates between them and the configured ones: a member that runs without --join repeats those of its own log. */
 void peer_follow_member(peer_t *self, peer_link_t *link, const bytes_t *urls, uint64_t now_us,
                         outbox_t *out)
 {
-    if (!link->is_managed || link->state == LINK_CONFIRMED || now_us < link->move_after_us ||
+    if (!link->is_managed || link->state != LINK_STALLED || now_us < link->move_after_us ||
         bytes_len(urls) == 0 || bytes_len(urls) > LIMIT_PEER_URLS_BYTES) {
         return;
     }
-    bool has_failed = link->state == LINK_STALLED && is_same(link->urls, urls);
+    bool has_failed = is_same(link->urls, urls);
     const bytes_t *next = has_failed ? link->configured_urls : urls;
     if (!is_same(link->urls, next)) {
         link->move_after_us = now_us + MOVE_PAUSES * self->silent_us;
@@ -244,8 +259,12 @@ static void adopt(peer_t *self, uint64_t now_us, outbox_t *out)
                    LOG_FIELDS(log_u64("index", self->configuration_index)));
         return;
     }
+    self->voter_count = 0;
     for (size_t i = 0; i < roster.count; i++) {
         const roster_member_t *member = &roster.members[i];
+        if (!member->is_learner && self->voter_count < LIMIT_MEMBERS) {
+            self->voters[self->voter_count++] = member->id;
+        }
         if (member->id != self->cfg.member_id) {
             adopt_member(self, member, now_us, out);
         } else if (bytes_len(member->urls) > 0 && !self->cfg.uses_join) {
@@ -334,17 +353,20 @@ static void send_encoded(peer_link_t *link, const peer_msg_t *msg, bytes_t *fram
 
 void peer_send(const peer_t *self, peer_link_t *link, const peer_msg_t *msg, outbox_t *out)
 {
-    send_encoded(link, msg, encode(self, link->id, msg), out);
+    send_encoded(link, msg, encode(self, link->is_contact ? 0 : link->id, msg), out);
 }
 
-static void send_ping(const peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t *out)
+static void send_ping(peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t *out)
 {
     link->ping_due_us = now_us + self->ping_us;
-    if (roster_has_removed(&self->committed, link->id)) {
+    if (link->is_contact ? now_us >= link->ask_until_us
+                         : roster_has_removed(&self->committed, link->id)) {
         return; /* it is spoken to when it speaks */
     }
     peer_msg_t *msg = peer_msg_new(PEER_PING, 0);
-    msg->u.ping = (peer_ping_t){.sent_us = now_us, .urls = bytes_ref(self->own_urls)};
+    msg->u.ping = (peer_ping_t){.sent_us = now_us,
+                                .urls = bytes_ref(self->own_urls),
+                                .claim = conflicts_claim(self, now_us)};
     ping_check_on_sent(&link->check, now_us);
     peer_send(self, link, msg, out);
     peer_msg_free(&msg);
@@ -368,6 +390,9 @@ static bool is_held_back(const peer_t *self, peer_link_t *link, const peer_msg_t
  * knowing nothing new. */
 static bool may_hear(const peer_t *self, const peer_link_t *link, const peer_msg_t *msg)
 {
+    if (self->conflicts.is_permanent) {
+        return false;
+    }
     if (link->level_is_known && link->level >= self->cfg.level) {
         return true; /* it knows all that is said here */
     }
@@ -411,6 +436,15 @@ static void add_reachability(const peer_t *self, peer_msg_t *msg)
     }
 }
 
+/* A voter may have been forced or restored while this member was down. It gets time to say so, or this member could
+ * elect a leader with others that have just returned too. The election actor repeats its requests. */
+static bool is_premature_campaign(peer_t *self, peer_kind_t kind)
+{
+    self->awaits_voters =
+        self->awaits_voters && !self->conflicts.has_leader && links_await_voter(&self->links);
+    return self->awaits_voters && (kind == PEER_REQ_PREVOTE || kind == PEER_REQ_VOTE);
+}
+
 /* From election, replicator, lease or keeper. */
 static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbox_t *out)
 {
@@ -420,6 +454,7 @@ static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbo
     }
     peer_link_t *link = links_find(&self->links, peer->member);
     if (!link || !may_hear(self, link, peer->content) ||
+        is_premature_campaign(self, peer->content->kind) ||
         is_held_back(self, link, peer->content, now_us)) {
         metrics_add(self->metrics, METRIC_PEER_DROPPED, 1);
         if (forward_id_of(peer->content)) {
@@ -507,6 +542,7 @@ static void end_of_burst(peer_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     mind_pause(self, now_us - self->due_us, now_us);
+    contacts_ask_named(self, now_us, out);
     self->due_us = DEADLINE_NONE;
     for (size_t i = self->links.count; i > 0; i--) {
         look_at(self, &self->links.items[i - 1], now_us, out);
@@ -531,11 +567,15 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
     if (!self->started) {
         self->started = true;
         adopt(self, in->now_us, out);
+        if (self->cfg.conflict != CONFLICT_NONE) {
+            conflicts_stop(self, self->cfg.conflict, out);
+        }
     }
     if (!in->msg) {
         peer_report_unsent(self, out);
         end_of_burst(self, in->now_us, out);
         tell_common_level(self, out);
+        conflicts_end_turn(self, in->now_us, out);
         return;
     }
     switch (in->msg->kind) {
@@ -552,6 +592,8 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_VERDICT:
         join_verdicts_put(&self->verdicts, &in->msg->u.application, in->now_us);
         break;
+    case MSG_ROLE: conflicts_on_role(self, in->msg->u.role.leader != 0, in->now_us); break;
+    case MSG_CONFLICT: conflicts_stop(self, in->msg->u.conflict.own, out); break;
     case MSG_STOP: outbox_stopped(out); break;
     default: assert(!"a message that the wiring table does not send to peer");
     }

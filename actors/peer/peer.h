@@ -3,16 +3,18 @@
  *
  * In:  PEERS (replicator: who belongs to the cluster), PUBLISHED (applier: who was up once), APPLIED (applier: the
  *      feature level in force), PEER (election, replicator, lease, keeper: to be sent), FRAME (network: what came
- *      in), CLOSED (network: a connection has ended, or none can be made), VERDICT (replicator), STOP.
+ *      in), CLOSED (network: a connection has ended, or none can be made), VERDICT and CONFLICT (replicator), ROLE
+ *      (election), STOP.
  * Out: PEER (to whom the kind belongs, messages/peer_msg.h), PEER_STATUS and PEERS_LEVEL (gateways), PEER_ENDED
- *      (election), APPLICATION (replicator), LINK and FRAME (network).
+ *      (election), APPLICATION (replicator), LINK and FRAME (network), CONFLICT (gateways and maintenance; the
+ *      shell stores the one that it gets).
  *
  * What comes in is checked here, so that nobody behind it has to: cluster, receiver, membership, checksum.
  * Nothing is queued: a message that cannot be sent or passed on now is lost, and is said again.
  *
  * Who may speak: members; and *guests*, who say with a PING where they listen. A server must listen to a leader
  * that its own log does not know yet (Raft dissertation section 4.1), or it would never learn of it. Ids
- * whose removal is committed are refused, and told so once a second: their process then ends. Processes below the
+ * whose removal is committed are refused, and told so: their process then ends. Processes below the
  * feature level in force are refused, too, and hear nothing but PINGs: the later one that takes their place may
  * know this member by them alone. */
 #pragma once
@@ -36,6 +38,11 @@ typedef struct {
         *urls; /* where this member listens, until the log says so: NUL between them; borrowed */
     bool uses_join;         /* --join: `urls` stay in effect, because the log may be out of date */
     uint64_t founders_hash; /* identifies the list in --join; 0 without it */
+    bool are_urls_given;    /* `urls` are not just the default */
+    const char *name;       /* borrowed; may be NULL */
+    const bytes_t *named_urls; /* of the others in --join or --initial-cluster; borrowed, or NULL */
+    conflict_t conflict;       /* as recorded in the data directory */
+    bool has_run;              /* an earlier process of this member has seen an election */
     uint64_t heartbeat_us, election_timeout_us;
 } peer_cfg_t;
 
@@ -52,5 +59,7 @@ typedef enum {
 /* For the shell, which runs on the core's thread. */
 link_state_t peer_link_state(const peer_t *self, uint64_t member);
 bool peer_is_active(const peer_t *self, uint64_t member);
+/* Returns whether a failure of this link could explain why the member has no leader. */
+bool peer_needs_link(const peer_t *self, uint64_t member);
 /* The time between two connection attempts to a stalled member. */
 uint64_t peer_retry_interval_us(const peer_t *self);

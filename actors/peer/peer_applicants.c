@@ -45,11 +45,25 @@ static void follow_applicant(peer_t *self, const Quoral__JoinApplication *applic
 {
     const Quoral__ConfigurationMember *member = application->member;
     peer_link_t *link = application->has_log ? links_find(&self->links, member->id) : NULL;
-    if (link) {
+    if (link && !strays_is_reported(&self->conflicts, member->id, application->incarnation)) {
         bytes_t *urls = roster_join_urls(member->peer_urls, member->n_peer_urls);
         peer_follow_member(self, link, urls, now_us, out);
         bytes_unref(&urls);
     }
+}
+
+/* Only the process that holds a member's ID may change its entry. The link to a managed member follows it when it moves,
+ * so that process can prove itself by answering. A cluster in conflict admits nobody. */
+static bool may_apply(const peer_t *self, const Quoral__JoinApplication *application)
+{
+    const peer_link_t *link =
+        application->has_log ? links_find(&self->links, application->member->id) : NULL;
+    if (self->conflicts.own != CONFLICT_NONE) {
+        return false;
+    }
+    return !link || !link->is_member ||
+           (link->state == LINK_CONFIRMED ? link->incarnation == application->incarnation
+                                          : !link->is_managed);
 }
 
 static Quoral__JoinRequest *decode_request(const peer_frame_t *frame)
@@ -79,7 +93,9 @@ bool peer_on_join(peer_t *self, const peer_frame_t *frame, bytes_t **route_p, ui
         reply.verdict = (Quoral__JoinReply__Verdict)join_verdicts_take(
             &self->verdicts, bytes_slice(application), now_us, &reason);
         reply.reason = reason ? reason : reply.reason;
-        submit(self, application, out);
+        if (may_apply(self, request->application)) {
+            submit(self, application, out);
+        }
         bytes_unref(&application);
         follow_applicant(self, request->application, now_us, out);
     }

@@ -2,11 +2,13 @@
  *
  *     peer.c             lifecycle, links, membership, sending and timers
  *     peer_receive.c     validates incoming frames and routes them to other actors
- *     peer_applicants.c  answers processes that run with --join */
+ *     peer_applicants.c  answers processes that run with --join
+ *     peer_conflicts.h   finds second clusters and duplicate members */
 #pragma once
 
 #include "actors/peer/links.h"
 #include "actors/peer/peer.h"
+#include "actors/peer/peer_conflicts.h"
 #include "actors/peer/roster.h"
 #include "actors/peer/join_verdicts.h"
 #include "messages/log_limiter.h"
@@ -25,6 +27,12 @@ struct peer {
     roster_t committed; /* the newest committed configuration; its removals are final */
     bytes_t *published; /* ids of the members that have started at least once */
     bytes_t *own_urls;
+    bytes_t *name, *named_urls;
+    bytes_t *given_urls;            /* those in this member's flags, or NULL */
+    uint64_t voters[LIMIT_MEMBERS]; /* of the newest configuration */
+    size_t voter_count;
+    conflicts_t conflicts;
+    bool awaits_voters; /* since the start; see is_premature_campaign */
     join_verdicts_t verdicts;
     msg_t *unsent;  /* proposals that could not be sent, or NULL; bounded by the replicator */
     uint64_t level; /* the cluster's feature level; older processes are refused */

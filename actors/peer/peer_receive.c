@@ -10,8 +10,6 @@
 #include "messages/peer_codec.h"
 #include "messages/remedies.h"
 
-enum { NOTIFY_PAUSE_US = 1000000 };
-
 /* Counts the refusal, and returns whether it should be logged now. */
 static bool count_refusal(peer_t *self, const peer_frame_t *frame, const char *why, uint64_t now_us)
 {
@@ -80,13 +78,13 @@ static void on_who(const peer_t *self, bytes_t **route_p, outbox_t *out)
 }
 
 /* Notifies a member of its removal. It may have been down at the time, and would otherwise request votes forever (Raft
- * dissertation, 4.2.3). */
+ * dissertation, 4.2.3). Each of its PINGs gets a notice, so that one arrives before it campaigns. */
 static void notify_removed(peer_t *self, peer_link_t *link, uint64_t now_us, outbox_t *out)
 {
-    if (link->told_us == 0 || now_us - link->told_us >= NOTIFY_PAUSE_US) {
+    if (link->told_us == 0 || now_us - link->told_us >= self->ping_us / 2) {
         link->told_us = now_us;
         peer_msg_t *msg = peer_cluster_message(self);
-        if (self->configuration_is_committed) {
+        if (self->configuration_is_committed && self->conflicts.own == CONFLICT_NONE) {
             peer_send(self, link, msg, out);
         }
         peer_msg_free(&msg);
@@ -128,6 +126,9 @@ static void on_pong(const peer_t *self, peer_link_t *link, const peer_msg_t *pon
 {
     if (pong->u.ping.sent_us <= now_us) { /* otherwise this process never sent that PING */
         peer_observe_rtt(link->metrics, now_us - pong->u.ping.sent_us);
+        if (pong->u.ping.sent_us > link->answered_us) {
+            link->answered_us = pong->u.ping.sent_us;
+        }
         if (pong->u.ping.sent_us >= link->confirming_ping_us) {
             link->unconfirmed_bytes = 0;
         }
@@ -155,12 +156,12 @@ static void stop_as_removed(const peer_t *self, const roster_t *roster, uint64_t
 
 /* Handles an unsolicited CLUSTER. It means that this member was removed while it was down, or by a request that it
  * forwarded itself. */
-static void on_cluster(const peer_t *self, const peer_cluster_t *cluster, uint64_t now_us,
-                       outbox_t *out)
+static void on_cluster(peer_t *self, const peer_cluster_t *cluster, uint64_t now_us, outbox_t *out)
 {
     roster_t roster = {0};
     if (cluster->is_committed && roster_decode(&roster, bytes_slice(cluster->configuration)) == 0 &&
-        roster_has_removed(&roster, self->cfg.member_id)) {
+        roster_has_removed(&roster, self->cfg.member_id) &&
+        conflicts_accept_removal(self, &roster, now_us, out)) {
         stop_as_removed(self, &roster, now_us, out);
     }
     roster_deinit(&roster);
@@ -214,6 +215,7 @@ void peer_on_closed(peer_t *self, uint64_t member, uint64_t now_us, outbox_t *ou
         ping_check_restart(&link->check); /* A PONG may still be on its way. */
     }
     if (link) {
+        link->has_closed = true;
         link->level_is_known = false; /* the next process may run another version */
     }
     if (link && link->is_active && now_us - link->heard_us < PINGS_LOST * self->ping_us) {
@@ -289,6 +291,24 @@ static void record_activity(peer_t *self, peer_link_t *link, size_t bytes, uint6
     }
 }
 
+/* A member ID belongs to the process that answers at the member's address. Another process can take it only by answering
+ * there too, or once nobody does. Returns NULL if the sender has the ID, and otherwise the reason. */
+static const char *admit_process(peer_link_t *link, const peer_frame_t *frame, uint64_t now_us)
+{
+    peer_msg_t *pong = NULL;
+    if (frame->kind == PEER_PONG && peer_frame_decode(frame, &pong) == 0 &&
+        pong->u.ping.sent_us > link->answered_us && pong->u.ping.sent_us <= now_us) {
+        link->incarnation = frame->header.incarnation;
+    }
+    peer_msg_free(&pong);
+    if (link_is_held_by_other(link, frame->header.incarnation)) {
+        return "another process answers under the sender's member ID";
+    }
+    return link_admits(link, frame->header.incarnation)
+               ? NULL
+               : "the sender has restarted since it sent this message";
+}
+
 static void receive(peer_t *self, const peer_frame_t *frame, size_t bytes, uint64_t now_us,
                     outbox_t *out)
 {
@@ -303,9 +323,7 @@ static void receive(peer_t *self, const peer_frame_t *frame, size_t bytes, uint6
         why = "the sender has been removed";
     }
     bool replaces = !why && link_is_replaced(link, frame->header.incarnation);
-    if (!why && !link_admits(link, frame->header.incarnation)) {
-        why = "the sender has restarted since it sent this message";
-    }
+    why = why ? why : admit_process(link, frame, now_us);
     if (why) {
         if (count_refusal(self, frame, why, now_us)) {
             peer_log_refusal(&self->cfg, &self->committed, &frame->header, out);
@@ -334,7 +352,13 @@ void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *
     int rc = peer_frame_open(bytes_slice(frame->frame), self->cfg.level, &opened);
     if (rc) {
         refuse_unreadable(self, &opened, rc, now_us, out);
-    } else if (opened.kind == PEER_WHO) {
+        return;
+    }
+    if ((opened.kind == PEER_PING && conflicts_on_ping(self, &opened, now_us, out)) ||
+        self->conflicts.is_permanent) {
+        return;
+    }
+    if (opened.kind == PEER_WHO) {
         on_who(self, &frame->route, out);
     } else if (opened.kind == PEER_JOIN) {
         if (!peer_on_join(self, &opened, &frame->route, now_us, out)) {

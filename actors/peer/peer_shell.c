@@ -235,6 +235,9 @@ void peer_shell_network(void *shell, msg_t **msg_p)
 {
     if ((*msg_p)->kind == MSG_LINK) {
         on_link(shell, &(*msg_p)->u.link);
+    } else if ((*msg_p)->kind == MSG_CONFLICT) {
+        const peer_shell_t *self = shell;
+        self->cfg.store_conflict(self->cfg.conflict_context, (*msg_p)->u.conflict.own);
     } else {
         assert((*msg_p)->kind == MSG_FRAME);
         on_frame(shell, &(*msg_p)->u.frame);
@@ -365,7 +368,10 @@ static void mind_leader(peer_shell_t *self, uint64_t now_us)
     }
     for (size_t i = 0; i < self->count; i++) {
         const outbound_t *outbound = &self->dealers[i].outbound;
-        peer_probe_add_member(self->peer_probe, outbound->place, outbound->member, outbound->urls);
+        if (!self->cfg.peer || peer_needs_link(self->cfg.peer, outbound->member)) {
+            peer_probe_add_member(self->peer_probe, outbound->place, outbound->member,
+                                  outbound->urls);
+        }
     }
     peer_probe_begin(self->peer_probe, now_us);
 }

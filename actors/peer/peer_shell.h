@@ -24,6 +24,8 @@ typedef struct {
     void (*log)(void *context, log_level_t level, actor_id_t actor, const char *text,
                 const log_field_t *fields);
     void *log_context;
+    void (*store_conflict)(void *context, conflict_t conflict);
+    void *conflict_context;
     const metrics_t
         *election; /* whether there is a leader; NULL = nobody is told why there is none */
     const peer_cfg_t

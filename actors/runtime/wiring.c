@@ -131,7 +131,7 @@ const wiring_edge_t wiring_edges[] = {
      EDGE_FREE, 0, 0, "answers"},
 
     /* Other members. Messages to them and from them may be lost, but never wait: the sender repeats them. */
-    {ELECTION,   PEER,       MAILBOX_DATA,    {MSG_PEER},
+    {ELECTION,   PEER,       MAILBOX_DATA,    {MSG_PEER, MSG_ROLE},
      EDGE_FREE, 0, 0, "one message per member and phase of a term change"},
     {REPLICATOR, PEER,       MAILBOX_DATA,    {MSG_PEER, MSG_PEERS, MSG_VERDICT, MSG_CONFLICT},
      EDGE_KEEP, 4096, MB(64), "entries wait in the replicator's log; heartbeats are skipped"},

@@ -59,6 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     slice_t input = slice(data, len);
     quoral__join_reply__free_unpacked(join_reply_decode(input), NULL);
     quoral__configuration__free_unpacked(join_configuration_decode(input), NULL);
+    quoral__peer_claim__free_unpacked(join_claim_decode(input), NULL);
     Quoral__JoinRequest *request = join_request_decode(input);
     if (request && request->application) {
         bytes_t *encoded = join_message_encode(&request->application->base);

@@ -1,0 +1,75 @@
+/* Contacts are links to an address instead of a member. They carry only PINGs. A member ID cannot identify them, because
+ * a copy of a member has the ID of its original. */
+#include "actors/peer/peer_private.h"
+#include "base/hash.h"
+
+static slice_t take_url(slice_t *urls)
+{
+    slice_t url = slice(urls->data, strnlen((const char *)urls->data, urls->len));
+    *urls = slice_skip(*urls, url.len < urls->len ? url.len + 1 : url.len);
+    return url;
+}
+
+bool contacts_share_url(slice_t a, slice_t b)
+{
+    while (a.len > 0) {
+        slice_t url = take_url(&a);
+        for (slice_t rest = b; rest.len > 0;) {
+            if (slice_equal(url, take_url(&rest))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+peer_link_t *contacts_open(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out)
+{
+    uint64_t id = hash_slice_stable(urls) | 1;
+    peer_link_t *link = links_find(&self->links, id);
+    if (!link && urls.len > 0 && links_contacts(&self->links) < LIMIT_PEER_GUESTS) {
+        bytes_t *copy = bytes_new(urls.data, urls.len);
+        link = peer_add_link(self, id, copy, now_us, out);
+        link->is_contact = true;
+        bytes_unref(&copy);
+    }
+    if (!link || !link->is_contact) {
+        return NULL;
+    }
+    link->heard_us = now_us;
+    return link;
+}
+
+void contacts_ask(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out)
+{
+    peer_link_t *link = contacts_open(self, urls, now_us, out);
+    if (link) {
+        link->ask_until_us = now_us + CONFLICT_LEADERLESS * self->silent_us;
+    }
+}
+
+static bool is_member_at(const peer_t *self, slice_t url)
+{
+    for (size_t i = 0; i < self->links.count; i++) {
+        const peer_link_t *link = &self->links.items[i];
+        if (link->is_member && contacts_share_url(url, bytes_slice(link->urls))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A forced, restored or cloned member that is the only voter needs nobody, so nothing else would make it meet the cluster
+ * that it has left. */
+void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
+{
+    if (self->voter_count != 1 || self->voters[0] != self->cfg.member_id) {
+        return;
+    }
+    for (slice_t rest = bytes_slice(self->named_urls); rest.len > 0;) {
+        slice_t url = take_url(&rest);
+        if (!is_member_at(self, url)) {
+            contacts_ask(self, url, now_us, out);
+        }
+    }
+}

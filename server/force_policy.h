@@ -1,0 +1,26 @@
+/* force_policy: decides whether --force-new-cluster takes effect (docs/internals/conflicts.md). Pure. */
+#pragma once
+
+#include "base/bytes.h"
+#include "net/urls.h"
+
+/* A member that runs with the flag deletes NOTE_FORCED once it has lost its leader for this many election timeouts. */
+enum { FORCE_REARM_TIMEOUTS = 5 };
+
+typedef struct {
+    slice_t configuration; /* the newest in the member's log */
+    uint64_t member_id;
+    const urls_t *urls; /* the ones that it advertises; NULL if its flags do not say */
+    bool is_left_over;  /* NOTE_FORCED exists */
+    const uint64_t
+        *answering; /* the IDs under which processes of the same cluster answer; 0 is skipped */
+    size_t answering_count;
+} force_facts_t;
+
+typedef enum {
+    FORCE_APPLY,
+    FORCE_IGNORE, /* start as an ordinary member */
+    FORCE_REFUSE  /* do not start: this is a copy, which would take the place of its original */
+} force_decision_t;
+
+force_decision_t force_decide(const force_facts_t *facts);
