@@ -122,6 +122,11 @@ static void follow_quorum(void *context)
     force_flag_t *self = context;
     uint64_t now_us = clock_monotonic_us();
     if (metrics_get(self->election, METRIC_HAS_LEADER)) {
+        if (self->led_us == 0) {
+            log_write(self->cfg.log, LEVEL_WARN, LOG_HERE,
+                      "the cluster works; remove --force-new-cluster from this member's flags",
+                      NULL);
+        }
         self->led_us = now_us;
     }
     uint64_t limit_us = (uint64_t)self->cfg.options->election_ms * 1000 * FORCE_REARM_TIMEOUTS;

@@ -227,7 +227,7 @@ static void collect(cluster_t *self, size_t id)
         } else if (to == ACTOR_WAL_WRITER) {
             msg->kind = MSG_HS_DURABLE;
             post_inproc(self, id, &msg, self->rough ? 50000 : 5000);
-        } else if (to == ACTOR_PEER) {
+        } else if (msg->kind == MSG_PEER) {
             const msg_peer_t *peer = &msg->u.peer;
             check_vote(self, id, peer->member, peer->content);
             post_peer(self, id, peer->member - 1, peer->content->kind, peer->content);

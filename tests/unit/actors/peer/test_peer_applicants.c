@@ -163,6 +163,7 @@ static void expect_connected_to(core_test_t *test, const char *urls)
 TEST(a_link_follows_only_a_managed_member)
 {
     core_test_t test = start("1f 2f 3u /3");
+    peer_rig_wait_until(&test, TIMEOUT); /* The configured URLs have failed. */
     peer_rig_say_ping(&test, 3, "http://new:1");
     expect_connected_to(&test, "");
     peer_rig_say_ping(&test, 2, "http://new:1");
@@ -175,6 +176,7 @@ TEST(a_link_follows_only_a_managed_member)
 TEST(a_link_follows_the_application_of_a_running_member)
 {
     core_test_t test = start("1f 2f /2");
+    peer_rig_wait_until(&test, TIMEOUT); /* The configured URLs have failed. */
     for (int has_log = 0; has_log < 2; has_log++) {
         Quoral__JoinRequest request = QUORAL__JOIN_REQUEST__INIT;
         request.application = managed_sample_application("4", 0);
@@ -190,6 +192,7 @@ TEST(a_link_follows_the_application_of_a_running_member)
 TEST(a_working_link_stays_where_it_is)
 {
     core_test_t test = start("1f 2f /2");
+    peer_rig_say_ping(&test, 2, "http://new:1"); /* A clone may be heard before the first PONG. */
     peer_msg_t *pong = peer_msg_new(PEER_PONG, 0);
     pong->u.ping.sent_us = test.now_us;
     peer_rig_give(&test,
@@ -204,6 +207,7 @@ TEST(a_working_link_stays_where_it_is)
 TEST(a_link_returns_to_the_configured_urls_if_the_members_own_do_not_work)
 {
     core_test_t test = start("1f 2f /2");
+    peer_rig_wait_until(&test, TIMEOUT); /* The configured URLs have failed. */
     for (int i = 0; i < 12; i++) {
         peer_rig_say_ping(&test, 2, "http://stale:1");
         peer_rig_wait_until(&test, TIMEOUT / 4);
