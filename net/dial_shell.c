@@ -1,6 +1,5 @@
 #include "net/dial_shell.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/in.h>
@@ -13,8 +12,10 @@
 #include <unistd.h>
 
 #include "base/clock_shell.h"
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "net/hosts_shell.h"
+#include "net/name_cache_shell.h"
 
 enum { /* The same values as for peer connections without TLS (actors/peer/peer_socket_shell.c). */
        USER_TIMEOUT_MS = 5000,
@@ -22,7 +23,8 @@ enum { /* The same values as for peer connections without TLS (actors/peer/peer_
        KEEPALIVE_INTERVAL_S = 5,
        KEEPALIVE_PROBES = 3
 };
-enum { LOOKUP_BYTES = 8192 };
+enum { PARALLEL_LOOKUPS_MAX = 8 }; /* for one certificate; each takes a thread and a descriptor */
+enum { SOURCE_CHECK_MAX_US = 10000000 }; /* the other member has given up by then */
 
 static void set(int fd, int level, int option, int value)
 {
@@ -70,24 +72,21 @@ static int connect_to(const struct addrinfo *info, uint64_t timeout_us, int *err
     return *error ? -1 : fd;
 }
 
-int dial(const char *host, const char *port, uint64_t timeout_us, char **why_p)
+int dial(const char *address, const char *port, uint64_t timeout_us, char **why_p)
 {
-    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST};
     struct addrinfo *found = NULL;
-    int fd = -1;
+    int rc = getaddrinfo(address, port, &hints, &found);
+    if (rc) {
+        *why_p = xstrdup(gai_strerror(rc));
+        return -1;
+    }
     int error = 0;
-    int rc = hosts_getaddrinfo(host, port, &hints, &found);
-    *why_p = rc ? xasprintf("%s cannot be resolved: %s", host, gai_strerror(rc)) : NULL;
-    for (const struct addrinfo *info = found; info && fd < 0; info = info->ai_next) {
-        fd = connect_to(info, timeout_us, &error);
-    }
-    if (found) {
-        freeaddrinfo(found);
-    }
+    int fd = connect_to(found, timeout_us, &error);
+    freeaddrinfo(found);
+    *why_p = fd < 0 ? xstrdup(strerror(error)) : NULL;
     if (fd >= 0) {
         dial_set_socket_options(fd);
-    } else if (!*why_p) {
-        *why_p = xstrdup(strerror(error));
     }
     return fd;
 }
@@ -113,30 +112,6 @@ static bool is_one_of(const char *names, const char *name)
     return false;
 }
 
-static bool has_reverse_name(const char *names, const struct sockaddr_storage *address)
-{
-    const void *bytes = &((const struct sockaddr_in *)address)->sin_addr;
-    socklen_t len = sizeof(struct in_addr);
-    struct hostent entry;
-    struct hostent *found = NULL;
-    char buffer[LOOKUP_BYTES];
-    int error = 0;
-    if (address->ss_family == AF_INET6) {
-        bytes = &((const struct sockaddr_in6 *)address)->sin6_addr;
-        len = sizeof(struct in6_addr);
-    }
-    if (gethostbyaddr_r(bytes, len, address->ss_family, &entry, buffer, sizeof buffer, &found,
-                        &error) != 0 ||
-        !found) {
-        return false;
-    }
-    bool is_found = is_one_of(names, found->h_name);
-    for (char **alias = found->h_aliases; *alias && !is_found; alias++) {
-        is_found = is_one_of(names, *alias);
-    }
-    return is_found;
-}
-
 /* gethostbyaddr_r reads only the first line of /etc/hosts that has the address. */
 static bool is_named_in_hosts_file(const char *names, const char *address)
 {
@@ -152,60 +127,68 @@ static bool is_named_in_hosts_file(const char *names, const char *address)
     return is_found;
 }
 
-static bool is_same(const struct sockaddr *a, const struct sockaddr_storage *b)
-{
-    if (a->sa_family != b->ss_family) {
-        return false;
-    }
-    return a->sa_family == AF_INET
-               ? ((const struct sockaddr_in *)a)->sin_addr.s_addr ==
-                     ((const struct sockaddr_in *)b)->sin_addr.s_addr
-               : memcmp(&((const struct sockaddr_in6 *)a)->sin6_addr,
-                        &((const struct sockaddr_in6 *)b)->sin6_addr, sizeof(struct in6_addr)) == 0;
-}
+typedef struct {
+    const char *names, *address;
+    uint64_t since_us;
+    uint64_t check_us; /* DEADLINE_NONE once all lookups have finished */
+    char *why;
+} source_check_t;
 
-/* Returns whether `name` resolves to `address`. If the lookup fails, it replaces *why_p with the error. */
-static bool resolves_to(const char *name, const struct sockaddr_storage *address, char **why_p)
+static bool has_reverse_name(source_check_t *check)
 {
-    const struct addrinfo hints = {.ai_family = address->ss_family, .ai_socktype = SOCK_STREAM};
-    struct addrinfo *found = NULL;
-    int rc = hosts_getaddrinfo(name, NULL, &hints, &found);
+    name_answer_t found = name_cache_names(check->address, check->since_us);
     bool is_found = false;
-    if (rc) {
-        free(*why_p);
-        *why_p =
-            xasprintf("lookup %s: %s", name, rc == EAI_NONAME ? "no such host" : gai_strerror(rc));
-        return false;
+    for (size_t i = 0; i < found.count && !is_found; i++) {
+        is_found = is_one_of(check->names, found.items[i]);
     }
-    for (const struct addrinfo *info = found; info && !is_found; info = info->ai_next) {
-        is_found = is_same(info->ai_addr, address);
-    }
-    freeaddrinfo(found);
+    check->check_us = earlier(check->check_us, found.check_us);
+    name_answer_deinit(&found);
     return is_found;
 }
 
-char *dial_check_source_address(const char *names, const char *address)
+static bool has_forward_name(source_check_t *check)
 {
-    struct sockaddr_storage source = {.ss_family = AF_INET};
-    char *why = xstrdup("");
     bool is_found = false;
-    if (inet_pton(AF_INET, address, &((struct sockaddr_in *)&source)->sin_addr) != 1) {
-        source.ss_family = AF_INET6;
-        if (inet_pton(AF_INET6, address, &((struct sockaddr_in6 *)&source)->sin6_addr) != 1) {
-            return why;
-        }
-    }
-    is_found = is_named_in_hosts_file(names, address) || has_reverse_name(names, &source);
-    while (*names && !is_found) {
+    size_t pending = 0;
+    for (const char *names = check->names; *names && !is_found && pending < PARALLEL_LOOKUPS_MAX;) {
         size_t len = strcspn(names, ",");
         char *name = xstrndup(names, len);
-        is_found = *name && *name != '*' && resolves_to(name, &source, &why);
+        if (*name && *name != '*') {
+            name_answer_t found = name_cache_addresses(name, check->since_us);
+            is_found = name_answer_find(&found, check->address) < found.count;
+            pending += found.is_pending;
+            check->check_us = earlier(check->check_us, found.check_us);
+            if (found.status && !found.is_pending) {
+                free(check->why);
+                check->why = xasprintf("lookup %s: %s", name,
+                                       found.status == EAI_NONAME ? "no such host"
+                                                                  : gai_strerror(found.status));
+            }
+            name_answer_deinit(&found);
+        }
         free(name);
         names += len + (names[len] == ',');
     }
-    if (is_found) {
-        free(why);
-        why = NULL;
+    return is_found;
+}
+
+/* A match with a cached answer suffices, so that members can reconnect while DNS is slow or down. A refusal needs new
+ * answers. The lookups run in parallel, because the other member waits only a few seconds. */
+char *dial_check_source_address(const char *names, const char *address)
+{
+    if (is_named_in_hosts_file(names, address)) {
+        return NULL;
     }
-    return why;
+    source_check_t check = {.names = names, .address = address, .since_us = clock_monotonic_us()};
+    while (check.check_us < check.since_us + SOURCE_CHECK_MAX_US) {
+        (void)poll(NULL, 0, clock_poll_ms(check.check_us));
+        check.check_us = DEADLINE_NONE;
+        if (has_reverse_name(&check) || has_forward_name(&check)) {
+            free(check.why);
+            return NULL;
+        }
+    }
+    return check.why
+               ? check.why
+               : xstrdup(check.check_us == DEADLINE_NONE ? "" : "the name server does not answer");
 }

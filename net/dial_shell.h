@@ -1,12 +1,12 @@
-/* dial: connects to a host over TCP, trying each of its addresses in turn. The functions block; they use sockets, the
- * resolver and the clock. */
+/* dial: connects to an IP address over TCP, and checks where a connection comes from. The functions block; they use
+ * sockets, the name cache and the clock. */
 #pragma once
 
 #include <stdint.h>
 
 /* Returns a non-blocking socket that detects a dead peer within seconds. On failure, returns -1 and sets *why_p to an
- * error that the caller frees. The timeout applies to each address, and does not include the name lookup. */
-int dial(const char *host, const char *port, uint64_t timeout_us, char **why_p);
+ * error that the caller frees. */
+int dial(const char *address, const char *port, uint64_t timeout_us, char **why_p);
 /* Sets the options of dial() on an accepted socket: TCP_NODELAY, keepalive and the user timeout. */
 void dial_set_socket_options(int fd);
 /* Checks whether `address` belongs to one of the host names in `names` ("a,*.b"), by reverse or forward lookup. Returns

@@ -8,6 +8,7 @@
 
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
+#include "net/name_cache_shell.h"
 
 enum { RETRY_INTERVAL_MS = 1000, TIMEOUT_US = 30000000 }; /* etcd's values */
 
@@ -21,6 +22,7 @@ struct resolver {
     host_lookup_t names;
     resolver_warn_t warn;
     void *context;
+    uint64_t since_us;    /* older answers in the name cache are not used */
     uint64_t deadline_us; /* 0 before the first retry */
     cached_host_t *hosts;
     size_t count, capacity;
@@ -50,26 +52,22 @@ static cached_host_t list_interfaces(void)
     return entry;
 }
 
-static cached_host_t resolve(const char *host)
+static cached_host_t resolve(const char *host, uint64_t since_us)
 {
-    /* With these hints, all results are IPv6 or IPv4-mapped addresses. */
-    const struct addrinfo hints = {
-        .ai_family = AF_INET6, .ai_socktype = SOCK_STREAM, .ai_flags = AI_V4MAPPED | AI_ALL};
-    struct addrinfo *found = NULL;
-    cached_host_t entry = {.host = xstrdup(host),
-                           .status = getaddrinfo(host, NULL, &hints, &found)};
-    if (entry.status != 0) {
-        return entry;
+    name_answer_t found = name_cache_addresses(host, since_us);
+    while (found.is_pending) {
+        (void)poll(NULL, 0, clock_poll_ms(found.check_us));
+        name_answer_deinit(&found);
+        found = name_cache_addresses(host, since_us);
     }
+    cached_host_t entry = {.host = xstrdup(host), .status = found.status};
     host_addresses_t *addresses = &entry.addresses;
-    size_t capacity = 0;
-    for (const struct addrinfo *info = found; info; info = info->ai_next) {
-        const struct sockaddr_in6 *address = (const void *)info->ai_addr;
-        addresses->items =
-            xgrow(addresses->items, &capacity, addresses->count + 1, sizeof *addresses->items);
-        addresses->items[addresses->count++] = address->sin6_addr;
+    addresses->items = xcalloc(found.count + 1, sizeof *addresses->items);
+    for (size_t i = 0; i < found.count; i++) {
+        found.items[i][strcspn(found.items[i], "%")] = '\0'; /* drops an IPv6 zone */
+        addresses->count += host_parse_address(found.items[i], &addresses->items[addresses->count]);
     }
-    freeaddrinfo(found);
+    name_answer_deinit(&found);
     return entry;
 }
 
@@ -82,7 +80,7 @@ static host_addresses_t lookup(void *context, const char *host)
         }
     }
     self->hosts = xgrow(self->hosts, &self->capacity, self->count + 1, sizeof *self->hosts);
-    self->hosts[self->count] = *host ? resolve(host) : list_interfaces();
+    self->hosts[self->count] = *host ? resolve(host, self->since_us) : list_interfaces();
     return self->hosts[self->count++].addresses;
 }
 
@@ -98,8 +96,10 @@ static void clear_cache(resolver_t *self)
 resolver_t *resolver_new(resolver_warn_t warn, void *context)
 {
     resolver_t *self = xcalloc(1, sizeof *self);
-    *self = (resolver_t){
-        .names = {.lookup = lookup, .context = self}, .warn = warn, .context = context};
+    *self = (resolver_t){.names = {.lookup = lookup, .context = self},
+                         .warn = warn,
+                         .context = context,
+                         .since_us = clock_monotonic_us()};
     return self;
 }
 
@@ -146,5 +146,6 @@ bool resolver_retry(resolver_t *self, char **error_p)
     *error_p = NULL;
     clear_cache(self);
     (void)poll(NULL, 0, RETRY_INTERVAL_MS);
+    self->since_us = clock_monotonic_us();
     return true;
 }

@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 
-#include "actors/peer/endpoint.h"
 #include "actors/peer/peer_join_shell.h"
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
@@ -55,8 +54,6 @@ static size_t ask_members(const node_join_cfg_t *cfg, uint64_t cluster_id, slice
     }
     const join_question_t question = {.urls = urls,
                                       .count = count,
-                                      .names_are_ipv6 =
-                                          endpoint_names_are_ipv6(&cfg->options->listen_peer),
                                       .curve = cfg->curve,
                                       .relay = cfg->relay,
                                       .timeout_us = ASK_US,

@@ -3,18 +3,17 @@
 #include <stdlib.h>
 
 #include "actors/peer/contact_shell.h"
-#include "actors/peer/endpoint.h"
 #include "base/clock_shell.h"
 #include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
+#include "net/name_cache_shell.h"
 #include "server/log/notify_shell.h"
-#include "server/name_lookup_shell.h"
 
 enum {
     RECONNECT_MAX_MS = 400,   /* bounds the delay until a new founder is seen */
-    LOOKUP_PAUSE_US = 400000, /* between two lookups of a name */
+    NEXT_ADDRESS_US = 200000, /* the shortest time between attempts at two addresses of a name */
     STALE_US = 1000000,       /* a name is resolved again if it does not answer for this long */
     /* A connection without replies is replaced after this long, because it may be half open. It is longer than a TLS
      * relay waits for a connection or a greeting. */
@@ -32,10 +31,8 @@ enum {
 
 typedef struct {
     char *url;
-    contact_t contact;        /* zeroed while the name in `url` has no address */
-    bool has_name;            /* the URL is resolved here, and not by the TLS relay */
-    char *lookup_error;       /* of the latest lookup, or NULL */
-    uint64_t lookup_due_us;   /* DEADLINE_NONE while one is running */
+    contact_t contact; /* zeroed while the name in `url` has no address */
+    name_answer_t addresses;
     const char *last_refusal; /* of the previous connection */
     bytes_t *unsent;          /* the latest request, if there was no connection for it */
     uint64_t opened_us, asked_us;
@@ -70,15 +67,12 @@ joiner_shell_t *joiner_shell_new(const joiner_shell_cfg_t *cfg, joiner_cfg_t joi
     joiner.seed = clock_random_seed();
     joiner.election_timeout_us = (uint64_t)options->election_ms * 1000;
     joiner_shell_t *self = xcalloc(1, sizeof *self);
-    *self =
-        (joiner_shell_t){.cfg = *cfg,
-                         .env = {.names_are_ipv6 = endpoint_names_are_ipv6(&options->listen_peer),
-                                 .curve = cfg->curve,
-                                 .relay = cfg->relay,
-                                 .reconnect_max_ms = RECONNECT_MAX_MS},
-                         .sender = joiner.member_id ? joiner.member_id : clock_random_seed() | 1,
-                         .started_us = clock_monotonic_us(),
-                         .repeat_us = REPEAT_US};
+    *self = (joiner_shell_t){
+        .cfg = *cfg,
+        .env = {.curve = cfg->curve, .relay = cfg->relay, .reconnect_max_ms = RECONNECT_MAX_MS},
+        .sender = joiner.member_id ? joiner.member_id : clock_random_seed() | 1,
+        .started_us = clock_monotonic_us(),
+        .repeat_us = REPEAT_US};
     self->joiner = joiner_new(&joiner, self->started_us);
     return self;
 }
@@ -87,7 +81,7 @@ static void remove_target(joiner_shell_t *self, size_t index)
 {
     contact_deinit(&self->targets[index].contact);
     bytes_unref(&self->targets[index].unsent);
-    free(self->targets[index].lookup_error);
+    name_answer_deinit(&self->targets[index].addresses);
     free(self->targets[index].url);
     self->targets[index] = self->targets[--self->count];
 }
@@ -112,13 +106,12 @@ void joiner_shell_destroy(joiner_shell_t **self_p)
 
 /* ---- requests ---- */
 
-/* `address` may belong to the connection that this replaces. */
 static void reconnect(const joiner_shell_t *self, join_target_t *target, const char *address,
                       uint64_t now_us)
 {
     contact_t previous = target->contact;
     contact_close(&previous);
-    contact_init(&target->contact, &self->env, target->url, address, 0);
+    contact_init(&target->contact, &self->env, target->url, address);
     target->last_refusal = previous.refusal;
     target->opened_us = now_us;
     contact_deinit(&previous);
@@ -129,42 +122,30 @@ static bool is_stale(const join_target_t *target, uint64_t now_us)
     return target->heard_us == 0 || now_us - target->heard_us >= STALE_US;
 }
 
-/* Resolves the name again while it does not answer. */
-static void start_lookup(const joiner_shell_t *self, join_target_t *target, uint64_t now_us)
+/* While the URL does not answer, resolves its name again and tries its addresses in turn. */
+static void keep_connected(const joiner_shell_t *self, join_target_t *target, uint64_t now_us)
 {
-    if (target->has_name && is_stale(target, now_us) && now_us >= target->lookup_due_us) {
-        target->lookup_due_us = DEADLINE_NONE;
-        name_lookup_start(self->cfg.lookups, target->url, self->env.names_are_ipv6);
+    name_answer_t *addresses = &target->addresses;
+    const contact_t *contact = &target->contact;
+    addresses->check_us = DEADLINE_NONE;
+    if (!is_stale(target, now_us)) {
+        return;
     }
-}
-
-/* Follows the name to its new address. */
-static void finish_lookup(const joiner_shell_t *self, join_target_t *target,
-                          const name_lookup_t *lookup, uint64_t now_us)
-{
-    free(target->lookup_error);
-    target->lookup_error = lookup->error ? xstrdup(lookup->error) : NULL;
-    const char *current = target->contact.address;
-    if (lookup->address && (!current || strcmp(current, lookup->address) != 0)) {
-        reconnect(self, target, lookup->address, now_us);
-    } else if (!lookup->address && is_stale(target, now_us)) {
+    name_answer_deinit(addresses);
+    *addresses = name_cache_url_addresses(target->url, name_cache_recent_us());
+    size_t current = name_answer_find(addresses, contact->address);
+    uint64_t active_us =
+        target->heard_us > target->opened_us ? target->heard_us : target->opened_us;
+    uint64_t patience_us = contact->refusal ? REFUSED_US : SILENT_US;
+    if (!contact->socket || (contact->has_failed && addresses->count > 1)) {
+        patience_us = NEXT_ADDRESS_US;
+    }
+    if (addresses->count == 0) {
         contact_deinit(&target->contact); /* another machine may get the old address */
-    }
-    target->lookup_due_us = now_us + LOOKUP_PAUSE_US;
-}
-
-/* A result is dropped if its target has been removed meanwhile. */
-static void take_lookups(joiner_shell_t *self, uint64_t now_us)
-{
-    background_job_t *job = NULL;
-    while ((job = background_jobs_take_finished(self->cfg.lookups))) {
-        const name_lookup_t *lookup = (const name_lookup_t *)job;
-        for (size_t i = 0; i < self->count; i++) {
-            if (strcmp(self->targets[i].url, lookup->url) == 0) {
-                finish_lookup(self, &self->targets[i], lookup, now_us);
-            }
-        }
-        job->destroy(job);
+    } else if (current == addresses->count) {
+        reconnect(self, target, addresses->items[0], now_us);
+    } else if (now_us - active_us >= patience_us) {
+        reconnect(self, target, addresses->items[(current + 1) % addresses->count], now_us);
     }
 }
 
@@ -175,26 +156,9 @@ static join_target_t *find_target(joiner_shell_t *self, const char *url)
             return &self->targets[i];
         }
     }
-    char *endpoint = endpoint_of(url);
     self->targets = xgrow(self->targets, &self->capacity, self->count + 1, sizeof *self->targets);
-    self->targets[self->count] = (join_target_t){
-        .url = xstrdup(url), .has_name = endpoint && !endpoint_is_address(endpoint)};
-    free(endpoint);
+    self->targets[self->count] = (join_target_t){.url = xstrdup(url)};
     return &self->targets[self->count++];
-}
-
-static join_target_t *connect_to(joiner_shell_t *self, const char *url, uint64_t now_us)
-{
-    join_target_t *target = find_target(self, url);
-    start_lookup(self, target, now_us);
-    const char *address = target->has_name ? target->contact.address : url;
-    uint64_t active_us =
-        target->heard_us > target->opened_us ? target->heard_us : target->opened_us;
-    uint64_t patience_us = target->contact.refusal ? REFUSED_US : SILENT_US;
-    if (address && (!target->contact.socket || now_us - active_us >= patience_us)) {
-        reconnect(self, target, address, now_us);
-    }
-    return target;
 }
 
 static void send_unsent(const joiner_shell_t *self, join_target_t *target)
@@ -208,7 +172,8 @@ static void send_unsent(const joiner_shell_t *self, join_target_t *target)
 
 static void send_request(joiner_shell_t *self, const joiner_action_t *action, uint64_t now_us)
 {
-    join_target_t *target = connect_to(self, action->url, now_us);
+    join_target_t *target = find_target(self, action->url);
+    keep_connected(self, target, now_us);
     target->asked_us = now_us;
     bytes_unref(&target->unsent);
     target->unsent = bytes_ref(action->bytes);
@@ -306,16 +271,14 @@ void joiner_shell_log_wait(log_t *log, const char *reason, const char *unreachab
     buf_deinit(&words);
 }
 
-/* Returns why the target does not answer, or NULL if only contact_explain can tell. */
-static const char *known_reason(const join_target_t *target)
+/* Returns why the target does not answer, which the caller frees, or NULL if only contact_explain can tell. */
+static char *known_reason(const join_target_t *target)
 {
-    if (target->lookup_error) {
-        return target->lookup_error;
-    }
     if (!target->contact.address) {
-        return "the name server has not answered yet";
+        return name_answer_explain(&target->addresses, target->url);
     }
-    return target->contact.refusal ? target->contact.refusal : target->last_refusal;
+    const char *refusal = target->contact.refusal ? target->contact.refusal : target->last_refusal;
+    return refusal ? xstrdup(refusal) : NULL;
 }
 
 /* Returns why some URLs do not answer, or NULL if all do. The caller frees it. */
@@ -330,9 +293,10 @@ static char *explain_silence(const joiner_shell_t *self, uint64_t now_us)
         if (target->heard_us != 0 && target->heard_us + REPEAT_US >= now_us) {
             continue;
         }
-        const char *known = known_reason(target);
+        char *known = known_reason(target);
         if (known) {
             buf_printf(&text, "%s%s: %s", text.len ? "; " : "", target->url, known);
+            free(known);
         } else {
             unknown[count++] = &target->contact;
         }
@@ -381,24 +345,23 @@ static void log_progress(joiner_shell_t *self, uint64_t now_us)
 /* Returns false if the shell has to stop. */
 static bool sleep_until_input(joiner_shell_t *self)
 {
-    self->items = xgrow(self->items, &self->item_capacity, self->count + 3, sizeof *self->items);
+    self->items = xgrow(self->items, &self->item_capacity, self->count + 2, sizeof *self->items);
     int count = 0;
     self->items[count++] = (zmq_pollitem_t){.fd = self->cfg.stop_fd, .events = ZMQ_POLLIN};
-    self->items[count++] =
-        (zmq_pollitem_t){.fd = background_jobs_fd(self->cfg.lookups), .events = ZMQ_POLLIN};
+    uint64_t due_us = earlier(joiner_deadline(self->joiner), clock_monotonic_us() + SLEEP_MAX_US);
     if (self->cfg.inbound) {
         self->items[count++] = (zmq_pollitem_t){.socket = zsock_resolve(self->cfg.inbound->router),
                                                 .events = ZMQ_POLLIN};
     }
     for (size_t i = 0; i < self->count; i++) {
         const join_target_t *target = &self->targets[i];
+        due_us = earlier(due_us, target->addresses.check_us);
         if (target->contact.socket) {
             self->items[count++] =
                 (zmq_pollitem_t){.socket = zsock_resolve(target->contact.socket),
                                  .events = target->unsent ? ZMQ_POLLIN | ZMQ_POLLOUT : ZMQ_POLLIN};
         }
     }
-    uint64_t due_us = earlier(joiner_deadline(self->joiner), clock_monotonic_us() + SLEEP_MAX_US);
     (void)zmq_poll(self->items, count, clock_poll_ms(due_us));
     return self->items[0].revents == 0;
 }
@@ -409,10 +372,9 @@ static void take_input(joiner_shell_t *self)
     if (self->cfg.inbound) {
         serve_listeners(self);
     }
-    take_lookups(self, now_us);
     for (size_t i = self->count; i-- > 0;) {
         receive_replies(self, &self->targets[i], now_us);
-        start_lookup(self, &self->targets[i], now_us);
+        keep_connected(self, &self->targets[i], now_us);
         send_unsent(self, &self->targets[i]);
         if (now_us - self->targets[i].asked_us >= UNUSED_US) {
             remove_target(self, i);

@@ -2,7 +2,6 @@
 #pragma once
 
 #include "actors/peer/inbound_shell.h"
-#include "base/background_jobs_shell.h"
 #include "server/joiner.h"
 #include "server/log/log_shell.h"
 #include "server/options/options.h"
@@ -17,8 +16,6 @@ typedef struct {
     log_t *log;
     curve_domain_t *curve; /* for peers; NULL without CURVE */
     tls_relay_t *relay;
-    /* For name lookups only. Create it at startup, because a running member may have no free descriptor. */
-    background_jobs_t *lookups;
     inbound_t *inbound; /* the open peer listeners; NULL if the peer actor has them */
     int stop_fd;        /* readable when the shell has to stop; -1 if it never has to */
 } joiner_shell_cfg_t;

@@ -71,7 +71,6 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
                                     .log = cfg->log,
                                     .curve = cfg->curve,
                                     .relay = cfg->relay,
-                                    .lookups = background_jobs_new(),
                                     .inbound = cfg->inbound,
                                     .stop_fd = -1};
     joiner_shell_t *shell =
@@ -89,7 +88,6 @@ char *node_join(const node_join_cfg_t *cfg, const node_join_damage_t *damage,
     bytes_unref(&evidence);
     error = run_joiner(cfg, shell, result);
     joiner_shell_destroy(&shell);
-    background_jobs_destroy(&shell_cfg.lookups);
     return error;
 }
 

@@ -8,7 +8,6 @@
 #include "actors/auth/auth.h"
 #include "actors/curve/curve_shell.h"
 #include "actors/gateway/gateway_shell.h"
-#include "actors/peer/endpoint.h"
 #include "actors/peer/peer_shell.h"
 #include "actors/runtime/actor_shell.h"
 #include "actors/runtime/wiring.h"
@@ -223,7 +222,6 @@ static peer_shell_t *new_peer_shell(node_t *self, const cores_t *cores)
     peer_shell_cfg_t cfg = {.peer = cores->actors[ACTOR_PEER].core,
                             .metrics = &self->metrics[ACTOR_PEER],
                             .by_member = &self->peer_metrics,
-                            .names_are_ipv6 = endpoint_names_are_ipv6(&self->options->listen_peer),
                             .curve = curve_domain(self->curve, CURVE_PEER),
                             .relay = self->peer_relay,
                             .log = log_for_actor,

@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "actors/peer/endpoint.h"
 #include "actors/peer/peer_join_shell.h"
 #include "actors/peer/roster.h"
 #include "actors/runtime/wiring.h"
@@ -22,11 +21,6 @@
 #include "store/wal/wal_dir.h"
 
 enum { BOOTSTRAPPED_US = 1000000, JOIN_US = 5000000 };
-
-static bool names_are_ipv6(const node_wal_cfg_t *cfg)
-{
-    return endpoint_names_are_ipv6(&cfg->options->listen_peer);
-}
 
 /* ---- bootstrapping a new cluster ---- */
 
@@ -101,7 +95,6 @@ static char *check_not_bootstrapped(const node_wal_cfg_t *cfg, const bootstrap_t
     const char **urls = bootstrap_other_urls(bootstrap, &count);
     const join_question_t question = {.urls = urls,
                                       .count = count,
-                                      .names_are_ipv6 = names_are_ipv6(cfg),
                                       .curve = cfg->curve,
                                       .relay = cfg->relay,
                                       .timeout_us = BOOTSTRAPPED_US,
@@ -158,7 +151,6 @@ static char *query_cluster(const node_wal_cfg_t *cfg, const join_context_t *join
     const char **urls = bootstrap_other_urls(bootstrap, &count);
     const join_question_t question = {.urls = urls,
                                       .count = count,
-                                      .names_are_ipv6 = names_are_ipv6(cfg),
                                       .curve = cfg->curve,
                                       .relay = cfg->relay,
                                       .timeout_us = JOIN_US,

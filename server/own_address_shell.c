@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "actors/curve/keys_dir_shell.h"
-#include "actors/peer/endpoint.h"
 #include "actors/peer/peer_join_shell.h"
 #include "base/clock_shell.h"
 #include "base/deadline.h"
@@ -77,8 +76,6 @@ static bool is_cluster_running(const own_address_cfg_t *cfg, const options_t *op
     }
     const join_question_t question = {.urls = urls,
                                       .count = founders->count,
-                                      .names_are_ipv6 =
-                                          endpoint_names_are_ipv6(&options->listen_peer),
                                       .curve = cfg->curve,
                                       .relay = cfg->relay,
                                       .timeout_us = ASK_US,

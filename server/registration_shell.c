@@ -88,7 +88,6 @@ char *registration_start(const node_join_cfg_t *cfg, const wal_recovered_t *reco
                                             .log = cfg->log,
                                             .curve = cfg->curve,
                                             .relay = cfg->relay,
-                                            .lookups = background_jobs_new(),
                                             .stop_fd = stop_fd},
                                   .joiner = {.mode = JOINER_REGISTERING,
                                              .incarnation = incarnation,
@@ -112,7 +111,6 @@ void registration_destroy(join_registration_t **self_p)
     eventfd_write(self->shell.stop_fd, 1);
     pthread_join(self->thread, NULL);
     close(self->shell.stop_fd);
-    background_jobs_destroy(&self->shell.lookups);
     bytes_unref(&self->configuration);
     free(self->refusal);
     free(self);

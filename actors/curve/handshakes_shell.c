@@ -140,10 +140,6 @@ bool handshakes_take(handshakes_t *self, zsock_t *monitor, handshakes_side_t sid
             news->closed = true;
             continue;
         }
-        if (event == ZMQ_EVENT_CONNECT_DELAYED) {
-            news->is_connecting = true;
-            continue;
-        }
         if (side == HANDSHAKES_SERVER && event == ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL &&
             handshakes_take_excuse(self)) {
             continue;

@@ -45,8 +45,6 @@ typedef struct {
                     the same key again and again when it was closed upon */
     bool
         closed; /* if ZMQ_EVENT_DISCONNECTED and _CLOSED are watched: a connection has ended, or none could be made */
-    bool
-        is_connecting; /* if ZMQ_EVENT_CONNECT_DELAYED is watched: the name was resolved and a SYN was sent */
     /* Set by a caller that watches ZMQ_EVENT_ACCEPTED and _DISCONNECTED: called for each, with the descriptor. */
     void (*connection)(void *context, unsigned fd, bool is_open);
     void *context;

@@ -23,23 +23,21 @@ static bool set_keys(contact_t *self)
     return false;
 }
 
-void contact_init(contact_t *self, const contact_env_t *env, const char *url, const char *address,
-                  size_t place)
+void contact_init(contact_t *self, const contact_env_t *env, const char *url, const char *address)
 {
-    char *endpoint = endpoint_of(address);
+    char *endpoint = endpoint_of(url);
     *self = (contact_t){.env = env,
                         .url = xstrdup(url),
                         .address = xstrdup(address),
                         .socket = endpoint ? peer_socket_new(ZMQ_DEALER) : NULL};
     if (self->socket) {
-        peer_socket_place(self->socket, place);
+        peer_socket_place(self->socket, 0);
         zsock_set_immediate(self->socket, 1);
         zsock_set_reconnect_ivl_max(self->socket, env->reconnect_max_ms);
-        zsock_set_ipv6(self->socket, endpoint_is_ipv6(endpoint, env->names_are_ipv6));
         self->monitor =
             handshakes_watch(self->socket, ZMQ_EVENT_CONNECTED | ZMQ_EVENT_CLOSED |
                                                ZMQ_EVENT_CONNECT_RETRIED | HANDSHAKES_EVENTS);
-        if (!set_keys(self) || !peer_socket_connect(self->socket, endpoint, env->relay)) {
+        if (!set_keys(self) || !peer_socket_connect(self->socket, url, address, env->relay)) {
             contact_close(self);
         }
     }
@@ -112,7 +110,8 @@ peer_msg_t *contact_receive(contact_t *self, peer_header_t *header)
 
 static char *known_reason(const contact_t *self)
 {
-    char *why = self->env->relay ? tls_relay_last_error(self->env->relay, self->url) : NULL;
+    char *why =
+        self->env->relay ? tls_relay_last_error(self->env->relay, self->url, self->address) : NULL;
     if (why || self->refusal) {
         return why ? why : xstrdup(self->refusal);
     }
@@ -128,10 +127,11 @@ void contact_explain(const contact_t *const *contacts, size_t count, char **why)
     for (size_t i = 0; i < count; i++) {
         why[i] = known_reason(contacts[i]);
         if (!why[i]) {
-            unreached[unknown++].url = contacts[i]->address;
+            unreached[unknown++] =
+                (reach_t){.url = contacts[i]->url, .address = contacts[i]->address};
         }
     }
-    reach_try(unreached, unknown, count > 0 && contacts[0]->env->names_are_ipv6, REACH_US);
+    reach_try(unreached, unknown, REACH_US);
     for (size_t i = 0, next = 0; i < count; i++) {
         if (!why[i]) {
             char *found = unreached[next++].why;

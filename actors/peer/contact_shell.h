@@ -7,7 +7,6 @@
 #include "net/tls/tls_relay_shell.h"
 
 typedef struct {
-    bool names_are_ipv6;   /* endpoint_names_are_ipv6 */
     curve_domain_t *curve; /* NULL without CURVE */
     tls_relay_t *relay;    /* NULL if https URLs cannot be reached */
     int reconnect_max_ms;  /* the longest pause between attempts to connect; 0 for no backoff */
@@ -23,10 +22,9 @@ typedef struct {
     const char *refusal; /* why, if CURVE was the reason */
 } contact_t;
 
-/* Connects to `address`, which is `url` itself or the result of reach_resolve for it. Borrows `env`. `place` is that of
- * peer_socket_place. */
-void contact_init(contact_t *self, const contact_env_t *env, const char *url, const char *address,
-                  size_t place);
+/* Connects to `url` at `address`, which is one of its name_cache_url_addresses. Certificates and CURVE keys must match
+ * the URL. Borrows `env`. */
+void contact_init(contact_t *self, const contact_env_t *env, const char *url, const char *address);
 /* Closes the sockets, and keeps what contact_explain needs. */
 void contact_close(contact_t *self);
 void contact_deinit(contact_t *self);
@@ -37,6 +35,5 @@ bool contact_send(contact_t *self, uint64_t sender, const peer_msg_t *msg);
  * socket is not readable, because it also reads the monitor. */
 peer_msg_t *contact_receive(contact_t *self, peer_header_t *header);
 
-/* Sets why[i] to the reason why contacts[i] does not answer. The caller frees the texts. Blocks for up to a second,
- * plus the time of any name lookup. */
+/* Sets why[i] to the reason why contacts[i] does not answer. The caller frees the texts. Blocks for up to a second. */
 void contact_explain(const contact_t *const *contacts, size_t count, char **why);

@@ -1,6 +1,6 @@
 #include "actors/peer/endpoint.h"
 
-#include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/xalloc.h"
@@ -35,34 +35,14 @@ bool endpoint_is_encrypted(const char *endpoint)
     return after(endpoint, "https://") != NULL;
 }
 
-bool endpoint_is_address(const char *endpoint)
+char *endpoint_at(const char *url, const char *address)
 {
-    const char *host = after(endpoint, "tcp://");
-    return !host || *host == '[' || host[strspn(host, "0123456789.:")] == '\0';
-}
-
-static bool is_ipv6(const char *host)
-{
-    return strchr(host, ':') != NULL;
-}
-
-bool endpoint_names_are_ipv6(const urls_t *listen)
-{
-    for (size_t i = 0; i < listen->count; i++) {
-        const url_t *url = &listen->items[i];
-        if (!url_is_unix(url) && !is_ipv6(url->host)) {
-            return false;
-        }
+    char *endpoint = endpoint_of(url);
+    if (!endpoint || !after(endpoint, "tcp://")) {
+        return endpoint;
     }
-    return listen->count > 0;
-}
-
-bool endpoint_is_ipv6(const char *endpoint, bool names_are_ipv6)
-{
-    const char *host = after(endpoint, "tcp://");
-    if (!host || *host == '[') {
-        return host != NULL;
-    }
-    bool is_ipv4 = host[strspn(host, "0123456789.")] == ':';
-    return !is_ipv4 && names_are_ipv6;
+    free(endpoint);
+    const char *port = strrchr(url, ':');
+    return *address ? xasprintf(strchr(address, ':') ? "tcp://[%s]%s" : "tcp://%s%s", address, port)
+                    : NULL;
 }

@@ -8,11 +8,6 @@
 char *endpoint_of(const char *url);
 /* By TLS, which ZeroMQ does not speak. */
 bool endpoint_is_encrypted(const char *endpoint);
-/* ZeroMQ has no name to resolve: the host is an address, or a socket file. */
-bool endpoint_is_address(const char *endpoint);
-/* What host names stand for, given what this member listens on. All IPv6: their IPv6 addresses, or else their
- * IPv4 ones; otherwise their IPv4 addresses. Who has both, like localhost, often listens on one of them, and
- * ZeroMQ tries only one. */
-bool endpoint_names_are_ipv6(const urls_t *listen);
-/* The host is an IPv6 address, or a name that stands for one: ZeroMQ has to be told. */
-bool endpoint_is_ipv6(const char *endpoint, bool names_are_ipv6);
+/* Like endpoint_of, but a TCP endpoint gets this IP address in place of the URL's host. ZeroMQ must never see a name,
+ * because it would resolve it on an I/O thread and stall that thread's connections. */
+char *endpoint_at(const char *url, const char *address);

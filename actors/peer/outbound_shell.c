@@ -5,6 +5,7 @@
 #include "actors/peer/endpoint.h"
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
+#include "net/name_cache_shell.h"
 
 enum {
     REFUSED_US = 1000000, /* the pause after a failed CURVE handshake */
@@ -36,10 +37,36 @@ static void select_target(const outbound_t *self, unsigned attempt, outbound_tar
     target->key_turn = attempt / count;
 }
 
+/* Returns when to check the lookup that this may have started. */
+static uint64_t select_address(const outbound_t *self, size_t turn, outbound_target_t *target)
+{
+    name_answer_t found = name_cache_url_addresses(target->url, self->lookup_since_us);
+    size_t first = name_answer_find(&found, self->last_address);
+    uint64_t check_us = found.check_us;
+    free(target->address);
+    target->address = found.count > 0 ? xstrdup(found.items[(first + turn) % found.count]) : NULL;
+    target->address_turn = turn;
+    target->address_count = found.count;
+    name_answer_deinit(&found);
+    return check_us;
+}
+
+static bool is_at_last_address(const outbound_t *self)
+{
+    return self->last_address && self->target.address &&
+           strcmp(self->last_address, self->target.address) == 0;
+}
+
+static void clear_target(outbound_target_t *target)
+{
+    free(target->url);
+    free(target->address);
+    *target = (outbound_target_t){0};
+}
+
 static zsock_t *open_monitor(zsock_t *socket)
 {
-    return handshakes_watch(socket, HANDSHAKES_EVENTS | ZMQ_EVENT_DISCONNECTED | ZMQ_EVENT_CLOSED |
-                                        ZMQ_EVENT_CONNECT_DELAYED);
+    return handshakes_watch(socket, HANDSHAKES_EVENTS | ZMQ_EVENT_DISCONNECTED | ZMQ_EVENT_CLOSED);
 }
 
 /* Returns a socket that is connecting to the target, or NULL if the target cannot be used. With `monitor_p`, it also
@@ -47,24 +74,17 @@ static zsock_t *open_monitor(zsock_t *socket)
 static zsock_t *open_socket(const outbound_t *self, outbound_target_t *target, zsock_t **monitor_p)
 {
     const outbound_env_t *env = self->env;
-    char *endpoint = endpoint_of(target->url);
-    if (!endpoint) {
-        return NULL;
-    }
-    bool may_block = env->curve || !endpoint_is_address(endpoint);
-    zsock_t *socket = peer_socket_dealer(may_block ? self->place : 0,
-                                         endpoint_is_ipv6(endpoint, env->names_are_ipv6));
+    zsock_t *socket = target->address ? peer_socket_dealer(env->curve ? self->place : 0) : NULL;
     bool is_usable = socket && (!env->curve || curve_connect(env->curve, socket, target->url,
                                                              target->key_turn, target->key));
     zsock_t *monitor = is_usable && monitor_p ? open_monitor(socket) : NULL;
-    if (!is_usable || !peer_socket_connect(socket, endpoint, env->relay)) {
+    if (!is_usable || !peer_socket_connect(socket, target->url, target->address, env->relay)) {
         handshakes_unwatch(socket, &monitor);
         zsock_destroy(&socket);
     }
     if (monitor_p) {
         *monitor_p = monitor;
     }
-    free(endpoint);
     return socket;
 }
 
@@ -95,8 +115,9 @@ void outbound_deinit(outbound_t *self)
     disconnect(self);
     draining_close(&self->draining);
     bytes_unref(&self->urls);
-    free(self->target.url);
-    free(self->spare_target.url);
+    clear_target(&self->target);
+    clear_target(&self->spare_target);
+    free(self->last_address);
 }
 
 /* ---- backoff ---- */
@@ -118,8 +139,11 @@ void outbound_reset_backoff(outbound_t *self)
 
 /* ---- the primary attempt ---- */
 
-static void log_unusable_url(const outbound_t *self, bool is_valid)
+static void log_unusable_url(const outbound_t *self)
 {
+    char *endpoint = endpoint_of(self->target.url);
+    bool is_valid = endpoint != NULL;
+    free(endpoint);
     handshakes_t *handshakes = self->env->handshakes;
     uint64_t held_back = 0;
     slice_t url = slice_str(self->target.url);
@@ -133,21 +157,40 @@ static void log_unusable_url(const outbound_t *self, bool is_valid)
                     LOG_FIELDS(log_hex("remote-peer-id", self->member), log_slice("url", url)));
 }
 
-void outbound_reconnect(outbound_t *self)
+static void connect_to_address(outbound_t *self, size_t turn)
 {
     disconnect(self);
+    self->lookup_check_us = select_address(self, turn, &self->target);
+    self->sockets[LANE_CONSENSUS] = open_socket(self, &self->target, &self->monitor);
+    self->has_failed = self->sockets[LANE_CONSENSUS] == NULL;
+    if (!self->has_failed) {
+        self->sockets[LANE_BULK] = open_socket(self, &self->target, NULL);
+    } else if (self->target.address) {
+        log_unusable_url(self);
+    }
+}
+
+void outbound_reconnect(outbound_t *self)
+{
     select_target(self, self->attempts++, &self->target);
     self->spare_attempts = self->attempts;
-    char *endpoint = endpoint_of(self->target.url);
-    self->is_resolved = endpoint && endpoint_is_address(endpoint);
-    self->sockets[LANE_CONSENSUS] = open_socket(self, &self->target, &self->monitor);
-    if (self->sockets[LANE_CONSENSUS]) {
-        self->sockets[LANE_BULK] = open_socket(self, &self->target, NULL);
-    } else {
-        self->has_failed = true;
-        log_unusable_url(self, endpoint != NULL);
+    self->lookup_since_us = name_cache_recent_us();
+    connect_to_address(self, 0);
+}
+
+void outbound_follow_name(outbound_t *self)
+{
+    const outbound_target_t *target = &self->target;
+    name_answer_t found = name_cache_url_addresses(target->url, self->lookup_since_us);
+    bool has_changed =
+        found.count != target->address_count ||
+        (target->address && name_answer_find(&found, target->address) == found.count);
+    self->lookup_check_us = found.check_us;
+    name_answer_deinit(&found);
+    if (has_changed && !can_send(self->sockets[LANE_CONSENSUS])) {
+        outbound_reset_backoff(self);
+        connect_to_address(self, 0);
     }
-    free(endpoint);
 }
 
 void outbound_connect(outbound_t *self, const bytes_t *urls)
@@ -177,7 +220,6 @@ bool outbound_read_events(outbound_t *self, uint64_t now_us, bool *is_closed)
     handshakes_news_t news = {0};
     bool has_more = self->monitor && handshakes_take(self->env->handshakes, self->monitor,
                                                      HANDSHAKES_CLIENT, now_us, &news);
-    self->is_resolved |= news.is_connecting;
     if (news.anew && !self->reconnect_us) {
         self->reconnect_us = now_us + REFUSED_US;
     }
@@ -187,16 +229,22 @@ bool outbound_read_events(outbound_t *self, uint64_t now_us, bool *is_closed)
         self->has_bulk = false;
         self->bulk_retry_us = 0;
     }
-    *is_closed = news.closed;
+    const outbound_target_t *target = &self->target;
+    size_t next_turn = target->address_turn + 1;
+    /* A refusal at an address that the member may not listen on does not show that its process has ended. */
+    *is_closed = news.closed && (is_at_last_address(self) || next_turn >= target->address_count);
+    if (news.closed && target->address_count > 1 && next_turn <= target->address_count) {
+        connect_to_address(self, next_turn);
+        return true; /* the monitor is new */
+    }
     return has_more;
 }
 
 /* ---- spare attempts ---- */
 
-/* While the name is unresolved, more lookups would pile up in the I/O thread. */
 static bool may_open_spare(const outbound_t *self)
 {
-    return self->is_resolved && self->place <= self->env->spare_places;
+    return self->place <= self->env->spare_places;
 }
 
 static void open_spare(outbound_t *self, int lane, outbound_target_t *target)
@@ -213,11 +261,10 @@ static void promote_spare(outbound_t *self)
     zsock_t *spare = self->spares[LANE_CONSENSUS];
     self->spares[LANE_CONSENSUS] = NULL;
     disconnect(self);
-    free(self->target.url);
+    clear_target(&self->target);
     self->target = self->spare_target;
-    self->spare_target.url = NULL;
+    self->spare_target = (outbound_target_t){0};
     self->attempts = self->spare_attempts;
-    self->is_resolved = true;
     self->sockets[LANE_CONSENSUS] = spare;
     self->monitor = open_monitor(spare);
     self->sockets[LANE_BULK] = open_socket(self, &self->target, NULL);
@@ -243,11 +290,12 @@ void outbound_retry(outbound_t *self)
     bool is_connected = can_send(self->sockets[LANE_CONSENSUS]);
     bool is_new = is_connected && !self->was_connected;
     self->was_connected = is_connected;
-    self->is_resolved |= is_connected;
     if (is_new) {
         self->has_failed = false;
         return; /* A PING has until the next retry to get through. */
     }
+    self->lookup_since_us = name_cache_recent_us();
+    outbound_follow_name(self);
     if (self->retries_to_skip > 0) {
         self->retries_to_skip--; /* Meanwhile ZeroMQ or the TLS relay redials once per second. */
         return;
@@ -260,6 +308,7 @@ void outbound_retry(outbound_t *self)
         outbound_reconnect(self);
     } else if (may_open_spare(self)) {
         select_target(self, self->spare_attempts++, &self->spare_target);
+        (void)select_address(self, self->spare_target.key_turn, &self->spare_target);
         open_spare(self, LANE_CONSENSUS, &self->spare_target);
     }
 }
@@ -270,7 +319,11 @@ void outbound_confirm(outbound_t *self)
     self->retries = 0;
     self->has_failed = false;
     self->was_connected = true;
-    self->is_resolved = true;
+    if (!is_at_last_address(self) && self->target.address &&
+        can_send(self->sockets[LANE_CONSENSUS])) {
+        free(self->last_address);
+        self->last_address = xstrdup(self->target.address);
+    }
     outbound_reset_backoff(self);
 }
 

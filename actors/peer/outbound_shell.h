@@ -6,7 +6,10 @@
  * beside it and is restarted on every retry. The first one to complete its handshakes is used.
  *
  * Frequent attempts only help against lost packets. If they are refused, or connect without the member answering, most
- * retries are skipped. */
+ * retries are skipped.
+ *
+ * If a name has several addresses, the primary attempt begins with the one that worked last. When that fails, it tries
+ * each of the others without a pause, and then returns to the first. Spare attempts take the addresses in turn. */
 #pragma once
 
 #include "actors/curve/handshakes_shell.h"
@@ -17,7 +20,6 @@ enum { LANE_CONSENSUS, LANE_BULK, LANES };
 
 /* Shared by the connections to all members. */
 typedef struct {
-    bool names_are_ipv6;      /* see endpoint_names_are_ipv6 */
     curve_domain_t *curve;    /* NULL without CURVE */
     tls_relay_t *relay;       /* NULL if no member can be reached over TLS */
     handshakes_t *handshakes; /* logs and counts failed attempts */
@@ -27,6 +29,9 @@ typedef struct {
 /* The destination of one attempt. */
 typedef struct {
     char *url;
+    char *address;                /* NULL while the URL's host name has none */
+    size_t address_turn;          /* selects it, counting from the one that worked last */
+    size_t address_count;         /* of the name */
     size_t key_turn;              /* selects one of the CURVE keys that are allowed for this URL */
     uint8_t key[CURVE_KEY_BYTES]; /* the selected key */
 } outbound_target_t;
@@ -34,9 +39,12 @@ typedef struct {
 typedef struct {
     const outbound_env_t *env;
     uint64_t member;
-    size_t place;  /* the I/O thread for name lookups and CURVE; see peer_socket_place */
+    size_t place;  /* the I/O thread for CURVE; see peer_socket_place */
     bytes_t *urls; /* all URLs of the member, separated by NUL */
     draining_sockets_t draining;
+    char *last_address;       /* at which the member last answered, or NULL */
+    uint64_t lookup_since_us; /* an older lookup of the primary target's name is repeated */
+    uint64_t lookup_check_us; /* DEADLINE_NONE unless that lookup is running */
 
     /* The primary attempt, or the connections that it established. */
     outbound_target_t target;
@@ -44,7 +52,6 @@ typedef struct {
     zsock_t *monitor;        /* of the consensus socket, or NULL */
     unsigned attempts;       /* selects the next URL and key */
     unsigned retries;      /* calls of outbound_retry since the sockets were opened or confirmed */
-    bool is_resolved;      /* the host name has been resolved, or there is none */
     bool has_failed;       /* a connection was refused, timed out or closed */
     bool was_connected;    /* at the last retry or confirmation */
     bool has_bulk;         /* the bulk connection is known to be established */
@@ -77,6 +84,9 @@ void outbound_reset_backoff(outbound_t *self);
 void outbound_check_key(outbound_t *self);
 /* Closes the connections and connects with the next URL and key. The owner calls it when `reconnect_us` is due. */
 void outbound_reconnect(outbound_t *self);
+/* Restarts the primary attempt if its name has other addresses now. An established connection is kept. The owner calls
+ * it when `lookup_check_us` is due. */
+void outbound_follow_name(outbound_t *self);
 
 /* Returns false if ZeroMQ did not take the frame, so that it is never sent. */
 bool outbound_send(outbound_t *self, int lane, const bytes_t *frame);

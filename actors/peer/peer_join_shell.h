@@ -17,13 +17,12 @@ typedef struct {
 } join_answer_t;
 
 typedef struct {
-    const char *const *urls; /* at most LIMIT_JOIN_URLS are asked */
+    const char *const *urls; /* at most LIMIT_JOIN_URLS are asked, each at all its addresses */
     size_t count;
-    const size_t *places;  /* of the sockets, for peer_socket_place; NULL = 1, 2 and so on */
-    bool names_are_ipv6;   /* endpoint_names_are_ipv6 */
     curve_domain_t *curve; /* NULL = without CURVE */
     tls_relay_t *relay;    /* NULL = no https URL can be asked */
-    uint64_t timeout_us;
+    uint64_t timeout_us;   /* extended for slow name lookups, unless the next field is set */
+    bool ignores_slow_dns;
     /* Is this what was asked for? Then nobody else is waited for. NULL = any answer is. */
     bool (*is_enough)(const void *context, const join_answer_t *answer);
     const void *context;

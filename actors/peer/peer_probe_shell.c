@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -10,15 +11,16 @@
 #include "actors/peer/peer_join_shell.h"
 #include "actors/peer/reach_shell.h"
 #include "actors/peer/roster.h"
+#include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/remedies.h"
+#include "net/name_cache_shell.h"
 
 enum { FIRST_TIMEOUTS = 5 }; /* an election may take several rounds */
 enum { PAUSE_MAX_US = 600000000, PROBE_TIMEOUT_US = 1000000 };
 
 typedef struct {
-    size_t place; /* 0 = the place after all members */
     uint64_t member;
     char *url;
 } probe_target_t;
@@ -39,7 +41,6 @@ struct peer_probe {
     uint64_t missing_us;
     probe_target_t targets[LIMIT_JOIN_URLS]; /* this member's own URLs first */
     size_t count;
-    size_t last_place;
 };
 
 /* ---- lifecycle ---- */
@@ -171,47 +172,60 @@ static void log_result(const peer_probe_t *self, const join_found_t *found)
 
 /* ---- the probe ---- */
 
-/* A member need not have its own CURVE certificate among the allowed keys, so its own URLs get only a TCP connect. */
-static void probe_own_urls(const peer_probe_t *self, size_t count, join_found_t *found)
+/* A member need not have its own CURVE certificate among the allowed keys, so its own URL gets only a TCP connect.
+ * Returns NULL if one of its addresses accepts that, or else the reason, which the caller frees. */
+static char *probe_own_url(const peer_probe_t *self, const char *url)
 {
-    reach_t own[LIMIT_JOIN_URLS];
-    for (size_t i = 0; i < count; i++) {
-        own[i].url = self->targets[i].url;
+    uint64_t started_us = clock_monotonic_us();
+    name_answer_t addresses = name_cache_url_addresses(url, started_us);
+    while (addresses.check_us < started_us + PROBE_TIMEOUT_US) {
+        (void)poll(NULL, 0, clock_poll_ms(addresses.check_us));
+        name_answer_deinit(&addresses);
+        addresses = name_cache_url_addresses(url, started_us);
     }
-    if (count > 0) {
-        handshakes_excuse(self->cfg.handshakes, (unsigned)count);
+    reach_t *own = xcalloc(addresses.count + 1, sizeof *own);
+    for (size_t i = 0; i < addresses.count; i++) {
+        own[i] = (reach_t){.url = url, .address = addresses.items[i]};
     }
-    reach_try(own, count, self->cfg.names_are_ipv6, PROBE_TIMEOUT_US);
-    for (size_t i = 0; i < count; i++) {
+    handshakes_excuse(self->cfg.handshakes, (unsigned)addresses.count);
+    reach_try(own, addresses.count, PROBE_TIMEOUT_US);
+    char *why = own[0].why ? xstrdup(own[0].why) : name_answer_explain(&addresses, url);
+    for (size_t i = 0; i < addresses.count; i++) {
         if (own[i].why) {
             (void)handshakes_take_excuse(self->cfg.handshakes);
+            free(own[i].why);
+        } else {
+            free(why);
+            why = NULL;
         }
-        found[i] = (join_found_t){
-            .cluster_id = self->cluster_id, .member_id = self->member_id, .why = own[i].why};
     }
+    free(own);
+    name_answer_deinit(&addresses);
+    return why;
 }
 
 static void *run_probe(void *context)
 {
     peer_probe_t *self = context;
     const char *urls[LIMIT_JOIN_URLS];
-    size_t places[LIMIT_JOIN_URLS];
     join_found_t found[LIMIT_JOIN_URLS];
     size_t own = 0;
     for (size_t i = 0; i < self->count; i++) {
         urls[i] = self->targets[i].url;
-        places[i] = self->targets[i].place ? self->targets[i].place : self->last_place + 1;
         own += self->cfg.curve && self->targets[i].member == self->member_id;
     }
-    probe_own_urls(self, own, found);
+    for (size_t i = 0; i < own; i++) {
+        found[i] = (join_found_t){.cluster_id = self->cluster_id,
+                                  .member_id = self->member_id,
+                                  .why = probe_own_url(self, urls[i])};
+    }
     peer_join_look(&(join_question_t){.urls = urls + own,
-                                      .places = places + own,
                                       .count = self->count - own,
-                                      .names_are_ipv6 = self->cfg.names_are_ipv6,
                                       .curve = self->cfg.curve,
                                       .relay = self->cfg.relay,
                                       .timeout_us = PROBE_TIMEOUT_US,
-                                      .is_hasty = true},
+                                      .is_hasty = true,
+                                      .ignores_slow_dns = true},
                    found + own);
     log_result(self, found);
     for (size_t i = 0; i < self->count; i++) {
@@ -236,19 +250,17 @@ bool peer_probe_is_due(peer_probe_t *self, uint64_t now_us)
         return false;
     }
     end_probe(self);
-    self->last_place = 0;
-    peer_probe_add_member(self, 0, self->member_id, self->own_urls);
+    peer_probe_add_member(self, self->member_id, self->own_urls);
     return true;
 }
 
-void peer_probe_add_member(peer_probe_t *self, size_t place, uint64_t id, const bytes_t *urls)
+void peer_probe_add_member(peer_probe_t *self, uint64_t id, const bytes_t *urls)
 {
-    self->last_place = place > self->last_place ? place : self->last_place;
     slice_t left = bytes_slice(urls);
     while (left.len > 0 && self->count < LIMIT_JOIN_URLS) {
         size_t len = strnlen((const char *)left.data, left.len);
         self->targets[self->count++] =
-            (probe_target_t){.place = place, .member = id, .url = xstrndup(left.data, len)};
+            (probe_target_t){.member = id, .url = xstrndup(left.data, len)};
         len += len < left.len;
         left = slice(left.data + len, left.len - len);
     }

@@ -17,7 +17,6 @@ typedef struct peer_probe peer_probe_t;
 typedef struct {
     const metrics_t *election; /* provides METRIC_HAS_LEADER */
     const peer_cfg_t *core;    /* this member's identity; borrowed during peer_probe_new */
-    bool names_are_ipv6;       /* endpoint_names_are_ipv6 */
     curve_domain_t *curve;     /* NULL = without CURVE */
     tls_relay_t *relay;        /* or NULL */
     handshakes_t *handshakes;  /* with CURVE: the monitor of this member's listeners */
@@ -34,11 +33,10 @@ void peer_probe_add_listener(peer_probe_t *self, const char *url);
 /* Returns whether a probe is due. The first is due a few election timeouts after the leader was lost, and the interval
  * then doubles. If it returns true, call peer_probe_add_member for each other member, and then peer_probe_begin. */
 bool peer_probe_is_due(peer_probe_t *self, uint64_t now_us);
-/* Adds a member to probe. `urls` are separated by NUL. `place`, counted from 1, selects the I/O thread of the member's
- * other sockets (see peer_socket_place), so that a slow name lookup delays no other member. */
-void peer_probe_add_member(peer_probe_t *self, size_t place, uint64_t id, const bytes_t *urls);
+/* Adds a member to probe. `urls` are separated by NUL. */
+void peer_probe_add_member(peer_probe_t *self, uint64_t id, const bytes_t *urls);
 /* Starts the probe and returns at once. */
 void peer_probe_begin(peer_probe_t *self, uint64_t now_us);
 
-/* Waits for a running probe, which takes a few seconds or as long as a name lookup. Nulls the pointer; accepts NULL. */
+/* Waits for a running probe, which takes a few seconds. Nulls the pointer; accepts NULL. */
 void peer_probe_destroy(peer_probe_t **self_p);

@@ -71,14 +71,11 @@ peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg, inbound_t **inbound_p)
                                       .log = cfg->log,
                                       .log_context = cfg->log_context,
                                       .actor = ACTOR_PEER};
-    self->outbound_env = (outbound_env_t){.names_are_ipv6 = cfg->names_are_ipv6,
-                                          .curve = cfg->curve,
-                                          .relay = cfg->relay,
-                                          .handshakes = &self->handshakes};
+    self->outbound_env =
+        (outbound_env_t){.curve = cfg->curve, .relay = cfg->relay, .handshakes = &self->handshakes};
     if (cfg->election) {
         self->peer_probe = peer_probe_new(&(peer_probe_cfg_t){.election = cfg->election,
                                                               .core = cfg->core,
-                                                              .names_are_ipv6 = cfg->names_are_ipv6,
                                                               .curve = cfg->curve,
                                                               .relay = cfg->relay,
                                                               .handshakes = &self->handshakes,
@@ -334,6 +331,21 @@ static uint64_t connect_refused(peer_shell_t *self, uint64_t now_us)
     return due_us;
 }
 
+/* Returns when to check the running lookups again. */
+static uint64_t follow_names(peer_shell_t *self, uint64_t now_us)
+{
+    uint64_t due_us = DEADLINE_NONE;
+    for (size_t i = 0; i < self->count; i++) {
+        outbound_t *outbound = &self->dealers[i].outbound;
+        if (outbound->lookup_check_us <= now_us) {
+            outbound_follow_name(outbound);
+            self->monitors_wet = true;
+        }
+        due_us = earlier(due_us, outbound->lookup_check_us);
+    }
+    return due_us;
+}
+
 /* Follows the core's view of each link. Returns when the next retry is due. */
 static uint64_t retry_stalled(peer_shell_t *self, uint64_t now_us)
 {
@@ -369,8 +381,7 @@ static void mind_leader(peer_shell_t *self, uint64_t now_us)
     for (size_t i = 0; i < self->count; i++) {
         const outbound_t *outbound = &self->dealers[i].outbound;
         if (!self->cfg.peer || peer_needs_link(self->cfg.peer, outbound->member)) {
-            peer_probe_add_member(self->peer_probe, outbound->place, outbound->member,
-                                  outbound->urls);
+            peer_probe_add_member(self->peer_probe, outbound->member, outbound->urls);
         }
     }
     peer_probe_begin(self->peer_probe, now_us);
@@ -439,6 +450,7 @@ void peer_shell_loop(runtime_t *runtime, void *shell)
         mind_leader(self, now_us);
         size_t handled = runtime_turn(runtime, now_us);
         due_us = earlier(due_us, retry_stalled(self, now_us));
+        due_us = earlier(due_us, follow_names(self, now_us));
         if (handled == 0) {
             sleep_until_wanted(self, runtime, due_us);
         }

@@ -18,7 +18,6 @@ typedef struct {
     const peer_t *peer; /* the core, used only by the loop; NULL = stalled links are not retried */
     metrics_t *metrics; /* the peer actor's; counted on its thread only, as in the core */
     peer_metrics_t *by_member;
-    bool names_are_ipv6;   /* endpoint_names_are_ipv6 */
     curve_domain_t *curve; /* NULL = without CURVE */
     tls_relay_t *relay;    /* outlives the shell; NULL = no member can be reached by TLS */
     void (*log)(void *context, log_level_t level, actor_id_t actor, const char *text,

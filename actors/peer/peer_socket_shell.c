@@ -112,12 +112,18 @@ static char *bind_private(zsock_t *socket, int fd)
     return error;
 }
 
-bool peer_socket_connect(zsock_t *socket, const char *endpoint, tls_relay_t *relay)
+bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, tls_relay_t *relay)
 {
-    if (!endpoint_is_encrypted(endpoint)) {
-        return zmq_connect(zsock_resolve(socket), endpoint) == 0;
+    if (!endpoint_is_encrypted(url)) {
+        char *endpoint = endpoint_at(url, address);
+        set_int(socket, ZMQ_IPV6, strchr(address, ':') != NULL);
+        set_int(socket, ZMQ_CONNECT_TIMEOUT, CONNECT_MS);
+        bool is_connecting = endpoint && zmq_connect(zsock_resolve(socket), endpoint) == 0;
+        free(endpoint);
+        return is_connecting;
     }
-    char *error = relay ? bind_private(socket, tls_relay_connect(relay, endpoint)) : xstrdup("");
+    char *error =
+        relay ? bind_private(socket, tls_relay_connect(relay, url, address)) : xstrdup("");
     bool is_bound = !error;
     free(error);
     return is_bound;
@@ -128,7 +134,7 @@ char *peer_socket_bind_relay(zsock_t *router, tls_relay_t *relay)
     return bind_private(router, tls_relay_open_inbound(relay));
 }
 
-zsock_t *peer_socket_dealer(size_t place, bool is_ipv6)
+zsock_t *peer_socket_dealer(size_t place)
 {
     zsock_t *socket = peer_socket_new(ZMQ_DEALER);
     if (!socket) {
@@ -141,9 +147,7 @@ zsock_t *peer_socket_dealer(size_t place, bool is_ipv6)
     set_int(socket, ZMQ_IMMEDIATE, 1); /* nothing is queued for a connection that is not there */
     set_int(socket, ZMQ_RECONNECT_IVL, RECONNECT_MS);
     set_int(socket, ZMQ_RECONNECT_IVL_MAX, RECONNECT_MAX_MS);
-    set_int(socket, ZMQ_CONNECT_TIMEOUT, CONNECT_MS);
     set_int(socket, ZMQ_TCP_MAXRT, UNANSWERED_MS);
-    set_int(socket, ZMQ_IPV6, is_ipv6);
     return socket;
 }
 

@@ -9,10 +9,8 @@
 
 /* NULL: out of descriptors. */
 zsock_t *peer_socket_new(int type);
-/* A name that cannot be resolved blocks the I/O thread that tries, and CURVE keeps it busy. So place 0 is for
- * what comes in and what goes out plainly to addresses (each thread on the way has to be woken); it shares
- * none with the others, nor does, as long as there are enough, one place from 1 on with another. Before
- * the socket is bound or connected. */
+/* Selects the I/O thread of a socket that is not bound or connected yet. Place 0 is the thread that most sockets share,
+ * which saves wake-ups. Places from 1 on spread the work of CURVE over the other threads. */
 void peer_socket_place(zsock_t *socket, size_t place);
 
 /* For what comes in. Aborts when there are no descriptors: as good as no memory. `curve`: NULL = without CURVE. */
@@ -20,13 +18,14 @@ zsock_t *peer_socket_router(const curve_domain_t *curve);
 /* Takes a listening stream socket, of which `url` says what family it is. NULL, or why not, yours. */
 char *peer_socket_bind(zsock_t *router, const char *url, int fd)
     __attribute__((warn_unused_result));
-/* With `relay` for https endpoints, which have none with CURVE. False = it leads nowhere. */
-bool peer_socket_connect(zsock_t *socket, const char *endpoint, tls_relay_t *relay);
+/* Connects to a peer URL at one of its name_cache_url_addresses. https URLs need `relay`. Returns false if the URL
+ * cannot be used. */
+bool peer_socket_connect(zsock_t *socket, const char *url, const char *address, tls_relay_t *relay);
 /* For what comes in by TLS. NULL, or why not, yours. */
 char *peer_socket_bind_relay(zsock_t *router, tls_relay_t *relay)
     __attribute__((warn_unused_result));
 /* For what goes to another member, by the thread of `place`; not connected yet. NULL: out of descriptors. */
-zsock_t *peer_socket_dealer(size_t place, bool is_ipv6);
+zsock_t *peer_socket_dealer(size_t place);
 
 /* One part of a message, without waiting. ZeroMQ gets a reference and no copy. False = it has not taken the part, which
  * never goes out. */

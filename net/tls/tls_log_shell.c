@@ -16,6 +16,7 @@ void tls_log_init(tls_log_t *self, tls_log_fn_t write, void *context)
 static void clear_peer(tls_log_peer_t *peer)
 {
     free(peer->url);
+    free(peer->address);
     free(peer->error);
     *peer = (tls_log_peer_t){0};
 }
@@ -53,34 +54,37 @@ void tls_log_rejected(tls_log_t *self, const char *address, const char *server_n
 
 /* ---- outgoing connections ---- */
 
-static tls_log_peer_t *find_peer(tls_log_t *self, const char *url)
+static tls_log_peer_t *find_peer(tls_log_t *self, const char *url, const char *address)
 {
     for (size_t i = 0; i < LIMIT_LOG_SOURCES; i++) {
-        if (self->peers[i].url && strcmp(self->peers[i].url, url) == 0) {
+        if (self->peers[i].url && strcmp(self->peers[i].url, url) == 0 &&
+            strcmp(self->peers[i].address, address) == 0) {
             return &self->peers[i];
         }
     }
     return NULL;
 }
 
-static tls_log_peer_t *find_or_add_peer(tls_log_t *self, const char *url)
+static tls_log_peer_t *find_or_add_peer(tls_log_t *self, const char *url, const char *address)
 {
-    tls_log_peer_t *peer = find_peer(self, url);
+    tls_log_peer_t *peer = find_peer(self, url, address);
     if (!peer) {
         peer = &self->peers[self->next_peer++ % LIMIT_LOG_SOURCES];
         clear_peer(peer);
         peer->url = xstrdup(url);
+        peer->address = xstrdup(address);
     }
     return peer;
 }
 
 /* This logs changes of state, which a log limiter would hide: an error that returns after a successful attempt is
  * logged at once. Only an unchanged error waits for REPEAT_US. */
-void tls_log_connect_result(tls_log_t *self, const char *url, const char *error, bool is_tls)
+void tls_log_connect_result(tls_log_t *self, const char *url, const char *address,
+                            const char *error, bool is_tls)
 {
     uint64_t now_us = clock_monotonic_us();
     pthread_mutex_lock(&self->lock);
-    tls_log_peer_t *peer = find_or_add_peer(self, url);
+    tls_log_peer_t *peer = find_or_add_peer(self, url, address);
     bool is_unchanged = peer->error && error && strcmp(peer->error, error) == 0;
     bool should_log = error && is_tls && (!is_unchanged || peer->next_log_us <= now_us);
     if (!is_unchanged) {
@@ -95,10 +99,10 @@ void tls_log_connect_result(tls_log_t *self, const char *url, const char *error,
     }
 }
 
-char *tls_log_last_error(tls_log_t *self, const char *url)
+char *tls_log_last_error(tls_log_t *self, const char *url, const char *address)
 {
     pthread_mutex_lock(&self->lock);
-    const tls_log_peer_t *peer = find_peer(self, url);
+    const tls_log_peer_t *peer = find_peer(self, url, address);
     char *error = peer && peer->error ? xstrdup(peer->error) : NULL;
     pthread_mutex_unlock(&self->lock);
     return error;

@@ -7,9 +7,9 @@
 #include "messages/log_limiter.h"
 #include "net/tls/tls_files_shell.h"
 
-/* The result of the last connection attempt to a peer URL. */
+/* The result of the last connection attempt to one address of a peer URL. */
 typedef struct {
-    char *url;            /* NULL if the slot is unused */
+    char *url, *address;  /* NULL if the slot is unused */
     char *error;          /* NULL if the attempt succeeded */
     uint64_t next_log_us; /* the same error is not logged again before this time */
 } tls_log_peer_t;
@@ -32,6 +32,7 @@ void tls_log_rejected(tls_log_t *self, const char *address, const char *server_n
                       slice_t certificate_names, const char *error);
 /* Records the result of an outgoing connection attempt; `error` is NULL on success. Only TLS errors (`is_tls`) are
  * logged, because the peer actor already reports members that are down. */
-void tls_log_connect_result(tls_log_t *self, const char *url, const char *error, bool is_tls);
+void tls_log_connect_result(tls_log_t *self, const char *url, const char *address,
+                            const char *error, bool is_tls);
 /* Returns the error of the last attempt to connect to `url`, or NULL if there is none. The caller frees it. */
-char *tls_log_last_error(tls_log_t *self, const char *url);
+char *tls_log_last_error(tls_log_t *self, const char *url, const char *address);

@@ -50,7 +50,7 @@ static void back_off(tls_relay_t *self, relay_target_t *target)
 /* Reports a failed attempt to libzmq as a connection that closes at once, so that the socket's monitor sees it. */
 static void fail(tls_relay_t *self, relay_target_t *target, const char *reason, bool is_tls)
 {
-    tls_log_connect_result(&self->log, target->url, reason, is_tls);
+    tls_log_connect_result(&self->log, target->url, target->address, reason, is_tls);
     int fd = private_socket_connect(&target->local);
     if (fd >= 0) {
         close(fd);
@@ -58,32 +58,33 @@ static void fail(tls_relay_t *self, relay_target_t *target, const char *reason, 
     back_off(self, target);
 }
 
-/* A dial cannot be interrupted. It holds a thread and a descriptor until the resolver or TCP gives up. */
-static size_t count_abandoned_dials(const tls_relay_t *self, const char *url)
+/* A dial cannot be interrupted. It holds a thread and a descriptor until TCP gives up. */
+static size_t count_abandoned_dials(const tls_relay_t *self, const relay_target_t *like)
 {
     size_t count = 0;
     for (const relay_target_t *target = self->targets; target; target = target->next) {
-        count +=
-            target->is_closed && target->state == TARGET_DIALING && strcmp(target->url, url) == 0;
+        count += target->is_closed && target->state == TARGET_DIALING &&
+                 strcmp(target->url, like->url) == 0 && strcmp(target->address, like->address) == 0;
     }
     return count;
 }
 
 static void begin_dial(tls_relay_t *self, relay_target_t *target)
 {
-    if (count_abandoned_dials(self, target->url) >= ABANDONED_DIALS_MAX) {
+    if (count_abandoned_dials(self, target) >= ABANDONED_DIALS_MAX) {
         target->due_us = self->now_us + BACKOFF_US;
         return;
     }
     target->state = TARGET_DIALING;
     target->due_us = UINT64_MAX;
     background_jobs_start(self->jobs,
-                          relay_dial_new(target->host, target->port, DIAL_TIMEOUT_US, target));
+                          relay_dial_new(target->address, target->port, DIAL_TIMEOUT_US, target));
 }
 
 static void free_target(relay_target_t *target)
 {
     free(target->url);
+    free(target->address);
     free(target->host);
     free(target->port);
     free(target);
@@ -140,7 +141,7 @@ static bool check_greeting(tls_relay_t *self, relay_link_t *link)
     if (!target || target->state != TARGET_AWAITING_GREETING || link->pair.inward.len == 0) {
         return true;
     }
-    tls_log_connect_result(&self->log, target->url, NULL, true);
+    tls_log_connect_result(&self->log, target->url, target->address, NULL, true);
     target->state = TARGET_CONNECTED;
     target->due_us = UINT64_MAX;
     return connect_to_libzmq(self, link, &target->local);

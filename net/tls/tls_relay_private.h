@@ -16,12 +16,12 @@
 enum {
     BACKOFF_US = 50000, /* doubles after each failed attempt */
     BACKOFF_MAX_US = 1000000,
-    DIAL_TIMEOUT_US = 2000000, /* for each address of a host name */
-    GREETING_US = 5000000      /* the default of tls_relay_cfg_t.greeting_us */
+    DIAL_TIMEOUT_US = 2000000,
+    GREETING_US = 5000000 /* the default of tls_relay_cfg_t.greeting_us */
 };
 /* At shutdown, open links get this long to deliver their data. */
 enum { DRAIN_US = 1000000 };
-enum { ABANDONED_DIALS_MAX = 4 }; /* per URL; counted in actors/runtime/descriptors.c */
+enum { ABANDONED_DIALS_MAX = 4 }; /* per address; counted in actors/runtime/descriptors.c */
 
 typedef enum { WAKE, HANDSHAKES, JOBS, LISTENER, OUTER, INNER } relay_source_t;
 
@@ -39,7 +39,7 @@ typedef struct relay_link relay_link_t;
 /* A URL that the relay keeps connecting to, on behalf of one libzmq socket. */
 typedef struct relay_target {
     bool is_closed; /* libzmq has closed the local listener */
-    char *url, *host, *port;
+    char *url, *address, *host, *port;
     private_socket_t local; /* libzmq listens on it */
     relay_state_t state;
     uint64_t since_us, due_us, backoff_us; /* since_us: when the backoff began */

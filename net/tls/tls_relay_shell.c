@@ -100,7 +100,7 @@ void tls_relay_listen(tls_relay_t *self, int fd, bool may_be_plain)
     wake_and_unlock(self);
 }
 
-int tls_relay_connect(tls_relay_t *self, const char *url)
+int tls_relay_connect(tls_relay_t *self, const char *url, const char *address)
 {
     urls_t urls = {0};
     private_socket_t local = {.fd = -1};
@@ -109,6 +109,7 @@ int tls_relay_connect(tls_relay_t *self, const char *url)
     if (is_valid && private_socket_listen(&local)) {
         relay_target_t *target = xcalloc(1, sizeof *target);
         *target = (relay_target_t){.url = xstrdup(url),
+                                   .address = xstrdup(address),
                                    .host = xstrdup(urls.items[0].host),
                                    .port = xstrdup(urls.items[0].port),
                                    .local = local,
@@ -123,9 +124,9 @@ int tls_relay_connect(tls_relay_t *self, const char *url)
     return local.fd;
 }
 
-char *tls_relay_last_error(tls_relay_t *self, const char *url)
+char *tls_relay_last_error(tls_relay_t *self, const char *url, const char *address)
 {
-    return tls_log_last_error(&self->log, url);
+    return tls_log_last_error(&self->log, url, address);
 }
 
 void tls_relay_destroy(tls_relay_t **self_p)

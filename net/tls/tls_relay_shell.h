@@ -40,9 +40,9 @@ int tls_relay_open_inbound(tls_relay_t *self);
  * function above. */
 void tls_relay_listen(tls_relay_t *self, int fd, bool may_be_plain);
 
-/* Connects to an https://host:port URL, and reconnects until the returned private listener is closed. The caller owns
- * the listener and must refuse other processes on it. Returns -1 if the URL is invalid or there is no listener.
- * Thread-safe. */
-int tls_relay_connect(tls_relay_t *self, const char *url);
-/* Returns why the last attempt to connect to this URL failed, or NULL if none did. The caller frees it. Thread-safe. */
-char *tls_relay_last_error(tls_relay_t *self, const char *url);
+/* Connects to an https://host:port URL at one of the host's IP addresses, and reconnects until the returned private
+ * listener is closed. The caller owns the listener and must refuse other processes on it. Returns -1 if the URL is
+ * invalid or there is no listener. Thread-safe. */
+int tls_relay_connect(tls_relay_t *self, const char *url, const char *address);
+/* Returns why the last attempt to connect there failed, or NULL if none did. The caller frees it. Thread-safe. */
+char *tls_relay_last_error(tls_relay_t *self, const char *url, const char *address);

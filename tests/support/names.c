@@ -4,12 +4,19 @@
 #include <netdb.h>
 #include <pthread.h>
 #include <string.h>
+#include <unistd.h>
 
 typedef int lookup_t(const char *, const char *, const struct addrinfo *, struct addrinfo **);
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
 static bool is_asked, is_released;
+static const char *_Atomic changing;
+
+void names_change(const char *host)
+{
+    changing = host;
+}
 
 static int wait_for_release(void)
 {
@@ -50,6 +57,16 @@ void names_release(void)
 int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints,
                 struct addrinfo **found)
 {
+    if (node && strcmp(node, "changing.test") == 0) {
+        node = changing;
+        if (!node) {
+            return EAI_AGAIN;
+        }
+    }
+    if (node && strcmp(node, "slow.test") == 0) {
+        usleep(NAMES_SLOW_US);
+        node = "127.0.0.1";
+    }
     if (node && strcmp(node, "stuck.test") == 0) {
         return wait_for_release();
     }
@@ -64,5 +81,11 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
     void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
     lookup_t *next = NULL;
     memcpy(&next, &symbol, sizeof next); /* ISO C knows no cast between the two */
+    if (node &&
+        strcmp(node, "many.test") == 0) { /* glibc frees each element of a list separately */
+        int rc = next("127.0.0.2", service, hints, found);
+        rc = rc ? rc : next("127.0.0.3", service, hints, &(*found)->ai_next);
+        return rc ? rc : next("127.0.0.1", service, hints, &(*found)->ai_next->ai_next);
+    }
     return next(node, service, hints, found);
 }

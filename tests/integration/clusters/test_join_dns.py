@@ -1,6 +1,8 @@
-"""Members with --join and host names, when DNS is slow, changes, or has only IPv6 addresses."""
+"""Members with host names, when DNS is slow, changes, or has several or only IPv6 addresses."""
 
+import contextlib
 import pathlib
+import shutil
 import socket
 import subprocess
 import threading
@@ -9,16 +11,20 @@ import pytest
 
 from clusters.test_join import REGISTERED, Pod, waits_for
 from harness import membership, netns, resources, support
+from harness.certificates import Authority
+from harness.tls_server import peer_flags
+from security.curve_keys import Keys
 
 pytestmark = pytest.mark.hunt
 TYPE_A, TYPE_AAAA = 1, 28
 
 
 class NameServer:
-    """Answers the test's members from `addresses`. It never answers for a name whose address is None."""
+    """Answers the test's members from `addresses`, which are separated by spaces. For None, it never answers."""
 
     def __init__(self, directory):
         self.addresses = {}
+        self.delay_s = 0
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind((netns.HUB, 53))
         resources.defer(self.socket.close)
@@ -39,13 +45,28 @@ class NameServer:
             address = self.addresses.get(".".join(labels), "")
             if address is None:
                 continue
-            family, kind = (socket.AF_INET6, TYPE_AAAA) if ":" in address else (socket.AF_INET, TYPE_A)
-            record = b""
-            if address and query[at + 2] == kind:
-                data = socket.inet_pton(family, address)
-                record = bytes([0xc0, 12, 0, kind, 0, 1, 0, 0, 0, 0, 0, len(data)]) + data
-            header = query[:2] + bytes([0x81, 0x80, 0, 1, 0, bool(record), 0, 0, 0, 0])
-            self.socket.sendto(header + query[12:at + 5] + record, sender)
+            records = []
+            for text in address.split():
+                family, kind = (socket.AF_INET6, TYPE_AAAA) if ":" in text else (socket.AF_INET, TYPE_A)
+                data = socket.inet_pton(family, text)
+                if query[at + 2] == kind:
+                    records.append(bytes([0xc0, 12, 0, kind, 0, 1, 0, 0, 0, 0, 0, len(data)]) + data)
+            header = query[:2] + bytes([0x81, 0x80, 0, 1, 0, len(records), 0, 0, 0, 0])
+            timer = threading.Timer(self.delay_s, self.reply, [header + query[12:at + 5] + b"".join(records), sender])
+            timer.daemon = True
+            timer.start()
+
+    def reply(self, packet, receiver):
+        with contextlib.suppress(OSError):  # the test has ended
+            self.socket.sendto(packet, receiver)
+
+
+class NamedMember(Pod):
+    """A pod whose flags are all in `extra`."""
+
+    def command(self):
+        return [self.binary, "--name=" + self.label, "--data-dir=" + self.data_dir,
+                "--listen-client-urls=" + self.url, "--advertise-client-urls=" + self.url] + self.extra
 
 
 @pytest.fixture
@@ -89,12 +110,62 @@ def test_founders_follow_a_name_to_its_new_address(pods, dns):
     start(pods[1:2])
 
 
-def test_names_with_only_ipv6_addresses(pods, dns, network):
+@pytest.fixture(params=["join", "initial-cluster"])
+def bootstrap(request):
+    return request.param
+
+
+@pytest.fixture(params=["plain", "curve", "tls"])
+def named(request, bootstrap, dns, network, new_cluster, build, directory):
+    """A cluster, not started yet, whose URLs, keys and certificates have only names."""
+    scheme = "https" if request.param == "tls" else "http"
+    urls = {name.split(".")[0]: "%s://%s:2380" % (scheme, name) for name in dns.addresses}
+    keys, authority = Keys(build.ctl, directory), Authority(directory, "ca")
+    cluster = new_cluster(size=0, start=False)
+    for node, (name, url) in zip(network.nodes, urls.items()):
+        member = NamedMember(node, build.server, directory, name)
+        member.extra = ["--join=" + ",".join(urls.values())] if bootstrap == "join" else [
+            "--initial-cluster=" + ",".join(map("=".join, urls.items())), "--initial-advertise-peer-urls=" + url,
+            "--listen-peer-urls=%s://0.0.0.0:2380" % scheme]
+        if request.param == "curve":
+            keys.make(name, url)
+            member.extra += keys.flags(name)
+        elif request.param == "tls":
+            member.extra += peer_flags(authority.issue(name, "DNS:%s.q" % name), authority.cert)
+        elif bootstrap == "join":
+            member.extra.append("--allow-open-join")
+        cluster.members.append(member)
+    return cluster
+
+
+def form_and_restart(cluster):
+    for member in cluster.members:
+        member.start(wait=False)
+    for member in cluster.members:
+        member.wait_ready(support.PATIENCE_S)
+    membership.kill(cluster, *cluster.members[:2])
+    membership.put(cluster, cluster.members[0].start(), b"k")
+
+
+def test_names_with_only_ipv6_addresses(named, dns, network):
     for i, node in enumerate(network.nodes):
         dns.addresses["q-%d.q" % i] = "fd00::%d" % (i + 1)
         node.run("ip", "address", "add", "fd00::%d/64" % (i + 1), "dev", "eth0", "nodad")
-    waits_for(pods[0].start(wait=False), "q-1.q has only IPv6 addresses")
-    pods[0].kill()
-    for pod in pods:
-        pod.extra.append("--listen-peer-urls=http://[::]:2380")
-    start(pods)
+    form_and_restart(named)
+
+
+def test_names_whose_first_address_drops_packets(named, dns, network):
+    for i, node in enumerate(network.nodes):
+        dns.addresses["q-%d.q" % i] += " fd00::%d" % (i + 1)
+        node.run("ip", "address", "add", "fd00::%d/64" % (i + 1), "dev", "eth0", "nodad")
+        node.refuse(*network.nodes)
+    form_and_restart(named)
+
+
+def test_a_name_server_that_takes_three_seconds(named, dns, bootstrap):
+    dns.delay_s = 3
+    form_and_restart(named)
+    if bootstrap == "initial-cluster":
+        wiped = named.members[1]
+        shutil.rmtree(wiped.data_dir)
+        wiped.start(wait=False).wait_for_log("has already been bootstrapped")

@@ -95,7 +95,7 @@ static void end(member_t *self)
 /* A URL that refuses connections. Its port stays taken, so that no other test comes to listen there. */
 static const char *closed_url(void)
 {
-    enum { URLS_MAX = 16 };
+    enum { URLS_MAX = 32 };
     static char urls[URLS_MAX][64];
     static size_t count;
     assert_true(count < URLS_MAX);
@@ -351,11 +351,10 @@ static peer_probe_t *look_out(told_t *told, const char *own_url)
     return peer_probe;
 }
 
-/* They have their places in the order of their ids. */
 static void look_at(peer_probe_t *peer_probe, uint64_t id, const char *url)
 {
     bytes_t *urls = bytes_new(url, strlen(url));
-    peer_probe_add_member(peer_probe, id, id, urls);
+    peer_probe_add_member(peer_probe, id, urls);
     bytes_unref(&urls);
 }
 
@@ -401,8 +400,10 @@ TEST(who_finds_no_leader_is_told_whom_it_does_not_reach)
             is_told(&told, must, "\"for\":\"5s\",\"reached\":\"", member.url, "\",") &&
             is_told(&told, must, "\"not-reached\":\"", dead_url, ": Connection refused; ") &&
             is_told(&told, must, "; ", stranger.url,
-                    ": this URL belongs to a member of a different cluster (4e); " OTHER_CLUSTER_REMEDY) &&
-            is_told(&told, must, "; ", member.url, ": this URL belongs to a different member (1)\"") &&
+                    ": this URL belongs to a member of a different cluster "
+                    "(4e); " OTHER_CLUSTER_REMEDY) &&
+            is_told(&told, must, "; ", member.url,
+                    ": this URL belongs to a different member (1)\"") &&
             is_told(&told, must, "\"own-peer-url\":\"", own_url,
                     ": Connection refused; other members connect to that URL, and this one listens "
                     "on http://10.0.0.1:1, http://10.0.0.2:1\"");
@@ -467,8 +468,7 @@ TEST(whoever_stops_asking_leaves_nothing_behind)
     }
 }
 
-/* While a look waits for a name server, members whose names are known are reached: each has a thread of its own, which
- * only looks at that member. */
+/* While a look waits for a name server, members whose names are known are reached. */
 TEST(a_look_keeps_no_other_member_waiting)
 {
     static told_t told;
@@ -484,16 +484,15 @@ TEST(a_look_keeps_no_other_member_waiting)
     while (!names_asked()) {
         sched_yield();
     }
-    const join_question_t question = {.urls = (const char *const[]){member.url},
-                                      .places = (const size_t[]){2},
-                                      .count = 1,
-                                      .timeout_us = LONG_US};
+    const join_question_t question = {
+        .urls = (const char *const[]){member.url}, .count = 1, .timeout_us = LONG_US};
     join_answer_t answer;
     char *error = peer_join_ask(&question, &answer);
-    names_release();
     assert_null(error);
     join_answer_deinit(&answer);
     peer_probe_destroy(&peer_probe);
+    names_release();
+    is_told(&told, true, "", "http://stuck.test:1", ": the name server has not answered yet");
     free(told.fields);
     end(&member);
 }
@@ -540,6 +539,33 @@ TEST(in_a_hurry_it_still_hears_who_is_there)
     assert_true(clock_monotonic_us() - start_us < LONG_US / 2);
     join_answer_deinit(&answer);
     end(&member);
+}
+
+static void assert_answers_as(const char *name, uint64_t timeout_us, member_t *member)
+{
+    begin(member, (script_t){.cluster_id = 77, .index = {5}});
+    char *url = xasprintf("http://%s%s", name, strrchr(member->url, ':'));
+    const char *const urls[] = {closed_url(), url};
+    join_answer_t answer;
+    assert_null(peer_join_ask(
+        &(join_question_t){.urls = urls, .count = 2, .timeout_us = timeout_us, .is_hasty = true},
+        &answer));
+    assert_int_equal(answer.cluster_id, 77);
+    join_answer_deinit(&answer);
+    free(url);
+    end(member);
+}
+
+TEST(every_address_of_a_name_is_asked)
+{
+    static member_t member;
+    assert_answers_as("many.test", LONG_US, &member);
+}
+
+TEST(a_slow_lookup_does_not_use_up_the_timeout)
+{
+    static member_t member;
+    assert_answers_as("slow.test", NAMES_SLOW_US - 100000, &member);
 }
 
 int main(void)

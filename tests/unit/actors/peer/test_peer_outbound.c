@@ -6,7 +6,10 @@
 
 #include "actors/peer/outbound_shell.h"
 #include "actors/runtime/wiring.h"
+#include "base/clock_shell.h"
+#include "base/deadline.h"
 #include "base/xalloc.h"
+#include "tests/support/names.h"
 #include "tests/support/test.h"
 
 enum { WAIT_MS = 60000, RETRIES = 40 };
@@ -56,13 +59,18 @@ static int bind_port(fixture_t *f)
     return ntohs(address.sin_port);
 }
 
-static void connect_to(fixture_t *f, int port)
+static void connect_to_host(fixture_t *f, const char *host, int port)
 {
-    char *url = xasprintf("http://127.0.0.1:%d", port);
+    char *url = xasprintf("http://%s:%d", host, port);
     bytes_t *urls = bytes_new(url, strlen(url));
     outbound_connect(&f->outbound, urls);
     bytes_unref(&urls);
     free(url);
+}
+
+static void connect_to(fixture_t *f, int port)
+{
+    connect_to_host(f, "127.0.0.1", port);
 }
 
 static void wait_for(zsock_t *socket, short events)
@@ -150,4 +158,94 @@ TEST(a_burst_of_as_many_frames_as_the_lease_actor_may_send_is_not_dropped)
         assert_true(outbound_send(&f->outbound, LANE_CONSENSUS, frame));
     }
     bytes_unref(&frame);
+}
+
+/* ---- host names ---- */
+
+/* Plays the shell's loop, without retries. No failure may be reported on the way. */
+static void assert_connects(fixture_t *f)
+{
+    uint64_t end_us = clock_monotonic_us() + WAIT_MS * 1000;
+    bytes_t *frame = bytes_new("x", 1);
+    while (!outbound_send(&f->outbound, LANE_CONSENSUS, frame)) {
+        bool is_closed = false;
+        uint64_t now_us = clock_monotonic_us();
+        assert_true(now_us < end_us);
+        if (f->outbound.lookup_check_us <= now_us) {
+            outbound_follow_name(&f->outbound);
+        }
+        outbound_read_events(&f->outbound, now_us, &is_closed);
+        assert_false(is_closed);
+        zclock_sleep(1);
+    }
+    bytes_unref(&frame);
+}
+
+static void begin_lookup(fixture_t *f, const char *result)
+{
+    names_change(result);
+    f->outbound.lookup_since_us = clock_monotonic_us();
+    outbound_follow_name(&f->outbound);
+}
+
+static void finish_lookup(fixture_t *f)
+{
+    while (f->outbound.lookup_check_us != DEADLINE_NONE) {
+        zclock_sleep(1);
+        outbound_follow_name(&f->outbound);
+    }
+}
+
+TEST(every_address_is_tried_and_the_one_that_worked_comes_first)
+{
+    fixture_t *f = *state;
+    f->router = zsock_new(ZMQ_ROUTER);
+    connect_to_host(f, "many.test", zsock_bind(f->router, "tcp://127.0.0.1:*"));
+    assert_connects(f);
+    outbound_confirm(&f->outbound);
+    outbound_reconnect(&f->outbound);
+    assert_string_equal(f->outbound.target.address, "127.0.0.1");
+}
+
+TEST(a_name_with_only_an_ipv6_address_is_reached)
+{
+    fixture_t *f = *state;
+    f->router = zsock_new(ZMQ_ROUTER);
+    zsock_set_ipv6(f->router, 1);
+    int port = zsock_bind(f->router, "tcp://[::1]:*");
+    if (port <= 0) {
+        skip();
+    }
+    connect_to_host(f, "six.test", port);
+    assert_connects(f);
+}
+
+TEST(the_last_address_is_used_until_the_name_server_gives_another_answer)
+{
+    fixture_t *f = *state;
+    f->router = zsock_new(ZMQ_ROUTER);
+    names_change("four.test");
+    connect_to_host(f, "changing.test", zsock_bind(f->router, "tcp://127.0.0.1:*"));
+    assert_connects(f);
+
+    begin_lookup(f, NULL);
+    finish_lookup(f);
+    outbound_reconnect(&f->outbound);
+    assert_connects(f);
+    finish_lookup(f);
+
+    begin_lookup(f, "stuck.test");
+    outbound_reconnect(&f->outbound);
+    assert_connects(f);
+
+    begin_lookup(f, "stuck.test");
+    names_release(); /* the name does not exist */
+    finish_lookup(f);
+    assert_connects(f); /* the established connection is kept */
+    outbound_reconnect(&f->outbound);
+    assert_null(f->outbound.target.address);
+    finish_lookup(f);
+
+    begin_lookup(f, "four.test");
+    assert_connects(f);
 }

@@ -17,7 +17,6 @@
 #include "membership.pb-c.h"
 #include "messages/limits.h"
 #include "messages/peer_codec.h"
-#include "tests/support/names.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
@@ -492,59 +491,32 @@ TEST(a_socket_file_will_do)
     tmpdir_destroy(&dir);
 }
 
-static bool names_are_ipv6(const char *listen)
-{
-    urls_t urls = {0};
-    char *error = urls_parse(&urls, listen);
-    assert_null(error);
-    bool they_are = endpoint_names_are_ipv6(&urls);
-    urls_deinit(&urls);
-    return they_are;
-}
-
-TEST(names_stand_for_what_this_member_listens_on)
-{
-    assert_false(names_are_ipv6("http://localhost:2380"));
-    assert_false(names_are_ipv6("http://0.0.0.0:2380"));
-    assert_false(names_are_ipv6("http://[::]:2380,http://10.0.0.1:2380"));
-    assert_true(names_are_ipv6("http://[::]:2380"));
-    assert_true(names_are_ipv6("http://[::]:2380,unix://peer"));
-    assert_true(endpoint_is_ipv6("tcp://host.example:1", true));
-    assert_true(endpoint_is_ipv6("tcp://1st.example:1", true));
-    assert_true(endpoint_is_ipv6("tcp://[::1]:1", true));
-    assert_false(endpoint_is_ipv6("tcp://10.0.0.1:1", true));
-    assert_false(endpoint_is_ipv6("ipc:///run/peer", true));
-}
-
 TEST(urls_are_endpoints)
 {
     static const struct {
         const char *url, *endpoint;
-        bool is_ipv6, is_address;
     } cases[] = {
-        {"http://10.0.0.1:2380", "tcp://10.0.0.1:2380", false, true},
-        {"http://[::1]:2380", "tcp://[::1]:2380", true, true},
-        {"http://host.example:1", "tcp://host.example:1", false, false},
-        {"http://10.example:1", "tcp://10.example:1", false, false},
-        {"unix:///run/peer", "ipc:///run/peer", false, true},
-        {"unix:/run/peer", "ipc:///run/peer", false, true},
-        {"unix://peer", "ipc://peer", false, true},
-        {"https://10.0.0.1:2380", "https://10.0.0.1:2380", false, true},
-        {"http://host", NULL, false, false},
-        {"http://host:", NULL, false, false},
-        {"http://:1", NULL, false, false},
-        {"unix:", NULL, false, false},
-        {"unix://", NULL, false, false},
-        {"", NULL, false, false},
-        {"inproc://replicator-control", NULL, false, false},
+        {"http://10.0.0.1:2380", "tcp://10.0.0.1:2380"},
+        {"http://[::1]:2380", "tcp://[::1]:2380"},
+        {"http://host.example:1", "tcp://host.example:1"},
+        {"http://10.example:1", "tcp://10.example:1"},
+        {"unix:///run/peer", "ipc:///run/peer"},
+        {"unix:/run/peer", "ipc:///run/peer"},
+        {"unix://peer", "ipc://peer"},
+        {"https://10.0.0.1:2380", "https://10.0.0.1:2380"},
+        {"http://host", NULL},
+        {"http://host:", NULL},
+        {"http://:1", NULL},
+        {"unix:", NULL},
+        {"unix://", NULL},
+        {"", NULL},
+        {"inproc://replicator-control", NULL},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         char *endpoint = endpoint_of(cases[i].url);
         if (cases[i].endpoint) {
             assert_non_null(endpoint);
             assert_string_equal(endpoint, cases[i].endpoint);
-            assert_int_equal(endpoint_is_ipv6(endpoint, false), cases[i].is_ipv6);
-            assert_int_equal(endpoint_is_address(endpoint), cases[i].is_address);
         } else {
             assert_null(endpoint);
         }
@@ -623,40 +595,6 @@ TEST(a_member_with_a_new_url_is_reached_at_the_old_one_meanwhile)
     uint64_t end_us = clock_monotonic_us() + WAIT_MS * 1000;
     while (!check_url_change()) {
         assert_true(clock_monotonic_us() < end_us);
-    }
-}
-
-TEST(names_are_looked_up)
-{
-    static const struct {
-        const char *address, *name;
-        bool names_are_ipv6;
-    } cases[] = {
-        {"127.0.0.1", "four.test", false},
-        {"127.0.0.1", "four.test", true},
-        {"[::1]", "six.test", true},
-    };
-    assert_false(names_asked()); /* this program's names, no name server's */
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        char *url = NULL;
-        zsock_t *router = other_router(cases[i].address, cases[i].name, &url);
-        if (!router) {
-            print_message("there is no IPv6 here\n");
-            continue;
-        }
-        static metrics_t metrics;
-        static peer_metrics_t by_member;
-        inbound_t *inbound = inbound_new(NULL, NULL);
-        peer_shell_t *shell =
-            peer_shell_new(&(peer_shell_cfg_t){.metrics = &metrics,
-                                               .by_member = &by_member,
-                                               .names_are_ipv6 = cases[i].names_are_ipv6,
-                                               .log = no_log},
-                           &inbound);
-        assert_true(reaches(shell, url, router));
-        peer_shell_destroy(&shell);
-        zsock_destroy(&router);
-        free(url);
     }
 }
 

@@ -125,7 +125,7 @@ static void call(fixture_t *f, const char *url, tls_files_t *files)
     f->monitor = zsock_new(ZMQ_PAIR);
     zsock_set_rcvtimeo(f->monitor, WAIT_MS);
     assert_int_equal(zmq_connect(zsock_resolve(f->monitor), address), 0);
-    assert_true(peer_socket_connect(f->dealer, url, f->client.relay));
+    assert_true(peer_socket_connect(f->dealer, url, "127.0.0.1", f->client.relay));
 }
 
 static void assert_disconnected(fixture_t *f)
@@ -212,7 +212,7 @@ TEST(small_and_large_messages_go_both_ways)
     assert_echo(f, 1);
     assert_echo(f, 3000000);
     assert_echo(f, 300);
-    assert_null(tls_relay_last_error(f->client.relay, f->url));
+    assert_null(tls_relay_last_error(f->client.relay, f->url, "127.0.0.1"));
 }
 
 /* Connects to every private listener of the parent process. Returns how many of them closed the connection without a
@@ -269,8 +269,8 @@ TEST(an_abandoned_handshake_is_closed)
     zsock_destroy(&f->dealer);
     while (read(fd, bytes, sizeof bytes) > 0) {
     }
-    assert_null(
-        tls_relay_last_error(f->client.relay, f->url)); /* it did not wait for the timeout */
+    assert_null(tls_relay_last_error(f->client.relay, f->url,
+                                     "127.0.0.1")); /* it did not wait for the timeout */
     close(fd);
     close(silent);
 }
@@ -330,9 +330,9 @@ TEST(abandoned_dials_do_not_pile_up)
     f->client.relay =
         tls_relay_new(&(tls_relay_cfg_t){.log = write_log, .log_context = &f->client});
     for (int i = 0; i < 30; i++) {
-        int abandoned = tls_relay_connect(f->client.relay, f->url);
+        int abandoned = tls_relay_connect(f->client.relay, f->url, "127.0.0.1");
         /* Once a later call has failed, the relay has seen this one. */
-        struct pollfd later = {.fd = tls_relay_connect(f->client.relay, refusing_url),
+        struct pollfd later = {.fd = tls_relay_connect(f->client.relay, refusing_url, "127.0.0.1"),
                                .events = POLLIN};
         assert_int_equal(poll(&later, 1, WAIT_MS), 1);
         close(later.fd);
@@ -353,7 +353,7 @@ TEST(a_refused_dial_is_reported_as_a_disconnect)
     call(f, f->url, NULL);
     assert_disconnected(f);
     assert_disconnected(f); /* it is tried again */
-    char *why = tls_relay_last_error(f->client.relay, f->url);
+    char *why = tls_relay_last_error(f->client.relay, f->url, "127.0.0.1");
     assert_string_equal(why, "Connection refused");
     free(why);
     close(taken);
@@ -389,7 +389,7 @@ static void assert_refused(fixture_t *f, const identity_t *issuer, const char *n
     assert_disconnected(f);
     assert_logged(&f->server, at_server);
     assert_logged(&f->client, at_client);
-    char *why = tls_relay_last_error(f->client.relay, f->url);
+    char *why = tls_relay_last_error(f->client.relay, f->url, "127.0.0.1");
     assert_non_null(why);
     free(why);
 }
