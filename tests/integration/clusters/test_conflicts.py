@@ -70,7 +70,7 @@ def copy_of(cluster, original, join, *flags):
     """A machine with the stopped original's disk and flags, at another address."""
     copy = cluster.new_server("copy")
     usual = cluster.joining_flags(copy) if join else cluster.flags(copy, cluster.founders, "new")
-    copy.extra += usual + ["--name=" + original.label, *flags]
+    copy.extra += usual + ["--name=" + original.label, "--initial-advertise-peer-urls=" + copy.peer_url, *flags]
     shutil.copytree(original.data_dir, copy.data_dir)
     return copy
 
