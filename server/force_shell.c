@@ -112,8 +112,8 @@ static char *set_note(force_flag_t *self, bool has_note)
     return NULL;
 }
 
-/* Only the loss of a leader counts. After a power failure, a supervisor may restart this member several times before the
- * others are back. */
+/* Only the loss of a leader counts. After a power failure, a supervisor may restart this member several times before
+ * the others are back. */
 static void follow_quorum(void *context)
 {
     force_flag_t *self = context;

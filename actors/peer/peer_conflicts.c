@@ -1,9 +1,9 @@
-/* Raft's safety assumes one configuration history, and one process with one disk for each member ID (paper, figure 2 and
- * section 6). An operator can break both assumptions. The rules here choose who continues when the results meet. */
+/* Raft's safety assumes one configuration history, and one process with one disk for each member ID (paper, figure 2
+ * and section 6). An operator can break both assumptions. The rules here choose who continues when the results meet. */
 #include "actors/peer/peer_private.h"
 #include "messages/join_messages.h"
 
-typedef Quoral__PeerClaim claim_t;
+typedef Quoral__PeerClaim peer_claim_t;
 
 static slice_t from_field(ProtobufCBinaryData field)
 {
@@ -43,7 +43,7 @@ void conflicts_on_role(peer_t *self, bool has_leader, uint64_t now_us)
 }
 
 /* The age belongs to the cluster, so it survives a rolling restart. */
-static void adopt_age(conflicts_t *self, const claim_t *claim)
+static void adopt_age(conflicts_t *self, const peer_claim_t *claim)
 {
     if (self->has_leader && claim->serving_us > self->serving_us) {
         self->is_serving = true;
@@ -56,8 +56,9 @@ static bool is_established(const peer_t *self, size_t voters, uint64_t serving_u
     return voters > 1 && serving_us >= CONFLICT_ESTABLISHED * self->silent_us;
 }
 
-/* A claim has aged on its way here. Of two clusters of the same age, the first to hear of the other therefore yields. */
-static bool is_outranked_by(const peer_t *self, const claim_t *claim)
+/* A claim has aged on its way here. Of two clusters of the same age, the first to hear of the other therefore
+ * yields. */
+static bool is_outranked_by(const peer_t *self, const peer_claim_t *claim)
 {
     uint64_t own_us = self->conflicts.serving_us;
     bool is_rival_established = is_established(self, claim->n_voters, claim->serving_us);
@@ -154,10 +155,10 @@ bool conflicts_accept_removal(peer_t *self, const roster_t *roster, uint64_t now
 
 /* ---- claims ---- */
 
-static claim_t own_claim(peer_t *self)
+static peer_claim_t own_claim(peer_t *self)
 {
     const conflicts_t *state = &self->conflicts;
-    claim_t claim = QUORAL__PEER_CLAIM__INIT;
+    peer_claim_t claim = QUORAL__PEER_CLAIM__INIT;
     claim.name = to_field(self->name);
     claim.urls = to_field(self->given_urls ? self->given_urls : self->own_urls);
     claim.founders_hash = self->cfg.founders_hash;
@@ -173,11 +174,12 @@ static claim_t own_claim(peer_t *self)
 bytes_t *conflicts_claim(peer_t *self, uint64_t now_us)
 {
     update_age(self, now_us);
-    claim_t claim = own_claim(self);
+    peer_claim_t claim = own_claim(self);
     return join_message_encode(&claim.base);
 }
 
-static void send_reply(peer_t *self, slice_t urls, claim_t *reply, uint64_t now_us, outbox_t *out)
+static void send_reply(peer_t *self, slice_t urls, peer_claim_t *reply, uint64_t now_us,
+                       outbox_t *out)
 {
     peer_link_t *link = contacts_open(self, urls, now_us, out);
     if (link) {
@@ -193,7 +195,7 @@ static void send_reply(peer_t *self, slice_t urls, claim_t *reply, uint64_t now_
 /* ---- the sender ---- */
 
 /* A PING alone proves nothing: an unrelated cluster may once have had a member at this address. */
-static bool is_related(const peer_t *self, const peer_header_t *header, const claim_t *claim)
+static bool is_related(const peer_t *self, const peer_header_t *header, const peer_claim_t *claim)
 {
     return header->cluster_id == self->cfg.cluster_id ||
            (claim->founders_hash != 0 && claim->founders_hash == self->cfg.founders_hash) ||
@@ -202,7 +204,7 @@ static bool is_related(const peer_t *self, const peer_header_t *header, const cl
 
 /* Returns whether a related sender's cluster can have a quorum apart from this member's. Under one cluster ID, only the
  * side that has dropped the other can tell, so it says so in its reply. */
-static bool is_rival(const peer_t *self, const peer_header_t *header, const claim_t *claim)
+static bool is_rival(const peer_t *self, const peer_header_t *header, const peer_claim_t *claim)
 {
     if (header->cluster_id != self->cfg.cluster_id || claim->is_rival) {
         return true;
@@ -231,13 +233,14 @@ static bool is_duplicate(peer_t *self, const peer_header_t *header, uint64_t now
         !slice_equal(bytes_slice(link->urls), bytes_slice(link->configured_urls))) {
         return false;
     }
-    const stray_t *stray = strays_note(&self->conflicts, header, now_us);
+    const peer_stray_t *stray = strays_note(&self->conflicts, header, now_us);
     return stray && link->answered_us > stray->first_heard_us;
 }
 
 /* A member that has a leader yields only to a reply, which proves that the two clusters reach each other by the
  * addresses that they advertise. Two deployments may use the same names, and swap an IP address. */
-static bool compare_with_rival(peer_t *self, const claim_t *claim, uint64_t now_us, outbox_t *out)
+static bool compare_with_rival(peer_t *self, const peer_claim_t *claim, uint64_t now_us,
+                               outbox_t *out)
 {
     if (!is_outranked_by(self, claim)) {
         return false;
@@ -250,7 +253,7 @@ static bool compare_with_rival(peer_t *self, const claim_t *claim, uint64_t now_
 }
 
 /* Returns the sender's conflict, as far as this member can tell. */
-static conflict_t judge(peer_t *self, const peer_header_t *header, const claim_t *claim,
+static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
                         uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
@@ -272,7 +275,7 @@ static conflict_t judge(peer_t *self, const peer_header_t *header, const claim_t
     return (conflict_t)claim->conflict;
 }
 
-static void examine(peer_t *self, const peer_header_t *header, const claim_t *claim,
+static void examine(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
                     uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
@@ -283,7 +286,7 @@ static void examine(peer_t *self, const peer_header_t *header, const claim_t *cl
         strays_describe(state, strays_note(state, header, now_us), from_field(claim->name),
                         from_field(claim->urls), found, out);
     }
-    claim_t reply = own_claim(self);
+    peer_claim_t reply = own_claim(self);
     reply.is_rival = is_rival(self, header, claim);
     reply.duplicate = found == CONFLICT_DUPLICATE ? header->incarnation : 0;
     bool needs_reply = header->to == 0 || reply.is_rival || reply.duplicate;
@@ -296,9 +299,9 @@ bool conflicts_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us,
 {
     const peer_header_t *header = &frame->header;
     peer_msg_t *ping = NULL;
-    claim_t *claim = peer_frame_decode(frame, &ping) == 0
-                         ? join_claim_decode(bytes_slice(ping->u.ping.claim))
-                         : NULL;
+    peer_claim_t *claim = peer_frame_decode(frame, &ping) == 0
+                              ? join_claim_decode(bytes_slice(ping->u.ping.claim))
+                              : NULL;
     peer_msg_free(&ping);
     if (!claim) {
         return false;

@@ -23,7 +23,7 @@ typedef struct {
     uint64_t member, incarnation;
     uint64_t first_heard_us, heard_us;
     char *line; /* for the overview; NULL while it is only a suspect */
-} stray_t;
+} peer_stray_t;
 
 typedef struct {
     conflict_t own;
@@ -35,7 +35,7 @@ typedef struct {
     bytes_t *rival_urls;
     uint64_t yielded_us;   /* when a rival last outranked this member's cluster */
     uint64_t permanent_us; /* if one still does so then, the conflict is permanent; 0 = not set */
-    stray_t strays[LIMIT_PEER_GUESTS];
+    peer_stray_t strays[LIMIT_PEER_GUESTS];
     size_t stray_count;
     bool is_gateways_due, is_maintenance_due; /* they have not been sent the latest state */
 } conflicts_t;
@@ -58,9 +58,9 @@ void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out);
 
 void conflicts_deinit(conflicts_t *self);
 /* Finds or adds the sender of the frame. Returns NULL if the table is full. */
-stray_t *strays_note(conflicts_t *self, const peer_header_t *header, uint64_t now_us);
+peer_stray_t *strays_note(conflicts_t *self, const peer_header_t *header, uint64_t now_us);
 /* Sets what the overview says about the process, unless `stray` is NULL. `name` and `urls` may hold any bytes. */
-void strays_describe(conflicts_t *self, stray_t *stray, slice_t name, slice_t urls,
+void strays_describe(conflicts_t *self, peer_stray_t *stray, slice_t name, slice_t urls,
                      conflict_t conflict, outbox_t *out);
 bool strays_is_reported(const conflicts_t *self, uint64_t member, uint64_t incarnation);
 /* Forgets silent processes, and sends CONFLICT if anything has changed. */

@@ -1,5 +1,5 @@
-/* Contacts are links to an address instead of a member. They carry only PINGs. A member ID cannot identify them, because
- * a copy of a member has the ID of its original. */
+/* Contacts are links to an address instead of a member. They carry only PINGs. A member ID cannot identify them,
+ * because a copy of a member has the ID of its original. */
 #include "actors/peer/peer_private.h"
 #include "base/hash.h"
 
@@ -59,8 +59,8 @@ static bool is_member_at(const peer_t *self, slice_t url)
     return false;
 }
 
-/* A forced, restored or cloned member that is the only voter needs nobody, so nothing else would make it meet the cluster
- * that it has left. */
+/* A forced, restored or cloned member that is the only voter needs nobody, so nothing else would make it meet the
+ * cluster that it has left. */
 void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     if (self->voter_count != 1 || self->voters[0] != self->cfg.member_id) {

@@ -291,8 +291,8 @@ static void record_activity(peer_t *self, peer_link_t *link, size_t bytes, uint6
     }
 }
 
-/* A member ID belongs to the process that answers at the member's address. Another process can take it only by answering
- * there too, or once nobody does. Returns NULL if the sender has the ID, and otherwise the reason. */
+/* A member ID belongs to the process that answers at the member's address. Another process can take it only by
+ * answering there too, or once nobody does. Returns NULL if the sender has the ID, and otherwise the reason. */
 static const char *admit_process(peer_link_t *link, const peer_frame_t *frame, uint64_t now_us)
 {
     peer_msg_t *pong = NULL;

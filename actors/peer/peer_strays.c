@@ -30,14 +30,14 @@ bool strays_is_reported(const conflicts_t *self, uint64_t member, uint64_t incar
     return at < self->stray_count && self->strays[at].line;
 }
 
-stray_t *strays_note(conflicts_t *self, const peer_header_t *header, uint64_t now_us)
+peer_stray_t *strays_note(conflicts_t *self, const peer_header_t *header, uint64_t now_us)
 {
     size_t at = position_of(self, header->from, header->incarnation);
     if (at == LIMIT_PEER_GUESTS) {
         return NULL;
     }
     if (at == self->stray_count) {
-        self->strays[self->stray_count++] = (stray_t){
+        self->strays[self->stray_count++] = (peer_stray_t){
             .member = header->from, .incarnation = header->incarnation, .first_heard_us = now_us};
     }
     self->strays[at].heard_us = now_us;
@@ -52,7 +52,7 @@ static void append_printable(buf_t *line, slice_t text)
     }
 }
 
-void strays_describe(conflicts_t *self, stray_t *stray, slice_t name, slice_t urls,
+void strays_describe(conflicts_t *self, peer_stray_t *stray, slice_t name, slice_t urls,
                      conflict_t conflict, outbox_t *out)
 {
     if (!stray || stray->line) {
@@ -89,7 +89,7 @@ void strays_report(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
     for (size_t i = state->stray_count; i-- > 0;) {
-        stray_t *stray = &state->strays[i];
+        peer_stray_t *stray = &state->strays[i];
         uint64_t due_us = stray->heard_us + CONFLICT_FORGET * self->silent_us;
         if (now_us < due_us) {
             peer_wake_by(self, due_us);
