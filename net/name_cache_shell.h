@@ -24,7 +24,7 @@ size_t name_answer_find(const name_answer_t *self, const char *item);
 /* Returns why the answer for this URL has no address. The caller frees it. */
 char *name_answer_explain(const name_answer_t *self, const char *url);
 
-/* Returns all known IP addresses of a host as text, IPv4 first. Their order is stable while the set is unchanged. Starts
+/* Returns all known IP addresses of a host, IPv4 first. Their order is stable while the set is unchanged. Starts
  * a lookup, unless one is running or has finished since `since_us` on the monotonic clock. An IP address resolves to
  * itself. */
 name_answer_t name_cache_addresses(const char *host, uint64_t since_us);

@@ -132,6 +132,7 @@ def named(request, bootstrap, dns, network, new_cluster, build, directory):
             member.extra += keys.flags(name)
         elif request.param == "tls":
             member.extra += peer_flags(authority.issue(name, "DNS:%s.q" % name), authority.cert)
+            member.extra.append("--peer-cert-allowed-cn=" + ",".join(urls))
         elif bootstrap == "join":
             member.extra.append("--allow-open-join")
         cluster.members.append(member)
