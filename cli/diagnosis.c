@@ -153,7 +153,9 @@ void diagnosis_check_leader_at(cli_t *cli, const char *endpoint)
     int rc = leader_query(client, ANSWER_MS, &state, &status);
     grpc_status_deinit(&status);
     grpc_client_destroy(&client);
-    if (rc == 0 && !state.has_leader) {
+    if (rc == 0 && state.conflict) {
+        fprintf(cli->err, "Warning: %s: %s\n", endpoint, conflict_explain(state.conflict));
+    } else if (rc == 0 && !state.has_leader) {
         fprintf(cli->err,
                 "Warning: %s: has no leader; it cannot reach a majority of the members, or an "
                 "election is in progress\n",

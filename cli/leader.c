@@ -6,10 +6,10 @@
 #define ROUND_PAUSE_MS 25
 #define STREAM_MS      1000 /* longer than a connection attempt, and than most elections */
 
-static bool is_joining(const Etcdserverpb__StatusResponse *answer)
+static bool reports(const Etcdserverpb__StatusResponse *answer, const char *error)
 {
     for (size_t i = 0; i < answer->n_errors; i++) {
-        if (strcmp(answer->errors[i], api_error_text(API_JOINING)) == 0) {
+        if (strcmp(answer->errors[i], error) == 0) {
             return true;
         }
     }
@@ -27,8 +27,13 @@ int leader_query(grpc_client_t *client, int64_t timeout_ms, leader_state_t *stat
         return 1;
     }
     const Etcdserverpb__StatusResponse *member = (const Etcdserverpb__StatusResponse *)answer;
-    *state_p =
-        (leader_state_t){.has_leader = member->leader != 0, .is_joining = is_joining(member)};
+    *state_p = (leader_state_t){.has_leader = member->leader != 0,
+                                .is_joining = reports(member, api_error_text(API_JOINING))};
+    for (conflict_t conflict = CONFLICT_NONE + 1; conflict < CONFLICT_COUNT; conflict++) {
+        if (reports(member, conflict_explain(conflict))) {
+            state_p->conflict = conflict;
+        }
+    }
     protobuf_c_message_free_unpacked(answer, NULL);
     return 0;
 }
@@ -59,7 +64,8 @@ static int seek(grpc_client_t *client, bool needs_leader, int64_t timeout_ms,
         }
         bool lost = rc != 0 && status->code == GRPC_UNAVAILABLE;
         grpc_status_deinit(status);
-        bool can_serve = !state.is_joining && (state.has_leader || !needs_leader);
+        bool can_serve =
+            !state.is_joining && !state.conflict && (state.has_leader || !needs_leader);
         if (rc == 0 ? can_serve : !lost) { /* also use a server that rejects Status */
             grpc_client_stay(client);
             return 0;

@@ -3,10 +3,12 @@
 #pragma once
 
 #include "cli/cli.h"
+#include "messages/conflict.h"
 
 typedef struct {
     bool has_leader;
     bool is_joining; /* the member holds requests until it has caught up */
+    conflict_t conflict;
 } leader_state_t;
 
 /* Queries the status of the client's current endpoint. Returns 0 and sets *state_p, or returns 1 and sets `status`,
@@ -20,7 +22,7 @@ int leader_seek(grpc_client_t *client, int64_t timeout_ms, int64_t leader_wait_m
                 grpc_status_t *status) __attribute__((warn_unused_result));
 /* Like leader_seek, with a short timeout and ignoring errors. Call it before opening a stream. */
 void leader_seek_for_stream(grpc_client_t *client);
-/* Like leader_seek, for a call that needs no leader: skips only members that are still joining, and asks each endpoint
- * at most once. */
+/* Like leader_seek, for a call that needs no leader: skips only members that are joining or in conflict, and asks each
+ * endpoint at most once. */
 int leader_skip_joining(grpc_client_t *client, int64_t timeout_ms, grpc_status_t *status)
     __attribute__((warn_unused_result));

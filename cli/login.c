@@ -118,6 +118,10 @@ static int authenticate(cli_t *cli, grpc_client_t *client, const login_t *who, c
         free(*error_p);
         *error_p = NULL;
         rc = 0;
+    } else if (strcmp(*error_p, api_error_text(API_UNHEALTHY)) == 0) {
+        (void)fputs("Warning: the member accepts no logins; see its /readyz page. To save its "
+                    "data, stop it and run \"quoralutl salvage\"\n",
+                    cli->err);
     }
     return rc;
 }

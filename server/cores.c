@@ -281,6 +281,7 @@ static backup_t *new_backup(const cores_cfg_t *cfg)
                            .interval_us = cfg->options->backup_interval_us,
                            .keep = cfg->options->backup_keep,
                            .unix_offset_us = cfg->unix_offset_us,
+                           .maintenance = &cfg->metrics[ACTOR_MAINTENANCE],
                            .disk = cfg->backup_disk,
                            .context = cfg->backup_disk_context};
     return backup_new(&backup, &cfg->metrics[ACTOR_BACKUP]);

@@ -306,15 +306,17 @@ static void check_piece(backup_t *self, uint64_t now_us, outbox_t *out)
 
 static void advance(backup_t *self, uint64_t now_us, outbox_t *out)
 {
-    if (!self->directory || !self->store) {
+    if (!self->directory || !self->store || (self->state == WAITING && now_us < self->due_us)) {
+        return;
+    }
+    /* Its backups would pass for the cluster's newest, and displace the good ones that have the same member ID. */
+    if (self->cfg.maintenance && metrics_get(self->cfg.maintenance, METRIC_IN_CONFLICT)) {
+        fail(self, "this member is in conflict, so its data may not be the cluster's", 0, now_us,
+             out);
         return;
     }
     switch (self->state) {
-    case WAITING:
-        if (now_us >= self->due_us) {
-            begin(self, now_us, out);
-        }
-        break;
+    case WAITING: begin(self, now_us, out); break;
     case WRITING: write_piece(self, now_us, out); break;
     case CHECKING: check_piece(self, now_us, out); break;
     }

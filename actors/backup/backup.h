@@ -25,6 +25,7 @@ typedef struct {
     disk_capacity_t (*disk)(
         void *context); /* returns the directory's free space; NULL = unlimited */
     void *context;
+    const metrics_t *maintenance; /* of that actor, for METRIC_IN_CONFLICT; may be NULL */
 } backup_cfg_t;
 
 /* Copies the directory name. */

@@ -24,6 +24,7 @@ maintenance_t *maintenance_new(const maintenance_cfg_t *cfg, metrics_t *metrics)
     self->cfg = *cfg;
     self->metrics = metrics;
     self->conflict.own = cfg->conflict;
+    metrics_set(metrics, METRIC_IN_CONFLICT, cfg->conflict != CONFLICT_NONE);
     self->overview.stats.blocks = cfg->all_metrics;
     self->overview.stats.extra_gateways = cfg->extra_gateways;
     return self;
@@ -149,6 +150,12 @@ static void on_conflict(maintenance_t *self, msg_conflict_t *conflict, uint64_t 
     }
     bytes_unref(&self->conflict.others);
     self->conflict = (msg_conflict_t){conflict->own, bytes_take(&conflict->others)};
+    uint64_t count = 0;
+    for (slice_t rest = bytes_slice(self->conflict.others); rest.len > 0; count++) {
+        (void)maintenance_take_line(&rest);
+    }
+    metrics_set(self->metrics, METRIC_IN_CONFLICT, conflict->own != CONFLICT_NONE);
+    metrics_set(self->metrics, METRIC_CONFLICTING_PEERS, count);
 }
 
 static void step_policies(maintenance_t *self, const msg_t *msg, uint64_t now_us, outbox_t *out)

@@ -64,9 +64,30 @@ static int put_alarms(const maintenance_t *self, const kv_reader_t *reader, buf_
     return rc;
 }
 
+slice_t maintenance_take_line(slice_t *text)
+{
+    const uint8_t *end = memchr(text->data, '\n', text->len);
+    slice_t line = slice(text->data, end ? (size_t)(end - text->data) : text->len);
+    *text = slice_skip(*text, line.len + (end != NULL));
+    return line;
+}
+
+/* These texts include their remedies. */
+static void put_conflicts(const msg_conflict_t *conflict, buf_t *out)
+{
+    if (conflict->own) {
+        buf_field_bytes(out, PB_NATIVE_MEMBER_OVERVIEW_CONFLICT,
+                        slice_str(conflict_name(conflict->own)));
+        put_problem(out, slice_str(conflict_explain(conflict->own)), "");
+    }
+    for (slice_t rest = bytes_slice(conflict->others); rest.len > 0;) {
+        put_problem(out, maintenance_take_line(&rest), "");
+    }
+}
+
 static void put_own_problems(const maintenance_t *self, buf_t *out)
 {
-    if (self->overview.role.leader == 0) {
+    if (self->overview.role.leader == 0 && !self->conflict.own) {
         put_problem(out, slice_str("no leader"),
                     "A majority of the voters must be running and able to reach each other.");
     }
@@ -177,10 +198,12 @@ bytes_t *maintenance_own_overview(const maintenance_t *self, uint64_t now_us)
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_STARTED_MS,
                   (overview->began_us + unix_offset_us) / 1000);
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_NOW_MS, (now_us + unix_offset_us) / 1000);
-    buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_LEADER, overview->role.leader);
+    buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_LEADER,
+                  self->conflict.own ? 0 : overview->role.leader);
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_TERM, overview->role.term);
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_COMMIT_INDEX,
                   sum(self, METRIC_PROPOSALS_COMMITTED));
+    put_conflicts(&self->conflict, &out);
     if (self->store && put_store(self, &out)) {
         put_problem(&out, slice_str("its store cannot be read"),
                     "See the member's log for the reason.");

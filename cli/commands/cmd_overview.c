@@ -102,6 +102,9 @@ static const char *role_of(const Quoral__MemberOverview *member)
     if (member->missing[0]) {
         return "missing";
     }
+    if (member->conflict[0]) {
+        return "conflict";
+    }
     if (member->is_learner) {
         return member->is_replica ? "replica" : "learner";
     }
@@ -147,8 +150,23 @@ static void print_rows(FILE *out, row_t *rows, size_t count)
     }
 }
 
-static void print_problems(FILE *out, const Quoral__MemberOverview *member)
+static bool is_reported_before(const Quoral__OverviewResponse *answer, size_t position,
+                               const char *what)
 {
+    for (size_t i = 0; i < position; i++) {
+        for (size_t k = 0; k < answer->members[i]->n_problems; k++) {
+            if (strcmp(answer->members[i]->problems[k]->what, what) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Only conflicts have no separate remedy. Several members may report the same process, which is printed once. */
+static void print_problems(FILE *out, const Quoral__OverviewResponse *answer, size_t position)
+{
+    const Quoral__MemberOverview *member = answer->members[position];
     const char *name = member->name[0] ? member->name : "a new member";
     if (member->missing[0]) {
         fprintf(out, "%s: %s%s\n", name, member->missing,
@@ -156,7 +174,13 @@ static void print_problems(FILE *out, const Quoral__MemberOverview *member)
     }
     for (size_t i = 0; i < member->n_problems; i++) {
         const Quoral__Problem *problem = member->problems[i];
-        fprintf(out, "%s: %s. %s\n", name, problem->what, problem->remedy);
+        if (problem->remedy[0]) {
+            fprintf(out, "%s: %s. %s\n", name, problem->what, problem->remedy);
+        } else if (member->conflict[0] && i == 0) {
+            fprintf(out, "%s: %s.\n", name, problem->what);
+        } else if (!is_reported_before(answer, position, problem->what)) {
+            fprintf(out, "Conflict: %s\n", problem->what);
+        }
     }
 }
 
@@ -193,7 +217,7 @@ static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
     }
     print_rows(cli->out, rows, answer->n_members + 1);
     for (size_t i = 0; i < answer->n_members; i++) {
-        print_problems(cli->out, answer->members[i]);
+        print_problems(cli->out, answer, i);
     }
     print_missing_voters(cli->out, answer);
     free(rows);

@@ -18,6 +18,21 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the newest backup is {{ $value | humanizeDuration }} old"
 
+      - alert: QuoralInConflict
+        expr: quoral_in_conflict == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is in conflict and serves no data; keep its data, and see its /readyz for the remedy"
+
+      # Prometheus may not scrape the other process.
+      - alert: QuoralConflictingPeer
+        expr: max by (job, cluster) (quoral_conflicting_peers) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: another process is in conflict with the cluster; run quoralctl endpoint overview"
+
       - alert: QuoralInRepair
         expr: quoral_in_repair == 1
         for: 15m

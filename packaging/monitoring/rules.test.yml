@@ -211,6 +211,20 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 28h
         exp_samples: [{labels: '{alertname="QuoralBackupOld"}', value: 1}]
+  - name: a member is in conflict, and later replaced
+    interval: 1m
+    input_series:
+      - {series: 'quoral_in_conflict{job="etcd", cluster="c", instance="m1"}', values: '1+0x5 0+0x5'}
+      - {series: 'quoral_conflicting_peers{job="etcd", cluster="c", instance="m2"}', values: '1+0x5 0+0x5'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QuoralInConflict"}', value: 1}
+          - {labels: '{alertname="QuoralConflictingPeer"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
   - name: a diverged member waits for a snapshot
     interval: 1m
     input_series:

@@ -154,7 +154,11 @@ static void describe_session(exchange_t *x, slice_t token)
     json_write_bool(&json, "root", is_root);
     json_write_bool(&json, "writes", writes);
     json_write_bool(&json, "cookie", find_cookie(x).len > 0);
-    json_write_bool(&json, "leader", api_status(api).leader != 0);
+    api_status_t status = api_status(api);
+    json_write_bool(&json, "leader", status.leader != 0 && !status.conflict);
+    if (status.conflict) { /* nobody can log in to see it in the overview */
+        json_write_text(&json, "conflict", conflict_explain(status.conflict));
+    }
     json_write_close(&json, '}');
     exchange_respond(x, 200, "application/json", buf_slice(&body));
     buf_deinit(&user);

@@ -80,7 +80,8 @@ static void append_status(const api_t *self, buf_t *out, bool is_learner, const 
     header_append(&self->header, out, head->revision, self->role.term);
     buf_field_bytes(out, PB_STATUS_RESPONSE_VERSION, slice_str(API_VERSION));
     buf_field_u64(out, PB_STATUS_RESPONSE_DB_SIZE, at_least_1(room->total_bytes));
-    buf_field_u64(out, PB_STATUS_RESPONSE_LEADER, self->role.leader);
+    /* A sole voter in conflict still leads, but tools send their writes to any member that reports a leader. */
+    buf_field_u64(out, PB_STATUS_RESPONSE_LEADER, self->conflict ? 0 : self->role.leader);
     buf_field_u64(out, PB_STATUS_RESPONSE_RAFT_INDEX, self->commit_index);
     buf_field_u64(out, PB_STATUS_RESPONSE_RAFT_TERM, self->role.term);
     buf_field_u64(out, PB_STATUS_RESPONSE_RAFT_APPLIED_INDEX, head->applied_index);

@@ -56,6 +56,7 @@ static void start(rig_t *self)
                         .interval_us = HOUR_US,
                         .keep = 2,
                         .unix_offset_us = START_S * 1000000ull,
+                        .maintenance = &self->metrics,
                         .disk = look,
                         .context = self};
     uint64_t now_us = self->test.now_us;
@@ -130,6 +131,22 @@ static void expect_files(rig_t *self, const char *expected)
 }
 
 FIXTURE(setup, teardown)
+
+TEST(a_member_in_conflict_finishes_no_backup)
+{
+    rig_t *self = *state;
+    core_test_flush(&self->test);
+    expect_files(self, "abc.part ");
+    metrics_set(&self->metrics, METRIC_IN_CONFLICT, 1);
+    for (int hour = 0; hour < 2; hour++) {
+        run(self);
+        expect_files(self, "");
+        self->test.now_us += HOUR_US;
+    }
+    metrics_set(&self->metrics, METRIC_IN_CONFLICT, 0);
+    run(self);
+    assert_int_equal(metrics_get(&self->metrics, METRIC_BACKUP_RESULT), METRIC_PASSED);
+}
 
 TEST(old_backups_are_deleted_when_a_new_one_is_complete)
 {

@@ -93,6 +93,43 @@ static void expect_answer(rig_t *rig, actor_id_t gateway, uint64_t req_id, const
     msg_free(&msg);
 }
 
+static Quoral__MemberOverview *report_conflict(rig_t *rig, conflict_t own, const char *others)
+{
+    msg_t *msg = msg_new(MSG_CONFLICT);
+    msg->u.conflict = (msg_conflict_t){own, others ? bytes_new(others, strlen(others)) : NULL};
+    core_test_send(&rig->test, ACTOR_PEER, &msg);
+    tell(rig, OTHER, PEER_OVERVIEW_ASK, NULL);
+    msg = core_test_expect(&rig->test, ACTOR_PEER, MSG_PEER);
+    Quoral__MemberOverview *report = read_own(msg->u.peer.content->u.overview.text);
+    msg_free(&msg);
+    return report;
+}
+
+TEST(conflicts_are_reported_until_they_end)
+{
+    rig_t *rig = start();
+    const metrics_t *metrics = &rig->metrics[ACTOR_MAINTENANCE];
+    const char *others[] = {"a\nb\n", "a\nb"};
+    for (size_t i = 0; i < 2; i++) {
+        Quoral__MemberOverview *own = report_conflict(rig, CONFLICT_HISTORY, others[i]);
+        assert_string_equal(own->conflict, "lost-history");
+        assert_int_equal(own->n_problems, 3);
+        assert_string_equal(own->problems[0]->what, conflict_explain(CONFLICT_HISTORY));
+        assert_string_equal(own->problems[1]->what, "a");
+        assert_string_equal(own->problems[2]->what, "b");
+        assert_int_equal(metrics_get(metrics, METRIC_IN_CONFLICT), 1);
+        assert_int_equal(metrics_get(metrics, METRIC_CONFLICTING_PEERS), 2);
+        quoral__member_overview__free_unpacked(own, NULL);
+    }
+    Quoral__MemberOverview *own = report_conflict(rig, CONFLICT_NONE, NULL);
+    assert_string_equal(own->conflict, "");
+    assert_string_equal(own->problems[0]->what, "no leader");
+    assert_int_equal(metrics_get(metrics, METRIC_IN_CONFLICT), 0);
+    assert_int_equal(metrics_get(metrics, METRIC_CONFLICTING_PEERS), 0);
+    quoral__member_overview__free_unpacked(own, NULL);
+    end(rig);
+}
+
 TEST(all_members_are_asked)
 {
     rig_t *rig = start();

@@ -24,7 +24,7 @@ const SILENT_MS = 5000; /* a hung member keeps its connections open, so only a t
 
 /** The connection state: since when the member is unreachable, when it last responded, whether it has a leader, and the
  * pending requests. onchange() is called when the state changes, and ended() when a request lacks a valid login. */
-export const link = {lostSince: 0, answered: 0, hasLeader: true, waiting: new Set(),
+export const link = {lostSince: 0, answered: 0, hasLeader: true, conflict: '', waiting: new Set(),
     onchange: () => {}, ended: () => {}};
 
 export function isSlow() {

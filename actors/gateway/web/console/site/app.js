@@ -201,6 +201,9 @@ function emergency() {
     if (link.lostSince) {
         return {title: t('lost'), texts: [t('lost-says')]};
     }
+    if (link.conflict) {
+        return {title: t('conflict-title'), texts: [t('conflict-says', link.conflict)]};
+    }
     if (isLockedOut()) { /* the login form does not refresh the overview */
         return link.hasLeader ? null : {title: t('no-leader'), texts: [t('no-login')]};
     }

@@ -47,6 +47,9 @@ function role(member) {
     if (!isCurrent()) {
         return mark('off', t('unknown'));
     }
+    if (member.conflict) {
+        return mark('bad', t('in-conflict'));
+    }
     if (!member.missing && !isServing()) {
         return mark('warn', t(member.leader === member.id ? 'no-majority' : 'awaits-leader'));
     }

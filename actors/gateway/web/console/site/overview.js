@@ -36,6 +36,7 @@ export async function refresh() {
         overview.asked = String(answer.header.member_id);
         const own = overview.members.find((each) => each.id === overview.asked);
         link.hasLeader = (!own || own.leader !== '0') && !isQuorumLost();
+        link.conflict = own?.conflict ? own.problems[0].what : '';
         Object.assign(overview, {at: Date.now(), error: null});
     } catch (error) {
         overview.error = round < rounds.applied ? overview.error : error;
@@ -70,7 +71,7 @@ function memberOf(json) {
         keys: n(json.keys), used: n(json.in_use_bytes), quota: n(json.quota_bytes),
         clients: n(json.connections) + n(json.native_clients), watchers: n(json.watchers),
         backup: json.backup ? {last: n(json.backup.last_ms), hasFailed: Boolean(json.backup.has_failed)} : null,
-        problems: json.problems || [],
+        problems: json.problems || [], conflict: json.conflict || '',
         /* A starting member counts the first leader that it sees as a leader change, so ignore its first steps. */
         figures: (json.figures || []).map(metricsOf).map((each) => (each.began < n(json.started_ms) + 2 * STEP_MS
             ? {...each, leaderChanges: 0} : each)).filter((each) => each.duration >= STEP_LEAST_MS),
@@ -87,7 +88,7 @@ export function leader() {
 
 function quorum() {
     const voters = overview.members.filter((each) => !each.isLearner);
-    return {voters: voters.length, there: voters.filter((each) => !each.missing).length,
+    return {voters: voters.length, there: voters.filter((each) => !each.missing && !each.conflict).length,
         needed: Math.floor(voters.length / 2) + 1};
 }
 
@@ -108,6 +109,9 @@ export function verdict() {
     const {voters, there, needed} = quorum();
     if (!isCurrent()) {
         return {kind: 'off', title: t('state-unknown'), text: t('last-report', clock(overview.at))};
+    }
+    if (link.conflict) {
+        return {kind: 'bad', title: t('conflict-title'), text: link.conflict};
     }
     if (isQuorumLost()) {
         return {kind: 'bad', title: t('no-quorum'), text: t('needs', needed, voters, there)};

@@ -16,6 +16,7 @@ export async function refresh() {
     const ranges = (except) => (!json.users || json.root || !permissions ? [prefixRange('')]
         : permissions.filter(({permType = 'READ'}) => permType !== except).map(permissionRange));
     link.hasLeader = json.leader;
+    link.conflict = json.conflict || '';
     Object.assign(may, {known: true, users: json.users, user: json.user, mode: json.mode,
         byCookie: json.cookie, readable: merged(ranges('WRITE')), lacksRoles: !permissions,
         writable: permissions ? merged(ranges('READ')) : [],
@@ -95,6 +96,7 @@ export async function countReadable(prefix) {
 export function checkLeader() {
     return call('/console/session').then((json) => {
         link.hasLeader = json.leader;
+        link.conflict = json.conflict || '';
     }, () => {});
 }
 

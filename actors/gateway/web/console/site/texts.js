@@ -51,6 +51,9 @@ const TEXTS = {
         '无法确定更改是否已生效（{0}）。请先检查，再重试。'],
 
     /* cluster */
+    'conflict-title': ['Conflict: this member serves no data', '存在冲突：此成员不提供数据'],
+    'conflict-says': ['Cause: {0}.', '原因：{0}。'],
+    'in-conflict': ['in conflict', '存在冲突'],
     'no-quorum': ['Quorum lost: writes are unavailable', '已失去多数派：无法写入'],
     needs: ['This member can reach only {2} of {1} voting members, counting itself, and a quorum needs {0}.'
         + ' Start the other members or check the network.',

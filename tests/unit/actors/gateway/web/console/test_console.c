@@ -164,6 +164,9 @@ TEST(a_cookie_identifies_the_user)
                 "\"cookie\":false,\"leader\":false}");
     rig->api.status.leader = 1;
     assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":true}");
+    rig->api.status.conflict = CONFLICT_RIVAL;
+    assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":false,\"conflict\":\"another");
+    rig->api.status.conflict = CONFLICT_NONE;
     rig->api.has_users = true;
     assert_says(ask(rig, CONSOLE_WRITE, session, ""),
                 "\"user\":\"\",\"root\":false,\"writes\":false");
