@@ -311,6 +311,7 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
                                      .extra_gateways = cfg->extra_gateways,
                                      .all_metrics = cfg->metrics,
                                      .conflict = cfg->conflict,
+                                     .is_open_join = cfg->options->join.is_open,
                                      .makes_backups = cfg->options->backup_dir != NULL,
                                      .unix_offset_us = cfg->unix_offset_us};
     return maintenance_new(&maintenance, &cfg->metrics[ACTOR_MAINTENANCE]);
@@ -371,6 +372,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .handling_times = options->metrics_extensive,
         .lease_ttl_min_s = lease_ttl_min_s(options),
         .uses_join = uses_join(options),
+        .is_open_join = options->join.is_open,
         .strict_reconfig = options->strict_reconfig,
         .unix_offset_us = cfg->unix_offset_us,
         .tokens = {.key = cfg->token_key,

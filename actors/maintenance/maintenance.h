@@ -29,6 +29,7 @@ typedef struct {
     unsigned extra_gateways;      /* gRPC gateways beyond the first */
     const metrics_t *all_metrics; /* one block per actor; NULL = report no statistics */
     conflict_t conflict;          /* at startup */
+    bool is_open_join;            /* --allow-open-join */
     bool makes_backups;
     uint64_t unix_offset_us; /* added to a step's time, gives Unix time */
 } maintenance_cfg_t;

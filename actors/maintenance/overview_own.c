@@ -4,8 +4,10 @@
 
 #include "actors/maintenance/maintenance_private.h"
 #include "messages/field_numbers.h"
+#include "messages/open_join.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_alarm.h"
+#include "store/mvcc/mvcc_auth.h"
 
 /* Sums a metric over all actors. */
 static uint64_t sum(const maintenance_t *self, metric_t id)
@@ -166,7 +168,9 @@ static int put_store(const maintenance_t *self, buf_t *out)
     const kv_reader_t *reader = kv_snapshot_reader(snapshot);
     mvcc_head_t head = {0};
     store_capacity_t usage = {0};
+    auth_state_t auth = {0};
     int rc = mvcc_head(reader, &head);
+    rc = rc ? rc : mvcc_auth_state(reader, &auth);
     rc = rc ? rc : capacity_measure(&self->cfg.quota, kv, reader, &usage);
     if (rc == 0) {
         buf_field_u64(out, PB_NATIVE_MEMBER_OVERVIEW_CLUSTER_LEVEL, head.level);
@@ -181,6 +185,10 @@ static int put_store(const maintenance_t *self, buf_t *out)
         if (usage.disk.left == 0 && sum(self, METRIC_IS_REPLICA)) { /* a replica raises no alarm */
             put_problem(out, slice_str("its disk is nearly full"),
                         "Free some disk space, or this replica will exit when the disk is full.");
+        }
+        if (auth.is_enabled && self->cfg.is_open_join &&
+            self->term) { /* the leader admits members */
+            put_problem(out, slice_str(OPEN_JOIN_PROBLEM), OPEN_JOIN_REMEDY);
         }
         rc = put_alarms(self, reader, out);
     }
@@ -212,6 +220,7 @@ bytes_t *maintenance_own_overview(const maintenance_t *self, uint64_t now_us)
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_CONNECTIONS, sum(self, METRIC_CONNECTIONS));
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_NATIVE_CLIENTS, sum(self, METRIC_NATIVE_CLIENTS));
     buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_WATCHERS, sum(self, METRIC_WATCHERS));
+    buf_field_u64(&out, PB_NATIVE_MEMBER_OVERVIEW_IS_OPEN_JOIN, self->cfg.is_open_join);
     if (self->cfg.makes_backups) {
         put_backup(self, &out);
     }

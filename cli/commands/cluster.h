@@ -13,6 +13,12 @@ int cluster_fetch_members(cli_t *cli, bool serializable,
  * --cluster the client URLs of all members. 0 or an exit code; the error is printed. */
 int cluster_endpoints(cli_t *cli, strings_t *list) __attribute__((warn_unused_result));
 
+typedef struct {
+    bool uses_join, is_open;
+} cluster_joining_t;
+/* Asks how members join the cluster. The result is only used for advice, so both fields are false after an error. */
+cluster_joining_t cluster_joining(cli_t *cli);
+
 extern const command_t endpoint_health; /* a file of its own */
 extern const command_t endpoint_overview;
 extern const command_t member_voters;

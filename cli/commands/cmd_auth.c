@@ -3,8 +3,10 @@
 
 #include "base/xalloc.h"
 #include "cli/commands/auth_calls.h"
+#include "cli/commands/cluster.h"
 #include "cli/commands/commands.h"
 #include "messages/errors.h"
+#include "messages/open_join.h"
 
 static int refuse_arguments(cli_t *cli, const strings_t *args, const char *name)
 {
@@ -62,7 +64,11 @@ static int run_enable(cli_t *cli, const strings_t *args)
     if (code != EXIT_DONE) {
         return code;
     }
+    bool is_open = cluster_joining(cli).is_open; /* afterwards, this would need a login */
     int rc = enable(cli, &error);
+    if (rc == 0 && is_open) {
+        (void)fputs("Warning: " OPEN_JOIN_PROBLEM ". " OPEN_JOIN_REMEDY "\n", cli->err);
+    }
     return finish(cli, rc, error, "Authentication Enabled\n");
 }
 

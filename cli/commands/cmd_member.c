@@ -174,6 +174,21 @@ static void print_environment(cli_t *cli, const char *name,
     free(cluster);
 }
 
+/* Scripts read the variables, which also work for a member without --join, so the advice goes to stderr. */
+static int print_join_advice(cli_t *cli, const char *name)
+{
+    int code = printer_flush(&cli->printer);
+    if (cluster_joining(cli).uses_join) {
+        fprintf(cli->err,
+                "\nThis cluster uses --join, so do not set these variables. Start the member with "
+                "an empty\n"
+                "data directory, the same --join and security flags as the others, and:\n"
+                "  --name=%s --initial-advertise-peer-urls=%s\n",
+                name, flags_string(&cli->flags, "peer-urls"));
+    }
+    return code;
+}
+
 static int add(cli_t *cli, const char *name, const strings_t *urls)
 {
     Etcdserverpb__MemberAddRequest request = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
@@ -191,6 +206,7 @@ static int add(cli_t *cli, const char *name, const strings_t *urls)
     code = PRINT(&cli->printer, member_add, answer);
     if (code == 0 && cli->printer.ops == &printer_simple) {
         print_environment(cli, name, answer);
+        code = print_join_advice(cli, name);
     }
     protobuf_c_message_free_unpacked(message, NULL);
     return code;

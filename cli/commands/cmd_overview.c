@@ -223,6 +223,28 @@ static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
     free(rows);
 }
 
+/* ---- for other commands ---- */
+
+cluster_joining_t cluster_joining(cli_t *cli)
+{
+    enum { TIMEOUT_MS = 2000 };
+    Quoral__OverviewRequest request = QUORAL__OVERVIEW_REQUEST__INIT;
+    ProtobufCMessage *message = NULL;
+    grpc_status_t status = {0};
+    cluster_joining_t joining = {0};
+    request.only_this_member = true;
+    if (grpc_client_call(cli->client, "/quoral.Native/Overview", &request.base,
+                         &quoral__overview_response__descriptor, TIMEOUT_MS, &message,
+                         &status) == 0) {
+        const Quoral__OverviewResponse *answer = (const Quoral__OverviewResponse *)message;
+        joining.uses_join = answer->voters_target > 0;
+        joining.is_open = answer->n_members > 0 && answer->members[0]->is_open_join;
+        protobuf_c_message_free_unpacked(message, NULL);
+    }
+    grpc_status_deinit(&status);
+    return joining;
+}
+
 /* ---- the command ---- */
 
 static int run(cli_t *cli, const strings_t *args)

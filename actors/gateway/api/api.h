@@ -69,6 +69,7 @@ typedef struct {
     bool handling_times;         /* --metrics=extensive */
     int64_t lease_ttl_min_s;
     bool uses_join;       /* --join */
+    bool is_open_join;    /* --allow-open-join */
     bool strict_reconfig; /* --strict-reconfig-check */
     uint64_t
         unix_offset_us; /* what makes wall-clock time of a step's time: ids of members that are added */

@@ -3,9 +3,11 @@
 import json
 import re
 import signal
+import subprocess
 
 import pytest
 
+from harness import membership
 from harness.client import Client, Ctl
 from harness.support import wait_until
 
@@ -47,3 +49,29 @@ def test_missing_members_are_reported(build, cluster):
                lambda: [problem["what"] for problem in overview(build, asked)["m0"]["problems"]] == ["no leader"])
     text = Ctl(build.ctl, asked)("endpoint", "overview")
     assert re.search(r"^m2 +missing$", text, re.M) and "m0: no leader. A majority" in text
+
+
+def test_authentication_with_open_joining_warns_and_the_advice_works(build, new_cluster):
+    warning = "automatic repair is off"
+    cluster = new_cluster("--bcrypt-cost=4", join=True, size=1)
+    founder = cluster.members[0]
+
+    def ctl(*arguments):
+        return subprocess.run([build.ctl, "--endpoints", founder.url, "--command-timeout=60s", *arguments],
+                              capture_output=True, text=True, check=True)
+
+    ctl("user", "add", "root:secret")
+    assert warning not in ctl("endpoint", "overview").stdout
+    enabled = ctl("auth", "enable")
+    assert enabled.stdout == "Authentication Enabled\n" and warning in enabled.stderr
+    founder.wait_for_log(warning)
+    founder.terminate()
+    founder.start()
+    assert warning in ctl("--user=root:secret", "endpoint", "overview").stdout
+
+    late = cluster.add("late", wait=False)
+    membership.ends(late, "admits no new members")
+    added = ctl("--user=root:secret", "member", "add", "late", "--learner", "--peer-urls", late.peer_url)
+    assert added.stdout.endswith('ETCD_INITIAL_CLUSTER_STATE="existing"\n')
+    late.extra += added.stderr.splitlines()[-1].split()
+    late.start()

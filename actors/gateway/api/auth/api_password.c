@@ -14,6 +14,7 @@
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
+#include "messages/open_join.h"
 #include "messages/version.h"
 #include "store/mvcc/auth_rows.h"
 #include "store/mvcc/mvcc_auth.h"
@@ -28,6 +29,7 @@ typedef struct {
 
 typedef struct {
     call_list_t queued; /* their requests have not been sent to the auth actor yet */
+    bool was_enabled;
 } auth_service_t;
 
 void api_password_destroy(api_t *self, call_t *call)
@@ -303,5 +305,21 @@ static bool on_message(api_t *self, void *state, msg_t *msg)
     return true;
 }
 
-const api_service_t api_auth_service = {
-    .state_size = sizeof(auth_service_t), .message = on_message, .after_reads = flush};
+/* One gateway of each member warns when authentication is enabled, and at each start after that. */
+static void on_event(api_t *self, void *state, api_event_t event)
+{
+    auth_service_t *service = state;
+    if (event != API_EVENT_RIGHTS || !self->cfg.is_open_join || !self->cfg.publishes) {
+        return;
+    }
+    if (self->rights && !service->was_enabled) {
+        outbox_log(self->out, LEVEL_WARN, OPEN_JOIN_PROBLEM,
+                   LOG_FIELDS(log_text("remedy", OPEN_JOIN_REMEDY)));
+    }
+    service->was_enabled = self->rights != NULL;
+}
+
+const api_service_t api_auth_service = {.state_size = sizeof(auth_service_t),
+                                        .message = on_message,
+                                        .event = on_event,
+                                        .after_reads = flush};
