@@ -312,6 +312,7 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
                                      .all_metrics = cfg->metrics,
                                      .conflict = cfg->conflict,
                                      .is_open_join = cfg->options->join.is_open,
+                                     .max_level = cfg->options->max_level,
                                      .makes_backups = cfg->options->backup_dir != NULL,
                                      .unix_offset_us = cfg->unix_offset_us};
     return maintenance_new(&maintenance, &cfg->metrics[ACTOR_MAINTENANCE]);
@@ -336,7 +337,8 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const by
     return (peer_cfg_t){.cluster_id = cfg->log->identity.cluster_id,
                         .member_id = cfg->log->identity.member_id,
                         .incarnation = cfg->incarnation,
-                        .level = cfg->level,
+                        /* Leaders raise the level to the lowest that any member announces. */
+                        .level = or_limit(cfg->options->max_level, cfg->level),
                         .configuration = configuration,
                         .configuration_index = index,
                         .configuration_is_committed = index <= cfg->log->commit,
@@ -373,6 +375,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .lease_ttl_min_s = lease_ttl_min_s(options),
         .uses_join = uses_join(options),
         .is_open_join = options->join.is_open,
+        .max_level = options->max_level,
         .strict_reconfig = options->strict_reconfig,
         .unix_offset_us = cfg->unix_offset_us,
         .tokens = {.key = cfg->token_key,

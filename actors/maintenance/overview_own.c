@@ -93,6 +93,14 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
         put_problem(out, slice_str("no leader"),
                     "A majority of the voters must be running and able to reach each other.");
     }
+    if (self->cfg.max_level) {
+        buf_t what = {0};
+        buf_printf(&what, "it holds the feature level at %" PRIu64 " to allow a rollback",
+                   self->cfg.max_level);
+        put_problem(out, buf_slice(&what),
+                    "To finish the upgrade, restart it without --max-feature-level.");
+        buf_deinit(&what);
+    }
     if (sum(self, METRIC_DATA_SET_ASIDE)) {
         put_problem(out, slice_str("it has replaced its damaged data, and still keeps a copy"),
                     "Check the disk, then delete set-aside/ in --data-dir and --wal-dir. Until "

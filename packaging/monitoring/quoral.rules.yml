@@ -101,7 +101,7 @@ groups:
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }}: another member still runs an older version"
+          summary: "{{ $labels.instance }}: a member still runs an older version, or with --max-feature-level"
 
   - name: quoral-clients
     rules:

@@ -76,6 +76,7 @@
     X(DISCOVERY_FALLBACK, "discovery-fallback", CHOICE, "exit", RULE, CLUSTERING, false, "exit,proxy", "What to do when discovery fails; only 'exit'.") \
     X(DISCOVERY_SRV, "discovery-srv", STRING, "", RULE, CLUSTERING, true, "", "DNS srv domain used to bootstrap the cluster.") \
     X(DISCOVERY_SRV_NAME, "discovery-srv-name", STRING, "", RULE, CLUSTERING, true, "", "Suffix to the dns srv name queried when bootstrapping.") \
+    X(MAX_LEVEL, "max-feature-level", UINT, "0", RULE, CLUSTERING, true, "", "Keep the cluster's feature level from rising above this one, so that an upgrade can be rolled back (0 for no limit).") \
     X(STRICT_RECONFIG, "strict-reconfig-check", BOOL, "true", ON, CLUSTERING, true, "", "Reject reconfiguration requests that would cause quorum loss.") \
     X(PRE_VOTE, "pre-vote", BOOL, "true", ON, CLUSTERING, true, "", "Check that an election can be won before increasing the term (Raft pre-vote).") \
     X(COMPACTION_RETENTION, "auto-compaction-retention", STRING, "0", RULE, CLUSTERING, true, "", "History that automatic compaction keeps: a duration such as 1h or 30m, or a number of hours or revisions (0 to disable).") \

@@ -110,6 +110,7 @@ typedef struct {
     bool force_new_cluster;
     join_options_t join;
     bool pre_vote, tick_advance;
+    uint64_t max_level; /* --max-feature-level; 0 = no limit */
     bool strict_reconfig;
     size_t max_learners;
 

@@ -182,6 +182,7 @@ static char *check_addresses(const check_t *self)
                                 &options->advertise_client);
     }
     error = error ? error : options_check_backup(self->flags, options);
+    error = error ? error : options_check_level(self->flags, options);
     error = error ? error : options_check_dns(self->flags, options);
     error = error ? error : options_check_auth(self->flags, options);
     return error ? error : options_check_native(self->flags, options);

@@ -55,6 +55,9 @@ void options_check_support(const flag_set_t *flags, options_t *self);
 char *options_check_gates(const flag_set_t *flags, options_t *self)
     __attribute__((warn_unused_result));
 
+char *options_check_level(const flag_set_t *flags, options_t *self)
+    __attribute__((warn_unused_result));
+
 char *options_check_backup(const flag_set_t *flags, options_t *self)
     __attribute__((warn_unused_result));
 

@@ -70,6 +70,7 @@ typedef struct {
     int64_t lease_ttl_min_s;
     bool uses_join;       /* --join */
     bool is_open_join;    /* --allow-open-join */
+    uint64_t max_level;   /* --max-feature-level; 0 = no limit */
     bool strict_reconfig; /* --strict-reconfig-check */
     uint64_t
         unix_offset_us; /* what makes wall-clock time of a step's time: ids of members that are added */

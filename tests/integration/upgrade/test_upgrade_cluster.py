@@ -16,7 +16,7 @@ import urllib.request
 
 import pytest
 
-from harness import cluster_load, released, support
+from harness import cluster_load, membership, released, support
 from harness.client import Ctl
 from harness.fault_world import World
 from harness.support import PATIENCE_S, wait_until
@@ -208,6 +208,57 @@ def test_upgrade_with_a_new_leader_holds_new_features_back(build, version, new_w
         wait_for_level(world)
         world.observer.stop()  # its watches are anonymous, so enabling authentication would cancel them
         users.check_all(list(world.members.values()))
+
+
+@pytest.mark.hunt
+@pytest.mark.parametrize("version, level", [("0.11.0", 8), ("0.12.0", 9)])
+def test_a_held_upgrade_is_rolled_back_and_then_finished(build, version, level, seed, monkeypatch):
+    monkeypatch.setattr(cluster_load, "SILENCE_S", PATIENCE_S)
+    old, hold = released.version(version, "quorald"), "--max-feature-level=%d" % level
+    options = types.SimpleNamespace(server=old.server, rng=random.Random(seed))
+    with World(options, support.scratch("hold", in_memory=True), extra=TIMING) as world, \
+            verified_load(world, old, build, [hold]) as upgrade:
+        first, second, last = servers = world.servers()
+
+        def release(server):
+            server.terminate()
+            server.extra.remove(hold)
+            world.restart(server)
+            upgrade.end_phase(world.members[server])
+            upgrade.progress()
+
+        for server in servers:
+            upgrade.switch(server, build.server)
+        release(first)  # A leader without the flag respects the others' hold.
+        upgrade.lead(first)
+        wait_until("the level has risen to the limit", lambda: levels(first)[1] == level)
+        for server in servers:
+            upgrade.switch(server, old.server)
+        for server in servers:
+            upgrade.switch(server, build.server)
+        release(first)
+        release(second)
+        assert levels(first)[1] == level
+        release(last)
+        wait_for_level(world)
+
+
+def test_a_hold_is_shown_and_cannot_lower_the_level(build, new_cluster):
+    hold = "--max-feature-level=8"
+    member = new_cluster(hold, join=True, size=1).members[0]
+    wait_until("the level has risen to the limit", lambda: levels(member)[1] == 8)
+    assert "holds the feature level at 8" in Ctl(build.ctl, member)("endpoint", "overview")
+    member.terminate()
+    member.extra.remove(hold)
+    member.start()
+    wait_until("the level has risen", lambda: levels(member)[1] > 8)
+    member.terminate()
+    for level, error in (8, "cannot be lowered"), (7, "must be between 8 and"), (1000, "must be between 8 and"):
+        member.extra.append("--max-feature-level=%d" % level)
+        member.start(wait=False)
+        membership.ends(member, error)
+        member.extra.pop()
+    member.start()
 
 
 def test_each_version_installs_snapshots_of_the_other(build, version, new_world):

@@ -33,6 +33,13 @@ void api_note_alarms(api_t *self, uint64_t level, alarm_types_t alarms)
     if (level != self->level || alarms != self->core->alarms) {
         api_expire_space(self);
     }
+    /* The other members would refuse this one, and the operator would count on a rollback that cannot work. */
+    if (self->cfg.max_level && level > self->cfg.max_level && self->cfg.publishes) {
+        outbox_fatal(self->out,
+                     "the cluster is already at feature level %llu, which cannot be lowered; raise "
+                     "or remove --max-feature-level",
+                     (unsigned long long)level);
+    }
     self->level = level;
     self->core->alarms = alarms;
 }
