@@ -11,6 +11,7 @@ target_link_libraries(sim PRIVATE test_support native_client)
 #   --checkpoints  members record the remaining TTL of leases
 #   --stalls       actors stop in the middle of a turn
 #   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
+#   --accident     an operator's mistake could split the cluster; `each` takes the accidents in turn
 #   --unattended   a long run in which nobody administers the cluster
 add_test(NAME sim.short COMMAND sim --seeds 15)
 set_tests_properties(sim.short PROPERTIES TIMEOUT ${TEST_TIMEOUT})
@@ -20,6 +21,7 @@ if(QUORAL_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
     ci_test(sim.checkpoints sim --first 26 --seeds 3 --checkpoints)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 600)
     ci_test(sim.join sim --seeds 4 --join)
+    ci_test(sim.accidents sim --first 5 --seeds 2 --accident each)
     hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 20)
 else()
     # With 100 seeds or more, the simulator also checks that each kind of fault has occurred.
@@ -31,6 +33,7 @@ else()
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 1800)
     ci_test(sim.join sim --seeds 40 --join)
     ci_test(sim.join_scenarios sim --seeds 27 --scenario each)
+    ci_test(sim.accidents sim --seeds 18 --accident each)
     hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 400)
     hunt_test(sim.history $<TARGET_FILE:sim> --first @SEED@ --seeds 60 --history 1000)
     hunt_test(sim.instances $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --instances)
@@ -41,6 +44,7 @@ else()
     hunt_test(sim.join_scenarios $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --scenario each)
     hunt_test(sim.join_founding $<TARGET_FILE:sim> --first @SEED@ --seeds 500 --scenario troubled_founding)
     hunt_test(sim.join_changes $<TARGET_FILE:sim> --first @SEED@ --seeds 300 --scenario troubled_changes)
+    hunt_test(sim.accidents $<TARGET_FILE:sim> --first @SEED@ --seeds 400 --accident each)
     hunt_test(sim.unattended $<TARGET_FILE:sim> --first @SEED@ --seeds 1 --unattended --seconds 14400)
 endif()
 if(QUORAL_PLANTED_BUGS)

@@ -18,6 +18,7 @@
  *   sim_instances.c instances of a service, and who has applied what
  *   sim_unattended.c hours without anybody who looks after the cluster
  *   sim_join*.c     members that run with --join: see sim_join.h
+ *   sim_accident*.c an operator's mistakes that can split a cluster: see sim_accident.h
  *
  * Everything random comes from sim->prng, everything timed from sim->now_us: equal seeds give equal runs,
  * which the trace's hash proves. */
@@ -44,6 +45,7 @@ typedef struct consensus consensus_t;
 typedef struct instances instances_t;
 typedef struct loss loss_t;
 typedef struct join_world join_world_t;
+typedef struct accident accident_t;
 
 #define SIM_WAL_DIR  "/data/wal"
 #define SIM_BEGAN_MS UINT64_C(1700000000000) /* the time of day when a run begins */
@@ -227,6 +229,9 @@ void network_destroy(network_t **self_p);
 unsigned network_address(slice_t url);
 /* Frames go to the URL of their link, whose ID need not be that of a member. */
 void network_link(network_t *self, uint32_t from, uint64_t id, slice_t urls);
+/* Writes the IDs of at most `max` links that lead to the slot `to`, and returns their number. */
+size_t network_links_to(const network_t *self, uint32_t from, uint32_t to, uint64_t *ids,
+                        size_t max);
 /* Returns the slot to which the link leads, or SIM_MEMBERS_MAX. */
 uint32_t network_route(const network_t *self, uint32_t from, uint64_t id);
 /* From a member's peer actor. False = it is lost, like any other that does not arrive. */
@@ -373,6 +378,7 @@ void loss_destroy(loss_t **self_p);
 void loss_before_start(loss_t *self, member_t *member);
 void loss_started(loss_t *self, const member_t *member);
 void loss_observe(loss_t *self, const member_t *member, actor_id_t to, const msg_t *msg);
+void loss_copy_rows(kv_t *from, kv_t *to);
 /* The last part of a run: a follower is started from an old copy of its directory. */
 void loss_finish(loss_t *self);
 
@@ -446,6 +452,17 @@ void join_rules_delivered(member_t *member, actor_id_t to, const msg_t *msg);
 /* The reference has a new configuration. */
 void join_rules_committed(sim_t *sim);
 
+/* ---- --accident: sim->accident is NULL in all other modes ---- */
+/* Takes the place of join_begin. */
+void accident_begin(sim_t *sim, const char *name);
+void accident_destroy(accident_t **self_p);
+/* The whole run, with its final checks. */
+void accident_run(sim_t *sim);
+void accident_on_answer(member_t *member, uint64_t call, slice_t message);
+/* An actor has put a message. The second function is for the other modes. */
+void accident_look(member_t *member, const msg_t *msg);
+void accident_expect_none(const member_t *member, const msg_t *msg);
+
 /* ---- the world ---- */
 /* clang-format off */
 #define SIM_COUNTS(X) \
@@ -499,6 +516,7 @@ struct sim {
     instances_t *instances;
     loss_t *loss;
     join_world_t *join;
+    accident_t *accident;
     uint64_t cluster_id;
     uint64_t leader_of_term[262144]; /* election safety */
     uint64_t trace_hash;
@@ -525,6 +543,7 @@ typedef struct {
     bool has_stalls;
     bool has_join;
     const char *scenario; /* of sim_join_scenarios.c, or NULL */
+    const char *accident; /* of sim_accident_scenarios.c, or NULL */
     const char *mode;     /* the arguments that repeat a seed's run, each after a space */
 } sim_wishes_t;
 

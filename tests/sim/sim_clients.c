@@ -690,6 +690,10 @@ static op_t *op_of(clients_t *self, uint64_t call)
 void clients_on_message(clients_t *self, member_t *member, uint64_t call, slice_t message)
 {
     op_t *op = op_of(self, call);
+    if (self->sim->accident) {
+        accident_on_answer(member, call, message);
+        return;
+    }
     if (instances_own(call)) {
         instances_on_message(self->sim->instances, call, message);
         return;
@@ -752,6 +756,9 @@ void clients_on_end(clients_t *self, member_t *member, uint64_t call, grpc_code_
                     const char *why)
 {
     op_t *op = op_of(self, call);
+    if (self->sim->accident) {
+        return;
+    }
     if (instances_own(call)) {
         instances_on_end(self->sim->instances, call, code, why);
         return;

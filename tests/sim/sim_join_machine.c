@@ -157,14 +157,15 @@ static void start_joiner(member_t *member)
     if (member->up) {
         cfg.mode = JOINER_REGISTERING;
         cfg.member_id = member->id;
+        cfg.cluster_id = member->recovered.identity.cluster_id;
         cfg.configuration = bytes_slice(machine->configuration);
     } else if (machine->is_damaged) {
         cfg.mode = JOINER_DAMAGED;
         cfg.timeout_us = DAMAGED_TIMEOUT_US;
         cfg.member_id = machine->damaged_configuration ? machine->damaged_id : 0;
+        cfg.cluster_id = cfg.member_id ? sim->cluster_id : 0;
         cfg.configuration = bytes_slice(machine->damaged_configuration);
     }
-    cfg.cluster_id = cfg.member_id ? sim->cluster_id : 0;
     sim_trace(sim, "m%u joiner starts in mode %d at h%u", member->slot, cfg.mode, machine->address);
     machine->joiner = joiner_new(&cfg, sim->now_us);
     machine->timer_at_us = sim->now_us;
@@ -236,7 +237,11 @@ static void store_promise(member_t *member, const bytes_t *promise)
 static void become_member(member_t *member, const joiner_action_t *action)
 {
     machine_t *machine = machine_of(member);
-    join_rules_creates_log(member, action);
+    if (member->sim->accident) {
+        member->sim->cluster_id = action->cluster_id; /* for member_create; there may be several */
+    } else {
+        join_rules_creates_log(member, action);
+    }
     if (machine->is_damaged) {
         machine->is_damaged = false;
         machine->has_set_aside = true;

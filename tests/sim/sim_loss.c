@@ -142,7 +142,7 @@ static fault_io_t *copy_log(fault_io_t *disk)
     return copy;
 }
 
-static void copy_rows(kv_t *from, kv_t *to)
+void loss_copy_rows(kv_t *from, kv_t *to)
 {
     kv_batch_t *batch = kv_batch_new(to);
     kv_iter_t *iter = kv_iter_new(kv_latest(from));
@@ -161,7 +161,7 @@ static generations_t *copy_store(const member_t *member)
     shared_t *store = NULL;
     char *error = NULL;
     must(generations_open(copy, 0, &store, &error));
-    copy_rows(member_kv(member), shared_object(store));
+    loss_copy_rows(member_kv(member), shared_object(store));
     shared_unref(&store);
     return copy;
 }

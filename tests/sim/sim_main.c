@@ -7,6 +7,7 @@
  *        --stalls                                                   actors stop in the middle of a turn
  *        --join                                                     members form and repair the cluster
  *        --scenario NAME                                            one of sim_join_scenarios.c, or "each"
+ *        --accident NAME                                            one of sim_accident_scenarios.c, or "each"
  *        --unattended                                               see sim_unattended.c; for long runs
  *        sim --bug NAME --rule REGEX [--seeds N] …                  NAME is planted: a seed must break the rule
  *        … --all                                                    and how many do?
@@ -95,6 +96,11 @@ static arguments_t parse(int argc, char **argv)
         if (strcmp(name, "--scenario") == 0) {
             arguments.wishes.has_join = true;
             arguments.wishes.scenario = argv[i];
+            continue;
+        }
+        if (strcmp(name, "--accident") == 0) {
+            arguments.wishes.has_join = true;
+            arguments.wishes.accident = argv[i];
             continue;
         }
         uint64_t value = number(argv[i]);
@@ -213,6 +219,9 @@ static bool is_excused(const sim_wishes_t *wishes, size_t count)
 /* Many seeds that pass say something only if a lot has happened in them. */
 static int judge(const arguments_t *arguments, const totals_t *totals)
 {
+    if (arguments->wishes.accident) {
+        return 0; /* each accident waits for the writes that it needs */
+    }
     if (arguments->wishes.has_join && !arguments->wishes.scenario &&
         totals->counts[COUNT_CONVERGED] * 100 < arguments->seeds * 60) {
         fprintf(stderr, "FAILED: too many seeds lose their quorum for good\n");

@@ -425,7 +425,7 @@ void member_start(member_t *self)
     open_log(self);
     uint64_t applied = make_cores(self);
     loss_started(sim->loss, self);
-    if (!self->has_old_copy) {
+    if (!self->has_old_copy && !sim->accident) {
         consensus_started(sim->consensus, self);
     }
     self->up = true;
@@ -459,6 +459,16 @@ void member_start(member_t *self)
 static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *msg)
 {
     sim_t *sim = self->sim;
+    if (sim_has_trace(sim)) {
+        char text[160];
+        msg_print(msg, text, sizeof text);
+        sim_trace(sim, "m%u %s -> %s %s", self->slot, actor_name(from), actor_name(to), text);
+    }
+    if (sim->accident) {
+        accident_look(self, msg);
+        return;
+    }
+    accident_expect_none(self, msg);
     check_level(self, from, msg);
     if (!self->has_old_copy) {
         consensus_look(sim->consensus, self, to, msg);
@@ -502,11 +512,6 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
         sim->counts[COUNT_SNAPSHOTS]++;
     } else if (msg->kind == MSG_LOG_ENTRIES) {
         sim->counts[COUNT_REPLAYED_PIECES]++;
-    }
-    if (sim_has_trace(sim)) {
-        char text[160];
-        msg_print(msg, text, sizeof text);
-        sim_trace(sim, "m%u %s -> %s %s", self->slot, actor_name(from), actor_name(to), text);
     }
 }
 
@@ -795,9 +800,14 @@ void member_from_network(member_t *self, msg_t *msg)
 
 static void see_closed(member_t *self, uint32_t other)
 {
-    msg_t *msg = msg_new(MSG_CLOSED);
-    msg->u.peer_ended.member = self->sim->members[other].id;
-    member_from_network(self, msg);
+    enum { LINKS_MAX = 32 };
+    uint64_t ids[LINKS_MAX];
+    size_t count = network_links_to(self->sim->network, self->slot, other, ids, LINKS_MAX);
+    for (size_t i = 0; i < count && self->up; i++) {
+        msg_t *msg = msg_new(MSG_CLOSED);
+        msg->u.peer_ended.member = ids[i];
+        member_from_network(self, msg);
+    }
 }
 
 static void see_unsent(member_t *self, uint64_t forward_id)

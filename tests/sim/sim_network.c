@@ -87,6 +87,17 @@ uint32_t network_route(const network_t *self, uint32_t from, uint64_t id)
     return link && self->sim->members[link->address].exists ? link->address : SIM_MEMBERS_MAX;
 }
 
+size_t network_links_to(const network_t *self, uint32_t from, uint32_t to, uint64_t *ids,
+                        size_t max)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < self->links[from].count && count < max; i++) {
+        ids[count] = self->links[from].items[i].id;
+        count += network_route(self, from, ids[count]) == to;
+    }
+    return count;
+}
+
 static void arrive(network_t *self, uint32_t from, occurrence_t arrival)
 {
     sim_t *sim = self->sim;

@@ -350,7 +350,8 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     damage_init(self);
     if (wishes->has_join) {
         bytes_unref(&configuration);
-        join_begin(self, wishes->scenario);
+        wishes->accident ? accident_begin(self, wishes->accident)
+                         : join_begin(self, wishes->scenario);
         return self;
     }
     self->member_count = self->options.members;
@@ -370,6 +371,7 @@ void sim_destroy(sim_t **self_p)
 {
     sim_t *self = *self_p;
     *self_p = NULL;
+    accident_destroy(&self->accident);
     instances_destroy(&self->instances);
     if (self->join) {
         join_destroy(self);
@@ -436,6 +438,10 @@ member_t *sim_old_leader(sim_t *self)
 
 void sim_run(sim_t *self, uint64_t steps_min, uint64_t micros_min)
 {
+    if (self->accident) {
+        accident_run(self);
+        return;
+    }
     if (self->join && join_run_scenario(self)) {
         return;
     }
@@ -495,6 +501,9 @@ static bool same_index(const sim_t *self)
 
 void sim_finish(sim_t *self)
 {
+    if (self->accident) {
+        return;
+    }
     clients_stop(self->clients);
     admin_stop(self->admin);
     nemesis_heal(self->nemesis);
