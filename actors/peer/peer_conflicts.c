@@ -234,7 +234,10 @@ static bool is_duplicate(peer_t *self, const peer_header_t *header, uint64_t now
         return false;
     }
     const peer_stray_t *stray = strays_note(&self->conflicts, header, now_us);
-    return stray && link->answered_us > stray->first_heard_us;
+    /* The last PINGs of the holder's previous process may arrive late, so an older process must keep sending. */
+    uint64_t late_us =
+        header->incarnation < link->incarnation ? CONFLICT_LATE * self->silent_us : 0;
+    return stray && link->answered_us > stray->first_heard_us + late_us;
 }
 
 /* A member that has a leader yields only to a reply, which proves that the two clusters reach each other by the

@@ -15,6 +15,7 @@ enum {
     CONFLICT_CONFIRM = 3,
     /* Old members that return after a recovery hear of it sooner than this, if they can reach the survivor. */
     CONFLICT_ESTABLISHED = 5,
+    CONFLICT_LATE = 5,  /* the frames of a process that has ended arrive within this time */
     CONFLICT_FORGET = 3 /* a stray process that is silent for this long is no longer reported */
 };
 

@@ -174,6 +174,20 @@ TEST(an_id_belongs_to_the_process_that_answers_at_its_address)
     core_test_end(&test);
 }
 
+TEST(an_older_process_is_a_duplicate_only_if_it_keeps_sending)
+{
+    core_test_t test = start("123", ME, 0);
+    const peer_header_t older = {.cluster_id = CLUSTER, .from = 2, .to = ME, .incarnation = 20};
+    Quoral__PeerClaim claim = rival(3, 0);
+    for (int i = 0; i < 14; i++) {
+        answer_ping(&test, 21);
+        give(&test, older, join_message_encode(&claim.base));
+        assert_false(i < 8 && seen.has_others);
+    }
+    assert_true(seen.has_others);
+    core_test_end(&test);
+}
+
 TEST(damaged_claims_from_many_processes_are_harmless)
 {
     prng_t prng = {.state = 1};
