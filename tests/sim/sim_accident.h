@@ -21,8 +21,8 @@ typedef struct accident_request accident_request_t;
 
 typedef struct {
     bool has_force_flag, has_forced_note;
-    uint64_t led_us;     /* when the process last had a leader; 0 = never */
-    uint64_t wrote_us;   /* when the latest put that it has acknowledged began */
+    uint64_t led_us;   /* when the process last had a leader; 0 = never */
+    uint64_t wrote_us; /* when the latest put that it has acknowledged began */
     uint64_t requests;
     conflict_t conflict; /* as the process has last reported it */
 } accident_machine_t;

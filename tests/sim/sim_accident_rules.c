@@ -1,9 +1,9 @@
-/* The rules of --accident. The first two look only at what clients see. They cover every answer of a rightful member, and
- * those of a stray once it has had time to meet the others.
+/* The rules of --accident. The first two look only at what clients see. They cover every answer of a rightful member,
+ * and those of a stray once it has had time to meet the others.
  *
  *     1. Every acknowledged write, and every value that is read, belongs to the one history that survives.
  *     2. A linearizable read sees every write that was acknowledged before it began.
- *     3. A rightful member never reports a conflict or exits, and keeps acknowledging writes.
+ *     3. A rightful member never reports a conflict or exits, keeps its entry, and keeps acknowledging writes.
  *     4. Without an accident, no member reports a conflict. */
 #include <assert.h>
 #include <inttypes.h>
@@ -164,10 +164,10 @@ void accident_check_answers(const member_t *survivor)
     sim_t *sim = survivor->sim;
     accident_t *self = sim->accident;
     size_t count = self->request_count;
-    /* A new write makes the survivor apply all that was answered before. */
     for (size_t i = 0; i < count; i++) {
         self->requests[i].is_covered &= self->requests[i].revision != 0;
     }
+    /* A new write makes the survivor apply all that was answered before. */
     accident_await_writes(sim, set_of(survivor), ACCIDENT_PATIENCE_US);
     for (size_t i = 0; i < self->request_count; i++) {
         accident_request_t *request = &self->requests[i];
@@ -183,13 +183,29 @@ void accident_check_answers(const member_t *survivor)
 
 /* ---- conflicts ---- */
 
+static void check_entries(sim_t *sim, const bytes_t *encoded)
+{
+    Quoral__Configuration *configuration = join_configuration_decode(bytes_slice(encoded));
+    for (member_t *member = sim->members; member < sim->members + sim->join->count; member++) {
+        const Quoral__ConfigurationMember *entry = join_entry(configuration, member->id);
+        if (entry && member->up && (sim->accident->rightful & set_of(member)) &&
+            network_address(slice_str(entry->peer_urls[0])) != machine_of(member)->address) {
+            sim_fail(sim, "m%u loses its entry to %s", member->slot, entry->peer_urls[0]);
+        }
+    }
+    quoral__configuration__free_unpacked(configuration, NULL);
+}
+
 void accident_look(member_t *member, const msg_t *msg)
 {
+    bool is_rightful = member->sim->accident->rightful & set_of(member);
     if (msg->kind == MSG_RESTORED && msg->u.restored.store) {
         member->kv = shared_object(msg->u.restored.store);
+    } else if (msg->kind == MSG_MEMBERS && is_rightful) {
+        check_entries(member->sim, msg->u.members.configuration);
     } else if (msg->kind == MSG_CONFLICT) {
         conflict_t conflict = accident_machine(member)->conflict = msg->u.conflict.own;
-        if (conflict != CONFLICT_NONE && (member->sim->accident->rightful & set_of(member))) {
+        if (conflict != CONFLICT_NONE && is_rightful) {
             sim_fail(member->sim, "m%u of the serving majority is stopped: %s", member->slot,
                      conflict_name(conflict));
         }

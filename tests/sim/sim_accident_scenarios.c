@@ -9,6 +9,8 @@
 
 /* Long enough for a cluster to count as established, a quorum as lost, and a conflict as permanent. */
 enum { A_WHILE_US = 9 * ELECTION_US };
+/* A member that does not answer within an election timeout counts as partitioned. */
+enum { CONNECT_US = ELECTION_US * 9 / 10 };
 
 /* ---- machines ---- */
 
@@ -46,6 +48,18 @@ static void run_up_to(sim_t *sim, uint64_t micros)
     accident_run_for(sim, sim_below(sim, micros));
 }
 
+/* Connections take time, during which a stray must wait for the answers of the others. */
+static void connect_slowly(const member_t *stray)
+{
+    sim_t *sim = stray->sim;
+    uint64_t micros = sim_below(sim, CONNECT_US);
+    for (uint32_t slot = 0; slot < sim->join->count; slot++) {
+        if (sim->accident->rightful >> slot & 1) {
+            network_hold(sim->network, slot, stray->slot, micros, micros);
+        }
+    }
+}
+
 /* The machines start together, or one after another. A new process has not met the others yet. */
 static void start(sim_t *sim, unsigned machines)
 {
@@ -55,6 +69,9 @@ static void start(sim_t *sim, unsigned machines)
         machines &= ~set_of(member);
         if (!sim->accident->isolated) {
             sim->accident->stale_until_us = sim->now_us + ACCIDENT_GRACE_US;
+        }
+        if (!(sim->accident->rightful & set_of(member))) {
+            connect_slowly(member);
         }
         accident_start(member);
         run_up_to(sim, pause_us);
@@ -127,8 +144,8 @@ static void start_strays(sim_t *sim, unsigned strays, bool is_partitioned)
     }
 }
 
-/* Both sides serve, and then meet amid restarts and shifting partitions. Either may continue, but only one. If both yield
- * at first, it takes a while to decide whose history is lost. */
+/* Both sides serve, and then meet amid restarts and shifting partitions. Either may continue, but only one. If both
+ * yield at first, it takes a while to decide whose history is lost. */
 static void start_contest(sim_t *sim, unsigned challengers)
 {
     accident_check_answers(one_of(sim, founders(sim) & ~challengers));
