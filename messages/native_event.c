@@ -374,6 +374,9 @@ void native_mark_write(buf_t *out, const native_mark_t *mark)
     put_number(out, mark->cluster_id, 8);
     put_number(out, (uint64_t)mark->revision, 8);
     put_position(out, mark->last);
+    if (mark->publisher_id) {
+        put_number(out, mark->publisher_id, 8);
+    }
 }
 
 int native_mark_read(slice_t frame, native_mark_t *mark)
@@ -388,6 +391,7 @@ int native_mark_read(slice_t frame, native_mark_t *mark)
     mark->cluster_id = take_number(&rest, 8);
     mark->revision = (int64_t)take_number(&rest, 8);
     mark->last = take_position(&rest);
+    mark->publisher_id = rest.len >= 8 ? take_number(&rest, 8) : 0;
     bool possible = is_position(mark->last) && mark->last.revision <= mark->revision;
     return possible ? 0 : NATIVE_MALFORMED;
 }

@@ -100,6 +100,7 @@ typedef struct {
     native_position_t last; /* of the subscription's last event */
     uint32_t interval_ms;   /* the next mark comes that much later */
     bool is_leaderless;     /* the member knows no leader: what it says may be getting old */
+    uint64_t publisher_id;  /* as in WELCOME; 0 from a server that sends none */
 } native_mark_t;
 void native_mark_write(buf_t *out, const native_mark_t *mark);
 int native_mark_read(slice_t frame, native_mark_t *mark) __attribute__((warn_unused_result));

@@ -406,6 +406,8 @@ static zmq_gateway_t *new_zmq_gateway(const cores_cfg_t *cfg, const api_cfg_t *a
     const options_t *options = cfg->options;
     const char *urls[LIMIT_URLS];
     size_t url_count = list_url_texts(&options->advertise_publish, urls);
+    /* Unrelated servers that run with the same flags have the same cluster ID and member ID. */
+    uint64_t publisher_id = api->member_id ^ cfg->incarnation;
     zmq_gateway_cfg_t gateway = {
         .api = *api,
         .sessions = {.cluster_id = api->cluster_id,
@@ -418,8 +420,10 @@ static zmq_gateway_t *new_zmq_gateway(const cores_cfg_t *cfg, const api_cfg_t *a
                      .progress_ms = (uint32_t)(options->native_progress_us / 1000),
                      .publish_urls = urls,
                      .publish_url_count = url_count,
+                     .publisher_id = publisher_id,
                      .lists_endpoints = options->join.founders.count > 0},
         .publisher = {.cluster_id = api->cluster_id,
+                      .publisher_id = publisher_id,
                       .progress_us = options->native_progress_us,
                       .linger_us = NATIVE_LINGER_US,
                       .registrations_max = LIMIT_NATIVE_REGISTRATIONS,

@@ -36,7 +36,7 @@ struct client_cache {
     bool linked;
     uint64_t member_cluster_id;
     uint64_t interval_us;
-    uint64_t heard_us;     /* the last mark, or the link's beginning */
+    uint64_t heard_us;     /* the last mark with a leader, or the link's beginning */
     uint64_t confirmed_us; /* the last mark or snapshot that the map has caught up with */
     bool behind;           /* the member's marks are below our revision */
     uint64_t behind_us;    /* since when */
@@ -215,6 +215,11 @@ void client_cache_event(client_cache_t *self, uint64_t cluster_id,
     push(self, &entry);
 }
 
+void client_cache_reload(client_cache_t *self)
+{
+    start_over(self, self->member_cluster_id);
+}
+
 void client_cache_heard(client_cache_t *self, uint64_t now_us)
 {
     self->heard_us = now_us;
@@ -225,7 +230,7 @@ void client_cache_mark(client_cache_t *self, uint64_t now_us, const native_mark_
     if (!is_member(self, mark->cluster_id) || mark->last.revision > mark->revision) {
         return;
     }
-    self->heard_us = now_us;
+    self->heard_us = mark->is_leaderless ? self->heard_us : now_us;
     client_cache_entry_t entry = {.kind = CLIENT_CACHE_ENTRY_MARK,
                                   .position = mark->last,
                                   .revision = mark->revision,
@@ -255,13 +260,6 @@ void client_cache_history_event(client_cache_t *self, native_position_t position
                                       .item = item_of(&change->kv)};
         client_cache_queue_push(&self->repaired, &entry);
     }
-}
-
-static void succeeded(client_cache_t *self)
-{
-    self->asked = (client_cache_want_t){0};
-    self->failures = 0;
-    self->retry_us = 0;
 }
 
 void client_cache_failed(client_cache_t *self, uint64_t now_us, bool compacted)
@@ -298,7 +296,9 @@ void client_cache_answered(client_cache_t *self, uint64_t now_us, uint64_t clust
         client_cache_failed(self, now_us, false);
         return;
     }
-    succeeded(self);
+    self->asked = (client_cache_want_t){0};
+    self->failures = 0;
+    self->retry_us = 0;
     switch (asked.kind) {
     case CLIENT_CACHE_WANTS_NOTHING: break;
     case CLIENT_CACHE_WANTS_SNAPSHOT:

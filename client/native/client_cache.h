@@ -74,7 +74,9 @@ void client_cache_unlinked(client_cache_t *self);
 void client_cache_event(client_cache_t *self, uint64_t cluster_id,
                         const client_cache_event_t *event);
 void client_cache_mark(client_cache_t *self, uint64_t now_us, const native_mark_t *mark);
-/* The member is there, whatever it has to say. */
+/* The map may come from a history that the cluster does not have. It stays visible until a snapshot replaces it. */
+void client_cache_reload(client_cache_t *self);
+/* Postpones the failover, as a mark does. */
 void client_cache_heard(client_cache_t *self, uint64_t now_us);
 
 /* What was asked for, piece by piece and in order. The owner says one of client_cache_answered and
@@ -96,7 +98,7 @@ void client_cache_failed(client_cache_t *self, uint64_t now_us, bool compacted);
 bool client_cache_advance(client_cache_t *self, uint64_t now_us, client_cache_changes_t *changes);
 /* True: the owner has to ask for *want and will say how it ended; until then, false. */
 bool client_cache_want(client_cache_t *self, uint64_t now_us, client_cache_want_t *want);
-/* This member is silent or does not catch up: another may do better. False again once linked. */
+/* This member is silent, has no leader or does not catch up: another may do better. False again once linked. */
 bool client_cache_restless(const client_cache_t *self, uint64_t now_us);
 /* When client_cache_want or _stale or _restless may say something else; UINT64_MAX: not by itself. */
 uint64_t client_cache_deadline(const client_cache_t *self, uint64_t now_us);

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_progress.h"
 
@@ -14,7 +15,7 @@ struct client_feed {
     client_cache_want_kind_t asked;
     client_call_t call;
     client_pages_t pages;
-    client_progress_t marks; /* while the member publishes nothing */
+    client_progress_t marks;
     uint64_t unanswered;
 };
 
@@ -36,7 +37,7 @@ static void give_up(client_feed_t *self, client_session_t *session, uint64_t now
         client_session_cancel(session, &self->call, now_us);
         assert(self->asked == CLIENT_CACHE_WANTS_NOTHING);
     }
-    client_progress_stop(&self->marks, session, now_us);
+    client_progress_link(&self->marks, NULL, session, now_us);
 }
 
 void client_feed_destroy(client_feed_t **self_p, client_session_t *session, uint64_t now_us)
@@ -88,11 +89,15 @@ void client_feed_link(client_feed_t *self, const client_member_t *member, client
     if (member) {
         self->cluster_id = member->cluster_id;
         client_cache_linked(self->cache, now_us, member->cluster_id, member->progress_us);
+        client_progress_link(&self->marks, member, session, now_us);
     }
 }
 
 void client_feed_event(client_feed_t *self, const native_event_t *event, slice_t body)
 {
+    if (self->marks.is_fallback) {
+        return; /* a polled mark must not land between the events of a revision */
+    }
     const native_link_t *link = native_event_link(event, self->subscription.len);
     native_change_t change;
     if (!link || (!event->is_omitted && native_change_read(body, &change))) {
@@ -110,13 +115,17 @@ void client_feed_event(client_feed_t *self, const native_event_t *event, slice_t
 
 void client_feed_mark(client_feed_t *self, const native_mark_t *mark, uint64_t now_us)
 {
-    client_progress_open(&self->marks);
-    client_cache_mark(self->cache, now_us, mark);
+    client_progress_mark(&self->marks, mark, now_us);
 }
 
-void client_feed_closed(client_feed_t *self, uint64_t now_us)
+void client_feed_fall_back(client_feed_t *self, uint64_t now_us)
 {
-    client_progress_closed(&self->marks, self->cluster_id, now_us);
+    client_progress_fall_back(&self->marks, now_us);
+}
+
+uint64_t client_feed_deadline(const client_feed_t *self, uint64_t now_us)
+{
+    return earlier(self->marks.due_us, client_cache_deadline(self->cache, now_us));
 }
 
 slice_t client_feed_refusal(const client_feed_t *self)
@@ -165,10 +174,11 @@ static void on_done(client_call_t *call, uint64_t now_us)
     }
 }
 
-void client_feed_step(client_feed_t *self, client_session_t *session, uint64_t now_us)
+void client_feed_step(client_feed_t *self, client_session_t *session, bool may_watch,
+                      uint64_t now_us)
 {
     client_cache_want_t want;
-    client_progress_step(&self->marks, session, now_us);
+    client_progress_step(&self->marks, session, may_watch, now_us);
     if (self->asked != CLIENT_CACHE_WANTS_NOTHING ||
         !client_cache_want(self->cache, now_us, &want)) {
         return;
@@ -184,6 +194,10 @@ void client_feed_step(client_feed_t *self, client_session_t *session, uint64_t n
         client_pages_ask_snapshot(&call->body, subscription, self->cluster_id);
         break;
     case CLIENT_CACHE_WANTS_EVENTS:
+        /* In the fallback every revision is a gap, and a round trip for each would not keep up. */
+        if (self->marks.notified > want.through.revision) {
+            want.through = (native_position_t){self->marks.notified, NATIVE_SUB_MAX};
+        }
         call->method = "quoral.Native/Events";
         self->pages = (client_pages_t){.kind = CLIENT_PAGES_EVENTS};
         client_pages_ask_events(&call->body, subscription, want.after, want.through,

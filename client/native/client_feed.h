@@ -25,9 +25,11 @@ void client_feed_link(client_feed_t *self, const client_member_t *member, client
 /* A publication whose topic the subscription matches, or this feed's mark. */
 void client_feed_event(client_feed_t *self, const native_event_t *event, slice_t body);
 void client_feed_mark(client_feed_t *self, const native_mark_t *mark, uint64_t now_us);
-/* Instead of one: the member publishes nothing, and has to be asked. */
-void client_feed_closed(client_feed_t *self, uint64_t now_us);
-/* Why it does not answer that; empty: it does, or is not asked. */
+/* No publications can be expected, so the feed uses the request connection until its next mark. */
+void client_feed_fall_back(client_feed_t *self, uint64_t now_us);
+/* The error with which the member denies access, or an empty slice. */
 slice_t client_feed_refusal(const client_feed_t *self);
-/* Asks what the cache wants to know. */
-void client_feed_step(client_feed_t *self, client_session_t *session, uint64_t now_us);
+/* Asks what the cache wants to know. `may_watch` is as for client_progress_step. */
+void client_feed_step(client_feed_t *self, client_session_t *session, bool may_watch,
+                      uint64_t now_us);
+uint64_t client_feed_deadline(const client_feed_t *self, uint64_t now_us);

@@ -6,11 +6,16 @@
 
 #include "base/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/client_calls.h"
 
 enum {
     AGAIN_FIRST_US = 50000, /* before a broken link is made anew; doubles */
-    AGAIN_MAX_US = 2000000,
-    FAILURES_RESTLESS = 5, /* of the link, in a row: another member's events may be reached */
+    AGAIN_MAX_US = 30000000,
+    FAILURES_LOGGED = 5,  /* of links in a row; fewer are normal when a member rebinds its socket */
+    SILENT_INTERVALS = 3, /* without a mark, before a link is replaced */
+    SILENT_MIN_US = 3000000, /* leaves time to connect, however short the interval is */
+    WATCHES_MAX =
+        CLIENT_CALLS_FLIGHT_MAX / 4, /* each takes a call slot, so further caches only poll */
     MOVE_PAUSE_US =
         3000000, /* between two members that were left because their events did not come */
 };
@@ -51,6 +56,15 @@ void client_feeds_deinit(client_feeds_t *self, client_session_t *session, uint64
     *self = (client_feeds_t){0};
 }
 
+static void link_feed(const client_feeds_t *self, client_feed_t *feed, client_session_t *session,
+                      uint64_t now_us)
+{
+    client_feed_link(feed, &self->member, session, now_us);
+    if (!self->is_verified) {
+        client_feed_fall_back(feed, now_us);
+    }
+}
+
 void client_feeds_add(client_feeds_t *self, client_feed_t **feed_p, client_session_t *session,
                       uint64_t now_us)
 {
@@ -58,10 +72,11 @@ void client_feeds_add(client_feeds_t *self, client_feed_t **feed_p, client_sessi
     client_feed_t *feed = *feed_p;
     *feed_p = NULL;
     self->feeds[self->n++] = feed;
-    const client_member_t *member = client_session_member(session);
-    if (self->link.number && member) {
+    if (self->link.number) {
         add_topics(self, feed, true);
-        client_feed_link(feed, member, session, now_us);
+    }
+    if (self->generation) {
+        link_feed(self, feed, session, now_us);
     }
 }
 
@@ -96,6 +111,19 @@ static void on_event(client_feeds_t *self, const slice_t *frames)
     }
 }
 
+static void expect_mark(client_feeds_t *self, uint64_t now_us)
+{
+    uint64_t silence_us = SILENT_INTERVALS * self->member.progress_us;
+    self->due_us = now_us + (silence_us > SILENT_MIN_US ? silence_us : SILENT_MIN_US);
+}
+
+/* Older servers send no publisher ID, which leaves the cluster ID. That is 0 once after a store has been replaced. */
+static bool is_from(const client_member_t *member, const native_mark_t *mark)
+{
+    return mark->publisher_id == member->publisher_id &&
+           (mark->cluster_id == member->cluster_id || mark->cluster_id == 0);
+}
+
 static void on_mark(client_feeds_t *self, const slice_t *frames, uint64_t now_us)
 {
     native_mark_t mark;
@@ -103,14 +131,20 @@ static void on_mark(client_feeds_t *self, const slice_t *frames, uint64_t now_us
     if (!is_closed && native_mark_read(frames[1], &mark)) {
         return;
     }
+    if (!is_closed && !is_from(&self->member, &mark)) {
+        client_feeds_broken(self, self->link.number, now_us);
+        return;
+    }
+    self->is_verified |= !is_closed;
     self->failures = 0;
+    expect_mark(self, now_us);
     for (size_t i = 0; i < self->n; i++) {
         if (!slice_equal(frames[0], client_feed_mark_topic(self->feeds[i])) &&
             !native_is_own_topic(frames[0], client_feed_subscription(self->feeds[i]))) {
             continue;
         }
         if (is_closed) {
-            client_feed_closed(self->feeds[i], now_us);
+            client_feed_fall_back(self->feeds[i], now_us);
         } else {
             client_feed_mark(self->feeds[i], &mark, now_us);
         }
@@ -120,22 +154,53 @@ static void on_mark(client_feeds_t *self, const slice_t *frames, uint64_t now_us
 void client_feeds_message(client_feeds_t *self, uint64_t link, const slice_t *frames, size_t count,
                           uint64_t now_us)
 {
-    if (link != self->link.number || count < 2 || frames[0].len == 0) {
+    if (!link || link != self->link.number || count < 2 || frames[0].len == 0) {
         return;
     }
     if (frames[0].data[0] == NATIVE_MARKS || count == 2) {
         on_mark(self, frames, now_us);
-    } else {
+    } else if (self->is_verified) {
         on_event(self, frames);
     }
 }
 
 /* ---- the link ---- */
 
+static void open_link(client_feeds_t *self, uint64_t now_us)
+{
+    self->link.number = ++self->links;
+    expect_mark(self, now_us);
+    for (size_t i = 0; i < self->n; i++) {
+        add_topics(self, self->feeds[i], true);
+    }
+}
+
+static void close_link(client_feeds_t *self)
+{
+    self->link.number = 0;
+    self->is_verified = false;
+    forget_topics(self);
+}
+
+void client_feeds_broken(client_feeds_t *self, uint64_t link, uint64_t now_us)
+{
+    if (!link || link != self->link.number) {
+        return;
+    }
+    close_link(self);
+    self->due_us = now_us + backoff_delay(self->failures++, AGAIN_FIRST_US, AGAIN_MAX_US);
+    self->is_unreachable |= self->failures == FAILURES_LOGGED;
+    for (size_t i = 0; i < self->n; i++) {
+        client_feed_fall_back(self->feeds[i], now_us);
+    }
+}
+
+/* ---- the member ---- */
+
 static void unlink_feeds(client_feeds_t *self, client_session_t *session, uint64_t now_us)
 {
-    self->link = (client_feeds_link_t){0};
-    forget_topics(self);
+    close_link(self);
+    self->generation = 0;
     for (size_t i = 0; i < self->n; i++) {
         client_feed_link(self->feeds[i], NULL, session, now_us);
     }
@@ -144,34 +209,18 @@ static void unlink_feeds(client_feeds_t *self, client_session_t *session, uint64
 static void link_feeds(client_feeds_t *self, client_session_t *session, const char *endpoint,
                        uint64_t now_us)
 {
-    const client_member_t *member = client_session_member(session);
-    unlink_feeds(self, session, now_us);
-    if (!client_feeds_url(member, endpoint, self->link.url)) {
-        self->link.url[0] = '\0'; /* the caches hear nothing, and so want another member */
-    }
-    self->link.number = ++self->links;
-    self->is_broken = false;
+    self->member = *client_session_member(session);
+    self->generation = client_session_generation(session);
+    self->failures = 0;
+    self->link.is_advertised = self->member.publish_url[0];
+    self->due_us = client_feeds_url(&self->member, endpoint, self->link.url) ? now_us : UINT64_MAX;
     for (size_t i = 0; i < self->n; i++) {
-        add_topics(self, self->feeds[i], true);
-        client_feed_link(self->feeds[i], member, session, now_us);
+        link_feed(self, self->feeds[i], session, now_us);
     }
 }
 
-void client_feeds_broken(client_feeds_t *self, uint64_t link, uint64_t now_us)
-{
-    if (link == self->link.number && !self->is_broken) {
-        self->is_broken = true;
-        self->again_us = now_us + backoff_delay(self->failures++, AGAIN_FIRST_US, AGAIN_MAX_US);
-    }
-}
-
-/* A link that fails again and again begins anew each time, and so none of the caches finds it silent. While one holds,
- * it is for them to say: the first mark may take as long as the server's interval. */
 static bool is_restless(const client_feeds_t *self, uint64_t now_us)
 {
-    if (self->is_broken && self->failures >= FAILURES_RESTLESS) {
-        return true;
-    }
     for (size_t i = 0; i < self->n; i++) {
         bool is_refused = client_feed_refusal(self->feeds[i]).len > 0; /* as by any member */
         if (!is_refused && client_cache_restless(client_feed_cache(self->feeds[i]), now_us)) {
@@ -181,51 +230,52 @@ static bool is_restless(const client_feeds_t *self, uint64_t now_us)
     return false;
 }
 
-/* Leaves a member whose events do not come. With only one endpoint the connection is made anew: the subscriptions may
- * have got lost on the way. */
-static void leave(client_feeds_t *self, client_session_t *session, uint64_t now_us)
+static void follow_session(client_feeds_t *self, client_session_t *session, const char *endpoint,
+                           uint64_t now_us)
 {
-    if (now_us < self->moved_us + MOVE_PAUSE_US) {
-        return;
+    /* A session that fails over would wait for the caches' calls, as it does for writes. */
+    bool is_usable =
+        self->n > 0 && client_session_member(session) && !client_session_is_leaving(session);
+    if (self->generation &&
+        (!is_usable || self->generation != client_session_generation(session))) {
+        unlink_feeds(self, session, now_us);
     }
-    self->moved_us = now_us;
-    client_session_move(session, now_us);
-    client_feeds_broken(self, self->link.number, now_us);
+    if (is_usable && !self->generation) {
+        link_feeds(self, session, endpoint, now_us);
+    }
 }
 
 void client_feeds_step(client_feeds_t *self, client_session_t *session, const char *endpoint,
                        uint64_t now_us)
 {
-    const client_member_t *member = self->n > 0 ? client_session_member(session) : NULL;
-    uint64_t generation = client_session_generation(session);
-    bool is_stale = self->link.number && (!member || self->generation != generation);
-    bool is_due = self->is_broken && now_us >= self->again_us;
-    if (member && (!self->link.number || is_stale || is_due)) {
-        self->failures = self->generation == generation ? self->failures : 0;
-        self->generation = generation;
-        link_feeds(self, session, endpoint, now_us);
-    } else if (is_stale) {
-        unlink_feeds(self, session, now_us);
-        self->is_broken = false;
+    follow_session(self, session, endpoint, now_us);
+    if (!self->generation) {
+        return;
+    }
+    if (now_us >= self->due_us && self->link.number) {
+        client_feeds_broken(self, self->link.number, now_us);
+    } else if (now_us >= self->due_us) {
+        open_link(self, now_us);
     }
     for (size_t i = 0; i < self->n; i++) {
-        client_feed_step(self->feeds[i], session, now_us);
+        client_feed_step(self->feeds[i], session, i < WATCHES_MAX, now_us);
     }
-    if (self->link.number && is_restless(self, now_us)) {
-        leave(self, session, now_us);
+    if (now_us >= self->moved_us + MOVE_PAUSE_US && is_restless(self, now_us)) {
+        self->moved_us = now_us;
+        unlink_feeds(self, session, now_us);
+        client_session_leave(session, now_us);
+        follow_session(self, session, endpoint, now_us); /* subscribes again if the session stays */
     }
 }
 
 uint64_t client_feeds_deadline(const client_feeds_t *self, uint64_t now_us)
 {
-    uint64_t deadline_us = self->is_broken ? self->again_us : UINT64_MAX;
-    bool restless = self->link.number && is_restless(self, now_us);
-    if (restless) {
+    uint64_t deadline_us = self->generation ? self->due_us : UINT64_MAX;
+    if (is_restless(self, now_us)) {
         deadline_us = earlier(deadline_us, self->moved_us + MOVE_PAUSE_US);
     }
     for (size_t i = 0; i < self->n; i++) {
-        deadline_us =
-            earlier(deadline_us, client_cache_deadline(client_feed_cache(self->feeds[i]), now_us));
+        deadline_us = earlier(deadline_us, client_feed_deadline(self->feeds[i], now_us));
     }
     return deadline_us;
 }

@@ -3,7 +3,10 @@
  *
  * The caches listen to the member the session is with: what it publishes and what it answers fit together. So the
  * *publisher link* is made anew with each session, and when it broke. client_feeds_link says which one there should
- * be, and client_feeds_topic what to subscribe to and what not any more. */
+ * be, and client_feeds_topic what to subscribe to and what not any more.
+ *
+ * Behind mapped ports, the member's publish address may lead nowhere, or to another server. A link is therefore ignored
+ * until one of its marks identifies the member. The caches use the request connection meanwhile (client_progress.h). */
 #pragma once
 
 #include "client/native/client_feed.h"
@@ -13,6 +16,7 @@ enum { CLIENT_FEEDS_URL_BYTES = 512 };
 typedef struct {
     uint64_t number; /* 0: none should be there */
     char url[CLIENT_FEEDS_URL_BYTES];
+    bool is_advertised; /* `url` came from the member, and its host name may not resolve here */
 } client_feeds_link_t;
 
 typedef struct {
@@ -20,12 +24,14 @@ typedef struct {
     size_t n;
     size_t capacity;
     client_feeds_link_t link;
-    uint64_t links;      /* numbers given */
-    uint64_t generation; /* of the session the link belongs to */
-    bool is_broken;      /* and is made anew at `again_us` */
-    uint64_t again_us;
-    unsigned failures; /* in a row */
-    uint64_t moved_us; /* when the session was last asked to go to another member */
+    uint64_t links;         /* numbers given */
+    uint64_t generation;    /* of the session that the caches use; 0 if they use none */
+    client_member_t member; /* of that session */
+    bool is_verified;       /* the link leads to `member` */
+    uint64_t due_us;        /* when to give up a silent link, or to replace a broken one */
+    unsigned failures;      /* of links, in a row */
+    bool is_unreachable;    /* set once when links keep failing; the shell logs and clears it */
+    uint64_t moved_us;      /* when the session was last asked to go to another member */
     struct {
         buf_t *items; /* one octet, 1 = subscribe, then the topic */
         size_t n;

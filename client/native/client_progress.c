@@ -10,8 +10,20 @@
 /* A poll is retried after this long without a response. */
 #define POLL_US 5000000u
 
+/* Without a published mark, before the fallback. The first poll then has an interval to keep the cache fresh. */
+enum { OVERDUE_INTERVALS = 2 };
+
 void client_progress_answered(client_progress_t *self, grpc_code_t code, slice_t text)
 {
+    if (code == GRPC_OK) {
+        self->served_by = self->member_id;
+    } else if (self->served_by == self->member_id &&
+               slice_equal(text, slice_str(api_error_text(API_UNHEALTHY)))) {
+        /* The member has diverged or is in conflict, so what it has sent may not be the cluster's history. */
+        self->served_by = 0;
+        self->notified = 0;
+        client_cache_reload(self->cache);
+    }
     bool is_refused = code == GRPC_PERMISSION_DENIED || code == GRPC_UNAUTHENTICATED ||
                       code == GRPC_INVALID_ARGUMENT || client_call_needs_voter(code, text);
     if (is_refused || code == GRPC_OK) {
@@ -26,7 +38,8 @@ void client_progress_answered(client_progress_t *self, grpc_code_t code, slice_t
 /* Passes a progress notification to the cache. They all come from one member, and never go backwards. */
 static void notify(client_progress_t *self, int64_t revision, int64_t last, uint64_t now_us)
 {
-    if (revision >= self->notified) {
+    if (self->is_fallback && revision >= self->notified) {
+        last = last < revision ? last : revision; /* the member may be behind the cache */
         native_mark_t mark = {.cluster_id = self->cluster_id,
                               .revision = revision,
                               .last = {.revision = last, .sub = NATIVE_SUB_MAX}};
@@ -48,7 +61,9 @@ static void on_response(client_call_t *call, slice_t body, uint64_t now_us)
             native_change_read(field.data, &change) == 0) {
             newest = change.kv.mod_revision > newest ? change.kv.mod_revision : newest;
         } else if (field.number == PB_WATCH_RESPONSE_CANCELED) {
-            self->has_ended = true; /* the next poll finds out why */
+            self->is_canceled = true; /* the next poll finds out why */
+        } else if (field.number == PB_WATCH_RESPONSE_CREATED) {
+            self->is_poll_due = true; /* for changes between the last poll and the watch's start */
         }
     }
     if (newest > 0) {
@@ -61,6 +76,10 @@ static void on_watch_done(client_call_t *call, uint64_t now_us)
     client_progress_t *self = call->owner;
     (void)now_us;
     self->is_watching = false;
+    self->is_canceled = false;
+    if (call->code == GRPC_UNAVAILABLE) {
+        client_progress_answered(self, call->code, call->text);
+    }
 }
 
 static void start_watch(client_progress_t *self, client_session_t *session, uint64_t now_us)
@@ -113,6 +132,10 @@ static void on_poll_done(client_call_t *call, uint64_t now_us)
 {
     client_progress_t *self = call->owner;
     self->is_polling = false;
+    if (!self->is_fallback) {
+        return;
+    }
+    self->is_failing = call->code != GRPC_OK && call->code != GRPC_OUT_OF_RANGE;
     client_progress_answered(self, call->code, call->text);
     self->is_poll_refused = self->refusal.len > 0;
     if (call->code == GRPC_OK && !self->pages.is_malformed && self->pages.complete > 0) {
@@ -149,7 +172,7 @@ static void start_poll(client_progress_t *self, client_session_t *session, uint6
 
 void client_progress_init(client_progress_t *self, client_cache_t *cache, slice_t subscription)
 {
-    *self = (client_progress_t){.cache = cache, .subscription = subscription};
+    *self = (client_progress_t){.cache = cache, .subscription = subscription, .due_us = UINT64_MAX};
     self->watch.owner = self;
     self->poll.owner = self;
 }
@@ -161,44 +184,70 @@ void client_progress_deinit(client_progress_t *self)
     buf_deinit(&self->refusal);
 }
 
-void client_progress_closed(client_progress_t *self, uint64_t cluster_id, uint64_t now_us)
+void client_progress_link(client_progress_t *self, const client_member_t *member,
+                          client_session_t *session, uint64_t now_us)
 {
-    self->cluster_id = cluster_id;
-    self->is_due = true;
-    client_cache_heard(self->cache, now_us);
+    self->is_fallback = false;
+    self->is_failing = false;
+    self->notified = 0;
+    self->due_us = UINT64_MAX;
+    client_session_cancel(session, &self->watch, now_us);
+    client_session_cancel(session, &self->poll, now_us);
+    if (member) {
+        self->cluster_id = member->cluster_id;
+        self->member_id = member->member_id;
+        self->interval_us = member->progress_us;
+        self->due_us = now_us + OVERDUE_INTERVALS * self->interval_us;
+    }
 }
 
-void client_progress_open(client_progress_t *self)
+void client_progress_fall_back(client_progress_t *self, uint64_t now_us)
+{
+    if (!self->is_fallback) {
+        self->due_us = now_us;
+    }
+}
+
+void client_progress_mark(client_progress_t *self, const native_mark_t *mark, uint64_t now_us)
 {
     if (self->is_poll_refused) {
         client_progress_answered(self, GRPC_OK, slice(NULL, 0));
     }
-    self->has_ended = self->is_watching || self->is_polling;
-    self->is_due = false;
-}
-
-void client_progress_stop(client_progress_t *self, client_session_t *session, uint64_t now_us)
-{
-    client_session_cancel(session, &self->watch, now_us);
-    client_session_cancel(session, &self->poll, now_us);
-    self->has_ended = false;
-    self->is_due = false;
+    self->is_fallback = false;
+    self->is_failing = mark->is_leaderless;
     self->notified = 0;
+    self->served_by = self->member_id;
+    self->due_us = now_us + OVERDUE_INTERVALS * self->interval_us;
+    client_cache_mark(self->cache, now_us, mark);
 }
 
-void client_progress_step(client_progress_t *self, client_session_t *session, uint64_t now_us)
+void client_progress_step(client_progress_t *self, client_session_t *session, bool may_watch,
+                          uint64_t now_us)
 {
-    if (self->has_ended) {
-        client_progress_stop(self, session, now_us);
+    if (now_us >= self->due_us) {
+        self->due_us = now_us + self->interval_us;
+        self->is_fallback = true;
+        self->is_watch_due = may_watch && !self->is_watching;
+        self->is_poll_due = true;
+        if (!self->is_failing) { /* a slow response is no reason to fail over until it times out */
+            client_cache_heard(self->cache, now_us);
+        }
     }
-    if (!self->is_due) {
+    if (self->is_watching && (self->is_canceled || !self->is_fallback)) {
+        client_session_cancel(session, &self->watch, now_us);
+    }
+    if (self->is_polling && !self->is_fallback) {
+        client_session_cancel(session, &self->poll, now_us);
+    }
+    if (!self->is_fallback || !client_cache_loaded(self->cache)) {
         return;
     }
-    self->is_due = false;
-    if (!self->is_watching) {
+    if (self->is_watch_due) {
+        self->is_watch_due = false;
         start_watch(self, session, now_us);
     }
-    if (!self->is_polling && client_cache_loaded(self->cache)) {
+    if (self->is_poll_due && !self->is_polling) {
+        self->is_poll_due = false;
         start_poll(self, session, now_us);
     }
 }

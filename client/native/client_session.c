@@ -383,6 +383,20 @@ void client_session_move(client_session_t *self, uint64_t now_us)
     self->refusals = 0;
 }
 
+void client_session_leave(client_session_t *self, uint64_t now_us)
+{
+    client_session_move(self, now_us);
+    if (self->phase == UP && !self->is_failing_over && client_calls_are_idle(&self->calls)) {
+        self->is_failing_over = true;
+        self->failover_until_us = now_us;
+    }
+}
+
+bool client_session_is_leaving(const client_session_t *self)
+{
+    return self->is_failing_over;
+}
+
 /* ---- calls ---- */
 
 void client_session_call(client_session_t *self, client_call_t *call, uint64_t now_us)

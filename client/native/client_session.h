@@ -32,6 +32,7 @@ typedef struct {
     uint64_t cluster_id;
     uint64_t member_id;
     uint64_t progress_us;  /* interval of marks */
+    uint64_t publisher_id; /* in its marks; 0 if it sends none */
     char publish_url[128]; /* of the member, or empty: none was configured */
     uint16_t publish_port; /* then: on the endpoint's host; 0: there are no events here */
     bool lists_endpoints;  /* it serves Native/Endpoints */
@@ -76,6 +77,10 @@ void client_session_seen(client_session_t *self, uint64_t link, const char *what
 /* This member does not do; another one should be tried. Waits, within bounds, for the end of writes in flight.
  * Without effect if no other endpoint is known. */
 void client_session_move(client_session_t *self, uint64_t now_us);
+/* Like client_session_move, but an idle session also reconnects to its only endpoint, which may be a load balancer. */
+void client_session_leave(client_session_t *self, uint64_t now_us);
+/* Returns true while the session waits for its writes to end, so that it can fail over. */
+bool client_session_is_leaving(const client_session_t *self);
 /* Time has passed. */
 void client_session_step(client_session_t *self, uint64_t now_us);
 uint64_t client_session_deadline(const client_session_t *self);

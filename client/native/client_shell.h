@@ -85,9 +85,6 @@ bool client_wait(quoral_client_t *self, uint64_t until_us);
 /* Sets quoral_error after a wait for `what` has timed out. It reports the cause if one is known: a missing connection,
  * or the server's `refusal` of the object's requests ("" if there is none). Call it under the lock. */
 void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char *what);
-enum { CLIENT_EVENTS_PROBLEM_BYTES = CLIENT_FEEDS_URL_BYTES + 256 };
-/* Writes why the pub/sub connection delivers no events. Call it under the lock. */
-void client_events_problem(const quoral_client_t *self, char text[CLIENT_EVENTS_PROBLEM_BYTES]);
 /* The cores have something new to do. */
 void client_wake(quoral_client_t *self);
 /* Under the lock. */

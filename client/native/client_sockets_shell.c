@@ -46,6 +46,7 @@ void client_sockets_deinit(client_sockets_t *self)
     client_port_close(&self->look.port);
     client_stream_close(&self->stream);
     client_lookup_destroy(&self->lookup);
+    client_lookup_destroy(&self->events_lookup);
     close_socket(&self->requests);
     close_socket(&self->events);
     if (self->context) {
@@ -135,19 +136,6 @@ static const char *connect_trouble(uint16_t event)
                  "ports only if it has CURVE keys)"
                : "cannot connect: the host name does not resolve, or the process is out of file "
                  "descriptors";
-}
-
-static const char *events_trouble(uint16_t event)
-{
-    switch (event) {
-    case ZMQ_EVENT_CONNECTED: return "connected, but no messages arrive";
-    case ZMQ_EVENT_HANDSHAKE_FAILED_AUTH: return key_refused;
-    case ZMQ_EVENT_HANDSHAKE_FAILED_NO_DETAIL:
-    case ZMQ_EVENT_HANDSHAKE_FAILED_PROTOCOL:
-        return "ZeroMQ handshake failed: check the pub/sub port and the CURVE keys";
-    case ZMQ_EVENT_DISCONNECTED: return "connection lost";
-    default: return connect_trouble(event);
-    }
 }
 
 /* ---- a link that gives no session ---- */
@@ -269,28 +257,48 @@ static void follow_session(client_sockets_t *self, client_session_t *session, ui
     client_session_seen(session, self->requests.number, no_connection);
 }
 
+/* Opens the link's socket, or continues the lookup that precedes this. Returns 0, or -1 if the link has failed. */
+static int open_events(client_sockets_t *self, const client_feeds_link_t *link)
+{
+    if (!link->is_advertised || strncmp(link->url, "tcp://", 6) != 0 ||
+        !strchr(link->url + 6, ':')) {
+        return open_socket(self, &self->events, ZMQ_SUB, link->number, link->url);
+    }
+    /* A slow lookup on libzmq's I/O thread would stall the request connection. */
+    struct addrinfo *addresses = NULL;
+    if (!self->events_lookup) {
+        self->events_lookup = client_lookup_url(link->url, &addresses);
+    } else if (client_lookup_is_done(self->events_lookup)) {
+        addresses = client_lookup_take(self->events_lookup);
+        client_lookup_destroy(&self->events_lookup);
+    }
+    if (self->events_lookup) {
+        return 0;
+    }
+    char *url = client_lookup_to_url(&addresses);
+    int rc = url ? open_socket(self, &self->events, ZMQ_SUB, link->number, url) : -1;
+    free(url);
+    return rc;
+}
+
 static void follow_feeds(client_sockets_t *self, client_feeds_t *feeds, uint64_t now_us)
 {
     const client_feeds_link_t *link = client_feeds_link(feeds);
     if (link->number != self->events.number) {
+        client_lookup_destroy(&self->events_lookup);
         close_socket(&self->events);
         self->events.number = link->number;
-        self->events_seen = no_connection;
-        if (link->number && link->url[0] &&
-            open_socket(self, &self->events, ZMQ_SUB, link->number, link->url)) {
-            client_feeds_broken(feeds, link->number, now_us);
-        }
+    }
+    if (link->number && !self->events.end.socket && open_events(self, link)) {
+        client_feeds_broken(feeds, link->number, now_us);
     }
     slice_t topic;
     bool subscribe = false;
-    while (client_feeds_topic(feeds, &topic, &subscribe)) {
-        if (self->events.end.socket) {
-            int rc =
-                zmq_setsockopt(self->events.end.socket, subscribe ? ZMQ_SUBSCRIBE : ZMQ_UNSUBSCRIBE,
-                               topic.data, topic.len);
-            assert(rc == 0);
-            self->events.end.is_unread = true;
-        }
+    while (self->events.end.socket && client_feeds_topic(feeds, &topic, &subscribe)) {
+        int rc = zmq_setsockopt(self->events.end.socket,
+                                subscribe ? ZMQ_SUBSCRIBE : ZMQ_UNSUBSCRIBE, topic.data, topic.len);
+        assert(rc == 0);
+        self->events.end.is_unread = true;
     }
 }
 
@@ -375,7 +383,8 @@ void client_sockets_watch(const client_sockets_t *self, struct pollfd items[CLIE
     items[REQUESTS] = self->lookup ? watch(true, client_lookup_fd(self->lookup), POLLIN)
                                    : watch_end(&self->requests.end);
     items[REQUESTS_MONITOR] = watch_end(&self->requests.monitor);
-    items[EVENTS] = watch_end(&self->events.end);
+    items[EVENTS] = self->events_lookup ? watch(true, client_lookup_fd(self->events_lookup), POLLIN)
+                                        : watch_end(&self->events.end);
     items[EVENTS_MONITOR] = watch_end(&self->events.monitor);
     items[LOOK] = watch(look->socket, look->fd, POLLIN);
     items[STREAM] = watch(stream->is_open, stream->fd, POLLIN | (stream->is_writer ? POLLOUT : 0));
@@ -390,7 +399,7 @@ void client_sockets_woken(client_sockets_t *self, const struct pollfd items[CLIE
 {
     self->requests.end.is_unread |= items[REQUESTS].revents != 0 && !self->lookup;
     self->requests.monitor.is_unread |= items[REQUESTS_MONITOR].revents != 0;
-    self->events.end.is_unread |= items[EVENTS].revents != 0;
+    self->events.end.is_unread |= items[EVENTS].revents != 0 && !self->events_lookup;
     self->events.monitor.is_unread |= items[EVENTS_MONITOR].revents != 0;
     self->stream.is_ready |= items[STREAM].revents != 0;
 }
@@ -481,9 +490,6 @@ static void receive_monitors(client_sockets_t *self, client_session_t *session,
     while (hears(&self->events.monitor, &received)) {
         uint16_t event = event_of(&received);
         client_received_clear(&received);
-        if (!feeds->is_broken) {
-            self->events_seen = events_trouble(event);
-        }
         if (is_end(event)) {
             client_feeds_broken(feeds, self->events.number, client_now_us());
         }

@@ -35,10 +35,10 @@ typedef struct {
     client_lookup_t *lookup;  /* resolves a learned endpoint before `requests` is opened */
     bool has_more;            /* in the stream's memory */
     client_socket_t events;
-    const char *events_seen;    /* what has happened to its connection last, for people */
-    client_sockets_look_t look; /* at what the request socket is connected to */
-    uint64_t patience_us;       /* for a member's first word, before there is a look */
-    client_received_t *heard;   /* what the session is being told of; NULL: nothing */
+    client_lookup_t *events_lookup; /* resolves an advertised URL before `events` is opened */
+    client_sockets_look_t look;     /* at what the request socket is connected to */
+    uint64_t patience_us;           /* for a member's first word, before there is a look */
+    client_received_t *heard;       /* what the session is being told of; NULL: nothing */
     char server_key[41];
     char public_key[41];
     char secret_key[41];

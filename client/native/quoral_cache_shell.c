@@ -225,13 +225,7 @@ static void explain_timeout(const quoral_cache_t *self, int64_t revision)
         snprintf(what, sizeof what, "revision %" PRId64 "; the watch cache is at revision %" PRId64,
                  revision, client_cache_revision(cache));
     }
-    if (client_session_member(client->session) && !refusal.len && client->feeds.failures > 0) {
-        char problem[CLIENT_EVENTS_PROBLEM_BYTES];
-        client_events_problem(client, problem);
-        client_refuse("%s", problem);
-    } else {
-        client_wait_failed(client, refusal, what);
-    }
+    client_wait_failed(client, refusal, what);
 }
 
 bool quoral_cache_wait(quoral_cache_t *self, int64_t revision, uint32_t timeout_ms)

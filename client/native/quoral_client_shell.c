@@ -104,14 +104,6 @@ void client_wait_failed(const quoral_client_t *self, slice_t refusal, const char
     }
 }
 
-void client_events_problem(const quoral_client_t *self, char text[CLIENT_EVENTS_PROBLEM_BYTES])
-{
-    const char *url = self->feeds.link.url;
-    snprintf(text, CLIENT_EVENTS_PROBLEM_BYTES, "cannot receive watch events: %s%s%s",
-             url[0] ? url : "the member has no pub/sub port", url[0] ? ": " : "",
-             url[0] ? self->sockets.events_seen : "");
-}
-
 void client_list_add(client_list_t *list, void *item)
 {
     list->items = xgrow(list->items, &list->capacity, list->n + 1, sizeof *list->items);
@@ -188,18 +180,29 @@ static void tell_events(quoral_client_t *self, uint64_t now_us)
 {
     bool is_missing = self->feeds.moved_us == now_us; /* found in this turn */
     slice_t refusal = client_feeds_refusal(&self->feeds);
-    if (!self->on_log || !(is_missing || refusal.len) || now_us < self->tell_events_us) {
+    bool is_unreachable = self->feeds.is_unreachable;
+    self->feeds.is_unreachable = false;
+    if (!self->on_log || !(is_missing || refusal.len || is_unreachable) ||
+        now_us < self->tell_events_us) {
         return;
     }
-    char line[CLIENT_EVENTS_PROBLEM_BYTES];
+    char line[CLIENT_FEEDS_URL_BYTES + 256];
     if (refusal.len) {
         snprintf(line, sizeof line, "cannot watch keys: %.*s",
                  (int)(refusal.len < CLIENT_FEEDS_URL_BYTES ? refusal.len : CLIENT_FEEDS_URL_BYTES),
                  (const char *)refusal.data);
+    } else if (is_missing) {
+        snprintf(
+            line, sizeof line,
+            "cannot receive watch events: the member has no leader, lags behind or fails requests");
     } else {
-        client_events_problem(self, line);
+        snprintf(line, sizeof line,
+                 "watching over the request connection: the member's events do not arrive from %s",
+                 self->feeds.link.url);
     }
-    self->tell_events_us = now_us + TELL_EVENTS_AGAIN_US;
+    if (is_missing || refusal.len) {
+        self->tell_events_us = now_us + TELL_EVENTS_AGAIN_US;
+    }
     pthread_mutex_unlock(&self->lock);
     self->on_log(self->log_arg, line);
     pthread_mutex_lock(&self->lock);

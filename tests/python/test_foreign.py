@@ -46,13 +46,16 @@ class ForeignTest(unittest.TestCase):
         feeds, session = Feeds(), Session(["tcp://a:1"])
         feeds.add(Feed(Cache(b"a/")), session, 0.0)
         cache = feeds.feeds[0].cache
-        cache.linked(0.0, 7, 1.0)
+        session.member = _native.read_welcome(WELCOME)
         for _ in range(ROUNDS):
+            session.generation += 1
+            feeds.step(session, 0.0)
+            feeds.message(feeds.number, [feeds.feeds[0].progress_topic, MARK], 0.0)
+            cache.queue.clear()
             topic, head = rng.choice(((b"Ea/1\0\1", HEAD), (feeds.feeds[0].progress_topic, MARK)))
             frames = [broken(rng, topic), broken(rng, head), broken(rng, EVENT)]
-            feeds.message(frames[:rng.choice((1, 2, 3, 3, 3))], 0.0)
+            feeds.message(feeds.number, frames[:rng.choice((1, 2, 3, 3, 3))], 0.0)
             read += len(cache.queue.entries)
-            cache.queue.clear()
         self.assertGreater(read, ROUNDS // 20)
 
     def test_answers(self):

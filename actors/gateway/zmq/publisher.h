@@ -27,6 +27,7 @@ typedef struct {
     uint64_t progress_us; /* --native-progress-interval: between the marks of a registration */
     uint64_t linger_us;   /* a registration outlives its last subscriber by that */
     size_t registrations_max, registration_bytes_max;
+    uint64_t publisher_id; /* lets a client verify that it has subscribed to this process */
 } publisher_cfg_t;
 
 typedef enum {

@@ -18,7 +18,8 @@ static void publish_mark(publisher_t *self, registration_t *item)
                           .revision = self->position,
                           .last = item->last,
                           .interval_ms = (uint32_t)(self->cfg.progress_us / 1000),
-                          .is_leaderless = self->is_leaderless};
+                          .is_leaderless = self->is_leaderless,
+                          .publisher_id = self->cfg.publisher_id};
     buf_clear(&self->topic);
     if (self->mode == PUBLISH_PER_USER) {
         native_own_topic(&self->topic, bytes_slice(item->subscription));

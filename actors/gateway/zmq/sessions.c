@@ -250,6 +250,7 @@ static void welcome(sessions_t *self, session_t *session)
     buf_field_u64(&body, PB_NATIVE_WELCOME_WINDOW_BYTES, self->cfg.window_octets);
     buf_field_u64(&body, PB_NATIVE_WELCOME_REQUEST_BYTES_MAX, self->cfg.message_bytes_max);
     buf_field_u64(&body, PB_NATIVE_WELCOME_PROGRESS_MS, self->cfg.progress_ms);
+    buf_field_u64(&body, PB_NATIVE_WELCOME_PUBLISHER_ID, self->cfg.publisher_id);
     buf_append(&body, urls.data, urls.len);
     buf_field_u64(&body, PB_NATIVE_WELCOME_PUBLISH_PORT, self->cfg.publish_port);
     buf_field_u64(&body, PB_NATIVE_WELCOME_ACCEPTS_PARTS, session->accepts_parts);

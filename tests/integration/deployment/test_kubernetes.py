@@ -311,7 +311,7 @@ def test_worker_and_subscriber_pods_find_each_other(network, build):
     wait_until("the subscriber sees the worker", lambda: "added worker-1 " + worker.node.address in subscriber.tail())
     worker.stop()
     wait_until("the subscriber sees the worker leave", lambda: "removed worker-1" in subscriber.tail())
-    assert "cannot receive watch events" not in subscriber.tail(), "the subscriber cannot reach the publish port"
+    assert "over the request connection" not in subscriber.tail(), "the subscriber cannot reach the publish port"
     subscriber.stop()
 
 

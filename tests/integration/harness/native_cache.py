@@ -221,7 +221,8 @@ class Cache:
 
     def handle(self, frames):
         if frames[0] == b"M" + self.subscription + b"\0\2":
-            layout, kind, flags, _, interval, cluster_id, revision, last, sub = struct.unpack(">BBBBIQQQI", frames[1])
+            layout, kind, flags, _, interval, cluster_id, revision, last, sub = struct.unpack_from(
+                ">BBBBIQQQI", frames[1])
             assert (layout, kind, len(frames)) == (1, 2, 2)
             if self.drop("mark", self, ((last, sub), revision)):
                 self.dropped += 1

@@ -100,6 +100,7 @@ def provoke(new_member, program, fault):
         cache = Program(program, relay.member.native, "0", "1")
         relay.forward_until("the cache has subscribed and has its snapshot", lambda: (
             {EVENTS, MARKS[:-1]} <= relay.topics and relay.member.metric("quoral_native_snapshots_total") > 0))
+        relay.send(relay.upstream.recv_multipart())  # a cache ignores events until a mark identifies their member
         fault(relay)
         cache.say("settle %d\n" % relay.store.put("elsewhere"))
         relay.forward_until("the cache has been compared", lambda: cache.process.poll() is not None)
@@ -116,7 +117,7 @@ def test_cache_survives(build, new_member, language, fault):
 
 @pytest.mark.parametrize("bug", planted_bugs.NAMES)
 def test_planted_bug_is_found(build, new_member, bug):
-    """A cache that receives nothing for three intervals reconnects, and so can miss the fault on a stalled machine. The
+    """A cache that receives nothing for two intervals polls, and so can miss the fault on a stalled machine. The
     fault is then repeated."""
     def report():
         code, output = provoke(new_member, planted_bugs.program(build, bug), FAULTS[bug])

@@ -261,6 +261,14 @@ TEST(marks_are_read_as_they_were_written)
     assert_true(read.is_leaderless && read.cluster_id == 5 && read.revision == 12);
     assert_int_equal(read.interval_ms, 1000);
     assert_int_equal(native_position_compare(read.last, mark.last), 0);
+    mark.publisher_id = 0x0102030405060708;
+    buf_clear(&out);
+    native_mark_write(&out, &mark);
+    assert_memory_equal(out.data + sizeof bytes - 1, "\1\2\3\4\5\6\7\10", 8);
+    for (size_t len = sizeof bytes - 1; len <= out.len; len++) {
+        assert_int_equal(native_mark_read(slice(out.data, len), &read), 0);
+        assert_int_equal(read.publisher_id, len == out.len ? mark.publisher_id : 0);
+    }
     out.data[31] = 13; /* a last event above the store's revision */
     assert_int_equal(native_mark_read(buf_slice(&out), &read), NATIVE_MALFORMED);
     buf_deinit(&out);

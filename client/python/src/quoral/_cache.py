@@ -121,7 +121,7 @@ class Cache:
         self.is_linked = False
         self.member_cluster_id = 0
         self.interval = 1.0
-        self.progress_at = 0.0  # time of the last progress notification, or of the link's start
+        self.progress_at = 0.0  # time of the last progress notification with a leader, or of the link's start
         self.confirmed = -math.inf  # time of the last progress notification or snapshot that the map caught up with
         self.behind_since: Optional[float] = None  # since when the member has reported revisions below ours
         self.check_at = 0.0  # when to check by a linearizable read whether history was rewound
@@ -157,6 +157,10 @@ class Cache:
         self.member_cluster_id = cluster_id
         self.needs_snapshot = self.needs_reset = True
         self.behind_since, self.is_lagging, self.retry_at = None, False, 0.0
+
+    def reload(self) -> None:
+        """Called when the map may come from a history that the cluster does not have."""
+        self._start_over(self.member_cluster_id)
 
     def linked(self, now: float, cluster_id: int, interval: float) -> None:
         """Called when publications start to come from a new member. Forgets the pending request."""
@@ -200,7 +204,8 @@ class Cache:
 
     def progress(self, now: float, progress: Progress) -> None:
         if self._is_member(progress.cluster_id) and progress.last[0] <= progress.revision:
-            self.progress_at = now
+            if not progress.is_leaderless:
+                self.progress_at = now
             self._push(Entry(IS_PROGRESS, progress.last, revision=progress.revision, arrived=now,
                              is_leaderless=progress.is_leaderless))
 
@@ -393,7 +398,7 @@ class Cache:
         return self.pending
 
     def should_fail_over(self, now: float) -> bool:
-        """Returns whether to try another member, because this one is silent, lags or keeps failing requests."""
+        """Returns whether to try another member, because this one is silent, has no leader, lags or fails requests."""
         is_slow = self.is_lagging and now >= (self.behind_since or 0.0) + self.silence
         return self.is_linked and (now >= self.progress_at + self.silence or is_slow
                                    or self.failures >= FAILOVER_FAILURES)

@@ -215,12 +215,6 @@ class Engine:
                 text = "quoral: timed out waiting for %s (connected to %s)" % (what, self.session.link.endpoint)
         return Error(Code.DEADLINE_EXCEEDED, text)
 
-    def events_problem(self) -> str:
-        """Describes the state of the connection that carries watch events."""
-        url = self.feeds.url
-        return "cannot receive watch events: " + (
-            "%s: %s" % (url, self.sockets.events_status) if url else "the member has no pub/sub port")
-
     def wake(self) -> None:
         """Wakes the thread. Takes no lock, so it is safe in signal handlers and finalizers."""
         if not self.is_woken and os.getpid() == self.pid:
@@ -495,6 +489,10 @@ class Engine:
 
     def _log_events(self, now: float) -> None:
         """Logs, with a rate limit, why watch caches get no updates although the member responds."""
+        if self.feeds.is_unreachable:
+            self.feeds.is_unreachable = False
+            logger.info("watching over the request connection: the member's events do not arrive from %s",
+                        self.feeds.url)
         refusal = self.feeds.refusal()
         if now < self.log_events_at or not (refusal or self.feeds.moved_at == now):
             return
@@ -502,7 +500,7 @@ class Engine:
         if refusal:
             logger.warning("cannot watch keys: %s", refusal)
         else:
-            logger.warning("%s", self.events_problem())
+            logger.warning("cannot receive watch events: the member has no leader, lags behind or fails requests")
 
 
 class Pending(Future[T]):

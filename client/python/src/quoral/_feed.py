@@ -7,15 +7,20 @@ from typing import Callable, List, Optional, Tuple
 
 from . import _cache, _native, _pb, _wire
 from ._cache import Cache, Request
-from ._call import LEARNER_TEXT, Call, explained
+from ._call import FLIGHT_MAX, LEARNER_TEXT, Call, explained
+from ._failover import backoff
 from ._native import SUB_MAX, Change, Member, Position, Progress
 from ._session import Session
 from .errors import Code, Error
 from .model import KeyValue
 
 REQUEST_TIMEOUT = 5.0  # seconds allowed between two pages; then the request is retried, eventually on another member
-RECONNECT_FIRST, RECONNECT_MAX = 0.05, 2.0  # backoff before reconnecting a broken link; doubles
-FAILOVER_FAILURES = 5  # consecutive link failures before trying another member
+RECONNECT_FIRST, RECONNECT_MAX = 0.05, 30.0  # backoff before reconnecting a broken link; doubles
+FAILURES_LOGGED = 5  # consecutive link failures; fewer are normal when a member rebinds its socket
+SILENT_MIN = 3.0  # leaves a link time to connect, however short the progress interval is
+OVERDUE_INTERVALS = 2  # before the fallback; the first poll then has an interval to keep the cache fresh
+WATCHES_MAX = FLIGHT_MAX // 4  # each takes a call slot, so further caches only poll
+UNHEALTHY_TEXT = "etcdserver: unhealthy cluster"
 FAILOVER_PAUSE = 3.0  # minimum seconds between two failovers for lack of events
 
 
@@ -75,18 +80,24 @@ class Pages:
 
 
 class ProgressPoller:
-    """Generates progress notifications for a cache whose member publishes nothing because authentication is enabled.
+    """Supplies a cache with progress notifications. Keep it equal to libquoral's client_progress.c.
 
-    A watch signals changes, which the cache then fetches. In addition, each `closed` message from the member triggers a
-    poll of the history, which confirms that nothing else has changed.
+    They normally come from the member's publish socket. Whenever they do not, the poller *falls back* to the request
+    connection: a watch detects changes, which the cache fetches as it would after a gap, and one poll per progress
+    interval confirms that nothing else has changed.
     """
 
     def __init__(self, cache: Cache, subscription: bytes):
         self.cache, self.subscription = cache, subscription
-        self.cluster_id = 0
+        self.cluster_id = self.member_id = 0  # of the linked member
+        self.served_by = 0  # the member that last updated or confirmed the cache
+        self.is_fallback = False
+        self.due_at = math.inf  # when to fall back, or to poll again
         self.watch: Optional[Call] = None
         self.poll: Optional[Call] = None
-        self.is_due = self.has_ended = False
+        self.is_watch_due = self.is_poll_due = False
+        self.is_canceled = False  # the member has canceled the watch, but its call is still open
+        self.is_failing = False  # the last poll failed, or the last published notification had no leader
         self.revision = 0  # revision of the last progress notification
         self.newest = self.since = 0
         self.refusal = ""  # the server's error message
@@ -94,13 +105,20 @@ class ProgressPoller:
 
     def note_result(self, error: Optional[Error]) -> None:
         """Sets or clears `refusal` according to the result of a request. Transient errors leave it unchanged."""
+        if error is None:
+            self.served_by = self.member_id
+        elif error.text == UNHEALTHY_TEXT and self.served_by == self.member_id:
+            # The member has diverged or is in conflict, so what it has sent may not be the cluster's history.
+            self.served_by = self.revision = 0
+            self.cache.reload()
         refusals = (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED, Code.INVALID_ARGUMENT)
         if error is None or error.code in refusals or error.text == LEARNER_TEXT:
             self.refusal, self.is_poll_refused = explained(error.text) if error else "", False
 
     def _notify(self, revision: int, last: int, now: float) -> None:
         """Passes a progress notification to the cache, unless this member has already reported a later revision."""
-        if revision >= self.revision:
+        if self.is_fallback and revision >= self.revision:
+            last = min(last, revision)  # the member may be behind the cache
             self.revision = revision
             self.cache.progress(now, Progress(self.cluster_id, revision, (last, SUB_MAX)))
 
@@ -112,12 +130,17 @@ class ProgressPoller:
                           for event in read.all(_pb.WATCH_RESPONSE_EVENTS)), default=0)
         except _wire.Malformed:
             return
-        self.has_ended = self.has_ended or bool(read.number(_pb.WATCH_RESPONSE_CANCELED))  # the next poll reveals why
+        if read.number(_pb.WATCH_RESPONSE_CANCELED):
+            self.is_canceled = True  # the next poll reveals why
+        if read.number(_pb.WATCH_RESPONSE_CREATED):
+            self.is_poll_due = True  # for changes between the last poll and the watch's start
         if newest:
             self._notify(newest, newest, now)
 
     def _unwatched(self, call: Call, now: float) -> None:
-        self.watch = None
+        self.watch, self.is_canceled = None, False
+        if call.code == Code.UNAVAILABLE:
+            self.note_result(call.error)
 
     def _start_watch(self, session: Session, now: float) -> None:
         create = _native.interval(self.cache.key, self.cache.exact)
@@ -135,6 +158,9 @@ class ProgressPoller:
 
         def on_done(call: Call, now: float) -> None:
             self.poll = None
+            if not self.is_fallback:
+                return
+            self.is_failing = call.code not in (Code.OK, Code.OUT_OF_RANGE)
             self.note_result(call.error)
             self.is_poll_refused = bool(self.refusal)
             if not call.error and not pages.is_malformed and pages.complete:
@@ -151,32 +177,47 @@ class ProgressPoller:
     def _on_found(self, position: Position, change: Change) -> None:
         self.newest = position[0]
 
-    def closed(self, cluster_id: int, now: float) -> None:
-        """Handles a `closed` message, which the member repeats for as long as it publishes nothing."""
-        self.cluster_id, self.is_due = cluster_id, True
-        self.cache.progress_at = now
-
-    def opened(self) -> None:
-        if self.is_poll_refused:
-            self.note_result(None)
-        self.has_ended = bool(self.watch or self.poll)
-        self.is_due = False
-
-    def stop(self, session: Session, now: float) -> None:
+    def link(self, member: Optional[Member], session: Session, now: float) -> None:
+        """Cancels the open calls, and then expects publications from `member`, if there is one."""
+        self.is_fallback, self.is_failing, self.revision, self.due_at = False, False, 0, math.inf
         for call in (self.watch, self.poll):
             if call:
                 session.cancel(call, now)
-        self.has_ended, self.is_due, self.revision = False, False, 0
+        if member:
+            self.cluster_id, self.member_id = member.cluster_id, member.member_id
+            self.due_at = now + OVERDUE_INTERVALS * member.progress
 
-    def step(self, session: Session, now: float) -> None:
-        if self.has_ended:
-            self.stop(session, now)
-        if self.is_due:
-            self.is_due = False
-            if not self.watch:
-                self._start_watch(session, now)
-            if not self.poll and self.cache.is_loaded:
-                self._start_poll(session, now)
+    def fall_back(self, now: float) -> None:
+        """Falls back without waiting for notifications to be overdue."""
+        if not self.is_fallback:
+            self.due_at = now
+
+    def published(self, progress: Progress, now: float) -> None:
+        """Passes a published notification to the cache, and ends the fallback."""
+        if self.is_poll_refused:
+            self.note_result(None)
+        self.is_fallback, self.is_failing, self.revision = False, progress.is_leaderless, 0
+        self.served_by, self.due_at = self.member_id, now + OVERDUE_INTERVALS * self.cache.interval
+        self.cache.progress(now, progress)
+
+    def step(self, session: Session, may_watch: bool, now: float) -> None:
+        if now >= self.due_at:
+            self.due_at = now + self.cache.interval
+            self.is_fallback, self.is_watch_due, self.is_poll_due = True, may_watch and not self.watch, True
+            if not self.is_failing:  # a slow response is no reason to fail over until it times out
+                self.cache.progress_at = now
+        if self.watch and (self.is_canceled or not self.is_fallback):
+            session.cancel(self.watch, now)
+        if self.poll and not self.is_fallback:
+            session.cancel(self.poll, now)
+        if not self.is_fallback or not self.cache.is_loaded:
+            return
+        if self.is_watch_due:
+            self.is_watch_due = False
+            self._start_watch(session, now)
+        if self.is_poll_due and not self.poll:
+            self.is_poll_due = False
+            self._start_poll(session, now)
 
 
 class Feed:
@@ -195,27 +236,21 @@ class Feed:
     def link(self, member: Optional[Member], session: Session, now: float) -> None:
         if self.request:
             session.cancel(self.request, now)
-        self.poller.stop(session, now)
+        self.poller.link(member, session, now)
         self.cache.unlinked()
         if member:
             self.cluster_id = member.cluster_id
             self.cache.linked(now, member.cluster_id, member.progress)
 
     def event(self, event: _native.Event, change: Optional[Change]) -> None:
+        if self.poller.is_fallback:
+            return  # a polled notification must not land between the events of a revision
         link = event.link(len(self.subscription))
         if link:  # otherwise the event shows up later as a gap
             self.cache.event(event.cluster_id, event.position, link.previous, link.is_last, change)
 
-    def progress(self, frame: bytes, now: float) -> None:
-        progress = _native.read_progress(frame)
-        if _native.is_closed(frame):
-            self.poller.closed(self.cluster_id, now)
-        elif progress:
-            self.poller.opened()
-            self.cache.progress(now, progress)
-
-    def step(self, session: Session, now: float) -> None:
-        self.poller.step(session, now)
+    def step(self, session: Session, may_watch: bool, now: float) -> None:
+        self.poller.step(session, may_watch, now)
         request = None if self.request else self.cache.next_request(now)
         if request:
             self._send_request(request, session, now)
@@ -229,7 +264,9 @@ class Feed:
                     + _wire.number(_pb.NATIVE_SNAPSHOT_REQUEST_CLUSTER_ID, self.cluster_id))
         elif request.kind == _cache.EVENTS:
             pages = Pages(on_event=self.cache.history_event)
-            method, body = "Events", events_request(self.subscription, request.after, request.through, self.cluster_id)
+            # In the fallback every revision is a gap, and a round trip for each would not keep up.
+            through = max(request.through, (self.poller.revision, SUB_MAX))
+            method, body = "Events", events_request(self.subscription, request.after, through, self.cluster_id)
         else:
             pages = Pages()
             # Only the revision matters. Count the cache's first key: the user may not be allowed to read any other.
@@ -263,7 +300,9 @@ class Feed:
 class Feeds:
     """All caches of a client, and the single connection to a publish socket that they share.
 
-    That connection always goes to the session's member, so that publications and responses are consistent.
+    That connection must go to the session's member, so that publications and responses are consistent. Behind mapped
+    ports, the member's publish address may lead nowhere, or to another server. The connection is therefore ignored
+    until a progress notification identifies the member. The caches use the request connection meanwhile.
     """
 
     def __init__(self) -> None:
@@ -271,9 +310,12 @@ class Feeds:
         self.number = 0  # identifies the link that should exist; 0 for none
         self.url = ""
         self.links = 0
-        self.generation = 0  # of the session that the link belongs to
-        self.reconnect_at: Optional[float] = None  # when to reconnect, if the link is broken
+        self.member: Optional[Member] = None  # that the caches use
+        self.generation = 0  # of the session with it
+        self.is_verified = False  # the link leads to `member`
+        self.due_at = math.inf  # when to give up a silent link, or to replace a broken one
         self.failures = 0  # consecutive
+        self.is_unreachable = False  # set once when links keep failing; the owner logs and clears it
         self.moved_at = -math.inf
         self.topics: List[Tuple[bool, bytes]] = []  # pending (subscribe or unsubscribe, topic); the owner drains it
 
@@ -282,9 +324,9 @@ class Feeds:
 
     def add(self, feed: Feed, session: Session, now: float) -> None:
         self.feeds.append(feed)
-        if self.number and session.member:
+        if self.number:
             self._add_topics(feed, True)
-            feed.link(session.member, session, now)
+        self._link_feed(feed, session, now)
 
     def remove(self, feed: Feed, session: Session, now: float) -> None:
         self.feeds.remove(feed)
@@ -294,15 +336,34 @@ class Feeds:
 
     # ---- publications ----
 
-    def message(self, frames: List[bytes], now: float) -> None:
+    def message(self, number: int, frames: List[bytes], now: float) -> None:
         topic = frames[0]
+        if number != self.number or self.member is None:
+            return
         if len(frames) == 2 or (topic[:1] == b"M" and len(frames) > 2):
-            self.failures = 0
-            for feed in self.feeds:
-                if topic in (feed.progress_topic, feed.own_topic):
-                    feed.progress(frames[1], now)
-        elif len(frames) >= 3:
+            self._on_progress(self.member, topic, frames[1], now)
+        elif len(frames) >= 3 and self.is_verified:
             self._on_event(topic, frames[1], frames[2])
+
+    def _expect_progress(self, member: Member, now: float) -> None:
+        self.due_at = now + max(_cache.SILENT_INTERVALS * member.progress, SILENT_MIN)
+
+    def _on_progress(self, member: Member, topic: bytes, frame: bytes, now: float) -> None:
+        progress = _native.read_progress(frame)
+        if not progress and not _native.is_closed(frame):
+            return
+        if progress and not member.has_sent(progress):
+            self.broken(self.number, now)
+            return
+        self.is_verified, self.failures = self.is_verified or bool(progress), 0
+        self._expect_progress(member, now)
+        for feed in self.feeds:
+            if topic not in (feed.progress_topic, feed.own_topic):
+                continue
+            if progress:
+                feed.poller.published(progress, now)
+            else:
+                feed.poller.fall_back(now)
 
     def _on_event(self, topic: bytes, head: bytes, body: bytes) -> None:
         event = _native.read_event(head)
@@ -318,58 +379,69 @@ class Feeds:
 
     # ---- the link ----
 
-    def _link(self, session: Session, endpoint: str, now: float) -> None:
-        member = session.member
-        self.topics.clear()
+    def _open_link(self, member: Member, now: float) -> None:
         self.links += 1
-        self.number, self.reconnect_at = self.links, None
-        self.url = _native.publish_url(member, endpoint) if member else ""  # without a URL, the caches fail over
+        self.number = self.links
+        self._expect_progress(member, now)
         for feed in self.feeds:
             self._add_topics(feed, True)
-            feed.link(member, session, now)
 
-    def _unlink(self, session: Session, now: float) -> None:
-        self.number, self.url, self.reconnect_at = 0, "", None
+    def _close_link(self, reopen_at: float) -> None:
+        self.number, self.is_verified, self.due_at = 0, False, reopen_at
         self.topics.clear()
-        for feed in self.feeds:
-            feed.link(None, session, now)
 
     def broken(self, number: int, now: float) -> None:
-        if number == self.number and self.reconnect_at is None:
-            self.reconnect_at = now + min(RECONNECT_FIRST * 2 ** min(self.failures, 6), RECONNECT_MAX)
+        if number and number == self.number:
+            self._close_link(now + backoff(self.failures, RECONNECT_FIRST, RECONNECT_MAX))
             self.failures += 1
+            self.is_unreachable = self.is_unreachable or self.failures == FAILURES_LOGGED
+            for feed in self.feeds:
+                feed.poller.fall_back(now)
+
+    # ---- the member ----
+
+    def _link_feed(self, feed: Feed, session: Session, now: float) -> None:
+        feed.link(self.member, session, now)
+        if self.member and not self.is_verified:
+            feed.poller.fall_back(now)
+
+    def _use(self, member: Optional[Member], session: Session, now: float) -> None:
+        self.member, self.generation, self.failures = member, session.generation, 0
+        self.url = _native.publish_url(member, session.link.endpoint) if member else ""
+        self._close_link(now if self.url else math.inf)
+        for feed in self.feeds:
+            self._link_feed(feed, session, now)
+
+    def _follow_session(self, session: Session, now: float) -> None:
+        # A session that fails over would wait for the caches' calls, as it does for writes.
+        member = session.member if self.feeds and session.moving_until is None else None
+        if member != self.member or self.generation != session.generation:
+            self._use(member, session, now)
 
     def _should_fail_over(self, now: float) -> bool:
-        """Returns whether to try another member.
-
-        Link failures are counted here, because each reconnect resets the caches' own silence timers.
-        """
-        if self.reconnect_at is not None and self.failures >= FAILOVER_FAILURES:
-            return True
         return any(not feed.poller.refusal and feed.cache.should_fail_over(now) for feed in self.feeds)
 
     def step(self, session: Session, now: float) -> None:
         """Keeps the link on the session's member, sends the caches' requests, and fails over if they are not served."""
-        member = session.member if self.feeds else None
-        is_old = self.generation != session.generation
-        is_due = self.reconnect_at is not None and now >= self.reconnect_at
-        if member and (not self.number or is_old or is_due):
-            self.failures = 0 if is_old else self.failures
-            self.generation = session.generation
-            self._link(session, session.link.endpoint, now)
-        elif self.number and not member:
-            self._unlink(session, now)
-        for feed in self.feeds:
-            feed.step(session, now)
-        if self.number and self._should_fail_over(now) and now >= self.moved_at + FAILOVER_PAUSE:
+        self._follow_session(session, now)
+        if self.member is None:
+            return
+        if now >= self.due_at and self.number:
+            self.broken(self.number, now)
+        elif now >= self.due_at:
+            self._open_link(self.member, now)
+        for i, feed in enumerate(self.feeds):
+            feed.step(session, i < WATCHES_MAX, now)
+        if now >= self.moved_at + FAILOVER_PAUSE and self._should_fail_over(now):
             self.moved_at = now
-            session.move(now)
-            self.broken(self.number, now)  # reconnect even with one endpoint: the subscriptions may have been lost
+            self._use(None, session, now)
+            session.leave(now)
+            self._follow_session(session, now)  # subscribes again if the session stays
 
     def deadline(self, now: float) -> float:
-        reconnect_at = math.inf if self.reconnect_at is None else self.reconnect_at
-        failover_at = self.moved_at + FAILOVER_PAUSE if self.number and self._should_fail_over(now) else math.inf
-        return min([reconnect_at, failover_at, *(feed.cache.deadline(now) for feed in self.feeds)])
+        failover_at = self.moved_at + FAILOVER_PAUSE if self._should_fail_over(now) else math.inf
+        return min([self.due_at, failover_at,
+                    *(min(feed.poller.due_at, feed.cache.deadline(now)) for feed in self.feeds)])
 
     def refusal(self) -> str:
         """Returns the error message with which the member refuses a cache, or ""."""

@@ -188,6 +188,7 @@ class Progress(NamedTuple):
     revision: int
     last: Position
     is_leaderless: bool = False
+    publisher_id: int = 0  # as in WELCOME; 0 from a server that sends none
 
 
 def is_closed(frame: bytes) -> bool:
@@ -200,7 +201,9 @@ def read_progress(frame: bytes) -> Optional[Progress]:
     layout, kind, flags, _, _, cluster_id, revision, last, sub = PROGRESS_HEAD.unpack_from(frame)
     if (layout, kind) != (LAYOUT, KIND_PROGRESS) or max(revision, last) > REVISION_MAX:
         return None
-    return Progress(cluster_id, revision, (last, sub), bool(flags & 1))
+    publisher = frame[PROGRESS_HEAD.size:PROGRESS_HEAD.size + 8]
+    return Progress(cluster_id, revision, (last, sub), bool(flags & 1),
+                    int.from_bytes(publisher, "big") if len(publisher) == 8 else 0)
 
 
 # ---- handshake ----
@@ -218,6 +221,11 @@ class Member(NamedTuple):
     publish_port: int
     accepts_parts: bool = False
     lists_endpoints: bool = False
+    publisher_id: int = 0
+
+    def has_sent(self, progress: Progress) -> bool:
+        """Older servers send no publisher ID, which leaves the cluster ID. That is 0 once after a store is replaced."""
+        return progress.publisher_id == self.publisher_id and progress.cluster_id in (self.cluster_id, 0)
 
 
 def read_welcome(body: bytes) -> Optional[Member]:
@@ -235,7 +243,7 @@ def read_welcome(body: bytes) -> Optional[Member]:
     return Member(read.number(_pb.NATIVE_WELCOME_CLUSTER_ID), read.number(_pb.NATIVE_WELCOME_MEMBER_ID), heartbeat,
                   calls_max, window, progress or heartbeat, urls[0] if urls else "", port if port <= 0xFFFF else 0,
                   bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_PARTS)),
-                  bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)))
+                  bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)), read.number(_pb.NATIVE_WELCOME_PUBLISHER_ID))
 
 
 def publish_url(member: Member, endpoint: str) -> str:

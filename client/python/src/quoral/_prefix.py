@@ -11,7 +11,7 @@ from . import _cache, _checks, _native
 from ._engine import Engine, Part, clock, logger
 from ._failures import Failures
 from ._feed import Feed
-from .errors import Code, Error
+from .errors import Error
 from .model import Change, KeyValue, Snapshot, Text, to_bytes
 
 KEY_BYTES_MAX = 2000
@@ -181,8 +181,6 @@ class Prefix(Part, View):
     def _why_late(self, revision: int) -> Error:
         engine, refusal = self._engine, self._feed.poller.refusal
         with engine.lock:
-            if engine.session.member and not refusal and engine.feeds.failures:
-                return Error(Code.DEADLINE_EXCEEDED, "quoral: " + engine.events_problem())
             if not self._cache.is_loaded:
                 return engine.why_late(refusal, "the watch cache to load")
             return engine.why_late(refusal, "revision %d; the watch cache is at revision %d" % (

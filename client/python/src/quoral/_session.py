@@ -138,6 +138,12 @@ class Session:
             self.moving_until = now + FAILOVER_TIMEOUT
         self.refusals = 0
 
+    def leave(self, now: float) -> None:
+        """Like `move`, but an idle session also reconnects to its only endpoint, which may be a load balancer."""
+        self.move(now)
+        if self.phase == UP and self.moving_until is None and self.calls.are_idle():
+            self.moving_until = now
+
     # ---- input ----
 
     def message(self, link: int, frames: List[bytes], now: float) -> None:

@@ -22,7 +22,6 @@ CONNECT_TIMEOUT_MS = 5000
 
 CONNECTED, DISCONNECTED = int(zmq.EVENT_CONNECTED), int(zmq.EVENT_DISCONNECTED)
 HANDSHAKE_SUCCEEDED = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
-PUBLISH_HANDSHAKE_FAILED = "ZeroMQ handshake failed: check the pub/sub port and the CURVE keys"
 CHECK_PORT = "check that this is the ZeroMQ request port (by default, client port + 2)"
 FAILED_WITH_KEYS = ("CURVE handshake failed: " + CHECK_PORT + ", that the member has CURVE keys, and that the "
                     "credentials belong to this cluster")
@@ -34,8 +33,6 @@ REASONS = {
     int(zmq.EVENT_CONNECT_RETRIED): "cannot connect: the host name does not resolve, or the process is out of file "
                                     "descriptors",
     DISCONNECTED: "connection lost",
-    int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL): PUBLISH_HANDSHAKE_FAILED,
-    int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL): PUBLISH_HANDSHAKE_FAILED,
     int(zmq.EVENT_HANDSHAKE_FAILED_AUTH): "the server refuses this client's key: it is not in the member's "
                                           "--native-curve-allowed-keys",
 }
@@ -45,7 +42,7 @@ PROGRESS = {
     HANDSHAKE_SUCCEEDED: "connected, but no answer to hello",
 }
 HANDSHAKE_FAILED = (int(zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL), int(zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL))
-WATCHED = sum(PROGRESS) | sum(REASONS)
+WATCHED = sum(PROGRESS) | sum(REASONS) | sum(HANDSHAKE_FAILED)
 
 
 class Keys(NamedTuple):
@@ -129,7 +126,8 @@ class Sockets:
         self.requests: Optional[MonitoredSocket] = None
         self.events: Optional[MonitoredSocket] = None
         self.unsent: Optional[List[bytes]] = None  # a message that is waiting for space in the send queue
-        self.events_status = ""
+        self.events_number = 0  # of the feeds' link that `events` or `events_lookup` is for
+        self.events_lookup: Optional[Lookup] = None
 
     def close(self) -> None:
         for end in (self.requests, self.events):
@@ -167,18 +165,32 @@ class Sockets:
             url, self.lookup = self.lookup.url, None
             self._open_requests(session, url, now)
 
-    def follow(self, session: Session, feeds: Feeds, now: float) -> None:
-        self._follow_session(session, now)
-        if feeds.number != (self.events.number if self.events else 0):
+    def _open_events(self, feeds: Feeds, url: str, now: float) -> None:
+        self.events = self._open(zmq.SUB, feeds.number, url) if url else None
+        if self.events is None:
+            feeds.broken(feeds.number, now)
+
+    def _follow_feeds(self, feeds: Feeds, now: float) -> None:
+        if feeds.number != self.events_number:
             if self.events:
                 self.events.close()
-            self.events = self._open(zmq.SUB, feeds.number, feeds.url) if feeds.url else None
-            if feeds.number and not self.events:
-                feeds.broken(feeds.number, now)
-        for subscribe, topic in feeds.topics:
-            if self.events:
+            self.events_number, self.events, self.events_lookup = feeds.number, None, None
+            if feeds.number and feeds.member and feeds.member.publish_url and feeds.url.startswith("tcp://"):
+                # An advertised name may not resolve here, and a slow lookup in libzmq would stall the requests.
+                self.events_lookup = Lookup(feeds.url, self.wake)
+            elif feeds.number:
+                self._open_events(feeds, feeds.url, now)
+        if self.events_lookup and self.events_lookup.is_done:
+            url, self.events_lookup = self.events_lookup.url, None
+            self._open_events(feeds, url, now)
+        if self.events:
+            for subscribe, topic in feeds.topics:
                 self.events.socket.setsockopt(zmq.SUBSCRIBE if subscribe else zmq.UNSUBSCRIBE, topic)
-        feeds.topics.clear()
+            feeds.topics.clear()
+
+    def follow(self, session: Session, feeds: Feeds, now: float) -> None:
+        self._follow_session(session, now)
+        self._follow_feeds(feeds, now)
         self._send(session, now)
 
     def _send(self, session: Session, now: float) -> None:
@@ -209,7 +221,7 @@ class Sockets:
                 if not frames:
                     break
                 if end is self.events:
-                    feeds.message(frames, clock())
+                    feeds.message(self.events_number, frames, clock())
                 elif end:
                     session.message(end.number, frames, clock())
                 if i + 1 == BURST or time.monotonic() >= until:
@@ -234,6 +246,5 @@ class Sockets:
             event = self.events.monitor_event()
             if not event:
                 break
-            self.events_status = REASONS.get(event, "connected, but no messages arrive")
             if event not in PROGRESS:
                 feeds.broken(self.events.number, clock())

@@ -261,7 +261,8 @@ TEST(a_client_says_why_it_has_no_connection)
         {ZMQ_ROUTER, NULL, right,
          "CURVE handshake failed: this client has CURVE keys, and the server has none"},
         {ZMQ_ROUTER, secret, wrong,
-         "CURVE handshake failed: check that this is the ZeroMQ request port (by default, client port + 2) "
+         "CURVE handshake failed: check that this is the ZeroMQ request port (by default, client "
+         "port + 2) "
          "and that the credentials belong to this cluster"},
     };
     void *context = zmq_ctx_new();
@@ -300,8 +301,9 @@ TEST(a_server_that_hangs_up_may_have_tls)
     assert_int_equal(pthread_create(&server, NULL, hang_up_on_clients, &listener), 0);
     char endpoint[64];
     snprintf(endpoint, sizeof endpoint, "tcp://127.0.0.1:%d", ntohs(address.sin_port));
-    expect_reason(endpoint, (const char *const[3]){NULL, NULL, NULL},
-                  "connected, but it closes the connection without responding, as a TLS (https) port does");
+    expect_reason(
+        endpoint, (const char *const[3]){NULL, NULL, NULL},
+        "connected, but it closes the connection without responding, as a TLS (https) port does");
     shutdown(listener, SHUT_RDWR);
     assert_int_equal(pthread_join(server, NULL), 0);
     close(listener);
@@ -345,10 +347,10 @@ TEST(a_client_says_that_no_events_come)
     void *context = zmq_ctx_new();
     char endpoint[64];
     void *server = new_server(context, ZMQ_ROUTER, NULL, endpoint);
-    log_t log = {
-        PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER,
-        "cannot receive watch events: ipc:///nonexistent/events: cannot connect: refused, or unreachable",
-        false};
+    log_t log = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER,
+                 "watching over the request connection: the member's events do not arrive from "
+                 "ipc:///nonexistent/events",
+                 false};
     quoral_client_options_t options = {.endpoints = endpoint, .on_log = on_log, .log_arg = &log};
     quoral_client_t *client = quoral_client_new(&options, NULL);
     quoral_cache_t *cache = quoral_cache_new(client, quoral_str("a"), NULL);
@@ -362,14 +364,6 @@ TEST(a_client_says_that_no_events_come)
         is_said = log.is_said;
         pthread_mutex_unlock(&log.lock);
     }
-    /* A wait that times out reports the same cause, except while the client is reconnecting. */
-    do {
-        zmq_pollitem_t item = {.socket = server, .events = ZMQ_POLLIN};
-        if (zmq_poll(&item, 1, 10) > 0) {
-            welcome_clients(server);
-        }
-        assert_false(quoral_cache_wait(cache, 1, 1));
-    } while (!strstr(quoral_error(), "cannot receive watch events: ipc:///nonexistent/events"));
     quoral_cache_destroy(&cache);
     quoral_client_destroy(&client);
     zmq_close(server);

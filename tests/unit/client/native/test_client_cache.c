@@ -658,7 +658,7 @@ TEST(marks_of_a_member_without_a_leader_confirm_nothing)
     client_cache_mark(w.cache, w.now_us, &mark);
     settle(&w);
     assert_true(client_cache_stale(w.cache, w.now_us));
-    assert_false(client_cache_restless(w.cache, w.now_us));
+    assert_true(client_cache_restless(w.cache, w.now_us));
     world_end(&w);
 }
 

@@ -1,94 +1,136 @@
-/* client_feeds, when a member answers requests but its publish socket is unreachable. */
-#include <stdio.h>
-
+/* client_feeds: the choice between pub/sub and the request connection, and failover. */
 #include "client/native/client_feeds.h"
 #include "native.pb-c.h"
 #include "tests/support/test.h"
 
-enum { PROGRESS_MS = 10000 };
+enum { INTERVAL_US = 1000000, TURN_US = 100000, CLUSTER = 7, PUBLISHER = 99 };
 
+/* A client with one cache, and fake members whose stores have no keys. */
 typedef struct {
     client_session_t *session;
     client_feeds_t feeds;
+    client_cache_t *cache;
     uint64_t now_us;
-    char asked[200]; /* methods that were called first */
-    size_t cancelled;
+    int64_t revision;  /* of the members' stores */
+    api_error_t error; /* the response to every call of the first session */
+    uint64_t sessions, sent;
+    uint64_t watch; /* the open Watch call, or 0 */
 } rig_t;
 
-/* Consumes the client's output, and answers HELLO with WELCOME. */
-static void serve(rig_t *rig)
+static void respond(rig_t *rig, native_header_t header, slice_t body)
 {
-    slice_t frames[NATIVE_FRAMES_MAX];
-    size_t count = 0;
-    while (client_session_output(rig->session, rig->now_us, frames, &count)) {
-        native_message_t said;
-        assert_int_equal(native_decode(NATIVE_FROM_CLIENT, frames, count, &said), NATIVE_OK);
-        if (said.header.command == NATIVE_CALL &&
-            strlen(rig->asked) + said.method.len < sizeof rig->asked) {
-            strncat(rig->asked, (const char *)said.method.data, said.method.len);
-        }
-        rig->cancelled += said.header.command == NATIVE_CANCEL;
-        if (said.header.command == NATIVE_HELLO) {
-            Quoral__Welcome welcome = QUORAL__WELCOME__INIT;
-            welcome.heartbeat_ms = 3600000;
-            welcome.calls_max = 10;
-            welcome.window_bytes = 1000000;
-            welcome.progress_ms = PROGRESS_MS;
-            welcome.publish_port = 2382;
-            uint8_t body[64];
-            uint8_t header[NATIVE_HEADER_BYTES];
-            native_header_write(
-                header, &(native_header_t){.command = NATIVE_WELCOME, .call = said.header.call});
-            slice_t answer[] = {slice(header, sizeof header),
-                                slice(body, quoral__welcome__pack(&welcome, body))};
-            client_session_message(rig->session, client_session_link(rig->session).number, answer,
-                                   2, rig->now_us);
-        }
+    uint8_t head[NATIVE_HEADER_BYTES];
+    header.octets = rig->sent;
+    native_header_write(head, &header);
+    rig->sent += header.command == NATIVE_WELCOME ? 0 : native_octets(body.len);
+    client_session_message(rig->session, client_session_link(rig->session).number,
+                           (slice_t[]){slice(head, sizeof head), body}, 2, rig->now_us);
+}
+
+static void welcome(rig_t *rig, uint64_t call)
+{
+    Quoral__Welcome message = QUORAL__WELCOME__INIT;
+    message.cluster_id = CLUSTER;
+    message.member_id = ++rig->sessions;
+    message.publisher_id = PUBLISHER;
+    message.heartbeat_ms = 3600000;
+    message.calls_max = 10;
+    message.window_bytes = 1000000;
+    message.progress_ms = INTERVAL_US / 1000;
+    message.publish_port = 2382;
+    uint8_t body[64];
+    rig->sent = 0;
+    respond(rig, (native_header_t){.command = NATIVE_WELCOME, .call = call},
+            slice(body, quoral__welcome__pack(&message, body)));
+}
+
+/* Snapshot, Events and Range responses have their header in the same field. */
+static void answer(rig_t *rig, uint64_t call, slice_t method)
+{
+    native_header_t done = {.command = NATIVE_DONE, .call = call};
+    Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+    Quoral__Position complete = QUORAL__POSITION__INIT;
+    Quoral__EventsResponse page = QUORAL__EVENTS_RESPONSE__INIT;
+    header.cluster_id = CLUSTER;
+    header.revision = rig->revision;
+    complete.revision = rig->revision;
+    complete.sub = NATIVE_SUB_MAX;
+    page.header = &header;
+    page.complete = slice_equal(method, slice_str("quoral.Native/Events")) ? &complete : NULL;
+    uint8_t bytes[64];
+    slice_t body = slice(bytes, quoral__events_response__pack(&page, bytes));
+    if (rig->error && rig->sessions == 1) {
+        done.argument = GRPC_UNAVAILABLE;
+        respond(rig, done, slice_str(api_error_text(rig->error)));
+    } else if (slice_equal(method, slice_str("etcdserverpb.Watch/Watch"))) {
+        rig->watch = call;
+    } else {
+        respond(rig, (native_header_t){.command = NATIVE_REPLY, .call = call}, body);
+        respond(rig, done, body);
     }
 }
 
 static void turn(rig_t *rig)
 {
-    client_session_step(rig->session, rig->now_us);
+    rig->now_us += TURN_US;
     client_feeds_step(&rig->feeds, rig->session, client_session_endpoint(rig->session),
                       rig->now_us);
-    serve(rig);
-}
-
-/* Fails each event connection until the session fails over. Returns the number of failures. */
-static unsigned fail_until_it_moves(rig_t *rig)
-{
-    unsigned failures = 0;
-    char first[32];
-    snprintf(first, sizeof first, "%s", client_session_endpoint(rig->session));
-    while (strcmp(client_session_endpoint(rig->session), first) == 0 ||
-           !client_session_member(rig->session)) {
-        turn(rig);
-        const client_feeds_link_t *link = client_feeds_link(&rig->feeds);
-        if (link->number && !rig->feeds.is_broken) {
-            client_feeds_broken(&rig->feeds, link->number, rig->now_us);
-            failures++;
+    client_session_step(rig->session, rig->now_us);
+    slice_t frames[NATIVE_FRAMES_MAX];
+    size_t count = 0;
+    while (client_session_output(rig->session, rig->now_us, frames, &count)) {
+        native_message_t said;
+        assert_int_equal(native_decode(NATIVE_FROM_CLIENT, frames, count, &said), NATIVE_OK);
+        if (said.header.command == NATIVE_HELLO) {
+            welcome(rig, said.header.call);
+        } else if (said.header.command == NATIVE_CALL) {
+            answer(rig, said.header.call, said.method);
+        } else if (said.header.command == NATIVE_CANCEL && said.header.call == rig->watch) {
+            rig->watch = 0;
         }
-        assert_true(failures < 100);
-        rig->now_us += 10000;
     }
-    return failures;
+    client_cache_changes_t changes = {0};
+    while (client_cache_advance(rig->cache, rig->now_us, &changes)) {
+        client_cache_changes_clear(&changes);
+    }
+    client_cache_changes_deinit(&changes);
 }
 
-/* A session with the first of the endpoints, and one cache. */
-static rig_t begin(char **endpoints, size_t endpoints_n)
+static void run(rig_t *rig, int intervals)
 {
+    for (int i = 0; i < intervals * INTERVAL_US / TURN_US; i++) {
+        turn(rig);
+    }
+}
+
+static const native_mark_t own_mark = {
+    .cluster_id = CLUSTER, .publisher_id = PUBLISHER, .revision = 5};
+#define MARKS slice("MEa\0\2", 5)
+
+static void publish(rig_t *rig, slice_t topic, const native_mark_t *mark)
+{
+    buf_t head = {0};
+    native_mark_write(&head, mark);
+    client_feeds_message(&rig->feeds, rig->feeds.link.number, (slice_t[]){topic, buf_slice(&head)},
+                         2, rig->now_us);
+    buf_deinit(&head);
+    turn(rig);
+}
+
+static rig_t begin(size_t endpoints_n)
+{
+    static char *endpoints[] = {"tcp://a:1", "tcp://b:1"};
     client_session_cfg_t cfg = {.endpoints = endpoints,
                                 .endpoints_n = endpoints_n,
                                 .dial_timeout_us = 1000000,
                                 .waiting_max = 10};
     client_cache_cfg_t cache = {
         .key = slice_str("a"), .prefix = true, .queue_max = 10, .queue_bytes_max = 1000};
-    rig_t rig = {.session = client_session_new(&cfg), .now_us = 10000000};
+    rig_t rig = {.session = client_session_new(&cfg), .now_us = 10000000, .revision = 5};
     client_feed_t *feed = client_feed_new(&cache);
+    rig.cache = client_feed_cache(feed);
     client_feeds_add(&rig.feeds, &feed, rig.session, rig.now_us);
-    client_session_step(rig.session, rig.now_us);
-    serve(&rig);
+    run(&rig, 1);
     return rig;
 }
 
@@ -99,92 +141,99 @@ static void end(rig_t *rig)
     client_session_destroy(&rig->session);
 }
 
-TEST(a_member_whose_events_cannot_be_reached_is_left)
+TEST(a_cache_stays_fresh_on_its_member_while_the_publish_socket_is_silent_or_refuses)
 {
-    char *endpoints[] = {"tcp://a:1", "tcp://b:1"};
-    rig_t rig = begin(endpoints, 2);
-    assert_true(fail_until_it_moves(&rig) > 1);
-    assert_string_equal(client_session_endpoint(rig.session), "tcp://b:1");
-    /* The next member gets the same number of attempts. */
-    assert_true(fail_until_it_moves(&rig) > 1);
+    rig_t rig = begin(2);
+    for (int i = 0; i < 40; i++) {
+        if (i >= 20) {
+            client_feeds_broken(&rig.feeds, rig.feeds.link.number, rig.now_us);
+        }
+        rig.revision++;
+        run(&rig, 1);
+        assert_int_equal(client_cache_revision(rig.cache), rig.revision);
+        assert_false(client_cache_stale(rig.cache, rig.now_us));
+    }
+    assert_int_equal(rig.sessions, 1);
+    assert_in_range(rig.feeds.links, 5, 12);
     end(&rig);
 }
 
-/* The first progress notification may take as long as the server's interval. */
-TEST(a_connection_that_holds_at_last_is_kept)
+TEST(marks_of_another_server_are_ignored)
 {
-    char *endpoints[] = {"tcp://a:1"};
-    rig_t rig = begin(endpoints, 1);
-    for (unsigned failures = 0; failures < 10; rig.now_us += 10000) {
-        turn(&rig);
-        if (client_feeds_link(&rig.feeds)->number && !rig.feeds.is_broken) {
-            client_feeds_broken(&rig.feeds, client_feeds_link(&rig.feeds)->number, rig.now_us);
-            failures++;
-        }
+    const native_mark_t marks[] = {{.cluster_id = CLUSTER, .publisher_id = 1, .revision = 9},
+                                   {.cluster_id = CLUSTER, .revision = 9},
+                                   {.cluster_id = 1, .publisher_id = PUBLISHER, .revision = 9}};
+    for (size_t i = 0; i < 3; i++) {
+        rig_t rig = begin(1);
+        publish(&rig, MARKS, &marks[i]);
+        assert_int_equal(client_cache_revision(rig.cache), 5);
+        assert_true(rig.watch);
+        end(&rig);
     }
-    while (rig.feeds.is_broken) {
-        rig.now_us += 10000;
-        turn(&rig);
-    }
-    uint64_t link = client_feeds_link(&rig.feeds)->number;
-    for (uint64_t end_us = rig.now_us + PROGRESS_MS * 1000; rig.now_us < end_us;
-         rig.now_us += 10000) {
-        turn(&rig);
-        assert_int_equal(client_feeds_link(&rig.feeds)->number, link);
-    }
-    end(&rig);
 }
 
 /* With authentication, progress notifications use the subscription's own topic, and a refusal uses another one. */
-TEST(progress_on_the_own_topic_cancels_the_watch)
+TEST(the_watch_is_open_only_while_the_member_publishes_nothing)
 {
-    char *endpoints[] = {"tcp://a:1"};
-    rig_t rig = begin(endpoints, 1);
-    while (!client_feeds_link(&rig.feeds)->number) {
-        turn(&rig);
-    }
-    uint64_t link = client_feeds_link(&rig.feeds)->number;
-    const slice_t closed[] = {slice("MEa\0\2", 5), slice_str("\1\3")};
-    client_feeds_message(&rig.feeds, link, closed, 2, rig.now_us);
-    turn(&rig);
-    buf_t head = {0};
-    native_mark_write(&head, &(native_mark_t){.revision = 1, .last = {.revision = 1}});
+    rig_t rig = begin(1);
     const slice_t topics[] = {slice("Ea\0\4", 4), slice("Eab\0\3", 5), slice("Ea\0\3", 4)};
     for (size_t i = 0; i < 3; i++) {
-        assert_int_equal(rig.cancelled, 0);
-        client_feeds_message(&rig.feeds, link, (slice_t[]){topics[i], buf_slice(&head)}, 2,
-                             rig.now_us);
-        turn(&rig);
+        assert_true(rig.watch);
+        publish(&rig, topics[i], &own_mark);
     }
-    assert_true(rig.cancelled >= 1);
-    buf_deinit(&head);
+    assert_false(rig.watch);
+    client_feeds_message(&rig.feeds, rig.feeds.link.number, (slice_t[]){MARKS, slice_str("\1\3")},
+                         2, rig.now_us);
+    turn(&rig);
+    assert_true(rig.watch);
+    for (int i = 0; i < 10; i++) {
+        publish(&rig, MARKS, &own_mark);
+        run(&rig, 1);
+        assert_false(rig.watch);
+    }
+    assert_int_equal(rig.feeds.links, 1);
     end(&rig);
 }
 
-/* As with authentication enabled, a watch detects changes until progress notifications resume. */
-TEST(a_member_that_publishes_nothing_is_asked)
+TEST(a_member_without_a_leader_is_left_even_if_it_is_behind_the_only_endpoint)
 {
-    char *endpoints[] = {"tcp://a:1"};
-    rig_t rig = begin(endpoints, 1);
-    while (!client_feeds_link(&rig.feeds)->number) {
-        turn(&rig);
+    native_mark_t mark = own_mark;
+    mark.is_leaderless = true;
+    for (size_t variant = 0; variant < 4; variant++) {
+        rig_t rig = begin(1 + variant % 2);
+        rig.error = API_NO_LEADER;
+        for (int i = 0; i < 50 && rig.sessions == 1; i++) {
+            if (variant < 2) {
+                publish(&rig, MARKS, &mark);
+            } else {
+                turn(&rig);
+            }
+        }
+        run(&rig, 1);
+        assert_int_equal(rig.sessions, 2);
+        assert_false(client_cache_stale(rig.cache, rig.now_us));
+        assert_int_equal(client_cache_counts(rig.cache)->snapshots, 1);
+        end(&rig);
     }
-    buf_t head = {0};
-    native_closed_write(&head);
-    slice_t frames[] = {client_feed_mark_topic(rig.feeds.feeds[0]), buf_slice(&head)};
-    uint64_t link = client_feeds_link(&rig.feeds)->number;
-    for (int i = 0; i < 2; i++) { /* only one request */
-        client_feeds_message(&rig.feeds, link, frames, 2, rig.now_us);
-        turn(&rig);
-    }
-    assert_string_equal(rig.asked, "quoral.Native/Snapshotetcdserverpb.Watch/Watch");
-    buf_clear(&head);
-    native_mark_write(&head,
-                      &(native_mark_t){.cluster_id = 0, .revision = 1, .last = {.revision = 1}});
-    frames[1] = buf_slice(&head);
-    client_feeds_message(&rig.feeds, link, frames, 2, rig.now_us);
-    turn(&rig);
-    assert_true(rig.cancelled >= 1);
-    buf_deinit(&head);
+}
+
+TEST(data_from_a_member_that_turns_out_to_be_unhealthy_is_loaded_again)
+{
+    rig_t rig = begin(2);
+    publish(&rig, MARKS, &own_mark);
+    rig.error = API_UNHEALTHY;
+    run(&rig, 4);
+    assert_int_equal(rig.sessions, 2);
+    assert_int_equal(client_cache_counts(rig.cache)->resets, 2);
+    end(&rig);
+}
+
+TEST(polls_detect_a_restored_backup)
+{
+    rig_t rig = begin(1);
+    client_session_broken(rig.session, client_session_link(rig.session).number, "", rig.now_us);
+    rig.revision = 3;
+    run(&rig, 2);
+    assert_int_equal(client_cache_revision(rig.cache), 3);
     end(&rig);
 }
