@@ -46,7 +46,7 @@ static bool has_quorum(const force_facts_t *facts, const Quoral__Configuration *
 static bool has_moved(const force_facts_t *facts, const Quoral__Configuration *configuration)
 {
     const Quoral__ConfigurationMember *own = find_member(configuration, facts->member_id);
-    if (!own || !facts->urls || configuration->n_members == 1) {
+    if (!own || !facts->urls) {
         return false;
     }
     for (size_t i = 0; i < own->n_peer_urls; i++) {
@@ -66,7 +66,9 @@ force_decision_t force_decide(const force_facts_t *facts)
     if (contains(facts->answering, facts->answering_count, facts->member_id)) {
         decision = FORCE_REFUSE;
     } else if (configuration && (facts->is_left_over || has_quorum(facts, configuration))) {
-        decision = has_moved(facts, configuration) ? FORCE_REFUSE : FORCE_IGNORE;
+        /* A flag that is merely left over must not keep a member from moving. */
+        decision =
+            !facts->is_left_over && has_moved(facts, configuration) ? FORCE_REFUSE : FORCE_IGNORE;
     }
     quoral__configuration__free_unpacked(configuration, NULL);
     return decision;

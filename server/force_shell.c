@@ -89,8 +89,8 @@ char *force_flag_check(force_flag_t *self, const wal_recovered_t *log)
     force_decision_t decision = force_decide(&facts);
     const char *reason = self->is_left_over ? LEFT_OVER : STILL_RUNNING;
     if (decision == FORCE_REFUSE) {
-        return xasprintf("--force-new-cluster is refused for this copy of a member, because %s",
-                         reason);
+        return xstrdup(
+            "--force-new-cluster is refused for this copy of a member, because " STILL_RUNNING);
     }
     if (decision == FORCE_IGNORE) {
         options->force_new_cluster = false;
@@ -120,9 +120,10 @@ static void follow_quorum(void *context)
     uint64_t now_us = clock_monotonic_us();
     if (metrics_get(self->election, METRIC_HAS_LEADER)) {
         if (self->led_us == 0) {
-            log_write(self->cfg.log, LEVEL_WARN, LOG_HERE,
-                      "the cluster works; remove --force-new-cluster from this member's flags",
-                      NULL);
+            log_write(
+                self->cfg.log, LEVEL_WARN, LOG_HERE,
+                "the cluster has a leader; remove --force-new-cluster from this member's flags",
+                NULL);
         }
         self->led_us = now_us;
     }

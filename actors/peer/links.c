@@ -59,12 +59,16 @@ size_t links_contacts(const links_t *self)
     return contacts;
 }
 
+bool link_is_awaited(const peer_link_t *self)
+{
+    return self && self->state == LINK_CONNECTING && !self->has_closed;
+}
+
 bool links_await_voter(const links_t *self)
 {
     for (size_t i = 0; i < self->count; i++) {
         const peer_link_t *link = &self->items[i];
-        if (link->is_member && link->is_voter && link->state == LINK_CONNECTING &&
-            !link->has_closed) {
+        if (link->is_member && link->is_voter && link_is_awaited(link)) {
             return true;
         }
     }

@@ -29,7 +29,7 @@ typedef struct {
     uint64_t incarnation;        /* of the process heard last; 0 = none yet */
     uint64_t answered_us;        /* when the latest PING that it has answered was sent */
     bool has_closed;             /* a connection to it has been closed or refused */
-    bool is_contact;       /* it leads to an address, and `id` is no member ID (peer_contacts.c) */
+    bool is_contact; /* it leads to an address, and `id` is not a member ID (peer_contacts.c) */
     uint64_t ask_until_us; /* a contact gets PINGs until then */
     uint64_t level;        /* its feature level; */
     bool level_is_known;   /* not before it speaks, nor when it seems to have ended */
@@ -49,7 +49,8 @@ peer_link_t *links_add(links_t *self, uint64_t id, const bytes_t *urls);
 void links_remove(links_t *self, peer_link_t *link);
 size_t links_guests(const links_t *self);
 size_t links_contacts(const links_t *self);
-/* Returns whether a voter has neither answered nor failed to answer since its link was created. */
+/* Returns whether the member has neither answered nor failed to answer since its link was created. Accepts NULL. */
+bool link_is_awaited(const peer_link_t *self);
 bool links_await_voter(const links_t *self);
 /* Counts the voters that do not answer PINGs. */
 size_t links_unreachable_voters(const links_t *self);

@@ -436,15 +436,6 @@ static void add_reachability(const peer_t *self, peer_msg_t *msg)
     }
 }
 
-/* A voter may have been forced or restored while this member was down. It gets time to say so, or this member could
- * elect a leader with others that have just returned too. The election actor repeats its requests. */
-static bool is_premature_campaign(peer_t *self, peer_kind_t kind)
-{
-    self->awaits_voters =
-        self->awaits_voters && !self->conflicts.has_leader && links_await_voter(&self->links);
-    return self->awaits_voters && (kind == PEER_REQ_PREVOTE || kind == PEER_REQ_VOTE);
-}
-
 /* From election, replicator, lease or keeper. */
 static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbox_t *out)
 {
@@ -454,7 +445,7 @@ static void on_send(peer_t *self, const msg_peer_t *peer, uint64_t now_us, outbo
     }
     peer_link_t *link = links_find(&self->links, peer->member);
     if (!link || !may_hear(self, link, peer->content) ||
-        is_premature_campaign(self, peer->content->kind) ||
+        conflicts_is_premature_campaign(self, peer->content->kind) ||
         is_held_back(self, link, peer->content, now_us)) {
         metrics_add(self->metrics, METRIC_PEER_DROPPED, 1);
         if (forward_id_of(peer->content)) {

@@ -52,8 +52,8 @@ static void follow_applicant(peer_t *self, const Quoral__JoinApplication *applic
     }
 }
 
-/* Only the process that holds a member's ID may change its entry. The link to a managed member follows it when it moves,
- * so that process can prove itself by answering. A cluster in conflict admits nobody. */
+/* Only the process that holds a member's ID may change its entry. The link to a managed member follows it when it
+ * moves, so that process can prove itself by answering. A cluster in conflict admits nobody. */
 static bool may_apply(const peer_t *self, const Quoral__JoinApplication *application)
 {
     const peer_link_t *link =

@@ -23,8 +23,8 @@ static ProtobufCBinaryData to_field(const bytes_t *bytes)
 static void update_age(peer_t *self, uint64_t now_us)
 {
     conflicts_t *state = &self->conflicts;
-    bool needs_nobody = state->has_leader && self->voter_count == 1;
-    if (!needs_nobody && now_us - state->led_us >= CONFLICT_LEADERLESS * self->silent_us) {
+    bool is_sole_voter = state->has_leader && self->voter_count == 1;
+    if (!is_sole_voter && now_us - state->led_us >= CONFLICT_LEADERLESS * self->silent_us) {
         state->is_serving = false;
     }
     state->serving_us = state->is_serving ? state->serving_us + (now_us - state->updated_us) : 0;
@@ -43,10 +43,13 @@ void conflicts_on_role(peer_t *self, bool has_leader, uint64_t now_us)
 }
 
 /* The age belongs to the cluster, so it survives a rolling restart. */
-static void adopt_age(conflicts_t *self, const peer_claim_t *claim)
+static void adopt_age(conflicts_t *self, const peer_claim_t *claim, uint64_t now_us)
 {
-    if (self->has_leader && claim->serving_us > self->serving_us) {
+    if (claim->serving_us > 0) {
         self->is_serving = true;
+        self->led_us = now_us;
+    }
+    if (claim->serving_us > self->serving_us) {
         self->serving_us = claim->serving_us;
     }
 }
@@ -78,7 +81,8 @@ static void set_conflict(conflicts_t *self, conflict_t conflict, outbox_t *out)
     self->own = conflict;
     self->is_gateways_due = self->is_maintenance_due = true;
     if (conflict == CONFLICT_NONE) {
-        outbox_log(out, LEVEL_INFO, "the other cluster has stopped, so this member serves", NULL);
+        outbox_log(out, LEVEL_INFO, "the other cluster has stopped, so this member resumes serving",
+                   NULL);
     } else if (conflict != CONFLICT_REMOVED) { /* that one is logged as the reason for exiting */
         outbox_log(out, LEVEL_ERROR, "this member is in conflict and does not serve",
                    LOG_FIELDS(log_text("conflict", conflict_name(conflict)),
@@ -134,16 +138,32 @@ void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out)
     strays_report(self, now_us, out);
 }
 
+/* A voter may have been forced or restored while this member was down. It gets time to say so, or this member could
+ * elect a leader with others that have just returned too. The election actor repeats its requests. */
+bool conflicts_is_premature_campaign(peer_t *self, peer_kind_t kind)
+{
+    self->awaits_voters =
+        self->awaits_voters && !self->conflicts.has_leader && links_await_voter(&self->links);
+    return self->awaits_voters && (kind == PEER_REQ_PREVOTE || kind == PEER_REQ_VOTE);
+}
+
 /* No single change removes a majority (Raft dissertation, 4.1). If this member's majority still serves, the sender was
  * forced, and the two clusters are compared as rivals. If it does not, it must never serve again. */
 bool conflicts_accept_removal(peer_t *self, const roster_t *roster, uint64_t now_us, outbox_t *out)
 {
     size_t missing = 0;
+    bool is_too_early = false; /* one of them may be about to say that it serves */
     for (size_t i = 0; i < self->voter_count; i++) {
-        missing += !roster_find(roster, self->voters[i]);
+        if (!roster_find(roster, self->voters[i])) {
+            missing++;
+            is_too_early |= link_is_awaited(links_find(&self->links, self->voters[i]));
+        }
     }
     if (missing <= self->voter_count / 2) {
         return true;
+    }
+    if (is_too_early) {
+        return false;
     }
     update_age(self, now_us);
     if (self->conflicts.is_serving) {
@@ -183,7 +203,6 @@ static void send_reply(peer_t *self, slice_t urls, peer_claim_t *reply, uint64_t
 {
     peer_link_t *link = contacts_open(self, urls, now_us, out);
     if (link) {
-        reply->is_reply = true;
         peer_msg_t *msg = peer_msg_new(PEER_PING, 0);
         msg->u.ping = (peer_ping_t){.urls = bytes_ref(self->own_urls),
                                     .claim = join_message_encode(&reply->base)};
@@ -199,7 +218,7 @@ static bool is_related(const peer_t *self, const peer_header_t *header, const pe
 {
     return header->cluster_id == self->cfg.cluster_id ||
            (claim->founders_hash != 0 && claim->founders_hash == self->cfg.founders_hash) ||
-           contacts_share_url(bytes_slice(self->named_urls), from_field(claim->urls));
+           contacts_is_expected_at(self, from_field(claim->urls));
 }
 
 /* Returns whether a related sender's cluster can have a quorum apart from this member's. Under one cluster ID, only the
@@ -249,7 +268,7 @@ static bool compare_with_rival(peer_t *self, const peer_claim_t *claim, uint64_t
         return false;
     }
     contacts_ask(self, from_field(claim->urls), now_us, out);
-    if (claim->is_reply || !self->conflicts.has_leader) {
+    if (claim->reply_to || !self->conflicts.has_leader) {
         yield_to(self, from_field(claim->urls), now_us, out);
     }
     return true;
@@ -264,11 +283,11 @@ static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_cl
         bool prevails = !compare_with_rival(self, claim, now_us, out) && state->is_serving;
         return prevails ? CONFLICT_RIVAL : CONFLICT_NONE;
     }
-    if (claim->duplicate == self->cfg.incarnation) {
+    if (claim->reply_to && claim->is_duplicate) {
         conflicts_stop(self, CONFLICT_DUPLICATE, out);
     }
     if (header->to == self->cfg.member_id && !roster_has_removed(&self->committed, header->from)) {
-        adopt_age(state, claim);
+        adopt_age(state, claim, now_us);
         /* The rival may know only the sender's address. */
         contacts_ask(self, from_field(claim->rival_urls), now_us, out);
         if (is_duplicate(self, header, now_us)) {
@@ -281,6 +300,9 @@ static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_cl
 static void examine(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
                     uint64_t now_us, outbox_t *out)
 {
+    if (claim->reply_to && claim->reply_to != self->cfg.incarnation) {
+        return; /* it answers a process that advertises this member's address */
+    }
     conflicts_t *state = &self->conflicts;
     update_age(self, now_us);
     conflict_t found =
@@ -291,9 +313,10 @@ static void examine(peer_t *self, const peer_header_t *header, const peer_claim_
     }
     peer_claim_t reply = own_claim(self);
     reply.is_rival = is_rival(self, header, claim);
-    reply.duplicate = found == CONFLICT_DUPLICATE ? header->incarnation : 0;
-    bool needs_reply = header->to == 0 || reply.is_rival || reply.duplicate;
-    if (needs_reply && !claim->is_reply && !claim->is_permanent) {
+    reply.is_duplicate = found == CONFLICT_DUPLICATE;
+    reply.reply_to = header->incarnation;
+    bool needs_reply = header->to == 0 || reply.is_rival || reply.is_duplicate;
+    if (needs_reply && !claim->reply_to && !claim->is_permanent) {
         send_reply(self, from_field(claim->urls), &reply, now_us, out);
     }
 }

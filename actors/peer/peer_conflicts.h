@@ -51,6 +51,8 @@ void conflicts_stop(peer_t *self, conflict_t conflict, outbox_t *out);
 bool conflicts_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us, outbox_t *out);
 /* Returns whether this member must exit, given another member's committed configuration that has removed it. */
 bool conflicts_accept_removal(peer_t *self, const roster_t *roster, uint64_t now_us, outbox_t *out);
+/* Returns whether a message of this kind is a vote request that must not be sent yet. */
+bool conflicts_is_premature_campaign(peer_t *self, peer_kind_t kind);
 /* Returns the claim for an ordinary PING. The caller owns it. */
 bytes_t *conflicts_claim(peer_t *self, uint64_t now_us);
 void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out);
@@ -76,5 +78,5 @@ peer_link_t *contacts_open(peer_t *self, slice_t urls, uint64_t now_us, outbox_t
 void contacts_ask(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out);
 /* If this member is the only voter, asks the addresses in its flags that belong to no member. */
 void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out);
-/* Returns whether two NUL-separated lists have a URL in common. */
-bool contacts_share_url(slice_t a, slice_t b);
+/* Returns whether this member's flags or configuration give one of these URLs as a member's fixed address. */
+bool contacts_is_expected_at(const peer_t *self, slice_t urls);

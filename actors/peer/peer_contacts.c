@@ -10,7 +10,7 @@ static slice_t take_url(slice_t *urls)
     return url;
 }
 
-bool contacts_share_url(slice_t a, slice_t b)
+static bool share_url(slice_t a, slice_t b)
 {
     while (a.len > 0) {
         slice_t url = take_url(&a);
@@ -52,7 +52,7 @@ static bool is_member_at(const peer_t *self, slice_t url)
 {
     for (size_t i = 0; i < self->links.count; i++) {
         const peer_link_t *link = &self->links.items[i];
-        if (link->is_member && contacts_share_url(url, bytes_slice(link->urls))) {
+        if (link->is_member && share_url(url, bytes_slice(link->urls))) {
             return true;
         }
     }
@@ -72,4 +72,16 @@ void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
             contacts_ask(self, url, now_us, out);
         }
     }
+}
+
+/* A managed member may have moved, and left its address to an unrelated process. */
+bool contacts_is_expected_at(const peer_t *self, slice_t urls)
+{
+    for (size_t i = 0; i < self->links.count; i++) {
+        const peer_link_t *link = &self->links.items[i];
+        if (link->is_member && !link->is_managed && share_url(urls, bytes_slice(link->urls))) {
+            return true;
+        }
+    }
+    return share_url(urls, bytes_slice(self->named_urls));
 }

@@ -32,7 +32,7 @@ struct peer {
     uint64_t voters[LIMIT_MEMBERS]; /* of the newest configuration */
     size_t voter_count;
     conflicts_t conflicts;
-    bool awaits_voters; /* since the start; see is_premature_campaign */
+    bool awaits_voters; /* since the start; see conflicts_is_premature_campaign */
     join_verdicts_t verdicts;
     msg_t *unsent;  /* proposals that could not be sent, or NULL; bounded by the replicator */
     uint64_t level; /* the cluster's feature level; older processes are refused */

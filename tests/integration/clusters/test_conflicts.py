@@ -137,7 +137,7 @@ def test_forgotten_force_flag_is_harmless_and_works_at_the_next_loss_of_quorum(n
     start(*others)
     all_read(cluster.members, b"alice")
 
-    survivor.wait_for_log("the cluster works")
+    survivor.wait_for_log("the cluster has a leader;")
     membership.kill(cluster, *others)
     survivor.wait_for_log("takes effect at the next start")
     membership.kill(cluster, survivor)

@@ -40,12 +40,11 @@ TEST(the_flag_is_ignored_if_it_is_needless_or_left_over)
     assert_int_equal(decide("123", "2", HOME, false), FORCE_IGNORE);
     assert_int_equal(decide("123", "78", HOME, false), FORCE_IGNORE);
     assert_int_equal(decide("123", "", HOME, true), FORCE_IGNORE);
-    assert_int_equal(decide("1", "", SPARE, true), FORCE_IGNORE);
+    assert_int_equal(decide("123", "", SPARE, true), FORCE_IGNORE);
 }
 
 TEST(a_copy_does_not_start_as_an_ordinary_member)
 {
     assert_int_equal(decide("123", "23", SPARE, false), FORCE_REFUSE);
-    assert_int_equal(decide("123", "", SPARE, true), FORCE_REFUSE);
     assert_int_equal(decide("123", "1", HOME, false), FORCE_REFUSE);
 }

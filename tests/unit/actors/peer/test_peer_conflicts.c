@@ -61,7 +61,7 @@ static Quoral__PeerClaim rival(size_t voters, uint64_t age_s)
     claim.voters = ids;
     claim.n_voters = voters;
     claim.serving_us = age_s * TIMEOUT;
-    claim.is_reply = true;
+    claim.reply_to = PROCESS;
     return claim;
 }
 
@@ -127,7 +127,9 @@ TEST(an_unrelated_cluster_or_one_that_does_not_reply_stops_nobody)
     unrelated.cluster_id++;
     Quoral__PeerClaim claim = rival(3, HOUR_S);
     hear(&test, unrelated, claim, 5);
-    claim.is_reply = false;
+    claim.reply_to = PROCESS + 1; /* a copy advertises this member's address */
+    hear(&test, stranger, claim, 5);
+    claim.reply_to = 0;
     hear(&test, stranger, claim, 5);
     assert_int_equal(seen.own, CONFLICT_NONE);
     core_test_end(&test);
@@ -135,13 +137,24 @@ TEST(an_unrelated_cluster_or_one_that_does_not_reply_stops_nobody)
 
 TEST(a_restarted_member_takes_its_clusters_age_and_a_pause_ends_it)
 {
-    core_test_t test = start("123", 2, 0);
+    core_test_t test = start("123", 0, 0);
     hear(&test, (peer_header_t){.cluster_id = CLUSTER, .from = 2, .to = ME, .incarnation = 20}, rival(3, HOUR_S), 1);
     hear(&test, stranger, rival(3, 60), 1);
     assert_int_equal(seen.own, CONFLICT_NONE);
     test.now_us += 60ull * TIMEOUT;
     hear(&test, stranger, rival(1, 30), 1);
     assert_int_equal(seen.own, CONFLICT_RIVAL);
+    core_test_end(&test);
+}
+
+TEST(another_cluster_at_a_members_fixed_address_is_a_rival)
+{
+    core_test_t test = start("123", ME, 10);
+    uint8_t url[] = "http://m3:1";
+    Quoral__PeerClaim claim = rival(1, 0);
+    claim.urls = (ProtobufCBinaryData){.len = sizeof url - 1, .data = url};
+    hear(&test, (peer_header_t){.cluster_id = CLUSTER + 1, .from = 7, .incarnation = 70}, claim, 1);
+    assert_true(seen.has_others);
     core_test_end(&test);
 }
 
@@ -193,7 +206,7 @@ TEST(damaged_claims_from_many_processes_are_harmless)
     prng_t prng = {.state = 1};
     core_test_t test = start("123", ME, 10);
     Quoral__PeerClaim claim = rival(1, 1);
-    claim.is_reply = false;
+    claim.reply_to = 0;
     bytes_t *valid = join_message_encode(&claim.base);
     for (int i = 0; i < 2000; i++) {
         uint8_t *data = NULL;
