@@ -1,6 +1,7 @@
 #include "net/name_cache_shell.h"
 
 #include <arpa/inet.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -234,6 +235,24 @@ name_answer_t name_cache_url_addresses(const char *url, uint64_t since_us)
 name_answer_t name_cache_names(const char *address, uint64_t since_us)
 {
     return get(query_names, address, since_us);
+}
+
+void name_cache_wait(slice_t urls, uint64_t since_us, uint64_t timeout_us)
+{
+    uint64_t end_us = clock_monotonic_us() + timeout_us;
+    for (uint64_t check_us = 0; check_us < end_us;) {
+        (void)poll(NULL, 0, clock_poll_ms(check_us));
+        check_us = DEADLINE_NONE;
+        for (size_t at = 0; at < urls.len;) {
+            size_t len = strnlen((const char *)urls.data + at, urls.len - at);
+            char *url = xstrndup(urls.data + at, len);
+            name_answer_t answer = name_cache_url_addresses(url, since_us);
+            check_us = earlier(check_us, answer.check_us);
+            name_answer_deinit(&answer);
+            free(url);
+            at += len + 1;
+        }
+    }
 }
 
 uint64_t name_cache_recent_us(void)

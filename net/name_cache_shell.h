@@ -9,6 +9,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/slice.h"
+
+/* How long a starting member waits for a lookup. glibc gives up on a name server after ten seconds. */
+enum { NAME_CACHE_WAIT_US = 15000000 };
+
 typedef struct {
     char **items;
     size_t count;
@@ -32,6 +37,9 @@ name_answer_t name_cache_addresses(const char *host, uint64_t since_us);
 name_answer_t name_cache_url_addresses(const char *url, uint64_t since_us);
 /* Like name_cache_addresses, but returns the host names of an IP address. */
 name_answer_t name_cache_names(const char *address, uint64_t since_us);
+
+/* Looks up the hosts of NUL-separated URLs in parallel, and blocks until none is pending or the timeout expires. */
+void name_cache_wait(slice_t urls, uint64_t since_us, uint64_t timeout_us);
 
 /* Returns the `since_us` for callers that keep retrying, which limits the rate of their lookups. */
 uint64_t name_cache_recent_us(void);

@@ -16,7 +16,6 @@
 #include "net/name_cache_shell.h"
 
 enum { ASK_AGAIN_US = 300000, POLL_US = 50000 };
-enum { LOOKUP_MAX_US = 15000000 }; /* glibc gives up on a name server after ten seconds */
 
 /* One address of a URL. */
 typedef struct {
@@ -105,7 +104,7 @@ static void add_addresses(round_t *self, size_t index)
         }
     }
     if (!url->is_looked_up && found.is_pending) {
-        url->dns_delay_us = LOOKUP_MAX_US;
+        url->dns_delay_us = NAME_CACHE_WAIT_US;
     } else if (!url->is_looked_up && url->addresses.is_pending) {
         /* With TLS, the other member may need a lookup that is just as slow, to check this one's certificate. */
         uint64_t lookups = endpoint_is_encrypted(text) ? 2 : 1;

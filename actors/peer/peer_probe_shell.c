@@ -2,7 +2,6 @@
 
 #include <assert.h>
 #include <inttypes.h>
-#include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -176,13 +175,8 @@ static void log_result(const peer_probe_t *self, const join_found_t *found)
  * Returns NULL if one of its addresses accepts that, or else the reason, which the caller frees. */
 static char *probe_own_url(const peer_probe_t *self, const char *url)
 {
-    uint64_t started_us = clock_monotonic_us();
-    name_answer_t addresses = name_cache_url_addresses(url, started_us);
-    while (addresses.check_us < started_us + PROBE_TIMEOUT_US) {
-        (void)poll(NULL, 0, clock_poll_ms(addresses.check_us));
-        name_answer_deinit(&addresses);
-        addresses = name_cache_url_addresses(url, started_us);
-    }
+    name_cache_wait(slice_str(url), clock_monotonic_us(), PROBE_TIMEOUT_US);
+    name_answer_t addresses = name_cache_url_addresses(url, 0);
     reach_t *own = xcalloc(addresses.count + 1, sizeof *own);
     for (size_t i = 0; i < addresses.count; i++) {
         own[i] = (reach_t){.url = url, .address = addresses.items[i]};

@@ -6,12 +6,14 @@
 #include "actors/curve/handshakes_shell.h"
 #include "actors/peer/peer_probe_shell.h"
 #include "actors/peer/outbound_shell.h"
+#include "actors/peer/roster.h"
 #include "actors/runtime/libc/admission_shell.h"
 #include "actors/runtime/libc/poll_shell.h"
 #include "base/clock_shell.h"
 #include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/name_cache_shell.h"
 
 enum { BYPASSING_FRAME_BYTES = 4096 }; /* far above a heartbeat, far below a snapshot's chunk */
 
@@ -58,6 +60,19 @@ static void begin_receiving(peer_shell_t *self)
     }
 }
 
+/* A sole voter gives the other members in its flags only a short time to object before it serves. A slow name server
+ * must not use up that time, so it waits for their addresses. They start the same lookups, to be able to reply. */
+static void resolve_named_peers(const peer_cfg_t *core)
+{
+    roster_t roster = {0};
+    bool is_alone = roster_decode(&roster, bytes_slice(core->configuration)) == 0;
+    for (size_t i = 0; i < roster.count; i++) {
+        is_alone &= roster.members[i].is_learner || roster.members[i].id == core->member_id;
+    }
+    roster_deinit(&roster);
+    name_cache_wait(bytes_slice(core->named_urls), 0, is_alone ? NAME_CACHE_WAIT_US : 0);
+}
+
 peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg, inbound_t **inbound_p)
 {
     peer_shell_t *self = xcalloc(1, sizeof *self);
@@ -74,6 +89,7 @@ peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg, inbound_t **inbound_p)
     self->outbound_env =
         (outbound_env_t){.curve = cfg->curve, .relay = cfg->relay, .handshakes = &self->handshakes};
     if (cfg->election) {
+        resolve_named_peers(cfg->core);
         self->peer_probe = peer_probe_new(&(peer_probe_cfg_t){.election = cfg->election,
                                                               .core = cfg->core,
                                                               .curve = cfg->curve,

@@ -31,7 +31,7 @@ typedef struct {
         *core; /* then: what the core is made of; borrowed until peer_shell_new returns */
 } peer_shell_cfg_t;
 
-/* Takes the ROUTER, whose listeners must be open. */
+/* Takes the ROUTER, whose listeners must be open. On a sole voter, it may wait for name lookups. */
 peer_shell_t *peer_shell_new(const peer_shell_cfg_t *cfg, inbound_t **inbound_p);
 /* For runtime_cfg_t: .network with the shell as .port_context, .loop with the shell as .loop_context. */
 void peer_shell_network(void *shell, msg_t **msg_p);

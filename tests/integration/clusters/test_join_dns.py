@@ -9,9 +9,11 @@ import threading
 
 import pytest
 
+from clusters.test_conflicts import RECORDED
 from clusters.test_join import REGISTERED, Pod, waits_for
 from harness import membership, netns, resources, support
 from harness.certificates import Authority
+from harness.client import Ctl
 from harness.tls_server import peer_flags
 from security.curve_keys import Keys
 
@@ -170,3 +172,18 @@ def test_a_name_server_that_takes_three_seconds(named, dns, bootstrap):
         wiped = named.members[1]
         shutil.rmtree(wiped.data_dir)
         wiped.start(wait=False).wait_for_log("has already been bootstrapped")
+
+
+@pytest.mark.parametrize("named, bootstrap", [("plain", "initial-cluster")], indirect=True)
+def test_a_member_that_is_restored_alone_waits_for_a_slow_name_server(named, dns, build, directory):
+    form_and_restart(named)
+    restored, url = named.members[1], "http://q-1.q:2380"
+    member_id, = [m.ID for m in named.list(named.members[0]) if m.name == "q-1"]
+    Ctl(build.ctl, named.members[0])("member", "remove", "%x" % member_id)  # so that the others do not find it first
+    Ctl(build.ctl, named.members[0])("snapshot", "save", directory + "/backup.db")
+    shutil.rmtree(restored.data_dir)
+    subprocess.run([build.utl, "snapshot", "restore", directory + "/backup.db", "--data-dir", restored.data_dir,
+                    "--name=q-1", "--initial-advertise-peer-urls=" + url, "--initial-cluster=q-1=" + url], check=True)
+    dns.delay_s = 5
+    restored.start(wait=False).wait_for_log(RECORDED)
+    assert not any(text in restored.log_since_start() for text in support.READY)
