@@ -65,7 +65,7 @@ joiner_t *joiner_new(const joiner_cfg_t *cfg, uint64_t now_us)
     urls_copy(&self->peer_urls, cfg->peer_urls);
     urls_copy(&self->founders, cfg->founders);
     self->prng.state = cfg->seed;
-    self->started_us = self->poll_due_us = now_us;
+    self->started_us = self->listening_since_us = self->poll_due_us = now_us;
     set_intervals(self);
     /* A random first number keeps replies to an earlier process from being accepted. */
     self->poll = prng_next(&self->prng) >> 2;
@@ -95,6 +95,7 @@ void joiner_destroy(joiner_t **self_p)
         bytes_unref(&self->evidence);
         bytes_unref(&self->action_bytes);
         free(self->name);
+        free(self->obstacle);
         free(self->status);
         free(self->polled_status);
         free(self->logged_status);

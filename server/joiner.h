@@ -23,6 +23,7 @@ typedef struct {
     const char *name;
     const urls_t *peer_urls; /* the advertised ones */
     const urls_t *founders;  /* join_options_t.founders: 1 to LIMIT_MEMBERS */
+    uint32_t expected; /* join_options_t.expected; unless 0, the shell calls joiner_on_hosts */
     bool is_founder, never_votes;
     uint64_t seed;        /* must differ in every call, because member IDs derive from it */
     uint64_t incarnation; /* as in peer_cfg_t */
@@ -83,6 +84,11 @@ void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uin
                        const peer_cluster_t *cluster);
 /* A PING frame for any member, on the peer listener. `urls` is peer_ping_t.urls. */
 void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls);
+/* The latest DNS answer for the founders' name, as one peer URL for each address. */
+void joiner_on_hosts(joiner_t *self, const urls_t *hosts, uint64_t now_us);
+/* Call this instead of completing a SAVE_PROMISE if the member must not found a cluster at present. The joiner logs the
+ * reason, which it copies, and tries again later. */
+void joiner_decline_promise(joiner_t *self, const char *reason, uint64_t now_us);
 
 /* Returns false if there is nothing to do before the next input or the deadline. */
 bool joiner_next(joiner_t *self, uint64_t now_us, joiner_action_t *action);

@@ -31,7 +31,7 @@ bytes_t *joiner_apply_request(const joiner_t *self)
     application.cluster_id = is_running ? self->cfg.cluster_id : self->target_cluster_id;
     application.member = &member;
     application.replaces = self->replaces;
-    application.founders = (uint32_t)self->founders.count;
+    application.founders = (uint32_t)joiner_founders_needed(self);
     application.founders_hash = self->founders_hash;
     application.incarnation = self->cfg.incarnation;
     application.has_log = is_running;
@@ -71,7 +71,7 @@ static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
 }
 
 /* Returns a member of the cluster to apply to, or NULL. Sets `*rival_p` if another cluster has an equal claim. The
- * founders come first in the list, and take precedence over other contacts. */
+ * founders take precedence over other contacts. */
 static const joiner_contact_t *choose_cluster(const joiner_t *self,
                                               const joiner_contact_t **rival_p)
 {
@@ -82,8 +82,9 @@ static const joiner_contact_t *choose_cluster(const joiner_t *self,
                                  : !joiner_is_related(self, contact)) {
             continue;
         }
-        if (!chosen) {
+        if (!chosen || (contact->is_founder && !chosen->is_founder)) {
             chosen = contact;
+            *rival_p = NULL;
         } else if (contact->is_founder == chosen->is_founder &&
                    !is_in(contact, chosen->reply->cluster_id)) {
             *rival_p = contact;
@@ -302,8 +303,9 @@ static bool has_founder(const joiner_t *self, const joiner_contact_t *view)
         const Quoral__ConfigurationMember *member = view->configuration->members[i];
         has_one |= member->is_founder || joiner_has_any_url(member, &self->founders);
     }
-    for (size_t i = 0; i < self->founders.count; i++) {
-        has_one |= is_in(&self->contacts[i], view->reply->cluster_id);
+    for (size_t i = 0; i < self->contact_count; i++) {
+        has_one |=
+            self->contacts[i].is_founder && is_in(&self->contacts[i], view->reply->cluster_id);
     }
     return has_one;
 }

@@ -44,11 +44,12 @@ static void drop_reply(joiner_contact_t *contact)
     contact->configuration = NULL;
 }
 
-/* Removes the oldest contact that is silent and not a founder, if there is one. */
-static void evict_contact(joiner_t *self)
+/* If the list is full, removes the oldest contact that is not a founder. Only a founder displaces one that answers. */
+static void evict_contact(joiner_t *self, bool is_for_founder)
 {
-    for (size_t i = self->founders.count; i < self->contact_count; i++) {
-        if (!self->contacts[i].reply) {
+    for (size_t i = 0; self->contact_count == JOINER_CONTACTS_MAX && i < self->contact_count; i++) {
+        if (!self->contacts[i].is_founder && (is_for_founder || !self->contacts[i].reply)) {
+            drop_reply(&self->contacts[i]);
             free(self->contacts[i].url);
             self->contact_count--;
             memmove(&self->contacts[i], &self->contacts[i + 1],
@@ -79,9 +80,7 @@ static void add_contact(joiner_t *self, const char *url)
     if (find_contact(self, url) || is_local(self, url) || !is_valid_url(url)) {
         return;
     }
-    if (self->contact_count == JOINER_CONTACTS_MAX) {
-        evict_contact(self);
-    }
+    evict_contact(self, false);
     if (self->contact_count < JOINER_CONTACTS_MAX) {
         self->contacts[self->contact_count++] = (joiner_contact_t){.url = xstrdup(url)};
     }
@@ -94,12 +93,34 @@ void joiner_contacts_add_member(joiner_t *self, const Quoral__ConfigurationMembe
     }
 }
 
+/* An address that has left DNS remains an ordinary contact, because its host may have founded the promised cluster. */
+void joiner_on_hosts(joiner_t *self, const urls_t *hosts, uint64_t now_us)
+{
+    bool has_changed = false;
+    for (size_t i = 0; i < self->contact_count; i++) {
+        joiner_contact_t *contact = &self->contacts[i];
+        bool is_founder = has_url(hosts, contact->url);
+        has_changed |= contact->is_founder != is_founder;
+        contact->is_founder = is_founder;
+    }
+    for (size_t i = 0; i < hosts->count; i++) {
+        const char *url = hosts->items[i].text;
+        if (!find_contact(self, url)) {
+            evict_contact(self, true);
+            self->contacts[self->contact_count++] = (joiner_contact_t){
+                .url = xstrdup(url), .is_founder = true, .is_local = is_local(self, url)};
+            has_changed = true;
+        }
+    }
+    if (has_changed) {
+        self->listening_since_us = now_us; /* more records may be about to appear */
+    }
+}
+
 void joiner_contacts_init(joiner_t *self, slice_t configuration)
 {
-    for (size_t i = 0; i < self->founders.count; i++) {
-        const char *url = self->founders.items[i].text;
-        self->contacts[self->contact_count++] = (joiner_contact_t){
-            .url = xstrdup(url), .is_founder = true, .is_local = is_local(self, url)};
+    if (!self->cfg.expected) {
+        joiner_on_hosts(self, &self->founders, self->started_us);
     }
     Quoral__Configuration *known = join_configuration_decode(configuration);
     for (size_t i = 0; known && i < known->n_members; i++) {
@@ -141,6 +162,7 @@ bool joiner_is_related(const joiner_t *self, const joiner_contact_t *contact)
     }
     size_t at = pinger_position(self, contact->reply->cluster_id);
     bool is_related = contact->is_founder ||
+                      contact->reply->cluster_id == self->promised_cluster_id ||
                       contact->reply->cluster_id == self->founders_cluster_id ||
                       (at < self->pinger_count && self->pingers[at].has_same_founders);
     for (size_t i = 0; !is_related && i < contact->configuration->n_members; i++) {

@@ -80,6 +80,8 @@ static void release_promise(joiner_t *self)
 static void make_promise(joiner_t *self, const bytes_t *proposal)
 {
     assert(!self->promised);
+    free(self->obstacle);
+    self->obstacle = NULL;
     slice_t encoded = bytes_slice(proposal);
     self->promised = bytes_ref(proposal);
     self->promised_cluster_id = cluster_id_of(encoded);
@@ -90,6 +92,16 @@ static void make_promise(joiner_t *self, const bytes_t *proposal)
     memcpy(data + PROMISE_HEADER_BYTES, encoded.data, encoded.len);
     joiner_act(self, (joiner_action_t){.kind = JOINER_SAVE_PROMISE}, stored);
     self->poll_due_us = 0;
+}
+
+/* No other process has seen this promise, so the ID can still make one. */
+void joiner_decline_promise(joiner_t *self, const char *reason, uint64_t now_us)
+{
+    assert(self->promised && !self->obstacle);
+    bytes_unref(&self->promised);
+    self->promised_cluster_id = 0;
+    self->obstacle = xstrdup(reason);
+    self->listening_since_us = now_us;
 }
 
 void joiner_found_init(joiner_t *self, slice_t promise)
@@ -158,6 +170,8 @@ bytes_t *joiner_answer(joiner_t *self, slice_t request)
     reply.n_peer_urls = self->peer_urls.count;
     reply.founders = joiner_url_texts(&self->founders);
     reply.n_founders = self->founders.count;
+    reply.expected = self->cfg.expected;
+    reply.never_votes = self->cfg.never_votes;
     bytes_t *encoded = join_message_encode(&reply.base);
     free(reply.peer_urls);
     free(reply.founders);
@@ -175,6 +189,11 @@ static char *compare_founders(const joiner_t *self, const joiner_contact_t *cont
     bool is_same = reply->n_founders == self->founders.count;
     for (size_t i = 0; is_same && i < reply->n_founders; i++) {
         is_same = strcmp(reply->founders[i], self->founders.items[i].text) == 0;
+    }
+    if (is_same && reply->expected != self->cfg.expected) {
+        return xasprintf("the founder %s has a different --bootstrap-expect (%" PRIu32
+                         ") from this member (%" PRIu32 "); use the same number on all members",
+                         contact->url, reply->expected, self->cfg.expected);
     }
     if (is_same) {
         return NULL;
@@ -212,14 +231,14 @@ static const char *find_overlap(const Quoral__JoinReply *a, const Quoral__JoinRe
 /* Returns why the founder at this position cannot be part of a new cluster, or NULL. The caller frees the text. */
 static char *check_founder(const joiner_t *self, size_t at)
 {
-    const char *url = self->contacts[at].url;
-    const Quoral__JoinReply *reply = self->contacts[at].reply;
+    const char *url = self->round[at]->url;
+    const Quoral__JoinReply *reply = self->round[at]->reply;
     if (reply->state == QUORAL__JOIN_REPLY__STATE__SURVIVOR) {
         return xasprintf(
             "the founder %s does not found a new cluster, because %s; its log says what to do", url,
             reply->reason);
     }
-    char *difference = compare_founders(self, &self->contacts[at]);
+    char *difference = compare_founders(self, self->round[at]);
     if (difference) {
         return difference;
     }
@@ -234,9 +253,9 @@ static char *check_founder(const joiner_t *self, size_t at)
         return xasprintf("the founder %s reports an invalid name or peer URL", url);
     }
     for (size_t i = 0; i < at; i++) {
-        const char *overlap = find_overlap(self->contacts[i].reply, reply);
+        const char *overlap = find_overlap(self->round[i]->reply, reply);
         if (overlap) {
-            return xasprintf("the founders %s and %s %s", self->contacts[i].url, url, overlap);
+            return xasprintf("the founders %s and %s %s", self->round[i]->url, url, overlap);
         }
     }
     return NULL;
@@ -247,20 +266,21 @@ static bytes_t *build_proposal(const joiner_t *self)
 {
     Quoral__ConfigurationMember members[LIMIT_MEMBERS];
     Quoral__ConfigurationMember *list[LIMIT_MEMBERS];
-    for (size_t i = 0; i < self->founders.count; i++) {
-        const Quoral__JoinReply *reply = self->contacts[i].reply;
+    for (size_t i = 0; i < self->round_size; i++) {
+        const Quoral__JoinReply *reply = self->round[i]->reply;
         quoral__configuration_member__init(&members[i]);
         members[i].id = reply->member_id;
         members[i].name = reply->name;
         members[i].peer_urls = reply->peer_urls;
         members[i].n_peer_urls = reply->n_peer_urls;
         members[i].is_managed = members[i].is_founder = true;
+        members[i].learner = i >= joiner_founders_needed(self);
         list[i] = &members[i];
     }
     Quoral__Configuration configuration = QUORAL__CONFIGURATION__INIT;
     configuration.members = list;
-    configuration.n_members = self->founders.count;
-    configuration.voters = (uint32_t)self->founders.count;
+    configuration.n_members = self->round_size;
+    configuration.voters = (uint32_t)joiner_founders_needed(self);
     return join_message_encode(&configuration.base);
 }
 
@@ -271,8 +291,8 @@ static size_t count_founders(const joiner_t *self, Quoral__JoinReply__State stat
                              uint64_t cluster_id)
 {
     size_t count = 0;
-    for (size_t i = 0; i < self->founders.count; i++) {
-        const Quoral__JoinReply *reply = self->contacts[i].reply;
+    for (size_t i = 0; i < self->round_size; i++) {
+        const Quoral__JoinReply *reply = self->round[i]->reply;
         count += reply->state == state && reply->cluster_id == cluster_id;
     }
     return count;
@@ -292,7 +312,8 @@ static bool have_all_promised(const joiner_t *self)
 static bool has_listened(const joiner_t *self, uint64_t now_us)
 {
     uint64_t listen_us = self->cfg.election_timeout_us * 3 / 2;
-    return now_us - self->started_us >= (listen_us > LISTEN_MIN_US ? listen_us : LISTEN_MIN_US);
+    return now_us - self->listening_since_us >=
+           (listen_us > LISTEN_MIN_US ? listen_us : LISTEN_MIN_US);
 }
 
 static void take_step(joiner_t *self, const bytes_t *proposal, uint64_t now_us)
@@ -300,8 +321,10 @@ static void take_step(joiner_t *self, const bytes_t *proposal, uint64_t now_us)
     uint64_t cluster_id = cluster_id_of(bytes_slice(proposal));
     size_t willing = count_founders(self, QUORAL__JOIN_REPLY__STATE__EMPTY, 0) +
                      count_founders(self, QUORAL__JOIN_REPLY__STATE__PROMISED, cluster_id);
-    bool is_possible = willing == self->founders.count;
-    joiner_wait(self, xstrdup("all founders are empty, and are agreeing on a new cluster"));
+    bool is_possible = willing == self->round_size;
+    joiner_wait(self, xstrdup(self->obstacle
+                                  ? self->obstacle
+                                  : "all founders are empty, and are agreeing on a new cluster"));
     if (!self->promised) {
         if (is_possible && has_listened(self, now_us)) {
             make_promise(self, proposal);
@@ -323,13 +346,21 @@ static void finish_round(joiner_t *self, uint64_t now_us)
 {
     self->round_first_poll = self->poll + 1;
     bool is_listed = false;
-    for (size_t i = 0; i < self->founders.count; i++) {
+    for (size_t i = 0; i < self->round_size; i++) {
         char *problem = check_founder(self, i);
         if (problem) {
             joiner_wait(self, problem);
             return;
         }
-        is_listed |= self->contacts[i].reply->member_id == self->founder_id;
+        is_listed |= self->round[i]->reply->member_id == self->founder_id;
+    }
+    if (self->round_size < self->cfg.expected) {
+        joiner_wait(self,
+                    xasprintf("%s leads to %zu of the %" PRIu32
+                              " founders in --bootstrap-expect; start the others, and check that "
+                              "DNS lists them before they are ready",
+                              self->founders.items[0].host, self->round_size, self->cfg.expected));
+        return;
     }
     if (!is_listed || self->cfg.never_votes) {
         joiner_wait(self, xstrdup(self->cfg.is_founder || is_listed
@@ -350,17 +381,18 @@ static void finish_round(joiner_t *self, uint64_t now_us)
 static void wait_for_silent(joiner_t *self)
 {
     /* A typo in --join looks like a founder that is down, until the list is compared with another founder's. */
-    for (size_t i = 0; i < self->founders.count; i++) {
+    for (size_t i = 0; i < self->contact_count; i++) {
         const joiner_contact_t *contact = &self->contacts[i];
-        char *difference = contact->reply ? compare_founders(self, contact) : NULL;
+        char *difference =
+            contact->is_founder && contact->reply ? compare_founders(self, contact) : NULL;
         if (difference) {
             joiner_wait(self, difference);
             return;
         }
     }
     buf_t text = {0};
-    for (size_t i = 0; i < self->founders.count; i++) {
-        if (!self->contacts[i].reply) {
+    for (size_t i = 0; i < self->contact_count; i++) {
+        if (self->contacts[i].is_founder && !self->contacts[i].reply) {
             buf_printf(&text, "%s%s", text.len ? ", " : "no answer from ", self->contacts[i].url);
         }
     }
@@ -399,12 +431,9 @@ void joiner_found_decide(joiner_t *self, uint64_t now_us)
         free(reason);
         return;
     }
-    for (size_t i = 0; i < self->founders.count; i++) {
-        const Quoral__JoinReply *reply = self->contacts[i].reply;
-        if (!reply || reply->round < self->round_first_poll) {
-            wait_for_silent(self);
-            return;
-        }
+    if (!joiner_founders_answer(self)) {
+        wait_for_silent(self);
+    } else if (joiner_founders_gather(self)) {
+        finish_round(self, now_us);
     }
-    finish_round(self, now_us);
 }

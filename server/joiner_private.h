@@ -3,6 +3,7 @@
  *   joiner.c           polls, reports and actions
  *   joiner_contacts.c  the URLs that are polled, and their latest replies
  *   joiner_evidence.c  storing the evidence of earlier clusters
+ *   joiner_founders.c  the processes that take part in founding
  *   joiner_found.c     founding: proposals and promises
  *   joiner_apply.c     applying to an existing cluster */
 #pragma once
@@ -11,6 +12,8 @@
 #include "messages/join_messages.h"
 #include "messages/limits.h"
 #include "server/joiner.h"
+
+_Static_assert(LIMIT_URLS <= LIMIT_MEMBERS, "all hosts of a name fit into a configuration");
 
 enum {
     JOINER_CONTACTS_MAX = 2 * LIMIT_MEMBERS, /* all founders, and as many other members */
@@ -46,7 +49,7 @@ struct joiner {
     uint64_t poll, poll_due_us, poll_interval_us;
     uint64_t recent_polls; /* a reply to an older poll is dropped */
     bytes_t *request;
-    joiner_contact_t contacts[JOINER_CONTACTS_MAX]; /* the founders come first, in their order */
+    joiner_contact_t contacts[JOINER_CONTACTS_MAX]; /* listed founders keep their order */
     size_t contact_count;
     bool has_news; /* an input has arrived since the last decision */
 
@@ -59,6 +62,10 @@ struct joiner {
     /* Founding: */
     uint64_t founder_id;
     uint64_t round_first_poll;
+    const joiner_contact_t *round[LIMIT_URLS]; /* the founders; valid only during one decision */
+    size_t round_size;
+    uint64_t listening_since_us;
+    char *obstacle;    /* why the shell declined the last promise, or NULL */
     bytes_t *promised; /* the configuration; NULL if there is no promise */
     uint64_t promised_cluster_id;
     bool is_withdrawn;
@@ -111,6 +118,15 @@ uint64_t joiner_earlier_cluster(const joiner_t *self);
 void joiner_evidence_init(joiner_t *self, slice_t stored);
 /* Queues SAVE_EVIDENCE and returns true if the disk is out of date. */
 bool joiner_evidence_save(joiner_t *self);
+
+/* ---- joiner_founders.c ---- */
+
+/* Returns whether every founder has a recent reply. */
+bool joiner_founders_answer(const joiner_t *self);
+/* Returns whether those replies all belong to the current round, and if so fills in `round`. */
+bool joiner_founders_gather(joiner_t *self);
+/* Returns the least number of founders, which is also the number of voters in a new cluster. */
+size_t joiner_founders_needed(const joiner_t *self);
 
 /* ---- joiner_found.c ---- */
 

@@ -10,6 +10,8 @@
 #include "messages/version.h"
 #include "net/name_cache_shell.h"
 #include "server/log/notify_shell.h"
+#include "server/options/founders.h"
+#include "server/own_address_shell.h"
 
 enum {
     RECONNECT_MAX_MS = 400,   /* bounds the delay until a new founder is seen */
@@ -44,7 +46,7 @@ struct joiner_shell {
     contact_env_t env;
     joiner_t *joiner;
     uint64_t sender; /* the member ID in the header of frames; receivers only log it */
-    uint64_t started_us;
+    uint64_t started_us, hosts_due_us;
     join_target_t *targets;
     size_t count, capacity;
     zmq_pollitem_t *items;
@@ -62,6 +64,7 @@ joiner_shell_t *joiner_shell_new(const joiner_shell_cfg_t *cfg, joiner_cfg_t joi
     joiner.name = options->name;
     joiner.peer_urls = &options->advertise_peer;
     joiner.founders = &options->join.founders;
+    joiner.expected = options->join.expected;
     joiner.is_founder = options->join.is_founder;
     joiner.never_votes = options->join.never_votes;
     joiner.seed = clock_random_seed();
@@ -196,6 +199,38 @@ static void receive_replies(joiner_shell_t *self, join_target_t *target, uint64_
         }
         peer_msg_free(&msg);
     }
+}
+
+/* ---- one name for several hosts ---- */
+
+static void update_hosts(joiner_shell_t *self, uint64_t now_us)
+{
+    const join_options_t *join = &self->cfg.options->join;
+    if (!join->expected || now_us < self->hosts_due_us) {
+        return;
+    }
+    const url_t *name = &join->founders.items[0];
+    name_answer_t answer = name_cache_addresses(name->host, name_cache_recent_us());
+    urls_t hosts = {0};
+    for (size_t i = 0; i < answer.count; i++) {
+        founders_add_host(&hosts, name, answer.items[i]);
+    }
+    joiner_on_hosts(self->joiner, &hosts, now_us);
+    self->hosts_due_us = earlier(answer.check_us, now_us + SLEEP_MAX_US);
+    urls_deinit(&hosts);
+    name_answer_deinit(&answer);
+}
+
+/* DNS is checked at the last moment, because records may have appeared since the member started. */
+static bool approve_promise(const joiner_shell_t *self)
+{
+    char *obstacle = own_address_check_founder(self->cfg.options);
+    if (!obstacle) {
+        return true;
+    }
+    joiner_decline_promise(self->joiner, obstacle, clock_monotonic_us());
+    free(obstacle);
+    return false;
 }
 
 /* ---- the peer listeners ---- */
@@ -386,6 +421,7 @@ bool joiner_shell_next(joiner_shell_t *self, joiner_action_t *action)
 {
     while (!self->failure) {
         uint64_t now_us = clock_monotonic_us();
+        update_hosts(self, now_us);
         if (!joiner_next(self->joiner, now_us, action)) {
             log_progress(self, now_us);
             if (!sleep_until_input(self)) {
@@ -398,7 +434,7 @@ bool joiner_shell_next(joiner_shell_t *self, joiner_action_t *action)
             free(self->reason);
             self->reason = xstrdup(action->text);
             self->is_reason_logged = false;
-        } else {
+        } else if (action->kind != JOINER_SAVE_PROMISE || approve_promise(self)) {
             return true;
         }
     }

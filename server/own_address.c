@@ -11,12 +11,15 @@
 #include "base/xalloc.h"
 #include "server/options/founders.h"
 
+enum { IPV4_OFFSET = 12, IPV4_LOOPBACK_NET = 127 };
+
 typedef struct {
     const options_t *options;
     const own_facts_t *facts;
     const urls_t *founders;
     own_address_t *out;
-    char *domain_name; /* this member's name in the founders' DNS domain, or NULL */
+    char *domain_name;             /* this member's name in the founders' DNS domain, or NULL */
+    char listed[INET6_ADDRSTRLEN]; /* its address under the name for all founders, or "" */
 } own_search_t;
 
 /* ---- hosts ---- */
@@ -95,12 +98,11 @@ static void add_url(urls_t *urls, const char *text)
     free(earlier);
 }
 
-/* Adds a URL with the scheme and the port of the listener. */
-static void add_host(urls_t *urls, const url_t *listener, const char *host)
+static void format_address(const struct in6_addr *address, char text[INET6_ADDRSTRLEN])
 {
-    char *text = founders_format_url(listener->scheme, host, listener->port);
-    add_url(urls, text);
-    free(text);
+    bool is_ipv4 = IN6_IS_ADDR_V4MAPPED(address);
+    (void)inet_ntop(is_ipv4 ? AF_INET : AF_INET6, &address->s6_addr[is_ipv4 ? IPV4_OFFSET : 0],
+                    text, INET6_ADDRSTRLEN);
 }
 
 static void set_doubt(own_address_t *out, own_certainty_t certainty, char *doubt)
@@ -215,6 +217,117 @@ static char *find_founder(const own_search_t *self, const url_t **found)
     return error;
 }
 
+/* ---- one name for several hosts ---- */
+
+/* Members connect to each address of the name, so the credentials must be for that address. */
+static char *check_credentials(const own_search_t *self)
+{
+    const url_t *name = &self->founders->items[0];
+    urls_t own = {0};
+    founders_add_host(&own, name, self->listed);
+    bool lacks_key = self->facts->key_urls.count > 0 &&
+                     !urls_have_match(&self->facts->key_urls, &own.items[0], NULL);
+    urls_deinit(&own);
+    if (!lacks_key && is_certified(self, &self->options->peer_tls, self->listed)) {
+        return NULL;
+    }
+    return xasprintf("with --bootstrap-expect, members connect to the IP addresses of %s, but the "
+                     "peer %s is not valid for this member's address %s: issue one that is, or "
+                     "list each founder's own DNS name in --join",
+                     name->host, lacks_key ? "CURVE key" : "certificate", self->listed);
+}
+
+static char *find_among_hosts(own_search_t *self)
+{
+    const url_t *name = &self->founders->items[0];
+    if (is_advertised(self, name, NULL)) {
+        return xasprintf("%s stands for all founders, so it cannot be this member's peer URL: give "
+                         "each member its own in %s",
+                         name->text,
+                         self->options->advertise_peer_is_given ? "--initial-advertise-peer-urls"
+                                                                : "its CURVE key");
+    }
+    struct in6_addr literal;
+    host_addresses_t addresses = resolve(self, name->host, &literal);
+    for (size_t i = 0; i < addresses.count; i++) {
+        char host[INET6_ADDRSTRLEN];
+        format_address(&addresses.items[i], host);
+        urls_t url = {0};
+        founders_add_host(&url, name, host);
+        if (!leads_here(self, host, name->port) &&
+            !is_advertised(self, &url.items[0], self->facts->names)) {
+            founders_add_host(&self->out->other_hosts, name, host);
+        } else if (!*self->listed || IN6_IS_ADDR_V4MAPPED(&addresses.items[i])) {
+            memcpy(self->listed, host, sizeof host);
+        }
+        urls_deinit(&url);
+    }
+    bool may_vote = !self->options->join.never_votes;
+    self->out->is_founder = may_vote && *self->listed;
+    if (may_vote && !*self->listed) {
+        set_doubt(self->out, OWN_MAY_BE_FOUNDER,
+                  xasprintf("%s does not resolve to this member yet; check that DNS lists members "
+                            "before they are ready",
+                            name->host));
+    }
+    return *self->listed && self->facts->last_urls.count == 0 ? check_credentials(self) : NULL;
+}
+
+/* A sole entry is likely meant for all servers, some of which may not have started. In a list, an address that accepts
+ * no connection is more probably a stale record, or this host's address in another network. */
+static bool is_unused(const own_search_t *self, const url_t *url, const char *address)
+{
+    return self->options->join.founders.count > 1 && !leads_here(self, address, url->port) &&
+           !self->facts->is_reachable(self->facts->context, url->text, address);
+}
+
+/* A name stands for several hosts if it has several addresses in one family, and they are not all this machine's.
+ * Members that share a machine by listening on different loopback addresses count as separate hosts. */
+static bool has_several_hosts(const own_search_t *self, const url_t *url, bool is_ipv4)
+{
+    struct in6_addr literal;
+    host_addresses_t addresses = resolve(self, url->host, &literal);
+    const struct in6_addr *first = NULL;
+    bool has_several = false;
+    bool is_local = true;
+    bool is_loopback = is_ipv4;
+    bool is_listening = true;
+    for (size_t i = 0; i < addresses.count; i++) {
+        const struct in6_addr *address = &addresses.items[i];
+        char host[INET6_ADDRSTRLEN];
+        format_address(address, host);
+        if ((IN6_IS_ADDR_V4MAPPED(address) != 0) == is_ipv4 && addresses.count > 1 &&
+            !is_unused(self, url, host)) {
+            first = first ? first : address;
+            has_several |= !IN6_ARE_ADDR_EQUAL(first, address);
+            is_local &= self->facts->is_local(self->facts->context, address);
+            is_loopback &= address->s6_addr[IPV4_OFFSET] == IPV4_LOOPBACK_NET;
+            is_listening &= leads_here(self, host, url->port);
+        }
+    }
+    return has_several && (!is_local || (is_loopback && !is_listening));
+}
+
+char *own_address_check_unique(const options_t *options, const own_facts_t *facts)
+{
+    const own_search_t self = {.options = options, .facts = facts};
+    const urls_t *founders = &options->join.founders;
+    for (size_t i = 0; i < founders->count && !options->join.expected; i++) {
+        const url_t *url = &founders->items[i];
+        /* Only its own host can tell whether an entry has several hosts or several interfaces. */
+        bool is_own = founders->count == 1 ||
+                      urls_have_match(&options->advertise_peer, url, facts->names) ||
+                      leads_here(&self, url->host, url->port);
+        if (is_own &&
+            (has_several_hosts(&self, url, true) || has_several_hosts(&self, url, false))) {
+            return xasprintf("%s in --join resolves to several hosts; to use one name for all "
+                             "founders, set --bootstrap-expect to their number on every member",
+                             url->host);
+        }
+    }
+    return NULL;
+}
+
 /* ---- peer URLs of other members than founders ---- */
 
 /* Keeps the URLs that the cluster knows, unless they are out of date, so that a delay in DNS changes nothing. */
@@ -224,7 +337,9 @@ static void keep_last_urls(const own_search_t *self)
     const tls_options_t *tls = &self->options->peer_tls;
     for (size_t i = 0; i < last->count; i++) {
         const url_t *url = &last->items[i];
-        if (url_is_unix(url) || url_is_encrypted(url) != tls->is_on) {
+        bool is_shared = self->options->join.expected &&
+                         strcasecmp(url->host, self->founders->items[0].host) == 0;
+        if (is_shared || url_is_unix(url) || url_is_encrypted(url) != tls->is_on) {
             continue;
         }
         bool has_port = false;
@@ -259,10 +374,8 @@ static bool find_source(const own_search_t *self, char text[INET6_ADDRSTRLEN])
         (facts->last_urls.count == 0 || !facts->find_source(facts->context, NULL, &source))) {
         return false;
     }
-    enum { IPV4_OFFSET = 12 };
-    bool is_ipv4 = IN6_IS_ADDR_V4MAPPED(&source);
-    return inet_ntop(is_ipv4 ? AF_INET : AF_INET6, &source.s6_addr[is_ipv4 ? IPV4_OFFSET : 0], text,
-                     INET6_ADDRSTRLEN) != NULL;
+    format_address(&source, text);
+    return true;
 }
 
 static bool try_host(const own_search_t *self, const url_t *listener, const char *host)
@@ -271,7 +384,7 @@ static bool try_host(const own_search_t *self, const url_t *listener, const char
                      is_certified(self, &self->options->peer_tls, host) &&
                      leads_here(self, host, listener->port);
     if (is_usable) {
-        add_host(&self->out->peer_urls, listener, host);
+        founders_add_host(&self->out->peer_urls, listener, host);
     }
     return is_usable;
 }
@@ -300,7 +413,8 @@ static char *derive_peer_url(const own_search_t *self)
     const char *name = self->domain_name;
     bool is_specific = !url_host_is_any(listener->host);
     bool has_tls = options->peer_tls.is_on;
-    if ((is_specific && try_host(self, listener, listener->host)) ||
+    if (try_host(self, listener, self->listed) ||
+        (is_specific && try_host(self, listener, listener->host)) ||
         try_host(self, listener, name)) {
         return NULL;
     }
@@ -320,7 +434,7 @@ static char *derive_peer_url(const own_search_t *self)
     }
     if (has_tls && name && is_certified(self, &options->peer_tls, name)) {
         /* No other host would work, and the other members retry until this one resolves. */
-        add_host(&self->out->peer_urls, listener, name);
+        founders_add_host(&self->out->peer_urls, listener, name);
     } else if (self->facts->last_urls.count > 0) {
         urls_copy(&self->out->peer_urls, &self->facts->last_urls);
     } else if (has_tls && (is_specific || has_source)) {
@@ -370,7 +484,7 @@ static void find_client_urls(const own_search_t *self)
                           !is_certified(self, &options->client_tls, url->host) &&
                           is_certified(self, &options->client_tls, host);
         if (!url_is_unix(url) && (url_host_is_any(url->host) || needs_name)) {
-            add_host(&out->client_urls, url, host);
+            founders_add_host(&out->client_urls, url, host);
         } else {
             add_url(&out->client_urls, url->text);
         }
@@ -384,9 +498,9 @@ char *own_address_find(const options_t *options, const own_facts_t *facts, own_a
                          .facts = facts,
                          .founders = &options->join.founders,
                          .out = out,
-                         .domain_name = find_domain_name(options)};
+                         .domain_name = options->join.expected ? NULL : find_domain_name(options)};
     const url_t *founder = NULL;
-    char *error = find_founder(&self, &founder);
+    char *error = options->join.expected ? find_among_hosts(&self) : find_founder(&self, &founder);
     if (founder) {
         free(out->doubt);
         *out = (own_address_t){.is_founder = true};
@@ -405,6 +519,7 @@ void own_address_deinit(own_address_t *self)
 {
     urls_deinit(&self->peer_urls);
     urls_deinit(&self->client_urls);
+    urls_deinit(&self->other_hosts);
     free(self->doubt);
     *self = (own_address_t){0};
 }

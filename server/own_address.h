@@ -12,6 +12,8 @@ typedef struct {
     bool (*find_source)(void *context, const struct in6_addr *target, struct in6_addr *source);
     /* Returns whether the certificate in the file `path` is valid for the host. */
     bool (*is_certified)(void *context, const char *path, const char *host);
+    /* Returns whether the port of `url` accepts connections at this IP address. */
+    bool (*is_reachable)(void *context, const char *url, const char *address);
     void *context;
 
     urls_t key_urls;  /* with peer CURVE: the peer URLs in this member's key file */
@@ -30,6 +32,7 @@ typedef enum {
 typedef struct {
     bool is_founder;
     urls_t peer_urls, client_urls;
+    urls_t other_hosts; /* as in join_options_t */
     own_certainty_t certainty;
     char *doubt; /* unless OWN_CERTAIN: the reason, for the log */
 } own_address_t;
@@ -38,3 +41,8 @@ typedef struct {
 char *own_address_find(const options_t *options, const own_facts_t *facts, own_address_t *out)
     __attribute__((warn_unused_result));
 void own_address_deinit(own_address_t *self);
+
+/* Returns why this member must not found a cluster, if its entry in --join is a name for several hosts: each of them
+ * would take itself for that founder. Otherwise returns NULL. Of the facts, it uses only `names`, `is_local` and
+ * `is_reachable`. The caller frees the text. */
+char *own_address_check_unique(const options_t *options, const own_facts_t *facts);

@@ -5,6 +5,7 @@
 
 #include "actors/curve/keys_dir_shell.h"
 #include "actors/peer/peer_join_shell.h"
+#include "actors/peer/reach_shell.h"
 #include "base/clock_shell.h"
 #include "base/deadline.h"
 #include "base/xalloc.h"
@@ -43,6 +44,16 @@ static bool is_certified(void *context, const char *path, const char *host)
     return tls_files_matches_host(path, host);
 }
 
+static bool is_reachable(void *context, const char *url, const char *address)
+{
+    (void)context;
+    reach_t attempt = {.url = url, .address = address};
+    reach_try(&attempt, 1, ASK_US);
+    bool is_connected = !attempt.why;
+    free(attempt.why);
+    return is_connected;
+}
+
 /* Errors do not matter here: curve_start has read the same file, and a key need not have URLs. */
 static void read_key_urls(const char *path, urls_t *urls)
 {
@@ -67,9 +78,13 @@ static void read_own_entry(const own_address_cfg_t *cfg, own_facts_t *facts)
     quoral__configuration__free_unpacked(known, NULL);
 }
 
-static bool is_cluster_running(const own_address_cfg_t *cfg, const options_t *options)
+static bool is_cluster_running(const own_address_cfg_t *cfg, const options_t *options,
+                               const own_address_t *own)
 {
-    const urls_t *founders = &options->join.founders;
+    const urls_t *founders = options->join.expected ? &own->other_hosts : &options->join.founders;
+    if (founders->count == 0) {
+        return false;
+    }
     const char *urls[LIMIT_MEMBERS];
     for (size_t i = 0; i < founders->count; i++) {
         urls[i] = founders->items[i].text;
@@ -91,12 +106,12 @@ static bool is_cluster_running(const own_address_cfg_t *cfg, const options_t *op
 /* Only founding needs every founder to know that it is one. So a founder whose name has gone from DNS does not keep
  * other members from joining a running cluster. */
 static bool is_worth_waiting(const own_address_cfg_t *cfg, const options_t *options,
-                             own_certainty_t certainty, uint64_t waited_us)
+                             const own_address_t *own, uint64_t waited_us)
 {
-    switch (certainty) {
+    switch (own->certainty) {
     case OWN_CERTAIN: return false;
     case OWN_MAY_HAVE_NAME: return waited_us / 1000 / OWN_NAME_TIMEOUTS < options->election_ms;
-    case OWN_MAY_BE_FOUNDER: return !is_cluster_running(cfg, options);
+    case OWN_MAY_BE_FOUNDER: return !is_cluster_running(cfg, options, own);
     case OWN_UNKNOWN: break;
     }
     return true;
@@ -124,7 +139,7 @@ static char *find_patiently(const own_address_cfg_t *cfg, const options_t *optio
         uint64_t waited_us = clock_monotonic_us() - started_us;
         unknown_us = own->certainty == OWN_UNKNOWN ? waited_us : unknown_us;
         if (error || facts->last_urls.count > 0 ||
-            !is_worth_waiting(cfg, options, own->certainty, waited_us - unknown_us)) {
+            !is_worth_waiting(cfg, options, own, waited_us - unknown_us)) {
             return error;
         }
         if (cfg->timeout_us > 0 && waited_us >= cfg->timeout_us) {
@@ -163,6 +178,8 @@ char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
     char *error = find_patiently(cfg, options, &facts, &own);
     if (!error) {
         options->join.is_founder = own.is_founder;
+        urls_deinit(&options->join.other_hosts);
+        urls_copy(&options->join.other_hosts, &own.other_hosts);
         options_set_advertised(options, &own.peer_urls, &own.client_urls);
         log_result(cfg->log, &own);
     }
@@ -170,4 +187,14 @@ char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
     urls_deinit(&facts.key_urls);
     urls_deinit(&facts.last_urls);
     return error;
+}
+
+char *own_address_check_founder(const options_t *options)
+{
+    resolver_t *resolver = resolver_new(NULL, NULL);
+    const own_facts_t facts = {
+        .names = resolver_names(resolver), .is_local = is_local, .is_reachable = is_reachable};
+    char *obstacle = own_address_check_unique(options, &facts);
+    resolver_destroy(&resolver);
+    return obstacle;
 }

@@ -17,6 +17,8 @@ typedef struct {
     uint64_t timeout_us; /* the longest wait for DNS records; 0 = no limit */
 } own_address_cfg_t;
 
-/* Sets the advertised URLs and join.is_founder in `options`. Returns NULL, or an error that the caller frees. */
+/* Sets the advertised URLs, join.is_founder and join.other_hosts. Returns NULL, or an error that the caller frees. */
 char *own_address_apply(const own_address_cfg_t *cfg, options_t *options)
     __attribute__((warn_unused_result));
+/* Runs own_address_check_unique on the present DNS records. */
+char *own_address_check_founder(const options_t *options) __attribute__((warn_unused_result));

@@ -67,7 +67,8 @@ static char *check_former_self(const options_t *options, const wal_recovered_t *
         voters += !member->learner;
     }
     /* The cluster may have grown in the part of the log that is damaged. */
-    bool may_have_grown = former->damaged_sequence != 0 && options->join.founders.count > 1;
+    bool may_have_grown = former->damaged_sequence != 0 &&
+                          (options->join.founders.count > 1 || options->join.expected > 1);
     char *obstacle = NULL;
     if (own && own->is_managed && strcmp(own->name, options->name) != 0) {
         obstacle = xasprintf("the log belongs to another member (%s); check --name, --data-dir and "

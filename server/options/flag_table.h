@@ -52,7 +52,8 @@
     X(RAFT_WRITE, "raft-write-timeout", DURATION, "5s", INERT, MEMBER, false, "peer connections use ZeroMQ, which has no such timeout", "Write timeout of peer connections.") \
     X(FEATURE_GATES, "feature-gates", GATES, "", RULE, MEMBER, true, "", "Feature gates, as A=true,B=false. CompactHashCheck, InitialCorruptCheck and LeaseCheckpoint take effect; gates that tune etcd's internals only log a warning.") \
     \
-    X(JOIN, "join", STRING, "", RULE, CLUSTERING, true, "", "List of the cluster's founders, each as [NAME=]HOST[:PORT] or as a URL; the same on every member. Members then form, join and repair the cluster automatically.") \
+    X(JOIN, "join", STRING, "", RULE, CLUSTERING, true, "", "List of the cluster's founders, each as [NAME=]HOST[:PORT] or as a URL; the same on every member. May be repeated. Members then form, join and repair the cluster automatically.") \
+    X(BOOTSTRAP_EXPECT, "bootstrap-expect", UINT, "0", RULE, CLUSTERING, true, "", "Number of founders, if --join is one DNS name for all of them.") \
     X(REPLICA, "replica", BOOL, "false", RULE, CLUSTERING, true, "", "With --join: run as a read replica, which never votes.") \
     X(OPEN_JOIN, "allow-open-join", BOOL, "false", RULE, CLUSTERING, true, "", "With --join: let any process that can reach the peer port join, without peer TLS or CURVE.") \
     X(ADVERTISE_PEER, "initial-advertise-peer-urls", URLS, "http://localhost:2380", ON, CLUSTERING, true, "", "List of this member's peer URLs to advertise to the rest of the cluster.") \

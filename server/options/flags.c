@@ -9,6 +9,7 @@
 #include "base/go_value.h"
 #include "base/confusable.h"
 #include "base/xalloc.h"
+#include "server/options/founders.h"
 #include "server/options/gates.h"
 
 static const flag_info_t table[] = {
@@ -51,6 +52,8 @@ char *flag_env_name(flag_t flag, const char *prefix)
 void flag_set_reset(flag_set_t *self, flag_t flag)
 {
     urls_deinit(&self->values[flag].urls);
+    free(self->values[flag].all);
+    self->values[flag].all = NULL;
     char *error = flag_set_put(self, flag, table[flag].initial);
     assert(!error);
     self->values[flag].is_set = false;
@@ -68,6 +71,7 @@ void flag_set_deinit(flag_set_t *self)
 {
     for (unsigned i = 0; i < FLAG_COUNT; i++) {
         free(self->values[i].text);
+        free(self->values[i].all);
         urls_deinit(&self->values[i].urls);
     }
     *self = (flag_set_t){0};
@@ -213,6 +217,9 @@ char *flag_set_put(flag_set_t *self, flag_t flag, const char *text)
                     : xstrdup("invalid value");
         break;
     case FLAG_TYPE_GATES: error = gates_check(text); break;
+    }
+    if (flag == FLAG_JOIN && *text) {
+        founders_append(&value->all, text);
     }
     if (!error) {
         free(value->text);

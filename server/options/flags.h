@@ -71,6 +71,7 @@ typedef struct {
     uint64_t number; /* UINT, UINT32 */
     int64_t integer; /* INT, DURATION */
     urls_t urls;     /* URLS */
+    char *all;       /* --join: the entries of every occurrence; NULL if there are none */
 } flag_value_t;
 
 typedef struct {

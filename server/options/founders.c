@@ -199,6 +199,38 @@ void founders_deinit(urls_t *urls, char ***names_p)
     urls_deinit(urls);
 }
 
+void founders_append(char **list_p, const char *text)
+{
+    char *before = *list_p ? xasprintf(",%s,", *list_p) : xstrdup("");
+    buf_t list = {0};
+    buf_text(&list, *list_p ? *list_p : "");
+    const char *separator = *list_p ? "," : "";
+    char *copy = xstrdup(text);
+    for (char *rest = copy; rest; separator = ",") {
+        const char *item = trim(strsep(&rest, ","));
+        char *delimited = xasprintf(",%s,", item);
+        if (!strstr(before, delimited)) {
+            buf_printf(&list, "%s%s", separator, item);
+        }
+        free(delimited);
+    }
+    free(copy);
+    free(before);
+    free(*list_p);
+    *list_p = buf_take_text(&list);
+}
+
+void founders_add_host(urls_t *urls, const url_t *model, const char *host)
+{
+    char *before = urls_text(urls);
+    char *url = founders_format_url(model->scheme, host, model->port);
+    char *list = xasprintf("%s%s%s", before, *before ? "," : "", url);
+    free(urls_parse(urls, list));
+    free(list);
+    free(url);
+    free(before);
+}
+
 /* ---- names ---- */
 
 static bool is_first_label(const char *label, const char *host)

@@ -11,6 +11,8 @@ enum { FOUNDERS_DEFAULT_PORT = 2380 };
 char *founders_parse(const char *text, const char *scheme, urls_t *urls, char ***names_p)
     __attribute__((warn_unused_result));
 void founders_deinit(urls_t *urls, char ***names_p);
+/* Adds the entries of `text` to *list_p, which is NULL or allocated, unless it already had them. */
+void founders_append(char **list_p, const char *text);
 
 /* Returns the only founder whose entry has this name, or NULL. An entry has the name before its "=", if there is one.
  * Otherwise it has the name of its host, where either of the two may be shortened to its first DNS label. */
@@ -20,3 +22,5 @@ const url_t *founders_find_name(const urls_t *urls, char *const *names, const ch
 bool founders_is_host_name(const char *text);
 /* Returns SCHEME://HOST:PORT, with brackets around an IPv6 address. The caller frees it. */
 char *founders_format_url(const char *scheme, const char *host, const char *port);
+/* Adds the URL that has this host, and the scheme and port of `model`. Does nothing if the list is full. */
+void founders_add_host(urls_t *urls, const url_t *model, const char *host);

@@ -51,6 +51,7 @@ void options_deinit(options_t *self)
     options_deinit_tls(&self->client_tls);
     options_deinit_tls(&self->peer_tls);
     founders_deinit(&self->join.founders, &self->join.names);
+    urls_deinit(&self->join.other_hosts);
     options_deinit_auth(&self->auth);
     urls_deinit(&self->listen_peer);
     urls_deinit(&self->listen_client);

@@ -57,6 +57,11 @@ typedef struct {
 typedef struct {
     urls_t founders; /* one peer URL for each founder, sorted; empty without --join */
     char **names;    /* for each of them, the NAME in its entry, or "" */
+    /* --bootstrap-expect if `founders` is one DNS name for all of them, and otherwise 0. */
+    uint32_t expected;
+    /* With `expected`: a peer URL for each address that this name had at startup, except for this member's own. Set by
+     * own_address_apply. */
+    urls_t other_hosts;
     bool is_founder; /* this member is one of them; set by own_address_apply */
     bool advertise_client_is_given;
     bool never_votes; /* --replica */

@@ -213,10 +213,25 @@ static char *check_unknown(const flag_set_t *flags, const ignored_key_t *ignored
     return NULL;
 }
 
+/* Without these founders, the member could start a cluster of its own. Consul and Nomad have the longer keys. */
+static void check_lost_founders(const ignored_key_t *ignored, options_t *options)
+{
+    static const char *const keys[] = {"join", "retry_join", "retry-join", "start_join"};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        if (*ignored->value && strcasecmp(ignored->key, keys[i]) == 0) {
+            options_refuse_new(options,
+                               xasprintf("line %zu: this %s is not read: list the founders under "
+                                         "join, at the top level of the first YAML document",
+                                         ignored->line, keys[i]));
+        }
+    }
+}
+
 char *options_check_ignored(const flag_set_t *flags, const ignored_key_t *ignored,
                             options_t *options)
 {
     key_guess_t guess;
+    check_lost_founders(ignored, options);
     return options_key_guess(ignored->section, ignored->key, &guess)
                ? check_recognized(flags, ignored, &guess, options)
                : check_unknown(flags, ignored, options);

@@ -1,10 +1,12 @@
-/* The flags --join, --replica and --allow-open-join, and the defaults that --join changes. */
+/* The flags --join, --bootstrap-expect, --replica and --allow-open-join, and the defaults that --join changes. */
 #include <assert.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/utf8.h"
 #include "base/xalloc.h"
+#include "messages/limits.h"
 #include "server/options/founders.h"
 #include "server/options/options_steps.h"
 
@@ -65,18 +67,68 @@ static char *default_peer_listener(flag_set_t *flags, const join_options_t *join
     return NULL;
 }
 
+/* Earlier versions read only the last --join, so a member that has data still starts if only that one is valid. */
+static char *read_founders(const flag_set_t *flags, options_t *self)
+{
+    const flag_value_t *value = &flags->values[FLAG_JOIN];
+    join_options_t *join = &self->join;
+    char *reason = founders_parse(value->all, peer_scheme(flags), &join->founders, &join->names);
+    if (!reason) {
+        return NULL;
+    }
+    char *error = xasprintf("--join: %s", reason);
+    free(reason);
+    reason = founders_parse(value->text, peer_scheme(flags), &join->founders, &join->names);
+    if (reason) {
+        free(reason);
+        return error;
+    }
+    options_warn(self, FLAG_JOIN,
+                 "is repeated, and its values do not form a valid list; correct them, or this "
+                 "member cannot replace itself if it loses its data");
+    options_refuse_new(self, error);
+    return NULL;
+}
+
+static char *read_expected(const flag_set_t *flags, join_options_t *join)
+{
+    uint64_t expected = flags->values[FLAG_BOOTSTRAP_EXPECT].number;
+    struct in6_addr address;
+    if (expected > LIMIT_MEMBERS) {
+        return xasprintf("--bootstrap-expect must be at most %d", LIMIT_MEMBERS);
+    }
+    if (join->founders.count == 1 && !*join->names[0] &&
+        !host_parse_address(join->founders.items[0].host, &address)) {
+        join->expected = (uint32_t)expected;
+    } else if (expected != 0 && expected != join->founders.count) {
+        return xasprintf(
+            "--bootstrap-expect is %" PRIu64
+            ", but --join lists %zu: list every founder, or one DNS name for all of them",
+            expected, join->founders.count);
+    }
+    return NULL;
+}
+
+static char *check_without_join(const flag_set_t *flags, options_t *self)
+{
+    if (flags->values[FLAG_JOIN].all) {
+        options_refuse_new(self, xstrdup("--join is repeated, and its last value is empty"));
+    }
+    flag_t flag = flags->values[FLAG_BOOTSTRAP_EXPECT].number
+                      ? FLAG_BOOTSTRAP_EXPECT
+                      : first_on(flags, (flag_t[]){FLAG_REPLICA, FLAG_OPEN_JOIN, FLAG_COUNT});
+    return flag == FLAG_COUNT ? NULL : xasprintf("--%s requires --join", flag_info(flag)->name);
+}
+
 char *options_prepare_join(flag_set_t *flags, options_t *self)
 {
     join_options_t *join = &self->join;
     if (!is_on(flags, FLAG_JOIN)) {
-        flag_t flag = first_on(flags, (flag_t[]){FLAG_REPLICA, FLAG_OPEN_JOIN, FLAG_COUNT});
-        return flag == FLAG_COUNT ? NULL : xasprintf("--%s requires --join", flag_info(flag)->name);
+        return check_without_join(flags, self);
     }
-    char *reason = founders_parse(flags->values[FLAG_JOIN].text, peer_scheme(flags),
-                                  &join->founders, &join->names);
-    if (reason) {
-        char *error = xasprintf("--join: %s", reason);
-        free(reason);
+    char *error = read_founders(flags, self);
+    error = error ? error : read_expected(flags, join);
+    if (error) {
         return error;
     }
     join->never_votes = is_on(flags, FLAG_REPLICA);
@@ -92,7 +144,7 @@ char *options_prepare_join(flag_set_t *flags, options_t *self)
         /* A member that adopts --join, or gets a new host name, must still find its data. */
         set_default(flags, FLAG_DATA_DIR, "default.etcd");
     }
-    char *error = default_peer_listener(flags, join);
+    error = default_peer_listener(flags, join);
     if (error) {
         return error;
     }
@@ -214,7 +266,7 @@ char *options_check_join(const flag_set_t *flags, options_t *self)
     if (!error && !utf8_is_valid(slice_str(self->name))) {
         error = xstrdup("--join requires a --name that is valid UTF-8");
     }
-    if (!error && join->never_votes &&
+    if (!error && join->never_votes && !join->expected &&
         founders_find_name(&join->founders, join->names, self->name)) {
         error = xstrdup(REPLICA_IS_FOUNDER);
     }

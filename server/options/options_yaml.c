@@ -264,7 +264,7 @@ static void on_ignored(config_reader_t *self, const char *section, const char *k
 static bool is_overridden(config_reader_t *self, flag_t flag, bool is_exact)
 {
     key_spelling_t before = self->given[flag];
-    if (before == GIVEN && !is_exact) {
+    if (before == GIVEN && !is_exact && flag != FLAG_JOIN) {
         return true;
     }
     self->given[flag] = is_exact ? GIVEN : GIVEN_IN_OTHER_CASE;
@@ -350,7 +350,7 @@ static void on_value(config_reader_t *self, const char *section, const char *key
         return;
     }
     drop_if_merged(self, flag);
-    if (self->given[flag] != GIVEN_NOT) {
+    if (self->given[flag] != GIVEN_NOT && flag != FLAG_JOIN) {
         note_key(self, "duplicate key in configuration file", section, key);
     }
     const flag_value_t *value = &self->flags->values[flag];

@@ -95,12 +95,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     char *error = urls_parse(&own, "http://a:1");
     error = error ? error : urls_parse(&founders, "http://a:1,http://b:1");
     assert(!error);
-    joiner_mode_t mode = input_byte(&input) % 3;
+    uint8_t flags = input_byte(&input);
+    joiner_mode_t mode = flags % 3;
     slice_t stored = input_bytes(&input, 255);
     const joiner_cfg_t cfg = {.mode = mode,
                               .name = "a",
                               .peer_urls = &own,
                               .founders = &founders,
+                              .expected = flags >> 6,
                               .is_founder = true,
                               .incarnation = 1,
                               .election_timeout_us = 1000000,
@@ -113,6 +115,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint64_t round = 0;
     joiner_t *joiner = joiner_new(&cfg, now_us);
     while (drain(joiner, now_us, &round) && input.len > 0) {
+        if (cfg.expected) {
+            joiner_on_hosts(joiner, input.len % 8 ? &founders : &own, now_us);
+        }
         feed(joiner, round, &now_us, &input);
     }
     joiner_destroy(&joiner);

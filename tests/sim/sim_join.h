@@ -4,6 +4,7 @@
  *   sim_join_rules.c      the safety rules of docs/internals/joining.md
  *   sim_join_faults.c     random layouts, faults and operator commands, in addition to those of the nemesis
  *   sim_join_scenarios.c  directed scenarios
+ *   sim_join_founding.c   more of them, about founding
  *   sim_join_finish.c     what must hold once all faults are healed
  *
  * A slot of sim->members is a machine with a fixed name. Its member_t exists while the machine has a usable log, and
@@ -36,7 +37,8 @@ typedef struct {
     /* The process: */
     joiner_t *joiner; /* it registers if the member is up */
     uint64_t incarnation, timer_at_us, leader_seen_us;
-    bool was_refused; /* the last process exited with FAIL */
+    unsigned unseen_records; /* one bit for each machine that its DNS answer lacks */
+    bool was_refused;        /* the last process exited with FAIL */
 
     /* For the rules: */
     bytes_t *configuration, *previous_configuration; /* the newest two in the member's log */
@@ -47,7 +49,8 @@ typedef struct {
 struct join_world {
     machine_t machines[SIM_MEMBERS_MAX];
     size_t count, founder_count; /* the founders come first */
-    bool has_aliases; /* --join has stable names, and founders advertise other addresses */
+    bool has_aliases;  /* --join has stable names, and founders advertise other addresses */
+    uint32_t expected; /* --bootstrap-expect; unless 0, --join is one name for all founders */
     unsigned last_address;
     uint32_t crash_permille; /* the chance of each fault at a critical moment */
     bool is_reckless;        /* wipes may destroy the quorum */
@@ -119,6 +122,13 @@ void join_partition(sim_t *sim, unsigned side);
 void operator_set_voters(sim_t *sim, uint32_t voters);
 void operator_remove(sim_t *sim, uint64_t id);
 void operator_add(member_t *member, bool is_learner);
+
+/* ---- sim_join_founding.c ---- */
+
+void founder_restarts(sim_t *sim, member_t *m);
+void one_name_appears(sim_t *sim, member_t *m);
+void one_name_partitioned(sim_t *sim, member_t *m);
+void one_name_moves(sim_t *sim, member_t *m);
 
 /* ---- sim_join_finish.c ---- */
 

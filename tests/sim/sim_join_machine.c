@@ -66,7 +66,8 @@ static void read_flags(const member_t *member, urls_t *own, join_options_t *join
         buf_printf(&list, "%s%s", i ? "," : "", url);
     }
     char *text = buf_take_text(&list);
-    parse_urls(&join->founders, text);
+    parse_urls(&join->founders, world->expected ? "http://h0:2380" : text);
+    join->expected = world->expected;
     free(text);
     join->is_founder = member->slot < world->founder_count;
     join->never_votes = machine->never_votes;
@@ -146,6 +147,7 @@ static void start_joiner(member_t *member)
     joiner_cfg_t cfg = {.name = machine->name,
                         .peer_urls = &own,
                         .founders = &join.founders,
+                        .expected = join.expected,
                         .is_founder = join.is_founder,
                         .never_votes = join.never_votes,
                         .seed = prng_next(&sim->prng),
@@ -272,6 +274,22 @@ static void write_durably(member_t *member, const joiner_action_t *action)
     }
 }
 
+static void look_up_hosts(const member_t *member)
+{
+    const join_world_t *world = member->sim->join;
+    const machine_t *machine = machine_of(member);
+    char texts[SIM_MEMBERS_MAX][MACHINE_URL_BYTES];
+    url_t items[SIM_MEMBERS_MAX];
+    urls_t hosts = {.items = items};
+    for (size_t i = 0; i < world->founder_count; i++) {
+        if (!(machine->unseen_records >> i & 1)) {
+            machine_url(&world->machines[i], texts[i]);
+            items[hosts.count++] = (url_t){.text = texts[i]};
+        }
+    }
+    joiner_on_hosts(machine->joiner, &hosts, member->sim->now_us);
+}
+
 static void run_joiner(member_t *member)
 {
     static const char *const names[] = {"SEND",          "SAVE_PROMISE", "DROP_PROMISE",
@@ -279,6 +297,9 @@ static void run_joiner(member_t *member)
                                         "JOIN",          "REGISTERED",   "FAIL"};
     sim_t *sim = member->sim;
     machine_t *machine = machine_of(member);
+    if (machine->joiner && sim->join->expected) {
+        look_up_hosts(member);
+    }
     joiner_action_t action;
     while (machine->joiner && joiner_next(machine->joiner, sim->now_us, &action)) {
         if (action.kind == JOINER_SEND) {

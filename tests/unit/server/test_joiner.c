@@ -35,7 +35,7 @@ static struct {
     Quoral__JoinRequest *request;        /* the latest one */
     bytes_t *promise, *evidence, *result;
     joiner_action_t last; /* the action that ended the joiner */
-    bool is_done;
+    bool is_done, answers_ipv6;
     char *text;
     unsigned logs, sends_to_d;
 } t;
@@ -122,6 +122,13 @@ static void on_send(const joiner_action_t *action)
     t.request = join_request_decode(bytes_slice(action->bytes));
     assert_non_null(t.request);
     size_t at = (size_t)(action->url[strlen("http://")] - 'a');
+    if (action->url[strlen("http://")] == '[' && t.answers_ipv6) {
+        size_t host = (size_t)(action->url[strlen("http://[::")] - 'a');
+        bytes_t *reply = host ? encode_reply(host, t.request->round)
+                              : joiner_answer(t.joiner, bytes_slice(action->bytes));
+        joiner_on_reply(t.joiner, action->url, bytes_slice(reply));
+        bytes_unref(&reply);
+    }
     t.sends_to_d += at == 3;
     if (at < 4 && t.replies[at].member_id) {
         reply_from(at, t.request->round);
@@ -464,6 +471,72 @@ TEST(damaged_evidence_still_prevents_founding)
         start();
         assert_int_equal(own_state().state, STATE(SURVIVOR));
     }
+}
+
+/* ---- one name for all founders ---- */
+
+static void start_with_one_name(void)
+{
+    static char url[] = "http://z:1";
+    static char *list[] = {url};
+    assert_null(urls_parse(&t.founders, url));
+    for (size_t i = 0; i < 4; i++) {
+        t.replies[i].founders = list;
+        t.replies[i].n_founders = 1;
+        t.replies[i].expected = t.cfg.expected = 3;
+    }
+    start();
+}
+
+static void publish(const char *list)
+{
+    urls_t hosts = {0};
+    assert_null(urls_parse(&hosts, list));
+    joiner_on_hosts(t.joiner, &hosts, t.now_us);
+    urls_deinit(&hosts);
+}
+
+TEST(one_name_needs_enough_founders_and_an_answer_from_every_host)
+{
+    start_with_one_name();
+    expect_waiting("z leads to 0 of the 3");
+    publish("http://a:1,http://b:1,http://c:1,http://d:1");
+    expect_waiting("no answer from http://d:1;");
+    publish("http://a:1,http://b:1,http://c:1");
+    t.replies[2].never_votes = true;
+    expect_waiting("z leads to 2 of the 3");
+    set_state(2, STATE(SURVIVOR), 0);
+    expect_waiting("http://c:1 does not found");
+    set_state(2, STATE(EMPTY), 0);
+    t.replies[2].never_votes = false;
+    t.replies[2].expected = 2;
+    expect_waiting("different --bootstrap-expect (2)");
+    assert_null(t.promise);
+    t.replies[2].expected = 3;
+    poll(MANY_POLLS);
+    assert_non_null(t.promise);
+}
+
+TEST(a_dual_stack_host_counts_once_and_may_listen_in_one_family)
+{
+    start_with_one_name();
+    t.answers_ipv6 = true;
+    publish("http://a:1,http://b:1,http://[::a]:1,http://[::b]:1");
+    expect_waiting("z leads to 2 of the 3");
+    t.answers_ipv6 = false;
+    publish("http://a:1,http://b:1,http://c:1,http://[::a]:1,http://[::b]:1,http://[::c]:1");
+    poll(MANY_POLLS);
+    assert_non_null(t.promise);
+}
+
+TEST(a_promise_is_completed_by_a_host_that_has_left_dns)
+{
+    start_with_one_name();
+    publish("http://a:1,http://b:1,http://c:1");
+    poll(MANY_POLLS);
+    publish("http://a:1");
+    set_state(1, STATE(MEMBER), own_state().cluster_id);
+    expect_end(JOINER_FOUND);
 }
 
 /* ---- applying ---- */

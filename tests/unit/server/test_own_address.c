@@ -50,6 +50,10 @@ TEST(conflicting_flags_are_refused)
     static const char *const cases[][2] = {
         {"--replica", "--replica requires --join"},
         {OPEN, "--allow-open-join requires --join"},
+        {"--bootstrap-expect=3", "--bootstrap-expect requires --join"},
+        {OPEN "--join=a --bootstrap-expect=4294967297", "at most 64"},
+        {OPEN "--join=a,b --bootstrap-expect=3", "but --join lists 2"},
+        {OPEN "--join=10.0.0.1 --bootstrap-expect=3", "but --join lists 1"},
         {OPEN "--join=a,a", "listed twice"},
         {OPEN "--join=a:2379,b:2379", "2379 is the client port"},
         {OPEN "--join=a,box --replica", "lists this member as a founder"},
@@ -80,9 +84,14 @@ TEST(conflicting_flags_are_refused)
 
 TEST(bootstrap_flags_stop_only_a_member_without_data)
 {
-    static const char *const flags[] = {"--initial-cluster=a=http://a:2380", "--discovery-srv=x",
-                                        "--initial-cluster-state=new", "--initial-cluster-token=t",
-                                        "--force-new-cluster"};
+    static const char *const flags[] = {"--initial-cluster=a=http://a:2380",
+                                        "--discovery-srv=x",
+                                        "--initial-cluster-state=new",
+                                        "--initial-cluster-token=t",
+                                        "--force-new-cluster",
+                                        "--join=a:2380",
+                                        "--join=? --join=b",
+                                        "--join= --allow-open-join=false"};
     for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
         options_t options;
         char *line = xasprintf(OPEN "--join=a %s", flags[i]);
@@ -121,9 +130,11 @@ TEST(join_changes_the_defaults)
 
 TEST(the_founders_can_be_in_a_variable_or_a_file)
 {
-    static const char *const files[] = {"join: a,b\nallow-open-join: true\nreplica: true\n",
-                                        "join: [a, b]\nallow-open-join: true\nreplica: true\n",
-                                        NULL};
+    static const char *const files[] = {
+        "join: a,b\nallow-open-join: true\nreplica: true\n",
+        "join: [a, b]\nallow-open-join: true\nreplica: true\n",
+        "join: a\nallow-open-join: true\nreplica: true\nJoin: [b]\n",
+        "<<: {join: c}\njoin: a\njoin: b\nallow-open-join: true\nreplica: true\n", NULL};
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
         options_t options;
         config_text = files[i];
@@ -135,12 +146,41 @@ TEST(the_founders_can_be_in_a_variable_or_a_file)
     }
 }
 
+TEST(repeated_lists_add_up_to_their_union)
+{
+    static const char *const lists[] = {"", "a", "ab", "ab,a", "b", "a,b", "b,ab", "b,a,ab"};
+    for (unsigned first = 0; first < 8; first++) {
+        for (unsigned second = 1; second < 8; second++) {
+            options_t options;
+            char *line = xasprintf(OPEN "--join=%s --join=%s", lists[first], lists[second]);
+            assert_null(parse(line, NULL, &options));
+            assert_null(options.refuses_new);
+            assert_int_equal(options.join.founders.count, __builtin_popcount(first | second));
+            options_deinit(&options);
+            free(line);
+        }
+    }
+}
+
+TEST(founders_that_are_not_read_stop_a_member_without_data)
+{
+    static const char *const files[] = {"name: a\n---\njoin: b\n", "name: a\nretry_join: [a, b]\n"};
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        options_t options;
+        config_text = files[i];
+        assert_null(parse("--config-file=f", NULL, &options));
+        assert_non_null(options.refuses_new);
+        options_deinit(&options);
+    }
+}
+
 /* ---- addresses ---- */
 
-/* The machine has the address 10.0.0.9. Lists of hosts have a space before and after each. */
+/* The machine has the addresses 10.0.0.9 and 192.*. Lists of hosts have a space before and after each. */
 typedef struct {
     const char *flags;
     const char *here, *elsewhere; /* names that resolve to this machine, and to another one */
+    const char *second;           /* another address of the names in `here` */
     const char *certified;
     const char *key_url, *last_url;
     bool was_founder;
@@ -162,6 +202,12 @@ static host_addresses_t look_up(void *context, const char *host)
 {
     const address_case_t *machine = context;
     bool is_here = lists(machine->here, host);
+    static struct in6_addr pair[2];
+    if (is_here && machine->second) {
+        assert_true(host_parse_address(machine->second, &pair[0]));
+        pair[1] = own_ip;
+        return (host_addresses_t){.items = pair, .count = 2};
+    }
     return (host_addresses_t){.items = is_here ? &own_ip : &other_ip,
                               .count = is_here || lists(machine->elsewhere, host)};
 }
@@ -169,7 +215,7 @@ static host_addresses_t look_up(void *context, const char *host)
 static bool is_local(void *context, const struct in6_addr *address)
 {
     (void)context;
-    return IN6_ARE_ADDR_EQUAL(address, &own_ip);
+    return IN6_ARE_ADDR_EQUAL(address, &own_ip) || address->s6_addr[12] == 192;
 }
 
 static bool find_source(void *context, const struct in6_addr *target, struct in6_addr *source)
@@ -187,6 +233,13 @@ static bool is_certified(void *context, const char *path, const char *host)
     return lists(machine->certified, host);
 }
 
+static bool is_reachable(void *context, const char *url, const char *address)
+{
+    (void)context;
+    (void)url;
+    return strcmp(address, "10.0.0.1") == 0;
+}
+
 static void check_case(address_case_t machine)
 {
     static const char *const certainties[] = {"", " may have a name", " may be a founder",
@@ -197,12 +250,14 @@ static void check_case(address_case_t machine)
                          .is_local = is_local,
                          .find_source = find_source,
                          .is_certified = is_certified,
+                         .is_reachable = is_reachable,
                          .context = &machine,
                          .was_founder = machine.was_founder};
     assert_null(machine.key_url ? urls_parse(&facts.key_urls, machine.key_url) : NULL);
     assert_null(machine.last_url ? urls_parse(&facts.last_urls, machine.last_url) : NULL);
     own_address_t own;
     char *text = own_address_find(&options, &facts, &own);
+    text = text ? text : own_address_check_unique(&options, &facts);
     if (!text) {
         char *peer = urls_text(&own.peer_urls);
         char *client = urls_text(&own.client_urls);
@@ -286,4 +341,29 @@ TEST(a_member_with_data_needs_no_dns)
           .expected = "other http://q-3.q:2380;");
     CHECK(OPEN "--join=10.0.0.1", .elsewhere = " old ", .last_url = "http://old:2380",
           .expected = "other http://10.0.0.9:2380;");
+}
+
+TEST(a_name_for_several_hosts_is_not_one_founder)
+{
+    CHECK(OPEN "--join=a,b", .here = " b ", .second = "10.0.0.2", .expected = "founder http://b:");
+    CHECK(OPEN "--join=a", .here = " a ", .second = "10.0.0.2", .expected = "several hosts");
+    CHECK(OPEN "--join=a,b", .here = " b ", .second = "10.0.0.1", .expected = "several hosts");
+    CHECK(OPEN "--join=a", .here = " a ", .second = "fd00::9", .expected = "founder http://a:");
+    CHECK(OPEN "--join=a", .here = " a ", .second = "192.0.2.9", .expected = "founder http://a:");
+}
+
+#define ONE_NAME "--join=box --bootstrap-expect=3 "
+
+TEST(with_one_name_for_all_a_member_advertises_its_address)
+{
+    CHECK(OPEN ONE_NAME, .here = " box ", .second = "10.0.0.1", .last_url = "http://box:2380",
+          .expected = "founder http://10.0.0.9:2380;");
+    CHECK(OPEN ONE_NAME "--replica", .here = " box ", .expected = "other http://10.0.0.9:2380;");
+    CHECK(OPEN ONE_NAME, .elsewhere = " box ", .expected = "may be a founder");
+    CHECK(OPEN ONE_NAME "--initial-advertise-peer-urls=http://box:2380",
+          .expected = "stands for all founders");
+    CHECK(PEER_TLS ONE_NAME, .here = " box ", .certified = " box ",
+          .expected = "certificate is not valid");
+    CHECK(CURVE ONE_NAME, .here = " box ", .key_url = "http://x:2380",
+          .expected = "CURVE key is not valid");
 }
