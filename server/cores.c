@@ -343,6 +343,7 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const by
                         .configuration_index = index,
                         .configuration_is_committed = index <= cfg->log->commit,
                         .urls = urls,
+                        .joins_by_one_name = cfg->options->join.expected != 0,
                         .are_urls_given = cfg->options->advertise_peer_is_given,
                         .name = cfg->options->name,
                         .named_urls = named_urls,

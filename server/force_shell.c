@@ -40,7 +40,8 @@ static size_t ask_members(const node_join_cfg_t *cfg, uint64_t cluster_id, slice
 {
     Quoral__Configuration *configuration = join_configuration_decode(encoded);
     size_t members = configuration && configuration->n_members > 1 ? configuration->n_members : 0;
-    const urls_t *founders = &cfg->options->join.founders;
+    const join_options_t *join = &cfg->options->join;
+    const urls_t *founders = join->expected ? &join->other_hosts : &join->founders;
     const char *urls[LIMIT_JOIN_URLS];
     size_t count = 0;
     for (size_t i = 0; members > 0 && i < founders->count && count < LIMIT_JOIN_URLS; i++) {

@@ -22,7 +22,9 @@ bytes_t *named_peers(const options_t *options)
 {
     buf_t list = {0};
     const join_options_t *join = &options->join;
-    if (join->founders.count > (join->is_founder ? 1 : 0)) {
+    if (join->expected) {
+        append_others(&list, &join->other_hosts, &options->advertise_peer);
+    } else if (join->founders.count > (join->is_founder ? 1 : 0)) {
         append_others(&list, &join->founders, &options->advertise_peer);
     }
     bootstrap_t bootstrap = {0};

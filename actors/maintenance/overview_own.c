@@ -91,7 +91,8 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
 {
     if (self->overview.role.leader == 0 && !self->conflict.own) {
         put_problem(out, slice_str("no leader"),
-                    "A majority of the voters must be running and able to reach each other.");
+                    "A majority of the voters must be running and able to reach each other. If a "
+                    "majority has lost its data, recover from quorum loss.");
     }
     if (self->cfg.max_level) {
         buf_t what = {0};

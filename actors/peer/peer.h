@@ -38,6 +38,7 @@ typedef struct {
         *urls; /* where this member listens, until the log says so: NUL between them; borrowed */
     bool uses_join;         /* --join: `urls` stay in effect, because the log may be out of date */
     uint64_t founders_hash; /* identifies the list in --join; 0 without it */
+    bool joins_by_one_name; /* --bootstrap-expect */
     bool are_urls_given;    /* `urls` are not just the default */
     const char *name;       /* borrowed; may be NULL */
     const bytes_t *named_urls; /* of the others in --join or --initial-cluster; borrowed, or NULL */

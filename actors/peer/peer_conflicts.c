@@ -274,12 +274,23 @@ static bool compare_with_rival(peer_t *self, const peer_claim_t *claim, uint64_t
     return true;
 }
 
+/* Members that join by one name advertise IP addresses. Another deployment can use the same name and get one of those
+ * addresses, and must not stop this one. Such a conflict is only reported. */
+static bool may_be_neighbor(const peer_t *self, const peer_header_t *header)
+{
+    return self->cfg.joins_by_one_name && header->cluster_id != self->cfg.cluster_id &&
+           self->voter_count > 1 && (self->conflicts.has_leader || self->conflicts.is_serving);
+}
+
 /* Returns the sender's conflict, as far as this member can tell. */
 static conflict_t judge(peer_t *self, const peer_header_t *header, const peer_claim_t *claim,
                         uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
     if (is_rival(self, header, claim)) {
+        if (may_be_neighbor(self, header)) {
+            return CONFLICT_RIVAL;
+        }
         bool prevails = !compare_with_rival(self, claim, now_us, out) && state->is_serving;
         return prevails ? CONFLICT_RIVAL : CONFLICT_NONE;
     }

@@ -1,4 +1,5 @@
 /* The rules of docs/internals/conflicts.md, from the side of one member. The simulator runs whole accidents. */
+#include "actors/peer/peer_private.h"
 #include "base/prng.h"
 #include "messages/join_messages.h"
 #include "messages/limits.h"
@@ -156,6 +157,21 @@ TEST(another_cluster_at_a_members_fixed_address_is_a_rival)
     hear(&test, (peer_header_t){.cluster_id = CLUSTER + 1, .from = 7, .incarnation = 70}, claim, 1);
     assert_true(seen.has_others);
     core_test_end(&test);
+}
+
+TEST(a_shared_name_in_join_is_not_enough_to_stop_several_voters)
+{
+    for (int is_one_name = 0; is_one_name < 2; is_one_name++) {
+        core_test_t test = start("123", ME, 10);
+        peer_cfg_t *cfg = &((peer_t *)test.core)->cfg;
+        Quoral__PeerClaim claim = rival(3, HOUR_S);
+        cfg->founders_hash = claim.founders_hash = 5;
+        cfg->joins_by_one_name = is_one_name;
+        hear(&test, (peer_header_t){.cluster_id = CLUSTER + 1, .from = 7, .incarnation = 70}, claim, 1);
+        assert_int_equal(seen.own, is_one_name ? CONFLICT_NONE : CONFLICT_RIVAL);
+        assert_int_equal(seen.has_others, is_one_name);
+        core_test_end(&test);
+    }
 }
 
 static void answer_ping(core_test_t *test, uint64_t incarnation)
