@@ -20,7 +20,7 @@ from .operations import (Deleted, Found, Operation, Outcome, Written, delete, de
 from .pools import Pool
 from .services import Discovery, Lease, Service
 
-__version__ = "0.12.1"
+__version__ = "0.13.0"
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "Instance", "KeyValue",
     "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix", "Reason", "Service",
