@@ -27,12 +27,16 @@ typedef enum {
 /* ---- log ---- */
 typedef struct {
     uint64_t seq, term;
+    peer_vote_request_t candidate; /* the request that election is deciding on, if any */
 } msg_fence_t;
 typedef struct {
     uint64_t seq, term, last_term, last_index;
     bytes_t *configuration; /* encoded quoral.Configuration that votes are counted by */
     uint64_t configuration_index;
-} msg_position_t; /* FENCED and POS */
+    log_fingerprint_t last_fingerprint;
+    log_mark_t committed;
+    bool rejects_candidate; /* its log lacks an entry that is committed here */
+} msg_position_t;           /* FENCED and POS */
 typedef struct {
     uint64_t term;
     uint64_t member;
@@ -56,7 +60,8 @@ typedef struct {
     bool
         is_needed; /* MEMBERS: this member votes by the one before, and the newest is not committed:
                              * it may have to lead until it is (Raft dissertation section 4.2.2) */
-    bool is_in_repair; /* MEMBERS: this member should lead only if nobody else can */
+    bool is_in_repair;   /* MEMBERS: this member should lead only if nobody else can */
+    bool is_in_conflict; /* MEMBERS: this member must neither campaign nor vote */
 } msg_members_t;
 typedef struct {
     uint64_t seq, term, vote;

@@ -7,7 +7,13 @@
 static const peer_field_t vote_request_fields[] = {
     {PB_PEER_VOTE_REQUEST_LAST_TERM, NUMBER, AT(vote_request.last_term)},
     {PB_PEER_VOTE_REQUEST_LAST_INDEX, NUMBER, AT(vote_request.last_index)},
-    {PB_PEER_VOTE_REQUEST_TRANSFER, FLAG, AT(vote_request.transfer)}};
+    {PB_PEER_VOTE_REQUEST_TRANSFER, FLAG, AT(vote_request.transfer)},
+    {PB_PEER_VOTE_REQUEST_LAST_TIME_MS, NUMBER, AT(vote_request.last_fingerprint.time_ms)},
+    {PB_PEER_VOTE_REQUEST_LAST_CHECKSUM, NUMBER, AT(vote_request.last_fingerprint.checksum)},
+    {PB_PEER_VOTE_REQUEST_COMMITTED_INDEX, NUMBER, AT(vote_request.committed.index)},
+    {PB_PEER_VOTE_REQUEST_COMMITTED_TERM, NUMBER, AT(vote_request.committed.term)},
+    {PB_PEER_VOTE_REQUEST_COMMITTED_TIME_MS, NUMBER, AT(vote_request.committed.fingerprint.time_ms)},
+    {PB_PEER_VOTE_REQUEST_COMMITTED_CHECKSUM, NUMBER, AT(vote_request.committed.fingerprint.checksum)}};
 static const peer_field_t vote_fields[] = {
     {PB_PEER_VOTE_GRANTED, FLAG, AT(vote.granted)}};
 static const peer_field_t append_fields[] = {
@@ -15,7 +21,13 @@ static const peer_field_t append_fields[] = {
     {PB_PEER_APPEND_PREV_TERM, NUMBER, AT(append.prev_term)},
     {PB_PEER_APPEND_COMMIT, NUMBER, AT(append.commit)},
     {PB_PEER_APPEND_ROUND, NUMBER, AT(append.round)},
-    {PB_PEER_APPEND_ENTRIES, ENTRIES, AT(append.entries)}};
+    {PB_PEER_APPEND_ENTRIES, ENTRIES, AT(append.entries)},
+    {PB_PEER_APPEND_PREV_TIME_MS, NUMBER, AT(append.prev_fingerprint.time_ms)},
+    {PB_PEER_APPEND_PREV_CHECKSUM, NUMBER, AT(append.prev_fingerprint.checksum)},
+    {PB_PEER_APPEND_COMMITTED_INDEX, NUMBER, AT(append.committed.index)},
+    {PB_PEER_APPEND_COMMITTED_TERM, NUMBER, AT(append.committed.term)},
+    {PB_PEER_APPEND_COMMITTED_TIME_MS, NUMBER, AT(append.committed.fingerprint.time_ms)},
+    {PB_PEER_APPEND_COMMITTED_CHECKSUM, NUMBER, AT(append.committed.fingerprint.checksum)}};
 static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_OK, FLAG, AT(append_ack.ok)},
     {PB_PEER_APPEND_ACK_INDEX, NUMBER, AT(append_ack.index)},
@@ -32,7 +44,11 @@ static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_SLOW, FLAG, AT(append_ack.condition.is_slow)},
     {PB_PEER_APPEND_ACK_WANTS_UNREADY, FLAG, AT(append_ack.condition.wants_unready)},
     {PB_PEER_APPEND_ACK_UNREADY, FLAG, AT(append_ack.condition.is_unready)},
-    {PB_PEER_APPEND_ACK_UNREACHABLE_VOTERS, NUMBER, AT(append_ack.condition.unreachable_voters)}};
+    {PB_PEER_APPEND_ACK_UNREACHABLE_VOTERS, NUMBER, AT(append_ack.condition.unreachable_voters)},
+    {PB_PEER_APPEND_ACK_COMMITTED_INDEX, NUMBER, AT(append_ack.committed.index)},
+    {PB_PEER_APPEND_ACK_COMMITTED_TERM, NUMBER, AT(append_ack.committed.term)},
+    {PB_PEER_APPEND_ACK_COMMITTED_TIME_MS, NUMBER, AT(append_ack.committed.fingerprint.time_ms)},
+    {PB_PEER_APPEND_ACK_COMMITTED_CHECKSUM, NUMBER, AT(append_ack.committed.fingerprint.checksum)}};
 static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMIT, NUMBER, AT(heartbeat.commit)},
     {PB_PEER_HEARTBEAT_ROUND, NUMBER, AT(heartbeat.round)},
@@ -49,7 +65,12 @@ static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_TYPICAL_SYNC_MS, NUMBER, AT(heartbeat.typical.sync_ms)},
     {PB_PEER_HEARTBEAT_TYPICAL_APPLY_MS, NUMBER, AT(heartbeat.typical.apply_ms)},
     {PB_PEER_HEARTBEAT_MAY_BE_UNREADY, FLAG, AT(heartbeat.may_be_unready)},
-    {PB_PEER_HEARTBEAT_UNREACHABLE_VOTERS, NUMBER, AT(heartbeat.condition.unreachable_voters)}};
+    {PB_PEER_HEARTBEAT_UNREACHABLE_VOTERS, NUMBER, AT(heartbeat.condition.unreachable_voters)},
+    {PB_PEER_HEARTBEAT_COMMITTED_INDEX, NUMBER, AT(heartbeat.committed.index)},
+    {PB_PEER_HEARTBEAT_COMMITTED_TERM, NUMBER, AT(heartbeat.committed.term)},
+    {PB_PEER_HEARTBEAT_COMMITTED_TIME_MS, NUMBER, AT(heartbeat.committed.fingerprint.time_ms)},
+    {PB_PEER_HEARTBEAT_COMMITTED_CHECKSUM, NUMBER, AT(heartbeat.committed.fingerprint.checksum)},
+    {PB_PEER_HEARTBEAT_HEARD_INCARNATION, NUMBER, AT(heartbeat.heard_incarnation)}};
 static const peer_field_t read_fields[] = {
     {PB_PEER_READ_ID, NUMBER, AT(read.id)},
     {PB_PEER_READ_INDEX, NUMBER, AT(read.index)},

@@ -7,6 +7,7 @@
 #include "messages/entry.h"
 #include "messages/errors.h"
 #include "messages/leader_priority.h"
+#include "messages/log_mark.h"
 
 /* X(kind, who handles it at the receiver, the feature level that a process needs to know it). Whoever says something
  * new need not ask: what a member's process does not know is not sent to it, and counted as dropped. */
@@ -59,6 +60,8 @@ typedef enum { LEASE_OP_KEEPALIVE, LEASE_OP_TIME_TO_LIVE, LEASE_OP_LIST } lease_
 typedef struct {
     uint64_t last_term, last_index; /* of the candidate's log */
     bool transfer; /* REQ_VOTE: the old leader asked for it: no waiting for its silence */
+    log_fingerprint_t last_fingerprint;
+    log_mark_t committed; /* an entry that the sender has committed */
 } peer_vote_request_t;
 typedef struct {
     bool granted;
@@ -85,6 +88,8 @@ typedef struct {
     uint64_t commit;   /* the leader's */
     uint64_t round;    /* of confirming leadership: numbered by the leader, per term (read index) */
     entries_t entries; /* follow prev_index; may be empty: a probe */
+    log_fingerprint_t prev_fingerprint;
+    log_mark_t committed; /* an entry that the sender has committed */
 } peer_append_t;
 typedef struct {
     bool ok;
@@ -97,6 +102,7 @@ typedef struct {
     uint64_t
         repair_above; /* it is being repaired: it needs a store above this index; 0 = it is not */
     peer_condition_t condition;
+    log_mark_t committed; /* an entry that the sender has committed */
 } peer_append_ack_t;
 typedef struct {
     uint64_t commit; /* HEARTBEAT: min(the leader's commit, the follower's match) */
@@ -107,6 +113,8 @@ typedef struct {
     peer_condition_t condition; /* HB_ACK */
     peer_latency_t typical;     /* HEARTBEAT: the median latency of the voters */
     bool may_be_unready;        /* HEARTBEAT: the follower may fail its readiness check */
+    log_mark_t committed;       /* an entry that the sender has committed */
+    uint64_t heard_incarnation; /* HEARTBEAT: the follower's last process to answer; 0 = unknown */
 } peer_heartbeat_t;
 typedef struct {
     uint64_t id; /* grows per sender incarnation; a repeated question has a new one */

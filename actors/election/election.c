@@ -37,6 +37,7 @@ election_t *election_new(const election_cfg_t *cfg, metrics_t *metrics)
     self->prng.state = cfg->seed;
     self->term = cfg->term;
     self->vote = cfg->vote;
+    self->is_in_conflict = cfg->is_in_conflict;
     self->deadline_us = 0;
     self->gone_us = DEADLINE_NONE;
     sm_init(&self->phase, states, IDLE);
@@ -69,7 +70,7 @@ static bool is_voter(const election_t *self)
  * still count it, and refuse their votes to anybody with a shorter log. It does not count itself. */
 bool election_may_stand(const election_t *self)
 {
-    return is_voter(self) || self->is_needed;
+    return (is_voter(self) || self->is_needed) && !self->is_in_conflict;
 }
 
 bool election_is_alone(const election_t *self)
@@ -202,10 +203,14 @@ void election_tell_replicator(election_t *self, msg_kind_t kind, outbox_t *out)
     outbox_put(out, ACTOR_REPLICATOR, &msg);
 }
 
-uint64_t election_ask_replicator(election_t *self, msg_kind_t kind, uint64_t term, outbox_t *out)
+uint64_t election_ask_replicator(election_t *self, msg_kind_t kind, uint64_t term,
+                                 const peer_vote_request_t *candidate, outbox_t *out)
 {
     msg_t *msg = msg_new(kind);
     msg->u.fence = (msg_fence_t){.seq = ++self->last_seq, .term = term};
+    if (candidate) {
+        msg->u.fence.candidate = *candidate;
+    }
     outbox_put(out, ACTOR_REPLICATOR, &msg);
     return self->last_seq;
 }
@@ -315,6 +320,7 @@ static void on_members(election_t *self, const msg_members_t *members, uint64_t 
     bool could_stand = election_may_stand(self);
     bool was_alone = election_is_alone(self);
     self->is_needed = members->is_needed;
+    self->is_in_conflict |= members->is_in_conflict;
     bool was_in_repair = self->is_in_repair;
     self->is_in_repair = members->is_in_repair;
     if (election_learn(self, members->configuration, members->index, out)) {
@@ -367,7 +373,7 @@ static void on_peer(election_t *self, const msg_peer_t *peer, uint64_t now_us, o
 {
     uint64_t member = peer->member;
     const peer_msg_t *content = peer->content;
-    if (member == 0 || member == self->cfg.member_id) {
+    if (member == 0 || member == self->cfg.member_id || self->is_in_conflict) {
         return;
     }
     switch (content->kind) {

@@ -56,8 +56,10 @@ void election_open_ballot(election_t *self, uint64_t term, const msg_position_t 
     (void)rc;
     ballot->answers = xcalloc(ballot->configuration.count, sizeof *ballot->answers);
     ballot->term = term;
-    ballot->last_term = position->last_term;
-    ballot->last_index = position->last_index;
+    ballot->request = (peer_vote_request_t){.last_term = position->last_term,
+                                            .last_index = position->last_index,
+                                            .last_fingerprint = position->last_fingerprint,
+                                            .committed = position->committed};
     record(ballot, self->cfg.member_id, ANSWER_GRANTED);
 }
 
@@ -72,9 +74,7 @@ void election_repeat_requests(election_t *self, uint64_t now_us, outbox_t *out)
         }
         peer_msg_t *request = peer_msg_new(
             self->phase.state == POLLING ? PEER_REQ_PREVOTE : PEER_REQ_VOTE, ballot->term);
-        request->u.vote_request = (peer_vote_request_t){.last_term = ballot->last_term,
-                                                        .last_index = ballot->last_index,
-                                                        .transfer = ballot->transfer};
+        request->u.vote_request = ballot->request;
         election_say(member->id, &request, out);
     }
 }
@@ -93,7 +93,7 @@ void election_start_campaign(election_t *self, outbox_t *out)
     self->leader = 0;
     if (self->cfg.pre_vote) {
         sm_move(&self->phase, QUERYING);
-        self->open_seq = election_ask_replicator(self, MSG_QUERY_POS, self->term + 1, out);
+        self->open_seq = election_ask_replicator(self, MSG_QUERY_POS, self->term + 1, NULL, out);
         self->deadline_us = DEADLINE_NONE; /* POS can't be lost */
     } else {
         fence_and_stand(self, false, out);

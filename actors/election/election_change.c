@@ -15,7 +15,7 @@ void election_begin_change(election_t *self, const change_t *change, outbox_t *o
     self->leader = 0;
     self->deadline_us = DEADLINE_NONE;
     election_announce(self, change->kind == CHANGE_STAND ? self->told.role : ROLE_FOLLOWER, out);
-    self->open_seq = election_ask_replicator(self, MSG_FENCE, change->term, out);
+    self->open_seq = election_ask_replicator(self, MSG_FENCE, change->term, &change->request, out);
 }
 
 void election_hear_term(election_t *self, uint64_t term, outbox_t *out)
@@ -44,7 +44,7 @@ static void decide(election_t *self, const msg_position_t *position)
     if (change->kind == CHANGE_STAND) {
         change->vote = self->cfg.member_id;
         election_open_ballot(self, change->term, position);
-        self->ballot.transfer = change->transfer;
+        self->ballot.request.transfer = change->transfer;
     } else if (change->kind == CHANGE_VOTE && change->vote == 0 &&
                election_log_suffices(&change->request, position)) {
         change->vote = change->member;

@@ -43,8 +43,7 @@ typedef struct {
     configuration_t configuration; /* by which it is counted */
     answer_t *answers;             /* of configuration.members */
     uint64_t term;                 /* stood for */
-    uint64_t last_term, last_index;
-    bool transfer;
+    peer_vote_request_t request;
 } ballot_t;
 
 /* A pre-vote that another member wants and for which the replicator was asked for its position. */
@@ -79,6 +78,7 @@ struct election {
     msg_role_t told;    /* the last ROLE */
     bool is_needed;     /* it may have to lead without a vote: MEMBERS */
     bool is_in_repair;  /* others should stand first: its store is read by nobody */
+    bool is_in_conflict;
     bool started, disk_stalled, stopped;
 };
 
@@ -95,8 +95,9 @@ void election_announce(election_t *self, role_t role, outbox_t *out);
 int election_learn(election_t *self, const bytes_t *configuration, uint64_t index, outbox_t *out);
 /* OPEN, LEAD, STEP_DOWN for the term that is. */
 void election_tell_replicator(election_t *self, msg_kind_t kind, outbox_t *out);
-/* FENCE, QUERY_POS; returns its number. */
-uint64_t election_ask_replicator(election_t *self, msg_kind_t kind, uint64_t term, outbox_t *out);
+/* FENCE, QUERY_POS; returns its number. `candidate` is the request to decide on, or NULL. */
+uint64_t election_ask_replicator(election_t *self, msg_kind_t kind, uint64_t term,
+                                 const peer_vote_request_t *candidate, outbox_t *out);
 void election_say(uint64_t member, peer_msg_t **content_p, outbox_t *out);
 /* Back to a follower without a leader, in the same term. */
 void election_follow(election_t *self, uint64_t now_us, outbox_t *out);

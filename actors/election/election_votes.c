@@ -21,6 +21,9 @@ static bool changes_term(const election_t *self)
 
 bool election_log_suffices(const peer_vote_request_t *request, const msg_position_t *position)
 {
+    if (position->rejects_candidate) {
+        return false;
+    }
     return request->last_term > position->last_term ||
            (request->last_term == position->last_term &&
             request->last_index >= position->last_index);
@@ -51,7 +54,8 @@ void election_on_pre_vote_request(election_t *self, uint64_t member, const peer_
         return;
     }
     self->pre_vote = (pre_vote_t){
-        .seq = election_ask_replicator(self, MSG_QUERY_POS, request->term, out),
+        .seq = election_ask_replicator(self, MSG_QUERY_POS, request->term, &request->u.vote_request,
+                                       out),
         .member = member,
         .term = request->term,
         .request = request->u.vote_request,

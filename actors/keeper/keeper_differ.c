@@ -6,6 +6,7 @@
 
 #include "actors/keeper/keeper_state.h"
 #include "store/mvcc/difference.h"
+#include "store/mvcc/mvcc_age.h"
 
 enum {
     DIFF_TIMEOUT_US = 10000000, /* time limit for the list, since the member is not serving */
@@ -32,6 +33,33 @@ bool differ_has_disk_space(keeper_t *self, outbox_t *out)
     }
     self->lacks_room = !has_space;
     return has_space;
+}
+
+/* A revision has the same timestamp on all members, so one row of each store shows whether the snapshot continues this
+ * member's history. A diverged store on either side looks the same, so the member keeps serving. */
+bool differ_finds_lost_write(keeper_t *self, outbox_t *out)
+{
+    const kv_reader_t *received = kv_latest(shared_object(self->receive.store));
+    keeper_view_t own = {0};
+    mvcc_head_t head;
+    uint64_t own_ms = 0;
+    uint64_t received_ms = 0;
+    bool is_read = self->store && view_open(&own, self->store) == 0 &&
+                   mvcc_time_of(own.reader, own.head.revision, &own_ms) == 0 &&
+                   mvcc_head(received, &head) == 0 &&
+                   mvcc_time_of(received, own.head.revision, &received_ms) == 0;
+    /* The log may have overtaken the transfer. */
+    bool is_lost = is_read && own_ms && own.head.applied_index < head.applied_index &&
+                   (head.revision < own.head.revision || (received_ms && received_ms != own_ms));
+    if (is_lost) {
+        outbox_log(out, LEVEL_ERROR,
+                   "the leader's snapshot lacks writes that this member has applied: the old store "
+                   "will be kept in member/store/<generation>.kept",
+                   LOG_FIELDS(log_u64("revision", (uint64_t)own.head.revision),
+                              log_u64("time-ms", own_ms), log_u64("generation", self->generation)));
+    }
+    view_close(&own);
+    return is_lost;
 }
 
 void differ_end(receive_t *receive)

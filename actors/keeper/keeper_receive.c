@@ -300,7 +300,14 @@ static void mended(keeper_t *self, uint64_t now_us, outbox_t *out)
     receive_t *receive = &self->receive;
     say_mended(receive, out);
     legacy_repair_destroy(&receive->mend);
-    if (self->is_in_repair) {
+    /* The snapshot replaces the WAL too, so the only copy of a lost write must be flushed first. */
+    bool has_lost_write = !self->is_in_repair && differ_finds_lost_write(self, out);
+    int rc = has_lost_write ? kv_flush(shared_object(self->store)) : 0;
+    if (rc < 0) {
+        keeper_fail(self, out, "the store cannot be flushed", shared_object(self->store), NULL);
+    } else if (rc > 0) {
+        reject(self, "discarded a received snapshot: the store could not be flushed", out);
+    } else if (self->is_in_repair || has_lost_write) {
         receive->state = RECEIVE_DIFFERING;
         differ_begin(self, now_us);
     } else {

@@ -241,6 +241,8 @@ void unverified_deinit(keeper_t *self);
 /* ---- keeper_differ.c ---- */
 /* For a store beside the one in force, which is kept. Says why not. */
 bool differ_has_disk_space(keeper_t *self, outbox_t *out);
+/* Whether the received store lacks the last write of the active one. Logs it if so. */
+bool differ_finds_lost_write(keeper_t *self, outbox_t *out);
 /* Of the received store and the one in force. */
 void differ_begin(keeper_t *self, uint64_t now_us);
 /* 0: the list is written; MVCC_MORE_WORK; < 0: the keeper is broken. */

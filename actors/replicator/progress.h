@@ -16,6 +16,7 @@
 #include "actors/replicator/standing.h"
 #include "base/slice.h"
 #include "messages/limits.h"
+#include "messages/log_mark.h"
 
 typedef enum { PROGRESS_PROBE, PROGRESS_REPLICATE, PROGRESS_SNAPSHOT } progress_state_t;
 
@@ -56,6 +57,7 @@ typedef struct {
     size_t window_head, window_count;
     size_t window_bytes;
     member_standing_t standing;
+    log_mark_t evidence; /* a committed entry that contradicts the follower's; index 0 = none */
 } progress_t;
 
 void progress_init(progress_t *self, uint64_t member, uint64_t next);

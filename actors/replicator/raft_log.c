@@ -83,6 +83,44 @@ uint64_t raft_log_last_with_term(const raft_log_t *self, uint64_t index, uint64_
     return low;
 }
 
+log_mark_t raft_log_mark(const raft_log_t *self, uint64_t index)
+{
+    enum { SEARCHED_ENTRIES = 32 }; /* below feature level 2, no entry has a timestamp */
+    log_mark_t mark = {.index = index};
+    bool is_known = raft_log_term_at(self, index, &mark.term);
+    assert(is_known);
+    (void)is_known;
+    for (uint64_t at = index; index - at < SEARCHED_ENTRIES; at--) {
+        const entry_t *entry = raft_log_at(self, at);
+        if (!entry || entry->time_ms) {
+            mark.fingerprint =
+                entry ? log_mark_of(entry, mark.fingerprint).fingerprint : self->base_fingerprint;
+            break;
+        }
+    }
+    return mark;
+}
+
+log_mark_t raft_log_find_contradiction(const raft_log_t *self, uint64_t until, log_mark_t other)
+{
+    const log_mark_t none = {0};
+    uint64_t nearest = other.index > self->base_index ? other.index : self->base_index;
+    log_mark_t own = raft_log_mark(self, nearest < until ? nearest : until);
+    if (log_marks_contradict(own, other)) {
+        return own;
+    }
+    if (other.index == 0 || (other.index >= self->base_index && own.fingerprint.time_ms)) {
+        return none; /* no other mark could show more */
+    }
+    for (size_t i = 0; i < RAFT_LOG_TERM_STARTS && self->term_starts[i].index; i++) {
+        if (log_marks_contradict(self->term_starts[i], other)) {
+            return self->term_starts[i];
+        }
+    }
+    own = raft_log_mark(self, until);
+    return log_marks_contradict(own, other) ? own : none;
+}
+
 static void grow(raft_log_t *self)
 {
     entry_t *items = xcalloc(self->capacity * 2, sizeof *items);
@@ -125,10 +163,34 @@ static void forget_configurations(raft_log_t *self, uint64_t index)
     }
 }
 
+static void keep_mark(raft_log_t *self, log_mark_t mark)
+{
+    self->term_starts[self->term_start_next] = mark;
+    self->term_start_next = (self->term_start_next + 1) % RAFT_LOG_TERM_STARTS;
+}
+
+static void keep_term_start(raft_log_t *self, const entry_t *dropped)
+{
+    bool is_first = dropped->term != self->base_term;
+    bool is_first_timed = dropped->time_ms && dropped->term != self->timed_term;
+    if (is_first && self->base_index > 0) {
+        keep_mark(self, (log_mark_t){.index = self->base_index, .term = self->base_term});
+    }
+    if (is_first || is_first_timed) {
+        keep_mark(self, log_mark_of(dropped, (log_fingerprint_t){0}));
+        self->timed_term = is_first_timed ? dropped->term : self->timed_term;
+    }
+}
+
 void raft_log_drop_until(raft_log_t *self, uint64_t index)
 {
+    if (index > self->base_index) {
+        uint64_t last = raft_log_last_index(self);
+        self->base_fingerprint = raft_log_mark(self, index < last ? index : last).fingerprint;
+    }
     while (self->count && self->base_index < index) {
         entry_t *first = slot(self, 0);
+        keep_term_start(self, first);
         self->bytes -= bytes_len(first->payload);
         self->base_term = first->term;
         self->base_index = first->index;
@@ -158,6 +220,10 @@ void raft_log_reset(raft_log_t *self, uint64_t index, uint64_t term, const bytes
     uint64_t own_term = 0;
     bool matches = raft_log_term_at(self, index, &own_term) && own_term == term;
     raft_log_drop_until(self, matches ? index : raft_log_last_index(self));
+    /* The dropped entries were not all committed, so their marks prove nothing. */
+    self->base_fingerprint = (log_fingerprint_t){0};
+    memset(self->term_starts, 0, sizeof self->term_starts);
+    self->term_start_next = 0;
     if (matches) {
         return;
     }

@@ -10,6 +10,8 @@ typedef struct {
     bytes_t *encoded;
 } raft_log_configuration_t;
 
+enum { RAFT_LOG_TERM_STARTS = 3 * 64 }; /* three marks for each of the last 64 terms */
+
 typedef struct {
     uint64_t base_index, base_term; /* of the entry just before the first one kept */
     entry_t *items;                 /* ring of `capacity`, a power of two */
@@ -17,6 +19,12 @@ typedef struct {
     size_t bytes;                             /* of payloads kept */
     raft_log_configuration_t *configurations; /* by index; the last one counts (append mode) */
     size_t configuration_count, configuration_capacity;
+    log_fingerprint_t base_fingerprint;
+    /* Of the dropped entries: each term's first, the one before it, and its first with a timestamp. Two histories can
+     * only part where a term starts, so these marks tell them apart long after the entries are gone. A ring. */
+    log_mark_t term_starts[RAFT_LOG_TERM_STARTS];
+    size_t term_start_next;
+    uint64_t timed_term; /* the term of the last dropped entry that had a timestamp */
 } raft_log_t;
 
 void raft_log_init(raft_log_t *self, uint64_t base_index, uint64_t base_term,
@@ -31,6 +39,10 @@ bool raft_log_term_at(const raft_log_t *self, uint64_t index, uint64_t *term);
 /* The last index, at most `index`, whose term is at most `term`; never below the base. Where two logs
  * may still agree when they do not at `index` (terms never fall along a log). */
 uint64_t raft_log_last_with_term(const raft_log_t *self, uint64_t index, uint64_t term);
+/* The mark at an index from the base to the last index (asserted). */
+log_mark_t raft_log_mark(const raft_log_t *self, uint64_t index);
+/* Returns a mark of this log, at or below `until`, that contradicts `other`. Its index is 0 if none is known. */
+log_mark_t raft_log_find_contradiction(const raft_log_t *self, uint64_t until, log_mark_t other);
 /* Appends at last index + 1 (asserted); takes a reference on the payload. */
 void raft_log_append(raft_log_t *self, const entry_t *entry);
 /* Replaces from `from` on, which is above the base (asserted): forgets these entries and their configurations. */

@@ -21,6 +21,7 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
         self->cfg.snapshot_log_bytes = LIMIT_LOG_SNAPSHOT_BYTES_MIN;
     }
     self->metrics = metrics;
+    self->is_in_conflict = cfg->is_in_conflict;
     self->join = replicator_join_new();
     replicator_init_placement(self);
     raft_log_init(&self->log, cfg->base_index, cfg->base_term, cfg->configuration_index,
@@ -114,7 +115,8 @@ void replicator_say(uint64_t member, peer_msg_t **content_p, outbox_t *out)
 
 static void on_peer(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
-    if (peer->member == self->cfg.member_id || !replicator_term_is_open(self, peer, out)) {
+    if (peer->member == self->cfg.member_id || !replicator_shares_history(self, peer, out) ||
+        !replicator_term_is_open(self, peer, out)) {
         return;
     }
     switch (peer->content->kind) {
@@ -171,6 +173,7 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
         replicator_run_placement(self, out);
     }
     replicator_mind_handover(self, out);
+    replicator_tell_conflict(self, out);
     replicator_tell_members(self, out);
     replicator_write_log(self, out);
     replicator_mind_install(self, out); /* before anything behind it is delivered */

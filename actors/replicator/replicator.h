@@ -7,6 +7,9 @@
 #include "actors/runtime/step.h"
 #include "actors/runtime/wall_clock.h"
 
+/* Logged for a message from a member with another history. */
+#define REPLICATOR_OTHER_HISTORY "ignored a member whose entries conflict with committed entries"
+
 typedef struct replicator replicator_t;
 
 typedef struct {
@@ -32,6 +35,7 @@ typedef struct {
     bool uses_join;               /* --join: as leader, this member admits others */
     bool is_open_join;            /* --allow-open-join */
     leader_priority_t priority;   /* --leader-priority */
+    bool is_in_conflict;          /* the member takes no part in consensus (messages/conflict.h) */
 } replicator_cfg_t;
 
 replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics);

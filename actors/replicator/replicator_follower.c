@@ -6,11 +6,6 @@
 #include "actors/replicator/replicator_state.h"
 #include "messages/remedies.h"
 
-/* No fault leads there, but a person can. */
-#define CONTRADICTION                                                                              \
-    "received entries that conflict with committed entries: check that all members were restored " \
-    "from the same backup"
-
 /* ---- the leader ---- */
 
 bool replicator_heard_leader(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
@@ -23,6 +18,13 @@ bool replicator_heard_leader(replicator_t *self, const msg_peer_t *peer, outbox_
     bool is_new = self->leader == 0;
     if (is_new) {
         succession_note_leader(&self->succession, peer->member, self->open, self->now_us);
+    }
+    if (self->match_run != peer->content->incarnation) {
+        /* After a disk was rolled back, a second process can lead the same term with another log. */
+        self->match_run = peer->content->incarnation;
+        self->match = 0;
+        self->acked_index = 0;
+        self->round_seen = 0;
     }
     self->leader = peer->member;
     self->leader_run = is_new ? peer->content->incarnation : self->leader_run;
@@ -78,10 +80,15 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
     if (!replicator_heard_leader(self, peer, out)) {
         return;
     }
-    self->acked_index =
-        heartbeat->commit > self->acked_index ? heartbeat->commit : self->acked_index;
-    if (heartbeat->commit > raft_log_last_index(&self->log)) {
-        exit_with_lost_entries(self, heartbeat->commit, out);
+    /* A stray leader with a lost history must not make this member exit, and only the longer log may show the
+     * contradiction. So the leader must first have accepted an answer from this process. */
+    bool is_accepted = heartbeat->heard_incarnation == 0 ||
+                       heartbeat->heard_incarnation == self->cfg.incarnation % LIMIT_PEER_NUMBER;
+    if (is_accepted && heartbeat->commit > self->acked_index) {
+        self->acked_index = heartbeat->commit;
+    }
+    if (self->acked_index > raft_log_last_index(&self->log)) {
+        exit_with_lost_entries(self, self->acked_index, out);
         return;
     }
     self->heartbeat_ack_due |= !is_commit_notice(self, heartbeat);
@@ -118,17 +125,29 @@ static bool is_sound(const peer_append_t *append, uint64_t term)
     return last_term <= term;
 }
 
-static bool agrees_at(const replicator_t *self, uint64_t index, uint64_t term)
+static bool agrees_at(const replicator_t *self, log_mark_t mark)
 {
-    uint64_t own = 0;
-    return raft_log_term_at(&self->log, index, &own) && own == term;
+    if (mark.index <= self->commit) {
+        return !replicator_contradicts(self, mark);
+    }
+    return mark.index <= raft_log_last_index(&self->log) &&
+           !log_marks_contradict(raft_log_mark(&self->log, mark.index), mark);
+}
+
+static log_mark_t prev_mark(const peer_append_t *append)
+{
+    return (log_mark_t){append->prev_index, append->prev_term, append->prev_fingerprint};
 }
 
 static void refuse(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     const peer_append_t *append = &peer->content->u.append;
     uint64_t hint = raft_log_last_with_term(&self->log, append->prev_index, append->prev_term);
-    hint = hint > self->commit ? hint : self->commit; /* there, every leader's log agrees */
+    const entry_t *own = raft_log_at(&self->log, append->prev_index);
+    bool is_term_reused = own && own->term == append->prev_term;
+    if (hint < self->commit || is_term_reused) {
+        hint = self->commit; /* there, every leader's log agrees */
+    }
     peer_msg_t *answer = peer_msg_new(PEER_APPEND_ACK, self->open);
     peer_append_ack_t *ack = &answer->u.append_ack;
     ack->index = append->prev_index;
@@ -140,24 +159,32 @@ static void refuse(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
     ack->is_watched = self->is_watched;
     ack->repair_above = replicator_repair_above(self);
     ack->condition = replicator_condition(self);
+    ack->committed = replicator_commit_mark(self);
     replicator_say(peer->member, &answer, out);
 }
 
 /* What the log has keeps its place; from the first entry that differs on, it is replaced. False: that would
  * replace what is committed, or what this leader itself has sent. True: *is_new says whether it has grown. */
-static bool take_entries(replicator_t *self, const peer_append_t *append, bool *is_new)
+static bool take_entries(replicator_t *self, const msg_peer_t *peer, bool *is_new, outbox_t *out)
 {
-    uint64_t fixed = self->commit > self->match ? self->commit : self->match;
+    const peer_append_t *append = &peer->content->u.append;
+    log_mark_t mark = prev_mark(append);
     size_t at = 0;
     for (; at < append->entries.count; at++) {
         const entry_t *entry = &append->entries.items[at];
         if (entry->index > raft_log_last_index(&self->log)) {
             break;
         }
-        if (entry->index < self->log.base_index || agrees_at(self, entry->index, entry->term)) {
+        mark = log_mark_of(entry, mark.fingerprint);
+        if (agrees_at(self, mark)) {
             continue;
         }
-        if (entry->index <= fixed) {
+        if (entry->index <= self->commit) {
+            replicator_reject_leader(self, peer, mark, out);
+            return false;
+        }
+        if (entry->index <= self->match) {
+            replicator_complain(self, peer, "ignored a leader that replaces its own entries", out);
             return false;
         }
         replicator_cut(self, entry->index);
@@ -186,9 +213,9 @@ void replicator_on_append(replicator_t *self, const msg_peer_t *peer, outbox_t *
         return; /* it comes again */
     }
     uint64_t prev = append->prev_index;
-    if (prev >= self->log.base_index && !agrees_at(self, prev, append->prev_term)) {
+    if (!agrees_at(self, prev_mark(append))) {
         if (prev <= self->commit) {
-            replicator_complain(self, peer, CONTRADICTION, out);
+            replicator_reject_leader(self, peer, prev_mark(append), out);
         } else if (prev <= self->acked_index) {
             exit_with_lost_entries(self, prev, out);
         } else {
@@ -197,8 +224,7 @@ void replicator_on_append(replicator_t *self, const msg_peer_t *peer, outbox_t *
         return;
     }
     bool is_new = false;
-    if (!take_entries(self, append, &is_new)) {
-        replicator_complain(self, peer, CONTRADICTION, out);
+    if (!take_entries(self, peer, &is_new, out)) {
         return;
     }
     uint64_t last = prev + append->entries.count;
@@ -223,6 +249,7 @@ static void acknowledge(replicator_t *self, outbox_t *out)
         .clock_ms = wall_clock_ms(&self->cfg.clock),
         .repair_above = replicator_repair_above(self),
         .condition = replicator_condition(self),
+        .committed = replicator_commit_mark(self),
     };
     self->acked_term = self->open;
     self->acked_us = self->now_us;
@@ -240,6 +267,7 @@ static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
     answer->u.heartbeat.clock_ms = wall_clock_ms(&self->cfg.clock);
     answer->u.heartbeat.repair_above = replicator_repair_above(self);
     answer->u.heartbeat.condition = replicator_condition(self);
+    answer->u.heartbeat.committed = replicator_commit_mark(self);
     self->round_acked = self->round_seen;
     self->heartbeat_ack_due = false;
     replicator_say(self->leader, &answer, out);

@@ -139,6 +139,8 @@ static void send_append(replicator_t *self, progress_t *follower, uint64_t prev_
     peer_append_t *append = &content->u.append;
     append->prev_index = follower->next - 1;
     append->prev_term = prev_term;
+    append->prev_fingerprint = raft_log_mark(&self->log, append->prev_index).fingerprint;
+    append->committed = replicator_commit_mark(self);
     append->commit = self->commit;
     append->round = self->round;
     uint64_t last = append->prev_index;
@@ -210,6 +212,9 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
     }
     peer_msg_t *content = peer_msg_new(PEER_HEARTBEAT, self->lead);
     content->u.heartbeat.commit = committed_there(self, follower);
+    content->u.heartbeat.committed =
+        follower->evidence.index ? follower->evidence : replicator_commit_mark(self);
+    content->u.heartbeat.heard_incarnation = follower->incarnation % LIMIT_PEER_NUMBER;
     content->u.heartbeat.round = self->round;
     content->u.heartbeat.clock_ms = replicator_clock_ms(self);
     content->u.heartbeat.typical = self->placement.typical;

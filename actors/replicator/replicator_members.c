@@ -90,6 +90,7 @@ static msg_t *members_msg(const replicator_t *self, msg_kind_t kind)
         .is_committed = is_committed(self),
         .is_needed = is_needed(self),
         .is_in_repair = self->is_in_repair,
+        .is_in_conflict = self->is_in_conflict,
     };
     return msg;
 }

@@ -194,16 +194,22 @@ void replicator_on_read_answer(replicator_t *self, const msg_peer_t *peer, outbo
     answer_up_to(self, answer->id, answer->index, answer->error, out);
 }
 
+/* A read index refers to the leader's log. A store with another history may have passed that index already, so reads
+ * wait until the committed entries are known to be the leader's. */
+static bool has_reads_to_ask(const replicator_t *self)
+{
+    return self->read_count && self->leader && self->match >= self->commit;
+}
+
 uint64_t replicator_reads_due_us(const replicator_t *self)
 {
-    return self->read_count && self->leader
-               ? self->asked_us + ASK_AGAIN_HEARTBEATS * self->cfg.heartbeat_us
-               : DEADLINE_NONE;
+    return has_reads_to_ask(self) ? self->asked_us + ASK_AGAIN_HEARTBEATS * self->cfg.heartbeat_us
+                                  : DEADLINE_NONE;
 }
 
 void replicator_ask_reads(replicator_t *self, outbox_t *out)
 {
-    if (self->read_count == 0 || self->leader == 0) {
+    if (!has_reads_to_ask(self)) {
         return;
     }
     bool is_new = self->reads[self->read_count - 1].round > self->asked_id;

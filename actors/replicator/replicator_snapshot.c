@@ -194,6 +194,11 @@ void replicator_on_snap_meta(replicator_t *self, const msg_peer_t *peer, outbox_
         refuse(peer, meta->id, out); /* committed or not: what this store holds is wrong */
         return;
     }
+    log_mark_t last = {.index = meta->index, .term = meta->log_term};
+    if (replicator_contradicts(self, last)) {
+        replicator_reject_leader(self, peer, last, out);
+        return;
+    }
     if (meta->index <= self->commit) { /* every leader's log holds what is committed here */
         self->match = self->match > self->commit ? self->match : self->commit;
         self->ack_due = true;

@@ -18,6 +18,7 @@
  *   replicator_placement.c leader priorities and slow members
  *   replicator_snapshot.c  followers too far behind, and being one
  *   replicator_repair.c    followers whose store differs, and being one
+ *   replicator_history.c   members whose committed entries differ
  *   progress.h, membership.h, raft_log.h, lease_entries.h  the parts without actors
  *   slowness.h, standing.h, succession.h  the decisions behind replicator_placement.c
  *
@@ -150,6 +151,13 @@ typedef struct {
     bool is_hold_logged;
 } placement_t;
 
+/* A leader whose log contradicts this member's committed entries. */
+typedef struct {
+    uint64_t member, incarnation, term; /* member 0 = none */
+    log_mark_t mark;                    /* its entry that showed the contradiction */
+    uint64_t since_us, heard_us;        /* the current series of its heartbeats */
+} foreign_leader_t;
+
 typedef struct policy_state policy_state_t; /* private to replicator_join.c */
 
 struct replicator {
@@ -178,6 +186,11 @@ struct replicator {
     uint64_t lead_first; /* index of the no-op that began it */
     uint64_t bounced;    /* highest term reported to election, */
     uint64_t bounced_us; /* and when: it may have been busy */
+
+    /* Lost history. */
+    foreign_leader_t foreign;
+    bool is_in_conflict; /* never cleared: the member neither follows nor leads */
+    bool conflict_due;   /* peer has not been told yet */
 
     /* Disk and store. */
     uint64_t written; /* last index handed to the WAL writer */
@@ -226,6 +239,7 @@ struct replicator {
     uint64_t heard_us;    /* from it, */
     uint64_t reported_us; /* and when election was told */
     uint64_t match;       /* our log agrees with the leader's up to here */
+    uint64_t match_run;   /* the incarnation of the leader that `match` refers to */
     uint64_t acked_index; /* acknowledged to this leader, perhaps before a restart */
     uint64_t round_seen;  /* highest round to confirm */
     uint64_t round_acked; /* the round in the last acknowledgment */
@@ -459,6 +473,18 @@ void replicator_run_repair(replicator_t *self, progress_t *follower, outbox_t *o
 uint64_t replicator_repair_index(const progress_t *follower);
 /* A transfer to the follower is over, whatever it was for. */
 void replicator_repair_ended(replicator_t *self, progress_t *follower, const msg_snap_t *snap);
+
+/* ---- replicator_history.c ---- */
+log_mark_t replicator_commit_mark(const replicator_t *self);
+/* Whether a log with this mark cannot have all entries that are committed here. */
+bool replicator_contradicts(const replicator_t *self, log_mark_t mark);
+bool replicator_lacks_committed(const replicator_t *self, const peer_vote_request_t *candidate);
+/* Returns false if the message, including its term, must be ignored. */
+bool replicator_shares_history(replicator_t *self, const msg_peer_t *peer, outbox_t *out);
+/* Ignores the sender for the rest of its term, because its entry at `mark` contradicts a committed one. */
+void replicator_reject_leader(replicator_t *self, const msg_peer_t *peer, log_mark_t mark,
+                              outbox_t *out);
+void replicator_tell_conflict(replicator_t *self, outbox_t *out);
 
 /* ---- replicator_snapshot.c ---- */
 /* The number of a new transfer to the member, which takes the place of one under way. */

@@ -16,6 +16,9 @@ void replicator_send_position(replicator_t *self, msg_kind_t kind, const msg_fen
         .last_index = raft_log_last_index(&self->log),
         .configuration = bytes_ref(newest->encoded),
         .configuration_index = newest->index,
+        .last_fingerprint = raft_log_mark(&self->log, raft_log_last_index(&self->log)).fingerprint,
+        .committed = replicator_commit_mark(self),
+        .rejects_candidate = replicator_lacks_committed(self, &question->candidate),
     };
     outbox_put(out, ACTOR_ELECTION, &msg);
 }
@@ -84,7 +87,8 @@ void replicator_on_lead(replicator_t *self, const msg_term_t *won, outbox_t *out
     if (term != self->fence || term != self->open || self->led >= term) {
         return; /* overtaken by a newer fence, or an old story */
     }
-    if (replicator_is_marking(self)) { /* what its log holds is not known before that is over */
+    /* While a snapshot is being marked, the content of the log is not known. */
+    if (replicator_is_marking(self) || self->is_in_conflict) {
         self->led = term;
         replicator_report(self, MSG_RESIGNED, term, self->cfg.member_id, out);
         return;
@@ -119,6 +123,7 @@ static void tell_of_term(replicator_t *self, const msg_peer_t *peer, outbox_t *o
     peer_kind_t kind = peer->content->kind;
     if (kind == PEER_APPEND || kind == PEER_HEARTBEAT || kind == PEER_SNAP_META) {
         peer_msg_t *answer = peer_msg_new(PEER_APPEND_ACK, self->fence);
+        answer->u.append_ack.committed = replicator_commit_mark(self);
         replicator_say(peer->member, &answer, out);
     }
 }

@@ -8,6 +8,7 @@ target_link_libraries(sim PRIVATE test_support native_client)
 # Each mode changes what happens in a seed, so each has its own run:
 #   --history      members compact automatically
 #   --instances    instances of a service take a share of the steps
+#   --lost-history a disk is rolled back, and members with the lost entries return
 #   --checkpoints  members record the remaining TTL of leases
 #   --stalls       actors stop in the middle of a turn
 #   --join         members form and repair the cluster; `--scenario each` runs one directed scenario per seed
@@ -18,6 +19,7 @@ set_tests_properties(sim.short PROPERTIES TIMEOUT ${TEST_TIMEOUT})
 if(QUORAL_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Debug")
     ci_test(sim.history sim --first 16 --seeds 3 --history 1000)
     ci_test(sim.instances sim --first 21 --seeds 3 --instances)
+    ci_test(sim.lost_history sim --seeds 3 --lost-history)
     ci_test(sim.checkpoints sim --first 26 --seeds 3 --checkpoints)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 600)
     ci_test(sim.join sim --seeds 4 --join)
@@ -28,6 +30,7 @@ else()
     ci_test(sim.seeds sim --first 16 --seeds 100)
     ci_test(sim.history sim --seeds 15 --history 1000)
     ci_test(sim.instances sim --seeds 20 --instances)
+    ci_test(sim.lost_history sim --seeds 40 --lost-history)
     ci_test(sim.checkpoints sim --seeds 10 --checkpoints)
     ci_test(sim.stalls sim --seeds 10 --stalls)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 1800)
@@ -37,6 +40,7 @@ else()
     hunt_test(sim.seeds $<TARGET_FILE:sim> --first @SEED@ --seeds 400)
     hunt_test(sim.history $<TARGET_FILE:sim> --first @SEED@ --seeds 60 --history 1000)
     hunt_test(sim.instances $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --instances)
+    hunt_test(sim.lost_history $<TARGET_FILE:sim> --first @SEED@ --seeds 500 --lost-history)
     hunt_test(sim.checkpoints $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --checkpoints)
     hunt_test(sim.stalls $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --stalls)
     hunt_test(sim.join $<TARGET_FILE:sim> --first @SEED@ --seeds 600 --join)

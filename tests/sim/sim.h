@@ -15,6 +15,7 @@
  *   sim_stalls.c    an actor that stops in the middle of a turn
  *   sim_damage.c    a store that changes behind its member's back
  *   sim_loss.c      a log without its newest segments, an old copy of a directory
+ *   sim_history.c   a rolled-back disk makes the cluster lose committed entries
  *   sim_instances.c instances of a service, and who has applied what
  *   sim_unattended.c hours without anybody who looks after the cluster
  *   sim_join*.c     members that run with --join: see sim_join.h
@@ -43,6 +44,7 @@ typedef struct watches watches_t;
 typedef struct admin admin_t;
 typedef struct consensus consensus_t;
 typedef struct instances instances_t;
+typedef struct lost_history lost_history_t;
 typedef struct loss loss_t;
 typedef struct join_world join_world_t;
 typedef struct accident accident_t;
@@ -81,6 +83,7 @@ typedef struct {
     uint64_t history_ms;       /* --auto-compaction-retention; 0 = off */
     int64_t quota_bytes;       /* --quota-backend-bytes */
     bool is_unattended;        /* sim_unattended.c */
+    bool has_lost_history;     /* sim_history.c */
     bool has_checkpoints;      /* sim_checkpoints.c */
     bool has_stalls;           /* sim_stalls.c */
 } sim_options_t;
@@ -382,6 +385,14 @@ void loss_copy_rows(kv_t *from, kv_t *to);
 /* The last part of a run: a follower is started from an old copy of its directory. */
 void loss_finish(loss_t *self);
 
+/* ---- lost history ---- */
+void history_options(sim_options_t *options);
+/* The whole run. Meanwhile sim->history is set, and history_look replaces all other checkers. */
+void history_run(sim_t *sim);
+void history_look(member_t *member, actor_id_t to, const msg_t *msg);
+/* In every mode: the member has logged this text. */
+void history_check_line(const member_t *member, const char *text);
+
 /* ---- unattended ---- */
 void unattended_options(sim_options_t *options);
 /* Is it time for another member? */
@@ -514,6 +525,7 @@ struct sim {
     admin_t *admin;
     nemesis_t *nemesis;
     instances_t *instances;
+    lost_history_t *history;
     loss_t *loss;
     join_world_t *join;
     accident_t *accident;
@@ -539,6 +551,7 @@ typedef struct {
     uint64_t history_ms;    /* 0 = history ends by hand alone */
     bool is_unattended;
     bool has_instances;
+    bool has_lost_history;
     bool has_checkpoints;
     bool has_stalls;
     bool has_join;

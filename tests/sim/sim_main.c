@@ -3,6 +3,7 @@
  *        --members N, --without-snapshots                           whatever the seed says
  *        --history MS                                               automatic compaction keeps so much
  *        --instances                                                of a service, that follow what clients write
+ *        --lost-history                                             see sim_history.c
  *        --checkpoints                                              members record the remaining TTL of leases
  *        --stalls                                                   actors stop in the middle of a turn
  *        --join                                                     members form and repair the cluster
@@ -62,6 +63,7 @@ static bool *find_flag(arguments_t *arguments, const char *name)
         {"--without-snapshots", &arguments->wishes.without_snapshots},
         {"--unattended", &arguments->wishes.is_unattended},
         {"--instances", &arguments->wishes.has_instances},
+        {"--lost-history", &arguments->wishes.has_lost_history},
         {"--checkpoints", &arguments->wishes.has_checkpoints},
         {"--stalls", &arguments->wishes.has_stalls},
         {"--join", &arguments->wishes.has_join},
@@ -273,5 +275,5 @@ int main(int argc, char **argv)
         }
     }
     report(&arguments, &totals);
-    return arguments.seeds >= 100 ? judge(&arguments, &totals) : 0;
+    return arguments.seeds >= 100 && !arguments.wishes.has_lost_history ? judge(&arguments, &totals) : 0;
 }

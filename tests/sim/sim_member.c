@@ -425,7 +425,7 @@ void member_start(member_t *self)
     open_log(self);
     uint64_t applied = make_cores(self);
     loss_started(sim->loss, self);
-    if (!self->has_old_copy && !sim->accident) {
+    if (!self->has_old_copy && !sim->accident && !sim->history) {
         consensus_started(sim->consensus, self);
     }
     self->up = true;
@@ -433,7 +433,7 @@ void member_start(member_t *self)
     if (sim->join) {
         machine_on_start(self);
     }
-    int64_t least = reference_revision_at(sim->reference, self->recovered.commit);
+    int64_t least = sim->history ? 0 : reference_revision_at(sim->reference, self->recovered.commit);
     /* What its log knows to be committed is the least it may show from now on. */
     for (unsigned i = 0; i < GATEWAY_COUNT; i++) {
         self->shown[i] = 1;
@@ -466,6 +466,10 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
     }
     if (sim->accident) {
         accident_look(self, msg);
+        return;
+    }
+    if (sim->history) {
+        history_look(self, to, msg);
         return;
     }
     accident_expect_none(self, msg);
@@ -599,6 +603,7 @@ static void collect(member_t *self, actor_id_t id)
     const outbox_line_t *line = NULL;
     while ((line = outbox_next_line(outbox))) {
         sim_trace(sim, "m%u %s: %s {%s}", self->slot, actor_name(id), line->text, line->fields);
+        history_check_line(self, line->text);
     }
     while ((msg = outbox_take(outbox, &to))) {
         const wiring_edge_t *edge = to < ACTOR_COUNT ? wiring_find(id, to) : NULL;

@@ -321,6 +321,9 @@ sim_t *sim_new(uint64_t seed, const sim_wishes_t *wishes)
     self->options.history_ms = wishes->history_ms;
     self->options.has_checkpoints = wishes->has_checkpoints;
     self->options.has_stalls = wishes->has_stalls;
+    if (wishes->has_lost_history) {
+        history_options(&self->options);
+    }
     if (wishes->is_unattended) {
         unattended_options(&self->options);
     }
@@ -442,6 +445,10 @@ void sim_run(sim_t *self, uint64_t steps_min, uint64_t micros_min)
         accident_run(self);
         return;
     }
+    if (self->options.has_lost_history) {
+        history_run(self);
+        return;
+    }
     if (self->join && join_run_scenario(self)) {
         return;
     }
@@ -501,7 +508,7 @@ static bool same_index(const sim_t *self)
 
 void sim_finish(sim_t *self)
 {
-    if (self->accident) {
+    if (self->accident || self->options.has_lost_history) {
         return;
     }
     clients_stop(self->clients);

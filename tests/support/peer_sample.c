@@ -112,6 +112,11 @@ static bytes_t *payload(prng_t *prng, size_t least)
     return prng_below(prng, 8) ? text(prng, least) : peer_sample_raise(prng_below(prng, 300));
 }
 
+static log_mark_t mark(prng_t *prng)
+{
+    return (log_mark_t){number(prng), number(prng), {number(prng), number(prng)}};
+}
+
 /* Their terms do not go back and end at the message's. */
 static void fill_append(peer_msg_t *msg, prng_t *prng)
 {
@@ -121,6 +126,8 @@ static void fill_append(peer_msg_t *msg, prng_t *prng)
     append->prev_term = append->prev_index ? 1 + prng_below(prng, 5) : 0;
     append->commit = number(prng);
     append->round = number(prng);
+    append->prev_fingerprint = mark(prng).fingerprint;
+    append->committed = mark(prng);
     uint64_t term = append->prev_term ? append->prev_term : 1;
     for (uint64_t left = prng_below(prng, 10), i = 1; left > 0; left--, i++) {
         term += prng_below(prng, 2);
@@ -197,6 +204,8 @@ static void fill_vote(peer_msg_t *msg, prng_t *prng)
     } else {
         msg->u.vote_request = (peer_vote_request_t){
             .last_term = number(prng), .last_index = number(prng), .transfer = coin(prng)};
+        msg->u.vote_request.last_fingerprint = mark(prng).fingerprint;
+        msg->u.vote_request.committed = mark(prng);
     }
 }
 
@@ -227,6 +236,7 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
                                                 .clock_ms = number(prng),
                                                 .repair_above = number(prng)};
         msg->u.append_ack.condition = condition(prng);
+        msg->u.append_ack.committed = mark(prng);
         break;
     case PEER_HEARTBEAT:
     case PEER_HB_ACK:
@@ -236,6 +246,8 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
                                               .clock_ms = number(prng),
                                               .repair_above = number(prng)};
         msg->u.heartbeat.condition = condition(prng);
+        msg->u.heartbeat.committed = mark(prng);
+        msg->u.heartbeat.heard_incarnation = number(prng);
         msg->u.heartbeat.typical.sync_ms = number(prng);
         msg->u.heartbeat.typical.apply_ms = number(prng);
         msg->u.heartbeat.may_be_unready = coin(prng);
@@ -373,6 +385,11 @@ static char *lend_error(api_error_t value)
         init(&(content)->field);                                                                   \
     } while (0)
 
+#define COPY_COMMITTED(to, from)                                                                   \
+    ((to).committed_index = (from).committed.index, (to).committed_term = (from).committed.term,   \
+     (to).committed_time_ms = (from).committed.fingerprint.time_ms,                                \
+     (to).committed_checksum = (from).committed.fingerprint.checksum)
+
 static void lend_entries(Quoral__PeerAppend *append, const entries_t *entries)
 {
     append->n_entries = entries->count;
@@ -422,6 +439,9 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->append.prev_term = msg->u.append.prev_term;
         content->append.commit = msg->u.append.commit;
         content->append.round = msg->u.append.round;
+        content->append.prev_time_ms = msg->u.append.prev_fingerprint.time_ms;
+        content->append.prev_checksum = msg->u.append.prev_fingerprint.checksum;
+        COPY_COMMITTED(content->append, msg->u.append);
         lend_entries(&content->append, &msg->u.append.entries);
         break;
     case PEER_APPEND_ACK:
@@ -431,6 +451,7 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->append_ack.hint_index = msg->u.append_ack.hint_index;
         content->append_ack.hint_term = msg->u.append_ack.hint_term;
         content->append_ack.round = msg->u.append_ack.round;
+        COPY_COMMITTED(content->append_ack, msg->u.append_ack);
         content->append_ack.watched = msg->u.append_ack.is_watched;
         content->append_ack.clock_ms = msg->u.append_ack.clock_ms;
         content->append_ack.repair_above = msg->u.append_ack.repair_above;
@@ -448,6 +469,8 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->heartbeat.typical_sync_ms = msg->u.heartbeat.typical.sync_ms;
         content->heartbeat.typical_apply_ms = msg->u.heartbeat.typical.apply_ms;
         content->heartbeat.may_be_unready = msg->u.heartbeat.may_be_unready;
+        content->heartbeat.heard_incarnation = msg->u.heartbeat.heard_incarnation;
+        COPY_COMMITTED(content->heartbeat, msg->u.heartbeat);
         break;
     case PEER_READ_FWD:
     case PEER_READ_FWD_AT:
@@ -548,6 +571,9 @@ static void lend_content(Quoral__PeerFrame *frame, content_t *content, const pee
         content->vote_request.last_term = msg->u.vote_request.last_term;
         content->vote_request.last_index = msg->u.vote_request.last_index;
         content->vote_request.transfer = msg->u.vote_request.transfer;
+        content->vote_request.last_time_ms = msg->u.vote_request.last_fingerprint.time_ms;
+        content->vote_request.last_checksum = msg->u.vote_request.last_fingerprint.checksum;
+        COPY_COMMITTED(content->vote_request, msg->u.vote_request);
         break;
     case PEER_TIMEOUT_NOW:
         USE(frame, content, timeout_now, TIMEOUT_NOW, quoral__peer_timeout_now__init);
