@@ -34,6 +34,7 @@ typedef struct cli {
     login_t login, login_there; /* the latter at a destination */
     char *native_endpoints;     /* after native_connect */
     bool native_is_learnt;      /* the members have said them */
+    uint64_t native_cluster_id; /* of those members, or 0 */
     bool native_tls_failed;     /* the members could not be asked for them, because TLS failed */
 } cli_t;
 

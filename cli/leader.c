@@ -28,6 +28,7 @@ int leader_query(grpc_client_t *client, int64_t timeout_ms, leader_state_t *stat
     }
     const Etcdserverpb__StatusResponse *member = (const Etcdserverpb__StatusResponse *)answer;
     *state_p = (leader_state_t){.has_leader = member->leader != 0,
+                                .cluster_id = member->header ? member->header->cluster_id : 0,
                                 .is_joining = reports(member, api_error_text(API_JOINING))};
     for (conflict_t conflict = CONFLICT_NONE + 1; conflict < CONFLICT_COUNT; conflict++) {
         if (reports(member, conflict_explain(conflict))) {

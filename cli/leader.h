@@ -9,6 +9,7 @@ typedef struct {
     bool has_leader;
     bool is_joining; /* the member holds requests until it has caught up */
     conflict_t conflict;
+    uint64_t cluster_id;
 } leader_state_t;
 
 /* Queries the status of the client's current endpoint. Returns 0 and sets *state_p, or returns 1 and sets `status`,

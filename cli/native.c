@@ -6,11 +6,13 @@
 #include "base/xalloc.h"
 #include "cli/environment.h"
 #include "cli/hints.h"
+#include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/product.h"
 #include "cli/diagnosis.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/client_credentials_shell.h"
+#include "client/native/client_shell.h"
 
 #define FIRST_MS 1500 /* after that it is time to look what is wrong */
 #define ASK_MS   2000 /* a member says its native port from memory; the machine may be busy */
@@ -126,6 +128,16 @@ static bool report_tls_failure(cli_t *cli, const grpc_client_t *grpc)
     return has_failed;
 }
 
+/* Behind mapped ports, the port that a member reports may belong to another cluster. Returns 0 if the ID is unknown. */
+static uint64_t ask_cluster_id(grpc_client_t *grpc)
+{
+    leader_state_t state = {0};
+    grpc_status_t status = {0};
+    int rc = leader_query(grpc, ASK_MS, &state, &status);
+    grpc_status_deinit(&status);
+    return rc == 0 ? state.cluster_id : 0;
+}
+
 /* Where the member that serves this client endpoint serves native clients; NULL: it does not say, or *code_p is an exit
  * code. */
 static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obstacles, int *code_p)
@@ -139,6 +151,9 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obsta
     Quoral__MemberResponse *member =
         *code_p == EXIT_DONE ? product_ask_as(grpc, ASK_MS, &obstacles->wants_login) : NULL;
     obstacles->tls_failed |= report_tls_failure(cli, grpc);
+    if (member && member->native_port && !cli->native_cluster_id) {
+        cli->native_cluster_id = ask_cluster_id(grpc);
+    }
     grpc_client_destroy(&grpc);
     int rc = grpc_endpoint_parse(endpoint, &client);
     char *native = NULL;
@@ -322,7 +337,7 @@ quoral_client_t *native_connect(cli_t *cli, native_talk_t talk, int *code_p)
                                        .on_log = tells ? on_log : NULL,
                                        .log_arg = cli};
     char *error = NULL;
-    quoral_client_t *client = quoral_client_new_with_credentials(&options, "", &error);
+    quoral_client_t *client = client_new_for_cluster(&options, cli->native_cluster_id, &error);
     explicit_bzero(&keys, sizeof keys);
     if (!client) {
         *code_p = cli_fail(cli, EXIT_BAD_ARGS, "%s", error);
@@ -358,7 +373,8 @@ quoral_result_t *native_get(cli_t *cli, quoral_client_t *client, const char *key
         return result;
     }
     native_diagnosis_t trouble = diagnosis_print_native(cli, cli->native_endpoints);
-    if (trouble != NATIVE_MAY_ANSWER && cli->native_is_learnt) {
+    bool is_foreign = strstr(quoral_result_text(result), "another cluster") != NULL;
+    if ((trouble != NATIVE_MAY_ANSWER || is_foreign) && cli->native_is_learnt) {
         fprintf(cli->err,
                 "Warning: the members reported these addresses; if their ports are mapped to "
                 "others, as with containers, pass the mapped addresses with --native-endpoints\n");

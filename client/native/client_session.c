@@ -163,8 +163,10 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
         lose(self, "the server's WELCOME message is malformed", false, now_us);
         return;
     }
-    if (!client_failover_connected(&self->failover, read.member.cluster_id, read.member.member_id,
-                                   now_us)) {
+    bool is_expected = self->counts.sessions > 0 || self->cfg.cluster_id == 0 ||
+                       self->cfg.cluster_id == read.member.cluster_id;
+    if (!is_expected || !client_failover_connected(&self->failover, read.member.cluster_id,
+                                                   read.member.member_id, now_us)) {
         lose(self, "the server belongs to another cluster", false, now_us);
         return;
     }

@@ -25,6 +25,8 @@ typedef struct {
     size_t waiting_max;    /* calls that have not been sent; more are refused */
     uint64_t nonce;        /* a random number: HELLOs of different clients differ */
     bool learns;           /* it asks the cluster for further endpoints */
+    uint64_t
+        cluster_id; /* required of the first session, unless 0; a restore may change it later */
 } client_session_cfg_t;
 
 /* Who is at the other end. */

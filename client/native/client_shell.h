@@ -75,6 +75,9 @@ uint64_t client_random(void);
 bool client_is_own_thread(const quoral_client_t *self);
 /* Returns NULL if all three CURVE keys are NULL or all are valid, or else a message that the caller frees. */
 char *client_check_keys(const char *server_key, const char *public_key, const char *secret_key);
+/* Like quoral_client_new, but reads no credentials directory. `cluster_id` is as in client_session_cfg_t. */
+quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, uint64_t cluster_id,
+                                        char **error_p);
 /* Whether this is the thread of any client. */
 bool client_is_any_thread(void);
 /* Makes an event descriptor readable, and not any more. */

@@ -364,7 +364,8 @@ static uint32_t or_default(uint32_t value, uint32_t instead)
     return value ? value : instead;
 }
 
-static void make_cores(quoral_client_t *self, const quoral_client_options_t *options, bool learns)
+static void make_cores(quoral_client_t *self, const quoral_client_options_t *options, bool learns,
+                       uint64_t cluster_id)
 {
     client_session_cfg_t cfg = {
         .endpoints = self->endpoints,
@@ -375,7 +376,8 @@ static void make_cores(quoral_client_t *self, const quoral_client_options_t *opt
         .heartbeat_ms = options->heartbeat_ms,
         .waiting_max = WAITING_MAX,
         .nonce = client_random(),
-        .learns = learns};
+        .learns = learns,
+        .cluster_id = cluster_id};
     self->session = client_session_new(&cfg);
     client_sockets_init(&self->sockets, cfg.dial_timeout_us, options->server_key,
                         options->public_key, options->secret_key);
@@ -420,7 +422,8 @@ static char *read_learning_variable(bool *learns)
                : xstrdup("QUORAL_LEARN_ENDPOINTS must be true or false");
 }
 
-static quoral_client_t *new_client(const quoral_client_options_t *options, char **error_p)
+quoral_client_t *client_new_for_cluster(const quoral_client_options_t *options, uint64_t cluster_id,
+                                        char **error_p)
 {
     char *error = client_check_keys(options->server_key, options->public_key, options->secret_key);
     bool learns = true;
@@ -442,7 +445,7 @@ static quoral_client_t *new_client(const quoral_client_options_t *options, char 
         free_client(self);
         return refuse(error_p, error);
     }
-    make_cores(self, options, learns);
+    make_cores(self, options, learns, cluster_id);
     /* The thread waits for the lock before it looks at its own number. */
     pthread_mutex_lock(&self->lock);
     int rc = pthread_create(&self->thread, NULL, run, self);
@@ -468,7 +471,7 @@ quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_
         directory = secure_getenv(CREDENTIALS_VARIABLE);
     }
     if (!directory || !directory[0]) {
-        return new_client(options, error_p);
+        return client_new_for_cluster(options, 0, error_p);
     }
     if (has_keys) {
         return refuse(error_p,
@@ -480,7 +483,8 @@ quoral_client_t *quoral_client_new_with_credentials(const quoral_client_options_
     keyed.server_key = keys.server;
     keyed.public_key = keys.public;
     keyed.secret_key = keys.secret;
-    quoral_client_t *self = error ? refuse(error_p, error) : new_client(&keyed, error_p);
+    quoral_client_t *self =
+        error ? refuse(error_p, error) : client_new_for_cluster(&keyed, 0, error_p);
     explicit_bzero(&keys, sizeof keys);
     return self;
 }

@@ -326,6 +326,17 @@ def test_service_commands_explain_remapped_ports_once(quoralctl, new_member):
     quoralctl.expect("--endpoints", outside, "--native-endpoints=" + native, "service", "list", out="")
 
 
+def test_service_commands_refuse_a_reported_port_of_another_cluster(quoralctl, new_member):
+    server = new_member(zeromq=True, start=False)
+    other = new_member("--initial-cluster-token=other", zeromq=True, start=False)
+    outside = "127.0.0.2:%d" % server.client_port
+    server.extra.append("--listen-client-urls=%s,http://%s" % (server.url, outside))
+    other.extra.append("--listen-native-urls=" + server.native.replace(".1:", ".2:"))
+    server.start()
+    other.start()
+    assert OTHER_PORTS in quoralctl.times_out("--endpoints", outside, "service", "list", err="another cluster")
+
+
 def test_service_commands_use_endpoints_from_the_environment(quoralctl, member, client):
     client.put("/services/web/one", WEB)
     quoralctl.expect("service", "list", variables={"ETCDCTL_ENDPOINTS": unused_address() + "," + member.target},
