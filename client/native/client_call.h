@@ -18,6 +18,7 @@ struct client_call {
     /* It changes nothing on the server: said again when an answer got lost or a member cannot serve it. */
     bool is_repeatable;
     bool needs_leader; /* a member that knows none must not answer */
+    bool is_for_cache; /* client_feeds decides when its failures call for another member */
     bool yields; /* the library's own calls go first: a lease must not wait behind the program's */
     uint64_t deadline_us; /* UINT64_MAX: none */
     bool

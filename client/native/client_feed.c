@@ -27,6 +27,7 @@ client_feed_t *client_feed_new(const client_cache_cfg_t *cfg)
     native_mark_topic(&self->mark_topic, buf_slice(&self->subscription));
     native_optional_mark_topic(&self->mark_subscription, buf_slice(&self->subscription));
     self->call.owner = self;
+    self->call.is_for_cache = true;
     client_progress_init(&self->marks, self->cache, buf_slice(&self->subscription));
     return self;
 }

@@ -117,10 +117,10 @@ static void expect_mark(client_feeds_t *self, uint64_t now_us)
     self->due_us = now_us + (silence_us > SILENT_MIN_US ? silence_us : SILENT_MIN_US);
 }
 
-/* Older servers send no publisher ID, which leaves the cluster ID. That is 0 once after a store has been replaced. */
+/* Most marks have no publisher ID, which leaves the cluster ID. That is 0 once after a store has been replaced. */
 static bool is_from(const client_member_t *member, const native_mark_t *mark)
 {
-    return mark->publisher_id == member->publisher_id &&
+    return (mark->publisher_id == member->publisher_id || mark->publisher_id == 0) &&
            (mark->cluster_id == member->cluster_id || mark->cluster_id == 0);
 }
 
@@ -135,7 +135,10 @@ static void on_mark(client_feeds_t *self, const slice_t *frames, uint64_t now_us
         client_feeds_broken(self, self->link.number, now_us);
         return;
     }
-    self->is_verified |= !is_closed;
+    self->is_verified |= !is_closed && mark.publisher_id == self->member.publisher_id;
+    if (!is_closed && !self->is_verified) {
+        return;
+    }
     self->failures = 0;
     expect_mark(self, now_us);
     for (size_t i = 0; i < self->n; i++) {

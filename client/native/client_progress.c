@@ -175,6 +175,8 @@ void client_progress_init(client_progress_t *self, client_cache_t *cache, slice_
     *self = (client_progress_t){.cache = cache, .subscription = subscription, .due_us = UINT64_MAX};
     self->watch.owner = self;
     self->poll.owner = self;
+    self->watch.is_for_cache = true;
+    self->poll.is_for_cache = true;
 }
 
 void client_progress_deinit(client_progress_t *self)

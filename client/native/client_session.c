@@ -200,7 +200,8 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     }
     grpc_code_t code = (grpc_code_t)message->header.argument;
     client_calls_remove(&self->calls, call);
-    self->refusals = code == GRPC_UNAVAILABLE ? self->refusals + 1 : 0;
+    /* Caches call at the start of each session, so counting their refusals would reconnect without a pause. */
+    self->refusals = code == GRPC_UNAVAILABLE ? self->refusals + !call->is_for_cache : 0;
     self->is_voter |= code == GRPC_OK && !call->is_repeatable;
     if (code == GRPC_DEADLINE_EXCEEDED) {
         client_session_check_leader(self, call, now_us);

@@ -17,7 +17,8 @@ class Rig:
     def __init__(self, endpoints=1):
         self.session, self.feeds = Session(["tcp://a:1", "tcp://b:1"][:endpoints]), _feed.Feeds()
         self.cache, self.now, self.revision = Cache(b"a"), 10.0, 5
-        self.error = ""  # the response to every call of the first session
+        self.error = ""  # the response to every call of the first `failing` sessions
+        self.failing = 1
         self.sessions = self.sent = 0
         self.watches = set()
         self.feeds.add(_feed.Feed(self.cache), self.session, self.now)
@@ -32,7 +33,7 @@ class Rig:
         through = _wire.Message(request).delimited(3) if method.endswith(b"Events") else b""
         page = (_wire.delimited(1, _wire.number(1, CLUSTER) + _wire.number(3, self.revision))
                 + _wire.delimited(4, through or _wire.number(1, self.revision)))
-        if self.error and self.sessions == 1:
+        if self.error and self.sessions <= self.failing:
             self.respond(_native.DONE, call, self.error.encode(), Code.UNAVAILABLE)
         elif method.endswith(b"Watch"):
             self.watches.add(call)
@@ -86,6 +87,13 @@ class FeedTest(unittest.TestCase):
             rig.turn()
             self.assertEqual((rig.cache.revision, len(rig.watches)), expected)
 
+    def test_publications_need_no_id_once_the_member_is_identified(self):
+        rig = Rig()
+        rig.publish()
+        rig.publish(publisher=0, revision=9)
+        rig.turn()
+        self.assertEqual(rig.cache.revision, 9)
+
     def test_one_request_fetches_all_revisions_that_the_watch_has_reported(self):
         rig = Rig()
         for rig.revision in range(6, 100):
@@ -110,6 +118,16 @@ class FeedTest(unittest.TestCase):
                     rig.publish(leaderless=True)
                 rig.turn()
             self.assertEqual((rig.sessions, rig.cache.is_stale(rig.now), rig.cache.counts.snapshots), (2, False, 1))
+
+    def test_cluster_that_cannot_serve_causes_no_reconnect_storm(self):
+        for error in ("etcdserver: no leader", _feed.UNHEALTHY_TEXT):
+            rig = Rig(2)
+            for _ in range(3):
+                rig.feeds.add(_feed.Feed(Cache(b"b")), rig.session, rig.now)
+            rig.run(1)
+            rig.error, rig.failing = error, 1000
+            rig.run(12)
+            self.assertIn(rig.sessions, range(3, 7))
 
     def test_data_from_an_unhealthy_member_is_loaded_again(self):
         rig = Rig(2)

@@ -124,6 +124,18 @@ static bool is_binary(slice_t subscription)
     return text.len && (text.data[0] == NATIVE_EVENTS || text.data[0] == NATIVE_PREVIOUS);
 }
 
+/* Only subscribers of the optional mark topic can receive the publisher's ID. */
+static void request_identity(publisher_t *self, slice_t topic)
+{
+    bool is_optional = false;
+    slice_t subscription = native_mark_subscription_read(topic, &is_optional);
+    registration_t *item =
+        subscription.len ? registrations_find(&self->registrations, subscription) : NULL;
+    if (item && is_optional) {
+        item->is_identity_due = true;
+    }
+}
+
 void publisher_subscription(publisher_t *self, slice_t message, uint64_t now_us)
 {
     assert(self->mode != PUBLISH_PER_USER);
@@ -132,6 +144,9 @@ void publisher_subscription(publisher_t *self, slice_t message, uint64_t now_us)
     }
     slice_t subscription = slice_skip(message, 1);
     if (is_for_marks(subscription) && is_binary(subscription)) {
+        if (message.data[0] == SUBSCRIBE) {
+            request_identity(self, subscription);
+        }
         return; /* it registers nothing: marks are about other subscriptions */
     }
     const char *fault = plain_validate(subscription);

@@ -5,6 +5,15 @@
 
 #include "base/deadline.h"
 
+enum { IDENTITY_TERMINATOR = 0x05 };
+
+static void send_mark(publisher_t *self, const native_mark_t *mark)
+{
+    buf_clear(&self->header);
+    native_mark_write(&self->header, mark);
+    send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
+}
+
 /* A mark of another cluster tells subscribers that nothing counts that they have heard. */
 static void publish_mark(publisher_t *self, registration_t *item)
 {
@@ -20,15 +29,21 @@ static void publish_mark(publisher_t *self, registration_t *item)
                           .interval_ms = (uint32_t)(self->cfg.progress_us / 1000),
                           .is_leaderless = self->is_leaderless,
                           .publisher_id = self->cfg.publisher_id};
+    if (item->is_identity_due) {
+        item->is_identity_due = false;
+        buf_clear(&self->topic);
+        native_optional_mark_topic(&self->topic, bytes_slice(item->subscription));
+        buf_byte(&self->topic, IDENTITY_TERMINATOR);
+        send_mark(self, &mark);
+    }
     buf_clear(&self->topic);
     if (self->mode == PUBLISH_PER_USER) {
         native_own_topic(&self->topic, bytes_slice(item->subscription));
     } else {
         native_mark_topic(&self->topic, bytes_slice(item->subscription));
+        mark.publisher_id = 0; /* client/examples/native.py and its copies reject a longer mark */
     }
-    buf_clear(&self->header);
-    native_mark_write(&self->header, &mark);
-    send_frames(self, buf_slice(&self->topic), slice(NULL, 0), 2);
+    send_mark(self, &mark);
 }
 
 static void publish_closed(publisher_t *self, const registration_t *item)

@@ -16,8 +16,9 @@ struct registration {
     bytes_t *subscription;
     registration_t *parent; /* NULL = no registered prefix */
     size_t depth;
-    bool is_placed; /* `last` is known */
-    bool is_void;   /* its next mark says that what was published before does not count */
+    bool is_identity_due; /* a new subscriber needs the publisher's ID */
+    bool is_placed;       /* `last` is known */
+    bool is_void;         /* its next mark says that what was published before does not count */
     native_position_t last;
     uint32_t last_sub; /* within the revision that is being published: its last event */
     size_t change_first, change_last, change_count, change_bytes; /* plain's: its changes there */

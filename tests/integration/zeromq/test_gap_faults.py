@@ -48,6 +48,13 @@ class Relay:
 
         support.wait_until(what, step)
 
+    def identify_member(self):
+        """A cache ignores events until it has received the publisher's ID and a progress notification."""
+        self.upstream.subscribe(MARKS[:-1])
+        while (message := self.upstream.recv_multipart())[0] == MARKS:
+            pass
+        self.send(message, self.upstream.recv_multipart())
+
     def intercept(self, count):
         """Returns the next events instead of forwarding them. Progress notifications are dropped."""
         events = []
@@ -100,7 +107,7 @@ def provoke(new_member, program, fault):
         cache = Program(program, relay.member.native, "0", "1")
         relay.forward_until("the cache has subscribed and has its snapshot", lambda: (
             {EVENTS, MARKS[:-1]} <= relay.topics and relay.member.metric("quoral_native_snapshots_total") > 0))
-        relay.send(relay.upstream.recv_multipart())  # a cache ignores events until a mark identifies their member
+        relay.identify_member()
         fault(relay)
         cache.say("settle %d\n" % relay.store.put("elsewhere"))
         relay.forward_until("the cache has been compared", lambda: cache.process.poll() is not None)

@@ -145,7 +145,7 @@ class ProgressPoller:
     def _start_watch(self, session: Session, now: float) -> None:
         create = _native.interval(self.cache.key, self.cache.exact)
         self.watch = Call("etcdserverpb.Watch/Watch", _wire.delimited(_pb.WATCH_REQUEST_CREATE_REQUEST, create),
-                          self._unwatched, needs_leader=True, on_message=self._on_response)
+                          self._unwatched, needs_leader=True, on_message=self._on_response, is_for_cache=True)
         session.call(self.watch, now)
 
     def _start_poll(self, session: Session, now: float) -> None:
@@ -171,7 +171,7 @@ class ProgressPoller:
 
         body = events_request(self.subscription, (self.since, SUB_MAX), None, self.cluster_id)
         self.poll = call = Call("quoral.Native/Events", body, on_done, now + REQUEST_TIMEOUT, needs_leader=True,
-                                moves_deadline=True, on_message=on_page)
+                                moves_deadline=True, on_message=on_page, is_for_cache=True)
         session.call(call, now)
 
     def _on_found(self, position: Position, change: Change) -> None:
@@ -292,7 +292,7 @@ class Feed:
 
         call = Call("quoral.Native/" + method if method else "etcdserverpb.KV/Range", body, on_done,
                     now + REQUEST_TIMEOUT, is_repeatable=is_read, moves_deadline=not is_read,
-                    on_message=None if is_read else on_page)
+                    on_message=None if is_read else on_page, is_for_cache=True)
         self.request = call
         session.call(call, now)
 
@@ -352,8 +352,10 @@ class Feeds:
         progress = _native.read_progress(frame)
         if not progress and not _native.is_closed(frame):
             return
-        if progress and not member.has_sent(progress):
+        if progress and not member.may_have_sent(progress):
             self.broken(self.number, now)
+            return
+        if progress and not self.is_verified and progress.publisher_id != member.publisher_id:
             return
         self.is_verified, self.failures = self.is_verified or bool(progress), 0
         self._expect_progress(member, now)

@@ -223,9 +223,9 @@ class Member(NamedTuple):
     lists_endpoints: bool = False
     publisher_id: int = 0
 
-    def has_sent(self, progress: Progress) -> bool:
-        """Older servers send no publisher ID, which leaves the cluster ID. That is 0 once after a store is replaced."""
-        return progress.publisher_id == self.publisher_id and progress.cluster_id in (self.cluster_id, 0)
+    def may_have_sent(self, progress: Progress) -> bool:
+        """Most notifications have no publisher ID. The cluster ID is 0 once after a store is replaced."""
+        return progress.publisher_id in (self.publisher_id, 0) and progress.cluster_id in (self.cluster_id, 0)
 
 
 def read_welcome(body: bytes) -> Optional[Member]:

@@ -210,7 +210,8 @@ class Session:
         code = Code.of(answer.argument)
         text = answer.body.decode(errors="replace") if code else ""
         self.calls.remove(call)
-        self.refusals = self.refusals + 1 if code == Code.UNAVAILABLE else 0
+        # Caches call at the start of each session, so counting their refusals would reconnect without a pause.
+        self.refusals = self.refusals + (not call.is_for_cache) if code == Code.UNAVAILABLE else 0
         if code == Code.DEADLINE_EXCEEDED:
             self._check_leader(now)
         if code == Code.OK:

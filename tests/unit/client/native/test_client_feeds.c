@@ -13,6 +13,7 @@ typedef struct {
     uint64_t now_us;
     int64_t revision;  /* of the members' stores */
     api_error_t error; /* the response to every call of the first session */
+    bool all_fail;     /* and of all later sessions */
     uint64_t sessions, sent;
     uint64_t watch; /* the open Watch call, or 0 */
 } rig_t;
@@ -59,7 +60,7 @@ static void answer(rig_t *rig, uint64_t call, slice_t method)
     page.complete = slice_equal(method, slice_str("quoral.Native/Events")) ? &complete : NULL;
     uint8_t bytes[64];
     slice_t body = slice(bytes, quoral__events_response__pack(&page, bytes));
-    if (rig->error && rig->sessions == 1) {
+    if (rig->error && (rig->sessions == 1 || rig->all_fail)) {
         done.argument = GRPC_UNAVAILABLE;
         respond(rig, done, slice_str(api_error_text(rig->error)));
     } else if (slice_equal(method, slice_str("etcdserverpb.Watch/Watch"))) {
@@ -90,8 +91,11 @@ static void turn(rig_t *rig)
         }
     }
     client_cache_changes_t changes = {0};
-    while (client_cache_advance(rig->cache, rig->now_us, &changes)) {
-        client_cache_changes_clear(&changes);
+    for (size_t i = 0; i < rig->feeds.n; i++) {
+        while (
+            client_cache_advance(client_feed_cache(rig->feeds.feeds[i]), rig->now_us, &changes)) {
+            client_cache_changes_clear(&changes);
+        }
     }
     client_cache_changes_deinit(&changes);
 }
@@ -172,6 +176,15 @@ TEST(marks_of_another_server_are_ignored)
     }
 }
 
+TEST(marks_need_no_id_once_the_member_is_identified)
+{
+    rig_t rig = begin(1);
+    publish(&rig, slice("MEa\0\5", 5), &own_mark);
+    publish(&rig, MARKS, &(native_mark_t){.cluster_id = CLUSTER, .revision = 9});
+    assert_int_equal(client_cache_revision(rig.cache), 9);
+    end(&rig);
+}
+
 /* With authentication, progress notifications use the subscription's own topic, and a refusal uses another one. */
 TEST(the_watch_is_open_only_while_the_member_publishes_nothing)
 {
@@ -213,6 +226,26 @@ TEST(a_member_without_a_leader_is_left_even_if_it_is_behind_the_only_endpoint)
         assert_int_equal(rig.sessions, 2);
         assert_false(client_cache_stale(rig.cache, rig.now_us));
         assert_int_equal(client_cache_counts(rig.cache)->snapshots, 1);
+        end(&rig);
+    }
+}
+
+TEST(a_cluster_that_cannot_serve_causes_no_reconnect_storm)
+{
+    const api_error_t errors[] = {API_NO_LEADER, API_UNHEALTHY};
+    const client_cache_cfg_t cfg = {
+        .key = slice_str("b"), .queue_max = 10, .queue_bytes_max = 1000};
+    for (size_t i = 0; i < 2; i++) {
+        rig_t rig = begin(2);
+        while (rig.feeds.n < 4) {
+            client_feed_t *feed = client_feed_new(&cfg);
+            client_feeds_add(&rig.feeds, &feed, rig.session, rig.now_us);
+        }
+        run(&rig, 1);
+        rig.error = errors[i];
+        rig.all_fail = true;
+        run(&rig, 12);
+        assert_in_range(rig.sessions, 3, 6);
         end(&rig);
     }
 }
