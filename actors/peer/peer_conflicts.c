@@ -104,16 +104,31 @@ void conflicts_stop(peer_t *self, conflict_t conflict, outbox_t *out)
     }
 }
 
+/* Two clusters yield to each other if their claims cross. If they also resumed together, both would serve for a moment
+ * and yield again, possibly forever. Both sides agree on this order, so the second one hears the first in time. */
+static bool resumes_first(const peer_t *self, const peer_claim_t *claim)
+{
+    if (self->voter_count != claim->n_voters) {
+        return self->voter_count > claim->n_voters;
+    }
+    if (claim->n_voters > 0 && self->voters[0] != claim->voters[0]) {
+        return self->voters[0] < claim->voters[0];
+    }
+    const bytes_t *urls = self->given_urls ? self->given_urls : self->own_urls;
+    return slice_compare(bytes_slice(urls), from_field(claim->urls)) < 0;
+}
+
 /* A member without a leader only waits: it may be the first of several that are restored one after another. */
-static void yield_to(peer_t *self, slice_t urls, uint64_t now_us, outbox_t *out)
+static void yield_to(peer_t *self, const peer_claim_t *claim, uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
     set_conflict(state, CONFLICT_RIVAL, out);
     state->is_serving = false;
     state->serving_us = 0;
-    state->yielded_us = now_us;
+    uint64_t timeouts = CONFLICT_LEADERLESS + (resumes_first(self, claim) ? 0 : CONFLICT_STAGGER);
+    state->resume_us = now_us + timeouts * self->silent_us;
     bytes_unref(&state->rival_urls);
-    state->rival_urls = bytes_new(urls.data, urls.len);
+    state->rival_urls = bytes_new(claim->urls.data, claim->urls.len);
     if (state->has_leader && state->permanent_us == 0) {
         state->permanent_us = now_us + CONFLICT_CONFIRM * self->silent_us;
     } else if (state->permanent_us != 0 && now_us >= state->permanent_us) {
@@ -125,9 +140,8 @@ void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out)
 {
     conflicts_t *state = &self->conflicts;
     if (state->own != CONFLICT_NONE && !state->is_permanent && state->has_leader) {
-        uint64_t due_us = state->yielded_us + CONFLICT_LEADERLESS * self->silent_us;
-        if (now_us < due_us) {
-            peer_wake_by(self, due_us);
+        if (now_us < state->resume_us) {
+            peer_wake_by(self, state->resume_us);
         } else {
             set_conflict(state, CONFLICT_NONE, out);
             state->permanent_us = 0;
@@ -269,7 +283,7 @@ static bool compare_with_rival(peer_t *self, const peer_claim_t *claim, uint64_t
     }
     contacts_ask(self, from_field(claim->urls), now_us, out);
     if (claim->reply_to || !self->conflicts.has_leader) {
-        yield_to(self, from_field(claim->urls), now_us, out);
+        yield_to(self, claim, now_us, out);
     }
     return true;
 }

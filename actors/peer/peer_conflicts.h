@@ -15,6 +15,8 @@ enum {
     CONFLICT_CONFIRM = 3,
     /* Old members that return after a recovery hear of it sooner than this, if they can reach the survivor. */
     CONFLICT_ESTABLISHED = 5,
+    /* A cluster that resumes serving is heard by its rival sooner than this. */
+    CONFLICT_STAGGER = 2,
     CONFLICT_LATE = 5,  /* the frames of a process that has ended arrive within this time */
     CONFLICT_FORGET = 3 /* a stray process that is silent for this long is no longer reported */
 };
@@ -34,7 +36,7 @@ typedef struct {
     uint64_t serving_us;         /* for how long, as of `updated_us` */
     uint64_t updated_us, led_us; /* `led_us` is when it last had a leader */
     bytes_t *rival_urls;
-    uint64_t yielded_us;   /* when a rival last outranked this member's cluster */
+    uint64_t resume_us;    /* the conflict may end then, unless a rival still prevails */
     uint64_t permanent_us; /* if one still does so then, the conflict is permanent; 0 = not set */
     peer_stray_t strays[LIMIT_PEER_GUESTS];
     size_t stray_count;

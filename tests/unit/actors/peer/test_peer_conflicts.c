@@ -121,6 +121,21 @@ TEST(members_that_are_restored_one_by_one_serve_once_the_old_cluster_has_stopped
     core_test_end(&test);
 }
 
+TEST(if_two_clusters_yield_to_each_other_the_larger_one_resumes_first)
+{
+    for (int is_larger = 0; is_larger < 2; is_larger++) {
+        core_test_t test = start(is_larger ? "123" : "1", ME, 1);
+        size_t voters = is_larger ? 1 : 3;
+        hear(&test, stranger, rival(voters, 1), 1);
+        assert_int_equal(seen.own, CONFLICT_RIVAL);
+        hear(&test, stranger, rival(voters, 0), 6);
+        assert_int_equal(seen.own, is_larger ? CONFLICT_NONE : CONFLICT_RIVAL);
+        hear(&test, stranger, rival(voters, 0), 2);
+        assert_int_equal(seen.own, CONFLICT_NONE);
+        core_test_end(&test);
+    }
+}
+
 TEST(an_unrelated_cluster_or_one_that_does_not_reply_stops_nobody)
 {
     core_test_t test = start("1", ME, 1);
