@@ -92,6 +92,11 @@ void history_look(member_t *member, actor_id_t to, const msg_t *msg)
         for (size_t i = 0; i < msg->u.committed.entries.count; i++) {
             check_committed(self, member, &msg->u.committed.entries.items[i]);
         }
+    } else if (msg->kind == MSG_PEER && to == ACTOR_REPLICATOR && state->is_witness) {
+        /* A restarted leader has no fingerprint for the entry before the first one in its memory. */
+        const peer_msg_t *content = msg->u.peer.content;
+        self->is_undetectable = content->kind == PEER_APPEND && self->new_leaders > 1 &&
+                                content->u.append.prev_fingerprint.time_ms == 0;
     } else if (msg->kind == MSG_LEAD) {
         if (state->has_lost_history && self->new_ms > self->lost_ms) {
             sim_fail(self->sim, "m%u wins an election with the lost history", member->slot);
