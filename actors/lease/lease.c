@@ -8,7 +8,8 @@
  *    leases alive, nothing counts as expired until a read index, asked for after the pause, has confirmed the
  *    leadership: leases then have their full time again, or the time of their checkpoint.
  * 6. A keepalive is answered only when the log has no checkpoint that predates it (lease_checkpoints.c).
- * 7. A lease does not expire while a keepalive that came in time waits for the applier. */
+ * 7. A lease does not expire while a keepalive that came in time waits for the applier.
+ * 8. A conflict counts as a pause for as long as it lasts, because the gateways refuse keepalives meanwhile. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -174,7 +175,7 @@ static void on_role(lease_t *self, const msg_role_t *role, uint64_t now_us, outb
     lease_fail_questions(self, out);
     self->term = term;
     self->checkpoints = (checkpoints_t){0};
-    self->suspended = false;
+    self->suspended = term && self->is_in_conflict;
     if (term) {
         refresh(self, true, now_us);
         self->next_expiry_us = now_us + EXPIRY_INTERVAL_US;
@@ -196,6 +197,14 @@ static bool minds_pauses(const lease_t *self)
                           self->applying.count || self->suspended);
 }
 
+static void suspend(lease_t *self, uint64_t now_us, outbox_t *out)
+{
+    lease_fail_questions(self, out);
+    self->suspended = true;
+    self->suspended_after = self->last_read;
+    self->next_expiry_us = now_us; /* ask at once */
+}
+
 static void mind_pause(lease_t *self, uint64_t now_us, outbox_t *out)
 {
     if (!minds_pauses(self) || now_us - self->last_step_us <= self->cfg.election_timeout_us) {
@@ -204,10 +213,15 @@ static void mind_pause(lease_t *self, uint64_t now_us, outbox_t *out)
     outbox_log(
         out, LEVEL_WARN, "lease processing was paused for longer than an election timeout",
         LOG_FIELDS(log_u64("pause-us", now_us - self->last_step_us), log_u64("term", self->term)));
-    lease_fail_questions(self, out);
-    self->suspended = true;
-    self->suspended_after = self->last_read;
-    self->next_expiry_us = now_us; /* ask at once */
+    suspend(self, now_us, out);
+}
+
+static void on_conflict(lease_t *self, conflict_t own, uint64_t now_us, outbox_t *out)
+{
+    self->is_in_conflict = own != CONFLICT_NONE;
+    if (self->term) {
+        suspend(self, now_us, out);
+    }
 }
 
 /* In doubt, the replicator is asked now and then until it confirms, or a ROLE comes. */
@@ -399,6 +413,7 @@ static void handle(lease_t *self, msg_t *msg, uint64_t now_us, outbox_t *out)
     switch (msg->kind) {
     case MSG_LEASE_APPLIED: on_lease_applied(self, &msg->u.lease_applied, now_us, out); break;
     case MSG_ROLE: on_role(self, &msg->u.role, now_us, out); break;
+    case MSG_CONFLICT: on_conflict(self, msg->u.conflict.own, now_us, out); break;
     case MSG_LEASE_ASK: lease_on_ask(self, msg, now_us, out); break;
     case MSG_REPORT: lease_on_report(self, &msg->u.report); break;
     case MSG_REPORTS_ASK: lease_on_reports_ask(self, msg, now_us); break;

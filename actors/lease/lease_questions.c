@@ -184,7 +184,7 @@ void lease_on_read_at(lease_t *self, const msg_read_t *read, uint64_t now_us, ou
 {
     assert(self->open_reads > 0);
     self->open_reads--;
-    if (self->suspended && read->read_id > self->suspended_after) {
+    if (self->suspended && !self->is_in_conflict && read->read_id > self->suspended_after) {
         lease_resume(self, now_us);
     }
     note_revokes(self, read->revokes);

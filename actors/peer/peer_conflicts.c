@@ -79,7 +79,7 @@ static void set_conflict(conflicts_t *self, conflict_t conflict, outbox_t *out)
         return;
     }
     self->own = conflict;
-    self->is_gateways_due = self->is_maintenance_due = true;
+    self->is_gateways_due = self->is_maintenance_due = self->is_lease_due = true;
     if (conflict == CONFLICT_NONE) {
         outbox_log(out, LEVEL_INFO, "the other cluster has stopped, so this member resumes serving",
                    NULL);

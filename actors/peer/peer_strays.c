@@ -109,4 +109,8 @@ void strays_report(peer_t *self, uint64_t now_us, outbox_t *out)
         send_state(state, ACTOR_MAINTENANCE, out);
         state->is_maintenance_due = false;
     }
+    if (state->is_lease_due && outbox_room(out, ACTOR_LEASE)) {
+        send_state(state, ACTOR_LEASE, out);
+        state->is_lease_due = false;
+    }
 }

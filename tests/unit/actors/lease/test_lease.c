@@ -299,6 +299,50 @@ TEST(a_pause_does_not_bring_an_expiring_lease_back)
     core_test_end(&test);
 }
 
+static void set_conflict(core_test_t *test, conflict_t own)
+{
+    msg_t *msg = msg_new(MSG_CONFLICT);
+    msg->u.conflict.own = own;
+    core_test_send(test, ACTOR_PEER, &msg);
+}
+
+/* Confirms every read, as a sole voter does. */
+static bool expires_within(core_test_t *test, unsigned seconds)
+{
+    bool has_expired = false;
+    for (unsigned i = 0; i < 4 * seconds; i++) {
+        lt_pass(test, SECOND / 4);
+        actor_id_t to = ACTOR_NONE;
+        for (msg_t *msg; (msg = core_test_take(test, &to)) != NULL; msg_free(&msg)) {
+            has_expired |= msg->kind == MSG_PROPOSE;
+            if (msg->kind == MSG_READ) {
+                lt_read_at(test, msg->u.read.read_id, 0);
+            }
+        }
+    }
+    return has_expired;
+}
+
+TEST(nothing_expires_during_a_conflict_and_leases_get_their_full_ttl_after_it)
+{
+    for (int is_elected_later = 0; is_elected_later < 2; is_elected_later++) {
+        core_test_t test = lt_start();
+        lt_change(&test, LEASE_GRANTED, 7, 5);
+        if (!is_elected_later) {
+            lt_lead(&test, 3);
+        }
+        set_conflict(&test, CONFLICT_RIVAL);
+        if (is_elected_later) {
+            lt_lead(&test, 3);
+        }
+        assert_false(expires_within(&test, 60));
+        set_conflict(&test, CONFLICT_NONE);
+        assert_false(expires_within(&test, 5));
+        assert_true(expires_within(&test, 2));
+        core_test_end(&test);
+    }
+}
+
 TEST(a_quiet_time_is_no_pause)
 {
     core_test_t test = lt_start();

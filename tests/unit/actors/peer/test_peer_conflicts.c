@@ -9,7 +9,7 @@
 enum { PING_US = 250000, HOUR_S = 3600 };
 
 static struct {
-    conflict_t own, stored;
+    conflict_t own, stored, at_lease;
     bool has_others;
     unsigned raft_messages;
 } seen;
@@ -22,6 +22,8 @@ static void collect(core_test_t *test)
         seen.raft_messages += msg->kind == MSG_PEER;
         if (msg->kind == MSG_CONFLICT && to == PORT_NETWORK) {
             seen.stored = msg->u.conflict.own;
+        } else if (msg->kind == MSG_CONFLICT && to == ACTOR_LEASE) {
+            seen.at_lease = msg->u.conflict.own;
         } else if (msg->kind == MSG_CONFLICT) {
             slice_t others = bytes_slice(msg->u.conflict.others);
             seen.own = msg->u.conflict.own;
@@ -31,6 +33,7 @@ static void collect(core_test_t *test)
             }
         }
     }
+    assert_int_equal(seen.at_lease, seen.own);
     peer_rig_skip_all(test);
 }
 
