@@ -31,3 +31,8 @@
     "--initial-cluster-token or without --initial-cluster-state=existing, or it was restored or "  \
     "has lost its data; decide which cluster to keep, then move the other member's data "          \
     "directory aside and start it with the correct flags"
+
+/* A format that takes the cluster's level. */
+#define ABOVE_MAX_LEVEL                                                                            \
+    "the cluster is already at feature level %llu, which cannot be lowered; raise or remove "      \
+    "--max-feature-level"

@@ -25,6 +25,7 @@ typedef struct {
     const urls_t *founders;  /* join_options_t.founders: 1 to LIMIT_MEMBERS */
     uint32_t expected; /* join_options_t.expected; unless 0, the shell calls joiner_on_hosts */
     bool is_founder, never_votes;
+    uint64_t max_level;   /* --max-feature-level; 0 = no limit */
     uint64_t seed;        /* must differ in every call, because member IDs derive from it */
     uint64_t incarnation; /* as in peer_cfg_t */
     uint64_t election_timeout_us;

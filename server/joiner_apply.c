@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/remedies.h"
 #include "messages/version.h"
 #include "server/join.h"
 #include "server/joiner_private.h"
@@ -369,6 +370,10 @@ static bool prepare_application(joiner_t *self, const joiner_contact_t *view)
         joiner_fail(self, xasprintf("cluster %" PRIx64 " is at feature level %" PRIu64
                                     ", which this version does not support; upgrade this member",
                                     cluster_id, view->reply->level));
+        return false;
+    }
+    if (self->cfg.max_level && view->reply->level > self->cfg.max_level) {
+        joiner_fail(self, xasprintf(ABOVE_MAX_LEVEL, (unsigned long long)view->reply->level));
         return false;
     }
     if (self->promised && cluster_id == self->promised_cluster_id) {

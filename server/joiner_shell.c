@@ -65,6 +65,7 @@ joiner_shell_t *joiner_shell_new(const joiner_shell_cfg_t *cfg, joiner_cfg_t joi
     joiner.peer_urls = &options->advertise_peer;
     joiner.founders = &options->join.founders;
     joiner.expected = options->join.expected;
+    joiner.max_level = options->max_level;
     joiner.is_founder = options->join.is_founder;
     joiner.never_votes = options->join.never_votes;
     joiner.seed = clock_random_seed();

@@ -170,6 +170,9 @@ static char *query_cluster(const node_wal_cfg_t *cfg, const join_context_t *join
 static char *create_joining(const node_wal_cfg_t *cfg, const join_answer_t *answer,
                             uint64_t member_id)
 {
+    if (cfg->options->max_level && answer->level > cfg->options->max_level) {
+        return xasprintf(ABOVE_MAX_LEVEL, (unsigned long long)answer->level);
+    }
     bytes_t *configuration = join_configuration(bytes_slice(answer->configuration), member_id);
     const wal_identity_t identity = {.cluster_id = answer->cluster_id, .member_id = member_id};
     char *error = create(cfg, false, identity, configuration);

@@ -41,7 +41,7 @@ typedef struct {
     peer_stray_t strays[LIMIT_PEER_GUESTS];
     size_t stray_count;
     bool is_gateways_due, is_maintenance_due; /* they have not been sent the latest state */
-    bool is_lease_due; /* it is told only when `own` changes */
+    bool is_lease_due;                        /* it is told only when `own` changes */
 } conflicts_t;
 
 /* ---- peer_conflicts.c ---- */

@@ -261,6 +261,21 @@ def test_a_hold_is_shown_and_cannot_lower_the_level(build, new_cluster):
     member.start()
 
 
+@pytest.mark.parametrize("join", [True, False])
+def test_a_member_with_a_lower_hold_does_not_join(build, new_cluster, join):
+    cluster = new_cluster(join=join, size=1)
+    founder, new = cluster.members[0], cluster.new_server("new")
+    wait_until("the level has risen", lambda: levels(founder)[1] > 8)
+    if not join:
+        Ctl(build.ctl, founder)("member", "add", "new", "--learner", "--peer-urls=" + new.peer_url)
+    both = cluster.founders + ",new=" + new.peer_url
+    new.extra += cluster.joining_flags(new) if join else cluster.flags(new, both, "existing")
+    new.extra.append("--max-feature-level=8")
+    membership.ends(new.start(wait=False), "cannot be lowered")
+    new.extra.pop()
+    new.start()
+
+
 def test_each_version_installs_snapshots_of_the_other(build, version, new_world):
     """The leader keeps so few log entries that every restarted member needs a snapshot."""
     old, new = version.server, build.server

@@ -11,6 +11,7 @@
 
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/runtime/metrics_text.h"
+#include "messages/remedies.h"
 #include "messages/version.h"
 #include "store/mvcc/mvcc_alarm.h"
 
@@ -35,10 +36,7 @@ void api_note_alarms(api_t *self, uint64_t level, alarm_types_t alarms)
     }
     /* The other members would refuse this one, and the operator would count on a rollback that cannot work. */
     if (self->cfg.max_level && level > self->cfg.max_level && self->cfg.publishes) {
-        outbox_fatal(self->out,
-                     "the cluster is already at feature level %llu, which cannot be lowered; raise "
-                     "or remove --max-feature-level",
-                     (unsigned long long)level);
+        outbox_fatal(self->out, ABOVE_MAX_LEVEL, (unsigned long long)level);
     }
     self->level = level;
     self->core->alarms = alarms;
