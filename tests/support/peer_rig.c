@@ -167,6 +167,10 @@ void peer_rig_say(core_test_t *test, uint64_t from, uint64_t process, peer_kind_
         .cluster_id = CLUSTER, .from = from, .to = ME, .incarnation = process};
     prng_t prng = {.state = 3};
     peer_msg_t *content = peer_sample(kind, &prng);
+    while (peer_msg_level(content) > FEATURE_LEVEL) { /* the core could not read it */
+        peer_msg_free(&content);
+        content = peer_sample(kind, &prng);
+    }
     peer_rig_give(test, &header, content, NULL);
     peer_msg_free(&content);
 }
