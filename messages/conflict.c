@@ -11,9 +11,10 @@ static const struct {
     const char *name, *explanation;
 } conflicts[CONFLICT_COUNT] = {
     [CONFLICT_NONE] = {"none", ""},
-    [CONFLICT_RIVAL] = {"second-cluster",
-                        "another cluster serves in place of this member's cluster. To join that "
-                        "cluster, " REJOIN ". To keep this member's data instead, " GUIDE},
+    [CONFLICT_RIVAL] =
+        {"second-cluster",
+         "this member belongs to a second cluster, and the other one is serving. To join that "
+         "cluster, " REJOIN ". To keep this member's data instead, " GUIDE},
     [CONFLICT_REMOVED] = {"removed", "the cluster has continued without this member. To return to "
                                      "it, " REJOIN ". To keep this member's data instead, " GUIDE},
     [CONFLICT_HISTORY] = {"lost-history",
@@ -22,7 +23,7 @@ static const struct {
                           "them, " REJOIN ". To recover them, " GUIDE},
     [CONFLICT_DUPLICATE] = {"duplicate-id",
                             "another process runs with a copy of this member's data directory. "
-                            "Give each its own --name, then " REJOIN},
+                            "Give this one a new --name, then " REJOIN},
 };
 
 const char *conflict_name(conflict_t conflict)

@@ -16,6 +16,12 @@
     REMOVED_MEMBER "; to bring it back, start it with an empty data directory and --join; if it "  \
                    "was removed with `member remove`, first run `member add --learner`"
 
+/* For a member that was dropped together with its majority, and may have the only copy of some writes. */
+#define REMOVED_BY_FORCE_REMEDY                                                                    \
+    REMOVED_MEMBER ", probably by --force-new-cluster, and may have writes that the cluster "      \
+                   "lacks; move its data directory aside before you add it again, and see "        \
+                   "\"Resolve a conflict\" in the recovery guide"
+
 #define LOST_LOG_REMEDY                                                                            \
     "its data directory is an old copy, or its disk has lost synced writes; "                      \
     "do not start it again with this directory: remove the member with `member remove`, "          \

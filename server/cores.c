@@ -315,6 +315,7 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
                                      .conflict = cfg->conflict,
                                      .is_open_join = cfg->options->join.is_open,
                                      .max_level = cfg->options->max_level,
+                                     .has_force_flag = cfg->has_force_flag,
                                      .makes_backups = cfg->options->backup_dir != NULL,
                                      .unix_offset_us = cfg->unix_offset_us};
     return maintenance_new(&maintenance, &cfg->metrics[ACTOR_MAINTENANCE]);

@@ -18,6 +18,7 @@ typedef struct {
     const wal_recovered_t *log;
     shared_t *store; /* a kv_t; the applier takes its own reference */
     generations_t *generations;
+    bool has_force_flag;     /* --force-new-cluster was given, even if it was ignored */
     conflict_t conflict;     /* as recorded in the data directory */
     uint64_t level;          /* FEATURE_LEVEL; the simulator also runs earlier levels */
     uint64_t incarnation;    /* must be higher than at the previous start */

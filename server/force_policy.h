@@ -4,14 +4,19 @@
 #include "base/bytes.h"
 #include "net/urls.h"
 
-/* A member that runs with the flag deletes NOTE_FORCED once it has lost its leader for this many election timeouts. */
-enum { FORCE_REARM_TIMEOUTS = 5 };
+/* In election timeouts. */
+enum {
+    FORCE_REARM_TIMEOUTS =
+        5, /* after this long without its leader, a member records that the quorum is lost */
+    FORCE_WAIT_TIMEOUTS =
+        60 /* it then waits this long for the others before it obeys the same flag again */
+};
 
 typedef struct {
     slice_t configuration; /* the newest in the member's log */
     uint64_t member_id;
     const urls_t *urls; /* the ones that it advertises; NULL if its flags do not say */
-    bool is_left_over;  /* NOTE_FORCED exists */
+    bool is_left_over;  /* it last ran with the flag, and had a quorum */
     const uint64_t
         *answering; /* the IDs under which processes of the same cluster answer; 0 is skipped */
     size_t answering_count;

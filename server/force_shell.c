@@ -1,6 +1,7 @@
 #include "server/force_shell.h"
 
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "actors/peer/peer_join_shell.h"
 #include "base/clock_shell.h"
@@ -8,9 +9,14 @@
 #include "messages/join_messages.h"
 #include "messages/limits.h"
 #include "server/force_policy.h"
+#include "server/start_timeout_shell.h"
 #include "store/data_dir/data_dir_join.h"
 
 enum { ASK_US = 3000000, CHECK_INTERVAL_S = 1 };
+
+/* The content of NOTE_FORCED. */
+#define QUORUM_HELD "quorum-held"
+#define QUORUM_LOST "quorum-lost"
 
 #define LEFT_OVER                                                                                  \
     "the member already had this flag when its cluster last worked; remove the flag, or, if the "  \
@@ -26,8 +32,9 @@ char *force_flag_init(force_flag_t *self, const node_join_cfg_t *cfg)
     bytes_t *note = NULL;
     char *error = NULL;
     if (data_dir_read_note(cfg->dir, NOTE_FORCED, &note, &error) == 0 && note) {
-        self->has_note = self->is_left_over = true;
-        cfg->options->force_new_cluster = false;
+        self->has_note = true;
+        self->is_quorum_lost = slice_equal(bytes_slice(note), slice_str(QUORUM_LOST));
+        cfg->options->force_new_cluster &= self->is_quorum_lost;
     }
     bytes_unref(&note);
     return error;
@@ -69,6 +76,30 @@ static size_t ask_members(const node_join_cfg_t *cfg, uint64_t cluster_id, slice
     return count;
 }
 
+/* A member that is the last to be shut down sees the quorum lost too. If the flag may be left over, the others
+ * therefore get time to start. */
+static void gather_answers(const force_flag_t *self, uint64_t cluster_id, force_facts_t *facts,
+                           uint64_t ids[LIMIT_JOIN_URLS])
+{
+    uint64_t wait_ms =
+        self->has_note ? (uint64_t)self->cfg.options->election_ms * FORCE_WAIT_TIMEOUTS : 0;
+    uint64_t end_us = clock_monotonic_us() + wait_ms * 1000;
+    if (wait_ms) {
+        log_write(self->cfg.log, LEVEL_WARN, LOG_HERE,
+                  "--force-new-cluster may be left over, so this member first waits for the "
+                  "others; if they still have their data, start them or remove the flag now",
+                  LOG_FIELDS(log_u64("seconds", wait_ms / 1000)));
+    }
+    for (;;) {
+        facts->answering_count = ask_members(&self->cfg, cluster_id, facts->configuration, ids);
+        if (force_decide(facts) != FORCE_APPLY || clock_monotonic_us() >= end_us) {
+            return;
+        }
+        start_timeout_extend();
+        sleep(CHECK_INTERVAL_S);
+    }
+}
+
 char *force_flag_check(force_flag_t *self, const wal_recovered_t *log)
 {
     if (!self->is_given) {
@@ -81,14 +112,13 @@ char *force_flag_check(force_flag_t *self, const wal_recovered_t *log)
     force_facts_t facts = {.configuration = bytes_slice(wal_recovered_configuration(log, &index)),
                            .member_id = log->identity.member_id,
                            .urls = knows_urls ? &options->advertise_peer : NULL,
-                           .is_left_over = self->is_left_over,
+                           .is_left_over = self->has_note && !self->is_quorum_lost,
                            .answering = ids};
-    if (!self->is_left_over) {
-        facts.answering_count =
-            ask_members(&self->cfg, log->identity.cluster_id, facts.configuration, ids);
+    if (!facts.is_left_over) {
+        gather_answers(self, log->identity.cluster_id, &facts, ids);
     }
     force_decision_t decision = force_decide(&facts);
-    const char *reason = self->is_left_over ? LEFT_OVER : STILL_RUNNING;
+    const char *reason = facts.is_left_over ? LEFT_OVER : STILL_RUNNING;
     if (decision == FORCE_REFUSE) {
         return xstrdup(
             "--force-new-cluster is refused for this copy of a member, because " STILL_RUNNING);
@@ -101,16 +131,12 @@ char *force_flag_check(force_flag_t *self, const wal_recovered_t *log)
     return NULL;
 }
 
-static char *set_note(force_flag_t *self, bool has_note)
+static char *save_note(force_flag_t *self, bool is_quorum_lost)
 {
     char *error = NULL;
-    if (self->has_note != has_note) {
-        self->has_note = has_note;
-        int rc = has_note ? data_dir_save_note(self->cfg.dir, NOTE_FORCED, slice_str("\n"), &error)
-                          : data_dir_delete_note(self->cfg.dir, NOTE_FORCED, &error);
-        return rc ? error : NULL;
-    }
-    return NULL;
+    self->is_quorum_lost = is_quorum_lost;
+    slice_t content = slice_str(is_quorum_lost ? QUORUM_LOST : QUORUM_HELD);
+    return data_dir_save_note(self->cfg.dir, NOTE_FORCED, content, &error) ? error : NULL;
 }
 
 /* Only the loss of a leader counts. After a power failure, a supervisor may restart this member several times before
@@ -130,9 +156,11 @@ static void follow_quorum(void *context)
     }
     uint64_t limit_us = (uint64_t)self->cfg.options->election_ms * 1000 * FORCE_REARM_TIMEOUTS;
     bool is_lost = self->led_us != 0 && now_us - self->led_us >= limit_us;
-    bool is_news = is_lost && self->has_note;
-    char *error = set_note(self, !is_lost);
-    if (error || is_news) {
+    if (is_lost == self->is_quorum_lost) {
+        return;
+    }
+    char *error = save_note(self, is_lost);
+    if (error || is_lost) {
         log_write(self->cfg.log, LEVEL_WARN, LOG_HERE,
                   error ? error
                         : "the quorum is lost, so --force-new-cluster takes effect at the next "
@@ -144,8 +172,13 @@ static void follow_quorum(void *context)
 
 char *force_flag_record(force_flag_t *self, const metrics_t *election)
 {
-    char *error = set_note(self, self->is_given);
-    if (!error && self->is_given) {
+    char *error = NULL;
+    if (!self->is_given) {
+        return self->has_note && data_dir_delete_note(self->cfg.dir, NOTE_FORCED, &error) ? error
+                                                                                          : NULL;
+    }
+    error = save_note(self, false);
+    if (!error) {
         self->election = election;
         self->task = periodic_task_new("force-flag", CHECK_INTERVAL_S, follow_quorum, self);
     }

@@ -7,15 +7,15 @@
 
 typedef struct {
     node_join_cfg_t cfg;
-    bool is_given, is_left_over;
-    periodic_task_t *task; /* its thread owns the following fields */
+    bool is_given, has_note; /* at the start */
+    periodic_task_t *task;   /* its thread owns the following fields */
     const metrics_t *election;
-    bool has_note;
-    uint64_t led_us; /* when the member last had a leader; 0 = not since it started */
+    bool is_quorum_lost; /* as in the note */
+    uint64_t led_us;     /* when the member last had a leader; 0 = not since it started */
 } force_flag_t;
 
 /* These two clear options->force_new_cluster if the flag must be ignored. The second one asks the other members, and
- * blocks for a few seconds at most. */
+ * may wait for them. */
 char *force_flag_init(force_flag_t *self, const node_join_cfg_t *cfg)
     __attribute__((warn_unused_result));
 char *force_flag_check(force_flag_t *self, const wal_recovered_t *log)

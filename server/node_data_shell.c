@@ -126,7 +126,7 @@ static char *check_conflicts(opening_t *self)
                          options->data_dir);
     }
     if (data->conflict == CONFLICT_REMOVED) {
-        return xasprintf(REMOVED_MEMBER ": %s", conflict_explain(CONFLICT_REMOVED));
+        return xstrdup(REMOVED_BY_FORCE_REMEDY);
     }
     return data->conflict < CONFLICT_COUNT
                ? NULL

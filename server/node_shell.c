@@ -176,6 +176,7 @@ static char *make_cores(node_t *self, cores_t *cores)
         .store = self->data.store,
         .generations = self->data.generations,
         .conflict = self->data.conflict,
+        .has_force_flag = self->data.force.is_given,
         .level = FEATURE_LEVEL,
         .incarnation = now_us,
         .unix_offset_us = now_us - clock_monotonic_us(),

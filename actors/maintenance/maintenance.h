@@ -30,6 +30,7 @@ typedef struct {
     const metrics_t *all_metrics; /* one block per actor; NULL = report no statistics */
     conflict_t conflict;          /* at startup */
     bool is_open_join;            /* --allow-open-join */
+    bool has_force_flag;          /* --force-new-cluster */
     uint64_t max_level;           /* --max-feature-level; 0 = no limit */
     bool makes_backups;
     uint64_t unix_offset_us; /* added to a step's time, gives Unix time */

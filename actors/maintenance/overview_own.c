@@ -94,6 +94,10 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
                     "A majority of the voters must be running and able to reach each other. If a "
                     "majority has lost its data, recover from quorum loss.");
     }
+    if (self->cfg.has_force_flag) {
+        put_problem(out, slice_str("it runs with --force-new-cluster"),
+                    "Restart it without that flag.");
+    }
     if (self->cfg.max_level) {
         buf_t what = {0};
         buf_printf(&what, "it holds the feature level at %" PRIu64 " to allow a rollback",

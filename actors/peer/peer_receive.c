@@ -151,7 +151,9 @@ static void stop_as_removed(const peer_t *self, const roster_t *roster, uint64_t
     msg_peer_status_t status = {.member = self->cfg.member_id, .since_us = now_us};
     peer_notify_gateways(&status, out);
     const char *remedy = is_added_again ? REMOVED_AND_ADDED_REMEDY : REMOVED_REMEDY;
-    outbox_end_node(out, roster->is_managed ? REMOVED_MANAGED_REMEDY : remedy);
+    remedy = roster->is_managed ? REMOVED_MANAGED_REMEDY : remedy;
+    outbox_end_node(out,
+                    self->conflicts.own == CONFLICT_REMOVED ? REMOVED_BY_FORCE_REMEDY : remedy);
 }
 
 /* Handles an unsolicited CLUSTER. It means that this member was removed while it was down, or by a request that it

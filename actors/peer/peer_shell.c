@@ -394,13 +394,17 @@ static void mind_leader(peer_shell_t *self, uint64_t now_us)
     if (!self->peer_probe || self->count == 0 || !peer_probe_is_due(self->peer_probe, now_us)) {
         return;
     }
+    bool has_targets = false;
     for (size_t i = 0; i < self->count; i++) {
         const outbound_t *outbound = &self->dealers[i].outbound;
         if (!self->cfg.peer || peer_needs_link(self->cfg.peer, outbound->member)) {
             peer_probe_add_member(self->peer_probe, outbound->member, outbound->urls);
+            has_targets = true;
         }
     }
-    peer_probe_begin(self->peer_probe, now_us);
+    if (has_targets) {
+        peer_probe_begin(self->peer_probe, now_us);
+    }
 }
 
 /* ---- the loop ---- */

@@ -536,7 +536,7 @@ static void set_switches(const check_t *self)
     options->force_new_cluster = value_of(self, FLAG_FORCE_NEW)->yes;
     if (options->force_new_cluster) {
         options_note(options, LEVEL_WARN,
-                     "UNSAFE: --force-new-cluster is set: all other members are dropped; remove "
+                     "UNSAFE: --force-new-cluster is set: all other members may be dropped; remove "
                      "the flag before the next start",
                      NULL);
     }

@@ -21,7 +21,7 @@ typedef enum {
     NOTE_PROMISE,         /* the cluster that this member has promised to found */
     NOTE_EARLIER_CLUSTER, /* a cluster that this empty member has heard from */
     NOTE_CONFLICT,        /* why this member has stopped serving: a conflict_name */
-    NOTE_FORCED,          /* it last ran with --force-new-cluster, and its cluster worked */
+    NOTE_FORCED,          /* it last ran with --force-new-cluster */
     NOTE_COUNT
 } data_dir_note_t;
 

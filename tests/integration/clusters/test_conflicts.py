@@ -19,7 +19,7 @@ from harness.cluster import BRISK
 FORCE = "--force-new-cluster"
 RECORDED = "recorded the conflict in the data directory"
 IGNORED = "this member ignores --force-new-cluster"
-RIVAL = "another cluster serves in place of"
+RIVAL = "belongs to a second cluster"
 NAMES = ["m0", "m1", "m2"]
 BOTH_KINDS = pytest.mark.parametrize("join", [True, pytest.param(False, marks=pytest.mark.hunt)])
 
@@ -118,7 +118,7 @@ def test_copies_of_a_member_disturb_nobody(new_cluster, build, join):
         overview_shows(build, majority[0], "m2 at ", is_shown=False)
 
 
-def test_forgotten_force_flag_is_harmless_and_works_at_the_next_loss_of_quorum(new_cluster):
+def test_forgotten_force_flag_is_harmless_and_works_at_the_next_loss_of_quorum(new_cluster, build):
     cluster = new_cluster(join=True, timing=BRISK)
     survivor, *others = cluster.members
     take_lock(cluster.members, b"free")
@@ -137,10 +137,21 @@ def test_forgotten_force_flag_is_harmless_and_works_at_the_next_loss_of_quorum(n
     start(*others)
     all_read(cluster.members, b"alice")
 
-    survivor.wait_for_log("the cluster has a leader;")
-    membership.kill(cluster, *others)
-    survivor.wait_for_log("takes effect at the next start")
-    membership.kill(cluster, survivor)
+    overview_shows(build, others[0], "it runs with " + FORCE)
+
+    def stop_survivor_last():
+        survivor.wait_for_log("the cluster has a leader;")
+        membership.kill(cluster, *others)
+        survivor.wait_for_log("takes effect at the next start")
+        membership.kill(cluster, survivor)
+
+    stop_survivor_last()  # for maintenance
+    survivor.start(wait=False).wait_for_log("first waits for the others")
+    start(*others)
+    survivor.wait_for_log(IGNORED)
+
+    stop_survivor_last()  # the others are lost
+    survivor.extra += ["--heartbeat-interval=10", "--election-timeout=50"]  # shortens the wait
     all_read([survivor.start()], b"alice")
     assert cluster.voters() == ["m0"]
 

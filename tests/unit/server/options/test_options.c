@@ -169,7 +169,7 @@ TEST(test_values)
     r = run("--force-new-cluster --watch-progress-notify-interval=1ms", "");
     assert_true(
         has_note(&r.options, LEVEL_WARN,
-                 "UNSAFE: --force-new-cluster is set: all other members are dropped; remove the "
+                 "UNSAFE: --force-new-cluster is set: all other members may be dropped; remove the "
                  "flag before the next start"));
     assert_true(has_note(&r.options, LEVEL_WARN,
                          "--watch-progress-notify-interval: adjusting watch progress notify "
