@@ -13,6 +13,7 @@ bench_packages=(nghttp2-client wrk)
 compare_packages=(nats-server libnats-dev zookeeper libzookeeper-mt-dev)
 
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
+unset PYTHONDONTWRITEBYTECODE # container images often set it, and each test program would compile its modules again
 
 # Go 1.26 builds the reference etcd. Without Go 1.26, the tests use Debian's etcd.
 need_reference() {

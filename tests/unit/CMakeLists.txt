@@ -51,10 +51,12 @@ set_source_files_properties(server/options/test_options.c
 set_tests_properties(unit.peer_shell unit.peer_join unit.peer_outbound unit.curve_shell unit.tls_relay
     PROPERTIES ENVIRONMENT "${TSAN_TCP}")
 
-# Under ASan, these take more than a third of the time. CI runs them only in the release build.
+# Under ASan, these take more than half of the time. CI runs them only in the release build.
 if(QUORAL_SANITIZE MATCHES "address")
-    foreach(module api_access api_read api_respond api_turns applier apply_response election_cluster keeper_export
-            keeper_slow_link keeper_snapshot kv_leveldb legacy_repair mvcc_load native_gaps native_parts restore salvage)
+    foreach(module api_access api_native api_read api_respond api_restoration api_restore api_turns applier
+            applier_large apply_response data_dir_join dns election_cluster h2_limits h2_sharing instance_set
+            keeper_export keeper_slow_link keeper_snapshot kv kv_leveldb kv_leveldb_merge legacy_repair mvcc_load
+            mvcc_model mvcc_sweep native_gaps native_parts record_log_model restore salvage wal_dir write_window)
         set_tests_properties(unit.${module} PROPERTIES LABELS hunt)
     endforeach()
 endif()
