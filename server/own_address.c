@@ -364,7 +364,8 @@ static bool find_source(const own_search_t *self, char text[INET6_ADDRSTRLEN])
         host_addresses_t targets = resolve(self, self->founders->items[i].host, &literal);
         /* Members prefer the IPv4 address of a name when they connect. */
         for (size_t k = 0; k < 2 * targets.count && !is_found; k++) {
-            const struct in6_addr *target = &targets.items[k % targets.count];
+            const struct in6_addr *target =
+                &targets.items[k < targets.count ? k : k - targets.count];
             is_found = (k >= targets.count || IN6_IS_ADDR_V4MAPPED(target)) &&
                        facts->find_source(facts->context, target, &source);
         }

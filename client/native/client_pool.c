@@ -168,6 +168,7 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
     if (!request) {
         return NULL;
     }
+    assert(!request->previous);
     list_remove(&self->results, request);
     if (tag_p) {
         *tag_p = request->tag;

@@ -188,7 +188,10 @@ static void commit_writes(lost_history_t *self, uint64_t count)
         pass_time(self, POLL_US);
     }
     pass_time(self, ELECTION_US);
-    uint64_t index = self->elected ? self->members[self->elected->slot].commit + count : UINT64_MAX;
+    if (!self->elected) {
+        sim_fail(sim, "no leader is elected");
+    }
+    uint64_t index = self->members[self->elected->slot].commit + count;
     for (const member_t *late; (late = find_straggler(self, index)) != NULL;) {
         if (sim->now_us >= end_us) {
             sim_fail(sim, "m%u neither catches up nor reports a conflict", late->slot);
