@@ -175,7 +175,7 @@ def test_lost_quorum_needs_force_new_cluster_and_then_wiped_members_rejoin(build
     for server in wiped:
         server.start(wait=False)
     for server in wiped:
-        expect_waiting(server, "majority")
+        expect_waiting(server, "has lost its quorum")
     # The put takes eight election timeouts to fail. A replacement would need three.
     assert Ctl(build.ctl, survivor, flags=["--command-timeout=4s"]).run("put", "a", "b").returncode
     assert [member.ID for member in cluster.list(survivor, linearizable=False)] == ids
