@@ -113,12 +113,6 @@ bool peer_is_active(const peer_t *self, uint64_t member)
     return link && link->is_active;
 }
 
-bool peer_needs_link(const peer_t *self, uint64_t member)
-{
-    const peer_link_t *link = links_find(&self->links, member);
-    return link && !link->is_contact && !self->conflicts.is_permanent;
-}
-
 uint64_t peer_retry_interval_us(const peer_t *self)
 {
     return self->silent_us / RETRIES_PER_TIMEOUT;
@@ -278,7 +272,10 @@ static void adopt(peer_t *self, uint64_t now_us, outbox_t *out)
             set_member(link, false, now_us, out);
         }
     }
-    if (self->configuration_is_committed) {
+    /* A sole voter commits its own configuration. If it was forced, it must not follow the old leader until then. */
+    bool starts_alone =
+        !self->started && self->voter_count == 1 && self->voters[0] == self->cfg.member_id;
+    if (self->configuration_is_committed || starts_alone) {
         peer_log_membership(&self->cfg, &self->committed, &roster, out);
         roster_deinit(&self->committed);
         self->committed = roster;
@@ -556,8 +553,8 @@ static void peer_step(void *context, const step_in_t *in, outbox_t *out)
 {
     peer_t *self = context;
     if (!self->started) {
-        self->started = true;
         adopt(self, in->now_us, out);
+        self->started = true;
         if (self->cfg.conflict != CONFLICT_NONE) {
             conflicts_stop(self, self->cfg.conflict, out);
         }

@@ -85,3 +85,9 @@ bool contacts_is_expected_at(const peer_t *self, slice_t urls)
     }
     return share_url(urls, bytes_slice(self->named_urls));
 }
+
+bool peer_needs_link(const peer_t *self, uint64_t member)
+{
+    const peer_link_t *link = links_find(&self->links, member);
+    return link && !link->is_contact && !self->conflicts.is_permanent;
+}

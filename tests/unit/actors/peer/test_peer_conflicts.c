@@ -235,6 +235,21 @@ TEST(an_older_process_is_a_duplicate_only_if_it_keeps_sending)
     core_test_end(&test);
 }
 
+TEST(a_forced_member_does_not_follow_the_old_leader_before_its_first_commit)
+{
+    bytes_t *forced = peer_rig_members_of("1", "23");
+    const peer_cfg_t cfg = {.cluster_id = CLUSTER,
+                            .member_id = ME,
+                            .incarnation = PROCESS,
+                            .configuration = forced,
+                            .election_timeout_us = TIMEOUT};
+    core_test_t test = core_test_new(ACTOR_PEER, &peer_ops, peer_new(&cfg, &peer_rig_metrics, &peer_rig_by_member));
+    peer_rig_say_ping(&test, 2, "http://m2:1");
+    assert_false(is_heard(&test, 20));
+    bytes_unref(&forced);
+    core_test_end(&test);
+}
+
 TEST(damaged_claims_from_many_processes_are_harmless)
 {
     prng_t prng = {.state = 1};
