@@ -165,7 +165,7 @@ TEST(a_cookie_identifies_the_user)
     rig->api.status.leader = 1;
     assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":true}");
     rig->api.status.conflict = CONFLICT_RIVAL;
-    assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":false,\"conflict\":\"another");
+    assert_says(ask(rig, CONSOLE_READ, session, ""), "\"leader\":false,\"conflict\":\"this member belongs");
     rig->api.status.conflict = CONFLICT_NONE;
     rig->api.has_users = true;
     assert_says(ask(rig, CONSOLE_WRITE, session, ""),
