@@ -75,6 +75,9 @@
 #define LIMIT_WAL_CONFIGURATION_BYTES (1u << 20)  /* an encoded configuration in a header */
 
 /* ---- memory ---- */
+/* The smallest budget. Below it, a busy member's fixed buffers would leave nothing for clients. */
+#define LIMIT_MEMORY_BYTES_MIN (128u << 20)
+
 #define LIMIT_LOG_BYTES      (64u << 20) /* log kept in memory for slow followers */
 #define LIMIT_INFLIGHT_BYTES (64u << 20) /* proposals accepted and not yet applied */
 /* What an entry in memory takes besides its payload: its entry_t, and the payload's allocation. */

@@ -142,6 +142,7 @@ static applier_t *new_applier(const cores_cfg_t *cfg, const gateway_origins_t *o
         .compaction_rows = options->compaction_batch_limit,
         .compaction_sleep_us = options->compaction_sleep_us,
         .response_bytes_max = options->derives_response_bytes ? 0 : options->max_response_bytes,
+        .memory = cfg->memory,
         .entry_bytes_max = cfg->entry_bytes,
         .configuration = cfg->log->base_configuration,
     };
@@ -241,6 +242,7 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .snapshot_log_bytes = cfg->options->snapshot_log_bytes,
         .election_timeout_us = election_timeout_us(cfg->options),
         .heartbeat_us = heartbeat_us(cfg->options),
+        .memory = cfg->memory,
         .max_learners = cfg->options->max_learners,
         .is_in_conflict = cfg->conflict != CONFLICT_NONE,
         .priority = cfg->options->leader_priority,
@@ -253,6 +255,7 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
 static keeper_t *new_keeper(const cores_cfg_t *cfg)
 {
     keeper_cfg_t keeper = {.generations = cfg->generations,
+                           .memory = cfg->memory,
                            .by_member = cfg->snapshot_metrics,
                            .member_id = cfg->log->identity.member_id,
                            .compares_first = cfg->options->initial_corrupt_check};
@@ -311,6 +314,7 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
                                      .quota = quota_cfg(cfg),
                                      .alarm_clear_us = QUOTA_ALARM_CLEAR_US,
                                      .extra_gateways = cfg->extra_gateways,
+                                     .memory = cfg->memory,
                                      .all_metrics = cfg->metrics,
                                      .conflict = cfg->conflict,
                                      .is_open_join = cfg->options->join.is_open,
@@ -327,6 +331,7 @@ static watch_t *new_watch(const cores_cfg_t *cfg)
     size_t total_bytes =
         response_bytes < LIMIT_WATCH_UNSENT_BYTES ? response_bytes : LIMIT_WATCH_UNSENT_BYTES;
     watch_cfg_t watch = {.progress_notify_us = cfg->options->progress_notify_us,
+                         .memory = cfg->memory,
                          .stream_bytes_max = or_limit(cfg->watch_stream_bytes, LIMIT_STREAM_BYTES),
                          .total_bytes_max = or_limit(cfg->watch_total_bytes, total_bytes),
                          .response_bytes_max = response_bytes};
@@ -349,6 +354,7 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const by
                         .joins_by_one_name = cfg->options->join.expected != 0,
                         .are_urls_given = cfg->options->advertise_peer_is_given,
                         .name = cfg->options->name,
+                        .memory = cfg->memory,
                         .named_urls = named_urls,
                         .conflict = cfg->conflict,
                         .has_run = cfg->log->term > 1,
@@ -370,6 +376,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .conflict = cfg->conflict,
         .has_joined = published_entry_is_in_wal(cfg->log),
         .max_request_bytes = options->max_request_bytes,
+        .memory = cfg->memory,
         .max_txn_ops = options->max_txn_ops,
         .read_bytes = options->read_bytes,
         .max_response_bytes = options->max_response_bytes,

@@ -9,6 +9,7 @@
 #include "actors/peer/peer.h"
 #include "actors/runtime/wall_clock.h"
 #include "actors/gateway/zmq/zmq_gateway.h"
+#include "base/memory_budget.h"
 #include "server/options/options.h"
 #include "store/data_dir/generations.h"
 #include "store/wal/wal_recover.h"
@@ -45,6 +46,7 @@ typedef struct {
     metrics_t *metrics; /* an array indexed by actor id */
     peer_metrics_t *peer_metrics;
     snapshot_metrics_t *snapshot_metrics; /* may be NULL */
+    memory_budget_t *memory;
 } cores_cfg_t;
 
 typedef struct {

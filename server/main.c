@@ -14,7 +14,7 @@
 #include "server/bus_error_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
 #include "server/health_socket_shell.h"
-#include "server/memory_trim_shell.h"
+#include "server/memory_shell.h"
 #include "server/node_shell.h"
 #include "server/options/options_shell.h"
 #include "server/signals_shell.h"
@@ -66,7 +66,7 @@ static int serve(char **argv, options_t *options, log_t *log)
     signals_begin_startup(log);
     damage_restart_init(argv);
     bus_error_install_handler();
-    memory_trim_configure();
+    memory_shell_configure(options->memory_bytes);
     /* Before the first socket. Native clients with keys have one of their own; those without need none. */
     zsys_set_io_threads(LIMIT_PEER_IO_THREADS + (options->native_curve_secret_key != NULL));
     raise_descriptor_limit();
@@ -85,7 +85,7 @@ static int serve(char **argv, options_t *options, log_t *log)
     if (!node) {
         return 1;
     }
-    periodic_task_t *trim = memory_trim_start();
+    periodic_task_t *trim = memory_shell_start();
     signals_wait(log);
     periodic_task_destroy(&trim);
     node_stop(&node);

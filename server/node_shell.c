@@ -10,6 +10,7 @@
 #include "actors/gateway/gateway_shell.h"
 #include "actors/peer/peer_shell.h"
 #include "actors/runtime/actor_shell.h"
+#include "actors/runtime/libc/exhaustion_shell.h"
 #include "actors/runtime/wiring.h"
 #include "actors/wal_writer/wal_disk.h"
 #include "actors/gateway/zmq/zmq_gateway_shell.h"
@@ -197,6 +198,7 @@ static char *make_cores(node_t *self, cores_t *cores)
         .metrics = self->metrics,
         .peer_metrics = &self->peer_metrics,
         .snapshot_metrics = &self->snapshot_metrics,
+        .memory = exhaustion_budget(),
     };
     char *error = cores_new(&cfg, cores);
     explicit_bzero(secret_seed, sizeof secret_seed);

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "actors/runtime/libc/exhaustion_shell.h"
 #include "messages/version.h"
 #include "server/node_descriptors_shell.h"
 #include "server/options/cgroup.h"
@@ -37,6 +38,7 @@ generations_t *node_store_new(data_dir_t *dir, log_t *log, metrics_t *applier_me
                                      .on_write_context = applier_metrics,
                                      .open_tables = node_descriptors_tables(),
                                      .memory_bytes = cacheable_bytes(),
+                                     .memory = exhaustion_budget(),
                                      .migration = {.log = report_migration, .context = log}};
     return generations_leveldb_new(&cfg);
 }

@@ -12,6 +12,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "base/memory_budget.h"
 #include "store/data_dir/generations.h"
 #include "store/mvcc/mvcc_read.h"
 
@@ -40,6 +41,7 @@ typedef struct {
     mvcc_budget_t inline_budget; /* for the reads of one entry; 0 = the default; tests use others */
     size_t entry_bytes_max;      /* 0 = LIMIT_ENTRY_BYTES; tests use less */
     const bytes_t *configuration; /* the members before the log's first entry; may be NULL */
+    memory_budget_t *memory;
 } applier_cfg_t;
 
 /* NULL with *error_p (yours) when the store cannot be read. */

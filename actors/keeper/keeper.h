@@ -27,6 +27,7 @@
 #include "actors/keeper/snapshot_metrics.h"
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "base/memory_budget.h"
 #include "store/data_dir/generations.h"
 
 typedef struct keeper keeper_t;
@@ -37,6 +38,7 @@ typedef struct {
     uint64_t member_id;            /* this one's */
     bool
         compares_first; /* --feature-gates=InitialCorruptCheck=true: the applier waits for COMPARED */
+    memory_budget_t *memory;
 } keeper_cfg_t;
 
 keeper_t *keeper_new(const keeper_cfg_t *cfg, metrics_t *metrics);

@@ -10,6 +10,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "base/memory_budget.h"
 #include "messages/conflict.h"
 #include "store/mvcc/capacity.h"
 
@@ -34,6 +35,7 @@ typedef struct {
     uint64_t max_level;           /* --max-feature-level; 0 = no limit */
     bool makes_backups;
     uint64_t unix_offset_us; /* added to a step's time, gives Unix time */
+    memory_budget_t *memory;
 } maintenance_cfg_t;
 
 maintenance_t *maintenance_new(const maintenance_cfg_t *cfg, metrics_t *metrics);

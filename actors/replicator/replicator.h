@@ -6,6 +6,7 @@
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 #include "actors/runtime/wall_clock.h"
+#include "base/memory_budget.h"
 
 /* Logged for a message from a member with another history. */
 #define REPLICATOR_OTHER_HISTORY "ignored a member whose entries conflict with committed entries"
@@ -36,6 +37,7 @@ typedef struct {
     bool is_open_join;            /* --allow-open-join */
     leader_priority_t priority;   /* --leader-priority */
     bool is_in_conflict;          /* the member takes no part in consensus (messages/conflict.h) */
+    memory_budget_t *memory;
 } replicator_cfg_t;
 
 replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics);

@@ -94,6 +94,14 @@
     X(THROTTLED,           GAUGE,   "quoral_client_throttled_connections", "", "Connections that flow control has paused because too many of their writes are waiting.") \
     X(OVER_SHARE,          COUNTER, "quoral_client_requests_refused_total", "", "Requests refused because their client exceeded its share of a limit.") \
     X(WRITE_WINDOW,        GAUGE,   "quoral_write_window_bytes", "", "Bytes of writes that this member currently allows between proposal and result.") \
+    X(MEMORY_BUDGET,       GAUGE,   "quoral_memory_budget_bytes", "", "Memory that this member may use.") \
+    X(MEMORY_USED,         GAUGE,   "quoral_memory_used_bytes", "", "Memory that this member has allocated or reserved.") \
+    X(MEMORY_REQUESTS,     GAUGE,   "quoral_memory_bytes", "use=\"requests\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
+    X(MEMORY_RESPONSES,    GAUGE,   "quoral_memory_bytes", "use=\"responses\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
+    X(MEMORY_WATCHES,      GAUGE,   "quoral_memory_bytes", "use=\"watches\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
+    X(MEMORY_LOG,          GAUGE,   "quoral_memory_bytes", "use=\"log\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
+    X(MEMORY_STORE,        GAUGE,   "quoral_memory_bytes", "use=\"store\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
+    X(MEMORY_REFUSALS,     COUNTER, "quoral_memory_refusals_total", "", "Requests and connections that were refused or ended for lack of memory.") \
     X(READ_MEMORY,         GAUGE,   "quoral_read_memory_bytes", "", "Bytes used or reserved for responses and sorts in progress.") \
     X(READ_MEMORY_WAITING, GAUGE,   "quoral_read_memory_waiting_requests", "", "Requests whose responses are waiting for memory.") \
     X(PROTOCOL_ERRORS,     COUNTER, "quoral_client_protocol_errors_total", "", "Client connections closed because of a protocol error or a flood.") \

@@ -6,6 +6,7 @@
 
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
+#include "base/memory_budget.h"
 
 typedef struct watch watch_t;
 
@@ -14,6 +15,7 @@ typedef struct {
     size_t stream_bytes_max;     /* unsent per stream before its watchers fall back */
     size_t total_bytes_max;      /* unsent of all streams, in equal shares */
     size_t response_bytes_max;   /* --max-response-bytes; 0 = LIMIT_RESPONSE_BYTES_MAX */
+    memory_budget_t *memory;
 } watch_cfg_t;
 
 watch_t *watch_new(const watch_cfg_t *cfg, metrics_t *metrics);

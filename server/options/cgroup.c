@@ -30,7 +30,13 @@ static uint64_t read_number(options_read_t read_file, const char *directory, con
 
 static uint64_t read_memory(options_read_t read_file, const char *directory, bool is_v2)
 {
-    return read_number(read_file, directory, is_v2 ? "memory.max" : "memory.limit_in_bytes", 0);
+    if (!is_v2) {
+        return read_number(read_file, directory, "memory.limit_in_bytes", 0);
+    }
+    /* Above memory.high, the kernel throttles the process so much that it would miss its heartbeats. */
+    uint64_t high = read_number(read_file, directory, "memory.high", 0);
+    uint64_t max = read_number(read_file, directory, "memory.max", 0);
+    return high < max ? high : max;
 }
 
 static uint64_t read_cores(options_read_t read_file, const char *directory, bool is_v2)

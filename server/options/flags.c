@@ -144,7 +144,7 @@ char *flag_expected(flag_t flag)
     if (flag == FLAG_HEARTBEAT || flag == FLAG_ELECTION) {
         unit = " of milliseconds";
     } else if (flag == FLAG_QUOTA || flag == FLAG_MAX_REQUEST_BYTES ||
-               flag == FLAG_MAX_RESPONSE_BYTES) {
+               flag == FLAG_MAX_RESPONSE_BYTES || flag == FLAG_MEMORY_BUDGET) {
         unit = " of bytes";
     }
     switch (info->type) {

@@ -306,6 +306,11 @@ static char *check_sizes(const check_t *self)
             LIMIT_GATEWAYS);
     }
     options->gateways = (unsigned)value_of(self, FLAG_GATEWAYS)->number;
+    options->memory_bytes = (size_t)value_of(self, FLAG_MEMORY_BUDGET)->number;
+    if (options->memory_bytes > 0 && options->memory_bytes < LIMIT_MEMORY_BYTES_MIN) {
+        return xasprintf("--memory-budget-bytes must be at least %u (%u MiB)",
+                         LIMIT_MEMORY_BYTES_MIN, LIMIT_MEMORY_BYTES_MIN >> 20);
+    }
     options->max_response_bytes = (size_t)response;
     options->max_request_bytes = (size_t)request;
     options->max_txn_ops =

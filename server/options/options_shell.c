@@ -78,13 +78,28 @@ static int fail(const options_t *options, const char *error)
     return 1;
 }
 
-static uint64_t memory_limit(void)
+/* Returns the memory limit, from which other defaults follow. */
+static uint64_t derive_memory(options_t *options, log_t *log)
 {
-    uint64_t bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    uint64_t cgroup = cgroup_memory_bytes(options_read_file);
-    bytes = cgroup < bytes ? cgroup : bytes;
-    struct rlimit data;
-    return getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur < bytes ? data.rlim_cur : bytes;
+    struct rlimit data = {.rlim_cur = RLIM_INFINITY};
+    (void)getrlimit(RLIMIT_DATA, &data);
+    memory_limit_t limit = memory_limit_choose((memory_sources_t){
+        .machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE),
+        .cgroup = cgroup_memory_bytes(options_read_file),
+        .ulimit = data.rlim_cur,
+        .flag = options->memory_bytes ? options->memory_bytes : UINT64_MAX});
+    const char *warning = NULL;
+    if (limit.budget_bytes > limit.bytes) {
+        warning = "the memory limit is below the smallest budget, so load can exhaust it";
+    } else if (options->memory_bytes > limit.bytes) {
+        warning = "--memory-budget-bytes exceeds the available memory; using a smaller budget";
+    }
+    options->memory_bytes = limit.budget_bytes;
+    log_write(log, warning ? LEVEL_WARN : LEVEL_INFO, LOG_HERE,
+              warning ? warning : "set the memory budget",
+              LOG_FIELDS(log_u64("memory-budget-bytes", limit.budget_bytes),
+                         log_text("source", limit.source)));
+    return limit.bytes;
 }
 
 /* The response to a delete of one key must always fit. */
@@ -154,7 +169,7 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
         return code;
     }
     write_notes(options, *log_p);
-    uint64_t memory = memory_limit();
+    uint64_t memory = derive_memory(options, *log_p);
     options->snapshot_log_bytes = memory_limit_snapshot_log_bytes(memory);
     if (options->max_response_bytes == 0) {
         derive_response_bytes(options, memory, *log_p);

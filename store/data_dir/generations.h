@@ -11,6 +11,7 @@
  * was refused nothing has been changed that matters. */
 #pragma once
 
+#include "base/memory_budget.h"
 #include "base/shared.h"
 #include "store/data_dir/data_dir.h"
 #include "store/kv/kv.h"
@@ -75,6 +76,7 @@ typedef struct {
     uint64_t record_file_bytes; /* the same */
     uint64_t memory_bytes;      /* the same */
     migration_cfg_t migration;  /* for a store that has to be migrated at the start */
+    memory_budget_t *memory;
 } generations_leveldb_cfg_t;
 generations_t *generations_leveldb_new(const generations_leveldb_cfg_t *cfg);
 /* Verifies the store that generations_open is going to open, without changing the data directory. *store_p: that store,

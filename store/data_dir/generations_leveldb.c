@@ -28,6 +28,7 @@ static kv_leveldb_cfg_t database_cfg(const disk_t *self, const char *path)
         .io = data_dir_io(self->cfg.dir),
         .record_file_bytes = self->cfg.record_file_bytes,
         .memory_bytes = self->cfg.memory_bytes,
+        .memory = self->cfg.memory,
         .open_tables = self->cfg.open_tables,
     };
 }

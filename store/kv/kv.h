@@ -5,6 +5,7 @@
  * caller stops the node. The text of the last failure is kv_error(). Nothing is ever retried. */
 #pragma once
 
+#include "base/memory_budget.h"
 #include "base/slice.h"
 #include "messages/damage.h"
 #include "store/kv_results.h"
@@ -146,6 +147,7 @@ typedef struct {
     /* Told how long each write took, on the writer's thread; or NULL. */
     void (*on_write)(void *context, uint64_t micros);
     void *on_write_context;
+    memory_budget_t *memory;
 } kv_leveldb_cfg_t;
 /* Opens or creates. Removes LevelDB's own *.log files first: they may have holes after a power cut.
  * On failure returns < 0 and *error_p is a text that is yours. */

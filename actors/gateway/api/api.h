@@ -18,6 +18,7 @@
 #include "actors/runtime/step.h"
 #include "actors/gateway/api/siblings.h"
 #include "base/bytes.h"
+#include "base/memory_budget.h"
 #include "base/shared.h"
 #include "messages/alarm.h"
 #include "messages/conflict.h"
@@ -82,6 +83,7 @@ typedef struct {
     /* Only with several gRPC gateways: what they share, and this one's index among them. Needs `applier`. */
     siblings_t *siblings;
     unsigned sibling_index;
+    memory_budget_t *memory;
 } api_cfg_t;
 
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);

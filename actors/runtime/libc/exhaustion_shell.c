@@ -10,10 +10,53 @@
 
 #include "actors/runtime/libc/affinity_shell.h"
 
+static memory_budget_t budget;
+static _Thread_local int64_t unreported_bytes;
+
+memory_budget_t *exhaustion_budget(void)
+{
+    return &budget;
+}
+
+static void report(void)
+{
+    atomic_fetch_add_explicit(&budget.allocated, unreported_bytes, memory_order_relaxed);
+    unreported_bytes = 0;
+}
+
+/* Each thread reports in steps, so that few allocations write to shared memory. */
+static void count_bytes(int64_t change)
+{
+    enum { STEP_BYTES = 64 << 10 };
+    unreported_bytes += change;
+    if (unreported_bytes >= STEP_BYTES || unreported_bytes <= -STEP_BYTES) {
+        report();
+    }
+}
+
 #if !EXHAUSTION_IS_ACTIVE
+
+/* From <sanitizer/allocator_interface.h>, which gcc does not install. */
+int __sanitizer_install_malloc_and_free_hooks(void (*on_malloc)(const volatile void *, size_t),
+                                              void (*on_free)(const volatile void *));
+int __sanitizer_get_ownership(const volatile void *memory);
+size_t __sanitizer_get_allocated_size(const volatile void *memory);
+
+static void count_malloc(const volatile void *memory, size_t size)
+{
+    count_bytes(memory ? (int64_t)size : 0);
+}
+
+static void count_free(const volatile void *memory)
+{
+    if (__sanitizer_get_ownership(memory)) {
+        count_bytes(-(int64_t)__sanitizer_get_allocated_size(memory));
+    }
+}
 
 void exhaustion_init(void)
 {
+    (void)__sanitizer_install_malloc_and_free_hooks(count_malloc, count_free);
 }
 
 #else
@@ -21,6 +64,7 @@ void exhaustion_init(void)
 /* The definitions that those in this file hide. Written only while the process has a single thread. */
 static struct {
     void *(*malloc)(size_t size);
+    void (*free)(void *memory);
     void *(*calloc)(size_t count, size_t size);
     void *(*realloc)(void *old, size_t size);
     void *(*aligned_alloc)(size_t alignment, size_t size);
@@ -47,6 +91,7 @@ void exhaustion_init(void)
         return;
     }
     resolve(&next.malloc, "malloc");
+    resolve(&next.free, "free");
     resolve(&next.calloc, "calloc");
     resolve(&next.realloc, "realloc");
     resolve(&next.aligned_alloc, "aligned_alloc");
@@ -67,13 +112,29 @@ static _Noreturn void out_of_memory(size_t size)
         "restart the member");
 }
 
+/* Includes the allocator's header. */
+static int64_t block_bytes(void *memory)
+{
+    return memory ? (int64_t)(malloc_usable_size(memory) + sizeof(size_t)) : 0;
+}
+
 /* NULL is also the regular result of realloc() to size 0. */
 static void *checked(void *memory, size_t size)
 {
     if (!memory && size > 0) {
         out_of_memory(size);
     }
+    count_bytes(block_bytes(memory));
     return memory;
+}
+
+void free(void *memory)
+{
+    if (memory) {
+        exhaustion_init();
+        count_bytes(-block_bytes(memory));
+        next.free(memory);
+    }
 }
 
 void *malloc(size_t size)
@@ -93,6 +154,7 @@ void *calloc(size_t count, size_t size)
 void *realloc(void *old, size_t size)
 {
     exhaustion_init();
+    count_bytes(-block_bytes(old));
     return checked(next.realloc(old, size), size);
 }
 
@@ -115,6 +177,7 @@ int posix_memalign(void **memory_p, size_t alignment, size_t size)
     if (error == ENOMEM) {
         out_of_memory(size);
     }
+    count_bytes(error ? 0 : block_bytes(*memory_p));
     return error;
 }
 
@@ -149,7 +212,9 @@ static void *enter_thread(void *argument)
     thread_entry_t entry = *(thread_entry_t *)argument;
     free(argument);
     affinity_shell_init_thread();
-    return entry.run(entry.context);
+    void *result = entry.run(entry.context);
+    report();
+    return result;
 }
 
 int pthread_create(pthread_t *restrict thread, const pthread_attr_t *restrict attributes,

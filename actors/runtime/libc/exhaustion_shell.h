@@ -11,6 +11,7 @@
 #pragma once
 
 #include "base/log_field.h"
+#include "base/memory_budget.h"
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define EXHAUSTION_IS_ACTIVE 0
@@ -25,6 +26,9 @@
 
 /* Call first in main(), before there are threads. The call also makes the linker include the definitions. */
 void exhaustion_init(void);
+
+/* Returns the budget of the process, in which these functions count every allocation. */
+memory_budget_t *exhaustion_budget(void);
 
 /* Logs the failure and exits, without allocating. The program defines this function (server/node_libc_shell.c). It is
  * not a callback, because an allocation can fail before main() begins. */

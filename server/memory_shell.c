@@ -1,9 +1,11 @@
-#include "server/memory_trim_shell.h"
+#include "server/memory_shell.h"
 
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
+
+#include "actors/runtime/libc/exhaustion_shell.h"
 
 enum {
     OWN_MAPPING_BYTES = 4 << 20, /* larger blocks are unmapped when they are freed */
@@ -48,13 +50,16 @@ static void trim_after_growth(void *context)
 
 /* By default glibc raises both thresholds after a large block is freed, and then keeps up to 64 MiB at the top of each
  * thread's heap, where malloc_trim does not look. */
-void memory_trim_configure(void)
+void memory_shell_configure(size_t limit)
 {
-    mallopt(M_MMAP_THRESHOLD, OWN_MAPPING_BYTES);
-    mallopt(M_TRIM_THRESHOLD, 2 * OWN_MAPPING_BYTES);
+    memory_budget_t *budget = exhaustion_budget();
+    budget->limit = limit;
+    int own_mapping_bytes = (int)memory_fraction(budget, 1024, OWN_MAPPING_BYTES);
+    mallopt(M_MMAP_THRESHOLD, own_mapping_bytes);
+    mallopt(M_TRIM_THRESHOLD, 2 * own_mapping_bytes);
 }
 
-periodic_task_t *memory_trim_start(void)
+periodic_task_t *memory_shell_start(void)
 {
     static trim_state_t trim;
     return periodic_task_new("memory-trim", INTERVAL_S, trim_after_growth, &trim);
