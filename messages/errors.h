@@ -128,7 +128,13 @@ typedef enum {
       "quoral: this cluster does not use --join, so it has no target number of voters: use member add and member remove") \
     X(TOO_MANY_VOTERS,      GRPC_INVALID_ARGUMENT,    "quoral: the number of voters must be between 1 and 64") \
     X(NEVER_VOTES,          GRPC_FAILED_PRECONDITION, \
-      "quoral: this member runs with --replica and cannot be promoted: restart it without that flag")
+      "quoral: this member runs with --replica and cannot be promoted: restart it without that flag") \
+    X(KEYS_EXCEED_MEMORY,   GRPC_RESOURCE_EXHAUSTED, \
+      "quoral: the keys are too long for the memory budget of the smallest voter: use shorter keys, or add memory") \
+    X(REQUEST_EXCEEDS_MEMORY, GRPC_RESOURCE_EXHAUSTED, \
+      "quoral: the request is too large for the memory budget of the smallest voter: split it, or add memory") \
+    X(LEASES_EXCEED_MEMORY, GRPC_RESOURCE_EXHAUSTED, \
+      "quoral: too many leases for the memory budget of the smallest voter: revoke unused leases, or add memory")
 /* clang-format on */
 
 typedef enum {
