@@ -172,9 +172,25 @@ static int check_later_changes(undo_t *self, const char *prefix)
     return code;
 }
 
+static int check_size(const undo_t *self)
+{
+    enum {
+        ENTRY_HEADER_BYTES = 1024
+    }; /* the member's limit also counts what it adds to the request */
+    size_t bytes = quoral__restore_request__get_packed_size(&self->request) + ENTRY_HEADER_BYTES;
+    if (bytes <= LIMIT_RESTORE_BYTES) {
+        return EXIT_DONE;
+    }
+    return cli_fail(self->cli, EXIT_ERROR,
+                    "the changes total %zu MiB, but one undo is limited to %d MiB: use --prefix to "
+                    "undo narrower prefixes one at a time",
+                    ((bytes - 1) >> 20) + 1, LIMIT_RESTORE_BYTES >> 20);
+}
+
 static int revert(undo_t *self, const char *prefix)
 {
     int code = check_later_changes(self, prefix);
+    code = code ? code : check_size(self);
     if (code != EXIT_DONE || flags_bool(&self->cli->flags, "dry-run")) {
         return code;
     }

@@ -127,6 +127,17 @@ def test_undo_reports_when_there_is_nothing_to_revert(client, ctl):
     assert "did not change any matching key" in error_of(ctl, "undo", str(revision), "--prefix=/x")
 
 
+def test_oversized_undo_explains_its_limit(client, ctl):
+    keys = [b"/u/%02d" % i for i in range(32)]
+    for key in keys:
+        client.put(key, "x" * 2 ** 20)
+    revision = str(txn(client, *[(key,) for key in keys]))
+    for flags in ([], ["--dry-run"]):
+        assert "total 33 MiB, but one undo is limited to 32 MiB" in error_of(ctl, "undo", revision, *flags)
+    for prefix in ("/u/00", "/u/01"):
+        assert "undone in revision" in ctl("undo", revision, "--prefix=" + prefix)
+
+
 def test_undo_succeeds_while_other_keys_are_written(client, ctl):
     revision = txn(client, (b"/c/1", b"1"), (b"/c/9", b"9"))
     is_over = threading.Event()
