@@ -1,107 +1,64 @@
 #include "actors/gateway/api/kv/api_compare.h"
 
-#include <assert.h>
+#include <stdlib.h>
 
-#include "actors/gateway/api/core/respond.h"
-#include "base/wire.h"
-#include "messages/field_numbers.h"
-#include "messages/limits.h"
-#include "store/mvcc/mvcc_compare.h"
+#include "base/xalloc.h"
 
-/* ---- one key ---- */
+/* The number of keys says nothing about their length, so it vouches for only a few passes over them. */
+enum { UNMEASURED_RANGES_MAX = 8 };
 
-static int run_key(const view_t *view, const Etcdserverpb__Compare *compare)
+/* Decoding has bounded the depth. */
+static void add_nested(compare_cost_t *self, Etcdserverpb__RequestOp *const *ops, size_t count)
 {
-    kv_value_t value;
-    mvcc_record_t record;
-    int rc = mvcc_get(view->reader, slice(compare->key.data, compare->key.len), &value, &record);
-    if (rc < 0) {
-        return rc;
-    }
-    bool holds = mvcc_compare_holds(compare, rc == 0 ? &record : NULL);
-    if (rc == 0) {
-        kv_value_deinit(&value);
-    }
-    return holds ? COMPARE_TRUE : COMPARE_FALSE;
-}
-
-/* ---- an interval ---- */
-
-void compare_run_deinit(compare_run_t *self)
-{
-    mvcc_cursor_destroy(&self->cursor);
-    self->seen = false;
-}
-
-/* Field 2..6 of mvccpb.KeyValue, as the store writes them. */
-static void read_record(slice_t kv, mvcc_record_t *record)
-{
-    *record = (mvcc_record_t){0};
-    wire_field_t field;
-    while (wire_next(&kv, &field) == 0) {
-        switch (field.number) {
-        case PB_KEY_VALUE_CREATE_REVISION: record->create_revision = (int64_t)field.value; break;
-        case PB_KEY_VALUE_MOD_REVISION: record->mod_revision = (int64_t)field.value; break;
-        case PB_KEY_VALUE_VERSION: record->version = (int64_t)field.value; break;
-        case PB_KEY_VALUE_VALUE: record->value = field.data; break;
-        case PB_KEY_VALUE_LEASE: record->lease = (int64_t)field.value; break;
-        default: break;
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
+            compare_cost_add(self, ops[i]->request_txn);
         }
     }
 }
 
-/* The keys of one slice: does the compare hold for all of them? */
-static bool check_kvs(compare_run_t *self, const Etcdserverpb__Compare *compare, slice_t rest)
+void compare_cost_add(compare_cost_t *self, const Etcdserverpb__TxnRequest *txn)
 {
-    wire_field_t kv;
-    mvcc_record_t record;
-    while (wire_next(&rest, &kv) == 0) {
-        self->seen = true;
-        read_record(kv.data, &record);
-        if (!mvcc_compare_holds(compare, &record)) {
-            return false;
+    size_t before = self->ranges;
+    for (size_t i = 0; i < txn->n_compare; i++) {
+        if (txn->compare[i]->range_end.len) {
+            self->ranges++;
+            self->has_values |= mvcc_compares_values(txn->compare[i]);
         }
     }
-    return true;
+    if (self->ranges > before) {
+        self->txns = xgrow(self->txns, &self->capacity, self->count + 1,
+                           sizeof(const Etcdserverpb__TxnRequest *));
+        self->txns[self->count++] = txn;
+    }
+    add_nested(self, txn->success, txn->n_success);
+    add_nested(self, txn->failure, txn->n_failure);
 }
 
-static int open_interval(compare_run_t *self, const view_t *view,
-                         const Etcdserverpb__Compare *compare)
+void compare_cost_deinit(compare_cost_t *self)
 {
-    mvcc_range_t range = {
-        .interval = {.key = slice(compare->key.data, compare->key.len),
-                     .range_end = slice(compare->range_end.data, compare->range_end.len)}};
-    int rc = mvcc_cursor_new(&self->cursor, view->reader, &view->head, &range);
-    assert(rc <= 0); /* the latest revision is neither compacted nor in the future */
-    return rc;
+    mvcc_comparison_deinit(&self->comparison);
+    free(self->txns);
 }
 
-int compare_run(compare_run_t *self, const view_t *view, const Etcdserverpb__Compare *compare,
-                size_t *keys)
+bool compare_cost_is_small(const compare_cost_t *self, uint64_t store_keys)
 {
-    static const mvcc_budget_t budget = {.keys = LIMIT_RANGE_SLICE_KEYS,
-                                         .bytes = LIMIT_RANGE_SLICE_BYTES};
-    if (compare->range_end.len == 0) {
-        *keys += 1;
-        return run_key(view, compare);
+    return !self->has_values && self->ranges <= UNMEASURED_RANGES_MAX &&
+           self->ranges * store_keys <= LIMIT_COMPARE_ROWS;
+}
+
+int compare_cost_step(compare_cost_t *self, const kv_reader_t *reader, size_t *rows_left)
+{
+    mvcc_comparison_t *comparison = &self->comparison;
+    int rc = 0;
+    while (rc == 0 && self->count) {
+        const Etcdserverpb__TxnRequest *txn = self->txns[self->count - 1];
+        if (comparison->txn != txn) {
+            *comparison = (mvcc_comparison_t){
+                .reader = reader, .txn = txn, .only_measures = true, .rows = comparison->rows};
+        }
+        rc = mvcc_comparison_step(comparison, rows_left);
+        self->count -= rc == 0;
     }
-    int rc = self->cursor ? 0 : open_interval(self, view, compare);
-    if (rc < 0) {
-        return rc;
-    }
-    int64_t before = mvcc_cursor_emitted(self->cursor);
-    buf_t kvs = {0};
-    rc = mvcc_cursor_step(self->cursor, budget, &kvs);
-    bool holds = rc >= 0 && check_kvs(self, compare, buf_slice(&kvs));
-    *keys += api_slice_cost((size_t)(mvcc_cursor_emitted(self->cursor) - before) + 1, kvs.len);
-    buf_deinit(&kvs);
-    if (rc < 0) {
-        return rc;
-    }
-    if (holds && rc == MVCC_MORE_WORK) {
-        return MVCC_MORE_WORK;
-    }
-    holds = holds && (self->seen || mvcc_compare_holds(compare, NULL));
-    compare_run_deinit(self);
-    return holds ? COMPARE_TRUE : COMPARE_FALSE;
+    return rc >= 0 && comparison->rows > LIMIT_COMPARE_ROWS ? COMPARE_TOO_LARGE : rc;
 }

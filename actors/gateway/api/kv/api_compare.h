@@ -1,21 +1,30 @@
-/* api_compare: one Compare of a Txn against a view. Pure.
- * A compare over an interval reads it in slices; it holds if it holds for every key, and an empty
- * interval is like one missing key. */
+/* api_compare: measures the range comparisons of a Txn before it is proposed. Pure; the call owns an instance.
+ *
+ * Every member evaluates them while all later writes wait, and a committed entry cannot be refused. Counting the keys
+ * is not enough: values vary in size, and a comparison ends at the first key that fails, so testing whether a huge
+ * prefix is empty is cheap. The gateway therefore runs each of them on its own view. It includes both branches, because
+ * the applier may take either. */
 #pragma once
 
-#include "actors/gateway/api/decode.h"
-#include "actors/gateway/api/core/view.h"
+#include "store/mvcc/mvcc_compare.h"
 
-enum { COMPARE_TRUE = 1, COMPARE_FALSE = 2 };
+#define LIMIT_COMPARE_ROWS 50000000u /* a few seconds, like the largest deletes */
 
-/* One that is being evaluated; zero-initialised is "none". */
+/* Zero-initialized is empty. */
 typedef struct {
-    mvcc_cursor_t *cursor;
-    bool seen; /* the interval holds a key */
-} compare_run_t;
+    const Etcdserverpb__TxnRequest **txns; /* with range comparisons that are left to measure */
+    size_t count, capacity;
+    size_t ranges;
+    bool has_values;
+    mvcc_comparison_t comparison;
+} compare_cost_t;
 
-void compare_run_deinit(compare_run_t *self);
-/* COMPARE_TRUE, COMPARE_FALSE, MVCC_MORE_WORK = call again with the same compare, < 0. Adds to *keys
- * about how many keys were read. */
-int compare_run(compare_run_t *self, const view_t *view, const Etcdserverpb__Compare *compare,
-                size_t *keys) __attribute__((warn_unused_result));
+/* Borrows the transaction, and includes its nested ones. Allocates nothing if they compare only single keys. */
+void compare_cost_add(compare_cost_t *self, const Etcdserverpb__TxnRequest *txn);
+void compare_cost_deinit(compare_cost_t *self);
+/* True if there is no need to measure in a store with this many keys. */
+bool compare_cost_is_small(const compare_cost_t *self, uint64_t store_keys);
+/* Returns 0 if the work is within LIMIT_COMPARE_ROWS, COMPARE_TOO_LARGE, MVCC_MORE_WORK or < 0. */
+enum { COMPARE_TOO_LARGE = 1 };
+int compare_cost_step(compare_cost_t *self, const kv_reader_t *reader, size_t *rows_left)
+    __attribute__((warn_unused_result));

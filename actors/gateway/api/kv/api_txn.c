@@ -2,6 +2,7 @@
  * one view: the compares in slices, and then the core produces the ranges of the chosen branch. */
 #include "actors/gateway/api/kv/api_txn.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "actors/gateway/api/kv/api_compare.h"
@@ -12,22 +13,31 @@
 typedef struct {
     txn_t *txn;
     view_t *view;
-    size_t next_compare;
-    bool failed;
-    compare_run_t compare; /* the one that is being evaluated */
+    mvcc_comparison_t comparison; /* of one that only reads */
+    bytes_t *write;               /* the request of one that may write, while it is measured */
+    compare_cost_t cost;
 } txn_job_t;
+
+static void job_destroy(txn_job_t **job_p)
+{
+    txn_job_t *job = *job_p;
+    *job_p = NULL;
+    if (!job) {
+        return;
+    }
+    mvcc_comparison_deinit(&job->comparison);
+    compare_cost_deinit(&job->cost);
+    bytes_unref(&job->write);
+    view_unref(&job->view);
+    txn_destroy(&job->txn);
+    free(job);
+}
 
 void api_txn_destroy(api_t *self, call_t *call)
 {
     (void)self;
     txn_job_t *job = call->state;
-    if (!job) {
-        return;
-    }
-    compare_run_deinit(&job->compare);
-    view_unref(&job->view);
-    txn_destroy(&job->txn);
-    free(job);
+    job_destroy(&job);
 }
 
 /* ---- may it write? must it wait? ---- */
@@ -80,6 +90,71 @@ static uint64_t cost_of(const Etcdserverpb__TxnRequest *txn)
     return then > otherwise ? then : otherwise;
 }
 
+static txn_job_t *start_job(api_t *self, call_t *call, txn_t **txn_p, bool serializable)
+{
+    txn_job_t *job = xcalloc(1, sizeof *job);
+    call->state = job;
+    job->txn = *txn_p;
+    *txn_p = NULL;
+    api_read_soon(self, call, serializable);
+    return job;
+}
+
+/* ---- writing ---- */
+
+static uint64_t store_keys(const api_t *self)
+{
+    const metrics_t *applier = self->cfg.applier;
+    return applier ? atomic_load_explicit(&applier->values[METRIC_KEYS], memory_order_relaxed) : 0;
+}
+
+static void write_or_measure(api_t *self, call_t *call, txn_t **txn_p)
+{
+    slice_t plain = txn_plain(*txn_p);
+    compare_cost_t cost = {0};
+    compare_cost_add(&cost, txn_request(*txn_p));
+    if (cost.ranges == 0 || compare_cost_is_small(&cost, store_keys(self))) {
+        compare_cost_deinit(&cost);
+        api_write(self, call, OP_TXN, plain, cost_of(txn_request(*txn_p)));
+        txn_destroy(txn_p);
+        return;
+    }
+    txn_job_t *job = start_job(self, call, txn_p, true);
+    job->cost = cost;
+    job->write = bytes_new(plain.data, plain.len);
+}
+
+static void write_measured(api_t *self, call_t *call)
+{
+    txn_job_t *job = call->state;
+    call->state = NULL; /* the call may end below */
+    call_list_leave(call);
+    api_set_timeout(self, call, self->now_us);
+    if (api_may_txn(self, call, txn_request(job->txn))) { /* permissions may have changed */
+        api_write(self, call, OP_TXN, bytes_slice(job->write), cost_of(txn_request(job->txn)));
+    }
+    job_destroy(&job);
+}
+
+static void measure_slice(api_t *self, call_t *call, size_t *rows_left)
+{
+    txn_job_t *job = call->state;
+    int rc = compare_cost_step(&job->cost, job->view->reader, rows_left);
+    if (rc < 0) {
+        api_broken(self, rc);
+    } else if (rc == 0) {
+        write_measured(self, call);
+    } else if (rc == COMPARE_TOO_LARGE) {
+        char text[256];
+        (void)snprintf(text, sizeof text,
+                       "quoral: the comparisons of this transaction would block all writes for too "
+                       "long (the limit is %u keys, where each value and every %d bytes count as "
+                       "another key): compare fewer or smaller ranges",
+                       LIMIT_COMPARE_ROWS, MVCC_COMPARE_ROW_BYTES);
+        api_finish(self, call, GRPC_INVALID_ARGUMENT, text);
+    }
+}
+
 void api_on_txn(api_t *self, call_t *call, request_t *request)
 {
     txn_t *txn = request->txn;
@@ -92,14 +167,10 @@ void api_on_txn(api_t *self, call_t *call, request_t *request)
         api_fail(self, call, error);
     } else if (!kind.reads_only) {
         if (api_may_txn(self, call, txn_request(txn))) {
-            api_write(self, call, OP_TXN, txn_plain(txn), cost_of(txn_request(txn)));
+            write_or_measure(self, call, &txn);
         }
     } else {
-        txn_job_t *job = xcalloc(1, sizeof *job);
-        call->state = job;
-        job->txn = txn;
-        txn = NULL;
-        api_read_soon(self, call, kind.serializable);
+        start_job(self, call, &txn, kind.serializable);
     }
     txn_destroy(&txn);
 }
@@ -110,7 +181,9 @@ int api_txn_check_read(const api_t *self, const call_t *call, const rights_t *ri
                        const principal_t *who)
 {
     const txn_job_t *job = call->state;
-    return rights_check_txn(rights, who, self->view->reader, txn_request(job->txn));
+    /* The applier checks the keys of the leases that a write uses. */
+    const kv_reader_t *reader = job->write ? NULL : self->view->reader;
+    return rights_check_txn(rights, who, reader, txn_request(job->txn));
 }
 
 typedef struct {
@@ -121,8 +194,8 @@ typedef struct {
 static branch_t chosen_branch(const txn_job_t *job)
 {
     const Etcdserverpb__TxnRequest *txn = txn_request(job->txn);
-    return job->failed ? (branch_t){txn->failure, txn->n_failure}
-                       : (branch_t){txn->success, txn->n_success};
+    return job->comparison.failed ? (branch_t){txn->failure, txn->n_failure}
+                                  : (branch_t){txn->success, txn->n_success};
 }
 
 /* Unlike elsewhere a negative revision is one that is compacted, once anything is. */
@@ -144,28 +217,14 @@ static api_error_t check_revisions(const txn_job_t *job, branch_t branch)
 void api_txn_read(api_t *self, call_t *call)
 {
     txn_job_t *job = call->state;
-    metrics_add(self->metrics, METRIC_TXNS, 1);
-    api_measure(self, call, HISTOGRAM_REQUEST_READONLY_TXN);
     job->view = view_ref(self->view);
-    api_read_activate(self, call);
-}
-
-/* One slice of compares. 0 = all are known; MVCC_MORE_WORK; < 0. */
-static int compare_slice(txn_job_t *job, size_t *keys)
-{
-    const Etcdserverpb__TxnRequest *txn = txn_request(job->txn);
-    while (!job->failed && job->next_compare < txn->n_compare) {
-        if (*keys >= LIMIT_RANGE_SLICE_KEYS) {
-            return MVCC_MORE_WORK;
-        }
-        int rc = compare_run(&job->compare, job->view, txn->compare[job->next_compare], keys);
-        if (rc < 0 || rc == MVCC_MORE_WORK) {
-            return rc;
-        }
-        job->failed = rc == COMPARE_FALSE;
-        job->next_compare++;
+    if (!job->write) {
+        metrics_add(self->metrics, METRIC_TXNS, 1);
+        api_measure(self, call, HISTOGRAM_REQUEST_READONLY_TXN);
+        job->comparison =
+            (mvcc_comparison_t){.reader = job->view->reader, .txn = txn_request(job->txn)};
     }
-    return 0;
+    api_read_activate(self, call);
 }
 
 static void respond(api_t *self, call_t *call, branch_t branch)
@@ -175,7 +234,8 @@ static void respond(api_t *self, call_t *call, branch_t branch)
     int64_t revision = job->view->head.revision;
     unsigned flags = RESPOND_FEW_KEYS;
     mvcc_response_t *fields = mvcc_response_new();
-    buf_field_u64(mvcc_response_literal(fields), PB_TXN_RESPONSE_SUCCEEDED, !job->failed);
+    buf_field_u64(mvcc_response_literal(fields), PB_TXN_RESPONSE_SUCCEEDED,
+                  !job->comparison.failed);
     for (size_t i = 0; i < branch.count; i++) {
         range_request_t request;
         mvcc_range_t range;
@@ -193,14 +253,10 @@ static void respond(api_t *self, call_t *call, branch_t branch)
     txn_destroy(&job->txn);
 }
 
-size_t api_txn_slice(api_t *self, call_t *call)
+static void compare_slice(api_t *self, call_t *call, size_t *rows_left)
 {
-    if (call->response) { /* also of a transaction that has written */
-        return api_response_slice(self, call);
-    }
     txn_job_t *job = call->state;
-    size_t keys = 1;
-    int rc = compare_slice(job, &keys);
+    int rc = mvcc_comparison_step(&job->comparison, rows_left);
     rc = rc ? rc : (int)check_revisions(job, chosen_branch(job));
     if (rc < 0) {
         api_broken(self, rc);
@@ -209,5 +265,19 @@ size_t api_txn_slice(api_t *self, call_t *call)
     } else if (rc != MVCC_MORE_WORK) {
         api_fail(self, call, (api_error_t)rc);
     }
-    return keys;
+}
+
+size_t api_txn_slice(api_t *self, call_t *call)
+{
+    if (call->response) { /* also of a transaction that has written */
+        return api_response_slice(self, call);
+    }
+    const txn_job_t *job = call->state;
+    size_t rows_left = LIMIT_RANGE_SLICE_KEYS;
+    if (job->write) {
+        measure_slice(self, call, &rows_left);
+    } else {
+        compare_slice(self, call, &rows_left);
+    }
+    return 1 + LIMIT_RANGE_SLICE_KEYS - rows_left;
 }

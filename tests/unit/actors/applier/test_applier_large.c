@@ -221,6 +221,29 @@ TEST(each_part_is_counted_for_health_checks)
     rig_destroy(&rig);
 }
 
+TEST(long_comparisons_are_counted_for_health_checks_across_nested_transactions)
+{
+    enum { NESTED = 100, GREATER = 1, RANGE_END = 64 };
+    applier_rig_t *rig = filled_rig(FEATURE_LEVEL, PART_BYTES);
+    buf_t outer = {0};
+    for (int i = 0; i < NESTED; i++) {
+        buf_t inner = {0};
+        buf_t all_exist = {0};
+        buf_field_u64(&all_exist, 1, GREATER);
+        buf_field_bytes(&all_exist, 3, slice_str("k"));
+        buf_field_bytes(&all_exist, RANGE_END, slice_str("l"));
+        nest(&inner, 1, &all_exist);
+        add_op(&outer, SUCCESS, TXN, inner);
+    }
+    add(rig, OP_TXN, txn_if_new("k0000"));
+    apply_all(rig);
+    assert_int_equal(rig->metrics.parts_written, 0);
+    add(rig, OP_TXN, outer);
+    apply_all(rig);
+    assert_true(rig->metrics.parts_written > 1);
+    rig_destroy(&rig);
+}
+
 TEST(a_crash_after_any_part_leads_to_the_same_store_as_one_batch)
 {
     for (size_t i = 0; i < LARGE_ENTRIES; i++) {

@@ -580,3 +580,96 @@ TEST(ranges_of_every_size_are_framed_correctly)
     }
     api_rig_free_message(answer);
 }
+
+/* ---- the work of comparisons in a transaction that writes ---- */
+
+enum { LARGE_VALUES = 128, COMPARES_MAX = 120 };
+
+static void put_large_values(api_rig_t *rig)
+{
+    static char value[(1 << 20) + 1];
+    memset(value, 'v', sizeof value - 1);
+    for (int i = 0; i < LARGE_VALUES; i++) {
+        api_rig_put(rig, (char[]){'k', (char)('0' + i), 0}, value);
+    }
+}
+
+/* Requires `count` times that all values are greater than `than`. The ranges end at "l" and `other_end` in turn. */
+static txn_request_t *comparing(size_t count, const char *than, const char *other_end)
+{
+    static compare_t compares[2];
+    static compare_t *pointers[COMPARES_MAX];
+    for (size_t i = 0; i < count; i++) {
+        compare_t *compare = pointers[i] = &compares[i % 2];
+        etcdserverpb__compare__init(compare);
+        compare->key = rig_text("k");
+        compare->range_end = rig_text(i % 2 ? other_end : "l");
+        compare->result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__GREATER;
+        compare->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+        compare->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
+        compare->value = rig_text(than);
+    }
+    txn_request_t *request = txn(LIST(erase("a", NULL)), NOTHING);
+    request->compare = pointers;
+    request->n_compare = count;
+    return request;
+}
+
+static uint64_t run_until_idle(api_rig_t *rig, const txn_request_t *request)
+{
+    uint64_t call = run(rig, request);
+    while (api_ops.deadline(rig->api) <= rig->core.now_us) {
+        api_rig_turn(rig);
+    }
+    return call;
+}
+
+static void expect_too_much_work(api_rig_t *rig, const txn_request_t *request)
+{
+    const rig_call_t *call = api_rig_call(rig, run_until_idle(rig, request));
+    assert_int_equal(call->code, GRPC_INVALID_ARGUMENT);
+    assert_non_null(strstr(call->text, "the limit is 50000000 keys"));
+    core_test_expect_nothing(&rig->core);
+}
+
+TEST(comparisons_that_read_gigabytes_are_refused_before_the_log)
+{
+    api_rig_t *rig = *state;
+    put_large_values(rig);
+    expect_too_much_work(rig, comparing(COMPARES_MAX, "a", "m"));
+    op_t *half = nested(comparing(COMPARES_MAX / 2, "a", "m"));
+    expect_too_much_work(rig, txn(NOTHING, LIST(half, half)));
+}
+
+/* Without a result, a proposal must time out like any other. */
+static void expect_proposed_after_measuring(api_rig_t *rig, const txn_request_t *request)
+{
+    uint64_t call = run_until_idle(rig, request);
+    api_rig_expect_open(rig, call);
+    assert_int_equal(core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE)->u.propose.count, 1);
+    rig->core.now_us += 60 * 1000 * 1000;
+    api_rig_turn(rig);
+    assert_int_equal(api_rig_call(rig, call)->code, GRPC_UNAVAILABLE);
+}
+
+TEST(comparisons_of_the_same_range_read_it_once)
+{
+    put_large_values(*state);
+    expect_proposed_after_measuring(*state, comparing(COMPARES_MAX, "a", "l"));
+}
+
+TEST(comparisons_that_fail_at_their_first_key_are_accepted_over_any_range)
+{
+    put_large_values(*state);
+    expect_proposed_after_measuring(*state, comparing(COMPARES_MAX, "z", "m"));
+}
+
+TEST(a_transaction_that_is_canceled_while_it_is_measured_is_not_proposed)
+{
+    api_rig_t *rig = *state;
+    put_large_values(rig);
+    api_call_cancel(rig->api, run(rig, comparing(1, "a", "l")));
+    api_rig_turn(rig);
+    assert_true(api_ops.deadline(rig->api) > rig->core.now_us);
+    core_test_expect_nothing(&rig->core);
+}
