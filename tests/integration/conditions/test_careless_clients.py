@@ -1,0 +1,172 @@
+"""Careless clients (careless.py) cannot kill a member with 256 MiB, or cost a modest client its lease.
+
+QUORAL_CARELESS_SECONDS overrides the duration. With pytest's -s, the test prints each client and the members' memory.
+"""
+
+import collections
+import contextlib
+import itertools
+import os
+import pathlib
+import random
+import re
+import subprocess
+import sys
+import threading
+import time
+
+import grpc
+import pytest
+
+from conditions import careless
+from conditions.deployment import RESTARTS, SECURED, TIGHT_MEMORY, Deployment
+from harness import support
+from harness.client import Client, rpc
+from harness.secured_cluster import RootCalls
+
+CLIENTS = 6  # at a time
+CLIENT_BYTES = 1536 << 20  # a client that has buffered more of its responses is ended
+STORE_BYTES = 800 << 20  # a larger store is emptied, or its quota would soon refuse all writes
+LEASE_TTL_S = 20
+
+
+def allocated_bytes(process):
+    found = re.search(r"RssAnon:\s*(\d+)", pathlib.Path("/proc/%d/status" % process.pid).read_text())
+    return int(found[1]) << 10 if found else 0
+
+
+@contextlib.contextmanager
+def repeating(action, clients, pause_s):
+    """Calls action(client) in a thread, with each client in turn. Yields the counts of its outcomes."""
+    stop, outcomes = threading.Event(), collections.Counter()
+
+    def run():
+        for client in itertools.takewhile(lambda _: not stop.wait(pause_s), itertools.cycle(clients)):
+            try:
+                action(client)
+                outcomes["ok"] += 1
+            except grpc.RpcError as error:
+                outcomes[error.code().name] += 1
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        yield outcomes
+    finally:
+        stop.set()
+        thread.join()
+        print(action.__name__, dict(outcomes))
+
+
+def clean_up(admin):
+    status = admin.call("Maintenance/Status", rpc.StatusRequest(), timeout=2)
+    if status.dbSizeInUse > STORE_BYTES:
+        deleted = admin.call("KV/DeleteRange", rpc.DeleteRangeRequest(**careless.ALL), timeout=10)
+        admin.call("KV/Compact", rpc.CompactionRequest(revision=deleted.header.revision), timeout=10)
+
+
+class Crowd:
+    """Keeps careless clients running, and fails as soon as a member has died."""
+
+    def __init__(self, deployment, seed, lifetimes_s):
+        self.deployment, self.lifetimes_s = deployment, lifetimes_s
+        self.chance, self.seeds = random.Random(seed), itertools.count(seed * 3000)
+        self.running = {}  # process -> when it is ended
+        self.reports = collections.Counter()
+        self.began, self.peak_bytes = time.monotonic(), 0
+
+    def say(self, text):
+        memory = [allocated_bytes(member.process) >> 20 for member in self.deployment.members]
+        print("%5.0f s, %s MiB: %s" % (time.monotonic() - self.began, memory, text), flush=True)
+
+    def start_client(self):
+        seed = next(self.seeds)
+        # Most clients use the same member, so that their demands add up.
+        member = self.deployment.members[(seed // 30 + self.chance.choice((0, 0, 0, 0, 1, 2))) % 3]
+        self.say("%d at %s: %s" % (seed, member.label, careless.Habits.of(seed)))
+        process = support.spawn([sys.executable, "-m", "conditions.careless", str(seed), member.target, member.native,
+                                 member.publish, self.deployment.credentials()],
+                                cwd=pathlib.Path(__file__).parents[1], stdout=subprocess.PIPE, text=True)
+        self.running[process] = time.monotonic() + self.chance.choice(self.lifetimes_s)
+
+    def end_client(self, process):
+        assert process.poll() is None, "a careless client has failed"
+        process.kill()
+        self.reports.update(set(process.communicate()[0].split()))
+        del self.running[process]
+
+    def assert_members_live(self):
+        for member in self.deployment.members:
+            assert member.alive(), "%s exited with %d:\n%s" % (member.label, member.process.returncode, member.tail())
+            self.peak_bytes = max(self.peak_bytes, allocated_bytes(member.process))
+
+    def run(self, seconds, until=lambda: True):
+        end = time.monotonic() + seconds
+        while time.monotonic() < end or not until():
+            assert time.monotonic() < end + 5 * support.PATIENCE_S, "the cluster makes no progress"
+            for process, ends_at in list(self.running.items()):
+                if time.monotonic() > ends_at or allocated_bytes(process) > CLIENT_BYTES:
+                    self.end_client(process)
+            if len(self.running) < CLIENTS:
+                self.start_client()
+            time.sleep(0.05)
+            self.assert_members_live()
+
+    def stop(self):
+        for process in list(self.running):
+            self.end_client(process)
+        self.say("the peak was %d MiB; clients: %s" % (self.peak_bytes >> 20, dict(self.reports)))
+
+
+def is_voter(admin):
+    try:
+        admin.call("KV/Range", rpc.RangeRequest(key=b"/app/"), timeout=1)
+        return not admin.call("Maintenance/Status", rpc.StatusRequest(), timeout=1).isLearner
+    except grpc.RpcError:
+        return False
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("security", ["open", pytest.param(SECURED, marks=pytest.mark.hunt)])
+def test_no_member_is_killed(build, new_cluster, seed, scale, security):
+    if build.sanitizers:
+        pytest.skip("a sanitizer needs more memory than the limit allows")
+    seconds = float(os.environ.get("QUORAL_CARELESS_SECONDS", scale(18, hunt=900)))
+    deployment = Deployment(build, new_cluster, {TIGHT_MEMORY, RESTARTS, security}, join=True)
+    cluster, members = deployment.cluster, deployment.members
+    for member in members:
+        member.extra += ["--gateways=4", "--quota-backend-bytes=%d" % (4 << 30)]
+    cluster.start()
+    admins = [deployment.admin(member) for member in members]
+    # The modest client has the same user as the careless ones.
+    modest = [Client(member, RootCalls(member.target, deployment.credentials()) if security == SECURED else None)
+              for member in members]
+    lease = modest[0].grant(LEASE_TTL_S)
+    modest[0].put("/app/leased", lease=lease)
+
+    def keep_alive(client):
+        client.call("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=lease), timeout=2)
+
+    def put(client):
+        client.call("KV/Put", rpc.PutRequest(key=b"/app/modest"), timeout=5)
+
+    crowd = Crowd(deployment, seed, lifetimes_s=scale((3, 4, 6), hunt=(3, 6, 12, 40)))
+    restarts = max(2, int(seconds // 90))
+    with repeating(keep_alive, modest, 0.5) as keepalives:
+        with repeating(put, modest, 0.2) as puts, repeating(clean_up, admins, 3):
+            crowd.run(seconds / (restarts + 1), until=lambda: crowd.reports["answered"] >= 2)
+            for number in range(restarts):
+                member, is_replaced = crowd.chance.choice(members), number == restarts // 2
+                crowd.say("%s %s" % ("replacing" if is_replaced else "restarting", member.label))
+                cluster.wipe(member) if is_replaced else member.kill()
+                member.start(wait=False)
+                crowd.run(seconds / (restarts + 1), until=lambda: is_voter(admins[members.index(member)]))
+            crowd.stop()
+        support.wait_until("all members serve", lambda: all(map(is_voter, admins)))
+        assert admins[0].get("/app/leased"), "the lease has expired"
+
+    assert puts["ok"] and not puts["RESOURCE_EXHAUSTED"] and not keepalives["RESOURCE_EXHAUSTED"]
+    deployment.assert_members_agree()
+    crowd.assert_members_live()
+    for member in members:
+        assert member.wait_for_log("set the memory budget")["memory-budget-bytes"] == 256 << 20
