@@ -180,7 +180,7 @@ typedef struct {
 enum { TOP_LIMIT_MAX = 50 }; /* deeper ranks would only show the noise of the sampling */
 typedef struct {
     uint64_t member;
-    bytes_t *text; /* fields of quoral.MemberOverview, or for Top of quoral.Load; NULL = missing */
+    bytes_t *text;    /* fields of quoral.MemberOverview, or of quoral.TopMember; NULL = missing */
     bool is_too_old;  /* for Top: its version does not report load */
     bool is_withheld; /* for Top: it knows users or roles that the caller was not checked against */
 } overview_item_t;

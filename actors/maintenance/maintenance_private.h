@@ -135,7 +135,7 @@ void top_deinit(top_t *self);
 /* Takes a gateway's report of its last interval. */
 void top_on_load(top_t *self, bytes_t **report_p, uint64_t now_us);
 /* Returns this member's load report for the current window. The caller owns the reference. */
-bytes_t *top_own_report(top_t *self, uint64_t now_us);
+bytes_t *top_own_report(maintenance_t *self, uint64_t now_us);
 /* Starts to sample the store for its largest prefixes, unless the last result is recent. */
 void top_refresh_prefixes(maintenance_t *self, uint64_t now_us, outbox_t *out);
 /* Called at the end of a burst. Continues that sampling. */

@@ -84,7 +84,7 @@ void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us,
     peer_overview_t *content = &peer->content->u.overview;
     if (peer->content->kind == PEER_OVERVIEW_ASK) {
         peer_overview_t reply = {.is_load = content->is_load, .supports_load = true};
-        reply.text = content->is_load ? top_own_report(&self->top, now_us)
+        reply.text = content->is_load ? top_own_report(self, now_us)
                                       : maintenance_own_overview(self, now_us);
         reply.auth_revision = content->is_load ? auth_revision(self, out) : 0;
         send_to_peer(peer->member, PEER_OVERVIEW, reply, out);
@@ -140,8 +140,8 @@ static void answer(maintenance_t *self, overview_request_t *request, uint64_t no
         overview_item_t *item = &request->asked.items[i];
         const overview_report_t *report = report_of(self, request, item->member);
         if (!report) {
-            item->text = is_top ? top_own_report(&self->top, now_us)
-                                : maintenance_own_overview(self, now_us);
+            item->text =
+                is_top ? top_own_report(self, now_us) : maintenance_own_overview(self, now_us);
         } else if (is_fresh(report, request)) {
             /* A lagging member checks its callers against old users and roles, or against none. That must not give
              * them the current keys of the other members. */

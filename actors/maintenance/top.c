@@ -4,10 +4,12 @@
 
 #include "actors/maintenance/maintenance_private.h"
 #include "base/deadline.h"
+#include "base/wire.h"
 #include "messages/field_numbers.h"
 
 enum {
     WINDOW_US = TOP_WINDOW_S * 1000000,
+    MEMORY_VALID_US = 1000000,
     SCAN_VALID_US = 5000000,
     /* A sample of large values can be gigabytes. It is reused for longer, so that a live view reads at most 20 MB/s. */
     SCAN_BYTES_PER_US = 20
@@ -49,11 +51,36 @@ void top_on_load(top_t *self, bytes_t **report_p, uint64_t now_us)
     self->intervals[self->interval_count++].report = bytes_take(report_p);
 }
 
-bytes_t *top_own_report(top_t *self, uint64_t now_us)
+static void append_own_memory(const maintenance_cfg_t *cfg, buf_t *report)
 {
+    static_assert(METRIC_MEMORY_STORE - METRIC_MEMORY_REQUESTS ==
+                      PB_NATIVE_MEMORY_STORE - PB_NATIVE_MEMORY_REQUESTS,
+                  "each use has a metric and a field, in the same order");
+    buf_t fields = {0};
+    buf_field_u64(&fields, PB_NATIVE_MEMORY_BUDGET, cfg->memory->limit);
+    buf_field_u64(&fields, PB_NATIVE_MEMORY_USED, memory_used(cfg->memory));
+    for (metric_t use = METRIC_MEMORY_REQUESTS; use <= METRIC_MEMORY_STORE; use++) {
+        uint64_t bytes = 0;
+        for (size_t i = 0; i < ACTOR_COUNT + cfg->extra_gateways; i++) {
+            bytes += metrics_get(&cfg->all_metrics[i], use);
+        }
+        buf_field_u64(&fields, PB_NATIVE_MEMORY_REQUESTS + use - METRIC_MEMORY_REQUESTS, bytes);
+    }
+    buf_field_bytes(report, PB_LOAD_REPORT_MEMORY, buf_slice(&fields));
+    buf_deinit(&fields);
+}
+
+bytes_t *top_own_report(maintenance_t *maintenance, uint64_t now_us)
+{
+    top_t *self = &maintenance->top;
     drop_expired(self, now_us);
-    if (!self->own) {
+    if (!self->own || now_us >= self->own_expires_us) {
+        bytes_unref(&self->own);
+        self->own_expires_us = now_us + MEMORY_VALID_US;
         buf_t report = {0};
+        if (maintenance->cfg.memory) {
+            append_own_memory(&maintenance->cfg, &report);
+        }
         for (size_t i = 0; i < self->interval_count; i++) {
             slice_t interval = bytes_slice(self->intervals[i].report);
             buf_append(&report, interval.data, interval.len);
@@ -148,16 +175,37 @@ static const top_tables_t *tables_of(top_t *self, const msg_overview_t *reports)
     return cache->tables;
 }
 
+/* The fields are encoded again, so that a malformed report cannot make the whole response unreadable. */
+static void append_memory(slice_t report, buf_t *out)
+{
+    wire_field_t memory, field;
+    if (wire_next(&report, &memory) != 0 || memory.number != PB_LOAD_REPORT_MEMORY ||
+        memory.type != WIRE_LEN) {
+        return;
+    }
+    buf_t fields = {0};
+    while (wire_next(&memory.data, &field) == 0 && field.type == WIRE_VARINT) {
+        buf_field_u64(&fields, field.number, field.value);
+    }
+    buf_field_bytes(out, PB_NATIVE_TOP_MEMBER_MEMORY, buf_slice(&fields));
+    buf_deinit(&fields);
+}
+
 void top_respond(top_t *self, msg_overview_t *response)
 {
     const top_tables_t *tables = tables_of(self, response);
+    buf_t fields = {0};
     for (size_t i = 0; i < response->count; i++) {
         if (response->items[i].text) {
+            bytes_t *total = top_tables_report_total(tables, i);
+            buf_field_bytes(&fields, PB_NATIVE_TOP_MEMBER_TOTAL, bytes_slice(total));
+            bytes_unref(&total);
+            append_memory(bytes_slice(response->items[i].text), &fields);
             bytes_unref(&response->items[i].text);
-            response->items[i].text = top_tables_report_total(tables, i);
+            response->items[i].text = buf_bytes(&fields);
+            buf_clear(&fields);
         }
     }
-    buf_t fields = {0};
     buf_field_u64(&fields, PB_NATIVE_TOP_RESPONSE_WINDOW_MS, WINDOW_US / 1000);
     top_tables_append_total(tables, &fields);
     response->top_head = buf_bytes(&fields);

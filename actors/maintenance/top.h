@@ -23,7 +23,8 @@ typedef struct {
         bytes_t *report;
     } intervals[TOP_INTERVALS]; /* oldest first */
     size_t interval_count;
-    bytes_t *own; /* their concatenation; NULL = not built yet */
+    bytes_t *own;            /* their concatenation; NULL = not built yet */
+    uint64_t own_expires_us; /* it also reports the memory, which changes without any load */
     top_cache_t of_one, of_several;
 
     prefix_sizes_t *scan; /* NULL = not running */

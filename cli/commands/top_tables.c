@@ -83,6 +83,30 @@ static void write_load(json_writer_t *json, const char *name, const Quoral__Load
     json_write_close(json, '}');
 }
 
+void top_memory_uses(const Quoral__Memory *memory, top_memory_use_t uses[TOP_MEMORY_USES])
+{
+    uint64_t known =
+        memory->requests + memory->responses + memory->watches + memory->log + memory->store;
+    const top_memory_use_t all[TOP_MEMORY_USES] = {
+        {"requests", memory->requests}, {"responses", memory->responses},
+        {"watches", memory->watches},   {"log", memory->log},
+        {"store", memory->store},       {"other", memory->used > known ? memory->used - known : 0}};
+    memcpy(uses, all, sizeof all);
+}
+
+static void write_memory(json_writer_t *json, const Quoral__Memory *memory)
+{
+    top_memory_use_t uses[TOP_MEMORY_USES];
+    top_memory_uses(memory, uses);
+    json_write_open(json, "memory", '{');
+    json_write_u64(json, "budget", memory->budget);
+    json_write_u64(json, "used", memory->used);
+    for (size_t i = 0; i < TOP_MEMORY_USES; i++) {
+        json_write_u64(json, uses[i].name, uses[i].bytes);
+    }
+    json_write_close(json, '}');
+}
+
 static void write_members(json_writer_t *json, const Quoral__TopResponse *top, bool has_hex_ids)
 {
     json_write_open(json, "members", '[');
@@ -97,6 +121,9 @@ static void write_members(json_writer_t *json, const Quoral__TopResponse *top, b
         json_write_text(json, "name", member->name);
         json_write_text(json, "missing", member->missing);
         write_load(json, "total", member->total);
+        if (member->memory) {
+            write_memory(json, member->memory);
+        }
         json_write_close(json, '}');
     }
     json_write_close(json, ']');

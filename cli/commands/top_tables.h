@@ -45,3 +45,11 @@ void top_sort(Quoral__TopResponse *top, top_sort_t measure);
 /* Appends one line of JSON with up to `limit` rows of each table. `has_hex_ids` is for --hex. */
 void top_json(buf_t *out, const Quoral__TopResponse *top, top_sort_t sort, size_t limit,
               bool has_hex_ids);
+
+enum { TOP_MEMORY_USES = 6 };
+typedef struct {
+    const char *name;
+    uint64_t bytes;
+} top_memory_use_t;
+/* Lists what a member uses its memory for, including the remainder that it does not attribute. */
+void top_memory_uses(const Quoral__Memory *memory, top_memory_use_t uses[TOP_MEMORY_USES]);

@@ -349,6 +349,52 @@ static void add_heading(top_page_t *self)
     }
 }
 
+static double memory_share(const Quoral__TopMember *member)
+{
+    const Quoral__Memory *memory = member ? member->memory : NULL;
+    return memory && memory->budget ? (double)memory->used / (double)memory->budget : 0;
+}
+
+static void add_bytes(top_page_t *self, const char *before, uint64_t bytes)
+{
+    char cell[CELL_BYTES];
+    format_scaled(cell, (double)bytes, byte_units, false);
+    buf_printf(&self->line, "%s %s", before, cell);
+}
+
+/* Describes the member that is closest to its budget, with its largest uses. */
+static void add_memory(top_page_t *self)
+{
+    enum { USES_SHOWN = 3 };
+    const Quoral__TopMember *fullest = NULL;
+    for (size_t i = 0; i < self->top->n_members; i++) {
+        if (memory_share(self->top->members[i]) > memory_share(fullest)) {
+            fullest = self->top->members[i];
+        }
+    }
+    if (!fullest) {
+        return;
+    }
+    buf_text(&self->line, "Memory of ");
+    add_message(self, slice_str(fullest->name));
+    add_bytes(self, ":", fullest->memory->used);
+    add_bytes(self, " of", fullest->memory->budget);
+    top_memory_use_t uses[TOP_MEMORY_USES];
+    top_memory_uses(fullest->memory, uses);
+    for (size_t shown = 0; shown < USES_SHOWN; shown++) {
+        top_memory_use_t *largest = uses;
+        for (size_t i = 1; i < TOP_MEMORY_USES; i++) {
+            largest = uses[i].bytes > largest->bytes ? &uses[i] : largest;
+        }
+        if (largest->bytes > 0) {
+            buf_text(&self->line, shown ? ", " : "; ");
+            add_bytes(self, largest->name, largest->bytes);
+            largest->bytes = 0;
+        }
+    }
+    end_line(self, false);
+}
+
 static void add_total(top_page_t *self)
 {
     add_text(self, slice_str("CLUSTER"), self->client_width);
@@ -368,6 +414,9 @@ void top_text(buf_t *out, const Quoral__TopResponse *top, const top_layout_t *la
                        .columns = layout->columns ? layout->columns : SIZE_MAX,
                        .lines_left = layout->lines ? layout->lines : SIZE_MAX};
     add_heading(&self);
+    if (self.lines_left > LINES_FOR_TOTAL) {
+        add_memory(&self);
+    }
     size_t total_lines = self.lines_left >= LINES_FOR_TOTAL ? TOTAL_LINES : 0;
     self.lines_left -= total_lines;
     choose_rows(&self);

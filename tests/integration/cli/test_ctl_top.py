@@ -182,3 +182,18 @@ def has_unread_request(member):
     with open("/proc/net/tcp", encoding="ascii") as sockets:
         rows = [line.split() for line in sockets]
     return any(row[1].endswith(port) and not row[4].endswith(":00000000") for row in rows[1:])
+
+
+def test_memory_of_every_member(build, new_cluster):
+    cluster = new_cluster(start=False)
+    budgets = {"m0": 900000000, "m1": 140000000, "m2": 800000000}
+    for member in cluster.members:
+        member.extra.append("--memory-budget-bytes=%d" % budgets[member.label])
+    first = cluster.start().members[0]
+    ctl = Ctl(build.ctl, first)
+    wait_until("JSON has all budgets", lambda: budgets == {
+        member["name"]: member.get("memory", {}).get("budget")
+        for member in json.loads(ctl("top", "-w", "json"))["members"]})
+    wait_until("the text shows the fullest member",
+               lambda: re.search(r"^Memory of m1: [\d.]+MB of 140MB; [a-z]+ \d", ctl("top"), re.M))
+    assert 1 << 20 < first.metric("quoral_memory_used_bytes") < first.metric("quoral_memory_budget_bytes") == 900000000

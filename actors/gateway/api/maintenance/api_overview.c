@@ -108,7 +108,7 @@ static void append_top_fields(const api_t *self, const Quoral__ConfigurationMemb
     buf_field_u64(fields, PB_NATIVE_TOP_MEMBER_ID, member->id);
     buf_field_bytes(fields, PB_NATIVE_TOP_MEMBER_NAME, slice_str(member->name));
     if (item->text) {
-        buf_field_bytes(fields, PB_NATIVE_TOP_MEMBER_TOTAL, bytes_slice(item->text));
+        buf_append(fields, bytes_slice(item->text).data, bytes_len(item->text));
     } else {
         buf_field_bytes(fields, PB_NATIVE_TOP_MEMBER_MISSING, why_missing(self, member, item));
     }
