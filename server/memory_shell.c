@@ -1,8 +1,9 @@
 #include "server/memory_shell.h"
 
+#include <fcntl.h>
 #include <malloc.h>
-#include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "actors/runtime/libc/exhaustion_shell.h"
@@ -15,24 +16,44 @@ enum {
 };
 
 typedef struct {
-    long trimmed_bytes; /* resident after the last trim */
+    int64_t trimmed_bytes; /* resident after the last trim */
     int trims_left;
 } trim_state_t;
 
-/* Resident memory without mapped files; 0 if it cannot be read. */
-static long resident_bytes(void)
+static int statm = -1;
+
+/* Resident memory without mapped files; 0 if it cannot be read. It does not allocate. */
+static int64_t resident_bytes(void)
 {
-    char text[128] = "";
-    FILE *file = fopen("/proc/self/statm", "re");
-    if (!file) {
+    char text[128] = "", *at = text;
+    if (pread(statm, text, sizeof text - 1, 0) < 0) {
         return 0;
     }
-    char *at = fgets(text, sizeof text, file) ? text : text + sizeof text - 1;
-    fclose(file);
     (void)strtol(at, &at, 10); /* the virtual size */
-    long resident = strtol(at, &at, 10);
-    long shared = strtol(at, &at, 10);
+    int64_t resident = strtol(at, &at, 10);
+    int64_t shared = strtol(at, &at, 10);
     return (resident - shared) * sysconf(_SC_PAGESIZE);
+}
+
+/* Returns the resident memory that is not allocated, beyond what the budget's reserve covers. */
+static size_t excess_bytes(const memory_budget_t *budget)
+{
+    int64_t excess =
+        resident_bytes() - atomic_load(&budget->allocated) - (int64_t)budget->limit / 8;
+    return excess > 0 && EXHAUSTION_IS_ACTIVE ? (size_t)excess : 0;
+}
+
+/* Each thread has a heap of its own, and cannot use what is free in the others. A thread that allocates quickly calls
+ * this itself, because a timer would be too late. */
+static void settle_excess(void)
+{
+    memory_budget_t *budget = exhaustion_budget();
+    size_t excess = excess_bytes(budget);
+    if (excess > 0) {
+        malloc_trim(0);
+        excess = excess_bytes(budget);
+    }
+    atomic_store(&budget->unreturned, excess);
 }
 
 static void trim_after_growth(void *context)
@@ -46,17 +67,23 @@ static void trim_after_growth(void *context)
         malloc_trim(0);
         self->trimmed_bytes = resident_bytes();
     }
+    settle_excess();
 }
 
-/* By default glibc raises both thresholds after a large block is freed, and then keeps up to 64 MiB at the top of each
- * thread's heap, where malloc_trim does not look. */
 void memory_shell_configure(size_t limit)
 {
-    memory_budget_t *budget = exhaustion_budget();
-    budget->limit = limit;
-    int own_mapping_bytes = (int)memory_fraction(budget, 1024, OWN_MAPPING_BYTES);
+    statm = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    exhaustion_set_limit(limit, settle_excess);
+    /* By default glibc raises both thresholds after a large block is freed, and then keeps up to 64 MiB at the top of
+     * each thread's heap, where malloc_trim does not look. */
+    int own_mapping_bytes = (int)memory_fraction(exhaustion_budget(), 1024, OWN_MAPPING_BYTES);
     mallopt(M_MMAP_THRESHOLD, own_mapping_bytes);
     mallopt(M_TRIM_THRESHOLD, 2 * own_mapping_bytes);
+    /* ulimit -d counts each heap at its largest size, even after a trim. */
+    struct rlimit data;
+    if (getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur / 2 < limit) {
+        mallopt(M_ARENA_MAX, 1);
+    }
 }
 
 periodic_task_t *memory_shell_start(void)

@@ -2,9 +2,9 @@
  * middle of a heap, so a thread returns it to the operating system. */
 #pragma once
 
-#include "base/periodic_task_shell.h"
-
 #include <stddef.h>
+
+#include "base/periodic_task_shell.h"
 
 /* Sets the limit of exhaustion_budget(), and tunes the allocator for it. Call it before the actors start. */
 void memory_shell_configure(size_t limit);

@@ -9,6 +9,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "actors/runtime/libc/exhaustion_shell.h"
 #include "actors/runtime/metrics_text.h"
 #include "base/json_writer.h"
 
@@ -123,6 +124,11 @@ void process_text(buf_t *out)
         say_value(out, "process_resident_memory_bytes", "gauge", "Resident memory size in bytes.",
                   process.resident_bytes);
     }
+    say_value(out, "quoral_memory_budget_bytes", "gauge", "Memory that this member may use.",
+              exhaustion_budget()->limit);
+    say_value(out, "quoral_memory_used_bytes", "gauge",
+              "Memory that this member has allocated or reserved.",
+              memory_used(exhaustion_budget()));
     if (getrlimit(RLIMIT_AS, &space) == 0) {
         say_value(out, "process_virtual_memory_max_bytes", "gauge",
                   "Maximum amount of virtual memory available in bytes.", space.rlim_cur);

@@ -94,8 +94,7 @@
     X(THROTTLED,           GAUGE,   "quoral_client_throttled_connections", "", "Connections that flow control has paused because too many of their writes are waiting.") \
     X(OVER_SHARE,          COUNTER, "quoral_client_requests_refused_total", "", "Requests refused because their client exceeded its share of a limit.") \
     X(WRITE_WINDOW,        GAUGE,   "quoral_write_window_bytes", "", "Bytes of writes that this member currently allows between proposal and result.") \
-    X(MEMORY_BUDGET,       GAUGE,   "quoral_memory_budget_bytes", "", "Memory that this member may use.") \
-    X(MEMORY_USED,         GAUGE,   "quoral_memory_used_bytes", "", "Memory that this member has allocated or reserved.") \
+    X(LEASES,              GAUGE,   "quoral_leases", "", "Leases that currently exist.") \
     X(MEMORY_REQUESTS,     GAUGE,   "quoral_memory_bytes", "use=\"requests\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
     X(MEMORY_RESPONSES,    GAUGE,   "quoral_memory_bytes", "use=\"responses\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \
     X(MEMORY_WATCHES,      GAUGE,   "quoral_memory_bytes", "use=\"watches\"", "Estimated memory by use. The rest of quoral_memory_used_bytes belongs to connections, leases and libraries.") \

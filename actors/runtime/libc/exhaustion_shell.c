@@ -11,6 +11,8 @@
 #include "actors/runtime/libc/affinity_shell.h"
 
 static memory_budget_t budget;
+static _Atomic(void (*)(void)) growth_hook;
+static _Atomic size_t grown_bytes; /* since the hook was last called */
 static _Thread_local int64_t unreported_bytes;
 
 memory_budget_t *exhaustion_budget(void)
@@ -18,10 +20,23 @@ memory_budget_t *exhaustion_budget(void)
     return &budget;
 }
 
+void exhaustion_set_limit(size_t limit, void (*on_growth)(void))
+{
+    budget.limit = limit;
+    growth_hook = EXHAUSTION_IS_ACTIVE ? on_growth : NULL;
+}
+
 static void report(void)
 {
-    atomic_fetch_add_explicit(&budget.allocated, unreported_bytes, memory_order_relaxed);
+    int64_t change = unreported_bytes;
     unreported_bytes = 0;
+    atomic_fetch_add_explicit(&budget.allocated, change, memory_order_relaxed);
+    if (change > 0 && growth_hook && (grown_bytes += (size_t)change) > budget.limit / 32) {
+        int saved_errno = errno;
+        grown_bytes = 0;
+        growth_hook();
+        errno = saved_errno;
+    }
 }
 
 /* Each thread reports in steps, so that few allocations write to shared memory. */

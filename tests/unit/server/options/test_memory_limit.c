@@ -136,3 +136,27 @@ TEST(the_log_kept_for_a_snapshot_follows_the_memory_limit)
     assert_int_equal(memory_limit_snapshot_log_bytes(1 << 30), 256 << 20);
     assert_int_equal(memory_limit_snapshot_log_bytes(UINT64_MAX), 1 << 30);
 }
+
+TEST(the_lower_of_memory_high_and_memory_max_applies)
+{
+    const char *high = "/sys/fs/cgroup/memory.high", *max = "/sys/fs/cgroup/memory.max";
+    assert_int_equal(LIMIT_WITH("0::/\n", high, "5\n", max, "max\n"), 5);
+    assert_int_equal(LIMIT_WITH("0::/\n", high, "5\n", max, "4\n"), 4);
+}
+
+static size_t budget_mib(uint64_t machine, uint64_t cgroup, uint64_t ulimit, uint64_t flag)
+{
+    memory_sources_t sources = {machine << 20, cgroup << 20, ulimit << 20, flag << 20};
+    return memory_limit_choose(sources).budget_bytes >> 20;
+}
+
+TEST(the_budget_is_the_lowest_limit_or_half_of_the_machine)
+{
+    const uint64_t none = UINT64_MAX;
+    assert_int_equal(budget_mib(4096, none, none, none), 2048);
+    assert_int_equal(budget_mib(4096, 3000, none, none), 3000);
+    assert_int_equal(budget_mib(4096, 3000, 256, none), 256);
+    assert_int_equal(budget_mib(4096, none, none, 4096), 4096);
+    assert_int_equal(budget_mib(4096, 512, none, 1024), 512);
+    assert_int_equal(budget_mib(4096, 64, none, none), 128);
+}
