@@ -15,8 +15,12 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
+#include "store/kv/kv_budget.h"
 #include "store/mvcc/repairs.h"
 #include "store/mvcc/restore_id.h"
+
+/* Divisors of the memory budget. A span's rows are copied to the overlay, the batch and the record log's frame. */
+enum { SPAN_DIVISOR = 256, ENTRY_DIVISOR = 128 };
 
 /* What it keeps in memory of the store. */
 static int read_marks(applier_t *self, char **error_p)
@@ -46,8 +50,9 @@ applier_t *applier_new(const applier_cfg_t *cfg, metrics_t *metrics, char **erro
     self->cfg = *cfg;
     self->cfg.configuration = NULL;
     if (cfg->entry_bytes_max == 0) {
-        self->cfg.entry_bytes_max = LIMIT_ENTRY_BYTES;
+        self->cfg.entry_bytes_max = memory_fraction(cfg->memory, ENTRY_DIVISOR, LIMIT_ENTRY_BYTES);
     }
+    self->span_bytes_max = memory_fraction(cfg->memory, SPAN_DIVISOR, LIMIT_SPAN_BYTES);
     self->cfg.store = shared_ref(cfg->store);
     self->configuration = bytes_ref(cfg->configuration);
     self->metrics = metrics;
@@ -381,6 +386,7 @@ static void update_metrics(applier_t *self)
     metrics_set(self->metrics, METRIC_COMPACT_REVISION,
                 head->compacted < 0 ? 0 : (uint64_t)head->compacted);
     metrics_set(self->metrics, METRIC_KEYS, mvcc_keys(self->mvcc));
+    metrics_set(self->metrics, METRIC_MEMORY_STORE, kv_budget_used(self->kv));
 }
 
 static void tell(applier_t *self, changes_t *changes, outbox_t *out)
@@ -421,7 +427,7 @@ static bool has_room(const applier_t *self, const outbox_t *out)
 static bool span_is_full(const applier_t *self, size_t entries)
 {
     return entries >= LIMIT_SPAN_ENTRIES || mvcc_span_must_end(self->mvcc) ||
-           mvcc_span_bytes(self->mvcc) + self->result_bytes >= LIMIT_SPAN_BYTES ||
+           mvcc_span_bytes(self->mvcc) + self->result_bytes >= self->span_bytes_max ||
            (self->restore.phase == RESTORE_REPLAY && !self->is_compared_first &&
             restore_is_replayed(self));
 }

@@ -126,6 +126,7 @@ struct applier {
     size_t burst_first, entry_next; /* the next entry to apply */
     uint64_t commit;
     /* The open span. */
+    size_t span_bytes_max;
     results_t results[GATEWAYS_MAX];
     size_t result_bytes; /* of bodies */
     lease_change_t *lease_changes;

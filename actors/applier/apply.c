@@ -103,11 +103,11 @@ static void measure(applier_t *self, uint32_t op, api_error_t error)
 }
 
 /* The answer's buffer is reused, so it must not keep the memory of a large body. */
-static bytes_t *take_body(answer_t *answer)
+static bytes_t *take_body(const applier_t *self, answer_t *answer)
 {
     buf_t *body = &answer->body;
     bool has_body = body->len && !answer->error;
-    if (body->capacity <= LIMIT_SPAN_BYTES) {
+    if (body->capacity <= self->span_bytes_max) {
         return has_body ? buf_bytes(body) : NULL;
     }
     bytes_t *taken = has_body ? buf_take_bytes(body) : NULL;
@@ -123,7 +123,7 @@ static void add_result(applier_t *self, const envelope_t *envelope, answer_t *an
         .error = answer->error,
         .revision = head->revision,
         .work_us = answer->work_us,
-        .body = take_body(answer),
+        .body = take_body(self, answer),
     };
     self->result_bytes += bytes_len(result.body);
     if (answer->has_response) {

@@ -22,7 +22,7 @@ void position_report_span(applier_t *self, outbox_t *out)
     enum { PARTS = 8 }; /* of the entries that the replicator keeps */
     uint64_t entries = 1 + self->cfg.catchup_entries / PARTS;
     entries = entries < LIMIT_REPORT_ENTRIES ? entries : LIMIT_REPORT_ENTRIES;
-    if (unreported_entries(self) >= entries || self->unreported_bytes >= LIMIT_REPORT_BYTES) {
+    if (unreported_entries(self) >= entries || self->unreported_bytes >= self->span_bytes_max) {
         report(self, out);
     }
 }

@@ -14,6 +14,9 @@ typedef struct key_index key_index_t;
 
 key_index_t *key_index_new(void);
 void key_index_destroy(key_index_t **self_p); /* accepts NULL */
+/* Keeps the index from growing beyond `bytes`. Call it before any other thread uses the index. */
+void key_index_limit(key_index_t *self, size_t bytes);
+size_t key_index_bytes(const key_index_t *self);
 
 /* Writer only: the key's newest record is now at (revision, sub). */
 void key_index_set(key_index_t *self, slice_t key, uint64_t revision, uint64_t sub);

@@ -15,7 +15,8 @@ struct kv {
     _Atomic(char *) error;  /* text of the first failure; never replaced, so readers need no lock */
     atomic_bool is_damaged; /* some failure was due to a corrupt or missing file */
     _Atomic uint64_t other_rows;
-    shared_t *group; /* the open group of batches (store/kv/kv_group.c), or NULL */
+    _Atomic size_t memtable_bytes; /* as of the last write */
+    shared_t *group;               /* the open group of batches (store/kv/kv_group.c), or NULL */
     pthread_mutex_t
         group_lock; /* only the writer changes `group`, so it reads it without the lock */
 };

@@ -11,6 +11,8 @@
 
 #include "base/xalloc.h"
 #include "messages/damage.h"
+#include "messages/limits.h"
+#include "store/kv/key_index.h"
 #include "store/kv/kv_leveldb_private.h"
 #include "store/kv/kv_leveldb_verify.h"
 #include "store/kv/kv_read_only.h"
@@ -63,6 +65,10 @@ enum {
         50000, /* kept open, the most that LevelDB allows; where no descriptor is left for one, it is
                                  opened for each block that is read */
 };
+
+/* Divisors of the memory budget. A store has up to two memtables, and a member that receives a snapshot has two stores,
+ * of which only the new one is written to. */
+enum { MEMTABLE_DIVISOR = 64, MERGING_DIVISOR = 32, KEY_INDEX_DIVISOR = 64, CACHE_DIVISOR = 256 };
 
 /* ---- errors ---- */
 
@@ -192,6 +198,30 @@ static size_t memory_bytes_max(const kv_leveldb_cfg_t *cfg, size_t times)
     return bytes < most / times ? times * bytes : most;
 }
 
+/* An open table that is not mapped has its index and filter on the heap, and they can be as large as its keys. With a
+ * small budget, LevelDB therefore closes tables instead of opening more than it can map. */
+static size_t tables_max(const kv_leveldb_cfg_t *cfg)
+{
+    const size_t ample_bytes = (size_t)2 << 30;
+    return memory_fraction(cfg->memory, 1, ample_bytes) < ample_bytes ? MAPPED_TABLES : TABLES_MAX;
+}
+
+static void size_from_budget(store_t *self, const kv_leveldb_cfg_t *cfg)
+{
+    const memory_budget_t *memory = self->memory = cfg->memory;
+    self->memory_bytes_max = memory_fraction(memory, MEMTABLE_DIVISOR, memory_bytes_max(cfg, 1));
+    self->merging_bytes_max =
+        memory_fraction(memory, MERGING_DIVISOR, memory_bytes_max(cfg, MERGING_TIMES));
+    self->cache = leveldb_cache_create_lru(
+        memory_fraction(memory, CACHE_DIVISOR, cfg->cache_bytes ? cfg->cache_bytes : CACHE_BYTES));
+    key_index_limit(self->kv.keys,
+                    memory_fraction(memory, KEY_INDEX_DIVISOR, LIMIT_KEY_INDEX_BYTES));
+    /* LevelDB's cache of tables has 16 shards, so it starts to close tables before it is full. */
+    size_t never_closed = tables_max(cfg) / 2;
+    size_t open_tables = cfg->open_tables ? cfg->open_tables : MAPPED_TABLES;
+    self->open_tables = open_tables < never_closed ? open_tables : never_closed;
+}
+
 static leveldb_options_t *options_new(const store_t *self, const kv_leveldb_cfg_t *cfg)
 {
     leveldb_options_t *options = leveldb_options_create();
@@ -200,7 +230,7 @@ static leveldb_options_t *options_new(const store_t *self, const kv_leveldb_cfg_
     leveldb_options_set_filter_policy(options, self->filter);
     leveldb_options_set_write_buffer_size(options, self->merging_bytes_max * STORE_MEMORY_ERROR);
     leveldb_options_set_max_file_size(options, store_table_bytes(cfg, TABLE_BYTES));
-    leveldb_options_set_max_open_files(options, TABLES_MAX);
+    leveldb_options_set_max_open_files(options, (int)tables_max(cfg));
     leveldb_options_set_compression(options, leveldb_no_compression);
     return options;
 }
@@ -215,10 +245,7 @@ static store_t *store_new(const kv_leveldb_cfg_t *cfg)
                   pthread_mutex_init(&self->write_lock, NULL);
     assert(no_lock == 0);
     self->path = xstrdup(cfg->path);
-    self->memory_bytes_max = memory_bytes_max(cfg, 1);
-    self->merging_bytes_max = memory_bytes_max(cfg, MERGING_TIMES);
-    self->open_tables = cfg->open_tables ? cfg->open_tables : MAPPED_TABLES;
-    self->cache = leveldb_cache_create_lru(cfg->cache_bytes ? cfg->cache_bytes : CACHE_BYTES);
+    size_from_budget(self, cfg);
     self->filter = leveldb_filterpolicy_create_bloom(FILTER_BITS_PER_KEY);
     self->options = options_new(self, cfg);
     self->write_options = leveldb_writeoptions_create();

@@ -128,9 +128,15 @@ bool appended_batch_delete(appended_batch_t *self, const store_t *store, slice_t
     return true;
 }
 
-void appended_batch_clear(appended_batch_t *self)
+/* A larger buffer is freed after its batch. */
+static size_t buffer_bytes_max(const store_t *store)
 {
-    if (self->rows.capacity > LIMIT_RECORD_BUFFER_BYTES) {
+    return memory_fraction(store->memory, 64, LIMIT_RECORD_BUFFER_BYTES);
+}
+
+void appended_batch_clear(appended_batch_t *self, const store_t *store)
+{
+    if (self->rows.capacity > buffer_bytes_max(store)) {
         buf_deinit(&self->rows);
     }
     buf_clear(&self->rows);
@@ -215,6 +221,7 @@ int store_records_open(store_t *self, const kv_leveldb_cfg_t *cfg)
         .path = self->path,
         .file_bytes = cfg->record_file_bytes,
         .memory_bytes = cfg->memory_bytes,
+        .buffer_bytes = buffer_bytes_max(self),
         .disk_space = disk_space_of,
         .is_read_only = self->mirror != NULL,
     };

@@ -51,6 +51,7 @@ typedef struct store {
     /* The path of a MANIFEST that must be truncated to manifest_bytes before LevelDB opens it; else NULL. */
     char *torn_manifest;
     uint64_t manifest_bytes;
+    const memory_budget_t *memory;
     leveldb_options_t *options;
     leveldb_cache_t *cache;
     leveldb_filterpolicy_t *filter;
@@ -150,7 +151,7 @@ typedef struct {
 void appended_batch_add(appended_batch_t *self, const store_t *store, slice_t key, slice_t value);
 /* Returns false, and does nothing, if the row is stored in LevelDB. */
 bool appended_batch_delete(appended_batch_t *self, const store_t *store, slice_t key);
-void appended_batch_clear(appended_batch_t *self);
+void appended_batch_clear(appended_batch_t *self, const store_t *store);
 void appended_batch_deinit(appended_batch_t *self);
 /* Writes the rows to the record log, and adds the updated hidden row to `batch`. Sets *next to the resulting state. */
 int appended_batch_write(const appended_batch_t *self, store_t *store, leveldb_writebatch_t *batch,

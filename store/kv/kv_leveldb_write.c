@@ -56,7 +56,7 @@ static void batch_remove(kv_batch_t *base, slice_t key)
 static void batch_clear(store_batch_t *self)
 {
     leveldb_writebatch_clear(self->batch);
-    appended_batch_clear(&self->appended);
+    appended_batch_clear(&self->appended, store_of(self));
     self->memory_bytes = 0;
     self->deleted_bytes = 0;
 }
@@ -98,6 +98,7 @@ static int write_batch(store_t *self, const store_batch_t *batch)
     leveldb_write(self->db, self->write_options, batch->batch, &text);
     store_views_after_write(self);
     self->memory_bytes += batch->memory_bytes;
+    atomic_store_explicit(&self->kv.memtable_bytes, self->memory_bytes, memory_order_relaxed);
     self->deleted_bytes += batch->deleted_bytes;
     return text ? store_fail(self, &text) : 0;
 }

@@ -147,6 +147,8 @@ static void take_ahead(mvcc_ahead_t *self, slice_t *key, mvcc_record_t *record)
     self->next++;
 }
 
+enum { AHEAD_KEY_BYTES = 64 << 10 }; /* every open range holds a copy of these keys */
+
 /* The row under the iterator is the first. 0 or < 0. */
 static int read_ahead(mvcc_walk_t *self, slice_t key, mvcc_record_t record)
 {
@@ -159,7 +161,7 @@ static int read_ahead(mvcc_walk_t *self, slice_t key, mvcc_record_t record)
         mvcc_record_expect(self->reader, &record);
         ahead->items[ahead->count].key_len = key.len;
         ahead->items[ahead->count++].record = record;
-        if (ahead->count == ahead->size) {
+        if (ahead->count == ahead->size || ahead->keys.len >= AHEAD_KEY_BYTES) {
             return 0;
         }
         int rc = next_row(self, &key, &record);

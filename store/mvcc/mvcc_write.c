@@ -410,6 +410,9 @@ int mvcc_commit(mvcc_t *self)
 {
     assert(!self->in_entry);
     mvcc_changes_clear(&self->changes);
+    if (self->value.capacity > self->entry_bytes_max) {
+        buf_deinit(&self->value);
+    }
     if (self->knows_leases) {
         kv_note_rows(self->kv, self->leases);
     }

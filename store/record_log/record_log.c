@@ -141,7 +141,7 @@ void record_log_delete(record_log_t *self, record_position_t at)
 
 static void clear_frame(record_log_t *self)
 {
-    if (self->frame.capacity + self->deleted.capacity > LIMIT_RECORD_BUFFER_BYTES) {
+    if (self->frame.capacity + self->deleted.capacity > self->buffer_bytes) {
         buf_deinit(&self->frame);
         buf_deinit(&self->deleted);
     }

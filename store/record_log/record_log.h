@@ -52,6 +52,7 @@ typedef struct {
     bool is_read_only; /* no file is changed or opened for writing until record_log_make_writable */
     /* called while reclaiming; NULL means unlimited */
     disk_space_t (*disk_space)(const char *path);
+    size_t buffer_bytes; /* kept from one frame to the next; 0 = default */
 } record_log_cfg_t;
 
 /* Opens the log and permanently discards everything after *end. Returns KV_ECORRUPT if a frame up to *end is

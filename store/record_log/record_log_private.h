@@ -42,6 +42,7 @@ struct record_log {
     io_t *io;
     char *path;
     uint64_t file_bytes;
+    size_t buffer_bytes;
     disk_space_t (*disk_space)(const char *path);
     uint64_t memory_bytes;
     _Atomic(record_requested_t *) requested; /* NULL until the log outgrows memory_bytes */

@@ -286,7 +286,7 @@ TEST(the_replicator_hears_as_often_as_it_needs)
     char *large = xmalloc(BYTES + 1);
     memset(large, 'x', BYTES);
     large[BYTES] = '\0';
-    assert_int_equal(reported_after(5000, large), LIMIT_REPORT_BYTES / BYTES);
+    assert_int_equal(reported_after(5000, large), LIMIT_SPAN_BYTES / BYTES);
     free(large);
 }
 
