@@ -379,6 +379,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .memory = cfg->memory,
         .max_txn_ops = options->max_txn_ops,
         .read_bytes = options->read_bytes,
+        .part_bytes = options->part_bytes,
         .max_response_bytes = options->max_response_bytes,
         .request_timeout_us = request_timeout_us(options),
         .progress_notify_us = options->progress_notify_us,
@@ -394,6 +395,7 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
                    .clock = cfg->clock},
         .quota = quota_cfg(cfg),
         .applier = &cfg->metrics[ACTOR_APPLIER],
+        .leases = &cfg->metrics[ACTOR_LEASE],
         .backups = options->backup_dir ? &cfg->metrics[ACTOR_BACKUP] : NULL,
     };
 }

@@ -454,6 +454,7 @@ static void lease_step(void *context, const step_in_t *in, outbox_t *out)
         lease_run_reports(self, in->now_us, out);
         lease_await(self, out);
     }
+    metrics_set(self->metrics, METRIC_LEASES, self->table.count);
     self->last_step_us = in->now_us;
 }
 

@@ -125,6 +125,7 @@ typedef struct {
         derives_response_bytes; /* the flag was 0, so it does not limit responses that are streamed */
     size_t memory_bytes;        /* the flag, until options_load has derived the budget */
     size_t snapshot_log_bytes; /* derived from the memory limit; it has no flag */
+    size_t part_bytes;         /* of responses; only the simulator sets it */
     size_t read_bytes;         /* memory for responses to reads; derived as above */
     unsigned gateways;         /* for gRPC and HTTP; 0 until options_load has derived it */
     uint32_t max_concurrent_streams;

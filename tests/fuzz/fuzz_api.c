@@ -101,7 +101,7 @@ static void init(world_t *world, const uint8_t *data, size_t size)
                      .client_url_count = 1,
                      .max_request_bytes = 4096,
                      .max_txn_ops = 8,
-                     .read_bytes = size / 2 % 4 ? 4096 : 0, /* parts of 16 bytes */
+                     .part_bytes = size / 2 % 4 ? 16 : 0,
                      .request_timeout_us = 7000000,
                      .lease_ttl_min_s = 2,
                      .strict_reconfig = size % 2,

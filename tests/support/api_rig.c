@@ -10,10 +10,21 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "actors/gateway/api/core/core_private.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
 /* ---- the framing ---- */
+
+/* Stands in for the allocator, which counts nothing in unit tests. */
+static void measure_responses(api_rig_t *self)
+{
+    const api_core_t *core = self->api->core;
+    size_t bytes = core->clients.used[API_SHARE_BUFFERS] + core->clients.used[API_SHARE_BULK] -
+                   core->responses.memory.unallocated_bytes;
+    self->memory.allocated += (int64_t)bytes - (int64_t)self->response_bytes;
+    self->response_bytes = bytes;
+}
 
 static void on_message(void *context, uint64_t call, bytes_t **message_p)
 {
@@ -22,6 +33,7 @@ static void on_message(void *context, uint64_t call, bytes_t **message_p)
     assert_true(call > 0 && call <= self->last_call);
     assert_false(record->finished);
     assert_true(record->count < RIG_MESSAGES_MAX);
+    measure_responses(self);
     record->unread += bytes_len(*message_p);
     record->messages[record->count++] = bytes_take(message_p);
 }
@@ -41,6 +53,7 @@ static void on_part(void *context, uint64_t call, bytes_t **part_p)
     assert_false(record->finished);
     assert_in_range(part.len, 1, record->announced - record->parts.len);
     buf_append(&record->parts, part.data, part.len);
+    measure_responses(context);
     record->unread += part.len;
     bytes_unref(part_p);
     if (record->parts.len == record->announced) {
@@ -126,6 +139,7 @@ uint64_t api_rig_unary(api_rig_t *self, method_t method, const void *message)
 
 void api_rig_turn(api_rig_t *self)
 {
+    measure_responses(self);
     core_test_flush(&self->core);
     assert_null(outbox_fatal_text(self->core.outbox));
 }
@@ -195,6 +209,7 @@ api_rig_t *api_rig_new(const rig_options_t *options)
     options = options ? options : &none;
     static const char *const urls[] = {"http://127.0.0.1:2379"};
     api_rig_t *self = xcalloc(1, sizeof *self);
+    self->memory.limit = SIZE_MAX;
     api_cfg_t cfg = {
         .cluster_id = RIG_CLUSTER_ID,
         .member_id = RIG_MEMBER_ID,
@@ -209,7 +224,9 @@ api_rig_t *api_rig_new(const rig_options_t *options)
         .max_request_bytes =
             options->max_request_bytes ? options->max_request_bytes : LIMIT_REQUEST_BYTES,
         .max_txn_ops = options->max_txn_ops ? options->max_txn_ops : LIMIT_TXN_OPS,
-        .read_bytes = options->read_bytes,
+        .part_bytes = options->part_bytes,
+        .memory = &self->memory,
+        .leases = &self->lease_metrics,
         .request_timeout_us = 7000000,
         .lease_ttl_min_s = 2,
         .tokens = {.ttl_us = 300000000, .clock = {.read_ms = read_clock_ms, .context = self}},

@@ -31,7 +31,9 @@ typedef struct {
 typedef struct {
     core_test_t core;
     api_t *api;
-    metrics_t metrics, applier_metrics;
+    metrics_t metrics, applier_metrics, lease_metrics;
+    memory_budget_t memory; /* unlimited until a test sets its limit */
+    size_t response_bytes;  /* what the rig has added to memory.allocated */
     kv_t *kv;
     shared_t *store;
     mvcc_t *mvcc;
@@ -51,7 +53,7 @@ typedef struct {
 
 /* Overrides of the defaults; 0 = default. */
 typedef struct {
-    size_t max_request_bytes, max_txn_ops, read_bytes;
+    size_t max_request_bytes, max_txn_ops, part_bytes;
     int64_t quota_bytes;
     bool has_full_disk;
     bool unpublished;    /* the store does not know the member's name yet */

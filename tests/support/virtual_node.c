@@ -364,7 +364,7 @@ static api_t *api_of(const virtual_node_t *self)
 size_t virtual_node_composites(const virtual_node_t *self)
 {
     const locks_service_t *locks = api_of(self)->core->service_states[API_SERVICE_LOCKS];
-    return locks->count;
+    return locks->idle.count + locks->ready.count + locks->paused.count;
 }
 
 void virtual_node_send(virtual_node_t *self, uint64_t call, slice_t message)

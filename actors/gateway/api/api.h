@@ -63,8 +63,9 @@ typedef struct {
     conflict_t conflict;     /* at startup */
     size_t max_request_bytes;
     size_t max_txn_ops;
-    size_t read_bytes;           /* the read budget (core/read_memory.h); 0 = LIMIT_ANSWER_BYTES */
-    size_t max_response_bytes;   /* a write's response may be built whole up to this size, too */
+    size_t read_bytes;           /* unused */
+    size_t part_bytes;           /* the largest part of a response; 0 = the default */
+    size_t max_response_bytes;   /* a response may be built whole up to this size, if it fits */
     uint64_t request_timeout_us; /* 5 s + 2 x election timeout */
     uint64_t progress_notify_us; /* --watch-progress-notify-interval */
     bool handling_times;         /* --metrics=extensive */
@@ -80,11 +81,19 @@ typedef struct {
     capacity_cfg_t quota;     /* of the store */
     const metrics_t *backups; /* of the backup actor; NULL = the member makes none */
     const metrics_t *applier; /* of the applier; NULL = the load of clients is not counted */
+    const metrics_t *leases;  /* of the lease actor; NULL = their number is not limited */
     /* Only with several gRPC gateways: what they share, and this one's index among them. Needs `applier`. */
     siblings_t *siblings;
     unsigned sibling_index;
     memory_budget_t *memory;
 } api_cfg_t;
+
+/* Returns the most memory that one sort, or one response that is built whole, may take. */
+static inline size_t api_whole_bytes_max(const api_cfg_t *cfg)
+{
+    size_t bytes = memory_fraction(cfg->memory, 4, LIMIT_ANSWER_BYTES);
+    return bytes > cfg->max_response_bytes ? bytes : cfg->max_response_bytes;
+}
 
 api_t *api_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *metrics);
 /* Where native clients connect, once it is listened on; 0 = nowhere. Before the first call. */
@@ -121,7 +130,7 @@ void api_call_cancel(api_t *self, uint64_t call);
 void api_call_sent(api_t *self, uint64_t call, size_t bytes);
 /* Back pressure. Returns true if the connection should send a request of `bytes` now (0 = small, or not known). If not,
  * the protocol stops reading or withholds its flow control window until the sink's `resume`. Requests that arrive
- * anyway are queued, up to a limit. */
+ * anyway are queued as far as memory allows. */
 bool api_may_receive(api_t *self, uint64_t connection, size_t bytes);
 /* Returns true if this user's queued writes and `bytes` more are a small share. Such requests need not wait for
  * api_may_receive, which knows only connections. */
@@ -129,6 +138,8 @@ bool api_is_user_light(const api_t *self, slice_t user, size_t bytes);
 /* Reports whether the connection has too many finished responses that its client has not read. If so, its reads wait
  * before they produce more. The protocol must clear this when the connection closes, and may call it from the sink. */
 void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged);
+/* Reports what the protocol holds outside the request core, which adds its own use and sets the gauges. */
+void api_set_protocol_memory(api_t *self, size_t request_bytes, size_t response_bytes);
 
 /* Returns true if a client may know of a change to members, users or alarms whose message this gateway has not handled.
  * The gateway must then empty its mailbox before it passes on a request that it has read. */

@@ -50,7 +50,7 @@ typedef enum {
       KV, api_on_delete_range, .slice = api_response_slice) \
     X(TXN, "etcdserverpb.KV", "Txn", RPC_UNARY, NEEDS_RIGHTS, decode_txn, \
       KV, api_on_txn, .check_read = api_txn_check_read, .read = api_txn_read, .slice = api_txn_slice, \
-      .destroy = api_txn_destroy) \
+      .destroy = api_txn_destroy, .unpacks = true) \
     X(COMPACT, "etcdserverpb.KV", "Compact", RPC_UNARY, NEEDS_ROOT, decode_compaction, \
       KV, api_on_compact) \
     X(WATCH, "etcdserverpb.Watch", "Watch", RPC_BIDI_STREAM, NEEDS_RIGHTS, decode_watch, \

@@ -10,17 +10,8 @@
 #include "base/tally.h"
 #include "messages/limits.h"
 
-enum {
-    SIBLING_SHARES = 8, /* at least API_SHARE_COUNT */
-    /* Users are counted by a hash of their name. Two that share a slot both look as heavy as their sum. */
-    SIBLING_USER_SLOTS = 1024
-};
-
-/* The totals of a member, or of one user. */
-typedef struct {
-    _Atomic size_t shares[SIBLING_SHARES]; /* by api_share_t */
-    _Atomic size_t buffer_bytes;           /* core/read_memory.h */
-} sibling_usage_t;
+/* Users are counted by a hash of their name. Two that share a slot both look as heavy as their sum. */
+enum { SIBLING_USER_SLOTS = 1024 };
 
 /* The size of a write window, and the measurements behind it (core/write_window.h). Any gateway may adjust them. If two
  * do so at once, one adjustment is lost, and the next round makes up for it. */
@@ -36,8 +27,7 @@ typedef struct {
 } window_control_t;
 
 typedef struct {
-    sibling_usage_t member;
-    sibling_usage_t users[SIBLING_USER_SLOTS];
+    _Atomic size_t queued_bytes, user_queued_bytes[SIBLING_USER_SLOTS]; /* core/clients.h */
 
     window_control_t window;
     _Atomic size_t window_used, window_delivered; /* the latter only grows, and may wrap around */
@@ -49,10 +39,9 @@ typedef struct {
     _Atomic size_t backlogged_connections; /* core/clients.h */
     _Atomic size_t proposed_bytes;         /* core/api_write.c; only grows, and may wrap around */
 
-    _Atomic size_t bulk_bytes, bulk_waiters; /* core/read_memory.h */
+    _Atomic size_t bulk_waiters; /* core/read_memory.h */
     _Atomic uint64_t last_bulk_ticket;
     _Atomic uint64_t oldest_bulk_tickets[LIMIT_GATEWAYS]; /* 0 = it holds no bulk memory */
-    _Atomic size_t oldest_bulk_bytes[LIMIT_GATEWAYS];
 
     _Atomic size_t watch_requests, watch_request_bytes; /* watch/watch_queue.h */
     _Atomic size_t exports;                             /* snapshots that are being sent */
@@ -62,8 +51,3 @@ typedef struct {
     _Atomic size_t charged_bytes, granted_bytes, receivers; /* grpc/intake.c */
     _Atomic uint64_t last_overdraft_us;
 } siblings_t;
-
-static inline sibling_usage_t *siblings_user(siblings_t *self, uint64_t name_hash)
-{
-    return &self->users[name_hash % SIBLING_USER_SLOTS];
-}

@@ -91,8 +91,11 @@ static void remove_simple(tokens_t *self, simple_token_t *token)
 
 static void remove_expired(tokens_t *self, uint64_t now_us)
 {
-    while (self->first &&
-           (self->first->due_us <= now_us || self->by_index.count > LIMIT_SIMPLE_TOKENS)) {
+    /* A token takes about 512 bytes at all gateways together, so tokens get a sixteenth of the budget. */
+    enum { BUDGET_PER_TOKEN_BYTES = 16 * 512 };
+    size_t count_max =
+        memory_fraction(self->cfg.memory, BUDGET_PER_TOKEN_BYTES, LIMIT_SIMPLE_TOKENS);
+    while (self->first && (self->first->due_us <= now_us || self->by_index.count > count_max)) {
         simple_token_t *token = self->first;
         uint64_t due_us = expiry_of(token);
         if (due_us > token->due_us && due_us > now_us) {

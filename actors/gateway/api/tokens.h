@@ -5,6 +5,7 @@
 #pragma once
 
 #include "actors/runtime/wall_clock.h"
+#include "base/memory_budget.h"
 #include "messages/msg.h"
 #include "net/jwt/jwt.h"
 
@@ -12,6 +13,7 @@ typedef struct {
     jwt_key_t *key;     /* NULL = use simple tokens */
     uint64_t ttl_us;    /* of simple tokens, from their last use */
     wall_clock_t clock; /* for the expiry of JWTs; none is valid while the time is unknown */
+    const memory_budget_t *memory; /* limits the number of simple tokens */
 } tokens_cfg_t;
 
 typedef struct tokens tokens_t;

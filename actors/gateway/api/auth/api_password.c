@@ -67,13 +67,6 @@ static password_job_t *new_job(call_t *call, const auth_request_t *asked)
 static void enqueue_job(api_t *self, call_t *call)
 {
     auth_service_t *service = call->service;
-    const password_job_t *job = call->state;
-    size_t bytes = bytes_len(job->user) + secret_slice(job->password).len + bytes_len(job->options);
-    if (!api_may_hold(self, call, API_SHARE_HELD, bytes, LIMIT_INFLIGHT_BYTES)) {
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
-        return;
-    }
-    api_hold(self, call, API_SHARE_HELD, bytes);
     api_request_id(self, call);
     call_list_add(&service->queued, call);
 }
@@ -119,7 +112,6 @@ static void flush(api_t *self, void *state)
         next = call->next;
         if (call->client->used[API_SHARE_LOGINS] < CLIENT_REQUESTS) {
             call_list_leave(call);
-            api_hold(self, call, API_SHARE_HELD, 0);
             api_hold(self, call, API_SHARE_LOGINS, 1);
             send(self, call);
         }

@@ -52,8 +52,9 @@ api_t *api_core_new(const api_cfg_t *cfg, const api_sink_t *sink, metrics_t *met
     self->core->leaderless_due_us = DEADLINE_NONE;
     self->revision = 1;
     self->core->compacted = -1;
-    self->core->users.tokens = tokens_new(&cfg->tokens);
-    read_memory_init(&self->core->responses.memory, cfg->read_bytes);
+    self->cfg.tokens.memory = self->core->clients.memory = cfg->memory;
+    self->core->users.tokens = tokens_new(&self->cfg.tokens);
+    read_memory_init(&self->core->responses.memory, cfg, &self->core->clients);
     write_window_init(&self->core->writes.window);
     api_siblings_init(self);
     self->load = api_load_new(cfg);
@@ -282,6 +283,12 @@ static void end_leaderless(api_t *self)
     end_streams(self, CALL_REQUIRE_LEADER, API_NO_LEADER);
 }
 
+void api_set_protocol_memory(api_t *self, size_t request_bytes, size_t response_bytes)
+{
+    self->core->protocol_request_bytes = request_bytes;
+    self->core->protocol_response_bytes = response_bytes;
+}
+
 static void report_queues(api_t *self)
 {
     const api_clients_t *clients = &self->core->clients;
@@ -293,7 +300,14 @@ static void report_queues(api_t *self)
     size_t window_bytes = self->cfg.sibling_index ? 0 : self->core->writes.window.control->size;
     metrics_set(self->metrics, METRIC_WRITE_WINDOW, window_bytes);
     const read_memory_t *memory = &self->core->responses.memory;
-    metrics_set(self->metrics, METRIC_READ_MEMORY, memory->buffer_bytes + memory->bulk_bytes);
+    size_t response_bytes = clients->used[API_SHARE_BUFFERS] + clients->used[API_SHARE_BULK];
+    size_t request_bytes = clients->used[API_SHARE_REQUESTS] + clients->used[API_SHARE_STREAMS] +
+                           clients->used[API_SHARE_KEEP_ALIVES] + clients->used[API_SHARE_HELD];
+    metrics_set(self->metrics, METRIC_MEMORY_REQUESTS,
+                request_bytes + self->core->protocol_request_bytes);
+    metrics_set(self->metrics, METRIC_MEMORY_RESPONSES,
+                response_bytes + self->core->protocol_response_bytes);
+    metrics_set(self->metrics, METRIC_READ_MEMORY, response_bytes);
     metrics_set(self->metrics, METRIC_READ_MEMORY_WAITING,
                 memory->waiting_count + memory->bulk_waiters.count);
 }

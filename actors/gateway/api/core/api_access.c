@@ -457,8 +457,10 @@ bool api_holds(api_t *self, call_t *call, bytes_t **message_p)
     caller_t *caller = call->caller;
     size_t bytes = bytes_len(*message_p);
     /* Any client can forge a token that waits. */
-    if (caller->held_count == LIMIT_REQUESTS_HELD ||
-        !api_may_hold(self, call, API_SHARE_HELD, bytes, LIMIT_INFLIGHT_BYTES)) {
+    if (!api_may_keep(self, call, bytes)) {
+        return true;
+    }
+    if (caller->held_count == LIMIT_REQUESTS_HELD) {
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return true;
     }

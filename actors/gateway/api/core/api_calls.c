@@ -8,11 +8,21 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 
+enum {
+    CALL_BYTES = 1024,      /* a call, with what the protocol and the service keep for it */
+    SPARE_CALLS_MAX = 1024, /* about as many as end in one turn */
+    /* A lock keeps its name in the request, its key and its watchers. */
+    ENDLESS_COPIES = 4,
+    UNPACKED_FIELD_BYTES = 128,
+    UNPACKED_SMALL_BYTES = 16 << 10 /* a smaller request unpacks to at most 1 MiB */
+};
+
 static call_t *new_call(api_t *self)
 {
     call_t *call = self->core->spare_calls;
     if (call) {
         self->core->spare_calls = call->next;
+        self->core->spare_count--;
         memset(call, 0, offsetof(call_t, load_key.data));
     } else {
         call = xcalloc(1, sizeof *call);
@@ -49,24 +59,72 @@ void api_release_call(api_t *self, call_t *call)
         }
     }
     clients_unref(&self->core->clients, &call->client);
+    self->core->call_count--;
+    if (self->core->spare_count == SPARE_CALLS_MAX) {
+        free(call);
+        return;
+    }
     call->next = self->core->spare_calls;
     self->core->spare_calls = call;
-    self->core->call_count--;
+    self->core->spare_count++;
 }
 
-static bool admits(api_t *self, const api_client_t *client, api_share_t share, size_t amount,
-                   size_t limit)
+static api_share_t share_of(const api_method_t *method)
 {
-    bool is_admitted = clients_admit(&self->core->clients, client, share, amount, limit);
-    if (!is_admitted) {
-        metrics_add(self->metrics, METRIC_OVER_SHARE, 1);
+    if (method->is_urgent) {
+        return API_SHARE_KEEP_ALIVES;
     }
-    return is_admitted;
+    return method->is_endless ? API_SHARE_STREAMS : API_SHARE_REQUESTS;
+}
+
+static void count_refusal(const api_t *self)
+{
+    metrics_add(self->metrics, METRIC_OVER_SHARE, 1);
+    metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+}
+
+void api_refuse(api_t *self, call_t *call)
+{
+    count_refusal(self);
+    api_fail(self, call, API_TOO_MANY_REQUESTS);
+}
+
+/* A local call works for the member, or for a client that has been admitted. It may be cleaning up. */
+bool api_may_keep(api_t *self, call_t *call, size_t bytes)
+{
+    api_share_t share = call->shares[API_SHARE_HELD] ? API_SHARE_REQUESTS : share_of(call->ops);
+    if (call->local || clients_admit(&self->core->clients, call->client, share, bytes)) {
+        return true;
+    }
+    api_refuse(self, call);
+    return false;
+}
+
+/* The call's user is known only with its first request. Services admit the requests of a client stream. */
+static bool admit_request(api_t *self, call_t *call, size_t len)
+{
+    size_t bytes = method_takes_one_message(call->method) ? len : 0;
+    bytes *= call->ops->is_endless ? ENDLESS_COPIES : 1;
+    size_t fields = call->ops->unpacks && len > UNPACKED_SMALL_BYTES ? len / 2 : 0;
+    fields = fields < LIMIT_MESSAGE_FIELDS ? fields : LIMIT_MESSAGE_FIELDS;
+    if (!api_may_keep(self, call, bytes + fields * UNPACKED_FIELD_BYTES)) {
+        return false;
+    }
+    api_hold(self, call, share_of(call->ops), CALL_BYTES + bytes);
+    call->has_taken_request = true;
+    return true;
 }
 
 bool api_may_hold(api_t *self, const call_t *call, api_share_t share, size_t amount, size_t limit)
 {
-    return admits(self, call->client, share, amount, limit);
+    enum { RESERVE_PARTS = 16 }; /* so that the reserve shrinks geometrically */
+    size_t total = self->core->clients.used[share];
+    if (total + amount <= limit ||
+        total + (call->client->used[share] + amount) * RESERVE_PARTS <= 2 * limit) {
+        return true;
+    }
+    metrics_add(self->metrics, METRIC_OVER_SHARE, 1);
+    return false;
 }
 
 void api_hold(api_t *self, call_t *call, api_share_t share, size_t amount)
@@ -257,7 +315,9 @@ void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t n
     }
     api_client_t *client = clients_open(&self->core->clients, info->connection);
     api_error_t error = check_begin(self, info);
-    if (!error && !admits(self, client, API_SHARE_CALLS, 1, LIMIT_CALLS)) {
+    api_share_t share = share_of(&self->core->methods[info->method]);
+    if (!error && !info->local && !clients_admit(&self->core->clients, client, share, CALL_BYTES)) {
+        count_refusal(self);
         error = API_TOO_MANY_REQUESTS;
     }
     if (error) {
@@ -281,6 +341,7 @@ void api_call_begin(api_t *self, uint64_t id, const api_call_t *info, uint64_t n
     call->client_due_us = info->deadline_us;
     call->client = client;
     api_hold(self, call, API_SHARE_CALLS, 1);
+    api_hold(self, call, share, CALL_BYTES);
     api_note_caller(call, info);
     id_map_put(&self->core->calls, id, call);
     api_start_timeout(self, call);
@@ -312,6 +373,9 @@ void api_take_request(api_t *self, call_t *call, bytes_t **message_p)
 {
     if (self->rights) {
         assign_user(self, call);
+    }
+    if (!call->has_taken_request && !admit_request(self, call, bytes_len(*message_p))) {
+        return;
     }
     method_t method = call->method; /* the call may end below */
     request_t request; /* not zeroed: it is large, and the decoder initializes its part */

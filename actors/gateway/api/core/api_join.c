@@ -8,7 +8,6 @@
 
 #include "actors/gateway/api/core/core_private.h"
 #include "base/xalloc.h"
-#include "messages/limits.h"
 
 enum { MESSAGE_OVERHEAD_BYTES = 64 }; /* so that empty messages count, too */
 
@@ -33,8 +32,7 @@ bool api_hold_until_joined(api_t *self, call_t *call, bytes_t **message_p)
     if (self->has_joined || self->conflict || call->is_own || call->ops->while_joining) {
         return false;
     }
-    if (!api_may_hold(self, call, API_SHARE_HELD, cost_of(*message_p), LIMIT_JOIN_HELD_BYTES)) {
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
+    if (!api_may_keep(self, call, cost_of(*message_p))) {
         return true;
     }
     if (!call->held) {

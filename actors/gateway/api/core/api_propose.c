@@ -90,10 +90,11 @@ void api_propose(api_t *self, call_t *call, uint32_t field, slice_t request)
     make_proposal(self, call, field, request);
     bool is_restoration = field == OP_RESTORE || field == OP_RESTORE_KEYS;
     size_t bytes_max = is_restoration ? LIMIT_RESTORE_BYTES : self->cfg.max_request_bytes;
-    bool is_too_large = bytes_len(call->proposal) > bytes_max;
-    if (is_too_large || !api_queue_write(self, call)) {
+    if (bytes_len(call->proposal) > bytes_max) {
         bytes_unref(&call->proposal);
-        api_fail(self, call, is_too_large ? API_REQUEST_TOO_LARGE : API_TOO_MANY_REQUESTS);
+        api_fail(self, call, API_REQUEST_TOO_LARGE);
+    } else {
+        api_queue_write(self, call);
     }
 }
 

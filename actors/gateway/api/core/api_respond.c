@@ -8,7 +8,7 @@
  *
  * A view keeps memtables and deleted files alive. A slow response therefore moves to the newest view every few seconds,
  * and reads its revision from there. Only a compaction past that revision makes it stay on an old view, and only then
- * is its time limited. */
+ * is its time limited. Both times are much shorter while memory is scarce. */
 #include "actors/gateway/api/core/respond.h"
 
 #include <assert.h>
@@ -28,11 +28,14 @@ enum {
 
     TURN_BYTES = 512 << 10, /* copied by all reads together in one turn */
     SLICE_OVERHEAD_KEYS = 16,
+    DEFERRED_BYTES = 4 << 10, /* a call with the description of its response, and its snapshot */
 
-    CHECK_US = 1000 * 1000,
-    MOVE_US = 5 * 1000 * 1000,      /* reading an old revision is slower, so fast responses stay */
-    PINNED_US = 300 * 1000 * 1000,  /* on a view that it cannot leave */
-    BLOCKING_US = 60 * 1000 * 1000, /* with bulk memory that other calls wait for */
+    CHECK_US = 100 * 1000,
+    MOVE_US = 5 * 1000 * 1000,     /* reading an old revision is slower, so fast responses stay */
+    PINNED_US = 300 * 1000 * 1000, /* on a view that it cannot leave */
+    PINNED_SCARCE_US = 1000 * 1000,
+    BLOCKING_US =
+        60 * 1000 * 1000, /* as the oldest holder of bulk memory, while any holder waits */
 
     MESSAGE_BYTES_MAX = INT32_MAX /* protobuf's limit */
 };
@@ -73,7 +76,8 @@ struct api_response {
 size_t api_small_response_bytes(const api_t *self, const call_t *call)
 {
     const read_memory_t *memory = &self->core->responses.memory;
-    return memory->part_bytes / (read_memory_is_backlogged(memory, call) ? BACKLOGGED_DIVISOR : 1);
+    bool is_scarce = read_memory_is_backlogged(memory, call) || memory_room(self->cfg.memory) == 0;
+    return memory->part_bytes / (is_scarce ? BACKLOGGED_DIVISOR : 1);
 }
 
 void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)
@@ -121,8 +125,10 @@ void api_respond_deferred(api_t *self, call_t *call, result_t *result)
 {
     api_end_request(self, call);
     call->has_written = result->too_large == API_APPLIED_RESPONSE_TOO_LARGE;
-    start(self, call, shared_object(result->deferred), result->revision)->deferred =
-        result->deferred;
+    mvcc_response_t *fields = shared_object(result->deferred);
+    /* The proposal is gone, but the description stays until the client has read it. */
+    api_hold(self, call, API_SHARE_REQUESTS, DEFERRED_BYTES + mvcc_response_literal(fields)->len);
+    start(self, call, fields, result->revision)->deferred = result->deferred;
     result->deferred = NULL;
 }
 
@@ -171,15 +177,17 @@ static void account(api_t *self, call_t *call)
     read_memory_t *memory = &self->core->responses.memory;
     const api_response_t *response = call->response;
     size_t held = mvcc_response_held_bytes(response->fields);
-    if (held > memory->bulk_bytes_max) {
+    if (held > api_whole_bytes_max(&self->cfg)) {
         end(self, call, GRPC_RESOURCE_EXHAUSTED, too_large_to_sort);
         return;
     }
-    held += response->stage == STAGE_WHOLE ? response->left_bytes : 0;
+    size_t whole = response->stage == STAGE_WHOLE ? response->left_bytes : 0;
+    held += whole;
     bool is_bulk = held > 2 * (response->keep_bytes + memory->part_bytes);
     size_t expected = response->stage == STAGE_PREPARING ? response->keep_bytes : 0;
     read_memory_hold(memory, call, is_bulk ? 0 : held > expected ? held : expected);
-    (void)read_memory_hold_bulk(memory, call, is_bulk ? held : 0);
+    (void)read_memory_hold_bulk(memory, call, is_bulk ? held : 0,
+                                response->out.len > memory->part_bytes ? 0 : whole);
 }
 
 static bool admit(api_t *self, call_t *call, bool waits)
@@ -193,7 +201,7 @@ static bool begin_preparing(api_t *self, call_t *call)
 {
     const read_memory_t *memory = &self->core->responses.memory;
     api_response_t *response = call->response;
-    bool waits = !(response->flags & RESPOND_FEW_KEYS);
+    bool waits = !(response->flags & RESPOND_FEW_KEYS) || memory_room(self->cfg.memory) == 0;
     if (admit(self, call, waits)) {
         response->keep_bytes = read_memory_is_plentiful(memory, call)
                                    ? KEEP_PARTS * memory->part_bytes
@@ -208,7 +216,6 @@ static bool begin_preparing(api_t *self, call_t *call)
 /* Decides how the response is sent. Returns false if it cannot be emitted in this slice. */
 static bool begin_emitting(api_t *self, call_t *call)
 {
-    const read_memory_t *memory = &self->core->responses.memory;
     api_response_t *response = call->response;
     size_t len = response->left_bytes = response->out.len + mvcc_response_size(response->fields);
     if (len <= api_small_response_bytes(self, call)) {
@@ -222,7 +229,7 @@ static bool begin_emitting(api_t *self, call_t *call)
     if (!admit(self, call, true)) {
         return false;
     }
-    if (len <= memory->part_bytes) {
+    if (len <= read_memory_reserved(call)) {
         response->stage = STAGE_WHOLE;
         return true;
     }
@@ -230,8 +237,7 @@ static bool begin_emitting(api_t *self, call_t *call)
         response->stage = STAGE_PARTS;
         return true;
     }
-    if (len > memory->bulk_bytes_max &&
-        !(response->deferred && len <= self->cfg.max_response_bytes)) {
+    if (len > api_whole_bytes_max(&self->cfg)) {
         end(self, call, GRPC_RESOURCE_EXHAUSTED, too_large_at_once);
         return false;
     }
@@ -425,13 +431,16 @@ static void move_to_newest_view(api_t *self, api_response_t *response)
         view_unref(&response->view);
         response->view = view_ref(self->view);
         response->moved_us = self->now_us;
-    } else if (self->now_us - response->moved_us >= PINNED_US) {
+    } else if (self->now_us - response->moved_us >=
+               (clients_last_room(self->cfg.memory) ? PINNED_US : PINNED_SCARCE_US)) {
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
         end(self, response->call, GRPC_ABORTED, pinned_too_long);
     }
 }
 
 /* A slow client may delay its own sorts, but not those of others. One that reads nothing may delay neither, because it
- * could be waiting for the very response that it blocks. */
+ * could be waiting for the very response that it blocks. If the oldest holder itself waits that long, the memory belongs
+ * to something that stays. */
 static void end_blocker(api_t *self)
 {
     responses_t *all = &self->core->responses;
@@ -441,9 +450,13 @@ static void end_blocker(api_t *self)
         all->blocker = call;
         all->blocker_since_us = self->now_us;
     }
-    if (call && call->response->is_paused &&
-        self->now_us >=
-            BLOCKING_US + (blocks_others ? all->blocker_since_us : call->response->paused_us)) {
+    if (call && call->list == &all->memory.bulk_waiters &&
+        self->now_us >= all->blocker_since_us + BLOCKING_US) {
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+        end(self, call, api_error_code(API_BUSY), api_error_text(API_BUSY));
+    } else if (call && call->response->is_paused &&
+               self->now_us >= BLOCKING_US + (blocks_others ? all->blocker_since_us
+                                                            : call->response->paused_us)) {
         end(self, call, GRPC_ABORTED, blocking_too_long);
     }
 }
@@ -452,10 +465,13 @@ static void check_slow_responses(api_t *self)
 {
     responses_t *all = &self->core->responses;
     all->check_us = self->now_us + CHECK_US;
+    bool is_low = memory_is_low(self->cfg.memory);
     api_response_t *next = NULL;
     for (api_response_t *response = all->first; response; response = next) {
         next = response->next;
-        if (self->now_us < response->moved_us + MOVE_US) {
+        /* A move makes a count start over, so a response that is running keeps its view longer. */
+        bool waits = response->call->list != &response->call->client->long_reads;
+        if (self->now_us < response->moved_us + (waits && is_low ? CHECK_US : MOVE_US)) {
             continue;
         }
         int rc = api_refresh_view(self);
@@ -478,7 +494,7 @@ void api_run_responses(api_t *self)
         api_finish(self, all->ended_streams.first, GRPC_OK, "");
     }
     call_list_t woken = {0};
-    read_memory_wake(&all->memory, &woken);
+    read_memory_wake(&all->memory, &woken, self->now_us);
     call_t *call = NULL;
     while ((call = call_list_take(&woken))) {
         if (call->response) {
@@ -492,8 +508,9 @@ void api_run_responses(api_t *self)
 uint64_t api_responses_deadline(const api_t *self)
 {
     const responses_t *all = &self->core->responses;
-    if (all->memory.may_wake || all->ended_streams.count) {
+    if (all->ended_streams.count) {
         return self->now_us;
     }
-    return all->first ? all->check_us : DEADLINE_NONE;
+    return earlier(read_memory_deadline(&all->memory, self->now_us),
+                   all->first ? all->check_us : DEADLINE_NONE);
 }

@@ -12,8 +12,7 @@ enum {
     /* A gateway stays subscribed this long after a call has waited for the store, since more are likely to. */
     SUBSCRIPTION_US = 20000,
     WEIGHING_US = 5000, /* about one round of the write window */
-    /* No message tells a gateway that another one has freed memory, or room in the write window. */
-    MEMORY_POLL_US = 2000,
+    /* No message tells a gateway that another one has freed room in the write window. */
     WINDOW_POLL_US = 1000
 };
 
@@ -26,7 +25,6 @@ void api_siblings_init(api_t *self)
     assert(self->cfg.applier && self->cfg.sibling_index < LIMIT_GATEWAYS);
     api_core_t *core = self->core;
     clients_share_limits(&core->clients, siblings);
-    read_memory_share_limits(&core->responses.memory, siblings, self->cfg.sibling_index);
     core->space.proposed.total = &siblings->proposed_bytes;
     write_window_share(&core->writes.window, siblings);
     core->siblings.weight_tally.total = &siblings->write_weights;
@@ -76,7 +74,6 @@ void api_siblings_begin_flush(api_t *self)
         self->revision = revision;
         api_on_applied(self, index);
     }
-    read_memory_poll(&self->core->responses.memory);
 }
 
 /* The write window needs every APPLIED too, to tell a slow disk from the other gateways' writes. */
@@ -192,8 +189,8 @@ uint64_t api_siblings_deadline(const api_t *self)
     if (state->has_queue) {
         due_us = earlier(due_us, self->now_us + WINDOW_POLL_US);
     }
-    if (read_memory_has_waiters(&core->responses.memory) || core->clients.paused_count) {
-        due_us = earlier(due_us, self->now_us + MEMORY_POLL_US);
+    if (core->clients.paused_count) {
+        due_us = earlier(due_us, self->now_us + MEMORY_RETRY_US);
     }
     return due_us;
 }

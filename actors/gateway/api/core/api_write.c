@@ -137,15 +137,9 @@ void api_write(api_t *self, call_t *call, uint32_t op, slice_t request, uint64_t
         propose_if_fits(self, call, op, request, cost_bytes);
         return;
     }
-    if (!api_may_hold(self, call, API_SHARE_HELD, request.len,
-                      LIMIT_INFLIGHT_BYTES)) { /* there may be no leader */
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
-        return;
-    }
     call->held_op = op;
     call->cost_bytes = cost_bytes;
     call->request = bytes_new(request.data, request.len);
-    api_hold(self, call, API_SHARE_HELD, request.len);
     api_read_soon(self, call, false);
 }
 
@@ -158,7 +152,6 @@ void api_write_resume(api_t *self, call_t *call)
     }
     uint32_t op = call->held_op;
     call->held_op = 0;
-    api_hold(self, call, API_SHARE_HELD, 0);
     bytes_t *request = bytes_take(&call->request);
     propose_if_fits(self, call, op, bytes_slice(request), call->cost_bytes);
     bytes_unref(&request);

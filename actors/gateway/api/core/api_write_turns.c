@@ -13,7 +13,10 @@ enum {
     MANY_CALLS = 16,
     UNKNOWN_WORK_US = 150,
     WORK_US_MAX = 1000000,
-    CALL_BYTES = 512,        /* the memory that a queued write takes besides its payload */
+    CALL_BYTES = 512, /* the memory that a queued write takes besides its payload */
+    /* A result may carry 16 KiB of values. Those in flight may take a quarter of the room. */
+    ROOM_PER_FLIGHT_BYTES = 4 * (16 << 10),
+    FLIGHTS_MIN = 64,
     REFUSED_RETRY_US = 20000 /* after an overloaded leader has refused proposals */
 };
 
@@ -96,24 +99,38 @@ static void leave_queue(api_t *self, call_t *call)
     }
 }
 
-bool api_queue_write(api_t *self, call_t *call)
+/* Results cannot wait for memory, and a small write may have a large one. */
+static bool has_memory_for_result(const api_t *self)
+{
+    const write_turns_t *writes = &self->core->writes;
+    size_t flights = (size_t)(writes->window.next - writes->window.oldest) + writes->batch.count;
+    return flights < FLIGHTS_MIN || flights < memory_room(self->cfg.memory) / ROOM_PER_FLIGHT_BYTES;
+}
+
+/* Returns true if the call's client does not read its results, and memory is too short for more. Such a write must not
+ * stay queued, because the queue is shared with other clients. */
+static bool would_add_to_backlog(const api_t *self, const call_t *call)
+{
+    const api_core_t *core = self->core;
+    return call->client->has_large_result && !call->local && memory_is_low(self->cfg.memory) &&
+           (read_memory_is_backlogged(&core->responses.memory, call) ||
+            !clients_admit(&core->clients, call->client, API_SHARE_REQUESTS, 0));
+}
+
+void api_queue_write(api_t *self, call_t *call)
 {
     write_turns_t *writes = &self->core->writes;
     call_list_leave(call);
     const api_clients_t *clients = &self->core->clients;
     bool has_room = self->role.leader != 0 && clients->write_count == 0 &&
                     tally_others(&clients->backlogged_tally) == 0 &&
-                    write_window_has_room(&writes->window, writes->batch_cost);
+                    write_window_has_room(&writes->window, writes->batch_cost) &&
+                    has_memory_for_result(self);
     if (has_room || !takes_turns(call)) {
         join_batch(writes, call);
-        return true;
+    } else {
+        wait_for_turn(self, call);
     }
-    if (!api_may_hold(self, call, API_SHARE_WRITES, bytes_len(call->proposal) + CALL_BYTES,
-                      LIMIT_INFLIGHT_BYTES)) {
-        return false;
-    }
-    wait_for_turn(self, call);
-    return true;
 }
 
 void api_withdraw_write(api_t *self, call_t *call)
@@ -133,6 +150,9 @@ void api_write_delivered(api_t *self, call_t *call, const result_t *result)
     write_window_deliver(&writes->window, call ? call->flight : 0, result->req_id, self->now_us);
     if (call && call->flight && !call->ops->costs_its_size) {
         note_work(call->client, result->work_us);
+    }
+    if (call && call->flight) {
+        call->client->has_large_result = result->deferred || bytes_len(result->body) > CALL_BYTES;
     }
     if (call) {
         api_withdraw_write(self, call);
@@ -219,8 +239,12 @@ static void send_all_that_fit(api_t *self)
         self->cfg.siblings && queue->count ? api_siblings_write_credit(self) : UINT64_MAX;
     fair_node_t *turn = NULL;
     while ((turn = fair_next(queue))) {
-        writes->window.must_yield = credit == 0;
+        writes->window.must_yield = credit == 0 || !has_memory_for_result(self);
         api_client_t *client = turn->owner;
+        if (would_add_to_backlog(self, client->writes.first)) {
+            api_refuse(self, client->writes.first);
+            continue;
+        }
         size_t cost = cost_of(client->writes.first); /* may have changed while it waited */
         if (!write_window_admits(&writes->window, cost, client->writes_in_flight == 0)) {
             break;
@@ -257,6 +281,7 @@ void api_flush_proposals(api_t *self)
         writes->term = self->role.term;
         write_window_clear(&writes->window);
     }
+    write_window_limit(&writes->window, memory_cluster_limit(self->cfg.memory));
     write_window_update(&writes->window, self->now_us);
     writes->retry_us = self->now_us < writes->retry_us ? writes->retry_us : 0;
     /* As in etcd, requests wait for a leader until they time out. */

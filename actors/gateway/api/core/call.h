@@ -16,12 +16,18 @@ struct call_list {
     size_t *total; /* counts the calls of several lists; may be NULL */
 };
 
-/* The resources of a gateway that all clients share (api_may_hold). */
+/* What is counted for each call, client and user (api_hold). */
 typedef enum {
+    /* In bytes. A call and its request are in one of the first three, so that neither kind crowds out another. */
+    API_SHARE_REQUESTS,
+    API_SHARE_STREAMS, /* calls without a natural end */
+    API_SHARE_KEEP_ALIVES,
+    API_SHARE_HELD,    /* requests that wait for the store, a token or a feature level */
+    API_SHARE_WRITES,  /* those of API_SHARE_REQUESTS that wait for their turn to be proposed */
+    API_SHARE_BUFFERS, /* read_memory.h */
+    API_SHARE_BULK,
+    /* Numbers. */
     API_SHARE_CALLS,
-    API_SHARE_WRITES, /* bytes of proposals that wait for their turn */
-    API_SHARE_HELD, /* bytes of requests that wait for the store, a token, a feature level or an alarm's state */
-    API_SHARE_LEASE_ASKS,
     API_SHARE_LOGINS,
     API_SHARE_WATCHERS,
     API_SHARE_REPORT_WAITS,
@@ -50,6 +56,7 @@ struct call {
     bool is_own;                    /* the member's, which may do everything */
     bool is_permitted;              /* its user may make such a call */
     bool has_request;
+    bool has_taken_request; /* a handler has got one */
     bool half_closed;
     held_requests_t *held; /* until the member has joined; NULL = none */
     uint64_t started_us;

@@ -8,51 +8,42 @@
 enum {
     /* Queued writes at which a connection is paused. This is enough to refill the window while the client resumes. */
     CONNECTION_QUEUE_BYTES = 4 << 20,
-    /* The same for all connections together. It is far below the limit at which writes are refused, because requests
-     * that are already on their way still arrive. */
+    /* The same for all connections together, because a longer queue would not be served any faster. */
     GATEWAY_QUEUE_BYTES = 16 << 20,
     /* A connection with nothing queued may always send a request of this size. */
     SMALL_REQUEST_BYTES = 64 << 10,
-    /* A client may hold this fraction of the free reserve, so the reserve shrinks geometrically and never runs out. */
-    RESERVE_PARTS = 16,
+    /* A few small calls, such as a health check or a delete, are admitted even when memory is exhausted. */
+    FEW_CALLS_BYTES = 4 << 10,
+    FEW_STREAMS_BYTES = 16 << 10,
+    /* The requests of one client, so that a large member does not buffer gigabytes for it. */
+    CLIENT_BYTES_MAX = 256 << 20,
+    KEEP_ALIVE_DIVISOR =
+        64, /* the fraction of the budget that a gateway's keepalives take without asking */
+    TALLY_STEP_BYTES = 16 << 10,
     LEAST_WEIGHT = CLIENT_WEIGHT / LIMIT_GATEWAYS / 4
 };
-
-/* How far a gateway's use of a resource may move before the others see it: at most a thousandth of the limit. */
-static const size_t tally_steps[API_SHARE_COUNT] = {
-    [API_SHARE_CALLS] = 64,      [API_SHARE_WRITES] = 16 << 10, [API_SHARE_HELD] = 16 << 10,
-    [API_SHARE_LEASE_ASKS] = 64, [API_SHARE_LOGINS] = 64,       [API_SHARE_WATCHERS] = 64,
-    [API_SHARE_REPORT_WAITS] = 1};
-
-static void link_tallies(tally_t tallies[API_SHARE_COUNT], sibling_usage_t *usage)
-{
-    _Static_assert((int)API_SHARE_COUNT <= SIBLING_SHARES, "each share needs a total");
-    for (size_t share = 0; share < API_SHARE_COUNT; share++) {
-        tallies[share].total = &usage->shares[share];
-    }
-}
 
 void clients_share_limits(api_clients_t *self, siblings_t *siblings)
 {
     self->siblings = siblings;
-    link_tallies(self->tallies, &siblings->member);
+    self->queued_tally.total = &siblings->queued_bytes;
     self->backlogged_tally.total = &siblings->backlogged_connections;
 }
 
-static size_t used_in_member(const api_clients_t *self, api_share_t share)
+static size_t queued_in_member(const api_clients_t *self)
 {
-    return self->used[share] + tally_others(&self->tallies[share]);
+    return self->used[API_SHARE_WRITES] + tally_others(&self->queued_tally);
 }
 
-static size_t used_by_user(const api_user_t *user, api_share_t share)
+static size_t queued_by_user(const api_user_t *user)
 {
-    return user->used[share] + tally_others(&user->tallies[share]);
+    return user->used[API_SHARE_WRITES] + tally_others(&user->queued_tally);
 }
 
 static void add_to_user(api_user_t *user, size_t share, size_t change)
 {
     user->used[share] += change;
-    tally_set(&user->tallies[share], user->used[share], tally_steps[share]);
+    tally_set(&user->queued_tally, user->used[API_SHARE_WRITES], TALLY_STEP_BYTES);
 }
 
 /* ---- users and clients ---- */
@@ -85,7 +76,7 @@ static api_user_t *open_user(api_clients_t *self, const bytes_t *name)
                          .read_turn.parent = &self->read_turns,
                          .write_weight = CLIENT_WEIGHT};
     if (self->siblings) {
-        link_tallies(user->tallies, siblings_user(self->siblings, hash));
+        user->queued_tally.total = &self->siblings->user_queued_bytes[hash % SIBLING_USER_SLOTS];
     }
     table_add(&self->users, hash, user);
     return user;
@@ -104,12 +95,8 @@ static void unref_user(api_clients_t *self, api_user_t *user)
 
 static api_client_t *new_client(api_clients_t *self, uint64_t connection, api_user_t *user)
 {
-    api_client_t *client = self->spare;
-    if (client) {
-        self->spare = client->next;
-    } else {
-        client = xmalloc(sizeof *client);
-    }
+    api_client_t *client = self->spare ? self->spare : xmalloc(sizeof *client);
+    self->spare = NULL;
     *client = (api_client_t){
         .connection = connection,
         .user = user,
@@ -149,7 +136,7 @@ static void free_client(api_clients_t *self, api_client_t *client)
     } else {
         id_map_remove(&self->connections, client->connection);
     }
-    client->next = self->spare;
+    free(self->spare);
     self->spare = client;
 }
 
@@ -200,36 +187,52 @@ void clients_deinit(api_clients_t *self)
         clients_unref(self, &self->paused[--self->paused_count]);
     }
     free(self->paused);
-    while (self->spare) {
-        api_client_t *client = self->spare;
-        self->spare = client->next;
-        free(client);
-    }
+    free(self->spare);
     id_map_deinit(&self->connections);
     table_deinit(&self->users);
     fair_deinit(&self->write_turns);
     fair_deinit(&self->read_turns);
 }
 
-/* ---- shared limits ---- */
+/* ---- memory ---- */
 
-static bool fits_reserve(size_t wanted, size_t total, size_t end)
+size_t clients_last_room(const memory_budget_t *memory)
 {
-    return total < end && wanted <= (end - total) / RESERVE_PARTS;
+    size_t ceiling = memory_fraction(memory, 16, SIZE_MAX / 16) * 11;
+    size_t used = memory_used(memory);
+    return ceiling > used ? ceiling - used : 0;
 }
 
-bool clients_admit(const api_clients_t *self, const api_client_t *client, api_share_t share,
-                   size_t amount, size_t limit)
+static size_t held_in(const size_t used[API_SHARE_COUNT], api_share_t share)
 {
-    size_t total = used_in_member(self, share);
-    if (total + amount <= limit) {
+    return used[share] + (share == API_SHARE_REQUESTS ? used[API_SHARE_HELD] : 0);
+}
+
+/* Flow control makes a client wait when it holds half of the room (memory_admits). Requests that are already on their
+ * way still arrive, so it is refused only when it holds more than is left. Many programs may share a user, so a light
+ * connection is judged without its user. */
+bool clients_admit(const api_clients_t *self, const api_client_t *client, api_share_t share,
+                   size_t bytes)
+{
+    const memory_budget_t *memory = self->memory;
+    size_t own = held_in(client->used, share);
+    size_t held = client->user ? held_in(client->user->used, share) : own;
+    if (share == API_SHARE_STREAMS) {
+        return own + bytes <= FEW_STREAMS_BYTES
+                   ? clients_last_room(memory) > 0
+                   : memory_admits(memory, held + MEMORY_LIGHT_BYTES, bytes);
+    }
+    if (own + bytes <= FEW_CALLS_BYTES ||
+        (share == API_SHARE_KEEP_ALIVES &&
+         self->used[share] + bytes <=
+             memory_fraction(memory, KEEP_ALIVE_DIVISOR, CLIENT_BYTES_MAX))) {
         return true;
     }
-    /* Many programs may share a user, so a heavy user's light connections get the first half of the reserve. */
-    size_t wanted = client->used[share] + amount;
-    size_t by_user = client->user ? used_by_user(client->user, share) + amount : wanted;
-    return fits_reserve(by_user, total, 2 * limit) ||
-           fits_reserve(wanted, total, limit + limit / 2);
+    if (own + bytes <= MEMORY_LIGHT_BYTES) {
+        return memory_admits(memory, own, bytes);
+    }
+    return own < CLIENT_BYTES_MAX &&
+           (own <= MEMORY_LIGHT_BYTES ? own : held) + bytes <= clients_last_room(memory);
 }
 
 void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t amount)
@@ -239,11 +242,11 @@ void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t a
     call->shares[share] = amount;
     client->used[share] += change;
     self->used[share] += change;
-    tally_set(&self->tallies[share], self->used[share], tally_steps[share]);
     if (client->user) {
         add_to_user(client->user, share, change);
     }
     if (share == API_SHARE_WRITES) {
+        tally_set(&self->queued_tally, self->used[share], TALLY_STEP_BYTES);
         self->backlogged -= client->head->queued_bytes > 0;
         client->head->queued_bytes += change;
         self->backlogged += client->head->queued_bytes > 0;
@@ -261,8 +264,8 @@ size_t clients_weigh_writers(api_clients_t *self)
             continue;
         }
         api_user_t *user = ((const api_client_t *)fair_next(turn)->owner)->user;
-        size_t weight = CLIENT_WEIGHT * (user->used[API_SHARE_WRITES] + 1) /
-                        (used_by_user(user, API_SHARE_WRITES) + 1);
+        size_t weight =
+            CLIENT_WEIGHT * (user->used[API_SHARE_WRITES] + 1) / (queued_by_user(user) + 1);
         user->write_weight = weight > LEAST_WEIGHT ? weight : LEAST_WEIGHT;
         sum += user->write_weight;
     }
@@ -276,14 +279,16 @@ size_t clients_weighted_cost(const api_client_t *client, size_t cost)
 
 /* ---- back pressure ---- */
 
-/* When the gateway's queue is full, a connection may still fill an equal part of it. */
-static bool has_room(size_t queued_bytes, size_t request_bytes, size_t total_bytes,
-                     size_t connections)
+/* When the gateway's queue is full, a connection may still fill an equal part of it. The protocol finds the
+ * memory for the request itself, so a connection waits for memory only until its own queue has drained. */
+static bool has_room(const api_clients_t *self, size_t queued_bytes, size_t request_bytes,
+                     size_t total_bytes, size_t connections)
 {
     if (queued_bytes == 0 && request_bytes <= SMALL_REQUEST_BYTES) {
         return true;
     }
     return queued_bytes < CONNECTION_QUEUE_BYTES &&
+           (queued_bytes == 0 || memory_admits(self->memory, queued_bytes, request_bytes)) &&
            (total_bytes < GATEWAY_QUEUE_BYTES ||
             queued_bytes + request_bytes <= GATEWAY_QUEUE_BYTES / (connections + 1));
 }
@@ -295,12 +300,13 @@ static size_t backlogged_in_member(const api_clients_t *self)
 
 bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes)
 {
-    size_t total_bytes = used_in_member(self, API_SHARE_WRITES);
-    if (total_bytes < CONNECTION_QUEUE_BYTES) {
+    size_t total_bytes = queued_in_member(self);
+    if (total_bytes == 0 ||
+        (total_bytes < CONNECTION_QUEUE_BYTES && memory_admits(self->memory, total_bytes, bytes))) {
         return true;
     }
     api_client_t *client = clients_open(self, connection);
-    bool may = has_room(client->queued_bytes, bytes, total_bytes, backlogged_in_member(self));
+    bool may = has_room(self, client->queued_bytes, bytes, total_bytes, backlogged_in_member(self));
     if (!may && !client->is_paused) {
         self->paused = xgrow(self->paused, &self->paused_capacity, self->paused_count + 1,
                              sizeof(api_client_t *));
@@ -320,13 +326,13 @@ bool clients_may_receive(api_clients_t *self, uint64_t connection, size_t bytes)
 bool clients_is_user_light(const api_clients_t *self, slice_t name, size_t bytes)
 {
     const api_user_t *user = find_user(self, name, hash_slice(name));
-    size_t queued_bytes = user ? used_by_user(user, API_SHARE_WRITES) : 0;
+    size_t queued_bytes = user ? queued_by_user(user) : 0;
     return queued_bytes + bytes <= GATEWAY_QUEUE_BYTES / 2 / (self->write_turns.count + 1);
 }
 
 void clients_resume(api_clients_t *self, const api_sink_t *sink)
 {
-    size_t total_bytes = used_in_member(self, API_SHARE_WRITES);
+    size_t total_bytes = queued_in_member(self);
     size_t connections = backlogged_in_member(self);
     bool is_empty = total_bytes == 0;
     size_t kept = 0;
@@ -334,8 +340,8 @@ void clients_resume(api_clients_t *self, const api_sink_t *sink)
         api_client_t *client = self->paused[i];
         /* Waiting until half of its queue has drained lets the connection send in bulk. When no write is queued,
          * nothing may cause another turn, so all connections resume. */
-        if (!is_empty &&
-            !has_room(2 * client->queued_bytes, client->wanted_bytes, total_bytes, connections)) {
+        if (!is_empty && !has_room(self, 2 * client->queued_bytes, client->wanted_bytes,
+                                   total_bytes, connections)) {
             self->paused[kept++] = client;
             continue;
         }

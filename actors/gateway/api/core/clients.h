@@ -1,4 +1,4 @@
-/* clients: who a call belongs to, for fair scheduling and for shared limits. Pure; owned by the request core.
+/* clients: who a call belongs to, for fair scheduling and for sharing memory. Pure; owned by the request core.
  *
  * A client is a connection or, while authentication is enabled, one user's calls on a connection. Users take turns with
  * each other, and the clients of one user divide that user's share. Local calls without a connection are one client.
@@ -19,8 +19,8 @@ typedef struct {
     size_t refs;
     size_t used[API_SHARE_COUNT];
     fair_node_t write_turn, read_turn;
-    tally_t tallies[API_SHARE_COUNT]; /* of `used`, for the other gateways */
-    size_t write_weight;              /* see clients_weigh_writers */
+    tally_t queued_tally; /* of API_SHARE_WRITES */
+    size_t write_weight;  /* see clients_weigh_writers */
 } api_user_t;
 
 struct api_client {
@@ -40,26 +40,32 @@ struct api_client {
     size_t writes_in_flight; /* calls whose proposals have been sent */
     uint64_t
         work_us; /* a moving average of the applier's time for its writes other than puts; 0 = not known */
+    bool has_large_result;  /* its last write had one */
     call_list_t reads;      /* ready to start */
     call_list_t long_reads; /* started, and served round-robin */
     bool slices_next;       /* the two kinds of reads alternate */
+
+    call_list_t waiting;                       /* for read memory */
+    api_client_t *prev_waiting, *next_waiting; /* among the clients with such calls */
+    bool is_waiting;
 };
 
 typedef struct {
     id_map_t connections; /* the heads */
     table_t users;
-    api_client_t *spare; /* a free list, linked by `next` */
+    api_client_t *spare; /* saves an allocation per call of a client that makes one at a time */
     size_t used[API_SHARE_COUNT];
     fair_node_t write_turns, read_turns;
     size_t write_count, read_count, long_read_count; /* of calls in all clients' lists */
     size_t backlogged;                               /* connections with queued writes */
     api_client_t **paused; /* heads, oldest first; each holds a reference */
     size_t paused_count, paused_capacity;
-    siblings_t *siblings; /* NULL = the limits are this gateway's alone */
-    tally_t tallies[API_SHARE_COUNT], backlogged_tally;
+    siblings_t *siblings; /* NULL = this is the only gateway */
+    tally_t queued_tally, backlogged_tally;
+    memory_budget_t *memory;
 } api_clients_t;
 
-/* Makes all limits count what clients hold at the other gateways, too. Call it before the first client. */
+/* Makes flow control count the writes that are queued at the other gateways, too. Call it before the first client. */
 void clients_share_limits(api_clients_t *self, siblings_t *siblings);
 /* Returns the weight of the clients that have queued writes. Each has the same weight in the whole member, so a user
  * whose writes also wait at other gateways has only a part of it here. */
@@ -73,10 +79,12 @@ void clients_unref(api_clients_t *self, api_client_t **client_p);
 /* Moves a call that has no user yet, and everything that it holds, to the user's client on the same connection. */
 void clients_set_user(api_clients_t *self, call_t *call, const bytes_t *name);
 
-/* Returns true if the call may hold `amount` more of a resource. Below `limit`, every client may. From there to twice
- * the limit is a reserve for the clients that hold little, so that only the heavy ones are refused. */
+/* Like memory_room, plus the first half of the light clients' zone. It is for work that must continue
+ * although others have taken all the room. */
+size_t clients_last_room(const memory_budget_t *memory);
+/* Returns true if the client may keep `bytes` more in a share that holds calls, although they cannot wait. */
 bool clients_admit(const api_clients_t *self, const api_client_t *client, api_share_t share,
-                   size_t amount, size_t limit);
+                   size_t bytes);
 /* Sets how much of a resource the call holds. */
 void clients_hold(api_clients_t *self, call_t *call, api_share_t share, size_t amount);
 

@@ -102,6 +102,8 @@ struct api_core {
     size_t call_count;
     uint64_t last_local_id;
     call_t *spare_calls; /* a free list, linked by `next` */
+    size_t spare_count;
+    size_t protocol_request_bytes, protocol_response_bytes;
     call_heap_t heap;
     api_clients_t clients;
 
@@ -160,6 +162,8 @@ uint64_t api_siblings_deadline(const api_t *self);
 uint64_t api_siblings_write_credit(api_t *self);
 
 /* ---- api_calls.c ---- */
+/* Fails a call whose client holds too much memory. */
+void api_refuse(api_t *self, call_t *call);
 /* Frees a call without notifying its client. */
 void api_release_call(api_t *self, call_t *call);
 /* Passes a request to its handler, unless api_holds holds it. The call may end. If the message was not taken, the
@@ -263,8 +267,8 @@ void api_wait_for_leader(api_t *self);
 uint64_t api_leader_retry_deadline(const api_t *self);
 
 /* ---- api_write_turns.c ---- */
-/* Queues call->proposal. Returns false if the client is over its share of the queue. */
-bool api_queue_write(api_t *self, call_t *call);
+/* Queues call->proposal. */
+void api_queue_write(api_t *self, call_t *call);
 /* Queues a proposal again that was refused before it entered the log. */
 void api_requeue_write(api_t *self, call_t *call);
 bool api_is_write_queued(const api_t *self, const call_t *call);

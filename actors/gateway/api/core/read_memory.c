@@ -3,212 +3,120 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "actors/gateway/api/core/clients.h"
 #include "base/xalloc.h"
-#include "messages/limits.h"
 
 enum {
     PART_BYTES = 64 << 10, /* fits in the CPU's cache, and in one ZeroMQ message */
-    POOL_BYTES = 32 << 20, /* full windows for dozens of connections */
-    MINIMUM_PARTS = 4,     /* what a connection may use even when the pool is full */
-    USER_FACTOR = 3,       /* a user may hold this multiple of what is left before exhaustion */
-    MINIMAL_DIVISOR = 8 /* the buffer that is granted after exhaustion, as a fraction of a part */
-};
+    /* In parts. */
+    CLIENT_PARTS = 128,    /* a client's flow control window */
+    PLENTIFUL_PARTS = 512, /* more large buffers would not make a gateway faster */
+    LARGE_PARTS = 32,      /* what a response with large buffers takes */
 
-struct memory_account {
-    uint64_t key;
-    size_t refs;            /* of calls or, for a user, of its clients' accounts */
-    memory_account_t *user; /* or NULL; a user's account only counts buffer_bytes */
-    size_t buffer_bytes, bulk_bytes;
-    call_list_t waiting;
-    memory_account_t *prev, *next; /* among the accounts whose calls wait */
-    bool is_listed;
-    tally_t buffer_tally; /* a user's only */
+    MINIMAL_DIVISOR = 8, /* the buffer that is granted without room, as a fraction of a part */
+    /* A cursor on long keys takes more than its reservation, so few are admitted before memory is measured again. */
+    WAKE_CALLS = 16
 };
 
 /* What one call uses. */
 struct memory_share {
     call_t *call;
-    memory_account_t *account;
     bool is_admitted;
     size_t reserved_bytes; /* by its admission, once it has it */
-    size_t held_bytes;
-    size_t counted_bytes; /* in the totals of buffers */
-    size_t bulk_bytes;
+    size_t held_bytes, unallocated_bytes;
+    size_t wanted_bytes;           /* of bulk memory */
     memory_share_t *older, *newer; /* among the holders of bulk memory */
     uint64_t ticket;               /* orders those of all gateways */
 };
-
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
 
 static size_t left_of(size_t limit, size_t used)
 {
     return limit > used ? limit - used : 0;
 }
 
-void read_memory_init(read_memory_t *self, size_t read_bytes)
+void read_memory_init(read_memory_t *self, const api_cfg_t *cfg, api_clients_t *clients)
 {
-    size_t bytes = read_bytes ? read_bytes : LIMIT_ANSWER_BYTES;
-    assert(bytes >= 4096);
-    *self = (read_memory_t){.part_bytes = smaller(PART_BYTES, bytes / 256),
-                            .pool_bytes = smaller(POOL_BYTES, bytes / 4),
-                            .bulk_bytes_max = bytes};
-}
-
-void read_memory_share_limits(read_memory_t *self, siblings_t *siblings, unsigned index)
-{
-    self->siblings = siblings;
-    self->sibling_index = index;
-    self->buffer_tally.total = &siblings->member.buffer_bytes;
-    self->bulk_tally.total = &siblings->bulk_bytes;
-    self->bulk_waiter_tally.total = &siblings->bulk_waiters;
-}
-
-bool read_memory_has_waiters(const read_memory_t *self)
-{
-    return self->waiting_count || self->bulk_waiters.count || self->bulk_waiter_tally.published;
-}
-
-void read_memory_poll(read_memory_t *self)
-{
-    tally_set(&self->bulk_waiter_tally, self->bulk_waiters.count, 1);
-    self->may_wake |= read_memory_has_waiters(self);
-}
-
-static size_t all_buffer_bytes(const read_memory_t *self)
-{
-    return self->buffer_bytes + tally_others(&self->buffer_tally);
-}
-
-static size_t all_bulk_bytes(const read_memory_t *self)
-{
-    return self->bulk_bytes + tally_others(&self->bulk_tally);
+    *self = (read_memory_t){.clients = clients,
+                            .part_bytes = cfg->part_bytes ? cfg->part_bytes : PART_BYTES,
+                            .reserved_tally.total = cfg->memory ? &cfg->memory->reserved : NULL,
+                            .bulk_waiter_tally.total =
+                                cfg->siblings ? &cfg->siblings->bulk_waiters : NULL,
+                            .sibling_index = cfg->sibling_index};
+    assert(self->part_bytes >= (size_t)2 * MINIMAL_DIVISOR);
 }
 
 void read_memory_deinit(read_memory_t *self)
 {
-    assert(self->accounts.count == 0);
-    assert(self->buffer_bytes == 0 && self->bulk_bytes == 0);
-    id_map_deinit(&self->accounts);
+    assert(self->unallocated_bytes == 0 && !self->first_waiting && !self->oldest);
     id_map_deinit(&self->backlogged);
 }
 
-/* ---- accounts ---- */
-
-static memory_account_t *ref_account(read_memory_t *self, uint64_t key)
+static memory_share_t *share_of(call_t *call)
 {
-    memory_account_t *account = id_map_get(&self->accounts, key);
-    if (!account) {
-        account = xcalloc(1, sizeof *account);
-        account->key = key;
-        account->waiting.total = &self->waiting_count;
-        id_map_put(&self->accounts, key, account);
+    if (!call->share) {
+        call->share = xcalloc(1, sizeof *call->share);
+        call->share->call = call;
     }
-    account->refs++;
-    return account;
-}
-
-static void unref_account(read_memory_t *self, memory_account_t *account)
-{
-    while (account && --account->refs == 0) {
-        memory_account_t *user = account->user;
-        id_map_remove(&self->accounts, account->key);
-        free(account);
-        account = user;
-    }
-}
-
-static memory_share_t *share_of(read_memory_t *self, call_t *call)
-{
-    if (call->share) {
-        return call->share;
-    }
-    /* Clients and users outlive their calls, so their addresses serve as keys. Local calls without a connection serve
-     * unrelated clients, so each has an account of its own, with an odd key. */
-    memory_account_t *account =
-        ref_account(self, call->connection ? (uintptr_t)call->client : call->id << 1 | 1);
-    if (call->client->user && !account->user) {
-        account->user = ref_account(self, (uintptr_t)call->client->user);
-        if (self->siblings) {
-            account->user->buffer_tally.total =
-                &siblings_user(self->siblings, call->client->user->hash)->buffer_bytes;
-        }
-    }
-    call->share = xcalloc(1, sizeof *call->share);
-    call->share->call = call;
-    call->share->account = account;
     return call->share;
 }
 
-static void list_account(read_memory_t *self, memory_account_t *account)
+/* Local calls without a connection serve unrelated clients, so each is counted alone. */
+static size_t held_by_client(const call_t *call, api_share_t share)
 {
-    account->is_listed = true;
-    account->prev = self->last_waiting;
-    account->next = NULL;
-    *(account->prev ? &account->prev->next : &self->first_waiting) = account;
-    self->last_waiting = account;
+    return call->connection ? call->client->used[share] : call->shares[share];
 }
 
-static void unlist_account(read_memory_t *self, memory_account_t *account)
+static size_t held_by_user(const call_t *call, api_share_t share)
 {
-    account->is_listed = false;
-    *(account->prev ? &account->prev->next : &self->first_waiting) = account->next;
-    *(account->next ? &account->next->prev : &self->last_waiting) = account->prev;
+    return call->client->user ? call->client->user->used[share] : held_by_client(call, share);
+}
+
+static void list_client(read_memory_t *self, api_client_t *client)
+{
+    client->is_waiting = true;
+    client->prev_waiting = self->last_waiting;
+    client->next_waiting = NULL;
+    *(self->last_waiting ? &self->last_waiting->next_waiting : &self->first_waiting) = client;
+    self->last_waiting = client;
+}
+
+static void unlist_client(read_memory_t *self, api_client_t *client)
+{
+    api_client_t *prev = client->prev_waiting;
+    api_client_t *next = client->next_waiting;
+    client->is_waiting = false;
+    *(prev ? &prev->next_waiting : &self->first_waiting) = next;
+    *(next ? &next->prev_waiting : &self->last_waiting) = prev;
 }
 
 /* ---- buffers ---- */
 
-static void count_buffers(read_memory_t *self, memory_share_t *share, size_t bytes)
+static void count_buffers(read_memory_t *self, call_t *call, size_t used, size_t reserved)
 {
-    size_t change = bytes - share->counted_bytes; /* wraps around for a decrease */
-    self->may_wake |= bytes < share->counted_bytes && self->first_waiting;
-    share->counted_bytes = bytes;
-    share->account->buffer_bytes += change;
-    memory_account_t *user = share->account->user;
-    if (user) {
-        user->buffer_bytes += change;
-        tally_set(&user->buffer_tally, user->buffer_bytes, MINIMUM_PARTS * self->part_bytes);
-    }
-    self->buffer_bytes += change;
-    tally_set(&self->buffer_tally, self->buffer_bytes, MINIMUM_PARTS * self->part_bytes);
+    size_t unallocated = left_of(reserved, used);
+    self->may_wake |= used + unallocated < call->shares[API_SHARE_BUFFERS] && self->first_waiting;
+    clients_hold(self->clients, call, API_SHARE_BUFFERS, used + unallocated);
+    self->unallocated_bytes += unallocated - call->share->unallocated_bytes;
+    call->share->unallocated_bytes = unallocated;
+    tally_set(&self->reserved_tally, self->unallocated_bytes, 4 * self->part_bytes);
 }
 
 void read_memory_update(read_memory_t *self, call_t *call)
 {
-    memory_share_t *share = call->share;
-    size_t used = share->held_bytes + call->unsent_bytes;
-    size_t reserved = share->is_admitted ? share->reserved_bytes : 0;
-    count_buffers(self, share, used > reserved ? used : reserved);
+    const memory_share_t *share = call->share;
+    count_buffers(self, call, share->held_bytes + call->unsent_bytes,
+                  share->is_admitted ? share->reserved_bytes : 0);
 }
 
 void read_memory_hold(read_memory_t *self, call_t *call, size_t bytes)
 {
-    share_of(self, call)->held_bytes = bytes;
+    share_of(call)->held_bytes = bytes;
     read_memory_update(self, call);
 }
 
 void read_memory_yield(read_memory_t *self, call_t *call)
 {
-    share_of(self, call)->is_admitted = false;
+    share_of(call)->is_admitted = false;
     read_memory_hold(self, call, 0);
-}
-
-/* It takes thousands of connections that do not read, or a hundred with the largest values, to get here. */
-static bool is_exhausted(const read_memory_t *self, const memory_account_t *account)
-{
-    const memory_account_t *user = account->user;
-    size_t user_bytes = user ? user->buffer_bytes + tally_others(&user->buffer_tally) : 0;
-    return user_bytes >= USER_FACTOR * left_of(self->bulk_bytes_max / 2, all_buffer_bytes(self));
-}
-
-static bool has_space(const read_memory_t *self, const memory_account_t *account)
-{
-    return !is_exhausted(self, account) &&
-           (account->buffer_bytes < MINIMUM_PARTS * self->part_bytes ||
-            account->buffer_bytes < left_of(self->pool_bytes, all_buffer_bytes(self)) / 2);
 }
 
 static void grant(read_memory_t *self, call_t *call)
@@ -217,20 +125,27 @@ static void grant(read_memory_t *self, call_t *call)
     read_memory_update(self, call);
 }
 
-/* Unlike a stream, whose messages hold whole values, a unary response can be sent through a buffer of any size. */
+/* Stalled responses live long, so they get only a minimal buffer from the light clients' zone. A unary response can be
+ * sent through a buffer of any size, but the messages of a stream hold whole values. */
 static bool try_to_grant(read_memory_t *self, call_t *call)
 {
+    const memory_budget_t *memory = self->clients->memory;
     memory_share_t *share = call->share;
     size_t minimal_bytes = self->part_bytes / MINIMAL_DIVISOR;
-    if (read_memory_is_backlogged(self, call)) {
+    size_t own = held_by_client(call, API_SHARE_BUFFERS);
+    if (read_memory_is_backlogged(self, call) || own >= CLIENT_PARTS * self->part_bytes) {
         return false;
     }
-    if (!has_space(self, share->account)) {
-        if (!call->response || share->account->buffer_bytes >= minimal_bytes ||
-            all_buffer_bytes(self) + all_bulk_bytes(self) >= self->bulk_bytes_max) {
+    size_t held = held_by_user(call, API_SHARE_BUFFERS);
+    if (!memory_admits(memory, held + held_by_user(call, API_SHARE_BULK) + MEMORY_LIGHT_BYTES,
+                       share->reserved_bytes)) {
+        if (call->response
+                ? own >= minimal_bytes || memory_is_exhausted(memory)
+                : held >= minimal_bytes || share->reserved_bytes > clients_last_room(memory)) {
+            self->lacks_memory = true;
             return false;
         }
-        share->reserved_bytes = minimal_bytes;
+        share->reserved_bytes = call->response ? minimal_bytes : share->reserved_bytes;
     }
     grant(self, call);
     return true;
@@ -238,19 +153,21 @@ static bool try_to_grant(read_memory_t *self, call_t *call)
 
 bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool waits)
 {
-    memory_share_t *share = share_of(self, call);
-    memory_account_t *account = share->account;
+    memory_share_t *share = share_of(call);
+    api_client_t *client = call->client;
     if (share->is_admitted) {
         return true;
     }
     share->reserved_bytes = bytes;
     if (call->local && call->response) { /* such as a health check */
         grant(self, call);
-    } else if ((account->waiting.count || !try_to_grant(self, call)) && waits) {
+    } else if (((call->connection && client->waiting.count) || !try_to_grant(self, call)) &&
+               waits) {
         call_list_leave(call);
-        call_list_add(&account->waiting, call);
-        if (!account->is_listed) {
-            list_account(self, account);
+        client->waiting.total = &self->waiting_count;
+        call_list_add(&client->waiting, call);
+        if (!client->is_waiting) {
+            list_client(self, client);
         }
     }
     return share->is_admitted;
@@ -284,101 +201,94 @@ bool read_memory_is_backlogged(const read_memory_t *self, const call_t *call)
 
 bool read_memory_is_plentiful(const read_memory_t *self, const call_t *call)
 {
-    const memory_share_t *share = call->share;
-    size_t others = all_buffer_bytes(self) - share->counted_bytes;
-    size_t siblings = share->account->buffer_bytes - share->counted_bytes;
-    return siblings < left_of(self->pool_bytes, others) / 8;
+    size_t own = call->shares[API_SHARE_BUFFERS];
+    size_t useful =
+        left_of(PLENTIFUL_PARTS * self->part_bytes, self->clients->used[API_SHARE_BUFFERS] - own);
+    size_t room = left_of(memory_room(self->clients->memory) / 4, LARGE_PARTS * self->part_bytes);
+    return held_by_client(call, API_SHARE_BUFFERS) - own < (useful < room ? useful : room) / 8;
 }
 
-/* An account that has had a call admitted goes to the end of the list, so connections take turns. */
-static void wake_accounts(read_memory_t *self, call_list_t *woken)
+/* A client that has had a call admitted goes to the end of the list, so connections take turns. */
+static void wake_clients(read_memory_t *self, call_list_t *woken)
 {
-    memory_account_t *account = self->first_waiting;
-    while (account) {
-        memory_account_t *next = account->next;
-        if (try_to_grant(self, account->waiting.first)) {
-            call_list_add(woken, call_list_take(&account->waiting));
-            unlist_account(self, account);
-            if (account->waiting.count) {
-                list_account(self, account);
-                next = next ? next : account;
+    api_client_t *client = self->first_waiting;
+    while (client && woken->count < WAKE_CALLS) {
+        api_client_t *next = client->next_waiting;
+        if (try_to_grant(self, client->waiting.first)) {
+            call_list_add(woken, call_list_take(&client->waiting));
+            unlist_client(self, client);
+            if (client->waiting.count) {
+                list_client(self, client);
+                next = next ? next : client;
             }
         }
-        account = next;
+        client = next;
     }
+    self->may_wake = client != NULL;
 }
 
 /* ---- bulk ---- */
 
-static void publish_bulk(read_memory_t *self)
+/* Returns the member's oldest holder if it is a call of this gateway, or else NULL. */
+static call_t *find_oldest(const read_memory_t *self)
 {
-    const memory_share_t *oldest = self->oldest;
-    tally_set(&self->bulk_tally, self->bulk_bytes, 1);
-    self->siblings->oldest_bulk_bytes[self->sibling_index] = oldest ? oldest->bulk_bytes : 0;
-    self->siblings->oldest_bulk_tickets[self->sibling_index] = oldest ? oldest->ticket : 0;
-}
-
-/* Returns the member's oldest holder if it is a call of this gateway, or else NULL. Sets *bytes to what it holds. */
-static const memory_share_t *find_oldest(const read_memory_t *self, size_t *bytes)
-{
-    const memory_share_t *oldest = self->oldest;
-    uint64_t lowest = oldest->ticket;
-    *bytes = oldest->bulk_bytes;
-    for (size_t i = 0; self->siblings && i < LIMIT_GATEWAYS; i++) {
-        uint64_t ticket = self->siblings->oldest_bulk_tickets[i];
-        if (ticket && ticket < lowest) {
-            lowest = ticket;
-            oldest = NULL;
-            *bytes = self->siblings->oldest_bulk_bytes[i];
+    const siblings_t *siblings = self->clients->siblings;
+    for (size_t i = 0; siblings && i < LIMIT_GATEWAYS; i++) {
+        uint64_t ticket = siblings->oldest_bulk_tickets[i];
+        if (ticket && ticket < self->oldest->ticket) {
+            return NULL;
         }
     }
-    return oldest;
+    return self->oldest->call;
 }
 
-static void count_bulk(read_memory_t *self, memory_share_t *share, size_t bytes)
+static void count_bulk(read_memory_t *self, call_t *call, size_t bytes)
 {
-    if (bytes && !share->bulk_bytes) {
+    siblings_t *siblings = self->clients->siblings;
+    memory_share_t *share = call->share;
+    size_t before = call->shares[API_SHARE_BULK];
+    if (bytes && !before) {
         share->older = self->newest;
         share->newer = NULL;
         *(share->older ? &share->older->newer : &self->oldest) = share;
         self->newest = share;
-        share->ticket = self->siblings ? ++self->siblings->last_bulk_ticket : 0;
-    } else if (!bytes && share->bulk_bytes) {
+        share->ticket = siblings ? ++siblings->last_bulk_ticket : 0;
+    } else if (!bytes && before) {
         *(share->older ? &share->older->newer : &self->oldest) = share->newer;
         *(share->newer ? &share->newer->older : &self->newest) = share->older;
     }
-    size_t change = bytes - share->bulk_bytes; /* wraps around for a decrease */
-    self->may_wake |=
-        bytes < share->bulk_bytes && (self->bulk_waiters.count || self->waiting_count);
-    share->bulk_bytes = bytes;
-    share->account->bulk_bytes += change;
-    self->bulk_bytes += change;
-    if (self->siblings && change) {
-        publish_bulk(self);
+    self->may_wake |= bytes < before && (self->bulk_waiters.count || self->waiting_count);
+    clients_hold(self->clients, call, API_SHARE_BULK, bytes);
+    if (siblings && bytes != before) {
+        siblings->oldest_bulk_tickets[self->sibling_index] =
+            self->oldest ? self->oldest->ticket : 0;
     }
 }
 
-/* The oldest holder is not counted, so that it cannot block the smaller sorts of others. */
-static bool is_within_bulk_share(const read_memory_t *self, const memory_share_t *share)
+/* The oldest holder is not counted, so that it cannot block the smaller sorts of others. A client's own holders count
+ * twice, which leaves room for another client's. */
+static bool may_grow(const read_memory_t *self, const call_t *call)
 {
-    size_t oldest_bytes = 0;
-    const memory_share_t *oldest = find_oldest(self, &oldest_bytes);
-    size_t all = left_of(all_bulk_bytes(self), oldest_bytes);
-    size_t own = share->account->bulk_bytes -
-                 (oldest && share->account == oldest->account ? oldest_bytes : 0);
-    return share == oldest || own <= left_of(self->bulk_bytes_max / 2, all) / 2;
+    const call_t *oldest = find_oldest(self);
+    if (call == oldest) {
+        return call->share->wanted_bytes < clients_last_room(self->clients->memory);
+    }
+    size_t held = self->clients->used[API_SHARE_BULK] + call->client->used[API_SHARE_BULK];
+    held -= oldest ? oldest->shares[API_SHARE_BULK] * (oldest->client == call->client ? 2 : 1) : 0;
+    return held <= memory_room(self->clients->memory) / 4;
 }
 
-bool read_memory_hold_bulk(read_memory_t *self, call_t *call, size_t bytes)
+bool read_memory_hold_bulk(read_memory_t *self, call_t *call, size_t bytes, size_t wanted)
 {
-    memory_share_t *share = share_of(self, call);
-    bool has_grown = bytes > share->bulk_bytes;
-    count_bulk(self, share, bytes);
-    if (!has_grown || is_within_bulk_share(self, share)) {
+    bool has_grown = bytes > call->shares[API_SHARE_BULK];
+    share_of(call)->wanted_bytes = wanted;
+    count_bulk(self, call, bytes);
+    if (!has_grown || may_grow(self, call)) {
         return true;
     }
     call_list_leave(call);
     call_list_add(&self->bulk_waiters, call);
+    self->lacks_memory = true;
     return false;
 }
 
@@ -386,49 +296,52 @@ call_t *read_memory_blocker(const read_memory_t *self, bool *blocks_others)
 {
     *blocks_others = tally_others(&self->bulk_waiter_tally) > 0;
     for (const call_t *call = self->bulk_waiters.first; call; call = call->next) {
-        *blocks_others |= call->share->account != self->oldest->account;
+        *blocks_others |= call->client != self->oldest->call->client;
     }
-    if (!self->oldest || (!self->bulk_waiters.count && !*blocks_others)) {
-        return NULL;
-    }
-    size_t oldest_bytes = 0;
-    const memory_share_t *oldest = find_oldest(self, &oldest_bytes);
-    return oldest ? oldest->call : NULL;
+    return self->oldest && (self->bulk_waiters.count || *blocks_others) ? find_oldest(self) : NULL;
 }
 
 /* ---- both ---- */
 
-void read_memory_wake(read_memory_t *self, call_list_t *woken)
+uint64_t read_memory_deadline(const read_memory_t *self, uint64_t now_us)
 {
-    if (!self->may_wake) {
+    if (self->may_wake) {
+        return now_us;
+    }
+    return self->lacks_memory ? self->woken_us + MEMORY_RETRY_US : DEADLINE_NONE;
+}
+
+void read_memory_wake(read_memory_t *self, call_list_t *woken, uint64_t now_us)
+{
+    if (now_us < read_memory_deadline(self, now_us)) {
         return;
     }
-    self->may_wake = false;
-    wake_accounts(self, woken);
+    self->woken_us = now_us;
+    self->lacks_memory = false;
+    wake_clients(self, woken);
     call_t *next = NULL;
     for (call_t *call = self->bulk_waiters.first; call; call = next) {
         next = call->next;
-        if (is_within_bulk_share(self, call->share)) {
+        if (may_grow(self, call)) {
             call_list_leave(call);
             call_list_add(woken, call);
         }
     }
+    self->lacks_memory |= self->bulk_waiters.count > 0;
+    tally_set(&self->bulk_waiter_tally, self->bulk_waiters.count, 1);
 }
 
 void read_memory_release(read_memory_t *self, call_t *call)
 {
-    memory_share_t *share = call->share;
-    if (!share) {
+    if (!call->share) {
         return;
     }
-    memory_account_t *account = share->account;
-    count_buffers(self, share, 0);
-    count_bulk(self, share, 0);
-    if (account->is_listed && account->waiting.count == 0) {
-        unlist_account(self, account);
+    count_buffers(self, call, 0, 0);
+    count_bulk(self, call, 0);
+    if (call->client->is_waiting && call->client->waiting.count == 0) {
+        unlist_client(self, call->client);
     }
-    self->may_wake |= account->is_listed; /* it may have been a stream that others waited behind */
-    unref_account(self, account);
-    free(share);
+    self->may_wake |= call->client->is_waiting; /* others may have waited behind this call */
+    free(call->share);
     call->share = NULL;
 }

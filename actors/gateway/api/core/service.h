@@ -55,6 +55,7 @@ struct api_method {
     bool asks_leader;      /* a timeout without a leader is reported as API_NO_LEADER */
     bool is_urgent;        /* it times out even while a joining member is catching up */
     bool costs_its_size;   /* a write whose size says how long it takes to apply */
+    bool unpacks;          /* decoding a request can take many times its size */
     bool prefetches;       /* if call->range is a single key, the core prefetches its record */
 };
 

@@ -23,13 +23,16 @@ enum {
     PROBE_ROUNDS_MAX = 64,
     /* Added in each round, so that the windows of competing gateways converge. */
     INCREASE_BYTES = 192 << 10,
+    /* Consensus may use an eighth of a voter's memory, and each member has a window for each of two protocols. */
+    MEMORY_DIVISOR = 64,
     INITIAL_BYTES = 1 << 20,
     TALLY_STEP_BYTES = 16 << 10
 };
 
 void write_window_init(write_window_t *self)
 {
-    *self = (write_window_t){.control = &self->own_control, .oldest = 1, .next = 1};
+    *self = (write_window_t){
+        .control = &self->own_control, .size_max = WINDOW_BYTES_MAX, .oldest = 1, .next = 1};
     self->control->size = INITIAL_BYTES;
 }
 
@@ -226,8 +229,17 @@ uint64_t write_window_deadline(const write_window_t *self)
 
 static void resize(write_window_t *self, uint64_t size)
 {
-    size = size < WINDOW_BYTES_MAX ? size : WINDOW_BYTES_MAX;
+    size = size < self->size_max ? size : self->size_max;
     self->control->size = (size_t)(size > WINDOW_BYTES_MIN ? size : WINDOW_BYTES_MIN);
+}
+
+void write_window_limit(write_window_t *self, size_t memory_bytes)
+{
+    size_t bytes = memory_bytes / MEMORY_DIVISOR;
+    self->size_max = bytes < WINDOW_BYTES_MAX ? bytes : WINDOW_BYTES_MAX;
+    if (self->control->size > self->size_max) {
+        resize(self, self->size_max);
+    }
 }
 
 void write_window_shrink(write_window_t *self)

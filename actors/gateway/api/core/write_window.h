@@ -37,6 +37,7 @@ typedef struct {
 
 typedef struct {
     window_control_t *control; /* own_control, or the member's */
+    size_t size_max;
     size_t used, express_used;
     window_flight_t *flights; /* a ring, indexed by flight number */
     size_t capacity;          /* a power of two */
@@ -60,7 +61,7 @@ typedef struct {
     unsigned probes_seen; /* of control->probes */
     uint64_t probe;       /* the flight that measures the base latency; 0 = not sent yet */
 
-    bool must_yield; /* set by the caller: any room is for the clients of other gateways */
+    bool must_yield; /* set by the caller: only express proposals may be sent */
     tally_t used_tally, delivered_tally;
     window_control_t own_control;
 } write_window_t;
@@ -88,6 +89,8 @@ void write_window_forget(write_window_t *self, uint64_t flight);
 void write_window_clear(write_window_t *self);
 /* Tells the other gateways exactly what is in flight. Call it at the end of each turn if the window is shared. */
 void write_window_publish(write_window_t *self);
+/* Limits the size to what voters with a budget of `memory_bytes` can hold. */
+void write_window_limit(write_window_t *self, size_t memory_bytes);
 /* Halves the window. */
 void write_window_shrink(write_window_t *self);
 /* Notes the member's applied index, and the bytes of all entries that it has applied. */

@@ -16,6 +16,15 @@
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 
+enum {
+    /* A lease takes up to 256 bytes at every member, and leases get a quarter of the smallest budget. */
+    BUDGET_PER_LEASE_BYTES = 4 * 256,
+    LISTED_LEASE_BYTES = 48, /* its id, and its entry in the response while that is built */
+    KEEP_ALIVE_BYTES = 256,  /* an unanswered one, here and in the lease actor */
+    UNSENT_FACTOR = 4,       /* a small response takes this multiple of its length */
+    ORPHANS_MIN = 1024
+};
+
 /* A keepalive on its way. */
 typedef struct {
     uint64_t request_id;
@@ -28,6 +37,7 @@ typedef struct {
 typedef struct {
     pending_keep_alive_t *items; /* in order, request ids growing */
     size_t count, capacity;
+    size_t held_bytes;
 } lease_stream_t;
 
 typedef struct {
@@ -42,6 +52,8 @@ typedef struct {
     size_t count, capacity;
     size_t local;      /* how many of them need no leader */
     uint64_t retry_us; /* not before; 0 = at once */
+    size_t live_count; /* after the last drop_orphans */
+    uint64_t list_id;  /* of the last list that was sent */
 } lease_asks_t;
 
 typedef struct {
@@ -57,6 +69,11 @@ void api_lease_reply_destroy(api_t *self, call_t *call)
         free(reply->ids);
         free(reply);
     }
+}
+
+static size_t count_leases(const api_t *self)
+{
+    return self->cfg.leases ? (size_t)metrics_get(self->cfg.leases, METRIC_LEASES) : 0;
 }
 
 /* ---- proposals ---- */
@@ -77,6 +94,11 @@ void api_on_lease_grant(api_t *self, call_t *call, request_t *request)
     lease_grant_request_t grant = request->lease_grant;
     if (grant.ttl_s > LIMIT_LEASE_TTL_S) {
         api_fail(self, call, API_LEASE_TTL_TOO_LARGE);
+        return;
+    }
+    if (count_leases(self) >= memory_cluster_limit(self->cfg.memory) / BUDGET_PER_LEASE_BYTES) {
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+        api_fail(self, call, API_LEASES_EXCEED_MEMORY);
         return;
     }
     if (grant.ttl_s < self->cfg.lease_ttl_min_s) {
@@ -113,6 +135,15 @@ static void send(api_t *self, const msg_lease_ask_t *item)
     outbox_put(self->out, ACTOR_LEASE, &msg);
 }
 
+/* A list is built whole, so long ones go one at a time, when there is room. */
+static bool may_list(const api_t *self, const lease_asks_t *asks)
+{
+    size_t bytes = count_leases(self) * LISTED_LEASE_BYTES;
+    return bytes * asks->local <= MEMORY_LIGHT_BYTES ||
+           (!(asks->list_id && api_find_request(self, asks->list_id)) &&
+            memory_admits(self->cfg.memory, 0, bytes));
+}
+
 static void flush(api_t *self, void *state)
 {
     lease_service_t *service = state;
@@ -126,12 +157,15 @@ static void flush(api_t *self, void *state)
     for (size_t i = 0; i < asks->count; i++) {
         const msg_lease_ask_t *item = &asks->items[i];
         bool is_local = item->op == LEASE_OP_LIST;
-        if (!outbox_room(self->out, ACTOR_LEASE) || !(is_led || is_local)) {
+        bool is_wanted = api_find_request(self, item->req_id); /* else its call has ended */
+        if (is_wanted &&
+            (!outbox_room(self->out, ACTOR_LEASE) || !(is_local ? may_list(self, asks) : is_led))) {
             asks->items[kept++] = *item;
             continue;
         }
         asks->local -= is_local;
-        if (api_find_request(self, item->req_id)) { /* else its call has ended */
+        if (is_wanted) {
+            asks->list_id = is_local ? item->req_id : asks->list_id;
             send(self, item);
         }
     }
@@ -141,6 +175,9 @@ static void flush(api_t *self, void *state)
 static uint64_t deadline(const api_t *self, const void *state)
 {
     const lease_service_t *service = state;
+    if (service->asks.local) {
+        return self->now_us + MEMORY_RETRY_US;
+    }
     bool waits = service->asks.count && self->role.leader && service->asks.retry_us;
     return waits ? service->asks.retry_us : DEADLINE_NONE;
 }
@@ -148,6 +185,9 @@ static uint64_t deadline(const api_t *self, const void *state)
 /* The questions of calls that have ended stay in the list while there is no leader to ask. */
 static void drop_orphans(const api_t *self, lease_asks_t *asks)
 {
+    if (asks->count < 2 * asks->live_count + ORPHANS_MIN) {
+        return;
+    }
     size_t kept = 0;
     for (size_t i = 0; i < asks->count; i++) {
         if (api_find_request(self, asks->items[i].req_id)) {
@@ -156,31 +196,14 @@ static void drop_orphans(const api_t *self, lease_asks_t *asks)
             asks->local -= asks->items[i].op == LEASE_OP_LIST;
         }
     }
-    asks->count = kept;
-}
-
-/* Counts one more unanswered question for the call's client, or fails the call and returns false. */
-static bool admit_ask(api_t *self, call_t *call)
-{
-    lease_service_t *service = call->service;
-    size_t held = call->shares[API_SHARE_LEASE_ASKS];
-    if (held >= LIMIT_KEEP_ALIVES ||
-        !api_may_hold(self, call, API_SHARE_LEASE_ASKS, 1, LIMIT_LEASE_ASKS)) {
-        api_fail(self, call, API_TOO_MANY_REQUESTS);
-        return false;
-    }
-    api_hold(self, call, API_SHARE_LEASE_ASKS, held + 1);
-    if (service->asks.count >= 3 * (size_t)LIMIT_LEASE_ASKS) { /* at least a third are orphans */
-        drop_orphans(self, &service->asks);
-    }
-    return true;
+    asks->count = asks->live_count = kept;
 }
 
 static void ask_for_reply(api_t *self, call_t *call, lease_op_t op, int64_t id)
 {
-    if (admit_ask(self, call)) {
-        ask(call->service, api_request_id(self, call), op, id);
-    }
+    lease_service_t *service = call->service;
+    drop_orphans(self, &service->asks);
+    ask(service, api_request_id(self, call), op, id);
 }
 
 void api_on_time_to_live(api_t *self, call_t *call, request_t *request)
@@ -197,6 +220,15 @@ void api_on_leases(api_t *self, call_t *call, request_t *request)
 
 /* ---- keepalive streams ---- */
 
+/* Unread responses count, because no flow control stops a client that keeps sending keepalives. */
+static void hold_stream(api_t *self, call_t *call)
+{
+    lease_stream_t *stream = call->state;
+    size_t call_bytes = call->shares[API_SHARE_KEEP_ALIVES] - stream->held_bytes;
+    stream->held_bytes = stream->count * KEEP_ALIVE_BYTES + call->unsent_bytes * UNSENT_FACTOR;
+    api_hold(self, call, API_SHARE_KEEP_ALIVES, call_bytes + stream->held_bytes);
+}
+
 void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
 {
     if (self->rights && !api_may_keep_alive(self, call, request->lease.id)) {
@@ -206,9 +238,16 @@ void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
         call->state = xcalloc(1, sizeof(lease_stream_t));
     }
     lease_stream_t *stream = call->state;
-    if (!admit_ask(self, call)) {
+    lease_service_t *service = call->service;
+    if (stream->count >= LIMIT_KEEP_ALIVES) {
+        api_fail(self, call, API_TOO_MANY_REQUESTS);
         return;
     }
+    hold_stream(self, call);
+    if (!api_may_keep(self, call, KEEP_ALIVE_BYTES)) {
+        return;
+    }
+    drop_orphans(self, &service->asks);
     stream->items =
         xgrow(stream->items, &stream->capacity, stream->count + 1, sizeof *stream->items);
     pending_keep_alive_t *item = &stream->items[stream->count++];
@@ -216,7 +255,7 @@ void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
                                    .since_us = self->now_us,
                                    .revision = self->revision,
                                    .id = request->lease.id};
-    ask(call->service, item->request_id, LEASE_OP_KEEPALIVE, request->lease.id);
+    ask(service, item->request_id, LEASE_OP_KEEPALIVE, request->lease.id);
     if (stream->count == 1) {
         api_set_timeout(self, call, self->now_us);
     }
@@ -275,7 +314,7 @@ static void send_answered(api_t *self, call_t *call)
         return;
     }
     stream->count -= sent;
-    api_hold(self, call, API_SHARE_LEASE_ASKS, stream->count);
+    hold_stream(self, call);
     if (stream->count) {
         memmove(stream->items, stream->items + sent, stream->count * sizeof *stream->items);
         api_set_timeout(self, call, stream->items[0].since_us);

@@ -101,8 +101,10 @@ void *composite_new(api_t *api, call_t *call, size_t size)
 {
     assert(size >= sizeof(composite_t));
     locks_service_t *service = call->service;
-    /* A composite can outlive its call, so the limit on calls does not cover it. That one is reached first. */
-    if (service->count >= 2 * (size_t)LIMIT_CALLS) {
+    /* A composite that cleans up after its call belongs to no client. Those that must retry are paused. */
+    enum { BUDGET_PER_PAUSED_BYTES = 16 << 10 };
+    if (service->paused.count >=
+        memory_fraction(api->cfg.memory, BUDGET_PER_PAUSED_BYTES, SIZE_MAX)) {
         api_fail(api, call, API_TOO_MANY_REQUESTS);
         return NULL;
     }
@@ -123,14 +125,12 @@ void *composite_new(api_t *api, call_t *call, size_t size)
     call->state = self;
     api_clear_timeout(api, call);
     add(&service->idle, self);
-    service->count++;
     return self;
 }
 
 static void destroy(composite_t *self)
 {
     leave(self);
-    self->service->count--;
     if (self->deinit) {
         self->deinit(self);
     }

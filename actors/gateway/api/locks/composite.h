@@ -20,8 +20,7 @@ typedef struct {
     composite_list_t idle;   /* wait for a step or for the client */
     composite_list_t ready;  /* `resume` is due */
     composite_list_t paused; /* sorted by due_us */
-    size_t count;
-    table_t claim_queues; /* claim_queue_t by lock prefix */
+    table_t claim_queues;    /* claim_queue_t by lock prefix */
 } locks_service_t;
 
 /* The first member of each RPC's own state. */

@@ -30,6 +30,9 @@ static void release_export(const api_t *self)
 void api_on_snapshot(api_t *self, call_t *call, request_t *request)
 {
     (void)request;
+    if (!api_may_keep(self, call, LIMIT_EXPORT_PIECE_BYTES + LIMIT_EXPORT_UNSENT_BYTES)) {
+        return;
+    }
     maintenance_service_t *service = call->service;
     for (size_t i = 0; i < LIMIT_EXPORTS; i++) {
         api_export_t *export = &service->exports[i];

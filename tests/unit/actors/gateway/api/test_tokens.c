@@ -1,4 +1,4 @@
-/* tokens: the expiry of JWTs. test_api_access.c covers simple tokens. */
+/* tokens: the expiry of JWTs, and the number of simple tokens. test_api_access.c covers their use. */
 #include "actors/gateway/api/tokens.h"
 #include "tests/support/test.h"
 
@@ -32,4 +32,18 @@ TEST(a_jwt_expires_by_the_wall_clock)
     buf_deinit(&token);
     tokens_destroy(&tokens);
     jwt_key_unref(&cfg.key);
+}
+
+TEST(the_memory_budget_limits_the_number_of_simple_tokens)
+{
+    memory_budget_t memory = {.limit = 128 << 20};
+    tokens_t *tokens = tokens_new(&(tokens_cfg_t){.ttl_us = 100, .memory = &memory});
+    bytes_t *letters = bytes_new("abcdefghijklmnop", 16);
+    for (uint64_t index = 1; index <= 16385; index++) {
+        tokens_change(tokens, &(msg_tokens_t){.index = index, .user = letters, .letters = letters}, 1);
+    }
+    assert_null(tokens_find(tokens, slice_str("abcdefghijklmnop.1"), 1).user);
+    assert_non_null(tokens_find(tokens, slice_str("abcdefghijklmnop.2"), 1).user);
+    bytes_unref(&letters);
+    tokens_destroy(&tokens);
 }

@@ -639,8 +639,10 @@ TEST(a_token_of_a_login_that_is_not_applied_here_yet_is_waited_for)
 /* Any client can forge a token with an index far in the future. */
 TEST(requests_that_wait_for_a_login_use_bounded_memory)
 {
-    enum { CALLS = 4, BYTES = LIMIT_INFLIGHT_BYTES / (CALLS - 1) };
+    enum { CALLS = 4, BYTES = 4 << 20 };
     api_rig_t *rig = *state;
+    rig->memory.limit = 256 << 20;
+    rig->memory.allocated = 163 << 20; /* leaves 13 MiB for requests */
     void *body = xcalloc(1, BYTES);
     uint64_t calls[CALLS];
     for (int round = 0; round < 2; round++) {
@@ -844,17 +846,22 @@ TEST(a_password_does_not_outlast_its_request)
     add_user(rig, "nobodynobodynobo.9999999"); /* is held */
 }
 
-TEST(a_request_that_exceeds_the_hold_budget_is_wiped)
+TEST(a_request_that_exceeds_the_memory_budget_is_wiped)
 {
     api_rig_t *rig = *state;
-    const char *future_token = "nobodynobodynobo.999999";
-    void *body = xcalloc(1, LIMIT_INFLIGHT_BYTES);
-    uint64_t filler = api_rig_begin_as(rig, METHOD_PUT, future_token, NULL);
-    api_rig_send_bytes(rig, filler, body, LIMIT_INFLIGHT_BYTES);
-    free(body);
-    add_user(rig, future_token);
-    api_rig_expect_error(rig, rig->last_call, API_TOO_MANY_REQUESTS);
-    api_call_cancel(rig->api, filler);
+    const char *tokens[] = {"nobodynobodynobo.999999", "rootrootrootroot.3"};
+    for (size_t i = 0; i < 2; i++) {
+        rig->memory.limit = SIZE_MAX;
+        uint64_t call = api_rig_begin_as(rig, METHOD_AUTH_USER_ADD, tokens[i], NULL);
+        rig->memory.limit = 0;
+        static const char request[8192] = "secret";
+        bytes_t *message = bytes_new(request, sizeof request);
+        bytes_t *seen = bytes_ref(message);
+        api_call_message(rig->api, call, &message, rig->core.now_us);
+        api_rig_expect_error(rig, call, API_TOO_MANY_REQUESTS);
+        assert_false(has_word(seen, "secret"));
+        bytes_unref(&seen);
+    }
 }
 
 /* ---- before the store is open ---- */

@@ -3,12 +3,11 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "messages/limits.h"
 #include "messages/version.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
-enum { FIT = 64, VALUE_BYTES = LIMIT_INFLIGHT_BYTES / FIT - 100 };
+enum { FIT = 10, VALUE_BYTES = 1 << 20 };
 
 static uint64_t put(api_rig_t *rig, uint8_t *value)
 {
@@ -25,6 +24,8 @@ TEST(held_writes_use_bounded_memory)
     api_rig_level(rig, LEVEL_ALARMS);
     api_rig_alarm(rig, (alarm_t){.member_id = 1, .type = ALARM_NOSPACE}, true);
     api_rig_role(rig, ROLE_FOLLOWER, 0);
+    rig->memory.limit = 256 << 20;
+    rig->memory.allocated = 165 << 20; /* leaves 11 MiB for requests */
     uint64_t first = put(rig, value);
     uint64_t last = first;
     for (size_t i = 0; i < FIT; i++) {

@@ -215,7 +215,9 @@ TEST(held_bytes_are_bounded_and_freed_by_cancellation)
 {
     api_rig_t *rig = *state;
     uint64_t last = 0;
-    for (int i = 0; i < 63; i++) {
+    rig->memory.limit = 256 << 20;
+    rig->memory.allocated = 165 << 20; /* leaves 11 MiB for requests */
+    for (int i = 0; i < 10; i++) {
         last = send_megabyte(rig);
         api_rig_expect_open(rig, last);
     }

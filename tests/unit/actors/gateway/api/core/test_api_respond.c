@@ -1,5 +1,5 @@
-/* api, large responses: parts, the bounds on their memory, and slow clients. The read budget is so small that a part
- * has 1 KiB. */
+/* api, large responses: parts, the bounds on their memory, and slow clients. Parts and the budget are
+ * scaled down. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -12,7 +12,7 @@
 
 #define RANGE_TYPE &etcdserverpb__range_response__descriptor
 
-enum { READ_BYTES = 256 << 10, PART_BYTES = READ_BYTES / 256, KEYS = 200, SECOND_US = 1000000 };
+enum { BUDGET = 1 << 20, PART_BYTES = 1024, KEYS = 200, SECOND_US = 1000000 };
 
 static void fill(api_rig_t *rig, char prefix, int count, size_t value_len)
 {
@@ -29,9 +29,10 @@ static void fill(api_rig_t *rig, char prefix, int count, size_t value_len)
 static int setup(void **state)
 {
     api_rig_t *rig = *state =
-        api_rig_new(&(rig_options_t){.read_bytes = READ_BYTES, .max_request_bytes = 8192});
+        api_rig_new(&(rig_options_t){.part_bytes = PART_BYTES, .max_request_bytes = 8192});
     api_rig_ready(rig);
     api_rig_level(rig, 2); /* values are in the log, and can be split */
+    rig->memory.limit = BUDGET;
     rig->takes_parts = true;
     rig->connection = 1;
     fill(rig, 'k', KEYS, 100);
@@ -184,7 +185,7 @@ TEST(a_response_waits_for_its_client_without_turns_or_a_timeout)
     assert_true(core_test_observed_sum(&rig->metrics, HISTOGRAM_REQUEST_RANGE) < SECOND_US);
 }
 
-TEST(only_a_client_without_parts_is_limited_by_the_read_budget)
+TEST(only_a_client_without_parts_is_limited_by_the_budget)
 {
     api_rig_t *rig = *state;
     fill(rig, 'b', 3, 100000);
@@ -208,7 +209,7 @@ TEST(any_number_of_lists_share_bounded_memory)
         list(rig, "k", "k00040");
     }
     wait_seconds(rig, 10);
-    assert_in_range(read_all(rig, 1, CALLS), 1, READ_BYTES);
+    assert_in_range(read_all(rig, 1, CALLS), 1, BUDGET * 5 / 8);
     for (uint64_t call = 1; call <= CALLS; call++) {
         expect_keys(rig, call, 40);
     }
@@ -222,7 +223,7 @@ TEST(concurrent_gets_of_a_large_value_are_not_copied_in_advance)
     for (int i = 0; i < CALLS; i++) {
         list(rig, "b00000", "");
     }
-    assert_in_range(read_all(rig, 1, CALLS), 1, READ_BYTES / 4);
+    assert_in_range(read_all(rig, 1, CALLS), 1, BUDGET / 6);
     for (uint64_t call = 1; call <= CALLS; call++) {
         expect_keys(rig, call, 1);
     }
@@ -251,7 +252,7 @@ TEST(concurrent_streams_share_bounded_memory)
         ask(rig, METHOD_RANGE_STREAM, &request);
     }
     wait_seconds(rig, 10);
-    assert_in_range(read_all(rig, 1, CALLS), 1, READ_BYTES / 2);
+    assert_in_range(read_all(rig, 1, CALLS), 1, BUDGET / 2);
     for (uint64_t call = 1; call <= CALLS; call++) {
         assert_int_equal(streamed_keys(rig, call), KEYS);
     }
@@ -264,7 +265,7 @@ TEST(a_sorted_chunk_of_large_values_is_bounded)
     Etcdserverpb__RangeRequest request = range_of("k", "m");
     request.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD;
     uint64_t call = ask(rig, METHOD_RANGE_STREAM, &request);
-    assert_in_range(read_all(rig, call, call), 1, READ_BYTES / 4);
+    assert_in_range(read_all(rig, call, call), 1, BUDGET / 16);
     assert_int_equal(streamed_keys(rig, call), KEYS + 100);
 }
 
@@ -296,8 +297,8 @@ static void stall_streams(api_rig_t *rig, const char *user)
         api_rig_send(rig, api_rig_begin_as(rig, METHOD_RANGE_STREAM, NULL, user), &request);
     }
     api_rig_serve(rig);
-    assert_in_range(metrics_get(&rig->metrics, METRIC_READ_MEMORY), READ_BYTES / 4, READ_BYTES * 5 / 8);
-    assert_in_range(metrics_get(&rig->metrics, METRIC_READ_MEMORY_WAITING), 50, 99);
+    assert_in_range(metrics_get(&rig->metrics, METRIC_READ_MEMORY), BUDGET / 8, BUDGET * 3 / 4);
+    assert_in_range(metrics_get(&rig->metrics, METRIC_READ_MEMORY_WAITING), 10, 100);
     rig->connection = 1;
 }
 
@@ -382,7 +383,7 @@ TEST(reads_wait_while_their_connection_is_backlogged)
 TEST(canceled_lists_make_way_for_those_that_wait)
 {
     api_rig_t *rig = *state;
-    enum { CALLS = 100 };
+    enum { CALLS = 200 };
     for (int i = 0; i < CALLS; i++) {
         list(rig, "k", "l");
     }
@@ -421,7 +422,55 @@ TEST(a_sort_that_can_never_fit_is_refused)
     expect_failure(rig, call, GRPC_RESOURCE_EXHAUSTED, "set a limit");
 }
 
+TEST(a_list_waits_for_memory_that_another_thread_frees)
+{
+    api_rig_t *rig = *state;
+    rig->memory.unreturned = BUDGET;
+    uint64_t call = list(rig, "k", "l");
+    wait_seconds(rig, 20);
+    assert_int_equal(rig->calls[call].announced, 0);
+    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + MEMORY_RETRY_US);
+    rig->memory.unreturned = BUDGET * 23 / 32; /* only light clients continue */
+    rig->core.now_us += MEMORY_RETRY_US;
+    assert_in_range(read_all(rig, call, call), 1, PART_BYTES / 4);
+    expect_keys(rig, call, KEYS);
+    assert_int_equal(api_ops.deadline(rig->api), DEADLINE_NONE);
+    assert_int_equal(rig->memory.reserved, 0);
+}
+
+TEST(a_sort_fails_if_the_memory_for_it_is_never_freed)
+{
+    api_rig_t *rig = *state;
+    fill(rig, 's', 2500, 1);
+    rig->memory.unreturned = BUDGET * 23 / 32;
+    uint64_t call = sorted_list(rig, "s", "t");
+    wait_seconds(rig, 50);
+    api_rig_expect_open(rig, call);
+    wait_seconds(rig, 20);
+    expect_failure(rig, call, GRPC_RESOURCE_EXHAUSTED, "memory budget");
+}
+
 /* ---- slow clients ---- */
+
+TEST(old_views_are_released_early_while_memory_is_short)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = list(rig, "k", "l");
+    api_rig_serve(rig);
+    api_rig_put(rig, "a", "b");
+    list(rig, "a", "");
+    wait_seconds(rig, 1);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_OPEN_READS), 2);
+    rig->memory.unreturned = BUDGET / 2;
+    wait_seconds(rig, 1);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_OPEN_READS), 1);
+    api_rig_compact(rig, KEYS + 2);
+    wait_seconds(rig, 10);
+    api_rig_expect_open(rig, call);
+    rig->memory.unreturned = BUDGET * 3 / 4;
+    wait_seconds(rig, 1);
+    expect_failure(rig, call, GRPC_ABORTED, "too slowly");
+}
 
 TEST(a_trickling_sort_gives_way_to_another_connection)
 {

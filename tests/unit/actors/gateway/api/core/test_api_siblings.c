@@ -78,6 +78,7 @@ TEST(a_write_in_flight_at_one_gateway_uses_up_the_quota_at_the_others)
 typedef struct {
     api_clients_t clients;
     read_memory_t memory;
+    memory_budget_t budget;
     call_t call;
 } sibling_rig_t;
 
@@ -87,8 +88,9 @@ static void open_pair(sibling_rig_t pair[2], siblings_t *siblings)
 {
     for (unsigned i = 0; i < 2; i++) {
         clients_share_limits(&pair[i].clients, siblings);
-        read_memory_init(&pair[i].memory, BUDGET);
-        read_memory_share_limits(&pair[i].memory, siblings, i);
+        pair[i].budget.limit = 2 * BUDGET;
+        pair[i].clients.memory = &pair[i].budget;
+        read_memory_init(&pair[i].memory, &(api_cfg_t){.siblings = siblings, .sibling_index = i}, &pair[i].clients);
         pair[i].call = (call_t){.connection = 1, .client = clients_open(&pair[i].clients, 1)};
     }
 }
@@ -99,26 +101,12 @@ static void close_pair(sibling_rig_t pair[2], siblings_t *siblings)
         call_list_leave(&pair[i].call);
         read_memory_release(&pair[i].memory, &pair[i].call);
         read_memory_deinit(&pair[i].memory);
-        clients_hold(&pair[i].clients, &pair[i].call, API_SHARE_HELD, 0);
+        clients_hold(&pair[i].clients, &pair[i].call, API_SHARE_WRITES, 0);
         clients_unref(&pair[i].clients, &pair[i].call.client);
         clients_deinit(&pair[i].clients);
     }
-    assert_int_equal(siblings->member.shares[API_SHARE_HELD] + siblings->bulk_bytes, 0);
+    assert_int_equal(siblings->queued_bytes + siblings->bulk_waiters, 0);
     free(siblings);
-}
-
-TEST(one_client_can_use_a_whole_limit_and_then_only_the_reserve_is_left)
-{
-    siblings_t *siblings = xcalloc(1, sizeof *siblings);
-    sibling_rig_t pair[2] = {0};
-    open_pair(pair, siblings);
-    assert_true(
-        clients_admit(&pair[0].clients, pair[0].call.client, API_SHARE_HELD, BUDGET, BUDGET));
-    clients_hold(&pair[0].clients, &pair[0].call, API_SHARE_HELD, BUDGET);
-    const api_client_t *other = pair[1].call.client;
-    assert_false(clients_admit(&pair[1].clients, other, API_SHARE_HELD, BUDGET / 2, BUDGET));
-    assert_true(clients_admit(&pair[1].clients, other, API_SHARE_HELD, BUDGET / 32, BUDGET));
-    close_pair(pair, siblings);
 }
 
 TEST(a_user_that_is_heavy_at_one_gateway_is_heavy_at_the_others)
@@ -131,28 +119,26 @@ TEST(a_user_that_is_heavy_at_one_gateway_is_heavy_at_the_others)
         clients_set_user(&pair[i].clients, &pair[i].call, name);
     }
     bytes_unref(&name);
-    clients_hold(&pair[0].clients, &pair[0].call, API_SHARE_HELD, BUDGET * 3 / 2);
-    assert_false(clients_admit(&pair[1].clients, pair[1].call.client, API_SHARE_HELD, 100, BUDGET));
+    clients_hold(&pair[0].clients, &pair[0].call, API_SHARE_WRITES, 16 << 20);
+    assert_false(clients_is_user_light(&pair[1].clients, slice_str("heavy"), 100));
     close_pair(pair, siblings);
 }
 
-TEST(only_the_oldest_sort_of_the_member_never_waits)
+TEST(only_the_oldest_sort_of_the_member_may_take_all_the_room)
 {
     siblings_t *siblings = xcalloc(1, sizeof *siblings);
     sibling_rig_t pair[2] = {0};
     open_pair(pair, siblings);
-    assert_true(read_memory_hold_bulk(&pair[0].memory, &pair[0].call, BUDGET));
-    assert_false(read_memory_hold_bulk(&pair[1].memory, &pair[1].call, BUDGET / 2));
+    assert_true(read_memory_hold_bulk(&pair[0].memory, &pair[0].call, BUDGET, 0));
+    assert_false(read_memory_hold_bulk(&pair[1].memory, &pair[1].call, BUDGET / 2, 0));
     call_list_t woken = {0};
-    read_memory_poll(&pair[1].memory);
-    read_memory_wake(&pair[1].memory, &woken);
+    read_memory_wake(&pair[1].memory, &woken, MEMORY_RETRY_US);
     assert_int_equal(woken.count, 0);
     bool blocks_others = false;
     assert_ptr_equal(read_memory_blocker(&pair[0].memory, &blocks_others), &pair[0].call);
     assert_true(blocks_others);
     read_memory_release(&pair[0].memory, &pair[0].call);
-    read_memory_poll(&pair[1].memory);
-    read_memory_wake(&pair[1].memory, &woken);
+    read_memory_wake(&pair[1].memory, &woken, 2 * MEMORY_RETRY_US);
     assert_ptr_equal(call_list_take(&woken), &pair[1].call);
     close_pair(pair, siblings);
 }

@@ -16,6 +16,7 @@ static struct {
     size_t count, answered;
     uint64_t resumed;
     uint64_t work_us; /* that results report */
+    bool has_large_results;
 } sent;
 
 static void on_resume(void *context, uint64_t connection)
@@ -81,6 +82,8 @@ static void answer(api_rig_t *rig, uint64_t after_us)
     msg->u.result.items = xcalloc(1, sizeof(result_t));
     msg->u.result.items[0] =
         (result_t){.req_id = sent.ids[sent.answered++], .revision = 1, .work_us = sent.work_us};
+    static const uint8_t body[16384];
+    msg->u.result.items[0].body = sent.has_large_results ? bytes_new(body, sizeof body) : NULL;
     core_test_send(&rig->core, ACTOR_APPLIER, &msg);
     turn(rig);
 }
@@ -102,6 +105,13 @@ static size_t count_succeeded(const api_rig_t *rig, uint64_t first, size_t count
         succeeded += has_succeeded(rig, first + i);
     }
     return succeeded;
+}
+
+/* There is room up to 160 MiB, and memory is exhausted at 192 MiB. */
+static void use_memory(api_rig_t *rig, int64_t mib)
+{
+    rig->memory.limit = 256 * MIB;
+    rig->memory.allocated = mib * MIB;
 }
 
 /* ---- writes ---- */
@@ -237,6 +247,7 @@ TEST(only_the_client_over_its_share_is_paused_and_refused)
 {
     api_rig_t *rig = *state;
     assert_true(api_may_receive(rig->api, CARELESS, MIB));
+    use_memory(rig, 140);
     uint64_t call = 0;
     do {
         call = put(rig, CARELESS, MIB);
@@ -317,30 +328,106 @@ TEST(queued_writes_time_out_only_when_the_member_makes_no_progress)
     api_rig_expect_error(rig, rig->last_call, API_TIMEOUT);
 }
 
-/* ---- other limits ---- */
+/* ---- memory ---- */
 
-TEST(the_reserve_of_a_shared_limit_is_for_light_clients)
+TEST(a_connection_is_paused_early_while_memory_is_short)
 {
-    enum { LIMIT = 100000, HEAVY = 40 };
-    api_clients_t clients = {0};
-    call_t *calls = xcalloc(HEAVY + 1, sizeof *calls);
-    for (size_t i = 0; i <= HEAVY; i++) {
-        calls[i].client = clients_open(&clients, i);
+    api_rig_t *rig = *state;
+    put(rig, CARELESS, MIB);
+    put(rig, CARELESS, MIB);
+    assert_true(api_may_receive(rig->api, CARELESS, MIB));
+    use_memory(rig, 160);
+    assert_false(api_may_receive(rig->api, CARELESS, MIB));
+    turn(rig);
+    answer(rig, 5000);
+    assert_int_equal(sent.resumed, CARELESS);
+}
+
+TEST(writes_in_flight_leave_room_for_their_results)
+{
+    api_rig_t *rig = *state;
+    use_memory(rig, 150);
+    for (size_t i = 0; i < 1000; i++) {
+        put(rig, CARELESS, 1);
     }
-    for (size_t i = 0; i < HEAVY; i++) {
-        while (clients_admit(&clients, calls[i].client, API_SHARE_CALLS, 10, LIMIT)) {
-            clients_hold(&clients, &calls[i], API_SHARE_CALLS,
-                         calls[i].shares[API_SHARE_CALLS] + 10);
-        }
-        assert_true(clients_admit(&clients, calls[HEAVY].client, API_SHARE_CALLS, 100, LIMIT));
+    turn(rig);
+    while (sent.answered < 1000) {
+        assert_in_range((sent.count - sent.answered) * 16384, 1, 3 * MIB);
+        answer(rig, 100);
     }
-    assert_int_equal(calls[0].shares[API_SHARE_CALLS], LIMIT);
-    assert_true(clients.used[API_SHARE_CALLS] < 2 * LIMIT);
-    for (size_t i = 0; i <= HEAVY; i++) {
-        clients_unref(&clients, &calls[i].client);
+    assert_int_equal(count_succeeded(rig, rig->last_call - 999, 1000), 1000);
+}
+
+TEST(queued_writes_are_refused_if_their_large_results_are_not_read)
+{
+    api_rig_t *rig = *state;
+    use_memory(rig, 150);
+    for (size_t i = 0; i < 1000; i++) {
+        put(rig, CARELESS, 1);
     }
-    clients_deinit(&clients);
-    free(calls);
+    turn(rig);
+    api_set_backlogged(rig->api, CARELESS, true);
+    answer(rig, 100);
+    api_rig_expect_open(rig, rig->last_call);
+    sent.has_large_results = true;
+    answer(rig, 100);
+    api_rig_expect_error(rig, rig->last_call, API_TOO_MANY_REQUESTS);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_MEMORY_REFUSALS), 1000 - sent.count);
+}
+
+TEST(the_smallest_voter_limits_the_window)
+{
+    api_rig_t *rig = *state;
+    rig->api->core->writes.window.control->size = WINDOW_BYTES_MAX;
+    rig->memory.smallest_limit = 128 * MIB;
+    turn(rig);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_WRITE_WINDOW), 2 * MIB);
+}
+
+static size_t open_until_refused(api_rig_t *rig, uint64_t connection, method_t method)
+{
+    size_t count = 0;
+    rig->connection = connection;
+    while (!rig->calls[api_rig_begin(rig, method)].finished) {
+        count++;
+    }
+    api_rig_expect_error(rig, rig->last_call, API_TOO_MANY_REQUESTS);
+    return count;
+}
+
+TEST(streams_leave_memory_for_short_calls_and_for_other_clients)
+{
+    api_rig_t *rig = *state;
+    use_memory(rig, 159);
+    assert_in_range(open_until_refused(rig, CARELESS, METHOD_WATCH), 256, 512);
+    use_memory(rig, 160);
+    assert_int_equal(open_until_refused(rig, MODEST, METHOD_WATCH), 16);
+    use_memory(rig, 180);
+    assert_int_equal(open_until_refused(rig, 3, METHOD_WATCH), 0);
+    assert_int_equal(open_until_refused(rig, CARELESS, METHOD_RANGE), 64);
+}
+
+TEST(only_a_few_small_calls_are_admitted_when_memory_is_exhausted)
+{
+    api_rig_t *rig = *state;
+    use_memory(rig, 200);
+    api_rig_expect_error(rig, put(rig, CARELESS, 8192), API_TOO_MANY_REQUESTS);
+    assert_int_equal(open_until_refused(rig, CARELESS, METHOD_RANGE), 4);
+    api_rig_expect_open(rig, api_rig_begin(rig, METHOD_LEASE_KEEP_ALIVE));
+    uint64_t call = put(rig, MODEST, 100);
+    turn(rig);
+    answer(rig, 100);
+    assert_true(has_succeeded(rig, call));
+}
+
+TEST(a_transaction_needs_memory_for_being_unpacked)
+{
+    api_rig_t *rig = *state;
+    static const uint8_t request[200000];
+    use_memory(rig, 170);
+    api_rig_send_bytes(rig, api_rig_begin(rig, METHOD_TXN), request, sizeof request);
+    api_rig_expect_error(rig, rig->last_call, API_TOO_MANY_REQUESTS);
+    api_rig_expect_open(rig, put(rig, MODEST, sizeof request));
 }
 
 /* Opens a stream, and sends up to `count` copies of the request. Returns false if it is refused. */
@@ -359,10 +446,11 @@ TEST(a_flood_of_keepalives_refuses_only_its_own_client)
 {
     api_rig_t *rig = *state;
     Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
-    for (size_t i = 0; i < LIMIT_LEASE_ASKS / LIMIT_KEEP_ALIVES; i++) {
+    use_memory(rig, 170);
+    for (size_t i = 0; i < 2; i++) {
         assert_true(stream(rig, CARELESS, METHOD_LEASE_KEEP_ALIVE, &request, LIMIT_KEEP_ALIVES));
     }
-    assert_false(stream(rig, CARELESS, METHOD_LEASE_KEEP_ALIVE, &request, 1));
+    assert_false(stream(rig, CARELESS, METHOD_LEASE_KEEP_ALIVE, &request, LIMIT_KEEP_ALIVES));
     assert_true(stream(rig, MODEST, METHOD_LEASE_KEEP_ALIVE, &request, 100));
 }
 

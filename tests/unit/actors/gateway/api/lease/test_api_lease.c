@@ -376,3 +376,56 @@ TEST(leases_are_listed_as_the_actor_sorts_them)
     assert_int_equal(got->leases[2]->id, 300);
     api_rig_free_message(got);
 }
+
+TEST(the_smallest_voter_limits_the_number_of_leases)
+{
+    api_rig_t *rig = *state;
+    Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    rig->memory.smallest_limit = 128 << 20;
+    metrics_set(&rig->lease_metrics, METRIC_LEASES, 131072);
+    api_rig_expect_error(rig, api_rig_unary(rig, METHOD_LEASE_GRANT, &request), API_LEASES_EXCEED_MEMORY);
+    metrics_set(&rig->lease_metrics, METRIC_LEASES, 131071);
+    api_rig_unary(rig, METHOD_LEASE_GRANT, &request);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    msg_free(&msg);
+}
+
+TEST(long_lists_of_leases_wait_for_memory_and_for_each_other)
+{
+    api_rig_t *rig = *state;
+    Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
+    actor_id_t to = ACTOR_NONE;
+    metrics_set(&rig->lease_metrics, METRIC_LEASES, 100000);
+    rig->memory.limit = 1 << 20;
+    api_rig_unary(rig, METHOD_LEASE_LEASES, &request);
+    api_rig_unary(rig, METHOD_LEASE_LEASES, &request);
+    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + MEMORY_RETRY_US);
+    rig->memory.limit = SIZE_MAX;
+    for (int i = 0; i < 2; i++) {
+        assert_null(core_test_take(&rig->core, &to));
+        api_rig_turn(rig);
+        msg_lease_ask_t ask = expect_ask(rig, LEASE_OP_LIST);
+        answer(rig, &ask, API_NONE, 0, 0);
+    }
+}
+
+TEST(unread_keepalive_responses_count_as_memory)
+{
+    api_rig_t *rig = *state;
+    Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+    rig->memory.limit = 0;
+    for (int reads = 0; reads < 2; reads++) {
+        uint64_t call = api_rig_begin(rig, METHOD_LEASE_KEEP_ALIVE);
+        api_rig_send(rig, call, &request);
+        for (int i = 0; i < 50 && !rig->calls[call].finished; i++) {
+            api_rig_turn(rig);
+            msg_lease_ask_t ask = expect_ask(rig, LEASE_OP_KEEPALIVE);
+            answer(rig, &ask, API_NONE, 5, 5);
+            if (reads) {
+                api_rig_read(rig, call);
+            }
+            api_rig_send(rig, call, &request);
+        }
+        assert_int_equal(rig->calls[call].finished, !reads);
+    }
+}
