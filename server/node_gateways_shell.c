@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "actors/runtime/libc/exhaustion_shell.h"
 #include "base/xalloc.h"
 
 void node_gateways_init(node_gateways_t *self, unsigned count)
@@ -17,7 +18,7 @@ void node_gateways_init(node_gateways_t *self, unsigned count)
         self->calls[i] = calls_new();
         calls_set_address(self->calls[i], gateway_client_address);
         if (self->siblings) {
-            calls_share_limits(self->calls[i], self->siblings, i);
+            calls_set_gateway(self->calls[i], i);
         }
         self->sinks[i] = calls_sink(self->calls[i]);
     }
@@ -29,6 +30,7 @@ void node_gateways_open(node_gateways_t *self, const gateway_cfg_t *common,
 {
     gateway_cfg_t cfg = *common;
     cfg.env = (conn_env_t){
+        .memory = exhaustion_budget(),
         .health_results = &metrics[ACTOR_GRPC_GATEWAY],
         .max_message_bytes = options->max_request_bytes + LIMIT_REQUEST_OVERHEAD_BYTES,
         .max_concurrent_streams = options->max_concurrent_streams,

@@ -56,10 +56,13 @@ void gateway_budget_begin(client_t *client, uint64_t now_us)
     set_budget(client, BUDGET_BYTES_MIN, now_us);
 }
 
-size_t gateway_budget_output(const client_t *client)
+size_t gateway_budget_output(const client_t *client, const memory_budget_t *memory)
 {
     if (client->blocked_us) {
         return 1; /* one frame, so that the connection notices a socket that never takes it */
+    }
+    if (conn_memory_is_tight(memory)) {
+        return BUDGET_BYTES_MIN / 2;
     }
     return client->budget_bytes < LIMIT_OUTPUT_BYTES ? client->budget_bytes : LIMIT_OUTPUT_BYTES;
 }

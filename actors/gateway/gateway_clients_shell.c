@@ -104,6 +104,14 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
         protocol = PROTOCOL_HTTP1; /* the HTTP/1 parser then responds with 505 */
     }
     bytes = slice(bytes.data + taken, bytes.len - taken);
+    /* This is checked again after a handover, because a burst of connections allocates its memory only then. */
+    bool is_full = protocol != PROTOCOL_UNDECIDED && gateway_is_full(self);
+    if (is_full && gateway_calls_api(client, protocol, bytes)) {
+        metrics_add(self->cfg.env.metrics, METRIC_CONNECTIONS_REFUSED, 1);
+        metrics_add(self->cfg.env.metrics, METRIC_MEMORY_REFUSALS, 1);
+        gateway_log_close(self, &client->stream, LEVEL_WARN, GATEWAY_REASON_MEMORY);
+        return false;
+    }
     if (protocol != PROTOCOL_UNDECIDED && gateway_handover_begin(self, client, protocol, bytes)) {
         return true;
     }
@@ -133,6 +141,9 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
         is_ok = client->conn->ops->input(client->conn, bytes, self->now_us) == 0;
     }
     client->read_ended = !is_ok;
+    if (is_full) { /* a health check gets its response, but does not keep the connection */
+        client->conn->ops->drain(client->conn);
+    }
     return true;
 }
 
@@ -274,7 +285,7 @@ static void register_interest(const gateway_t *self, client_t *client, bool bloc
 static stream_result_t write_round(gateway_t *self, client_t *client, size_t *taken_p)
 {
     conn_t *conn = client->conn;
-    conn->output_budget = gateway_budget_output(client);
+    conn->output_budget = gateway_budget_output(client, self->cfg.env.memory);
     slice_t bytes = conn->ops->output(conn, self->now_us);
     if (conn->close_reason) { /* now, because a socket that has been reset has no address */
         log_close_reason(self, client);
@@ -327,6 +338,10 @@ static void flush_client(gateway_t *self, client_t *client)
     }
     if (has_more) {
         calls_mark_dirty(self->cfg.env.calls, client->conn);
+    }
+    self->needs_sweep = true;
+    if (conn_memory_is_tight(self->cfg.env.memory)) {
+        (void)client->conn->ops->trim(client->conn);
     }
     register_interest(self, client, result == STREAM_BLOCKED);
     gateway_scan_by(self, gateway_client_deadline(client));

@@ -50,7 +50,7 @@ static bool is_json_call(slice_t text)
 }
 
 /* gRPC libraries offer only HTTP/2 in ALPN, while general HTTP clients also offer HTTP/1.1. */
-static bool calls_api(const client_t *client, protocol_t protocol, slice_t rest)
+bool gateway_calls_api(const client_t *client, protocol_t protocol, slice_t rest)
 {
     const listener_config_t *config = client->config;
     if (protocol == PROTOCOL_HTTP2) {
@@ -64,7 +64,7 @@ static bool calls_api(const client_t *client, protocol_t protocol, slice_t rest)
 bool gateway_handover_begin(gateway_t *self, client_t *client, protocol_t protocol, slice_t rest)
 {
     if (!self->cfg.group || self->cfg.index > 0 || self->stopping || client->is_assigned ||
-        !calls_api(client, protocol, rest)) {
+        !gateway_calls_api(client, protocol, rest)) {
         return false;
     }
     client->is_assigned = true;

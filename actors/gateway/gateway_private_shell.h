@@ -7,6 +7,7 @@
  *     gateway_clients_shell.c    reads from and writes to connections
  *     gateway_bulk_shell.c       lets large transfers take turns
  *     gateway_budget_shell.c     limits a connection's unsent bytes
+ *     gateway_memory_shell.c     frees idle buffers, and closes connections when memory is exhausted
  *     gateway_log_shell.c        logs why a connection was closed */
 #pragma once
 
@@ -70,6 +71,7 @@ struct client {
     uint64_t blocked_us;             /* when the socket became full; 0 = it is not full */
     /* Deadline for flushing the remaining TLS output of a finished connection; 0 = not finished. */
     uint64_t linger_due_us;
+    size_t held_bytes; /* of unread responses and waiting requests, at the last sweep */
     bool is_close_logged;
     bulk_link_t bulk[BULK_COUNT];
     bool is_assigned; /* the group counts it for `gateway` */
@@ -102,6 +104,9 @@ struct gateway {
     bulk_queue_t bulk[BULK_COUNT];
     uint64_t now_us;
     uint64_t next_scan_us; /* when to check the connections' deadlines next */
+    uint64_t swept_us;
+    bool needs_sweep;    /* a connection may have buffers */
+    size_t unread_bytes; /* at the last sweep: the connections' part of METRIC_MEMORY_RESPONSES */
     bool stopping;
     bool has_reported_serving;
     uint8_t read_buffer[LIMIT_READ_BYTES];
@@ -125,9 +130,13 @@ void gateway_accept(gateway_t *self, const listener_t *listener);
 /* Collects the connections whose TLS handshake has succeeded or failed. */
 void gateway_collect_handshakes(gateway_t *self);
 void gateway_count_connections(gateway_t *self);
+/* Returns true if there is no memory for another lasting connection. */
+bool gateway_is_full(const gateway_t *self);
 
 /* ---- handover ---- */
 
+/* Returns true if a new connection is a gRPC or JSON client, and not a browser, scraper or probe. */
+bool gateway_calls_api(const client_t *client, protocol_t protocol, slice_t rest);
 /* Assigns a new connection to a gateway. `rest` is the plaintext after client->first. Returns true if it is another
  * gateway; the caller then calls gateway_handover_finish() once it has decrypted all that it has read. */
 bool gateway_handover_begin(gateway_t *self, client_t *client, protocol_t protocol, slice_t rest);
@@ -137,6 +146,14 @@ bool gateway_handover_back(gateway_t *self, client_t *client, slice_t text);
 void gateway_handover_finish(gateway_t *self, client_t *client);
 /* Starts serving the connections that other gateways have sent. Returns true if there were any. */
 bool gateway_adopt_arrivals(gateway_t *self);
+
+/* ---- memory ---- */
+
+#define GATEWAY_REASON_MEMORY "the member is low on memory"
+
+/* Visits all connections if gateway_sweep_deadline() has passed, and may close some. */
+void gateway_sweep(gateway_t *self);
+uint64_t gateway_sweep_deadline(const gateway_t *self);
 
 /* ---- the log ---- */
 
@@ -149,7 +166,7 @@ void gateway_log_close(gateway_t *self, const stream_t *stream, log_level_t leve
 /* Gives a new HTTP/2 connection the smallest budget. */
 void gateway_budget_begin(client_t *client, uint64_t now_us);
 /* The value for conn_t.output_budget. */
-size_t gateway_budget_output(const client_t *client);
+size_t gateway_budget_output(const client_t *client, const memory_budget_t *memory);
 /* Adapts the budget after a turn in which `bytes` were written. */
 void gateway_budget_written(client_t *client, size_t bytes, uint64_t now_us);
 /* Adapts the budget when epoll reports that a full socket is writable again. */

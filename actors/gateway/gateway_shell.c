@@ -29,6 +29,7 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     assert(cfg->connections_max <= LIMIT_CONNECTIONS);
     gateway_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    intake_set_budget(calls_intake(cfg->env.calls), cfg->env.memory, cfg->env.metrics);
     if (cfg->index == 0) {
         gateway_tls_init(&self->tls, &cfg->tls);
     }
@@ -85,6 +86,8 @@ static void expire_clients(gateway_t *self, uint64_t polled_us)
 static int sleep_ms(const gateway_t *self, const runtime_t *runtime)
 {
     uint64_t due_us = earlier(self->next_scan_us, self->acceptor.resume_us);
+    due_us = earlier(due_us, intake_deadline(calls_intake(self->cfg.env.calls)));
+    due_us = earlier(due_us, gateway_sweep_deadline(self));
     due_us = earlier(due_us, directory_feed_deadline(self->services));
     due_us = earlier(due_us, directory_feed_deadline(self->local_services));
     due_us = self->dns ? earlier(due_us, dns_sockets_deadline(self->dns)) : due_us;
@@ -202,6 +205,8 @@ void gateway_loop(runtime_t *runtime, void *gateway)
         bool pending = more || runtime_pending(runtime);
         uint64_t polled_us = serve_events(self, runtime, pending ? 0 : sleep_ms(self, runtime));
         expire_clients(self, polled_us);
+        gateway_sweep(self);
+        intake_turn(calls_intake(self->cfg.env.calls), self->now_us);
         acceptor_tick(&self->acceptor, self->now_us);
         if (self->dns) {
             dns_sockets_tick(self->dns, polled_us);
@@ -211,9 +216,6 @@ void gateway_loop(runtime_t *runtime, void *gateway)
         run_turn(self, polled_us);
         more = gateway_adopt_arrivals(self);
         more = gateway_flush_dirty(self) || more;
-        if (self->cfg.group) {
-            intake_publish(calls_intake(self->cfg.env.calls));
-        }
         tell_serving(self);
     }
     if (self->cfg.group) {

@@ -6,6 +6,7 @@
 #include "net/http/gzip.h"
 #include "net/http/websocket.h"
 #include "base/deadline.h"
+#include "base/xalloc.h"
 #include "messages/limits.h"
 
 static const char plain_text[] = "text/plain; charset=utf-8";
@@ -153,6 +154,7 @@ void exchange_fail(exchange_t *x, int status, const char *text)
 {
     release_route(x);
     x->failure = status;
+    byte_queue_deinit(&x->body);
     if (x->status) {
         exchange_abort(x);
     } else {
@@ -194,8 +196,12 @@ void exchange_consume(exchange_t *x, size_t len)
 {
     byte_queue_take(&x->body, len);
     /* A large request may wait long for its response, and must not keep its text meanwhile. */
-    if (byte_queue_len(&x->body) == 0 && x->body.buf.capacity > KEPT_BYTES) {
-        byte_queue_deinit(&x->body);
+    slice_t rest = exchange_body(x);
+    if (rest.len <= KEPT_BYTES && x->body.buf.capacity > KEPT_BYTES) {
+        byte_queue_t old = x->body;
+        x->body = (byte_queue_t){0};
+        byte_queue_append(&x->body, rest.data, rest.len);
+        byte_queue_deinit(&old);
     }
 }
 
@@ -204,11 +210,13 @@ bool exchange_wants_body(const exchange_t *x)
     return x->route && x->route->body_max > 0 && !x->ended && !x->broken && !x->has_whole_body;
 }
 
+/* buf_reserve() would round the size up to a power of two. */
 void exchange_reserve_body(exchange_t *x)
 {
-    size_t len = byte_queue_len(&x->body);
-    if (x->body_bytes > len && !x->status) {
-        (void)buf_reserve(byte_queue_end(&x->body), (size_t)x->body_bytes - len);
+    buf_t *body = &x->body.buf;
+    if (x->body_bytes > body->capacity && !x->status) {
+        body->capacity = (size_t)x->body_bytes;
+        body->data = xrealloc(body->data, body->capacity);
     }
 }
 
@@ -324,7 +332,8 @@ size_t exchange_unsent(const exchange_t *x)
 size_t exchange_capacity(const exchange_t *x)
 {
     size_t unsent = exchange_unsent(x);
-    return unsent < LIMIT_HTTP_UNSENT_BYTES ? LIMIT_HTTP_UNSENT_BYTES - unsent : 0;
+    size_t most = LIMIT_HTTP_UNSENT_BYTES / (x->is_memory_tight ? 8 : 1);
+    return unsent < most ? most - unsent : 0;
 }
 
 void exchange_sent(exchange_t *x, size_t before)

@@ -71,6 +71,7 @@ struct exchange {
     size_t line_bytes;     /* bytes of an announced line that are not yet taken */
     bool is_line_begun;    /* the connection has taken part of that line */
     bool may_gzip, chunks_lines, ended, broken, woken, has_yielded, is_head;
+    bool is_memory_tight; /* reduces exchange_capacity() */
     uint64_t due_us;
     void (*on_wake)(exchange_t *x);
 };

@@ -74,6 +74,15 @@ static gunzip_error_t read_data(z_stream *stream, buf_t *out, size_t len_max)
     return result == Z_STREAM_END ? GUNZIP_OK : GUNZIP_TRUNCATED;
 }
 
+size_t gunzip_declared_bytes(slice_t packed)
+{
+    size_t bytes = 0;
+    for (size_t i = 1; i <= 4 && packed.len >= 4; i++) {
+        bytes = bytes << 8 | packed.data[packed.len - i];
+    }
+    return bytes;
+}
+
 gunzip_result_t gunzip(buf_t *out, slice_t packed, size_t bytes_max)
 {
     gunzip_result_t result = {0};

@@ -22,6 +22,8 @@ typedef struct {
     size_t offset;   /* GUNZIP_BAD_DATA: bytes of the member's deflate stream that were read */
 } gunzip_result_t;
 
+/* Returns the size that the last member declares (ISIZE), or 0. It is only a hint until gunzip() has checked it. */
+size_t gunzip_declared_bytes(slice_t packed);
 /* Decompresses untrusted input of one or more gzip members. Appends at most bytes_max + 1 bytes, also on an error. */
 gunzip_result_t gunzip(buf_t *out, slice_t packed, size_t bytes_max);
 /* Appends what was compressed. For files of this program, which are small. False = it is no gzip, or not whole. */

@@ -13,6 +13,7 @@ enum { FIXTURE_MAX_MESSAGE = 100000, FIXTURE_MAX_STREAMS = 1000 };
 typedef struct {
     api_t api;
     metrics_t metrics;
+    memory_budget_t memory;
     conn_env_t env;
     conn_t *conn;
     h2_peer_t *peer;
@@ -24,11 +25,14 @@ static inline int set_up_window(void **state, uint32_t window)
     f->env = (conn_env_t){.api = &f->api,
                           .calls = calls_new(),
                           .metrics = &f->metrics,
+                          .memory = &f->memory,
                           .max_message_bytes = FIXTURE_MAX_MESSAGE,
                           .max_concurrent_streams = FIXTURE_MAX_STREAMS,
                           .keepalive_min_us = 5000000,
                           .keepalive_interval_us = 7200000000,
                           .keepalive_timeout_us = 20000000};
+    f->memory.limit = 256 << 20;
+    intake_set_budget(calls_intake(f->env.calls), &f->memory, &f->metrics);
     f->api.sink = calls_sink(f->env.calls);
     f->conn = h2_conn_new(&f->env, NULL, 1000000);
     f->peer = h2_peer_new(f->conn, window);
@@ -58,6 +62,13 @@ static inline int tear_down(void **state)
     calls_destroy(&f->env.calls);
     free(f);
     return 0;
+}
+
+/* As if the rest of the member used so much memory that heavy clients have `bytes` left. */
+static inline void leave_room(fixture_t *f, size_t bytes)
+{
+    f->memory.allocated = 0;
+    f->memory.allocated = (int64_t)(memory_room(&f->memory) - bytes);
 }
 
 static inline void assert_status(const peer_stream_t *stream, int code, const char *text)

@@ -17,15 +17,12 @@ typedef struct {
 
 #define SLOT_NONE UINT32_MAX
 
-enum { TALLY_STEP_CALLS = 64 };
-
 struct calls {
     call_slot_t *slots;
     size_t capacity;
     uint32_t used; /* slots ever used */
     uint32_t free_first;
     size_t open;
-    tally_t open_tally;
     uint64_t last_connection_id, connection_id_step;
     conn_t *dirty_first, *dirty_last;
     size_t dirty_count;
@@ -47,12 +44,10 @@ calls_t *calls_new(void)
 
 /* Load reports name clients on Unix sockets by their connection's id, so the gateways must not use the same ids. The
  * step is odd, because tables of a power-of-two size are indexed by these ids. */
-void calls_share_limits(calls_t *self, siblings_t *siblings, unsigned index)
+void calls_set_gateway(calls_t *self, unsigned index)
 {
-    self->open_tally.total = &siblings->open_calls;
     self->last_connection_id = index;
     self->connection_id_step = LIMIT_GATEWAYS | 1;
-    intake_share_limits(self->intake, siblings);
 }
 
 void calls_destroy(calls_t **self_p)
@@ -94,10 +89,6 @@ static conn_t *outermost(conn_t *conn)
 uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
 {
     assert(conn);
-    size_t all = self->open + tally_others(&self->open_tally);
-    if (!conn_may_hold(outermost(conn)->open_calls + 1, all + 1, LIMIT_CALLS)) {
-        return 0;
-    }
     uint32_t number = take_slot(self);
     call_slot_t *slot = &self->slots[number];
     slot->conn = conn;
@@ -105,7 +96,6 @@ uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
     slot->generation++; /* so that no id is 0; wraps after 4 billion calls in one slot */
     slot->generation += slot->generation == 0;
     self->open++;
-    tally_set(&self->open_tally, self->open, TALLY_STEP_CALLS);
     outermost(conn)->open_calls++;
     return (uint64_t)slot->generation << 32 | number;
 }
@@ -129,7 +119,6 @@ void calls_close(calls_t *self, uint64_t call)
     slot->next_free = self->free_first;
     self->free_first = (uint32_t)call;
     self->open--;
-    tally_set(&self->open_tally, self->open, TALLY_STEP_CALLS);
 }
 
 conn_t *calls_find(const calls_t *self, uint64_t call, int32_t *stream_p)

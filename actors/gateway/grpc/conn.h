@@ -40,6 +40,8 @@ typedef struct {
     /* Time-outs: handshake, idle, keepalive. */
     uint64_t (*deadline)(const conn_t *self);
     void (*timeout)(conn_t *self, uint64_t now_us);
+    /* Frees unused buffers. Returns the bytes of unread responses that the connection holds. */
+    size_t (*trim)(conn_t *self);
     /* No new calls; ends when those in progress have ended (GOAWAY). */
     void (*drain)(conn_t *self);
     /* Cancels its calls with api. Nulls the pointer. */
@@ -73,6 +75,7 @@ typedef struct {
     api_t *api;
     calls_t *calls;
     metrics_t *metrics;
+    memory_budget_t *memory;
     /* Where all gateways record the result of a health check, so that the latest one counts. NULL = in `metrics`. */
     metrics_t *health_results;
     directory_feed_t *services;
@@ -88,13 +91,12 @@ void conn_tell_if_slow(const conn_env_t *env, const conn_t *conn, completed_call
                        uint64_t asked_us, uint64_t now_us);
 
 calls_t *calls_new(void);
-/* Makes the limits on calls and on incoming requests count the member's other gateways, too. `index` is this gateway's
- * among them. Call it before the first connection. */
-void calls_share_limits(calls_t *self, siblings_t *siblings, unsigned index);
+/* Sets this gateway's index among several. Call it before the first connection. */
+void calls_set_gateway(calls_t *self, unsigned index);
 void calls_destroy(calls_t **self_p);
 /* Returns a value for conn_t.id that no other connection has had. */
 uint64_t calls_next_connection_id(calls_t *self);
-/* 0 when the connection has used up its share of LIMIT_CALLS. */
+/* Returns the id of a new call, which is never 0. The request core decides whether there is memory for it. */
 uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream);
 void calls_close(calls_t *self, uint64_t call);
 /* NULL when the call is gone. */
@@ -125,13 +127,20 @@ pool_t *calls_pool(calls_t *self);
 
 intake_t *calls_intake(const calls_t *self);
 
-/* The rule for limits that all connections share: returns true if one connection may have `own` while all together have
- * `total`. The last quarter is reserved for connections that have little, so that a few cannot exhaust the limit. */
-static inline bool conn_may_hold(size_t own, size_t total, size_t limit)
+/* Returns true while little memory is left for heavy clients. Connections then use small buffers and keep no spare
+ * ones, because they fill them without asking. */
+static inline bool conn_memory_is_tight(const memory_budget_t *memory)
 {
-    enum { RESERVE_SHARES = 32 };
-    return total <= limit / 4 * 3 ||
-           (total <= limit && own <= 1 + (limit - total) / RESERVE_SHARES);
+    return memory_room(memory) < memory_fraction(memory, 8, INT32_MAX);
+}
+
+/* Frees the queue's buffer if it is empty. Returns the memory that it still holds. */
+static inline size_t conn_trim_queue(byte_queue_t *queue)
+{
+    if (byte_queue_len(queue) == 0) {
+        byte_queue_deinit(queue);
+    }
+    return queue->buf.capacity;
 }
 
 /* What a new connection speaks, by its first bytes. */

@@ -18,24 +18,29 @@ void h2_backlog_set(h2_conn_t *conn, h2_stream_t *stream, size_t unsent_bytes)
     size_t bytes = stream->answered && unsent_bytes > 0
                        ? STREAM_OVERHEAD_BYTES + stream->sent_bytes + unsent_bytes
                        : 0;
-    bool was_full = h2_backlog_is_full(conn);
     conn->backlog_bytes = conn->backlog_bytes - stream->backlog_bytes + bytes;
     stream->backlog_bytes = bytes;
     stream->unsent_bytes = unsent_bytes;
-    if (h2_backlog_is_full(conn) != was_full) {
-        calls_touch(conn->env->calls);
-        api_set_backlogged(conn->env->api, conn->conn.id, !was_full);
-    }
+    h2_backlog_update(conn);
 }
 
-bool h2_backlog_is_full(const h2_conn_t *conn)
+/* A light connection never waits here, because its next request may free memory. */
+void h2_backlog_update(h2_conn_t *conn)
 {
-    return conn->backlog_bytes > LIMIT_CONNECTION_BYTES;
+    size_t bytes = conn->backlog_bytes;
+    bool is_full = bytes > MEMORY_LIGHT_BYTES &&
+                   (bytes > LIMIT_CONNECTION_BYTES || !memory_admits(conn->env->memory, bytes, 0));
+    if (is_full != conn->is_backlogged) {
+        conn->is_backlogged = is_full;
+        calls_touch(conn->env->calls);
+        calls_mark_dirty(conn->env->calls, &conn->conn);
+        api_set_backlogged(conn->env->api, conn->conn.id, is_full);
+    }
 }
 
 void h2_backlog_submit(h2_conn_t *conn, h2_stream_t *stream)
 {
-    if (!conn->held.first && !h2_backlog_is_full(conn)) {
+    if (!conn->held.first && !conn->is_backlogged) {
         h2_request_deliver(conn, stream);
     } else if (h2_request_keep(conn, stream)) {
         h2_list_append(&conn->held, stream, 0);
@@ -44,7 +49,7 @@ void h2_backlog_submit(h2_conn_t *conn, h2_stream_t *stream)
 
 bool h2_backlog_can_release(const h2_conn_t *conn)
 {
-    return conn->held.first && !h2_backlog_is_full(conn);
+    return conn->held.first && !conn->is_backlogged;
 }
 
 void h2_backlog_release(h2_conn_t *conn)

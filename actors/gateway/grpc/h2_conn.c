@@ -150,7 +150,6 @@ static void produce(h2_conn_t *conn)
 
 static slice_t h2_output(conn_t *self, uint64_t now_us)
 {
-    enum { KEPT_BYTES = 65536 }; /* of an output buffer that is not in use */
     h2_conn_t *conn = (h2_conn_t *)self;
     conn->now_us = now_us;
     conn->is_withheld = conn->is_withheld && should_withhold_settings(conn);
@@ -159,9 +158,6 @@ static slice_t h2_output(conn_t *self, uint64_t now_us)
     }
     if (byte_queue_len(&conn->out) == 0) {
         conn->last_written_us = now_us; /* the socket owes us nothing */
-        if (conn->out.buf.capacity > KEPT_BYTES && conn->open_streams == 0) {
-            byte_queue_deinit(&conn->out);
-        }
     }
     if (conn->upload.waiting.first) {
         h2_upload_admit(conn);
@@ -202,8 +198,18 @@ static bool h2_want_input(const conn_t *self)
     const h2_conn_t *conn = (const h2_conn_t *)self;
     return !conn->failed && !conn->is_paused &&
            !intake_must_pause(calls_intake(conn->env->calls), self) &&
-           (!h2_backlog_is_full(conn) || byte_queue_len(&conn->out) == 0 ||
-            conn->input_bytes < LIMIT_OUTPUT_BYTES);
+           (byte_queue_len(&conn->out) == 0 || conn->input_bytes < LIMIT_OUTPUT_BYTES ||
+            !(conn->is_backlogged || conn_memory_is_tight(conn->env->memory)));
+}
+
+static size_t h2_trim(conn_t *self)
+{
+    enum { FRAME_BYTES = 1024 }; /* a frame that nghttp2 has queued, with its stream */
+    h2_conn_t *conn = (h2_conn_t *)self;
+    h2_streams_trim(conn);
+    h2_backlog_update(conn);
+    return conn_trim_queue(&conn->out) + conn->backlog_bytes + h2_exchanges_trim(conn) +
+           FRAME_BYTES * nghttp2_session_get_outbound_queue_size(conn->session);
 }
 
 static bool h2_finished(const conn_t *self)
@@ -301,7 +307,6 @@ static uint64_t h2_deadline(const conn_t *self)
     }
     uint64_t at = earlier(silence_deadline(conn), keepalive_deadline(conn));
     at = earlier(at, unused_deadline(conn));
-    at = earlier(at, intake_deadline(calls_intake(conn->env->calls), self));
     if (conn->is_withheld) {
         enum { RECHECK_US = 20000 };
         at = earlier(at, conn->now_us + RECHECK_US);
@@ -420,6 +425,7 @@ static const conn_ops_t h2_ops = {
     .finish = h2_finish,
     .deadline = h2_deadline,
     .timeout = h2_timeout,
+    .trim = h2_trim,
     .drain = h2_drain,
     .destroy = h2_destroy,
 };

@@ -176,19 +176,18 @@ static void count_unsent(h2_conn_t *conn, h2_stream_t *stream)
     }
 }
 
-static size_t held_bytes(const exchange_t *x)
+/* Returns how many bytes of the body, with `more` added, its grant does not cover. */
+static size_t ungranted_bytes(const h2_stream_t *stream, size_t more)
 {
-    return sizeof(h2_exchange_t) + x->fields.text.len + byte_queue_len(&x->body);
+    size_t granted = h2_upload_is_waiting(stream) ? 0 : stream->grant_bytes;
+    size_t bytes = byte_queue_len(&stream->exchange->exchange.body) + more;
+    return bytes > granted ? bytes - granted : 0;
 }
 
-static void refund_consumed(h2_exchange_t *self)
+static void recharge(h2_exchange_t *self)
 {
-    size_t held = held_bytes(&self->exchange);
-    if (held < self->charged_bytes) {
-        intake_refund(calls_intake(self->conn->env->calls), &self->conn->conn,
-                      self->charged_bytes - held);
-        self->charged_bytes = held;
-    }
+    intake_charge(calls_intake(self->conn->env->calls), &self->conn->conn, &self->charged_bytes,
+                  sizeof *self + self->exchange.fields.text.len + ungranted_bytes(self->stream, 0));
 }
 
 slice_t h2_exchange_token(const h2_stream_t *stream)
@@ -250,16 +249,17 @@ static void run_exchange(h2_conn_t *conn, h2_stream_t *stream)
     if (stream->answered) {
         return;
     }
+    x->is_memory_tight = conn_memory_is_tight(conn->env->memory);
     if (exchange_run(x, conn->now_us)) {
         calls_touch(conn->env->calls);
     }
-    refund_consumed(stream->exchange);
     send_continue(conn, stream);
     if (x->status && !stream->submitted && !x->broken) {
         h2_list_remove(stream, LINK_REQUEST);
         submit_head(conn, stream);
     }
     update_grant(conn, stream);
+    recharge(stream->exchange);
     stream->answered = x->ended || x->broken;
     await_end(conn, stream);
     count_unsent(conn, stream);
@@ -294,8 +294,8 @@ static h2_exchange_t *add_exchange(h2_conn_t *conn, h2_stream_t *stream)
 void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended)
 {
     size_t bytes = sizeof(h2_exchange_t) + conn->fields.text.len;
-    if (conn->exchange_count >= LIMIT_HTTP_EXCHANGES || h2_backlog_is_full(conn) ||
-        !intake_charge(calls_intake(conn->env->calls), &conn->conn, bytes)) {
+    if (conn->exchange_count >= LIMIT_HTTP_EXCHANGES || conn->is_backlogged ||
+        !intake_admits(calls_intake(conn->env->calls), &conn->conn, bytes)) {
         stream->answered = true;
         h2_reset(conn, stream->id, NGHTTP2_REFUSED_STREAM); /* clients retry a refused stream */
         return;
@@ -303,7 +303,6 @@ void h2_exchange_begin(h2_conn_t *conn, h2_stream_t *stream, bool ended)
     h2_exchange_t *self = add_exchange(conn, stream);
     exchange_t *x = &self->exchange;
     stream->exchange = self;
-    self->charged_bytes = bytes;
     self->awaits_continue = !ended && http_is_word(exchange_header(x, "expect"), "100-continue");
     x->client_name = conn->conn.common_name;
     x->owner = conn->conn.owner;
@@ -327,11 +326,11 @@ void h2_exchange_data(h2_conn_t *conn, h2_stream_t *stream, slice_t data)
         return;
     }
     self->awaits_continue = false;
-    if (intake_charge(calls_intake(conn->env->calls), &conn->conn, data.len)) {
-        self->charged_bytes += data.len;
+    if (ungranted_bytes(stream, data.len) == 0 ||
+        intake_admits(calls_intake(conn->env->calls), &conn->conn, data.len)) {
         exchange_feed(&self->exchange, data);
     } else {
-        exchange_fail(&self->exchange, 503, "503 Service Unavailable");
+        intake_fail_exchange(&self->exchange, API_TOO_MANY_REQUESTS);
     }
     self->progress_bytes += data.len;
     if (self->progress_bytes >= LIMIT_REQUEST_PROGRESS && stream->links[LINK_REQUEST].list) {
@@ -362,6 +361,12 @@ void h2_exchange_timeout(h2_conn_t *conn, h2_stream_t *stream)
     run_exchange(conn, stream);
 }
 
+void h2_exchange_refuse(h2_conn_t *conn, h2_stream_t *stream, api_error_t error)
+{
+    intake_fail_exchange(&stream->exchange->exchange, error);
+    run_exchange(conn, stream);
+}
+
 void h2_exchange_copy(h2_conn_t *conn, h2_stream_t *stream, uint8_t *out, size_t len)
 {
     exchange_t *x = &stream->exchange->exchange;
@@ -384,7 +389,7 @@ void h2_exchange_free(h2_conn_t *conn, h2_stream_t *stream)
     }
     conn->exchange_count--;
     exchange_deinit(&self->exchange);
-    intake_refund(calls_intake(conn->env->calls), &conn->conn, self->charged_bytes);
+    intake_charge(calls_intake(conn->env->calls), &conn->conn, &self->charged_bytes, 0);
     free(self);
 }
 
@@ -416,6 +421,15 @@ uint64_t h2_exchanges_deadline(const h2_conn_t *conn)
         at = earlier(at, self->stream->answered ? DEADLINE_NONE : self->exchange.due_us);
     }
     return at;
+}
+
+size_t h2_exchanges_trim(h2_conn_t *conn)
+{
+    size_t bytes = 0;
+    for (h2_exchange_t *self = conn->exchanges; self; self = self->next) {
+        bytes += self->stream->answered ? 0 : conn_trim_queue(&self->exchange.out);
+    }
+    return bytes;
 }
 
 void h2_exchanges_drain(h2_conn_t *conn)

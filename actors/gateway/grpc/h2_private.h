@@ -1,7 +1,8 @@
 /* h2_private: the parts of an HTTP/2 connection. Pure.
  *   h2_conn.c      what conn.h asks for: bytes, output buffer, time-outs, drain
  *   h2_session.c   nghttp2's session and callbacks, floods
- *   h2_request.c   header blocks and DATA -> calls and messages for the request core
+ *   h2_request.c   header blocks -> calls for the request core
+ *   h2_message.c   DATA -> their request messages
  *   h2_response.c  messages and status from the request core -> HEADERS, DATA, trailers
  *   h2_stream.c    streams: their pool, their lists, their queues
  *   h2_turns.c     which stream sends the next DATA frame
@@ -60,6 +61,7 @@ struct h2_stream {
     bool answer_sent;     /* bytes of a message have left for the socket */
     bool deferred;        /* nghttp2 waits for data, and then for nghttp2_session_resume_data */
     bool accepts_gzip;    /* grpc-encoding is gzip: request messages may be compressed */
+    bool is_inflating;    /* its grant is for the decompressed message */
     bool is_uploading;    /* counted in h2_upload_t.stream_count */
     bool is_by_proxy;     /* as in h2_headers_t */
     uint8_t extensions;   /* of the timeout of its request */
@@ -160,6 +162,7 @@ typedef struct {
     h2_list_t sending_unary;  /* LINK_SENDING: unsent bytes */
     h2_list_t sending_stream; /* likewise */
     size_t backlog_bytes;
+    bool is_backlogged; /* as last reported to the request core */
     h2_turns_t turns;
 
     h2_exchange_t *exchanges;
@@ -204,7 +207,8 @@ bool h2_turn_give(h2_conn_t *conn);
 /* ---- h2_backlog.c ---- */
 /* Sets stream->unsent_bytes and updates the backlog. stream->sent_bytes and stream->answered must be up to date. */
 void h2_backlog_set(h2_conn_t *conn, h2_stream_t *stream, size_t unsent_bytes);
-bool h2_backlog_is_full(const h2_conn_t *conn);
+/* Updates conn->is_backlogged, which also depends on the free memory. */
+void h2_backlog_update(h2_conn_t *conn);
 /* Delivers the complete request of a unary call or a server stream, now or when the backlog has shrunk. */
 void h2_backlog_submit(h2_conn_t *conn, h2_stream_t *stream);
 /* Delivers waiting requests until the backlog is full. */
@@ -240,6 +244,8 @@ h2_stream_t *h2_stream_at(const h2_conn_t *conn, int32_t index);
 h2_stream_t *h2_stream_next(const h2_conn_t *conn, int32_t *index_p);
 /* Cancels its call and gives everything back. */
 void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream);
+/* Frees the unused end of the pool. */
+void h2_streams_trim(h2_conn_t *conn);
 void h2_streams_deinit(h2_conn_t *conn);
 void h2_list_append(h2_list_t *list, h2_stream_t *stream, uint64_t deadline_us);
 void h2_list_remove(h2_stream_t *stream, h2_link_id_t link);
@@ -261,12 +267,16 @@ void h2_exchange_end(h2_conn_t *conn, h2_stream_t *stream);
 slice_t h2_exchange_token(const h2_stream_t *stream);
 /* Its request has not come in time. */
 void h2_exchange_timeout(h2_conn_t *conn, h2_stream_t *stream);
+/* Fails a request for which there is no memory. */
+void h2_exchange_refuse(h2_conn_t *conn, h2_stream_t *stream, api_error_t error);
 /* Copies the next `len` bytes of its answer. */
 void h2_exchange_copy(h2_conn_t *conn, h2_stream_t *stream, uint8_t *out, size_t len);
 void h2_exchange_free(h2_conn_t *conn, h2_stream_t *stream);
 /* Runs those that were woken or are due. After a bounded amount of work, it leaves the rest to the next turn. */
 void h2_exchanges_run(h2_conn_t *conn);
 uint64_t h2_exchanges_deadline(const h2_conn_t *conn);
+/* Frees their unused buffers. Returns the memory of unsent output that is not part of the backlog. */
+size_t h2_exchanges_trim(h2_conn_t *conn);
 void h2_exchanges_drain(h2_conn_t *conn);
 
 /* ---- h2_request.c ---- */
@@ -275,6 +285,10 @@ slice_t h2_text(nghttp2_rcbuf *rcbuf); /* empty for NULL */
 int h2_request_header(h2_conn_t *conn, nghttp2_rcbuf *name, nghttp2_rcbuf *value);
 void h2_headers_reset(h2_headers_t *headers);
 void h2_request_begin(h2_conn_t *conn, int32_t id, bool ended);
+
+/* ---- h2_message.c ---- */
+/* Fails a request for which there is no memory. */
+void h2_request_refuse(h2_conn_t *conn, h2_stream_t *stream, api_error_t error);
 void h2_request_data(h2_conn_t *conn, h2_stream_t *stream, slice_t data);
 void h2_request_end(h2_conn_t *conn, h2_stream_t *stream);
 /* Continues a message that has waited for its grant. */

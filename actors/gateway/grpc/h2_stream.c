@@ -6,7 +6,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
-enum { CHUNK_STREAMS = 16, INDEX_NONE = -1, QUEUE_INLINE = 2 };
+enum { CHUNK_STREAMS = 4, INDEX_NONE = -1, QUEUE_INLINE = 2 };
 
 static void add_chunk(h2_conn_t *conn)
 {
@@ -102,18 +102,37 @@ void h2_stream_free(h2_conn_t *conn, h2_stream_t *stream)
     conn->free_first = index;
 }
 
+void h2_streams_trim(h2_conn_t *conn)
+{
+    size_t old_count = conn->chunk_count;
+    while (conn->chunk_count > 0) {
+        int32_t index = (int32_t)((conn->chunk_count - 1) * CHUNK_STREAMS);
+        if (h2_stream_next(conn, &index)) {
+            break;
+        }
+        free(conn->chunks[--conn->chunk_count]);
+    }
+    if (conn->chunk_count == old_count) {
+        return;
+    }
+    conn->free_first = INDEX_NONE;
+    for (int32_t index = (int32_t)(conn->chunk_count * CHUNK_STREAMS) - 1; index >= 0; index--) {
+        if (slot(conn, index)->id == 0) {
+            slot(conn, index)->index = conn->free_first;
+            conn->free_first = index;
+        }
+    }
+}
+
 void h2_streams_deinit(h2_conn_t *conn)
 {
     h2_stream_t *stream = NULL;
     for (int32_t index = 0; (stream = h2_stream_next(conn, &index));) {
         h2_stream_free(conn, stream);
     }
-    for (size_t c = 0; c < conn->chunk_count; c++) {
-        free(conn->chunks[c]);
-    }
+    h2_streams_trim(conn);
     free(conn->chunks);
     conn->chunks = NULL;
-    conn->chunk_count = 0;
 }
 
 bool h2_is_unary(const h2_stream_t *stream)

@@ -190,8 +190,15 @@ void h2_upload_admit(h2_conn_t *conn)
 {
     size_t admitted_bytes = 0;
     h2_stream_t *stream = NULL;
-    while ((stream = conn->upload.waiting.first) && admitted_bytes < LIMIT_STREAM_WINDOW_BYTES &&
-           ask_for_grant(conn, stream)) {
+    while ((stream = conn->upload.waiting.first) && admitted_bytes < LIMIT_STREAM_WINDOW_BYTES) {
+        if (!ask_for_grant(conn, stream)) {
+            api_error_t error = intake_check_wait(calls_intake(conn->env->calls), &conn->conn,
+                                                  stream->grant_bytes, conn->now_us);
+            if (error) {
+                h2_request_refuse(conn, stream, error);
+            }
+            return;
+        }
         admitted_bytes += stream->grant_bytes;
         h2_list_remove(stream, LINK_GRANT);
         keep_window_narrow(conn);

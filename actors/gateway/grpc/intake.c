@@ -1,15 +1,9 @@
-/* A connection's grants may add up to half of what is free (Choudhury and Hahne's dynamic threshold). One connection
- * can therefore hold a third of GRANTED_BYTES, many connections get equal shares, and space is always left for a
- * smaller request. A connection without any grant waits in a queue. The others ask again when one of theirs ends.
+/* A grant needs memory for twice the request: its buffer, which is allocated at once, and the copy that decoding or the
+ * log entry makes, which is reserved. A connection without any grant waits in a queue. The others ask again when one of
+ * theirs ends.
  *
  * The queue is fair to connections, not to users. While authentication is enabled, each user may therefore have a few
- * priority grants, which skip it.
- *
- * Slow senders can hold their grants for minutes. When the queue stands still and little arrives, a new epoch begins,
- * and the grants of earlier epochs no longer count against GRANTED_BYTES.
- *
- * The gateways that have grants divide GRANTED_BYTES equally, so a connection only waits for grants of its own gateway,
- * unless its request is larger than that gateway's part. The other budgets count the bytes of all gateways. */
+ * priority grants, which skip it. */
 #include "actors/gateway/grpc/intake.h"
 
 #include <assert.h>
@@ -19,28 +13,26 @@
 #include "actors/gateway/grpc/conn.h"
 #include "base/deadline.h"
 #include "base/hash.h"
+#include "base/tally.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/http/exchange_transport.h"
 
 enum {
-    GRANTED_BYTES = 32 << 20,
-    /* A larger request, such as a restore, needs no more free space than one of this size. */
-    COMPARED_BYTES_MAX = GRANTED_BYTES / 8,
+    /* Flow control, whatever the budget: above this, each connection sends one large request at a time. */
+    WINDOW_BYTES = 32 << 20,
     TALLY_STEP_BYTES = 64 << 10,
     PRIORITY_GRANTS = 16,
     PRIORITY_GRANTS_PER_USER = 4,
+    PRIORITY_BYTES_PER_USER = 4 << 20,
     /* A request up to this size skips the queue if it fits. */
     OVERTAKING_BYTES_MAX = 256 << 10,
-    /* The senders are slow if the queue has not moved for this long, and less than SLOW_BYTES has arrived. */
+    /* Larger requests leave this part of the budget free until the queue has stood still for QUEUE_STALL_US. Other work
+     * then finds memory beside a flood of them, and so does a still larger request at another gateway. */
+    HEADROOM_DIVISOR = 16,
     QUEUE_STALL_US = 100000,
-    SLOW_BYTES = 1 << 20,
-    /* Between overdrafts (see fits_member) that grant more than the request core would accept at once. */
-    OVERDRAFT_US = 2000000,
-    EARLIER_BYTES_MAX = LIMIT_RECEIVING_BYTES / 2 - GRANTED_BYTES, /* granted in earlier epochs */
-    /* What a paused connection can hold: one frame, one more read, and a buffered TLS record. */
-    UNGRANTED_BYTES = 3 * INTAKE_SMALL_BYTES,
-    PAUSE_BYTES = 32 << 20,        /* charged: see intake_must_pause() */
+    /* If the queue stands still for longer than a stalled sender can keep its grant, waiting does not help. */
+    QUEUE_TIMEOUT_US = 2 * LIMIT_REQUEST_US,
     UNKNOWN_LENGTH_BYTES = 2 << 20 /* assumed for a body without Content-Length */
 };
 
@@ -52,17 +44,16 @@ typedef struct {
 
 struct intake {
     calls_t *calls;
+    memory_budget_t *memory;
+    metrics_t *metrics;
     size_t charged_bytes, granted_bytes;
-    size_t recent_bytes; /* of granted_bytes, those that were granted in this epoch */
-    uint64_t epoch;
+    size_t reported_bytes; /* their part of METRIC_MEMORY_REQUESTS */
+    tally_t reserved;
     priority_grant_t priority[PRIORITY_GRANTS];
-    conn_t *first, *last;  /* the queue */
-    uint64_t queue_due_us; /* when it counts as stalled */
-    size_t arrived_bytes;  /* since queue_due_us was set */
-    id_map_t resumable;    /* connections that wait for the request core, by their id */
-    tally_t charged_tally, granted_tally;
-    tally_t receiver_tally; /* 1 while this gateway has grants */
-    siblings_t *siblings;   /* NULL = there are no other gateways */
+    conn_t *first, *last; /* the queue */
+    uint64_t moved_us;    /* when it formed, or its first connection last got a grant */
+    uint64_t retry_us;    /* when that connection asks again */
+    id_map_t resumable;   /* connections that wait for the request core, by their id */
 };
 
 intake_t *intake_new(calls_t *calls)
@@ -72,34 +63,11 @@ intake_t *intake_new(calls_t *calls)
     return self;
 }
 
-void intake_share_limits(intake_t *self, siblings_t *siblings)
+void intake_set_budget(intake_t *self, memory_budget_t *memory, metrics_t *metrics)
 {
-    self->siblings = siblings;
-    self->charged_tally.total = &siblings->charged_bytes;
-    self->granted_tally.total = &siblings->granted_bytes;
-    self->receiver_tally.total = &siblings->receivers;
-}
-
-void intake_publish(intake_t *self)
-{
-    tally_set(&self->granted_tally, self->granted_bytes, TALLY_STEP_BYTES);
-    tally_set(&self->receiver_tally, self->granted_bytes > 0, 1);
-}
-
-static void count_charged(intake_t *self, size_t bytes)
-{
-    self->charged_bytes = bytes;
-    tally_set(&self->charged_tally, bytes, TALLY_STEP_BYTES);
-}
-
-static size_t all_charged_bytes(const intake_t *self)
-{
-    return self->charged_bytes + tally_others(&self->charged_tally);
-}
-
-static size_t grant_budget(const intake_t *self)
-{
-    return GRANTED_BYTES / (1 + tally_others(&self->receiver_tally));
+    self->memory = memory;
+    self->metrics = metrics;
+    self->reserved.total = memory ? &memory->reserved : NULL;
 }
 
 void intake_destroy(intake_t **self_p)
@@ -121,16 +89,10 @@ static void wake_first(const intake_t *self)
     }
 }
 
-static void restart_stall_timer(intake_t *self, uint64_t now_us)
-{
-    self->queue_due_us = now_us + QUEUE_STALL_US;
-    self->arrived_bytes = 0;
-}
-
 static void join_queue(intake_t *self, conn_t *conn, uint64_t now_us)
 {
     if (!self->first) {
-        restart_stall_timer(self, now_us);
+        self->moved_us = now_us;
     }
     conn->intake.is_queued = true;
     conn->intake.prev = self->last;
@@ -155,63 +117,33 @@ static void leave_queue(intake_t *self, conn_t *conn)
 
 /* ---- grants ---- */
 
-/* One huge request, such as a restore, must not stop the queue either, however fast it arrives. */
-static void handle_stall(intake_t *self, uint64_t now_us)
-{
-    bool is_blocked = self->arrived_bytes < SLOW_BYTES || self->recent_bytes >= grant_budget(self);
-    if (is_blocked &&
-        self->granted_bytes + tally_others(&self->granted_tally) <= EARLIER_BYTES_MAX) {
-        self->epoch++;
-        self->recent_bytes = 0;
-    }
-    restart_stall_timer(self, now_us);
-}
-
-static void update_epoch(const intake_t *self, intake_share_t *share)
-{
-    share->recent_bytes = share->epoch == self->epoch ? share->recent_bytes : 0;
-    share->epoch = self->epoch;
-}
-
 static void add_grant(intake_t *self, conn_t *conn, size_t bytes, uint64_t now_us)
 {
     intake_share_t *share = &conn->intake;
     if (self->first == conn) {
-        restart_stall_timer(self, now_us);
+        self->moved_us = now_us;
     }
     intake_withdraw(self, conn);
-    update_epoch(self, share);
     share->granted_bytes += bytes;
-    share->recent_bytes += bytes;
     self->granted_bytes += bytes;
-    intake_publish(self);
-    self->recent_bytes += bytes;
+    tally_set(&self->reserved, self->granted_bytes, TALLY_STEP_BYTES);
 }
 
-static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes)
+static bool has_space(const intake_t *self, const conn_t *conn, size_t bytes, uint64_t now_us)
 {
-    bool is_first = self->first == conn;
-    size_t budget = grant_budget(self);
-    size_t compared_max = budget / (GRANTED_BYTES / COMPARED_BYTES_MAX);
-    size_t compared_bytes = bytes < compared_max ? bytes : compared_max;
-    return (is_first || !self->first || bytes <= OVERTAKING_BYTES_MAX) &&
-           self->recent_bytes + 2 * (conn->intake.granted_bytes + compared_bytes) <= budget;
-}
-
-/* Without this check, every gateway could receive a huge request at once, and most would then be refused as too many
- * writes. When queues have stalled, one such request at a time may overdraw the budget, as in a new epoch. */
-static bool fits_member(intake_t *self, size_t bytes, bool is_stalled, uint64_t now_us)
-{
-    size_t others_bytes = tally_others(&self->granted_tally);
-    if (others_bytes == 0 || bytes <= grant_budget(self) ||
-        others_bytes + self->recent_bytes + bytes <= GRANTED_BYTES) {
-        return true;
+    size_t held = conn->intake.granted_bytes;
+    size_t wanted = 2 * bytes;
+    if (held > 0 && self->granted_bytes + 2 * held > WINDOW_BYTES) {
+        return false;
     }
-    size_t all_bytes = others_bytes + self->granted_bytes;
-    uint64_t last_us = self->siblings->last_overdraft_us;
-    uint64_t pause_us = all_bytes + bytes <= LIMIT_INFLIGHT_BYTES ? QUEUE_STALL_US : OVERDRAFT_US;
-    return is_stalled && now_us >= last_us + pause_us && all_bytes <= EARLIER_BYTES_MAX &&
-           atomic_compare_exchange_strong(&self->siblings->last_overdraft_us, &last_us, now_us);
+    if (bytes > OVERTAKING_BYTES_MAX) {
+        if (self->first && self->first != conn) {
+            return false;
+        }
+        bool is_stalled = self->first && self->moved_us + QUEUE_STALL_US <= now_us;
+        wanted += is_stalled ? 0 : memory_fraction(self->memory, HEADROOM_DIVISOR, INT32_MAX);
+    }
+    return memory_admits(self->memory, 2 * held, wanted);
 }
 
 static bool grant_in_turn(intake_t *self, api_t *api, conn_t *conn, size_t bytes, uint64_t now_us)
@@ -226,11 +158,7 @@ static bool grant_in_turn(intake_t *self, api_t *api, conn_t *conn, size_t bytes
         id_map_put(&self->resumable, conn->id, conn);
         return false;
     }
-    bool is_stalled = self->first == conn && self->queue_due_us <= now_us;
-    if (is_stalled) {
-        handle_stall(self, now_us);
-    }
-    bool is_granted = has_space(self, conn, bytes) && fits_member(self, bytes, is_stalled, now_us);
+    bool is_granted = has_space(self, conn, bytes, now_us);
     if (is_granted) {
         add_grant(self, conn, bytes, now_us);
     } else if (share->granted_bytes == 0 && !share->is_queued) {
@@ -255,7 +183,8 @@ static bool grant_with_priority(intake_t *self, const api_t *api, conn_t *conn, 
             user_bytes += grant->bytes;
         }
     }
-    if (!unused || user_count == PRIORITY_GRANTS_PER_USER || user_bytes > COMPARED_BYTES_MAX ||
+    if (!unused || user_count == PRIORITY_GRANTS_PER_USER || user_bytes > PRIORITY_BYTES_PER_USER ||
+        !memory_admits(self->memory, user_bytes - bytes, 2 * bytes) ||
         !api_is_user_light(api, name, user_bytes)) {
         return false;
     }
@@ -279,6 +208,23 @@ bool intake_grant(intake_t *self, api_t *api, conn_t *conn, intake_request_t req
     return is_granted;
 }
 
+static bool can_ever_fit(const intake_t *self, size_t wanted)
+{
+    return wanted <= memory_fraction(self->memory, 2, SIZE_MAX);
+}
+
+api_error_t intake_refuse(intake_t *self, size_t wanted)
+{
+    metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+    return can_ever_fit(self, wanted) ? API_TOO_MANY_REQUESTS : API_REQUEST_EXCEEDS_MEMORY;
+}
+
+api_error_t intake_check_wait(intake_t *self, const conn_t *conn, size_t bytes, uint64_t now_us)
+{
+    bool is_late = self->first == conn && self->moved_us + QUEUE_TIMEOUT_US <= now_us;
+    return is_late || !can_ever_fit(self, 2 * bytes) ? intake_refuse(self, 2 * bytes) : API_NONE;
+}
+
 void intake_withdraw(intake_t *self, conn_t *conn)
 {
     leave_queue(self, conn);
@@ -292,12 +238,9 @@ void intake_release(intake_t *self, conn_t *conn, size_t bytes)
 {
     intake_share_t *share = &conn->intake;
     assert(bytes <= share->granted_bytes);
-    update_epoch(self, share);
-    size_t recent_bytes = bytes < share->recent_bytes ? bytes : share->recent_bytes;
     share->granted_bytes -= bytes;
-    share->recent_bytes -= recent_bytes;
     self->granted_bytes -= bytes;
-    self->recent_bytes -= recent_bytes;
+    tally_set(&self->reserved, self->granted_bytes, TALLY_STEP_BYTES);
     /* A connection's grants of the same size are interchangeable. */
     for (size_t i = 0; i < PRIORITY_GRANTS; i++) {
         if (self->priority[i].conn == conn && self->priority[i].bytes == bytes) {
@@ -308,9 +251,21 @@ void intake_release(intake_t *self, conn_t *conn, size_t bytes)
     wake_first(self);
 }
 
-uint64_t intake_deadline(const intake_t *self, const conn_t *conn)
+uint64_t intake_deadline(const intake_t *self)
 {
-    return self->first == conn ? self->queue_due_us : DEADLINE_NONE;
+    return self->first ? self->retry_us : DEADLINE_NONE;
+}
+
+void intake_turn(intake_t *self, uint64_t now_us)
+{
+    if (intake_deadline(self) <= now_us) {
+        self->retry_us = now_us + MEMORY_RETRY_US;
+        wake_first(self);
+    }
+    /* The request core adds to the same gauge. The difference wraps around for a decrease. */
+    size_t bytes = self->charged_bytes + self->granted_bytes;
+    metrics_add(self->metrics, METRIC_MEMORY_REQUESTS, (uint64_t)bytes - self->reported_bytes);
+    self->reported_bytes = bytes;
 }
 
 void intake_resume(intake_t *self, uint64_t connection)
@@ -334,27 +289,30 @@ size_t intake_exchange_bytes(const exchange_t *x)
     return exchange_body(x).len > INTAKE_SMALL_BYTES ? UNKNOWN_LENGTH_BYTES : 0;
 }
 
-/* ---- bytes that have arrived ---- */
-
-/* A connection that stays within its grants is never refused, whatever the others hold. */
-bool intake_charge(intake_t *self, conn_t *conn, size_t bytes)
+void intake_fail_exchange(exchange_t *x, api_error_t error)
 {
-    size_t own_bytes = conn->intake.charged_bytes + bytes;
-    if (own_bytes > conn->intake.granted_bytes + UNGRANTED_BYTES &&
-        !conn_may_hold(own_bytes, all_charged_bytes(self) + bytes, LIMIT_RECEIVING_BYTES)) {
-        return false;
-    }
-    self->arrived_bytes += bytes;
-    conn->intake.charged_bytes += bytes;
-    count_charged(self, self->charged_bytes + bytes);
-    return true;
+    exchange_fail(x, error == API_TOO_MANY_REQUESTS ? 503 : 413, api_error_text(error));
 }
 
-void intake_refund(intake_t *self, conn_t *conn, size_t bytes)
+/* ---- bytes without a grant ---- */
+
+/* A light connection is never refused here, because its bytes may be a keepalive or a health check. */
+bool intake_admits(intake_t *self, const conn_t *conn, size_t bytes)
 {
-    assert(bytes <= conn->intake.charged_bytes);
-    conn->intake.charged_bytes -= bytes;
-    count_charged(self, self->charged_bytes - bytes);
+    size_t held = conn->intake.charged_bytes;
+    if (held + bytes <= MEMORY_LIGHT_BYTES || memory_admits(self->memory, held, bytes)) {
+        return true;
+    }
+    (void)intake_refuse(self, bytes);
+    return false;
+}
+
+void intake_charge(intake_t *self, conn_t *conn, size_t *charged_p, size_t bytes)
+{
+    assert(*charged_p <= conn->intake.charged_bytes);
+    conn->intake.charged_bytes = conn->intake.charged_bytes - *charged_p + bytes;
+    self->charged_bytes = self->charged_bytes - *charged_p + bytes;
+    *charged_p = bytes;
 }
 
 size_t intake_charged_bytes(const intake_t *self)
@@ -367,18 +325,21 @@ void intake_note_call(conn_t *conn, method_t method)
     conn->intake.has_leases |= method == METHOD_LEASE_GRANT || method == METHOD_LEASE_KEEP_ALIVE;
 }
 
+/* Waiting requests may take only a small part of the free memory, because their grants need the rest. */
 bool intake_must_pause(const intake_t *self, const conn_t *conn)
 {
+    enum { ROOM_DIVISOR = 16 };
     const intake_share_t *share = &conn->intake;
-    return all_charged_bytes(self) > PAUSE_BYTES && (share->is_queued || share->awaits_resume) &&
-           share->granted_bytes == 0 && share->charged_bytes > INTAKE_SMALL_BYTES &&
-           !share->has_leases;
+    return (share->is_queued || share->awaits_resume) && share->granted_bytes == 0 &&
+           share->charged_bytes > INTAKE_SMALL_BYTES && !share->has_leases &&
+           (self->charged_bytes > WINDOW_BYTES ||
+            self->charged_bytes > memory_room(self->memory) / ROOM_DIVISOR);
 }
 
 /* What is read with the start of a large request stays in memory while that request waits. */
 size_t intake_read_bytes(const intake_t *self, const conn_t *conn)
 {
-    bool has_waiters = self->first || self->resumable.count > 0;
+    bool may_wait = self->first || self->resumable.count > 0 || conn_memory_is_tight(self->memory);
     bool has_grant = conn && conn->intake.granted_bytes > 0;
-    return has_waiters && !has_grant ? INTAKE_SMALL_BYTES : LIMIT_READ_BYTES;
+    return may_wait && !has_grant ? INTAKE_SMALL_BYTES : LIMIT_READ_BYTES;
 }

@@ -17,8 +17,6 @@ enum { INTAKE_SMALL_BYTES = 16384 }; /* one HTTP/2 frame */
 /* A connection's state, embedded in its conn_t. */
 typedef struct {
     size_t charged_bytes, granted_bytes;
-    size_t recent_bytes; /* of granted_bytes, those that were granted in `epoch` */
-    uint64_t epoch;
     struct conn *prev, *next; /* in the queue for a grant */
     bool is_queued;
     bool awaits_resume; /* from the request core */
@@ -32,29 +30,35 @@ typedef struct {
 } intake_request_t;
 
 intake_t *intake_new(struct calls *calls);
-/* Shares the budgets with the member's other gateways. */
-void intake_share_limits(intake_t *self, siblings_t *siblings);
-/* Tells the other gateways about the grants that have been released. Call it at the end of each turn: their requests
- * then count as queued writes, so there is no moment at which they do not count at all. */
-void intake_publish(intake_t *self);
+/* Without this call, memory is unlimited and intake_turn() must not be called. Borrows both arguments. */
+void intake_set_budget(intake_t *self, memory_budget_t *memory, metrics_t *metrics);
+/* Lets the queue ask for memory again. Call it in each turn, and no later than intake_deadline(). */
+void intake_turn(intake_t *self, uint64_t now_us);
+uint64_t intake_deadline(const intake_t *self);
 void intake_destroy(intake_t **self_p);
 
 /* Asks for a grant. A connection asks for one request at a time, until it succeeds or calls intake_withdraw(). */
 bool intake_grant(intake_t *self, api_t *api, struct conn *conn, intake_request_t request,
                   uint64_t now_us);
+/* For a request that got no grant. Returns API_NONE if it may wait, and otherwise the error with which it must fail. */
+api_error_t intake_check_wait(intake_t *self, const struct conn *conn, size_t bytes,
+                              uint64_t now_us);
+/* Counts the refusal of a request that needs `wanted` bytes of memory, and returns its error. */
+api_error_t intake_refuse(intake_t *self, size_t wanted);
 void intake_withdraw(intake_t *self, struct conn *conn);
 /* Returns a grant, when its request is complete or has failed. */
 void intake_release(intake_t *self, struct conn *conn, size_t bytes);
-/* When the connection should ask again even if it has not been marked dirty. */
-uint64_t intake_deadline(const intake_t *self, const struct conn *conn);
 /* For api_sink_t.resume. */
 void intake_resume(intake_t *self, uint64_t connection);
 /* Returns the size of the grant that an exchange needs now, or 0. */
 size_t intake_exchange_bytes(const exchange_t *x);
+/* Fails an exchange with an error of intake_refuse(). */
+void intake_fail_exchange(exchange_t *x, api_error_t error);
 
-/* Counts bytes that have arrived, with or without a grant. Returns false if their request must be refused. */
-bool intake_charge(intake_t *self, struct conn *conn, size_t bytes);
-void intake_refund(intake_t *self, struct conn *conn, size_t bytes);
+/* Returns true if the connection may keep `bytes` more without a grant. If not, their request must be refused. */
+bool intake_admits(intake_t *self, const struct conn *conn, size_t bytes);
+/* Sets *charged_p, the bytes that one request holds without a grant, and updates the totals. */
+void intake_charge(intake_t *self, struct conn *conn, size_t *charged_p, size_t bytes);
 size_t intake_charged_bytes(const intake_t *self);
 
 /* Call this at the start of each call. */

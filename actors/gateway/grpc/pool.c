@@ -48,6 +48,18 @@ pool_t *pool_new(void)
     return xcalloc(1, sizeof(pool_t));
 }
 
+void pool_trim(pool_t *self)
+{
+    for (int i = 0; i < CLASSES; i++) {
+        while (self->kept[i].first) {
+            block_t *block = self->kept[i].first;
+            self->kept[i].first = block->next;
+            free(block);
+        }
+        self->kept[i].count = 0;
+    }
+}
+
 void pool_destroy(pool_t **self_p)
 {
     pool_t *self = *self_p;
@@ -56,13 +68,7 @@ void pool_destroy(pool_t **self_p)
         return;
     }
     assert(self->in_use == 0);
-    for (int i = 0; i < CLASSES; i++) {
-        while (self->kept[i].first) {
-            block_t *block = self->kept[i].first;
-            self->kept[i].first = block->next;
-            free(block);
-        }
-    }
+    pool_trim(self);
     free(self);
 }
 

@@ -9,6 +9,8 @@ typedef struct pool pool_t;
 
 pool_t *pool_new(void);
 void pool_destroy(pool_t **self_p); /* when every block has been given back */
+/* Frees the blocks that are kept for reuse. */
+void pool_trim(pool_t *self);
 
 /* As malloc and its kin, without failure. Blocks belong to the pool they came from. */
 void *pool_alloc(pool_t *self, size_t size);

@@ -128,14 +128,13 @@ static void end_exchange(http1_conn_t *self)
     self->busy = false;
     self->body.due_us = self->now_us + LIMIT_REQUEST_US;
     exchange_close(&self->exchange);
-    http1_recharge(self);
     http1_update_grant(self);
 }
 
 static void go_on(http1_conn_t *self)
 {
+    self->exchange.is_memory_tight = conn_memory_is_tight(self->env->memory);
     self->has_called = exchange_run(&self->exchange, self->now_us) || self->has_called;
-    http1_recharge(self);
 }
 
 /* A connection that waits for its next request costs little, whatever the last one was. */
@@ -315,9 +314,7 @@ static uint64_t client_deadline(const http1_conn_t *self)
 static uint64_t http1_deadline(const conn_t *conn)
 {
     const http1_conn_t *self = const_self_of(conn);
-    uint64_t due_us =
-        earlier(client_deadline(self), intake_deadline(calls_intake(self->env->calls), conn));
-    return earlier(due_us, self->busy ? self->exchange.due_us : DEADLINE_NONE);
+    return earlier(client_deadline(self), self->busy ? self->exchange.due_us : DEADLINE_NONE);
 }
 
 /* What the exchange waits for is looked at with the next output. */
@@ -335,6 +332,13 @@ static void http1_timeout(conn_t *conn, uint64_t now_us)
     self->closing = true;
     self->is_sending = false;
     byte_queue_clear(&self->out); /* a client that has not taken it by now will not */
+}
+
+static size_t http1_trim(conn_t *conn)
+{
+    http1_conn_t *self = self_of(conn);
+    (void)conn_trim_queue(&self->in);
+    return conn_trim_queue(&self->out) + conn_trim_queue(&self->exchange.out);
 }
 
 static void http1_drain(conn_t *conn)
@@ -359,11 +363,10 @@ static void http1_destroy(conn_t **self_p)
     }
     self->busy = false;
     exchange_deinit(&self->exchange);
-    http1_recharge(self);
+    byte_queue_deinit(&self->in);
     http1_update_grant(self);
     calls_clear_dirty(self->env->calls, &self->conn);
     websocket_reader_deinit(&self->body.frames);
-    byte_queue_deinit(&self->in);
     byte_queue_deinit(&self->out);
     free(self);
 }
@@ -378,6 +381,7 @@ static const conn_ops_t http1_ops = {
     .is_idle = http1_is_idle,
     .deadline = http1_deadline,
     .timeout = http1_timeout,
+    .trim = http1_trim,
     .drain = http1_drain,
     .destroy = http1_destroy,
 };

@@ -68,9 +68,7 @@ void http1_read_body(http1_conn_t *self);
 void http1_fail(http1_conn_t *self, int status, const char *text);
 /* A part of the body for whoever wants it. */
 void http1_feed(http1_conn_t *self, slice_t piece);
-/* Gives back what the exchange holds no more. */
-void http1_recharge(http1_conn_t *self);
-/* Asks for or returns the grant of a large body. */
+/* Asks for or returns the grant of a large body, and charges what it does not cover. */
 void http1_update_grant(http1_conn_t *self);
 /* Closing while the client still sends would make it lose the answer: it may close first. */
 void http1_end_connection(http1_conn_t *self);

@@ -116,13 +116,21 @@ void http1_fail(http1_conn_t *self, int status, const char *text)
     }
 }
 
-/* Refunds the memory of body bytes that have been consumed. HTTP bodies share one budget with gRPC messages. */
-void http1_recharge(http1_conn_t *self)
+static void ask_for_grant(http1_conn_t *self, intake_t *intake, size_t bytes)
 {
-    size_t held = self->busy ? byte_queue_len(&self->exchange.body) : 0;
-    if (held < self->charged_bytes) {
-        intake_refund(calls_intake(self->env->calls), &self->conn, self->charged_bytes - held);
-        self->charged_bytes = held;
+    intake_request_t request = {bytes, exchange_token(&self->exchange), self->conn.common_name};
+    self->awaits_grant = !intake_grant(intake, self->env->api, &self->conn, request, self->now_us);
+    self->body.due_us = self->now_us + LIMIT_REQUEST_US;
+    if (!self->awaits_grant) {
+        self->granted_bytes = bytes;
+        exchange_reserve_body(&self->exchange);
+        return;
+    }
+    api_error_t error = intake_check_wait(intake, &self->conn, bytes, self->now_us);
+    if (error) {
+        self->keep_alive = false;
+        intake_fail_exchange(&self->exchange, error);
+        exchange_wake(&self->exchange);
     }
 }
 
@@ -131,14 +139,7 @@ void http1_update_grant(http1_conn_t *self)
     intake_t *intake = calls_intake(self->env->calls);
     size_t bytes = self->busy ? intake_exchange_bytes(&self->exchange) : 0;
     if (bytes > 0 && self->granted_bytes == 0) {
-        intake_request_t request = {bytes, exchange_token(&self->exchange), self->conn.common_name};
-        self->awaits_grant =
-            !intake_grant(intake, self->env->api, &self->conn, request, self->now_us);
-        self->granted_bytes = self->awaits_grant ? 0 : bytes;
-        self->body.due_us = self->now_us + LIMIT_REQUEST_US;
-        if (!self->awaits_grant) {
-            exchange_reserve_body(&self->exchange);
-        }
+        ask_for_grant(self, intake, bytes);
     } else if (bytes == 0 && self->granted_bytes > 0) {
         intake_release(intake, &self->conn, self->granted_bytes);
         self->granted_bytes = 0;
@@ -146,6 +147,9 @@ void http1_update_grant(http1_conn_t *self)
         intake_withdraw(intake, &self->conn);
         self->awaits_grant = false;
     }
+    size_t held = byte_queue_len(&self->exchange.body) + byte_queue_len(&self->in);
+    intake_charge(intake, &self->conn, &self->charged_bytes,
+                  held > self->granted_bytes ? held - self->granted_bytes : 0);
 }
 
 static void note_progress(http1_conn_t *self, size_t bytes)
@@ -157,16 +161,16 @@ static void note_progress(http1_conn_t *self, size_t bytes)
     }
 }
 
+/* The piece is in memory already. Only a body that has outgrown its grant can be refused. */
 void http1_feed(http1_conn_t *self, slice_t piece)
 {
     note_progress(self, piece.len);
     if (!self->busy || !exchange_wants_body(&self->exchange)) {
         self->body.ignored_bytes += piece.len;
-    } else if (intake_charge(calls_intake(self->env->calls), &self->conn, piece.len)) {
-        self->charged_bytes += piece.len;
+    } else if (intake_admits(calls_intake(self->env->calls), &self->conn, 0)) {
         exchange_feed(&self->exchange, piece);
     } else {
-        http1_fail(self, 503, "503 Service Unavailable");
+        http1_fail(self, 503, api_error_text(API_TOO_MANY_REQUESTS));
     }
 }
 

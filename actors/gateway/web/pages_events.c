@@ -25,8 +25,12 @@
 
 enum {
     PIECE_BYTES = 256 << 10, /* limit of one event, unless a single change is larger */
-    KEEPALIVE_US = 15000000, /* proxies close connections that are idle for 30 s */
-    RETRY_MS = 1000          /* plus jitter of up to the same amount, to spread reconnects */
+    TEXT_FACTOR =
+        8, /* memory per byte of a change: its text is larger, and passes through three buffers */
+    MEMORY_WAIT_US =
+        10 * MEMORY_RETRY_US, /* long, because thousands of streams may wait for the same change */
+    KEEPALIVE_US = 15000000,  /* proxies close connections that are idle for 30 s */
+    RETRY_MS = 1000           /* plus jitter of up to the same amount, to spread reconnects */
 };
 
 typedef enum { SEEK, SNAPSHOT, WATCH } event_stream_phase_t;
@@ -48,7 +52,8 @@ typedef struct {
     uint64_t number; /* the id of the last call, used as a source of jitter */
     /* The last id sent to the client, and the revision up to which nothing has changed since. */
     int64_t sent_revision, progress_revision;
-    uint64_t keepalive_us; /* when the next keepalive is due */
+    uint64_t keepalive_us;     /* when the next keepalive is due */
+    uint64_t waiting_since_us; /* for memory; 0 = it is not waiting */
 } event_stream_t;
 
 /* ---- the call's messages ---- */
@@ -203,6 +208,9 @@ static void flush_event(event_stream_t *self, bool has_all)
     buf_t text = {0};
     event_text_flush(&self->text, has_all, &text);
     self->sent_revision = has_all ? self->text.revision : self->sent_revision;
+    if (text.len > INTAKE_SMALL_BYTES) {
+        event_text_shrink(&self->text);
+    }
     write_text(self, &text);
 }
 
@@ -254,6 +262,31 @@ static void end_response(event_stream_t *self, const char *reason)
 
 /* ---- processing one message ---- */
 
+/* Takes the message's next field if there is capacity and memory for its text. Streams share a message, but each makes
+ * its own text. */
+static bool next_field(event_stream_t *self, wire_field_t *field)
+{
+    slice_t rest = self->rest;
+    uint64_t since_us = self->waiting_since_us;
+    self->waiting_since_us = 0;
+    if (exchange_capacity(self->exchange) == 0 || wire_next(&rest, field) != 0) {
+        return false;
+    }
+    if (!memory_admits(self->env->memory, 0, TEXT_FACTOR * (self->rest.len - rest.len))) {
+        self->waiting_since_us = since_us ? since_us : self->exchange->now_us;
+        return false;
+    }
+    self->rest = rest;
+    return true;
+}
+
+static bool is_piece_full(const event_stream_t *self)
+{
+    size_t bytes = self->text.changes.len;
+    return bytes > PIECE_BYTES ||
+           (bytes > MEMORY_LIGHT_BYTES / TEXT_FACTOR && conn_memory_is_tight(self->env->memory));
+}
+
 static void on_position(event_stream_t *self)
 {
     if (local_revision_read(message_of(self)) < self->next - 1) {
@@ -272,11 +305,11 @@ static void forward_page(event_stream_t *self)
         event_text_begin_snapshot(&self->text, self->text.reset, local_revision_read(page));
     }
     self->rest = self->rest.data ? self->rest : page;
-    while (exchange_capacity(self->exchange) > 0 && wire_next(&self->rest, &field) == 0) {
+    while (next_field(self, &field)) {
         if (field.number == PB_NATIVE_SNAPSHOT_RESPONSE_KVS) {
             event_text_key(&self->text, field.data);
         }
-        if (self->text.changes.len > PIECE_BYTES) {
+        if (is_piece_full(self)) {
             flush_event(self, false);
         }
     }
@@ -288,12 +321,12 @@ static void forward_page(event_stream_t *self)
 static void forward_events(event_stream_t *self)
 {
     wire_field_t field;
-    while (exchange_capacity(self->exchange) > 0 && wire_next(&self->rest, &field) == 0) {
+    while (next_field(self, &field)) {
         if (!event_text_change(&self->text, field.data)) {
             flush_event(self, true);
             (void)event_text_change(&self->text, field.data);
         }
-        if (self->text.changes.len > PIECE_BYTES) {
+        if (is_piece_full(self)) {
             flush_event(self, false);
         }
     }
@@ -365,6 +398,13 @@ static void forward_messages(event_stream_t *self)
         } else {
             on_watch(self);
         }
+        if (self->waiting_since_us) {
+            break;
+        }
+    }
+    if (self->waiting_since_us && self->waiting_since_us + LIMIT_STREAM_STALL_US <= x->now_us &&
+        !x->ended) {
+        end_response(self, api_error_text(intake_refuse(calls_intake(self->env->calls), 0)));
     }
 }
 
@@ -381,7 +421,7 @@ static void keep_alive(event_stream_t *self)
             request_progress(self);
         }
     }
-    exchange_set_timer(x, self->keepalive_us);
+    exchange_set_timer(x, self->waiting_since_us ? x->now_us + MEMORY_WAIT_US : self->keepalive_us);
 }
 
 /* Chooses the first phase from the client's position. */

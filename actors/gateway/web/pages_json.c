@@ -7,6 +7,7 @@
 #include "actors/gateway/web/json_methods.h"
 #include "actors/gateway/web/json_reply.h"
 #include "actors/gateway/web/pages.h"
+#include "base/tally.h"
 #include "base/utf8.h"
 #include "base/xalloc.h"
 #include "messages/json/json_message.h"
@@ -128,11 +129,6 @@ static bool begin_call(json_call_t *self)
     }
     self->has_begun = true;
     self->call = calls_open(self->env->calls, &self->conn, 0);
-    if (!self->call) {
-        end(self, api_error_code(API_TOO_MANY_REQUESTS),
-            slice_str(api_error_text(API_TOO_MANY_REQUESTS)));
-        return false;
-    }
     intake_note_call(self->conn.outer, self->method->method);
     slice_t has_leader = exchange_header(x, "grpc-metadata-hasleader");
     api_call_t info = {
@@ -189,22 +185,52 @@ static void forward_end(json_call_t *self)
     }
 }
 
+/* Returns the memory of the parser's tree for the first value in `text`, or 0 if that is too little to ask for. */
+static size_t tree_bytes(slice_t text)
+{
+    enum { TOKEN_BYTES = 96, FREE_TOKENS = 16384 }; /* the worst case is "{}," at 250 bytes */
+    json_scan_t scan = {0};
+    size_t tokens = 0;
+    while (text.len > FREE_TOKENS && json_next_token(&scan, text).len > 0 && scan.depth > 0) {
+        tokens++;
+    }
+    return tokens > FREE_TOKENS ? tokens * TOKEN_BYTES : 0;
+}
+
+/* Parses the next message, and ends the call if that fails. The tree is reserved, because other gateways parse too. */
+static json_read_t parse(json_call_t *self, slice_t *text, buf_t *wire)
+{
+    memory_budget_t *memory = self->env->memory;
+    size_t bytes = tree_bytes(*text);
+    if (bytes > 0 && !memory_admits(memory, 0, 2 * bytes)) {
+        api_error_t refusal = intake_refuse(calls_intake(self->env->calls), 2 * bytes);
+        end(self, GRPC_RESOURCE_EXHAUSTED, slice_str(api_error_text(refusal)));
+        return JSON_READ_REFUSED;
+    }
+    buf_t error = {0};
+    tally_t reserved = {.total = memory ? &memory->reserved : NULL};
+    tally_set(&reserved, bytes, 1);
+    json_read_t rc = json_read_message(text, self->method->request, wire, &error);
+    tally_set(&reserved, 0, 1);
+    if (rc == JSON_READ_MORE || rc == JSON_READ_REFUSED) {
+        end(self, GRPC_INVALID_ARGUMENT, buf_slice(&error));
+    }
+    buf_deinit(&error);
+    return rc;
+}
+
 /* Parses the call's only request message. An empty body is an empty message, and text after the message is ignored. */
 static void take_single(json_call_t *self)
 {
     exchange_t *x = self->exchange;
     slice_t text = exchange_body(x);
     buf_t wire = {0};
-    buf_t error = {0};
-    json_read_t rc = json_read_message(&text, self->method->request, &wire, &error);
-    if (rc == JSON_READ_MORE || rc == JSON_READ_REFUSED) {
-        end(self, GRPC_INVALID_ARGUMENT, buf_slice(&error));
-    } else {
+    json_read_t rc = parse(self, &text, &wire);
+    exchange_consume(x, exchange_body(x).len);
+    if (rc == JSON_READ || rc == JSON_READ_END) {
         forward_message(self, &wire);
         forward_end(self);
     }
-    exchange_consume(x, exchange_body(x).len);
-    buf_deinit(&error);
     buf_deinit(&wire);
 }
 
@@ -220,16 +246,12 @@ static void take_stream(json_call_t *self)
         }
         slice_t text = slice(body.data, self->scan.len);
         buf_t wire = {0};
-        buf_t error = {0};
-        rc = json_read_message(&text, self->method->request, &wire, &error);
+        rc = parse(self, &text, &wire);
         if (rc == JSON_READ) {
             exchange_consume(x, self->scan.len - text.len);
             self->scan = (json_scan_t){0};
             forward_message(self, &wire);
-        } else if (rc != JSON_READ_END) {
-            end(self, GRPC_INVALID_ARGUMENT, buf_slice(&error));
         }
-        buf_deinit(&error);
         buf_deinit(&wire);
     }
     if (rc == JSON_READ_END && x->has_whole_body && !x->ended) {

@@ -230,6 +230,8 @@ static void write_page(void *context, buf_t *out)
 static const http_pages_t pages = {.metrics_text = write_page};
 
 static bool awaits_promotion, has_extra_gateway; /* for the next fixture */
+static size_t next_memory_bytes;                 /* likewise; 0 = plenty */
+static memory_budget_t memory;
 
 static void add_extra_gateway(extra_gateway_t *extra, gateway_cfg_t cfg, runtime_cfg_t runtime)
 {
@@ -255,11 +257,14 @@ static int set_up_door(void **state, listener_kind_t door, bool has_tls, const h
     if (has_tls) {
         make_tls(f);
     }
+    memory = (memory_budget_t){.limit = next_memory_bytes ? next_memory_bytes : 1 << 30};
+    next_memory_bytes = 0;
     f->calls = calls_new();
     f->api.sink = calls_sink(f->calls);
     gateway_cfg_t cfg = {.env = {.api = &f->api,
                                  .calls = f->calls,
                                  .metrics = &f->metrics,
+                                 .memory = &memory,
                                  .max_message_bytes = 100000,
                                  .max_concurrent_streams = 100,
                                  .keepalive_min_us = 5000000},
@@ -881,4 +886,65 @@ TEST(large_transfers_take_turns_and_small_ones_do_not_wait)
 int main(void)
 {
     return test_run(NULL, end_sockets);
+}
+
+/* ---- memory ---- */
+
+/* This budget guarantees two connections. */
+static int set_up_little_memory(void **state)
+{
+    next_memory_bytes = 2 << 20;
+    return set_up_door(state, LISTENER_CLIENTS, false, &pages);
+}
+
+FIXTURE(set_up_little_memory, tear_down)
+
+static int send_request(const fixture_t *f, const char *text)
+{
+    int fd = connect_unix(f);
+    assert_int_equal(send(fd, text, strlen(text), 0), strlen(text));
+    return fd;
+}
+
+/* Waits until the gateway has closed the connection, and returns how many bytes it has sent before. */
+static size_t bytes_before_close(int fd)
+{
+    char text[4096];
+    size_t bytes = 0;
+    assert_int_equal(poll(&(struct pollfd){.fd = fd, .events = POLLRDHUP}, 1, PATIENCE_MS), 1);
+    for (ssize_t len = 0; (len = recv(fd, text, sizeof text, 0)) > 0;) {
+        bytes += (size_t)len;
+    }
+    close(fd);
+    return bytes;
+}
+
+TEST(a_full_member_refuses_new_clients_but_answers_probes)
+{
+    fixture_t *f = *state;
+    memory.allocated = (int64_t)memory.limit;
+    use(f, connect_unix(f));
+    assert_echo(f);
+    int second = send_request(f, "GET /livez HTTP/1.1\r\nHost: h\r\n\r\n");
+    assert_int_equal(poll(&(struct pollfd){.fd = second, .events = POLLIN}, 1, PATIENCE_MS), 1);
+    assert_int_equal(bytes_before_close(send_request(f, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")), 0);
+    assert_true(bytes_before_close(send_request(f, "GET /livez HTTP/1.1\r\nHost: h\r\n\r\n")) > 0);
+    close(second);
+}
+
+TEST(exhausted_memory_closes_only_the_connection_that_does_not_read)
+{
+    fixture_t *f = *state;
+    memory.allocated = (int64_t)memory.limit;
+    use(f, connect_unix(f));
+    assert_echo(f);
+    buf_t requests = {0};
+    for (int i = 0; i < 100; i++) {
+        buf_text(&requests, "GET /metrics HTTP/1.1\r\nHost: h\r\n\r\n");
+    }
+    char *text = buf_take_text(&requests);
+    bytes_before_close(send_request(f, text));
+    free(text);
+    assert_int_equal(metrics_get(&f->metrics, METRIC_MEMORY_REFUSALS), 1);
+    assert_echo(f);
 }

@@ -53,28 +53,6 @@ TEST(ids_find_their_stream_until_closed)
     assert_null(calls);
 }
 
-TEST(greedy_connections_leave_calls_for_a_modest_one)
-{
-    enum { GREEDY = 100 };
-    calls_t *calls = calls_new();
-    fake_conn_t conns[GREEDY + 1] = {0};
-    uint64_t last = 0;
-    for (int i = 0; i < GREEDY; i++) {
-        conn_t inner = {.outer = &conns[i].conn};
-        while (calls_open(calls, i == 0 ? &inner : &conns[i].conn, 0)) {
-        }
-    }
-    assert_int_equal(conns[0].conn.open_calls, LIMIT_CALLS / 4 * 3);
-    for (uint64_t call = 0; (call = calls_open(calls, &conns[GREEDY].conn, 0));) {
-        last = call;
-    }
-    assert_true(conns[GREEDY].conn.open_calls >= 30);
-    assert_true(calls_count(calls) <= LIMIT_CALLS);
-    calls_close(calls, last);
-    assert_int_not_equal(calls_open(calls, &conns[GREEDY].conn, 0), 0);
-    calls_destroy(&calls);
-}
-
 TEST(answers_go_to_their_connection_and_mark_it_dirty)
 {
     calls_t *calls = calls_new();
@@ -118,21 +96,6 @@ TEST(dirty_connections_keep_their_order_and_leave_from_anywhere)
     assert_ptr_equal(calls_take_dirty(calls), &conns[2].conn);
     assert_ptr_equal(calls_take_dirty(calls), &conns[0].conn);
     assert_null(calls_take_dirty(calls));
-    calls_destroy(&calls);
-}
-
-TEST(a_greedy_connection_leaves_receiving_bytes_for_a_modest_one)
-{
-    calls_t *calls = calls_new();
-    intake_t *intake = calls_intake(calls);
-    conn_t greedy = {0};
-    conn_t modest = {0};
-    while (intake_charge(intake, &greedy, 1 << 20)) {
-    }
-    assert_true(intake_charge(intake, &modest, LIMIT_REQUEST_BYTES));
-    assert_false(intake_charge(intake, &greedy, 1));
-    intake_refund(intake, &greedy, 4 << 20);
-    assert_true(intake_charge(intake, &greedy, 1));
     calls_destroy(&calls);
 }
 

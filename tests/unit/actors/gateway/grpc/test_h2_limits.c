@@ -384,41 +384,22 @@ TEST(streams_over_the_announced_number_end_the_connection)
     assert_int_equal(f->api.count, FIXTURE_MAX_STREAMS);
 }
 
-TEST(calls_over_the_gateway_s_limit_are_refused)
+TEST(half_messages_count_in_full_and_only_a_heavy_connection_is_refused)
 {
     fixture_t *f = *state;
-    uint64_t *calls = xcalloc(LIMIT_CALLS, sizeof *calls);
-    int count = 0;
-    while ((calls[count] = calls_open(f->env.calls, f->conn, 0))) {
-        count++;
+    peer_stream_t *stream = NULL;
+    f->memory.allocated = (int64_t)f->memory.limit;
+    for (int i = 0; i <= MEMORY_LIGHT_BYTES / INTAKE_SMALL_BYTES; i++) {
+        assert_false(stream && stream->closed);
+        stream = h2_peer_call(f->peer, "/etcdserverpb.KV/Put", false);
+        h2_peer_data(f->peer, stream, "\0\0\0\x40\0x", 6, false);
+        h2_peer_pump(f->peer);
     }
-    const peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.Watch/Watch", false);
-    h2_peer_pump(f->peer);
-    assert_true(stream->closed);
-    assert_int_equal(stream->error, NGHTTP2_REFUSED_STREAM); /* clients try again by themselves */
-    assert_int_equal(f->api.count, 0);
-    for (int i = 0; i < count; i++) {
-        calls_close(f->env.calls, calls[i]);
-    }
-    free(calls);
-}
-
-TEST(half_messages_share_a_budget)
-{
-    fixture_t *f = *state;
-    const size_t used = LIMIT_RECEIVING_BYTES / 4 * 3 - 10;
-    assert_true(intake_charge(calls_intake(f->env.calls), f->conn, used));
-    peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.KV/Put", false);
-    h2_peer_data(f->peer, stream,
-                 "\0\0\0\0\x64"
-                 "0123456789",
-                 15, false);
+    assert_status(stream, GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests");
+    stream = h2_peer_call(f->peer, "/etcdserverpb.Lease/LeaseKeepAlive", false);
+    h2_peer_data(f->peer, stream, "\0\0\0\0\2x", 6, false);
     h2_peer_pump(f->peer);
     assert_false(stream->closed);
-    h2_peer_data(f->peer, stream, "x", 1, false);
-    h2_peer_pump(f->peer);
-    assert_status(stream, GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests");
-    intake_refund(calls_intake(f->env.calls), f->conn, used);
 }
 
 /* ---- silence ---- */

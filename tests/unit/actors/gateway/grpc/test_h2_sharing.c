@@ -391,6 +391,19 @@ TEST(requests_wait_until_finished_responses_are_sent_in_full)
     assert_int_equal(f->env.api->backlogged, 0);
 }
 
+TEST(unread_responses_delay_requests_sooner_while_memory_is_short)
+{
+    fixture_t *f = *state;
+    leave_room(f, MIB);
+    range(f, MIB);
+    request_pair_t put = ask(f, PUT, ONE_KEY);
+    assert_int_equal(put.call->messages, 0);
+    leave_room(f, 64 * MIB);
+    assert_true(f->conn->ops->trim(f->conn) >= MIB);
+    pass_time(f, 0);
+    assert_int_equal(put.call->messages, 1);
+}
+
 TEST(a_client_that_does_not_read_is_not_read_for_long)
 {
     static const uint8_t message[LIMIT_OUTPUT_BYTES / 4];
@@ -584,6 +597,7 @@ TEST(connections_share_the_grants_and_wait_in_order)
     while (grant(f, &conns[0], MIB, 0)) {
     }
     assert_in_range(conns[0].intake.granted_bytes, 8 * MIB, 12 * MIB);
+    leave_room(f, 32 * MIB);
     while (grant(f, &conns[++count], MIB, 0)) {
     }
     conn_t *first = &conns[count], *second = first + 1, *small = first + 2;
@@ -595,10 +609,10 @@ TEST(connections_share_the_grants_and_wait_in_order)
     assert_true(grant(f, first, MIB, 0));
     assert_true(second->dirty);
 
-    /* Slow senders keep their grants, but do not stop the queue. */
-    uint64_t due_us = intake_deadline(intake, second);
-    assert_false(grant(f, second, MIB, due_us - 1));
-    assert_true(grant(f, second, MIB, due_us));
+    /* A queue that stands still may use the memory that it otherwise leaves free. */
+    leave_room(f, 2 * MIB);
+    assert_false(grant(f, second, MIB, 0));
+    assert_true(grant(f, second, MIB, SECOND_US));
     while (calls_take_dirty(f->env.calls)) {
     }
 }
@@ -626,6 +640,7 @@ TEST(every_response_arrives_whatever_the_windows_and_budgets)
                 step(f);
             }
             size_t victim = prng_below(&prng, 4 * CALLS);
+            f->conn->ops->trim(f->conn);
             if (victim <= i && !requests[victim].stream->closed) {
                 nghttp2_submit_rst_stream(f->peer->session, 0, requests[victim].stream->id,
                                           NGHTTP2_CANCEL);
@@ -660,14 +675,16 @@ TEST(every_request_arrives_whenever_back_pressure_comes_and_goes)
             h2_peer_message(f->peer, streams[i], value, len, is_unary);
             send_input(f);
             peer_stream_t *victim = streams[prng_below(&prng, i + 1)];
-            switch (prng_below(&prng, 6)) {
+            switch (prng_below(&prng, 7)) {
             case 0: f->api.busy_connection = f->conn->id; break;
             case 1: resume(f); break;
             case 2: nghttp2_submit_rst_stream(f->peer->session, 0, victim->id, NGHTTP2_CANCEL); break;
             case 3: pass_time(f, SECOND_US / 2); break;
+            case 4: leave_room(f, (10 + prng_below(&prng, 10)) * MIB); break;
             default: step(f); break;
             }
         }
+        leave_room(f, 100 * MIB);
         resume(f);
         settle(f);
         for (size_t i = 0; i < CALLS; i++) {

@@ -7,7 +7,6 @@
 enum { MIB = 1 << 20, SECOND_US = 1000000, OTHERS = 200 };
 
 static conn_t others[OTHERS];
-static size_t others_charged_bytes;
 
 static intake_t *intake(const fixture_t *f)
 {
@@ -26,40 +25,14 @@ static int set_up_others(void **state)
     for (size_t i = 0; i < OTHERS; i++) {
         others[i] = (conn_t){.id = 100 + i};
     }
-    others_charged_bytes = 0;
     return 0;
 }
 
-static int tear_down_others(void **state)
-{
-    intake_refund(intake(*state), &(conn_t){.intake.charged_bytes = others_charged_bytes}, others_charged_bytes);
-    return tear_down(state);
-}
-
-FIXTURE(set_up_others, tear_down_others)
+FIXTURE(set_up_others, tear_down)
 
 static bool grant(fixture_t *f, conn_t *conn, size_t bytes, uint64_t now_us)
 {
     return intake_grant(intake(f), &f->api, conn, (intake_request_t){.bytes = bytes}, now_us);
-}
-
-/* Returns the first of the other connections that has to wait. */
-static conn_t *use_up_grants(fixture_t *f)
-{
-    conn_t *conn = others;
-    while (grant(f, conn, MIB, 0)) {
-        conn++;
-    }
-    return conn;
-}
-
-/* As if many other connections had each sent the start of a large request. */
-static void receive_from_others(fixture_t *f, size_t bytes)
-{
-    for (size_t i = 0; i < bytes / INTAKE_SMALL_BYTES; i++) {
-        bool is_charged = intake_charge(intake(f), &(conn_t){0}, INTAKE_SMALL_BYTES);
-        others_charged_bytes += is_charged ? INTAKE_SMALL_BYTES : 0;
-    }
 }
 
 static peer_stream_t *put(fixture_t *f)
@@ -87,6 +60,7 @@ TEST(a_user_does_not_wait_for_the_many_connections_of_another)
     static uint8_t body[BODY_BYTES];
     fixture_t *f = *state;
     const intake_request_t flood = {.bytes = MIB, .token = slice_str("root")};
+    leave_room(f, 48 * MIB);
     size_t granted = 0;
     for (size_t i = 0; i < OTHERS; i++) {
         granted += intake_grant(intake(f), &f->api, &others[i], flood, f->peer->now_us);
@@ -107,52 +81,165 @@ TEST(a_user_does_not_wait_for_the_many_connections_of_another)
     assert_false(put(f)->closed); /* without a user */
 }
 
-/* ---- slow senders ---- */
-
-TEST(slow_senders_delay_the_queue_only_once)
-{
-    fixture_t *f = *state;
-    conn_t *fast = use_up_grants(f);
-    uint64_t due_us = intake_deadline(intake(f), fast);
-    for (int i = 0; i < 100; i++) {
-        assert_true(grant(f, fast, MIB, due_us));
-        intake_release(intake(f), fast, MIB);
-    }
-}
-
-TEST(senders_that_share_a_busy_member_are_not_slow)
-{
-    fixture_t *f = *state;
-    conn_t *next = use_up_grants(f);
-    receive_from_others(f, 4 * MIB);
-    assert_false(grant(f, next, MIB, intake_deadline(intake(f), next)));
-}
+/* ---- waiting for memory ---- */
 
 TEST(stalled_senders_get_bounded_grants_and_leave_space_for_smaller_requests)
 {
     fixture_t *f = *state;
     size_t count = 0;
+    leave_room(f, 100 * MIB);
     for (uint64_t i = 0; i < OTHERS - 1; i++) {
         count += grant(f, &others[count], MIB, i * SECOND_US);
     }
-    assert_in_range(count, 100, LIMIT_RECEIVING_BYTES / 2 / MIB);
+    assert_in_range(count, 90, 100);
+    assert_int_equal(f->memory.reserved, count * MIB);
     assert_true(grant(f, &others[OTHERS - 1], 100000, OTHERS * SECOND_US));
 }
 
-/* ---- too many received bytes ---- */
+TEST(a_large_request_waits_until_another_thread_has_freed_memory)
+{
+    fixture_t *f = *state;
+    leave_room(f, MIB);
+    peer_stream_t *stream = put(f);
+    intake_turn(intake(f), f->peer->now_us);
+    assert_false(stream->closed);
+    calls_clear_dirty(f->env.calls, f->conn);
+    leave_room(f, 64 * MIB);
+    assert_int_equal(intake_deadline(intake(f)), f->peer->now_us + MEMORY_RETRY_US);
+    intake_turn(intake(f), intake_deadline(intake(f)));
+    assert_true(f->conn->dirty);
+    h2_peer_pump(f->peer);
+    assert_status(stream, GRPC_OK, "");
+    assert_int_equal(intake_deadline(intake(f)), DEADLINE_NONE);
+    assert_int_equal(f->memory.reserved, 0);
+}
+
+TEST(a_request_fails_if_waiting_does_not_help)
+{
+    fixture_t *f = *state;
+    leave_room(f, MIB);
+    peer_stream_t *stream = put(f);
+    f->peer->now_us += 2 * LIMIT_REQUEST_US;
+    h2_peer_pump(f->peer);
+    assert_status(stream, GRPC_RESOURCE_EXHAUSTED, api_error_text(API_TOO_MANY_REQUESTS));
+    f->memory = (memory_budget_t){.limit = 2 * MIB};
+    assert_status(put(f), GRPC_RESOURCE_EXHAUSTED, api_error_text(API_REQUEST_EXCEEDS_MEMORY));
+    assert_int_equal(metrics_get(&f->metrics, METRIC_MEMORY_REFUSALS), 2);
+}
 
 TEST(a_request_with_a_grant_is_not_refused_because_of_other_connections)
 {
+    static const uint8_t value[MIB];
     fixture_t *f = *state;
-    receive_from_others(f, LIMIT_RECEIVING_BYTES);
-    assert_status(put(f), GRPC_OK, "");
+    peer_stream_t *stream = h2_peer_call(f->peer, "/etcdserverpb.KV/Put", false);
+    h2_peer_data(f->peer, stream, "\0\0\x10\0\0x", 6, false);
+    h2_peer_pump(f->peer);
+    f->memory.allocated = (int64_t)f->memory.limit;
+    h2_peer_data(f->peer, stream, value, MIB - 1, true);
+    h2_peer_pump(f->peer);
+    assert_status(stream, GRPC_OK, "");
 }
+
+static peer_stream_t *send_compressed(fixture_t *f, const char *path)
+{
+    static const uint8_t value[MIB];
+    const char *pairs[] = {":method", "POST", ":scheme", "http", ":authority", "localhost", ":path", path,
+                           "content-type", "application/grpc", "grpc-encoding", "gzip", NULL};
+    buf_t frame = {0};
+    buf_append(&frame, value, GRPC_PREFIX_BYTES);
+    assert_true(gzip_text(&frame, slice(value, MIB)));
+    grpc_prefix_write(frame.data, (uint32_t)frame.len - GRPC_PREFIX_BYTES);
+    frame.data[0] = 1;
+    peer_stream_t *stream = h2_peer_headers(f->peer, pairs, false);
+    h2_peer_data(f->peer, stream, frame.data, frame.len, true);
+    h2_peer_pump(f->peer);
+    buf_deinit(&frame);
+    return stream;
+}
+
+TEST(a_compressed_request_needs_memory_for_its_content)
+{
+    fixture_t *f = *state;
+    leave_room(f, MIB);
+    peer_stream_t *unary = send_compressed(f, "/etcdserverpb.KV/Put");
+    assert_status(send_compressed(f, "/etcdserverpb.Watch/Watch"), GRPC_RESOURCE_EXHAUSTED,
+                  api_error_text(API_TOO_MANY_REQUESTS));
+    assert_int_equal(f->api.calls[0].messages, 0);
+    leave_room(f, 64 * MIB);
+    h2_peer_pump(f->peer);
+    assert_status(unary, GRPC_OK, "");
+    assert_int_equal(bytes_len(f->api.calls[0].last), MIB);
+}
+
+static peer_stream_t *post_values(fixture_t *f, size_t count)
+{
+    const char *pairs[] = {":method", "POST", ":scheme", "http", ":authority", "localhost",
+                           ":path", "/v3/kv/put", NULL};
+    buf_t body = {0};
+    buf_text(&body, "{\"ignored\":[{}");
+    for (size_t i = 1; i < count; i++) {
+        buf_text(&body, ",{}");
+    }
+    buf_text(&body, "]}");
+    peer_stream_t *stream = h2_peer_headers(f->peer, pairs, false);
+    h2_peer_data(f->peer, stream, body.data, body.len, true);
+    h2_peer_pump(f->peer);
+    buf_deinit(&body);
+    return stream;
+}
+
+TEST(a_json_request_needs_memory_for_its_body_and_its_values)
+{
+    fixture_t *f = *state;
+    leave_room(f, 24 * MIB);
+    assert_string_equal(post_values(f, 100000)->http_status, "429");
+    assert_string_equal(post_values(f, 10000)->http_status, "200");
+    assert_int_equal(f->memory.reserved, 0);
+    leave_room(f, MIB);
+    peer_stream_t *waiting = post_values(f, 100000);
+    f->peer->now_us += 2 * LIMIT_REQUEST_US;
+    h2_peer_pump(f->peer);
+    assert_string_equal(waiting->http_status, "503");
+}
+
+TEST(an_http1_request_that_waits_in_vain_gets_a_response)
+{
+    fixture_t *f = *state;
+    conn_t *conn = http1_conn_new(&f->env, ((h2_conn_t *)f->conn)->site, 0);
+    leave_room(f, MIB);
+    conn->ops->input(conn, slice_str("POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: 999999\r\n\r\n"), 0);
+    assert_false(conn->ops->want_input(conn));
+    conn->ops->output(conn, 2 * LIMIT_REQUEST_US);
+    assert_true(conn->dirty);
+    assert_true(slice_starts_with(conn->ops->output(conn, 2 * LIMIT_REQUEST_US), slice_str("HTTP/1.1 503")));
+    assert_int_equal(intake_deadline(intake(f)), DEADLINE_NONE);
+    conn->ops->destroy(&conn);
+}
+
+TEST(an_idle_connection_returns_its_buffer_and_its_streams)
+{
+    fixture_t *f = *state;
+    const h2_conn_t *conn = (const h2_conn_t *)f->conn;
+    h2_peer_call(f->peer, "/etcdserverpb.Watch/Watch", false);
+    for (int round = 0; round < 2; round++) {
+        for (int i = 0; i < 100; i++) {
+            h2_peer_message(f->peer, h2_peer_call(f->peer, "/etcdserverpb.KV/Range", false), "x", 1, true);
+        }
+        assert_status(put(f), GRPC_OK, "");
+        assert_true(conn->chunk_count > 1);
+        assert_int_equal(f->conn->ops->trim(f->conn), 0);
+        assert_int_equal(conn->chunk_count, 1);
+        assert_null(conn->out.buf.data);
+    }
+}
+
+/* ---- too many received bytes ---- */
 
 static void wait_in_full_intake(fixture_t *f)
 {
     f->api.busy_connection = f->conn->id;
     put(f);
-    receive_from_others(f, 64 * MIB);
+    leave_room(f, MIB);
     receive_output(f);
 }
 
@@ -220,111 +307,4 @@ TEST(one_output_encodes_only_a_few_of_many_json_responses)
     for (size_t i = 0; i < COUNT; i++) {
         assert_true(f->peer->streams[i].closed && f->peer->streams[i].body.len > VALUE_BYTES);
     }
-}
-
-/* ---- several gateways ---- */
-
-typedef struct {
-    siblings_t siblings;
-    calls_t *calls[2];
-    api_t api;
-} two_gateways_t;
-
-static int set_up_two(void **state)
-{
-    two_gateways_t *two = *state = xcalloc(1, sizeof *two);
-    for (unsigned i = 0; i < 2; i++) {
-        two->calls[i] = calls_new();
-        calls_share_limits(two->calls[i], &two->siblings, i);
-    }
-    for (size_t i = 0; i < OTHERS; i++) {
-        others[i] = (conn_t){.id = 100 + i};
-    }
-    return 0;
-}
-
-static int tear_down_two(void **state)
-{
-    two_gateways_t *two = *state;
-    calls_destroy(&two->calls[0]);
-    calls_destroy(&two->calls[1]);
-    free(two);
-    return 0;
-}
-
-FIXTURE(set_up_two, tear_down_two)
-
-TEST(bytes_that_one_gateway_has_received_count_at_the_others)
-{
-    two_gateways_t *two = *state;
-    const size_t most = LIMIT_RECEIVING_BYTES / 4 * 3;
-    assert_true(intake_charge(calls_intake(two->calls[0]), &others[0], most));
-    assert_false(intake_charge(calls_intake(two->calls[1]), &others[1], 8 * MIB));
-    intake_refund(calls_intake(two->calls[0]), &others[0], most);
-    assert_true(intake_charge(calls_intake(two->calls[1]), &others[1], 8 * MIB));
-}
-
-/* Asks for a grant every `interval_us`, for one connection after another. Returns how many it got, up to `most`. */
-static size_t take_grants(two_gateways_t *two, size_t gateway, size_t most, uint64_t interval_us)
-{
-    intake_t *own = calls_intake(two->calls[gateway]);
-    conn_t *conns = &others[gateway * OTHERS / 2];
-    const intake_request_t request = {.bytes = 2 * MIB};
-    size_t count = 0;
-    for (uint64_t i = 0; i < OTHERS / 2 && count < most; i++) {
-        count += intake_grant(own, &two->api, &conns[count], request, i * interval_us);
-    }
-    return count;
-}
-
-TEST(gateways_that_receive_large_requests_divide_the_grants)
-{
-    assert_int_equal(take_grants(*state, 0, 1, 0), 1);
-    assert_in_range(take_grants(*state, 1, OTHERS, 0), 6, 8); /* 16 MiB */
-}
-
-TEST(a_huge_request_waits_for_one_at_another_gateway_but_not_forever)
-{
-    two_gateways_t *two = *state;
-    const intake_request_t huge = {.bytes = 30 * MIB};
-    intake_t *second = calls_intake(two->calls[1]);
-    assert_true(intake_grant(calls_intake(two->calls[0]), &two->api, &others[0], huge, 0));
-    assert_false(intake_grant(second, &two->api, &others[1], huge, 0));
-    assert_true(intake_grant(second, &two->api, &others[1], huge, intake_deadline(second, &others[1])));
-    assert_false(intake_grant(second, &two->api, &others[2], huge, SECOND_US));
-    assert_false(intake_grant(second, &two->api, &others[2], huge, 2 * SECOND_US));
-    assert_true(intake_grant(second, &two->api, &others[2], huge, 3 * SECOND_US));
-}
-
-TEST(a_released_grant_counts_at_the_other_gateways_until_the_turn_ends)
-{
-    two_gateways_t *two = *state;
-    const intake_request_t huge = {.bytes = 30 * MIB};
-    intake_t *first = calls_intake(two->calls[0]);
-    intake_t *second = calls_intake(two->calls[1]);
-    assert_true(intake_grant(first, &two->api, &others[0], huge, 0));
-    intake_release(first, &others[0], huge.bytes);
-    assert_false(intake_grant(second, &two->api, &others[1], huge, 0));
-    intake_publish(first);
-    assert_true(intake_grant(second, &two->api, &others[1], huge, 0));
-}
-
-TEST(the_grants_of_stalled_senders_are_bounded_for_the_member)
-{
-    size_t count = take_grants(*state, 0, OTHERS, SECOND_US);
-    count += take_grants(*state, 1, OTHERS, SECOND_US);
-    assert_in_range(2 * count, 100, LIMIT_RECEIVING_BYTES / 2 / MIB + 16);
-}
-
-TEST(calls_that_are_open_at_one_gateway_count_at_the_others)
-{
-    two_gateways_t *two = *state;
-    size_t counts[2] = {0};
-    for (size_t i = 0; i < 2; i++) {
-        while (calls_open(two->calls[i], &others[i], 1)) {
-            counts[i]++;
-        }
-    }
-    assert_in_range(counts[0] + counts[1], LIMIT_CALLS / 2, LIMIT_CALLS);
-    assert_true(counts[1] > 0);
 }

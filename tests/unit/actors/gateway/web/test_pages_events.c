@@ -451,3 +451,31 @@ TEST(wrong_requests_are_explained)
         end(rig);
     }
 }
+
+TEST(a_large_change_waits_for_the_memory_of_its_text_but_not_forever)
+{
+    static const uint8_t value[100000];
+    for (int is_freed = 0; is_freed <= 1; is_freed++) {
+        memory_budget_t memory = {.limit = 256 << 20, .allocated = 160 << 20};
+        rig_t *rig = begin("/v3/events?prefix=&rev=now HTTP/1.0");
+        rig->env.memory = &memory;
+        intake_set_budget(calls_intake(rig->env.calls), &memory, &rig->metrics);
+        say(rig, 10, CREATED, 1);
+        expect(rig, ":\nid: 10\n\n");
+        buf_t message = {0};
+        put_header(&message, 11);
+        put_event(&message, slice_str("k"), slice(value, sizeof value), 11);
+        answer(rig, METHOD_WATCH, &message);
+        expect(rig, "");
+        assert_true(rig->conn->ops->deadline(rig->conn) < rig->now_us + SECOND);
+        rig->now_us += LIMIT_STREAM_STALL_US;
+        if (is_freed) {
+            memory.allocated = 0;
+            collect(rig);
+            assert_true(rig->text.len > sizeof value);
+        } else {
+            expect(rig, ": etcdserver: too many requests\n\n");
+        }
+        end(rig);
+    }
+}
