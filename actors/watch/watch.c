@@ -19,8 +19,10 @@
 
 #include "actors/watch/watch_event.h"
 #include "actors/watch/watch_private.h"
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/watch_memory.h"
 
 enum {
     OUT_BYTES_MAX = 16 << 20, /* answers collected in one turn before watchers fall back */
@@ -31,9 +33,10 @@ watch_t *watch_new(const watch_cfg_t *cfg, metrics_t *metrics)
 {
     watch_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    if (cfg->response_bytes_max == 0) {
-        self->cfg.response_bytes_max = LIMIT_RESPONSE_BYTES_MAX;
-    }
+    /* A larger response and its copy might never fit beside the caches. */
+    self->cfg.response_bytes_max = memory_fraction(
+        cfg->memory, 8,
+        cfg->response_bytes_max ? cfg->response_bytes_max : LIMIT_RESPONSE_BYTES_MAX);
     self->metrics = metrics;
     self->future_min = INT64_MAX;
     for (unsigned i = 0; i < GATEWAYS_MAX; i++) {
@@ -117,33 +120,45 @@ static void hand_out(watch_t *self, outbox_t *out)
     }
 }
 
-/* What one stream may have unsent: less when many share the total, so that no number of clients that
- * never read makes the memory grow beyond it; never so little that progress takes forever. */
-uint64_t watch_stream_share(const watch_t *self)
+static size_t excess(size_t bytes, size_t held)
 {
-    size_t streams = self->set.streams.count;
-    uint64_t share = self->cfg.total_bytes_max / (streams ? streams : 1);
-    share = share > LIMIT_STREAM_BYTES_MIN ? share : LIMIT_STREAM_BYTES_MIN;
-    return share < self->cfg.stream_bytes_max ? share : self->cfg.stream_bytes_max;
+    return bytes > held ? bytes - held : 0;
+}
+
+/* One write reaches any number of streams, so all of them count as one client of memory_admits, which wants each
+ * response and its copy. Stalled streams may use that up. A stream that has sent everything then still gets a part of
+ * the free memory, and every stream gets an equal share of half of the zone for light clients. */
+size_t watch_stream_allowance(const watch_t *self, const watcher_stream_t *stream)
+{
+    const memory_budget_t *memory = self->cfg.memory;
+    size_t room = memory_room(memory);
+    if (stream->is_own) { /* subscribers and DNS must not wait for stalled watchers */
+        return excess(room / 2 + memory_fraction(memory, 64, SIZE_MAX / 4), stream->outstanding);
+    }
+    size_t heavy = excess(room / 2, self->set.outstanding);
+    if (stream->outstanding == 0 && heavy < room / 16) {
+        heavy = room / 16;
+    }
+    if (heavy >= MEMORY_LIGHT_BYTES || memory_is_exhausted(memory)) {
+        return heavy;
+    }
+    size_t share = memory_fraction(memory, 16 * self->set.streams.count, MEMORY_LIGHT_BYTES);
+    size_t light = excess(share, stream->outstanding);
+    return light > heavy ? light : heavy;
 }
 
 bool watch_stream_has_capacity(const watch_t *self, const watcher_t *watcher)
 {
     const watcher_stream_t *stream = watcher->stream;
-    return stream->outstanding < watch_stream_share(self) &&
+    return stream->outstanding < self->cfg.stream_bytes_max &&
            (!stream->fragmenting || stream->fragmenting == watcher);
-}
-
-bool watch_has_spare_memory(const watch_t *self)
-{
-    return self->set.outstanding < self->cfg.total_bytes_max;
 }
 
 static bool can_take(const watch_t *self, const watcher_t *watcher, size_t bytes)
 {
     return watch_gateway_has_capacity(self, gateway_number(watcher->stream->gateway)) &&
            watch_stream_has_capacity(self, watcher) &&
-           (watch_has_spare_memory(self) || bytes <= watch_stream_share(self));
+           bytes <= watch_stream_allowance(self, watcher->stream);
 }
 
 watch_item_t *watch_deliver(watch_t *self, watcher_t *watcher, const bytes_t *events, size_t count,
@@ -157,6 +172,8 @@ watch_item_t *watch_deliver(watch_t *self, watcher_t *watcher, const bytes_t *ev
         out->last = events;
     }
     watcher_set_give(&self->set, watcher->stream, bytes_len(events), count);
+    watch_memory_reserve(self->cfg.memory, bytes_len(events));
+    watcher->wanted = 0;
     metrics_add(self->metrics, METRIC_EVENTS, count);
     watcher->sent_since_tick = true;
     return item;
@@ -270,7 +287,8 @@ static void on_events(watch_t *self, const msg_events_t *events)
     assert(events->revision >= self->position);
     self->position = events->revision;
     self->compacted = events->compacted;
-    watch_group_t *touched = watch_events_match(&self->set.index, events);
+    size_t bytes_max = memory_fraction(self->cfg.memory, 32, LIMIT_WATCH_SPAN_BYTES);
+    watch_group_t *touched = watch_events_match(&self->set.index, events, bytes_max);
     while (touched) {
         watch_group_t *group = touched;
         touched = group->touched;
@@ -312,15 +330,8 @@ static void on_create(watch_t *self, actor_id_t gateway, msg_watch_create_t *cre
     assert(!watcher_set_find(&self->set, gateway, create->stream,
                              create->watch_id)); /* api keeps ids apart */
     self->quiet_spans = 0;
-    /* The gateways limit each client. This bounds their reserves for light clients too. */
-    bool full = self->set.watchers.count >= 2 * (size_t)LIMIT_WATCHERS;
     watcher_t *watcher = watcher_set_add(&self->set, gateway, create);
     watch_queue_item(self, watcher, WATCH_ITEM_CREATED, self->position);
-    if (full) {
-        watch_queue_item(self, watcher, WATCH_ITEM_CANCELED, self->position);
-        watcher_set_remove(&self->set, watcher);
-        return;
-    }
     if (watcher->flags & WATCH_NOTIFY && !watcher->stream->notify_us) {
         watcher_set_schedule(&self->set, watcher->stream,
                              self->now_us + self->cfg.progress_notify_us);
@@ -375,7 +386,7 @@ static void on_consumed(watch_t *self, actor_id_t gateway, const msg_watch_strea
         return;
     }
     watcher_set_taken(&self->set, stream, consumed->bytes);
-    if (stream->outstanding > watch_stream_share(self) / 2) {
+    if (stream->outstanding > self->cfg.stream_bytes_max / 2) {
         return; /* not worth a slice yet */
     }
     watcher_set_unblock(&self->set, stream);
@@ -475,7 +486,8 @@ static void notify(watch_t *self)
 static void end_of_burst(watch_t *self, outbox_t *out)
 {
     hand_out(self, out);
-    size_t slow = 0;
+    watch_history_retry(self);
+    size_t slow = self->set.waiting.count;
     for (unsigned i = 0; i < self->gateway_count; i++) {
         if (watch_history_has_work(self, i)) {
             watch_history_step(self, i, out);
@@ -489,6 +501,7 @@ static void end_of_burst(watch_t *self, outbox_t *out)
     metrics_set(self->metrics, METRIC_WATCH_STREAMS, self->set.streams.count);
     metrics_set(self->metrics, METRIC_WATCHERS_SLOW, slow);
     metrics_set(self->metrics, METRIC_EVENTS_PENDING, self->set.pending);
+    metrics_set(self->metrics, METRIC_MEMORY_WATCHES, self->set.bytes + self->set.outstanding);
 }
 
 static void watch_step(void *context, const step_in_t *in, outbox_t *out)
@@ -531,7 +544,8 @@ static uint64_t watch_deadline(const void *context)
         has_work = has_work || watch_history_has_work(self, i);
     }
     const watcher_stream_t *stream = self->set.notify_first;
-    return has_work ? 0 : stream ? stream->notify_us : DEADLINE_NONE;
+    uint64_t retry_us = self->set.waiting.count ? self->retry_us : DEADLINE_NONE;
+    return has_work ? 0 : earlier(retry_us, stream ? stream->notify_us : DEADLINE_NONE);
 }
 
 const core_ops_t watch_ops = {

@@ -1,7 +1,6 @@
 #include "actors/watch/watch_event.h"
 
 #include "messages/field_numbers.h"
-#include "messages/limits.h"
 #include "messages/native_event.h"
 
 static size_t record_size(slice_t record)
@@ -63,7 +62,7 @@ bool watch_event_is_filtered(unsigned flags, bool is_delete)
 typedef struct {
     const event_t *event;
     bool lacks_previous;
-    size_t bytes;                /* encoded for all groups */
+    size_t bytes, bytes_max;     /* encoded for all groups */
     watch_group_t *first, *last; /* groups with something to deliver */
 } span_t;
 
@@ -96,8 +95,8 @@ static void on_match(void *context, watch_group_t *group)
     }
     group->pending_last = event->revision;
     group->pending_count++;
-    group->is_incomplete |= (span->lacks_previous && group->flags & WATCH_PREV_KV) ||
-                            span->bytes > LIMIT_WATCH_SPAN_BYTES;
+    group->is_incomplete |=
+        (span->lacks_previous && group->flags & WATCH_PREV_KV) || span->bytes > span->bytes_max;
     if (group->is_incomplete) {
         return;
     }
@@ -112,9 +111,10 @@ static void on_match(void *context, watch_group_t *group)
     span->bytes += group->pending.len - before;
 }
 
-watch_group_t *watch_events_match(watch_index_t *index, const msg_events_t *events)
+watch_group_t *watch_events_match(watch_index_t *index, const msg_events_t *events,
+                                  size_t bytes_max)
 {
-    span_t span = {.lacks_previous = events->lacks_previous};
+    span_t span = {.lacks_previous = events->lacks_previous, .bytes_max = bytes_max};
     for (size_t i = 0; i < events->count; i++) {
         span.event = &events->items[i];
         watch_index_match(index, span.event->key, on_match, &span);

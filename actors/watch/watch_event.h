@@ -20,5 +20,6 @@ void watch_event_encode_history(buf_t *out, const mvcc_event_t *event, unsigned 
 /* Do these flags (WATCH_...) leave it out? */
 bool watch_event_is_filtered(unsigned flags, bool is_delete);
 /* Encodes a span's events into the `pending` of each group that gets some. Returns those groups, linked by
- * `touched` in the order of their last events. */
-watch_group_t *watch_events_match(watch_index_t *index, const msg_events_t *events);
+ * `touched` in the order of their last events. Once `bytes_max` are encoded, further groups become incomplete. */
+watch_group_t *watch_events_match(watch_index_t *index, const msg_events_t *events,
+                                  size_t bytes_max);

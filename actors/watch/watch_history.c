@@ -13,6 +13,11 @@
 enum { STOP = 1 };                  /* a callback's result: leave this event for later */
 enum { EVENT_FRAMING_BYTES = 512 }; /* upper bound for field headers and event details */
 
+static size_t smaller(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
 static size_t size_of(const mvcc_event_t *event)
 {
     return event->kv.len + event->prev_kv.len + EVENT_FRAMING_BYTES;
@@ -46,6 +51,11 @@ static void cancel(watch_t *self, watcher_t *watcher, watch_item_type_t reason, 
     watcher_set_remove(&self->set, watcher);
 }
 
+static bool has_memory(const watch_t *self, const watcher_t *watcher)
+{
+    return watch_stream_allowance(self, watcher->stream) > watcher->wanted;
+}
+
 /* Returns false after taking a watcher off its list because it cannot be served now. */
 static bool can_serve(watch_t *self, watcher_t *watcher, int64_t compacted)
 {
@@ -57,6 +67,11 @@ static bool can_serve(watch_t *self, watcher_t *watcher, int64_t compacted)
         watcher_set_move(&self->set, watcher, WATCHER_BLOCKED);
         return false;
     }
+    if (!has_memory(self, watcher)) { /* a stream with unsent events resumes on CONSUMED */
+        watcher_set_move(&self->set, watcher,
+                         watcher->stream->outstanding ? WATCHER_BLOCKED : WATCHER_WAITING);
+        return false;
+    }
     return true;
 }
 
@@ -64,6 +79,7 @@ static bool can_serve(watch_t *self, watcher_t *watcher, int64_t compacted)
 
 typedef struct {
     history_batch_t response;
+    size_t allowance;              /* of its stream when the slice began */
     int64_t revision;              /* of its last event */
     size_t whole_len, whole_count; /* size of the events before that revision */
     int64_t whole_revision;        /* revision of the last of those events */
@@ -73,10 +89,10 @@ typedef struct {
 typedef struct {
     catchup_slot_t slots[LIMIT_CATCHUP_WATCHERS];
     size_t count, stopped_count;
-    watch_index_t index;      /* of these watchers */
-    size_t watcher_bytes_max; /* of one response */
-    size_t bytes;             /* encoded so far, including what was discarded */
-    int64_t last_revision;    /* of the last event that was encoded */
+    watch_index_t index;   /* of these watchers */
+    size_t bytes_max;      /* of all responses */
+    size_t bytes;          /* encoded so far, including what was discarded */
+    int64_t last_revision; /* of the last event that was encoded */
     /* The current change, and the watchers that match it. */
     int64_t revision;
     bool is_delete, needs_previous;
@@ -117,8 +133,8 @@ static mvcc_selection_t select_change(void *context, int64_t revision, slice_t k
 static bool fits(const slice_work_t *work, const catchup_slot_t *slot, size_t size)
 {
     size_t len = slot->response.events.len + size;
-    return len <= LIMIT_STREAM_BYTES_MIN ||
-           (len <= work->watcher_bytes_max && work->bytes + size <= LIMIT_CATCHUP_BYTES_MAX);
+    return len <= slot->allowance &&
+           (len <= LIMIT_STREAM_BYTES_MIN || work->bytes + size <= work->bytes_max);
 }
 
 static void add_event(slice_work_t *work, catchup_slot_t *slot, const mvcc_event_t *event)
@@ -171,7 +187,10 @@ static int64_t choose(watch_t *self, unsigned gateway, slice_work_t *work, int64
                 xgrow(group->watchers, &group->capacity, group->count + 1, sizeof(watcher_t *));
             group->watchers[group->count++] = watcher;
             watcher->slice_slot = work->count;
-            work->slots[work->count++] = (catchup_slot_t){.response.watcher = watcher};
+            work->slots[work->count++] =
+                (catchup_slot_t){.response.watcher = watcher,
+                                 .allowance = smaller(watch_stream_allowance(self, watcher->stream),
+                                                      self->cfg.response_bytes_max)};
             from = watcher->next < from ? watcher->next : from;
         }
     }
@@ -191,6 +210,11 @@ static int64_t header_revision(const watch_t *self, const catchup_slot_t *slot, 
 static void finish_slot(watch_t *self, catchup_slot_t *slot, int64_t next)
 {
     watcher_t *watcher = slot->response.watcher;
+    if (slot->response.events.len > watch_stream_allowance(self, watcher->stream)) {
+        watcher_set_move(&self->set, watcher,
+                         WATCHER_LARGE); /* the slots before it took the memory */
+        return;
+    }
     if (slot->response.count) {
         deliver(self, &slot->response, header_revision(self, slot, next));
     }
@@ -205,10 +229,8 @@ static void finish_slot(watch_t *self, catchup_slot_t *slot, int64_t next)
 static int serve_slice(watch_t *self, unsigned gateway, const kv_reader_t *reader,
                        const mvcc_head_t *head)
 {
-    slice_work_t work = {.watcher_bytes_max = self->cfg.response_bytes_max};
-    if (!watch_has_spare_memory(self) && watch_stream_share(self) < work.watcher_bytes_max) {
-        work.watcher_bytes_max = watch_stream_share(self);
-    }
+    slice_work_t work = {.bytes_max =
+                             memory_fraction(self->cfg.memory, 64, LIMIT_CATCHUP_BYTES_MAX)};
     mvcc_place_t place = {.revision = choose(self, gateway, &work, head->compacted)};
     int rc = 0;
     if (work.count) {
@@ -229,7 +251,8 @@ static int serve_slice(watch_t *self, unsigned gateway, const kv_reader_t *reade
 
 typedef struct {
     history_batch_t response;
-    size_t bytes_max;
+    size_t bytes_max, allowance;
+    size_t bytes; /* of the response; beyond the allowance, it is only measured */
 } large_work_t;
 
 /* A single event always fits: it cannot be split, and a request bounds its size. */
@@ -240,11 +263,16 @@ static int on_large_event(void *context, const mvcc_event_t *event)
     if (watch_event_is_filtered(response->watcher->flags, event->is_delete)) {
         return 0;
     }
-    if (response->count && response->events.len + size_of(event) > work->bytes_max) {
+    if (response->count && work->bytes + size_of(event) > work->bytes_max) {
         return STOP;
     }
+    size_t before = response->events.len;
     watch_event_encode_history(&response->events, event, response->watcher->flags);
     response->count++;
+    work->bytes += response->events.len - before;
+    if (work->bytes > work->allowance) {
+        buf_clear(&response->events);
+    }
     return 0;
 }
 
@@ -276,21 +304,25 @@ static int serve_large(watch_t *self, watcher_t *watcher, const kv_reader_t *rea
                        const mvcc_head_t *head)
 {
     bool in_fragments = watcher->flags & WATCH_IN_FRAGMENTS;
-    large_work_t work = {.response.watcher = watcher,
-                         .bytes_max =
-                             in_fragments ? LIMIT_CATCHUP_BYTES : self->cfg.response_bytes_max};
+    size_t allowance = watch_stream_allowance(self, watcher->stream);
+    size_t bytes_max =
+        in_fragments ? smaller(allowance, LIMIT_CATCHUP_BYTES) : self->cfg.response_bytes_max;
+    large_work_t work = {
+        .response.watcher = watcher, .bytes_max = bytes_max, .allowance = allowance};
     mvcc_interval_t keys = {.key = bytes_slice(watcher->key),
                             .range_end = bytes_slice(watcher->range_end)};
     mvcc_place_t place = {.revision = watcher->next, .sub = watcher->next_sub};
     int rc = mvcc_events_from(reader, head, &place, watcher->next, &keys,
                               watcher->flags & WATCH_PREV_KV, SIZE_MAX, on_large_event, &work);
-    if (rc == 0) {
-        deliver_rest(self, &work.response);
-    } else if (rc == STOP && in_fragments) {
-        deliver_fragment(self, &work.response, place.sub);
-    } else if (rc == STOP) {
+    if (rc == STOP && !in_fragments) {
         self->too_large = watcher->next;
         cancel(self, watcher, WATCH_ITEM_TOO_LARGE, watcher->next);
+    } else if (work.bytes > allowance) {
+        watcher->wanted = work.bytes; /* can_serve makes it wait */
+    } else if (rc == STOP) {
+        deliver_fragment(self, &work.response, place.sub);
+    } else if (rc == 0) {
+        deliver_rest(self, &work.response);
     }
     buf_deinit(&work.response.events);
     return rc < 0 ? rc : 0;
@@ -298,15 +330,23 @@ static int serve_large(watch_t *self, watcher_t *watcher, const kv_reader_t *rea
 
 /* ---- one step ---- */
 
-static watcher_t *next_large(const watch_t *self, unsigned gateway)
+void watch_history_retry(watch_t *self)
 {
-    return watch_has_spare_memory(self) ? self->set.large[gateway].first : NULL;
+    if (self->now_us < self->retry_us) {
+        return;
+    }
+    self->retry_us = self->now_us + MEMORY_RETRY_US;
+    for (size_t i = smaller(self->set.waiting.count, LIMIT_CATCHUP_WATCHERS); i > 0; i--) {
+        watcher_t *watcher = self->set.waiting.first;
+        bool resumes = watcher->next < self->compacted || has_memory(self, watcher);
+        watcher_set_move(&self->set, watcher, resumes ? WATCHER_LARGE : WATCHER_WAITING);
+    }
 }
 
 bool watch_history_has_work(const watch_t *self, unsigned gateway)
 {
     return self->store && watch_gateway_has_capacity(self, gateway) &&
-           (self->set.ready[gateway].count || next_large(self, gateway));
+           (self->set.ready[gateway].count || self->set.large[gateway].first);
 }
 
 void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
@@ -316,7 +356,7 @@ void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
     const kv_reader_t *reader = kv_snapshot_reader(snapshot);
     mvcc_head_t head;
     int rc = mvcc_head(reader, &head);
-    watcher_t *large = next_large(self, gateway);
+    watcher_t *large = self->set.large[gateway].first;
     if (rc == 0 && large && can_serve(self, large, head.compacted)) {
         rc = serve_large(self, large, reader, &head);
     }

@@ -31,6 +31,7 @@ struct watch {
     gateway_output_t out[GATEWAYS_MAX];
     unsigned gateway_count;              /* as of the last step */
     uint64_t now_us;                     /* of the current step */
+    uint64_t retry_us;                   /* when waiting watchers ask for memory again */
     int64_t too_large, too_large_logged; /* the last revision that has cancelled a watcher */
 };
 
@@ -44,14 +45,14 @@ watch_item_t *watch_deliver(watch_t *self, watcher_t *watcher, const bytes_t *ev
                             int64_t revision);
 /* Returns whether the gateway can accept more events in this step. */
 bool watch_gateway_has_capacity(const watch_t *self, unsigned gateway);
-/* Returns the number of unsent bytes that each stream is entitled to. */
-uint64_t watch_stream_share(const watch_t *self);
+/* Returns how many bytes of events the memory budget allows in the stream's next response. */
+size_t watch_stream_allowance(const watch_t *self, const watcher_stream_t *stream);
 /* Returns whether the watcher's stream can accept events for it now. */
 bool watch_stream_has_capacity(const watch_t *self, const watcher_t *watcher);
-/* Returns whether there is enough spare memory to build a message that is larger than a stream's share. */
-bool watch_has_spare_memory(const watch_t *self);
 
 /* ---- watch_history.c ---- */
 bool watch_history_has_work(const watch_t *self, unsigned gateway);
+/* Resumes the watchers whose next response fits into memory again. */
+void watch_history_retry(watch_t *self);
 /* Reads one bounded slice of history for the gateway's lagging watchers. */
 void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out);

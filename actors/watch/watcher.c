@@ -4,16 +4,20 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/watch_memory.h"
 
 static const sm_state_t phases[] = {
     [WATCHER_NEW] = {"new", SM_TO(WATCHER_SYNCED) | SM_TO(WATCHER_READY) | SM_TO(WATCHER_FUTURE)},
     [WATCHER_SYNCED] = {"synced", SM_TO(WATCHER_READY)},
     [WATCHER_READY] = {"ready", SM_TO(WATCHER_SYNCED) | SM_TO(WATCHER_BLOCKED) |
-                                    SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE)},
+                                    SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE) |
+                                    SM_TO(WATCHER_WAITING)},
     [WATCHER_LARGE] = {"large", SM_TO(WATCHER_SYNCED) | SM_TO(WATCHER_BLOCKED) |
-                                    SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE)},
+                                    SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE) |
+                                    SM_TO(WATCHER_WAITING)},
     [WATCHER_BLOCKED] = {"blocked", SM_TO(WATCHER_READY) | SM_TO(WATCHER_LARGE)},
     [WATCHER_FUTURE] = {"future", SM_TO(WATCHER_READY)},
+    [WATCHER_WAITING] = {"waiting", SM_TO(WATCHER_WAITING) | SM_TO(WATCHER_LARGE)},
 };
 
 static uint64_t hash_stream(actor_id_t gateway, uint64_t id)
@@ -70,12 +74,13 @@ static watcher_stream_t *need_stream(watcher_set_t *self, actor_id_t gateway, ui
 watcher_t *watcher_set_add(watcher_set_t *self, actor_id_t gateway, msg_watch_create_t *create)
 {
     watcher_stream_t *stream = need_stream(self, gateway, create->stream);
+    stream->is_own = create->flags & WATCH_OWN_STREAM;
     watcher_t *watcher = xcalloc(1, sizeof *watcher);
     watcher->stream = stream;
     watcher->id = create->watch_id;
     watcher->key = bytes_take(&create->key);
     watcher->range_end = bytes_take(&create->range_end);
-    watcher->flags = create->flags;
+    watcher->flags = create->flags & ~(unsigned)WATCH_OWN_STREAM;
     watcher->start = create->start_revision;
     sm_init(&watcher->phase, phases, WATCHER_NEW);
     watcher->stream_next = stream->watchers;
@@ -84,6 +89,7 @@ watcher_t *watcher_set_add(watcher_set_t *self, actor_id_t gateway, msg_watch_cr
     }
     stream->watchers = watcher;
     self->previous_count += (watcher->flags & WATCH_PREV_KV) != 0;
+    self->bytes += WATCH_COST_BYTES + bytes_len(watcher->key) + bytes_len(watcher->range_end);
     table_add(&self->watchers, hash_watcher(gateway, stream->id, watcher->id), watcher);
     return watcher;
 }
@@ -143,15 +149,20 @@ static void leave_ready(ready_list_t *list, watcher_t *watcher)
 
 static ready_list_t *ready_of(watcher_set_t *self, const watcher_t *watcher)
 {
-    ready_list_t *lists = watcher->phase.state == WATCHER_LARGE ? self->large : self->ready;
-    return &lists[gateway_number(watcher->stream->gateway)];
+    unsigned gateway = gateway_number(watcher->stream->gateway);
+    switch (watcher->phase.state) {
+    case WATCHER_READY: return &self->ready[gateway];
+    case WATCHER_LARGE: return &self->large[gateway];
+    case WATCHER_WAITING: return &self->waiting;
+    default: return NULL;
+    }
 }
 
 static void leave_phase(watcher_set_t *self, watcher_t *watcher)
 {
     if (watcher->phase.state == WATCHER_SYNCED) {
         leave_group(self, watcher);
-    } else if (watcher->phase.state == WATCHER_READY || watcher->phase.state == WATCHER_LARGE) {
+    } else if (ready_of(self, watcher)) {
         leave_ready(ready_of(self, watcher), watcher);
     }
 }
@@ -162,7 +173,7 @@ void watcher_set_move(watcher_set_t *self, watcher_t *watcher, unsigned phase)
     sm_move(&watcher->phase, phase);
     if (phase == WATCHER_SYNCED) {
         join_group(self, watcher);
-    } else if (phase == WATCHER_READY || phase == WATCHER_LARGE) {
+    } else if (ready_of(self, watcher)) {
         join_ready(ready_of(self, watcher), watcher);
     }
 }
@@ -239,6 +250,7 @@ void watcher_set_remove(watcher_set_t *self, watcher_t *watcher)
         watcher->stream_next->stream_prev = watcher->stream_prev;
     }
     self->previous_count -= (watcher->flags & WATCH_PREV_KV) != 0;
+    self->bytes -= WATCH_COST_BYTES + bytes_len(watcher->key) + bytes_len(watcher->range_end);
     if (stream->fragmenting == watcher) {
         stream->fragmenting = NULL;
         watcher_set_unblock(self, stream);

@@ -7,6 +7,7 @@
  *
  *   ready --a revision does not fit into a slice--> large --delivered--> ready or synced
  *   large --stream full--> blocked --CONSUMED--> large (between fragments) or ready
+ *   ready or large --no memory, and nothing unsent on the stream--> waiting --memory is free--> large
  */
 #pragma once
 
@@ -14,7 +15,15 @@
 #include "actors/watch/watch_index.h"
 #include "messages/msg.h"
 
-enum { WATCHER_NEW, WATCHER_SYNCED, WATCHER_READY, WATCHER_LARGE, WATCHER_BLOCKED, WATCHER_FUTURE };
+enum {
+    WATCHER_NEW,
+    WATCHER_SYNCED,
+    WATCHER_READY,
+    WATCHER_LARGE,
+    WATCHER_BLOCKED,
+    WATCHER_FUTURE,
+    WATCHER_WAITING
+};
 
 typedef struct watcher_stream watcher_stream_t;
 
@@ -26,6 +35,7 @@ struct watcher {
     int64_t start;    /* the requested start revision; 0 = from now */
     int64_t next;     /* first revision not delivered; unused while synced (position + 1) */
     int64_t next_sub; /* between fragments: the first change of that revision not delivered */
+    size_t wanted;    /* bytes of its next response, if memory did not allow it; otherwise 0 */
     sm_t phase;
     watch_group_t *group; /* while synced */
     size_t group_slot;
@@ -38,6 +48,7 @@ struct watcher {
 struct watcher_stream {
     uint64_t id;
     actor_id_t gateway;
+    bool is_own;          /* WATCH_OWN_STREAM */
     uint64_t outstanding; /* bytes handed to the gateway and not yet written to the client */
     uint64_t pending;     /* events in them; clients take bytes, so about that many */
     watcher_t *watchers;
@@ -59,6 +70,8 @@ typedef struct {
     watch_index_t index;
     ready_list_t ready[GATEWAYS_MAX];
     ready_list_t large[GATEWAYS_MAX];
+    ready_list_t waiting;
+    size_t bytes;                                 /* what the watchers themselves cost */
     watcher_stream_t *notify_first, *notify_last; /* streams with a timer, by due time */
     uint64_t outstanding, pending;                /* of all streams */
     size_t previous_count;                        /* watchers with WATCH_PREV_KV */

@@ -70,6 +70,12 @@ int zmtp_read_frame(slice_t in, size_t body_max, zmtp_frame_t *frame)
     return 0;
 }
 
+size_t zmtp_long_frame_size(slice_t in)
+{
+    enum { HEAD = ZMTP_HEAD_BYTES_MAX };
+    return in.len >= HEAD && in.data[0] & ZMTP_LONG ? HEAD + read_be(in.data + 1, HEAD - 1) : 0;
+}
+
 void zmtp_write_head(buf_t *out, uint8_t flags, size_t body)
 {
     bool is_long = body > UINT8_MAX;

@@ -32,6 +32,9 @@ typedef struct {
 /* The first frame. 0, ZMTP_PARTIAL or ZMTP_MALFORMED: a body above `body_max`, or flags that no version has. */
 int zmtp_read_frame(slice_t in, size_t body_max, zmtp_frame_t *frame)
     __attribute__((warn_unused_result));
+/* Returns the size, with its head, of a long frame for which zmtp_read_frame has returned ZMTP_PARTIAL. Returns 0 if
+ * the frame is short or its head is incomplete. */
+size_t zmtp_long_frame_size(slice_t in);
 /* Only ZMTP_MORE and ZMTP_COMMAND are the caller's to choose. */
 void zmtp_write_frame(buf_t *out, uint8_t flags, slice_t body);
 /* Only its head: the body is sent from elsewhere. */

@@ -1,5 +1,9 @@
 #include "net/zmtp/zmtp_server.h"
 
+#include "base/xalloc.h"
+
+enum { SMALL_BYTES = 8 << 10 }; /* of input, which never waits for memory */
+
 /* ---- lists ---- */
 
 static void link_init(zmtp_link_t *link)
@@ -36,6 +40,76 @@ static zmtp_client_t *of_clock(zmtp_link_t *link)
     return (zmtp_client_t *)((char *)link - offsetof(zmtp_client_t, clock));
 }
 
+/* ---- memory for incomplete frames ---- */
+
+static void forget_frame(zmtp_server_t *self, zmtp_client_t *client)
+{
+    self->admitted_bytes -= link_is_unlinked(&client->waiter) ? client->expected : 0;
+    link_remove(&client->waiter);
+    client->expected = 0;
+}
+
+/* All unprocessed input counts as one client, which may take half of the free memory. An admitted frame is allocated at
+ * once, so that it can always be completed. A light one does not wait behind others. */
+static bool try_admit(zmtp_server_t *self, zmtp_client_t *client, bool is_first)
+{
+    const memory_budget_t *memory = self->cfg.memory;
+    size_t held = self->admitted_bytes + (self->cfg.queued_bytes ? *self->cfg.queued_bytes : 0);
+    bool is_light =
+        client->expected <= MEMORY_LIGHT_BYTES + SMALL_BYTES &&
+        (memory_room(memory) > 0 || self->admitted_bytes < memory_fraction(memory, 32, SIZE_MAX));
+    if (is_light ? memory_is_exhausted(memory)
+                 : !is_first || !memory_admits(memory, held / 2, 2 * client->expected)) {
+        return false;
+    }
+    if (client->input.capacity < client->expected) {
+        client->input.data = xrealloc(client->input.data, client->expected);
+        client->input.capacity = client->expected;
+    }
+    self->admitted_bytes += client->expected;
+    return true;
+}
+
+/* `size` is that of the incomplete frame, which begins at `offset` of the client's input. */
+static void expect_frame(zmtp_server_t *self, zmtp_client_t *client, size_t offset, size_t size)
+{
+    bool is_first = link_is_unlinked(&self->waiters);
+    client->expected = offset + size;
+    if (!try_admit(self, client, is_first)) {
+        self->advanced_us = is_first ? client->received_us : self->advanced_us;
+        link_append(&self->waiters, &client->waiter);
+    }
+}
+
+zmtp_client_t *zmtp_server_admit(zmtp_server_t *self, uint64_t now_us)
+{
+    self->retry_us = now_us + MEMORY_RETRY_US;
+    if (link_is_unlinked(&self->waiters)) {
+        return NULL;
+    }
+    zmtp_client_t *client =
+        (zmtp_client_t *)((char *)self->waiters.next - offsetof(zmtp_client_t, waiter));
+    if (!try_admit(self, client, true)) {
+        return NULL;
+    }
+    link_remove(&client->waiter);
+    client->received_us = now_us;
+    self->advanced_us = now_us;
+    return client;
+}
+
+/* Reading past a large frame would double its buffer. While frames wait, short reads keep further waiters small. */
+size_t zmtp_server_read_limit(const zmtp_server_t *self, const zmtp_client_t *client)
+{
+    if (link_is_unlinked(&self->waiters) && client->expected <= 2 * MEMORY_LIGHT_BYTES) {
+        return SIZE_MAX;
+    }
+    if (!link_is_unlinked(&client->waiter)) {
+        return 0;
+    }
+    return client->expected ? client->expected - client->input.len : SMALL_BYTES;
+}
+
 /* ---- lifecycle ---- */
 
 void zmtp_server_init(zmtp_server_t *self, const zmtp_server_cfg_t *cfg, const zmtp_ops_t *ops,
@@ -44,6 +118,7 @@ void zmtp_server_init(zmtp_server_t *self, const zmtp_server_cfg_t *cfg, const z
     *self = (zmtp_server_t){.cfg = *cfg, .ops = ops, .context = context};
     link_init(&self->dirty);
     link_init(&self->clock);
+    link_init(&self->waiters);
 }
 
 void zmtp_server_wake(zmtp_server_t *self, zmtp_client_t *client)
@@ -68,6 +143,7 @@ zmtp_client_t *zmtp_server_add(zmtp_server_t *self, void *connection, uint64_t n
     client->received_us = now_us;
     link_init(&client->dirty);
     link_init(&client->clock);
+    link_init(&client->waiter);
     schedule_check(self, client, now_us);
     buf_append(&client->own, zmtp_greeting().data, ZMTP_VERSION_BYTES);
     zmtp_server_wake(self, client);
@@ -81,7 +157,7 @@ void zmtp_server_remove(zmtp_server_t *self, zmtp_client_t **client_p)
     *client_p = NULL;
     link_remove(&client->dirty);
     link_remove(&client->clock);
-    self->input_bytes -= client->input.len;
+    forget_frame(self, client);
     buf_deinit(&client->input);
     buf_deinit(&client->own);
     self->count--;
@@ -240,19 +316,25 @@ zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice
                                uint64_t now_us)
 {
     buf_t *kept = &client->input;
-    size_t before = kept->len;
     zmtp_rest_t rest = {0};
     client->received_us = now_us;
-    if (before > 0) {
+    if (kept->len > 0) {
         buf_append(kept, bytes.data, bytes.len);
         bytes = buf_slice(kept);
     }
+    if (kept->len < client->expected) {
+        return ZMTP_OK;
+    }
+    forget_frame(self, client);
     zmtp_state_t state = take(self, client, bytes, &rest);
+    bool has_frame = state == ZMTP_OK && client->phase > ZMTP_GREETING;
+    slice_t partial = has_frame ? rest.parts[rest.count - 1] : slice(NULL, 0);
+    size_t size = zmtp_long_frame_size(partial);
     keep(kept, &rest);
-    self->input_bytes += kept->len - before;
-    bool exceeds_limit = self->input_bytes > self->cfg.input_max && kept->len > before &&
-                         kept->len > self->cfg.input_max / self->count;
-    return exceeds_limit ? ZMTP_BROKEN : state;
+    if (size > SMALL_BYTES) {
+        expect_frame(self, client, kept->len - partial.len, size);
+    }
+    return state;
 }
 
 /* A client with much unsent output gets no PONG. That output will show it that the connection is alive. */
@@ -318,9 +400,17 @@ void zmtp_server_writable(zmtp_server_t *self, zmtp_client_t *client)
 
 /* ---- time ---- */
 
-/* A client times out if it has not finished its handshake, or has been silent for the TTL of its own PINGs. */
-static bool has_timed_out(const zmtp_client_t *client, uint64_t now_us)
+/* A client times out if it has not finished its handshake, or has been silent for the TTL of its own PINGs. While
+ * frames wait for memory, it also times out if it stalls within an admitted frame. */
+static bool has_timed_out(const zmtp_server_t *self, const zmtp_client_t *client, uint64_t now_us)
 {
+    if (!link_is_unlinked(&client->waiter)) {
+        return now_us >= self->advanced_us + ZMTP_MEMORY_WAIT_US;
+    }
+    if (client->expected && !client->is_paused && !link_is_unlinked(&self->waiters) &&
+        now_us - client->received_us >= self->cfg.handshake_us) {
+        return true;
+    }
     return client->phase != ZMTP_ACTIVE ||
            (client->ttl_us && !client->is_paused && now_us - client->received_us >= client->ttl_us);
 }
@@ -338,11 +428,11 @@ static void discount_stall(zmtp_client_t *client, uint64_t now_us)
 
 zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us)
 {
-    while (zmtp_server_deadline(self) <= now_us) {
+    while (!link_is_unlinked(&self->clock) && of_clock(self->clock.next)->due_us <= now_us) {
         zmtp_client_t *client = of_clock(self->clock.next);
         discount_stall(client, now_us);
         schedule_check(self, client, now_us);
-        if (has_timed_out(client, now_us)) {
+        if (has_timed_out(self, client, now_us)) {
             return client;
         }
     }
@@ -351,5 +441,8 @@ zmtp_client_t *zmtp_server_expire(zmtp_server_t *self, uint64_t now_us)
 
 uint64_t zmtp_server_deadline(const zmtp_server_t *self)
 {
+    if (!link_is_unlinked(&self->waiters)) {
+        return self->retry_us;
+    }
     return link_is_unlinked(&self->clock) ? UINT64_MAX : of_clock(self->clock.next)->due_us;
 }

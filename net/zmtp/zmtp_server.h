@@ -12,10 +12,14 @@
  *     output is pending           zmtp_server_next, zmtp_server_output, zmtp_server_sent
  *     the socket is writable      zmtp_server_writable
  *     the connection ends         zmtp_server_remove
- *     zmtp_server_deadline        zmtp_server_expire until it returns NULL */
+ *     zmtp_server_deadline        zmtp_server_expire and zmtp_server_admit until they return NULL */
 #pragma once
 
+#include "base/memory_budget.h"
 #include "net/zmtp/zmtp.h"
+
+/* A request or response that gets no memory for this long fails, because its own client may be holding that memory. */
+enum { ZMTP_MEMORY_WAIT_US = 30 * 1000 * 1000 };
 
 /* A node of a circular doubly linked list. An unlinked node points to itself. */
 typedef struct zmtp_link zmtp_link_t;
@@ -29,12 +33,15 @@ typedef enum { ZMTP_VERSION, ZMTP_GREETING, ZMTP_NAME, ZMTP_HANDSHAKE, ZMTP_ACTI
 typedef struct {
     void *connection; /* the shell's handle */
     zmtp_phase_t phase;
-    uint8_t minor;     /* minor version of ZMTP 3; 0 for ZMTP 2.0 */
-    bool is_blocked;   /* waiting for the socket to become writable */
-    bool is_paused;    /* the shell is not reading from it, so its silence is no timeout */
-    zmtp_link_t dirty; /* in the list of clients with output */
-    zmtp_link_t clock; /* in the list ordered by `due_us` */
-    uint64_t due_us;   /* when to check for a timeout next */
+    uint8_t minor;      /* minor version of ZMTP 3; 0 for ZMTP 2.0 */
+    bool is_blocked;    /* waiting for the socket to become writable */
+    bool is_paused;     /* the shell is not reading from it, so its silence is no timeout */
+    zmtp_link_t dirty;  /* in the list of clients with output */
+    zmtp_link_t clock;  /* in the list ordered by `due_us` */
+    zmtp_link_t waiter; /* in the list of clients whose frame waits for memory */
+    size_t
+        expected; /* what `input` holds once that frame, or an admitted one, is complete; 0 = none */
+    uint64_t due_us; /* when to check for a timeout next */
     uint64_t received_us;
     /* The TTL from the client's PINGs, after which silence is a timeout; 0 = none. */
     uint64_t ttl_us;
@@ -75,8 +82,9 @@ typedef struct {
     const char *peers[4]; /* NULL-terminated socket types that may connect */
     uint8_t type_2;       /* the type's number in ZMTP 2.0; 0 = 2.0 is not supported */
     size_t frame_max;     /* bytes */
-    size_t input_max; /* limit of all incomplete input; above it, each client gets an equal share */
-    size_t pongs_max; /* a client with this much unsent output gets no PONGs */
+    const memory_budget_t *memory;
+    const size_t *queued_bytes; /* of complete messages that the owner still holds; may be NULL */
+    size_t pongs_max;           /* a client with this much unsent output gets no PONGs */
     /* Time allowed for the handshake. The TTL of a client's PINGs is checked at the same interval. */
     uint64_t handshake_us;
 } zmtp_server_cfg_t;
@@ -85,9 +93,10 @@ typedef struct {
     zmtp_server_cfg_t cfg;
     const zmtp_ops_t *ops;
     void *context;
-    zmtp_link_t dirty, clock; /* list heads */
+    zmtp_link_t dirty, clock, waiters; /* list heads */
     size_t count;
-    size_t input_bytes; /* incomplete input of all clients */
+    size_t admitted_bytes;          /* `expected` of the clients that do not wait */
+    uint64_t advanced_us, retry_us; /* when `waiters` last advanced, and when to try again */
 } zmtp_server_t;
 
 void zmtp_server_init(zmtp_server_t *self, const zmtp_server_cfg_t *cfg, const zmtp_ops_t *ops,
@@ -113,6 +122,10 @@ void zmtp_server_remove(zmtp_server_t *self, zmtp_client_t **client_p);
 /* Any result other than ZMTP_OK means that the client must be removed. The shell may write its pending output first. */
 zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice_t bytes,
                                uint64_t now_us) __attribute__((warn_unused_result));
+/* Returns how much to read from the client next, or 0 while its frame waits for memory. */
+size_t zmtp_server_read_limit(const zmtp_server_t *self, const zmtp_client_t *client);
+/* Returns the client that has waited longest if its frame has got memory, and otherwise NULL. */
+zmtp_client_t *zmtp_server_admit(zmtp_server_t *self, uint64_t now_us);
 /* Dequeues the next client that has output, in round-robin order. Returns NULL if there is none. */
 zmtp_client_t *zmtp_server_next(zmtp_server_t *self);
 bool zmtp_server_pending(const zmtp_server_t *self);

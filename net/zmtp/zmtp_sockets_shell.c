@@ -198,10 +198,15 @@ void zmtp_sockets_address(const zmtp_client_t *client, char *text, size_t size)
 
 /* ---- writing ---- */
 
+static size_t read_limit(const zmtp_connection_t *connection)
+{
+    return zmtp_server_read_limit(connection->service->server, connection->client);
+}
+
 /* epoll reports a reset even without EPOLLIN, so a paused connection is then read to its end. */
 static void update_events(const zmtp_sockets_t *self, zmtp_connection_t *connection)
 {
-    uint32_t events = connection->client->is_paused ? 0 : EPOLLIN;
+    uint32_t events = connection->client->is_paused || read_limit(connection) == 0 ? 0 : EPOLLIN;
     events |= connection->awaits_writable ? EPOLLOUT : 0;
     watch(self, EPOLL_CTL_MOD, connection->stream.fd, events, connection);
 }
@@ -291,7 +296,10 @@ static void report_mismatch(const zmtp_connection_t *connection, uint64_t now_us
 
 static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint64_t *now_us)
 {
-    ssize_t got = recv(connection->stream.fd, self->buffer, self->read_bytes, MSG_DONTWAIT);
+    size_t limit = read_limit(connection);
+    limit = limit < self->read_bytes ? limit : self->read_bytes;
+    /* A connection that waits for memory is reported only if it was reset. */
+    ssize_t got = limit ? recv(connection->stream.fd, self->buffer, limit, MSG_DONTWAIT) : 0;
     if (got <= 0) {
         if (got == 0 || (errno != EAGAIN && errno != EINTR)) {
             drop(self, connection);
@@ -301,7 +309,11 @@ static void read_from(zmtp_sockets_t *self, zmtp_connection_t *connection, uint6
     *now_us = clock_monotonic_us();
     slice_t bytes = slice(self->buffer, (size_t)got);
     switch (zmtp_server_input(connection->service->server, connection->client, bytes, *now_us)) {
-    case ZMTP_OK: return;
+    case ZMTP_OK:
+        if (read_limit(connection) == 0) {
+            update_events(self, connection);
+        }
+        return;
     case ZMTP_MECHANISM_MISMATCH:
         report_mismatch(connection, *now_us);
         write_to(self, connection); /* our greeting shows the client which mechanism we use */
@@ -329,6 +341,10 @@ static void expire(zmtp_sockets_t *self, uint64_t now_us)
         zmtp_client_t *expired = NULL;
         while ((expired = zmtp_server_expire(self->services[i]->server, now_us))) {
             drop(self, expired->connection);
+        }
+        const zmtp_client_t *admitted = NULL;
+        while ((admitted = zmtp_server_admit(self->services[i]->server, now_us))) {
+            update_events(self, admitted->connection);
         }
     }
 }

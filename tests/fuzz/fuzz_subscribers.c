@@ -159,13 +159,11 @@ static void act(world_t *world)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     static world_t world;
+    static const memory_budget_t memory = {.limit = 16384};
     subscribers_cfg_t cfg = {.topics_max = 16,
-                             .topic_bytes_max = 30,
-                             .seats_max = 24,
                              .queue_max = 6,
-                             .queued_max = 9,
                              .backlog_max = 10,
-                             .backlog_bytes_max = 1000,
+                             .memory = &memory,
                              .handshake_us = 5000000};
     subscribers_sink_t sink = {.context = &world, .subscription = on_subscription};
     world = (world_t){.input = slice(data, len), .now_us = 1};

@@ -233,6 +233,13 @@ void api_set_backlogged(api_t *self, uint64_t connection, bool is_backlogged)
     self->backlogged += is_backlogged ? 1 : (size_t)-1;
 }
 
+void api_set_protocol_memory(api_t *self, size_t request_bytes, size_t response_bytes)
+{
+    (void)self;
+    (void)request_bytes;
+    (void)response_bytes;
+}
+
 bool api_is_user_light(const api_t *self, slice_t user, size_t bytes)
 {
     (void)self;

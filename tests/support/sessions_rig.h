@@ -21,6 +21,7 @@ typedef struct {
     api_t *api;
     sessions_t *sessions;
     metrics_t metrics;
+    memory_budget_t memory;
     uint64_t now_us;
     uint64_t octets; /* that clients say they have received */
     heard_t heard[OUT_MAX];
@@ -33,6 +34,7 @@ static inline int setup(void **state)
     static const char *const urls[] = {"tcp://a:1", "tcp://b:2"};
     rig->api = xcalloc(1, sizeof *rig->api);
     rig->now_us = 10 * SECOND;
+    rig->memory.limit = 1 << 30;
     sessions_cfg_t cfg = {.cluster_id = 77,
                           .member_id = 88,
                           .heartbeat_us = SECOND,
@@ -41,6 +43,7 @@ static inline int setup(void **state)
                           .clients_max = 3,
                           .message_bytes_max = MESSAGE_MAX,
                           .whole_bytes_max = WHOLE_MAX,
+                          .memory = &rig->memory,
                           .progress_ms = 250,
                           .publish_urls = urls,
                           .publish_url_count = 2,

@@ -43,9 +43,8 @@ typedef struct {
     _Atomic uint64_t last_bulk_ticket;
     _Atomic uint64_t oldest_bulk_tickets[LIMIT_GATEWAYS]; /* 0 = it holds no bulk memory */
 
-    _Atomic size_t watch_requests, watch_request_bytes; /* watch/watch_queue.h */
-    _Atomic size_t exports;                             /* snapshots that are being sent */
-    _Atomic size_t spare_directory_bytes;               /* discovery/directory_feed.h */
+    _Atomic size_t exports;               /* snapshots that are being sent */
+    _Atomic size_t spare_directory_bytes; /* discovery/directory_feed.h */
 
     _Atomic size_t open_calls;                              /* grpc/calls.c */
     _Atomic size_t charged_bytes, granted_bytes, receivers; /* grpc/intake.c */

@@ -5,10 +5,10 @@
 
 #include "base/xalloc.h"
 
-void backlog_init(backlog_t *self, size_t count_max, size_t bytes_max)
+void backlog_init(backlog_t *self, size_t count_max, const memory_budget_t *memory)
 {
     enum { CAPACITY_MIN = 64 };
-    *self = (backlog_t){.capacity = CAPACITY_MIN, .count_max = count_max, .bytes_max = bytes_max};
+    *self = (backlog_t){.capacity = CAPACITY_MIN, .count_max = count_max, .memory = memory};
     self->slots = xcalloc(self->capacity, sizeof(publication_t *));
 }
 
@@ -64,10 +64,17 @@ static void grow(backlog_t *self)
     *self = larger;
 }
 
+/* The backlog is one client of the budget. It may always hold a burst for the subscribers that keep up. */
+static bool is_full(const backlog_t *self, size_t wanted)
+{
+    return self->next - self->first >= self->count_max ||
+           (self->bytes + wanted > memory_fraction(self->memory, 64, SIZE_MAX) &&
+            !memory_admits(self->memory, self->bytes, wanted));
+}
+
 uint64_t backlog_add(backlog_t *self, slice_t content)
 {
-    while (self->first < self->next && (self->next - self->first >= self->count_max ||
-                                        self->bytes + content.len > self->bytes_max)) {
+    while (self->first < self->next && is_full(self, content.len)) {
         forget(self, self->first);
     }
     if (self->next - self->first == self->capacity) {

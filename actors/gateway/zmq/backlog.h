@@ -5,6 +5,7 @@
  * finds nothing in its place. So what is lost is lost for those who are behind, and costs the others nothing. */
 #pragma once
 
+#include "base/memory_budget.h"
 #include "base/slice.h"
 
 typedef struct {
@@ -19,10 +20,11 @@ typedef struct {
     size_t capacity;       /* a power of two */
     uint64_t first, next;  /* numbers: the oldest that may be there, and the next one */
     size_t bytes;
-    size_t count_max, bytes_max;
+    size_t count_max;
+    const memory_budget_t *memory;
 } backlog_t;
 
-void backlog_init(backlog_t *self, size_t count_max, size_t bytes_max);
+void backlog_init(backlog_t *self, size_t count_max, const memory_budget_t *memory);
 void backlog_deinit(backlog_t *self);
 
 /* Nobody waits for it yet. Returns its number. */

@@ -65,7 +65,7 @@ void curve_publish_restart(curve_publish_t *self, publish_mode_t mode)
     curve_socket_reopen(&self->socket);
 }
 
-void curve_publish_send(curve_publish_t *self, const slice_t *frames, size_t count)
+static void send_message(curve_publish_t *self, const slice_t *frames, size_t count)
 {
     bool is_sent = self->socket.socket;
     for (size_t i = 0; i < count && is_sent; i++) {
@@ -73,7 +73,38 @@ void curve_publish_send(curve_publish_t *self, const slice_t *frames, size_t cou
     }
 }
 
+/* libzmq bounds its queues only in messages, so stalled subscribers are disconnected before memory runs out. If that is
+ * not enough, because encryption does not keep up, publications are dropped. Subscribers detect the gap. */
+void curve_publish_send(curve_publish_t *self, const slice_t *frames, size_t count)
+{
+    enum { SWEEP_US = 100 * 1000, SMALL_BYTES = 1 << 10 };
+    const curve_sockets_cfg_t *cfg = self->socket.cfg;
+    size_t room = memory_room(cfg->memory);
+    if (room < memory_fraction(cfg->memory, 8, SIZE_MAX) &&
+        clock_monotonic_us() >= self->next_sweep_us) {
+        curve_socket_close_stalled(&self->socket, self->fd_max);
+        self->next_sweep_us = clock_monotonic_us() + SWEEP_US;
+    }
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        bytes += frames[i].len;
+    }
+    if (bytes > room && (bytes > SMALL_BYTES || memory_is_exhausted(cfg->memory))) {
+        metrics_add(cfg->metrics, METRIC_NATIVE_DROPPED, 1);
+    } else {
+        send_message(self, frames, count);
+    }
+}
+
 /* ---- connections ---- */
+
+/* Returns the descriptor that a frame came from, or -1. */
+static int note_source(curve_publish_t *self, const zmq_msg_t *frame)
+{
+    int fd = zmq_msg_get(frame, ZMQ_SRCFD);
+    self->fd_max = fd > self->fd_max ? fd : self->fd_max;
+    return fd;
+}
 
 typedef struct {
     curve_publish_t *self;
@@ -137,7 +168,7 @@ static void send_notice(curve_publish_t *self, const grants_decision_t *decision
     set_topic(self, ZMQ_SUBSCRIBE, decision->notice_topic);
     curve_socket_set_int(socket, XPUB_MANUAL_LAST_VALUE, 1);
     poll_hold((int)zsock_fd(socket));
-    curve_publish_send(self, frames, 2);
+    send_message(self, frames, 2);
     poll_release();
     curve_socket_set_int(socket, XPUB_MANUAL_LAST_VALUE, 0); /* also turns manual mode off */
     curve_socket_set_int(socket, ZMQ_XPUB_MANUAL, 1);
@@ -160,7 +191,7 @@ static const char *take_frame(publish_turn_t *turn, zmq_msg_t *frame)
     curve_publish_t *self = turn->self;
     slice_t message = curve_frame_slice(frame);
     const char *user = zmq_msg_gets(frame, "Name");
-    int fd = zmq_msg_get(frame, ZMQ_SRCFD);
+    int fd = note_source(self, frame);
     if (message.len == 0 || message.data[0] > 1) {
         self->is_misaligned = true;
         return NULL;
@@ -252,6 +283,7 @@ void curve_publish_receive(curve_publish_t *self, zmq_gateway_t *core)
             break;
         }
         if (count == 1) { /* a SUB socket never sends several frames */
+            (void)note_source(self, &frame);
             publisher_subscription(zmq_gateway_publisher(core), curve_frame_slice(&frame),
                                    clock_monotonic_us());
         }

@@ -26,7 +26,7 @@ static zsock_t *new_router(const curve_sockets_cfg_t *cfg)
 void curve_requests_init(curve_requests_t *self, const curve_sockets_cfg_t *cfg)
 {
     curve_socket_init(&self->socket, cfg, new_router);
-    request_queue_init(&self->queue, LIMIT_NATIVE_RECEIVE_QUEUE, LIMIT_RECEIVING_BYTES);
+    request_queue_init(&self->queue, LIMIT_NATIVE_RECEIVE_QUEUE, cfg->memory);
 }
 
 void curve_requests_deinit(curve_requests_t *self)

@@ -336,14 +336,13 @@ void grants_clear(grants_t *self, uint64_t now_us)
 
 /* ---- lifecycle ---- */
 
-grants_t *grants_new(publisher_t *publisher, metrics_t *metrics)
+grants_t *grants_new(publisher_t *publisher, const memory_budget_t *memory, metrics_t *metrics)
 {
     grants_t *self = xcalloc(1, sizeof *self);
     self->publisher = publisher;
     self->metrics = metrics;
     for (grants_set_t set = ALLOWED; set < SETS; set++) {
-        topics_init(&self->sets[set], LIMIT_NATIVE_TOPICS, LIMIT_NATIVE_SUBSCRIBED_BYTES,
-                    LIMIT_NATIVE_SUBSCRIPTIONS);
+        topics_init(&self->sets[set], LIMIT_NATIVE_TOPICS, memory);
     }
     return self;
 }

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "actors/gateway/zmq/publisher.h"
+#include "base/memory_budget.h"
 #include "base/shared.h"
 
 typedef struct grants grants_t;
@@ -24,7 +25,7 @@ typedef struct {
 } grants_decision_t;
 
 /* `publisher` is borrowed. Granted subscriptions are registered with it. */
-grants_t *grants_new(publisher_t *publisher, metrics_t *metrics);
+grants_t *grants_new(publisher_t *publisher, const memory_budget_t *memory, metrics_t *metrics);
 void grants_destroy(grants_t **self_p);
 
 /* Decides on a message from the XPUB: %x01 (subscribe) or %x00 (unsubscribe), then the subscription.

@@ -19,9 +19,9 @@ typedef struct {
     uint8_t data[];
 } request_entry_t;
 
-void request_queue_init(request_queue_t *self, size_t messages_max, size_t bytes_max)
+void request_queue_init(request_queue_t *self, size_t messages_max, const memory_budget_t *memory)
 {
-    *self = (request_queue_t){.messages_max = messages_max, .bytes_max = bytes_max};
+    *self = (request_queue_t){.messages_max = messages_max, .memory = memory};
     fifo_init(&self->turns, sizeof(request_sender_t *));
 }
 
@@ -32,7 +32,7 @@ void request_queue_clear(request_queue_t *self)
     }
     fifo_deinit(&self->turns);
     table_deinit(&self->senders);
-    request_queue_init(self, self->messages_max, self->bytes_max);
+    request_queue_init(self, self->messages_max, self->memory);
 }
 
 static request_sender_t *sender_of(request_queue_t *self, slice_t route)
@@ -102,10 +102,10 @@ void request_queue_push(request_queue_t *self, const queued_request_t *request)
     if (sender->has_overflowed) {
         return;
     }
-    size_t bytes = entry_bytes(request);
-    bool exceeds_share = self->bytes + bytes > self->bytes_max &&
-                         sender->bytes + bytes > self->bytes_max / self->senders.count;
-    sender->has_overflowed = exceeds_share || sender->entries.count >= self->messages_max;
+    /* This is the last resort, because the sessions refuse single requests much earlier. */
+    bool lacks_memory = sender->bytes + entry_bytes(request) > MEMORY_LIGHT_BYTES &&
+                        memory_is_exhausted(self->memory);
+    sender->has_overflowed = lacks_memory || sender->entries.count >= self->messages_max;
     append(self, sender, sender->has_overflowed ? &marker : request);
 }
 

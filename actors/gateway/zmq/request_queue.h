@@ -7,6 +7,7 @@
 #pragma once
 
 #include "actors/gateway/zmq/fifo.h"
+#include "base/memory_budget.h"
 #include "base/table.h"
 #include "messages/native_frame.h"
 
@@ -23,13 +24,13 @@ typedef struct {
 
 typedef struct {
     size_t messages_max; /* limit for one route */
-    size_t bytes_max;    /* limit for all routes; above it, each gets an equal share */
+    const memory_budget_t *memory;
     size_t bytes;
     fifo_t turns; /* the senders, served round robin */
     table_t senders;
 } request_queue_t;
 
-void request_queue_init(request_queue_t *self, size_t messages_max, size_t bytes_max);
+void request_queue_init(request_queue_t *self, size_t messages_max, const memory_budget_t *memory);
 /* Drops everything and frees all memory. The queue can be used again. */
 void request_queue_clear(request_queue_t *self);
 

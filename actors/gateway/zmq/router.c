@@ -30,7 +30,6 @@ typedef struct {
     fifo_t bodies;      /* router_body_t */
     size_t body_sent;   /* bytes sent of the first body */
     size_t body_bytes;  /* total size of `bodies` */
-    size_t waiting;     /* this client's part of `waiting_total` */
 } dealer_t;
 
 struct router {
@@ -41,7 +40,6 @@ struct router {
     /* An item of `by_name`, or NULL. It saves hashing the route of consecutive messages. */
     dealer_t *last_receiver;
     uint32_t next_name;
-    size_t waiting_total;
 };
 
 /* ---- routing ids ---- */
@@ -184,19 +182,17 @@ static void compact_output(dealer_t *dealer)
     }
 }
 
-static void count_waiting(router_t *self, dealer_t *dealer)
+static size_t unsent_bytes(const dealer_t *dealer)
 {
-    size_t bytes = zmtp_client_own(&dealer->client).len + dealer->body_bytes - dealer->body_sent;
-    self->waiting_total += bytes - dealer->waiting;
-    dealer->waiting = bytes;
+    return zmtp_client_own(&dealer->client).len + dealer->body_bytes - dealer->body_sent;
 }
 
 /* The limits apply to what is already queued, so a single response may have any size. */
 static bool can_queue(const router_t *self, const dealer_t *dealer, bool has_body)
 {
     return zmtp_client_own(&dealer->client).len <= self->cfg.waiting_max &&
-           (!has_body || self->waiting_total <= self->cfg.waiting_total_max ||
-            dealer->waiting <= self->cfg.waiting_total_max / self->server.count);
+           !(has_body && dealer->client.is_blocked && unsent_bytes(dealer) > MEMORY_LIGHT_BYTES &&
+             memory_is_exhausted(self->cfg.memory));
 }
 
 bool router_send(router_t *self, slice_t route, slice_t header, const bytes_t *body)
@@ -219,7 +215,6 @@ bool router_send(router_t *self, slice_t route, slice_t header, const bytes_t *b
         *place = (router_body_t){.at = dealer->own_base + own->len, .bytes = bytes_ref(body)};
         dealer->body_bytes += bytes_len(body);
     }
-    count_waiting(self, dealer);
     zmtp_server_wake(&self->server, &dealer->client);
     return true;
 }
@@ -233,7 +228,7 @@ zmtp_client_t *router_client(const router_t *self, slice_t route)
 size_t router_unsent(const router_t *self, slice_t route)
 {
     const dealer_t *dealer = find(self, route, hash_slice(route));
-    return dealer ? dealer->waiting : 0;
+    return dealer ? unsent_bytes(dealer) : 0;
 }
 
 static size_t on_output(const void *context, const zmtp_client_t *client, slice_t *parts)
@@ -274,7 +269,7 @@ static void drop_body(dealer_t *dealer)
 
 static bool on_sent(void *context, zmtp_client_t *client, size_t bytes)
 {
-    router_t *self = context;
+    (void)context;
     dealer_t *dealer = (dealer_t *)client;
     while (bytes > 0) {
         const router_body_t *body = fifo_front(&dealer->bodies);
@@ -293,7 +288,6 @@ static bool on_sent(void *context, zmtp_client_t *client, size_t bytes)
         }
     }
     compact_output(dealer);
-    count_waiting(self, dealer);
     return client->own.len > client->own_sent || dealer->bodies.count > 0;
 }
 
@@ -316,7 +310,6 @@ static void destroy(void *context, zmtp_client_t *client)
         self->last_receiver = NULL;
         self->sink.left(self->sink.context, bytes_slice(dealer->name));
     }
-    self->waiting_total -= dealer->waiting;
     while (dealer->bodies.count) {
         drop_body(dealer);
     }
@@ -338,7 +331,8 @@ router_t *router_new(const router_cfg_t *cfg, const router_sink_t *sink)
                                       .peers = {"DEALER", "REQ", "ROUTER"},
                                       .type_2 = TYPE_IN_ZMTP_2,
                                       .frame_max = cfg->frame_max,
-                                      .input_max = cfg->input_max,
+                                      .memory = cfg->memory,
+                                      .queued_bytes = cfg->queued_bytes,
                                       .pongs_max = 65536,
                                       .handshake_us = cfg->handshake_us};
     router_t *self = xcalloc(1, sizeof *self);
@@ -353,7 +347,7 @@ void router_destroy(router_t **self_p)
     router_t *self = *self_p;
     *self_p = NULL;
     if (self) {
-        assert(self->server.count == 0 && self->waiting_total == 0);
+        assert(self->server.count == 0);
         table_deinit(&self->by_name);
         free(self);
     }

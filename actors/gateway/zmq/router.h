@@ -15,12 +15,10 @@ typedef struct router router_t;
 
 typedef struct {
     size_t frame_max;   /* bytes; a larger frame closes the connection */
-    size_t input_max;   /* see zmtp_server_cfg_t */
     size_t waiting_max; /* limit of one client's unsent bytes, without large bodies */
-    /* Limit of all unsent bytes. Above it, messages with a body are refused for clients with more than an equal
-     * share. */
-    size_t waiting_total_max;
-    uint64_t handshake_us; /* see zmtp_server_cfg_t */
+    const memory_budget_t *memory;
+    const size_t *queued_bytes; /* see zmtp_server_cfg_t */
+    uint64_t handshake_us;      /* see zmtp_server_cfg_t */
 } router_cfg_t;
 
 typedef struct {

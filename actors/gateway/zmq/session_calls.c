@@ -249,8 +249,7 @@ void sessions_finish(sessions_t *self, uint64_t id, grpc_code_t code, const char
 
 /* ---- requests ---- */
 
-/* Ends a call from our side, also at the request core. */
-static void end_call(sessions_t *self, uint64_t id, grpc_code_t code, const char *text)
+void session_end_call(sessions_t *self, uint64_t id, grpc_code_t code, const char *text)
 {
     session_call_t *call = session_call_find(self, id);
     if (call->begun) {
@@ -275,8 +274,8 @@ void session_deliver(sessions_t *self, session_request_t *request)
     session_call_t *call = session_call_find(self, request->call);
     if (call && request->begins) {
         if (call->deadline_us <= self->now_us) { /* over while it waited */
-            end_call(self, request->call, api_error_code(API_DEADLINE_EXCEEDED),
-                     api_error_text(API_DEADLINE_EXCEEDED));
+            session_end_call(self, request->call, api_error_code(API_DEADLINE_EXCEEDED),
+                             api_error_text(API_DEADLINE_EXCEEDED));
             call = NULL;
         } else {
             api_call_t info = {.method = call->method,
@@ -322,7 +321,8 @@ static bool may_overtake(const sessions_t *self, const session_t *session,
                          const session_call_t *call)
 {
     return (call->method == METHOD_LEASE_KEEP_ALIVE || call->method == METHOD_HEALTH_CHECK) &&
-           call->waiting == 0 && self->is_ready && session_has_window(self, session);
+           call->waiting == 0 && self->is_ready &&
+           session_outstanding(session) < self->cfg.window_octets;
 }
 
 static void take_request(sessions_t *self, session_t *session, session_request_t *request)
@@ -339,7 +339,7 @@ static void take_request(sessions_t *self, session_t *session, session_request_t
     const char *refusal = session_wait(self, session, request);
     if (refusal) {
         bytes_unref(&request->body);
-        end_call(self, request->call, GRPC_RESOURCE_EXHAUSTED, refusal);
+        session_end_call(self, request->call, GRPC_RESOURCE_EXHAUSTED, refusal);
     }
 }
 
@@ -347,7 +347,9 @@ void session_drop_upload(sessions_t *self, session_t *session)
 {
     self->upload_total -= session->upload.body.len;
     buf_deinit(&session->upload.body);
+    self->admitted_uploads -= session->upload.is_admitted;
     session->upload = (session_upload_t){0};
+    session_update_pressure(self, session);
 }
 
 /* Beyond a limit the bytes are only counted, and the CALL that follows fails. */
@@ -355,9 +357,10 @@ static void extend_upload(sessions_t *self, session_upload_t *upload, slice_t pi
 {
     bool is_intact = upload->body.len == upload->bytes;
     upload->bytes += piece.len;
-    bool exceeds_share = self->upload_total + piece.len > LIMIT_RECEIVING_BYTES &&
-                         upload->bytes > LIMIT_RECEIVING_BYTES / self->count;
-    if (is_intact && upload->bytes <= self->cfg.message_bytes_max && !exceeds_share) {
+    bool has_memory = upload->is_admitted
+                          ? !memory_is_exhausted(self->cfg.memory)
+                          : memory_admits(self->cfg.memory, self->upload_total / 4, upload->bytes);
+    if (is_intact && upload->bytes <= self->cfg.message_bytes_max && has_memory) {
         buf_append(&upload->body, piece.data, piece.len);
         self->upload_total += piece.len;
     } else {
@@ -375,8 +378,10 @@ void session_on_part(sessions_t *self, session_t *session, const native_message_
     if (session->upload.id != message->header.call) {
         session_drop_upload(self, session);
         session->upload.id = message->header.call;
+        session_queue_upload(self, session);
     }
     extend_upload(self, &session->upload, message->body);
+    session_update_pressure(self, session);
 }
 
 /* Copies the body, and joins it with the PARTs before it. Returns false if it is too large and the call has ended. */
@@ -394,12 +399,13 @@ static bool take_body(sessions_t *self, const native_message_t *message, uint64_
         (void)snprintf(text, sizeof text, "grpc: received message larger than max (%zu vs. %zu)",
                        len, self->cfg.message_bytes_max);
         rpc_metrics_receive_failed(self->metrics, session_call_find(self, call)->method);
-        end_call(self, call, GRPC_RESOURCE_EXHAUSTED, text);
+        session_end_call(self, call, GRPC_RESOURCE_EXHAUSTED, text);
         return false;
     }
     if (has_parts && upload->body.len != len) {
-        end_call(self, call, GRPC_RESOURCE_EXHAUSTED,
-                 "quoral: too many large requests are being received at once");
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+        session_end_call(self, call, GRPC_RESOURCE_EXHAUSTED,
+                         "quoral: too many large requests are being received at once");
         return false;
     }
     slice_t body = has_parts ? buf_slice(&upload->body) : message->body;
@@ -520,7 +526,7 @@ void session_on_cancel(sessions_t *self, session_t *session, uint64_t client_id)
 {
     uint64_t id = find_by_client_id(self, session, client_id);
     if (id) {
-        end_call(self, id, api_error_code(API_CANCELED), api_error_text(API_CANCELED));
+        session_end_call(self, id, api_error_code(API_CANCELED), api_error_text(API_CANCELED));
     } else if (session->upload.id == client_id) {
         session_drop_upload(self, session);
     } else {

@@ -23,6 +23,7 @@ enum {
 
 struct session_join {
     size_t len, offset;
+    uint64_t waits_since_us;
     bytes_t *message; /* NULL while it waits for memory */
     uint8_t *data;
     fifo_t early; /* bytes_t *: the parts that have arrived meanwhile */
@@ -120,6 +121,7 @@ void session_join_begin(sessions_t *self, session_call_t *call, uint64_t id, siz
     assert(!call->join);
     call->join = xcalloc(1, sizeof *call->join);
     call->join->len = len;
+    call->join->waits_since_us = self->now_us;
     fifo_init(&call->join->early, sizeof(bytes_t *));
     if (!call->is_in_joins) {
         call->is_in_joins = true;
@@ -168,11 +170,10 @@ typedef struct {
     bool is_exhausted; /* it waits for stalled sessions */
 } join_round_t;
 
-/* Active responses share half of the budget, and one that is larger than that runs alone. Stalled responses have the
- * other half, and may exceed it as long as the total fits. */
+/* Large responses count as one client of the budget. Caches do not shrink for a waiter, so a response that runs alone
+ * may extend into the zone for light clients. With CURVE, libzmq needs two more copies to encrypt it. */
 static bool reserve(sessions_t *self, join_round_t *round, const session_t *session, size_t len)
 {
-    size_t half = self->cfg.whole_bytes_max / 2;
     if (!round->is_measured) {
         round->is_measured = true;
         round->usage = measure_usage(self);
@@ -181,38 +182,64 @@ static bool reserve(sessions_t *self, join_round_t *round, const session_t *sess
     if (round->is_blocked || session->large.bytes) {
         return false;
     }
-    round->is_exhausted = usage->stalled > half && usage->stalled + len > 2 * half;
-    size_t limit = usage->stalled > half ? 2 * half - usage->stalled : half;
-    round->is_blocked = round->is_exhausted || (usage->active && usage->active + len > limit);
+    size_t held = usage->active + usage->stalled;
+    size_t wanted = self->transport.unsent ? len : 3 * len;
+    round->is_blocked = !memory_admits(self->cfg.memory, usage->active + usage->stalled / 4,
+                                       held ? wanted : wanted / 3 * 2);
+    round->is_exhausted = round->is_blocked && usage->stalled && !usage->active;
     usage->active += round->is_blocked ? 0 : len;
     return !round->is_blocked;
 }
 
-static void try_allocate(sessions_t *self, join_round_t *round, session_call_t *call)
+/* Returns false if the response has waited too long for memory. */
+static bool try_allocate(sessions_t *self, join_round_t *round, session_call_t *call)
 {
     session_t *session = call->session;
     session_join_t *join = call->join;
     bool is_large = join->len > LARGE_BYTES;
     if (!session_has_window(self, session) ||
-        (is_large && !reserve(self, round, session, join->len))) {
-        return;
+        (is_large ? round->is_blocked : session->joining_bytes >= session_window(self))) {
+        join->waits_since_us = self->now_us;
+        return true;
     }
+    size_t held =
+        session->joining_bytes + (join->len > MEMORY_LIGHT_BYTES ? self->outstanding_total / 8 : 0);
+    if (is_large ? !reserve(self, round, session, join->len)
+                 : !memory_admits(self->cfg.memory, held, 2 * join->len)) {
+        uint64_t since_us = is_large || join->waits_since_us > self->joins_advanced_us
+                                ? join->waits_since_us
+                                : self->joins_advanced_us;
+        return session->large.bytes || self->now_us < since_us + ZMTP_MEMORY_WAIT_US;
+    }
+    allocate(join);
+    self->joins_advanced_us = self->now_us;
     if (is_large) {
-        allocate(join);
         session->large = (session_large_t){.bytes = join->len, .message = join->message};
-    } else if (session->joining_bytes < self->cfg.window_octets) {
-        allocate(join);
+    } else {
         call->joining_bytes = join->len;
         session->joining_bytes += join->len;
     }
+    return true;
+}
+
+/* A write has been applied by this time, so its error must not invite a retry. */
+static void give_up(sessions_t *self, const session_call_t *call, uint64_t id)
+{
+    bool may_have_written = call->method == METHOD_PUT || call->method == METHOD_DELETE_RANGE ||
+                            call->method == METHOD_TXN;
+    metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+    session_end_call(self, id, may_have_written ? GRPC_UNKNOWN : GRPC_RESOURCE_EXHAUSTED,
+                     "quoral: the request was executed, but the member has no memory for its whole "
+                     "response: set accepts_parts, or request less");
 }
 
 /* Returns false once the call needs no more attention. */
 static bool advance(sessions_t *self, join_round_t *round, uint64_t id)
 {
     session_call_t *call = session_call_find(self, id);
-    if (call && call->join && !call->join->message) {
-        try_allocate(self, round, call);
+    if (call && call->join && !call->join->message && !try_allocate(self, round, call)) {
+        give_up(self, call, id);
+        return false;
     }
     if (call && call->unreported &&
         (call->join ? call->join->message != NULL : session_has_window(self, call->session))) {
@@ -242,6 +269,7 @@ void session_joins_advance(sessions_t *self)
     session_t *stalled = round.usage.largest_stalled;
     if (round.is_exhausted && self->now_us >= stalled->large.queued_us + EVICT_US) {
         metrics_add(self->metrics, METRIC_NATIVE_LOST, 1);
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
         session_end(self, stalled);
     }
 }

@@ -10,23 +10,56 @@
 enum {
     /* Enough to keep the request core busy until a paced client has received its PONGs. */
     DELAY_PONGS_BYTES = 1 << 20,
-    /* Above this total, a connection is paused at an equal share, which may be below LIMIT_NATIVE_WAITING_BYTES. */
-    PAUSE_TOTAL_BYTES = 32 << 20,
     /* A client with less than this behind its oldest request is not flooding, and is paused only to avoid refusals. */
     MODEST_BYTES = 256 << 10,
-    PAUSE_MODEST_TOTAL_BYTES = LIMIT_NATIVE_WAITING_TOTAL_BYTES / 2,
     /* The limit for a client that does not read its responses. Its connection may have been paused before. */
-    UNREAD_BYTES = 2 * LIMIT_NATIVE_WAITING_BYTES,
-    /* Above this total, a client with more than an equal share is refused if its connection cannot be paused. */
-    REFUSE_TOTAL_BYTES = 96 << 20
+    UNREAD_BYTES = 2 * LIMIT_NATIVE_WAITING_BYTES
 };
 
-/* `bytes`: of a request that is to be added. */
-static bool exceeds_share(const sessions_t *self, const session_t *session, size_t bytes,
-                          size_t total_max)
+const size_t *sessions_waiting_bytes(const sessions_t *self)
 {
-    return self->waiting_total + bytes > total_max &&
-           session->waiting_bytes + bytes > total_max / (self->waiting_sessions + 1);
+    return &self->waiting_total;
+}
+
+static bool upload_waits(const session_t *session)
+{
+    return session->upload.id && !session->upload.is_admitted;
+}
+
+/* The size of an upload is unknown, so each counts as the largest request. */
+void session_uploads_advance(sessions_t *self)
+{
+    size_t largest = self->cfg.message_bytes_max;
+    for (const uint64_t *number = NULL; (number = fifo_front(&self->uploads));
+         fifo_pop(&self->uploads)) {
+        session_t *session = id_map_get(&self->by_number, *number);
+        if (session && upload_waits(session)) {
+            size_t held = self->admitted_uploads * largest + self->waiting_total / 2;
+            if (memory_admits(self->cfg.memory, held, largest)) {
+                self->uploads_advanced_us = self->now_us;
+            } else if (self->now_us < self->uploads_advanced_us + ZMTP_MEMORY_WAIT_US) {
+                return;
+            }
+            session->upload.is_admitted = true;
+            self->admitted_uploads++;
+            session_update_pressure(self, session);
+        }
+        if (session) {
+            session->is_in_uploads = false;
+        }
+    }
+}
+
+void session_queue_upload(sessions_t *self, session_t *session)
+{
+    if (self->uploads.count == 0) {
+        self->uploads_advanced_us = self->now_us;
+    }
+    if (!session->is_in_uploads) {
+        session->is_in_uploads = true;
+        *(uint64_t *)fifo_push(&self->uploads) = session->number;
+    }
+    session_uploads_advance(self);
 }
 
 /* Acknowledgements arrive on the same connection, so it must stay readable while responses wait for them. Otherwise
@@ -39,24 +72,44 @@ static bool may_pause(const sessions_t *self, const session_t *session)
            !session_awaits_acknowledgement(self, session);
 }
 
+/* All waiting requests count as one client of the budget, which leaves the request core the memory to execute them.
+ * Flooding clients are paused first. */
 static bool should_pause(const sessions_t *self, const session_t *session)
 {
     const session_request_t *oldest = fifo_front(&session->waiting);
-    if (!oldest) {
+    if (!oldest && !upload_waits(session)) {
         return false;
     }
-    bool is_modest = session->waiting_bytes - bytes_len(oldest->body) < MODEST_BYTES;
-    size_t total_max = is_modest ? PAUSE_MODEST_TOTAL_BYTES : PAUSE_TOTAL_BYTES;
+    bool is_modest = !oldest || session->waiting_bytes - bytes_len(oldest->body) < MODEST_BYTES;
+    bool is_small = session->waiting_bytes + session->upload.bytes < MEMORY_LIGHT_BYTES / 8;
+    size_t held = (self->waiting_total + self->upload_total) * (is_modest ? 1 : 4);
     return (session->waiting_bytes >= LIMIT_NATIVE_WAITING_BYTES ||
             session->waiting.count >= LIMIT_NATIVE_WAITING / 2 ||
-            exceeds_share(self, session, 0, total_max)) &&
+            (!is_small && !memory_admits(self->cfg.memory, held, 0))) &&
            may_pause(self, session);
+}
+
+/* Requests that back pressure cannot stop are refused, first those of clients that flood or do not read. */
+static bool lacks_memory(const sessions_t *self, const session_t *session, size_t bytes)
+{
+    if (session->waiting_bytes + bytes < MEMORY_LIGHT_BYTES / 8) {
+        return false;
+    }
+    if (may_pause(self, session) || session->waiting_bytes + bytes <= MEMORY_LIGHT_BYTES) {
+        return memory_is_exhausted(self->cfg.memory);
+    }
+    bool is_modest = session->waiting_bytes < MODEST_BYTES && session_has_window(self, session);
+    return !memory_admits(self->cfg.memory, self->waiting_total / (is_modest ? 4 : 1), bytes);
+}
+
+static bool delays_pongs(const session_t *session)
+{
+    return session->waiting_bytes >= DELAY_PONGS_BYTES || upload_waits(session);
 }
 
 void session_update_pressure(sessions_t *self, session_t *session)
 {
-    for (; session->pongs_owed && session->waiting_bytes < DELAY_PONGS_BYTES;
-         session->pongs_owed--) {
+    for (; session->pongs_owed && !delays_pongs(session); session->pongs_owed--) {
         session_control(self, session, &(native_header_t){.command = NATIVE_PONG}, NULL);
     }
     const sessions_transport_t *transport = &self->transport;
@@ -70,7 +123,7 @@ void session_update_pressure(sessions_t *self, session_t *session)
 /* A PING in place of the PONG shows the client that the member is alive, without letting it send more. */
 void session_on_ping(sessions_t *self, session_t *session)
 {
-    if (!session->accepts_parts || session->waiting_bytes < DELAY_PONGS_BYTES ||
+    if (!session->accepts_parts || !delays_pongs(session) ||
         session->pongs_owed >= LIMIT_NATIVE_ON_THE_WAY) {
         session_control(self, session, &(native_header_t){.command = NATIVE_PONG}, NULL);
         return;
@@ -86,18 +139,16 @@ const char *session_wait(sessions_t *self, session_t *session, const session_req
 {
     size_t bytes = bytes_len(request->body);
     bool is_unread = session_awaits_acknowledgement(self, session);
-    size_t total_max =
-        may_pause(self, session) ? LIMIT_NATIVE_WAITING_TOTAL_BYTES : REFUSE_TOTAL_BYTES;
+    bool is_unaffordable = lacks_memory(self, session, bytes);
     if (session->waiting.count >= LIMIT_NATIVE_WAITING ||
-        (is_unread && session->waiting_bytes >= UNREAD_BYTES) ||
-        exceeds_share(self, session, bytes, total_max)) {
+        (is_unread && session->waiting_bytes >= UNREAD_BYTES) || is_unaffordable) {
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, is_unaffordable);
         return is_unread
                    ? "quoral: too many requests are queued because the client is not reading its "
                      "responses"
                    : "quoral: too many requests are queued because the client sends them faster "
                      "than they are executed";
     }
-    self->waiting_sessions += session->waiting.count == 0;
     *(session_request_t *)fifo_push(&session->waiting) = *request;
     session_call_find(self, request->call)->waiting++;
     session->waiting_bytes += bytes;
@@ -119,13 +170,12 @@ static session_request_t take_waiting(sessions_t *self, session_t *session)
     session->waiting_bytes -= bytes;
     self->waiting_total -= bytes;
     self->waiting_count--;
-    self->waiting_sessions -= session->waiting.count == 0;
     return request;
 }
 
 void session_release(sessions_t *self, session_t *session)
 {
-    if (session->waiting.count == 0) {
+    if (session->waiting.count == 0 && !session->is_paused) {
         return;
     }
     while (session->waiting.count && session_admits(self, session, fifo_front(&session->waiting))) {

@@ -26,7 +26,7 @@ static bool is_one_read_too_many(const sessions_t *self, const session_t *sessio
         request->begins && session->reads_open ? session_call_find(self, request->call) : NULL;
     return call && call->method == METHOD_RANGE &&
            session_outstanding(session) + session->reads_open * session->read_octets >=
-               self->cfg.window_octets;
+               session_window(self);
 }
 
 void session_read_ended(session_t *session, uint64_t octets)
@@ -41,13 +41,43 @@ void session_read_ended(session_t *session, uint64_t octets)
     }
 }
 
-/* Above the total of all clients nobody may have more than an equal share. */
+/* All sessions count as one client of the budget. Beyond that, each has an equal share of a part of the free memory. */
+uint64_t session_window(const sessions_t *self)
+{
+    enum { WINDOW_MIN = 8 << 10 };
+    if (memory_admits(self->cfg.memory, self->outstanding_total, 0)) {
+        return self->cfg.window_octets;
+    }
+    uint64_t share = WINDOW_MIN + memory_room(self->cfg.memory) / 4 / self->count;
+    return share < self->cfg.window_octets ? share : self->cfg.window_octets;
+}
+
 bool session_has_window(const sessions_t *self, const session_t *session)
 {
-    uint64_t outstanding = session_outstanding(session);
-    bool crowded = self->outstanding_total >= LIMIT_NATIVE_UNSENT_BYTES &&
-                   outstanding >= LIMIT_NATIVE_UNSENT_BYTES / (self->count ? self->count : 1);
-    return outstanding < self->cfg.window_octets && !crowded;
+    return session_outstanding(session) < session_window(self);
+}
+
+/* The window only stops new requests. While memory is scarce, those that the request core has must wait too. */
+static void update_backlog(sessions_t *self, session_t *session)
+{
+    uint64_t window = session_window(self);
+    if (session->is_backlogged !=
+        (window < self->cfg.window_octets && session_outstanding(session) >= window)) {
+        session->is_backlogged = !session->is_backlogged;
+        self->touched = true;
+        api_set_backlogged(self->api, session->number, session->is_backlogged);
+    }
+}
+
+void session_probe(sessions_t *self, session_t *session)
+{
+    update_backlog(self, session);
+    uint64_t window = session_window(self);
+    if (window < self->cfg.window_octets && session->sent - session->acknowledged >= window &&
+        session->probed <= session->acknowledged) {
+        session->probed = session->sent;
+        session_control(self, session, &(native_header_t){.command = NATIVE_PING}, NULL);
+    }
 }
 
 bool session_awaits_acknowledgement(const sessions_t *self, const session_t *session)
@@ -69,6 +99,7 @@ void session_answer(sessions_t *self, session_t *session, session_out_t out, uin
     out.header.octets = call;
     session_replies_add(&session->replies, &out, session_is_urgent(self, session, out.header.call));
     self->outstanding_total += native_octets(bytes_len(out.body));
+    update_backlog(self, session);
     if (out.body && out.body == session->large.message) {
         session->large.queued_us = self->now_us;
     }
@@ -104,7 +135,7 @@ static void report_part(sessions_t *self, uint64_t id, size_t bytes)
 /* A client may leave up to NATIVE_PART_BYTES unacknowledged, so a part never waits for those. */
 static void on_part_taken(sessions_t *self, session_t *session, uint64_t call, size_t bytes)
 {
-    if (self->outstanding_total < PRODUCE_AHEAD_BYTES ||
+    if (self->outstanding_total < memory_fraction(self->cfg.memory, 32, PRODUCE_AHEAD_BYTES) ||
         session->sent - session->acknowledged <= NATIVE_PART_BYTES) {
         report_part(self, call, bytes);
     } else {
@@ -152,7 +183,7 @@ bool session_take_answer(sessions_t *self, session_t *session, session_out_t *ou
         call = 0;
     }
     /* A stream goes on at once while the window has room, else when this is acknowledged. */
-    bool has_room = session->sent - session->acknowledged < self->cfg.window_octets;
+    bool has_room = session->sent - session->acknowledged < session_window(self);
     session_sent_t *sent = fifo_push(&session->on_the_way);
     *sent = (session_sent_t){.end = session->sent, .call = has_room ? 0 : call, .bytes = bytes};
     if (has_room) {
@@ -183,7 +214,7 @@ native_error_t session_acknowledge(sessions_t *self, session_t *session, uint64_
         fifo_pop(&session->unreported);
         report_part(self, taken.call, taken.bytes);
     }
-    if (session->replies.octets) {
+    if (session->replies.octets || session->is_backlogged) {
         session_mark_dirty(self, session);
     }
     session_release(self, session);
@@ -208,6 +239,7 @@ void session_take_all(sessions_t *self, session_t *session)
 {
     drop_output(self, session);
     (void)session_acknowledge(self, session, session->sent);
+    update_backlog(self, session);
     session_release(self, session);
 }
 
@@ -222,5 +254,7 @@ void session_drop_window(sessions_t *self, session_t *session)
         fifo_pop(&session->on_the_way);
     }
     session->sent = 0;
+    session->probed = 0;
     session->acknowledged = 0;
+    update_backlog(self, session);
 }

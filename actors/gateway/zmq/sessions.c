@@ -39,6 +39,7 @@ sessions_t *sessions_new(const sessions_cfg_t *cfg, metrics_t *metrics)
     self->slot_free = SLOT_NONE;
     fifo_init(&self->strays, sizeof(stray_t));
     fifo_init(&self->joins, sizeof(uint64_t));
+    fifo_init(&self->uploads, sizeof(uint64_t));
     return self;
 }
 
@@ -172,6 +173,7 @@ void sessions_destroy(sessions_t **self_p)
     sessions_reset(self);
     fifo_deinit(&self->strays);
     fifo_deinit(&self->joins);
+    fifo_deinit(&self->uploads);
     bytes_unref(&self->stray_route);
     bytes_unref(&self->welcome_urls);
     table_deinit(&self->by_route);
@@ -316,6 +318,7 @@ bool sessions_output(sessions_t *self, native_output_t *out)
         if (!found) {
             session_clear_dirty(self, session);
             session_release(self, session); /* which may answer at once */
+            session_probe(self, session);
         }
     }
     found = found || output_of_stray(self, out);
@@ -506,6 +509,11 @@ void sessions_input(sessions_t *self, slice_t route, const slice_t *frames, size
 /* False = the client is gone. */
 static bool look_at(sessions_t *self, session_t *session)
 {
+    const sessions_transport_t *transport = &self->transport;
+    if (self->now_us >= session->heard_us + session->heartbeat_us && transport->awaits_memory &&
+        transport->awaits_memory(transport->context, bytes_slice(session->route))) {
+        session->heard_us = self->now_us - session->heartbeat_us; /* it still gets PINGs */
+    }
     uint64_t silent_us = metrics_elapsed_us(session->heard_us, self->now_us);
     if (silent_us > SILENT_INTERVALS * session->heartbeat_us && !session->is_paused) {
         return false;
@@ -530,6 +538,8 @@ static void update_metrics(sessions_t *self)
     metrics_set(self->metrics, METRIC_NATIVE_CALLS, self->call_count);
     metrics_set(self->metrics, METRIC_NATIVE_WAITING, self->waiting_count);
     metrics_set(self->metrics, METRIC_NATIVE_UNACKNOWLEDGED, self->outstanding_total);
+    api_set_protocol_memory(self->api, self->waiting_total + self->upload_total,
+                            self->outstanding_total);
 }
 
 /* Everybody is looked at when somebody is due: lists in the order of deadlines would cost with each message. */
@@ -538,6 +548,7 @@ void sessions_tick(sessions_t *self, uint64_t now_us)
     self->now_us = now_us;
     self->touched = false;
     session_joins_advance(self);
+    session_uploads_advance(self);
     if (now_us >= self->next_tick_us) {
         /* While this gateway was held up it could not hear its clients either. */
         uint64_t late_us = now_us - self->next_tick_us;
@@ -557,7 +568,9 @@ void sessions_tick(sessions_t *self, uint64_t now_us)
 
 uint64_t sessions_deadline(const sessions_t *self)
 {
-    return self->touched ? 0 : earlier(self->next_tick_us, session_joins_deadline(self));
+    uint64_t retry_us =
+        self->uploads.count ? self->now_us + MEMORY_RETRY_US : session_joins_deadline(self);
+    return self->touched ? 0 : earlier(self->next_tick_us, retry_us);
 }
 
 void sessions_set_ready(sessions_t *self, bool is_ready, uint64_t now_us)

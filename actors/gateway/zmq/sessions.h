@@ -18,13 +18,14 @@ typedef struct {
     uint32_t calls_max;     /* of one client */
     size_t clients_max;
     size_t message_bytes_max;        /* --max-request-bytes + 512 KiB */
-    size_t whole_bytes_max;          /* memory for responses to clients that accept no parts */
+    size_t whole_bytes_max;          /* of one response to a client that accepts no parts */
     uint32_t progress_ms;            /* --native-progress-interval, told to clients */
     const char *const *publish_urls; /* borrowed until sessions_new returns */
     size_t publish_url_count;
     uint32_t publish_port; /* 0 = no events here, or only below publish_urls */
     uint64_t publisher_id; /* as in publisher_cfg_t */
     bool lists_endpoints;  /* WELCOME invites clients to call Native/Endpoints */
+    const memory_budget_t *memory;
 } sessions_cfg_t;
 
 sessions_t *sessions_new(const sessions_cfg_t *cfg, metrics_t *metrics);
@@ -53,10 +54,13 @@ typedef struct {
     size_t (*unsent)(void *context,
                      slice_t route); /* bytes that have not been written to the socket */
     void (*pause)(void *context, slice_t route, bool is_paused); /* stops or resumes reading */
+    bool (*awaits_memory)(void *context, slice_t route); /* its next frame is not being read */
     void (*close)(void *context, slice_t route);
     void *context;
 } sessions_transport_t;
 void sessions_set_transport(sessions_t *self, const sessions_transport_t *transport);
+/* Returns the location of the total size of the requests that wait. It is valid as long as the sessions. */
+const size_t *sessions_waiting_bytes(const sessions_t *self);
 /* When the request core is gone, or its calls do not matter any more. Nulls the pointer. */
 void sessions_destroy(sessions_t **self_p);
 

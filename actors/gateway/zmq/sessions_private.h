@@ -20,6 +20,7 @@
 #include "actors/gateway/zmq/sessions.h"
 #include "base/table.h"
 #include "messages/native_pace.h"
+#include "net/zmtp/zmtp_server.h"
 
 typedef struct session session_t;
 typedef struct session_join session_join_t;
@@ -53,6 +54,7 @@ typedef struct {
     uint64_t id;  /* the client's call id; 0 = none */
     size_t bytes; /* received; more than body.len if a limit was exceeded */
     buf_t body;
+    bool is_admitted; /* until then, its client is slowed down */
 } session_upload_t;
 
 /* A REPLY or DONE on its way to the client. */
@@ -105,7 +107,9 @@ struct session {
     bool accepts_parts;
     native_pace_t pace; /* used only with accepts_parts */
     session_upload_t upload;
+    bool is_in_uploads;
     uint64_t sent, acknowledged;
+    uint64_t probed;      /* `sent` at the last PING that asked for an acknowledgement */
     fifo_t on_the_way;    /* session_sent_t */
     fifo_t unreported;    /* session_sent_t: parts that are reported when acknowledged */
     size_t parts_bytes;   /* `unreported` of all its calls, with accepts_parts */
@@ -114,9 +118,10 @@ struct session {
     session_large_t large;
     fifo_t waiting; /* session_request_t */
     size_t waiting_bytes;
-    size_t pongs_owed; /* delayed to slow the client down */
-    bool is_paused;    /* its connection is not being read */
-    size_t reads_open; /* calls with `is_read` */
+    size_t pongs_owed;  /* delayed to slow the client down */
+    bool is_paused;     /* its connection is not being read */
+    bool is_backlogged; /* see api_set_backlogged */
+    size_t reads_open;  /* calls with `is_read` */
     uint64_t
         read_octets; /* what one of them answers, most likely: the last ones, the largest at once */
 
@@ -182,9 +187,11 @@ struct sessions {
     session_t *sending;   /* whose message was taken last; NULL = a stray's */
     uint64_t outstanding_total;
     size_t waiting_total; /* bytes */
-    size_t waiting_sessions;
     fifo_t joins; /* uint64_t: ids of calls with `is_in_joins`, oldest first; some may have ended */
     size_t upload_total; /* bytes kept in all session_upload_t */
+    size_t admitted_uploads;
+    fifo_t uploads; /* uint64_t: numbers of sessions with `is_in_uploads`, oldest first */
+    uint64_t uploads_advanced_us, joins_advanced_us;
     session_call_t *slots;
     size_t slot_capacity;
     uint32_t slots_used, slot_free;
@@ -210,6 +217,8 @@ void session_on_part(sessions_t *self, session_t *session, const native_message_
 void session_drop_upload(sessions_t *self, session_t *session);
 void session_on_end(sessions_t *self, session_t *session, uint64_t call);
 void session_on_cancel(sessions_t *self, session_t *session, uint64_t call);
+/* Ends a call from our side, also at the request core. */
+void session_end_call(sessions_t *self, uint64_t id, grpc_code_t code, const char *text);
 /* Hands a request to the request core. Takes what it holds. */
 void session_deliver(sessions_t *self, session_request_t *request);
 /* Cancels the session's calls: all of them, or only those that are useless without a client to receive the result.
@@ -254,6 +263,10 @@ void session_replies_cancel(session_replies_t *self, uint64_t id);
  * being split is exempt, and so are parts for which the request core still accounts. A long download therefore does not
  * block the client's other calls. */
 uint64_t session_outstanding(const session_t *session);
+/* Returns the size of each session's window, which shrinks while memory is scarce. */
+uint64_t session_window(const sessions_t *self);
+/* Asks for an acknowledgement if a shrunken window is full. The client only knows the window of its WELCOME. */
+void session_probe(sessions_t *self, session_t *session);
 /* Whether the session may be given more responses. */
 bool session_has_window(const sessions_t *self, const session_t *session);
 /* Whether the session can continue only after its client has acknowledged responses. */
@@ -282,6 +295,10 @@ const char *session_wait(sessions_t *self, session_t *session, const session_req
 /* Lets requests that wait go on as far as there is room. */
 void session_release(sessions_t *self, session_t *session);
 void session_on_ping(sessions_t *self, session_t *session);
+/* Queues the upload that the session has begun for admission. */
+void session_queue_upload(sessions_t *self, session_t *session);
+/* Admits uploads in their order, as far as memory allows. */
+void session_uploads_advance(sessions_t *self);
 /* Sends the PONGs that need no longer be delayed, and pauses or resumes the connection. */
 void session_update_pressure(sessions_t *self, session_t *session);
 void session_drop_waiting(sessions_t *self, session_t *session);

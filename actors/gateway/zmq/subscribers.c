@@ -132,6 +132,7 @@ static void unwait_first(subscribers_t *self, subscriber_t *subscriber)
     backlog_unwait(&self->backlog, queue_at(&subscriber->queue, 0));
     queue_pop(&subscriber->queue);
     self->queued--;
+    metrics_set(self->metrics, METRIC_MEMORY_WATCHES, self->backlog.bytes);
 }
 
 static void destroy(void *context, zmtp_client_t *client)
@@ -219,10 +220,9 @@ static bool has_room(const subscribers_t *self, const subscriber_t *subscriber)
 {
     enum { NEARLY_UP_TO_DATE = 64 }; /* one part in so many of a queue */
     size_t max = self->cfg.queue_max;
-    if (self->queued >= self->cfg.queued_max) {
-        max = max / NEARLY_UP_TO_DATE + 1;
-    }
-    return subscriber->queue.count < max;
+    size_t count = subscriber->queue.count;
+    return count <= max / NEARLY_UP_TO_DATE ||
+           (count < max && memory_admits(self->cfg.memory, self->queued * 2 * sizeof(uint64_t), 0));
 }
 
 static void enqueue(subscribers_t *self, subscriber_t *subscriber, uint64_t number,
@@ -269,6 +269,7 @@ void subscribers_publish_narrowly(subscribers_t *self, size_t shortest, const sl
         }
     }
     backlog_release(&self->backlog, number);
+    metrics_set(self->metrics, METRIC_MEMORY_WATCHES, self->backlog.bytes);
 }
 
 static size_t on_output(const void *context, const zmtp_client_t *client, slice_t *parts)
@@ -368,7 +369,7 @@ subscribers_t *subscribers_new(const subscribers_cfg_t *cfg, const subscribers_s
     const zmtp_server_cfg_t server = {.type = "XPUB",
                                       .peers = {"SUB", "XSUB"},
                                       .frame_max = LIMIT_NATIVE_SUBSCRIPTION_MESSAGE_BYTES,
-                                      .input_max = SIZE_MAX, /* a frame each */
+                                      .memory = cfg->memory,
                                       .pongs_max = 256,
                                       .handshake_us = cfg->handshake_us};
     subscribers_t *self = xcalloc(1, sizeof *self);
@@ -376,7 +377,7 @@ subscribers_t *subscribers_new(const subscribers_cfg_t *cfg, const subscribers_s
     self->cfg = *cfg;
     self->sink = *sink;
     self->metrics = metrics;
-    topics_init(&self->topics, cfg->topics_max, cfg->topic_bytes_max, cfg->seats_max);
-    backlog_init(&self->backlog, cfg->backlog_max, cfg->backlog_bytes_max);
+    topics_init(&self->topics, cfg->topics_max, cfg->memory);
+    backlog_init(&self->backlog, cfg->backlog_max, cfg->memory);
     return self;
 }

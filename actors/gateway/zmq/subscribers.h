@@ -5,8 +5,8 @@
  * (docs/BENCHMARKS.md, "Where the time goes"). Here a subscriber that keeps up is some hundred bytes, a publication is
  * there once, and what goes to one socket in a turn goes in one system call. With CURVE the publish socket is libzmq's.
  *
- * What a subscriber does not take waits for it, up to LIMIT_NATIVE_PUBLISH_QUEUE publications, LIMIT_NATIVE_QUEUED for
- * all, and the bounds of the backlog; what comes then is lost for it, which it notices (docs/reference/protocol.md).
+ * What a subscriber does not take waits for it, up to LIMIT_NATIVE_PUBLISH_QUEUE publications and as far as memory
+ * allows; what comes then is lost for it, which it notices (docs/reference/protocol.md).
  *
  * Connections and bytes are zmtp_server's: subscribers_server is what the shell feeds and asks. */
 #pragma once
@@ -20,12 +20,11 @@
 typedef struct subscribers subscribers_t;
 
 typedef struct {
-    size_t topics_max, topic_bytes_max, seats_max; /* of all subscribers */
-    size_t queue_max;                              /* publications that wait for one of them */
-    size_t
-        queued_max; /* that wait, counted once for each subscriber; above it only those nearly up to date get more */
-    size_t backlog_max, backlog_bytes_max; /* that wait for any of them */
-    uint64_t handshake_us;                 /* as zmtp_server's */
+    size_t topics_max;     /* of all subscribers */
+    size_t queue_max;      /* publications that wait for one of them */
+    size_t backlog_max;    /* that wait for any of them */
+    uint64_t handshake_us; /* as zmtp_server's */
+    const memory_budget_t *memory;
 } subscribers_cfg_t;
 
 typedef struct {

@@ -4,15 +4,16 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/watch_memory.h"
 
-void topics_init(topics_t *self, size_t count_max, size_t bytes_max, size_t seats_max)
+void topics_init(topics_t *self, size_t count_max, const memory_budget_t *memory)
 {
-    *self = (topics_t){.count_max = count_max, .bytes_max = bytes_max, .seats_max = seats_max};
+    *self = (topics_t){.count_max = count_max, .memory = memory};
 }
 
 void topics_deinit(topics_t *self)
 {
-    assert(self->count == 0 && self->seats == 0 && self->bytes == 0);
+    assert(self->count == 0);
     free(self->items);
 }
 
@@ -72,7 +73,7 @@ static void hang_over(topics_t *self, size_t from, slice_t text, const topic_t *
 
 static topic_t *add(topics_t *self, slice_t text)
 {
-    if (self->count >= self->count_max || text.len > self->bytes_max - self->bytes) {
+    if (self->count >= self->count_max) {
         return NULL;
     }
     topic_t *topic = xcalloc(1, sizeof *topic);
@@ -84,7 +85,6 @@ static topic_t *add(topics_t *self, slice_t text)
     memmove(self->items + at + 1, self->items + at, (self->count - at) * sizeof(topic_t *));
     self->items[at] = topic;
     self->count++;
-    self->bytes += text.len;
     return topic;
 }
 
@@ -93,7 +93,6 @@ static void drop(topics_t *self, topic_t *topic)
     size_t at = upper_bound(self, text_of(topic)) - 1;
     assert(self->items[at] == topic && topic->count == 0);
     hang_over(self, at + 1, text_of(topic), topic, topic->parent);
-    self->bytes -= bytes_len(topic->text);
     self->count--;
     memmove(self->items + at, self->items + at + 1, (self->count - at) * sizeof(topic_t *));
     bytes_unref(&topic->text);
@@ -133,7 +132,7 @@ bool topics_join(topics_t *self, topic_member_t *member, slice_t text)
     if (topic && seat_of(member, topic) < member->count) {
         return true;
     }
-    if (self->seats >= self->seats_max) {
+    if (!watch_memory_admits(self->memory, member->bytes, WATCH_COST_BYTES + text.len)) {
         return false;
     }
     topic = topic ? topic : add(self, text);
@@ -147,12 +146,12 @@ bool topics_join(topics_t *self, topic_member_t *member, slice_t text)
     member->seats[member->count] = (topic_seat_t){.topic = topic, .place = topic->count};
     topic->count++;
     member->count++;
-    self->seats++;
+    member->bytes += WATCH_COST_BYTES + text.len;
     return true;
 }
 
 /* The last of each row takes the place that becomes free. */
-static void stand_up(topics_t *self, topic_member_t *member, size_t seat)
+static void stand_up(topic_member_t *member, size_t seat)
 {
     topic_t *topic = member->seats[seat].topic;
     size_t place = member->seats[seat].place;
@@ -164,7 +163,7 @@ static void stand_up(topics_t *self, topic_member_t *member, size_t seat)
     if (seat < member->count) {
         member->seats[seat].topic->places[member->seats[seat].place].seat = seat;
     }
-    self->seats--;
+    member->bytes -= WATCH_COST_BYTES + bytes_len(topic->text);
 }
 
 bool topics_leave(topics_t *self, topic_member_t *member, slice_t text)
@@ -174,7 +173,7 @@ bool topics_leave(topics_t *self, topic_member_t *member, slice_t text)
     if (seat == member->count) {
         return false;
     }
-    stand_up(self, member, seat);
+    stand_up(member, seat);
     if (topic->count > 0) {
         return false;
     }
@@ -187,7 +186,7 @@ void topics_leave_all(topics_t *self, topic_member_t *member,
 {
     while (member->count > 0) {
         topic_t *topic = member->seats[member->count - 1].topic;
-        stand_up(self, member, member->count - 1);
+        stand_up(member, member->count - 1);
         if (topic->count == 0) {
             on_last(context, text_of(topic));
             drop(self, topic);

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "base/memory_budget.h"
 
 typedef struct topic topic_t;
 typedef struct topic_member topic_member_t;
@@ -33,18 +34,18 @@ typedef struct {
 
 struct topic_member {
     topic_seat_t *seats;
+    size_t bytes; /* what its subscriptions cost */
     size_t count, capacity;
 }; /* zero-initialised is new; topics_leave_all frees it */
 
 typedef struct {
     topic_t **items;
     size_t count, capacity;
-    size_t bytes; /* of all texts */
-    size_t seats; /* of all members */
-    size_t count_max, bytes_max, seats_max;
+    size_t count_max; /* bounds the time of an insertion */
+    const memory_budget_t *memory;
 } topics_t;
 
-void topics_init(topics_t *self, size_t count_max, size_t bytes_max, size_t seats_max);
+void topics_init(topics_t *self, size_t count_max, const memory_budget_t *memory);
 /* Everybody has left. */
 void topics_deinit(topics_t *self);
 

@@ -116,13 +116,19 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
                           .resume = on_resume};
     self->api = api_new(&cfg->api, &answers, metrics);
     sessions_cfg_t sessions = cfg->sessions;
-    sessions.whole_bytes_max = cfg->api.read_bytes ? cfg->api.read_bytes : LIMIT_ANSWER_BYTES;
+    sessions.memory = cfg->api.memory;
+    /* libzmq copies a message to encrypt it. */
+    sessions.whole_bytes_max =
+        memory_fraction(cfg->api.memory, sink->has_curve ? 8 : 4, LIMIT_ANSWER_BYTES);
     self->sessions = sessions_new(&sessions, metrics);
     sessions_attach(self->sessions, self->api);
-    self->publisher = publisher_new(&cfg->publisher, sink, metrics);
+    publisher_cfg_t publisher = cfg->publisher; /* registrations outlive their subscribers */
+    publisher.registration_bytes_max =
+        memory_fraction(cfg->api.memory, 64, publisher.registration_bytes_max);
+    self->publisher = publisher_new(&publisher, sink, metrics);
     self->sink = *sink;
     fifo_init(&self->responses, sizeof(bytes_t *));
-    self->grants = grants_new(self->publisher, metrics);
+    self->grants = grants_new(self->publisher, cfg->api.memory, metrics);
     self->watch = (local_call_t){
         .context = self, .take = on_watch_response, .finish = on_watch_end, .is_own = true};
     return self;

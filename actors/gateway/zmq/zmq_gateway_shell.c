@@ -7,6 +7,7 @@
 #include "actors/gateway/zmq/curve_sockets_shell.h"
 #include "actors/gateway/zmq/router.h"
 #include "actors/gateway/zmq/subscribers.h"
+#include "actors/runtime/libc/exhaustion_shell.h"
 #include "base/clock_shell.h"
 #include "base/deadline.h"
 #include "base/xalloc.h"
@@ -58,6 +59,8 @@ zmq_gateway_shell_t *zmq_gateway_shell_new(const zmq_gateway_shell_cfg_t *cfg)
     if (cfg->curve) {
         const curve_sockets_cfg_t curve = {.message_bytes_max = cfg->message_bytes_max,
                                            .curve = cfg->curve,
+                                           .memory = exhaustion_budget(),
+                                           .metrics = cfg->metrics,
                                            .handshakes = &self->handshakes,
                                            .loop = self->sockets,
                                            .log = cfg->log,
@@ -110,6 +113,13 @@ static void pause_route(void *context, slice_t route, bool is_paused)
     }
 }
 
+static bool awaits_memory(void *context, slice_t route)
+{
+    const zmq_gateway_shell_t *self = context;
+    const zmtp_client_t *client = router_client(self->router, route);
+    return client && zmtp_server_read_limit(router_server(self->router), client) == 0;
+}
+
 static void close_route(void *context, slice_t route)
 {
     const zmq_gateway_shell_t *self = context;
@@ -130,8 +140,11 @@ void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
                                 .context = self};
     sessions_set_log(zmq_gateway_sessions(core), &log);
     if (!self->curve) {
-        const sessions_transport_t transport = {
-            .unsent = unsent_to, .pause = pause_route, .close = close_route, .context = self};
+        const sessions_transport_t transport = {.unsent = unsent_to,
+                                                .pause = pause_route,
+                                                .awaits_memory = awaits_memory,
+                                                .close = close_route,
+                                                .context = self};
         sessions_set_transport(zmq_gateway_sessions(core), &transport);
     }
 }
@@ -176,9 +189,10 @@ char *zmq_gateway_shell_requests(zmq_gateway_shell_t *self, int fd, bool is_unix
     }
     if (!self->router) {
         const router_cfg_t cfg = {.frame_max = self->cfg.message_bytes_max + SLACK,
-                                  .input_max = LIMIT_RECEIVING_BYTES,
+                                  .memory = exhaustion_budget(),
+                                  .queued_bytes =
+                                      sessions_waiting_bytes(zmq_gateway_sessions(self->core)),
                                   .waiting_max = LIMIT_NATIVE_SEND_BYTES,
-                                  .waiting_total_max = LIMIT_NATIVE_SEND_TOTAL_BYTES,
                                   .handshake_us = HANDSHAKE_US};
         const router_sink_t sink = {.context = self, .message = on_message, .left = on_left};
         self->router = router_new(&cfg, &sink);
@@ -275,12 +289,9 @@ char *zmq_gateway_shell_events(zmq_gateway_shell_t *self, int fd, bool is_unix)
     }
     if (!self->subscribers) {
         const subscribers_cfg_t cfg = {.topics_max = LIMIT_NATIVE_TOPICS,
-                                       .topic_bytes_max = LIMIT_NATIVE_SUBSCRIBED_BYTES,
-                                       .seats_max = LIMIT_NATIVE_SUBSCRIPTIONS,
                                        .queue_max = LIMIT_NATIVE_PUBLISH_QUEUE,
-                                       .queued_max = LIMIT_NATIVE_QUEUED,
                                        .backlog_max = LIMIT_NATIVE_BACKLOG,
-                                       .backlog_bytes_max = LIMIT_NATIVE_BACKLOG_BYTES,
+                                       .memory = exhaustion_budget(),
                                        .handshake_us = HANDSHAKE_US};
         const subscribers_sink_t sink = {
             .context = self, .subscription = on_subscription, .queued = on_queued};

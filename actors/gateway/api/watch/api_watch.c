@@ -20,6 +20,7 @@
 #include "actors/gateway/api/watch_response.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
+#include "messages/watch_memory.h"
 
 static const char *const reason_duplicate = "mvcc: duplicate watch ID provided on the WatchStream";
 static const char *const reason_empty = "mvcc: watcher range is empty";
@@ -42,6 +43,7 @@ typedef struct {
 
 typedef struct {
     id_map_t watchers; /* by watch id */
+    size_t bytes;      /* what they cost */
     int64_t next_id;
     bool known; /* the watch actor has heard of the stream */
     answer_t *answers;
@@ -90,7 +92,6 @@ static void flush(api_t *self, void *state)
     if (!self->store) {
         return; /* what "now" is, is not known yet */
     }
-    watch_queue_share_limits(&service->queue, self->cfg.siblings);
     watch_queue_flush(&service->queue, self->out, api_newest_revision(self));
     report_consumed(self, service);
 }
@@ -151,8 +152,9 @@ static void remove_watcher(api_t *self, call_t *call, int64_t id)
     watch_stream_t *stream = call->state;
     watcher_t *watcher = id_map_remove(&stream->watchers, (uint64_t)id);
     if (watcher) {
+        stream->bytes -= WATCH_COST_BYTES + bytes_len(watcher->key) + bytes_len(watcher->range_end);
         free_watcher(watcher);
-        api_hold(self, call, API_SHARE_WATCHERS, stream->watchers.count);
+        api_hold(self, call, API_SHARE_WATCHERS, stream->bytes);
     }
 }
 
@@ -277,7 +279,10 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
         create->key = slice("\0", 1);
     }
     const char *reason = check_create(self, call, create);
-    if (!reason && !api_may_hold(self, call, API_SHARE_WATCHERS, 1, LIMIT_WATCHERS)) {
+    size_t cost = WATCH_COST_BYTES + create->key.len + create->range_end.len;
+    if (!reason && !call->is_own &&
+        !watch_memory_admits(self->cfg.memory, call->client->used[API_SHARE_WATCHERS], cost)) {
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
         reason = watch_cancel_reason(API_TOO_MANY_REQUESTS);
     }
     if (reason) {
@@ -288,7 +293,8 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
     watcher->id = pick_id(stream, create->watch_id);
     watcher->fragment = create->fragment;
     id_map_put(&stream->watchers, (uint64_t)watcher->id, watcher);
-    api_hold(self, call, API_SHARE_WATCHERS, stream->watchers.count);
+    stream->bytes += cost;
+    api_hold(self, call, API_SHARE_WATCHERS, stream->bytes);
     add_answer(stream, (answer_t){.watch_id = watcher->id});
     stream->known = true;
     msg_t *msg = msg_new(MSG_WATCH_CREATE);
@@ -299,7 +305,8 @@ static void on_create(api_t *self, call_t *call, watch_create_request_t *create)
         .range_end =
             create->range_end.len ? bytes_new(create->range_end.data, create->range_end.len) : NULL,
         .start_revision = create->start_revision,
-        .flags = flags_of(create) | (call->local ? WATCH_DETAILS : 0u)};
+        .flags = flags_of(create) | (call->local ? WATCH_DETAILS : 0u) |
+                 (call->is_own ? WATCH_OWN_STREAM : 0u)};
     watcher->key = bytes_ref(msg->u.watch_create.key);
     watcher->range_end = bytes_ref(msg->u.watch_create.range_end);
     watch_queue_push(&service->queue, &msg);
@@ -498,12 +505,13 @@ static bool forget(api_t *self, call_t *call, int64_t id)
     return is_told;
 }
 
-static void on_compacted(api_t *self, call_t *call, const watch_item_t *item)
+static void on_canceled(api_t *self, call_t *call, const watch_item_t *item)
 {
+    watch_response_t response = {.watch_id = item->watch_id, .canceled = true};
+    *(item->type == WATCH_ITEM_COMPACTED ? &response.compact_revision : &response.revision) =
+        item->revision;
     if (!forget(self, call, item->watch_id)) {
-        say(self, call,
-            &(watch_response_t){
-                .watch_id = item->watch_id, .canceled = true, .compact_revision = item->revision});
+        say(self, call, &response);
     }
 }
 
@@ -527,23 +535,13 @@ static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
     free(reason);
 }
 
-/* If it is still known, it was not by the client: the node has too many watchers. */
-static void on_canceled(api_t *self, call_t *call, const watch_item_t *item)
-{
-    if (!forget(self, call, item->watch_id)) {
-        say(self, call,
-            &(watch_response_t){
-                .revision = item->revision, .watch_id = item->watch_id, .canceled = true});
-    }
-}
-
 static void on_item(api_t *self, call_t *call, const watch_item_t *item)
 {
     switch (item->type) {
     case WATCH_ITEM_CREATED: on_created(self, call, item); break;
     case WATCH_ITEM_EVENTS: on_events(self, call, item); break;
-    case WATCH_ITEM_COMPACTED: on_compacted(self, call, item); break;
     case WATCH_ITEM_TOO_LARGE: on_too_large(self, call, item); break;
+    case WATCH_ITEM_COMPACTED:
     case WATCH_ITEM_CANCELED: on_canceled(self, call, item); break;
     case WATCH_ITEM_PROGRESS:
         say(self, call,
@@ -581,6 +579,7 @@ static bool on_message(api_t *self, void *state, msg_t *msg)
         if (call && call->method == METHOD_WATCH && call->state) {
             on_item(self, call, &out->items[i]);
         }
+        watch_memory_release(self->cfg.memory, bytes_len(out->items[i].events));
     }
     return true;
 }

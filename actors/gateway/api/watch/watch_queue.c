@@ -5,33 +5,19 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
-void watch_queue_share_limits(watch_queue_t *self, siblings_t *siblings)
-{
-    if (siblings) {
-        self->count_tally.total = &siblings->watch_requests;
-        self->bytes_tally.total = &siblings->watch_request_bytes;
-    }
-}
-
 void watch_queue_push(watch_queue_t *self, msg_t **msg_p)
 {
     self->items = xgrow(self->items, &self->capacity, self->count + 1, sizeof *self->items);
-    self->bytes += msg_cost(*msg_p);
     self->items[self->count++] = *msg_p;
     *msg_p = NULL;
-}
-
-static bool is_below(const watch_queue_t *self, size_t factor)
-{
-    return self->count + tally_others(&self->count_tally) < factor * LIMIT_WATCH_WAITING &&
-           self->bytes + tally_others(&self->bytes_tally) < factor * LIMIT_WATCH_WAITING_BYTES;
 }
 
 bool watch_queue_admits(const watch_queue_t *self, size_t *backlog, size_t calls)
 {
     enum { CLIENT_REQUESTS = LIMIT_WATCH_WAITING / 16 };
     *backlog = self->count ? *backlog + 1 : 1;
-    return is_below(self, 1) || (is_below(self, 2) && *backlog * calls <= CLIENT_REQUESTS);
+    return self->count < LIMIT_WATCH_WAITING ||
+           (self->count < 2 * LIMIT_WATCH_WAITING && *backlog * calls <= CLIENT_REQUESTS);
 }
 
 void watch_queue_flush(watch_queue_t *self, outbox_t *out, int64_t revision)
@@ -39,7 +25,6 @@ void watch_queue_flush(watch_queue_t *self, outbox_t *out, int64_t revision)
     size_t sent = 0;
     while (sent < self->count && outbox_room(out, ACTOR_WATCH)) {
         msg_t *msg = self->items[sent++];
-        self->bytes -= msg_cost(msg);
         if (msg->kind == MSG_WATCH_CREATE) {
             msg->u.watch_create.head_revision = revision;
         } else if (msg->kind == MSG_WATCH_PROGRESS || msg->kind == MSG_WATCH_CANCEL) {
@@ -48,8 +33,6 @@ void watch_queue_flush(watch_queue_t *self, outbox_t *out, int64_t revision)
         outbox_put(out, ACTOR_WATCH, &msg);
     }
     self->count -= sent;
-    tally_set(&self->count_tally, self->count, 1);
-    tally_set(&self->bytes_tally, self->bytes, 1);
     if (sent && self->count) {
         memmove(self->items, self->items + sent, self->count * sizeof *self->items);
     }

@@ -1,17 +1,13 @@
 /* watch_queue: requests that wait, in order, for credit on the edge to the watch actor. Pure; one owner. */
 #pragma once
 
-#include "actors/gateway/api/siblings.h"
 #include "actors/runtime/outbox.h"
 
 typedef struct {
     msg_t **items;
-    size_t count, capacity, bytes;
-    tally_t count_tally, bytes_tally; /* the limits are shared with the other gateways */
-} watch_queue_t;                      /* zero-initialised is empty */
+    size_t count, capacity;
+} watch_queue_t; /* zero-initialised is empty */
 
-/* Makes the limits count the other gateways' queues too. It may be called again, and does nothing for NULL. */
-void watch_queue_share_limits(watch_queue_t *self, siblings_t *siblings);
 /* Takes the message, even if the queue is full. */
 void watch_queue_push(watch_queue_t *self, msg_t **msg_p);
 /* Returns true if a stream may add a request. A full queue has a reserve for clients that have added little to it.

@@ -14,7 +14,7 @@
 #include "tests/support/core_test.h"
 #include "tests/support/test.h"
 
-enum { STREAM_BYTES = 20000, TOTAL_BYTES = 40000 };
+enum { STREAM_BYTES = 20000 };
 
 static metrics_t metrics;
 
@@ -38,8 +38,7 @@ static rig_t start(void)
     char *error = NULL;
     assert_int_equal(mvcc_new(&rig.mvcc, rig.kv, &error), 0);
     watch_cfg_t cfg = {.progress_notify_us = 1000000,
-                       .stream_bytes_max = STREAM_BYTES,
-                       .total_bytes_max = TOTAL_BYTES};
+                       .stream_bytes_max = STREAM_BYTES};
     rig.core = core_test_new(ACTOR_WATCH, &watch_ops, watch_new(&cfg, &metrics));
     msg_t *msg = msg_new(MSG_RESTORED);
     msg->u.restored.store = shared_new(rig.kv, leave_open);
@@ -756,27 +755,6 @@ TEST(requests_ahead_of_a_snapshot_wait_for_it)
     expect(&rig, "1/0 created@4; 1/1 created@4; 1/1 put a=3@3, put a=4@4");
     put(&rig, "a", "5");
     expect(&rig, "1/0 put a=5@5; 1/1 put a=5@5");
-    end(&rig);
-}
-
-/* Two streams may fill 20,000 bytes each; three have a smaller share of the 40,000 in all. */
-TEST(many_slow_streams_share_one_budget)
-{
-    rig_t rig = start();
-    char value[16500];
-    memset(value, 'v', sizeof value - 1);
-    value[sizeof value - 1] = '\0';
-    watch(&rig, 1, 0, "a", NULL, 0, 1, 0);
-    watch(&rig, 2, 0, "a", NULL, 0, 1, 0);
-    put(&rig, "a", value);
-    put(&rig, "a", "3"); /* 16,500 unsent each: both still take it */
-    watch(&rig, 3, 0, "b", NULL, 0, 3, 0);
-    put(&rig, "a", "4"); /* now a share is 16,384: nobody takes it */
-    expect(&rig, "1/0 created@1; 2/0 created@1; 1/0 put a=vvvvvvvvv@2; 2/0 put a=vvvvvvvvv@2; "
-                 "1/0 put a=3@3; 2/0 put a=3@3; 3/0 created@3");
-    about_stream(&rig, MSG_WATCH_CLOSE, 3, 0, 0, 0);
-    about_stream(&rig, MSG_WATCH_CONSUMED, 1, 0, 0, 20 * STREAM_BYTES);
-    expect(&rig, "1/0 put a=4@4");
     end(&rig);
 }
 

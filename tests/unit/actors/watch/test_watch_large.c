@@ -7,6 +7,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
+#include "messages/watch_memory.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/test.h"
@@ -24,6 +25,7 @@ typedef struct {
     applier_rig_t *applier;
     core_test_t watch;
     metrics_t metrics;
+    memory_budget_t memory; /* unread events count as allocated */
     client_t clients[CLIENTS];
     bool is_stalled;                /* the clients read nothing */
     size_t unread[CLIENTS];         /* bytes, by stream */
@@ -73,6 +75,8 @@ static void count_events(rig_t *rig, const watch_item_t *item)
     client->responses++;
     client->fragments += item->is_fragment;
     rig->unread[item->stream] += bytes.len;
+    watch_memory_release(&rig->memory, bytes.len);
+    rig->memory.allocated += (int64_t)bytes.len;
     etcdserverpb__watch_response__free_unpacked(response, NULL);
 }
 
@@ -117,8 +121,10 @@ static bool turn(rig_t *rig)
     for (uint64_t stream = 0; !rig->is_stalled && stream < CLIENTS; stream++) {
         tell_watch(rig, MSG_WATCH_CONSUMED,
                    (msg_watch_stream_t){stream, .bytes = rig->unread[stream]});
+        rig->memory.allocated -= (int64_t)rig->unread[stream];
         rig->unread[stream] = 0;
     }
+    rig->watch.now_us += MEMORY_RETRY_US;
     core_test_flush(&rig->watch);
     while ((msg = core_test_take(&rig->watch, &to))) {
         if (msg->kind == MSG_WATCH_OUT) {
@@ -156,11 +162,12 @@ static int set_up(void **state)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
     *state = rig;
+    rig->memory.limit = 256 << 20;
     rig->applier = rig_new_stopped();
     rig_start(rig->applier, 0, 1000, NULL);
     watch_cfg_t cfg = {.progress_notify_us = 1000000,
                        .stream_bytes_max = 1 << 20,
-                       .total_bytes_max = RESPONSE_BYTES,
+                       .memory = &rig->memory,
                        .response_bytes_max = RESPONSE_BYTES};
     rig->watch = core_test_new(ACTOR_WATCH, &watch_ops, watch_new(&cfg, &rig->metrics));
     bytes_t *raise = peer_sample_raise(FEATURE_LEVEL);
@@ -320,6 +327,7 @@ TEST(clients_that_do_not_read_hold_a_bounded_total)
     }
     run(rig);
     rig->is_stalled = true;
+    rig->memory.unreturned = memory_room(&rig->memory) - 4 * RESPONSE_BYTES;
     add_delete(rig, "k", "k030");
     run(rig);
     size_t unread = 0;
@@ -333,6 +341,40 @@ TEST(clients_that_do_not_read_hold_a_bounded_total)
         assert_memory_equal(&rig->clients[i], (&(client_t){30, 30, .responses = 1}),
                             sizeof(client_t));
     }
+}
+
+TEST(without_memory_large_events_wait_while_light_and_own_streams_continue)
+{
+    rig_t *rig = *state;
+    client_t *whole = watch(rig, 0, 0, "k", "l", 0);
+    client_t *pieces = watch(rig, 1, 1, "k", "l", WATCH_IN_FRAGMENTS);
+    client_t *light = watch(rig, 2, 2, "a", NULL, 0);
+    client_t *own = watch(rig, 3, 3, "k", "l", WATCH_OWN_STREAM);
+    rig->memory.unreturned = memory_room(&rig->memory);
+    for (int i = 0; i < 3; i++) {
+        add_large_put(rig, i);
+        rig_add_put(rig->applier, "a", "1");
+        run(rig);
+    }
+    assert_true(whole->events + pieces->events == 0 && light->events == 3 && own->events == 3);
+    assert_int_equal(watch_ops.deadline(rig->watch.core), rig->watch.now_us + MEMORY_RETRY_US);
+    rig->memory.unreturned = 0;
+    run(rig);
+    assert_true(whole->events == 3 && pieces->events == 3);
+    assert_int_equal(watch_ops.deadline(rig->watch.core), DEADLINE_NONE);
+    assert_int_equal(memory_used(&rig->memory), 0);
+}
+
+TEST(a_watcher_that_waits_for_memory_learns_of_a_compaction)
+{
+    rig_t *rig = *state;
+    rig->memory.unreturned = rig->memory.limit;
+    client_t *waiting = watch_from(rig, 2, 0, 0, "k", "l", 0);
+    run(rig);
+    add_compaction(rig, KEYS);
+    add_large_put(rig, 0);
+    run(rig);
+    assert_memory_equal(waiting, &(client_t){.compacted = KEYS}, sizeof *waiting);
 }
 
 TEST(previous_values_are_loaded_only_while_a_watcher_needs_them)

@@ -39,6 +39,12 @@ static void on_close(void *context, slice_t route)
     *connection_of(route) = (fake_connection_t){.is_closed = true};
 }
 
+static void leave_room(rig_t *rig, size_t bytes)
+{
+    rig->memory.reserved = 0;
+    rig->memory.reserved = memory_room(&rig->memory) - bytes;
+}
+
 static rig_t *start(void **state, bool has_transport)
 {
     rig_t *rig = rig_of(state);
@@ -116,6 +122,7 @@ static void pass_ms(rig_t *rig, int ms)
 TEST(large_responses_get_their_memory_in_turn_and_small_ones_at_once)
 {
     rig_t *rig = start(state, true);
+    leave_room(rig, WHOLE_MAX);
     producer_t a = list(rig, "a", LARGE);
     producer_t b = list(rig, "b", LARGE);
     producer_t c = list(rig, "c", MIB);
@@ -130,6 +137,7 @@ TEST(large_responses_get_their_memory_in_turn_and_small_ones_at_once)
 TEST(without_a_transport_the_acknowledgement_frees_the_memory)
 {
     rig_t *rig = start(state, false);
+    leave_room(rig, 3 * WHOLE_MAX);
     producer_t a = list(rig, "a", WHOLE_MAX);
     producer_t b = list(rig, "b", LARGE);
     complete(rig, &a, "a");
@@ -148,6 +156,7 @@ TEST(a_response_that_can_never_fit_is_left_to_the_request_core)
 TEST(a_response_that_fails_or_loses_its_client_frees_its_memory)
 {
     rig_t *rig = start(state, true);
+    leave_room(rig, WHOLE_MAX);
     producer_t a = list(rig, "a", LARGE);
     producer_t b = ask(rig, "b", 1, "etcdserverpb.KV/Txn", LARGE);
     producer_t c = list(rig, "c", LARGE);
@@ -163,6 +172,7 @@ TEST(a_response_that_fails_or_loses_its_client_frees_its_memory)
 TEST(a_slow_client_blocks_nobody_while_the_budget_lasts)
 {
     rig_t *rig = start(state, true);
+    leave_room(rig, WHOLE_MAX);
     producer_t a = list(rig, "a", WHOLE_MAX - LARGE);
     complete(rig, &a, "a");
     pass_ms(rig, 5000);
@@ -174,12 +184,14 @@ TEST(a_slow_client_blocks_nobody_while_the_budget_lasts)
 TEST(when_memory_runs_out_the_largest_holder_loses_its_session_and_not_the_oldest)
 {
     rig_t *rig = start(state, true);
+    leave_room(rig, 2 * WHOLE_MAX);
     producer_t a = list(rig, "a", LARGE);
     complete(rig, &a, "a");
     pass_ms(rig, 5000);
     producer_t b = list(rig, "b", WHOLE_MAX);
     complete(rig, &b, "b");
     producer_t c = list(rig, "c", LARGE);
+    leave_room(rig, WHOLE_MAX);
     pass_ms(rig, 2900);
     assert_int_equal(metric(rig, METRIC_NATIVE_CLIENTS), 3);
     pass_ms(rig, 100);
@@ -260,6 +272,7 @@ static rig_t *start_full_size(void **state)
                                                    .window_octets = LIMIT_NATIVE_WINDOW_OCTETS,
                                                    .calls_max = CALLS_MAX,
                                                    .clients_max = 100,
+                                                   .memory = &rig->memory,
                                                    .message_bytes_max = MIB},
                                  &rig->metrics);
     sessions_attach(rig->sessions, rig->api);
@@ -296,6 +309,7 @@ static void put_mib(rig_t *rig, const char *route, uint64_t id)
 TEST(one_large_request_does_not_pause_a_connection_beside_many_floods)
 {
     rig_t *rig = start_full_size(state);
+    leave_room(rig, 200 * MIB);
     sessions_set_ready(rig->sessions, false, rig->now_us); /* all requests are held */
     for (int i = '0'; i < '0' + 40; i++) {
         const char route[] = {'b', (char)i, 0};
@@ -309,4 +323,48 @@ TEST(one_large_request_does_not_pause_a_connection_beside_many_floods)
     assert_false(connections[2].is_paused);
     put_mib(rig, "c", 3);
     assert_true(connections[2].is_paused);
+}
+
+TEST(a_whole_response_that_gets_no_memory_fails_without_inviting_a_retry)
+{
+    rig_t *rig = start(state, true);
+    leave_room(rig, MIB);
+    producer_t a = ask(rig, "a", 1, "etcdserverpb.KV/Txn", LARGE);
+    pass_ms(rig, 29900);
+    hear_nothing(rig);
+    pass_ms(rig, 100);
+    assert_int_equal(hear(rig, "a", NATIVE_DONE)->header.argument, GRPC_UNKNOWN);
+    assert_true(a.call->cancelled);
+}
+
+TEST(a_shrunken_window_pauses_a_stream_and_asks_for_an_acknowledgement)
+{
+    static const uint8_t events[PART];
+    rig_t *rig = start_full_size(state);
+    leave_room(rig, 0);
+    call_with(rig, "b", 1, "etcdserverpb.Watch/Watch", NULL, 0);
+    fake_message(rig->api, last_call(rig)->id, events, PART);
+    hear(rig, "b", NATIVE_REPLY);
+    hear(rig, "b", NATIVE_PING);
+    hear_nothing(rig);
+    assert_int_equal(last_call(rig)->sent_bytes, 0);
+    assert_int_equal(rig->api->backlogged, 1);
+    acknowledge(rig, "b", native_octets(PART));
+    assert_int_equal(last_call(rig)->sent_bytes, PART);
+    hear_all(rig);
+    assert_int_equal(rig->api->backlogged, 0);
+}
+
+TEST(an_upload_gets_no_pongs_until_it_has_memory)
+{
+    rig_t *rig = start_full_size(state);
+    leave_room(rig, MIB / 2);
+    slice_t piece = slice_str("piece");
+    say_parts(rig, "a", &(native_header_t){.command = NATIVE_PART, .call = 1}, &piece, 1);
+    say(rig, "a", NATIVE_PING, 0);
+    pass_ms(rig, 100);
+    hear_nothing(rig);
+    leave_room(rig, MIB);
+    pass_ms(rig, 100);
+    hear(rig, "a", NATIVE_PONG);
 }

@@ -33,7 +33,7 @@ static void expect(request_queue_t *queue, const char *route, const char *body)
 TEST(nothing_follows_a_dropped_message_until_the_marker_is_taken)
 {
     request_queue_t queue;
-    request_queue_init(&queue, 2, SIZE_MAX);
+    request_queue_init(&queue, 2, NULL);
     push(&queue, "a", slice_str("1"));
     push(&queue, "a", slice_str("2"));
     push(&queue, "a", slice_str("3"));
@@ -50,11 +50,12 @@ TEST(nothing_follows_a_dropped_message_until_the_marker_is_taken)
     request_queue_clear(&queue);
 }
 
-TEST(a_full_queue_still_takes_requests_within_an_equal_share)
+TEST(without_memory_only_light_clients_are_queued)
 {
-    static const uint8_t large[3000];
+    static const uint8_t large[20000];
+    const memory_budget_t exhausted = {.limit = 1 << 20, .allocated = 1 << 20};
     request_queue_t queue;
-    request_queue_init(&queue, SIZE_MAX, 10000);
+    request_queue_init(&queue, SIZE_MAX, &exhausted);
     for (int i = 0; i < 100; i++) {
         push(&queue, "a", slice(large, sizeof large));
     }

@@ -10,15 +10,14 @@
 #include "tests/support/zmtp_peer.h"
 
 enum {
-    FRAME_MAX = 10000,
-    INPUT_MAX = 15000,
+    FRAME_MAX = 200000,
     WAITING_MAX = 4000,
-    WAITING_TOTAL_MAX = 20000,
     HANDSHAKE_US = 5000000
 };
 
 typedef struct {
     router_t *core;
+    memory_budget_t memory;
     zmtp_server_t *server; /* the router's connections */
     /* As "route:frame=frame,"; excess frames as their count. */
     buf_t heard;
@@ -59,10 +58,10 @@ static void expect_heard(rig_t *rig, const char *text)
 static int set_up(void **state)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
+    rig->memory.limit = 4 * FRAME_MAX; /* admits one such frame at a time */
     router_cfg_t cfg = {.frame_max = FRAME_MAX,
-                        .input_max = INPUT_MAX,
                         .waiting_max = WAITING_MAX,
-                        .waiting_total_max = WAITING_TOTAL_MAX,
+                        .memory = &rig->memory,
                         .handshake_us = HANDSHAKE_US};
     router_sink_t sink = {.context = rig, .message = on_message, .left = on_left};
     rig->core = router_new(&cfg, &sink);
@@ -227,28 +226,47 @@ TEST(an_oversized_frame_closes_the_connection)
     zmtp_peer_hang_up(rig->server, &peer);
 }
 
-TEST(incomplete_input_is_bounded_over_all_clients)
+static zmtp_peer_t *begin_frame(rig_t *rig, const char *name, size_t len)
 {
-    static uint8_t large[FRAME_MAX];
+    zmtp_peer_t *peer = connect_as(rig, name);
+    buf_t head = {0};
+    zmtp_write_head(&head, 0, len);
+    assert_int_equal(say(rig, peer, &head), ZMTP_OK);
+    buf_deinit(&head);
+    return peer;
+}
+
+TEST(large_frames_wait_for_memory_in_turn_and_light_ones_pass)
+{
+    static const uint8_t body[FRAME_MAX];
     rig_t *rig = *state;
-    buf_t out = {0};
-    zmtp_write_frame(&out, 0, slice(large, sizeof large));
-    zmtp_peer_t *one = connect_as(rig, "one");
-    zmtp_peer_t *other = connect_as(rig, "other");
-    out.len--;
-    assert_int_equal(say(rig, one, &out), ZMTP_OK);
-    assert_int_equal(say(rig, other, &out), ZMTP_BROKEN);
-    zmtp_peer_hang_up(rig->server, &other);
-    other = connect_as(rig, "other"); /* the memory is available again */
-    out.len /= 3;
-    assert_int_equal(say(rig, other, &out), ZMTP_OK);
-    zmtp_peer_t *modest = connect_as(rig, "modest"); /* above the limit, but within an equal share */
-    assert_int_equal(say(rig, modest, &out), ZMTP_OK);
-    assert_true(rig->server->input_bytes > INPUT_MAX);
-    buf_deinit(&out);
-    zmtp_peer_hang_up(rig->server, &modest);
-    zmtp_peer_hang_up(rig->server, &one);
-    zmtp_peer_hang_up(rig->server, &other);
+    zmtp_peer_t *peers[] = {NULL, NULL, NULL, NULL};
+    const size_t sizes[] = {FRAME_MAX, FRAME_MAX, FRAME_MAX / 2, 20000};
+    for (size_t i = 0; i < 4; i++) {
+        peers[i] = begin_frame(rig, &"abcd"[i], sizes[i]);
+        assert_int_equal(zmtp_server_read_limit(rig->server, peers[i]->client), i % 3 ? 0 : sizes[i]);
+    }
+    assert_null(zmtp_server_admit(rig->server, rig->now_us));
+    assert_int_equal(zmtp_server_deadline(rig->server), rig->now_us + MEMORY_RETRY_US);
+    assert_int_equal(zmtp_server_input(rig->server, peers[0]->client, slice(body, FRAME_MAX), rig->now_us), ZMTP_OK);
+    assert_true(rig->heard.len > FRAME_MAX);
+    assert_ptr_equal(zmtp_server_admit(rig->server, rig->now_us), peers[1]->client);
+    for (size_t i = 0; i < 4; i++) {
+        zmtp_peer_hang_up(rig->server, &peers[i]);
+    }
+    assert_int_equal(rig->server->admitted_bytes, 0);
+}
+
+TEST(neither_a_stalled_frame_nor_a_waiting_one_stays_forever)
+{
+    rig_t *rig = *state;
+    zmtp_peer_t *stalled = begin_frame(rig, "stalled", FRAME_MAX);
+    zmtp_peer_t *waiting = begin_frame(rig, "waiting", FRAME_MAX);
+    assert_ptr_equal(zmtp_server_expire(rig->server, rig->now_us + HANDSHAKE_US), stalled->client);
+    assert_null(zmtp_server_expire(rig->server, rig->now_us + HANDSHAKE_US));
+    zmtp_peer_hang_up(rig->server, &stalled);
+    assert_ptr_equal(zmtp_server_expire(rig->server, rig->now_us + ZMTP_MEMORY_WAIT_US), waiting->client);
+    zmtp_peer_hang_up(rig->server, &waiting);
 }
 
 /* ---- routing ids ---- */
@@ -403,7 +421,8 @@ TEST(total_unsent_output_is_bounded_and_shared_fairly)
     zmtp_peer_t *quick = connect_as(rig, "quick");
     slow->capacity = 0;
     /* a single response may have any size */
-    assert_true(answer(rig, "slow", "a", WAITING_TOTAL_MAX + 1));
+    assert_true(answer(rig, "slow", "a", FRAME_MAX));
+    rig->memory.reserved = rig->memory.limit;
     zmtp_peers_run(rig->server);
     assert_false(answer(rig, "slow", "a", 3000));
     assert_true(answer(rig, "slow", "a", 0));

@@ -23,6 +23,7 @@ typedef struct {
     subscribers_t *core;
     zmtp_server_t *server; /* its connections */
     metrics_t metrics;
+    memory_budget_t memory;
     buf_t told; /* of subscriptions: "+text," and "-text," */
     uint64_t now_us;
 } rig_t;
@@ -45,13 +46,11 @@ static void expect_told(rig_t *rig, const char *text)
 static int set_up(void **state)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
+    rig->memory.limit = 64 * BACKLOG_BYTES;
     subscribers_cfg_t cfg = {.topics_max = 100,
-                             .topic_bytes_max = 1000,
-                             .seats_max = 100,
                              .queue_max = QUEUE,
-                             .queued_max = QUEUED,
                              .backlog_max = BACKLOG,
-                             .backlog_bytes_max = BACKLOG_BYTES,
+                             .memory = &rig->memory,
                              .handshake_us = HANDSHAKE_US};
     subscribers_sink_t sink = {.context = rig, .subscription = on_subscription};
     rig->core = subscribers_new(&cfg, &sink, &rig->metrics);
@@ -346,6 +345,7 @@ TEST(queues_are_bounded_for_all_of_them)
     }
     zmtp_peer_t *quick = subscribed(rig, "a");
     for (unsigned i = 0; i < QUEUE; i++) {
+        rig->memory.reserved = i < 6 ? 0 : rig->memory.limit;
         publish_number(rig, "a", i);
         zmtp_peers_run(rig->server);
     }
@@ -356,6 +356,7 @@ TEST(queues_are_bounded_for_all_of_them)
         zmtp_peer_hang_up(rig->server, &slow[i]);
     }
     /* And the room is there again. */
+    rig->memory.reserved = 0;
     quick->capacity = 0;
     for (unsigned i = 0; i < QUEUE; i++) {
         publish_number(rig, "a", i);
@@ -366,7 +367,7 @@ TEST(queues_are_bounded_for_all_of_them)
 
 TEST(what_waits_for_slow_ones_is_bounded_for_all_of_them)
 {
-    enum { SLOW = 3, ROUNDS = 4, ROOM = 5, WHOLE = 3 + 9 + 1000, LAST = 3 + 2 + 4 };
+    enum { SLOW = 3, ROUNDS = 4, ROOM = 5, WHOLE = 3 + 9 + 1000 };
     rig_t *rig = *state;
     static uint8_t body[1000];
     zmtp_peer_t *slow[SLOW];
@@ -379,6 +380,7 @@ TEST(what_waits_for_slow_ones_is_bounded_for_all_of_them)
         publish(rig, "a", slice(body, sizeof body));
         zmtp_peers_run(rig->server);
     }
+    rig->memory.reserved = rig->memory.limit;
     publish(rig, "a", slice_str("last"));
     publish(rig, "b", slice_str("last"));
     for (size_t i = 0; i < SLOW; i++) {
@@ -387,9 +389,9 @@ TEST(what_waits_for_slow_ones_is_bounded_for_all_of_them)
         zmtp_server_writable(rig->server, slow[i]->client);
     }
     zmtp_peers_run(rig->server);
-    assert_int_equal(dropped(rig), SLOW); /* the second of each */
+    assert_int_equal(dropped(rig), 2 * SLOW); /* the second and the last of each */
     for (size_t i = 0; i < SLOW; i++) {
-        assert_int_equal(slow[i]->got.len, WHOLE - ROOM + 2 * WHOLE + LAST);
+        assert_int_equal(slow[i]->got.len, WHOLE - ROOM + 2 * WHOLE);
         zmtp_peer_hang_up(rig->server, &slow[i]);
     }
 }

@@ -85,7 +85,7 @@ TEST(who_wants_what_is_known_through_any_joining_and_leaving)
 {
     static world_t world;
     prng_t random = {.state = 1};
-    topics_init(&world.topics, SIZE_MAX, SIZE_MAX, SIZE_MAX);
+    topics_init(&world.topics, SIZE_MAX, NULL);
     for (int i = 0; i < 20000; i++) {
         char room[LEN_MAX];
         size_t member = prng_below(&random, MEMBERS);
@@ -128,18 +128,22 @@ TEST(every_bound_holds)
     topics_t topics;
     topic_member_t one = {0};
     topic_member_t other = {0};
-    topics_init(&topics, 2, 5, 3);
+    static const uint8_t text[8000];
+    memory_budget_t memory = {.limit = 256 << 20, .allocated = 150 << 20};
+    topics_init(&topics, 2, &memory);
     assert_true(topics_join(&topics, &one, slice_str("ab")));
-    assert_false(topics_join(&topics, &one, slice_str("cdef"))); /* six bytes */
+    assert_false(topics_join(&topics, &one, slice(text, sizeof text))); /* not light */
     assert_true(topics_join(&topics, &one, slice_str("c")));
     assert_true(topics_join(&topics, &one, slice_str("c")));  /* it does already */
     assert_false(topics_join(&topics, &one, slice_str("d"))); /* a third topic */
     assert_true(topics_join(&topics, &other, slice_str("c")));
-    assert_false(topics_join(&topics, &other, slice_str("ab"))); /* a fourth seat */
+    memory.allocated = 200 << 20;
+    assert_false(topics_join(&topics, &other, slice_str("ab")));
+    memory.allocated = 0;
     assert_false(topics_leave(&topics, &other, slice_str("ab")));
     assert_false(topics_leave(&topics, &other, slice_str("nobody's")));
     assert_true(topics_leave(&topics, &one, slice_str("ab")));
-    assert_true(topics_join(&topics, &other, slice_str("efgh"))); /* there is room again */
+    assert_true(topics_join(&topics, &other, slice(text, sizeof text))); /* there is room again */
     topics_leave_all(&topics, &one, nobody, NULL);
     topics_leave_all(&topics, &other, nobody, NULL);
     topics_deinit(&topics);

@@ -443,7 +443,7 @@ static socket_rig_t socket_rig(api_rig_t *api)
 {
     socket_rig_t rig = {.api = api, .publisher = publisher_rig_new(0, 0)};
     publisher_set_mode(rig.publisher->publisher, PUBLISH_PER_USER);
-    rig.grants = grants_new(rig.publisher->publisher, &rig.publisher->metrics);
+    rig.grants = grants_new(rig.publisher->publisher, NULL, &rig.publisher->metrics);
     return rig;
 }
 

@@ -476,19 +476,21 @@ TEST(too_many_watchers_refuse_only_their_own_client)
     const size_t *watchers = &rig->api->core->clients.used[API_SHARE_WATCHERS];
     assert_true(stream(rig, CARELESS, METHOD_WATCH, &request, 1));
     uint64_t careless = rig->last_call;
-    /* Creating this many would be slow. */
-    api_hold(rig->api, api_find_call(rig->api, careless), API_SHARE_WATCHERS, LIMIT_WATCHERS);
+    static memory_budget_t memory = {.limit = 256 << 20};
+    rig->api->cfg.memory = &memory;
+    const size_t cost = *watchers, many = memory.limit / 3; /* creating so many would be slow */
+    api_hold(rig->api, api_find_call(rig->api, careless), API_SHARE_WATCHERS, many);
     assert_true(stream(rig, CARELESS, METHOD_WATCH, &request, 1));
-    assert_int_equal(*watchers, LIMIT_WATCHERS);
+    assert_int_equal(*watchers, many);
     assert_true(stream(rig, MODEST, METHOD_WATCH, &request, 100));
-    assert_int_equal(*watchers, LIMIT_WATCHERS + 100);
+    assert_int_equal(*watchers, many + 100 * cost);
 
     Etcdserverpb__WatchCancelRequest cancel = ETCDSERVERPB__WATCH_CANCEL_REQUEST__INIT;
     request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CANCEL_REQUEST;
     request.cancel_request = &cancel;
     api_rig_send(rig, rig->last_call, &request);
     api_call_cancel(rig->api, careless);
-    assert_int_equal(*watchers, 99);
+    assert_int_equal(*watchers, 99 * cost);
 }
 
 TEST(a_login_passes_a_flood_of_logins)

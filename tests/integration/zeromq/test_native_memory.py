@@ -1,0 +1,78 @@
+"""ZeroMQ clients that want more than a member's memory budget, with and without CURVE."""
+
+import pytest
+import zmq
+
+from harness import native_client as nc
+from harness.client import rpc
+from harness.support import PATIENCE_S
+from zeromq.native_member import KV, memory, put
+from zeromq.test_slow_clients import MB, Member
+
+BUDGET = 128 << 20
+both_transports = pytest.mark.parametrize("has_curve", [False, True], ids=["plain", "curve"])
+
+
+@pytest.fixture
+def member(build, new_member, has_curve):
+    if build.sanitizers:
+        pytest.skip("sanitizers replace the allocator, which measures the memory")
+    server = new_member("--memory-budget-bytes=%d" % BUDGET, "--election-timeout=10000", zeromq=True, start=False)
+    return Member(build, server, has_curve)
+
+
+def check_memory(member):
+    assert memory(member.server) < BUDGET
+
+
+@both_transports
+def test_stalled_watchers_leave_memory_for_a_reading_one_and_catch_up(member):
+    create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k")).SerializeToString()
+    clients = [member.session(rcvhwm=1, rcvbuf=65536) for _ in range(30)]
+    calls = [client.begin("etcdserverpb.Watch/Watch", create, end=False) for client in clients]
+
+    def receive(i):
+        response = rpc.WatchResponse.FromString(clients[i].next_message(calls[i]).body)
+        clients[i].send(nc.PONG)
+        return [event.kv.version for event in response.events]
+
+    assert not any(receive(i) for i in range(len(clients)))
+    versions = list(range(1, 61))
+    for version in versions:
+        put(clients[0], b"k", bytes(MB // 4))
+        assert receive(0) == [version]
+    check_memory(member)
+    late = []
+    while len(late) < len(versions):
+        late += receive(1)
+    assert late == versions
+
+
+@both_transports
+def test_a_stalled_subscriber_costs_a_reading_one_no_event(member):
+    stalled = member.socket(zmq.SUB, member.server.publish, rcvhwm=1, subscribe=b"K/*")
+    reading = member.socket(zmq.SUB, member.server.publish, subscribe=b"K/small*")
+    prefixes = [b"/" + b"k" * length for length in range(1, 21)]  # each gets its own copy of a change
+    for prefix in prefixes:
+        stalled.subscribe(b"K" + prefix + b"*")
+    assert stalled.poll(PATIENCE_S * 1000) and reading.poll(PATIENCE_S * 1000)
+    client = member.session()
+    for i in range(45):
+        for _ in range(10):
+            put(client, prefixes[-1], bytes(16000))
+        put(client, b"/small", b"%d." % i)
+        while True:
+            assert reading.poll(PATIENCE_S * 1000)
+            if b"%d." % i in reading.recv_multipart():
+                break
+        check_memory(member)
+    assert not member.has_curve or member.server.metric("quoral_memory_refusals_total") > 0
+
+
+@pytest.mark.parametrize("has_curve", [False])
+def test_large_requests_of_many_connections_wait_and_all_succeed(member):
+    request = rpc.PutRequest(key=b"k", value=bytes(MB)).SerializeToString()
+    clients = [member.session() for _ in range(150)]
+    for client, call in [(client, client.begin(KV + "Put", request)) for client in clients]:
+        client.finish(call)
+        check_memory(member)
