@@ -130,7 +130,7 @@ typedef enum {
     X(NEVER_VOTES,          GRPC_FAILED_PRECONDITION, \
       "quoral: this member runs with --replica and cannot be promoted: restart it without that flag") \
     X(KEYS_EXCEED_MEMORY,   GRPC_RESOURCE_EXHAUSTED, \
-      "quoral: the keys are too long for the memory budget of the smallest voter: use shorter keys, or add memory") \
+      "quoral: keys above 8 KiB exceed the memory budget of the smallest voter: delete and compact some, or add memory") \
     X(REQUEST_EXCEEDS_MEMORY, GRPC_RESOURCE_EXHAUSTED, \
       "quoral: the request is too large for the memory budget of the smallest voter: split it, or add memory") \
     X(LEASES_EXCEED_MEMORY, GRPC_RESOURCE_EXHAUSTED, \

@@ -16,7 +16,13 @@ struct kv {
     atomic_bool is_damaged; /* some failure was due to a corrupt or missing file */
     _Atomic uint64_t other_rows;
     _Atomic size_t memtable_bytes; /* as of the last write */
-    shared_t *group;               /* the open group of batches (store/kv/kv_group.c), or NULL */
+    /* Sums of kv_key_cost (kv_budget.h). */
+    struct {
+        _Atomic int64_t live;   /* negative if keys are deleted that were not counted at startup */
+        _Atomic size_t deleted; /* and possibly still in tables */
+        _Atomic size_t reserved;
+    } long_keys;
+    shared_t *group; /* the open group of batches (store/kv/kv_group.c), or NULL */
     pthread_mutex_t
         group_lock; /* only the writer changes `group`, so it reads it without the lock */
 };

@@ -57,7 +57,6 @@ enum {
     WRITE_BUFFER_BYTES = 16 << 20,  /* what a start has to replay; at times twice that in memory */
     MERGING_TIMES = 4,              /* so much larger while all is merged (kv_leveldb_merge.c) */
     LEVELDB_BUFFER_BYTES = 1 << 30, /* the most that LevelDB accepts */
-    TABLE_BYTES = 1 << 20,          /* larger in a large store: kv_leveldb_tables.c */
     CACHE_BYTES = 8 << 20,          /* used only for tables beyond those */
     MAPPED_TABLES = 1000,
     FILTER_BITS_PER_KEY = 10, /* 1 % false positives: a get reads one table, not one per level */
@@ -229,7 +228,6 @@ static leveldb_options_t *options_new(const store_t *self, const kv_leveldb_cfg_
     leveldb_options_set_cache(options, self->cache);
     leveldb_options_set_filter_policy(options, self->filter);
     leveldb_options_set_write_buffer_size(options, self->merging_bytes_max * STORE_MEMORY_ERROR);
-    leveldb_options_set_max_file_size(options, store_table_bytes(cfg, TABLE_BYTES));
     leveldb_options_set_max_open_files(options, (int)tables_max(cfg));
     leveldb_options_set_compression(options, leveldb_no_compression);
     return options;
@@ -245,6 +243,7 @@ static store_t *store_new(const kv_leveldb_cfg_t *cfg)
                   pthread_mutex_init(&self->write_lock, NULL);
     assert(no_lock == 0);
     self->path = xstrdup(cfg->path);
+    self->expected_bytes = cfg->expected_bytes;
     size_from_budget(self, cfg);
     self->filter = leveldb_filterpolicy_create_bloom(FILTER_BITS_PER_KEY);
     self->options = options_new(self, cfg);
@@ -268,6 +267,21 @@ static int open_leveldb(store_t *self, const char *path, char **error_p)
     return error;
 }
 
+static int prepare_tables(store_t *self, bool is_new, char **error_p)
+{
+    store_inventory_t inventory = {0};
+    int error = is_new ? 0 : store_inventory_read(&inventory, self->path, NULL, error_p);
+    if (error == 0 && inventory.condensed.len > 0) {
+        store_manifest_replace(self->path, inventory.manifest_name,
+                               buf_slice(&inventory.condensed));
+    }
+    if (error == 0) {
+        store_tables_prepare(self, &inventory.manifest);
+    }
+    store_inventory_deinit(&inventory);
+    return error;
+}
+
 /* Opens the real directory, in which LevelDB deletes every file that its MANIFEST does not name. */
 static int open_in_place(store_t *self, char **error_p)
 {
@@ -275,6 +289,7 @@ static int open_in_place(store_t *self, char **error_p)
     int error = store_dir_prepare(self->path, &is_new, error_p);
     /* LevelDB takes any failure to look at CURRENT for a missing one, and would make an empty store of a full one. */
     leveldb_options_set_create_if_missing(self->options, is_new);
+    error = error ? error : prepare_tables(self, is_new, error_p);
     error = error ? error : open_leveldb(self, self->path, error_p);
     /* LevelDB syncs the manifest it has just written, but not the rename that names it. */
     return error ? error : store_dir_sync(self->path, error_p);
@@ -339,9 +354,9 @@ static int make_mirror(store_t *self, const kv_read_only_cfg_t *cfg, char **erro
         self->mirror = store_mirror_new(&inventory, self->path, cfg->scratch, error_p);
         error = self->mirror ? 0 : KV_EIO;
     }
-    if (inventory.intact.len > 0) {
+    if (inventory.intact_bytes > 0) {
         self->torn_manifest = xasprintf("%s/%s", self->path, inventory.manifest_name);
-        self->manifest_bytes = inventory.intact.len;
+        self->manifest_bytes = inventory.intact_bytes;
     }
     store_inventory_deinit(&inventory);
     return error;

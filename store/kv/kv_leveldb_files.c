@@ -100,6 +100,26 @@ int store_file_truncate(const char *path, uint64_t bytes, char **error_p)
     return 0;
 }
 
+/* Both files describe the same tables, so a crash may leave either. After an error, such as a full disk, LevelDB reads
+ * the original. It also removes a temporary file with this name. */
+void store_manifest_replace(const char *path, const char *name, slice_t content)
+{
+    io_t *io = io_posix();
+    io_file_t *file = NULL;
+    char *temporary = xasprintf("%s/000000.dbtmp", path);
+    char *manifest = xasprintf("%s/%s", path, name);
+    int rc = io_remove(io, temporary);
+    rc = rc ? rc : io_open(io, temporary, IO_WRITE | IO_CREATE, &file);
+    rc = rc ? rc : io_write(io, file, content, 0);
+    rc = rc ? rc : io_sync(io, file);
+    int closed = io_close(io, &file);
+    if (rc || closed || io_rename(io, temporary, manifest)) {
+        (void)io_remove(io, temporary);
+    }
+    free(manifest);
+    free(temporary);
+}
+
 int store_dir_prepare(const char *path, bool *is_new, char **error_p)
 {
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {

@@ -15,6 +15,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "store/kv/kv_budget.h"
 #include "store/kv/kv_leveldb_private.h"
 
 enum {
@@ -44,6 +45,9 @@ static uint64_t bytes_between(const store_t *self, slice_t from, slice_t to)
 
 bool store_wants_merge(const store_t *self)
 {
+    if (kv_long_keys_need_merge(&self->kv, self->memory)) {
+        return true;
+    }
     return self->deleted_bytes >= GARBAGE_BYTES_MIN &&
            self->deleted_bytes >= bytes_between(self, slice("", 0), end_of_all()) / 2;
 }
@@ -213,6 +217,7 @@ int store_merge(store_t *self)
     }
     store_lock_writes(self);
     self->deleted_bytes = 0;
+    size_t deleted_cost = atomic_load(&self->kv.long_keys.deleted);
     store_unlock_writes(self);
     buf_t last = {0};
     buf_t from = {0};
@@ -229,6 +234,7 @@ int store_merge(store_t *self)
         buf_clear(&from);
         buf_append(&from, to.data, to.len);
     }
+    atomic_fetch_sub(&self->kv.long_keys.deleted, rc == 0 ? deleted_cost : 0);
     buf_deinit(&last);
     buf_deinit(&from);
     buf_deinit(&to);

@@ -2,7 +2,7 @@
  *
  *   store -> /real/directory          keeps the other links short enough to fit into their inodes
  *   MANIFEST-0 -> store/MANIFEST-n    LevelDB never creates number 0, so it cannot truncate the file through the link
- *                                     (a copy of the intact records instead, if a failed flush left others)
+ *                                     (a condensed copy instead, if it is large or ends with a failed flush)
  *   CURRENT                           names MANIFEST-0
  *   n.ldb -> store/n.ldb              every live table; LevelDB only creates higher numbers
  *   (next_file + 2).ldb/              a directory, see block_compactions
@@ -102,8 +102,8 @@ static int fill(const char *mirror, const store_inventory_t *inventory, const ch
     int rc = real && symlinkat(real, dir, "store") == 0 ? 0 : -errno;
     free(real);
     if (rc == 0) {
-        rc = inventory->intact.len > 0
-                 ? write_file(mirror, "MANIFEST-0", buf_slice(&inventory->intact))
+        rc = inventory->condensed.len > 0
+                 ? write_file(mirror, "MANIFEST-0", buf_slice(&inventory->condensed))
                  : link_file(dir, inventory->manifest_name, "MANIFEST-0");
     }
     rc = rc ? rc : write_file(mirror, "CURRENT", slice_str("MANIFEST-0\n"));

@@ -11,6 +11,7 @@
  *     kv_leveldb_reclaim.c    reclaiming disk space in the background
  *     kv_leveldb_merge.c      manual compaction of LevelDB's tables
  *     kv_leveldb_tables.c     sizing tables, and opening them after startup
+ *     kv_leveldb_long_keys.c  finding and counting long keys after startup
  *     kv_leveldb_files.c      direct access to the store's directory
  *     kv_leveldb_verify.c     checks of CURRENT and the MANIFEST before LevelDB reads them
  *     kv_leveldb_mirror.c     the scratch directory of a read-only store */
@@ -23,6 +24,7 @@
 #include "base/buf.h"
 #include "store/kv/kv.h"
 #include "store/kv/kv_impl.h"
+#include "store/kv/leveldb_manifest.h"
 #include "store/record_log/record_log.h"
 
 struct store;
@@ -86,6 +88,12 @@ typedef struct store {
     atomic_int defragmented; /* the last result: 0, KV_NO_SPACE or < 0 */
     bool is_merging;         /* a manual compaction is running */
     uint64_t deleted_bytes;  /* estimated garbage in tables since the last full merge */
+    uint64_t expected_bytes; /* as in kv_leveldb_cfg_t */
+    buf_t first_keys;        /* of the tables at startup, each after its length as a varint */
+    bool has_long_keys;      /* the tables at startup show signs of them */
+    int64_t
+        bounds_bytes; /* of those tables; stands in for the cost of long keys until they are counted */
+    leveldb_iterator_t *uncounted; /* the state at startup, until its long keys are counted */
     pthread_t tables_thread;
     bool has_tables_thread;
     atomic_bool is_closing, tables_are_open;
@@ -177,20 +185,26 @@ void store_defragment_end(store_t *self);
 int store_defragmented(kv_t *kv);
 
 /* ---- kv_leveldb_merge.c ---- */
-/* Whether about half of the data in LevelDB's tables is deleted. The caller holds the write lock. */
+/* Whether about half of the data in LevelDB's tables is deleted, or many long keys are. Needs the write lock. */
 bool store_wants_merge(const store_t *self);
 /* Compacts all tables, one key range at a time. Returns 0, KV_NO_SPACE or < 0. Stops early if the store is closing. */
 int store_merge(store_t *self);
 
 /* ---- kv_leveldb_tables.c ---- */
+/* Chooses the size of new tables, and notes the existing ones. Call it before LevelDB opens the store. */
+void store_tables_prepare(store_t *self, const leveldb_manifest_t *manifest);
 /* Starts a thread that opens every table. store_tables_close joins it. */
 void store_tables_open(store_t *self);
 void store_tables_close(store_t *self);
 /* Whether LevelDB has every table open. Only then does a leveldb_get that starts afterwards and finds nothing prove
  * that the key is absent. */
 bool store_tables_are_open(store_t *self);
-/* Returns a table size of at least `least` bytes that keeps the tables few enough for LevelDB to map them all. */
-size_t store_table_bytes(const kv_leveldb_cfg_t *cfg, size_t least);
+
+/* ---- kv_leveldb_long_keys.c ---- */
+/* Sets has_long_keys, and returns the total size of the tables that seem to have such keys. */
+uint64_t store_long_keys_find(store_t *self, const leveldb_manifest_t *manifest);
+/* Counts the long keys of `uncounted`, and destroys it. Returns true if it has read every table. */
+bool store_long_keys_count(store_t *self);
 
 /* ---- kv_leveldb_flush.c ---- */
 int store_flush(kv_t *kv);
@@ -211,6 +225,7 @@ int store_background_error(store_t *self);
 int store_dir_prepare(const char *path, bool *is_new, char **error_p);
 int store_dir_sync(const char *path, char **error_p);
 int store_file_truncate(const char *path, uint64_t bytes, char **error_p);
+void store_manifest_replace(const char *path, const char *name, slice_t content);
 /* A summary of LevelDB's files. store_dir_list returns 0, KV_LATER if the process is out of descriptors or memory, or <
  * 0 with *error_p. */
 typedef struct {

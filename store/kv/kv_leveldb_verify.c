@@ -9,9 +9,11 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "store/io/io.h"
-#include "store/kv/kv.h"
+#include "store/kv/kv_budget.h"
 
 enum { CURRENT_BYTES_MAX = 64 };
+/* While LevelDB reads a MANIFEST, it keeps the bounds of every table that was ever added, including deleted ones. */
+enum { LARGE_MANIFEST_BYTES = 1 << 20 };
 
 static int damaged(const char *path, const char *name, const char *reason, char **error_p)
 {
@@ -102,7 +104,7 @@ static bool ignore_failed_flush(store_inventory_t *self, slice_t intact, char **
         !(is_repeated || is_in_flush(&self->manifest, names, count))) {
         return false;
     }
-    buf_append(&self->intact, intact.data, intact.len);
+    self->intact_bytes = intact.len;
     return true;
 }
 
@@ -136,6 +138,9 @@ static int read_manifest(store_inventory_t *self, const char *path, char **names
         char *text = xasprintf("%s (at offset %" PRIu64 ")", reason, offset);
         rc = damaged(path, self->manifest_name, text, error_p);
         free(text);
+    } else if (self->intact_bytes > 0 || bytes > LARGE_MANIFEST_BYTES) {
+        leveldb_manifest_shorten(&self->manifest, LIMIT_SHORT_KEY_BYTES);
+        leveldb_manifest_write(&self->manifest, &self->condensed);
     }
     return rc;
 }
@@ -223,7 +228,7 @@ int store_inventory_check_tables(const store_inventory_t *self, const char *path
 void store_inventory_deinit(store_inventory_t *self)
 {
     free(self->manifest_name);
-    buf_deinit(&self->intact);
+    buf_deinit(&self->condensed);
     leveldb_manifest_deinit(&self->manifest);
     *self = (store_inventory_t){0};
 }

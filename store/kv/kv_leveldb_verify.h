@@ -8,8 +8,10 @@
 typedef struct {
     char *manifest_name;
     leveldb_manifest_t manifest;
-    /* If a failed flush left an incomplete or repeated record in the MANIFEST, the bytes before it. Otherwise empty. */
-    buf_t intact;
+    /* If a failed flush left an incomplete or repeated record in the MANIFEST, the bytes before it. Otherwise 0. */
+    uint64_t intact_bytes;
+    /* What LevelDB should read instead of such a MANIFEST, or of a large one. Otherwise empty. */
+    buf_t condensed;
 } store_inventory_t;
 
 /* ---- kv_leveldb_verify.c ---- */

@@ -7,12 +7,13 @@
 
 #include <stdlib.h>
 
-#include "base/buf.h"
 #include "base/crc32c.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 
 enum { BLOCK_BYTES = 32768, HEADER_BYTES = 7, LENGTH_AT = 4, TYPE_AT = 6, LEVELS = 7 };
+enum { SEQUENCE_BYTES = 8 }; /* at the end of an internal key */
+#define CRC_MASK 0xa282ead8u
 enum { TYPE_ZERO, TYPE_FULL, TYPE_FIRST, TYPE_MIDDLE, TYPE_LAST };
 enum {
     TAG_COMPARATOR = 1,
@@ -43,6 +44,12 @@ static size_t find_table(const leveldb_manifest_t *self, uint64_t number)
     return low;
 }
 
+static void table_deinit(leveldb_table_t *table)
+{
+    bytes_unref(&table->smallest);
+    bytes_unref(&table->largest);
+}
+
 static void add_table(leveldb_manifest_t *self, leveldb_table_t table)
 {
     size_t at = find_table(self, table.number);
@@ -51,6 +58,8 @@ static void add_table(leveldb_manifest_t *self, leveldb_table_t table)
             xgrow(self->tables, &self->table_capacity, self->table_count + 1, sizeof table);
         memmove(&self->tables[at + 1], &self->tables[at], (self->table_count - at) * sizeof table);
         self->table_count++;
+    } else {
+        table_deinit(&self->tables[at]);
     }
     self->tables[at] = table;
 }
@@ -60,6 +69,7 @@ static void delete_table(leveldb_manifest_t *self, leveldb_table_t table)
     size_t at = find_table(self, table.number);
     if (at < self->table_count && self->tables[at].number == table.number &&
         self->tables[at].level == table.level) {
+        table_deinit(&self->tables[at]);
         self->table_count--;
         memmove(&self->tables[at], &self->tables[at + 1], (self->table_count - at) * sizeof table);
     }
@@ -80,12 +90,13 @@ static bool take_level(slice_t *rest, uint32_t *level)
     return is_valid;
 }
 
-static bool skip_string(slice_t *rest)
+static bool take_string(slice_t *rest, slice_t *string)
 {
     uint64_t len = 0;
     if (!take_number(rest, &len) || len > rest->len) {
         return false;
     }
+    *string = slice(rest->data, (size_t)len);
     *rest = slice_skip(*rest, (size_t)len);
     return true;
 }
@@ -93,14 +104,16 @@ static bool skip_string(slice_t *rest)
 static bool apply_field(leveldb_manifest_t *self, uint64_t tag, slice_t *rest)
 {
     leveldb_table_t table = {0};
-    uint64_t unused = 0;
+    slice_t unused;
+    slice_t smallest;
+    slice_t largest;
     switch (tag) {
-    case TAG_COMPARATOR: return skip_string(rest);
+    case TAG_COMPARATOR: return take_string(rest, &unused);
     case TAG_LOG_NUMBER: return take_number(rest, &self->log_number);
     case TAG_NEXT_FILE: return take_number(rest, &self->next_file);
-    case TAG_LAST_SEQUENCE:
-    case TAG_PREVIOUS_LOG: return take_number(rest, &unused);
-    case TAG_COMPACT_POINTER: return take_level(rest, &table.level) && skip_string(rest);
+    case TAG_LAST_SEQUENCE: return take_number(rest, &self->last_sequence);
+    case TAG_PREVIOUS_LOG: return take_number(rest, &self->previous_log);
+    case TAG_COMPACT_POINTER: return take_level(rest, &table.level) && take_string(rest, &unused);
     case TAG_DELETED_TABLE:
         if (!take_level(rest, &table.level) || !take_number(rest, &table.number)) {
             return false;
@@ -109,11 +122,14 @@ static bool apply_field(leveldb_manifest_t *self, uint64_t tag, slice_t *rest)
         return true;
     case TAG_NEW_TABLE:
         if (!take_level(rest, &table.level) || !take_number(rest, &table.number) ||
-            !take_number(rest, &table.bytes) || !skip_string(rest) /* smallest key */) {
+            !take_number(rest, &table.bytes) || !take_string(rest, &smallest) ||
+            !take_string(rest, &largest)) {
             return false;
         }
+        table.smallest = bytes_new(smallest.data, smallest.len);
+        table.largest = bytes_new(largest.data, largest.len);
         add_table(self, table);
-        return skip_string(rest); /* largest key */
+        return true;
     default: return false;
     }
 }
@@ -143,7 +159,7 @@ static uint32_t stored_crc(const uint8_t *header)
 {
     uint32_t masked = (uint32_t)header[0] | (uint32_t)header[1] << 8 | (uint32_t)header[2] << 16 |
                       (uint32_t)header[3] << 24;
-    uint32_t rotated = masked - 0xa282ead8u;
+    uint32_t rotated = masked - CRC_MASK;
     return rotated >> 17 | rotated << 15;
 }
 
@@ -237,6 +253,153 @@ const char *leveldb_manifest_parse(leveldb_manifest_t *self, slice_t file, uint6
 
 void leveldb_manifest_deinit(leveldb_manifest_t *self)
 {
+    for (size_t i = 0; i < self->table_count; i++) {
+        table_deinit(&self->tables[i]);
+    }
     free(self->tables);
     *self = (leveldb_manifest_t){0};
+}
+
+/* ---- shorter bounds ----
+ *
+ * LevelDB records a table's first and last key, but only uses them to find the tables that may have a key or overlap a
+ * range. A wider range serves as well, unless it overlaps another table of the same level above level 0. */
+
+slice_t leveldb_bound_key(const bytes_t *bound)
+{
+    slice_t key = bytes_slice(bound);
+    return slice(key.data, key.len > SEQUENCE_BYTES ? key.len - SEQUENCE_BYTES : 0);
+}
+
+/* Keeps the bytes up to the index `last`. An upper bound continues to a byte that can be incremented. */
+static void shorten_bound(bytes_t **bound_p, size_t last, bool is_upper)
+{
+    slice_t key = leveldb_bound_key(*bound_p);
+    last += is_upper;
+    while (is_upper && last < key.len && key.data[last] == UINT8_MAX) {
+        last++;
+    }
+    if (last + 1 >= key.len) {
+        return;
+    }
+    uint8_t *data = NULL;
+    bytes_t *shorter = bytes_alloc(last + 1 + SEQUENCE_BYTES, &data);
+    memcpy(data, key.data, last);
+    data[last] = (uint8_t)(key.data[last] + is_upper);
+    memcpy(data + last + 1, key.data + key.len, SEQUENCE_BYTES);
+    bytes_unref(bound_p);
+    *bound_p = shorter;
+}
+
+/* Returns the index of the byte that tells two neighboring tables apart, or 0 if they may overlap. */
+static size_t first_difference(const leveldb_table_t *left, const leveldb_table_t *right)
+{
+    if (left->level == 0 || left->level != right->level) {
+        return 0;
+    }
+    slice_t a = leveldb_bound_key(left->largest);
+    slice_t b = leveldb_bound_key(right->smallest);
+    size_t at = 0;
+    while (at < a.len && at < b.len && a.data[at] == b.data[at]) {
+        at++;
+    }
+    return at;
+}
+
+static int compare_ranges(const void *a, const void *b)
+{
+    const leveldb_table_t *left = *(leveldb_table_t *const *)a;
+    const leveldb_table_t *right = *(leveldb_table_t *const *)b;
+    if (left->level != right->level) {
+        return left->level < right->level ? -1 : 1;
+    }
+    return slice_compare(leveldb_bound_key(left->smallest), leveldb_bound_key(right->smallest));
+}
+
+void leveldb_manifest_shorten(leveldb_manifest_t *self, size_t keep_bytes)
+{
+    size_t count = self->table_count;
+    leveldb_table_t **sorted = xcalloc(count + 1, sizeof(leveldb_table_t *));
+    for (size_t i = 0; i < count; i++) {
+        sorted[i] = &self->tables[i];
+    }
+    qsort(sorted, count, sizeof(leveldb_table_t *), compare_ranges);
+    /* In a store from 0.1.0, tables can start with the same key, and only their sequence numbers order them. */
+    bool is_ordered = true;
+    for (size_t i = 1; i < count; i++) {
+        is_ordered &= sorted[i]->level == 0 || compare_ranges(&sorted[i - 1], &sorted[i]) < 0;
+    }
+    size_t last = keep_bytes;
+    for (size_t i = 0; is_ordered && i < count; i++) {
+        shorten_bound(&sorted[i]->smallest, last, false);
+        last = i + 1 < count ? first_difference(sorted[i], sorted[i + 1]) : 0;
+        last = last > keep_bytes ? last : keep_bytes;
+        shorten_bound(&sorted[i]->largest, last, true);
+    }
+    free(sorted);
+}
+
+/* ---- writing ---- */
+
+static void append_fragment(buf_t *file, uint8_t type, slice_t payload)
+{
+    uint32_t crc = crc32c(crc32c(0, &type, 1), payload.data, payload.len);
+    uint32_t masked = (crc >> 15 | crc << 17) + CRC_MASK;
+    uint64_t header =
+        masked | (uint64_t)payload.len << 8 * LENGTH_AT | (uint64_t)type << 8 * TYPE_AT;
+    for (size_t i = 0; i < HEADER_BYTES; i++) {
+        buf_byte(file, (uint8_t)(header >> 8 * i));
+    }
+    buf_append(file, payload.data, payload.len);
+}
+
+/* Moves the record into the file. */
+static void append_record(buf_t *file, buf_t *record)
+{
+    static const uint8_t types[2][2] = {{TYPE_MIDDLE, TYPE_LAST}, {TYPE_FIRST, TYPE_FULL}};
+    slice_t rest = buf_slice(record);
+    for (bool is_first = true; rest.len > 0; is_first = false) {
+        while (BLOCK_BYTES - file->len % BLOCK_BYTES < HEADER_BYTES) {
+            buf_byte(file, 0);
+        }
+        size_t space = BLOCK_BYTES - file->len % BLOCK_BYTES - HEADER_BYTES;
+        size_t len = rest.len < space ? rest.len : space;
+        append_fragment(file, types[is_first][len == rest.len], slice(rest.data, len));
+        rest = slice_skip(rest, len);
+    }
+    buf_clear(record);
+}
+
+static void append_number(buf_t *record, uint64_t tag, uint64_t number)
+{
+    buf_varint(record, tag);
+    buf_varint(record, number);
+}
+
+static void append_bound(buf_t *record, const bytes_t *bound)
+{
+    buf_varint(record, bytes_len(bound));
+    buf_append(record, bytes_slice(bound).data, bytes_len(bound));
+}
+
+/* Each table has its own record, because LevelDB copies a record twice while it reads it. The file numbers come last,
+ * so that a truncated file is invalid. The comparator's name and the compaction pointers are optional. */
+void leveldb_manifest_write(const leveldb_manifest_t *self, buf_t *file)
+{
+    buf_t record = {0};
+    for (size_t i = 0; i < self->table_count; i++) {
+        const leveldb_table_t *table = &self->tables[i];
+        append_number(&record, TAG_NEW_TABLE, table->level);
+        buf_varint(&record, table->number);
+        buf_varint(&record, table->bytes);
+        append_bound(&record, table->smallest);
+        append_bound(&record, table->largest);
+        append_record(file, &record);
+    }
+    append_number(&record, TAG_LOG_NUMBER, self->log_number);
+    append_number(&record, TAG_PREVIOUS_LOG, self->previous_log);
+    append_number(&record, TAG_NEXT_FILE, self->next_file);
+    append_number(&record, TAG_LAST_SEQUENCE, self->last_sequence);
+    append_record(file, &record);
+    buf_deinit(&record);
 }

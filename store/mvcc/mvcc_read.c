@@ -253,7 +253,7 @@ int mvcc_get_latest(const kv_reader_t *reader, const mvcc_head_t *head, slice_t 
 }
 
 static int each_of_range(const kv_reader_t *reader, const mvcc_interval_t *interval,
-                         bool with_values, mvcc_record_fn fn, void *context)
+                         mvcc_record_fn fn, void *context)
 {
     mvcc_head_t head = {.revision = INT64_MAX};
     mvcc_walk_t walk;
@@ -264,41 +264,28 @@ static int each_of_range(const kv_reader_t *reader, const mvcc_interval_t *inter
         slice_t key;
         mvcc_record_t record;
         rc = mvcc_walk_next(&walk, &rows_left, &key, &record);
-        rc = rc || !with_values ? rc : mvcc_record_load(reader, &walk.value, &record);
+        rc = rc ? rc : mvcc_record_load(reader, &walk.value, &record);
         rc = rc ? rc : fn(context, key, &record);
     }
     mvcc_walk_deinit(&walk);
     return rc == KV_ABSENT ? 0 : rc;
 }
 
-static int each(const kv_reader_t *reader, const mvcc_interval_t *interval, bool with_values,
-                mvcc_record_fn fn, void *context)
+int mvcc_each(const kv_reader_t *reader, const mvcc_interval_t *interval, mvcc_record_fn fn,
+              void *context)
 {
     if (!mvcc_is_single(interval)) {
-        return each_of_range(reader, interval, with_values, fn, context);
+        return each_of_range(reader, interval, fn, context);
     }
     kv_value_t value = {0};
     mvcc_record_t record;
-    int rc = with_values ? mvcc_get(reader, interval->key, &value, &record)
-                         : mvcc_get_revisions(reader, interval->key, &value, &record);
+    int rc = mvcc_get(reader, interval->key, &value, &record);
     if (rc) {
         return rc == KV_ABSENT ? 0 : rc;
     }
     rc = fn(context, interval->key, &record);
     kv_value_deinit(&value);
     return rc;
-}
-
-int mvcc_each(const kv_reader_t *reader, const mvcc_interval_t *interval, mvcc_record_fn fn,
-              void *context)
-{
-    return each(reader, interval, true, fn, context);
-}
-
-int mvcc_each_revisions(const kv_reader_t *reader, const mvcc_interval_t *interval,
-                        mvcc_record_fn fn, void *context)
-{
-    return each(reader, interval, false, fn, context);
 }
 
 /* The row holds the TTL. From LEVEL_CHECKPOINTS on, the checkpoint and the index of the grant may follow. */

@@ -38,9 +38,6 @@ int mvcc_get_revisions(const kv_reader_t *reader, slice_t key, kv_value_t *value
 typedef int (*mvcc_record_fn)(void *context, slice_t key, const mvcc_record_t *record);
 int mvcc_each(const kv_reader_t *reader, const mvcc_interval_t *interval, mvcc_record_fn fn,
               void *context) __attribute__((warn_unused_result));
-/* Like mvcc_each, but reads no values: `value` and `wire` of a record may be empty. */
-int mvcc_each_revisions(const kv_reader_t *reader, const mvcc_interval_t *interval,
-                        mvcc_record_fn fn, void *context) __attribute__((warn_unused_result));
 
 /* ---- ranges ---- */
 typedef struct mvcc_cursor mvcc_cursor_t;

@@ -18,6 +18,16 @@ static void parse(slice_t file)
     for (size_t i = 1; i < manifest.table_count; i++) {
         assert(manifest.tables[i - 1].number < manifest.tables[i].number);
     }
+    if (!reason) {
+        size_t tables = manifest.table_count;
+        buf_t condensed = {0};
+        leveldb_manifest_shorten(&manifest, 1);
+        leveldb_manifest_write(&manifest, &condensed);
+        leveldb_manifest_deinit(&manifest);
+        reason = leveldb_manifest_parse(&manifest, buf_slice(&condensed), &offset);
+        assert(!reason && manifest.table_count == tables);
+        buf_deinit(&condensed);
+    }
     leveldb_manifest_deinit(&manifest);
 }
 

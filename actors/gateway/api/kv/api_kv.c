@@ -2,8 +2,6 @@
  * store is decided when the entry is applied. The client's bytes go into the entry as they came. */
 #include "actors/gateway/api/kv/api_kv.h"
 
-const api_service_t api_kv_service = {0};
-
 api_error_t api_check_range(const range_request_t *range)
 {
     if (range->key.len == 0) {
@@ -35,8 +33,9 @@ void api_on_put(api_t *self, call_t *call, request_t *request)
     if (error) {
         api_fail(self, call, error);
     } else if (api_may_put(self, call, &request->put)) {
-        api_write(self, call, OP_PUT, bytes_slice(request->message),
-                  api_put_cost(request->put.key.len, request->put.value.len));
+        write_cost_t cost = {0};
+        api_kv_add_put(&cost, request->put.key, request->put.value.len, request->put.lease);
+        api_kv_write(self, call, OP_PUT, bytes_slice(request->message), cost);
     }
 }
 
@@ -45,7 +44,7 @@ void api_on_delete_range(api_t *self, call_t *call, request_t *request)
     if (request->delete_range.key.len == 0) {
         api_fail(self, call, API_EMPTY_KEY);
     } else if (api_may_delete(self, call, &request->delete_range)) {
-        api_write(self, call, OP_DELETE_RANGE, bytes_slice(request->message), 0);
+        api_kv_write(self, call, OP_DELETE_RANGE, bytes_slice(request->message), (write_cost_t){0});
     }
 }
 

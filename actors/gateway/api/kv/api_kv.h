@@ -24,3 +24,12 @@ api_error_t api_check_put(const put_request_t *put);
 bool api_is_short_range(const range_request_t *range);
 /* Records the duration of a range, or of a chunk of one, that began at `since_us`. */
 void api_range_observe(api_t *self, uint64_t since_us, bool success);
+
+/* What a write adds to the store. */
+typedef struct {
+    uint64_t disk_bytes;
+    size_t long_keys; /* see kv_key_cost */
+} write_cost_t;
+void api_kv_add_put(write_cost_t *cost, slice_t key, size_t value_len, int64_t lease);
+/* Like api_write, but also refuses a write that exceeds the memory of the smallest voter. */
+void api_kv_write(api_t *self, call_t *call, uint32_t op, slice_t request, write_cost_t cost);

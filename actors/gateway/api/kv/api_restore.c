@@ -2,6 +2,19 @@
 #include "actors/gateway/api/kv/api_kv.h"
 #include "messages/version.h"
 
+static write_cost_t cost_of(const restore_request_t *restore)
+{
+    write_cost_t cost = {0};
+    restored_key_t change;
+    for (slice_t rest = restore->rest; restore_request_next(&rest, &change);) {
+        if (!change.is_delete) {
+            api_kv_add_put(&cost, change.key, change.value.len, change.lease);
+        }
+    }
+    cost.disk_bytes = restore->bytes + restore->count * API_PUT_COST; /* deletes count, too */
+    return cost;
+}
+
 void api_on_restore(api_t *self, call_t *call, request_t *request)
 {
     const restore_request_t *restore = &request->restore;
@@ -11,6 +24,5 @@ void api_on_restore(api_t *self, call_t *call, request_t *request)
     }
     api_clear_timeout(self, call); /* a large restore can take long */
     uint32_t op = restore->has_only_changes ? OP_RESTORE_KEYS : OP_RESTORE;
-    api_write(self, call, op, bytes_slice(request->message),
-              restore->bytes + restore->count * API_PUT_COST);
+    api_kv_write(self, call, op, bytes_slice(request->message), cost_of(restore));
 }

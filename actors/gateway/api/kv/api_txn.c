@@ -66,28 +66,32 @@ static txn_kind_t kind_of(const Etcdserverpb__TxnRequest *txn)
     return kind;
 }
 
-static uint64_t cost_of(const Etcdserverpb__TxnRequest *txn);
+static write_cost_t cost_of(const Etcdserverpb__TxnRequest *txn);
 
 /* Transactions in it count, too. Their depth was bounded by decoding. */
-static uint64_t cost_of_ops(Etcdserverpb__RequestOp *const *ops, size_t count)
+static write_cost_t cost_of_ops(Etcdserverpb__RequestOp *const *ops, size_t count)
 {
-    uint64_t bytes = 0;
+    write_cost_t cost = {0};
     for (size_t i = 0; i < count; i++) {
         if (ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
             const Etcdserverpb__PutRequest *put = ops[i]->request_put;
-            bytes += api_put_cost(put->key.len, put->value.len);
+            api_kv_add_put(&cost, slice(put->key.data, put->key.len), put->value.len, put->lease);
         } else if (ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
-            bytes += cost_of(ops[i]->request_txn);
+            write_cost_t nested = cost_of(ops[i]->request_txn);
+            cost.disk_bytes += nested.disk_bytes;
+            cost.long_keys += nested.long_keys;
         }
     }
-    return bytes;
+    return cost;
 }
 
-static uint64_t cost_of(const Etcdserverpb__TxnRequest *txn)
+static write_cost_t cost_of(const Etcdserverpb__TxnRequest *txn)
 {
-    uint64_t then = cost_of_ops(txn->success, txn->n_success);
-    uint64_t otherwise = cost_of_ops(txn->failure, txn->n_failure);
-    return then > otherwise ? then : otherwise;
+    write_cost_t then = cost_of_ops(txn->success, txn->n_success);
+    write_cost_t other = cost_of_ops(txn->failure, txn->n_failure);
+    return (write_cost_t){
+        .disk_bytes = then.disk_bytes > other.disk_bytes ? then.disk_bytes : other.disk_bytes,
+        .long_keys = then.long_keys > other.long_keys ? then.long_keys : other.long_keys};
 }
 
 static txn_job_t *start_job(api_t *self, call_t *call, txn_t **txn_p, bool serializable)
@@ -115,7 +119,7 @@ static void write_or_measure(api_t *self, call_t *call, txn_t **txn_p)
     compare_cost_add(&cost, txn_request(*txn_p));
     if (cost.ranges == 0 || compare_cost_is_small(&cost, store_keys(self))) {
         compare_cost_deinit(&cost);
-        api_write(self, call, OP_TXN, plain, cost_of(txn_request(*txn_p)));
+        api_kv_write(self, call, OP_TXN, plain, cost_of(txn_request(*txn_p)));
         txn_destroy(txn_p);
         return;
     }
@@ -131,7 +135,7 @@ static void write_measured(api_t *self, call_t *call)
     call_list_leave(call);
     api_set_timeout(self, call, self->now_us);
     if (api_may_txn(self, call, txn_request(job->txn))) { /* permissions may have changed */
-        api_write(self, call, OP_TXN, bytes_slice(job->write), cost_of(txn_request(job->txn)));
+        api_kv_write(self, call, OP_TXN, bytes_slice(job->write), cost_of(txn_request(job->txn)));
     }
     job_destroy(&job);
 }

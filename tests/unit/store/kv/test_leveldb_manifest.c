@@ -1,6 +1,9 @@
 /* leveldb_manifest: random histories of tables against a model, with records that span blocks. test_kv_read_only.c
  * has the files that LevelDB itself writes. */
+#include <stdlib.h>
+
 #include "base/prng.h"
+#include "base/xalloc.h"
 #include "store/kv/leveldb_manifest.h"
 #include "tests/support/manifest_bytes.h"
 #include "tests/support/scale.h"
@@ -133,4 +136,71 @@ TEST(a_block_of_zeros_before_further_records_is_refused)
         buf_deinit(&history.file);
     }
     assert_true(tried > 0);
+}
+
+static int compare_bounds(const bytes_t *a, const bytes_t *b)
+{
+    return slice_compare(leveldb_bound_key(a), leveldb_bound_key(b));
+}
+
+static int compare_items(const void *a, const void *b)
+{
+    return compare_bounds(*(bytes_t *const *)a, *(bytes_t *const *)b);
+}
+
+static bytes_t *random_bound(prng_t *prng)
+{
+    uint8_t key[20];
+    for (size_t i = 0; i < sizeof key; i++) {
+        key[i] = (uint8_t)(prng_below(prng, 4) - 2); /* neighbors, and both ends of a byte's range */
+    }
+    return bytes_new(key, sizeof key - prng_below(prng, 12));
+}
+
+TEST(shortened_bounds_enclose_their_tables_and_keep_them_apart)
+{
+    size_t shortened = 0;
+    for (uint64_t seed = 0; seed < SCALED(1000); seed++) {
+        prng_t prng = {.state = seed};
+        bytes_t *keys[2 * TABLES];
+        for (size_t i = 0; i < 2 * TABLES; i++) {
+            keys[i] = random_bound(&prng);
+        }
+        qsort(keys, 2 * TABLES, sizeof(bytes_t *), compare_items);
+        leveldb_manifest_t manifest = {
+            .next_file = TABLES, .log_number = 3, .last_sequence = seed, .table_count = TABLES};
+        manifest.tables = xcalloc(TABLES, sizeof *manifest.tables);
+        for (size_t i = 0; i < TABLES; i++) {
+            manifest.tables[TABLES - 1 - i] =
+                (leveldb_table_t){.number = i,
+                                  .level = 1 + (uint32_t)prng_below(&prng, 2),
+                                  .smallest = bytes_ref(keys[2 * i]),
+                                  .largest = bytes_ref(keys[2 * i + 1])};
+        }
+        buf_t file = {0};
+        uint64_t offset = 0;
+        leveldb_manifest_shorten(&manifest, seed % 3);
+        leveldb_manifest_write(&manifest, &file);
+        leveldb_manifest_deinit(&manifest);
+        assert_null(leveldb_manifest_parse(&manifest, buf_slice(&file), &offset));
+        assert_int_equal(manifest.table_count, TABLES);
+        assert_int_equal(manifest.last_sequence, seed);
+        for (size_t i = 0; i < TABLES; i++) {
+            const leveldb_table_t *table = &manifest.tables[i];
+            assert_true(compare_bounds(table->smallest, keys[2 * i]) <= 0);
+            assert_true(compare_bounds(table->largest, keys[2 * i + 1]) >= 0);
+            shortened += bytes_len(table->largest) < bytes_len(keys[2 * i + 1]);
+            for (size_t j = i + 1; j < TABLES; j++) {
+                int order = compare_bounds(table->largest, manifest.tables[j].smallest);
+                bool touched = compare_bounds(keys[2 * i + 1], keys[2 * j]) == 0;
+                assert_true(table->level != manifest.tables[j].level ||
+                            (touched ? order == 0 : order < 0));
+            }
+            bytes_unref(&keys[2 * i]);
+            bytes_unref(&keys[2 * i + 1]);
+        }
+        leveldb_manifest_deinit(&manifest);
+        buf_deinit(&file);
+    }
+    assert_true(shortened > 0);
 }
