@@ -29,8 +29,9 @@
     X(APPEND_LOG)        /* replicator to wal_writer: write these entries */ \
     X(SNAP_MARK)         /* replicator to wal_writer: the log begins after this snapshot */ \
     X(LOG_DURABLE)       /* wal_writer to replicator: written and synced up to here */ \
-    X(READ_LOG)          /* replicator to wal_writer: read the next piece of the replay back from the disk */ \
-    X(LOG_ENTRIES)       /* wal_writer to replicator: that piece */ \
+    X(READ_LOG)          /* replicator to wal_writer: read committed entries back from the disk */ \
+    X(LOG_ENTRIES)       /* wal_writer to replicator: those entries, or none if they are gone */ \
+    X(KEEP_LOG)          /* replicator to wal_writer: the oldest entry that a follower needs */ \
     X(COMMITTED)         /* replicator to applier: entries to apply */ \
     /* the store */ \
     X(APPLIED)           /* applier to those who follow its position: it has reached this index */ \

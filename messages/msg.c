@@ -212,7 +212,10 @@ static void free_content(msg_t *self)
     case MSG_POS: bytes_unref(&self->u.position.configuration); break;
     case MSG_APPEND_LOG: entries_deinit(&self->u.append_log.entries); break;
     case MSG_LOG_ENTRIES: entries_deinit(&self->u.log_entries); break;
-    case MSG_DISK_DONE: entries_deinit(&self->u.disk_done.entries); break;
+    case MSG_DISK_DONE:
+        entries_deinit(&self->u.disk_done.entries);
+        free(self->u.disk_done.read_error);
+        break;
     case MSG_COMMITTED: entries_deinit(&self->u.committed.entries); break;
     case MSG_RESTORED: shared_unref(&self->u.restored.store); break;
     case MSG_PROPOSE: proposals_free(&self->u.propose.items, self->u.propose.count); break;

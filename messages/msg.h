@@ -84,7 +84,9 @@ typedef struct {
     uint64_t lsn;
 } msg_log_durable_t;
 typedef struct {
-    uint64_t first;
+    uint64_t first, last;
+    uint64_t member; /* the follower that needs them; 0 = the replay, which reads one span */
+    size_t bytes;    /* for a follower: how much to read after the first entry */
 } msg_read_log_t;
 typedef enum { ROLE_FOLLOWER, ROLE_PRE_CANDIDATE, ROLE_CANDIDATE, ROLE_LEADER } role_t;
 const char *role_name(role_t role);
@@ -484,7 +486,8 @@ typedef struct {
     bytes_t *batch;          /* what to append to the current segment */
     bytes_t *segment_header; /* not NULL: first start a new segment with these bytes */
     uint64_t purge_before;   /* delete the segments with a lower sequence number; 0 = none */
-    uint64_t read_first;     /* read a piece of the replay from this index on; 0 = none */
+    uint64_t keep_index; /* but keep the entries from this one on, if there is space; 0 = none */
+    msg_read_log_t read; /* first 0 = none */
 } msg_disk_write_t;
 typedef struct {
     uint64_t id;
@@ -492,6 +495,9 @@ typedef struct {
     uint64_t micros;
     bool lacks_room;   /* to prepare the next segment; the current one has what it needs */
     entries_t entries; /* the piece that was asked for */
+    char *read_error;  /* why a follower's piece is missing, or NULL */
+    bool is_keeping;   /* segments remain only because of keep_index */
+    bool is_purging;   /* the next request would delete another segment */
 } msg_disk_done_t;
 
 /* HANDOVER. The message holds the only reference to the connection, so freeing it closes the socket. */
@@ -520,6 +526,7 @@ typedef struct msg {
         msg_log_durable_t log_durable;
         msg_read_log_t read_log;
         entries_t log_entries;
+        uint64_t keep_index; /* KEEP_LOG; 0 = none */
         msg_role_t role;
         msg_committed_t committed;
         msg_applied_t applied;

@@ -48,7 +48,9 @@ static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_COMMITTED_INDEX, NUMBER, AT(append_ack.committed.index)},
     {PB_PEER_APPEND_ACK_COMMITTED_TERM, NUMBER, AT(append_ack.committed.term)},
     {PB_PEER_APPEND_ACK_COMMITTED_TIME_MS, NUMBER, AT(append_ack.committed.fingerprint.time_ms)},
-    {PB_PEER_APPEND_ACK_COMMITTED_CHECKSUM, NUMBER, AT(append_ack.committed.fingerprint.checksum)}};
+    {PB_PEER_APPEND_ACK_COMMITTED_CHECKSUM, NUMBER, AT(append_ack.committed.fingerprint.checksum)},
+    {PB_PEER_APPEND_ACK_BUDGET_BYTES, NUMBER, AT(append_ack.budgets.own_bytes)},
+    {PB_PEER_APPEND_ACK_SMALLEST_BUDGET_BYTES, NUMBER, AT(append_ack.budgets.smallest_bytes)}};
 static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMIT, NUMBER, AT(heartbeat.commit)},
     {PB_PEER_HEARTBEAT_ROUND, NUMBER, AT(heartbeat.round)},
@@ -70,7 +72,9 @@ static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMITTED_TERM, NUMBER, AT(heartbeat.committed.term)},
     {PB_PEER_HEARTBEAT_COMMITTED_TIME_MS, NUMBER, AT(heartbeat.committed.fingerprint.time_ms)},
     {PB_PEER_HEARTBEAT_COMMITTED_CHECKSUM, NUMBER, AT(heartbeat.committed.fingerprint.checksum)},
-    {PB_PEER_HEARTBEAT_HEARD_INCARNATION, NUMBER, AT(heartbeat.heard_incarnation)}};
+    {PB_PEER_HEARTBEAT_HEARD_INCARNATION, NUMBER, AT(heartbeat.heard_incarnation)},
+    {PB_PEER_HEARTBEAT_BUDGET_BYTES, NUMBER, AT(heartbeat.budgets.own_bytes)},
+    {PB_PEER_HEARTBEAT_SMALLEST_BUDGET_BYTES, NUMBER, AT(heartbeat.budgets.smallest_bytes)}};
 static const peer_field_t read_fields[] = {
     {PB_PEER_READ_ID, NUMBER, AT(read.id)},
     {PB_PEER_READ_INDEX, NUMBER, AT(read.index)},

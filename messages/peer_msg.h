@@ -83,6 +83,11 @@ typedef struct {
     bool is_unready;             /* it has that permission, perhaps from an earlier leader */
     uint64_t unreachable_voters; /* how many do not answer its PINGs; set by the peer actor */
 } peer_condition_t;
+/* Memory budgets. 0 = unknown, as from versions before 0.14.0. */
+typedef struct {
+    uint64_t own_bytes;
+    uint64_t smallest_bytes; /* of the members that vote or may be promoted */
+} peer_budgets_t;
 typedef struct {
     uint64_t prev_index, prev_term;
     uint64_t commit;   /* the leader's */
@@ -103,6 +108,7 @@ typedef struct {
         repair_above; /* it is being repaired: it needs a store above this index; 0 = it is not */
     peer_condition_t condition;
     log_mark_t committed; /* an entry that the sender has committed */
+    peer_budgets_t budgets;
 } peer_append_ack_t;
 typedef struct {
     uint64_t commit; /* HEARTBEAT: min(the leader's commit, the follower's match) */
@@ -115,6 +121,7 @@ typedef struct {
     bool may_be_unready;        /* HEARTBEAT: the follower may fail its readiness check */
     log_mark_t committed;       /* an entry that the sender has committed */
     uint64_t heard_incarnation; /* HEARTBEAT: the follower's last process to answer; 0 = unknown */
+    peer_budgets_t budgets;     /* HEARTBEAT: only the smallest */
 } peer_heartbeat_t;
 typedef struct {
     uint64_t id; /* grows per sender incarnation; a repeated question has a new one */

@@ -239,7 +239,6 @@ static replicator_t *new_replicator(const cores_cfg_t *cfg, const applier_t *app
         .latest_ms = applied_ms > log->evicted.latest_ms ? applied_ms : log->evicted.latest_ms,
         .clock = cfg->clock,
         .catchup_entries = cfg->options->snapshot_catchup_entries,
-        .snapshot_log_bytes = cfg->options->snapshot_log_bytes,
         .election_timeout_us = election_timeout_us(cfg->options),
         .heartbeat_us = heartbeat_us(cfg->options),
         .memory = cfg->memory,

@@ -154,7 +154,11 @@ static char *make_writable(const opening_t *self, bool is_new)
     io_t *io = options->unsafe_no_fsync ? io_posix_unsynced() : io_posix();
     int rc = wal_disk_new(io, self->wal.dir, wal, LIMIT_WAL_SEGMENT_BYTES,
                           &self->metrics[ACTOR_WAL_WRITER], &data->disk, &error);
-    return rc ? error : NULL;
+    if (rc) {
+        return error;
+    }
+    wal_disk_set_space(data->disk, disk_space_of);
+    return NULL;
 }
 
 char *node_data_open(node_data_t *self, const node_join_cfg_t *cfg, metrics_t metrics[ACTOR_COUNT])

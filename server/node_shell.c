@@ -320,6 +320,7 @@ static void make_actors(node_t *self, const cores_t *cores)
         runtime_cfg_t *cfg = &cfgs[id];
         cfg->id = (actor_id_t)id;
         cfg->extra_gateways = self->gateways.count - 1;
+        cfg->memory = exhaustion_budget();
         cfg->ops = cores->actors[id].ops;
         cfg->core = cores->actors[id].core;
         cfg->metrics = &self->metrics[id];

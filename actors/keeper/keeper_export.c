@@ -35,6 +35,8 @@ void export_on_request(keeper_t *self, const msg_t *msg)
         export = find(self, msg->from, 0);
         assert(export); /* each gateway opens at most LIMIT_EXPORTS */
         *export = (export_t){.from = msg->from, .id = request->id};
+        export->piece_bytes =
+            memory_fraction(self->cfg.memory, KEEPER_PIECE_PARTS, LIMIT_EXPORT_PIECE_BYTES);
     }
     export->is_wanted = true;
 }
@@ -42,7 +44,7 @@ void export_on_request(keeper_t *self, const msg_t *msg)
 static bool has_piece(const export_t *export)
 {
     return export->is_read ||
-           (export->file && etcd_export_out(export->file)->len >= LIMIT_EXPORT_PIECE_BYTES);
+           (export->file && etcd_export_out(export->file)->len >= export->piece_bytes);
 }
 
 bool export_can_work(const keeper_t *self, size_t slot)
@@ -60,7 +62,7 @@ static void send_piece(export_t *export, outbox_t *out)
     if (!export->is_read) {
         size_t rest = piece.len % LIMIT_EXPORT_BLOCK_BYTES;
         piece.len -= rest;
-        buf_reserve(pending, LIMIT_EXPORT_PIECE_BYTES + 1); /* the last row overshoots */
+        buf_reserve(pending, export->piece_bytes + 1); /* the last row overshoots */
         buf_append(pending, piece.data + piece.len, rest);
     }
     msg_t *msg = msg_new(MSG_EXPORTED);
@@ -82,7 +84,7 @@ static int read_rows(export_t *export, shared_t *store)
     if (rc == 0 && !export->file) {
         export->file = etcd_export_new(export->view.reader, &export->view.head);
     }
-    export_budget_t budget = {.rows = LIMIT_HASH_SLICE_ROWS, .bytes = LIMIT_EXPORT_PIECE_BYTES};
+    export_budget_t budget = {.rows = LIMIT_HASH_SLICE_ROWS, .bytes = export->piece_bytes};
     rc = rc ? rc : etcd_export_step(export->file, budget);
     export->is_read = rc == 0;
     return rc < 0 ? rc : 0;

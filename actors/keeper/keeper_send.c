@@ -146,6 +146,8 @@ void send_on_read(keeper_t *self, const msg_snap_t *read, uint64_t now_us, outbo
     send->term = read->term;
     send->began_us = now_us;
     send->chunk_bytes = LIMIT_SNAPSHOT_CHUNK_BYTES;
+    send->chunk_bytes_max =
+        memory_fraction(self->cfg.memory, KEEPER_PIECE_PARTS, LIMIT_SNAPSHOT_FAST_CHUNK_BYTES);
     send->progress_us = now_us;
     send_t **slot = find_free(self);
     int rc = slot && self->store ? open_send(send, self->store) : KV_ABSENT;
@@ -277,7 +279,7 @@ static void adapt_chunk_bytes(send_t *send, uint64_t round_trip_us)
 {
     if (round_trip_us > LIMIT_SNAPSHOT_FAST_US) {
         send->chunk_bytes = LIMIT_SNAPSHOT_CHUNK_BYTES;
-    } else if (send->chunk_bytes < LIMIT_SNAPSHOT_FAST_CHUNK_BYTES) {
+    } else if (send->chunk_bytes + LIMIT_SNAPSHOT_CHUNK_BYTES <= send->chunk_bytes_max) {
         send->chunk_bytes += LIMIT_SNAPSHOT_CHUNK_BYTES;
     }
 }

@@ -11,6 +11,9 @@
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/snapshot_stream.h"
 
+/* The budget is divided by this for a snapshot chunk or a piece of an export. About 50 can exist at a time. */
+enum { KEEPER_PIECE_PARTS = 1024 };
+
 /* One view of the store that long work reads. */
 typedef struct {
     shared_t *store;
@@ -44,6 +47,7 @@ typedef struct {
         uint64_t first, latest;       /* 0 = not sent yet */
         uint64_t first_us;            /* when the first one was sent */
     } numbers[LIMIT_SNAPSHOT_WINDOW]; /* of the messages that carried each chunk in `window` */
+    size_t chunk_bytes_max;
 } send_t;
 
 typedef enum {
@@ -110,6 +114,7 @@ typedef struct {
     bool is_read;   /* the file's buffer holds the last piece */
     keeper_view_t view;
     etcd_export_t *file; /* NULL: not begun */
+    size_t piece_bytes;
 } export_t;
 /* The gRPC gateways share LIMIT_EXPORTS, but the end of one's export may arrive after the start of another's. */
 enum { EXPORTS = GATEWAYS_MAX * LIMIT_EXPORTS };

@@ -5,7 +5,10 @@
 void progress_init(progress_t *self, uint64_t member, uint64_t next)
 {
     assert(next > 0);
-    *self = (progress_t){.member = member, .next = next, .is_watched = true};
+    *self = (progress_t){.member = member,
+                         .next = next,
+                         .is_watched = true,
+                         .window_bytes_max = LIMIT_PEER_INFLIGHT_BYTES};
 }
 
 static void forget_window(progress_t *self)
@@ -30,7 +33,7 @@ bool progress_may_send(const progress_t *self, uint64_t now_us)
     case PROGRESS_PROBE: return now_us >= self->not_before_us;
     case PROGRESS_REPLICATE:
         return self->window_count < LIMIT_PEER_INFLIGHT_APPENDS &&
-               self->window_bytes < LIMIT_PEER_INFLIGHT_BYTES;
+               self->window_bytes < self->window_bytes_max;
     default: return false;
     }
 }
@@ -83,6 +86,7 @@ bool progress_acked(progress_t *self, uint64_t index)
         self->next = self->match + 1;
     }
     while (self->window_count && self->window[self->window_head].last_index <= index) {
+        self->acked_bytes += self->window[self->window_head].bytes;
         self->window_bytes -= self->window[self->window_head].bytes;
         self->window_head = (self->window_head + 1) % LIMIT_PEER_INFLIGHT_APPENDS;
         self->window_count--;

@@ -13,6 +13,7 @@
 
 #include <stdbool.h>
 
+#include "actors/replicator/catch_up.h"
 #include "actors/replicator/standing.h"
 #include "base/slice.h"
 #include "messages/limits.h"
@@ -28,6 +29,7 @@ typedef struct {
 typedef struct {
     uint64_t member;
     bool is_voter;
+    bool may_vote; /* it is a voter, or may be promoted */
     progress_state_t state;
     uint64_t match;             /* known to be on its disk */
     uint64_t next;              /* index of the next entry to send */
@@ -55,7 +57,12 @@ typedef struct {
     unsigned repair_failures;                              /* one after the other */
     progress_append_t window[LIMIT_PEER_INFLIGHT_APPENDS]; /* ring: appends not acknowledged yet */
     size_t window_head, window_count;
-    size_t window_bytes;
+    size_t window_bytes, window_bytes_max;
+    uint64_t acked_bytes; /* the total that has left the window */
+    peer_budgets_t budgets;
+    bool needs_read;      /* its next append must come from the WAL */
+    uint64_t progress_us; /* when it last was not stuck */
+    catch_up_t catch_up;
     member_standing_t standing;
     log_mark_t evidence; /* a committed entry that contradicts the follower's; index 0 = none */
 } progress_t;

@@ -17,9 +17,6 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
     assert(cfg->heartbeat_us > 0 && cfg->election_timeout_us > cfg->heartbeat_us);
     replicator_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    if (cfg->snapshot_log_bytes == 0) {
-        self->cfg.snapshot_log_bytes = LIMIT_LOG_SNAPSHOT_BYTES_MIN;
-    }
     self->metrics = metrics;
     self->is_in_conflict = cfg->is_in_conflict;
     self->join = replicator_join_new();
@@ -190,7 +187,12 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
         leave(self, out);
     }
     replicator_mind_sendings(self, out);
+    replicator_keep_log(self, out);
     replicator_check_stall(self, out);
+    if (replicator_log_memory(self) > replicator_cache_share(self)) {
+        replicator_trim(self);
+    }
+    metrics_set(self->metrics, METRIC_MEMORY_LOG, replicator_log_memory(self) + self->held.bytes);
     metrics_set(self->metrics, METRIC_PROPOSALS_PENDING,
                 self->pending.count + self->forwarded.count);
 }
@@ -239,6 +241,7 @@ static uint64_t replicator_deadline(const void *context)
     uint64_t due_us = earlier(replicator_stall_due_us(self), replicator_handover_due_us(self));
     due_us = earlier(due_us, slowness_due_us(&self->slowness));
     if (self->lead) {
+        due_us = earlier(due_us, replicator_held_due_us(self));
         return earlier(due_us, replicator_lead_due_us(self));
     }
     due_us = earlier(due_us, replicator_delivery_due_us(self));

@@ -28,8 +28,7 @@ typedef struct {
     uint64_t last_lsn;
     uint64_t latest_ms;           /* nothing that the store has applied has a later time */
     wall_clock_t clock;           /* times of entries */
-    uint64_t catchup_entries;     /* --snapshot-catchup-entries: kept in memory behind applied */
-    size_t snapshot_log_bytes;    /* kept during a snapshot transfer; 0 = the minimum */
+    uint64_t catchup_entries;     /* --snapshot-catchup-entries: a longer lag needs a snapshot */
     uint64_t election_timeout_us; /* a log record in flight for longer is a disk stall */
     uint64_t heartbeat_us;        /* a leader says so often that it leads */
     size_t max_learners;          /* --max-learners */

@@ -95,6 +95,7 @@ void replicator_on_heartbeat(replicator_t *self, const msg_peer_t *peer, outbox_
     see_round(self, heartbeat->round);
     learn_commit(self, heartbeat->commit);
     self->commit_was_told = true;
+    replicator_set_smallest_budget(self, heartbeat->budgets.smallest_bytes);
     replicator_observe_time(self, heartbeat->clock_ms);
     slowness_hear_leader(&self->slowness, self->open, heartbeat->typical, heartbeat->may_be_unready,
                          self->now_us);
@@ -159,6 +160,7 @@ static void refuse(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
     ack->is_watched = self->is_watched;
     ack->repair_above = replicator_repair_above(self);
     ack->condition = replicator_condition(self);
+    ack->budgets = replicator_budgets(self);
     ack->committed = replicator_commit_mark(self);
     replicator_say(peer->member, &answer, out);
 }
@@ -249,6 +251,7 @@ static void acknowledge(replicator_t *self, outbox_t *out)
         .clock_ms = wall_clock_ms(&self->cfg.clock),
         .repair_above = replicator_repair_above(self),
         .condition = replicator_condition(self),
+        .budgets = replicator_budgets(self),
         .committed = replicator_commit_mark(self),
     };
     self->acked_term = self->open;
@@ -267,6 +270,7 @@ static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
     answer->u.heartbeat.clock_ms = wall_clock_ms(&self->cfg.clock);
     answer->u.heartbeat.repair_above = replicator_repair_above(self);
     answer->u.heartbeat.condition = replicator_condition(self);
+    answer->u.heartbeat.budgets = replicator_budgets(self);
     answer->u.heartbeat.committed = replicator_commit_mark(self);
     self->round_acked = self->round_seen;
     self->heartbeat_ack_due = false;

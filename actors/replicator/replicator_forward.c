@@ -70,7 +70,7 @@ static size_t send_some(replicator_t *self, const batch_t *batch, proposal_t *it
 static bool has_room(const replicator_t *self, const outbox_t *out)
 {
     return outbox_room(out, ACTOR_PEER) && self->forwarded.count < LIMIT_FORWARDED &&
-           self->forwarded_bytes < LIMIT_INFLIGHT_BYTES;
+           self->forwarded_bytes < replicator_cluster_share(self);
 }
 
 void replicator_forward(replicator_t *self, batch_t *batch, outbox_t *out)

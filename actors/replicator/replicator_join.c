@@ -63,6 +63,17 @@ bool replicator_is_surplus(const replicator_t *self, uint64_t member)
     return self->join->configuration && policy_is_surplus(self->join->configuration, member);
 }
 
+bool replicator_never_votes(const replicator_t *self, uint64_t member)
+{
+    const Quoral__Configuration *configuration = self->join->configuration;
+    for (size_t i = 0; configuration && i < configuration->n_members; i++) {
+        if (configuration->members[i]->id == member) {
+            return configuration->members[i]->never_votes;
+        }
+    }
+    return false;
+}
+
 bool replicator_leaves_seat_free(const replicator_t *self, uint64_t member)
 {
     const Quoral__Configuration *configuration = self->join->configuration;

@@ -42,8 +42,10 @@ void replicator_renew_followers(replicator_t *self)
         } else {
             progress_init(follower, member->id, raft_log_last_index(&self->log) + 1);
             follower->epoch_ms = self->epoch_ms;
+            follower->progress_us = self->now_us;
         }
         follower->is_voter = !member->learner;
+        follower->may_vote = follower->is_voter || !replicator_never_votes(self, member->id);
     }
     free(self->followers);
     self->followers = renewed;
@@ -57,6 +59,8 @@ void replicator_begin_leading(replicator_t *self)
     self->follower_count = 0;
     self->round = 0;
     self->tick_round = 0;
+    self->lagging.bytes_per_s = 0;
+    self->lagging.tick_applied = self->applied;
     self->tick_us = self->now_us;
     replicator_renew_followers(self);
 }
@@ -132,25 +136,50 @@ uint64_t replicator_quorum_epoch(replicator_t *self, uint64_t own_ms)
 
 /* ---- appends ---- */
 
-static void send_append(replicator_t *self, progress_t *follower, uint64_t prev_term,
-                        size_t bytes_max, outbox_t *out)
+static const entry_t *entry_at(const replicator_t *self, const entries_t *read, uint64_t index)
 {
+    if (!read) {
+        return raft_log_at(&self->log, index);
+    }
+    uint64_t offset = index - read->items[0].index;
+    return offset < read->count ? &read->items[offset] : NULL;
+}
+
+void replicator_send_append(replicator_t *self, progress_t *follower, const entries_t *read,
+                            size_t bytes_max, outbox_t *out)
+{
+    assert(self->lead != 0 && self->lead == self->fence);
+    log_mark_t prev =
+        read ? log_mark_of(entry_at(self, read, follower->next - 1), (log_fingerprint_t){0})
+             : raft_log_mark(&self->log, follower->next - 1);
     peer_msg_t *content = peer_msg_new(PEER_APPEND, self->lead);
     peer_append_t *append = &content->u.append;
     append->prev_index = follower->next - 1;
-    append->prev_term = prev_term;
-    append->prev_fingerprint = raft_log_mark(&self->log, append->prev_index).fingerprint;
+    append->prev_term = prev.term;
+    append->prev_fingerprint = prev.fingerprint;
     append->committed = replicator_commit_mark(self);
     append->commit = self->commit;
     append->round = self->round;
     uint64_t last = append->prev_index;
-    while (last < raft_log_last_index(&self->log) && append->entries.count < LIMIT_APPEND_ENTRIES &&
-           append->entries.bytes < bytes_max) {
-        entries_append(&append->entries, raft_log_at(&self->log, ++last));
+    const entry_t *entry = NULL;
+    while (append->entries.count < LIMIT_APPEND_ENTRIES && append->entries.bytes < bytes_max &&
+           (entry = entry_at(self, read, last + 1))) {
+        entries_append(&append->entries, entry);
+        last++;
     }
-    progress_sent(follower, last, append->entries.bytes, self->now_us + self->cfg.heartbeat_us);
+    size_t bytes = append->entries.bytes + append->entries.count * LIMIT_ENTRY_OVERHEAD_BYTES;
+    progress_sent(follower, last, bytes, self->now_us + self->cfg.heartbeat_us);
     follower->commit_told = self->commit < last ? self->commit : last;
     replicator_say(follower->member, &content, out);
+}
+
+/* A follower cannot drop uncommitted entries, and a replica may have less memory than the smallest voter. No commit
+ * waits for a replica (Raft dissertation, 4.2.1), so it can wait for the commit instead. */
+static uint64_t last_to_send(const replicator_t *self, const progress_t *follower)
+{
+    bool must_wait =
+        !follower->is_voter && self->unapplied_bytes > replicator_follower_share(follower);
+    return must_wait ? self->commit : raft_log_last_index(&self->log);
 }
 
 /* As far as its window goes. A probe that was not answered is repeated without entries: it may be down. */
@@ -158,44 +187,30 @@ static void send_appends(replicator_t *self, progress_t *follower, outbox_t *out
 {
     while (outbox_room(out, ACTOR_PEER) && progress_may_send(follower, self->now_us)) {
         bool is_probe = follower->state == PROGRESS_PROBE;
-        if (!is_probe && follower->next > raft_log_last_index(&self->log)) {
+        if (!is_probe && follower->next > last_to_send(self, follower)) {
             return;
         }
-        uint64_t prev_term = 0;
-        if (!raft_log_term_at(&self->log, follower->next - 1, &prev_term)) {
-            replicator_send_snapshot(self, follower, out);
+        if (follower->next <= self->log.base_index) {
+            replicator_serve_lagging(self, follower, out);
             return;
         }
         bool is_repeated = is_probe && follower->is_repeated;
-        send_append(self, follower, prev_term, is_repeated ? 0 : LIMIT_PEER_APPEND_BYTES, out);
+        replicator_send_append(self, follower, NULL, is_repeated ? 0 : LIMIT_PEER_APPEND_BYTES,
+                               out);
     }
 }
 
 /* Have the appends in flight arrived? An empty one after them is refused if not. */
 static void ask_after(replicator_t *self, progress_t *follower, outbox_t *out)
 {
-    uint64_t prev_term = 0;
-    if (!raft_log_term_at(&self->log, follower->next - 1, &prev_term)) {
-        replicator_send_snapshot(self, follower, out); /* it was away for too long */
+    if (follower->next <= self->log.base_index) {
+        replicator_serve_lagging(self, follower, out);
     } else if (outbox_room(out, ACTOR_PEER)) {
-        send_append(self, follower, prev_term, 0, out);
+        replicator_send_append(self, follower, NULL, 0, out);
     }
 }
 
 /* ---- heartbeats ---- */
-
-/* What is kept for one who needed a snapshot moves on with it, and ends when it has caught up or is gone. */
-static void mind_kept(const replicator_t *self, progress_t *follower)
-{
-    if (follower->keep_from == 0 || follower->state == PROGRESS_SNAPSHOT) {
-        return;
-    }
-    if (follower->match >= self->applied || !replicator_is_alive(self, follower)) {
-        follower->keep_from = 0;
-    } else if (follower->match >= follower->keep_from) {
-        follower->keep_from = follower->match + 1;
-    }
-}
 
 /* Never above `match`: followers rely on that to detect that they have lost entries. */
 static uint64_t committed_there(const replicator_t *self, const progress_t *follower)
@@ -219,6 +234,8 @@ static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *o
     content->u.heartbeat.clock_ms = replicator_clock_ms(self);
     content->u.heartbeat.typical = self->placement.typical;
     content->u.heartbeat.may_be_unready = follower->standing.may_be_unready;
+    /* The follower first reports the budget that it remembers, which this one would overwrite. */
+    content->u.heartbeat.budgets.smallest_bytes = follower->was_heard ? self->smallest_budget : 0;
     follower->commit_told = content->u.heartbeat.commit;
     replicator_say(follower->member, &content, out);
 }
@@ -295,7 +312,6 @@ static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick
                           outbox_t *out)
 {
     if (is_tick) {
-        mind_kept(self, follower);
         if (progress_tick(follower)) {
             ask_after(self, follower, out);
         }
@@ -310,7 +326,9 @@ static void lead_follower(replicator_t *self, progress_t *follower, bool is_tick
 
 void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out)
 {
+    replicator_apply_budgets(self);
     if (self->follower_count == 0) {
+        self->lagging.bytes_per_s = 0;
         return;
     }
     bool is_tick = self->now_us >= tick_due_us(self);
@@ -318,6 +336,7 @@ void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out)
         report_quorum(self, self->tick_us, out);
         self->tick_us = self->now_us;
         self->tick_round = self->round;
+        replicator_observe_lagging(self, out);
     }
     /* Voters come first: commits wait for them, and the other members could use up the credit for the peer actor. */
     for (size_t i = 0; i < self->follower_count; i++) {
@@ -330,6 +349,7 @@ void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out)
             lead_follower(self, &self->followers[i], is_tick, false, out);
         }
     }
+    replicator_read_for_lagging(self, out);
     replicator_say_taken(self, out);
 }
 
@@ -365,6 +385,10 @@ static progress_t *heard(replicator_t *self, const msg_peer_t *peer, uint64_t ro
 /* Where our log may agree with one that holds (hint_term at hint_index), and refused what came after more. */
 static uint64_t agree_at(const replicator_t *self, const peer_append_ack_t *ack)
 {
+    /* The terms in the WAL cannot be searched, but the logs agree on what the follower has committed. */
+    if (ack->hint_index < self->log.base_index && ack->committed.index) {
+        return earlier(ack->hint_index, ack->committed.index);
+    }
     if (ack->hint_index <= self->log.base_index) {
         return ack->hint_index;
     }
@@ -396,6 +420,7 @@ void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox
     }
     follower->repair_above = ack->repair_above;
     follower->standing.condition = ack->condition;
+    follower->budgets = ack->budgets;
     if (!ack->ok) {
         on_refusal(self, follower, ack, out);
     } else if (ack->index > raft_log_last_index(&self->log)) {
@@ -405,7 +430,7 @@ void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox
         if (progress_acked(follower, ack->index)) {
             replicator_advance_commit(self);
         }
-        bool needs_none = follower->match >= self->log.base_index;
+        bool needs_none = replicator_can_send_after(self, follower, follower->match);
         if (follower->state == PROGRESS_SNAPSHOT && needs_none) {
             progress_snapshot_ended(follower, follower->match, 0);
         }
@@ -419,5 +444,6 @@ void replicator_on_heartbeat_ack(replicator_t *self, const msg_peer_t *peer, out
     if (follower) {
         follower->repair_above = ack->repair_above;
         follower->standing.condition = ack->condition;
+        follower->budgets = ack->budgets;
     }
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "actors/replicator/replicator_state.h"
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -96,11 +97,29 @@ void replicator_refuse(replicator_t *self, batch_t *batch, api_error_t error, ou
     proposals_free(&batch->items, batch->count);
 }
 
-static bool is_crowded(const replicator_t *self)
+/* While writes are slowed, a batch waits at most this long, so that the small writes behind it do not time out. */
+enum { PACED_WAIT_US = 1000000 };
+
+static size_t bytes_of(const batch_t *batch)
 {
-    bool behind =
-        self->commit > self->applied && self->commit - self->applied > LIMIT_APPLY_BACKLOG;
-    return behind || self->unapplied_bytes > LIMIT_INFLIGHT_BYTES;
+    size_t bytes = 0;
+    for (size_t i = 0; i < batch->count; i++) {
+        bytes += bytes_len(batch->items[i].payload) + LIMIT_ENTRY_OVERHEAD_BYTES;
+    }
+    return bytes;
+}
+
+static void pace(replicator_t *self, size_t bytes)
+{
+    enum { BURST_US = 10000 }; /* makes up for timers that fire late */
+    self->lagging.appended_bytes += bytes;
+    if (self->lagging.bytes_per_s) {
+        uint64_t *paced_us = &self->held.paced_us;
+        uint64_t from_us =
+            *paced_us + BURST_US > self->now_us ? *paced_us : self->now_us - BURST_US;
+        *paced_us = earlier(from_us + bytes * 1000000 / self->lagging.bytes_per_s,
+                            self->now_us + PACED_WAIT_US);
+    }
 }
 
 static void append_batch(replicator_t *self, batch_t *batch, outbox_t *out)
@@ -108,6 +127,7 @@ static void append_batch(replicator_t *self, batch_t *batch, outbox_t *out)
     assert(self->lead != 0 && self->lead == self->fence);
     uint64_t before = raft_log_last_index(&self->log);
     uint64_t time_ms = replicator_next_time(self);
+    pace(self, bytes_of(batch));
     for (size_t i = 0; i < batch->count; i++) {
         if (batch->items[i].type == ENTRY_CONFIGURATION) {
             replicator_submit_change(self, batch, &batch->items[i], out);
@@ -149,29 +169,57 @@ static void dispatch(replicator_t *self, batch_t *batch, outbox_t *out)
  * A leader whose applier is behind holds proposals instead of refusing them, which keeps them in order. The gateways'
  * windows then close, so the queue overflows only if members of an older version forward without a window. */
 
-static bool must_hold(const replicator_t *self)
+static bool must_hold_all(const replicator_t *self)
 {
-    return replicator_is_handing_over(self) || (self->lead && is_crowded(self));
+    return replicator_is_handing_over(self) ||
+           (self->lead && self->commit > self->applied + LIMIT_APPLY_BACKLOG);
 }
 
-static size_t bytes_of(const batch_t *batch)
+static uint64_t paced_until_us(const replicator_t *self, uint64_t held_us)
 {
-    size_t bytes = 0;
-    for (size_t i = 0; i < batch->count; i++) {
-        bytes += bytes_len(batch->items[i].payload);
+    return self->lagging.bytes_per_s ? earlier(self->held.paced_us, held_us + PACED_WAIT_US) : 0;
+}
+
+static bool must_hold(const replicator_t *self, uint64_t held_us)
+{
+    return must_hold_all(self) ||
+           (self->lead && (self->unapplied_bytes > replicator_cluster_share(self) ||
+                           self->now_us < paced_until_us(self, held_us)));
+}
+
+uint64_t replicator_held_due_us(const replicator_t *self)
+{
+    uint64_t due_us = self->held.count ? paced_until_us(self, self->held.items[0].held_us) : 0;
+    return due_us > self->now_us ? due_us : DEADLINE_NONE;
+}
+
+/* A small batch need not wait for large ones. It never overtakes one from its own sender: a client's writes stay in
+ * order, and PROPOSE_ACK covers all earlier forwards. */
+static bool is_express(const replicator_t *self, const batch_t *batch)
+{
+    const held_batches_t *held = &self->held;
+    if (must_hold_all(self) || held->express_bytes + bytes_of(batch) > MEMORY_LIGHT_BYTES) {
+        return false;
     }
-    return bytes;
+    for (size_t i = 0; i < held->count; i++) {
+        if (held->items[i].from == batch->from && held->items[i].member == batch->member) {
+            return false;
+        }
+    }
+    return true;
 }
 
 void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out)
 {
     held_batches_t *held = &self->held;
     size_t bytes = bytes_of(batch);
-    if (held->count >= LIMIT_HELD_BATCHES || held->bytes + bytes > LIMIT_INFLIGHT_BYTES) {
+    size_t shares = bytes <= MEMORY_LIGHT_BYTES ? 2 : 1;
+    if (held->count >= LIMIT_HELD_BATCHES || held->bytes >= shares * replicator_own_share(self)) {
         replicator_refuse(self, batch, API_TOO_MANY_REQUESTS, out);
         return;
     }
     held->items = xgrow(held->items, &held->capacity, held->count + 1, sizeof *held->items);
+    batch->held_us = self->now_us;
     held->items[held->count++] = *batch;
     held->bytes += bytes;
 }
@@ -179,10 +227,14 @@ void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out)
 void replicator_submit(replicator_t *self, batch_t *batch, outbox_t *out)
 {
     replicator_release_held(self, out);
-    if (must_hold(self)) {
-        replicator_hold(self, batch, out);
-    } else {
+    if (!must_hold(self, self->now_us)) {
+        self->held.express_bytes = 0;
         dispatch(self, batch, out);
+    } else if (is_express(self, batch)) {
+        self->held.express_bytes += bytes_of(batch);
+        dispatch(self, batch, out);
+    } else {
+        replicator_hold(self, batch, out);
     }
 }
 
@@ -190,12 +242,13 @@ void replicator_release_held(replicator_t *self, outbox_t *out)
 {
     held_batches_t *held = &self->held;
     size_t released = 0;
-    while (released < held->count && !must_hold(self)) {
+    while (released < held->count && !must_hold(self, held->items[released].held_us)) {
         batch_t *batch = &held->items[released++];
         held->bytes -= bytes_of(batch);
         dispatch(self, batch, out);
     }
     if (released) {
+        held->express_bytes = 0;
         held->count -= released;
         memmove(held->items, held->items + released, held->count * sizeof *held->items);
     }

@@ -15,6 +15,9 @@
  * attempt makes all members hash their stores, and a disk may stay full for days. */
 enum { REPAIR_TIMEOUTS = 5, REPAIR_DOUBLINGS_MAX = 6 };
 
+/* The log of a diverged member must hold its cache, its backlog and the uncommitted entries, and still have room. */
+enum { REPAIR_SHARES = 8 };
+
 /* ---- the diverged member ---- */
 
 void replicator_note_repair(replicator_t *self, bool is_in_repair)
@@ -34,7 +37,8 @@ uint64_t replicator_repair_above(const replicator_t *self)
  * that lags too far behind. */
 bool replicator_is_full(const replicator_t *self)
 {
-    return self->is_in_repair && replicator_log_memory(self) > self->cfg.snapshot_log_bytes;
+    return self->is_in_repair &&
+           replicator_log_memory(self) > REPAIR_SHARES * replicator_own_share(self);
 }
 
 /* ---- the leader ---- */

@@ -7,9 +7,22 @@
 
 #include "actors/replicator/replicator_state.h"
 
-/* NOLINTNEXTLINE(misc-redundant-expression): two independent limits that are equal at present */
-_Static_assert(LIMIT_REPORT_ENTRIES <= LIMIT_SPAN_ENTRIES && LIMIT_REPORT_BYTES <= LIMIT_SPAN_BYTES,
+_Static_assert(LIMIT_REPORT_ENTRIES <= LIMIT_SPAN_ENTRIES,
                "the applier reports its position within every full piece");
+
+bool replicator_may_read_log(const replicator_t *self, const outbox_t *out)
+{
+    return self->reading.first == 0 && outbox_room(out, ACTOR_WAL_WRITER);
+}
+
+void replicator_read_log(replicator_t *self, msg_read_log_t read, outbox_t *out)
+{
+    assert(self->reading.first == 0 && read.first > 0 && read.last <= self->durable);
+    self->reading = read;
+    msg_t *msg = msg_new(MSG_READ_LOG);
+    msg->u.read_log = read;
+    outbox_put(out, ACTOR_WAL_WRITER, &msg);
+}
 
 bool replicator_replay(replicator_t *self, outbox_t *out)
 {
@@ -21,13 +34,10 @@ bool replicator_replay(replicator_t *self, outbox_t *out)
     if (self->delivered >= replay->last) {
         return false;
     }
-    bool is_due = !replay->is_reading && self->applied >= replay->read_at_applied;
-    if (is_due && !replicator_is_installing(self) && outbox_room(out, ACTOR_WAL_WRITER) &&
-        outbox_room(out, ACTOR_APPLIER)) {
-        replay->is_reading = true;
-        msg_t *msg = msg_new(MSG_READ_LOG);
-        msg->u.read_log.first = self->delivered + 1;
-        outbox_put(out, ACTOR_WAL_WRITER, &msg);
+    bool is_due = self->applied >= replay->read_at_applied && !replicator_is_installing(self);
+    if (is_due && replicator_may_read_log(self, out) && outbox_room(out, ACTOR_APPLIER)) {
+        replicator_read_log(
+            self, (msg_read_log_t){.first = self->delivered + 1, .last = replay->last}, out);
     }
     return true;
 }
@@ -35,9 +45,14 @@ bool replicator_replay(replicator_t *self, outbox_t *out)
 void replicator_on_log_entries(replicator_t *self, entries_t *entries, outbox_t *out)
 {
     replay_t *replay = &self->replay;
-    assert(replay->is_reading);
-    replay->is_reading = false;
-    if (self->delivered >= replay->last) {
+    msg_read_log_t read = self->reading;
+    assert(read.first != 0);
+    self->reading.first = 0;
+    if (read.member) {
+        replicator_send_read_entries(self, &read, entries, out);
+        return;
+    }
+    if (self->delivered >= replay->last || replicator_is_installing(self)) {
         return; /* a snapshot or a repair has made the replay unnecessary */
     }
     assert(entries->count > 0 && entries->items[0].index == self->delivered + 1);

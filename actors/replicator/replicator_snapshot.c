@@ -1,7 +1,7 @@
 /* Snapshots between members (docs/internals/consensus.md, "Snapshot transfer").
  *
  * Sending: a follower needs what the log has forgotten. SNAP_READ has the keeper stream the store; what comes
- * after it is kept in the log meanwhile, within a bound. SNAP_DROP if it is not needed any more.
+ * after it is kept in the WAL meanwhile. SNAP_DROP if it is not needed any more.
  *
  * Receiving, one at a time:
  *   taking    the keeper builds a new generation of the store beside the running one

@@ -16,6 +16,8 @@
  *   replicator_join.c      the changes that the leader makes automatically for members with --join
  *   replicator_transfer.c  handing the leadership over
  *   replicator_placement.c leader priorities and slow members
+ *   replicator_memory.c    the members' budgets, and the log's shares of them
+ *   replicator_lagging.c   followers that are served from the WAL
  *   replicator_snapshot.c  followers too far behind, and being one
  *   replicator_repair.c    followers whose store differs, and being one
  *   replicator_history.c   members whose committed entries differ
@@ -39,6 +41,7 @@
 #include "actors/replicator/progress.h"
 #include "actors/replicator/raft_log.h"
 #include "actors/replicator/replicator.h"
+#include "actors/replicator/replicator_memory.h"
 #include "actors/replicator/slowness.h"
 #include "actors/replicator/succession.h"
 #include "messages/log_limiter.h"
@@ -57,6 +60,7 @@ typedef struct {
     uint64_t id;                  /* and its name for it */
     proposal_t *items;
     size_t count;
+    uint64_t held_us; /* when it began to wait */
 } batch_t;
 
 /* A proposal whose fate is open: who must hear if the leader is lost first. */
@@ -91,6 +95,8 @@ typedef struct {
 typedef struct {
     batch_t *items;
     size_t count, capacity, bytes;
+    size_t express_bytes; /* of small batches that have skipped the queue since it last moved */
+    uint64_t paced_us;    /* while writes are slowed: when the next batch is due */
 } held_batches_t;
 
 /* A snapshot on its way into this member; see replicator_snapshot.c. */
@@ -111,8 +117,17 @@ typedef struct {
 typedef struct {
     uint64_t last;            /* the last entry that was not loaded into memory at the start */
     uint64_t read_at_applied; /* the next piece is read once this entry is applied */
-    bool is_reading;
 } replay_t;
+
+/* See replicator_lagging.c. */
+typedef struct {
+    uint64_t missing_index;  /* the highest entry that the WAL could not return */
+    uint64_t keep_index;     /* of the last KEEP_LOG */
+    uint64_t tick_applied;   /* the applied index at the last heartbeats */
+    uint64_t appended_bytes; /* a running total */
+    uint64_t bytes_per_s;    /* the limit on writes; 0 = none */
+    size_t turn;
+} lagging_t;
 
 /* Whose forwards were taken in the fenced term, up to which id: none is taken twice. */
 typedef struct {
@@ -196,6 +211,8 @@ struct replicator {
     uint64_t written; /* last index handed to the WAL writer */
     uint64_t durable, commit, delivered, applied;
     replay_t replay;
+    msg_read_log_t reading;   /* the READ_LOG in progress; first 0 = none */
+    uint64_t smallest_budget; /* as published in cfg.memory; 0 = unknown */
     lease_entries_t lease_entries;
     uint64_t lsn;
     inflight_t *inflight;
@@ -264,6 +281,7 @@ struct replicator {
     size_t sending_count, sending_capacity;
     handover_t handover;
     held_batches_t held;
+    lagging_t lagging;
     bool is_stopping, is_stopped;
 
     /* Leader priorities and slow members. */
@@ -328,12 +346,16 @@ void replicator_on_applied(replicator_t *self, const msg_applied_t *applied);
 void replicator_raise_commit(replicator_t *self, uint64_t index);
 /* True if so much is committed and not yet applied that a follower should not be sent more. */
 bool replicator_has_backlog(const replicator_t *self);
+/* Drops the applied entries that followers do not need or that exceed the cache. */
+void replicator_trim(replicator_t *self);
 /* The memory that the log's entries take. */
 size_t replicator_log_memory(const replicator_t *self);
 
 /* ---- replicator_replay.c ---- */
 /* Asks for the next piece if it is due. True while entries from the disk remain to be delivered. */
 bool replicator_replay(replicator_t *self, outbox_t *out);
+bool replicator_may_read_log(const replicator_t *self, const outbox_t *out);
+void replicator_read_log(replicator_t *self, msg_read_log_t read, outbox_t *out);
 /* Takes the entries. */
 void replicator_on_log_entries(replicator_t *self, entries_t *entries, outbox_t *out);
 
@@ -345,6 +367,7 @@ void replicator_submit(replicator_t *self, batch_t *batch, outbox_t *out);
 void replicator_hold(replicator_t *self, batch_t *batch, outbox_t *out);
 /* Submits the held batches that no longer have to wait. */
 void replicator_release_held(replicator_t *self, outbox_t *out);
+uint64_t replicator_held_due_us(const replicator_t *self);
 /* Refuses the held batches that other members have forwarded. */
 void replicator_refuse_held_forwards(replicator_t *self, outbox_t *out);
 /* It never entered the log. Takes the items. */
@@ -426,6 +449,8 @@ void replicator_join_adopt(replicator_t *self, slice_t configuration);
 bool replicator_is_managed(const replicator_t *self);
 /* Whether the policy is going to demote this voter. */
 bool replicator_is_surplus(const replicator_t *self, uint64_t member);
+/* Whether the member runs with --replica. */
+bool replicator_never_votes(const replicator_t *self, uint64_t member);
 /* Whether a voter is missing, and this member cannot take its seat. */
 bool replicator_leaves_seat_free(const replicator_t *self, uint64_t member);
 /* Takes the application if this member leads. */
@@ -486,6 +511,20 @@ void replicator_reject_leader(replicator_t *self, const msg_peer_t *peer, log_ma
                               outbox_t *out);
 void replicator_tell_conflict(replicator_t *self, outbox_t *out);
 
+/* ---- replicator_lagging.c ---- */
+/* Whether a follower that has the log up to `index` can do without a snapshot. */
+bool replicator_can_send_after(const replicator_t *self, const progress_t *follower,
+                               uint64_t index);
+/* Arranges a read from the WAL or a snapshot for a follower whose next entry is not in memory. */
+void replicator_serve_lagging(replicator_t *self, progress_t *follower, outbox_t *out);
+void replicator_read_for_lagging(replicator_t *self, outbox_t *out);
+void replicator_send_read_entries(replicator_t *self, const msg_read_log_t *read,
+                                  const entries_t *entries, outbox_t *out);
+/* Once per heartbeat interval, before progress_tick: updates what is kept, and the limit on writes. */
+void replicator_observe_lagging(replicator_t *self, outbox_t *out);
+/* Tells the WAL writer the oldest entry that a follower needs. */
+void replicator_keep_log(replicator_t *self, outbox_t *out);
+
 /* ---- replicator_snapshot.c ---- */
 /* The number of a new transfer to the member, which takes the place of one under way. */
 uint64_t replicator_begin_sending(replicator_t *self, uint64_t member);
@@ -513,6 +552,9 @@ bool replicator_is_alive(const replicator_t *self, const progress_t *follower);
 /* One per other member of the configuration; who stays keeps what is known about it. */
 void replicator_renew_followers(replicator_t *self);
 void replicator_begin_leading(replicator_t *self);
+/* Takes the entries from `read`, or from memory if that is NULL. The source must hold the entry before them. */
+void replicator_send_append(replicator_t *self, progress_t *follower, const entries_t *read,
+                            size_t bytes_max, outbox_t *out);
 /* With `notifies_voters`, every voter gets a heartbeat even if none is due. */
 void replicator_lead(replicator_t *self, bool notifies_voters, outbox_t *out);
 void replicator_advance_commit(replicator_t *self);

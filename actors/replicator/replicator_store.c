@@ -74,10 +74,11 @@ bool replicator_has_backlog(const replicator_t *self)
     if (self->is_in_repair || self->commit <= after) {
         return false;
     }
-    return self->commit - after > LIMIT_FOLLOWER_BACKLOG_ENTRIES ||
-           (self->unapplied_bytes > LIMIT_FOLLOWER_BACKLOG_BYTES &&
-            self->unapplied_bytes - raft_log_bytes_above(&self->log, self->commit) >
-                LIMIT_FOLLOWER_BACKLOG_BYTES);
+    size_t share = replicator_own_share(self);
+    uint64_t count = self->commit - after;
+    size_t bytes = self->unapplied_bytes + count * LIMIT_ENTRY_OVERHEAD_BYTES;
+    return count > LIMIT_FOLLOWER_BACKLOG_ENTRIES ||
+           (bytes > share && bytes - raft_log_bytes_above(&self->log, self->commit) > share);
 }
 
 size_t replicator_log_memory(const replicator_t *self)
@@ -85,7 +86,7 @@ size_t replicator_log_memory(const replicator_t *self)
     return self->log.bytes + self->log.count * LIMIT_ENTRY_OVERHEAD_BYTES;
 }
 
-/* First index that is kept on purpose, for a follower whose snapshot is on its way. */
+/* First index that is kept on purpose, for a follower that is catching up. */
 static uint64_t kept_from(const replicator_t *self)
 {
     uint64_t from = UINT64_MAX;
@@ -96,8 +97,7 @@ static uint64_t kept_from(const replicator_t *self)
     return from;
 }
 
-/* Keeps what slow followers may still need, within the bound on memory. */
-static void trim(replicator_t *self)
+void replicator_trim(replicator_t *self)
 {
     uint64_t keep = self->cfg.catchup_entries;
     uint64_t from = kept_from(self);
@@ -106,12 +106,8 @@ static void trim(replicator_t *self)
     if (self->log.base_index < until) {
         raft_log_drop_until(&self->log, until);
     }
-    while (self->log.base_index < self->applied) {
-        size_t bytes_max =
-            self->log.base_index + 1 < from ? LIMIT_LOG_BYTES : self->cfg.snapshot_log_bytes;
-        if (replicator_log_memory(self) <= bytes_max) {
-            return;
-        }
+    size_t share = replicator_cache_share(self);
+    while (self->log.base_index < self->applied && replicator_log_memory(self) > share) {
         raft_log_drop_until(&self->log, self->log.base_index + 1);
     }
 }
@@ -128,5 +124,5 @@ void replicator_on_applied(replicator_t *self, const msg_applied_t *applied)
     self->has_auth = applied->has_auth;
     replicator_note_repair(self, applied->is_in_repair);
     lease_entries_forget(&self->lease_entries, &self->log, self->applied);
-    trim(self);
+    replicator_trim(self);
 }

@@ -77,7 +77,7 @@ runtime_t *runtime_new(const runtime_cfg_t *cfg)
     runtime_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
     self->started_us = clock_monotonic_us(); /* before any thread that may read it */
-    self->outbox = wiring_outbox_with(cfg->id, cfg->extra_gateways);
+    self->outbox = wiring_outbox_within(cfg->id, cfg->extra_gateways, cfg->memory);
     self->turn = (turn_t){
         .ops = cfg->ops, .core = cfg->core, .outbox = self->outbox, .read_clock_us = read_clock_us};
     bool wanted[MAILBOX_COUNT] = {false};

@@ -10,6 +10,7 @@
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
 #include "actors/runtime/trace.h"
+#include "base/memory_budget.h"
 
 typedef struct runtime runtime_t;
 
@@ -44,7 +45,8 @@ typedef struct {
     void (*loop)(runtime_t *self, void *context);
     /* Gets HANDOVER instead of the core, during runtime_turn, and borrows the message as a core does. */
     void (*on_handover)(void *context, msg_t *msg);
-    void *loop_context; /* for both */
+    void *loop_context;            /* for both */
+    const memory_budget_t *memory; /* sizes the credits; NULL = unlimited */
 } runtime_cfg_t;
 
 /* ---- main's side ---- */

@@ -39,7 +39,7 @@ const wiring_edge_t wiring_edges[] = {
     {ELECTION,   LEASE,      MAILBOX_DATA,    {MSG_ROLE}, EDGE_FREE, 0, 0, "one per role change"},
     {ELECTION,   MAINTENANCE,     MAILBOX_DATA,    {MSG_ROLE}, EDGE_FREE, 0, 0, "one per role change"},
 
-    {REPLICATOR, WAL_WRITER, MAILBOX_DATA,    {MSG_APPEND_LOG, MSG_SNAP_MARK, MSG_READ_LOG},
+    {REPLICATOR, WAL_WRITER, MAILBOX_DATA,    {MSG_APPEND_LOG, MSG_SNAP_MARK, MSG_READ_LOG, MSG_KEEP_LOG},
      EDGE_HOLD, 64, MB(64), "entries wait in the replicator's log; proposals are held above its bound"},
     {WAL_WRITER, REPLICATOR, MAILBOX_CONTROL, {MSG_LOG_DURABLE, MSG_LOG_ENTRIES},
      EDGE_FREE, 0, 0, "one per disk write, one per READ_LOG"},
@@ -209,10 +209,21 @@ bool wiring_carries(const wiring_edge_t *edge, msg_kind_t kind)
     return false;
 }
 
+/* Events and lease changes exist only in their messages. The other large messages share their bytes with the log or a
+ * request, which have their own bounds, and a lack of credit there would hold up heartbeats and reads. */
+static uint64_t bytes_within(const wiring_edge_t *edge, size_t budget_bytes)
+{
+    enum { BUDGET_PARTS = 64 };
+    bool owns_bytes = edge->from == APPLIER || edge->from == WATCH;
+    uint64_t share = budget_bytes / BUDGET_PARTS;
+    return owns_bytes && share < edge->bytes_max ? share : edge->bytes_max;
+}
+
 bool wiring_credits_due(const wiring_edge_t *edge, const msg_credit_t *owed)
 {
     enum { PARTS = 4 };
-    return owed->messages >= edge->messages_max / PARTS || owed->bytes >= edge->bytes_max / PARTS;
+    return owed->messages >= edge->messages_max / PARTS ||
+           owed->bytes >= bytes_within(edge, LIMIT_MEMORY_BYTES_MIN) / PARTS;
 }
 
 outbox_t *wiring_outbox(actor_id_t actor)
@@ -222,6 +233,14 @@ outbox_t *wiring_outbox(actor_id_t actor)
 
 outbox_t *wiring_outbox_with(actor_id_t actor, unsigned extra_gateways)
 {
+    return wiring_outbox_within(actor, extra_gateways, NULL);
+}
+
+outbox_t *wiring_outbox_within(actor_id_t actor, unsigned extra_gateways,
+                               const memory_budget_t *memory)
+{
+    size_t budget_bytes = memory_fraction(memory, 1, SIZE_MAX);
+    budget_bytes = budget_bytes > LIMIT_MEMORY_BYTES_MIN ? budget_bytes : LIMIT_MEMORY_BYTES_MIN;
     assert(extra_gateways < LIMIT_GATEWAYS);
     outbox_edge_t edges[PORT_END];
     size_t count = 0;
@@ -231,7 +250,7 @@ outbox_t *wiring_outbox_with(actor_id_t actor, unsigned extra_gateways)
             edges[count++] = (outbox_edge_t){.to = to,
                                              .policy = edge->policy,
                                              .messages_max = edge->messages_max,
-                                             .bytes_max = edge->bytes_max};
+                                             .bytes_max = bytes_within(edge, budget_bytes)};
         }
     }
     if (actor == ACTOR_WAL_WRITER) { /* its disk: one write at a time, done by its shell */

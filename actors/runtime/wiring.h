@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "actors/runtime/outbox.h"
+#include "base/memory_budget.h"
 
 /* Replicator and election drain their control mailbox first, so that a FENCE never waits behind
  * proposals (docs/internals/consensus.md). Order holds only within one edge. */
@@ -36,12 +37,15 @@ const wiring_edge_t *wiring_find(actor_id_t from, actor_id_t to);
 bool wiring_carries(const wiring_edge_t *edge, msg_kind_t kind);
 /* Do credits of this edge have to go back now? Not while they are less than a quarter of it: each would
  * wake the sender for nothing. One that waits for room has the other three quarters on the way, so the
- * quarter gets full and it is woken. */
+ * quarter gets full and it is woken. The quarter is that of the smallest budget. */
 bool wiring_credits_due(const wiring_edge_t *edge, const msg_credit_t *owed);
 /* An outbox with the credits of all edges that leave `actor`. */
 outbox_t *wiring_outbox(actor_id_t actor);
 /* The same for a member that has more than one gRPC gateway. */
 outbox_t *wiring_outbox_with(actor_id_t actor, unsigned extra_gateways);
+/* The same, with fewer bytes in flight if the budget is small. */
+outbox_t *wiring_outbox_within(actor_id_t actor, unsigned extra_gateways,
+                               const memory_budget_t *memory);
 const char *wiring_policy_name(edge_policy_t policy);
 /* The table as Graphviz. */
 void wiring_print(FILE *out);

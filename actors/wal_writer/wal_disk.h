@@ -7,8 +7,12 @@
 
 #include "actors/runtime/metrics.h"
 #include "messages/msg.h"
+#include "store/io/disk_space.h"
 #include "store/io/io.h"
 #include "store/wal/wal_recover.h"
+
+/* Of segments that are kept only for followers. A restart has to verify them all. */
+#define LIMIT_WAL_KEPT_BYTES (16ull << 30)
 
 typedef struct wal_disk wal_disk_t;
 
@@ -17,9 +21,11 @@ typedef struct wal_disk wal_disk_t;
 int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
                  uint64_t segment_bytes, metrics_t *metrics, wal_disk_t **self_p, char **error);
 void wal_disk_destroy(wal_disk_t **self_p);
+/* Sets how free space is measured. Segments that are kept only for followers take at most half of it. */
+void wal_disk_set_space(wal_disk_t *self, disk_space_t (*space_of)(const char *dir));
 
 /* 0: everything in `request` is on the disk. That there is no room to prepare the next segment is no error
- * before the current one is full: done->lacks_room. done->entries is yours.
+ * before the current one is full: done->lacks_room. done->entries and done->read_error are yours.
  * < 0 with *error: the node must stop at once and acknowledge nothing more; no second call is allowed. */
 int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk_done_t *done,
                      char **error) __attribute__((warn_unused_result));

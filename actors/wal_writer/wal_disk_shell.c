@@ -43,9 +43,9 @@ struct wal_disk {
     wal_end_t recorded_end;
     bool has_failed;
 
-    /* Reads back the entries that recovery evicted from memory. NULL once they are no longer needed. */
-    wal_reader_t *replay;
-    uint64_t replay_last;
+    wal_reader_t *reader;
+    uint32_t chain;                            /* the CRC before the next batch */
+    disk_space_t (*space_of)(const char *dir); /* or NULL */
 };
 
 int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
@@ -75,10 +75,8 @@ int wal_disk_new(io_t *io, const char *dir, const wal_recovered_t *recovered,
     self->segment_capacity = recovered->segment_count;
     self->segments = xmemdup(recovered->segments, self->segment_count * sizeof *self->segments);
     self->recorded_end = recovered->recorded_end;
-    self->replay_last = recovered->evicted.index;
-    if (self->replay_last > recovered->base_index) {
-        self->replay = wal_reader_new(io, dir, recovered);
-    }
+    self->reader = wal_reader_new(io, dir, recovered);
+    self->chain = recovered->chain;
     *self_p = self;
     return 0;
 }
@@ -92,10 +90,15 @@ void wal_disk_destroy(wal_disk_t **self_p)
     }
     (void)io_close(self->io, &self->file); /* all of it has been synced */
     wal_spare_deinit(&self->spare);
-    wal_reader_destroy(&self->replay);
+    wal_reader_destroy(&self->reader);
     free(self->segments);
     free(self->dir);
     free(self);
+}
+
+void wal_disk_set_space(wal_disk_t *self, disk_space_t (*space_of)(const char *dir))
+{
+    self->space_of = space_of;
 }
 
 static void observe(wal_disk_t *self, size_t bytes, uint64_t write_us, uint64_t sync_us)
@@ -187,6 +190,7 @@ static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch,
         return fail(self, rc, "closing", error);
     }
     self->file = file;
+    self->chain = seed;
     self->position = header_bytes.len + batch.len;
     self->file_bytes = header.segment_bytes;
     self->zeros_end = self->spare.written;
@@ -201,26 +205,48 @@ static int change_segment(wal_disk_t *self, slice_t header_bytes, slice_t batch,
     return wal_disk_record_end(self, error);
 }
 
-static int read_replay(wal_disk_t *self, uint64_t first, entries_t *entries, char **error)
+/* Only the replay depends on the result. A follower can be sent a snapshot instead. */
+static int read_entries(wal_disk_t *self, const msg_read_log_t *read, msg_disk_done_t *done,
+                        char **error)
 {
-    assert(self->replay && first <= self->replay_last);
-    if (wal_reader_read(self->replay, first, self->replay_last, entries, error) != 0) {
+    entries_t *entries = &done->entries;
+    if (wal_reader_segment_of(self->reader, read->first) == 0) {
+        return 0;
+    }
+    int rc = read->member ? wal_reader_read(self->reader, read->first, read->first, entries,
+                                            &done->read_error)
+                          : wal_reader_read(self->reader, read->first, read->last, entries, error);
+    if (rc == 0 && read->member) {
+        rc = wal_reader_read_bytes(self->reader, read->first + 1, read->last,
+                                   entries->bytes + read->bytes, entries, &done->read_error);
+    }
+    if (rc != 0) {
         entries_deinit(entries);
-        return -EIO;
     }
-    if (first + entries->count > self->replay_last) {
-        wal_reader_destroy(&self->replay);
+    return rc != 0 && !read->member ? -EIO : 0;
+}
+
+static bool is_oldest_obsolete(const wal_disk_t *self)
+{
+    return self->segments[0].sequence < self->purge_before;
+}
+
+/* An entry that is gone does not release the later ones, because another follower may need those. */
+static bool may_purge(const wal_disk_t *self, uint64_t keep_index)
+{
+    if (!is_oldest_obsolete(self)) {
+        return false;
     }
-    return 0;
+    uint64_t kept_bytes = (self->purge_before - self->segments[0].sequence) * self->segment_bytes;
+    return keep_index == 0 || keep_index > self->segments[1].base_index || self->lacks_room ||
+           kept_bytes > LIMIT_WAL_KEPT_BYTES ||
+           (self->space_of && kept_bytes > disk_space_spare(self->space_of(self->dir)));
 }
 
 /* One file at a time, oldest first, each made durable before the next: whatever a crash leaves has
  * no gaps. */
 static int purge_one(wal_disk_t *self, char **error)
 {
-    if (self->segments[0].sequence >= self->purge_before) {
-        return 0;
-    }
     assert(self->segment_count > 1); /* the core keeps the one it writes */
     char *path = wal_segment_path(self->dir, self->segments[0].sequence);
     int rc = io_remove(self->io, path);
@@ -233,9 +259,7 @@ static int purge_one(wal_disk_t *self, char **error)
     free(path);
     self->segment_count--;
     memmove(self->segments, self->segments + 1, self->segment_count * sizeof *self->segments);
-    if (self->segments[0].base_index >= self->replay_last) {
-        wal_reader_destroy(&self->replay); /* a snapshot may have cut the replay short */
-    }
+    wal_reader_drop_before(self->reader, self->segments[0].sequence);
     return rc;
 }
 
@@ -283,27 +307,32 @@ int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk
     } else if (batch.len) {
         rc = append(self, batch, error);
     }
+    if (rc == 0 && batch.len) {
+        self->chain =
+            wal_reader_add_batch(self->reader, self->segments[self->segment_count - 1].sequence,
+                                 self->position - batch.len, self->chain, batch);
+    }
     if (request->purge_before > self->purge_before) {
         self->purge_before = request->purge_before;
     }
-    if (rc == 0) {
+    if (rc == 0 && may_purge(self, request->keep_index)) {
         rc = purge_one(self, error);
     }
     if (rc == 0) {
         rc = prepare_next(self, batch.len, error);
     }
-    entries_t entries = {0};
-    if (rc == 0 && request->read_first) {
-        rc = read_replay(self, request->read_first, &entries, error);
-    }
-    self->has_failed = rc < 0;
     *done = (msg_disk_done_t){
         .id = request->id,
         .segment_bytes = self->position,
         .micros = clock_monotonic_us() - start,
         .lacks_room = self->lacks_room,
-        .entries = entries,
+        .is_purging = may_purge(self, request->keep_index),
     };
+    done->is_keeping = is_oldest_obsolete(self) && !done->is_purging;
+    if (rc == 0 && request->read.first) {
+        rc = read_entries(self, &request->read, done, error);
+    }
+    self->has_failed = rc < 0;
     return rc;
 }
 

@@ -39,12 +39,12 @@ struct wal_writer {
     size_t pending_capacity;
     bool has_hardstate;
     msg_hardstate_t hardstate;
-    uint64_t read_first; /* of READ_LOG; 0 = none */
+    msg_read_log_t read; /* first 0 = none */
 
     /* The write in flight. */
     bool is_writing;
     uint64_t write_id;
-    bool answers_hardstate, answers_log;
+    bool answers_hardstate, answers_log, answers_read;
     msg_hardstate_t written_hardstate;
 
     /* Files. The last segment is the one being written. */
@@ -56,6 +56,8 @@ struct wal_writer {
     uint64_t position;
     uint32_t seed, chain;
     uint64_t flushed;
+    uint64_t keep_index, written_keep_index; /* of the last KEEP_LOG and DISK_WRITE */
+    bool is_keeping, is_purging;             /* of the last DISK_DONE */
 
     bool lacks_room; /* for the next segment, was told */
     bool is_stopping, is_stopped;
@@ -400,7 +402,10 @@ static void start_write(wal_writer_t *self, outbox_t *out)
         batch = encode_batch(self, &plan);
     }
     uint64_t purge_before = purge(self);
-    if (!batch && purge_before == 0 && self->read_first == 0) {
+    bool may_purge =
+        !self->is_stopping &&
+        (self->is_purging || (self->is_keeping && self->keep_index != self->written_keep_index));
+    if (!batch && purge_before == 0 && !may_purge && self->read.first == 0) {
         return;
     }
     self->is_writing = true;
@@ -416,9 +421,12 @@ static void start_write(wal_writer_t *self, outbox_t *out)
         .batch = batch,
         .segment_header = segment_header,
         .purge_before = purge_before,
-        .read_first = self->read_first,
+        .keep_index = self->keep_index,
+        .read = self->read,
     };
-    self->read_first = 0;
+    self->written_keep_index = self->keep_index;
+    self->answers_read = self->read.first != 0;
+    self->read.first = 0;
     outbox_put(out, PORT_DISK, &msg);
 }
 
@@ -456,7 +464,13 @@ static void on_disk_done(wal_writer_t *self, msg_disk_done_t *done, outbox_t *ou
         msg->u.log_durable.lsn = self->lsn;
         outbox_put(out, ACTOR_REPLICATOR, &msg);
     }
-    if (done->entries.count > 0) {
+    self->is_keeping = done->is_keeping;
+    self->is_purging = done->is_purging;
+    if (done->read_error) {
+        outbox_log(out, LEVEL_WARN, "cannot read the write-ahead log for a follower",
+                   LOG_FIELDS(log_text("error", done->read_error)));
+    }
+    if (self->answers_read) {
         msg_t *msg = msg_new(MSG_LOG_ENTRIES);
         msg->u.log_entries = done->entries;
         done->entries = (entries_t){0};
@@ -487,7 +501,8 @@ static void step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_HARDSTATE: on_hardstate(self, &in->msg->u.hardstate); break;
     case MSG_APPEND_LOG: on_append_log(self, &in->msg->u.append_log); break;
     case MSG_SNAP_MARK: on_snap_mark(self, &in->msg->u.snap_mark); break;
-    case MSG_READ_LOG: self->read_first = in->msg->u.read_log.first; break;
+    case MSG_READ_LOG: self->read = in->msg->u.read_log; break;
+    case MSG_KEEP_LOG: self->keep_index = in->msg->u.keep_index; break;
     case MSG_FLUSHED: on_flushed(self, &in->msg->u.applied); break;
     case MSG_DISK_DONE: on_disk_done(self, &in->msg->u.disk_done, out); break;
     case MSG_STOP: self->is_stopping = true; break;

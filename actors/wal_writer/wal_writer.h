@@ -1,6 +1,6 @@
 /* wal_writer: makes hard state and log entries durable, many with one fdatasync. Pure core.
  *
- * In:  HARDSTATE (election), APPEND_LOG, SNAP_MARK and READ_LOG (replicator), FLUSHED (keeper),
+ * In:  HARDSTATE (election), APPEND_LOG, SNAP_MARK, READ_LOG and KEEP_LOG (replicator), FLUSHED (keeper),
  *      DISK_DONE (its disk), STOP.
  * Out: DISK_WRITE to PORT_DISK, one at a time; HS_DURABLE, LOG_DURABLE and LOG_ENTRIES when it is done.
  *

@@ -198,7 +198,7 @@ static int read_file(io_t *io, io_file_t *file, const char *path, uint8_t **data
     return rc < 0 ? io_error(error, rc, "reading %s", path) : 0;
 }
 
-int wal_segment_load(io_t *io, const char *path, uint8_t **data_p, size_t *len, char **error)
+static int load_segment(io_t *io, const char *path, uint8_t **data_p, size_t *len, char **error)
 {
     io_file_t *file = NULL;
     int rc = io_open(io, path, 0, &file);
@@ -238,7 +238,7 @@ static int read_segment(io_t *io, const char *dir, uint64_t sequence, bool is_ne
     char *path = wal_segment_path(dir, sequence);
     size_t len = 0;
     wal_fault_t fault;
-    int rc = wal_segment_load(io, path, buffer_p, &len, error);
+    int rc = load_segment(io, path, buffer_p, &len, error);
     if (rc == 0 &&
         wal_recover_segment(recovered, slice(*buffer_p, len), sequence, is_newest, &fault)) {
         recovered->may_be_newer = wal_may_be_newer(fault.reason);

@@ -55,7 +55,5 @@ int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **err
 /* wal_read with all entries in memory, then wal_repair. */
 int wal_open(io_t *io, const char *dir, wal_recovered_t *recovered, char **error);
 
-/* Reads a whole segment file into *data_p (yours), which is reallocated. 0; WAL_CORRUPT or < 0 with *error. */
-int wal_segment_load(io_t *io, const char *path, uint8_t **data_p, size_t *len, char **error);
 /* Sets *error to the message for a damaged segment and returns WAL_CORRUPT. */
 int wal_segment_corrupt(const char *path, wal_fault_t fault, char **error);

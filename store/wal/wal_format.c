@@ -333,6 +333,30 @@ int wal_batch_decode(slice_t file, uint64_t offset, uint32_t seed, uint32_t *cha
     return 0;
 }
 
+slice_t wal_batches_next(slice_t *batches, uint32_t *chain)
+{
+    const uint8_t *in = batches->data;
+    size_t records_len = get_u32(in + B_RECORDS_LEN);
+    size_t size = wal_batch_size(records_len);
+    assert(size <= batches->len);
+    *batches = slice(in + size, batches->len - size);
+    *chain = get_u32(in + B_CRC);
+    return slice(in + WAL_BATCH_HEADER_BYTES, records_len);
+}
+
+bool wal_batches_are_intact(slice_t batches, uint32_t chain)
+{
+    while (batches.len >= WAL_BATCH_HEADER_BYTES) {
+        size_t records_len = get_u32(batches.data + B_RECORDS_LEN);
+        if (wal_batch_size(records_len) > batches.len ||
+            !batch_body_is_valid(batches.data, records_len, chain)) {
+            return false;
+        }
+        (void)wal_batches_next(&batches, &chain);
+    }
+    return batches.len == 0;
+}
+
 static size_t details_len(const entry_t *entry)
 {
     return entry->time_ms ? 1 + varint_size(entry->time_ms) : 0;

@@ -73,6 +73,10 @@ uint32_t wal_batch_seal(uint8_t *out, const wal_batch_t *batch, uint32_t seed, u
 int wal_batch_decode(slice_t file, uint64_t offset, uint32_t seed, uint32_t *chain,
                      wal_batch_t *batch, slice_t *records, const char **reason)
     __attribute__((warn_unused_result));
+/* Returns true if `batches` consists of whole batches whose CRCs continue `chain`. */
+bool wal_batches_are_intact(slice_t batches, uint32_t chain);
+/* Takes the first batch off *batches, which must be intact. Returns its records, and sets *chain to its CRC. */
+slice_t wal_batches_next(slice_t *batches, uint32_t *chain);
 
 typedef enum {
     WAL_RECORD_HARDSTATE = 1,

@@ -11,19 +11,10 @@
 struct wal_reader {
     io_t *io;
     char *dir;
-    uint64_t base_index, last_index;
-    wal_extent_t *extents;
-    size_t extent_count;
-
-    /* The segment in memory, and the position in it. */
-    uint64_t sequence; /* 0 = none */
-    char *path;
-    uint8_t *data;
-    size_t len;
-    uint32_t seed, chain;
-    uint64_t batch_offset, next_offset;
-    slice_t records;  /* the rest of the current batch */
-    uint64_t ordinal; /* of the next entry record */
+    wal_extents_t extents;
+    /* The verified bytes of an extent that is partly read, or NULL. */
+    bytes_t *data;
+    wal_extent_t loaded;
 };
 
 wal_reader_t *wal_reader_new(io_t *io, const char *dir, const wal_recovered_t *log)
@@ -31,11 +22,11 @@ wal_reader_t *wal_reader_new(io_t *io, const char *dir, const wal_recovered_t *l
     wal_reader_t *self = xcalloc(1, sizeof *self);
     self->io = io;
     self->dir = xstrdup(dir);
-    self->base_index = log->base_index;
-    self->last_index = wal_recovered_last_index(log);
-    self->extent_count = log->extent_count;
-    if (log->extent_count > 0) {
-        self->extents = xmemdup(log->extents, log->extent_count * sizeof *log->extents);
+    if (log->extents.count > 0) {
+        self->extents = log->extents;
+        self->extents.capacity = log->extents.count;
+        self->extents.items =
+            xmemdup(log->extents.items, log->extents.count * sizeof(wal_extent_t));
     }
     return self;
 }
@@ -45,111 +36,132 @@ void wal_reader_destroy(wal_reader_t **self_p)
     wal_reader_t *self = *self_p;
     *self_p = NULL;
     if (self) {
-        free(self->data);
-        free(self->path);
-        free(self->extents);
+        bytes_unref(&self->data);
+        wal_extents_deinit(&self->extents);
         free(self->dir);
         free(self);
     }
 }
 
-static int corrupt(wal_reader_t *self, const char *reason, char **error)
+uint32_t wal_reader_add_batch(wal_reader_t *self, uint64_t sequence, uint64_t offset,
+                              uint32_t chain, slice_t batch)
 {
-    self->sequence = 0;
-    wal_fault_t fault = {.offset = self->batch_offset, .reason = reason};
-    return wal_segment_corrupt(self->path, fault, error);
-}
-
-static int load(wal_reader_t *self, uint64_t sequence, char **error)
-{
-    free(self->path);
-    self->path = wal_segment_path(self->dir, sequence);
-    self->sequence = 0;
-    self->batch_offset = 0;
-    int rc = wal_segment_load(self->io, self->path, &self->data, &self->len, error);
-    if (rc != 0) {
-        return rc;
-    }
-    wal_header_t header;
-    size_t size;
+    wal_extent_t extent = {.sequence = sequence,
+                           .offset = (uint32_t)offset,
+                           .len = (uint32_t)batch.len,
+                           .chain = chain};
+    slice_t records = wal_batches_next(&batch, &chain);
     const char *reason = NULL;
-    if (wal_header_decode(slice(self->data, self->len), &header, &self->seed, &size, &reason)) {
-        return corrupt(self, reason, error);
+    for (wal_record_t record; wal_record_next(&records, &record, &reason) == 0;) {
+        if (record.type == WAL_RECORD_ENTRY) {
+            wal_extents_add(&self->extents, &extent, record.index);
+        } else if (record.type == WAL_RECORD_SNAPSHOT && !record.keeps_suffix) {
+            wal_extents_deinit(&self->extents);
+        }
     }
-    self->sequence = sequence;
-    self->chain = self->seed;
-    self->next_offset = size;
-    self->records = slice(NULL, 0);
-    self->ordinal = 0;
-    return 0;
+    return chain;
 }
 
-static int next_batch(wal_reader_t *self, const char **reason)
+void wal_reader_drop_before(wal_reader_t *self, uint64_t sequence)
 {
-    wal_batch_t batch;
-    self->batch_offset = self->next_offset;
-    int rc = wal_batch_decode(slice(self->data, self->len), self->batch_offset, self->seed,
-                              &self->chain, &batch, &self->records, reason);
-    if (rc == 0) {
-        self->next_offset += wal_batch_size(batch.records_len);
-    }
+    wal_extents_drop_before(&self->extents, sequence);
+    bytes_unref(&self->data);
+}
+
+uint64_t wal_reader_segment_of(const wal_reader_t *self, uint64_t index)
+{
+    uint64_t last_index = 0;
+    const wal_extent_t *extent = wal_extents_find(&self->extents, index, &last_index);
+    return extent ? extent->sequence : 0;
+}
+
+static int corrupt(const wal_reader_t *self, const wal_extent_t *extent, char **error)
+{
+    char *path = wal_segment_path(self->dir, extent->sequence);
+    wal_fault_t fault = {.offset = extent->offset,
+                         .reason = "the segment has changed since it was written"};
+    int rc = wal_segment_corrupt(path, fault, error);
+    free(path);
     return rc;
 }
 
-/* The extent that holds the entry. */
-static const wal_extent_t *find_extent(const wal_reader_t *self, uint64_t index)
+static int load(wal_reader_t *self, const wal_extent_t *extent, char **error)
 {
-    size_t low = 0;
-    size_t high = self->extent_count - 1;
-    while (low < high) {
-        size_t middle = high - (high - low) / 2;
-        if (self->extents[middle].first_index <= index) {
-            low = middle;
-        } else {
-            high = middle - 1;
-        }
+    if (self->data && self->loaded.sequence == extent->sequence &&
+        self->loaded.offset == extent->offset && self->loaded.len == extent->len) {
+        return 0;
     }
-    assert(self->extents[low].first_index <= index);
-    return &self->extents[low];
+    bytes_unref(&self->data);
+    uint8_t *data = NULL;
+    self->data = bytes_alloc(extent->len, &data);
+    self->loaded = *extent;
+    char *path = wal_segment_path(self->dir, extent->sequence);
+    io_file_t *file = NULL;
+    size_t len = 0;
+    int rc = io_open(self->io, path, 0, &file);
+    rc = rc ? rc : io_read(self->io, file, data, extent->len, extent->offset, &len);
+    int closed = io_close(self->io, &file);
+    if (rc < 0 || closed < 0) {
+        rc = io_error(error, rc ? rc : closed, "reading %s", path);
+    } else if (len < extent->len || !wal_batches_are_intact(slice(data, len), extent->chain)) {
+        rc = corrupt(self, extent, error);
+    }
+    free(path);
+    return rc;
 }
 
-static int find_record(wal_reader_t *self, uint64_t index, wal_record_t *record, char **error)
+/* Copies entries from the loaded extent and advances *next. Returns false if the extent does not hold them. */
+static bool copy_entries(slice_t batches, const wal_extent_t *extent, uint64_t *next, uint64_t last,
+                         size_t bytes_max, entries_t *entries)
 {
-    const wal_extent_t *extent = find_extent(self, index);
-    uint64_t ordinal = extent->ordinal + (index - extent->first_index);
-    if (self->sequence != extent->sequence || self->ordinal > ordinal) {
-        int rc = load(self, extent->sequence, error);
-        if (rc != 0) {
-            return rc;
+    uint64_t skipped = extent->ordinal + (*next - extent->first_index);
+    slice_t records = {0};
+    uint32_t chain = 0;
+    const char *reason = NULL;
+    while (*next <= last && entries->bytes < bytes_max) {
+        wal_record_t record;
+        int rc = wal_record_next(&records, &record, &reason);
+        bool is_entry = rc == 0 && record.type == WAL_RECORD_ENTRY;
+        if (rc == WAL_END && batches.len > 0) {
+            records = wal_batches_next(&batches, &chain);
+        } else if (is_entry && skipped > 0) {
+            skipped--;
+        } else if (is_entry && record.index == *next) {
+            entry_t entry = wal_record_to_entry(&record);
+            entries_append(entries, &entry);
+            bytes_unref(&entry.payload);
+            ++*next;
+        } else if (is_entry || rc != 0) {
+            return false;
         }
     }
-    const char *reason = "the segment has changed since it was verified";
-    while (self->ordinal <= ordinal) {
-        int rc = wal_record_next(&self->records, record, &reason);
-        if (rc == 0) {
-            self->ordinal += record->type == WAL_RECORD_ENTRY;
-        } else if (rc != WAL_END || next_batch(self, &reason) != 0) {
-            return corrupt(self, reason, error);
+    return true;
+}
+
+int wal_reader_read_bytes(wal_reader_t *self, uint64_t first, uint64_t last, size_t bytes_max,
+                          entries_t *entries, char **error)
+{
+    int rc = 0;
+    for (uint64_t next = first; rc == 0 && next <= last && entries->bytes < bytes_max;) {
+        uint64_t end = 0;
+        const wal_extent_t *extent = wal_extents_find(&self->extents, next, &end);
+        assert(extent);
+        rc = load(self, extent, error);
+        if (rc == 0 && !copy_entries(bytes_slice(self->data), extent, &next,
+                                     end < last ? end : last, bytes_max, entries)) {
+            rc = corrupt(self, extent, error);
+        }
+        if (rc != 0 || next > end) {
+            bytes_unref(&self->data);
         }
     }
-    return record->index == index ? 0 : corrupt(self, reason, error);
+    return rc;
 }
 
 int wal_reader_read(wal_reader_t *self, uint64_t first, uint64_t last, entries_t *entries,
                     char **error)
 {
-    assert(first > self->base_index && last <= self->last_index);
-    for (uint64_t index = first;
-         index <= last && entries->count < LIMIT_SPAN_ENTRIES && entries->bytes < LIMIT_SPAN_BYTES;
-         index++) {
-        wal_record_t record = {0};
-        int rc = find_record(self, index, &record, error);
-        if (rc != 0) {
-            return rc;
-        }
-        entry_t entry = wal_record_to_entry(&record);
-        entries_append(entries, &entry);
-        bytes_unref(&entry.payload);
-    }
-    return 0;
+    uint64_t span_last = first + LIMIT_SPAN_ENTRIES - 1;
+    return wal_reader_read_bytes(self, first, last < span_last ? last : span_last, LIMIT_SPAN_BYTES,
+                                 entries, error);
 }

@@ -1,5 +1,5 @@
 /* wal_reader: reads the entries of a write-ahead log back from its files, in pieces. Not pure: reads through io and
- * changes nothing. It holds one segment in memory at a time, and no file stays open between calls. Entries that a
+ * changes nothing. It holds one extent in memory at a time, and no file stays open between calls. Entries that a
  * later record replaced are skipped. One thread owns an instance. */
 #pragma once
 
@@ -13,8 +13,18 @@ typedef struct wal_reader wal_reader_t;
 wal_reader_t *wal_reader_new(io_t *io, const char *dir, const wal_recovered_t *log);
 void wal_reader_destroy(wal_reader_t **self_p);
 
-/* Appends the entries from `first` to `last` to *entries, but stops once that holds LIMIT_SPAN_ENTRIES entries or
- * LIMIT_SPAN_BYTES. The reader must cover both indexes (asserted). Reading in ascending order loads each segment
- * once. 0; WAL_CORRUPT (the files have changed since wal_read) or < 0 with *error. */
+/* Extends the reader to a batch that was written after wal_read. `chain` is the CRC before it; returns the next. */
+uint32_t wal_reader_add_batch(wal_reader_t *self, uint64_t sequence, uint64_t offset,
+                              uint32_t chain, slice_t batch);
+/* Forgets the segments with a lower sequence number. */
+void wal_reader_drop_before(wal_reader_t *self, uint64_t sequence);
+/* Returns the sequence number of the segment that holds the entry, or 0 if the reader does not cover it. */
+uint64_t wal_reader_segment_of(const wal_reader_t *self, uint64_t index);
+
+/* Appends the entries from `first` to `last` to *entries, but stops once that holds `bytes_max`. The reader must cover
+ * them (asserted). 0; WAL_CORRUPT (the files have changed) or < 0 with *error. */
+int wal_reader_read_bytes(wal_reader_t *self, uint64_t first, uint64_t last, size_t bytes_max,
+                          entries_t *entries, char **error) __attribute__((warn_unused_result));
+/* The same for one span: up to LIMIT_SPAN_ENTRIES entries or LIMIT_SPAN_BYTES. */
 int wal_reader_read(wal_reader_t *self, uint64_t first, uint64_t last, entries_t *entries,
                     char **error) __attribute__((warn_unused_result));

@@ -12,7 +12,7 @@ void wal_recovered_deinit(wal_recovered_t *self)
     bytes_unref(&self->base_configuration);
     bytes_unref(&self->evicted.configuration);
     bytes_unref(&self->last_batch_bytes);
-    free(self->extents);
+    wal_extents_deinit(&self->extents);
     free(self->segments);
     *self = (wal_recovered_t){0};
 }
@@ -135,7 +135,6 @@ static void add_segment(wal_recovered_t *self, const wal_header_t *header)
         .base_index = header->base_index,
         .lowest = UINT64_MAX,
     };
-    self->entry_records = 0;
 }
 
 static void cut_entries(wal_recovered_t *self, uint64_t first)
@@ -146,25 +145,12 @@ static void cut_entries(wal_recovered_t *self, uint64_t first)
         entries->bytes -= bytes_len(last->payload);
         bytes_unref(&last->payload);
     }
-    while (self->extent_count > 0 && self->extents[self->extent_count - 1].first_index >= first) {
-        self->extent_count--;
-    }
 }
 
-/* Begins a new extent unless the entry record just read continues the last one. */
-static void note_extent(wal_recovered_t *self, uint64_t index)
+static void forget_entries(wal_recovered_t *self)
 {
-    wal_extent_t extent = {.first_index = index,
-                           .sequence = self->segments[self->segment_count - 1].sequence,
-                           .ordinal = self->entry_records - 1};
-    const wal_extent_t *last = self->extent_count ? &self->extents[self->extent_count - 1] : NULL;
-    if (last && last->sequence == extent.sequence &&
-        extent.ordinal - last->ordinal == index - last->first_index) {
-        return;
-    }
-    self->extents =
-        xgrow(self->extents, &self->extent_capacity, self->extent_count + 1, sizeof *self->extents);
-    self->extents[self->extent_count++] = extent;
+    cut_entries(self, 0);
+    wal_extents_deinit(&self->extents);
 }
 
 static void add_entry(wal_recovered_t *self, const wal_record_t *record)
@@ -172,7 +158,7 @@ static void add_entry(wal_recovered_t *self, const wal_record_t *record)
     entry_t entry = wal_record_to_entry(record);
     entries_append(&self->entries, &entry);
     bytes_unref(&entry.payload);
-    note_extent(self, entry.index);
+    wal_extents_add(&self->extents, &self->batch, entry.index);
 }
 
 static void note_index(wal_recovered_t *self, uint64_t index)
@@ -196,14 +182,14 @@ static const char *take_entry(wal_recovered_t *self, const wal_record_t *record)
         return "a configuration entry is empty";
     }
     note_index(self, record->index);
-    self->entry_records++;
     if (record->index <= self->base_index) {
         /* What it follows was deleted, together with everything up to a later segment's base; a
          * crash kept the files in between. See count_purgeable in the WAL writer. */
         self->is_partial = true;
-        cut_entries(self, 0);
+        forget_entries(self);
     }
     if (self->is_partial) {
+        self->batch.ordinal++;
         return NULL;
     }
     if (record->index > wal_recovered_last_index(self) + 1) {
@@ -299,7 +285,7 @@ static const char *take_snapshot(wal_recovered_t *self, const wal_record_t *reco
     self->generation = record->generation;
     self->commit = record->index;
     if (!record->keeps_suffix) {
-        cut_entries(self, 0);
+        forget_entries(self);
         self->is_partial = false;
         begin_after(self, record);
     } else if (is_known) {
@@ -372,6 +358,9 @@ static int take_batches(wal_recovered_t *self, slice_t file, bool is_newest, wal
         wal_batch_t batch;
         slice_t records;
         const char *reason = NULL;
+        self->batch = (wal_extent_t){.sequence = self->segments[self->segment_count - 1].sequence,
+                                     .offset = (uint32_t)self->position,
+                                     .chain = self->chain};
         int rc = wal_batch_decode(file, self->position, self->seed, &self->chain, &batch, &records,
                                   &reason);
         if (rc == WAL_END) {
@@ -384,6 +373,7 @@ static int take_batches(wal_recovered_t *self, slice_t file, bool is_newest, wal
                                       "a batch is damaged, and later segments exist");
         }
         if (rc == 0) {
+            self->batch.len = (uint32_t)wal_batch_size(batch.records_len);
             reason = take_batch(self, &batch, records);
         }
         if (reason) {

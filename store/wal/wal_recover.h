@@ -5,6 +5,7 @@
  * did not complete, is cut off, since nothing in it was acknowledged. */
 #pragma once
 
+#include "store/wal/wal_extents.h"
 #include "store/wal/wal_format.h"
 
 typedef struct {
@@ -12,14 +13,6 @@ typedef struct {
     uint64_t base_index; /* the log's last entry when the segment was begun */
     uint64_t lowest;     /* smallest index among its records; UINT64_MAX without any */
 } wal_segment_t;
-
-/* Where consecutive entries are stored. They run from `first_index` up to the next extent's first index, or to the
- * end of the log, and are all in one segment. */
-typedef struct {
-    uint64_t first_index;
-    uint64_t sequence;
-    uint64_t ordinal; /* the number of entry records in that segment before the first of them */
-} wal_extent_t;
 
 /* A position in the files: the end of a batch. */
 typedef struct {
@@ -50,8 +43,7 @@ typedef struct {
     bytes_t *base_configuration; /* in force at base_index; NULL when empty */
     wal_evicted_t evicted;
     entries_t entries; /* the rest of the log: those after evicted.index */
-    wal_extent_t *extents;
-    size_t extent_count, extent_capacity;
+    wal_extents_t extents;
     /* Of the store that holds the newest received snapshot the log tells of; 0 = none. It is to be put in
      * force if it is not yet. */
     uint64_t generation;
@@ -64,7 +56,7 @@ typedef struct {
     uint64_t position;      /* and where the next one goes */
     uint32_t seed, chain;   /* see wal_format.h */
     bool is_torn;           /* what stands behind position must be zeroed before writing */
-    uint64_t entry_records; /* in the last segment */
+    wal_extent_t batch;     /* the one being read */
     /* Set by wal_read (wal_dir.h). */
     bytes_t *last_batch_bytes; /* a copy of the last batch, which wal_repair writes again */
     uint64_t torn_end;         /* the end of what wal_repair overwrites with zeros */

@@ -174,6 +174,7 @@ typedef struct {
     sim_actor_t actors[ACTOR_COUNT];
     metrics_t metrics[ACTOR_COUNT];
     peer_metrics_t peer_metrics;
+    memory_budget_t log_memory; /* the replicator's budget */
     api_t *apis[GATEWAY_COUNT];
     sim_parts_t *parts; /* responses that are partly sent */
     reaction_t *reactions;
@@ -485,7 +486,7 @@ void accident_expect_none(const member_t *member, const msg_t *msg);
     X(UPGRADES) X(SET_BACK) X(LEVELS_RISEN) \
     X(MEMBER_CHANGES) X(SNAPSHOTS) X(COMPACTIONS) X(AUTO_COMPACTIONS) X(EVENTS_WANTED) X(LEASES_EXPIRED) \
     X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) X(RESPONSES_IN_PARTS) \
-    X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) X(ACTOR_STALLS) \
+    X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) X(READS_FOR_FOLLOWERS) X(ACTOR_STALLS) \
     X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED) \
     /* The rest occur only with --join. */ \
     X(FOUNDINGS) X(PROMISES_RELEASED) X(CRASHES_IN_JOINING) X(WIPES) X(SET_ASIDE) X(MOVES) X(ADOPTIONS) \

@@ -204,6 +204,7 @@ static bool is_excused(const sim_wishes_t *wishes, size_t count)
         return wishes->has_join != (count >= COUNT_FOUNDINGS) || wishes->scenario;
     }
     switch (count) {
+    case COUNT_READS_FOR_FOLLOWERS:
     case COUNT_SNAPSHOTS: return wishes->without_snapshots;
     case COUNT_AUTO_COMPACTIONS: return wishes->history_ms == 0 && !wishes->is_unattended;
     case COUNT_WITHOUT_ROOM: return !wishes->is_unattended;

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "actors/replicator/replicator_state.h"
 #include "actors/runtime/wiring.h"
 #include "base/xalloc.h"
 #include "messages/operations.h"
@@ -78,7 +79,7 @@ static void choose_options(member_t *self)
     options->snapshot_count = drawn->flush_entries;
     options->snapshot_catchup_entries = drawn->catchup_entries;
     options->compaction_batch_limit = drawn->compaction_rows;
-    options->read_bytes = self->slot % 2 ? 4096 : 0; /* parts of 16 bytes */
+    options->part_bytes = self->slot % 2 ? 16 : 0;
     options->history_ms = drawn->history_ms;
     options->quota_bytes = drawn->quota_bytes;
     options->corrupt_check_us = drawn->corrupt_check_us;
@@ -358,6 +359,18 @@ static shared_t *open_store(member_t *self)
     return store;
 }
 
+/* Simulated entries are so small that only a budget far below the product's minimum has an effect, so the replicator
+ * gets one of its own. It differs between members and between their processes. */
+static void choose_budget(member_t *self, replicator_t *replicator)
+{
+    static const size_t limits[] = {32 << 10, 128 << 10, 1 << 20, 1 << 30};
+    uint64_t seed = self->sim->seed;
+    self->log_memory = (memory_budget_t){.limit = limits[(seed / 3 + self->slot + self->life) % 4]};
+    if (seed % 3 == 0 && self->sim->options.catchup_entries <= 1000) { /* snapshots are allowed */
+        replicator->cfg.memory = &self->log_memory;
+    }
+}
+
 /* What its store has applied. */
 static uint64_t make_cores(member_t *self)
 {
@@ -393,6 +406,7 @@ static uint64_t make_cores(member_t *self)
         sim_fail(sim, "m%u does not start: %s", self->slot, error);
     }
     shared_unref(&store);
+    choose_budget(self, cores.actors[ACTOR_REPLICATOR].core);
     native_t *native = new_native(self, &cfg.answers, &cores.native_api);
     cores.actors[ACTOR_ZMQ_GATEWAY] = (core_t){&native_ops, native};
     self->apis[0] = cores.actors[ACTOR_GRPC_GATEWAY].core;
@@ -514,8 +528,8 @@ static void look(member_t *self, actor_id_t from, actor_id_t to, const msg_t *ms
         self->kv = shared_object(msg->u.restored.store);
     } else if (msg->kind == MSG_SNAP_INSTALLED) {
         sim->counts[COUNT_SNAPSHOTS]++;
-    } else if (msg->kind == MSG_LOG_ENTRIES) {
-        sim->counts[COUNT_REPLAYED_PIECES]++;
+    } else if (msg->kind == MSG_READ_LOG) {
+        sim->counts[msg->u.read_log.member ? COUNT_READS_FOR_FOLLOWERS : COUNT_REPLAYED_PIECES]++;
     }
 }
 
@@ -713,6 +727,8 @@ static void schedule_burst(member_t *self, actor_id_t id)
 void member_step(member_t *self, actor_id_t id, msg_t *msg)
 {
     sim_actor_t *actor = &self->actors[id];
+    bool is_memory_low = (self->sim->now_us / ELECTION_US + self->slot) % 3 == 0;
+    self->log_memory.allocated = is_memory_low ? (int64_t)self->log_memory.limit : 0;
     if (!actor->stalled_until_us) { /* only a stall makes a turn take time */
         actor->turn.start_us = member_local_us(self);
     }

@@ -209,6 +209,13 @@ static void fill_vote(peer_msg_t *msg, prng_t *prng)
     }
 }
 
+static peer_budgets_t budgets(prng_t *prng)
+{
+    peer_budgets_t result = {.own_bytes = number(prng)};
+    result.smallest_bytes = number(prng);
+    return result;
+}
+
 static peer_condition_t condition(prng_t *prng)
 {
     peer_condition_t result = {.priority = {number(prng)}};
@@ -236,6 +243,7 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
                                                 .clock_ms = number(prng),
                                                 .repair_above = number(prng)};
         msg->u.append_ack.condition = condition(prng);
+        msg->u.append_ack.budgets = budgets(prng);
         msg->u.append_ack.committed = mark(prng);
         break;
     case PEER_HEARTBEAT:
@@ -246,6 +254,7 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
                                               .clock_ms = number(prng),
                                               .repair_above = number(prng)};
         msg->u.heartbeat.condition = condition(prng);
+        msg->u.heartbeat.budgets = budgets(prng);
         msg->u.heartbeat.committed = mark(prng);
         msg->u.heartbeat.heard_incarnation = number(prng);
         msg->u.heartbeat.typical.sync_ms = number(prng);
@@ -456,6 +465,8 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->append_ack.clock_ms = msg->u.append_ack.clock_ms;
         content->append_ack.repair_above = msg->u.append_ack.repair_above;
         COPY_CONDITION(content->append_ack, msg->u.append_ack.condition);
+        content->append_ack.budget_bytes = msg->u.append_ack.budgets.own_bytes;
+        content->append_ack.smallest_budget_bytes = msg->u.append_ack.budgets.smallest_bytes;
         break;
     case PEER_HEARTBEAT:
     case PEER_HB_ACK:
@@ -466,6 +477,8 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->heartbeat.clock_ms = msg->u.heartbeat.clock_ms;
         content->heartbeat.repair_above = msg->u.heartbeat.repair_above;
         COPY_CONDITION(content->heartbeat, msg->u.heartbeat.condition);
+        content->heartbeat.budget_bytes = msg->u.heartbeat.budgets.own_bytes;
+        content->heartbeat.smallest_budget_bytes = msg->u.heartbeat.budgets.smallest_bytes;
         content->heartbeat.typical_sync_ms = msg->u.heartbeat.typical.sync_ms;
         content->heartbeat.typical_apply_ms = msg->u.heartbeat.typical.apply_ms;
         content->heartbeat.may_be_unready = msg->u.heartbeat.may_be_unready;

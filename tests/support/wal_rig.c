@@ -345,6 +345,22 @@ void wal_rig_flushed(wal_rig_t *self, uint64_t index)
     give(self, msg);
 }
 
+void wal_rig_keep(wal_rig_t *self, uint64_t index)
+{
+    msg_t *msg = msg_new(MSG_KEEP_LOG);
+    msg->u.keep_index = index;
+    give(self, msg);
+}
+
+uint64_t wal_rig_read(wal_rig_t *self, uint64_t first, uint64_t last, size_t bytes)
+{
+    msg_t *msg = msg_new(MSG_READ_LOG);
+    msg->u.read_log = (msg_read_log_t){.first = first, .last = last, .member = 2, .bytes = bytes};
+    give(self, msg);
+    self->entries_read = UINT64_MAX;
+    return wal_rig_settle(self) == 0 ? self->entries_read : UINT64_MAX;
+}
+
 uint64_t wal_rig_last(const wal_rig_t *self)
 {
     return model_last(&self->sent);
@@ -373,6 +389,13 @@ static bool collect(wal_rig_t *self, msg_t **request)
             assert(to == ACTOR_REPLICATOR && msg->u.log_durable.lsn > self->lsn_acked);
             self->lsn_acked = msg->u.log_durable.lsn;
             self->log_durables++;
+        } else if (msg->kind == MSG_LOG_ENTRIES) {
+            self->entries_read = msg->u.log_entries.count;
+            for (size_t i = 0; i < self->entries_read; i++) {
+                const entry_t *entry = &msg->u.log_entries.items[i];
+                const wal_model_t *model = &self->sent;
+                assert(same_entry(entry, &model->entries.items[entry->index - model->base_index - 1]));
+            }
         } else {
             assert(to == ACTOR_ELECTION && msg->kind == MSG_HS_DURABLE);
             assert(msg->u.hardstate.seq > self->hardstate_acked);

@@ -34,6 +34,7 @@ typedef struct {
     uint64_t hardstate_seq, hardstate_acked; /* sent; highest HS_DURABLE */
     uint64_t lsn_acked;                      /* highest LOG_DURABLE */
     size_t disk_writes, log_durables, segments_begun, purges;
+    uint64_t entries_read; /* in the last LOG_ENTRIES */
 } wal_rig_t;
 
 void wal_rig_init(wal_rig_t *self, uint64_t seed, uint64_t segment_bytes);
@@ -57,6 +58,9 @@ void wal_rig_configure(wal_rig_t *self, const char *configuration);
 /* A snapshot up to (index, term) was received. */
 void wal_rig_snapshot(wal_rig_t *self, uint64_t index, uint64_t term, const char *configuration);
 void wal_rig_flushed(wal_rig_t *self, uint64_t index);
+void wal_rig_keep(wal_rig_t *self, uint64_t index);
+/* Reads for a follower, and compares the entries with the model (asserts). Returns how many there were. */
+uint64_t wal_rig_read(wal_rig_t *self, uint64_t first, uint64_t last, size_t bytes);
 
 /* End of burst. true = the core wants to write: *request is yours. */
 bool wal_rig_flush(wal_rig_t *self, msg_t **request);

@@ -150,3 +150,15 @@ def test_member_is_killed_while_it_installs_a_snapshot(new_cluster, scale):
         follower.start()
         check_equal(cluster)
     cluster.wait("old generations are gone", lambda: len(generations(follower)) == 1)
+
+
+def test_lag_beyond_the_leaders_memory_is_served_from_its_wal(new_cluster):
+    cluster = new_cluster("--memory-budget-bytes=%d" % (128 << 20), timing=CALM)
+    leader, follower = roles(cluster)
+    check_equal(cluster)
+    membership.kill(cluster, follower)
+    Writer(leader).put(40, 500000)
+    membership.disconnect(cluster, follower)
+    follower.start()
+    check_equal(cluster)
+    assert not installed(follower)

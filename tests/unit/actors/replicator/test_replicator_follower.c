@@ -548,7 +548,7 @@ static void hear_large_append(repl_t *repl, uint64_t index, const bytes_t *paylo
 
 TEST(acknowledgements_wait_while_too_much_is_committed_and_not_applied)
 {
-    enum { ENTRIES = (LIMIT_FOLLOWER_BACKLOG_BYTES >> 20) + 1 };
+    enum { ENTRIES = (LIMIT_INFLIGHT_BYTES >> 20) + 1 };
     uint8_t *data;
     bytes_t *payload = bytes_alloc(1 << 20, &data);
     repl_t *repl = follower_of(2, TERMS(2), 1);

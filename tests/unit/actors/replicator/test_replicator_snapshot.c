@@ -11,7 +11,7 @@
 /* ---- the leader ---- */
 
 /* Leads term 3 of three members; its log begins after (50, term 2), all applied. */
-static repl_t *short_leader_keeping(size_t snapshot_log_bytes)
+static repl_t *short_leader(void)
 {
     bytes_t *three = repl_configuration(TERMS(1, 2, 3), NULL);
     entries_t none = {0};
@@ -23,8 +23,7 @@ static repl_t *short_leader_keeping(size_t snapshot_log_bytes)
                             .configuration = three,
                             .configuration_index = 1,
                             .entries = &none,
-                            .catchup_entries = 1,
-                            .snapshot_log_bytes = snapshot_log_bytes};
+                            .catchup_entries = 1};
     repl_t *repl = repl_new_with(&cfg);
     bytes_unref(&three);
     repl_lead(repl, 3);
@@ -33,11 +32,6 @@ static repl_t *short_leader_keeping(size_t snapshot_log_bytes)
     repl_applied(repl, 51);
     repl_clear(repl);
     return repl;
-}
-
-static repl_t *short_leader(void)
-{
-    return short_leader_keeping(0);
 }
 
 static uint64_t expect_read(repl_t *repl, uint64_t member)
@@ -221,30 +215,7 @@ TEST(the_log_is_kept_while_a_snapshot_is_on_its_way)
     repl_t *repl = short_leader();
     repl_hear_refusal(repl, 2, 3, 50, 7, 1);
     uint64_t id = expect_read(repl, 2);
-    fill(repl, 51, 100); /* far above what is kept otherwise */
-    hear_done(repl, id, 2, 51, false);
-    expect_probe(repl, 2, 51);
-    repl_expect_none(repl, ACTOR_KEEPER, MSG_SNAP_READ);
-    repl_destroy(&repl);
-}
-
-TEST(the_log_is_not_kept_above_its_bound)
-{
-    repl_t *repl = short_leader();
-    repl_hear_refusal(repl, 2, 3, 50, 7, 1);
-    uint64_t id = expect_read(repl, 2);
-    fill(repl, 51, (LIMIT_LOG_SNAPSHOT_BYTES_MIN >> 20) + 2);
-    hear_done(repl, id, 2, 51, false);
-    expect_read(repl, 2); /* that one was for nothing */
-    repl_destroy(&repl);
-}
-
-TEST(a_leader_with_more_memory_keeps_more_of_the_log)
-{
-    repl_t *repl = short_leader_keeping(2 * LIMIT_LOG_SNAPSHOT_BYTES_MIN);
-    repl_hear_refusal(repl, 2, 3, 50, 7, 1);
-    uint64_t id = expect_read(repl, 2);
-    fill(repl, 51, (LIMIT_LOG_SNAPSHOT_BYTES_MIN >> 20) + 2);
+    fill(repl, 51, 50); /* far above what is kept otherwise */
     hear_done(repl, id, 2, 51, false);
     expect_probe(repl, 2, 51);
     repl_expect_none(repl, ACTOR_KEEPER, MSG_SNAP_READ);
@@ -260,7 +231,7 @@ TEST(the_log_is_not_kept_for_who_has_caught_up_or_is_gone)
         hear_done(repl, id, 2, 51, false);
         uint64_t last = 51;
         if (gone) {
-            for (uint64_t passed = 0; passed <= REPL_ELECTION_US; passed += REPL_HEARTBEAT_US) {
+            for (uint64_t passed = 0; passed <= LIMIT_SNAPSHOT_SILENCE_US; passed += REPL_HEARTBEAT_US) {
                 repl_advance(repl, REPL_HEARTBEAT_US);
             }
         } else {

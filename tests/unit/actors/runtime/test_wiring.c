@@ -1,6 +1,7 @@
 /* The wiring table keeps its promises: no deadlock by holding back, no credit without a bound, every
  * actor has a start stage, and credits are conserved by outboxes. */
 #include "actors/runtime/wiring.h"
+#include "base/xalloc.h"
 #include "tests/support/test.h"
 
 static bool hold_reaches(actor_id_t from, actor_id_t target, unsigned depth)
@@ -104,10 +105,29 @@ TEST(credits_that_stay_back_leave_room)
         assert_true(wiring_credits_due(edge, &quarter));
         quarter = (msg_credit_t){.messages = 1, .bytes = edge->bytes_max / 4};
         assert_true(wiring_credits_due(edge, &quarter));
+        bool is_scaled = edge->from == ACTOR_APPLIER || edge->from == ACTOR_WATCH;
         msg_credit_t less = {.messages = edge->messages_max / 4 - 1,
-                             .bytes = edge->bytes_max / 4 - 1};
+                             .bytes = edge->bytes_max / (is_scaled ? 64 : 4) - 1};
         assert_false(wiring_credits_due(edge, &less));
     }
+}
+
+TEST(a_small_budget_has_fewer_events_in_flight_and_gets_their_credit_back)
+{
+    memory_budget_t memory = {.limit = 128 << 20};
+    outbox_t *outbox = wiring_outbox_within(ACTOR_APPLIER, 0, &memory);
+    while (outbox_room(outbox, ACTOR_WATCH)) {
+        uint8_t *data = NULL;
+        msg_t *msg = msg_new(MSG_EVENTS);
+        msg->u.events = (msg_events_t){.items = xcalloc(1, sizeof(event_t)), .count = 1};
+        msg->u.events.items[0].kv = bytes_alloc(1 << 20, &data);
+        outbox_put(outbox, ACTOR_WATCH, &msg);
+    }
+    outbox_load_t load = outbox_load(outbox, ACTOR_WATCH);
+    assert_int_equal(load.messages, 2);
+    assert_true(wiring_credits_due(wiring_find(ACTOR_APPLIER, ACTOR_WATCH),
+                                   &(msg_credit_t){load.messages, load.bytes}));
+    outbox_destroy(&outbox);
 }
 
 TEST(messages_leave_in_the_order_they_were_put)

@@ -570,3 +570,81 @@ TEST(room_in_time_is_used)
     assert_int_equal(wal_rig_start(&rig), 0);
     wal_rig_deinit(&rig);
 }
+
+/* ---- lagging followers ---- */
+
+TEST(entries_are_read_back_while_the_log_is_written_and_replaced)
+{
+    for (uint64_t seed = 1; seed <= 6; seed++) {
+        prng_t prng = {seed};
+        wal_rig_t rig;
+        start(&rig, seed, seed % 2 ? 4096 : 1 << 20);
+        for (int i = 0; i < 60; i++) {
+            uint64_t last = wal_rig_last(&rig);
+            uint64_t replaced = last > 3 && prng_below(&prng, 8) == 0 ? 2 : 0;
+            size_t len = prng_below(&prng, rig.segment_bytes / 32);
+            wal_rig_append(&rig, last + 1 - replaced, 2 + (size_t)i % 3, len, 0);
+            if (prng_below(&prng, 2)) {
+                uint64_t first = 1 + prng_below(&prng, last);
+                assert_int_equal(wal_rig_read(&rig, first, last, 0), 1);
+                assert_int_equal(wal_rig_read(&rig, first, last, 1 << 30), last + 1 - first);
+            }
+        }
+        wal_rig_deinit(&rig);
+    }
+}
+
+/* Entries 2 to 41 fill a segment each. All are flushed, and those from 10 on are kept. */
+static void start_keeping(wal_rig_t *rig)
+{
+    start(rig, 1, 4096);
+    wal_rig_keep(rig, 10);
+    while (wal_rig_last(rig) < 41) {
+        append_one(rig);
+    }
+    wal_rig_flushed(rig, 41);
+    assert_int_equal(wal_rig_settle(rig), 0);
+}
+
+TEST(segments_are_kept_for_a_follower_and_deleted_without_further_writes)
+{
+    wal_rig_t rig;
+    start_keeping(&rig);
+    assert_int_equal(wal_rig_read(&rig, 9, 41, 1 << 20), 0);
+    assert_int_equal(wal_rig_read(&rig, 10, 41, 1 << 20), 32);
+    wal_rig_keep(&rig, 0);
+    assert_int_equal(wal_rig_settle(&rig), 0);
+    assert_null(wal_rig_segment(&rig, 1));
+    wal_rig_deinit(&rig);
+}
+
+static disk_space_t five_spare_segments(const char *dir)
+{
+    (void)dir;
+    return (disk_space_t){.free_bytes = 105 * 4096, .reserve_bytes = 100 * 4096};
+}
+
+TEST(kept_segments_do_not_fill_the_disk)
+{
+    wal_rig_t rig;
+    start_keeping(&rig);
+    wal_disk_set_space(rig.files, five_spare_segments);
+    append_one(&rig);
+    assert_int_equal(wal_rig_read(&rig, 36, 41, 0), 0);
+    assert_int_equal(wal_rig_read(&rig, 37, 41, 0), 1);
+    wal_rig_deinit(&rig);
+}
+
+TEST(a_damaged_segment_is_not_sent_and_does_not_stop_the_leader)
+{
+    wal_rig_t rig;
+    start_keeping(&rig);
+    char *path = wal_rig_segment(&rig, 3);
+    size_t len;
+    fault_io_data(rig.disk, path, &len)[1000] ^= 4;
+    free(path);
+    assert_int_equal(wal_rig_read(&rig, 10, 41, 1 << 20), 0);
+    assert_int_equal(wal_rig_read(&rig, 20, 41, 1 << 20), 22);
+    append_one(&rig);
+    wal_rig_deinit(&rig);
+}

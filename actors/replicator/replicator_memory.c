@@ -1,0 +1,71 @@
+#include "actors/replicator/replicator_memory.h"
+
+#include "actors/replicator/replicator_state.h"
+
+/* Divisors of a budget. */
+enum { LOG_PARTS = 32, LOW_CACHE_PARTS = 256, WINDOW_PARTS = 64, ALL_WINDOWS_PARTS = 16 };
+
+/* A budget of 0 is unknown, and limits nothing. */
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a == 0 || (b != 0 && b < a) ? b : a;
+}
+
+size_t replicator_own_share(const replicator_t *self)
+{
+    return memory_fraction(self->cfg.memory, LOG_PARTS, LIMIT_INFLIGHT_BYTES);
+}
+
+size_t replicator_cluster_share(const replicator_t *self)
+{
+    return smaller(self->smallest_budget / LOG_PARTS, replicator_own_share(self));
+}
+
+size_t replicator_follower_share(const progress_t *follower)
+{
+    return smaller(follower->budgets.own_bytes / LOG_PARTS, SIZE_MAX);
+}
+
+size_t replicator_cache_share(const replicator_t *self)
+{
+    const memory_budget_t *memory = self->cfg.memory;
+    return memory_fraction(memory, memory_is_low(memory) ? LOW_CACHE_PARTS : LOG_PARTS,
+                           LIMIT_LOG_BYTES);
+}
+
+peer_budgets_t replicator_budgets(const replicator_t *self)
+{
+    uint64_t own = self->cfg.memory ? smaller(self->cfg.memory->limit, LIMIT_PEER_NUMBER - 1) : 0;
+    return (peer_budgets_t){.own_bytes = own, .smallest_bytes = self->smallest_budget};
+}
+
+void replicator_set_smallest_budget(replicator_t *self, uint64_t bytes)
+{
+    if (bytes != 0 && bytes != self->smallest_budget && self->cfg.memory) {
+        self->smallest_budget = bytes;
+        atomic_store_explicit(&self->cfg.memory->smallest_limit, bytes, memory_order_relaxed);
+    }
+}
+
+/* A member that has not answered in this term may be the smallest one. Until it does, the smallest budget that any
+ * member remembers from earlier leaders stays in effect. */
+void replicator_apply_budgets(replicator_t *self)
+{
+    uint64_t own = replicator_budgets(self).own_bytes;
+    uint64_t smallest = own;
+    uint64_t remembered = self->smallest_budget;
+    bool is_complete = true;
+    for (size_t i = 0; i < self->follower_count; i++) {
+        progress_t *follower = &self->followers[i];
+        remembered = smaller(remembered, follower->budgets.smallest_bytes);
+        if (follower->may_vote) {
+            smallest = smaller(smallest, follower->budgets.own_bytes);
+            is_complete &= follower->was_heard;
+        }
+        /* Each follower gets its own copy of an entry, which libzmq holds until it is sent. */
+        uint64_t window = smaller(smaller(own, follower->budgets.own_bytes) / WINDOW_PARTS,
+                                  own / ALL_WINDOWS_PARTS / self->follower_count);
+        follower->window_bytes_max = smaller(window, LIMIT_PEER_INFLIGHT_BYTES);
+    }
+    replicator_set_smallest_budget(self, is_complete ? smallest : smaller(smallest, remembered));
+}

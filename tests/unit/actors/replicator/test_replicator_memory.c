@@ -1,0 +1,306 @@
+/* The members' budgets, the log's shares of them, and followers that are served from the WAL. */
+#include "actors/replicator/catch_up.h"
+#include "base/xalloc.h"
+#include "messages/limits.h"
+#include "tests/support/replicator_rig.h"
+#include "tests/support/test.h"
+
+#define IDS(...) ((const uint64_t[]){__VA_ARGS__, 0})
+#define MIB(n)   ((uint64_t)(n) << 20)
+
+/* Member 1 of voters 1 to 3. The test plays its WAL writer, and member 2 as a follower that lags. */
+typedef struct {
+    repl_t *repl;
+    memory_budget_t memory;
+    bytes_t *large;
+    uint64_t last, applied;        /* at the leader */
+    uint64_t keep_index, wal_base; /* its WAL */
+    uint64_t received, acked;      /* by member 2 */
+    uint64_t snapshots, snapshot_id;
+    uint64_t proposed; /* the index of the last proposal */
+} world_t;
+
+static void start(world_t *self, size_t budget, const uint64_t *learners)
+{
+    *self = (world_t){.memory.limit = budget, .applied = 5000, .proposed = 5001};
+    uint8_t *data = NULL;
+    self->large = bytes_alloc(MIB(1), &data);
+    memset(data, 0, MIB(1));
+    bytes_t *configuration = repl_configuration(IDS(1, 2, 3), learners);
+    self->repl = repl_new_with(&(replicator_cfg_t){.term = 2,
+                                                   .commit = 5000,
+                                                   .applied = 5000,
+                                                   .base_index = 5000,
+                                                   .base_term = 2,
+                                                   .configuration = configuration,
+                                                   .entries = &(entries_t){0},
+                                                   .memory = &self->memory});
+    bytes_unref(&configuration);
+}
+
+static void stop(world_t *self)
+{
+    repl_destroy(&self->repl);
+    bytes_unref(&self->large);
+}
+
+static void answer_read(world_t *self, const msg_read_log_t *read)
+{
+    msg_t *msg = msg_new(MSG_LOG_ENTRIES);
+    entries_t *entries = &msg->u.log_entries;
+    for (uint64_t index = read->first;
+         index > self->wal_base && index <= read->last && entries->bytes < MIB(1) + read->bytes; index++) {
+        entries_append(entries, &(entry_t){.index = index, .term = 3, .payload = self->large});
+    }
+    repl_send(self->repl, ACTOR_WAL_WRITER, &msg);
+    repl_flush(self->repl);
+}
+
+static void collect(world_t *self)
+{
+    repl_t *repl = self->repl;
+    repl_flush(repl);
+    for (size_t i = 0; i < repl->sent_count; i++) {
+        const msg_t *msg = repl->sent[i].msg;
+        if (msg->kind == MSG_APPEND_LOG) {
+            self->last = msg->u.append_log.first + msg->u.append_log.entries.count - 1;
+        } else if (msg->kind == MSG_KEEP_LOG) {
+            self->keep_index = msg->u.keep_index;
+        } else if (msg->kind == MSG_READ_LOG) {
+            answer_read(self, &msg->u.read_log);
+        } else if (msg->kind == MSG_SNAP_READ) {
+            self->snapshots++;
+            self->snapshot_id = msg->u.snap.id;
+        } else if (msg->kind == MSG_PEER && msg->u.peer.member == 2 &&
+                   msg->u.peer.content->kind == PEER_APPEND) {
+            const peer_append_t *append = &msg->u.peer.content->u.append;
+            self->received = append->prev_index + append->entries.count;
+        }
+        assert_int_not_equal(msg->kind, MSG_REJECTED);
+    }
+    repl_clear(repl);
+}
+
+static void commit_all(world_t *self)
+{
+    for (collect(self); self->applied < self->last; collect(self)) {
+        self->applied = self->last;
+        repl_durable(self->repl, 0);
+        repl_hear_ack(self->repl, 3, 3, self->last, 0);
+        repl_applied(self->repl, self->last);
+    }
+}
+
+static void start_leader(world_t *self, size_t budget, const uint64_t *learners)
+{
+    start(self, budget, learners);
+    repl_lead(self->repl, 3);
+    commit_all(self);
+}
+
+static void propose_large(world_t *self)
+{
+    msg_t *msg = msg_new(MSG_PROPOSE);
+    msg->u.propose = (msg_propose_t){.items = xcalloc(1, sizeof(proposal_t)), .count = 1};
+    msg->u.propose.items[0] = (proposal_t){.req_id = ++self->proposed, .payload = bytes_ref(self->large)};
+    repl_send(self->repl, ACTOR_ZMQ_GATEWAY, &msg);
+}
+
+/* One client writes until a write has to wait. */
+static void write_large(world_t *self, size_t count)
+{
+    commit_all(self);
+    for (size_t i = 0; i < count && self->proposed == self->last; i++) {
+        propose_large(self);
+        commit_all(self);
+    }
+}
+
+static void hear_budgets(world_t *self, uint64_t member, peer_kind_t kind, uint64_t own, uint64_t smallest)
+{
+    peer_msg_t *content = peer_msg_new(kind, 3);
+    content->u.heartbeat.budgets = (peer_budgets_t){own, smallest};
+    repl_hear(self->repl, member, &content);
+}
+
+/* ---- budgets ---- */
+
+TEST(the_leader_announces_the_smallest_budget_and_counts_learners)
+{
+    world_t world;
+    start_leader(&world, MIB(4096), IDS(4));
+    hear_budgets(&world, 2, PEER_HB_ACK, MIB(512), 0);
+    assert_int_equal(memory_cluster_limit(&world.memory), MIB(512));
+    hear_budgets(&world, 4, PEER_HB_ACK, MIB(256), 0);
+    repl_clear(world.repl);
+    repl_advance(world.repl, REPL_HEARTBEAT_US);
+    msg_t *msg = repl_expect_peer(world.repl, 3, PEER_HEARTBEAT);
+    assert_int_equal(msg->u.peer.content->u.heartbeat.budgets.smallest_bytes, MIB(256));
+    msg_free(&msg);
+    repl_propose_change(world.repl, 1, 'r', 4);
+    assert_int_equal(memory_cluster_limit(&world.memory), MIB(512));
+    stop(&world);
+}
+
+TEST(a_new_leader_learns_the_budget_of_a_voter_that_is_down)
+{
+    world_t world;
+    start_leader(&world, MIB(4096), NULL);
+    hear_budgets(&world, 3, PEER_HB_ACK, MIB(4096), MIB(256));
+    assert_int_equal(memory_cluster_limit(&world.memory), MIB(256));
+    hear_budgets(&world, 2, PEER_HB_ACK, MIB(1024), 0);
+    assert_int_equal(memory_cluster_limit(&world.memory), MIB(1024));
+    stop(&world);
+}
+
+TEST(a_follower_remembers_and_reports_the_smallest_budget)
+{
+    world_t world;
+    start(&world, MIB(1024), NULL);
+    repl_open(world.repl, 3);
+    hear_budgets(&world, 2, PEER_HEARTBEAT, 0, MIB(256));
+    repl_clear(world.repl);
+    hear_budgets(&world, 2, PEER_HEARTBEAT, 0, 0);
+    assert_int_equal(memory_cluster_limit(&world.memory), MIB(256));
+    msg_t *msg = repl_expect_peer(world.repl, 2, PEER_HB_ACK);
+    assert_int_equal(msg->u.peer.content->u.heartbeat.budgets.own_bytes, MIB(1024));
+    assert_int_equal(msg->u.peer.content->u.heartbeat.budgets.smallest_bytes, MIB(256));
+    msg_free(&msg);
+    stop(&world);
+}
+
+/* ---- shares ---- */
+
+TEST(a_small_voter_limits_large_writes_but_not_small_ones)
+{
+    world_t world;
+    start_leader(&world, MIB(4096), NULL);
+    repl_hear_ack(world.repl, 2, 3, 5001, 0);
+    hear_budgets(&world, 2, PEER_HB_ACK, MIB(256), 0);
+    for (int i = 0; i < 20; i++) {
+        propose_large(&world);
+    }
+    collect(&world);
+    assert_int_equal(world.last, 5001 + 9);
+    assert_int_equal(world.received, 5001 + 4);
+    repl_propose(world.repl, 1, "small");
+    collect(&world);
+    assert_int_equal(world.last, 5001 + 10);
+    commit_all(&world);
+    assert_int_equal(world.last, 5001 + 21);
+    stop(&world);
+}
+
+TEST(the_cache_shrinks_while_memory_is_low)
+{
+    world_t world;
+    start_leader(&world, MIB(256), NULL);
+    write_large(&world, 20);
+    assert_in_range(metrics_get(&world.repl->metrics, METRIC_MEMORY_LOG), MIB(7), MIB(8));
+    world.memory.allocated = MIB(128);
+    collect(&world);
+    assert_in_range(metrics_get(&world.repl->metrics, METRIC_MEMORY_LOG), 0, MIB(1));
+    stop(&world);
+}
+
+/* ---- catching up ---- */
+
+/* For one second, clients offer `offered` MiB and member 2 takes up to `taken` MiB. Returns the MiB written. */
+static uint64_t run_second(world_t *self, size_t offered, size_t taken)
+{
+    uint64_t before = self->last;
+    for (size_t step = 0; step < 100; step++) {
+        repl_advance(self->repl, 10000);
+        write_large(self, step * offered % 100 < offered);
+        if (step * taken % 100 < taken) {
+            self->acked += self->acked < self->received;
+            repl_hear_ack(self->repl, 2, 3, self->acked, 0);
+        }
+        repl_hear_heartbeat_ack(self->repl, 2, 3, 0);
+        collect(self);
+        assert_in_range(metrics_get(&self->repl->metrics, METRIC_MEMORY_LOG), 0, MIB(10));
+    }
+    return self->last - before;
+}
+
+static void start_after_snapshot(world_t *self)
+{
+    start_leader(self, MIB(256), NULL);
+    repl_hear_refusal(self->repl, 2, 3, 5000, 7, 1);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(run_second(self, 100, 0), 100);
+    }
+    assert_int_equal(self->keep_index, 5001);
+    msg_t *msg = msg_new(MSG_SNAP_DONE);
+    msg->u.snap = (msg_snap_t){.id = self->snapshot_id, .member = 2, .index = 5001};
+    repl_send(self->repl, ACTOR_KEEPER, &msg);
+    self->acked = 5001;
+}
+
+TEST(a_member_that_gains_catches_up_from_the_wal_without_slowing_writes)
+{
+    world_t world;
+    start_after_snapshot(&world);
+    for (int i = 0; i < 8; i++) {
+        assert_int_equal(run_second(&world, 50, 100), 50);
+    }
+    assert_int_equal(world.acked, world.last);
+    assert_int_equal(world.snapshots, 1);
+    stop(&world);
+}
+
+TEST(writes_are_slowed_until_a_slower_member_has_caught_up)
+{
+    world_t world;
+    start_after_snapshot(&world);
+    for (int seconds = 0; world.acked + 50 < world.last; seconds++) {
+        assert_in_range(seconds, 0, 20);
+        assert_in_range(run_second(&world, 100, 50), 20, 100);
+    }
+    run_second(&world, 0, 100);
+    assert_int_equal(run_second(&world, 100, 100), 100);
+    assert_int_equal(world.snapshots, 1);
+    stop(&world);
+}
+
+TEST(a_stuck_member_neither_slows_writes_nor_keeps_the_wal)
+{
+    world_t world;
+    start_after_snapshot(&world);
+    for (int i = 0; i < 8; i++) {
+        assert_in_range(run_second(&world, 100, i < 4 ? 50 : 0), 10, 101);
+    }
+    uint64_t keep_index = world.keep_index;
+    assert_int_equal(keep_index, world.acked);
+    for (int i = 0; i < LIMIT_SNAPSHOT_SILENCE_US / 1000000; i++) {
+        assert_int_equal(run_second(&world, 100, 0), 100);
+    }
+    assert_true(world.keep_index > keep_index + 2000);
+    stop(&world);
+}
+
+TEST(a_very_slow_member_does_not_slow_writes)
+{
+    world_t world;
+    start_after_snapshot(&world);
+    for (int i = 0; i < 8; i++) {
+        assert_int_equal(run_second(&world, 100, CATCH_UP_MIN_BYTES_PER_S / MIB(2)), 100);
+    }
+    stop(&world);
+}
+
+TEST(a_short_lag_needs_a_snapshot_only_if_the_wal_is_gone)
+{
+    for (uint64_t is_gone = 0; is_gone < 2; is_gone++) {
+        world_t world;
+        start_leader(&world, MIB(256), NULL);
+        world.acked = 5001;
+        world.wal_base = is_gone ? 5020 : 0;
+        repl_hear_ack(world.repl, 2, 3, 5001, 0);
+        write_large(&world, 50);
+        run_second(&world, 0, 100);
+        assert_int_equal(world.snapshots, is_gone);
+        assert_int_equal(world.acked == world.last, !is_gone);
+        stop(&world);
+    }
+}
