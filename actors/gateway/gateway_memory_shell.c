@@ -55,12 +55,11 @@ void gateway_sweep(gateway_t *self)
     if (memory_is_low(env->memory)) {
         pool_trim(calls_pool(env->calls));
     }
-    /* The request core adds to the same gauge. The difference wraps around for a decrease. */
-    metrics_add(env->metrics, METRIC_MEMORY_RESPONSES, (uint64_t)unread - self->unread_bytes);
-    self->unread_bytes = unread;
+    size_t request_bytes = intake_held_bytes(calls_intake(env->calls));
+    api_set_protocol_memory(env->api, request_bytes, unread);
     size_t held = unread + intake_charged_bytes(calls_intake(env->calls));
     self->swept_us = self->now_us;
-    self->needs_sweep = unread > 0 || held > MEMORY_LIGHT_BYTES;
+    self->needs_sweep = unread > 0 || request_bytes > 0;
     if (memory_is_exhausted(env->memory) &&
         held > memory_fraction(env->memory, KEPT_DIVISOR, SIZE_MAX)) {
         close_heaviest(self, held / 4);

@@ -105,8 +105,7 @@ struct gateway {
     uint64_t now_us;
     uint64_t next_scan_us; /* when to check the connections' deadlines next */
     uint64_t swept_us;
-    bool needs_sweep;    /* a connection may have buffers */
-    size_t unread_bytes; /* at the last sweep: the connections' part of METRIC_MEMORY_RESPONSES */
+    bool needs_sweep; /* a connection may have buffers */
     bool stopping;
     bool has_reported_serving;
     uint8_t read_buffer[LIMIT_READ_BYTES];

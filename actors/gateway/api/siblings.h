@@ -45,8 +45,4 @@ typedef struct {
 
     _Atomic size_t exports;               /* snapshots that are being sent */
     _Atomic size_t spare_directory_bytes; /* discovery/directory_feed.h */
-
-    _Atomic size_t open_calls;                              /* grpc/calls.c */
-    _Atomic size_t charged_bytes, granted_bytes, receivers; /* grpc/intake.c */
-    _Atomic uint64_t last_overdraft_us;
 } siblings_t;

@@ -81,11 +81,6 @@ static uint32_t take_slot(calls_t *self)
     return slot;
 }
 
-static conn_t *outermost(conn_t *conn)
-{
-    return conn->outer ? conn->outer : conn;
-}
-
 uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
 {
     assert(conn);
@@ -96,7 +91,6 @@ uint64_t calls_open(calls_t *self, conn_t *conn, int32_t stream)
     slot->generation++; /* so that no id is 0; wraps after 4 billion calls in one slot */
     slot->generation += slot->generation == 0;
     self->open++;
-    outermost(conn)->open_calls++;
     return (uint64_t)slot->generation << 32 | number;
 }
 
@@ -114,7 +108,6 @@ void calls_close(calls_t *self, uint64_t call)
 {
     call_slot_t *slot = find(self, call);
     assert(slot);
-    outermost(slot->conn)->open_calls--;
     slot->conn = NULL;
     slot->next_free = self->free_first;
     self->free_first = (uint32_t)call;

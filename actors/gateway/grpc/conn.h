@@ -57,7 +57,6 @@ struct conn {
     bool is_secure; /* it speaks TLS */
     conn_t
         *outer; /* the connection that this one is a part of, and is dirty in its place; or NULL */
-    size_t open_calls; /* including those of its parts */
     intake_share_t intake;
     void *owner; /* the shell's: whose socket this is */
     const bytes_t

@@ -47,7 +47,6 @@ struct intake {
     memory_budget_t *memory;
     metrics_t *metrics;
     size_t charged_bytes, granted_bytes;
-    size_t reported_bytes; /* their part of METRIC_MEMORY_REQUESTS */
     tally_t reserved;
     priority_grant_t priority[PRIORITY_GRANTS];
     conn_t *first, *last; /* the queue */
@@ -262,10 +261,6 @@ void intake_turn(intake_t *self, uint64_t now_us)
         self->retry_us = now_us + MEMORY_RETRY_US;
         wake_first(self);
     }
-    /* The request core adds to the same gauge. The difference wraps around for a decrease. */
-    size_t bytes = self->charged_bytes + self->granted_bytes;
-    metrics_add(self->metrics, METRIC_MEMORY_REQUESTS, (uint64_t)bytes - self->reported_bytes);
-    self->reported_bytes = bytes;
 }
 
 void intake_resume(intake_t *self, uint64_t connection)
@@ -313,6 +308,11 @@ void intake_charge(intake_t *self, conn_t *conn, size_t *charged_p, size_t bytes
     conn->intake.charged_bytes = conn->intake.charged_bytes - *charged_p + bytes;
     self->charged_bytes = self->charged_bytes - *charged_p + bytes;
     *charged_p = bytes;
+}
+
+size_t intake_held_bytes(const intake_t *self)
+{
+    return self->charged_bytes + self->granted_bytes;
 }
 
 size_t intake_charged_bytes(const intake_t *self)

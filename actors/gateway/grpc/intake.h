@@ -30,7 +30,7 @@ typedef struct {
 } intake_request_t;
 
 intake_t *intake_new(struct calls *calls);
-/* Without this call, memory is unlimited and intake_turn() must not be called. Borrows both arguments. */
+/* Without this call, memory is unlimited. Borrows both arguments. */
 void intake_set_budget(intake_t *self, memory_budget_t *memory, metrics_t *metrics);
 /* Lets the queue ask for memory again. Call it in each turn, and no later than intake_deadline(). */
 void intake_turn(intake_t *self, uint64_t now_us);
@@ -60,6 +60,8 @@ bool intake_admits(intake_t *self, const struct conn *conn, size_t bytes);
 /* Sets *charged_p, the bytes that one request holds without a grant, and updates the totals. */
 void intake_charge(intake_t *self, struct conn *conn, size_t *charged_p, size_t bytes);
 size_t intake_charged_bytes(const intake_t *self);
+/* Returns the bytes of all requests, with or without a grant. */
+size_t intake_held_bytes(const intake_t *self);
 
 /* Call this at the start of each call. */
 void intake_note_call(struct conn *conn, method_t method);
