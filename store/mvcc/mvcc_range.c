@@ -39,6 +39,7 @@ struct mvcc_cursor {
     bool may_split;
     mvcc_rest_t rest;
     buf_t visited; /* the last key of the walk; COUNT starts there */
+    size_t longest_key;
     /* Measuring. */
     bool only_measures;
     mvcc_cursor_t *
@@ -152,7 +153,9 @@ slice_t mvcc_cursor_last_key(const mvcc_cursor_t *self)
 
 size_t mvcc_cursor_held_bytes(const mvcc_cursor_t *self)
 {
-    return self->sorter ? mvcc_sorter_bytes(self->sorter) : 0;
+    enum { KEY_COPIES = 4 }; /* here, in the walk, and in its iterator and that one's block */
+    return (self->sorter ? mvcc_sorter_bytes(self->sorter) : 0) + KEY_COPIES * self->longest_key +
+           (self->measurer ? mvcc_cursor_held_bytes(self->measurer) : 0);
 }
 
 static bool passes_filters(const mvcc_range_t *range, const mvcc_record_t *record)
@@ -211,6 +214,8 @@ static int sort_key(mvcc_cursor_t *self, slice_t key, mvcc_record_t *record, siz
     if (self->range.keys_only) {
         append_keys_only_wire(self, record, &self->scratch);
     }
+    enum { COPIED_BYTES_PER_ROW = 128 }; /* bounds the memory that a slice adds */
+    mvcc_spend(rows_left, self->scratch.len / COPIED_BYTES_PER_ROW);
     mvcc_sorter_add(self->sorter, record, buf_slice(&self->scratch), rows_left);
     kv_value_deinit(&value);
     return 0;
@@ -398,6 +403,7 @@ static int scan_keys(mvcc_cursor_t *self, mvcc_budget_t *budget, buf_t *out)
         }
         buf_clear(&self->visited);
         buf_append(&self->visited, key.data, key.len);
+        self->longest_key = key.len > self->longest_key ? key.len : self->longest_key;
         if (self->scan_limit && self->seen == self->scan_limit) {
             self->more = true;
             count_rest(self);

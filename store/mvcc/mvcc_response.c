@@ -179,6 +179,18 @@ bool mvcc_response_has_reads(const mvcc_response_t *self)
     return self->count > 0;
 }
 
+bool mvcc_response_sorts(const mvcc_response_t *self)
+{
+    for (size_t i = 0; i < self->count; i++) {
+        const mvcc_range_t *range = &self->items[i].range;
+        if (range->interval.range_end.len && range->limit != 1 && !range->count_only &&
+            (range->sort_target != SORT_KEY || range->sort_order == SORT_DESCEND)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void mvcc_response_limit(mvcc_response_t *self, size_t bytes_max, api_error_t error)
 {
     self->bytes_max = bytes_max;

@@ -42,6 +42,8 @@ mvcc_response_mark_t mvcc_response_mark(const mvcc_response_t *self);
 void mvcc_response_enclose(mvcc_response_t *self, mvcc_response_mark_t mark, uint32_t field);
 /* False if the literal bytes are the whole message. */
 bool mvcc_response_has_reads(const mvcc_response_t *self);
+/* Returns true if a read keeps several records in memory to sort them. */
+bool mvcc_response_sorts(const mvcc_response_t *self);
 /* Makes mvcc_response_prepare return `error` as soon as the message is known to exceed `bytes_max`. */
 void mvcc_response_limit(mvcc_response_t *self, size_t bytes_max, api_error_t error);
 
@@ -68,5 +70,5 @@ size_t mvcc_response_size(const mvcc_response_t *self);
  * split. Returns 0 with the last byte, MVCC_MORE_WORK, or < 0. */
 int mvcc_response_emit(mvcc_response_t *self, mvcc_budget_t *budget, buf_t *out)
     __attribute__((warn_unused_result));
-/* The memory that is in use for kept bytes and for sorting. It can grow in both stages, by one slice at a time. */
+/* The memory that kept bytes, keys and sorting use. It can grow in both stages, by one slice at a time. */
 size_t mvcc_response_held_bytes(const mvcc_response_t *self);
