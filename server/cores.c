@@ -377,7 +377,6 @@ static api_cfg_t api_cfg(const cores_cfg_t *cfg)
         .max_request_bytes = options->max_request_bytes,
         .memory = cfg->memory,
         .max_txn_ops = options->max_txn_ops,
-        .read_bytes = options->read_bytes,
         .part_bytes = options->part_bytes,
         .max_response_bytes = options->max_response_bytes,
         .request_timeout_us = request_timeout_us(options),

@@ -17,7 +17,3 @@ typedef struct {
 
 memory_limit_t memory_limit_choose(memory_sources_t sources);
 size_t memory_limit_response_bytes(uint64_t memory_bytes);
-/* How much memory the responses to reads of one protocol may use together. */
-size_t memory_limit_read_bytes(uint64_t memory_bytes, size_t max_response_bytes);
-/* How much of the log stays in memory while a snapshot is transferred. */
-size_t memory_limit_snapshot_log_bytes(uint64_t memory_bytes);

@@ -124,10 +124,8 @@ typedef struct {
     bool
         derives_response_bytes; /* the flag was 0, so it does not limit responses that are streamed */
     size_t memory_bytes;        /* the flag, until options_load has derived the budget */
-    size_t snapshot_log_bytes; /* derived from the memory limit; it has no flag */
-    size_t part_bytes;         /* of responses; only the simulator sets it */
-    size_t read_bytes;         /* memory for responses to reads; derived as above */
-    unsigned gateways;         /* for gRPC and HTTP; 0 until options_load has derived it */
+    size_t part_bytes;          /* of responses; only the simulator sets it */
+    unsigned gateways;          /* for gRPC and HTTP; 0 until options_load has derived it */
     uint32_t max_concurrent_streams;
     uint64_t keepalive_min_us, keepalive_interval_us, keepalive_timeout_us; /* 0 = off */
     bool socket_reuse_port;

@@ -170,13 +170,11 @@ int options_load(int argc, char *const *argv, char *const *environment, options_
     }
     write_notes(options, *log_p);
     uint64_t memory = derive_memory(options, *log_p);
-    options->snapshot_log_bytes = memory_limit_snapshot_log_bytes(memory);
     if (options->max_response_bytes == 0) {
         derive_response_bytes(options, memory, *log_p);
     }
     if (options->gateways == 0) {
         derive_gateways(options, memory, *log_p);
     }
-    options->read_bytes = memory_limit_read_bytes(memory, options->max_response_bytes);
     return -1;
 }

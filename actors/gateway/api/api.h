@@ -63,7 +63,6 @@ typedef struct {
     conflict_t conflict;     /* at startup */
     size_t max_request_bytes;
     size_t max_txn_ops;
-    size_t read_bytes;           /* unused */
     size_t part_bytes;           /* the largest part of a response; 0 = the default */
     size_t max_response_bytes;   /* a response may be built whole up to this size, if it fits */
     uint64_t request_timeout_us; /* 5 s + 2 x election timeout */

@@ -115,18 +115,6 @@ static bool admit_request(api_t *self, call_t *call, size_t len)
     return true;
 }
 
-bool api_may_hold(api_t *self, const call_t *call, api_share_t share, size_t amount, size_t limit)
-{
-    enum { RESERVE_PARTS = 16 }; /* so that the reserve shrinks geometrically */
-    size_t total = self->core->clients.used[share];
-    if (total + amount <= limit ||
-        total + (call->client->used[share] + amount) * RESERVE_PARTS <= 2 * limit) {
-        return true;
-    }
-    metrics_add(self->metrics, METRIC_OVER_SHARE, 1);
-    return false;
-}
-
 void api_hold(api_t *self, call_t *call, api_share_t share, size_t amount)
 {
     clients_hold(&self->core->clients, call, share, amount);

@@ -22,6 +22,7 @@ enum {
     KEEP_PARTS = 16,  /* read in a single pass while memory is plentiful */
     WINDOW_PARTS = 8, /* unsent while memory is plentiful; as much as a turn produces */
     SLICE_PARTS = 4,  /* read by one slice of that pass */
+    SORT_PARTS = 6,   /* what a sort may hold by the time it first waits for bulk memory */
     STREAM_WINDOW_PARTS = 16,
     BACKLOGGED_DIVISOR =
         64, /* a smaller response takes less memory than the call that would wait */
@@ -52,7 +53,7 @@ static const char too_large_to_sort[] =
 static const char pinned_too_long[] = "quoral: the client read the response too slowly, and the "
                                       "member cannot keep its old data any longer";
 static const char blocking_too_long[] =
-    "quoral: the client read a sorted response too slowly while other reads waited for its memory";
+    "quoral: the client read the response too slowly while other reads waited for its memory";
 
 typedef enum { STAGE_NEW, STAGE_PREPARING, STAGE_PREPARED, STAGE_WHOLE, STAGE_PARTS } stage_t;
 
@@ -169,6 +170,12 @@ static void end(api_t *self, call_t *call, grpc_code_t code, const char *text)
     api_finish(self, call, code, text);
 }
 
+static void end_for_memory(api_t *self, call_t *call)
+{
+    metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+    end(self, call, api_error_code(API_BUSY), api_error_text(API_BUSY));
+}
+
 /* ---- slices ---- */
 
 /* Accounts for the memory of a response that continues. It may have to wait, or fail. */
@@ -186,14 +193,19 @@ static void account(api_t *self, call_t *call)
     bool is_bulk = held > 2 * (response->keep_bytes + memory->part_bytes);
     size_t expected = response->stage == STAGE_PREPARING ? response->keep_bytes : 0;
     read_memory_hold(memory, call, is_bulk ? 0 : held > expected ? held : expected);
-    (void)read_memory_hold_bulk(memory, call, is_bulk ? held : 0,
-                                response->out.len > memory->part_bytes ? 0 : whole);
+    bool may_continue = read_memory_hold_bulk(memory, call, is_bulk ? held : 0,
+                                              response->out.len > memory->part_bytes ? 0 : whole);
+    /* A sort, or a cursor on long keys, has already taken its memory. It must not wait with that of light clients. */
+    if (!may_continue && !whole && clients_last_room(self->cfg.memory) == 0) {
+        end_for_memory(self, call);
+    }
 }
 
 static bool admit(api_t *self, call_t *call, bool waits)
 {
     read_memory_t *memory = &self->core->responses.memory;
-    return read_memory_admit(memory, call, memory->part_bytes, waits);
+    size_t parts = mvcc_response_sorts(call->response->fields) ? SORT_PARTS : 1;
+    return read_memory_admit(memory, call, parts * memory->part_bytes, waits);
 }
 
 /* Returns false if the call has to wait. */
@@ -203,9 +215,10 @@ static bool begin_preparing(api_t *self, call_t *call)
     api_response_t *response = call->response;
     bool waits = !(response->flags & RESPOND_FEW_KEYS) || memory_room(self->cfg.memory) == 0;
     if (admit(self, call, waits)) {
-        response->keep_bytes = read_memory_is_plentiful(memory, call)
-                                   ? KEEP_PARTS * memory->part_bytes
-                                   : read_memory_reserved(call) / 2;
+        response->keep_bytes =
+            read_memory_is_plentiful(memory, call) && !mvcc_response_sorts(response->fields)
+                ? KEEP_PARTS * memory->part_bytes
+                : read_memory_part_bytes(memory, call) / 2;
     } else if (waits) {
         return false;
     }
@@ -229,7 +242,7 @@ static bool begin_emitting(api_t *self, call_t *call)
     if (!admit(self, call, true)) {
         return false;
     }
-    if (len <= read_memory_reserved(call)) {
+    if (len <= read_memory_part_bytes(&self->core->responses.memory, call)) {
         response->stage = STAGE_WHOLE;
         return true;
     }
@@ -263,7 +276,7 @@ static int emit_whole(api_t *self, call_t *call, mvcc_budget_t *budget)
 static bool may_send_part(const api_t *self, const call_t *call)
 {
     const read_memory_t *memory = &self->core->responses.memory;
-    if (call->unsent_bytes < read_memory_reserved(call) / 2) {
+    if (call->unsent_bytes < read_memory_part_bytes(memory, call) / 2) {
         return true;
     }
     size_t parts = call->response->left_bytes > memory->part_bytes ? WINDOW_PARTS : 1;
@@ -281,8 +294,9 @@ static int emit_part(api_t *self, call_t *call, mvcc_budget_t *budget)
         call_list_leave(call);
         return MVCC_MORE_WORK;
     }
-    size_t capacity = read_memory_is_plentiful(memory, call) ? memory->part_bytes
-                                                             : read_memory_reserved(call) / 2;
+    size_t capacity = read_memory_is_plentiful(memory, call)
+                          ? memory->part_bytes
+                          : read_memory_part_bytes(memory, call) / 2;
     size_t bytes = capacity - capacity / 16; /* the budget is not exact */
     mvcc_budget_t part = {.keys = budget->keys, .bytes = bytes};
     buf_reserve(&response->out, capacity);
@@ -439,7 +453,7 @@ static void move_to_newest_view(api_t *self, api_response_t *response)
 }
 
 /* A slow client may delay its own sorts, but not those of others. One that reads nothing may delay neither, because it
- * could be waiting for the very response that it blocks. If the oldest holder itself waits that long, the memory belongs
+ * could be waiting for the response that it blocks. If the oldest holder itself waits that long, the memory belongs
  * to something that stays. */
 static void end_blocker(api_t *self)
 {
@@ -452,8 +466,7 @@ static void end_blocker(api_t *self)
     }
     if (call && call->list == &all->memory.bulk_waiters &&
         self->now_us >= all->blocker_since_us + BLOCKING_US) {
-        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
-        end(self, call, api_error_code(API_BUSY), api_error_text(API_BUSY));
+        end_for_memory(self, call);
     } else if (call && call->response->is_paused &&
                self->now_us >= BLOCKING_US + (blocks_others ? all->blocker_since_us
                                                             : call->response->paused_us)) {

@@ -26,10 +26,10 @@ typedef enum {
     API_SHARE_WRITES,  /* those of API_SHARE_REQUESTS that wait for their turn to be proposed */
     API_SHARE_BUFFERS, /* read_memory.h */
     API_SHARE_BULK,
+    API_SHARE_WATCHERS,
     /* Numbers. */
     API_SHARE_CALLS,
     API_SHARE_LOGINS,
-    API_SHARE_WATCHERS,
     API_SHARE_REPORT_WAITS,
     API_SHARE_COUNT
 } api_share_t;

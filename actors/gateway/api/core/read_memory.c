@@ -137,7 +137,10 @@ static bool try_to_grant(read_memory_t *self, call_t *call)
         return false;
     }
     size_t held = held_by_user(call, API_SHARE_BUFFERS);
-    if (!memory_admits(memory, held + held_by_user(call, API_SHARE_BULK) + MEMORY_LIGHT_BYTES,
+    /* Sorts that wait must leave the room to the one that runs. */
+    bool is_extra_sort = call->response && share->reserved_bytes > self->part_bytes && own > 0;
+    if ((is_extra_sort && memory_is_low(memory)) ||
+        !memory_admits(memory, held + held_by_user(call, API_SHARE_BULK) + MEMORY_LIGHT_BYTES,
                        share->reserved_bytes)) {
         if (call->response
                 ? own >= minimal_bytes || memory_is_exhausted(memory)
@@ -173,9 +176,10 @@ bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool wai
     return share->is_admitted;
 }
 
-size_t read_memory_reserved(const call_t *call)
+size_t read_memory_part_bytes(const read_memory_t *self, const call_t *call)
 {
-    return call->share->reserved_bytes;
+    size_t bytes = call->share->reserved_bytes;
+    return bytes < self->part_bytes ? bytes : self->part_bytes;
 }
 
 void read_memory_reserve(read_memory_t *self, call_t *call, size_t bytes)

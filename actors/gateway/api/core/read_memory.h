@@ -3,9 +3,9 @@
  *   buffers  cursors, chunks and unsent parts. A call waits once, for admission, and holds nothing while it does. An
  *            admitted call can always send a small part, so it depends only on its own client. When other clients have
  *            taken all the room, one that holds nothing still gets a minimal buffer.
- *   bulk     sorts, and responses that must be built whole. Their size is not known in advance, so calls may wait while
- *            they hold some. They leave most of the room to the oldest holder among all gRPC gateways, so that it can
- *            finish. */
+ *   bulk     sorts, cursors on very long keys, and responses that must be built whole. Their size is not known in
+ *            advance, so calls may wait while they hold some. They leave most of the room to the oldest holder among
+ *            all gRPC gateways, so that it can finish. */
 #pragma once
 
 #include "actors/gateway/api/core/clients.h"
@@ -38,8 +38,9 @@ void read_memory_deinit(read_memory_t *self);
 /* Returns true if the call is admitted, which reserves `bytes` for it until it yields. A unary response may get less.
  * Otherwise, if `waits`, the call leaves its list, and read_memory_wake returns it once it has been admitted. */
 bool read_memory_admit(read_memory_t *self, call_t *call, size_t bytes, bool waits);
-/* These get and change what the call's admission has reserved. */
-size_t read_memory_reserved(const call_t *call);
+/* Returns the largest part that the call's admission has reserved memory for. */
+size_t read_memory_part_bytes(const read_memory_t *self, const call_t *call);
+/* Changes what it has reserved. */
 void read_memory_reserve(read_memory_t *self, call_t *call, size_t bytes);
 /* A backlogged connection has too many finished responses that it has not read. None of its calls is admitted. */
 void read_memory_set_backlogged(read_memory_t *self, uint64_t connection, bool is_backlogged);

@@ -266,10 +266,12 @@ static void request_reports(api_t *self, call_t *call, uint64_t patience_us, boo
 {
     const applied_job_t *job = call->state;
     reports_service_t *service = call->service;
-    /* `pending` also counts the requests of calls that have ended. */
-    if (!api_may_hold(self, call, API_SHARE_REPORT_WAITS, 1, LIMIT_REPORTS_ASKED) ||
-        service->pending >= 2 * (size_t)LIMIT_REPORTS_ASKED ||
+    /* Above the limit, a client may have a sixteenth of what is left below twice the limit. */
+    size_t own = call->client->used[API_SHARE_REPORT_WAITS];
+    if ((service->pending >= LIMIT_REPORTS_ASKED &&
+         service->pending + 16 * own >= 2 * (size_t)LIMIT_REPORTS_ASKED) ||
         !outbox_room(self->out, ACTOR_LEASE)) {
+        metrics_add(self->metrics, METRIC_OVER_SHARE, 1);
         api_fail(self, call, API_TOO_MANY_REQUESTS);
         return;
     }

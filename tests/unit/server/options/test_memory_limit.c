@@ -114,29 +114,6 @@ TEST(the_default_response_size_follows_the_memory_limit)
     assert_int_equal(memory_limit_response_bytes(UINT64_MAX), 1 << 30);
 }
 
-TEST(the_memory_for_reads_follows_the_memory_limit)
-{
-    assert_int_equal(memory_limit_read_bytes(128 << 20, 0), 32 << 20);
-    assert_int_equal(memory_limit_read_bytes(256 << 20, 0), 64 << 20);
-    assert_int_equal(memory_limit_read_bytes(300 << 20, 0), 108 << 20);
-    assert_int_equal(memory_limit_read_bytes(448 << 20, 0), 256 << 20);
-    assert_int_equal(memory_limit_read_bytes(UINT64_MAX, 0), 256 << 20);
-}
-
-TEST(a_high_response_limit_raises_the_memory_for_reads)
-{
-    assert_int_equal(memory_limit_read_bytes(256 << 20, 100 << 20), 100 << 20);
-    assert_int_equal(memory_limit_read_bytes(256 << 20, 1 << 30), 256 << 20);
-}
-
-TEST(the_log_kept_for_a_snapshot_follows_the_memory_limit)
-{
-    assert_int_equal(memory_limit_snapshot_log_bytes(256 << 20), 128 << 20);
-    assert_int_equal(memory_limit_snapshot_log_bytes(512 << 20), 128 << 20);
-    assert_int_equal(memory_limit_snapshot_log_bytes(1 << 30), 256 << 20);
-    assert_int_equal(memory_limit_snapshot_log_bytes(UINT64_MAX), 1 << 30);
-}
-
 TEST(the_lower_of_memory_high_and_memory_max_applies)
 {
     const char *high = "/sys/fs/cgroup/memory.high", *max = "/sys/fs/cgroup/memory.max";

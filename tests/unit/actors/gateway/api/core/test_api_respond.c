@@ -209,7 +209,7 @@ TEST(any_number_of_lists_share_bounded_memory)
         list(rig, "k", "k00040");
     }
     wait_seconds(rig, 10);
-    assert_in_range(read_all(rig, 1, CALLS), 1, BUDGET * 5 / 8);
+    assert_in_range(read_all(rig, 1, CALLS), 1, BUDGET * 3 / 4);
     for (uint64_t call = 1; call <= CALLS; call++) {
         expect_keys(rig, call, 40);
     }
@@ -438,16 +438,42 @@ TEST(a_list_waits_for_memory_that_another_thread_frees)
     assert_int_equal(rig->memory.reserved, 0);
 }
 
-TEST(a_sort_fails_if_the_memory_for_it_is_never_freed)
+TEST(a_whole_response_fails_if_the_memory_for_it_is_never_freed)
 {
     api_rig_t *rig = *state;
-    fill(rig, 's', 2500, 1);
+    rig->takes_parts = false;
     rig->memory.unreturned = BUDGET * 23 / 32;
-    uint64_t call = sorted_list(rig, "s", "t");
+    uint64_t call = list(rig, "k", "l");
     wait_seconds(rig, 50);
     api_rig_expect_open(rig, call);
     wait_seconds(rig, 20);
     expect_failure(rig, call, GRPC_RESOURCE_EXHAUSTED, "memory budget");
+}
+
+TEST(sorts_and_long_keys_do_not_keep_the_memory_of_light_clients)
+{
+    api_rig_t *rig = *state;
+    char key[2000] = {0};
+    api_rig_put(rig, memset(key, 'm', sizeof key - 1), "v");
+    rig->memory.unreturned = BUDGET * 23 / 32;
+    fill(rig, 'n', 10, 100);
+    uint64_t calls[] = {sorted_list(rig, "k", "l"), list(rig, "m", "o")};
+    api_rig_serve(rig);
+    for (size_t i = 0; i < 2; i++) {
+        expect_failure(rig, calls[i], GRPC_RESOURCE_EXHAUSTED, "memory budget");
+    }
+}
+
+TEST(a_client_sorts_one_range_at_a_time_while_memory_is_low)
+{
+    api_rig_t *rig = *state;
+    rig->memory.unreturned = BUDGET * 3 / 8;
+    uint64_t first = sorted_list(rig, "k", "l");
+    uint64_t second = sorted_list(rig, "k", "l");
+    api_rig_serve(rig);
+    assert_int_equal(rig->calls[second].announced, 0);
+    read_all(rig, first, second);
+    expect_keys(rig, second, KEYS);
 }
 
 /* ---- slow clients ---- */
