@@ -103,8 +103,7 @@ void request_queue_push(request_queue_t *self, const queued_request_t *request)
         return;
     }
     /* This is the last resort, because the sessions refuse single requests much earlier. */
-    bool lacks_memory = sender->bytes + entry_bytes(request) > MEMORY_LIGHT_BYTES &&
-                        memory_is_exhausted(self->memory);
+    bool lacks_memory = sender->bytes > MEMORY_LIGHT_BYTES && memory_is_exhausted(self->memory);
     sender->has_overflowed = lacks_memory || sender->entries.count >= self->messages_max;
     append(self, sender, sender->has_overflowed ? &marker : request);
 }

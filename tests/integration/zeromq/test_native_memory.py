@@ -69,6 +69,7 @@ def test_a_stalled_subscriber_costs_a_reading_one_no_event(member):
     assert not member.has_curve or member.server.metric("quoral_memory_refusals_total") > 0
 
 
+@pytest.mark.hunt
 @pytest.mark.parametrize("has_curve", [False])
 def test_large_requests_of_many_connections_wait_and_all_succeed(member):
     request = rpc.PutRequest(key=b"k", value=bytes(MB)).SerializeToString()

@@ -52,7 +52,7 @@ TEST(nothing_follows_a_dropped_message_until_the_marker_is_taken)
 
 TEST(without_memory_only_light_clients_are_queued)
 {
-    static const uint8_t large[20000];
+    static const uint8_t large[30000];
     const memory_budget_t exhausted = {.limit = 1 << 20, .allocated = 1 << 20};
     request_queue_t queue;
     request_queue_init(&queue, SIZE_MAX, &exhausted);
