@@ -166,8 +166,8 @@ static void dispatch(replicator_t *self, batch_t *batch, outbox_t *out)
 
 /* ---- held proposals ----
  *
- * A leader whose applier is behind holds proposals instead of refusing them, which keeps them in order. The gateways'
- * windows then close, so the queue overflows only if members of an older version forward without a window. */
+ * A leader that has too many unapplied entries, or slows writes for a follower, holds proposals instead of refusing
+ * them, which keeps them in order. The gateways' windows then close, so the queue rarely overflows. */
 
 static bool must_hold_all(const replicator_t *self)
 {
@@ -197,8 +197,10 @@ uint64_t replicator_held_due_us(const replicator_t *self)
  * order, and PROPOSE_ACK covers all earlier forwards. */
 static bool is_express(const replicator_t *self, const batch_t *batch)
 {
+    enum { EXPRESS_PARTS = 2048 };
     const held_batches_t *held = &self->held;
-    if (must_hold_all(self) || held->express_bytes + bytes_of(batch) > MEMORY_LIGHT_BYTES) {
+    size_t bytes_max = memory_fraction(self->cfg.memory, EXPRESS_PARTS, MEMORY_LIGHT_BYTES);
+    if (must_hold_all(self) || held->express_bytes + bytes_of(batch) > bytes_max) {
         return false;
     }
     for (size_t i = 0; i < held->count; i++) {

@@ -363,7 +363,7 @@ static shared_t *open_store(member_t *self)
  * gets one of its own. It differs between members and between their processes. */
 static void choose_budget(member_t *self, replicator_t *replicator)
 {
-    static const size_t limits[] = {32 << 10, 128 << 10, 1 << 20, 1 << 30};
+    static const size_t limits[] = {8 << 10, 64 << 10, 1 << 20, 1 << 30};
     uint64_t seed = self->sim->seed;
     self->log_memory = (memory_budget_t){.limit = limits[(seed / 3 + self->slot + self->life) % 4]};
     if (seed % 3 == 0 && self->sim->options.catchup_entries <= 1000) { /* snapshots are allowed */
