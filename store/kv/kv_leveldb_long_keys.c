@@ -12,11 +12,11 @@
 
 /* A table ends with its index block, that block's trailer, and the footer. The index has one restart point for each
  * data block, and ends with their number (LevelDB 1.23: doc/table_format.md). Read errors are left to LevelDB. */
-static bool has_large_blocks(const store_t *self, const leveldb_table_t *table)
+static uint64_t mean_block_bytes(const store_t *self, const leveldb_table_t *table)
 {
     enum { FROM_END_BYTES = 4 + 5 + 48 };
     if (table->bytes <= LIMIT_SHORT_KEY_BYTES) {
-        return false;
+        return 0;
     }
     char *path = xasprintf("%s/%06" PRIu64 ".ldb", self->path, table->number);
     io_file_t *file = NULL;
@@ -28,8 +28,7 @@ static bool has_large_blocks(const store_t *self, const leveldb_table_t *table)
            : io_read(io_posix(), file, &blocks, sizeof blocks, table->bytes - FROM_END_BYTES, &len);
     (void)io_close(io_posix(), &file); /* nothing was written */
     free(path);
-    return rc == 0 && len == sizeof blocks &&
-           table->bytes / LIMIT_SHORT_KEY_BYTES >= le32toh(blocks);
+    return rc == 0 && len == sizeof blocks && blocks > 0 ? table->bytes / le32toh(blocks) : 0;
 }
 
 static size_t bytes_if_long(const bytes_t *bound)
@@ -40,7 +39,7 @@ static size_t bytes_if_long(const bytes_t *bound)
 
 uint64_t store_long_keys_find(store_t *self, const leveldb_manifest_t *manifest)
 {
-    uint64_t bytes = 0;
+    uint64_t products = 0;
     for (size_t i = 0; i < manifest->table_count; i++) {
         const leveldb_table_t *table = &manifest->tables[i];
         size_t bounds_bytes = bytes_if_long(table->smallest) + bytes_if_long(table->largest);
@@ -48,14 +47,14 @@ uint64_t store_long_keys_find(store_t *self, const leveldb_manifest_t *manifest)
         slice_t first = leveldb_bound_key(table->smallest);
         slice_t last = leveldb_bound_key(table->largest);
         bool spans_columns = first.len > 0 && !slice_starts_with(last, slice(first.data, 1));
-        if (bounds_bytes > 0 || (spans_columns && has_large_blocks(self, table))) {
-            bytes += table->bytes;
-        }
+        uint64_t key_bytes = bounds_bytes > 0 || spans_columns ? mean_block_bytes(self, table) : 0;
+        key_bytes = key_bytes > bounds_bytes ? key_bytes : bounds_bytes;
+        products += key_bytes > LIMIT_SHORT_KEY_BYTES ? key_bytes * table->bytes : 0;
         self->bounds_bytes += (int64_t)bounds_bytes;
     }
-    self->has_long_keys = bytes > 0;
+    self->has_long_keys = products > 0;
     atomic_store(&self->kv.long_keys.live, self->bounds_bytes);
-    return bytes;
+    return products;
 }
 
 /* Damage is left to the reads that need the damaged rows. */

@@ -201,7 +201,7 @@ void store_tables_close(store_t *self);
 bool store_tables_are_open(store_t *self);
 
 /* ---- kv_leveldb_long_keys.c ---- */
-/* Sets has_long_keys, and returns the total size of the tables that seem to have such keys. */
+/* Sets has_long_keys, and returns the size of the tables with such keys times the rough length of those keys. */
 uint64_t store_long_keys_find(store_t *self, const leveldb_manifest_t *manifest);
 /* Counts the long keys of `uncounted`, and destroys it. Returns true if it has read every table. */
 bool store_long_keys_count(store_t *self);

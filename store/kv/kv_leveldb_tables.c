@@ -17,17 +17,18 @@
  * member that is also serving requests. */
 enum { TABLES_AT_START = 500, TABLE_BYTES_MAX = 64 << 20 };
 
-/* Larger tables have fewer bounds, which lets a store with too many long keys be cleaned up. But LevelDB needs up to
- * three times a table's size to build its index. */
-enum { LONG_KEY_TABLE_DIVISOR = 32, LONG_KEY_TABLE_BYTES = 16 << 20 };
+/* The bounds of S bytes of keys of length L, in tables of size T, take memory in proportion to S * L / T. Building a
+ * table's index takes memory in proportion to T. The sum is smallest when T is about the square root of S * L, which
+ * lets a store with too many long keys be cleaned up. */
+enum { LONG_KEY_TABLE_DIVISOR = 16 };
 
-static size_t choose_table_bytes(const store_t *self, uint64_t existing, uint64_t with_long_keys)
+static size_t choose_table_bytes(const store_t *self, uint64_t existing, uint64_t size_times_length)
 {
     uint64_t bytes = existing > self->expected_bytes ? existing : self->expected_bytes;
-    size_t larger = memory_fraction(self->memory, LONG_KEY_TABLE_DIVISOR, LONG_KEY_TABLE_BYTES);
+    size_t larger = memory_fraction(self->memory, LONG_KEY_TABLE_DIVISOR, TABLE_BYTES_MAX);
     size_t table_bytes = KV_TABLE_BYTES;
     while ((bytes / table_bytes > TABLES_AT_START && table_bytes < TABLE_BYTES_MAX) ||
-           (2 * table_bytes <= with_long_keys && 2 * table_bytes <= larger)) {
+           ((uint64_t)table_bytes * table_bytes < size_times_length && 2 * table_bytes <= larger)) {
         table_bytes *= 2;
     }
     return table_bytes;
@@ -45,9 +46,9 @@ void store_tables_prepare(store_t *self, const leveldb_manifest_t *manifest)
         bytes += manifest->tables[i].bytes;
     }
     atomic_store(&self->tables, manifest->table_count);
-    uint64_t with_long_keys = store_long_keys_find(self, manifest);
+    uint64_t size_times_length = store_long_keys_find(self, manifest);
     leveldb_options_set_max_file_size(self->options,
-                                      choose_table_bytes(self, bytes, with_long_keys));
+                                      choose_table_bytes(self, bytes, size_times_length));
 }
 
 /* Returns 0 if all tables were opened or the store is closing, else < 0. */
