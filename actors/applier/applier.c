@@ -15,7 +15,7 @@
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
-#include "store/kv/kv_budget.h"
+#include "store/mvcc/capacity.h"
 #include "store/mvcc/repairs.h"
 #include "store/mvcc/restore_id.h"
 

@@ -6,6 +6,7 @@
  * row of the store, and in the data directory of each founding member (data_dir_is_limited). */
 #pragma once
 
+#include "store/kv/kv_budget.h" /* the capacity of memory */
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/mvcc_write.h"
 
