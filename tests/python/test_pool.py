@@ -10,6 +10,7 @@ from quoral import Code, Event, Instance, Reason, _instance, _pool_workers
 from quoral._filter import Filter
 from quoral._pool import CLOSE, OPEN, Drain, PoolCore, Request
 from quoral._pool_sockets import host_and_port
+from quoral._pool_wire import parse_request
 
 SEEDS = int(os.environ.get("QUORAL_POOL_SEEDS", 40))
 
@@ -98,7 +99,7 @@ class World:
         else:
             assert address in self.established and self.links[address] is worker
             assert self.core.workers.filter.rank(self.decider(address)) is not None
-            assert len(frames[0]) == 4 and frames[1] == b""
+            assert parse_request(frames[0])[4] == b"s" and frames[1] == b""
             self.inbox[address].append(frames)
             self.sent[frames[2]].append(address)
             assert len(self.sent[frames[2]]) <= (3 if self.requests[frames[2]].is_idempotent else 1)
@@ -325,21 +326,9 @@ class Failures(unittest.TestCase):
         world.wait(1)
         self.assertEqual(world.where(third), ["a"])
 
-    def test_after_an_expiry_the_first_reply_counts_and_other_requests_keep_waiting(self):
-        for first in "ab":
-            world = world_of("a")
-            once, repeatable = world.ask(), world.ask(idempotent=True)
-            world.put("b")
-            world.remove("a", Reason.EXPIRED)
-            world.wait(100)
-            self.assertEqual((world.where(once), world.where(repeatable)), (["a"], ["a", "b"]))
-            world.answer(first, -1)
-            self.assertEqual(repeatable.reply, [b"re", b"1"])
-            world.answer_all()
-            self.assertEqual((once.reply, list(world.links)), ([b"re", b"0"], ["b"]))
-
-    def test_deleted_or_unready_worker_answers_what_it_has(self):
-        for change in (lambda: world.remove("a", Reason.BY_HAND), lambda: world.put("a", "unready")):
+    def test_expired_deleted_or_unready_worker_answers_what_it_has(self):
+        for change in (lambda: world.remove("a", Reason.EXPIRED), lambda: world.remove("a", Reason.BY_HAND),
+                       lambda: world.put("a", "unready")):
             world = world_of("a")
             request = world.ask(idempotent=True)
             world.put("b")
@@ -364,7 +353,7 @@ class Failures(unittest.TestCase):
         address, = world.where(request)
         request_id = world.inbox[address][0][0]
         for frames in ([], [request_id], [request_id, b""], [request_id, b"x", b"y"], [b"", b"", b"y"],
-                       [request_id + b"\0", b"", b"y"]):
+                       [request_id[:11], b"", b"y"]):
             world.core.message(world.links[address], frames, 0)
         world.core.message(world.links["b" if address == "a" else "a"], [request_id, b"", b"y"], 0)
         self.assertFalse(request.is_done)

@@ -1,24 +1,26 @@
 """The state machine of a pool: its queue, timeouts, retries and drains (docs/concepts/pools.md). No I/O.
 
 A request is written only to an established connection, and a connection is never resumed after it breaks. So a request
-with no attempts has certainly not run, and one that is not idempotent reaches at most one worker, once.
+with no attempts has certainly not run, and one that is not idempotent is sent again only if its worker hands it back.
 """
 
 from __future__ import annotations
 
+import bisect
 import heapq
 import math
 import random
-from collections import OrderedDict
-from typing import Callable, Dict, List, Optional, Tuple
+from typing import Callable, List, Optional, Tuple
 
 from ._filter import Filter
-from ._fleet import Event, Reason
+from ._fleet import Event
+from ._pool_wire import BUSY, FAILED, INVITED, PLAIN, READY, REJECTED, RETRY, parse_reply, request_header
 from ._pool_workers import CONNECTED, CONNECTING, IDLE, Worker, Workers
+from ._stats import Stats
 from .errors import Code, Error
 
 REQUESTS_MAX, BYTES_MAX = 10000, 64 << 20  # limits on a pool's unfinished requests and the total size of their bodies
-ATTEMPTS_MAX = 3  # so that a request that crashes its worker cannot crash all of them
+PROBE_WAIT = 1.0  # seconds after which a window of 0 becomes 1, in case the worker sends no invitation
 ABANDONED_WAIT = 10.0  # seconds after which a request that timed out or was cancelled is assumed to get no reply
 OPEN, CLOSE, SEND = range(3)
 Command = Tuple[int, Worker, List[bytes]]
@@ -31,12 +33,18 @@ class Request:
                  on_done: Callable[[Request], None]):
         self.frames, self.size, self.is_idempotent = frames, sum(map(len, frames)), is_idempotent
         self.timeout, self.deadline, self.on_done = timeout, now + timeout, on_done
-        self.attempts, self.sent_at = 0, 0.0
-        # The workers that have the request now, with its ID at each. There are several only after a lease has expired.
-        self.copies: Dict[Worker, bytes] = {}
+        self.number = 0  # its position in the order of submission
+        self.attempts = 0  # how often it was sent and not handed back
+        self.moved_at = now  # when it was last queued or sent
+        self.worker: Optional[Worker] = None  # None while it is queued
+        self.id = 0
+        self.position = 0  # its worker's load just after it was sent
         self.is_done = False
         self.reply: List[bytes] = []
         self.error: Optional[Error] = None
+
+    def __lt__(self, other: Request) -> bool:
+        return self.number < other.number
 
 
 class Drain:
@@ -53,14 +61,18 @@ class PoolCore:
     """
 
     def __init__(self, service: str, selection: Filter, in_flight: int, heartbeat_timeout: float,
-                 chance: random.Random):
+                 chance: random.Random, attempts: int = 3):
         self.service, self.in_flight, self.heartbeat_timeout = service, in_flight, heartbeat_timeout
+        self.attempts, self.stats = attempts, Stats()
         self.commands: List[Command] = []
         self.finished: List[Request] = []
         self.workers = Workers(selection, chance, self._link)
-        self.queue: OrderedDict[Request, None] = OrderedDict()
+        self.queue: List[Request] = []  # sorted
+        self.retries: List[Request] = []  # sorted; those whose worker was lost, which go first
+        self.invited: List[Worker] = []  # those that have sent READY since the last step
+        self.reply_time = 0.0  # a moving average of the time from sending a request to its reply or timeout
         self.timers: List[Tuple[float, int, Request]] = []  # a heap, which may still hold finished requests
-        self.submitted = self.unfinished = 0
+        self.unfinished = 0
         self.drains: List[Drain] = []
         self.discovery_problem = ""  # set by the owner while the list of instances is missing or stale
 
@@ -70,13 +82,13 @@ class PoolCore:
     # ---- input from the program and the discovery ----
 
     def submit(self, request: Request) -> None:
-        self.submitted += 1
+        request.number = self.stats.requests = self.stats.requests + 1
         self.unfinished += 1
-        self.queue[request] = None
+        self.queue.append(request)
         if len(self.timers) > 2 * self.unfinished + 64:
             self.timers = [timer for timer in self.timers if not timer[2].is_done]
             heapq.heapify(self.timers)
-        heapq.heappush(self.timers, (request.deadline, self.submitted, request))
+        heapq.heappush(self.timers, (request.deadline, request.number, request))
 
     def cancel(self, request: Request, now: float) -> None:
         if not request.is_done:
@@ -91,11 +103,7 @@ class PoolCore:
     def change(self, events: List[Event], drains: List[Drain], now: float) -> None:
         """Applies the events of whole revisions. `drains` are those that the events have begun."""
         for event in events:
-            worker = self.workers.change(event, now)
-            if worker and not worker.instances and event.reason == Reason.EXPIRED:
-                # The worker may be stuck, or only partitioned from the cluster, so its replies still count.
-                for request in reversed(worker.requests.values()):
-                    self._retry(request)
+            self.workers.change(event, now)
         self.drains += drains
 
     # ---- input from the connections ----
@@ -103,20 +111,50 @@ class PoolCore:
     def connected(self, worker: Worker, now: float) -> None:
         if worker.state == CONNECTING:
             self.workers.connected(worker, now)
+            worker.window, worker.is_plain = self.in_flight, True
 
     def message(self, worker: Worker, frames: List[bytes], now: float) -> None:
         """Handles a reply. Drops it if it is malformed, late, or not for a request on this connection."""
-        if len(frames) < 3 or frames[1]:
+        header = parse_reply(frames[0]) if len(frames) > 2 and not frames[1] else None
+        if header is None:
             return
-        request = worker.requests.pop(frames[0], None)
-        if request:
-            if now >= worker.avoid_until:
-                worker.request_failures = 0
-            request.reply = frames[2:]
-            del request.copies[worker]
-            self._finish(request, now)
+        status, code, window, request_id = header
+        if status != PLAIN:
+            worker.window, worker.is_plain, worker.probe_at = window, False, now + PROBE_WAIT
+            worker.problem = frames[2][:200].decode(errors="replace") if status == REJECTED else ""
+        if status == READY:
+            self.invited.append(worker)
+            return
+        request = worker.requests.pop(request_id, None)
+        if request is None:
+            worker.abandoned.pop(request_id, None)
+        elif status in (BUSY, REJECTED):
+            self.stats.refusals += 1
+            request.attempts -= 1
+            self._requeue(request, now)
+            if status == REJECTED:
+                worker.avoid(now)
         else:
-            worker.abandoned.pop(frames[0], None)
+            self._replied(worker, request, now)
+            if status == FAILED:
+                request.error = Error(Code.of(code) or Code.UNKNOWN, frames[2].decode(errors="replace"), True)
+            else:
+                request.reply = frames[2:]
+            self._finish(request)
+
+    def _replied(self, worker: Worker, request: Request, now: float) -> None:
+        seconds = now - request.moved_at
+        self._measure(seconds)
+        if now >= worker.avoid_until:
+            worker.request_failures = 0
+        if worker.is_plain:  # its window grows back while more requests do not make the replies dangerously slow
+            if request.position == 1:
+                worker.alone_time = seconds
+            if seconds < max(request.timeout / 4, 1.25 * worker.alone_time):
+                worker.window = min(max(worker.window, request.position + 1), self.in_flight)
+
+    def _measure(self, seconds: float) -> None:
+        self.reply_time += (seconds - self.reply_time) / 8 if self.reply_time else seconds
 
     def broken(self, worker: Worker, problem: str, now: float) -> None:
         """Handles a connection that broke or could not be established. Report its last replies first."""
@@ -124,37 +162,40 @@ class PoolCore:
             return
         if worker.state == CONNECTED:
             worker.avoid(now)
-        requests, worker.requests = worker.requests, {}
-        self.workers.failed(worker, problem, now)
-        for request in reversed(requests.values()):
-            del request.copies[worker]
-            if not any(other.instances for other in request.copies):
-                self._retry(request)
-            if not request.copies and request not in self.queue:
+        for request in list(worker.requests.values()):
+            if request.is_idempotent and request.attempts < self.attempts:
+                self.stats.retries += 1
+                del worker.requests[request.id]
+                self._requeue(request, now)
+            else:
                 tries = " (sent %d times)" % request.attempts if request.attempts > 1 else ""
                 why = "worker %r was lost: %s%s" % (worker.address, problem, tries)
                 self._fail(request, Code.UNAVAILABLE, why, now)
+        self.workers.failed(worker, problem, now)
 
-    def _retry(self, request: Request) -> None:
-        """Puts a request at the front of the queue, if it may be sent again."""
-        if request.is_idempotent and request.attempts < ATTEMPTS_MAX:
-            self.queue[request] = None
-            self.queue.move_to_end(request, last=False)
+    def _requeue(self, request: Request, now: float) -> None:
+        request.worker, request.moved_at = None, now
+        bisect.insort(self.retries if request.attempts else self.queue, request)
 
     # ---- results ----
 
-    def _finish(self, request: Request, now: float) -> None:
-        self.queue.pop(request, None)
-        for worker, request_id in request.copies.items():  # they still have it, so it still counts toward their load
-            del worker.requests[request_id]
-            worker.abandoned[request_id] = now
-        request.is_done, request.copies, request.frames = True, {}, []
+    def _finish(self, request: Request) -> None:
+        request.is_done, request.worker, request.frames = True, None, []
         self.unfinished -= 1
+        if request.error:
+            self.stats.errors += 1
         self.finished.append(request)
 
     def _fail(self, request: Request, code: Code, why: str, now: float) -> None:
+        if request.worker:  # the worker still has it, so it still counts toward the load
+            del request.worker.requests[request.id]
+            request.worker.abandoned[request.id] = now
+        else:
+            queue = self.retries if request.attempts else self.queue
+            del queue[bisect.bisect_left(queue, request)]
+            self.stats.queue_seconds += max(now - request.moved_at, 0)
         request.error = failure(self.service, code, why, request.attempts > 0)
-        self._finish(request, now)
+        self._finish(request)
 
     # ---- timers and sending ----
 
@@ -169,7 +210,9 @@ class PoolCore:
         self._expire_requests(now)
         self.workers.step(now)
         deadline = self._send(now)
-        self._finish_drains()
+        self.invited.clear()
+        if self.drains:
+            self._finish_drains()
         return min(deadline, self.timers[0][0] if self.timers else math.inf, self.workers.plan_at,
                    *map(self._worker_deadline, self.workers.linked))
 
@@ -185,16 +228,22 @@ class PoolCore:
             if request.is_done:
                 continue
             seconds = max(request.timeout, 0)
-            if request.copies:
-                worker = next(reversed(request.copies))
-                if request.deadline - request.sent_at >= request.timeout / 2:  # otherwise the queue is to blame
-                    worker.avoid(now)
-                why = "worker %r did not reply within %g s" % (worker.address, seconds)
+            if request.worker:
+                self._timed_out(request.worker, request, now)
+                why = "worker %r did not reply within %g s" % (request.worker.address, seconds)
             else:
                 why_queued = why_queued or self._why_queued()
                 lost = "its worker was lost, and the retry " if request.attempts else ""
                 why = "%stimed out after %g s: %s" % (lost, seconds, why_queued)
             self._fail(request, Code.DEADLINE_EXCEEDED, why, now)
+
+    def _timed_out(self, worker: Worker, request: Request, now: float) -> None:
+        seconds = request.deadline - request.moved_at
+        self._measure(seconds)
+        if worker.is_plain and request.position > 1:  # it cannot hand requests back, so it must get fewer
+            worker.window = min(worker.window, request.position // 2)
+        if seconds >= request.timeout / 2:  # otherwise the queue is to blame
+            worker.avoid(now)
 
     def _why_queued(self) -> str:
         if self.discovery_problem and not self.workers.by_name:
@@ -204,23 +253,64 @@ class PoolCore:
     def _send(self, now: float) -> float:
         """Sends as many queued requests as possible. Returns when more could be sent without any input."""
         candidates: List[Worker] = []
-        while self.queue:
+        until, skipped = math.inf, 0
+        while self.queue or skipped < len(self.retries):
             if not candidates:
-                best, until = self.workers.best(now)
-                candidates = [worker for worker in best if worker.load < self.in_flight]
+                candidates, until = self._candidates(now)
                 if not candidates:
                     return until
-            request, worker = self.queue.popitem(last=False)[0], self.workers.choose(candidates)
-            if worker not in request.copies:  # else its lease had expired, and it has registered again
-                request.copies[worker] = request_id = next_id(worker)
-                request.attempts, request.sent_at = request.attempts + 1, now
-                worker.requests[request_id] = request
-                self.commands.append((SEND, worker, [request_id, b"", *request.frames]))
+            if skipped < len(self.retries):
+                allowed = [worker for worker in candidates if self._may_retry_on(worker, self.retries[skipped])]
+                if not allowed:
+                    skipped += 1
+                    continue
+                request, worker = self.retries.pop(skipped), self.workers.choose(allowed)
+            else:
+                request, worker = self.queue.pop(-1 if self._is_overloaded(now) else 0), self.workers.choose(candidates)
+            self._send_to(worker, request, now)
             if worker.request_failures:  # with this request it ranks below the healthy workers again
-                candidates = []
-            elif worker.load >= self.in_flight:
+                candidates, skipped = [], 0
+            elif not self._has_capacity(worker):
                 candidates.remove(worker)
-        return math.inf
+        return until if self.retries else math.inf
+
+    def _candidates(self, now: float) -> Tuple[List[Worker], float]:
+        """Returns the workers that can take a request, and the time at which that may change without input."""
+        best, until = self.workers.best(now)
+        found = []
+        for worker in best:
+            if not worker.window:
+                if now >= worker.probe_at:
+                    worker.window = 1
+                else:
+                    until = min(until, worker.probe_at)
+            if self._has_capacity(worker):
+                found.append(worker)
+        return found, until
+
+    def _has_capacity(self, worker: Worker) -> bool:
+        """A plain worker may never answer a request that has failed, so only awaited ones count toward its window."""
+        load = worker.load
+        return load < self.in_flight and (len(worker.requests) if worker.is_plain else load) < worker.window
+
+    def _may_retry_on(self, worker: Worker, request: Request) -> bool:
+        """Any retry may be what killed its last worker, so a last attempt shares its worker with no other retry."""
+        most = max((other.attempts for other in worker.requests.values()), default=0)
+        return most < 2 or max(most, request.attempts + 1) < self.attempts
+
+    def _is_overloaded(self, now: float) -> bool:
+        """Whether the oldest request would probably finish too late. Sending it would make the next one late too."""
+        oldest = self.queue[0]
+        return oldest.deadline - now < min(3 * self.reply_time, oldest.timeout / 2)
+
+    def _send_to(self, worker: Worker, request: Request, now: float) -> None:
+        flags = (RETRY if request.attempts else 0) | (INVITED if worker in self.invited else 0)
+        self.stats.queue_seconds += max(now - request.moved_at, 0)
+        request.worker, request.id, request.moved_at = worker, next_id(worker), now
+        worker.requests[request.id] = request
+        request.attempts, request.position = request.attempts + 1, worker.load
+        header = request_header(flags, worker.window, request.id, request.deadline - now, self.service.encode())
+        self.commands.append((SEND, worker, [header, b"", *request.frames]))
 
     def _finish_drains(self) -> None:
         for drain in self.drains:
@@ -229,11 +319,9 @@ class PoolCore:
         self.drains = [drain for drain in self.drains if not drain.is_done]
 
 
-def next_id(worker: Worker) -> bytes:
-    """Returns an unused request ID of four bytes, like those of a REQ socket with ZMQ_REQ_CORRELATE."""
+def next_id(worker: Worker) -> int:
     while True:
-        worker.last_id = (worker.last_id + 1) & 0xffffffff
-        found = worker.last_id.to_bytes(4, "little")
+        found = worker.last_id = (worker.last_id + 1) & 0xffffffff
         if found not in worker.requests and found not in worker.abandoned:
             return found
 

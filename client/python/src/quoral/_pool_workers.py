@@ -38,12 +38,15 @@ class Worker:
         self.weight = 0
         self.state, self.opened_at = IDLE, 0.0
         self.connect_failures, self.retry_at = 0, 0.0
-        self.problem = ""  # why the last connection failed
+        self.problem = ""  # why the last connection failed, or why the worker rejects requests
+        self.is_plain = True  # it has sent no status on this connection, so the pool estimates its window
+        self.window, self.probe_at = 0, 0.0  # how many unanswered requests it takes, and when a window of 0 expires
+        self.alone_time = 0.0  # how long a plain worker took for the last request that it got while it had no other
         self.request_failures, self.avoid_until = 0, 0.0
         self.turn = 0.0  # its virtual time in stride scheduling, which advances by 1 / weight per turn
         self.last_id = 0
-        self.requests: Dict[bytes, Request] = {}  # by request ID
-        self.abandoned: Dict[bytes, float] = {}  # request ID -> when its caller stopped waiting; oldest first
+        self.requests: Dict[int, Request] = {}  # by request ID
+        self.abandoned: Dict[int, float] = {}  # request ID -> when its caller stopped waiting; oldest first
 
     @property
     def load(self) -> int:
@@ -76,8 +79,8 @@ class Workers:
 
     # ---- input ----
 
-    def change(self, event: Event, now: float) -> Optional[Worker]:
-        """Applies an event of the discovery. Returns the worker that the instance belonged to until now."""
+    def change(self, event: Event, now: float) -> None:
+        """Applies an event of the discovery."""
         instance, self.plan_at = event.instance, now
         old = self.by_name.pop(instance.name, None)
         before = old.instances.pop(instance.name) if old else None
@@ -90,7 +93,6 @@ class Workers:
             old.problem = "an instance with this address has just drained"
         if old:
             self._update(old)
-        return old
 
     def _add(self, instance: Instance, before: Optional[Instance]) -> None:
         worker = self.by_address.get(instance.address)
@@ -202,7 +204,7 @@ class Workers:
 
     def why_none(self) -> str:
         """Explains why a request has not been sent."""
-        if any(worker.state == CONNECTED for worker in self.wanted):
+        if any(worker.state == CONNECTED and not worker.problem for worker in self.wanted):
             return "all workers are busy"
         workers = list(self.by_name.values())
         failed = next((worker for worker in workers if worker.rank is not None and worker.problem), None)

@@ -1,0 +1,43 @@
+"""The header that pools and workers put in the request ID frame (docs/reference/pool_protocol.md)."""
+
+from __future__ import annotations
+
+import math
+import struct
+from typing import Optional, Tuple
+
+MAGIC = b"QRP1"
+PLAIN, OK, FAILED, BUSY, REJECTED, READY = range(6)  # statuses; a plain worker echoes the request's, which is PLAIN
+RETRY, INVITED = 1, 2  # flags of a request
+NO_DEADLINE = 0xffffffff
+WINDOW_MAX = 0xffff
+REPLY = struct.Struct(">4sBBHI")  # magic, status, error code, window, ID
+REQUEST = struct.Struct(">4sBBHIIB")  # magic, status, flags, window, ID, remaining milliseconds, length of the name
+
+
+def request_header(flags: int, window: int, request_id: int, remaining: float, service: bytes) -> bytes:
+    remaining_ms = math.ceil(min(remaining * 1000, NO_DEADLINE))
+    return REQUEST.pack(MAGIC, PLAIN, flags, window, request_id, remaining_ms, len(service)) + service
+
+
+def parse_request(frame: bytes) -> Optional[Tuple[int, int, int, float, bytes]]:
+    """Returns the arguments of `request_header`, or None if the frame is some other request ID."""
+    if len(frame) < REQUEST.size:
+        return None
+    magic, status, flags, window, request_id, remaining_ms, length = REQUEST.unpack_from(frame)
+    service = frame[REQUEST.size:REQUEST.size + length]
+    if magic != MAGIC or status != PLAIN or len(service) < length:
+        return None
+    return flags, window, request_id, math.inf if remaining_ms == NO_DEADLINE else remaining_ms / 1000, service
+
+
+def reply_header(status: int, code: int, window: int, request_id: int) -> bytes:
+    return REPLY.pack(MAGIC, status, code, window, request_id)
+
+
+def parse_reply(frame: bytes) -> Optional[Tuple[int, int, int, int]]:
+    """Returns the arguments of `reply_header`, or None if the frame is malformed or its status is unknown."""
+    if len(frame) < REPLY.size:
+        return None
+    magic, status, code, window, request_id = REPLY.unpack_from(frame)
+    return (status, code, window, request_id) if magic == MAGIC and status <= READY else None

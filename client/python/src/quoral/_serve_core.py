@@ -1,0 +1,204 @@
+"""Decides which requests a worker keeps, and which caller may send next (docs/reference/pool_protocol.md). No I/O.
+
+A request is either started or handed back, never both. That is what allows a pool to send it elsewhere.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import OrderedDict, deque
+from typing import Deque, Dict, List, Optional, Tuple
+
+from ._pool_wire import BUSY, FAILED, INVITED, OK, READY, REJECTED, RETRY, WINDOW_MAX, parse_request, reply_header
+from ._stats import Stats
+
+BACKLOG = 0.01  # seconds of work that may wait for each handler, so that it is not idle during a round trip
+LONG_JOB = 0.05  # beside jobs of this length a round trip costs little, so no request waits for one
+SHORTEST_JOB = 1e-5  # shorter jobs count as this long, which bounds the queue
+STALL_MIN = 0.002  # a job that is shorter than this never counts as slow
+INVITE_GAP = 0.002  # how long invited callers have before the next ones are invited too
+BLOCKED_MAX = 4096  # further callers get no invitation, and try again on their own timer
+Caller = Tuple[bytes, ...]  # the routing frames before the header
+
+
+class Job:
+    """A request. That of a plain caller has no ID, and its `caller` is the whole envelope."""
+
+    __slots__ = ("caller", "body", "id", "is_retry", "arrived_at", "deadline", "started_at")
+
+    def __init__(self, caller: Caller, body: List[bytes], arrived_at: float):
+        self.caller, self.body, self.arrived_at = caller, body, arrived_at
+        self.id: Optional[int] = None
+        self.is_retry, self.deadline, self.started_at = False, math.inf, 0.0
+
+
+class ServeCore:
+    """After any input, and at the time that `step` last returned, the owner calls `start` until it returns None, and
+    then `step`. It sends the messages in `output` in order, and clears the list.
+    """
+
+    def __init__(self, service: str, concurrency: int, stats: Stats):
+        self.service, self.concurrency, self.stats = service.encode(), concurrency, stats
+        self.output: List[List[bytes]] = []
+        self.queue: Deque[Job] = deque()
+        self.waiting = 0  # the queued jobs of pools; counting those of plain callers would let them lock pools out
+        self.running = 0
+        self.retries = 0  # queued and running jobs that may have killed another worker
+        self.held: Dict[Caller, int] = {}  # queued and running jobs by pool
+        self.blocked: OrderedDict[Caller, None] = OrderedDict()  # pools that have used their window, oldest first
+        self.typical = 0.0  # the usual duration of a job, or 0 before the first
+        self.backlog = 0  # how many jobs may wait
+        self.stall_at = math.inf  # when the running jobs count as slow; infinite while a handler is free
+        self.invite_at = 0.0
+        self.is_draining = False
+
+    # ---- input ----
+
+    def receive(self, frames: List[bytes], arrived_at: float, now: float) -> None:
+        """Handles a message of a ROUTER socket. `arrived_at` is the earliest time at which it can have arrived."""
+        try:
+            end = frames.index(b"", 0, -1)
+        except ValueError:  # a REP socket would discard it too
+            return
+        self.stats.requests += 1
+        header = parse_request(frames[end - 1]) if end > 1 else None
+        job = Job(tuple(frames[:end - 1 if header else end]), frames[end + 1:], arrived_at)
+        if header is None:
+            self.queue.append(job)
+            return
+        flags, window, job.id, remaining, service = header
+        job.is_retry, job.deadline = bool(flags & RETRY), arrived_at + remaining
+        self.stats.retries += job.is_retry
+        if service != self.service:
+            self._refuse(job, REJECTED, b"it serves " + self.service)
+        elif self.is_draining or self._places(now, bool(flags & INVITED) and remaining > 2 * self.typical) <= 0:
+            self._hand_back(job)
+        else:
+            self.queue.append(job)
+            self.waiting += 1
+            self.retries += job.is_retry
+            held = self.held[job.caller] = self.held.get(job.caller, 0) + 1
+            if held >= window:
+                self._block(job.caller)
+
+    def finish(self, job: Job, code: int, reply: List[bytes], now: float) -> None:
+        """Ends a started job. If `code` is not 0, the handler has failed, and `reply` holds the message."""
+        self.running -= 1
+        self.stall_at = math.inf
+        self._measure(max(now - job.started_at, SHORTEST_JOB))
+        if code:
+            self.stats.errors += 1
+        if job.id is None:
+            self._invite(now)
+            if not code:  # a plain caller would take the message for a result
+                self.output.append([*job.caller, b"", *reply])
+            return
+        self._release(job)
+        self.blocked.pop(job.caller, None)
+        if self.blocked or (places := self._places(now)) <= 0:
+            self._block(job.caller)
+            window = self._invite(now, job.caller)
+        else:
+            window = self._window(job.caller, places)
+        self.output.append([*job.caller, reply_header(FAILED if code else OK, code, window, job.id), b"", *reply])
+
+    def drain(self) -> None:
+        """Hands back all requests that have not started, including later ones. Plain callers are still served."""
+        self.is_draining = True
+        self._hand_back_queue()
+
+    # ---- progress ----
+
+    def start(self, now: float) -> Optional[Job]:
+        """Returns a job that the owner must run and `finish`, if a handler is free for one."""
+        while self.queue and self.running < self.concurrency:
+            job = self.queue.popleft()
+            if job.id is not None:
+                self.waiting -= 1
+            if now >= job.deadline:  # it may have arrived later than assumed, so its pool decides whether it is over
+                self._release(job)
+                self._hand_back(job)
+                continue
+            self.running += 1
+            if self.running == self.concurrency:
+                self.stall_at = now + max(2 * self.typical, STALL_MIN)
+            job.started_at = now
+            self.stats.queue_seconds += now - job.arrived_at
+            return job
+        return None
+
+    def step(self, now: float) -> float:
+        """Does the work that is due, and returns the time of the next."""
+        if now >= self.stall_at:
+            self._hand_back_queue()
+        if self.blocked and now >= self.invite_at:
+            self._invite(now)
+        due = self.stall_at if self.waiting else math.inf
+        return min(due, self.invite_at) if self.blocked and self._places(now) > 0 else due
+
+    # ---- capacity ----
+
+    def _measure(self, seconds: float) -> None:
+        """Updates a moving average in which a rare slow job has little weight."""
+        self.typical += (min(seconds, 4 * self.typical) - self.typical) / 8 if self.typical else seconds
+        self.backlog = self.concurrency * max(int(BACKLOG / self.typical), 1) if self.typical < LONG_JOB else 0
+
+    def _places(self, now: float, is_invited: bool = False) -> int:
+        """Returns how many more requests the worker can start soon, which may be negative.
+
+        An invited request gets an extra place, or else a distant caller would always lose its turn to a near one.
+        """
+        if self.is_draining or now >= self.stall_at:
+            return 0
+        backlog = 0 if self.retries else self.backlog + is_invited
+        return self.concurrency + backlog - self.running - self.waiting
+
+    def _window(self, caller: Caller, places: int) -> int:
+        return min(self.held.get(caller, 0) + places, WINDOW_MAX)
+
+    def _block(self, caller: Caller) -> None:
+        if len(self.blocked) < BLOCKED_MAX:
+            self.blocked[caller] = None
+
+    def _invite(self, now: float, replying_to: Optional[Caller] = None) -> int:
+        """Shares the free places among the pools that have waited longest. Returns the window of `replying_to`."""
+        places, found = self._places(now), 0
+        count = min(places, len(self.blocked))
+        for _ in range(count):
+            caller = self.blocked.popitem(last=False)[0]
+            window, self.invite_at = self._window(caller, places // count), now + INVITE_GAP
+            if caller == replying_to:
+                found = window
+            else:
+                self.output.append([*caller, reply_header(READY, 0, window, 0), b"", b""])
+        return found
+
+    # ---- requests that do not start ----
+
+    def _release(self, job: Job) -> None:
+        self.retries -= job.is_retry
+        held = self.held.pop(job.caller) - 1
+        if held:
+            self.held[job.caller] = held
+
+    def _hand_back_queue(self) -> None:
+        if self.waiting:
+            jobs, self.queue, self.waiting = self.queue, deque(), 0
+            for job in jobs:
+                if job.id is None:
+                    self.queue.append(job)
+                else:
+                    self._release(job)
+                    self._hand_back(job)
+
+    def _hand_back(self, job: Job) -> None:
+        if self.is_draining:
+            self._refuse(job, REJECTED, b"it is draining")
+        else:
+            self._refuse(job, BUSY, b"")
+            self._block(job.caller)
+
+    def _refuse(self, job: Job, status: int, why: bytes) -> None:
+        assert job.id is not None
+        self.stats.refusals += 1
+        self.output.append([*job.caller, reply_header(status, 0, 0, job.id), b"", why])
