@@ -82,6 +82,7 @@
     X(LEASE_CHECKPOINTS,   COUNTER, "quoral_lease_checkpoints_total", "", "Lease checkpoints (remaining TTLs) applied by this member.") \
     X(INSTANCES_EXPIRED,   COUNTER, "quoral_service_instances_expired_total", "", "Service instances whose lease expired.") \
     X(SERVICES_EXPIRED,    COUNTER, "quoral_service_mass_expiries_total", "", "Mass expiries of a service's instances, which make them suspects: docs/concepts/services.md.") \
+    X(SERVICES_EMPTIED,    COUNTER, "quoral_service_last_expiries_total", "", "Expiries of a service's last instance, unless it was draining or part of a mass expiry.") \
     X(CLIENT_SENT,         COUNTER, "etcd_network_client_grpc_sent_bytes_total", "", "The total number of bytes sent to grpc clients.") \
     X(CLIENT_RECEIVED,     COUNTER, "etcd_network_client_grpc_received_bytes_total", "", "The total number of bytes received from grpc clients.") \
     X(WATCH_RECEIVE_FAILURES, COUNTER, "etcd_network_server_stream_failures_total", "API=\"watch\",Type=\"receive\"", "Streams closed because a message could not be received.") \
