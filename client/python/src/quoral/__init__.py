@@ -10,9 +10,11 @@ from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
 from ._registration import ServiceState
+from ._serve import remaining_time
+from ._stats import Stats
 from ._worker import Worker
 from .client import Client
-from .errors import Code, Error
+from .errors import Code, Error, HandlerError
 from .locks import Lock
 from .model import Change, KeyValue, Snapshot
 from .operations import (Deleted, Found, Operation, Outcome, Written, delete, delete_all, get, get_all, key, put, raw,
@@ -22,8 +24,8 @@ from .services import Discovery, Lease, Service
 
 __version__ = "0.13.0"
 __all__ = [
-    "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "Instance", "KeyValue",
-    "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix", "Reason", "Service",
-    "ServiceState", "Snapshot", "Worker", "Written", "delete", "delete_all", "get", "get_all", "key", "put", "raw",
-    "txn",
+    "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "HandlerError",
+    "Instance", "KeyValue", "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix",
+    "Reason", "Service", "ServiceState", "Snapshot", "Stats", "Worker", "Written", "delete", "delete_all", "get",
+    "get_all", "key", "put", "raw", "remaining_time", "txn",
 ]

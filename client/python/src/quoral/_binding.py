@@ -24,6 +24,9 @@ Key = Union[str, bytes]  # a CURVE key in Z85; pyzmq returns them as bytes
 ANY = "tcp://*:*"
 LOOPBACK = "127.0.0.1"
 LINGER_MS = 5000  # time to flush the last messages to a slow client
+# Closes the connection of a vanished peer after 25 s. Unlike heartbeats, it needs nothing from the peer's program.
+KEEPALIVE = ((zmq.TCP_KEEPALIVE, 1), (zmq.TCP_KEEPALIVE_IDLE, 10), (zmq.TCP_KEEPALIVE_INTVL, 5),
+             (zmq.TCP_KEEPALIVE_CNT, 3))
 BAD_HOST = "the host must be *, an interface or a local IP address such as 127.0.0.1, not a host name"
 SIOCGIFADDR, IFREQ_BYTES = 0x8915, 40  # netdevice(7)
 
@@ -45,6 +48,26 @@ def is_wildcard(host: str) -> bool:
         return ipaddress.ip_address(host).is_unspecified
     except ValueError:
         return host == "*"
+
+
+def is_name(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return bool(host)
+    return False
+
+
+def has_only_ipv6(name: str) -> Optional[bool]:
+    """Resolves a host name, which may block. Returns None if that fails.
+
+    ZMQ_IPV6 is only for such names. With it, libzmq ignores the IPv4 address of a name that has both kinds, which is
+    the only one that a ZeroMQ socket binds by default.
+    """
+    try:
+        return all(item[0] == socket.AF_INET6 for item in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM))
+    except (OSError, UnicodeError):
+        return None
 
 
 def is_connectable(url: str) -> bool:
@@ -125,13 +148,17 @@ class Binding:
             self._host = public_host if host == "*" else host
         elif is_wildcard(host):
             self._host = local_host(endpoints, socket.AF_INET if host == "0.0.0.0" else socket.AF_UNSPEC)
+        self._is_ipv6 = ":" in self._host or (host == "*" and is_name(self._host) and has_only_ipv6(self._host))
 
     def register(self, target: zmq.Socket[Any], start: Callable[[str], T]) -> T:
         """Binds the socket, and calls `start` with the address to register. Unbinds the socket if that fails."""
         try:
             if target.getsockopt(zmq.LINGER) in (0, -1):  # would lose the last messages, or hang
                 target.setsockopt(zmq.LINGER, LINGER_MS)
-            if ":" in self._host:
+            if target.getsockopt(zmq.TCP_KEEPALIVE) == -1:  # the program has made no choice
+                for option, value in KEEPALIVE:
+                    target.setsockopt(option, value)
+            if self._is_ipv6:
                 target.setsockopt(zmq.IPV6, 1)
             if self._secret_key:
                 target.setsockopt(zmq.CURVE_SECRETKEY, self._secret_key)

@@ -111,7 +111,7 @@ class PoolCore:
     def connected(self, worker: Worker, now: float) -> None:
         if worker.state == CONNECTING:
             self.workers.connected(worker, now)
-            worker.window, worker.is_plain = self.in_flight, True
+            worker.window = worker.limit = self.in_flight
 
     def message(self, worker: Worker, frames: List[bytes], now: float) -> None:
         """Handles a reply. Drops it if it is malformed, late, or not for a request on this connection."""
@@ -120,7 +120,7 @@ class PoolCore:
             return
         status, code, window, request_id = header
         if status != PLAIN:
-            worker.window, worker.is_plain, worker.probe_at = window, False, now + PROBE_WAIT
+            worker.window, worker.probe_at = window, now + PROBE_WAIT
             worker.problem = frames[2][:200].decode(errors="replace") if status == REJECTED else ""
         if status == READY:
             self.invited.append(worker)
@@ -147,11 +147,12 @@ class PoolCore:
         self._measure(seconds)
         if now >= worker.avoid_until:
             worker.request_failures = 0
-        if worker.is_plain:  # its window grows back while more requests do not make the replies dangerously slow
-            if request.position == 1:
-                worker.alone_time = seconds
-            if seconds < max(request.timeout / 4, 1.25 * worker.alone_time):
-                worker.window = min(max(worker.window, request.position + 1), self.in_flight)
+        worker.answered_sent_at = max(worker.answered_sent_at, request.moved_at)
+        if request.position == 1:
+            worker.alone_time = seconds
+        # The limit grows back while more requests do not make the replies dangerously slow.
+        if request.position >= worker.limit and seconds < max(request.timeout / 4, 1.25 * worker.alone_time):
+            worker.limit = min(request.position + 1, self.in_flight)
 
     def _measure(self, seconds: float) -> None:
         self.reply_time += (seconds - self.reply_time) / 8 if self.reply_time else seconds
@@ -240,8 +241,9 @@ class PoolCore:
     def _timed_out(self, worker: Worker, request: Request, now: float) -> None:
         seconds = request.deadline - request.moved_at
         self._measure(seconds)
-        if worker.is_plain and request.position > 1:  # it cannot hand requests back, so it must get fewer
-            worker.window = min(worker.window, request.position // 2)
+        # Unless a later request has overtaken this one, it probably waited at a worker that took more than it can do.
+        if request.position > 1 and worker.answered_sent_at <= request.moved_at:
+            worker.limit = min(worker.limit, request.position // 2)
         if seconds >= request.timeout / 2:  # otherwise the queue is to blame
             worker.avoid(now)
 
@@ -289,9 +291,8 @@ class PoolCore:
         return found, until
 
     def _has_capacity(self, worker: Worker) -> bool:
-        """A plain worker may never answer a request that has failed, so only awaited ones count toward its window."""
-        load = worker.load
-        return load < self.in_flight and (len(worker.requests) if worker.is_plain else load) < worker.window
+        """A plain worker may never answer a request that has failed, so only awaited ones count toward the limit."""
+        return worker.load < min(self.in_flight, worker.window) and len(worker.requests) < worker.limit
 
     def _may_retry_on(self, worker: Worker, request: Request) -> bool:
         """Any retry may be what killed its last worker, so a last attempt shares its worker with no other retry."""

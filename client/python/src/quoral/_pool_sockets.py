@@ -6,7 +6,6 @@ Each worker has its own DEALER, because a DEALER cannot address a peer and a ROU
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 import math
 import re
 import selectors
@@ -14,16 +13,17 @@ import socket
 import struct
 import threading
 from collections import deque
-from typing import Deque, Dict, List, Optional, Set, Tuple
+from typing import Deque, Dict, List, Optional, Tuple
 
 import zmq
 
+from ._binding import is_name
+from ._frames import Wakeup, has_input, receive, send
 from ._pool import BYTES_MAX, CLOSE, OPEN, PoolCore
 from ._pool_workers import CONNECTED, CONNECTING, CONNECTIONS_MAX, Worker
 from ._sockets import HANDSHAKE_SUCCEEDED, Keys
 
 BURST = 1024  # messages to receive from one worker per turn; more than a worker can have in flight
-READABLE = int(zmq.POLLIN)
 PINGS_PER_TIMEOUT = 3
 CURVE_OVERHEAD = 33  # bytes per frame, which libzmq counts toward ZMQ_MAXMSGSIZE
 # libzmq must not reconnect, because it would pass queued requests to the next process at the address. Disabling
@@ -46,21 +46,8 @@ def host_and_port(address: str) -> Optional[Tuple[str, int]]:
     return (found[1] or found[2], int(found[3])) if found and 1 <= int(found[3]) <= 65535 else None
 
 
-def is_numeric(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
-
-
 def tcp_endpoint(host: str, port: int) -> str:
     return ("tcp://[%s]:%d" if ":" in host else "tcp://%s:%d") % (host, port)
-
-
-def has_input(end: zmq.Socket[bytes]) -> bool:
-    """If this returns false, the socket's descriptor signals the next input."""
-    return bool(int(end.getsockopt(zmq.EVENTS)) & READABLE)
 
 
 class PoolSockets:
@@ -78,38 +65,31 @@ class PoolSockets:
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.selector = selectors.DefaultSelector()
         self.links: Dict[Worker, Tuple[zmq.Socket[bytes], zmq.Socket[bytes]]] = {}  # each DEALER and its monitor
-        self.unread: Set[Worker] = set()  # those whose sockets may have input
+        self.unread: Dict[Worker, bool] = {}  # those whose DEALER may have input, and whether their monitor may
         self.opened = 0
         self.lookups: Dict[str, Dict[Worker, int]] = {}  # for each host being resolved, the waiting workers and ports
         self.resolved: Deque[Tuple[str, List[str], str]] = deque()  # host, its addresses, and the error if none
-        self.wake_reader, self.wake_writer = socket.socketpair()
-        self.wake_reader.setblocking(False)
-        self.wake_writer.setblocking(False)
-        self.selector.register(self.wake_reader, selectors.EVENT_READ)
-        self.is_woken = False
-
-    def wake(self) -> None:
-        """Ends the current or next `wait`. Takes no lock, so it is safe in signal handlers."""
-        if not self.is_woken:
-            self.is_woken = True
-            with contextlib.suppress(OSError):  # the thread has exited
-                self.wake_writer.send(b"\0")
+        self.wakeup = Wakeup()
+        self.wake = self.wakeup.set  # ends the current or next `wait`
+        self.selector.register(self.wakeup.fd, selectors.EVENT_READ)
 
     def wait(self, seconds: float) -> None:
         """Blocks until there may be input for `receive`, or `wake` is called."""
-        ready = [key.data for key, _ in self.selector.select(0 if self.unread else max(0, seconds))]
-        self.unread.update(filter(None, ready))
-        if self.is_woken or None in ready:
-            with contextlib.suppress(BlockingIOError):
-                self.wake_reader.recv(4096)
-            self.is_woken = False  # must come last: a thread that sees the flag set relies on another turn following
+        is_woken = False
+        for key, _ in self.selector.select(0 if self.unread else seconds):
+            if key.data:
+                worker, is_monitor = key.data
+                self.unread[worker] = is_monitor or self.unread.get(worker, False)
+            else:
+                is_woken = True
+        if is_woken or self.wakeup.is_set:
+            self.wakeup.clear()
 
     def close(self) -> None:
         for worker in list(self.links):
             self._close(worker)
         self.selector.close()
-        self.wake_reader.close()
-        self.wake_writer.close()
+        self.wakeup.close()
         self.context.term()
 
     # ---- output ----
@@ -124,10 +104,10 @@ class PoolSockets:
                 self._close(worker)
             else:
                 with contextlib.suppress(zmq.Again):  # the connection is gone, which its monitor reports next
-                    self.links[worker][0].send_multipart(frames, zmq.NOBLOCK)
+                    send(self.links[worker][0], frames)
         for worker in {worker for _, worker, _ in commands if worker in self.links}:
             if has_input(self.links[worker][0]):
-                self.unread.add(worker)
+                self.unread.setdefault(worker, False)
         return bool(self.core.commands)
 
     def _open(self, worker: Worker, now: float) -> None:
@@ -136,7 +116,7 @@ class PoolSockets:
             self._open_endpoint(worker, worker.address, now)
         elif found is None:  # other transports do not report their handshake
             self.core.broken(worker, "the address must be tcp://HOST:PORT, HOST:PORT or ipc://PATH", now)
-        elif is_numeric(found[0]):
+        elif not is_name(found[0]):
             self._open_endpoint(worker, tcp_endpoint(*found), now)
         elif found[0] in self.lookups:
             self.lookups[found[0]][worker] = found[1]
@@ -181,9 +161,9 @@ class PoolSockets:
                 return
             undo.pop_all()
         self.links[worker] = (dealer, monitor)
-        self.unread.add(worker)
+        self.unread[worker] = True
         for end in (dealer, monitor):
-            self.selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, worker)
+            self.selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, (worker, end is monitor))
 
     def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str) -> None:
         timeout_ms = math.ceil(self.core.heartbeat_timeout * 1000)
@@ -212,7 +192,7 @@ class PoolSockets:
                 waiting.pop(worker, None)
             return
         dealer, monitor = self.links.pop(worker)
-        self.unread.discard(worker)
+        self.unread.pop(worker, None)
         dealer.disable_monitor()  # first, because libzmq's thread blocks on a monitor that has no reader
         for end in (dealer, monitor):
             self.selector.unregister(int(end.getsockopt(zmq.FD)))
@@ -221,11 +201,11 @@ class PoolSockets:
     # ---- input ----
 
     def receive(self, now: float) -> None:
-        workers, self.unread = self.unread, set()
-        for worker in workers:
+        workers, self.unread = self.unread, {}
+        for worker, has_events in workers.items():
             dealer, monitor = self.links[worker]
             self._receive_replies(worker, dealer, BURST, now)
-            while has_input(monitor):
+            while has_events and has_input(monitor):
                 event = struct.unpack_from("=H", monitor.recv_multipart()[0])[0]
                 if event == HANDSHAKE_SUCCEEDED:
                     self.core.connected(worker, now)
@@ -237,9 +217,9 @@ class PoolSockets:
     def _receive_replies(self, worker: Worker, dealer: zmq.Socket[bytes], most: float, now: float) -> None:
         while has_input(dealer):
             if most <= 0:
-                self.unread.add(worker)
+                self.unread.setdefault(worker, False)
                 return
-            self.core.message(worker, dealer.recv_multipart(), now)
+            self.core.message(worker, receive(dealer), now)
             most -= 1
 
     def _problem(self, worker: Worker, event: int) -> str:

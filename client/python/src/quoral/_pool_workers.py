@@ -39,9 +39,10 @@ class Worker:
         self.state, self.opened_at = IDLE, 0.0
         self.connect_failures, self.retry_at = 0, 0.0
         self.problem = ""  # why the last connection failed, or why the worker rejects requests
-        self.is_plain = True  # it has sent no status on this connection, so the pool estimates its window
         self.window, self.probe_at = 0, 0.0  # how many unanswered requests it takes, and when a window of 0 expires
-        self.alone_time = 0.0  # how long a plain worker took for the last request that it got while it had no other
+        self.limit = 0  # the pool's own estimate, for workers that send no window or one that is too large
+        self.answered_sent_at = 0.0  # when the newest request that it has answered was sent
+        self.alone_time = 0.0  # how long it took for the last request that it got while it had no other
         self.request_failures, self.avoid_until = 0, 0.0
         self.turn = 0.0  # its virtual time in stride scheduling, which advances by 1 / weight per turn
         self.last_id = 0

@@ -1,47 +1,50 @@
-"""The request loop of `Client.serve`, for threads and for asyncio."""
+"""The socket and the handler of `Client.serve`. ServeCore makes the decisions, and _serve_loops does the waiting."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
+import contextvars
 import inspect
+import math
 import threading
-from typing import Any, Awaitable, Callable, FrozenSet, Iterable, List, NamedTuple, Optional, Set, Type, cast
+from typing import Any, Callable, FrozenSet, Iterable, Iterator, List, Optional, Tuple
 
 import zmq
-import zmq.asyncio
 from zmq.utils import z85
 
 from . import _checks
 from ._binding import Key, check_key
 from ._checks import refuse
-from ._engine import logger
+from ._engine import clock, logger
+from ._frames import has_input, receive, send, to_frame
+from ._registration import ServiceState
+from ._serve_core import Job, ServeCore
+from ._stats import Stats
+from ._worker import Worker, signals
+from .errors import Code, HandlerError
+from .services import check_name
 
-TICK_MS = 50  # how often an idle worker checks whether it should stop
+TICK = 0.05  # how often an idle worker checks whether it should stop
+BURST = 1024  # messages to receive between two jobs, so that a flood cannot keep the handler from running
+Outcome = Tuple[int, List[bytes]]  # 0 and the reply, or an error code and its message
+current_deadline = contextvars.ContextVar("quoral_deadline", default=math.inf)
 
 
-class Request(NamedTuple):
-    envelope: List[bytes]  # the routing frames and the empty frame after them, which the reply must repeat
-    body: List[bytes]
+def remaining_time() -> float:
+    """In a handler of `serve`, returns the seconds until the caller stops waiting, or 0 after that.
 
-
-def parse(frames: List[bytes]) -> Optional[Request]:
-    """Splits a message from a ROUTER socket. Returns None if a REP socket would discard it."""
-    if b"" not in frames[:-1]:
-        return None
-    end = frames.index(b"") + 1
-    return Request(frames[:end], frames[end:])
+    It is infinite if the request has no deadline, and outside a handler.
+    """
+    return max(current_deadline.get() - clock(), 0.0)
 
 
 def reply_frames(result: object) -> List[bytes]:
     """Converts a handler's result. The frames are checked first, because a partly sent message cannot be withdrawn."""
-    parts = result if isinstance(result, (list, tuple)) else [result]
-    if not parts:
+    if not isinstance(result, (list, tuple)):
+        return [to_frame(result)]
+    if not result:
         raise TypeError('a reply needs at least one frame; return b"" for an empty reply')
-    for part in parts:
-        if not isinstance(part, (str, bytes, bytearray, memoryview)):
-            raise TypeError("a reply must be bytes, a string or a list of them, not " + type(part).__name__)
-    return [part.encode() if isinstance(part, str) else bytes(part) for part in parts]
+    return [to_frame(part) for part in result]
 
 
 def authenticate(zap: zmq.Socket[bytes], allowed: FrozenSet[bytes], name: str) -> None:
@@ -61,13 +64,15 @@ def authenticate(zap: zmq.Socket[bytes], allowed: FrozenSet[bytes], name: str) -
 
 
 class Server:
-    """A ROUTER socket that behaves like REP, except that it can leave a request unanswered.
+    """A ROUTER socket and its ServeCore. One thread at a time may use it, except for the calls of the handler.
 
     It has its own context, because only terminating a context waits until the last replies have been sent.
     """
 
+    _worker: Worker
+
     def __init__(self, name: str, handler: Callable[..., Any], secret_key: Key, allowed_keys: Optional[Iterable[Key]],
-                 socket_class: Type[Any] = zmq.Socket):
+                 concurrency: int = 1, stats: Optional[Stats] = None):
         if not callable(handler):
             raise refuse("the handler must be a function")
         if isinstance(allowed_keys, (str, bytes)):
@@ -77,8 +82,13 @@ class Server:
         if allowed is not None and not secret_key:
             raise refuse("allowed_keys requires secret_key")
         self._name, self._handler = name, handler
+        self.core = ServeCore(check_name("name", name), _checks.whole("concurrency", concurrency, 1),
+                              Stats() if stats is None else _checks.one("stats", stats, Stats))
+        self.is_stopping = False  # no further job starts
+        self._empty_at = self._active_at = clock()  # when the socket was last seen empty; last registered or used
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-        self.socket: zmq.Socket[bytes] = socket_class(self._context, zmq.ROUTER)
+        self.socket: zmq.Socket[bytes] = self._context.socket(zmq.ROUTER)
+        self.fd = int(self.socket.getsockopt(zmq.FD))
         # Pools and REQ sockets bound their own requests. With a full queue, libzmq would not answer their heartbeats,
         # and would abort if it found one in its buffer after the caller had disconnected.
         self.socket.setsockopt(zmq.RCVHWM, 0)
@@ -89,50 +99,85 @@ class Server:
             zap.bind("inproc://zeromq.zap.01")
             threading.Thread(target=authenticate, args=(zap, allowed, name), name="quoral-zap", daemon=True).start()
 
-    def _log_failure(self) -> None:
-        logger.exception("the handler of %s failed, so the request gets no reply", self._name)
-
     def flush(self) -> None:
         """Blocks until the last replies have been sent. Close the socket first."""
         self._context.term()
 
-    def run(self, running: Callable[[], bool]) -> None:
-        while running():
-            request = parse(self.socket.recv_multipart()) if self.socket.poll(TICK_MS) else None
-            if request is None:
+    @contextlib.contextmanager
+    def serving(self, worker: Worker) -> Iterator[None]:
+        """Surrounds a loop. `worker` is the socket's registration."""
+        self._worker = worker
+        with signals.watched() if worker._stop is None else contextlib.nullcontext():
+            yield
+
+    @property
+    def is_over(self) -> bool:
+        return self.is_stopping and not self.core.running
+
+    def exchange(self, has_waited: bool) -> float:
+        """Sends and receives all that it can. Returns when to call it again, unless `fd` becomes readable first.
+
+        `has_waited` means that the thread was polling `fd`, so that input is new. A poll that ends late proves nothing,
+        since another thread may have held the GIL.
+        """
+        core, socket, now = self.core, self.socket, clock()
+        is_registered = self._worker._is_registered()
+        if is_registered or not core.is_draining:
+            self._active_at = now
+            if not core.is_draining and self._worker.service.state >= ServiceState.DRAINING:
+                core.drain()
+        if has_waited and now < self._empty_at + 2 * TICK:
+            self._empty_at = now
+        until = now
+        for _ in range(BURST):
+            if core.output:
+                for frames in core.output:
+                    send(socket, frames)
+                core.output.clear()
+            if has_input(socket):
+                core.receive(receive(socket), self._empty_at, now)
+                self._active_at = now
                 continue
-            try:
-                reply = reply_frames(self._handler(*request.body))
-            except Exception:
-                self._log_failure()
-            else:
-                self.socket.send_multipart(request.envelope + reply)
+            due, self._empty_at = core.step(now), now
+            if not core.output:
+                until = min(due, now + TICK)
+                break
+        if not is_registered and not self.is_stopping:
+            self._check_end(now)
+        return until
 
-    async def run_async(self, running: Callable[[], Awaitable[bool]], concurrency: int) -> None:
-        socket = cast(zmq.asyncio.Socket, self.socket)
-        tasks: Set[asyncio.Task[None]] = set()
-        try:
-            while await running():
-                if len(tasks) >= concurrency:
-                    await asyncio.wait(tasks, timeout=TICK_MS / 1000, return_when=asyncio.FIRST_COMPLETED)
-                    continue
-                request = parse(await socket.recv_multipart()) if await socket.poll(TICK_MS) else None
-                if request is not None:
-                    task = asyncio.ensure_future(self._answer(socket, request))
-                    tasks.add(task)
-                    task.add_done_callback(tasks.discard)
-                await asyncio.sleep(0)  # a socket with input never suspends this coroutine
-            await asyncio.gather(*tasks, return_exceptions=True)
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-
-    async def _answer(self, socket: zmq.asyncio.Socket, request: Request) -> None:
-        try:
-            result = self._handler(*request.body)
-            reply = reply_frames(await result if inspect.isawaitable(result) else result)
-        except Exception:
-            self._log_failure()
+    def _check_end(self, now: float) -> None:
+        """After the deregistration, plain callers are served until they fall silent, for one more drain window."""
+        if self.core.queue or now < self._active_at + self._worker._quiet_ms / 1000:
+            self.is_stopping = self.core.running < self.core.concurrency and not self._worker._may_receive()
         else:
-            await socket.send_multipart(request.envelope + reply)
+            self.is_stopping = not self.core.running
+
+    def start(self) -> Optional[Job]:
+        return self.core.start(clock()) if self.core.queue and not self.is_stopping else None
+
+    # ---- the handler ----
+
+    def call(self, job: Job) -> Outcome:
+        token = current_deadline.set(job.deadline)
+        try:
+            return 0, reply_frames(self._handler(*job.body))
+        except Exception as error:
+            return self.failure(job, error)
+        finally:
+            current_deadline.reset(token)
+
+    async def call_async(self, job: Job) -> Outcome:
+        current_deadline.set(job.deadline)
+        try:
+            result = self._handler(*job.body)
+            return 0, reply_frames(await result if inspect.isawaitable(result) else result)
+        except Exception as error:
+            return self.failure(job, error)
+
+    def failure(self, job: Job, error: BaseException) -> Outcome:
+        if isinstance(error, HandlerError) and job.id is not None:
+            return error.code, [error.text.encode(errors="replace")]
+        logger.error("the handler of %s failed%s", self._name,
+                     ", so its plain caller gets no reply" if job.id is None else "", exc_info=error)
+        return Code.UNKNOWN, [b"quoral: the handler failed; see the worker's log"]

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import atexit
+import contextlib
 import os
 import signal
+import socket
+import struct
 import threading
 from types import FrameType, TracebackType
-from typing import Any, Dict, List, Optional, Protocol, Type
+from typing import Any, Dict, Iterator, List, Optional, Protocol, Type
 
 import zmq
 
@@ -21,6 +24,7 @@ SIGNALS = (signal.SIGTERM, signal.SIGINT)
 # The socket types that a worker can have, and how long each must be silent after the instance has deregistered. PULL
 # waits longer, because its senders may still be flushing their queues.
 QUIET_MS: Dict[int, int] = {zmq.REP: 200, zmq.ROUTER: 200, zmq.PULL: 1000, zmq.PUB: 0, zmq.XPUB: 0, zmq.PUSH: 0}
+CREDENTIALS = struct.Struct("iII")  # struct ucred in unix(7): the process, user and group IDs
 OVERTIME_MIN = 1.0  # seconds for the last messages, even if the drain window is shorter
 
 
@@ -45,6 +49,13 @@ def check_worker(socket: zmq.Socket[Any], stop: Optional[Stop]) -> None:
                                               "an Event as stop=, and set it to drain the worker")
 
 
+def replace_wakeup_fd(old: int, new: int) -> None:
+    """Leaves any other descriptor in place, such as that of an event loop with signal handlers."""
+    found = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
+    if found != old:
+        signal.set_wakeup_fd(found)
+
+
 class Signals:
     """Handles SIGTERM and SIGINT for all workers of the main thread, and restores the earlier handlers afterward."""
 
@@ -66,6 +77,36 @@ class Signals:
     def forget(self) -> None:
         """Releases the unclosed workers at exit. pyzmq cannot close an asyncio socket once modules are torn down."""
         self._workers = []
+
+    @contextlib.contextmanager
+    def watched(self) -> Iterator[None]:
+        """Starts the drain from another thread, because Python runs no signal handler until a long C call returns."""
+        if not hasattr(socket, "SO_PASSCRED"):
+            yield
+            return
+        reader, writer = socket.socketpair()
+        reader.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        reader.setblocking(True)
+        writer.setblocking(False)
+        threading.Thread(target=self._watch, args=(reader,), name="quoral-signals", daemon=True).start()
+        with writer:
+            replace_wakeup_fd(-1, writer.fileno())
+            try:
+                yield
+            finally:
+                replace_wakeup_fd(writer.fileno(), -1)
+
+    def _watch(self, reader: socket.socket) -> None:
+        """Forked children report their signals on the same socket, so the sender's process ID is checked."""
+        with reader:
+            while True:
+                number, control, _, _ = reader.recvmsg(1, socket.CMSG_SPACE(CREDENTIALS.size))
+                if not number:
+                    return
+                is_own = control and CREDENTIALS.unpack(control[0][2])[0] == os.getpid()
+                if is_own and signal.getsignal(number[0]) == self._on_signal:
+                    for worker in self._workers:
+                        worker._drain()
 
     def _on_signal(self, number: int, frame: Optional[FrameType]) -> None:
         if not any([worker._on_signal() for worker in self._workers]):
@@ -107,10 +148,14 @@ class Worker:
         if os.getpid() != engine.pid or engine.is_over or self._signals > 2:
             return False
         if self._signals == 1:
-            self.service.drain(self._window)
+            self._drain()
         else:
             engine.post(self.service._leave)
         return True
+
+    def _drain(self) -> None:
+        if os.getpid() == self.service._engine.pid and self.service.state < ServiceState.DRAINING:
+            self.service.drain(self._window)
 
     def _is_registered(self) -> bool:
         state = self.service.state

@@ -27,6 +27,8 @@ from ._prefix import Prefix as SyncPrefix
 from ._prefix import View
 from ._registration import ServiceState
 from ._serve import Server
+from ._serve_loops import TaskLoop
+from ._stats import Stats
 from ._streams import Signal, Stream, Streams
 from .model import Change, KeyValue, Snapshot, Text
 from .operations import Condition, Deleted, Found, Lease, Operation, Outcome, Written
@@ -357,7 +359,7 @@ class Pool:
     """Sends requests to the instances of a service. Created by `Client.pool`."""
 
     def __init__(self, pool: pools.Pool):
-        self._pool, self.name = pool, pool.name
+        self._pool, self.name, self.stats = pool, pool.name, pool.stats
 
     @overload
     async def request(self, body: pools.Frame, timeout: Optional[float] = None, *,
@@ -541,23 +543,29 @@ class Client:
                    zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
                    **options: Any) -> Worker:
         """Binds a zmq.asyncio socket, and registers it. See quoral.Client.bind for the arguments."""
-        _worker.check_worker(check_socket(socket), stop)
+        return await self._bind(check_socket(socket), name, bind, address, zone, secret_key, stop, **options)
+
+    async def _bind(self, socket: Any, name: str, bind: str = ANY, address: Optional[str] = None,
+                    zone: Optional[str] = None, secret_key: Key = "", stop: Optional[_worker.Stop] = None,
+                    **options: Any) -> Worker:
+        _worker.check_worker(socket, stop)
         options = with_zone(options, zone)
         binding = await in_thread(lambda: Binding(self._engine.session.endpoints, bind, address, secret_key))
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
     async def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 100, secret_key: Key = "",
-                    allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
+                    allowed_keys: Optional[Iterable[Key]] = None, stats: Optional[Stats] = None,
+                    **options: Any) -> None:
         """Answers requests until the instance has drained. See quoral.Client.serve for the arguments.
 
         `handler` may be a coroutine function, and up to `concurrency` calls of it run at once. Cancelling this call
         cancels them, and deregisters the instance without draining.
         """
-        _checks.whole("concurrency", concurrency, 1)
-        server = Server(name, handler, secret_key, allowed_keys, zmq.asyncio.Socket)
+        server = Server(name, handler, secret_key, allowed_keys, concurrency, stats)
         try:
-            async with await self.bind(check_socket(server.socket), name, secret_key=secret_key, **options) as worker:
-                await server.run_async(worker.running, concurrency)
+            async with await self._bind(server.socket, name, secret_key=secret_key, **options) as worker:
+                with server.serving(worker._worker):
+                    await TaskLoop(server).run()
         finally:
             server.socket.close()
             await in_thread(server.flush)

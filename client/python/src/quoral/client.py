@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 import weakref
 from concurrent.futures import Future
 from types import TracebackType
@@ -24,7 +25,9 @@ from ._lock import LockState
 from ._prefix import Prefix
 from ._registration import ServiceState
 from ._serve import Server
+from ._serve_loops import InlineLoop, ThreadLoop
 from ._sockets import Keys
+from ._stats import Stats
 from ._worker import Stop, Worker, check_worker
 from .errors import Code, Error
 from .model import Change, KeyValue, Text, to_bytes
@@ -57,6 +60,7 @@ class Client:
     def __init__(self, endpoints: Union[str, Iterable[str]], timeout: float = 5.0, *, dial_timeout: float = 1.0,
                  heartbeat: float = 0.0, server_key: Key = "", public_key: Key = "", secret_key: Key = "",
                  credentials: Union[str, os.PathLike[str], None] = None, learn_endpoints: Optional[bool] = None):
+        check_threads()
         self._engine = Engine(parse_endpoints(endpoints), find_keys(credentials, server_key, public_key, secret_key),
                               _checks.seconds("timeout", timeout), _checks.seconds("dial_timeout", dial_timeout, 0.001),
                               _checks.seconds("heartbeat", heartbeat, 0, HEARTBEAT_MAX), should_learn(learn_endpoints))
@@ -236,7 +240,7 @@ class Client:
         return self._engine.add(services.Discovery(self._engine, name, announce, on_event, on_revision, on_stale))
 
     def pool(self, name: str, *, metadata: Optional[Mapping[str, str]] = None, zone: Optional[str] = None,
-             announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16,
+             announce: bool = True, timeout: Optional[float] = None, in_flight: int = 16, attempts: int = 3,
              heartbeat_timeout: float = 3.0, server_key: Key = "", public_key: Key = "",
              secret_key: Key = "") -> pools.Pool:
         """Returns a pool that sends requests to the instances of the service `name`, which are REP or ROUTER sockets.
@@ -246,10 +250,11 @@ class Client:
 
         `in_flight` limits the unanswered requests per worker. A worker counts as lost if it does not answer a heartbeat
         within `heartbeat_timeout` seconds. For CURVE, pass the workers' public key as `server_key`, and a key pair.
+        An idempotent request fails once `attempts` workers were lost while they had it.
         """
         return self._engine.add(pools.Pool(
             self._engine, name, Filter(metadata, zone), check_keys(server_key, public_key, secret_key), announce,
-            timeout, in_flight, heartbeat_timeout))
+            timeout, in_flight, heartbeat_timeout, attempts))
 
     # ---- the program's ZeroMQ sockets ----
 
@@ -282,24 +287,33 @@ class Client:
         binding = Binding(self._engine.session.endpoints, bind, address, secret_key)
         return binding.register(socket, lambda public: Worker(socket, self.service(name, public, **options), stop))
 
-    def serve(self, name: str, handler: Callable[..., Union[Text, Sequence[Text]]], *, secret_key: Key = "",
-              allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
+    def serve(self, name: str, handler: Callable[..., Any], *, concurrency: int = 1, stats: Optional[Stats] = None,
+              secret_key: Key = "", allowed_keys: Optional[Iterable[Key]] = None, **options: Any) -> None:
         """Answers requests as an instance of the service `name`, and returns after SIGTERM or SIGINT has drained it.
 
         `handler` is called on this thread with a request's frames as its arguments, and returns the reply: bytes, a
-        string or a list of frames. If it raises an Exception, that is logged and the request gets no reply.
+        string or a list of frames. It may raise HandlerError. Any other Exception is logged, and the caller gets
+        UNKNOWN. With a `concurrency` above 1, it runs on that many other threads. The worker counts in `stats`.
 
         `allowed_keys` lists the CURVE public keys of the clients that may connect. The other options are those of
         `Client.bind`.
         """
         self._engine.check_wait()
-        server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys)
+        server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
-            with self.bind(server.socket, name, secret_key=secret_key, **options) as worker:
-                server.run(worker.running)
+            with self.bind(server.socket, name, secret_key=secret_key, **options) as worker, server.serving(worker):
+                (InlineLoop(server) if concurrency == 1 else ThreadLoop(server)).run()
         finally:
             server.socket.close()
             server.flush()
+
+
+def check_threads() -> None:
+    """As a greenlet, the client's thread would block the whole process while it waits in libzmq."""
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey and monkey.is_module_patched("threading"):
+        raise Error(Code.FAILED_PRECONDITION, "quoral: the client needs real threads, but gevent has replaced them; "
+                                              "use it in a process without gevent's monkey patching")
 
 
 def check_socket(socket: zmq.Socket[T]) -> zmq.Socket[T]:

@@ -50,3 +50,17 @@ class Error(Exception):
 
     def __str__(self) -> str:
         return self.text
+
+
+class HandlerError(Exception):
+    """Raise this in a handler of `serve` to make the caller's request raise an Error with this code and text."""
+
+    def __init__(self, code: Code, text: str):
+        if code == Code.OK or not isinstance(text, str):
+            raise ValueError("HandlerError takes a Code other than OK, and a string")
+        super().__init__(code, text)
+        self.code = Code(code)
+        self.text = text
+
+    def __str__(self) -> str:
+        return self.text

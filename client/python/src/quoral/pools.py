@@ -6,6 +6,7 @@ jobs to it, and it takes no lock of theirs: a signal handler may have interrupte
 
 from __future__ import annotations
 
+import array
 import functools
 import math
 import os
@@ -16,11 +17,14 @@ from collections import deque
 from concurrent.futures import Future
 from typing import Any, Callable, Deque, List, Optional, Sequence, Tuple, TypeVar, Union, overload
 
+import zmq
+
 from . import _checks, _engine, _pool
 from ._binding import check_key
 from ._engine import Engine, Pending, call_back, clock, logger
 from ._filter import Filter
 from ._fleet import Event
+from ._frames import to_frame
 from ._pool import Drain, PoolCore, Request
 from ._pool_sockets import PoolSockets
 from ._sockets import Keys
@@ -28,10 +32,11 @@ from .errors import Code, Error
 from .services import Closing, Discovery
 
 T = TypeVar("T")
-Frame = Union[bytes, bytearray, memoryview, str]
+Frame = Union[bytes, bytearray, memoryview, str, "array.array[Any]", zmq.Frame]  # or any other buffer
 Frames = Union[List[bytes], List[str], List[Frame], Tuple[Frame, ...]]
 Reply = Union[bytes, List[bytes]]
 IN_FLIGHT_MAX = 400  # well below ZeroMQ's default high-water mark, at which a worker stops answering heartbeats
+ATTEMPTS_MAX = 100
 HEARTBEAT_TIMEOUT_MIN, HEARTBEAT_TIMEOUT_MAX = 0.1, 3600
 
 
@@ -39,13 +44,13 @@ class Pool(Closing):
     """Sends requests to the instances of a service. Created by `Client.pool`, and thread-safe.
 
     A failed request raises Error. If its `may_have_happened` is false, the request was not sent and is safe to repeat.
-    Otherwise the outcome is unknown.
+    Otherwise its handler failed, or the outcome is unknown. `stats` has the pool's counters.
     """
 
     rank = 2  # after the discovery, so that each turn sees whole revisions
 
     def __init__(self, engine: Engine, name: str, selection: Filter, keys: Optional[Keys], announce: bool,
-                 timeout: Optional[float], in_flight: int, heartbeat_timeout: float):
+                 timeout: Optional[float], in_flight: int, heartbeat_timeout: float, attempts: int):
         super().__init__(engine)
         self._discovery = Discovery(engine, name, announce, self._on_event)
         self._discovery._prefix._taken = self._drained_revision
@@ -53,7 +58,8 @@ class Pool(Closing):
         self._core = PoolCore(
             name, selection, _checks.whole("in_flight", in_flight, 1, IN_FLIGHT_MAX),
             _checks.seconds("heartbeat_timeout", heartbeat_timeout, HEARTBEAT_TIMEOUT_MIN, HEARTBEAT_TIMEOUT_MAX),
-            random.Random())
+            random.Random(), _checks.whole("attempts", attempts, 1, ATTEMPTS_MAX))
+        self.stats = self._core.stats
         self._events: List[Event] = []  # not passed to the core yet
         self._drains: List[Drain] = []  # the drains that hold back the announcement
         self._new_drains: List[Drain] = []  # those of them that belong to `_events`
@@ -225,8 +231,8 @@ class Pool(Closing):
         """Sends a request to one worker, and returns its reply.
 
         If `body` is a list of frames, so is the reply. `timeout` is in seconds, includes the wait for a worker, and
-        defaults to the pool's. If the worker dies, an `idempotent` request is sent to another one. Any other request is
-        never sent twice.
+        defaults to the pool's. If the worker dies, an `idempotent` request is sent to another one. Any other request
+        never runs twice.
         """
         self._check_wait()
         done: queue.SimpleQueue[Request] = queue.SimpleQueue()
@@ -305,12 +311,10 @@ def frames_of(body: Union[Frame, Frames]) -> List[bytes]:
 
 
 def frame_of(frame: object) -> bytes:
-    if isinstance(frame, (bytes, bytearray, memoryview)):
-        return bytes(frame)
-    if not isinstance(frame, str):
-        raise _checks.refuse("a frame of the body is of type %s, but must be bytes or a string" % type(frame).__name__)
     try:
-        return frame.encode()
+        return to_frame(frame)
+    except TypeError as error:
+        raise _checks.refuse(str(error)) from None
     except UnicodeEncodeError:
         raise _checks.refuse("a string in the body must not contain surrogates") from None
 

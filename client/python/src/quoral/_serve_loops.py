@@ -1,0 +1,229 @@
+"""The three ways in which `serve` runs its handler: on the calling thread, on several threads, or as asyncio tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import queue
+import selectors
+import threading
+import time
+from collections import deque
+from typing import Deque, Optional, Set, Tuple
+
+from ._engine import clock
+from ._frames import Wakeup
+from ._serve import Outcome, Server
+from ._serve_core import STALL_MIN, Job
+from .errors import Error
+
+IDLE_CHECKS = 10  # checks without a new job, after which the standby thread sleeps until the next one
+
+
+class Poller:
+    """Waits for a server's input, or for `wakeup`."""
+
+    def __init__(self, server: Server):
+        self.wakeup, self._selector = Wakeup(), selectors.DefaultSelector()
+        for fd in (server.fd, self.wakeup.fd):
+            self._selector.register(fd, selectors.EVENT_READ)
+
+    def wait(self, until: float) -> None:
+        for key, _ in self._selector.select(until - clock()):
+            if key.fd == self.wakeup.fd:
+                self.wakeup.clear()
+
+    def close(self) -> None:
+        self._selector.close()
+        self.wakeup.close()
+
+
+class InlineLoop:
+    """The calling thread does the I/O and runs the handler, so a quick job costs no thread switch.
+
+    During a long job, a standby thread takes over the socket to hand requests back. `_lock` guards the server.
+    """
+
+    def __init__(self, server: Server):
+        self._server, self._lock = server, threading.Lock()
+        self._job: Optional[Job] = None  # the one that the handler is running
+        self._started = 0
+        self._resume = threading.Event()
+        self._needs_wakeup = self._is_over = False
+
+    def run(self) -> None:
+        with contextlib.closing(Poller(self._server)) as poller, contextlib.closing(Poller(self._server)) as standby:
+            thread = threading.Thread(target=self._stand_by, args=(standby,), name="quoral-serve", daemon=True)
+            thread.start()
+            try:
+                self._serve(poller, standby)
+            finally:
+                self._is_over = True
+                self._wake(standby)
+                thread.join()
+
+    def _wake(self, standby: Poller) -> None:
+        self._needs_wakeup = False
+        self._resume.set()
+        standby.wakeup.set()
+
+    def _serve(self, poller: Poller, standby: Poller) -> None:
+        server = self._server
+        outcome: Optional[Outcome] = None
+        while True:
+            with self._lock:
+                if self._job and outcome:
+                    server.core.finish(self._job, *outcome, clock())
+                until = server.exchange(has_waited=outcome is None)
+                job = self._job = server.start()
+                if job:
+                    self._started += 1
+                    if self._needs_wakeup:
+                        self._wake(standby)
+            outcome = server.call(job) if job else None
+            if not job and not server.core.output:
+                if server.is_over:
+                    return
+                poller.wait(until)
+
+    def _stand_by(self, poller: Poller) -> None:
+        seen = idle = 0
+        while not self._is_over:
+            time.sleep(STALL_MIN)
+            if seen != self._started:
+                seen, idle = self._started, 0
+            elif self._job:
+                with contextlib.suppress(Error):  # the client has failed, which the calling thread raises too
+                    self._take_over(poller, seen)
+                seen = self._started
+            elif (idle := idle + 1) >= IDLE_CHECKS:
+                with self._lock:
+                    self._resume.clear()
+                    self._needs_wakeup = True
+                if seen == self._started and not self._is_over:
+                    self._resume.wait()
+                seen, idle = self._started, 0
+
+    def _take_over(self, poller: Poller, number: int) -> None:
+        has_waited = False
+        while True:
+            with self._lock:
+                if self._is_over or not self._job or self._started != number:
+                    return
+                until = self._server.exchange(has_waited)
+                self._needs_wakeup = has_waited = True
+            poller.wait(until)
+
+
+class ThreadLoop:
+    """The calling thread does the I/O, and starts handler threads as it needs them."""
+
+    def __init__(self, server: Server):
+        self._server = server
+        self._jobs: queue.SimpleQueue[Optional[Job]] = queue.SimpleQueue()
+        self._finished: Deque[Tuple[Job, Outcome]] = deque()
+        self._exit: Optional[BaseException] = None  # such as a handler's SystemExit
+
+    def run(self) -> None:
+        server, poller, threads = self._server, Poller(self._server), 0
+        try:
+            while self._exit is None:
+                while self._finished:
+                    done, outcome = self._finished.popleft()
+                    server.core.finish(done, *outcome, clock())
+                until = server.exchange(has_waited=True)
+                while job := server.start():
+                    if threads < server.core.running:
+                        threading.Thread(target=contextvars.copy_context().run, args=(self._work, poller.wakeup),
+                                         name="quoral-handler", daemon=True).start()
+                        threads += 1
+                    self._jobs.put(job)
+                    until = 0.0  # a start changes the core's timers
+                if server.is_over:
+                    return
+                poller.wait(0.0 if server.core.output else until)
+            raise self._exit
+        finally:
+            for _ in range(threads):
+                self._jobs.put(None)
+            poller.close()
+
+    def _work(self, wakeup: Wakeup) -> None:
+        while job := self._jobs.get():
+            try:
+                self._finished.append((job, self._server.call(job)))
+            except BaseException as error:
+                self._exit = error
+            wakeup.set()
+
+
+class TaskLoop:
+    """The event loop does the I/O, and runs each job in a task of its own."""
+
+    def __init__(self, server: Server):
+        self._server, self._loop = server, asyncio.get_running_loop()
+        self._tasks: Set[asyncio.Task[None]] = set()
+        self._context = contextvars.copy_context()  # a job must not inherit the variables of the one before it
+        self._starting = 0  # tasks that have not taken their job yet
+        self._timer: Optional[asyncio.TimerHandle] = None
+        self._timer_at = 0.0
+        self._done: asyncio.Future[None] = self._loop.create_future()
+
+    async def run(self) -> None:
+        self._loop.add_reader(self._server.fd, self._turn)
+        try:
+            self._turn()
+            await self._done
+        finally:
+            self._loop.remove_reader(self._server.fd)
+            if self._timer:
+                self._timer.cancel()
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _turn(self) -> None:
+        if self._done.done():
+            return
+        server, core = self._server, self._server.core
+        try:
+            until = server.exchange(has_waited=True)
+        except Exception as error:
+            self._done.set_exception(error)
+            return
+        if server.is_over:
+            self._done.set_result(None)
+        while not server.is_stopping and self._starting < min(len(core.queue), core.concurrency - core.running):
+            self._starting += 1
+            task = self._context.run(self._loop.create_task, self._answer())
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        self._turn_at(until)
+
+    def _turn_at(self, until: float) -> None:
+        if self._timer is None or until < self._timer_at:
+            if self._timer:
+                self._timer.cancel()
+            self._timer, self._timer_at = self._loop.call_later(until - clock(), self._on_timer), until
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._turn()
+
+    async def _answer(self) -> None:
+        """Takes its job only now, because the tasks before it may have blocked the loop beyond that job's deadline."""
+        server = self._server
+        self._starting -= 1
+        job = server.start()
+        if job:
+            if server.core.waiting or server.core.output:
+                self._turn_at(0.0 if server.core.output else server.core.stall_at)
+            try:
+                outcome = await server.call_async(job)
+            except asyncio.CancelledError as error:
+                if self._done.done():
+                    raise
+                outcome = server.failure(job, error)  # something that the handler awaited was cancelled
+            server.core.finish(job, *outcome, clock())
+        self._turn()
