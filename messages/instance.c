@@ -57,39 +57,48 @@ void instance_write(buf_t *out, const instance_t *instance)
     json_write_close(&json, '}');
 }
 
-static int read_state(const json_t *value, instance_state_t *state)
+/* Many JSON encoders write null for a field that was not set, so null counts as absent. */
+static const json_t *optional(const json_t *root, const char *name)
 {
-    *state = INSTANCE_READY;
-    if (!value) {
-        return 0;
+    const json_t *value = json_object_get(root, name);
+    return json_is_null(value) ? NULL : value;
+}
+
+/* Unlike strcasecmp, this does not depend on the program's locale. `word` consists of lowercase letters. */
+static bool is_word(const char *text, const char *word)
+{
+    for (; *word && (*text == *word || *text == *word - 'a' + 'A'); text++, word++) {
     }
+    return !*text && !*word;
+}
+
+static bool read_state(const json_t *value, instance_state_t *state)
+{
     const char *name = json_string_value(value);
     for (size_t i = 0; name && i < sizeof state_names / sizeof *state_names; i++) {
-        if (strcmp(name, state_names[i]) == 0) {
+        if (is_word(name, state_names[i])) {
             *state = (instance_state_t)i;
-            return 0;
+            return true;
         }
     }
-    return 1;
+    return false;
 }
 
-static int read_weight(const json_t *value, uint32_t *weight)
+/* Reads a whole number from 0 to `max`, written as 3, 3.0, "3" or "3.0". Leaves *number unchanged if it fails. */
+static bool read_number(const json_t *value, uint32_t max, uint32_t *number)
 {
-    *weight = 1;
-    if (!value) {
-        return 0;
+    double real = json_is_number(value) ? json_number_value(value) : -1;
+    const char *text = json_string_value(value);
+    if (text) {
+        const char *rest = text + strspn(text, "0123456789");
+        bool is_whole = !*rest || (*rest == '.' && !rest[1 + strspn(rest + 1, "0")]);
+        real = rest > text && is_whole ? (double)strtoull(text, NULL, 10) : -1;
     }
-    json_int_t number = json_is_integer(value) ? json_integer_value(value) : -1;
-    *weight = (uint32_t)number;
-    return number < 0 || number > INSTANCE_WEIGHT_MAX;
-}
-
-/* Something else there may be from before this had a meaning: it makes the value no worse. */
-static void read_suspicion(const json_t *value, instance_t *instance)
-{
-    json_int_t number = json_is_integer(value) ? json_integer_value(value) : -1;
-    instance->has_suspect_ms = number >= 0 && number <= INSTANCE_SUSPECT_MS_MAX;
-    instance->suspect_ms = instance->has_suspect_ms ? (uint32_t)number : INSTANCE_SUSPECT_MS;
+    if (real < 0 || real > max || real > (uint32_t)real) {
+        return false;
+    }
+    *number = (uint32_t)real;
+    return true;
 }
 
 /* The array has no spare capacity, because a member may hold 200,000 instances. */
@@ -115,24 +124,57 @@ static void read_metadata(json_t *value, instance_t *instance)
     }
 }
 
+static const char *read_members(const json_t *root, instance_t *instance)
+{
+    const char *address = json_string_value(json_object_get(root, "address"));
+    const json_t *state = optional(root, "state");
+    const json_t *weight = optional(root, "weight");
+    if (!json_is_object(root)) {
+        return "the value must be a JSON object without duplicate fields";
+    }
+    if (!address || !address[0]) {
+        return "address must be a non-empty string";
+    }
+    if (state && !read_state(state, &instance->state)) {
+        return "state must be ready, unready or draining";
+    }
+    if (weight && !read_number(weight, INSTANCE_WEIGHT_MAX, &instance->weight)) {
+        return "weight must be a whole number from 0 to 1000000";
+    }
+    instance->address = xstrdup(address);
+    /* An invalid suspect_ms is ignored, because older versions accepted it as an unknown member. */
+    instance->has_suspect_ms =
+        read_number(optional(root, "suspect_ms"), INSTANCE_SUSPECT_MS_MAX, &instance->suspect_ms);
+    read_metadata(json_object_get(root, "metadata"), instance);
+    return NULL;
+}
+
+/* Returns NULL, or why the value is invalid. client/python/src/quoral/_instance.py has the same rules and texts. */
+static const char *parse(slice_t value, instance_t *instance)
+{
+    *instance = (instance_t){.weight = 1, .suspect_ms = INSTANCE_SUSPECT_MS};
+    if (value.len > INSTANCE_BYTES_MAX) {
+        return "the value must be at most 64 KiB";
+    }
+    json_t *root =
+        value.len ? json_loadb((const char *)value.data, value.len, JSON_REJECT_DUPLICATES, NULL)
+                  : NULL;
+    const char *problem = read_members(root, instance);
+    json_decref(root);
+    return problem;
+}
+
 int instance_read(slice_t value, instance_t *instance)
 {
-    *instance = (instance_t){0};
-    if (value.len == 0 || value.len > INSTANCE_BYTES_MAX) {
-        return 1;
-    }
-    json_t *root = json_loadb((const char *)value.data, value.len, JSON_REJECT_DUPLICATES, NULL);
-    const char *address = json_string_value(json_object_get(root, "address"));
-    int rc = !address || !address[0];
-    rc = rc || read_state(json_object_get(root, "state"), &instance->state);
-    rc = rc || read_weight(json_object_get(root, "weight"), &instance->weight);
-    if (!rc) {
-        instance->address = xstrdup(address);
-        read_suspicion(json_object_get(root, "suspect_ms"), instance);
-        read_metadata(json_object_get(root, "metadata"), instance);
-    }
-    json_decref(root);
-    return rc;
+    return parse(value, instance) != NULL;
+}
+
+const char *instance_problem(slice_t value)
+{
+    instance_t instance;
+    const char *problem = parse(value, &instance);
+    instance_deinit(&instance);
+    return problem;
 }
 
 int instance_rewrite(buf_t *out, slice_t value, instance_state_t state)

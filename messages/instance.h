@@ -47,6 +47,8 @@ void instance_add_metadata(instance_t *instance, const char *name, const char *v
 void instance_write(buf_t *out, const instance_t *instance);
 /* Returns 0, or 1 if the value is not a valid instance. The instance owns its strings. */
 int instance_read(slice_t value, instance_t *instance) __attribute__((warn_unused_result));
+/* Returns why instance_read rejects the value, as a static text, or NULL if it is valid. */
+const char *instance_problem(slice_t value);
 void instance_deinit(instance_t *instance);
 instance_t instance_copy(const instance_t *instance);
 /* Appends a copy of `value` in which only the state is changed. Returns 0, or 1 if it is not a valid instance. */

@@ -161,7 +161,7 @@ shared_t *instance_set_replace(instance_set_t *self, slice_t name, shared_t *ins
     return before.instance;
 }
 
-void instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms)
+bool instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms)
 {
     shared_t *instance = service_instance_new(self->layout, name, kv);
     shared_t *before = instance_set_replace(self, name, instance, time_ms);
@@ -172,6 +172,7 @@ void instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv,
     } else if (before) {
         queue_change(self, INSTANCE_SET_REMOVED, INSTANCE_SET_DELETED, before, time_ms);
     }
+    return instance != NULL;
 }
 
 instance_set_reason_t instance_set_reason_of(const service_instance_t *instance,

@@ -78,8 +78,8 @@ void instance_set_destroy(instance_set_t **self_p);
 /* ---- input; times are revision timestamps, or 0 if unknown ---- */
 
 /* `name` is the part of the key after the service's prefix. A value that is not a valid instance removes the
- * instance. */
-void instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms);
+ * instance. Returns whether the value is valid. */
+bool instance_set_put(instance_set_t *self, slice_t name, const native_kv_t *kv, uint64_t time_ms);
 void instance_set_delete(instance_set_t *self, slice_t name, int64_t revision, removal_t removal,
                          uint64_t time_ms);
 /* Evaluates expiries and drops overdue suspects. Call it after each complete revision, and when time has passed without

@@ -22,6 +22,7 @@ struct client_instances {
     buf_t subscription;
     int64_t revision;
     cluster_time_t time;
+    skipped_keys_t skipped;
 
     bool needs_removals;
     uint64_t history_ms; /* how much history to fetch */
@@ -87,6 +88,7 @@ void client_instances_destroy(client_instances_t **self_p, client_session_t *ses
         free(self->folders[i].key);
     }
     free(self->folders);
+    skipped_keys_deinit(&self->skipped);
     free(self->prefix);
     buf_deinit(&self->subscription);
     buf_deinit(&self->call.body);
@@ -148,6 +150,7 @@ void client_instances_change(client_instances_t *self, const client_cache_change
         layout_names_t names;
         slice_t name;
         instance_set_t *set = set_of(self, change->item.key, &names, &name);
+        const char *problem = NULL;
         if (set && change->deleted) {
             instance_set_delete(set, name, changes->revision, change->removal, changes->time_ms);
         } else if (set) {
@@ -155,8 +158,11 @@ void client_instances_change(client_instances_t *self, const client_cache_change
                               .value = change->item.value,
                               .create_revision = change->item.create_revision,
                               .mod_revision = change->item.mod_revision};
-            instance_set_put(set, name, &kv, changes->time_ms);
+            if (!instance_set_put(set, name, &kv, changes->time_ms) && !self->layout) {
+                problem = instance_problem(kv.value);
+            }
         }
+        skipped_keys_set(&self->skipped, change->item.key, problem);
     }
     advance(self, changes->time_ms);
     self->revision = changes->revision;
@@ -315,6 +321,11 @@ const client_folder_t *client_instances_folder(const client_instances_t *self, s
 instance_set_t *client_instances_set(client_instances_t *self)
 {
     return self->folders[0].set;
+}
+
+skipped_keys_t *client_instances_skipped(client_instances_t *self)
+{
+    return &self->skipped;
 }
 
 int64_t client_instances_revision(const client_instances_t *self)

@@ -12,6 +12,7 @@
 #include "client/native/client_session.h"
 #include "messages/instance_set.h"
 #include "messages/layout_map.h"
+#include "messages/skipped_keys.h"
 
 typedef struct client_instances client_instances_t;
 
@@ -43,6 +44,8 @@ typedef struct {
 const client_folder_t *client_instances_folder(const client_instances_t *self, size_t i);
 /* Returns the instance set of /services/NAME/ with its pending changes. It belongs to `self`. */
 instance_set_t *client_instances_set(client_instances_t *self);
+/* Returns the invalid keys under /services/NAME/. A mapped prefix has none, because it may hold other data too. */
+skipped_keys_t *client_instances_skipped(client_instances_t *self);
 int64_t client_instances_revision(const client_instances_t *self);
 /* Returns true once the recent removals have been fetched, or the member cannot provide them. */
 bool client_instances_is_complete(const client_instances_t *self);

@@ -1,3 +1,5 @@
+#include "client/native/quoral_discovery_shell.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -5,6 +7,7 @@
 #include "base/xalloc.h"
 #include "client/native/client_instances.h"
 #include "client/native/client_shell.h"
+#include "messages/log_limiter.h"
 
 enum { ANNOUNCE_TTL_S = 10, US_PER_MS = 1000 };
 
@@ -35,6 +38,7 @@ struct quoral_discovery {
     bool has_drainers;     /* the revision that is being told has instances that began to drain */
     int64_t last_drainers; /* the last revision that had some; 0: none, or it has been announced */
     char refusal[CLIENT_REFUSAL_BYTES]; /* why the announcement was refused, as last logged */
+    log_burst_t skipped_lines;
 };
 
 /* ---- instances ---- */
@@ -427,11 +431,33 @@ static void log_refusal(quoral_discovery_t *self)
     }
 }
 
+/* Lines beyond the rate limit wait for a later turn. The client takes one at least every second. */
+static void log_skipped(quoral_discovery_t *self, uint64_t now_us)
+{
+    quoral_client_t *client = self->object.client;
+    skipped_keys_t *skipped = client_instances_skipped(self->fleet);
+    while (skipped->unreported > 0 && client->on_log && !self->object.is_dead &&
+           log_burst_admit(&self->skipped_lines, now_us, &(uint64_t){0})) {
+        char *line = skipped_keys_report(skipped);
+        client_object_enter(&self->object);
+        client->on_log(client->log_arg, line);
+        client_object_leave(&self->object);
+        free(line);
+    }
+}
+
+char *client_discovery_report_skipped(quoral_discovery_t *self)
+{
+    return self->object.client->on_log ? NULL
+                                       : skipped_keys_report(client_instances_skipped(self->fleet));
+}
+
 void client_discoveries_turn(quoral_client_t *self, uint64_t now_us, uint64_t *deadline_us)
 {
     client_list_t *list = &self->discoveries;
     for (size_t i = 0; i < list->n;) {
         quoral_discovery_t *discovery = list->items[i];
+        log_skipped(discovery, now_us);
         mind_fleet(discovery, now_us, deadline_us);
         if (discovery->announcement) {
             client_registration_step(discovery->announcement, self->session, now_us);

@@ -53,6 +53,19 @@ static void replay(driver_t *self, char *const *words)
     }
 }
 
+/* The command "read VALUE". */
+static void print_value(slice_t value)
+{
+    instance_t instance;
+    if (instance_read(value, &instance)) {
+        printf("%s", instance_problem(value));
+    } else {
+        printf("%s %u %u %d", instance_set_state_name((instance_set_state_t)instance.state), instance.weight,
+               instance.suspect_ms, instance.has_suspect_ms);
+    }
+    instance_deinit(&instance);
+}
+
 /* Executes one command. Returns true if it has taken ownership of `line`. */
 static bool execute(driver_t *self, char *line, char *const *words)
 {
@@ -67,6 +80,8 @@ static bool execute(driver_t *self, char *line, char *const *words)
                             (uint64_t)number(words[5]));
     } else if (strcmp(words[0], "settle") == 0) {
         instance_set_advance(self->set, (uint64_t)number(words[1]));
+    } else if (strcmp(words[0], "read") == 0) {
+        print_value(text(words[1]));
     } else if (strcmp(words[0], "past") == 0) {
         add_removed(self, line, words);
         return true;

@@ -117,6 +117,47 @@ class InstanceSetTest(unittest.TestCase):
         for what in ("changed a suspect expired", "added a suspect expired", "drained", "removed by hand"):
             self.assertTrue(what in seen, what)
 
+    def read_in_both(self, values):
+        """Returns what each value means, or why it is invalid, after checking that C and Python agree."""
+        lines = subprocess.run([self.program], input="".join("read\t%s\n" % value for value in values), text=True,
+                               capture_output=True, check=True).stdout.splitlines()
+        self.assertEqual(len(lines), len(values))
+        for value, line in zip(values, lines):
+            read = _instance.parse(value.encode())
+            self.assertEqual(line, read if isinstance(read, str) else "%s %r %r %d" % (
+                read.state, read.weight, read.suspect_ms, read.has_suspect_ms), value)
+        return lines
+
+    def test_only_unambiguous_spellings_are_read(self):
+        for field, texts, start in (
+                ("weight", '3 3.0 30e-1 "3" "3.0" "003"', "ready 3 "), ("weight", "null", "ready 1 "),
+                ("weight", r'3.5 "3.5" "" "-3" "0x3" "3\n" "\u0663" true [3] 1e30 "18446744073709551619"', "weight"),
+                ("state", '"Ready" null', "ready"), ("state", '"DRAINING"', "draining"),
+                ("state", r'"" "read" "readyx" "suspect" "DRA\u0130NING" 0 []', "state"),
+                ("suspect_ms", '5.0 "5"', "ready 1 5 1"), ("suspect_ms", 'null "x"', "ready 1 120000 0"),
+                ("other", r'[["\u0000"]] "%s"' % ("x" * 65536), "the value")):
+            lines = self.read_in_both(['{"address":"x","%s":%s}' % (field, text) for text in texts.split()])
+            self.assertEqual([line[:len(start)] for line in lines], [start] * len(lines), texts)
+
+    def test_random_values_mean_the_same_as_in_libquoral(self):
+        rng = random.Random(1)
+        parts = "0 0 1 3 000 999999 86400000 . .0 e - + null true ready Un READY Draining".split() + [" "]
+        self.read_in_both(VALUES + ['{"address":"x","%s":%s}' % (
+            rng.choice(("weight", "state", "suspect_ms")),
+            rng.choice(("%s", '"%s"')) % "".join(rng.choices(parts, k=rng.randint(1, 4)))) for _ in range(5000)])
+
+    def test_each_skipped_instance_is_logged_once_at_a_limited_rate(self):
+        feed, session = InstanceSetFeed(b"/services/s/"), types.SimpleNamespace(member=None)
+        puts = [_native.Change(KeyValue(b"/services/s/%d" % i, b"{}", 5, 5)) for i in range(102)]
+        deletion = _native.Change(puts[0].kv, True)
+        with self.assertLogs("quoral") as logs:
+            for now, items, lines in ((1, puts, 100), (2, puts, 101), (9, puts, 102), (10, [deletion, *puts], 103)):
+                feed.change(Changes(7, items), now)
+                feed.step(session, False, now)
+                self.assertEqual(len(logs.output), lines)
+                self.assertEqual(feed.deadline(False, now), now + 1 if lines < 102 else float("inf"))
+        self.assertIn('skipping the instance "/services/s/0": address must be', logs.output[-1])
+
     def test_a_replay_assumes_that_a_draining_instance_was_ready(self):
         instance_set, now = InstanceSet(), 1000000
         instance_set.put("b", KeyValue(b"", b'{"address":"x","state":"draining"}', 1, 9), 0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from typing import Any, Dict, List, NamedTuple, Optional, Tuple
+from typing import Any, Dict, List, NamedTuple, Optional, Tuple, Union
 
 STATES = ("ready", "unready", "draining")
 BYTES_MAX, METADATA_MAX, WEIGHT_MAX = 65536, 64, 1000000
@@ -57,9 +57,13 @@ def _object(pairs: List[Tuple[str, Any]]) -> Dict[str, Any]:
         raise ValueError("an object has a duplicate key")
     for name, value in pairs:
         _text(name)
-        for item in value if isinstance(value, list) else [value]:
+        items = [value]
+        while items:
+            item = items.pop()
             if isinstance(item, str):
                 _text(item)
+            elif isinstance(item, list):
+                items += item
     return dict(pairs)
 
 
@@ -80,26 +84,44 @@ def _constant(text: str) -> None:
 
 
 def _number(value: object, most: int) -> Optional[int]:
-    return value if type(value) is int and 0 <= value <= most else None
+    """Reads a whole number from 0 to `most`, written as 3, 3.0, "3" or "3.0"."""
+    if isinstance(value, str) and re.fullmatch(r"[0-9]+(\.0*)?", value):
+        value = float(value)
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        return None
+    return int(value) if 0 <= value <= most and value == int(value) else None
 
 
 def read(data: bytes) -> Optional[Value]:
     """Decodes a value. Returns None if it does not describe a valid instance."""
+    value = parse(data)
+    return None if isinstance(value, str) else value
+
+
+def parse(data: bytes) -> Union[Value, str]:
+    """Returns the value, or why it is invalid. messages/instance.c has the same rules and texts."""
+    if len(data) > BYTES_MAX:
+        return "the value must be at most 64 KiB"
     try:
         members = json.loads(data.decode(), object_pairs_hook=_object, parse_float=_real, parse_int=_integer,
-                             parse_constant=_constant) if 0 < len(data) <= BYTES_MAX else None
+                             parse_constant=_constant)
     except (ValueError, RecursionError):
-        return None
+        members = None
     if not isinstance(members, dict):
-        return None
+        return "the value must be a JSON object without duplicate fields"
+    members = {name: item for name, item in members.items() if item is not None}
     address, state = members.get("address"), members.get("state", "ready")
     weight, suspect_ms = _number(members.get("weight", 1), WEIGHT_MAX), members.get("suspect_ms")
-    if not isinstance(address, str) or not address or state not in STATES or weight is None:
-        return None
+    if not isinstance(address, str) or not address:
+        return "address must be a non-empty string"
+    if not isinstance(state, str) or state.lower() not in STATES:
+        return "state must be ready, unready or draining"
+    if weight is None:
+        return "weight must be a whole number from 0 to 1000000"
     metadata, suspect_ms = members.get("metadata"), _number(suspect_ms, SUSPECT_MS_MAX)
     texts = [(name, text) for name, text in metadata.items() if isinstance(text, str)] if isinstance(
         metadata, dict) else []
-    return Value(address, dict(texts[:METADATA_MAX]), weight, state,
+    return Value(address, dict(texts[:METADATA_MAX]), weight, state.lower(),
                  SUSPECT_MS if suspect_ms is None else suspect_ms, suspect_ms is not None)
 
 

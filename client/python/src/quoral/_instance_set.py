@@ -18,6 +18,7 @@ from ._feed import Pages, events_request
 from ._fleet import Event, Instance, Reason
 from ._native import Change, Position
 from ._session import Session
+from ._skipped import SkippedKeys
 from .errors import Code
 from .model import KeyValue
 
@@ -92,14 +93,17 @@ class InstanceSet:
 
     # ---- changes; `time_ms` is the time of the revision ----
 
-    def put(self, name: str, kv: KeyValue, time_ms: int) -> None:
-        value = _instance.read(kv.value)
-        instance = Instance(name, value, value.state, kv.mod_revision, kv.create_revision) if value else None
+    def put(self, name: str, kv: KeyValue, time_ms: int) -> str:
+        """Returns why the value is invalid, or "". An invalid value removes the instance."""
+        value = _instance.parse(kv.value)
+        instance = None if isinstance(value, str) else Instance(name, value, value.state, kv.mod_revision,
+                                                                kv.create_revision)
         before = self._replace(name, instance, time_ms)
         if instance:
             self.events.append(Event("changed" if before else "added", instance, time_ms=time_ms))
         elif before:
             self.events.append(Event("removed", before, Reason.BY_HAND, time_ms))
+        return value if isinstance(value, str) else ""
 
     def delete(self, name: str, revision: int, cause: int, ttl_s: int, time_ms: int) -> None:
         instance = self.instances.pop(name, None)
@@ -245,6 +249,7 @@ class InstanceSetFeed:
         self.needs_history, self.retry_at = True, 0.0
         self.history_ms = RECENT_MS  # how far back to fetch
         self.call: Optional[Call] = None
+        self.skipped = SkippedKeys()
 
     def _time(self, now: float) -> int:
         return self.time_ms + int((now - self.time_at) * 1000) if self.time_ms else 0
@@ -264,8 +269,9 @@ class InstanceSetFeed:
             name = self._name(item.kv.key)
             if item.is_delete:
                 self.instance_set.delete(name, changes.revision, item.cause, item.ttl_s, changes.time_ms)
+                self.skipped.set(item.kv.key, "")
             else:
-                self.instance_set.put(name, item.kv, changes.time_ms)
+                self.skipped.set(item.kv.key, self.instance_set.put(name, item.kv, changes.time_ms))
         self.instance_set.advance(changes.time_ms)
         self.revision = changes.revision
         if changes.is_compared:
@@ -312,6 +318,7 @@ class InstanceSetFeed:
         session.call(call, now)
 
     def step(self, session: Session, is_stale: bool, now: float) -> None:
+        self.skipped.log(now)
         if self.needs_history and not self.call and self.revision and session.member and now >= self.retry_at:
             self._send_request(session.member.cluster_id, session, now)
         if not is_stale and self._time(now) >= self.instance_set.end_ms:
@@ -320,4 +327,4 @@ class InstanceSetFeed:
     def deadline(self, is_stale: bool, now: float) -> float:
         retry_at = self.retry_at if self.needs_history and not self.call and self.retry_at > now else math.inf
         left_ms = math.inf if is_stale else self.instance_set.end_ms - self._time(now)
-        return min(retry_at, now + max(0, left_ms) / 1000)
+        return min(retry_at, self.skipped.deadline(now), now + max(0, left_ms) / 1000)

@@ -1,0 +1,8 @@
+/* quoral_discovery_shell: what quoralctl needs from a discovery beyond the public interface. */
+#pragma once
+
+#include "client/quoral.h"
+
+/* For a client without on_log: returns the next line about a skipped instance, or NULL. The caller holds the client's
+ * lock, and frees the line. */
+char *client_discovery_report_skipped(quoral_discovery_t *self);
