@@ -34,6 +34,31 @@ int service_fail_with(cli_t *cli, quoral_result_t *result)
 
 /* ---- list ---- */
 
+static const flag_def_t list_flags[] = {
+    {"check", 0, FLAG_BOOL, "false",
+     "exit with code 1 unless the service has a ready instance with a weight above 0"},
+    {0},
+};
+
+static int check_ready(cli_t *cli, const char *name, const service_rows_t *rows)
+{
+    const char *problem = rows->n ? "no ready instance" : "no instances";
+    for (size_t i = 0; i < rows->n; i++) {
+        const quoral_instance_t *instance = &rows->items[i].instance;
+        if (instance->state == QUORAL_READY && instance->weight > 0) {
+            return EXIT_DONE;
+        }
+        if (instance->state == QUORAL_READY) {
+            problem = "no ready instance with a weight above 0";
+        }
+    }
+    if (flags_bool(&cli->flags, "check")) {
+        return cli_fail(cli, EXIT_ERROR, "service %s has %s", name, problem);
+    }
+    fprintf(cli->err, "Warning: service %s has %s\n", name, problem);
+    return EXIT_DONE;
+}
+
 static int list_instances(cli_t *cli, quoral_client_t *client, const char *name)
 {
     /* A call says why there is no answer, which a discovery does not. A user may have a right to this service alone. */
@@ -55,6 +80,7 @@ static int list_instances(cli_t *cli, quoral_client_t *client, const char *name)
     } else {
         service_rows_t rows = service_view_rows(view, 0);
         service_print_instances(cli, &rows);
+        code = check_ready(cli, name, &rows);
         service_rows_deinit(&rows);
     }
     service_view_destroy(&view);
@@ -125,6 +151,9 @@ static int run_list(cli_t *cli, const strings_t *args)
     if (args->n > 1) {
         return cli_fail(cli, EXIT_BAD_ARGS,
                         "service list command needs at most 1 argument: the service");
+    }
+    if (args->n == 0 && flags_bool(&cli->flags, "check")) {
+        return cli_fail(cli, EXIT_BAD_ARGS, "service list --check needs 1 argument: the service");
     }
     int code = args->n == 1 ? service_check_name(cli, "service", args->items[0]) : EXIT_DONE;
     quoral_client_t *client = code == EXIT_DONE ? native_connect(cli, NATIVE_QUIET, &code) : NULL;
@@ -361,6 +390,7 @@ static const command_t command_service_list = {
         "Lists all services, or the instances of one service. Each instance is printed with its\n"
         "name, address, state, weight and metadata. To include the services of other frameworks,\n"
         "see \"service layout\".",
+    .flags = list_flags,
     .run = run_list,
 };
 static const command_t command_service_watch = {

@@ -10,6 +10,7 @@
 #include "cli/service/service_union.h"
 #include "client/native/client_instances.h"
 #include "client/native/client_shell.h"
+#include "client/native/quoral_discovery_shell.h"
 #include "messages/errors.h"
 #include "messages/field_numbers.h"
 
@@ -111,6 +112,10 @@ service_rows_t service_view_rows(service_view_t *self, size_t service)
                                quoral_discovery_instances(self->services[service].discovery)};
     pthread_mutex_lock(&self->object.client->lock);
     take_foreign(&self->services[service].merged, &rows);
+    for (char *line; (line = client_discovery_report_skipped(self->services[service].discovery));
+         free(line)) {
+        fprintf(self->options.warnings, "Warning: %s\n", line);
+    }
     pthread_mutex_unlock(&self->object.client->lock);
     size_t own_n = quoral_instances_size(rows.discovered);
     rows.revision = quoral_instances_revision(rows.discovered);

@@ -60,5 +60,6 @@ typedef struct {
     size_t foreign_n;
 } service_rows_t;
 
+/* Also warns of skipped instances, unless the client logs them. */
 service_rows_t service_view_rows(service_view_t *self, size_t service);
 void service_rows_deinit(service_rows_t *rows);
