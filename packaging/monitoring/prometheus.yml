@@ -16,6 +16,16 @@ scrape_configs:
       - target_label: cluster
         replacement: quoral
 
+  # The number of instances by service and state. With authentication, it needs a user who may read /services/.
+  - job_name: quoral-services
+    metrics_path: /v3/services/metrics
+    file_sd_configs:
+      - files: [members.json]
+    # This leaves `up` without the label, so that queries for a cluster count each member once.
+    metric_relabel_configs:
+      - target_label: cluster
+        replacement: quoral
+
   # The service instances that are registered in the cluster. One responding member is enough.
   - job_name: services
     http_sd_configs:

@@ -176,6 +176,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: more than half of a service's instances have expired at once"
 
+      # A partitioned member reports outdated instances, so at least half of the members must agree.
+      - alert: QuoralServiceDown
+        expr: avg by (job, cluster, service) (quoral_service_down) >= 0.5
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: service {{ $labels.service }} has no ready instance"
+
+      - alert: QuoralServicesUnmonitored
+        expr: max by (job) (up{job="quoral-services"}) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot read /v3/services/metrics from any member; check its permission to read /services/"
+
       - alert: QuoralDirectoryFull
         expr: quoral_directory_left_out > 0
         labels: {severity: warning}

@@ -390,6 +390,28 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="QuoralServiceLost"}', value: 1}]
+  - name: one service dies, one drains and one restarts, while m3 is outdated
+    interval: 1m
+    input_series:
+      - {series: 'quoral_service_down{job="quoral-services", cluster="c", instance="m1", service="dead"}', values: '0 1+0x9'}
+      - {series: 'quoral_service_down{job="quoral-services", cluster="c", instance="m2", service="dead"}', values: '0 1+0x9'}
+      - {series: 'quoral_service_down{job="quoral-services", cluster="c", instance="m3", service="dead"}', values: '0+0x10'}
+      - {series: 'quoral_service_down{job="quoral-services", cluster="c", instance="m1", service="drained"}', values: '0+0x10'}
+      - {series: 'quoral_service_down{job="quoral-services", cluster="c", instance="m2", service="drained"}', values: '0+0x10'}
+      - {series: 'quoral_service_down{job="quoral-services", cluster="c", instance="m3", service="drained"}', values: '1+0x10'}
+      - {series: 'quoral_service_down{job="quoral-services", cluster="c", instance="m1", service="restarting"}', values: '0+0x9 1'}
+    promql_expr_test:
+      - expr: group by (alertname, service) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="QuoralServiceDown", service="dead"}', value: 1}]
+  - name: the services cannot be scraped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quoral-services", instance="m1"}', values: '0+0x15'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="QuoralServicesUnmonitored"}', value: 1}]
   - name: service discovery reaches its memory limit
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@ struct directory {
     size_t bytes, bytes_max;
     uint64_t left_out;
     uint64_t end_ms;
+    skipped_keys_t skipped;
     service_history_t *history; /* that of a part is loading until directory_replace */
 };
 
@@ -44,6 +45,7 @@ void directory_destroy(directory_t **self_p)
         directory_service_free(self->services[i]);
     }
     service_history_destroy(&self->history);
+    skipped_keys_deinit(&self->skipped);
     free(self->services);
     free(self->touched);
     free(self);
@@ -114,6 +116,11 @@ size_t directory_bytes(const directory_t *self)
 uint64_t directory_left_out(const directory_t *self)
 {
     return self->left_out;
+}
+
+const skipped_keys_t *directory_skipped(const directory_t *self)
+{
+    return &self->skipped;
 }
 
 const service_history_t *directory_history(const directory_t *self)
@@ -199,6 +206,22 @@ bool directory_read_key(const layout_mapping_t *mapping, slice_t key, layout_nam
            instance_is_name(names->instance);
 }
 
+/* Returns whether the key starts with /services/NAME/, whatever follows. */
+static bool is_in_service(slice_t key)
+{
+    const slice_t prefix = slice_str(DIRECTORY_PREFIX);
+    if (!slice_starts_with(key, prefix)) {
+        return false;
+    }
+    slice_t rest = slice_skip(key, prefix.len);
+    const uint8_t *end = memchr(rest.data, '/', rest.len);
+    size_t len = end ? (size_t)(end - rest.data) : 0;
+    char *name = xstrndup(rest.data, len);
+    bool is_valid = strlen(name) == len && instance_is_name(name);
+    free(name);
+    return is_valid;
+}
+
 static void touch(directory_t *self, directory_service_t *service)
 {
     if (!service->is_touched) {
@@ -251,6 +274,11 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
 {
     layout_names_t names;
     if (!directory_read_key(mapping, kv->key, &names)) {
+        if (is_in_service(kv->key)) {
+            skipped_keys_set(
+                &self->skipped, kv->key,
+                "the name must be 1 to 255 printable ASCII characters without a space or slash");
+        }
         return;
     }
     const directory_folder_t *folder =
@@ -263,7 +291,10 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
     directory_service_t *service = find_or_add(self, names.service);
     folder = directory_service_find_or_add_folder(service, mapping, names.folder);
     touch(self, service);
-    instance_set_put(folder->instances, slice_str(names.instance), kv, time_ms);
+    bool is_valid = instance_set_put(folder->instances, slice_str(names.instance), kv, time_ms);
+    if (!mapping) { /* a mapped prefix may hold other data too */
+        skipped_keys_set(&self->skipped, kv->key, is_valid ? NULL : instance_problem(kv->value));
+    }
     account(self, service, folder, before ? instance_bytes(shared_object(before)) : 0);
     note_write(self, mapping, &names, before, ref_named(folder, names.instance), kv->mod_revision,
                (removal_t){.cause = REMOVAL_DELETED}, time_ms);
@@ -272,6 +303,7 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
 void directory_delete(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
                       removal_t removal, uint64_t time_ms)
 {
+    skipped_keys_set(&self->skipped, kv->key, NULL);
     layout_names_t names;
     directory_service_t *service =
         directory_read_key(mapping, kv->key, &names) ? find(self, names.service) : NULL;
@@ -441,6 +473,11 @@ void directory_replace(directory_t *self, const layout_mapping_t *mapping, direc
         }
         loaded->folders_n = 0;
         touch(self, service);
+    }
+    if (part && !mapping) {
+        skipped_keys_deinit(&self->skipped);
+        self->skipped = part->skipped;
+        part->skipped = (skipped_keys_t){0};
     }
     if (part) {
         self->left_out += part->left_out;

@@ -4,6 +4,7 @@
 
 #include "actors/gateway/discovery/directory_service.h"
 #include "actors/gateway/discovery/service_history.h"
+#include "messages/skipped_keys.h"
 
 #define DIRECTORY_PREFIX "/services/"
 #define DIRECTORY_END    "/services0" /* the first key after that prefix */
@@ -19,7 +20,7 @@ void directory_destroy(directory_t **self_p);
 
 /* ---- changes; `mapping` says which prefix the keys are under, and NULL means /services/ ---- */
 
-/* These two apply one change. They ignore keys that cannot be those of instances. */
+/* These two apply one change. They skip keys that cannot be those of instances. */
 void directory_put(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
                    uint64_t time_ms);
 void directory_delete(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
@@ -60,5 +61,7 @@ size_t directory_lower_bound(const directory_t *self, const char *name);
 size_t directory_bytes(const directory_t *self);
 /* Returns how many instances have been dropped because of the memory limit. */
 uint64_t directory_left_out(const directory_t *self);
+/* Returns the keys that are not valid instances. Each starts with /services/NAME/, with a valid name. */
+const skipped_keys_t *directory_skipped(const directory_t *self);
 /* Returns the recent changes, also of services that no longer have instances. */
 const service_history_t *directory_history(const directory_t *self);

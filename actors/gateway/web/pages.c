@@ -247,6 +247,7 @@ void pages_init(pages_t *self, pages_kind_t kind, const conn_env_t *env, const h
     add(self, "/v3/targets", HTTP_GET | HTTP_HEAD, page_targets, page_targets_cleanup);
     add(self, "/v3/targets/", HTTP_GET | HTTP_HEAD, page_targets, page_targets_cleanup);
     add(self, "/v3/services", HTTP_GET | HTTP_HEAD, page_services, page_services_cleanup);
+    add(self, "/v3/services/metrics", HTTP_GET | HTTP_HEAD, page_targets, page_targets_cleanup);
     add(self, "/v3/events", HTTP_GET | HTTP_HEAD, page_events, page_events_cleanup);
     self->has_json = !texts->has_no_json;
     if (self->has_json) {

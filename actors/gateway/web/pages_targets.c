@@ -1,5 +1,7 @@
-/* /v3/targets (docs/guides/dns.md): lists services for Prometheus' http_sd. While authentication is enabled, the client
- * needs read permission for the services' keys. Prometheus can send a token, or a user name and password.
+/* The pages from which Prometheus learns about services: /v3/targets for its http_sd (docs/guides/dns.md), and
+ * /v3/services/metrics. The latter is separate from /metrics, which needs no login and must not load the directory.
+ * While authentication is enabled, the client needs read permission for the services' keys. Prometheus can send a
+ * token, or a user name and password.
  *
  *     ANONYMOUS -> LOGIN (checks the password) -> AUTHORIZE (reads the keys) -> the list, once the directory is
  *     loaded */
@@ -10,6 +12,7 @@
 #include "actors/gateway/discovery/directory_feed.h"
 #include "actors/gateway/discovery/targets.h"
 #include "actors/gateway/web/pages.h"
+#include "actors/gateway/web/services_report.h"
 #include "base/base64.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
@@ -17,6 +20,7 @@
 #include "net/http/http_target.h"
 
 enum { LOAD_TIMEOUT_US = 5000000 /* for the directory to load */ };
+enum { POLL_US = 250000 /* see directory_feed_poll */ };
 
 typedef enum { ANONYMOUS, LOGIN, AUTHORIZE } targets_phase_t;
 
@@ -24,6 +28,7 @@ typedef struct {
     exchange_t *exchange;
     const conn_env_t *env;
     char *service; /* NULL = all */
+    bool wants_metrics;
     targets_phase_t phase;
     caller_t *caller;
     bytes_t *token; /* obtained with the password */
@@ -114,16 +119,20 @@ static void authorize(targets_page_t *self)
 
 /* The request itself is authorized for /services/. Instances in other layouts are listed only to a client that may read
  * their keys and the entry of the setting that maps them. */
-static bool may_read(void *context, const directory_folder_t *folder)
+static bool may_read_prefix(void *context, const char *prefix, const char *mapped_prefix)
 {
     targets_page_t *self = context;
-    if (!folder->layout) {
+    if (!mapped_prefix) {
         return true;
     }
-    api_error_t error =
-        page_check_folder(self->exchange, self->caller, folder->prefix, folder->mapped_prefix);
+    api_error_t error = page_check_folder(self->exchange, self->caller, prefix, mapped_prefix);
     self->is_logged_out |= error && error != API_PERMISSION_DENIED;
     return !error;
+}
+
+static bool may_read(void *context, const directory_folder_t *folder)
+{
+    return may_read_prefix(context, folder->prefix, folder->mapped_prefix);
 }
 
 /* ---- the page ---- */
@@ -151,9 +160,11 @@ static void begin(exchange_t *x)
 {
     const pages_t *pages = x->site->context;
     targets_page_t *self = xcalloc(1, sizeof *self);
-    slice_t name = exchange_subpath(x);
+    bool wants_metrics = slice_equal(buf_slice(&x->path), slice_str("/v3/services/metrics"));
+    slice_t name = wants_metrics ? slice_str("") : exchange_subpath(x);
     *self = (targets_page_t){.exchange = x,
                              .env = pages->env,
+                             .wants_metrics = wants_metrics,
                              .service = name.len ? xstrndup(name.data, name.len) : NULL,
                              .caller = page_caller(x, exchange_token(x)),
                              .waiter = {.wake = wake, .context = x},
@@ -209,19 +220,44 @@ static void continue_response(exchange_t *x)
     }
 }
 
+static void answer_metrics(exchange_t *x, const directory_t *directory)
+{
+    targets_page_t *self = x->state;
+    const services_source_t source = {.directory = directory,
+                                      .now_ms =
+                                          directory_feed_time_ms(self->env->services, x->now_us),
+                                      .context = self,
+                                      .may_read = may_read_prefix};
+    buf_t body = {0};
+    services_report_metrics(&source, &body);
+    exchange_add_header(x, "Cache-Control", "no-store");
+    if (self->is_logged_out) {
+        exchange_respond_text(x, 503, "the login expired during the request");
+    } else {
+        exchange_respond(x, 200, "text/plain; version=0.0.4; charset=utf-8", buf_slice(&body));
+    }
+    buf_deinit(&body);
+}
+
 static void answer(exchange_t *x)
 {
     targets_page_t *self = x->state;
-    if (directory_feed_get(self->env->services, x->now_us)) {
+    directory_feed_t *feed = self->env->services;
+    const directory_t *directory = self->wants_metrics ? directory_feed_poll(feed, x->now_us)
+                                                       : directory_feed_get(feed, x->now_us);
+    directory_feed_cancel_wait(&self->waiter);
+    if (directory && self->wants_metrics) {
+        answer_metrics(x, directory);
+    } else if (directory) {
         exchange_add_header(x, "Cache-Control", "no-store");
         exchange_allow_gzip(x);
         exchange_begin(x, 200, "application/json");
         continue_response(x);
     } else if (x->now_us >= self->due_us || x->is_draining) {
         exchange_respond_text(x, 503, "the list of services has not been loaded yet");
-    } else if (!self->waiter.self_p) {
-        directory_feed_wait(self->env->services, &self->waiter);
-        exchange_set_timer(x, self->due_us);
+    } else {
+        directory_feed_wait(feed, &self->waiter);
+        exchange_set_timer(x, self->wants_metrics ? x->now_us + POLL_US : self->due_us);
         calls_touch(self->env->calls); /* the next turn starts loading the directory */
     }
 }

@@ -5,10 +5,13 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "actors/runtime/metrics_text.h"
 #include "base/hash.h"
 #include "base/json_writer.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+
+enum { SKIPPED_ROWS = 20 };
 
 typedef enum {
     HEALTH_DOWN,
@@ -186,6 +189,20 @@ static service_summary_t summarize(services_report_t *self, size_t from)
     return service;
 }
 
+/* Returns whether a skipped key belongs to the queried service, if any, and the client may read it. */
+static bool shows_skipped(const services_report_t *self, const char *key)
+{
+    const char *name = key + strlen(DIRECTORY_PREFIX);
+    size_t len = strcspn(name, "/");
+    if (self->query->name[0] && !slice_equal(slice(name, len), slice_str(self->query->name))) {
+        return false;
+    }
+    char *folder = xstrndup(key, strlen(DIRECTORY_PREFIX) + len + 1);
+    bool is_readable = self->source->may_read(self->source->context, folder, NULL);
+    free(folder);
+    return is_readable;
+}
+
 /* ---- searching ---- */
 
 /* "zone=a" finds the entry zone, or one whose name ends so, if its value starts with a. */
@@ -324,12 +341,35 @@ static void write_instance(json_writer_t *json, const char *service,
     json_write_close(json, '}');
 }
 
+static void write_skipped(services_report_t *self)
+{
+    const skipped_keys_t *skipped = directory_skipped(self->source->directory);
+    size_t n = 0;
+    for (size_t i = 0; i < skipped->n; i++) {
+        if (!shows_skipped(self, skipped->items[i].key) || ++n > SKIPPED_ROWS) {
+            continue;
+        }
+        if (n == 1) {
+            json_write_open(&self->json, "skipped", '[');
+        }
+        json_write_open(&self->json, NULL, '{');
+        json_write_text(&self->json, "key", skipped->items[i].key);
+        json_write_text(&self->json, "reason", skipped->items[i].reason);
+        json_write_close(&self->json, '}');
+    }
+    if (n > 0) {
+        json_write_close(&self->json, ']');
+        json_write_u64(&self->json, "skipped_count", n);
+    }
+}
+
 static void begin_report(services_report_t *self)
 {
     const services_source_t *source = self->source;
     json_write_open(&self->json, NULL, '{');
     json_write_u64(&self->json, "time_ms", source->now_ms);
     json_write_bool(&self->json, "incomplete", directory_left_out(source->directory) > 0);
+    write_skipped(self);
 }
 
 /* ---- all services ---- */
@@ -350,12 +390,11 @@ static void write_services(services_report_t *self, const void *const *page, siz
     free(changes);
 }
 
-static void report_services(services_report_t *self)
+/* Fills `rows` with the services that match, and returns their number. Both arrays have an item for each record. */
+static size_t summarize_all(services_report_t *self, service_summary_t *services, const void **rows,
+                            size_t counts[HEALTHS])
 {
     size_t records = service_history_size(self->history);
-    service_summary_t *services = xcalloc(records + 1, sizeof *services);
-    const void **rows = xcalloc(records + 1, sizeof *rows);
-    size_t counts[HEALTHS] = {0};
     size_t n = 0;
     for (size_t at = 0; at < records;) {
         service_summary_t *service = &services[n];
@@ -366,6 +405,16 @@ static void report_services(services_report_t *self)
             rows[n++] = service;
         }
     }
+    return n;
+}
+
+static void report_services(services_report_t *self)
+{
+    size_t records = service_history_size(self->history);
+    service_summary_t *services = xcalloc(records + 1, sizeof *services);
+    const void **rows = xcalloc(records + 1, sizeof *rows);
+    size_t counts[HEALTHS] = {0};
+    size_t n = summarize_all(self, services, rows, counts);
     begin_report(self);
     json_write_open(&self->json, "health", '{');
     for (size_t i = 0; i < HEALTHS; i++) {
@@ -473,4 +522,66 @@ bool services_report(const services_source_t *source, const services_query_t *qu
     }
     free(self.is_readable);
     return is_found;
+}
+
+/* ---- metrics ---- */
+
+/* Service names are printable ASCII, so only quotes and backslashes need an escape. `state` may be NULL. */
+static void write_sample(buf_t *out, const char *metric, const char *service, const char *state,
+                         size_t value)
+{
+    buf_printf(out, "%s{service=\"", metric);
+    for (const char *at = service; *at; at++) {
+        buf_text(out, *at == '"' || *at == '\\' ? "\\" : "");
+        buf_byte(out, (uint8_t)*at);
+    }
+    buf_printf(out, "%s%s\"} %zu\n", state ? "\",state=\"" : "", state ? state : "", value);
+}
+
+static void write_samples(buf_t *out, const void *const *rows, size_t n)
+{
+    const char *metric = "quoral_service_instances";
+    metrics_text_head(out, metric, "gauge", "Instances by service and state.");
+    for (size_t i = 0; i < n; i++) {
+        const service_summary_t *service = rows[i];
+        for (int state = INSTANCE_SET_READY; state <= INSTANCE_SET_SUSPECT; state++) {
+            write_sample(out, metric, service->name,
+                         instance_set_state_name((instance_set_state_t)state),
+                         service->states[state]);
+        }
+        write_sample(out, metric, service->name, "weight_zero", service->weight_zero);
+    }
+    metric = "quoral_service_down";
+    metrics_text_head(out, metric, "gauge", "1 if no instance is ready, other than after a drain.");
+    for (size_t i = 0; i < n; i++) {
+        const service_summary_t *service = rows[i];
+        write_sample(out, metric, service->name, NULL, service->health == HEALTH_DOWN);
+    }
+}
+
+static void write_gauge(buf_t *out, const char *metric, const char *help, size_t value)
+{
+    metrics_text_head(out, metric, "gauge", help);
+    buf_printf(out, "%s %zu\n", metric, value);
+}
+
+/* The worst services come first, so that the limit omits healthy services before failed ones. */
+void services_report_metrics(const services_source_t *source, buf_t *out)
+{
+    const services_query_t query = {.limit = LIMIT_SERVICES_IN_METRICS};
+    services_report_t self = {
+        .source = source, .query = &query, .history = directory_history(source->directory)};
+    size_t records = service_history_size(self.history);
+    self.is_readable = xcalloc(records + 1, sizeof *self.is_readable);
+    service_summary_t *services = xcalloc(records + 1, sizeof *services);
+    const void **rows = xcalloc(records + 1, sizeof *rows);
+    size_t n = summarize_all(&self, services, rows, (size_t[HEALTHS]){0});
+    size_t count = select_page(&query, rows, n, worst_first);
+    write_samples(out, rows, count);
+    write_gauge(out, "quoral_services_omitted", "Services beyond this page's limit.", n - count);
+    write_gauge(out, "quoral_service_skipped_instances", "Keys that are not valid instances.",
+                directory_skipped(source->directory)->n);
+    free(rows);
+    free(services);
+    free(self.is_readable);
 }

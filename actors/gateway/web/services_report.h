@@ -5,6 +5,8 @@
 #include "actors/gateway/discovery/directory.h"
 #include "actors/gateway/web/services_query.h"
 
+#define LIMIT_SERVICES_IN_METRICS 500 /* six series each: 200 KiB with usual names */
+
 typedef struct {
     const directory_t *directory;
     uint64_t now_ms; /* cluster time */
@@ -17,3 +19,6 @@ typedef struct {
 
 /* Appends the JSON. Returns false, and appends nothing, if the query names a service that the client cannot see. */
 bool services_report(const services_source_t *source, const services_query_t *query, buf_t *out);
+/* Appends /v3/services/metrics in Prometheus' text format, for a client that may read all of /services/. It does not
+ * call find_times. */
+void services_report_metrics(const services_source_t *source, buf_t *out);

@@ -882,6 +882,10 @@ def test_service_shows_its_instances_and_drains_one(page, server):
     page.wait("one row", lambda: first_cells(page) == ["tcp://10.0.0.9:1"])
     post(server, "lease/revoke", {"ID": lease})
     page.see("No instances match", "left after draining")
+    put(server, "/services/resize/typo", '{"adress":"x"}')
+    page.see("Skipped instances: 1", "/services/resize/typo: address must be")
+    page.press("‹ All services")
+    page.see("healthy", "Skipped instances: 1")
 
 
 def test_suspects_are_listed_until_a_successor_registers(page, server):

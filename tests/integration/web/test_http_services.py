@@ -1,5 +1,6 @@
 """/v3/services on a real member (docs/reference/http.md). The unit test of services_report has the details."""
 
+import base64
 import json
 
 from harness import support
@@ -66,6 +67,34 @@ def test_first_request_finds_lost_services_and_users_see_only_their_own(new_memb
     post(member, "kv/deleterange", {"key": to64("/service-layouts/apps/")}, root)
     support.wait_until("the mapping's services are gone", lambda: health(member, root) == [
         ("lost", "down", ["quoral"]), ("mixed", "healthy", ["quoral"])])
+
+
+def test_metrics_tell_a_dead_service_from_a_drained_one_and_need_permission(new_member):
+    def scrape(user=None):
+        login = user and {"Authorization": "Basic " + base64.b64encode(user + b":secret").decode()}
+        status, _, text = fetch(member, "/v3/services/metrics", headers=login)
+        return text if status == 200 else status
+
+    member = new_member("--bcrypt-cost=4")
+    member.wait_for_log("feature level has risen")
+    assert "quoral_services_omitted 0" in scrape()
+    register(member, "/services/retired/w1", lease := grant(member, 600), state="draining")
+    post(member, "lease/revoke", {"ID": lease})
+    put(member, "/service-layouts/apps/", "go-zero")
+    put(member, "apps/foreign/17", "10.0.0.8:80")
+    for name in "ab":
+        register(member, "/services/resize/" + name, lease := grant(member, 600))
+        post(member, "lease/revoke", {"ID": lease})
+    support.wait_until("the metrics are up to date", lambda: {
+        'quoral_service_down{service="resize"} 1', 'quoral_service_down{service="retired"} 0',
+        'quoral_service_instances{service="foreign",state="ready"} 1'} <= set(scrape().splitlines()))
+
+    for user, prefixes in (("root", []), ("alice", ["/services/resize/"]), ("prometheus", ["/services/"])):
+        log_in(member, user, prefixes)
+    post(member, "auth/enable", {})
+    assert (scrape(), scrape(b"alice")) == (401, 403)
+    assert "resize" in scrape(b"prometheus") and "foreign" not in scrape(b"prometheus")
+    assert "resize" not in fetch(member, "/metrics")[2]
 
 
 def test_member_without_a_leader_answers_from_its_own_data(new_member):

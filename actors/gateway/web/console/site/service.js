@@ -3,8 +3,8 @@
 import {call, get, link, put, range} from './api.js';
 import {fromText, prefixEnd, toText} from './bytes.js';
 import {perform, refuse} from './outcome.js';
-import {changeText, healthMark, instanceCount, isStale, layoutBadge, Listing, otherInstances, otherLayouts, OWN_LAYOUT}
-    from './service_parts.js';
+import {changeText, healthMark, instanceCount, isStale, layoutBadge, Listing, otherInstances, otherLayouts, OWN_LAYOUT,
+    skippedSection} from './service_parts.js';
 import {mayChange, mayRead} from './session.js';
 import {t} from './texts.js';
 import {choice, clock, confirmButton, failure, joined, keyLink, mark, moment, notice, number, safeText, table,
@@ -243,5 +243,5 @@ export function view(redraw) {
         return [head, !error ? waiting() : error.code === NOT_FOUND
             ? notice('empty', t('no-such-service'), t('no-such-service-says')) : failure(error)];
     }
-    return [head, instanceSection(answer, redraw), changeSection(answer)];
+    return [head, instanceSection(answer, redraw), skippedSection(answer), changeSection(answer)];
 }

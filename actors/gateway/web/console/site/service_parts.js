@@ -3,7 +3,7 @@
 
 import {call, link} from './api.js';
 import {t} from './texts.js';
-import {button, joined, mark, number} from './ui.js';
+import {button, joined, mark, number, safeText} from './ui.js';
 import {h} from './view.js';
 
 const TYPING_MS = 150; /* a search is sent once the user has stopped typing for this long */
@@ -103,6 +103,13 @@ export function otherInstances(service) {
     const counts = {...service, expired: service.expired - service.suspect};
     return joined(['suspect', 'expired', 'unready', 'draining', 'weight_zero'].filter((id) => counts[id] > 0)
         .map((id) => t('count-' + id, number(counts[id]))));
+}
+
+/** Lists the keys that are not valid instances. */
+export function skippedSection({skipped, skipped_count: count}) {
+    return !skipped ? '' : h('section', {key: 'skipped'},
+        h('h2', null, t('skipped-instances', number(count))),
+        skipped.map(({key, reason}) => h('p', {class: 'hint'}, h('code', null, safeText(key)), ': ', reason)));
 }
 
 export function changeText(change) {

@@ -16,6 +16,7 @@ export const SERVICE_TEXTS = {
     'services-healthy-1': ['The service is healthy', '服务运行正常'],
     'services-unknown': ['Service health is unknown', '服务状态未知'],
     'last-known': ['Last known: {0}', '最后已知状态：{0}'],
+    'skipped-instances': ['Skipped instances: {0}', '已跳过的实例：{0}'],
     'services-incomplete': ['Some instances are not listed, because the directory of this member has reached its'
         + ' memory limit.', '此成员的服务目录已达到内存上限，部分实例未列出。'],
     'count-down': ['{0} down', '{0} 个不可用'],

@@ -4,8 +4,8 @@
 import {call} from './api.js';
 import {fromPath} from './bytes.js';
 import * as service from './service.js';
-import {changeText, HEALTH_MARKS, healthMark, instanceCount, isStale, layoutBadge, Listing, otherInstances}
-    from './service_parts.js';
+import {changeText, HEALTH_MARKS, healthMark, instanceCount, isStale, layoutBadge, Listing, otherInstances,
+    skippedSection} from './service_parts.js';
 import {may, mayRead} from './session.js';
 import {t} from './texts.js';
 import {ago, failure, mark, notice, number, safeText, table, waiting} from './ui.js';
@@ -106,12 +106,12 @@ function list(redraw) {
     }
     if (!worstOf(answer.health)) {
         const example = 'quoralctl service run --name resize --addr tcp://w1:5555 -- sleep infinity';
-        return [title, notice('empty', t('no-services'), h('code', null, example))];
+        return [title, notice('empty', t('no-services'), h('code', null, example)), skippedSection(answer)];
     }
     return h('section', {class: 'service-list', key: 'list'},
         h('div', {class: 'bar'}, heading(answer.health), listing.searchField(t('search-services'), redraw)),
         answer.incomplete ? notice('error', t('services-incomplete')) : '',
-        rows(answer), listing.pager(redraw));
+        rows(answer), listing.pager(redraw), skippedSection(answer));
 }
 
 async function refreshList() {

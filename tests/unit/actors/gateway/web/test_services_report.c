@@ -392,3 +392,50 @@ TEST(queries_are_read_back_or_rejected)
         buf_deinit(&text);
     }
 }
+
+TEST(skipped_instances_are_reported_until_they_are_corrected_or_deleted)
+{
+    rig_t *rig = *state;
+    put(rig, "a/1", "x", ",\"weight\":-1");
+    put(rig, "b/1", "x", "");
+    put(rig, "b/2/3", "x", "");
+    put(rig, "other", "x", "");
+    reload(rig);
+    assert_string_equal(values(rig, "", "skipped", "key"), "/services/a/1 /services/b/2/3 ");
+    assert_null(strstr(get(rig, "name=b"), "/services/a/"));
+    rig->hidden = "/services/b/";
+    assert_string_equal(values(rig, "", "skipped", "key"), "/services/a/1 ");
+    assert_string_equal(values(rig, "", "skipped", "skipped_count"), "1 ");
+    rig->hidden = NULL;
+    put(rig, "a/1", "x", "");
+    erase(rig, "b/2/3", REMOVAL_DELETED);
+    assert_null(strstr(get(rig, ""), "skipped"));
+}
+
+static void put_many(rig_t *rig, int n, const char *instance, const char *value)
+{
+    for (int i = 0; i < n; i++) {
+        char key[64];
+        snprintf(key, sizeof key, "/services/a%05d/%s", i, instance);
+        directory_put(rig->directory, NULL, &(native_kv_t){.key = slice_str(key), .value = slice_str(value)}, 0);
+        directory_update(rig->directory, rig->now_ms);
+    }
+}
+
+TEST(metrics_are_bounded_and_keep_the_services_that_are_down)
+{
+    rig_t *rig = *state;
+    put_many(rig, LIMIT_SERVICES_IN_METRICS, "good", "{\"address\":\"x\"}");
+    put_many(rig, LIMIT_SKIPPED_KEYS + 1, "bad", "{}");
+    put(rig, "z\"\\/1", "x", "");
+    erase(rig, "z\"\\/1", REMOVAL_EXPIRED);
+    buf_t out = {0};
+    services_report_metrics(&(services_source_t){.directory = rig->directory, .now_ms = rig->now_ms, .context = rig,
+                                                 .may_read = may_read}, &out);
+    rig->text = buf_take_text(&out);
+    assert_non_null(strstr(rig->text, "\nquoral_service_down{service=\"z\\\"\\\\\"} 1\n"));
+    assert_non_null(strstr(rig->text, "{service=\"a00498\",state=\"ready\"} 1\n"));
+    assert_null(strstr(rig->text, "a00499"));
+    assert_non_null(strstr(rig->text, "\nquoral_services_omitted 1\n"));
+    assert_non_null(strstr(rig->text, "\nquoral_service_skipped_instances 5000\n"));
+}
