@@ -98,6 +98,7 @@ typedef struct {
     char name[EXPIRY_NAME_BYTES]; /* of the service */
     uint64_t count;
     bool has_suspect_ms; /* one of them set it to more than 0 */
+    bool is_unexpected;  /* one of them was a valid instance that was not draining */
 } expired_t;
 
 struct applier {

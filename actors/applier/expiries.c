@@ -1,5 +1,5 @@
-/* Counts expired service instances for the metrics, and detects when most instances of a service expire at once. This
- * costs nothing unless a lease with a key under /services/ expires.
+/* Counts expired service instances for the metrics, and detects when most instances of a service expire at once, or its
+ * last one does. This costs nothing unless a lease with a key under /services/ expires.
  *
  * The rule is that of the service's instance set (in messages/), but ignores instance states. The first expiry in a
  * service opens a window that lasts for that lease's TTL. Within it, the number of expired keys is compared with the
@@ -75,18 +75,16 @@ static expiry_t *window_of(applier_t *self, const char *name)
     return oldest;
 }
 
-/* Records whether this instance sets suspect_ms, and so becomes a suspect even if fewer than three instances expire.
- * Returns 0 or < 0. */
-static int note_suspect_ms(expired_t *expired, const kv_reader_t *reader, slice_t key)
+/* Records whether this instance was draining, and whether it sets suspect_ms, and so becomes a suspect even if fewer
+ * than three instances expire. Returns 0 or < 0. */
+static int note_value(expired_t *expired, const kv_reader_t *reader, slice_t key)
 {
-    static const char member[] = "suspect_ms";
     kv_value_t value = {0};
     mvcc_record_t record;
     instance_t instance;
     int rc = mvcc_get(reader, key, &value, &record);
-    if (rc == 0 && record.value.len &&
-        memmem(record.value.data, record.value.len, member, sizeof member - 1) &&
-        instance_read(record.value, &instance) == 0) {
+    if (rc == 0 && instance_read(record.value, &instance) == 0) {
+        expired->is_unexpected |= instance.state != INSTANCE_DRAINING;
         expired->has_suspect_ms |= instance.has_suspect_ms && instance.suspect_ms > 0;
         instance_deinit(&instance);
     }
@@ -103,7 +101,7 @@ int expiries_note_key(void *context, const kv_reader_t *reader, slice_t key)
             memcpy(expired->name, name, sizeof name);
         }
         if (strcmp(expired->name, name) == 0 && ++expired->count < INSTANCE_MASS_EXPIRY_MIN) {
-            return note_suspect_ms(expired, reader, key);
+            return note_value(expired, reader, key);
         }
     }
     return 0;
@@ -203,6 +201,10 @@ int expiries_count(applier_t *self, const expired_t *expired, int64_t ttl_s, out
         outbox_log(out, LEVEL_WARN, "most instances of a service have expired at once",
                    LOG_FIELDS(log_text("service", window->name), log_u64("expired", missing),
                               log_u64("left", left)));
+    } else if (left == 0 && expired->is_unexpected) {
+        metrics_add(self->metrics, METRIC_SERVICES_EMPTIED, 1);
+        outbox_log(out, LEVEL_WARN, "the last instance of a service has expired",
+                   LOG_FIELDS(log_text("service", window->name)));
     }
     return 0;
 }

@@ -169,12 +169,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is throttling logins after too many wrong passwords"
 
-      # One or two expired instances count only if they set suspect_ms (docs/concepts/services.md).
+      # Unlike QuoralServiceDown, this needs only /metrics. The member's log names the service.
       - alert: QuoralServiceLost
-        expr: increase(quoral_service_mass_expiries_total[15m]) > 0
+        expr: >
+          increase(quoral_service_mass_expiries_total[15m]) > 0
+            or increase(quoral_service_last_expiries_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: more than half of a service's instances have expired at once"
+          summary: "{{ $labels.instance }}: most or all of a service's instances have expired; its log names the service"
 
       # A partitioned member reports outdated instances, so at least half of the members must agree.
       - alert: QuoralServiceDown

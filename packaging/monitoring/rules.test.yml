@@ -390,6 +390,15 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="QuoralServiceLost"}', value: 1}]
+  - name: the only two instances of a service expire
+    interval: 1m
+    input_series:
+      - {series: 'quoral_service_mass_expiries_total{job="etcd", cluster="c", instance="m1"}', values: '0+0x5'}
+      - {series: 'quoral_service_last_expiries_total{job="etcd", cluster="c", instance="m1"}', values: '0 0 1 1 1 1'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="QuoralServiceLost"}', value: 1}]
   - name: one service dies, one drains and one restarts, while m3 is outdated
     interval: 1m
     input_series:

@@ -161,6 +161,21 @@ TEST(a_service_that_loses_most_of_its_instances_is_counted_once)
     rig_destroy(&rig);
 }
 
+TEST(the_expiry_of_the_last_instance_is_counted_unless_it_was_draining)
+{
+    applier_rig_t *rig = rig_new(1000);
+    register_as(rig, 1, "/services/drained/a", "{\"address\":\"a\",\"state\":\"draining\"}");
+    register_as(rig, 2, "/services/other/a", "not an instance");
+    register_as(rig, 3, "/services/s/a", "{\"address\":\"a\"}");
+    register_as(rig, 4, "/services/s/b", "{\"address\":\"b\"}");
+    for (unsigned id = 1; id <= 4; id++) {
+        expire(rig, id);
+        assert_int_equal(metrics_get(&rig->metrics, METRIC_SERVICES_EMPTIED), id == 4);
+    }
+    expect_expired(rig, 4, 0);
+    rig_destroy(&rig);
+}
+
 TEST(many_services_that_expire_together_are_each_counted_once)
 {
     enum { SERVICES = 40, INSTANCES = 4 * SERVICES };
