@@ -151,16 +151,6 @@ class Parsers(unittest.TestCase):
                 self.assertIn(int(url.rpartition(":")[2]), range(1, 65536))
                 self.assertEqual(_binding.check_endpoint("address", url), url)
 
-    def test_random_messages_split_at_their_first_empty_frame(self):
-        rng = random.Random(1)
-        for _ in range(2000):
-            frames = [b"peer", *rng.choices([b"", b"x"], k=rng.randrange(5))]
-            request = _serve.parse(frames)
-            self.assertEqual(request is not None, b"" in frames[:-1])
-            if request:
-                self.assertEqual((request.envelope + request.body, request.envelope.count(b"")), (frames, 1))
-                self.assertEqual(request.envelope[-1], b"")
-
 
 if __name__ == "__main__":
     unittest.main()

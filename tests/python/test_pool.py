@@ -6,11 +6,11 @@ import os
 import random
 import unittest
 
-from quoral import Code, Event, Instance, Reason, _instance, _pool_workers
+from quoral import Code, Event, Instance, Reason, Stats, _instance, _pool_workers
 from quoral._filter import Filter
 from quoral._pool import CLOSE, OPEN, Drain, PoolCore, Request
 from quoral._pool_sockets import host_and_port
-from quoral._pool_wire import parse_request
+from quoral._pool_wire import BUSY, REJECTED, parse_reply, parse_request, reply_header
 
 SEEDS = int(os.environ.get("QUORAL_POOL_SEEDS", 40))
 
@@ -60,6 +60,13 @@ class World:
     def answer(self, address, index=0):
         request_id, empty, body = self.inbox[address].pop(index)
         self.core.message(self.links[address], [request_id, empty, b"re", body], self.now)
+
+    def hand_back(self, address, status, why=b""):
+        header, empty, body = self.inbox[address].pop(0)
+        if not self.requests[body].is_done:
+            self.sent[body].pop()
+        self.core.message(self.links[address], [reply_header(status, 0, 0, parse_reply(header)[3]), empty, why],
+                          self.now)
 
     def answer_all(self):
         while any(self.inbox.values()):
@@ -271,6 +278,31 @@ class Failures(unittest.TestCase):
         self.assertEqual((once.error.code, poison.error.code), (Code.UNAVAILABLE, Code.UNAVAILABLE))
         self.assertEqual(len(set(world.where(poison))), 3)
 
+    def test_rejected_request_is_not_sent_and_the_worker_is_tried_again_after_a_second(self):
+        world = world_of("a")
+        request = world.ask(timeout=5.5)
+        for _ in range(6):
+            world.hand_back("a", REJECTED, b"it serves billing")
+            world.wait(0.75)
+            self.assertEqual(world.inbox["a"], [])
+            world.wait(0.25)
+        self.assertRegex(request.error.text, "not sent.*it serves billing")
+        self.assertEqual(world.core.stats, Stats(requests=1, errors=1, refusals=6, queue_seconds=5.5))
+
+    def test_timeout_lowers_the_limit_unless_the_request_was_overtaken(self):
+        for answered, limit in ((0, 2), (4, 16)):
+            world = world_of("a")
+            for timeout in (9, 9, 9, 1, 9):
+                world.ask(timeout=timeout)
+                world.wait(0.01)
+            world.answer("a", answered)
+            world.wait(1)
+            self.assertEqual(world.links["a"].limit, limit)
+            for _ in range(200):
+                world.submit()
+            world.answer_all()
+            self.assertEqual(world.links["a"].limit, 16)
+
     def test_pause_doubles_until_a_reply_comes_in_time(self):
         world = World(zone="a")
         world.put("near", zone="a")
@@ -462,6 +494,9 @@ class Schedules(unittest.TestCase):
             if chance.random() < 0.1:  # the same reply will come again
                 world.inbox[address].append(world.inbox[address][0])
                 world.answer(address)
+            elif chance.random() < 0.2 and all(  # a request that was answered cannot be handed back
+                    not world.requests[body].reply for _, _, body in world.inbox[address]):
+                world.hand_back(address, chance.choice([BUSY, REJECTED]))
             else:
                 world.answer(address, chance.randrange(len(world.inbox[address])))
         elif action == "put":

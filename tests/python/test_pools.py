@@ -11,7 +11,7 @@ from unittest import mock
 import quoral
 import zmq
 from no_member import PATIENCE, NoMemberTest
-from quoral import Code, _engine, _pool
+from quoral import Code, _engine, _pool, _pool_direct
 
 
 class Arguments(NoMemberTest):
@@ -20,6 +20,7 @@ class Arguments(NoMemberTest):
         before = set(threading.enumerate())
         for options in ({"name": "a/b"}, {"metadata": {"a": 1}}, {"zone": 1}, {"timeout": "1"}, {"in_flight": 0},
                         {"in_flight": 401}, {"heartbeat_timeout": 0}, {"heartbeat_timeout": float("inf")},
+                        {"attempts": 0}, {"attempts": 101},
                         {"server_key": public}, {"server_key": "'" * 40, "public_key": public, "secret_key": secret},
                         {"server_key": public, "public_key": secret, "secret_key": secret}):
             with self.subTest(options):
@@ -33,13 +34,23 @@ class Arguments(NoMemberTest):
         self.assert_fails(Code.INVALID_ARGUMENT, pool.submit, b"", float("nan"))
         self.assert_fails(Code.INVALID_ARGUMENT, pool.submit, b"", idempotent="no")
 
+    def test_gevent_is_refused_only_after_patching(self):
+        with mock.patch.dict(sys.modules, {"gevent.monkey": mock.Mock(**{"is_module_patched.side_effect": [0, 1]})}):
+            quoral.Client(self.endpoint).close()
+            self.assert_fails(Code.FAILED_PRECONDITION, quoral.Client, self.endpoint)
+
+    def test_main_thread_borrows_no_socket_while_a_signal_handler_could_use_the_pool(self):
+        self.assertFalse(_pool_direct.may_run_handlers())
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, print))
+        self.assertTrue(_pool_direct.may_run_handlers())
+
     def test_timeout_defaults_to_that_of_the_pool(self):
         self.assert_fails(Code.DEADLINE_EXCEEDED, self.client.pool("s", timeout=0).request, b"")
 
     @mock.patch.multiple(_pool, REQUESTS_MAX=3, BYTES_MAX=10)
     def test_full_pool_refuses_requests_until_some_finish(self):
         pool, finished = self.client.pool("s"), queue.SimpleQueue()
-        first = pool._start(b"12345678", None, False, finished.put)
+        first = pool._start(pool._new_request(b"12345678", None, False, finished.put))
         self.assert_fails(Code.RESOURCE_EXHAUSTED, pool.submit, [b"12", b"3"])
         pool.submit(b"12"), pool.submit(b"")
         self.assert_fails(Code.RESOURCE_EXHAUSTED, pool.submit, b"")

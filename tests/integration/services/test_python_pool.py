@@ -436,6 +436,51 @@ def test_asyncio_requests_cancellation_and_close(site):
     asyncio.run(main())
 
 
+def test_thread_that_borrows_the_sockets_passes_on_whatever_is_unusual(site, monkeypatch):
+    direct, end = site.quoral._pool_direct, site.bind()
+    for name, value in (("STREAK", 1), ("LOAN", LONG), ("QUICK", PATIENCE_S)):
+        monkeypatch.setattr(direct, name, value)
+    monkeypatch.setattr("quoral._pool_sockets.QUICK", PATIENCE_S)
+    site.register(end)
+    pool = site.pool(timeout=LONG)
+
+    def borrowed(**replacements):
+        def is_lent():
+            future = threads.submit(pool.request, b"before")
+            assert echo(end)[-1] == future.result()
+            return not zmq.select([pool._sockets.wakeup.fd], [], [], 0)[0] and pool._direct.workers
+
+        def request():
+            with monkeypatch.context() as patch:
+                for name, function in replacements.items():
+                    patch.setattr(direct, name, function)
+                return pool.request(b"x")
+
+        wait_until("the sockets are lent", is_lent)
+        return threads.submit(request)
+
+    def time_out(dealer):
+        raise zmq.Again()
+
+    def interrupt(dealer, frames):
+        dealer.send(frames[0], zmq.SNDMORE)
+        raise KeyboardInterrupt
+
+    with concurrent.futures.ThreadPoolExecutor(1) as threads, pool:
+        future = borrowed(receive=time_out)
+        assert echo(end)[-1] == future.result()
+        assert isinstance(borrowed(send=interrupt).exception(PATIENCE_S), KeyboardInterrupt)
+        future = borrowed()
+        peer, header, _, _ = end.recv_multipart()
+        end.send_multipart([peer, header[:4] + bytes([2, 5]) + header[6:], b"", b"no such thing"])
+        assert future.exception().args == (site.quoral.Code.NOT_FOUND, "no such thing", True)
+        future, request = borrowed(), end.recv_multipart()
+        assert pool._core.unfinished == 0  # the pool's thread has not seen it
+        end.send_multipart(request)
+        assert future.result() == b"x"
+    assert (pool._started, pool._started_bytes) == (pool._finished, pool._finished_bytes)
+
+
 LIFETIME = """
 import os, signal, sys, quoral
 signal.signal(signal.SIGINT, signal.default_int_handler)

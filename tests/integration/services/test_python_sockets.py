@@ -1,5 +1,6 @@
 """The Python client's `serve`, `bind` and `connect`, against a real member and plain ZeroMQ sockets."""
 
+import array
 import asyncio
 import concurrent.futures
 import contextlib
@@ -8,6 +9,7 @@ import signal
 import subprocess
 import sys
 import threading
+from socket import AF_INET, AF_INET6, gaierror
 
 import pytest
 import zmq
@@ -157,6 +159,82 @@ def test_signals_drain_a_busy_worker_and_its_last_replies_are_flushed(member, cl
     assert [dealer.recv_multipart()[1] for _ in range(2)] == [b"first" * 1000000, b"second" * 1000000]
 
 
+C_CALL_WORKER = """
+import ctypes, os, quoral, signal, sys
+
+def handler(body):
+    if body == b"fork":
+        if not os.fork():
+            signal.raise_signal(signal.SIGTERM)
+        os.wait()
+    else:
+        ctypes.CDLL(None).system(b"echo busy; read line")
+    return body
+
+quoral.Client(sys.argv[1]).serve("resize", handler, bind="tcp://127.0.0.1:*", drain=3600)
+"""
+
+
+def test_signal_starts_the_drain_during_a_c_call_but_not_from_a_forked_child(member, client):
+    python_program("")  # sets PYTHONPATH
+    worker = Program(sys.executable, "-c", C_CALL_WORKER, member.native)
+    pool = client.pool("resize", heartbeat_timeout=LONG)
+    assert pool.request(b"fork") == b"fork"
+    future = pool.submit(b"call")
+    worker.expect("^busy$")
+    discovery = client.discover("resize")
+    only_instance(discovery)
+    worker.signal(signal.SIGTERM)
+    only_instance(discovery, "draining")
+    worker.say("done\n")
+    assert (future.result(), worker.wait()) == (b"call", 0)
+
+
+@pytest.mark.parametrize("flavor, concurrency", [("threads", 1), ("threads", 3), ("asyncio", 3)])
+def test_errors_deadlines_and_a_drain_while_all_handlers_are_busy(quoral, member, client, flavor, concurrency, caplog):
+    stop, gate, started, stats = threading.Event(), threading.Event(), queue.Queue(), quoral.Stats()
+
+    def handler(body):
+        if body == b"chosen":
+            raise quoral.HandlerError(quoral.Code.NOT_FOUND, "no café")
+        if body == b"unexpected":
+            raise quoral.Error(quoral.Code.NOT_FOUND, "private")
+        if body == b"slow":
+            started.put(body)
+            assert gate.wait(PATIENCE_S)
+        return zmq.Frame(b"%f" % quoral.remaining_time())
+
+    options = dict(bind=LOCAL, stop=stop, drain=LONG, concurrency=concurrency, stats=stats)
+    done = (in_thread(client.serve, "resize", handler, **options) if flavor == "threads" else
+            in_thread(serve_async, quoral, member, "resize", lambda body: asyncio.to_thread(handler, body), **options))
+    pool, other = (client.pool("resize", heartbeat_timeout=LONG) for _ in range(2))
+    assert LONG - PATIENCE_S < float(pool.request(array.array("i", [1]), LONG)) < LONG + 1
+    assert pool.request(b"", float("inf")) == b"inf"
+    assert pool.submit(b"chosen", idempotent=True).exception().args == (quoral.Code.NOT_FOUND, "no café", True)
+    error = pool.submit(b"unexpected").exception()
+    assert error.code == quoral.Code.UNKNOWN and "private" not in error.text and "private" in caplog.text
+    assert (stats.errors, pool.stats.errors, pool.stats.requests) == (2, 2, 4)
+
+    slow = [pool.submit(b"slow") for _ in range(concurrency)]
+    for _ in slow:
+        started.get(timeout=PATIENCE_S)
+    behind = other.submit(b"slow")
+    wait_until("the request is handed back", lambda: other.stats.refusals)
+    stop.set()
+    only_instance(client.discover("resize"), "draining")
+    gate.set()
+    done.result(PATIENCE_S)
+    other.close()
+    assert all(future.result() for future in slow) and started.empty() and not behind.exception().may_have_happened
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_handler_that_exits_ends_serve(client, concurrency):
+    client.pool("resize").submit(b"")
+    with pytest.raises(SystemExit):
+        client.serve("resize", sys.exit, bind=LOCAL, concurrency=concurrency, stop=threading.Event())
+
+
 UNCLOSED_WORKER = """
 import asyncio, quoral.aio, sys, zmq.asyncio
 
@@ -216,6 +294,34 @@ def test_follower_is_never_writable_and_wakes_a_poller_when_it_closes(client):
     assert not any(events & zmq.POLLOUT for _, events in poller.poll(0))
     follower.close()
     assert poller.poll(PATIENCE_S * 1000)[0][1] & zmq.POLLIN
+
+
+def test_ipv6_is_enabled_only_for_names_without_an_ipv4_address(client, monkeypatch):
+    answers = {"six.test": [None, [AF_INET6]], "both.test": [[AF_INET6, AF_INET]]}
+
+    def resolve(host, *_, **__):
+        families = answers[host].pop(0)
+        if families is None:
+            raise gaierror("the name does not exist yet")
+        return [(family,) for family in families]
+
+    monkeypatch.setattr("socket.getaddrinfo", resolve)
+    monkeypatch.setattr("quoral._families.RETRY", 0)
+    receiver, connected = new_socket(zmq.PULL), {}
+    vars(receiver)["connect"] = lambda address: connected.update({address: receiver.ipv6})
+    for host in answers:
+        client.put("/services/prices/" + host, '{"address":"tcp://%s:1"}' % host)
+    follower = client.connect(receiver, "prices")
+    while len(connected) < 2:
+        assert zmq.select([follower], [], [], PATIENCE_S)[0]
+        follower.update()
+    assert (connected, receiver.ipv6) == ({"tcp://six.test:1": 1, "tcp://both.test:1": 0}, 0)
+
+    for families, is_ipv6 in (([AF_INET6], 1), ([AF_INET6, AF_INET], 0)):
+        answers["worker.test"], sender = [families], new_socket(zmq.PUSH)
+        vars(sender)["bind"] = lambda _: zmq.Socket.bind(sender, LOCAL)  # keeps the test on loopback
+        client.bind(sender, "other", address="tcp://worker.test:*", stop=threading.Event())
+        assert (sender.ipv6, sender.tcp_keepalive) == (is_ipv6, 1)
 
 
 def test_follower_logs_why_no_instance_is_usable(client, monkeypatch, caplog):

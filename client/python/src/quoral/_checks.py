@@ -29,7 +29,7 @@ def whole(what: str, value: object, least: int = -INT64_MAX - 1, most: int = INT
 
 
 def seconds(what: str, value: float, least: float = 0.0, most: float = math.inf) -> float:
-    if isinstance(value, bool) or not isinstance(value, numbers.Real) or not least <= value <= most:
+    if isinstance(value, bool) or not isinstance(value, (float, int, numbers.Real)) or not least <= value <= most:
         bounds = (" between %g and %g" % (least, most) if most < math.inf
                   else ", at least %g" % least if least > -math.inf else "")
         raise refuse("%s is %r, but must be a number of seconds%s" % (what, value, bounds))

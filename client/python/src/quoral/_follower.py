@@ -18,6 +18,7 @@ import zmq
 from ._binding import is_connectable
 from ._checks import refuse
 from ._engine import Engine, clock, logger
+from ._families import Families, needs_lookup
 from ._filter import Filter
 from ._fleet import Event
 from ._peers import ADDRESSES_MAX, Peers
@@ -62,6 +63,7 @@ class Follower(Closing):
         self.name, self._announces = name, announce
         if announce:
             self._discovery.announce(0)
+        self._families = Families(lambda: engine.post(lambda now: self._signal()), lambda: self._has_ended)
         self._has_events = False
         self._pending: Optional[int] = None  # the revision of the changes that the owner has yet to apply
         self._check_at = self._neglected_at = math.inf
@@ -154,20 +156,28 @@ class Follower(Closing):
         added, removed = self._peers.update([one for one in instances if self._is_usable(one.address)])
         self._disconnect(removed)
         for address in added:
-            try:
-                with self._option(zmq.IPV6, 1) if "[" in address else contextlib.nullcontext():
-                    self._socket.connect(address)
-            except zmq.ZMQError as error:
-                self._peers.connected.remove(address)
-                self._rejected.add(address)
-                self._log_once("address", "cannot connect to %r: %s" % (address, error))
+            if needs_lookup(address) and not self._socket.getsockopt(zmq.SOCKS_PROXY):  # a proxy resolves names itself
+                self._families.add(address)
+            else:
+                self._connect(address, "[" in address)
         if self._rejected.intersection(added):
             self._apply()  # another zone may have to replace them
         if self._peers.omitted:
             self._log_once("limit", "only %d of the instances are used" % ADDRESSES_MAX)
 
+    def _connect(self, address: str, is_ipv6: bool) -> None:
+        try:
+            with self._option(zmq.IPV6, 1) if is_ipv6 else contextlib.nullcontext():
+                self._socket.connect(address)
+        except zmq.ZMQError as error:
+            self._peers.connected.remove(address)
+            self._peers.leaving.pop(address, None)
+            self._rejected.add(address)
+            self._log_once("address", "cannot connect to %r: %s" % (address, error))
+
     def _disconnect(self, addresses: List[str]) -> None:
         for address in addresses:
+            self._families.discard(address)
             with self._option(zmq.LINGER, FLUSH_MS if self._is_sender else 0):
                 while not try_disconnect(self._socket, address):
                     pass
@@ -216,6 +226,8 @@ class Follower(Closing):
             self._apply()
             if self._announces:
                 self._discovery.announce(revision)
+        for address, is_ipv6 in self._families.take().items():
+            self._connect(address, is_ipv6)
         if is_due and self._peers.leaving:
             removed = self._peers.checked(self._is_empty())
             self._disconnect(removed)

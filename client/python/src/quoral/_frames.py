@@ -10,9 +10,11 @@ import socket
 from typing import Any, List
 
 import zmq
+import zmq.backend
 
 EVENTS, RCVMORE, READABLE = int(zmq.EVENTS), int(zmq.RCVMORE), int(zmq.POLLIN)
-LAST, MORE = int(zmq.DONTWAIT), int(zmq.DONTWAIT | zmq.SNDMORE)
+DONTWAIT, MORE = int(zmq.DONTWAIT), int(zmq.DONTWAIT | zmq.SNDMORE)
+send_frame = zmq.backend.Socket.send
 
 
 def to_frame(part: Any) -> bytes:
@@ -33,8 +35,8 @@ def has_input(end: zmq.Socket[bytes]) -> bool:
     return bool(int(end.get(EVENTS)) & READABLE)
 
 
-def receive(end: zmq.Socket[bytes]) -> List[bytes]:
-    frames = [end.recv()]
+def receive(end: zmq.Socket[bytes], flags: int = 0) -> List[bytes]:
+    frames = [end.recv(flags)]
     while end.get(RCVMORE):
         frames.append(end.recv())
     return frames
@@ -42,8 +44,8 @@ def receive(end: zmq.Socket[bytes]) -> List[bytes]:
 
 def send(end: zmq.Socket[bytes], frames: List[bytes]) -> None:
     for frame in frames[:-1]:
-        end.send(frame, MORE)
-    end.send(frames[-1], LAST)
+        send_frame(end, frame, MORE)
+    send_frame(end, frames[-1], DONTWAIT)
 
 
 class Wakeup:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import bisect
 import heapq
+import itertools
 import math
 import random
 from typing import Callable, List, Optional, Tuple
@@ -27,19 +28,19 @@ Command = Tuple[int, Worker, List[bytes]]
 
 
 class Request:
-    """A request and its result. `on_done` is for the pool's owner."""
+    """A request and its result. `on_done` and `may_borrow` are for the pool's owner."""
 
     def __init__(self, frames: List[bytes], is_idempotent: bool, timeout: float, now: float,
                  on_done: Callable[[Request], None]):
         self.frames, self.size, self.is_idempotent = frames, sum(map(len, frames)), is_idempotent
         self.timeout, self.deadline, self.on_done = timeout, now + timeout, on_done
-        self.number = 0  # its position in the order of submission
+        self.number = 0  # its position in the order of submission, from 1
         self.attempts = 0  # how often it was sent and not handed back
         self.moved_at = now  # when it was last queued or sent
         self.worker: Optional[Worker] = None  # None while it is queued
         self.id = 0
         self.position = 0  # its worker's load just after it was sent
-        self.is_done = False
+        self.is_done = self.may_borrow = False
         self.reply: List[bytes] = []
         self.error: Optional[Error] = None
 
@@ -72,7 +73,7 @@ class PoolCore:
         self.invited: List[Worker] = []  # those that have sent READY since the last step
         self.reply_time = 0.0  # a moving average of the time from sending a request to its reply or timeout
         self.timers: List[Tuple[float, int, Request]] = []  # a heap, which may still hold finished requests
-        self.unfinished = 0
+        self.numbers, self.unfinished = itertools.count(1), 0
         self.drains: List[Drain] = []
         self.discovery_problem = ""  # set by the owner while the list of instances is missing or stale
 
@@ -82,7 +83,8 @@ class PoolCore:
     # ---- input from the program and the discovery ----
 
     def submit(self, request: Request) -> None:
-        request.number = self.stats.requests = self.stats.requests + 1
+        request.number = next(self.numbers)
+        self.stats.requests += 1
         self.unfinished += 1
         self.queue.append(request)
         if len(self.timers) > 2 * self.unfinished + 64:
@@ -90,8 +92,14 @@ class PoolCore:
             heapq.heapify(self.timers)
         heapq.heappush(self.timers, (request.deadline, request.number, request))
 
+    def adopt(self, request: Request, worker: Worker) -> None:
+        """Submits a request that the owner has already sent to an idle worker, as `request.id`."""
+        self.submit(request)
+        worker.requests[request.id] = self.queue.pop()
+        request.worker, request.attempts, request.position = worker, 1, 1
+
     def cancel(self, request: Request, now: float) -> None:
-        if not request.is_done:
+        if request.number and not request.is_done:
             self._fail(request, Code.CANCELLED, "the request was cancelled", now)
 
     def close(self, code: Code, why: str, now: float) -> None:

@@ -24,6 +24,7 @@ from ._pool_workers import CONNECTED, CONNECTING, CONNECTIONS_MAX, Worker
 from ._sockets import HANDSHAKE_SUCCEEDED, Keys
 
 BURST = 1024  # messages to receive from one worker per turn; more than a worker can have in flight
+QUICK = 0.002  # seconds for which a thread that has borrowed a DEALER waits on it
 PINGS_PER_TIMEOUT = 3
 CURVE_OVERHEAD = 33  # bytes per frame, which libzmq counts toward ZMQ_MAXMSGSIZE
 # libzmq must not reconnect, because it would pass queued requests to the next process at the address. Disabling
@@ -72,6 +73,8 @@ class PoolSockets:
         self.wakeup = Wakeup()
         self.wake = self.wakeup.set  # ends the current or next `wait`
         self.selector.register(self.wakeup.fd, selectors.EVENT_READ)
+        self.events = selectors.DefaultSelector()  # like `selector` without the DEALERs, for while they are lent
+        self.events.register(self.wakeup.fd, selectors.EVENT_READ)
 
     def wait(self, seconds: float) -> None:
         """Blocks until there may be input for `receive`, or `wake` is called."""
@@ -89,6 +92,7 @@ class PoolSockets:
         for worker in list(self.links):
             self._close(worker)
         self.selector.close()
+        self.events.close()
         self.wakeup.close()
         self.context.term()
 
@@ -164,6 +168,7 @@ class PoolSockets:
         self.unread[worker] = True
         for end in (dealer, monitor):
             self.selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, (worker, end is monitor))
+        self.events.register(int(monitor.getsockopt(zmq.FD)), selectors.EVENT_READ)
 
     def _connect(self, dealer: zmq.Socket[bytes], monitor: zmq.Socket[bytes], endpoint: str) -> None:
         timeout_ms = math.ceil(self.core.heartbeat_timeout * 1000)
@@ -171,6 +176,7 @@ class PoolSockets:
         # on a connection that was reset. TCP_MAXRT covers a full send buffer, behind which no heartbeat is sent.
         for option, value in ((zmq.LINGER, 0), (zmq.IPV6, 1), (zmq.SNDHWM, 0), (zmq.RCVHWM, 0),
                               (zmq.RECONNECT_IVL, RECONNECT_NEVER_MS), (zmq.HANDSHAKE_IVL, 0),
+                              (zmq.RCVTIMEO, round(QUICK * 1000)),
                               (zmq.HEARTBEAT_IVL, timeout_ms // PINGS_PER_TIMEOUT),
                               (zmq.HEARTBEAT_TIMEOUT, timeout_ms), (zmq.TCP_MAXRT, timeout_ms),
                               (zmq.MAXMSGSIZE, BYTES_MAX + (CURVE_OVERHEAD if self.keys else 0))):
@@ -194,6 +200,7 @@ class PoolSockets:
         dealer, monitor = self.links.pop(worker)
         self.unread.pop(worker, None)
         dealer.disable_monitor()  # first, because libzmq's thread blocks on a monitor that has no reader
+        self.events.unregister(int(monitor.getsockopt(zmq.FD)))
         for end in (dealer, monitor):
             self.selector.unregister(int(end.getsockopt(zmq.FD)))
             end.close(linger=0)

@@ -16,7 +16,7 @@ from . import _checks
 from ._binding import Key, check_key
 from ._checks import refuse
 from ._engine import clock, logger
-from ._frames import has_input, receive, send, to_frame
+from ._frames import DONTWAIT, has_input, receive, send, to_frame
 from ._registration import ServiceState
 from ._serve_core import Job, ServeCore
 from ._stats import Stats
@@ -26,6 +26,7 @@ from .services import check_name
 
 TICK = 0.05  # how often an idle worker checks whether it should stop
 BURST = 1024  # messages to receive between two jobs, so that a flood cannot keep the handler from running
+DRAINING, GONE = ServiceState.DRAINING, ServiceState.GONE
 Outcome = Tuple[int, List[bytes]]  # 0 and the reply, or an error code and its message
 current_deadline = contextvars.ContextVar("quoral_deadline", default=math.inf)
 
@@ -85,7 +86,7 @@ class Server:
         self.core = ServeCore(check_name("name", name), _checks.whole("concurrency", concurrency, 1),
                               Stats() if stats is None else _checks.one("stats", stats, Stats))
         self.is_stopping = False  # no further job starts
-        self._empty_at = self._active_at = clock()  # when the socket was last seen empty; last registered or used
+        self._empty_at = self._active_at = clock()  # when the socket was last seen empty; and last registered or used
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.socket: zmq.Socket[bytes] = self._context.socket(zmq.ROUTER)
         self.fd = int(self.socket.getsockopt(zmq.FD))
@@ -114,26 +115,41 @@ class Server:
     def is_over(self) -> bool:
         return self.is_stopping and not self.core.running
 
-    def exchange(self, has_waited: bool) -> float:
-        """Sends and receives all that it can. Returns when to call it again, unless `fd` becomes readable first.
+    def _begin_turn(self, has_waited: bool, now: float) -> bool:
+        """Follows the registration, and returns whether it still exists.
 
-        `has_waited` means that the thread was polling `fd`, so that input is new. A poll that ends late proves nothing,
-        since another thread may have held the GIL.
+        `has_waited` means that the thread was waiting for input, so that any input is new. A wait that ends late proves
+        nothing, since another thread may have held the GIL.
         """
-        core, socket, now = self.core, self.socket, clock()
-        is_registered = self._worker._is_registered()
-        if is_registered or not core.is_draining:
-            self._active_at = now
-            if not core.is_draining and self._worker.service.state >= ServiceState.DRAINING:
-                core.drain()
         if has_waited and now < self._empty_at + 2 * TICK:
             self._empty_at = now
+        state = self._worker._state()
+        if state < GONE or not self.core.is_draining:
+            self._active_at = now
+        if state >= DRAINING:
+            self.core.drain()
+        return state < GONE
+
+    def receive_first(self) -> None:
+        """After a wait, receives one message, so that its job starts sooner than after a whole `exchange`."""
+        try:
+            frames = receive(self.socket, DONTWAIT)
+        except zmq.Again:
+            self._begin_turn(True, clock())
+            return
+        self._active_at = now = clock()
+        self._begin_turn(True, now)
+        self.core.receive(frames, self._empty_at, now)
+
+    def exchange(self, has_waited: bool) -> float:
+        """Sends and receives all that it can. Returns when to call it again, unless `fd` becomes readable first."""
+        self._send_output()
+        core, socket, now = self.core, self.socket, clock()
+        is_registered = self._begin_turn(has_waited, now)
         until = now
         for _ in range(BURST):
             if core.output:
-                for frames in core.output:
-                    send(socket, frames)
-                core.output.clear()
+                self._send_output()
             if has_input(socket):
                 core.receive(receive(socket), self._empty_at, now)
                 self._active_at = now
@@ -145,6 +161,11 @@ class Server:
         if not is_registered and not self.is_stopping:
             self._check_end(now)
         return until
+
+    def _send_output(self) -> None:
+        for frames in self.core.output:
+            send(self.socket, frames)
+        self.core.output.clear()
 
     def _check_end(self, now: float) -> None:
         """After the deregistration, plain callers are served until they fall silent, for one more drain window."""

@@ -42,7 +42,8 @@ class Poller:
 class InlineLoop:
     """The calling thread does the I/O and runs the handler, so a quick job costs no thread switch.
 
-    During a long job, a standby thread takes over the socket to hand requests back. `_lock` guards the server.
+    During a long job, a standby thread takes over the socket to hand requests back. It may use the server only while
+    `_job` is set and it holds `_lock`.
     """
 
     def __init__(self, server: Server):
@@ -70,22 +71,28 @@ class InlineLoop:
 
     def _serve(self, poller: Poller, standby: Poller) -> None:
         server = self._server
-        outcome: Optional[Outcome] = None
-        while True:
+        while job := self._next_job(poller):
             with self._lock:
-                if self._job and outcome:
-                    server.core.finish(self._job, *outcome, clock())
-                until = server.exchange(has_waited=outcome is None)
-                job = self._job = server.start()
-                if job:
-                    self._started += 1
-                    if self._needs_wakeup:
-                        self._wake(standby)
-            outcome = server.call(job) if job else None
-            if not job and not server.core.output:
-                if server.is_over:
-                    return
+                self._job = job
+                self._started += 1
+                if self._needs_wakeup:
+                    self._wake(standby)
+            code, reply = server.call(job)
+            with self._lock:
+                self._job = None
+            server.core.finish(job, code, reply, clock())
+
+    def _next_job(self, poller: Poller) -> Optional[Job]:
+        server = self._server
+        while True:
+            until = server.exchange(has_waited=False)
+            if server.is_over:
+                return None
+            if not server.core.queue:
                 poller.wait(until)
+                server.receive_first()
+            if job := server.start():
+                return job
 
     def _stand_by(self, poller: Poller) -> None:
         seen = idle = 0
@@ -196,7 +203,7 @@ class TaskLoop:
             self._done.set_result(None)
         while not server.is_stopping and self._starting < min(len(core.queue), core.concurrency - core.running):
             self._starting += 1
-            task = self._context.run(self._loop.create_task, self._answer())
+            task = self._context.run(lambda: self._loop.create_task(self._answer()))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         self._turn_at(until)

@@ -158,12 +158,16 @@ class Worker:
             self.service.drain(self._window)
 
     def _is_registered(self) -> bool:
+        return self._state() != ServiceState.GONE
+
+    def _state(self) -> ServiceState:
         state = self.service.state
-        if state < ServiceState.DRAINING and self._stop is not None and self._stop.is_set():
-            self.service.drain(self._window)
-        if state == ServiceState.GONE and self.service._engine.failure:  # this must not look like a finished drain
+        if self._stop is not None and self._stop.is_set() and state < ServiceState.DRAINING:
+            self._drain()
+            return ServiceState.DRAINING
+        if self.service._engine.failure and state == ServiceState.GONE:  # this must not look like a finished drain
             raise self.service._engine.why_over()
-        return state != ServiceState.GONE
+        return state
 
     def _may_receive(self) -> bool:
         """Called when input arrives after the deregistration. A client that ignores it must not keep us running."""

@@ -302,7 +302,10 @@ class Client:
         server = Server(name, _checks.callback("the handler", handler), secret_key, allowed_keys, concurrency, stats)
         try:
             with self.bind(server.socket, name, secret_key=secret_key, **options) as worker, server.serving(worker):
-                (InlineLoop(server) if concurrency == 1 else ThreadLoop(server)).run()
+                if concurrency == 1:
+                    InlineLoop(server).run()
+                else:
+                    ThreadLoop(server).run()
         finally:
             server.socket.close()
             server.flush()

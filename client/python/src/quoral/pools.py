@@ -1,7 +1,8 @@
 """Request and reply over all instances of a service (docs/concepts/pools.md).
 
 A pool has its own thread, so that requests and the client's callbacks do not delay each other. Other threads only post
-jobs to it, and it takes no lock of theirs: a signal handler may have interrupted them anywhere.
+jobs to it, and it takes no lock of theirs: a signal handler may have interrupted them anywhere. The one exception is
+in _pool_direct.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ import random
 import threading
 from collections import deque
 from concurrent.futures import Future
-from typing import Any, Callable, Deque, List, Optional, Sequence, Tuple, TypeVar, Union, overload
+from typing import Any, Callable, Deque, List, Optional, Tuple, TypeVar, Union, overload
 
 import zmq
 
@@ -26,6 +27,7 @@ from ._filter import Filter
 from ._fleet import Event
 from ._frames import to_frame
 from ._pool import Drain, PoolCore, Request
+from ._pool_direct import Direct, may_run_handlers
 from ._pool_sockets import PoolSockets
 from ._sockets import Keys
 from .errors import Code, Error
@@ -75,6 +77,7 @@ class Pool(Closing):
             check_key("server_key", keys.server)
         engine.check_open()
         self._sockets = PoolSockets(self._core, keys)
+        self._direct = Direct(self._core, self._sockets)
         self._thread = threading.Thread(target=self._run, name="quoral-pool", daemon=True)
         self._thread.start()
 
@@ -127,6 +130,7 @@ class Pool(Closing):
             logger.critical("the thread of the pool for %s has failed", self.name, exc_info=True)
         try:
             self._is_over = True
+            self._reclaim()
             self._take_submitted()
             self._core.close(*self._why_over(), clock())
             self._deliver_results()
@@ -136,6 +140,10 @@ class Pool(Closing):
             self._engine.wake()
 
     def _step(self, deadline: float) -> float:
+        if self._direct.workers:
+            self._sockets.events.select(min(deadline, self._direct.until) - clock())
+            self._reclaim()
+            deadline = 0.0
         self._sockets.wait(min(deadline - clock(), _engine.TURN_MAX))
         now = clock()
         self._sockets.receive(now)
@@ -151,8 +159,16 @@ class Pool(Closing):
             deadline = now
         if len(self._core.drains) < drains:
             self._engine.wake()
-        self._deliver_results()
+        if self._core.finished:
+            self._direct.lend(now)  # first, so that the caller's next request finds the sockets lent
+            self._deliver_results()
         return deadline
+
+    def _reclaim(self) -> None:
+        request = self._direct.reclaim(clock())
+        if request:  # it was not counted as started
+            self._finished -= 1
+            self._finished_bytes -= request.size
 
     def _take_submitted(self) -> None:
         try:
@@ -191,16 +207,18 @@ class Pool(Closing):
             raise Error(Code.FAILED_PRECONDITION,
                         "quoral: a callback cannot wait for a pool's reply; use submit() or another thread")
 
-    def _start(self, body: Union[Frame, Frames], timeout: Optional[float], idempotent: bool,
-               on_done: Callable[[Request], None]) -> Request:
-        """Queues a request. Either raises, or `on_done` is called exactly once."""
-        self._engine.check()
+    def _new_request(self, body: Union[Frame, Frames], timeout: Optional[float], idempotent: bool,
+                     on_done: Callable[[Request], None]) -> Request:
         request = Request(frames_of(body), _checks.one("idempotent", idempotent, bool),
                           self._timeout if timeout is None else self._engine.limit(timeout), clock(), on_done)
         if request.size > _pool.BYTES_MAX:
             raise _checks.refuse("the body has %d bytes, but the limit is %d" % (request.size, _pool.BYTES_MAX))
         if self._has_ended:
             raise _pool.failure(self.name, *self._why_over(), False)
+        return request
+
+    def _start(self, request: Request) -> Request:
+        """Queues a request. Either raises, or its `on_done` is called exactly once."""
         with self._submit_lock:
             if (self._started - self._finished >= _pool.REQUESTS_MAX
                     or self._started_bytes - self._finished_bytes + request.size > _pool.BYTES_MAX):
@@ -236,10 +254,14 @@ class Pool(Closing):
         """
         self._check_wait()
         done: queue.SimpleQueue[Request] = queue.SimpleQueue()
-        request = self._start(body, timeout, idempotent, done.put)
+        request = self._new_request(body, timeout, idempotent, done.put)
+        request.may_borrow = not may_run_handlers()
         try:
-            with self._engine.lock_released():
-                wait_for(done)
+            if not (request.may_borrow and self._direct.request(request)):
+                self._start(request)
+            if not request.is_done or request.number:  # the core numbers the requests that it finishes
+                with self._engine.lock_released():
+                    wait_for(done)
         except BaseException:
             self._cancel(request)  # interrupted, as by Ctrl-C
             raise
@@ -259,8 +281,10 @@ class Pool(Closing):
         The future's callbacks run on the pool's thread. They may submit requests, but not wait for them. Cancelling the
         future stops waiting and retrying, but a request that was already sent may still run.
         """
+        self._engine.check()
         future: Future[Reply] = PendingReply(self)
-        request = self._start(body, timeout, idempotent, functools.partial(complete, future, is_multipart(body)))
+        request = self._start(
+            self._new_request(body, timeout, idempotent, functools.partial(complete, future, is_multipart(body))))
         future.add_done_callback(lambda done: self._cancel(request) if done.cancelled() else None)
         return future
 
@@ -304,10 +328,11 @@ def is_multipart(body: object) -> bool:
 
 def frames_of(body: Union[Frame, Frames]) -> List[bytes]:
     """Validates a body. Mutable buffers are copied, because the request may be sent later, or again."""
-    frames: Sequence[object] = body if isinstance(body, (list, tuple)) else [body]
-    if not frames:
+    if not isinstance(body, (list, tuple)):
+        return [frame_of(body)]
+    if not body:
         raise _checks.refuse("the body must have at least one frame")
-    return [frame_of(frame) for frame in frames]
+    return [frame_of(frame) for frame in body]
 
 
 def frame_of(frame: object) -> bytes:

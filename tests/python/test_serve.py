@@ -1,0 +1,130 @@
+"""The worker's state machine and the header, alone and with pools under load on virtual time."""
+
+import itertools
+import math
+import random
+import unittest
+
+from pool_model import Model
+from quoral import Stats
+from quoral._pool_wire import BUSY, OK, READY, REJECTED, parse_reply, parse_request, reply_header, request_header
+from quoral._serve_core import ServeCore
+
+
+class Load(unittest.TestCase):
+    def test_overloaded_workers_do_useful_work(self):
+        for (pools, is_plain), load, job in itertools.product([(1, False), (4, False), (1, True)], [1.25, 3],
+                                                              [0.01, 0.1]):
+            with self.subTest(pools=pools, is_plain=is_plain, load=load, job=job):
+                model = Model(2, pools, is_plain=is_plain)
+                model.offer(load * 2 / job, 250 * job, lambda: job, 10 * job)
+                model.run()
+                self.assertGreater(sum(model.useful_seconds(100 * job, 250 * job).values()), 0.9 * 2 * 150 * job)
+                self.assertLess(model.refusals, len(model.started) / 3)
+
+    def test_distant_caller_gets_its_turns(self):
+        model = Model(1, 4)
+        model.pools[0].delay = 0.01
+        model.offer(30, 20, lambda: 0.1, 1)
+        model.run()
+        self.assertGreater(model.useful_seconds(0, 20)[0], 3)
+
+    def test_quick_jobs_do_not_wait_for_slow_ones(self):
+        model, lengths = Model(8, 4), itertools.cycle([0.01] * 99 + [1])
+        model.offer(200, 10, lambda: next(lengths), 60)
+        model.run()
+        times = sorted(request.ended - request.began for request in model.requests if request.seconds < 1)
+        self.assertLess(times[len(times) * 99 // 100], 0.05)
+
+    def test_large_batch_finishes_in_order(self):
+        for job in (0.003, 0.1):
+            model = Model(1)
+            for _ in range(300):
+                model.submit(job, timeout=330 * job)
+            model.run()
+            self.assertEqual((model.started, model.pools[0].core.stats.errors), (model.requests, 0))
+
+    def test_only_the_job_that_kills_its_workers_fails(self):
+        for (pools, is_plain), seed in itertools.product([(4, False), (1, True)], range(20)):
+            model = Model(4, pools, is_plain=is_plain, seed=seed)
+            model.offer(100, 0.2, lambda: 0.005, 5)
+            model.run()
+            poison = model.submit(0.005, kind="poison", idempotent=True)
+            for i in range(40):
+                model.submit(0.005, idempotent=True, pool=i % pools)
+            model.run()
+            self.assertEqual(([one for one in model.requests if one.error], len(poison.runs)), ([poison], 3))
+
+    def test_requests_that_arrive_while_the_gil_is_held_start_only_if_time_remains(self):
+        model = Model(1, 2)
+        model.submit(10, kind="gil")
+        expired, fresh = (model.submit(0.1, timeout=2, after=after, pool=1) for after in (1, 9))
+        model.run()
+        self.assertEqual((expired.runs, fresh.runs, fresh.error), ([], ["a"], None))
+
+
+class Schedules(unittest.TestCase):
+    def test_each_request_is_either_started_or_handed_back_exactly_once(self):
+        seen = set()
+        for seed in range(50):
+            chance, now, running, started, sent = random.Random(seed), 0, [], set(), []
+            core = ServeCore("s", chance.choice([1, 3]), Stats())
+            for i in range(1, 400):
+                now += chance.choice([0, 0.0001, 0.003])
+                if i == 250:
+                    core.drain()
+                if i < 300 and chance.random() < 0.6:
+                    service = chance.choice([b"s"] * 9 + [b"other"])
+                    header = request_header(chance.choice([0, 0, 0, 1, 2]), chance.randint(1, 3), i,
+                                            chance.choice([0, 0.001, 1, math.inf]), service)
+                    core.receive([b"%d" % chance.randrange(4), header, b"", service], now, now)
+                    sent.append(i)
+                elif running:
+                    core.finish(running.pop(chance.randrange(len(running))), 0, [b"reply"], now)
+                while job := core.start(now):
+                    self.assertTrue(job.body == [b"s"] and now < job.deadline and i < 250)
+                    running.append(job), started.add(job.id)
+                self.assertLessEqual(len(running), core.concurrency)
+                self.assertGreater(core.step(now), now)
+            replies = [parse_reply(frames[1]) for frames in core.output]
+            self.assertEqual(sorted(i for status, _, _, i in replies if status != READY), sent)
+            self.assertEqual({i for status, _, _, i in replies if status == OK}, started)
+            self.assertEqual((core.held, core.waiting, core.retries, core.stats.requests, core.stats.refusals),
+                             ({}, 0, 0, len(sent), len(sent) - len(started)))
+            seen.update(reply[0] for reply in replies)
+        self.assertEqual(seen, {OK, BUSY, REJECTED, READY})
+
+
+class Parsers(unittest.TestCase):
+    def test_documented_layout(self):
+        self.assertEqual(request_header(1, 2, 3, 0.004, b"ab"), b"QRP1\0\1\0\2\0\0\0\3\0\0\0\4\2ab")
+        self.assertEqual(reply_header(2, 5, 1, 3), b"QRP1\2\5\0\1\0\0\0\3")
+
+    def test_headers_may_grow_but_not_shrink_and_damage_raises_nothing(self):
+        chance = random.Random(1)
+        for _ in range(3000):
+            fields = (chance.getrandbits(8), chance.getrandbits(16), chance.getrandbits(32),
+                      chance.choice([0, 1.5, math.inf]), chance.randbytes(chance.choice([1, 6, 255])))
+            header = request_header(*fields)
+            self.assertEqual(parse_request(header + chance.randbytes(chance.randrange(3))), fields)
+            self.assertIsNone(parse_request(header[:chance.randrange(len(header))]))
+            damaged = bytearray(header)
+            damaged[chance.randrange(18)] ^= chance.randrange(1, 256)
+            self.assertNotEqual(parse_request(bytes(damaged)), fields)
+            self.assertEqual(parse_reply(bytes(damaged)) is None, damaged[:4] != b"QRP1" or damaged[4] > READY)
+
+    def test_plain_messages_split_at_their_first_empty_frame(self):
+        chance = random.Random(1)
+        for _ in range(2000):
+            core, frames = ServeCore("s", 1, Stats()), [b"peer", *chance.choices([b"", b"x"], k=chance.randrange(5))]
+            core.receive(frames, 0, 0)
+            job = core.start(0)
+            self.assertEqual(job is not None, b"" in frames[:-1])
+            if job:
+                self.assertNotIn(b"", job.caller)
+                core.finish(job, 0, job.body, 0)
+                self.assertEqual(core.output, [frames])
+
+
+if __name__ == "__main__":
+    unittest.main()
