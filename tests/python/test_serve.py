@@ -7,7 +7,7 @@ import unittest
 
 from pool_model import Model
 from quoral import Stats
-from quoral._pool_wire import BUSY, OK, READY, REJECTED, parse_reply, parse_request, reply_header, request_header
+from quoral._pool_wire import BUSY, OK, READY, REJECTED, RETRY, parse_reply, parse_request, reply_header, request_header
 from quoral._serve_core import ServeCore
 
 
@@ -61,6 +61,28 @@ class Load(unittest.TestCase):
         expired, fresh = (model.submit(0.1, timeout=2, after=after, pool=1) for after in (1, 9))
         model.run()
         self.assertEqual((expired.runs, fresh.runs, fresh.error), ([], ["a"], None))
+
+
+class Waiting(unittest.TestCase):
+    def second_request(self, first_flags):
+        """Returns a worker with typical jobs of 10 ms, which has started a request at 1 s and received another."""
+        core = ServeCore("s", 1, Stats())
+        core.receive([b"plain", b"", b"x"], 0, 0)
+        core.finish(core.start(0), 0, [b""], 0.01)
+        core.output.clear()
+        for caller, flags in ((b"a", first_flags), (b"b", 0)):
+            core.receive([caller, request_header(flags, 16, 7, 60, b"s"), b"", b"x"], 1, 1)
+            core.start(1)
+        return core
+
+    def test_request_is_handed_back_after_two_typical_jobs(self):
+        core = self.second_request(0)
+        self.assertEqual((core.step(1), core.output), (1.02, []))
+        core.step(1.02)
+        self.assertEqual(core.output, [[b"b", reply_header(BUSY, 0, 0, 7), b"", b""]])
+
+    def test_no_request_waits_behind_a_retry(self):
+        self.assertEqual(self.second_request(RETRY).output, [[b"b", reply_header(BUSY, 0, 0, 7), b"", b""]])
 
 
 class Schedules(unittest.TestCase):

@@ -248,8 +248,9 @@ def test_twenty_workers_restarted_in_turn_lose_and_duplicate_nothing(site, kind,
     assert load.failed == {} and sorted(site.handled()) == sorted(load.replied)
 
 
-def test_killed_workers_lose_no_idempotent_request_and_run_no_other_twice(site, scale):
-    binds = ["tcp://127.0.0.1:%d" % port for port in support.free_ports(scale(2, hunt=20))]
+@pytest.mark.hunt
+def test_killed_workers_lose_no_idempotent_request_and_run_no_other_twice(site):
+    binds = ["tcp://127.0.0.1:%d" % port for port in support.free_ports(20)]
     workers = [ProcessWorker(site, "first-%d" % i, bind) for i, bind in enumerate(binds)]
     pool, kills = site.pool(), 0
     wait_until("all have registered", lambda: len(site.registered()) == len(binds))
