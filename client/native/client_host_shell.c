@@ -119,3 +119,20 @@ char *client_host_find(char *const *endpoints, size_t endpoints_n, int family)
     host = host ? host : default_route_address();
     return host ? host : xstrdup("127.0.0.1");
 }
+
+bool client_host_has_only_ipv6(const char *address)
+{
+    char *host = client_address_host(address);
+    struct addrinfo *all = NULL;
+    bool has_only_ipv6 = client_address_is_ipv6(address);
+    if (host && !has_only_ipv6 &&
+        getaddrinfo(host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &all) == 0) {
+        has_only_ipv6 = true;
+        for (const struct addrinfo *one = all; one; one = one->ai_next) {
+            has_only_ipv6 = has_only_ipv6 && one->ai_family == AF_INET6;
+        }
+        freeaddrinfo(all);
+    }
+    free(host);
+    return has_only_ipv6;
+}

@@ -2,6 +2,7 @@
  * reads the routing table, but sends nothing to the addresses. */
 #pragma once
 
+#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns a numeric address, which the caller frees. `family` is AF_INET, or AF_UNSPEC to allow IPv6. The first of
@@ -13,3 +14,6 @@
  *    have callers on other hosts.
  * 3. 127.0.0.1. */
 char *client_host_find(char *const *endpoints, size_t endpoints_n, int family);
+
+/* Returns whether the host of a tcp:// address is an IPv6 address, or a name that resolves to no other kind. */
+bool client_host_has_only_ipv6(const char *address);

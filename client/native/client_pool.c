@@ -5,6 +5,7 @@
 
 #include "base/deadline.h"
 #include "base/xalloc.h"
+#include "client/native/client_pool_header.h"
 
 enum {
     US_PER_MS = 1000,
@@ -19,7 +20,7 @@ struct client_pool_attempt {
     client_pool_worker_t *worker;
     client_pool_request_t *request; /* NULL once the request has a result */
     uint32_t id;
-    uint64_t sent_us;
+    uint32_t position; /* the worker's load just after it was sent */
     uint64_t forget_us;
 };
 
@@ -41,49 +42,71 @@ static void list_remove(client_pool_list_t *list, const client_pool_request_t *r
     *(request->next ? &request->next->previous : &list->last) = request->previous;
 }
 
-static void enqueue(client_pool_t *self, client_pool_request_t *previous,
-                    client_pool_request_t *request)
+/* Inserts a request by its number. It searches from the nearer end, since requests are sent from both. */
+static void enqueue(client_pool_t *self, client_pool_request_t *request, uint64_t now_us)
 {
-    list_insert(&self->queue, previous, request);
-    request->is_queued = true;
+    client_pool_list_t *list = request->attempts_n > 0 ? &self->retries : &self->queue;
+    client_pool_request_t *previous = list->last;
+    if (previous && request->number < (list->first->number + previous->number) / 2) {
+        for (previous = list->first; previous->number < request->number;) {
+            previous = previous->next;
+        }
+    }
+    while (previous && previous->number > request->number) {
+        previous = previous->previous;
+    }
+    list_insert(list, previous, request);
+    request->moved_us = now_us;
 }
 
-static void dequeue(client_pool_t *self, client_pool_request_t *request)
+/* A thread can read the clock before another has its turn, so `now_us` may lie slightly in the past. */
+static uint64_t since_moved(const client_pool_request_t *request, uint64_t now_us)
 {
-    list_remove(&self->queue, request);
-    request->is_queued = false;
+    return now_us - earlier(request->moved_us, now_us);
+}
+
+static void dequeue(client_pool_t *self, client_pool_list_t *list,
+                    const client_pool_request_t *request, uint64_t now_us)
+{
+    list_remove(list, request);
+    client_stats_add(self->workers.cfg.stats, QUORAL_STAT_QUEUE_US, since_moved(request, now_us));
 }
 
 /* ---- attempts ---- */
 
-static void add_attempt(client_pool_worker_t *worker, client_pool_request_t *request,
-                        uint64_t now_us)
+static void add_attempt(const client_pool_t *self, client_pool_worker_t *worker,
+                        client_pool_request_t *request, uint64_t now_us)
 {
     client_pool_attempt_t *attempt = xmalloc(sizeof *attempt);
     *attempt = (client_pool_attempt_t){.worker = worker,
                                        .request = request,
-                                       .id = request->id,
-                                       .sent_us = now_us,
+                                       .id = (uint32_t)request->number,
+                                       .position = worker->outstanding + 1,
                                        .forget_us = request->deadline_us + FORGET_US};
     *(worker->last ? &worker->last->next : &worker->first) = attempt;
     worker->last = attempt;
     worker->outstanding++;
     worker->awaited++;
-    assert(request->attempts_n < LIMIT_POOL_ATTEMPTS);
-    request->attempts[request->attempts_n++] = attempt;
+    request->moved_us = now_us;
+    if (++request->attempts_n > 1) {
+        worker->retries++;
+        worker->has_last_attempt = request->attempts_n == self->workers.cfg.attempts;
+    }
 }
 
-/* Makes the request stop waiting for this attempt. The worker still has it. */
-static void detach(client_pool_t *self, client_pool_attempt_t *attempt)
+/* Takes the request out of its attempt, which the worker still has. Returns NULL if that was done before. */
+static client_pool_request_t *detach(client_pool_t *self, client_pool_attempt_t *attempt)
 {
     client_pool_request_t *request = attempt->request;
-    for (unsigned i = 0; i < request->attempts_n; i++) {
-        request->attempts[i] = request->attempts[i] == attempt ? NULL : request->attempts[i];
+    if (!request) {
+        return NULL;
     }
     attempt->request = NULL;
+    attempt->worker->retries -= request->attempts_n > 1;
     if (--attempt->worker->awaited == 0) {
         client_pool_workers_idle(&self->workers, attempt->worker);
     }
+    return request;
 }
 
 /* Frees the detached attempt after `previous`, or the first if that is NULL. */
@@ -105,31 +128,13 @@ static void forget_all(client_pool_worker_t *worker)
     }
 }
 
-/* Returns whether the attempt's request waits for it, and has not been queued or sent again since. */
-static bool is_latest(const client_pool_attempt_t *attempt)
-{
-    const client_pool_request_t *request = attempt->request;
-    return request && !request->is_queued && request->attempts[request->attempts_n - 1] == attempt;
-}
-
-static bool may_retry(const client_pool_request_t *request)
-{
-    return request->is_idempotent && request->attempts_n < LIMIT_POOL_ATTEMPTS;
-}
-
 /* ---- results ---- */
 
+/* Ends a request that is in no queue and no attempt. */
 static void finish(client_pool_t *self, client_pool_request_t *request, quoral_result_t *result,
                    size_t bytes)
 {
-    if (request->is_queued) {
-        dequeue(self, request);
-    }
-    for (unsigned i = 0; i < request->attempts_n; i++) {
-        if (request->attempts[i]) {
-            detach(self, request->attempts[i]);
-        }
-    }
+    client_stats_add(self->workers.cfg.stats, QUORAL_STAT_ERRORS, !quoral_result_is_ok(result));
     bytes_unref(&request->body);
     self->held_bytes = self->held_bytes - request->bytes + bytes;
     request->bytes = bytes;
@@ -180,8 +185,17 @@ quoral_result_t *client_pool_next(client_pool_t *self, void **tag_p)
 
 void client_pool_init(client_pool_t *self, const client_pool_cfg_t *cfg)
 {
-    *self = (client_pool_t){.expiry_us = DEADLINE_NONE};
+    *self = (client_pool_t){.steps = 1, .expiry_us = DEADLINE_NONE};
     client_pool_workers_init(&self->workers, cfg);
+}
+
+static void cancel_all(client_pool_t *self, client_pool_list_t *list)
+{
+    while (list->first) {
+        client_pool_request_t *request = list->first;
+        list_remove(list, request);
+        fail(self, request, QUORAL_CANCELLED, xstrdup("the pool was closed"));
+    }
 }
 
 void client_pool_deinit(client_pool_t *self)
@@ -190,14 +204,13 @@ void client_pool_deinit(client_pool_t *self)
         client_pool_worker_t *worker = self->workers.linked[i];
         for (client_pool_attempt_t *attempt = worker->first; attempt; attempt = attempt->next) {
             if (attempt->request) {
-                fail(self, attempt->request, QUORAL_CANCELLED, xstrdup("the pool was closed"));
+                list_insert(&self->retries, NULL, detach(self, attempt));
             }
         }
         forget_all(worker);
     }
-    while (self->queue.first) {
-        fail(self, self->queue.first, QUORAL_CANCELLED, xstrdup("the pool was closed"));
-    }
+    cancel_all(self, &self->retries);
+    cancel_all(self, &self->queue);
     while (self->results.first) {
         quoral_result_t *result = client_pool_next(self, NULL);
         quoral_result_destroy(&result);
@@ -258,7 +271,7 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
     *request = (client_pool_request_t){.tag = submission->tag,
                                        .is_idempotent = submission->is_idempotent,
                                        .is_blocking = submission->is_blocking,
-                                       .id = self->next_id++,
+                                       .number = self->next_number++,
                                        .timeout_ms = submission->timeout_ms,
                                        .deadline_us = deadline_ms * US_PER_MS,
                                        .bytes = len,
@@ -271,7 +284,8 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
             data += request->sizes[i];
         }
     }
-    enqueue(self, self->queue.last, request);
+    enqueue(self, request, now_us);
+    client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REQUESTS, 1);
     self->held++;
     self->held_bytes += len;
     self->expiry_us = earlier(self->expiry_us, request->deadline_us);
@@ -281,27 +295,65 @@ client_pool_request_t *client_pool_submit(client_pool_t *self,
 
 /* ---- events ---- */
 
-/* Ends the attempt that a message answers. Returns its request, or NULL if no request waits for the message. */
-static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *worker,
-                                    const slice_t *frames, size_t frames_n)
+static void record_reply_time(client_pool_t *self, uint64_t us)
 {
-    uint32_t id = 0;
-    if (frames_n <= ENVELOPE_FRAMES || frames[0].len != sizeof id || frames[1].len != 0) {
+    self->reply_us = self->reply_us > 0 ? (7 * self->reply_us + us) / 8 : us;
+}
+
+/* Learns from an attempt that was answered in time. */
+static void record_answer(client_pool_t *self, const client_pool_attempt_t *attempt,
+                          uint64_t now_us)
+{
+    const client_pool_request_t *request = attempt->request;
+    client_pool_worker_t *worker = attempt->worker;
+    uint64_t us = since_moved(request, now_us);
+    record_reply_time(self, us);
+    client_pool_workers_succeeded(&self->workers, worker, now_us);
+    if (request->moved_us > worker->answered_sent_us) {
+        worker->answered_sent_us = request->moved_us;
+    }
+    if (attempt->position == 1) {
+        worker->alone_us = us;
+    }
+    /* The limit grows back while more requests do not make the replies dangerously slow. */
+    bool is_quick =
+        4 * us < (uint64_t)request->timeout_ms * US_PER_MS || 4 * us < 5 * worker->alone_us;
+    if (attempt->position >= worker->limit && is_quick) {
+        worker->limit = (uint32_t)earlier(attempt->position + 1, self->workers.cfg.in_flight);
+    }
+}
+
+static bool is_refusal(client_pool_status_t status)
+{
+    return status == CLIENT_POOL_BUSY || status == CLIENT_POOL_REJECTED;
+}
+
+/* Applies a message's header, and ends the attempt that it answers. Returns the request that waits for it, or NULL. */
+static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *worker,
+                                    const client_pool_header_t *header, const slice_t *body,
+                                    uint64_t now_us)
+{
+    if (header->status != CLIENT_POOL_PLAIN) {
+        client_pool_workers_set_window(&self->workers, worker, header->window,
+                                       header->status == CLIENT_POOL_REJECTED ? body : NULL,
+                                       now_us);
+    }
+    if (header->status == CLIENT_POOL_READY) {
+        worker->invited_step = self->steps;
         return NULL;
     }
-    memcpy(&id, frames[0].data, sizeof id);
     client_pool_attempt_t *previous = NULL;
     client_pool_attempt_t *attempt = worker->first;
-    for (; attempt && attempt->id != id; attempt = attempt->next) {
+    for (; attempt && attempt->id != header->id; attempt = attempt->next) {
         previous = attempt;
     }
     if (!attempt) {
         return NULL;
     }
-    client_pool_request_t *request = attempt->request;
-    if (request) {
-        detach(self, attempt);
+    if (attempt->request && !is_refusal(header->status)) {
+        record_answer(self, attempt, now_us);
     }
+    client_pool_request_t *request = detach(self, attempt);
     remove_attempt(worker, previous);
     return request;
 }
@@ -309,37 +361,45 @@ static client_pool_request_t *match(client_pool_t *self, client_pool_worker_t *w
 void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const slice_t *frames,
                        size_t frames_n, const client_body_t *memory, uint64_t now_us)
 {
-    client_pool_request_t *request = match(self, worker, frames, frames_n);
-    if (!request) {
-        if (memory->owner) {
-            memory->release(memory->owner);
+    client_pool_header_t header = {0};
+    bool is_valid = frames_n > ENVELOPE_FRAMES && frames[1].len == 0 &&
+                    client_pool_header_read_reply(frames[0], &header);
+    const slice_t *body = is_valid ? frames + ENVELOPE_FRAMES : NULL;
+    client_pool_request_t *request = body ? match(self, worker, &header, body, now_us) : NULL;
+    if (request && is_refusal(header.status)) {
+        client_stats_add(self->workers.cfg.stats, QUORAL_STAT_REFUSALS, 1);
+        request->attempts_n--;
+        enqueue(self, request, now_us);
+        if (header.status == CLIENT_POOL_REJECTED) {
+            client_pool_workers_failed(&self->workers, worker, now_us);
         }
-        return;
+    } else if (request && header.status == CLIENT_POOL_FAILED) {
+        bool is_error = header.code > QUORAL_OK && header.code <= QUORAL_UNAUTHENTICATED;
+        quoral_code_t code = is_error ? (quoral_code_t)header.code : QUORAL_UNKNOWN;
+        finish(self, request, client_result_failed(code, *body, true), body->len);
+    } else if (request) {
+        size_t bytes = 0;
+        for (size_t i = ENVELOPE_FRAMES; i < frames_n; i++) {
+            bytes += frames[i].len;
+        }
+        finish(self, request, client_result_of_frames(body, frames_n - ENVELOPE_FRAMES, memory),
+               bytes);
+        return; /* the result has taken the memory */
     }
-    size_t bytes = 0;
-    for (size_t i = ENVELOPE_FRAMES; i < frames_n; i++) {
-        bytes += frames[i].len;
+    if (memory->owner) {
+        memory->release(memory->owner);
     }
-    client_pool_workers_succeeded(&self->workers, worker, now_us);
-    finish(self, request,
-           client_result_of_frames(frames + ENVELOPE_FRAMES, frames_n - ENVELOPE_FRAMES, memory),
-           bytes);
 }
 
 void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const char *problem,
                       uint64_t now_us)
 {
-    client_pool_request_t *requeued = NULL; /* retries go first, in their original order */
     for (client_pool_attempt_t *attempt = worker->first; attempt; attempt = attempt->next) {
-        client_pool_request_t *request = attempt->request;
-        bool was_latest = is_latest(attempt);
-        if (request) {
-            detach(self, attempt);
-        }
-        if (was_latest && may_retry(request)) {
-            enqueue(self, requeued, request);
-            requeued = request;
-        } else if (was_latest) {
+        client_pool_request_t *request = detach(self, attempt);
+        if (request && request->is_idempotent && request->attempts_n < self->workers.cfg.attempts) {
+            client_stats_add(self->workers.cfg.stats, QUORAL_STAT_RETRIES, 1);
+            enqueue(self, request, now_us);
+        } else if (request) {
             fail(self, request, QUORAL_UNAVAILABLE,
                  xasprintf("the worker at %s was lost before it replied%s", worker->address,
                            request->is_idempotent ? ", and this was the last attempt" : ""));
@@ -352,39 +412,19 @@ void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const c
     client_pool_workers_disconnected(&self->workers, worker, problem, now_us);
 }
 
-/* The connection is still alive, so the worker may only have lost contact with the cluster. Its attempts stay valid. */
-void client_pool_expired(client_pool_t *self, const char *address, int64_t revision)
-{
-    for (size_t i = 0; i < self->workers.linked_n; i++) {
-        client_pool_worker_t *worker = self->workers.linked[i];
-        /* A later change is that of another instance at this address. The pool may not have seen this one's last. */
-        if (worker->revision > revision || strcmp(worker->address, address) != 0) {
-            continue;
-        }
-        worker->rank = CLIENT_RANK_NONE;
-        self->workers.plan_us = 0;
-        client_pool_request_t *requeued = NULL;
-        for (client_pool_attempt_t *attempt = worker->first; attempt; attempt = attempt->next) {
-            if (is_latest(attempt) && may_retry(attempt->request)) {
-                enqueue(self, requeued, attempt->request);
-                requeued = attempt->request;
-            }
-        }
-    }
-}
-
 /* ---- time ---- */
 
-static void expire_queue(client_pool_t *self, uint64_t now_us)
+static void expire_queue(client_pool_t *self, client_pool_list_t *list, uint64_t now_us)
 {
     char *why = NULL;
     client_pool_request_t *next = NULL;
-    for (client_pool_request_t *request = self->queue.first; request; request = next) {
+    for (client_pool_request_t *request = list->first; request; request = next) {
         next = request->next;
         if (now_us < request->deadline_us) {
             self->expiry_us = earlier(self->expiry_us, request->deadline_us);
             continue;
         }
+        dequeue(self, list, request, now_us);
         why = why ? why : client_pool_workers_explain(&self->workers);
         fail(self, request, QUORAL_DEADLINE_EXCEEDED,
              xasprintf("%stimed out after %u ms: %s",
@@ -394,16 +434,23 @@ static void expire_queue(client_pool_t *self, uint64_t now_us)
     free(why);
 }
 
-static void time_out(client_pool_t *self, const client_pool_attempt_t *attempt, uint64_t now_us)
+static void time_out(client_pool_t *self, client_pool_attempt_t *attempt, uint64_t now_us)
 {
-    client_pool_request_t *request = attempt->request;
+    client_pool_request_t *request = detach(self, attempt);
+    client_pool_worker_t *worker = attempt->worker;
+    uint64_t us = since_moved(request, request->deadline_us);
+    record_reply_time(self, us);
+    /* Unless a later request has overtaken this one, it probably waited at a worker that took more than it can do. */
+    if (attempt->position > 1 && worker->answered_sent_us <= request->moved_us) {
+        worker->limit = (uint32_t)earlier(worker->limit, attempt->position / 2);
+    }
     /* The worker is not to blame if the request spent most of its time in the queue or at another worker. */
-    if (request->deadline_us - attempt->sent_us >= (uint64_t)request->timeout_ms * US_PER_MS / 2) {
-        client_pool_workers_failed(&self->workers, attempt->worker, now_us);
+    if (us >= (uint64_t)request->timeout_ms * US_PER_MS / 2) {
+        client_pool_workers_failed(&self->workers, worker, now_us);
     }
     fail(self, request, QUORAL_DEADLINE_EXCEEDED,
          xasprintf("timed out after %u ms without a reply from %s", request->timeout_ms,
-                   attempt->worker->address));
+                   worker->address));
 }
 
 static void expire_attempts(client_pool_t *self, client_pool_worker_t *worker, uint64_t now_us)
@@ -412,14 +459,14 @@ static void expire_attempts(client_pool_t *self, client_pool_worker_t *worker, u
     client_pool_attempt_t *next = NULL;
     for (client_pool_attempt_t *attempt = worker->first; attempt; attempt = next) {
         next = attempt->next;
-        if (is_latest(attempt) && now_us >= attempt->request->deadline_us) {
+        if (attempt->request && now_us >= attempt->request->deadline_us) {
             time_out(self, attempt, now_us);
         }
         if (!attempt->request && now_us >= attempt->forget_us) {
             remove_attempt(worker, previous);
             continue;
         }
-        uint64_t due_us = is_latest(attempt) ? attempt->request->deadline_us : attempt->forget_us;
+        uint64_t due_us = attempt->request ? attempt->request->deadline_us : attempt->forget_us;
         self->expiry_us = earlier(self->expiry_us, due_us);
         previous = attempt;
     }
@@ -429,24 +476,71 @@ static void expire_attempts(client_pool_t *self, client_pool_worker_t *worker, u
 static void expire(client_pool_t *self, uint64_t now_us)
 {
     self->expiry_us = DEADLINE_NONE;
-    expire_queue(self, now_us);
+    expire_queue(self, &self->retries, now_us);
+    expire_queue(self, &self->queue, now_us);
     for (size_t i = 0; i < self->workers.linked_n; i++) {
         expire_attempts(self, self->workers.linked[i], now_us);
     }
 }
 
+/* ---- sending ---- */
+
+static bool send_to(const client_pool_t *self, const client_pool_worker_t *worker,
+                    const client_pool_request_t *request, uint64_t now_us)
+{
+    const client_pool_cfg_t *cfg = &self->workers.cfg;
+    uint64_t remaining_ms = (request->deadline_us - now_us + US_PER_MS - 1) / US_PER_MS;
+    client_pool_header_t header = {
+        .flags = (uint8_t)((request->attempts_n > 0 ? CLIENT_POOL_RETRY : 0) |
+                           (worker->invited_step == self->steps ? CLIENT_POOL_INVITED : 0)),
+        .window = (uint16_t)worker->window,
+        .id = (uint32_t)request->number,
+        .remaining_ms = (uint32_t)earlier(remaining_ms, request->timeout_ms),
+        .service = slice_str(cfg->service)};
+    uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
+    return cfg->io.send(cfg->io.arg, worker->link, client_pool_header_write(&header, bytes),
+                        request);
+}
+
+/* Sends a request of `list`. Returns false if no worker can take it. */
+static bool try_send(client_pool_t *self, client_pool_list_t *list, client_pool_request_t *request,
+                     uint64_t now_us)
+{
+    client_pool_worker_t *worker = NULL;
+    while ((worker = client_pool_workers_choose(&self->workers, request->attempts_n, now_us))) {
+        if (send_to(self, worker, request, now_us)) {
+            dequeue(self, list, request, now_us);
+            add_attempt(self, worker, request, now_us);
+            return true;
+        }
+        worker->is_connected = false;
+    }
+    return false;
+}
+
+/* Returns the oldest request, unless that would probably finish too late. Sending it would then make the next one late
+ * too, so the newest goes first (adaptive LIFO). */
+static client_pool_request_t *next_to_send(const client_pool_t *self, uint64_t now_us)
+{
+    client_pool_request_t *oldest = self->queue.first;
+    uint64_t needed_us = earlier(3 * self->reply_us, (uint64_t)oldest->timeout_ms * US_PER_MS / 2);
+    return oldest->deadline_us - now_us < needed_us ? self->queue.last : oldest;
+}
+
 static void dispatch(client_pool_t *self, uint64_t now_us)
 {
-    const client_pool_io_t *io = &self->workers.cfg.io;
-    client_pool_worker_t *worker = NULL;
-    while (self->queue.first && (worker = client_pool_workers_choose(&self->workers, now_us))) {
-        client_pool_request_t *request = self->queue.first;
-        if (io->send(io->arg, worker->link, request)) {
-            dequeue(self, request);
-            add_attempt(worker, request, now_us);
-        } else {
-            worker->is_connected = false;
+    /* If no worker can take a retry, none can take one that has used at least as many attempts. */
+    unsigned stuck_attempts = self->workers.cfg.attempts;
+    client_pool_request_t *next = self->retries.first;
+    while (next && stuck_attempts > 1) {
+        client_pool_request_t *request = next;
+        next = request->next;
+        if (request->attempts_n < stuck_attempts &&
+            !try_send(self, &self->retries, request, now_us)) {
+            stuck_attempts = request->attempts_n;
         }
+    }
+    while (self->queue.first && try_send(self, &self->queue, next_to_send(self, now_us), now_us)) {
     }
 }
 
@@ -459,6 +553,7 @@ void client_pool_step(client_pool_t *self, uint64_t now_us)
         client_pool_workers_plan(&self->workers, forget_all, now_us);
     }
     dispatch(self, now_us);
+    self->steps++;
 }
 
 uint64_t client_pool_deadline(const client_pool_t *self)

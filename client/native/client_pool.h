@@ -6,23 +6,22 @@
 #include "client/native/client_pool_workers.h"
 #include "client/native/client_request.h"
 
-/* A request, from client_pool_submit until its result is collected. Other modules read only `id`, `body`, `sizes`,
+/* A request, from client_pool_submit until its result is collected. Other modules read only `body`, `sizes`,
  * `frames_n` and `result`. */
 struct client_pool_request {
-    client_pool_request_t *next; /* in the queue, or among the results */
+    client_pool_request_t *next; /* in a queue, or among the results */
     client_pool_request_t *previous;
     void *tag;
     quoral_result_t *result; /* NULL until the request has finished */
     bool is_idempotent;
     bool is_blocking;
-    bool is_queued;
-    uint32_t id;
+    uint64_t number; /* in the order of submission; the low 32 bits are the request ID */
     uint32_t timeout_ms;
     uint64_t deadline_us;
-    size_t bytes; /* what it counts toward LIMIT_POOL_BYTES */
-    unsigned attempts_n;
-    client_pool_attempt_t *attempts[LIMIT_POOL_ATTEMPTS]; /* NULL once an attempt has ended */
-    bytes_t *body;                                        /* all frames, back to back */
+    size_t bytes;        /* what it counts toward LIMIT_POOL_BYTES */
+    uint64_t moved_us;   /* when it was last queued or sent */
+    unsigned attempts_n; /* how often it was sent and not handed back */
+    bytes_t *body;       /* all frames, back to back */
     size_t frames_n;
     size_t sizes[];
 };
@@ -34,11 +33,14 @@ typedef struct {
 
 typedef struct {
     client_pool_workers_t workers;
-    client_pool_list_t queue;   /* requests that wait for a worker */
+    client_pool_list_t queue;   /* requests that wait for a worker, by number */
+    client_pool_list_t retries; /* the same for those whose worker was lost, which go first */
     client_pool_list_t results; /* finished requests that are not blocking */
     size_t held;                /* requests that have not been collected */
     size_t held_bytes;
-    uint32_t next_id;
+    uint64_t next_number;
+    uint64_t steps;
+    uint64_t reply_us;  /* a moving average of the time from sending to the reply or timeout */
     uint64_t finished;  /* counts the requests that have got a result */
     uint64_t expiry_us; /* no request or attempt expires before this time */
 } client_pool_t;
@@ -73,8 +75,6 @@ void client_pool_reply(client_pool_t *self, client_pool_worker_t *worker, const 
  * `problem` is a static string. */
 void client_pool_lost(client_pool_t *self, client_pool_worker_t *worker, const char *problem,
                       uint64_t now_us);
-/* Reports that the lease of an instance has expired. `revision` is that of its last change. */
-void client_pool_expired(client_pool_t *self, const char *address, int64_t revision);
 
 /* Fails the requests that have timed out, adjusts the connections and sends. If the deadline has passed, first pass the
  * replies that have arrived, or they become timeouts. */

@@ -259,12 +259,13 @@ static bool send_frame(void *socket, slice_t frame, const bytes_t *body, bool ha
 }
 
 /* libzmq delivers all frames or none, so a request whose last frame was not accepted has not been sent. */
-static bool send_request(void *arg, void *link_arg, const client_pool_request_t *request)
+static bool send_request(void *arg, void *link_arg, slice_t header,
+                         const client_pool_request_t *request)
 {
     client_pool_links_t *self = arg;
     client_pool_link_t *link = link_arg;
     slice_t rest = bytes_slice(request->body);
-    bool is_sent = send_frame(link->socket, slice(&request->id, sizeof request->id), NULL, true) &&
+    bool is_sent = send_frame(link->socket, header, NULL, true) &&
                    send_frame(link->socket, slice(NULL, 0), NULL, true);
     for (size_t i = 0; i < request->frames_n && is_sent; i++) {
         is_sent = send_frame(link->socket, slice(rest.data, request->sizes[i]), request->body,

@@ -6,6 +6,7 @@
 #include "base/deadline.h"
 #include "base/table.h"
 #include "base/xalloc.h"
+#include "client/native/client_address.h"
 
 enum {
     RECONNECT_US = 100000,
@@ -14,7 +15,10 @@ enum {
     PAUSE_MAX_US = 30000000,
     /* Requests wait this long for a preferred worker's first connection before the next group is tried. */
     FIRST_CONNECT_US = 500000,
-    AVOIDED = CLIENT_RANK_NONE, /* the group of recently failed workers, which comes last */
+    PROBE_US = 1000000, /* a window of 0 lasts this long, in case the worker sends no invitation */
+    REJECTION_BYTES = 200,
+    AVOIDED = CLIENT_RANK_NONE, /* added to the rank of a worker that has failed recently */
+    UNUSABLE = AVOIDED + CLIENT_RANK_NONE,
 };
 
 void client_pool_workers_init(client_pool_workers_t *self, const client_pool_cfg_t *cfg)
@@ -35,6 +39,8 @@ static void close_link(client_pool_workers_t *self, client_pool_worker_t *worker
     worker->is_connecting = false;
     worker->is_connected = false;
     worker->credit = 0;
+    free(worker->rejection);
+    worker->rejection = NULL;
 }
 
 static void free_worker(client_pool_worker_t *worker)
@@ -112,7 +118,6 @@ static void apply_newest(const client_pool_workers_t *self, client_pool_worker_t
         worker->disconnects = 1;
         worker->reconnect_us = now_us + RECONNECT_MAX_US;
     }
-    worker->revision = instance->revision;
     worker->create_revision = instance->create_revision;
 }
 
@@ -175,6 +180,8 @@ void client_pool_workers_connected(client_pool_workers_t *self, client_pool_work
     worker->is_connecting = false;
     worker->disconnects = 0;
     worker->problem = NULL;
+    worker->window = self->cfg.in_flight;
+    worker->limit = self->cfg.in_flight;
     self->plan_us = 0;
 }
 
@@ -186,6 +193,24 @@ void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_w
     worker->reconnect_us =
         now_us + backoff_delay(worker->disconnects++, RECONNECT_US, RECONNECT_MAX_US);
     self->plan_us = 0;
+}
+
+void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_worker_t *worker,
+                                    uint32_t window, const slice_t *rejection, uint64_t now_us)
+{
+    worker->window = window;
+    if (window == 0) {
+        worker->probe_us = now_us + PROBE_US;
+        self->plan_us = earlier(self->plan_us, worker->probe_us);
+    }
+    free(worker->rejection);
+    worker->rejection = NULL;
+    if (rejection) {
+        char *text =
+            xstrndup((const char *)rejection->data, earlier(rejection->len, REJECTION_BYTES));
+        worker->rejection = client_address_printable(text);
+        free(text);
+    }
 }
 
 /* All failures during one pause count as one, since they usually have one cause. */
@@ -291,6 +316,7 @@ static uint64_t next_plan_us(const client_pool_workers_t *self, uint64_t now_us)
         } else if (worker->is_wanted) {
             next_us = earlier_if_future(next_us, worker->reconnect_us, now_us);
             next_us = earlier_if_future(next_us, worker->paused_until_us, now_us);
+            next_us = earlier_if_future(next_us, worker->probe_us, now_us);
         }
     }
     return next_us;
@@ -301,6 +327,9 @@ void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client
 {
     for (size_t i = self->linked_n; i-- > 0;) {
         client_pool_worker_t *worker = self->linked[i];
+        if (worker->window == 0 && now_us >= worker->probe_us) {
+            worker->window = 1;
+        }
         if (worker->is_connecting && now_us >= worker->opened_us + self->cfg.connect_timeout_us) {
             client_pool_workers_disconnected(
                 self, worker, "no handshake in time: the worker is frozen or unreachable", now_us);
@@ -316,16 +345,29 @@ void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client
 
 /* ---- choice ---- */
 
-/* Returns the worker's group, or more than AVOIDED if it cannot get requests. After its pause, a failed worker rejoins
+/* Returns the worker's group, or UNUSABLE if it cannot get requests. After its pause, a failed worker rejoins
  * its group only while it is idle, so it gets one request at a time. */
 static unsigned group_of(const client_pool_worker_t *worker, uint64_t now_us)
 {
     if (!worker->is_wanted || !worker->is_connected) {
-        return AVOIDED + 1;
+        return UNUSABLE;
     }
     bool is_avoided =
         worker->failures > 0 && (now_us < worker->paused_until_us || worker->outstanding > 0);
-    return is_avoided ? AVOIDED : worker->rank;
+    return is_avoided ? AVOIDED + worker->rank : worker->rank;
+}
+
+/* A plain worker may never answer a request that has failed, so only awaited ones count toward the limit. Any retry may
+ * be what killed its last worker, so a last attempt shares its worker with no other retry. */
+static bool can_take(const client_pool_workers_t *self, const client_pool_worker_t *worker,
+                     unsigned attempts)
+{
+    if (attempts > 0 && worker->retries > 0 &&
+        (worker->has_last_attempt || attempts + 1 == self->cfg.attempts)) {
+        return false;
+    }
+    return worker->outstanding < self->cfg.in_flight && worker->outstanding < worker->window &&
+           worker->awaited < worker->limit;
 }
 
 /* Compares the loads, relative to the weights, that the next request would give the workers. */
@@ -338,14 +380,15 @@ static bool is_less_loaded(const client_pool_worker_t *a, const client_pool_work
 
 /* Load alone would ignore the weights of idle workers, so turns are assigned by smooth weighted round robin: each
  * candidate earns its weight, and the one with the most credit pays the total. */
-client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, uint64_t now_us)
+client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, unsigned attempts,
+                                                 uint64_t now_us)
 {
-    unsigned group = AVOIDED;
+    unsigned group = UNUSABLE - 1;
     for (size_t i = 0; i < self->linked_n && group > 0; i++) {
         unsigned other = group_of(self->linked[i], now_us);
         group = other < group ? other : group;
     }
-    if (group == AVOIDED && self->healthy_n > 0) {
+    if (group >= AVOIDED && self->healthy_n > 0) {
         return NULL; /* a healthy worker is about to be connected */
     }
     client_pool_worker_t *turn = NULL;
@@ -353,7 +396,7 @@ client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, ui
     int64_t total = 0;
     for (size_t i = 0; i < self->linked_n; i++) {
         client_pool_worker_t *worker = self->linked[i];
-        if (group_of(worker, now_us) == group && worker->outstanding < self->cfg.in_flight) {
+        if (group_of(worker, now_us) == group && can_take(self, worker, attempts)) {
             worker->credit += worker->weight;
             total += worker->weight;
             turn = !turn || worker->credit > turn->credit ? worker : turn;
@@ -373,10 +416,16 @@ char *client_pool_workers_explain(const client_pool_workers_t *self)
     const client_pool_worker_t *example = NULL;
     for (size_t i = 0; i < self->all_n && self->all[i]->rank != CLIENT_RANK_NONE; i++) {
         const client_pool_worker_t *worker = self->all[i];
-        if (worker->is_wanted && worker->is_connected) {
+        if (worker->is_wanted && worker->is_connected && !worker->rejection) {
             return xasprintf("all connected workers of %s are busy", service);
         }
-        example = !example || (!example->problem && worker->problem) ? worker : example;
+        bool has_cause = example && (example->problem || example->rejection);
+        example =
+            !example || (!has_cause && (worker->problem || worker->rejection)) ? worker : example;
+    }
+    if (example && example->rejection) {
+        return xasprintf("no worker of %s takes requests (%s: %s)", service, example->address,
+                         example->rejection);
     }
     if (example) {
         return xasprintf("no worker of %s is connected (%s: %s)", service, example->address,

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "client/native/client_filter.h"
+#include "client/native/client_stats.h"
 #include "messages/limits.h"
 
 typedef struct client_pool_request client_pool_request_t;
@@ -16,7 +17,6 @@ typedef struct {
     /* From the instance that changed last at this address. */
     client_rank_t rank;
     uint32_t weight;
-    int64_t revision;
     int64_t create_revision;
     int64_t drain_revision;           /* when it began to drain, or 0 */
     bool is_listed;                   /* an instance still has this address */
@@ -32,13 +32,22 @@ typedef struct {
     const char *problem; /* why the last connection ended, or NULL */
     unsigned failures;   /* pauses since it last replied in time */
     uint64_t paused_until_us;
-    int64_t credit; /* of the weighted round robin */
+    int64_t credit;    /* of the weighted round robin */
+    uint32_t window;   /* how many unanswered requests it takes */
+    uint64_t probe_us; /* when a window of 0 becomes 1 */
+    char *rejection;   /* why it rejects requests, or NULL */
+    uint32_t limit;    /* the pool's own estimate, in case the window is missing or too large */
 
     /* Maintained by client_pool. */
     client_pool_attempt_t *first; /* unanswered requests, oldest first */
     client_pool_attempt_t *last;
-    uint32_t outstanding; /* their number */
-    uint32_t awaited;     /* those that have no result yet */
+    uint32_t outstanding;      /* their number */
+    uint32_t awaited;          /* those that have no result yet */
+    uint32_t retries;          /* awaited requests whose earlier worker was lost */
+    bool has_last_attempt;     /* one of those has no attempt left */
+    uint64_t invited_step;     /* the step that answers its last invitation */
+    uint64_t answered_sent_us; /* when the newest request that it has answered was sent */
+    uint64_t alone_us;         /* how long it took for the last request that it got while idle */
 } client_pool_worker_t;
 
 /* What the shell does for the pool. None of these functions calls the pool. */
@@ -48,7 +57,7 @@ typedef struct {
     void *(*open)(void *arg, client_pool_worker_t *worker);
     void (*close)(void *arg, void *link);
     /* Returns false if nothing was sent because the connection has ended. client_pool_lost follows. */
-    bool (*send)(void *arg, void *link, const client_pool_request_t *request);
+    bool (*send)(void *arg, void *link, slice_t header, const client_pool_request_t *request);
     void *arg;
 } client_pool_io_t;
 
@@ -57,6 +66,8 @@ typedef struct {
     const char *service;           /* borrowed */
     const client_filter_t *filter; /* borrowed */
     uint32_t in_flight;
+    unsigned attempts;
+    quoral_stats_t *stats; /* may be NULL */
     uint64_t connect_timeout_us;
     uint64_t seed; /* selects the subset of a large service */
 } client_pool_cfg_t;
@@ -93,7 +104,10 @@ void client_pool_workers_connected(client_pool_workers_t *self, client_pool_work
 /* Closes the link of a worker whose connection has failed, and delays the next. It must have no requests left. */
 void client_pool_workers_disconnected(client_pool_workers_t *self, client_pool_worker_t *worker,
                                       const char *problem, uint64_t now_us);
-/* Reports a timeout or a lost connection, after which the worker is avoided. */
+/* Reports the window in a worker's message. `rejection` is the reason if it rejects a request, and otherwise NULL. */
+void client_pool_workers_set_window(client_pool_workers_t *self, client_pool_worker_t *worker,
+                                    uint32_t window, const slice_t *rejection, uint64_t now_us);
+/* Reports a timeout, a rejection or a lost connection, after which the worker is avoided. */
 void client_pool_workers_failed(client_pool_workers_t *self, client_pool_worker_t *worker,
                                 uint64_t now_us);
 /* Reports a reply that came in time. */
@@ -106,7 +120,8 @@ void client_pool_workers_idle(client_pool_workers_t *self, const client_pool_wor
  * that is about to be closed; none of them is awaited. */
 void client_pool_workers_plan(client_pool_workers_t *self, void (*forget)(client_pool_worker_t *),
                               uint64_t now_us);
-/* Returns the worker for the next request, or NULL if the request must wait. */
-client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, uint64_t now_us);
+/* Returns the worker for a request that has used this many attempts, or NULL if the request must wait. */
+client_pool_worker_t *client_pool_workers_choose(client_pool_workers_t *self, unsigned attempts,
+                                                 uint64_t now_us);
 /* Returns why requests wait. The caller frees the text. */
 char *client_pool_workers_explain(const client_pool_workers_t *self);

@@ -7,6 +7,8 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
+#include "client/native/client_thread_shell.h"
+
 enum { SIGNALS_N = 2, HANDLED_MAX = 2 };
 static const int signals[SIGNALS_N] = {SIGTERM, SIGINT};
 
@@ -66,13 +68,7 @@ static bool install(void)
     handled_n = 0;
     has_notified = false;
     owner_pid = getpid();
-    /* The thread blocks all signals, so that it takes none that the application waits for. */
-    sigset_t all;
-    sigset_t mask;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &mask);
-    bool is_started = pthread_create(&thread, NULL, notify_listeners, NULL) == 0;
-    pthread_sigmask(SIG_SETMASK, &mask, NULL);
+    bool is_started = client_thread_start(&thread, notify_listeners, NULL) == 0;
     struct sigaction action = {.sa_handler = handle_signal, .sa_flags = SA_RESTART};
     for (size_t i = 0; i < SIGNALS_N && is_started; i++) {
         struct sigaction current;

@@ -1,20 +1,21 @@
 #include <errno.h>
 #include <stdlib.h>
-#include <sys/timerfd.h>
 #include <unistd.h>
 #include <zmq.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_address.h"
 #include "client/native/client_borrowed_shell.h"
 #include "client/native/client_follower.h"
+#include "client/native/client_lookup_shell.h"
 #include "client/native/client_shell.h"
+#include "client/native/client_thread_shell.h"
 #include "messages/limits.h"
 
 enum {
     US_PER_MS = 1000,
     US_PER_S = 1000000,
-    NS_PER_US = 1000,
     /* A disconnected PUSH socket delivers its queue for this long. If the peer is dead, zmq_ctx_term waits as long. */
     FLUSH_MS = 10000,
     /* A queue this short is often empty right after a receive although the kernel holds more, so a check waits for
@@ -23,7 +24,19 @@ enum {
     REFILL_MS = 10,
     /* Programs that start together find no instances at first, so that is logged only after this long. */
     UNCONNECTED_US = 3 * US_PER_S,
+    LOOKUP_POLL_US = 5000,
+    LOOKUP_RETRY_US = 100000,
+    LOOKUP_RETRY_MAX_US = 2 * US_PER_S,
 };
+
+/* An address that is connected once its host has resolved. Only a host without an IPv4 address gets ZMQ_IPV6: with that
+ * option, libzmq ignores the IPv4 address of a name that has both kinds, the only one that sockets bind by default. */
+typedef struct {
+    char *address;
+    client_lookup_t *lookup; /* NULL between attempts */
+    unsigned failures;
+    uint64_t due_us;
+} unresolved_address_t;
 
 struct quoral_follower {
     quoral_client_t *client;
@@ -38,6 +51,8 @@ struct quoral_follower {
     char *name;
     client_filter_t filter;
     client_follower_t core;
+    client_list_t unresolved;
+    uint64_t resolve_us; /* when to look at them again */
     bool announces;
     size_t left_out;
     uint64_t
@@ -45,22 +60,12 @@ struct quoral_follower {
     bool is_reported; /* since it last had one */
 };
 
-static void set_timer(quoral_follower_t *self, uint64_t at_us)
-{
-    struct itimerspec timer = {0};
-    if (at_us != UINT64_MAX) {
-        timer.it_value.tv_sec = (time_t)(at_us / US_PER_S);
-        timer.it_value.tv_nsec = (long)(at_us % US_PER_S * NS_PER_US);
-    }
-    timerfd_settime(self->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL);
-}
-
 /* ---- the client's thread ---- */
 
 static void wake_owner(quoral_follower_t *self)
 {
     self->is_changed = true;
-    set_timer(self, 1);
+    client_timer_set(self->timer_fd, 1);
 }
 
 /* Suspects are dropped without a new revision, so an event has to wake the owner as well. */
@@ -88,25 +93,92 @@ static void on_revision(void *arg, quoral_discovery_t *discovery, int64_t revisi
 
 /* ---- the owner's thread ---- */
 
+static void log_problem(const quoral_follower_t *self, const char *address, const char *problem)
+{
+    char *printable = client_address_printable(address);
+    client_borrowed_log(self->client, "cannot connect to an instance of %s at \"%s\": %s",
+                        self->name, printable, problem);
+    free(printable);
+}
+
+static bool dial(quoral_follower_t *self, const char *address, bool is_ipv6)
+{
+    /* A connection keeps the options that the socket had when it was made. */
+    int ipv6 = client_borrowed_get(self->socket, ZMQ_IPV6);
+    client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6 || is_ipv6);
+    bool is_connected = client_borrowed_call(zmq_connect, self->socket, address);
+    if (!is_connected) {
+        log_problem(self, address, zmq_strerror(errno));
+    }
+    client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6);
+    return is_connected;
+}
+
+/* Advances a lookup without blocking. Returns the numeric address, which the caller frees, or NULL. */
+static char *resolve(const quoral_follower_t *self, unresolved_address_t *item, uint64_t now_us)
+{
+    struct addrinfo *found = NULL;
+    item->due_us = now_us + LOOKUP_POLL_US;
+    if (!item->lookup) {
+        item->lookup = client_lookup_url(item->address, &found);
+    } else if (client_lookup_is_done(item->lookup)) {
+        found = client_lookup_take(item->lookup);
+        client_lookup_destroy(&item->lookup);
+        if (!found && item->failures == 0) {
+            log_problem(self, item->address, "the host name does not resolve yet");
+        }
+        item->due_us =
+            now_us + backoff_delay(item->failures++, LOOKUP_RETRY_US, LOOKUP_RETRY_MAX_US);
+    }
+    return client_lookup_to_url(&found);
+}
+
+static void remove_unresolved(quoral_follower_t *self, size_t i)
+{
+    unresolved_address_t *item = self->unresolved.items[i];
+    self->unresolved.items[i] = self->unresolved.items[--self->unresolved.n];
+    client_lookup_destroy(&item->lookup);
+    free(item->address);
+    free(item);
+}
+
+static void connect_resolved(quoral_follower_t *self, uint64_t now_us)
+{
+    self->resolve_us = DEADLINE_NONE;
+    for (size_t i = self->unresolved.n; i-- > 0;) {
+        unresolved_address_t *item = self->unresolved.items[i];
+        char *numeric = now_us >= item->due_us ? resolve(self, item, now_us) : NULL;
+        if (numeric) {
+            dial(self, item->address, client_address_is_ipv6(numeric));
+            remove_unresolved(self, i);
+            free(numeric);
+        } else {
+            self->resolve_us = earlier(self->resolve_us, item->due_us);
+        }
+    }
+}
+
+/* A proxy resolves names itself, including those that this host does not know. */
+static bool has_proxy(void *socket)
+{
+    char empty[1]; /* any proxy's address is too long for it */
+    return zmq_getsockopt(socket, ZMQ_SOCKS_PROXY, empty, &(size_t){sizeof empty}) != 0;
+}
+
 static bool connect_address(void *arg, const char *address)
 {
     quoral_follower_t *self = arg;
     const char *problem = client_address_problem(address);
-    if (!problem) {
-        /* A connection keeps the options that the socket had when it was made. */
-        int ipv6 = client_borrowed_get(self->socket, ZMQ_IPV6);
-        client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6 || client_address_is_ipv6(address));
-        problem =
-            client_borrowed_call(zmq_connect, self->socket, address) ? NULL : zmq_strerror(errno);
-        client_borrowed_swap(self->socket, ZMQ_IPV6, ipv6);
-    }
     if (problem) {
-        char *printable = client_address_printable(address);
-        client_borrowed_log(self->client, "cannot connect to an instance of %s at \"%s\": %s",
-                            self->name, printable, problem);
-        free(printable);
+        log_problem(self, address, problem);
+        return false;
     }
-    return !problem;
+    if (slice_starts_with(slice_str(address), slice_str("ipc://")) || has_proxy(self->socket)) {
+        return dial(self, address, client_address_is_ipv6(address));
+    }
+    unresolved_address_t item = {.address = xstrdup(address)};
+    client_list_add(&self->unresolved, xmemdup(&item, sizeof item));
+    return true;
 }
 
 /* The connection lingers for the time that the socket has at this moment. CZMQ's default of 0 would discard a PUSH
@@ -114,6 +186,13 @@ static bool connect_address(void *arg, const char *address)
 static void disconnect_address(void *arg, const char *address)
 {
     quoral_follower_t *self = arg;
+    for (size_t i = 0; i < self->unresolved.n; i++) {
+        const unresolved_address_t *item = self->unresolved.items[i];
+        if (strcmp(item->address, address) == 0) {
+            remove_unresolved(self, i);
+            return;
+        }
+    }
     int linger =
         client_borrowed_swap(self->socket, ZMQ_LINGER, self->core.is_receiver ? 0 : FLUSH_MS);
     client_borrowed_call(zmq_disconnect, self->socket, address);
@@ -188,11 +267,13 @@ void quoral_follower_update(quoral_follower_t *self)
             apply_instances(self);
         }
     }
+    connect_resolved(self, client_now_us());
     report_if_unconnected(self, client_now_us());
     /* Setting the timer clears it, and may undo a concurrent wake_owner. */
-    set_timer(self, self->report_us < self->core.check_us ? self->report_us : self->core.check_us);
+    client_timer_set(self->timer_fd,
+                     earlier(self->report_us, earlier(self->core.check_us, self->resolve_us)));
     if (self->is_changed) {
-        set_timer(self, 1);
+        client_timer_set(self->timer_fd, 1);
     }
 }
 
@@ -204,7 +285,7 @@ static bool wait_failed(const quoral_follower_t *self, int error)
     }
     if (error != EAGAIN) {
         client_refuse("waiting for the socket failed: %s", zmq_strerror(error));
-    } else if (connected > 0) {
+    } else if (connected > self->unresolved.n) {
         client_refuse("timed out: no instance of %s %s (following %zu); if none ever does, check "
                       "their socket type and CURVE keys",
                       self->name, self->core.is_receiver ? "sent a message" : "accepts a message",
@@ -227,7 +308,7 @@ bool quoral_follower_wait(quoral_follower_t *self, uint32_t timeout_ms)
     uint64_t until_us = client_is_own_thread(self->client) ? 0
                         : timeout_ms == UINT32_MAX         ? INT64_MAX
                                                    : now_us + (uint64_t)timeout_ms * US_PER_MS;
-    bool is_due = self->is_changed || now_us >= self->core.check_us;
+    bool is_due = self->is_changed || now_us >= earlier(self->core.check_us, self->resolve_us);
     for (;;) {
         if (is_due) {
             quoral_follower_update(self);
@@ -285,8 +366,7 @@ static quoral_follower_t *new_follower(quoral_client_t *client, void *socket, co
         !client_read_filter(options.filter, &filter)) {
         return NULL;
     }
-    /* The clock is that of client_now_us. */
-    int timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC | TFD_NONBLOCK);
+    int timer_fd = client_timer_new();
     if (timer_fd < 0) {
         client_refuse("cannot create a file descriptor: %s", zmq_strerror(errno));
         client_filter_deinit(&filter);
@@ -299,8 +379,9 @@ static quoral_follower_t *new_follower(quoral_client_t *client, void *socket, co
                                 .name = xstrdup(name),
                                 .filter = filter,
                                 .announces = !options.unannounced,
+                                .resolve_us = DEADLINE_NONE,
                                 .report_us = client_now_us() + UNCONNECTED_US};
-    set_timer(self, self->report_us);
+    client_timer_set(self->timer_fd, self->report_us);
     client_follower_init(&self->core, type != ZMQ_PUSH,
                          (client_follower_io_t){connect_address, disconnect_address, self});
     quoral_discovery_options_t callbacks = {
@@ -329,6 +410,10 @@ void quoral_follower_destroy(quoral_follower_t **self_p)
     *self_p = NULL;
     client_discovery_withdraw(self->discovery);
     quoral_discovery_destroy(&self->discovery);
+    while (self->unresolved.n > 0) {
+        remove_unresolved(self, self->unresolved.n - 1);
+    }
+    free(self->unresolved.items);
     client_follower_deinit(&self->core);
     client_filter_deinit(&self->filter);
     close(self->timer_fd);

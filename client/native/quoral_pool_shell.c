@@ -8,7 +8,6 @@
  * The pool's lock is taken before the client's. */
 #include <errno.h>
 #include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -18,11 +17,13 @@
 #include "base/xalloc.h"
 #include "client/native/client_pool_links_shell.h"
 #include "client/native/client_shell.h"
+#include "client/native/client_thread_shell.h"
 
 enum {
     US_PER_MS = 1000,
     US_PER_S = 1000000,
     IN_FLIGHT = 16,
+    ATTEMPTS_MAX = 100,
     HEARTBEAT_TIMEOUT_MS = 3000,
     HEARTBEAT_TIMEOUT_MIN_MS = 100,
     HEARTBEAT_TIMEOUT_MAX_MS = 3600000,
@@ -84,14 +85,8 @@ static void mark_changed(quoral_pool_t *self)
 static void on_event(void *arg, quoral_discovery_t *discovery, quoral_event_t event,
                      const quoral_instance_t *instance)
 {
-    quoral_pool_t *self = arg;
-    if (event == QUORAL_REMOVED && quoral_discovery_reason(discovery) == QUORAL_REASON_EXPIRED) {
-        pthread_mutex_lock(&self->lock);
-        client_pool_expired(&self->core, instance->address, instance->revision);
-        pthread_mutex_unlock(&self->lock);
-        client_signal(self->thread_fd);
-    }
-    mark_changed(self);
+    (void)discovery, (void)event, (void)instance;
+    mark_changed(arg);
 }
 
 static void on_revision(void *arg, quoral_discovery_t *discovery, int64_t revision)
@@ -457,6 +452,12 @@ static bool read_options(const quoral_pool_options_t *given, quoral_pool_options
     if (options->in_flight > LIMIT_POOL_IN_FLIGHT) {
         return client_refuse("in_flight must be at most %d", LIMIT_POOL_IN_FLIGHT);
     }
+    _Static_assert(offsetof(quoral_pool_options_t, attempts) % _Alignof(quoral_pool_options_t) == 0,
+                   "a new field must not lie in the uninitialized padding of an older program");
+    options->attempts = options->attempts ? options->attempts : LIMIT_POOL_ATTEMPTS;
+    if (options->attempts > ATTEMPTS_MAX) {
+        return client_refuse("attempts must be at most %d", ATTEMPTS_MAX);
+    }
     uint32_t *timeout_ms = &options->heartbeat_timeout_ms;
     *timeout_ms = *timeout_ms ? *timeout_ms : HEARTBEAT_TIMEOUT_MS;
     if (*timeout_ms < HEARTBEAT_TIMEOUT_MIN_MS || *timeout_ms > HEARTBEAT_TIMEOUT_MAX_MS) {
@@ -481,15 +482,9 @@ static bool open_descriptors(quoral_pool_t *self, const quoral_pool_options_t *o
     return is_open || client_refuse("cannot create a file descriptor: %s", strerror(errno));
 }
 
-/* Starts the thread with all signals blocked, so that it receives none of the application's. */
 static bool start_thread(quoral_pool_t *self)
 {
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_BLOCK, &all, &before);
-    int rc = pthread_create(&self->thread, NULL, run, self);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int rc = client_thread_start(&self->thread, run, self);
     self->has_thread = rc == 0;
     return self->has_thread || client_refuse("cannot create a thread: %s", strerror(rc));
 }
@@ -502,6 +497,8 @@ static bool start(quoral_pool_t *self, quoral_client_t *client,
                                           .service = self->name,
                                           .filter = &self->filter,
                                           .in_flight = options->in_flight,
+                                          .attempts = (unsigned)options->attempts,
+                                          .stats = options->stats,
                                           .connect_timeout_us =
                                               (uint64_t)options->heartbeat_timeout_ms * US_PER_MS,
                                           .seed = client_random()});

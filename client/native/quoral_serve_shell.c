@@ -1,127 +1,326 @@
+/* The threads of quoral_serve.
+ *
+ * There is one thread for each handler, and the calling thread is the first. Between jobs they do the I/O themselves,
+ * under one lock, so a quick job costs no thread switch. Of the idle ones, one (the leader) waits for the socket, and
+ * the others for a condition variable. A standby thread runs the timers, and takes over the socket while all handlers
+ * are in long jobs, so that requests are handed back without delay.
+ *
+ * The lock is taken before the client's, and is not held while a handler runs. */
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
-#include <zmq.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
+#include "base/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_borrowed_shell.h"
-#include "client/native/client_context_shell.h"
+#include "client/native/client_serve_socket_shell.h"
 #include "client/native/client_shell.h"
+#include "client/native/client_thread_shell.h"
+#include "client/native/quoral_worker_shell.h"
 
-typedef struct {
-    zmq_msg_t *items; /* libzmq's messages hold no pointers to themselves, so the array may move */
-    size_t n;
-    size_t capacity;
-} served_frames_t;
-
-struct quoral_answer {
-    served_frames_t frames;
+enum {
+    QUIET_US = CLIENT_WORKER_QUIET_MS * 1000,
+    CONCURRENCY_MAX = 1024, /* each handler has a thread */
+    READ_BURST = 1024, /* messages between two jobs, so that a flood cannot starve the handlers */
+    LOGGED_TEXT_BYTES = 200,
 };
 
-static zmq_msg_t *append(served_frames_t *frames, size_t size)
+typedef struct {
+    quoral_client_t *client;
+    quoral_service_options_t service; /* the application's */
+    quoral_handler_t *handler;
+    _Atomic quoral_service_state_t state;
+    int state_fd;                       /* wakes the standby thread */
+    int timer_fd;                       /* wakes the standby thread at `timer_us` */
+    int leader_fd;                      /* wakes the leader */
+    pthread_t threads[CONCURRENCY_MAX]; /* the standby thread, and all handlers but the first */
+    size_t threads_n;
+
+    pthread_mutex_t lock;
+    pthread_cond_t changed; /* there is a job or no leader, or the worker is stopping */
+    quoral_worker_t *worker;
+    client_serve_t core;
+    client_serve_socket_t socket;
+    bool has_leader;
+    size_t followers_n;
+    size_t watchers_n; /* threads that wait for the socket */
+    uint64_t empty_us; /* no unread message has arrived before this time */
+    uint64_t due_us;   /* when the next turn is needed without any input */
+    uint64_t timer_us;
+    uint64_t started_us; /* when the last job started */
+    uint64_t quiet_us;   /* when a deregistered, idle worker stops */
+    bool is_stopping;    /* no further job starts */
+} serving_t;
+
+/* ---- the client's thread ---- */
+
+static bool is_ready(void *arg)
 {
-    frames->items = xgrow(frames->items, &frames->capacity, frames->n + 1, sizeof *frames->items);
-    zmq_msg_t *frame = &frames->items[frames->n++];
-    if (zmq_msg_init_size(frame, size) != 0) {
-        abort(); /* out of memory, as in xalloc */
-    }
-    return frame;
+    const serving_t *self = arg;
+    return self->service.is_ready(self->service.arg);
 }
 
-static void clear(served_frames_t *frames)
+static void on_state(void *arg, quoral_service_t *service, quoral_service_state_t state)
 {
-    for (size_t i = 0; i < frames->n; i++) {
-        zmq_msg_close(&frames->items[i]);
+    serving_t *self = arg;
+    self->state = state;
+    client_signal(self->state_fd);
+    if (self->service.on_state) {
+        self->service.on_state(self->service.arg, service, state);
     }
-    free(frames->items);
-    *frames = (served_frames_t){0};
 }
 
-void quoral_answer_add(quoral_answer_t *self, quoral_bytes_t frame)
+/* ---- one turn, under the lock ---- */
+
+static void stop(serving_t *self)
 {
-    if (self && (frame.data || frame.len == 0)) {
-        zmq_msg_t *copy = append(&self->frames, frame.len);
-        if (frame.len > 0) {
-            memcpy(zmq_msg_data(copy), frame.data, frame.len);
+    self->is_stopping = true;
+    pthread_cond_broadcast(&self->changed);
+    client_signal(self->leader_fd);
+}
+
+/* After the deregistration, plain callers are served until they fall silent, for one more drain window. */
+static void check_end(serving_t *self, uint64_t now_us)
+{
+    bool is_idle = !self->core.first && self->core.running == 0;
+    self->quiet_us = is_idle ? earlier(self->quiet_us, now_us + QUIET_US) : DEADLINE_NONE;
+    if (now_us >= self->quiet_us || (self->core.first && client_worker_gives_up(self->worker))) {
+        self->quiet_us = DEADLINE_NONE;
+        stop(self);
+    }
+}
+
+static void read_input(serving_t *self, uint64_t now_us)
+{
+    quoral_service_state_t state = self->state;
+    if (state >= QUORAL_SERVICE_DRAINING) {
+        client_serve_drain(&self->core);
+    }
+    if (self->watchers_n > 0) { /* an older message would have woken that thread */
+        self->empty_us = now_us;
+    }
+    for (int i = 0; i < READ_BURST; i++) {
+        client_serve_job_t *job = client_serve_socket_receive(&self->socket);
+        if (!job) {
+            self->empty_us = now_us;
+            break;
+        }
+        client_serve_receive(&self->core, &job, self->empty_us, now_us);
+    }
+    if (self->socket.error) {
+        stop(self);
+    } else if (state == QUORAL_SERVICE_GONE && !self->is_stopping) {
+        check_end(self, now_us);
+    }
+}
+
+static void step(serving_t *self, uint64_t now_us)
+{
+    self->due_us = earlier(client_serve_step(&self->core, now_us), self->quiet_us);
+}
+
+/* Returns from when the standby thread must watch the socket. */
+static uint64_t take_over_us(const serving_t *self)
+{
+    bool is_unwatched = self->is_stopping || self->core.running == self->core.cfg.concurrency;
+    return is_unwatched ? self->started_us + CLIENT_SERVE_STALL_MIN_US : DEADLINE_NONE;
+}
+
+/* A timer that fires too early is left alone, so a stream of quick jobs rarely costs a system call. */
+static void wake_standby_by(serving_t *self, uint64_t at_us)
+{
+    if (at_us < self->timer_us) {
+        self->timer_us = at_us;
+        client_timer_set(self->timer_fd, at_us);
+    }
+}
+
+/* Wakes one idle handler thread if there is work for it. That thread wakes the next. */
+static void wake_handler(serving_t *self)
+{
+    bool has_work = self->core.first || self->socket.is_unread;
+    if (self->followers_n > 0 && (has_work || !self->has_leader)) {
+        pthread_cond_signal(&self->changed);
+    } else if (self->has_leader && has_work) {
+        client_signal(self->leader_fd);
+    }
+}
+
+/* Releases the lock until the event descriptor, the timer (unless it is -1) or the watched socket is readable. */
+static void wait_for(serving_t *self, int event_fd, int timer_fd, bool watches)
+{
+    struct pollfd items[] = {{.fd = event_fd, .events = POLLIN},
+                             {.fd = timer_fd, .events = POLLIN},
+                             {.fd = watches ? self->socket.fd : -1, .events = POLLIN}};
+    bool is_unread = watches && self->socket.is_unread;
+    bool is_watcher = watches && !is_unread;
+    self->watchers_n += is_watcher;
+    pthread_mutex_unlock(&self->lock);
+    poll(items, sizeof items / sizeof *items, is_unread ? 0 : -1);
+    if (items[0].revents) {
+        client_unsignal(event_fd);
+    }
+    pthread_mutex_lock(&self->lock);
+    if (is_watcher) {
+        self->watchers_n--;
+        self->empty_us = client_now_us();
+    }
+}
+
+/* ---- the threads ---- */
+
+static void run_job(serving_t *self, client_serve_job_t *job)
+{
+    quoral_answer_t answer;
+    pthread_mutex_unlock(&self->lock);
+    client_answer_compute(&answer, job, self->handler, self->service.arg);
+    pthread_mutex_lock(&self->lock);
+    if (client_serve_finish(&self->core, &job, answer.code, client_now_us())) {
+        client_serve_socket_send_answer(&self->socket, &answer);
+    } else {
+        zmq_msg_t *text = answer.frames.items;
+        client_borrowed_log(self->client,
+                            "the handler of %s failed, so its plain caller gets no reply: %.*s",
+                            self->service.name, (int)earlier(zmq_msg_size(text), LOGGED_TEXT_BYTES),
+                            (const char *)zmq_msg_data(text));
+    }
+    client_answer_deinit(&answer);
+}
+
+static void take_turn(serving_t *self)
+{
+    uint64_t now_us = client_now_us();
+    read_input(self, now_us);
+    if (self->is_stopping) {
+        return;
+    }
+    client_serve_job_t *job = client_serve_start(&self->core, now_us);
+    self->started_us = job ? now_us : self->started_us;
+    step(self, now_us);
+    wake_standby_by(self, earlier(self->due_us, take_over_us(self)));
+    if (job) {
+        wake_handler(self);
+        run_job(self, job);
+    } else if (!self->has_leader) {
+        self->has_leader = true;
+        wait_for(self, self->leader_fd, -1, true);
+        self->has_leader = false;
+    } else if (!self->socket.is_unread) {
+        self->followers_n++;
+        pthread_cond_wait(&self->changed, &self->lock);
+        self->followers_n--;
+    }
+}
+
+static void *handle_requests(void *arg)
+{
+    serving_t *self = arg;
+    pthread_mutex_lock(&self->lock);
+    while (!self->is_stopping) {
+        take_turn(self);
+    }
+    pthread_mutex_unlock(&self->lock);
+    client_signal(self->state_fd);
+    return NULL;
+}
+
+static void *stand_by(void *arg)
+{
+    serving_t *self = arg;
+    pthread_mutex_lock(&self->lock);
+    while (!self->is_stopping || self->core.running > 0) {
+        uint64_t now_us = client_now_us();
+        bool watches = now_us >= take_over_us(self);
+        if (watches || now_us >= self->due_us || self->state >= QUORAL_SERVICE_DRAINING) {
+            read_input(self, now_us);
+            step(self, now_us);
+            wake_handler(self);
+        }
+        self->timer_us = earlier(self->due_us, watches ? DEADLINE_NONE : take_over_us(self));
+        client_timer_set(self->timer_fd, self->timer_us);
+        wait_for(self, self->state_fd, self->timer_fd, watches);
+    }
+    pthread_mutex_unlock(&self->lock);
+    return NULL;
+}
+
+/* ---- life cycle ---- */
+
+/* Handlers keep the calling thread's signal mask, because the programs that they start inherit it. */
+static bool start_threads(serving_t *self)
+{
+    int rc = client_thread_start(&self->threads[0], stand_by, self);
+    while (rc == 0 && ++self->threads_n < (size_t)self->core.cfg.concurrency) {
+        rc = pthread_create(&self->threads[self->threads_n], NULL, handle_requests, self);
+    }
+    return rc == 0 || client_refuse("cannot create a thread: %s", strerror(rc));
+}
+
+/* The threads wait for the lock, which the caller holds. They come first, so that a registered worker has them. */
+static bool start(serving_t *self, quoral_worker_options_t options)
+{
+    client_serve_init(
+        &self->core,
+        &(client_serve_cfg_t){.service = self->service.name,
+                              .concurrency = options.concurrency ? (int)options.concurrency : 1,
+                              .stats = options.stats,
+                              .send = client_serve_socket_send,
+                              .free_job = client_serve_socket_free_job,
+                              .arg = &self->socket});
+    self->state_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    self->leader_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    self->timer_fd = client_timer_new();
+    if (self->state_fd < 0 || self->leader_fd < 0 || self->timer_fd < 0 ||
+        !client_serve_socket_open(&self->socket)) {
+        return client_refuse("cannot create a socket: %s", zmq_strerror(errno));
+    }
+    quoral_service_options_t service = self->service;
+    service.is_ready = service.is_ready ? is_ready : NULL;
+    service.on_state = on_state;
+    service.arg = self;
+    options.size = offsetof(quoral_worker_options_t, concurrency); /* the rest is handled here */
+    if (start_threads(self)) {
+        self->worker = quoral_worker_new(self->client, self->socket.router, &service, &options);
+    }
+    self->empty_us = client_now_us();
+    return self->worker != NULL;
+}
+
+static bool run(serving_t *self, const quoral_worker_options_t *options)
+{
+    pthread_mutex_lock(&self->lock);
+    bool is_started = start(self, *options);
+    self->is_stopping = !is_started;
+    pthread_mutex_unlock(&self->lock);
+    if (is_started) {
+        handle_requests(self);
+        client_clear_error();
+    }
+    for (size_t i = 0; i < self->threads_n; i++) {
+        pthread_join(self->threads[i], NULL);
+    }
+    if (self->socket.error) {
+        return client_refuse("the worker's socket failed: %s", zmq_strerror(self->socket.error));
+    }
+    return is_started;
+}
+
+static void destroy(serving_t *self)
+{
+    client_serve_deinit(&self->core);
+    client_serve_socket_close(&self->socket);
+    /* This follows the last replies, because it passes the signal to the application's handler, which may exit. */
+    quoral_worker_destroy(&self->worker);
+    const int fds[] = {self->state_fd, self->leader_fd, self->timer_fd};
+    for (size_t i = 0; i < sizeof fds / sizeof *fds; i++) {
+        if (fds[i] >= 0) {
+            close(fds[i]);
         }
     }
-}
-
-/* Returns 0 or an errno value. */
-static int receive_request(void *socket, served_frames_t *request)
-{
-    zmq_msg_t *frame = NULL;
-    do {
-        frame = append(request, 0);
-        while (zmq_msg_recv(frame, socket, ZMQ_DONTWAIT) < 0) {
-            if (errno != EINTR) {
-                return errno;
-            }
-        }
-    } while (zmq_msg_more(frame));
-    return 0;
-}
-
-/* Returns the number of frames up to and including the first empty one, or of all frames if none is empty. */
-static size_t envelope_size(const served_frames_t *request)
-{
-    size_t n = 0;
-    while (n < request->n && zmq_msg_size(&request->items[n++]) > 0) {
-    }
-    return n;
-}
-
-/* Returns 0 or an errno value. A ROUTER socket never blocks: it drops a reply whose caller is gone. */
-static int send_frames(void *socket, zmq_msg_t *frames, size_t frames_n, bool has_more)
-{
-    for (size_t i = 0; i < frames_n; i++) {
-        int flags = has_more || i + 1 < frames_n ? ZMQ_SNDMORE : 0;
-        while (zmq_msg_send(&frames[i], socket, flags) < 0) {
-            if (errno != EINTR) {
-                return errno;
-            }
-        }
-    }
-    return 0;
-}
-
-static bool serve_one(void *socket, quoral_handler_t *handler, void *arg)
-{
-    served_frames_t request = {0};
-    quoral_answer_t answer = {0};
-    int error = receive_request(socket, &request);
-    size_t envelope_n = envelope_size(&request);
-    if (error == 0 && envelope_n < request.n) { /* like REP, ignore a message without an envelope */
-        zmq_msg_t *body = request.items + envelope_n;
-        size_t frames_n = request.n - envelope_n;
-        quoral_bytes_t *frames = xcalloc(frames_n, sizeof *frames);
-        for (size_t i = 0; i < frames_n; i++) {
-            frames[i] = (quoral_bytes_t){zmq_msg_data(&body[i]), zmq_msg_size(&body[i])};
-        }
-        handler(arg, frames, frames_n, &answer);
-        free(frames);
-        if (answer.frames.n == 0) {
-            append(&answer.frames, 0);
-        }
-        error = send_frames(socket, request.items, envelope_n, true);
-        error = error ? error : send_frames(socket, answer.frames.items, answer.frames.n, false);
-    }
-    clear(&request);
-    clear(&answer.frames);
-    return error == 0 || error == EAGAIN ||
-           client_refuse("the worker's socket failed: %s", zmq_strerror(error));
-}
-
-/* Avoids two faults of libzmq 4.3.4. A REP socket drops its next reply after a message without an envelope from a
- * caller that has left. And a full receive queue does not answer heartbeats, and aborts the process if one is pending
- * when its caller has left. Pools and REQ sockets bound their own requests. */
-static void *new_socket(void *context)
-{
-    void *socket = zmq_socket(context, ZMQ_ROUTER);
-    if (socket) {
-        client_borrowed_swap(socket, ZMQ_RCVHWM, 0);
-    }
-    return socket;
+    pthread_cond_destroy(&self->changed);
+    pthread_mutex_destroy(&self->lock);
+    free(self);
 }
 
 bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *service,
@@ -130,24 +329,32 @@ bool quoral_serve(quoral_client_t *client, const quoral_service_options_t *servi
     if (!handler) {
         return client_refuse("the handler is NULL");
     }
+    if (!service) {
+        return client_refuse("the service's options are NULL");
+    }
     if (client_is_any_thread()) {
         return client_refuse("quoral_serve cannot be called from a callback");
     }
-    /* The worker has a context of its own, because only zmq_ctx_term waits until the last replies are sent. */
-    void *context = client_context_new();
-    void *socket = context ? new_socket(context) : NULL;
-    quoral_worker_t *worker =
-        socket ? quoral_worker_new(client, socket, service, options)
-               : client_refuse("cannot create a socket: %s", zmq_strerror(errno));
-    while (worker && quoral_worker_wait(worker) && serve_one(socket, handler, service->arg)) {
+    quoral_worker_options_t known;
+    if (!client_read_options(options, &known, sizeof known, "quoral_worker_options_t")) {
+        return false;
     }
-    bool has_drained = worker && !quoral_error()[0];
-    if (socket) {
-        zmq_close(socket);
+    if (known.concurrency > CONCURRENCY_MAX) {
+        return client_refuse("concurrency must be at most %d", CONCURRENCY_MAX);
     }
-    while (context && zmq_ctx_term(context) != 0 && errno == EINTR) {
-    }
-    /* This comes last because it passes the signal to the application's handler, which may exit. */
-    quoral_worker_destroy(&worker);
+    char *name = xstrdup(service->name ? service->name : "");
+    serving_t *self = xmalloc(sizeof *self);
+    *self = (serving_t){.client = client,
+                        .service = *service,
+                        .handler = handler,
+                        .due_us = DEADLINE_NONE,
+                        .timer_us = DEADLINE_NONE,
+                        .quiet_us = DEADLINE_NONE};
+    self->service.name = name;
+    pthread_mutex_init(&self->lock, NULL);
+    pthread_cond_init(&self->changed, NULL);
+    bool has_drained = run(self, &known);
+    destroy(self);
+    free(name);
     return has_drained;
 }

@@ -1,3 +1,5 @@
+#include "client/native/quoral_worker_shell.h"
+
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -18,13 +20,18 @@ enum {
     US_PER_MS = 1000,
     DRAIN_MS = 10000,
     LINGER_MS = 5000,
-    /* Callers stop sending before the instance deregisters, so only requests in transit can still arrive. */
-    QUIET_MS = 200,
+    KEEPALIVE_IDLE_S = 10,
+    KEEPALIVE_INTERVAL_S = 5,
+    KEEPALIVE_PROBES = 3,
     /* A PUSH socket confirms a drain when it disconnects, and flushes its queue after that. */
     PULL_QUIET_MS = 1000,
     KEY_CHARACTERS = 40,
     ENDPOINT_BYTES = 256,
 };
+
+_Static_assert(offsetof(quoral_worker_options_t, concurrency) % _Alignof(quoral_worker_options_t) ==
+                   0,
+               "a new field must not lie in the uninitialized padding of an older program");
 
 struct quoral_worker {
     quoral_client_t *client;
@@ -84,6 +91,18 @@ static void on_signal(void *arg)
 
 /* ---- running ---- */
 
+bool client_worker_gives_up(quoral_worker_t *self)
+{
+    bool is_overdue = client_now_us() - self->gone_us > (uint64_t)self->drain_ms * US_PER_MS;
+    if (is_overdue) {
+        client_borrowed_log(self->client,
+                            "instance %s stops with unread messages, %u ms after it deregistered; "
+                            "raise drain_ms if it needs more time",
+                            quoral_service_instance(self->service), self->drain_ms);
+    }
+    return is_overdue;
+}
+
 bool quoral_worker_is_running(quoral_worker_t *self)
 {
     if (!self || self->is_finished) {
@@ -93,15 +112,7 @@ bool quoral_worker_is_running(quoral_worker_t *self)
         return true;
     }
     bool has_input = self->quiet_ms && client_borrowed_has_input(self->socket, self->quiet_ms) > 0;
-    /* Callers that do not follow the service may never stop. */
-    bool is_overdue = client_now_us() - self->gone_us > (uint64_t)self->drain_ms * US_PER_MS;
-    if (has_input && is_overdue) {
-        client_borrowed_log(self->client,
-                            "instance %s stops with unread messages, %u ms after it deregistered; "
-                            "raise drain_ms if it needs more time",
-                            quoral_service_instance(self->service), self->drain_ms);
-    }
-    self->is_finished = !has_input || is_overdue;
+    self->is_finished = !has_input || client_worker_gives_up(self);
     return !self->is_finished;
 }
 
@@ -174,8 +185,8 @@ static char *bind_socket(quoral_worker_t *self, const char *bind, const char *gi
             client_host_find(self->client->endpoints, self->client->endpoints_n,
                              is_any_family || client_address_is_ipv6(bind) ? AF_UNSPEC : AF_INET);
     }
-    bool registers_ipv6 = given ? client_address_is_ipv6(given) : host && strchr(host, ':');
-    if (client_address_is_ipv6(bind) || (is_any_family && registers_ipv6)) {
+    if (client_address_is_ipv6(bind) ||
+        (is_any_family && (given ? client_host_has_only_ipv6(given) : host && strchr(host, ':')))) {
         client_borrowed_swap(self->socket, ZMQ_IPV6, 1);
     }
     char *address = NULL;
@@ -260,6 +271,13 @@ static bool start(quoral_worker_t *self, const quoral_service_options_t *service
     if (client_borrowed_get(self->socket, ZMQ_LINGER) <= 0) {
         client_borrowed_swap(self->socket, ZMQ_LINGER, LINGER_MS);
     }
+    /* ZeroMQ's heartbeats would also disconnect a caller that is only stopped, or whose receive queue is full. */
+    if (client_borrowed_get(self->socket, ZMQ_TCP_KEEPALIVE) < 0) {
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE, 1);
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_IDLE, KEEPALIVE_IDLE_S);
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_INTVL, KEEPALIVE_INTERVAL_S);
+        client_borrowed_swap(self->socket, ZMQ_TCP_KEEPALIVE_CNT, KEEPALIVE_PROBES);
+    }
     char bound[ENDPOINT_BYTES] = "";
     char *address =
         bind_socket(self, options->bind ? options->bind : "tcp://*:*", service->address, bound);
@@ -291,6 +309,9 @@ static quoral_worker_t *new_worker(quoral_client_t *client, void *socket,
         !client_read_options(given, &options, sizeof options, "quoral_worker_options_t")) {
         return NULL;
     }
+    if (options.concurrency || options.stats) {
+        return client_refuse("concurrency and stats are options of quoral_serve only");
+    }
     bool receives = type == ZMQ_REP || type == ZMQ_ROUTER || type == ZMQ_PULL;
     if (!receives && type != ZMQ_PUSH && type != ZMQ_PUB && type != ZMQ_XPUB) {
         return client_refuse("a worker's socket must be REP, ROUTER, PULL, PUSH, PUB or XPUB");
@@ -302,7 +323,7 @@ static quoral_worker_t *new_worker(quoral_client_t *client, void *socket,
     self->drain_ms = service->drain_ms ? service->drain_ms : DRAIN_MS;
     self->socket = socket;
     if (receives) {
-        self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : QUIET_MS;
+        self->quiet_ms = type == ZMQ_PULL ? PULL_QUIET_MS : CLIENT_WORKER_QUIET_MS;
     }
     self->gone_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (!start(self, service, &options)) {

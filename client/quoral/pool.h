@@ -1,6 +1,6 @@
 /* quoral/pool.h: requests to the workers of a service.
  *
- * See docs/concepts/pools.md for the choice of workers, retries, draining and the wire format. */
+ * See docs/concepts/pools.md for the choice of workers, retries, overload and draining. */
 #pragma once
 
 #include "discovery.h"
@@ -8,6 +8,27 @@
 #ifdef __cplusplus
 extern "C" {
 #endif
+
+/* Counters of pools or workers, which take it as their option `stats`. Any thread may read it at any time. */
+typedef struct quoral_stats quoral_stats_t;
+
+/* The counters. docs/concepts/pools.md defines them for pools and for workers. */
+typedef enum {
+    QUORAL_STAT_REQUESTS,
+    QUORAL_STAT_ERRORS,
+    QUORAL_STAT_RETRIES,  /* requests that were repeated because their worker was lost */
+    QUORAL_STAT_REFUSALS, /* requests that a worker handed back without starting them */
+    QUORAL_STAT_QUEUE_US, /* the total time that requests have waited */
+} quoral_stat_t;
+
+/* Creates counters that are all 0. It never fails. */
+QUORAL_API QUORAL_MUST_USE quoral_stats_t *quoral_stats_new(void);
+
+/* Frees the counters and sets *self_p to NULL. Call it after the pools and workers that use them have ended. */
+QUORAL_API void quoral_stats_destroy(quoral_stats_t **self_p);
+
+/* Returns a counter's value, or 0 if this version of the library does not have that counter. */
+QUORAL_API uint64_t quoral_stats_get(const quoral_stats_t *self, quoral_stat_t stat);
 
 /* Connections to the instances of one service, which are ZeroMQ REP or ROUTER sockets. Several threads may share a
  * pool. They send and receive during their calls, and a thread of the pool takes over between calls. */
@@ -28,6 +49,8 @@ typedef struct {
     uint32_t heartbeat_timeout_ms;
     /* Do not register under /subscribers/<name>/. Draining workers then do not wait for this pool. */
     bool unannounced;
+    size_t attempts;       /* how often an idempotent request may run, at most 100; 0 means 3 */
+    quoral_stats_t *stats; /* counts the pool's requests; may be NULL */
 } quoral_pool_options_t;
 
 /* The flag for a request that is safe to execute more than once. If its worker is lost, it is sent to another. */
@@ -46,8 +69,8 @@ QUORAL_API void quoral_pool_destroy(quoral_pool_t **self_p);
  * is 0 or QUORAL_IDEMPOTENT. In a callback, it fails with QUORAL_FAILED_PRECONDITION.
  *
  * The caller destroys the result. quoral_result_body returns the first frame of the reply, and quoral_result_frames
- * returns all. After a failure, quoral_result_may_have_happened is false only if no worker can have received the
- * request. */
+ * returns all. After a failure, quoral_result_may_have_happened is false only if no worker can have started the
+ * request. A handler's error has the code and text that the handler chose. */
 QUORAL_API QUORAL_MUST_USE quoral_result_t *
 quoral_pool_request(quoral_pool_t *self, const quoral_bytes_t *frames, size_t frames_n,
                     uint32_t timeout_ms, unsigned flags);

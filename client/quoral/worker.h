@@ -3,6 +3,7 @@
  * See docs/guides/sockets.md for examples, and for how a worker finds the address that it registers. */
 #pragma once
 
+#include "pool.h"
 #include "service.h"
 
 #ifdef __cplusplus
@@ -19,18 +20,22 @@ typedef struct {
     const quoral_service_plan_t *plan; /* as for quoral_service_new_with; may be NULL */
     /* Do not handle SIGTERM and SIGINT. The application calls quoral_service_drain instead. */
     bool no_signals;
+    /* Only for quoral_serve: how many handlers may run at a time, each on its own thread. At most 1,024; 0 means 1. */
+    size_t concurrency;
+    quoral_stats_t *stats; /* only for quoral_serve: counts its requests; may be NULL */
 } quoral_worker_options_t;
 
 /* The reply to one request of quoral_serve. */
 typedef struct quoral_answer quoral_answer_t;
 
-/* Handles a request of one or more frames. It runs on the thread that called quoral_serve, so it may block and use the
- * client. The frames and `answer` are valid only during the call. */
+/* Handles a request of one or more frames. It may block and use the client. It runs on the thread that called
+ * quoral_serve, unless `concurrency` is above 1. The frames and `answer` are valid only during the call. */
 typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t frames_n,
                               quoral_answer_t *answer);
 
 /* Runs a request-reply worker with a socket of its own. It behaves as quoral_worker_new describes, and passes each
- * request to `handler`, along with `service->arg`. `options` may be NULL.
+ * request to `handler`, along with `service->arg`. `options` may be NULL. Requests of pools that it cannot start soon,
+ * or that have not started when it drains, go back to their pools.
  *
  * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid or
  * the socket fails; quoral_error gives the reason. It also fails if it is called from a callback. */
@@ -41,13 +46,22 @@ QUORAL_API bool quoral_serve(quoral_client_t *client, const quoral_service_optio
  * is one empty frame. */
 QUORAL_API void quoral_answer_add(quoral_answer_t *self, quoral_bytes_t frame);
 
+/* Makes the request fail with `code` and a copy of `text`, which may be NULL. The reply's frames and any later error are
+ * discarded. A code that is not an error becomes QUORAL_UNKNOWN. A REQ socket or a pool before 0.14.0 cannot read an
+ * error, so it gets no reply, and the text goes to on_log. */
+QUORAL_API void quoral_answer_fail(quoral_answer_t *self, quoral_code_t code, const char *text);
+
+/* Returns the time until the caller stops waiting, 0 after that, or UINT32_MAX if the request has no deadline. */
+QUORAL_API uint32_t quoral_answer_remaining_ms(const quoral_answer_t *self);
+
 /* The registration of a socket that the application runs. The library touches the socket only inside the functions
  * below, so a worker belongs to the thread that owns the socket. */
 typedef struct quoral_worker quoral_worker_t;
 
 /* Binds `socket` and registers it as an instance, without waiting for the cluster. `socket` is a REP, ROUTER, PULL,
  * PUSH, PUB or XPUB socket of libzmq; for a zsock_t, pass zsock_resolve(sock). If its ZMQ_LINGER is 0 or -1, it is set
- * to 5 s. `options` may be NULL. Returns NULL if an argument is invalid or the bind fails.
+ * to 5 s. Unless you have set ZMQ_TCP_KEEPALIVE, idle connections to vanished hosts are closed after 25 s. `options`
+ * may be NULL. Returns NULL if an argument is invalid or the bind fails.
  *
  * `service->address` is normally NULL, which registers the bound port with an address of this host. Set it if callers
  * must use another address, as with NAT. A port of "*" in it stands for the bound port.

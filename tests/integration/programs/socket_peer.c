@@ -7,8 +7,8 @@
  * follow  A PUSH socket sends until standard input ends. SUB and PULL receive until then, or with paused=1, only after
  *         a first line of input.
  * work    Runs its own socket until it has drained.
- * serve   Echoes requests. It holds the request "hold" until it reads a line of input, and pads the reply to
- *         "large". */
+ * serve   Echoes requests. It holds the request "hold" until it reads a line of input, pads the reply to
+ *         "large", and fails "fail". */
 #include <czmq.h>
 #include <quoral.h>
 
@@ -162,6 +162,10 @@ static void echo(void *arg, const quoral_bytes_t *frames, size_t frames_n, quora
     for (size_t i = 0; i < frames_n && frames[0].len > 0; i++) {
         quoral_answer_add(answer, frames[i]);
     }
+    if (frames[0].len == 4 && memcmp(frames[0].data, "fail", 4) == 0) {
+        quoral_answer_fail(answer, QUORAL_OK, "as requested");
+        quoral_answer_add(answer, frames[0]);
+    }
     if (frames[0].len == 5 && memcmp(frames[0].data, "large", 5) == 0) {
         quoral_answer_add(answer, (quoral_bytes_t){padding, sizeof padding});
     }
@@ -206,6 +210,7 @@ int main(int argc, char **argv)
                                        .bind = text("bind"),
                                        .zone = text("zone"),
                                        .secret_key = text("secret_key"),
+                                       .concurrency = (size_t)number("concurrency"),
                                        .no_signals = number("no_signals")};
     zsock_t *sock = strcmp(argv[2], "serve") == 0 ? NULL : new_socket(argv[3]);
     bool ok = !sock ? quoral_serve(client, &service, &options, echo)

@@ -102,9 +102,9 @@ class Router:
         self.socket.bind(bind)
         self.address = self.socket.last_endpoint.decode()
 
-    def register(self, lease=0, **fields):
+    def register(self, **fields):
         value = json.dumps({"address": self.address, **fields}).encode()
-        answer = self.world.call("KV/Put", rpc.PutRequest(key=self.key.encode(), value=value, lease=lease))
+        answer = self.world.call("KV/Put", rpc.PutRequest(key=self.key.encode(), value=value))
         self.revision = rpc.PutResponse.FromString(answer).header.revision
         return self
 
@@ -252,26 +252,6 @@ def test_replies_are_matched_in_any_order_and_all_others_are_dropped(world, serv
     assert caller.program.end() == 0
 
 
-def test_idempotent_requests_leave_a_worker_whose_lease_expires(world, service):
-    expiring = Router(world, service, "expiring").register(metadata={"zone": "a"})
-    caller = Caller(world, service, zone="a")
-    caller.send("once")
-    caller.send("repeatable", flags=IDEMPOTENT)
-    once, _ = expiring.take(), expiring.take()
-    other = Router(world, service, "other").register()
-
-    def attach_lease():
-        """It fails only if this process pauses for the whole TTL."""
-        lease = rpc.LeaseGrantResponse.FromString(world.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=1))).ID
-        return expiring.register(lease, metadata={"zone": "a"}).revision
-
-    wait_until("the key has a lease", attach_lease)
-    other.echo()
-    assert caller.receive() == "2 ok repeatable"
-    expiring.echo(once)
-    assert caller.receive() == "1 ok once"
-
-
 def test_another_zone_is_used_while_the_preferred_one_is_unreachable(world, service):
     port, = support.free_ports(1)
     local = {"address": "localhost:%d" % port, "metadata": {"zone": "a", "version": "2"}}
@@ -304,6 +284,7 @@ def test_a_timeout_says_why_nothing_was_sent(world, service):
 
 
 @pytest.mark.parametrize("options, error", [({"in_flight": 401}, "in_flight must be at most 400"),
+                                            ({"attempts": 101}, "attempts must be at most 100"),
                                             ({"heartbeat_timeout_ms": 99}, "heartbeat_timeout_ms must be between"),
                                             ({"server_key": "x" * 40}, "CURVE needs server_key, public_key and")])
 def test_invalid_options_are_reported(world, options, error):

@@ -3,9 +3,11 @@
 import itertools
 import json
 import os
+import pathlib
 import re
 import signal
 import socket
+import subprocess
 
 import pytest
 import zmq
@@ -15,6 +17,7 @@ from harness import manual, netns, resources, support
 from harness.client import rpc
 from harness.program import Program
 from harness.support import wait_until
+from services.test_pool import Caller
 from services.test_recipes import GUIDES, Reader
 from services.world import LONG_TTL_S, World
 
@@ -216,6 +219,48 @@ def test_serve_survives_a_caller_that_leaves_while_it_is_busy(service, messages)
         assert caller.recv() == request
 
 
+@pytest.mark.asan
+def test_a_handler_error_replaces_the_reply_and_is_logged_for_a_plain_caller(service):
+    worker = service.worker("serve", zmq.REP, "drain_ms=1")
+    caller = service.context.socket(zmq.DEALER)
+    caller.connect(worker.address)
+    caller.send_multipart([b"", b"fail"])
+    worker.expect(r"^log the handler of \S+ failed, so its plain caller gets no reply: as requested$")
+    name = bytes([len(service.name)]) + service.name.encode()
+    caller.send_multipart([b"QRP1\0\0\0\2abcd\xff\xff\xff\xff" + name, b"", b"fail"])
+    header, *rest = caller.recv_multipart()
+    assert (header[:6], header[8:], rest) == (b"QRP1\2\2", b"abcd", [b"", b"as requested"])  # FAILED and UNKNOWN
+    terminate(worker)
+
+
+def test_serve_exits_although_a_plain_caller_never_stops(service):
+    worker = service.worker("serve", zmq.REP, "drain_ms=1", "concurrency=2")
+    caller = service.context.socket(zmq.DEALER)
+    caller.connect(worker.address)
+    for _ in range(2):
+        caller.send_multipart([b"", b"hold"])
+        worker.expect("^holding$")
+    worker.signal(signal.SIGTERM)
+    wait_until("the worker gives up",
+               lambda: caller.send_multipart([b"", b"x"]) or "stops with unread messages" in worker.read())
+    worker.say("\n\n")
+    assert worker.wait() == 0
+    assert [caller.recv_multipart() for _ in range(2)] == [[b"", b"hold"]] * 2
+
+
+def test_a_worker_probes_idle_connections(service):
+    """The kernel closes the connection to a vanished host once its keepalive probes fail."""
+    port = int(service.worker("serve", zmq.REP).address.rsplit(":", 1)[1])
+
+    def has_keepalive_timer():
+        rows = [line.split() for line in pathlib.Path("/proc/net/tcp").read_text(encoding="ascii").splitlines()]
+        timers = [row[5].split(":") for row in rows if row[1].endswith(":%04X" % port)]
+        return any(kind == "02" and int(ticks, 16) <= 10 * os.sysconf("SC_CLK_TCK") for kind, ticks in timers)
+
+    with socket.create_connection(("127.0.0.1", port)):
+        wait_until("the connection has a keepalive timer", has_keepalive_timer)
+
+
 def test_a_third_signal_stops_a_worker_whose_handler_is_stuck(service):
     worker = service.worker("serve", zmq.REP)
     caller = service.context.socket(zmq.REQ)
@@ -257,6 +302,8 @@ def test_no_signals_leaves_the_default_action(service):
     (("serve", zmq.REP, LOOPBACK, "address=tcp://0.0.0.0:*"), "names no host"),
     (("serve", zmq.REP, LOOPBACK, "secret_key=short"), "40 characters"),
     (("serve", zmq.REP, LOOPBACK, "ttl_s=-1"), "ttl_s is -1"),
+    (("serve", zmq.REP, LOOPBACK, "concurrency=1025"), "concurrency must be at most 1024"),
+    (("work", zmq.REP, LOOPBACK, "concurrency=2"), "options of quoral_serve only"),
 ])
 def test_invalid_arguments_are_explained(service, arguments, message):
     program = service.peer(*arguments)
@@ -296,6 +343,35 @@ def test_worker_finds_an_address_that_others_can_reach(network, build, directory
         ip("address add fd00::1/64 dev lo nodad")
         assert address("[fd00::1]:2381") == "tcp://[fd00::1]"
         assert address("[fd00::1]:2381", "bind=tcp://0.0.0.0:*") == "tcp://" + netns.HUB
+
+
+@pytest.mark.asan
+def test_host_names_work_whichever_addresses_they_have(network, build, new_cluster, directory):
+    """A socket binds only the IPv4 address of a name that has both kinds. Names come from a private /etc/hosts."""
+    if not os.path.exists("/proc/net/if_inet6"):
+        support.skip("the kernel has no IPv6")
+    support.own_mounts()
+    hosts = "::1 six.test both.test\n127.0.0.1 localhost both.test\n"
+    for name, text in ("hosts", hosts), ("nsswitch.conf", "passwd: files\nhosts: files\n"):
+        pathlib.Path(directory, name).write_text(text, encoding="ascii")
+        subprocess.run(["mount", "--bind", os.path.join(directory, name), "/etc/" + name], check=True)
+    service = Service(build, new_cluster(size=1, zeromq=True))
+    pusher = service.follower(zmq.PUSH, "delay_ms=5")
+    for name in "six", "both":
+        service.worker("work", zmq.PULL, "bind=tcp://*:*", "address=tcp://%s.test:*" % name).expect("^got ")
+
+    late = service.worker("work", zmq.PULL, "bind=tcp://[::1]:*", "address=tcp://late.test:*")
+    pusher.expect(r'^log cannot connect .* "tcp://late.test:\d+": the host name does not resolve yet$')
+    for port in 1, 2:  # one address is removed while it is unresolved, and one is left at the end
+        service.register("unknown", "tcp://unknown.test:%d" % port)
+        pusher.expect("unknown.test:%d" % port)
+    pathlib.Path(directory, "hosts").write_text(hosts + "::1 late.test\n", encoding="ascii")
+    late.expect("^got ")
+    assert pusher.end() == 0
+
+    service = Service(build, service.members)
+    service.worker("serve", zmq.REP, "bind=tcp://*:*", "address=tcp://six.test:*")
+    assert Caller(service, service.name).request("x") == "ok x"
 
 
 @manual.sandboxed

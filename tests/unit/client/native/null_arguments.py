@@ -91,7 +91,7 @@ class Values:
                        "const quoral_bytes_t *": '&(quoral_bytes_t){"x", 1}', "size_t *": "&(size_t){0}",
                        "const quoral_result_t *": 'quoral_get(NULL, quoral_str("x"), NULL)'}
         # An answer exists only inside a handler.
-        self.known |= {"quoral_handler_t *": "handler", "quoral_answer_t *": "NULL"}
+        self.known |= {"quoral_handler_t *": "handler", "quoral_answer_t *": "NULL", "const quoral_answer_t *": "NULL"}
 
     def of(self, kind: str) -> str:
         """Returns a C expression for a valid argument of this type."""

@@ -7,6 +7,7 @@
 #include "base/xalloc.h"
 #include "client/native/client_pool.h"
 #include "client/native/client_pool_address.h"
+#include "client/native/client_pool_header.h"
 #include "tests/support/scale.h"
 #include "tests/support/test.h"
 
@@ -31,7 +32,7 @@ typedef struct {
 typedef struct {
     bool is_idempotent;
     uint64_t deadline_us;
-    unsigned sent;
+    unsigned sent; /* and not handed back */
     unsigned results;
     quoral_code_t code;
     bool may_have_happened;
@@ -46,6 +47,8 @@ typedef struct {
     size_t peers_n;
     size_t links_n;
     size_t last_receiver;
+    client_pool_header_t header; /* of the last request, without its service */
+    quoral_stats_t *stats;
     record_t records[REQUESTS];
     size_t records_n;
     char text[256]; /* of the last result */
@@ -72,20 +75,26 @@ static void on_close(void *arg, void *link)
     peer->held_n = 0;
 }
 
-static bool on_send(void *arg, void *link, const client_pool_request_t *request)
+static bool on_send(void *arg, void *link, slice_t header, const client_pool_request_t *request)
 {
     rig_t *rig = arg;
     peer_t *peer = link;
-    record_t *record = &rig->records[request->id];
+    assert_true(client_pool_header_read_request(header, &rig->header));
+    assert_true(slice_equal(rig->header.service, slice_str("resize")));
+    uint32_t id = rig->header.id;
+    record_t *record = &rig->records[id];
     assert_true(peer->is_established);
     assert_true(rig->now_us < record->deadline_us + MS);
+    assert_in_range(rig->now_us + (uint64_t)rig->header.remaining_ms * MS, record->deadline_us,
+                    record->deadline_us + 2 * MS);
+    assert_int_equal(rig->header.flags & CLIENT_POOL_RETRY, record->sent > 0);
     if (peer->rejects_sends) {
         return false;
     }
-    assert_true(++record->sent <= (record->is_idempotent ? LIMIT_POOL_ATTEMPTS : 1));
-    assert_memory_equal(bytes_slice(request->body).data, &request->id, sizeof request->id);
+    assert_true(++record->sent <= (record->is_idempotent ? rig->pool.workers.cfg.attempts : 1));
+    assert_memory_equal(bytes_slice(request->body).data, &id, sizeof id);
     assert_true(peer->held_n < LIMIT_POOL_IN_FLIGHT);
-    peer->held[peer->held_n++] = request->id;
+    peer->held[peer->held_n++] = id;
     peer->received++;
     rig->last_receiver = (size_t)(peer - rig->peers);
     return true;
@@ -96,11 +105,14 @@ static rig_t *new_rig(uint64_t seed)
     rig_t *rig = xcalloc(1, sizeof *rig);
     rig->now_us = 1000 * MS;
     rig->revision = 1;
+    rig->stats = quoral_stats_new();
     assert_null(client_filter_init(&rig->filter, &(quoral_filter_t){.zone = "a"}));
     client_pool_init(&rig->pool, &(client_pool_cfg_t){.io = {on_open, on_close, on_send, rig},
                                                       .service = "resize",
                                                       .filter = &rig->filter,
                                                       .in_flight = IN_FLIGHT,
+                                                      .attempts = LIMIT_POOL_ATTEMPTS,
+                                                      .stats = rig->stats,
                                                       .connect_timeout_us = CONNECT_MS * MS,
                                                       .seed = seed});
     return rig;
@@ -118,6 +130,7 @@ static int tear_down(void **state)
     client_pool_deinit(&rig->pool);
     assert_int_equal(rig->links_n, 0);
     client_filter_deinit(&rig->filter);
+    quoral_stats_destroy(&rig->stats);
     free(rig);
     return 0;
 }
@@ -142,7 +155,7 @@ static void collect(rig_t *rig)
             assert_in_range(rig->now_us, record->deadline_us, record->deadline_us + MS);
         }
         if (record->code == QUORAL_UNAVAILABLE) {
-            assert_int_equal(record->sent, record->is_idempotent ? LIMIT_POOL_ATTEMPTS : 1);
+            assert_int_equal(record->sent, record->is_idempotent ? rig->pool.workers.cfg.attempts : 1);
         }
         quoral_result_destroy(&result);
     }
@@ -228,13 +241,9 @@ static int64_t change(rig_t *rig, size_t i, instance_set_state_t state)
     return rig->revision;
 }
 
-static void unlist(rig_t *rig, size_t i, bool has_expired)
+static void unlist(rig_t *rig, size_t i)
 {
-    peer_t *peer = &rig->peers[i];
-    if (has_expired) {
-        client_pool_expired(&rig->pool, peer->instance.value.address, peer->instance.revision);
-    }
-    peer->is_listed = false;
+    rig->peers[i].is_listed = false;
     rig->revision++;
     publish(rig);
 }
@@ -256,16 +265,35 @@ static record_t *ask(rig_t *rig, uint32_t timeout_ms, bool is_idempotent)
     return record;
 }
 
+static void tell(rig_t *rig, size_t i, client_pool_header_t header, slice_t body)
+{
+    uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
+    header.service = slice_str("resize");
+    slice_t frames[] = {client_pool_header_write(&header, bytes), slice(NULL, 0), body};
+    client_pool_reply(&rig->pool, rig->peers[i].linked, frames, 3, &(client_body_t){0}, rig->now_us);
+    settle(rig);
+}
+
 /* Makes worker `i` answer the request that it holds at index `at`. */
-static void answer(rig_t *rig, size_t i, size_t at)
+static void answer_with(rig_t *rig, size_t i, size_t at, client_pool_status_t status, uint16_t window)
 {
     peer_t *peer = &rig->peers[i];
     assert_true(at < peer->held_n);
     uint32_t id = peer->held[at];
     memmove(peer->held + at, peer->held + at + 1, (--peer->held_n - at) * sizeof id);
-    slice_t frames[] = {slice(&id, sizeof id), slice(NULL, 0), slice(&id, sizeof id)};
-    client_pool_reply(&rig->pool, peer->linked, frames, 3, &(client_body_t){0}, rig->now_us);
-    settle(rig);
+    rig->records[id].sent -= status >= CLIENT_POOL_BUSY;
+    tell(rig, i, (client_pool_header_t){.status = status, .code = QUORAL_NOT_FOUND, .window = window, .id = id},
+         status <= CLIENT_POOL_OK ? slice(&id, sizeof id) : slice_str("why\n"));
+}
+
+static void answer(rig_t *rig, size_t i, size_t at)
+{
+    answer_with(rig, i, at, CLIENT_POOL_PLAIN, 0);
+}
+
+static void invite(rig_t *rig, size_t i, uint16_t window)
+{
+    tell(rig, i, (client_pool_header_t){.status = CLIENT_POOL_READY, .window = window}, slice_str(""));
 }
 
 /* Sends one request, lets its worker answer, and returns that worker. */
@@ -464,34 +492,156 @@ TEST(a_request_that_a_broken_connection_rejects_goes_to_another_worker)
     assert_int_equal(round_trip(rig), 1);
 }
 
-TEST(a_worker_without_a_key_can_still_answer)
-{
-    rig_t *rig = *state;
-    for (int has_expired = 0; has_expired < 2; has_expired++) {
-        add_equal(rig, 1);
-        const record_t *once = ask(rig, HOUR_MS, false);
-        const record_t *repeatable = ask(rig, HOUR_MS, true);
-        add(rig, 1, 1, "b");
-        unlist(rig, 0, has_expired);
-        assert_int_equal(repeatable->sent, 1 + has_expired);
-        answer(rig, 0, 0);
-        answer(rig, 0, 0);
-        assert_true(once->results == 1 && once->code == QUORAL_OK);
-        assert_true(repeatable->results == 1 && repeatable->code == QUORAL_OK);
-        assert_null(rig->peers[0].linked);
-    }
-    answer(rig, 1, 0);
-}
-
-TEST(an_expiry_counts_although_the_pool_has_not_seen_the_last_change)
+TEST(a_worker_without_a_key_keeps_its_requests)
 {
     rig_t *rig = *state;
     add_equal(rig, 1);
+    const record_t *once = ask(rig, HOUR_MS, false);
+    const record_t *repeatable = ask(rig, HOUR_MS, true);
+    add(rig, 1, 1, "b");
+    unlist(rig, 0);
+    assert_int_equal(repeatable->sent, 1);
+    answer(rig, 0, 0);
+    answer(rig, 0, 0);
+    assert_true(once->results == 1 && once->code == QUORAL_OK);
+    assert_true(repeatable->results == 1 && repeatable->code == QUORAL_OK);
+    assert_null(rig->peers[0].linked);
+}
+
+TEST(the_zone_is_still_preferred_when_all_workers_are_avoided)
+{
+    rig_t *rig = *state;
+    add(rig, 1, 1, "b");
+    add_equal(rig, 1);
+    for (size_t i = 0; i < 2; i++) {
+        ask(rig, 100, false);
+        pass(rig, 100);
+        answer(rig, i, 0);
+    }
+    for (int i = 0; i < 20; i++) {
+        assert_int_equal(round_trip(rig), 0);
+    }
+}
+
+TEST(the_requests_behind_one_that_crashes_its_worker_survive)
+{
+    rig_t *rig = *state;
+    rig->pool.workers.cfg.attempts = 5;
+    add_equal(rig, 1);
+    for (int i = 0; i < IN_FLIGHT; i++) {
+        ask(rig, HOUR_MS, true);
+    }
+    while (rig->peers[0].held_n > 0) {
+        if (rig->peers[0].held[0] == 0) {
+            crash(rig, 0);
+            pass(rig, 100);
+        } else {
+            answer(rig, 0, 0);
+        }
+    }
+    for (int i = 0; i < IN_FLIGHT; i++) {
+        assert_int_equal(rig->records[i].results, 1);
+        assert_int_equal(rig->records[i].code, i == 0 ? QUORAL_UNAVAILABLE : QUORAL_OK);
+    }
+    assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_RETRIES), 4 * IN_FLIGHT);
+}
+
+/* ---- statuses and overload ---- */
+
+TEST(a_handler_error_is_final_and_does_not_count_against_the_worker)
+{
+    rig_t *rig = *state;
+    add(rig, 1, 1, "b");
+    add_equal(rig, 1);
     const record_t *record = ask(rig, HOUR_MS, true);
-    add(rig, 1, 1, "a");
-    rig->peers[0].instance.revision = ++rig->revision;
-    unlist(rig, 0, true);
-    assert_int_equal(record->sent, 2);
+    answer_with(rig, 0, 0, CLIENT_POOL_FAILED, 1);
+    assert_int_equal(record->code, QUORAL_NOT_FOUND);
+    assert_string_equal(rig->text, "why\n");
+    assert_int_equal(round_trip(rig), 0);
+    record = ask(rig, HOUR_MS, true);
+    tell(rig, 0, (client_pool_header_t){.status = CLIENT_POOL_FAILED, .id = 2}, slice_str("no code"));
+    assert_int_equal(record->code, QUORAL_UNKNOWN);
+    assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_ERRORS), 2);
+}
+
+TEST(refused_requests_keep_their_order_and_wait_for_an_invitation_or_a_second)
+{
+    rig_t *rig = *state;
+    const peer_t *peer = &rig->peers[0];
+    add_equal(rig, 1);
+    for (int i = 0; i < 10; i++) {
+        ask(rig, HOUR_MS, false);
+    }
+    while (peer->held_n > 0) {
+        answer_with(rig, 0, peer->held_n / 2, CLIENT_POOL_BUSY, 0);
+    }
+    pass(rig, 999);
+    assert_int_equal(peer->held_n, 0);
+    pass(rig, 1);
+    assert_true(peer->held_n == 1 && rig->header.flags == 0);
+    invite(rig, 0, 3);
+    assert_true(peer->held_n == 3 && rig->header.flags == CLIENT_POOL_INVITED && rig->header.window == 3);
+    for (uint32_t id = 0; id < 10; id++) {
+        assert_int_equal(peer->held[0], id);
+        answer_with(rig, 0, 0, CLIENT_POOL_OK, 3);
+    }
+    assert_int_equal(rig->header.flags, 0);
+    assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_REQUESTS), 10);
+    assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_REFUSALS), IN_FLIGHT);
+    assert_int_equal(quoral_stats_get(rig->stats, QUORAL_STAT_QUEUE_US), 10 * 1000 * MS);
+}
+
+TEST(a_worker_that_rejects_a_request_is_avoided_and_its_reason_is_reported)
+{
+    rig_t *rig = *state;
+    add_equal(rig, 1);
+    ask(rig, 100, false);
+    answer_with(rig, 0, 0, CLIENT_POOL_REJECTED, 0);
+    pass(rig, 100);
+    assert_string_equal(rig->text,
+                        "quoral: not sent: timed out after 100 ms: no worker of resize takes requests (w0: why?)");
+    add(rig, 1, 1, "b");
+    publish(rig);
+    assert_int_equal(round_trip(rig), 1);
+}
+
+/* Offers a request every `gap_ms` to a worker that needs 30 ms for each. Returns the successes per 100 jobs. */
+static size_t goodput(rig_t *rig, client_pool_status_t status, unsigned gap_ms, uint32_t timeout_ms)
+{
+    size_t first = rig->records_n;
+    for (unsigned ms = 1; ms <= 30000; ms++) {
+        pass(rig, 1);
+        if (ms % 30 == 0 && rig->peers[0].held_n > 0) {
+            answer_with(rig, 0, 0, status, 2);
+        }
+        if (ms % gap_ms == 0) {
+            ask(rig, timeout_ms, false);
+        }
+    }
+    size_t successes = 0;
+    for (size_t i = first; i < rig->records_n; i++) {
+        successes += rig->records[i].results == 1 && rig->records[i].code == QUORAL_OK;
+    }
+    return successes / 10;
+}
+
+TEST(an_overloaded_worker_keeps_finishing_requests_in_time)
+{
+    rig_t *rig = *state;
+    add_equal(rig, 1);
+    assert_in_range(goodput(rig, CLIENT_POOL_OK, 24, 300), 95, 100);
+    assert_in_range(goodput(rig, CLIENT_POOL_OK, 10, 300), 95, 100);
+}
+
+TEST(an_overloaded_plain_worker_gets_fewer_requests_until_it_is_quick_again)
+{
+    rig_t *rig = *state;
+    rig->pool.workers.cfg.in_flight = 16;
+    add_equal(rig, 1);
+    assert_in_range(goodput(rig, CLIENT_POOL_PLAIN, 10, 300), 90, 100);
+    assert_true(rig->peers[0].held_n < 10);
+    goodput(rig, CLIENT_POOL_PLAIN, 24, HOUR_MS);
+    assert_int_equal(rig->peers[0].held_n, 16);
 }
 
 /* ---- draining ---- */
@@ -521,13 +671,13 @@ TEST(the_key_of_a_crashed_predecessor_does_not_speak_for_its_address)
     add(rig, 2, 1, "a")->instance.value.address = rig->peers[0].address;
     add_equal(rig, 1);
     const record_t *record = ask(rig, HOUR_MS, true);
-    unlist(rig, 2, true);
+    unlist(rig, 2);
     assert_int_equal(record->sent, 1);
     int64_t revision = change(rig, 0, INSTANCE_SET_DRAINING);
     const record_t *next = ask(rig, HOUR_MS, false);
     assert_int_equal(drained(rig), revision - 1);
     answer(rig, 0, 0);
-    unlist(rig, 0, false);
+    unlist(rig, 0);
     pass(rig, 1999); /* the process that has drained may still accept connections */
     assert_int_equal(next->sent, 0);
     pass(rig, 1);
@@ -613,7 +763,10 @@ static void act(rig_t *rig, prng_t *prng)
     if (what < 30) {
         ask(rig, 1 + (uint32_t)prng_below(prng, 4000), prng_below(prng, 2));
     } else if (what < 65 && peer->held_n > 0) {
-        answer(rig, i, prng_below(prng, peer->held_n));
+        client_pool_status_t status = (client_pool_status_t)(i % 2 ? prng_below(prng, CLIENT_POOL_READY) : 0);
+        answer_with(rig, i, prng_below(prng, peer->held_n), status, (uint16_t)(what % 6));
+    } else if (what < 35 && peer->is_established) {
+        invite(rig, i, (uint16_t)(what % 6));
     } else if (what < 75) {
         rig->now_us += prng_below(prng, 2) && client_pool_deadline(&rig->pool) > rig->now_us + MS ? 333 : 0;
         pass(rig, prng_below(prng, 200));
@@ -625,7 +778,7 @@ static void act(rig_t *rig, prng_t *prng)
     } else if (what >= 88 && what < 92 && peer->is_listed) {
         change(rig, i, (instance_set_state_t)prng_below(prng, 4));
     } else if (what >= 92 && what < 97 && peer->is_listed) {
-        unlist(rig, i, prng_below(prng, 3));
+        unlist(rig, i);
     } else if (what >= 97) {
         peer->refuses = prng_below(prng, 4) == 0;
         peer->is_silent = prng_below(prng, 4) == 0;

@@ -1,0 +1,41 @@
+/* client_pool_header: the header that pools and workers put in the request ID frame (docs/reference/pool_protocol.md).
+ * Pure. Headers are untrusted. */
+#pragma once
+
+#include "base/slice.h"
+
+typedef enum {
+    CLIENT_POOL_PLAIN, /* a request, or the reply of a worker that returns the header unchanged */
+    CLIENT_POOL_OK,
+    CLIENT_POOL_FAILED,
+    CLIENT_POOL_BUSY,
+    CLIENT_POOL_REJECTED,
+    CLIENT_POOL_READY,
+} client_pool_status_t;
+
+enum { CLIENT_POOL_RETRY = 1, CLIENT_POOL_INVITED = 2 };
+enum { CLIENT_POOL_HEADER_BYTES_MAX = 17 + UINT8_MAX };
+#define CLIENT_POOL_NO_DEADLINE UINT32_MAX
+
+typedef struct {
+    client_pool_status_t status;
+    union {
+        uint8_t flags; /* of a request */
+        uint8_t code;  /* of a reply with CLIENT_POOL_FAILED */
+    };
+    uint16_t window;
+    uint32_t id;
+    /* Only in a request. */
+    uint32_t remaining_ms;
+    slice_t service;
+} client_pool_header_t;
+
+/* Writes a request's header if the status is CLIENT_POOL_PLAIN, and otherwise a reply's. Returns the frame. */
+slice_t client_pool_header_write(const client_pool_header_t *header,
+                                 uint8_t out[CLIENT_POOL_HEADER_BYTES_MAX]);
+/* Returns false if the frame is some other request ID. `out->service` points into the frame. */
+bool client_pool_header_read_request(slice_t frame, client_pool_header_t *out)
+    __attribute__((warn_unused_result));
+/* Returns false if the frame is malformed or its status is unknown. */
+bool client_pool_header_read_reply(slice_t frame, client_pool_header_t *out)
+    __attribute__((warn_unused_result));

@@ -1,0 +1,390 @@
+#include "client/native/client_serve.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "base/deadline.h"
+#include "base/xalloc.h"
+#include "client/native/client_pool_header.h"
+
+enum {
+    US_PER_MS = 1000,
+    /* This much work may wait for each handler, so that it is not idle during a round trip. */
+    BACKLOG_US = 10000,
+    /* Beside a job of this length a round trip costs little, so no request waits for one. */
+    LONG_JOB_US = 50000,
+    SHORTEST_JOB_US = 10, /* shorter jobs count as this long, which bounds the queue */
+    INVITE_GAP_US = 2000, /* how long invited callers have before the next ones are invited too */
+    BLOCKED_MAX = 4096,   /* further callers get no invitation, and try again on their own timer */
+};
+
+/* A pool, which the routing frames before its header identify. */
+struct client_serve_caller {
+    uint64_t hash;
+    int held; /* its jobs that have not been answered */
+    bool is_blocked;
+    client_serve_caller_t *next; /* among the blocked ones */
+    client_serve_caller_t *previous;
+    size_t route_n;
+    slice_t route[]; /* followed by their bytes */
+};
+
+/* ---- callers ---- */
+
+static bool has_route(const client_serve_caller_t *caller, const slice_t *route, size_t route_n)
+{
+    bool is_equal = caller->route_n == route_n;
+    for (size_t i = 0; i < route_n && is_equal; i++) {
+        is_equal = slice_equal(caller->route[i], route[i]);
+    }
+    return is_equal;
+}
+
+static client_serve_caller_t *find_or_add(client_serve_t *self, const slice_t *route,
+                                          size_t route_n)
+{
+    uint64_t hash = 0;
+    size_t bytes = 0;
+    for (size_t i = 0; i < route_n; i++) {
+        hash = hash_u64(hash) ^ hash_slice(route[i]);
+        bytes += sizeof *route + route[i].len;
+    }
+    size_t cursor = 0;
+    client_serve_caller_t *caller = NULL;
+    while ((caller = table_next(&self->callers, hash, &cursor))) {
+        if (has_route(caller, route, route_n)) {
+            return caller;
+        }
+    }
+    caller = xmalloc(sizeof *caller + bytes);
+    *caller = (client_serve_caller_t){.hash = hash, .route_n = route_n};
+    uint8_t *data = (uint8_t *)(caller->route + route_n);
+    for (size_t i = 0; i < route_n; i++) {
+        caller->route[i] = slice(memcpy(data, route[i].data, route[i].len), route[i].len);
+        data += route[i].len;
+    }
+    table_add(&self->callers, hash, caller);
+    return caller;
+}
+
+static void free_if_unused(client_serve_t *self, client_serve_caller_t *caller)
+{
+    if (caller->held == 0 && !caller->is_blocked) {
+        table_remove(&self->callers, caller->hash, caller);
+        free(caller);
+    }
+}
+
+static void block(client_serve_t *self, client_serve_caller_t *caller)
+{
+    if (!caller->is_blocked && self->blocked < BLOCKED_MAX) {
+        caller->is_blocked = true;
+        caller->next = NULL;
+        caller->previous = self->last_blocked;
+        *(caller->previous ? &caller->previous->next : &self->first_blocked) = caller;
+        self->last_blocked = caller;
+        self->blocked++;
+    }
+}
+
+static void unblock(client_serve_t *self, client_serve_caller_t *caller)
+{
+    if (caller->is_blocked) {
+        caller->is_blocked = false;
+        *(caller->previous ? &caller->previous->next : &self->first_blocked) = caller->next;
+        *(caller->next ? &caller->next->previous : &self->last_blocked) = caller->previous;
+        self->blocked--;
+    }
+}
+
+static void send_frames(const client_serve_t *self, const slice_t *frames, size_t frames_n)
+{
+    for (size_t i = 0; i < frames_n; i++) {
+        self->cfg.send(self->cfg.arg, frames[i], true);
+    }
+}
+
+static void send_envelope(const client_serve_t *self, const client_serve_caller_t *caller,
+                          client_pool_header_t header)
+{
+    uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
+    slice_t frames[] = {client_pool_header_write(&header, bytes), slice_str("")};
+    send_frames(self, caller->route, caller->route_n);
+    send_frames(self, frames, 2);
+}
+
+/* ---- capacity ---- */
+
+/* Updates a moving average in which a rare slow job has little weight. */
+static void measure(client_serve_t *self, uint64_t duration_us)
+{
+    double typical_us = self->typical_us;
+    double us = duration_us > SHORTEST_JOB_US ? (double)duration_us : SHORTEST_JOB_US;
+    double capped_us = us < 4 * typical_us ? us : 4 * typical_us;
+    typical_us = typical_us > 0 ? typical_us + (capped_us - typical_us) / 8 : us;
+    int each = typical_us < BACKLOG_US ? (int)(BACKLOG_US / typical_us) : 1;
+    self->backlog = typical_us < LONG_JOB_US ? self->cfg.concurrency * each : 0;
+    self->typical_us = typical_us;
+}
+
+/* Returns how many more requests the worker can start soon, which may be negative. An invited request gets an extra
+ * place, or else a distant caller would always lose its turn to a near one. */
+static int free_places(const client_serve_t *self, bool is_invited, uint64_t now_us)
+{
+    if (self->is_draining || now_us >= self->stall_us) {
+        return 0;
+    }
+    int backlog = self->retries > 0 ? 0 : self->backlog + is_invited;
+    return self->cfg.concurrency + backlog - self->running - self->waiting;
+}
+
+static uint16_t window_of(const client_serve_caller_t *caller, int places)
+{
+    return (uint16_t)(caller->held + places < UINT16_MAX ? caller->held + places : UINT16_MAX);
+}
+
+/* Shares the free places among the pools that have waited longest. Returns the window of `replying_to`, if any. */
+static uint16_t invite(client_serve_t *self, const client_serve_caller_t *replying_to,
+                       uint64_t now_us)
+{
+    int places = free_places(self, false, now_us);
+    int count = places < self->blocked ? places : self->blocked;
+    uint16_t found = 0;
+    client_serve_caller_t *next = self->first_blocked;
+    for (int i = 0; i < count; i++) {
+        client_serve_caller_t *caller = next;
+        assert(caller);
+        next = caller->next;
+        unblock(self, caller);
+        self->invite_us = now_us + INVITE_GAP_US;
+        uint16_t window = window_of(caller, places / count);
+        if (caller == replying_to) {
+            found = window;
+            continue;
+        }
+        send_envelope(self, caller,
+                      (client_pool_header_t){.status = CLIENT_POOL_READY, .window = window});
+        self->cfg.send(self->cfg.arg, slice_str(""), false);
+        free_if_unused(self, caller);
+    }
+    return found;
+}
+
+/* ---- the queue ---- */
+
+static void enqueue(client_serve_t *self, client_serve_job_t *job)
+{
+    job->next = NULL;
+    *(self->first ? &self->last->next : &self->first) = job;
+    self->last = job;
+}
+
+static void release_place(client_serve_t *self, const client_serve_job_t *job)
+{
+    self->retries -= job->is_retry;
+    job->caller->held--;
+}
+
+/* Answers and frees a job that holds no place. */
+static void refuse(client_serve_t *self, client_serve_job_t *job, client_pool_status_t status,
+                   const char *why)
+{
+    client_stats_add(self->cfg.stats, QUORAL_STAT_REFUSALS, 1);
+    send_envelope(self, job->caller, (client_pool_header_t){.status = status, .id = job->id});
+    self->cfg.send(self->cfg.arg, slice_str(why), false);
+    free_if_unused(self, job->caller);
+    self->cfg.free_job(job);
+}
+
+static void hand_back(client_serve_t *self, client_serve_job_t *job)
+{
+    if (self->is_draining) {
+        refuse(self, job, CLIENT_POOL_REJECTED, "it is draining");
+    } else {
+        block(self, job->caller);
+        refuse(self, job, CLIENT_POOL_BUSY, "");
+    }
+}
+
+static void hand_back_queue(client_serve_t *self)
+{
+    if (self->waiting == 0) {
+        return;
+    }
+    client_serve_job_t *next = self->first;
+    self->first = NULL;
+    self->waiting = 0;
+    while (next) {
+        client_serve_job_t *job = next;
+        next = job->next;
+        if (job->caller) {
+            release_place(self, job);
+            hand_back(self, job);
+        } else {
+            enqueue(self, job);
+        }
+    }
+}
+
+static void admit(client_serve_t *self, client_serve_job_t *job, const client_pool_header_t *header,
+                  uint64_t now_us)
+{
+    uint64_t remaining_us = (uint64_t)header->remaining_ms * US_PER_MS;
+    bool is_invited =
+        header->flags & CLIENT_POOL_INVITED && (double)remaining_us > 2 * self->typical_us;
+    job->id = header->id;
+    job->is_retry = header->flags & CLIENT_POOL_RETRY;
+    if (header->remaining_ms != CLIENT_POOL_NO_DEADLINE) {
+        job->deadline_us = job->moved_us + remaining_us;
+    }
+    client_stats_add(self->cfg.stats, QUORAL_STAT_RETRIES, job->is_retry);
+    if (!slice_equal(header->service, slice_str(self->cfg.service))) {
+        char *why = xasprintf("it serves %s", self->cfg.service);
+        refuse(self, job, CLIENT_POOL_REJECTED, why);
+        free(why);
+    } else if (free_places(self, is_invited, now_us) <= 0) {
+        hand_back(self, job);
+    } else {
+        enqueue(self, job);
+        self->waiting++;
+        self->retries += job->is_retry;
+        if (++job->caller->held >= header->window) {
+            block(self, job->caller);
+        }
+    }
+}
+
+/* ---- events ---- */
+
+void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint64_t arrived_us,
+                          uint64_t now_us)
+{
+    client_serve_job_t *job = *job_p;
+    *job_p = NULL;
+    size_t end = 0;
+    while (end < job->frames_n && job->frames[end].len > 0) {
+        end++;
+    }
+    if (end + 1 >= job->frames_n) { /* a REP socket would discard it too */
+        self->cfg.free_job(job);
+        return;
+    }
+    client_stats_add(self->cfg.stats, QUORAL_STAT_REQUESTS, 1);
+    job->body_at = end + 1;
+    job->moved_us = arrived_us;
+    job->deadline_us = DEADLINE_NONE;
+    client_pool_header_t header;
+    if (end > 1 && client_pool_header_read_request(job->frames[end - 1], &header)) {
+        job->caller = find_or_add(self, job->frames, end - 1);
+        admit(self, job, &header, now_us);
+    } else {
+        enqueue(self, job);
+    }
+}
+
+client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us)
+{
+    while (self->first && self->running < self->cfg.concurrency) {
+        client_serve_job_t *job = self->first;
+        self->first = job->next;
+        self->waiting -= job->caller != NULL;
+        /* The job may have arrived later than assumed, so its pool decides whether it has timed out. */
+        if (job->caller && now_us >= job->deadline_us) {
+            release_place(self, job);
+            hand_back(self, job);
+            continue;
+        }
+        if (++self->running == self->cfg.concurrency) {
+            uint64_t slow_us = (uint64_t)(2 * self->typical_us);
+            self->stall_us =
+                now_us +
+                (slow_us > CLIENT_SERVE_STALL_MIN_US ? slow_us : CLIENT_SERVE_STALL_MIN_US);
+        }
+        client_stats_add(self->cfg.stats, QUORAL_STAT_QUEUE_US, now_us - job->moved_us);
+        job->moved_us = now_us;
+        return job;
+    }
+    return NULL;
+}
+
+static void reply_to_pool(client_serve_t *self, const client_serve_job_t *job, quoral_code_t code,
+                          uint64_t now_us)
+{
+    client_serve_caller_t *caller = job->caller;
+    client_pool_header_t header = {
+        .status = code ? CLIENT_POOL_FAILED : CLIENT_POOL_OK, .code = (uint8_t)code, .id = job->id};
+    release_place(self, job);
+    unblock(self, caller);
+    int places = free_places(self, false, now_us);
+    if (self->blocked > 0 || places <= 0) {
+        block(self, caller);
+        header.window = invite(self, caller, now_us);
+    } else {
+        header.window = window_of(caller, places);
+    }
+    send_envelope(self, caller, header);
+    free_if_unused(self, caller);
+}
+
+bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quoral_code_t code,
+                         uint64_t now_us)
+{
+    client_serve_job_t *job = *job_p;
+    *job_p = NULL;
+    assert(self->running > 0);
+    self->running--;
+    self->stall_us = DEADLINE_NONE;
+    measure(self, now_us - job->moved_us);
+    client_stats_add(self->cfg.stats, QUORAL_STAT_ERRORS, code != QUORAL_OK);
+    bool has_reply = job->caller || code == QUORAL_OK;
+    if (job->caller) {
+        reply_to_pool(self, job, code, now_us);
+    } else {
+        invite(self, NULL, now_us);
+        send_frames(self, job->frames, has_reply ? job->body_at : 0);
+    }
+    self->cfg.free_job(job);
+    return has_reply;
+}
+
+void client_serve_drain(client_serve_t *self)
+{
+    self->is_draining = true;
+    hand_back_queue(self);
+}
+
+uint64_t client_serve_step(client_serve_t *self, uint64_t now_us)
+{
+    if (now_us >= self->stall_us) {
+        hand_back_queue(self);
+    }
+    if (self->blocked > 0 && now_us >= self->invite_us) {
+        invite(self, NULL, now_us);
+    }
+    bool can_invite = self->blocked > 0 && free_places(self, false, now_us) > 0;
+    return earlier(self->waiting > 0 ? self->stall_us : DEADLINE_NONE,
+                   can_invite ? self->invite_us : DEADLINE_NONE);
+}
+
+/* ---- life cycle ---- */
+
+void client_serve_init(client_serve_t *self, const client_serve_cfg_t *cfg)
+{
+    *self = (client_serve_t){.cfg = *cfg, .stall_us = DEADLINE_NONE};
+}
+
+void client_serve_deinit(client_serve_t *self)
+{
+    assert(self->running == 0);
+    while (self->first) {
+        client_serve_job_t *job = self->first;
+        self->first = job->next;
+        self->cfg.free_job(job);
+    }
+    size_t cursor = 0;
+    void *caller = NULL;
+    while ((caller = table_each(&self->callers, &cursor))) {
+        free(caller);
+    }
+    table_deinit(&self->callers);
+}

@@ -1,0 +1,72 @@
+/* client_serve: decides which requests a worker keeps, and which caller may send next (docs/reference/pool_protocol.md,
+ * "Flow control"). Pure; owned by a call of quoral_serve.
+ *
+ * A request is either started or handed back, never both. That is what allows a pool to send it elsewhere. */
+#pragma once
+
+#include "base/table.h"
+#include "client/native/client_stats.h"
+
+enum { CLIENT_SERVE_STALL_MIN_US = 2000 }; /* a shorter job never counts as slow */
+
+typedef struct client_serve_caller client_serve_caller_t;
+
+/* A message of a ROUTER socket. The owner sets the first two fields, and zeroes the others. */
+typedef struct client_serve_job {
+    const slice_t *frames;
+    size_t frames_n;
+
+    size_t body_at; /* the index of the body's first frame */
+    uint64_t deadline_us;
+    client_serve_caller_t *caller; /* NULL if the caller is plain */
+    struct client_serve_job *next;
+    uint32_t id;
+    bool is_retry;
+    uint64_t moved_us; /* when it arrived, and later when it started */
+} client_serve_job_t;
+
+typedef struct {
+    const char *service; /* borrowed */
+    int concurrency;
+    quoral_stats_t *stats; /* may be NULL */
+    /* Neither function may call the core. */
+    void (*send)(void *arg, slice_t frame, bool has_more);
+    void (*free_job)(client_serve_job_t *job);
+    void *arg;
+} client_serve_cfg_t;
+
+typedef struct {
+    client_serve_cfg_t cfg;
+    client_serve_job_t *first; /* the queue */
+    client_serve_job_t *last;
+    int waiting; /* queued jobs of pools; counting those of plain callers would lock pools out */
+    int running;
+    int retries;     /* queued and running jobs that may have killed another worker */
+    table_t callers; /* pools that have a job here, or are blocked */
+    client_serve_caller_t *first_blocked; /* pools that wait for a window, oldest first */
+    client_serve_caller_t *last_blocked;
+    int blocked;
+    double typical_us; /* the usual duration of a job, or 0 before the first */
+    int backlog;       /* how many jobs may wait */
+    uint64_t stall_us; /* when the running jobs count as slow; never while a handler is free */
+    uint64_t invite_us;
+    bool is_draining;
+} client_serve_t;
+
+void client_serve_init(client_serve_t *self, const client_serve_cfg_t *cfg);
+/* Discards the queue. No job may be running. */
+void client_serve_deinit(client_serve_t *self);
+
+/* Takes any message. `arrived_us` is the earliest time at which it can have arrived. */
+void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint64_t arrived_us,
+                          uint64_t now_us);
+/* Returns a job that the owner must run and finish, or NULL if there is none or no handler is free. */
+client_serve_job_t *client_serve_start(client_serve_t *self, uint64_t now_us);
+/* Ends a started job. Returns true if it has sent the reply's envelope. The owner must then send the body, which is the
+ * error message unless `code` is QUORAL_OK. A plain caller gets no error, because it would take it for a result. */
+bool client_serve_finish(client_serve_t *self, client_serve_job_t **job_p, quoral_code_t code,
+                         uint64_t now_us) __attribute__((warn_unused_result));
+/* Hands back all requests that have not started, including later ones. Plain callers are still served. */
+void client_serve_drain(client_serve_t *self);
+/* Does the work that is due, and returns the time of the next. Call it after the other functions. */
+uint64_t client_serve_step(client_serve_t *self, uint64_t now_us);

@@ -1,0 +1,15 @@
+/* client_thread_shell: starts the library's background threads, and wakes threads at a given time. Not pure. */
+#pragma once
+
+#include <pthread.h>
+#include <stdint.h>
+
+/* Starts a thread with all signals blocked, so that it receives none of the application's. Returns 0 or an errno
+ * value. */
+int client_thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg)
+    __attribute__((warn_unused_result));
+
+/* Returns a timer descriptor on the clock of client_now_us, or -1 with errno set. */
+int client_timer_new(void);
+/* Clears the timer, and makes it readable from `at_us`, which is above 0. UINT64_MAX means never. */
+void client_timer_set(int fd, uint64_t at_us);

@@ -1,0 +1,11 @@
+/* quoral_worker_shell: what quoral_serve needs of a worker beyond quoral/worker.h. Not pure. */
+#pragma once
+
+#include "client/quoral.h"
+
+/* Callers stop sending before the instance deregisters, so only requests in transit can still arrive. */
+enum { CLIENT_WORKER_QUIET_MS = 200 };
+
+/* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has passed,
+ * because callers that do not follow the service may never stop. */
+bool client_worker_gives_up(quoral_worker_t *self);
