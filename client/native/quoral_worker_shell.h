@@ -6,6 +6,6 @@
 /* Callers stop sending before the instance deregisters, so only requests in transit can still arrive. */
 enum { CLIENT_WORKER_QUIET_MS = 200 };
 
-/* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has passed,
- * because callers that do not follow the service may never stop. */
+/* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has
+ * passed, because callers that do not follow the service may never stop. */
 bool client_worker_gives_up(quoral_worker_t *self);

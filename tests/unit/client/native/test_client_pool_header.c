@@ -7,7 +7,7 @@ TEST(headers_have_the_documented_layout)
 {
     uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
     client_pool_header_t header = {
-        .flags = CLIENT_POOL_INVITED, .window = 0x0102, .id = 0x03040506, .remaining_ms = 7, .service = slice_str("ab")};
+        .flags = CLIENT_POOL_INVITED, .window = 0x102, .id = 0x03040506, .remaining_ms = 7, .service = slice_str("ab")};
     assert_true(slice_equal(client_pool_header_write(&header, bytes), slice("QRP1\0\2\1\2\3\4\5\6\0\0\0\7\2ab", 19)));
     header.status = CLIENT_POOL_FAILED;
     header.code = 5;
