@@ -31,7 +31,7 @@ target_link_libraries(applied_load PRIVATE quoral)
 
 # Workers and callers that compare a pool with a bare DEALER, for timing_pool.py.
 add_executable(pool_load pool_load.c)
-target_link_libraries(pool_load PRIVATE quoral PkgConfig::ZMQ)
+target_link_libraries(pool_load PRIVATE quoral PkgConfig::ZMQ m)
 
 # The load generator for TLS handshakes and idle connections.
 add_executable(tls_load tls_load.c)

@@ -6,16 +6,28 @@
  *   pool_load dealer-poll ..., pool_load pool-poll ...    the same, waiting in zmq_poll
  *
  * The workers' process ids follow a caller's arguments. It prints its requests per second, and the microseconds of CPU
- * time per request, first of itself and then of the workers. */
+ * time per request, first of itself and then of the workers.
+ *
+ * For timing_pool_targets.py:
+ *
+ *   pool_load serve ENDPOINTS   an echo worker (quoral_serve); a second frame gives the microseconds to sleep
+ *   pool_load paced ENDPOINTS RATE JOB_US TIMEOUT_MS SLOW_AT SECONDS
+ *
+ * `paced` prints "ready" and waits for a line of input. Then it sends at random times, whether or not replies come. Job
+ * number SLOW_AT of each hundred takes a hundred times as long. For each quick job that succeeds, it prints when it
+ * ended and its latency, in seconds. */
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <quoral.h>
 #include <zmq.h>
 
 #define SERVICE   "echo"
 #define WARM_UP_S 0.2
+#define SLOW      100
 
 typedef struct {
     void *dealer;
@@ -75,6 +87,72 @@ static void serve(const char *endpoints)
     }
 }
 
+static void handle(void *arg, const quoral_bytes_t *frames, size_t frames_n,
+                   quoral_answer_t *answer)
+{
+    (void)arg;
+    if (frames_n > 1) {
+        char text[16];
+        snprintf(text, sizeof text, "%.*s", (int)frames[1].len, (const char *)frames[1].data);
+        usleep((useconds_t)strtoul(text, NULL, 10));
+    }
+    quoral_answer_add(answer, frames[0]);
+}
+
+/* Returns whether a result came. The body of a quick job is the time at which it was sent. */
+static bool receive_paced(quoral_pool_t *pool, double wait_s, double start)
+{
+    quoral_result_t *result = quoral_pool_receive(pool, (uint32_t)ceil(wait_s * 1000), NULL);
+    if (!result) {
+        return false;
+    }
+    double sent_at = 0;
+    if (quoral_result_body(result).len == sizeof sent_at) {
+        double now = seconds_on(CLOCK_MONOTONIC);
+        memcpy(&sent_at, quoral_result_body(result).data, sizeof sent_at);
+        printf("%f %f\n", now - start, now - sent_at);
+    }
+    quoral_result_destroy(&result);
+    return true;
+}
+
+static void send_paced(char **words)
+{
+    quoral_pool_options_t options = {.size = sizeof options, .unannounced = true};
+    quoral_pool_t *pool = quoral_pool_new(new_client(words[0]), SERVICE, &options);
+    double rate = strtod(words[1], NULL);
+    long job_us = strtol(words[2], NULL, 10);
+    uint32_t timeout_ms = (uint32_t)strtoul(words[3], NULL, 10);
+    long slow_at = strtol(words[4], NULL, 10);
+    quoral_result_t *first = quoral_pool_request(pool, &(quoral_bytes_t){"", 0}, 1, 60000, 0);
+    quoral_result_destroy(&first);
+    puts("ready");
+    fflush(stdout);
+    getchar();
+    double start = seconds_on(CLOCK_MONOTONIC);
+    double end = start + strtod(words[5], NULL);
+    srand48(getpid());
+    double due = start;
+    long unfinished = 0;
+    for (long number = 0; due < end; number++, unfinished++) {
+        double now = 0;
+        while ((now = seconds_on(CLOCK_MONOTONIC)) < due) {
+            unfinished -= receive_paced(pool, due - now, start);
+        }
+        bool is_slow = number % SLOW == slow_at;
+        char text[24];
+        snprintf(text, sizeof text, "%ld", is_slow ? SLOW * job_us : job_us);
+        quoral_bytes_t frames[] = {{&now, is_slow ? 0 : sizeof now}, quoral_str(text)};
+        require(quoral_pool_send(pool, frames, 2, timeout_ms, 0, NULL) == QUORAL_OK,
+                quoral_error());
+        due -= log(1 - drand48()) / rate;
+    }
+    while (unfinished > 0) {
+        unfinished -= receive_paced(pool, 1, start);
+    }
+    quoral_pool_destroy(&pool);
+}
+
 static void send_one(caller_t *self)
 {
     if (self->pool) {
@@ -129,6 +207,15 @@ int main(int argc, char **argv)
     if (argc == 3 && strcmp(argv[1], "worker") == 0) {
         serve(argv[2]);
         return 1;
+    }
+    if (argc == 3 && strcmp(argv[1], "serve") == 0) {
+        quoral_worker_options_t options = {.size = sizeof options, .bind = "tcp://127.0.0.1:*"};
+        return !quoral_serve(new_client(argv[2]), &(quoral_service_options_t){.name = SERVICE},
+                             &options, handle);
+    }
+    if (argc == 8 && strcmp(argv[1], "paced") == 0) {
+        send_paced(argv + 2);
+        return 0;
     }
     require(argc >= 6, "see the top of pool_load.c for the arguments");
     uint32_t in_flight = (uint32_t)strtoul(argv[3], NULL, 10);
