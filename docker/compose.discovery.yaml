@@ -13,7 +13,9 @@
 #   docker kill ID                                                 other workers take over its tasks
 #   docker compose exec quoral1 quoralctl service drain tasks ID   the worker gets no new tasks
 #   docker compose restart quoral1 quoral2 quoral3                 tasks continue during the restart
-#   docker compose stop dispatcher                                 its last log line reports "lost 0"
+#   docker compose stop dispatcher                                 its last log line reports "shed 0, lost 0"
+#   RATE=1200 TIMEOUT_MS=1000 docker compose up -d --no-deps dispatcher
+#                                                                  overload: "done" keeps rising, and the rest is shed
 #   docker compose exec quoral1 quoralctl service shards reports   shows which reporter owns each recurring task
 #   docker compose exec quoral1 quoralctl put /config/reports/period_ms 100 --applied-by reports
 #                                                                  returns when all reporters have applied the change
@@ -21,8 +23,8 @@
 # A killed worker is removed within its TTL of 5 s. If at least three workers expire together, and they are more than
 # half of all workers, they stay listed as suspects for up to two minutes (docs/concepts/services.md).
 #
-# The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/pools.md), task_worker.c is
-# a plain REP socket that uses no Quoral API, and task_reports.c uses shards.
+# The programs are in client/examples: task_dispatcher.c sends through a pool (docs/concepts/pools.md), task_worker.c
+# uses quoral_serve and rejects the one task in 50 that is invalid, and task_reports.c uses shards.
 
 x-tasks: &tasks
   image: ${QUORAL_TASKS_IMAGE:-quoral-tasks}
@@ -70,15 +72,12 @@ services:
     command:
       - sh
       - -c
-      - >-
-        exec quoralctl service run --native-endpoints=quoral1:2381,quoral2:2381,quoral3:2381
-        --name=tasks --instance=$$(uname -n) --addr=tcp://$$(uname -n):5555 --ttl=5 --drain=3s
-        -- example_task_worker tcp://0.0.0.0:5555
+      - exec example_task_worker quoral1:2381,quoral2:2381,quoral3:2381 tasks $$(uname -n) tcp://0.0.0.0:5555
 
   dispatcher:
     <<: *tasks
     restart: on-failure
-    command: example_task_dispatcher quoral1:2381,quoral2:2381,quoral3:2381 tasks 100
+    command: example_task_dispatcher quoral1:2381,quoral2:2381,quoral3:2381 tasks ${RATE:-100} ${TIMEOUT_MS:-15000}
 
   reporter:
     <<: *tasks

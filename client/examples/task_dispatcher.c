@@ -2,8 +2,9 @@
  *
  *     example_task_dispatcher tcp://10.0.0.1:2381,tcp://10.0.0.2:2381 tasks 100
  *
- * The pool chooses the workers, follows their drains, and retries the tasks of a worker that dies. After SIGTERM or
- * SIGINT, the program waits for the last replies. It exits with 0 if every task got the right answer. */
+ * The pool chooses the workers, follows their drains, and retries the tasks of a worker that dies. Every 50th task is
+ * invalid, to show a handler that fails. After SIGTERM or SIGINT, the program waits for the last replies. It exits with
+ * 0 if no task was shed or lost. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,12 +12,15 @@
 
 #include <quoral.h>
 
-enum { TIMEOUT_MS = 15000, WAIT_MS = 5 };
+enum { INVALID_EVERY = 50, WAIT_MS = 5 };
 
 static volatile sig_atomic_t should_stop;
+static uint32_t timeout_ms = 15000;
 static size_t made;
 static size_t done;
-static size_t lost;
+static size_t invalid; /* rejected by the handler */
+static size_t shed;    /* never started, because no worker had time for them */
+static size_t lost;    /* with a wrong answer or an unknown outcome */
 
 static void on_signal(int number)
 {
@@ -36,10 +40,9 @@ static void send_task(quoral_pool_t *pool, size_t number)
 {
     char text[24];
     snprintf(text, sizeof text, "%zu", number);
-    quoral_bytes_t task = quoral_str(text);
-    if (quoral_pool_send(pool, &task, 1, TIMEOUT_MS, QUORAL_IDEMPOTENT, (void *)number)) {
-        printf("task %zu: %s\n", number, quoral_error());
-        lost++;
+    quoral_bytes_t task = quoral_str(number % INVALID_EVERY ? text : "not a number");
+    if (quoral_pool_send(pool, &task, 1, timeout_ms, QUORAL_IDEMPOTENT, (void *)number)) {
+        shed++; /* the pool is full */
     }
 }
 
@@ -51,6 +54,10 @@ static void check(size_t number, const quoral_result_t *result)
     quoral_bytes_t reply = quoral_result_body(result);
     if (reply.len == len && memcmp(reply.data, square, len) == 0) {
         done++;
+    } else if (quoral_result_code(result) == QUORAL_INVALID_ARGUMENT) {
+        invalid++;
+    } else if (!quoral_result_is_ok(result) && !quoral_result_may_have_happened(result)) {
+        shed++;
     } else {
         printf("task %zu: %s\n", number,
                quoral_result_is_ok(result) ? "wrong answer" : quoral_result_text(result));
@@ -58,12 +65,21 @@ static void check(size_t number, const quoral_result_t *result)
     }
 }
 
+static void report(void)
+{
+    printf("made %zu, done %zu, invalid %zu, shed %zu, lost %zu\n", made, done, invalid, shed,
+           lost);
+}
+
 int main(int argc, char **argv)
 {
-    size_t rate = argc == 4 ? strtoul(argv[3], NULL, 10) : 100;
-    if (argc < 3 || argc > 4 || rate < 1 || rate > 1000000) {
-        fprintf(stderr, "usage: %s ENDPOINTS SERVICE [TASKS-PER-SECOND]\n", argv[0]);
+    size_t rate = argc >= 4 ? strtoul(argv[3], NULL, 10) : 100;
+    if (argc < 3 || argc > 5 || rate < 1 || rate > 1000000) {
+        fprintf(stderr, "usage: %s ENDPOINTS SERVICE [TASKS-PER-SECOND [TIMEOUT-MS]]\n", argv[0]);
         return 2;
+    }
+    if (argc == 5) {
+        timeout_ms = (uint32_t)strtoul(argv[4], NULL, 10);
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
     signal(SIGTERM, on_signal);
@@ -77,7 +93,7 @@ int main(int argc, char **argv)
     }
     size_t start_ms = now_ms();
     size_t report_ms = start_ms;
-    while (!should_stop || done + lost < made) {
+    while (!should_stop || done + invalid + shed + lost < made) {
         while (!should_stop && made < (now_ms() - start_ms) * rate / 1000) {
             send_task(pool, ++made);
         }
@@ -89,11 +105,11 @@ int main(int argc, char **argv)
         }
         if (now_ms() >= report_ms + 1000) {
             report_ms = now_ms();
-            printf("made %zu, done %zu, lost %zu\n", made, done, lost);
+            report();
         }
     }
-    printf("made %zu, done %zu, lost %zu\n", made, done, lost);
+    report();
     quoral_pool_destroy(&pool);
     quoral_client_destroy(&client);
-    return lost > 0;
+    return shed + lost > 0;
 }

@@ -1,63 +1,58 @@
-/* An ordinary REP worker that uses no Quoral API. `quoralctl service run` registers it:
+/* A worker for task_dispatcher.c. It registers as an instance of the service, and drains on SIGTERM or SIGINT:
  *
- *     quoralctl service run --name tasks --addr tcp://10.0.0.7:5555 -- example_task_worker tcp://10.0.0.7:5555
+ *     example_task_worker tcp://10.0.0.1:2381,tcp://10.0.0.2:2381 tasks worker-1 tcp://10.0.0.7:5555
  *
- * A task is a number, and the reply is its square. A task takes 10 ms, or as many as the second argument says.
- * quoralctl sends SIGTERM only after the drain, when the pools have received all their replies. */
-#include <errno.h>
-#include <signal.h>
+ * A task is a number, and the reply is its square. A task takes 10 ms, or as many as a fifth argument says. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/signalfd.h>
 #include <unistd.h>
 
-#include <zmq.h>
+#include <quoral.h>
 
-static void answer(void *socket, unsigned work_ms)
+static unsigned work_ms = 10;
+static size_t done;
+
+static void handle(void *arg, const quoral_bytes_t *frames, size_t frames_n,
+                   quoral_answer_t *answer)
 {
+    (void)arg;
     char text[24] = "";
-    int more = 0;
-    size_t size = sizeof more;
-    zmq_recv(socket, text, sizeof text - 1, 0);
-    while (zmq_getsockopt(socket, ZMQ_RCVMORE, &more, &size) == 0 && more) {
-        zmq_recv(socket, NULL, 0, 0); /* REP cannot reply before it has read all frames */
+    if (frames_n == 1 && frames[0].len < sizeof text) {
+        memcpy(text, frames[0].data, frames[0].len);
+    }
+    char *end = NULL;
+    size_t number = strtoul(text, &end, 10);
+    if (end == text || *end) {
+        quoral_answer_fail(answer, QUORAL_INVALID_ARGUMENT, "a task must be a number");
+        return;
     }
     usleep(work_ms * 1000);
-    size_t number = strtoul(text, NULL, 10);
-    zmq_send(socket, text, (size_t)snprintf(text, sizeof text, "%zu", number * number), 0);
+    snprintf(text, sizeof text, "%zu", number * number);
+    quoral_answer_add(answer, quoral_str(text));
+    if (++done == 1) {
+        printf("worker: answered its first task\n");
+        fflush(stdout);
+    }
 }
 
 int main(int argc, char **argv)
 {
-    if (argc < 2 || argc > 3) {
-        fprintf(stderr, "usage: %s ADDRESS [MILLISECONDS]\n", argv[0]);
+    if (argc < 5 || argc > 6) {
+        fprintf(stderr, "usage: %s ENDPOINTS SERVICE INSTANCE BIND [MILLISECONDS]\n", argv[0]);
         return 2;
     }
-    unsigned work_ms = argc == 3 ? (unsigned)strtoul(argv[2], NULL, 10) : 10;
-    sigset_t signals;
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGTERM);
-    sigaddset(&signals, SIGINT);
-    sigprocmask(SIG_BLOCK, &signals, NULL);
-    void *context = zmq_ctx_new();
-    void *socket = zmq_socket(context, ZMQ_REP);
-    zmq_setsockopt(socket, ZMQ_LINGER, &(int){1000}, sizeof(int)); /* for the last replies */
-    if (zmq_bind(socket, argv[1]) != 0) {
-        fprintf(stderr, "%s: %s\n", argv[1], zmq_strerror(errno));
-        return 1;
+    if (argc == 6) {
+        work_ms = (unsigned)strtoul(argv[5], NULL, 10);
     }
-    zmq_pollitem_t items[] = {{.socket = socket, .events = ZMQ_POLLIN},
-                              {.fd = signalfd(-1, &signals, SFD_CLOEXEC), .events = ZMQ_POLLIN}};
-    size_t done = 0;
-    while (zmq_poll(items, 2, -1) > 0 && items[0].revents) {
-        answer(socket, work_ms);
-        if (++done == 1) {
-            printf("worker: answered its first task\n");
-            fflush(stdout);
-        }
+    quoral_client_t *client =
+        quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+    quoral_service_options_t service = {.name = argv[2], .instance = argv[3], .ttl_s = 5};
+    quoral_worker_options_t options = {.size = sizeof options, .bind = argv[4]};
+    bool has_drained = quoral_serve(client, &service, &options, handle);
+    if (!has_drained) {
+        fprintf(stderr, "%s\n", quoral_error());
     }
-    zmq_close(socket);
-    zmq_ctx_term(context);
+    quoral_client_destroy(&client);
     printf("worker: %zu done\n", done);
-    return 0;
+    return !has_drained;
 }

@@ -22,9 +22,16 @@ class Containers:
     def __init__(self, project):
         self.project = project
         self.members = [project.container(service) for service in project.SERVICES]
-        self.dispatcher = project.container("dispatcher")
-        self.dispatcher_output = Program("docker", "logs", "-f", self.dispatcher)
+        self.follow_dispatcher()
         self.outputs = {}  # of workers: their containers may be removed
+
+    def follow_dispatcher(self):
+        self.dispatcher = self.project.container("dispatcher")
+        self.dispatcher_output = Program("docker", "logs", "-f", self.dispatcher)
+
+    def start_dispatcher(self, rate, timeout_ms):
+        self.project.say("up", "-d", "--no-deps", "dispatcher", RATE=str(rate), TIMEOUT_MS=str(timeout_ms))
+        self.follow_dispatcher()
 
     def dispatcher_log(self):
         return self.dispatcher_output.read()
@@ -42,14 +49,11 @@ class Containers:
     def kill(self, name):
         docker("kill", name)
 
-    def signal_child(self, name, signal):
-        docker("exec", name, "sh", "-c", "kill -%s $(cat /proc/1/task/1/children)" % signal)
-
     def hang(self, name):
-        self.signal_child(name, "STOP")
+        docker("kill", "--signal=STOP", name)
 
     def resume(self, name):
-        self.signal_child(name, "CONT")
+        docker("kill", "--signal=CONT", name)
 
     def terminate(self, name):
         docker("stop", "-t", str(STOP_S), name)

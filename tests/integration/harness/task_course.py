@@ -5,9 +5,9 @@ A world starts and stops the programs. Names are instance names. It provides:
 
     dispatcher_log()            the dispatcher's output so far
     worker_log(name)            a worker's output so far
-    scale(n)                    starts or stops workers until there are n; does not wait
+    scale(n)                    starts or stops workers until there are n; they may not have registered yet
     kill(name)                  SIGKILL
-    hang(name), resume(name)    stops and continues the worker, but not the process that keeps it registered
+    hang(name), resume(name)    stops and continues the worker
     terminate(name)             SIGTERM
     drain(name)                 `quoralctl service drain`
     ended(name)                 waits for the worker to exit, and returns its exit code and output
@@ -16,9 +16,11 @@ A world starts and stops the programs. Names are instance names. It provides:
     reporters()                 the output of each reporter
     kill_reporter()             SIGKILL to one of them
     end_dispatcher()            SIGTERM; waits for it, and returns its exit code
+    start_dispatcher(rate, timeout_ms)
 """
 
 import base64
+import collections
 import json
 import re
 
@@ -26,26 +28,28 @@ from harness import support
 from harness.support import wait_until as until
 
 SERVICE = "tasks"
-TTL_S = 5
-DRAIN_S = 3
 STEP_S = support.PATIENCE_S
 POLL_S = 0.2  # for conditions that start a program
 TENANTS = 16  # of task_reports.c
+OVERLOAD_RATE, OVERLOAD_TIMEOUT_MS = 1200, 1000  # at least twice what three workers can do
 
-REPORT = re.compile(r"^made (\d+), done (\d+), lost (\d+)$", re.M)
+REPORT = re.compile(r"^made (\d+), done (\d+), invalid (\d+), shed (\d+), lost (\d+)$", re.M)
+Report = collections.namedtuple("Report", "made done invalid shed lost")
 
 
 class Course:
     def __init__(self, world):
         self.world = world
 
+    def report(self):
+        return Report(*map(int, (REPORT.findall(self.world.dispatcher_log()) or [[0] * 5])[-1]))
+
     def done(self):
         """The number of answered tasks in the dispatcher's last report."""
-        log = self.world.dispatcher_log()
-        _, done, lost = map(int, (REPORT.findall(log) or [(0, 0, 0)])[-1])
-        if lost:
-            support.fail("the dispatcher lost tasks:\n" + log[-2000:])
-        return done
+        report = self.report()
+        if report.shed or report.lost:
+            support.fail("the dispatcher lost tasks:\n" + self.world.dispatcher_log()[-2000:])
+        return report.done
 
     def progress(self):
         goal = self.done() + 100
@@ -80,6 +84,7 @@ class Course:
         self.wait_for_workers(2)
         self.recurring_tasks()
         self.end()
+        self.overload()
 
     def failures(self, hung, killed):
         """Both workers take tasks that they do not answer. One recovers, and the other never does."""
@@ -87,8 +92,9 @@ class Course:
         self.world.hang(killed)
         self.progress()
         self.world.kill(killed)
-        self.wait_for_workers(5)
+        self.wait_for_workers(4)
         self.world.resume(hung)
+        self.wait_for_workers(5)
 
     def without_members(self):
         """Tasks continue while the whole cluster is down."""
@@ -123,6 +129,26 @@ class Course:
         self.progress()
         code = self.world.end_dispatcher()
         log = self.world.dispatcher_log()
-        if code != 0 or not re.search(r"^made (\d+), done \1, lost 0\n\Z", log, re.M):
+        made = self.report().made
+        if code != 0 or self.report() != (made, made - made // 50, made // 50, 0, 0):
             support.fail("the dispatcher exited with %d:\n%s" % (code, log[-2000:]))
         support.count("%d tasks, none lost" % self.done())
+
+    def overload(self):
+        self.world.scale(3)
+        self.world.start_dispatcher(OVERLOAD_RATE, OVERLOAD_TIMEOUT_MS)
+        victim = self.wait_for_workers(3)[0]
+        until("the dispatcher sheds tasks", lambda: self.report().shed, STEP_S)
+        self.keeps_succeeding()
+        self.world.kill(victim)
+        self.keeps_succeeding()
+
+    def keeps_succeeding(self):
+        """Nine in ten of the tasks that start must finish in time. Unlike a rate, that holds on a slow machine too."""
+        before = self.report()
+
+        def progress():
+            since = Report(*(now - then for now, then in zip(self.report(), before)))
+            return since.done >= max(300, 9 * since.lost) and since.invalid and since.shed and since
+
+        support.count("under overload: %s" % (until("tasks succeed under overload", progress, STEP_S),))

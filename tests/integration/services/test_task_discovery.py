@@ -1,4 +1,4 @@
-"""Discovery at work, with processes: three members, workers that `quoralctl service run` registers, and a dispatcher
+"""Discovery at work, with processes: three members, workers that register themselves, and a dispatcher
 that spreads tasks over them; workers come, go, hang and die, the whole cluster is restarted. The same with containers:
 test_compose_discovery.py.
 """
@@ -8,30 +8,12 @@ import signal
 
 import pytest
 
-from harness import support
 from harness.client import Ctl
 from harness.program import Program
-from harness.task_course import DRAIN_S, SERVICE, TTL_S, Course
+from harness.task_course import SERVICE, Course
 
 RATE = 200
 WORK_MS = 5
-
-
-class Worker(Program):
-    """quoralctl and, as its child, the worker proper. That one goes with quoralctl, however that ends."""
-
-    def __init__(self, world, name):
-        address = "tcp://127.0.0.1:%d" % support.free_ports(1)[0]
-        super().__init__(world.quoralctl, "service", "run", world.endpoints, "--name=" + SERVICE, "--instance=" + name,
-                         "--addr=" + address, "--ttl=%d" % TTL_S, "--drain=%ds" % DRAIN_S, "--",
-                         "setpriv", "--pdeathsig=KILL", "--", world.example + "task_worker", address, str(WORK_MS))
-
-    def signal_children(self, number):
-        """Spares quoralctl's watchdog process, which would outlive the test if it were stopped."""
-        with open("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid), encoding="ascii") as children:
-            for child in children.read().split():
-                if os.readlink("/proc/%s/exe" % child).endswith("task_worker"):
-                    os.kill(int(child), number)
 
 
 class Processes:
@@ -41,11 +23,13 @@ class Processes:
         self.quoralctl = build.ctl
         self.example = os.path.join(build.programs, "client/examples/example_")
         self.members = cluster
-        self.endpoints = "--native-endpoints=" + self.members.native
         self.workers = {}
-        self.dispatcher = Program(self.example + "task_dispatcher", self.members.native, SERVICE, str(RATE))
+        self.start_dispatcher(RATE)
         self.writers = [Program(self.example + "task_reports", self.members.native, "reports", "r%d" % i)
                         for i in range(3)]
+
+    def start_dispatcher(self, *numbers):
+        self.dispatcher = Program(self.example + "task_dispatcher", self.members.native, SERVICE, *map(str, numbers))
 
     def dispatcher_log(self):
         return self.dispatcher.read()
@@ -57,18 +41,20 @@ class Processes:
         alive = [name for name, worker in self.workers.items() if worker.process.poll() is None]
         for name in alive[count:]:
             self.terminate(name)
+            self.workers[name].wait()
         for _ in range(count - len(alive)):
             name = "w%d" % (len(self.workers) + 1)
-            self.workers[name] = Worker(self, name)
+            self.workers[name] = Program(self.example + "task_worker", self.members.native, SERVICE, name,
+                                         "tcp://127.0.0.1:*", str(WORK_MS))
 
     def kill(self, name):
         self.workers[name].process.kill()
 
     def hang(self, name):
-        self.workers[name].signal_children(signal.SIGSTOP)
+        self.workers[name].signal(signal.SIGSTOP)
 
     def resume(self, name):
-        self.workers[name].signal_children(signal.SIGCONT)
+        self.workers[name].signal(signal.SIGCONT)
 
     def terminate(self, name):
         self.workers[name].signal(signal.SIGTERM)
