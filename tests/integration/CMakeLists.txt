@@ -48,8 +48,8 @@ foreach(name learning_client service_holder service_worker service_client servic
     target_compile_definitions(${name} PRIVATE _GNU_SOURCE)
     target_compile_options(${name} PRIVATE -Wall -Wextra ${WERROR})
 endforeach()
-# For test_pool.py.
-foreach(name pool_caller pool_worker)
+# For test_pool.py and test_pool_scenarios.py.
+foreach(name pool_caller pool_server pool_worker)
     add_executable(${name} programs/${name}.c)
     target_link_libraries(${name} PRIVATE quoral PkgConfig::ZMQ Threads::Threads)
     target_compile_options(${name} PRIVATE -Wall -Wextra ${WERROR})

@@ -1,14 +1,15 @@
-/* A pool for test_pool.py:  pool_caller ENDPOINTS SERVICE [OPTION=VALUE...]
+/* A pool for test_pool.py and test_pool_scenarios.py:  pool_caller ENDPOINTS SERVICE [OPTION=VALUE...]
  *
  * It makes no call to the pool except for the commands on its standard input:
  *
  *   request TIMEOUT FLAGS FRAME...  quoral_pool_request; the frame "#N" stands for N bytes
  *   send TIMEOUT FLAGS FRAME...     quoral_pool_send, with tags counted from 1
  *   receive                         waits in zmq_poll for one result
+ *   stats                           prints "stats" and the counters
  *   load FLAGS                      sends numbers until the next command: from blocking threads, and from a poll loop
  *
  * A result is printed as "TAG ok FRAME|FRAME" or "TAG failed CODE MAY-HAVE-HAPPENED TEXT". A load prints only its
- * failures, and then "loaded COUNT". */
+ * failures, and then "loaded COUNT". With -DRELEASED, it compiles against versions before 0.14.0. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -16,6 +17,8 @@
 
 #include <quoral.h>
 #include <zmq.h>
+
+#include "pool_programs.h"
 
 enum { HOUR_MS = 3600000, FRAMES_MAX = 8, PRINTED_MAX = 64, THREADS = 3, IN_FLIGHT = 8 };
 
@@ -150,16 +153,6 @@ static void load(void)
     printf("loaded %zu\n", (size_t)last_number);
 }
 
-static const char *option(char **argv, const char *name, const char *otherwise)
-{
-    for (; *argv; argv++) {
-        if (strncmp(*argv, name, strlen(name)) == 0) {
-            return *argv + strlen(name);
-        }
-    }
-    return otherwise;
-}
-
 int main(int argc, char **argv)
 {
     if (argc < 3) {
@@ -180,6 +173,10 @@ int main(int argc, char **argv)
         .in_flight = (uint32_t)atol(option(argv, "in_flight=", "0")),
         .heartbeat_timeout_ms = (uint32_t)atol(option(argv, "heartbeat_timeout_ms=", "3600000")),
         .unannounced = option(argv, "unannounced=", NULL) != NULL};
+#ifndef RELEASED
+    options.attempts = (size_t)atol(option(argv, "attempts=", "0"));
+    options.stats = quoral_stats_new();
+#endif
     quoral_client_t *client = quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
     pool = quoral_pool_new(client, argv[2], &options);
     char line[256];
@@ -191,11 +188,18 @@ int main(int argc, char **argv)
             print(tag, result);
         } else if (strcmp(command, "load") == 0) {
             load();
+#ifndef RELEASED
+        } else if (strcmp(command, "stats") == 0) {
+            printf("stats %s\n", stats_text(options.stats, line));
+#endif
         } else {
             request(strcmp(command, "request") == 0);
         }
     }
     quoral_pool_destroy(&pool);
     quoral_client_destroy(&client);
+#ifndef RELEASED
+    quoral_stats_destroy(&options.stats);
+#endif
     return client != NULL;
 }

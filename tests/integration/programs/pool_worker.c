@@ -31,7 +31,7 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
 
 static void answer(void *socket)
 {
-    char frames[FRAMES_MAX][64];
+    char frames[FRAMES_MAX][512];
     int sizes[FRAMES_MAX];
     int n = 0;
     for (int more = 1; more; n++) {

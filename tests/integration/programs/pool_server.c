@@ -1,0 +1,78 @@
+/* quoral_serve for test_pool_scenarios.py:  pool_server ENDPOINTS SERVICE [OPTION=VALUE...]
+ *
+ * It prints "started JOB" for each request, where JOB is the first frame, and echoes the request. Special jobs:
+ *
+ *   hold       first waits for one byte on standard input
+ *   crash      exits with 1
+ *   fail       fails with NOT_FOUND
+ *   remaining  returns the milliseconds until the deadline
+ *   stats      returns the counters
+ *
+ * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last three. */
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "pool_programs.h"
+
+static bool is(quoral_bytes_t job, const char *name)
+{
+    return job.len == strlen(name) && memcmp(job.data, name, job.len) == 0;
+}
+
+static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
+                   quoral_answer_t *answer)
+{
+    quoral_bytes_t job = frames[0];
+    char text[STATS_TEXT_MAX];
+    printf("started %.*s\n", (int)job.len, (const char *)job.data);
+    while (is(job, "hold") && read(STDIN_FILENO, text, 1) < 0 && errno == EINTR) {
+    }
+    if (is(job, "crash")) {
+        _exit(1);
+    }
+#ifndef RELEASED
+    if (is(job, "fail")) {
+        quoral_answer_fail(answer, QUORAL_NOT_FOUND, "no such café");
+    } else if (is(job, "remaining")) {
+        snprintf(text, sizeof text, "%u", quoral_answer_remaining_ms(answer));
+        job = quoral_str(text);
+    } else if (is(job, "stats")) {
+        job = quoral_str(stats_text(stats, text));
+    }
+#endif
+    for (size_t i = 0; i < frames_n; i++) {
+        quoral_answer_add(answer, i == 0 ? job : frames[i]);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    if (argc < 3) {
+        return 2;
+    }
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    quoral_service_options_t service = {.name = argv[2],
+                                        .instance = option(argv, "instance=", NULL),
+                                        .ttl_s = 600,
+                                        .drain_ms = 600000};
+    quoral_worker_options_t options = {.size = sizeof options,
+                                       .bind = "tcp://127.0.0.1:*",
+                                       .zone = option(argv, "zone=", NULL),
+                                       .secret_key = option(argv, "secret_key=", NULL)};
+#ifndef RELEASED
+    options.concurrency = (size_t)atol(option(argv, "concurrency=", "0"));
+    service.arg = options.stats = quoral_stats_new();
+#endif
+    quoral_client_t *client =
+        quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+    if (!quoral_serve(client, &service, &options, handle)) {
+        puts(quoral_error());
+        return 2;
+    }
+    quoral_client_destroy(&client);
+#ifndef RELEASED
+    quoral_stats_destroy(&options.stats);
+#endif
+    return 0;
+}

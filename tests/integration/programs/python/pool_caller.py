@@ -1,0 +1,84 @@
+"""pool_caller.c with the Python client, without `load`. With the option asyncio=1, it uses quoral.aio."""
+
+import asyncio
+import itertools
+import queue
+import sys
+
+import quoral
+
+TAGS = itertools.count(1)
+
+
+def submit(pool, words, on_done, tag):
+    timeout_ms, flags, *frames = words
+    future = pool.submit(frames, int(timeout_ms) / 1000, idempotent=flags == "1")
+    future.add_done_callback(lambda _: on_done("%d %s" % (tag, describe(future))))
+
+
+def describe(future):
+    error = future.exception()
+    return failure(error) if error else success(future.result())
+
+
+def success(frames):
+    return "ok " + b"|".join(frames).decode()
+
+
+def failure(error):
+    return "failed %d %d %s" % (error.code, error.may_have_happened, error.text)
+
+
+def print_stats(stats):
+    print("stats", stats.requests, stats.errors, stats.retries, stats.refusals, int(stats.queue_seconds * 1e6))
+
+
+def run(endpoints, service, options):
+    results = queue.SimpleQueue()
+    with quoral.Client(endpoints) as client, client.pool(service, **options) as pool:
+        for command, *words in map(str.split, sys.stdin):
+            if command == "send":
+                submit(pool, words, results.put, next(TAGS))
+            elif command == "receive":
+                print(results.get())
+            elif command == "stats":
+                print_stats(pool.stats)
+            else:
+                try:
+                    print(0, success(pool.request(words[2:], int(words[0]) / 1000, idempotent=words[1] == "1")))
+                except quoral.Error as error:
+                    print(0, failure(error))
+
+
+async def run_async(endpoints, service, options):
+    from quoral import aio
+
+    results = asyncio.Queue()
+    async with aio.Client(endpoints) as client, client.pool(service, **options) as pool:
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            command, *words = line.split()
+            if command == "send":
+                submit(pool, words, results.put_nowait, next(TAGS))
+            elif command == "receive":
+                print(await results.get())
+            elif command == "stats":
+                print_stats(pool.stats)
+            else:
+                try:
+                    print(0, success(await pool.request(words[2:], int(words[0]) / 1000, idempotent=words[1] == "1")))
+                except quoral.Error as error:
+                    print(0, failure(error))
+
+
+def main(endpoints, service, *words):
+    sys.stdout.reconfigure(line_buffering=True)
+    options = {name: int(value) if value.isdigit() else value for name, value in (word.split("=", 1) for word in words)}
+    options["heartbeat_timeout"] = options.pop("heartbeat_timeout_ms", 3_600_000) / 1000
+    if options.pop("asyncio", False):
+        asyncio.run(run_async(endpoints, service, options))
+    else:
+        run(endpoints, service, options)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

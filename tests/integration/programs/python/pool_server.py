@@ -1,0 +1,69 @@
+"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has two more jobs:
+
+    gil     like `hold`, but without releasing the GIL
+    raise   raises an unexpected exception
+"""
+
+import asyncio
+import ctypes
+import os
+import signal
+import sys
+
+import quoral
+
+STATS = quoral.Stats() if hasattr(quoral, "Stats") else None  # versions before 0.14.0 have none
+
+
+def wait_for_input(libc):
+    """Blocks in one C call that SIGTERM does not interrupt, so that this thread runs no Python signal handler."""
+    libc.siginterrupt(signal.SIGTERM, 0)
+    libc.read(0, ctypes.create_string_buffer(1), 1)
+
+
+def handle(job, *rest):
+    os.write(1, b"started %s\n" % job)
+    if job == b"hold":
+        wait_for_input(ctypes.CDLL(None))
+    elif job == b"gil":
+        wait_for_input(ctypes.PyDLL(None))
+    elif job == b"crash":
+        os._exit(1)
+    elif job == b"fail":
+        raise quoral.HandlerError(quoral.Code.NOT_FOUND, "no such café")
+    elif job == b"raise":
+        raise ValueError("a private detail")
+    elif job == b"remaining":
+        return "%d" % min(quoral.remaining_time() * 1000, 2**32 - 1)
+    elif job == b"stats":
+        return "%d %d %d %d %d" % (STATS.requests, STATS.errors, STATS.retries, STATS.refusals,
+                                   STATS.queue_seconds * 1e6)
+    return [job, *rest]
+
+
+async def handle_async(job, *rest):
+    return await asyncio.to_thread(handle, job, *rest) if job == b"hold" else handle(job, *rest)
+
+
+async def serve_async(endpoints, service, options):
+    from quoral import aio
+
+    async with aio.Client(endpoints) as client:
+        await client.serve(service, handle_async, **{"concurrency": 1, **options})
+
+
+def main(endpoints, service, *words):
+    os.dup2(1, 2)  # the tests read the log
+    options = {name: int(value) if value.isdigit() else value for name, value in (word.split("=", 1) for word in words)}
+    options = {"bind": "tcp://127.0.0.1:*", "ttl": 600, "drain": 600, **options}
+    if STATS is not None:
+        options["stats"] = STATS
+    if options.pop("asyncio", False):
+        asyncio.run(serve_async(endpoints, service, options))
+    else:
+        with quoral.Client(endpoints) as client:
+            client.serve(service, handle, **options)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
