@@ -9,7 +9,7 @@ size_t memory_used(const memory_budget_t *self)
     }
     int64_t allocated = atomic_load_explicit(&self->allocated, memory_order_relaxed);
     return (allocated > 0 ? (size_t)allocated : 0) +
-           atomic_load_explicit(&self->unreturned, memory_order_relaxed) +
+           atomic_load_explicit(&self->overhead, memory_order_relaxed) +
            atomic_load_explicit(&self->reserved, memory_order_relaxed);
 }
 

@@ -27,8 +27,8 @@ typedef struct {
     _Atomic size_t smallest_limit;
     /* Signed, because a thread may report that it freed a block before another reports that it allocated it. */
     _Atomic int64_t allocated;
-    _Atomic size_t unreturned; /* free, but so fragmented that the allocator cannot return it */
-    _Atomic size_t reserved;   /* granted, and not allocated yet; the total of tallies (tally.h) */
+    _Atomic size_t overhead; /* fragmentation, and socket buffers that count against the limit */
+    _Atomic size_t reserved; /* granted, and not allocated yet; the total of tallies (tally.h) */
 } memory_budget_t;
 
 size_t memory_used(const memory_budget_t *self);

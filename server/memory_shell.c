@@ -2,15 +2,19 @@
 
 #include <fcntl.h>
 #include <malloc.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
 #include "actors/runtime/libc/exhaustion_shell.h"
+#include "server/options/cgroup.h"
+#include "server/options/options_shell.h"
 
 enum {
     OWN_MAPPING_BYTES = 4 << 20, /* larger blocks are unmapped when they are freed */
-    INTERVAL_S = 5,
+    STACK_BYTES = 1 << 20,
+    TRIM_INTERVAL_S = 5,
     GROWTH_BYTES = 16 << 20, /* less is not worth the page faults that follow a trim */
     TRIMS_AFTER_GROWTH = 12  /* memory is often freed well after it was allocated */
 };
@@ -18,9 +22,11 @@ enum {
 typedef struct {
     int64_t trimmed_bytes; /* resident after the last trim */
     int trims_left;
+    unsigned seconds;
 } trim_state_t;
 
 static int statm = -1;
+static _Atomic size_t socket_bytes;
 
 /* Resident memory without mapped files; 0 if it cannot be read. It does not allocate. */
 static int64_t resident_bytes(void)
@@ -53,12 +59,11 @@ static void settle_excess(void)
         malloc_trim(0);
         excess = excess_bytes(budget);
     }
-    atomic_store(&budget->unreturned, excess);
+    atomic_store(&budget->overhead, excess + socket_bytes);
 }
 
-static void trim_after_growth(void *context)
+static void trim_after_growth(trim_state_t *self)
 {
-    trim_state_t *self = context;
     if (resident_bytes() > self->trimmed_bytes + GROWTH_BYTES) {
         self->trims_left = TRIMS_AFTER_GROWTH;
     }
@@ -67,6 +72,18 @@ static void trim_after_growth(void *context)
         malloc_trim(0);
         self->trimmed_bytes = resident_bytes();
     }
+}
+
+static void check_every_second(void *context)
+{
+    trim_state_t *self = context;
+    if (self->seconds++ % TRIM_INTERVAL_S == 0) {
+        trim_after_growth(self);
+    }
+    /* Counted in full, the unread requests in socket buffers could keep the member from ever reading them. */
+    const memory_budget_t *budget = exhaustion_budget();
+    bool is_busy = memory_used(budget) > budget->limit / 4;
+    socket_bytes = is_busy ? memory_fraction(budget, 4, cgroup_socket_bytes(options_read_file)) : 0;
     settle_excess();
 }
 
@@ -79,15 +96,20 @@ void memory_shell_configure(size_t limit)
     int own_mapping_bytes = (int)memory_fraction(exhaustion_budget(), 1024, OWN_MAPPING_BYTES);
     mallopt(M_MMAP_THRESHOLD, own_mapping_bytes);
     mallopt(M_TRIM_THRESHOLD, 2 * own_mapping_bytes);
-    /* ulimit -d counts each heap at its largest size, even after a trim. */
+    /* ulimit -d counts each heap at its largest size, even after a trim, and each stack in full. */
     struct rlimit data;
     if (getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur / 2 < limit) {
         mallopt(M_ARENA_MAX, 1);
+        pthread_attr_t attributes;
+        pthread_attr_init(&attributes);
+        pthread_attr_setstacksize(&attributes, STACK_BYTES);
+        pthread_setattr_default_np(&attributes);
+        pthread_attr_destroy(&attributes);
     }
 }
 
 periodic_task_t *memory_shell_start(void)
 {
     static trim_state_t trim;
-    return periodic_task_new("memory-trim", INTERVAL_S, trim_after_growth, &trim);
+    return periodic_task_new("memory-trim", 1, check_every_second, &trim);
 }

@@ -7,15 +7,20 @@
 /* Returns the limit that a group's directory sets, or UINT64_MAX. */
 typedef uint64_t (*cgroup_reader_t)(options_read_t read_file, const char *directory, bool is_v2);
 
-/* Reads the number at `position` in a file of space-separated fields. Returns UINT64_MAX for "max", -1 or any error. */
-static uint64_t read_number(options_read_t read_file, const char *directory, const char *name,
-                            unsigned position)
+static char *read_text(options_read_t read_file, const char *directory, const char *name)
 {
     buf_t content = {0};
     char *path = xasprintf("%s/%s", directory, name);
     free(read_file(path, &content));
     free(path);
-    char *text = buf_take_text(&content);
+    return buf_take_text(&content);
+}
+
+/* Reads the number at `position` in a file of space-separated fields. Returns UINT64_MAX for "max", -1 or any error. */
+static uint64_t read_number(options_read_t read_file, const char *directory, const char *name,
+                            unsigned position)
+{
+    char *text = read_text(read_file, directory, name);
     char *field = text;
     for (; position > 0; position--) {
         field += strcspn(field, " ");
@@ -37,6 +42,16 @@ static uint64_t read_memory(options_read_t read_file, const char *directory, boo
     uint64_t high = read_number(read_file, directory, "memory.high", 0);
     uint64_t max = read_number(read_file, directory, "memory.max", 0);
     return high < max ? high : max;
+}
+
+static uint64_t read_sockets(options_read_t read_file, const char *directory, bool is_v2)
+{
+    static const char name[] = "\nsock ";
+    char *text = is_v2 ? read_text(read_file, directory, "memory.stat") : xstrdup("");
+    const char *line = strstr(text, name);
+    uint64_t bytes = line ? strtoull(line + strlen(name), NULL, 10) : UINT64_MAX;
+    free(text);
+    return bytes;
 }
 
 static uint64_t read_cores(options_read_t read_file, const char *directory, bool is_v2)
@@ -108,6 +123,13 @@ static uint64_t lowest_limit(options_read_t read_file, const char *controller,
 uint64_t cgroup_memory_bytes(options_read_t read_file)
 {
     return lowest_limit(read_file, "memory", read_memory);
+}
+
+/* A group's use includes that of its children, so the lowest is that of the process's own group. */
+uint64_t cgroup_socket_bytes(options_read_t read_file)
+{
+    uint64_t bytes = lowest_limit(read_file, "memory", read_sockets);
+    return bytes == UINT64_MAX ? 0 : bytes;
 }
 
 uint64_t cgroup_cpu_cores(options_read_t read_file)

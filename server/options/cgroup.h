@@ -8,3 +8,5 @@
 uint64_t cgroup_memory_bytes(options_read_t read_file);
 /* Returns the lowest CPU quota in cores, rounded up, or UINT64_MAX. */
 uint64_t cgroup_cpu_cores(options_read_t read_file);
+/* Returns the socket buffers that count against the memory limit, which only cgroup v2 does. */
+uint64_t cgroup_socket_bytes(options_read_t read_file);

@@ -18,7 +18,7 @@
     X(DATA_DIR, "data-dir", STRING, "", ON, MEMBER, true, "", "Path to the data directory; ${name}.etcd when empty.") \
     X(WAL_DIR, "wal-dir", STRING, "", ON, MEMBER, true, "", "Path to a separate directory for the write-ahead log.") \
     X(SNAPSHOT_COUNT, "snapshot-count", UINT, "10000", ON, MEMBER, true, "", "Minimum number of log entries between forced flushes of the store.") \
-    X(SNAPSHOT_CATCHUP, "snapshot-catchup-entries", UINT, "5000", ON, MEMBER, true, "", "Number of entries kept in memory for slow followers.") \
+    X(SNAPSHOT_CATCHUP, "snapshot-catchup-entries", UINT, "5000", ON, MEMBER, true, "", "Number of entries by which a follower may lag before it gets a snapshot.") \
     X(HEARTBEAT, "heartbeat-interval", UINT, "100", ON, MEMBER, true, "", "Time (in milliseconds) of a heartbeat interval.") \
     X(ELECTION, "election-timeout", UINT, "1000", ON, MEMBER, true, "", "Time (in milliseconds) for an election to timeout.") \
     X(TICK_ADVANCE, "initial-election-tick-advance", BOOL, "true", ON, MEMBER, true, "", "Start an election early if no leader is found after startup.") \

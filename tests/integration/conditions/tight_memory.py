@@ -65,8 +65,7 @@ class CgroupLimit:
 
 
 class ResourceLimit:
-    # The stacks of all threads count in full.
-    wrapper = ["prlimit", "--data=%d" % LIMIT_BYTES, "--stack=%d" % (1 << 20), "--"]
+    wrapper = ["prlimit", "--data=%d" % LIMIT_BYTES, "--"]
 
     @staticmethod
     def assert_applies_to(pid):

@@ -9,7 +9,7 @@ TEST(caches_shrink_before_heavy_clients_wait_and_light_ones_wait_last)
     assert_false(memory_is_low(&budget));
     budget.reserved = MIB;
     assert_true(memory_is_low(&budget) && memory_admits(&budget, 0, 64 * MIB));
-    budget.unreturned = 64 * MIB;
+    budget.overhead = 64 * MIB;
     assert_false(memory_admits(&budget, MEMORY_LIGHT_BYTES, 1));
     assert_true(memory_admits(&budget, 1000, 1000));
     budget.allocated += 32 * MIB;

@@ -327,7 +327,7 @@ TEST(clients_that_do_not_read_hold_a_bounded_total)
     }
     run(rig);
     rig->is_stalled = true;
-    rig->memory.unreturned = memory_room(&rig->memory) - 4 * RESPONSE_BYTES;
+    rig->memory.overhead = memory_room(&rig->memory) - 4 * RESPONSE_BYTES;
     add_delete(rig, "k", "k030");
     run(rig);
     size_t unread = 0;
@@ -350,7 +350,7 @@ TEST(without_memory_large_events_wait_while_light_and_own_streams_continue)
     client_t *pieces = watch(rig, 1, 1, "k", "l", WATCH_IN_FRAGMENTS);
     client_t *light = watch(rig, 2, 2, "a", NULL, 0);
     client_t *own = watch(rig, 3, 3, "k", "l", WATCH_OWN_STREAM);
-    rig->memory.unreturned = memory_room(&rig->memory);
+    rig->memory.overhead = memory_room(&rig->memory);
     for (int i = 0; i < 3; i++) {
         add_large_put(rig, i);
         rig_add_put(rig->applier, "a", "1");
@@ -358,7 +358,7 @@ TEST(without_memory_large_events_wait_while_light_and_own_streams_continue)
     }
     assert_true(whole->events + pieces->events == 0 && light->events == 3 && own->events == 3);
     assert_int_equal(watch_ops.deadline(rig->watch.core), rig->watch.now_us + MEMORY_RETRY_US);
-    rig->memory.unreturned = 0;
+    rig->memory.overhead = 0;
     run(rig);
     assert_true(whole->events == 3 && pieces->events == 3);
     assert_int_equal(watch_ops.deadline(rig->watch.core), DEADLINE_NONE);
@@ -368,7 +368,7 @@ TEST(without_memory_large_events_wait_while_light_and_own_streams_continue)
 TEST(a_watcher_that_waits_for_memory_learns_of_a_compaction)
 {
     rig_t *rig = *state;
-    rig->memory.unreturned = rig->memory.limit;
+    rig->memory.overhead = rig->memory.limit;
     client_t *waiting = watch_from(rig, 2, 0, 0, "k", "l", 0);
     run(rig);
     add_compaction(rig, KEYS);

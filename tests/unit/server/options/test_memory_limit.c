@@ -137,3 +137,13 @@ TEST(the_budget_is_the_lowest_limit_or_half_of_the_machine)
     assert_int_equal(budget_mib(4096, 512, none, 1024), 512);
     assert_int_equal(budget_mib(4096, 64, none, none), 128);
 }
+
+TEST(socket_buffers_are_those_of_the_own_group)
+{
+    files = (const char *const[]){"/proc/self/cgroup", "0::/a\n",
+                                  "/sys/fs/cgroup/memory.stat", "anon 1\nsock 9000\n",
+                                  "/sys/fs/cgroup/a/memory.stat", "anon 1\nsock_throttled 2\nsock 4096\n", NULL};
+    assert_int_equal(cgroup_socket_bytes(read_file), 4096);
+    files = (const char *const[]){"/proc/self/cgroup", "4:memory:/a\n0::/a\n", NULL};
+    assert_int_equal(cgroup_socket_bytes(read_file), 0);
+}

@@ -425,12 +425,12 @@ TEST(a_sort_that_can_never_fit_is_refused)
 TEST(a_list_waits_for_memory_that_another_thread_frees)
 {
     api_rig_t *rig = *state;
-    rig->memory.unreturned = BUDGET;
+    rig->memory.overhead = BUDGET;
     uint64_t call = list(rig, "k", "l");
     wait_seconds(rig, 20);
     assert_int_equal(rig->calls[call].announced, 0);
     assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + MEMORY_RETRY_US);
-    rig->memory.unreturned = BUDGET * 23 / 32; /* only light clients continue */
+    rig->memory.overhead = BUDGET * 23 / 32; /* only light clients continue */
     rig->core.now_us += MEMORY_RETRY_US;
     assert_in_range(read_all(rig, call, call), 1, PART_BYTES / 4);
     expect_keys(rig, call, KEYS);
@@ -442,7 +442,7 @@ TEST(a_whole_response_fails_if_the_memory_for_it_is_never_freed)
 {
     api_rig_t *rig = *state;
     rig->takes_parts = false;
-    rig->memory.unreturned = BUDGET * 23 / 32;
+    rig->memory.overhead = BUDGET * 23 / 32;
     uint64_t call = list(rig, "k", "l");
     wait_seconds(rig, 50);
     api_rig_expect_open(rig, call);
@@ -455,7 +455,7 @@ TEST(sorts_and_long_keys_do_not_keep_the_memory_of_light_clients)
     api_rig_t *rig = *state;
     char key[2000] = {0};
     api_rig_put(rig, memset(key, 'm', sizeof key - 1), "v");
-    rig->memory.unreturned = BUDGET * 23 / 32;
+    rig->memory.overhead = BUDGET * 23 / 32;
     fill(rig, 'n', 10, 100);
     uint64_t calls[] = {sorted_list(rig, "k", "l"), list(rig, "m", "o")};
     api_rig_serve(rig);
@@ -467,7 +467,7 @@ TEST(sorts_and_long_keys_do_not_keep_the_memory_of_light_clients)
 TEST(a_client_sorts_one_range_at_a_time_while_memory_is_low)
 {
     api_rig_t *rig = *state;
-    rig->memory.unreturned = BUDGET * 3 / 8;
+    rig->memory.overhead = BUDGET * 3 / 8;
     uint64_t first = sorted_list(rig, "k", "l");
     uint64_t second = sorted_list(rig, "k", "l");
     api_rig_serve(rig);
@@ -487,13 +487,13 @@ TEST(old_views_are_released_early_while_memory_is_short)
     list(rig, "a", "");
     wait_seconds(rig, 1);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_OPEN_READS), 2);
-    rig->memory.unreturned = BUDGET / 2;
+    rig->memory.overhead = BUDGET / 2;
     wait_seconds(rig, 1);
     assert_int_equal(metrics_get(&rig->metrics, METRIC_OPEN_READS), 1);
     api_rig_compact(rig, KEYS + 2);
     wait_seconds(rig, 10);
     api_rig_expect_open(rig, call);
-    rig->memory.unreturned = BUDGET * 3 / 4;
+    rig->memory.overhead = BUDGET * 3 / 4;
     wait_seconds(rig, 1);
     expect_failure(rig, call, GRPC_ABORTED, "too slowly");
 }
