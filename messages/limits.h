@@ -5,8 +5,9 @@
 #define LIMIT_REQUEST_BYTES          1572864 /* default of --max-request-bytes, as etcd */
 #define LIMIT_REQUEST_OVERHEAD_BYTES 524288  /* what a message may exceed it by, as etcd */
 #define LIMIT_RESTORE_BYTES          33554432 /* one entry: the most that --max-request-bytes may be */
-#define LIMIT_RESTORE_REVISIONS      1000000 /* looked through by all members: never to change */
-#define LIMIT_TXN_OPS                128     /* default of --max-txn-ops, as etcd */
+#define LIMIT_RESTORE_REVISIONS      1000000   /* looked through by all members: never to change */
+#define LIMIT_TXN_OPS                128       /* default of --max-txn-ops, as etcd */
+#define LIMIT_COMPARE_ROWS           50000000u /* a few seconds, like the largest deletes */
 #define LIMIT_LEASE_TTL_S            9000000000LL
 #define LIMIT_KEPT_LEASE_TTL_S       9000000 /* of leases that libquoral keeps: 104 days without a word */
 #define LIMIT_FOLLOWED_ADDRESSES     4096 /* per followed socket: each needs a file descriptor */
@@ -15,14 +16,13 @@
 #define LIMIT_MESSAGE_FIELDS         100000 /* protobuf-c spends ~50 bytes on a two-byte field */
 #define LIMIT_DECODE_BYTES                                                                         \
     (32u << 20)                    /* an unpacked Txn on top of its bytes: ~120 for each field */
-#define LIMIT_CALLS         100000 /* in progress per protocol, streams too: ~500 bytes each */
+#define LIMIT_CALLS         100000 /* of ZeroMQ clients, streams too: ~500 bytes each */
 #define LIMIT_APPLY_BACKLOG 5000   /* commit - applied above which a leader holds proposals */
 
 /* ---- batches ---- */
 #define LIMIT_SPAN_ENTRIES 1000 /* entries applied as one store batch */
 #define LIMIT_REPORT_ENTRIES                                                                       \
     512 /* applied before the replicator hears of it: a tenth of LIMIT_APPLY_BACKLOG */
-#define LIMIT_REPORT_BYTES (4u << 20) /* and their bytes: a sixteenth of LIMIT_INFLIGHT_BYTES */
 #define LIMIT_SPAN_BYTES                                                                           \
     (4u << 20) /* one batch must stay far below the write buffer's worth of stall */
 /* Memory for one entry's rows, and again for its events. A larger entry is written in several batches, and watchers
@@ -40,8 +40,7 @@
 #define LIMIT_TRACE_ENTRIES              64 /* messages of each actor in /debug/trace: the last burst */
 
 /* ---- members of a cluster ---- */
-#define LIMIT_MEMBERS         64 /* votes cost a message each; seven voters are many already */
-#define LIMIT_JOIN_HELD_BYTES (64u << 20) /* of requests that wait until the member has caught up */
+#define LIMIT_MEMBERS 64 /* votes cost a message each; seven voters are many already */
 /* A leader redials a new member about once a second. Until this time has passed, the member assumes that it has one. */
 #define LIMIT_JOIN_LEADER_WAIT_US 2000000
 /* How long a request that needs a feature level waits for members whose version is unknown. Shorter than the default
@@ -60,9 +59,6 @@
     256                          /* runs of members whose forwards a leader tells apart in a term */
 #define LIMIT_WAITING_CHANGES 16 /* of membership: one is made at a time, people ask for them */
 #define LIMIT_HELD_BATCHES    4096 /* of proposals, during a handover or a backlog */
-/* Log kept during a snapshot transfer, depending on memory. If more is written, another snapshot is needed. */
-#define LIMIT_LOG_SNAPSHOT_BYTES_MIN (128u << 20)
-#define LIMIT_LOG_SNAPSHOT_BYTES_MAX (1u << 30)
 #define LIMIT_TERM                                                                                 \
     (1ull << 62) /* of what others say: above, it is no term that any cluster gets to */
 
@@ -73,6 +69,8 @@
 #define LIMIT_WAL_RECORD_BYTES        (64u << 20) /* one entry; above any --max-request-bytes */
 #define LIMIT_WAL_BATCH_BYTES         (16u << 20) /* one write, unless one message is larger */
 #define LIMIT_WAL_CONFIGURATION_BYTES (1u << 20)  /* an encoded configuration in a header */
+/* Of segments that are kept only for followers. A restart has to verify them all. */
+#define LIMIT_WAL_KEPT_BYTES (16ull << 30)
 
 /* ---- memory ---- */
 /* The smallest budget. Below it, a busy member's fixed buffers would leave nothing for clients. */
@@ -82,29 +80,22 @@
 #define LIMIT_INFLIGHT_BYTES (64u << 20) /* proposals accepted and not yet applied */
 /* What an entry in memory takes besides its payload: its entry_t, and the payload's allocation. */
 #define LIMIT_ENTRY_OVERHEAD_BYTES 128
-/* Committed and not yet applied, above which a follower holds back its acknowledgements: the bytes at which a leader
- * rejects proposals, and a count that small entries reach long before. */
-#define LIMIT_FOLLOWER_BACKLOG_BYTES   LIMIT_INFLIGHT_BYTES
+/* Committed and not yet applied, above which a follower holds back its acknowledgements. */
 #define LIMIT_FOLLOWER_BACKLOG_ENTRIES 100000
 /* Committed entries that a start keeps in memory. With one segment and the replay it stays below LIMIT_LOG_BYTES. */
 #define LIMIT_WAL_START_BYTES (16u << 20)
-#define LIMIT_ANSWER_BYTES    (256u << 20) /* the largest read budget of a gateway */
+#define LIMIT_ANSWER_BYTES    (256u << 20) /* of one sort, or one response that is built whole */
 /* The range of the default of --max-response-bytes. A protobuf message must stay below 2 GiB. */
 #define LIMIT_RESPONSE_BYTES_MIN (16u << 20)
 #define LIMIT_RESPONSE_BYTES_MAX (1u << 30)
-/* The memory that a busy member needs for everything but responses to reads. Those may use the rest of its limit. */
-#define LIMIT_BUSY_MEMBER_BYTES (192u << 20)
 #define LIMIT_WATCH_SPAN_BYTES                                                                     \
-    (16u << 20) /* events of one span, encoded for all groups of watchers */
-#define LIMIT_STREAM_BYTES_MIN                                                                     \
-    16384 /* a stream's share of unsent events, however many streams there are */
+    (16u << 20)                      /* events of one span, encoded for all groups of watchers */
+#define LIMIT_STREAM_BYTES_MIN 16384 /* a catch-up response of this size always fits its slice */
 #define LIMIT_STREAM_BYTES                                                                         \
     (4u << 20) /* unsent bytes of one stream before its watchers fall back to catch-up */
-#define LIMIT_WATCH_UNSENT_BYTES                                                                   \
-    (256u << 20)               /* unsent events of all streams; each has an equal share */
-#define LIMIT_WATCHERS 1000000 /* per protocol, before the reserve; about 200 bytes each */
 
 /* ---- the store ---- */
+#define LIMIT_SHORT_KEY_BYTES 8192 /* keys up to this length cost nothing, and are never refused */
 #define LIMIT_KEY_INDEX_BYTES (16u << 20) /* two million keys whose records are found at once */
 #define LIMIT_RECORD_FILE_BYTES                                                                    \
     (64u << 20) /* a file of the record log: read whole at the start when it is the last */
@@ -160,9 +151,7 @@
     (512u << 10) /* with more than this unsent a client gets no further piece */
 
 /* ---- reads ---- */
-#define LIMIT_WATCH_WAITING       16384 /* watch requests without room on their edge, per protocol */
-#define LIMIT_WATCH_WAITING_BYTES (16u << 20) /* and their keys */
-#define LIMIT_LEASE_ASKS          100000      /* unanswered lease questions, per protocol */
+#define LIMIT_WATCH_WAITING 16384 /* watch requests without room on their edge, per protocol */
 #define LIMIT_LEASE_QUESTIONS                                                                      \
     100000                  /* open in the lease actor, and as many passed on to the leader */
 #define LIMIT_REPORTS 10000 /* told to other members at a time: 160 KB */
@@ -208,21 +197,15 @@
 #define LIMIT_NATIVE_CLIENTS 10000 /* as LIMIT_CONNECTIONS */
 #define LIMIT_NATIVE_CALLS   4096  /* of one client, in progress */
 #define LIMIT_NATIVE_WINDOW_OCTETS                                                                 \
-    (16u << 20) /* of answers not acknowledged, as a connection's window */
-#define LIMIT_NATIVE_UNSENT_BYTES                                                                  \
-    (256u                                                                                          \
-     << 20) /* answers of all clients that are not acknowledged; above, each has an equal share */
-#define LIMIT_NATIVE_ON_THE_WAY          8192 /* messages not acknowledged, of one client: ~200 bytes each */
-#define LIMIT_NATIVE_WAITING             16384 /* requests of one client that wait for its window */
-#define LIMIT_NATIVE_WAITING_BYTES       (16u << 20)  /* and their bodies */
-#define LIMIT_NATIVE_WAITING_TOTAL_BYTES (256u << 20) /* of all clients, as LIMIT_RECEIVING_BYTES */
-#define LIMIT_NATIVE_STRAYS              1024 /* errors for who has no session, in one turn */
+    (16u << 20)                         /* of answers not acknowledged, as a connection's window */
+#define LIMIT_NATIVE_ON_THE_WAY    8192 /* messages not acknowledged, of one client: ~200 bytes each */
+#define LIMIT_NATIVE_WAITING       16384       /* requests of one client that wait for its window */
+#define LIMIT_NATIVE_WAITING_BYTES (16u << 20) /* and their bodies */
+#define LIMIT_NATIVE_STRAYS        1024        /* errors for who has no session, in one turn */
 #define LIMIT_NATIVE_CONNECTIONS                                                                   \
     10240 /* more than clients, so that one too many is told; runtime/descriptors.h may allow fewer */
 #define LIMIT_NATIVE_SEND_BYTES                                                                    \
     (18u << 20) /* that wait for one connection: a window of small answers, and PONGs */
-#define LIMIT_NATIVE_SEND_TOTAL_BYTES                                                              \
-    (512u << 20) /* for all, also of sessions that have ended; above, each has an equal share */
 #define LIMIT_NATIVE_SEND_QUEUE                                                                    \
     32768 /* with CURVE, messages ZeroMQ holds for one: those on the way, twice since it counts late, and PONGs */
 /* With CURVE, messages of one client that were drained from libzmq and not processed yet: 8 for each call. */
@@ -292,12 +275,11 @@
 #define LIMIT_CONNECTION_WINDOW_BYTES (16u << 20)
 #define LIMIT_CONNECTION_BYTES        (16u << 20) /* of finished, unread responses: see h2_backlog.c */
 
-#define LIMIT_INFLATE_BYTES   (1u << 20)   /* decompressed per connection and turn */
-#define LIMIT_RECEIVING_BYTES (256u << 20) /* of request messages not complete yet, per protocol */
-#define LIMIT_OUTPUT_BYTES    (256u << 10) /* produced ahead of the socket, per connection */
-#define LIMIT_READ_BYTES      65536        /* per read() */
-#define LIMIT_ACCEPT_BURST    64           /* connections accepted per turn and listening socket */
-#define LIMIT_EPOLL_EVENTS    256 /* sockets served per turn; the rest is first next time */
+#define LIMIT_INFLATE_BYTES (1u << 20)   /* decompressed per connection and turn */
+#define LIMIT_OUTPUT_BYTES  (256u << 10) /* produced ahead of the socket, per connection */
+#define LIMIT_READ_BYTES    65536        /* per read() */
+#define LIMIT_ACCEPT_BURST  64           /* connections accepted per turn and listening socket */
+#define LIMIT_EPOLL_EVENTS  256          /* sockets served per turn; the rest is first next time */
 #define LIMIT_WRITE_ROUNDS                                                                         \
     4 /* outputs per connection and turn, so that other connections get theirs */
 
@@ -328,17 +310,12 @@
     4096 /* of one revision that are published: more would only overrun every subscriber's queue */
 #define LIMIT_NATIVE_PUBLISH_QUEUE                                                                 \
     10000 /* messages that wait for one subscriber: more than one revision has */
-#define LIMIT_NATIVE_QUEUED                                                                        \
-    4194304 /* messages that wait, each counted per subscriber: 8 to 16 bytes each */
-#define LIMIT_NATIVE_BACKLOG       65536 /* messages between the oldest that waits and the newest */
-#define LIMIT_NATIVE_BACKLOG_BYTES (128u << 20) /* of those that wait: more than one revision has */
+#define LIMIT_NATIVE_BACKLOG 65536 /* messages between the oldest that waits and the newest */
 #define LIMIT_NATIVE_SEND_BUFFER_BYTES                                                             \
-    (256 << 10)                             /* of a subscriber's socket; Linux takes twice that */
-#define LIMIT_NATIVE_SUBSCRIBERS      10000 /* connections; runtime/descriptors.h may allow fewer */
-#define LIMIT_NATIVE_SUBSCRIPTIONS    1000000 /* of all subscribers: ~50 bytes each */
-#define LIMIT_NATIVE_TOPICS           262144 /* different ones; with their marks, twice what is registered */
-#define LIMIT_NATIVE_SUBSCRIBED_BYTES (64u << 20) /* of those */
-#define LIMIT_NATIVE_SENDS            256 /* sockets written to before other work has a turn: about 1 ms */
+    (256 << 10)                        /* of a subscriber's socket; Linux takes twice that */
+#define LIMIT_NATIVE_SUBSCRIBERS 10000 /* connections; runtime/descriptors.h may allow fewer */
+#define LIMIT_NATIVE_TOPICS      262144 /* different ones; with their marks, twice what is registered */
+#define LIMIT_NATIVE_SENDS       256 /* sockets written to before other work has a turn: about 1 ms */
 #define LIMIT_NATIVE_SUBSCRIPTION_MESSAGE_BYTES                                                    \
     16384 /* from subscribers: a subscription too long for positions still filters */
 #define LIMIT_NATIVE_MARKS 256 /* published before other work has a turn */
@@ -346,13 +323,15 @@
     3000000 /* a store behind its client may catch up; then another member */
 
 /* ---- /v3/services and the console ---- */
-#define LIMIT_SERVICE_CHANGES    50           /* kept for each service: a screen or two */
-#define LIMIT_SERVICE_LOG_BYTES  (16u << 20)  /* for all services: 200,000 usual changes */
-#define LIMIT_SERVICE_LOST_MS    3600000      /* a service without instances stays listed */
-#define LIMIT_SERVICE_EXPIRED_MS 300000       /* an expired instance degrades its service */
-#define LIMIT_SERVICES_LOST      5000u        /* at least so many are kept, at most twice that */
-#define LIMIT_SERVICES_ROWS      1000         /* of one response */
-#define LIMIT_SERVICES_BYTES     (256u << 10) /* a longer response takes no further rows */
+#define LIMIT_SERVICE_CHANGES     50           /* kept for each service: a screen or two */
+#define LIMIT_SERVICE_LOG_BYTES   (16u << 20)  /* for all services: 200,000 usual changes */
+#define LIMIT_SERVICE_LOST_MS     3600000      /* a service without instances stays listed */
+#define LIMIT_SERVICE_EXPIRED_MS  300000       /* an expired instance degrades its service */
+#define LIMIT_SERVICES_LOST       5000u        /* at least so many are kept, at most twice that */
+#define LIMIT_SERVICES_IN_METRICS 500          /* six series each: 200 KiB with usual names */
+#define LIMIT_SKIPPED_KEYS        5000         /* of one list, which then takes at most 3 MiB */
+#define LIMIT_SERVICES_ROWS       1000         /* of one response */
+#define LIMIT_SERVICES_BYTES      (256u << 10) /* a longer response takes no further rows */
 
 /* ---- services, for DNS and for who looks for targets ---- */
 #define LIMIT_DIRECTORY_BYTES    (256u << 20) /* of instances in memory: 200,000 with a usual value */

@@ -3,8 +3,7 @@
 #pragma once
 
 #include "base/slice.h"
-
-#define LIMIT_SKIPPED_KEYS 5000 /* of one list, which then takes at most 3 MiB */
+#include "messages/limits.h"
 
 typedef struct {
     char *key;          /* ends at a zero byte, and is cut if it is longer than any valid key */

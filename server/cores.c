@@ -327,12 +327,9 @@ static maintenance_t *new_maintenance(const cores_cfg_t *cfg)
 static watch_t *new_watch(const cores_cfg_t *cfg)
 {
     size_t response_bytes = or_limit(cfg->options->max_response_bytes, LIMIT_RESPONSE_BYTES_MAX);
-    size_t total_bytes =
-        response_bytes < LIMIT_WATCH_UNSENT_BYTES ? response_bytes : LIMIT_WATCH_UNSENT_BYTES;
     watch_cfg_t watch = {.progress_notify_us = cfg->options->progress_notify_us,
                          .memory = cfg->memory,
                          .stream_bytes_max = or_limit(cfg->watch_stream_bytes, LIMIT_STREAM_BYTES),
-                         .total_bytes_max = or_limit(cfg->watch_total_bytes, total_bytes),
                          .response_bytes_max = response_bytes};
     return watch_new(&watch, &cfg->metrics[ACTOR_WATCH]);
 }

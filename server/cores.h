@@ -35,7 +35,7 @@ typedef struct {
     const uint8_t *secret_seed;
     /* Tests use smaller limits. 0 selects the default from messages/limits.h. */
     uint64_t segment_bytes;
-    size_t watch_stream_bytes, watch_total_bytes, entry_bytes;
+    size_t watch_stream_bytes, entry_bytes;
     api_sink_t answers; /* receives the first gRPC gateway's responses */
     /* The gRPC gateways beyond the first: their number, a sink for each, and what all of them share. */
     unsigned extra_gateways;

@@ -6,13 +6,11 @@
 #pragma once
 
 #include "actors/runtime/metrics.h"
+#include "messages/limits.h"
 #include "messages/msg.h"
 #include "store/io/disk_space.h"
 #include "store/io/io.h"
 #include "store/wal/wal_recover.h"
-
-/* Of segments that are kept only for followers. A restart has to verify them all. */
-#define LIMIT_WAL_KEPT_BYTES (16ull << 30)
 
 typedef struct wal_disk wal_disk_t;
 

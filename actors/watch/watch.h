@@ -13,7 +13,6 @@ typedef struct watch watch_t;
 typedef struct {
     uint64_t progress_notify_us; /* --watch-progress-notify-interval */
     size_t stream_bytes_max;     /* unsent per stream before its watchers fall back */
-    size_t total_bytes_max;      /* unsent of all streams, in equal shares */
     size_t response_bytes_max;   /* --max-response-bytes; 0 = LIMIT_RESPONSE_BYTES_MAX */
     memory_budget_t *memory;
 } watch_cfg_t;

@@ -5,9 +5,8 @@
  * exhaust a small member. So long keys have a cost, and gateways limit its sum. */
 #pragma once
 
+#include "messages/limits.h"
 #include "store/kv/kv.h"
-
-#define LIMIT_SHORT_KEY_BYTES 8192 /* keys up to this length cost nothing, and are never refused */
 
 enum { KV_TABLE_BYTES = 1 << 20 }; /* at least; kv_leveldb.c explains the size */
 

@@ -389,7 +389,6 @@ static uint64_t make_cores(member_t *self)
         .seed = prng_next(&sim->prng),
         .segment_bytes = sim->options.segment_bytes,
         .watch_stream_bytes = 4096,
-        .watch_total_bytes = 65536,
         /* One member treats every entry with several changes as large. */
         .entry_bytes = self->slot == 1 ? 200 : 0,
         .answers = {.context = self,

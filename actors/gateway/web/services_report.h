@@ -4,8 +4,7 @@
 
 #include "actors/gateway/discovery/directory.h"
 #include "actors/gateway/web/services_query.h"
-
-#define LIMIT_SERVICES_IN_METRICS 500 /* six series each: 200 KiB with usual names */
+#include "messages/limits.h"
 
 typedef struct {
     const directory_t *directory;

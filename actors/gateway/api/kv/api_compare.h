@@ -6,9 +6,8 @@
  * the applier may take either. */
 #pragma once
 
+#include "messages/limits.h"
 #include "store/mvcc/mvcc_compare.h"
-
-#define LIMIT_COMPARE_ROWS 50000000u /* a few seconds, like the largest deletes */
 
 /* Zero-initialized is empty. */
 typedef struct {
