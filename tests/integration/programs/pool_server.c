@@ -54,6 +54,7 @@ int main(int argc, char **argv)
     setvbuf(stdout, NULL, _IOLBF, 0);
     quoral_service_options_t service = {.name = argv[2],
                                         .instance = option(argv, "instance=", NULL),
+                                        .weight = atoi(option(argv, "weight=", "0")),
                                         .ttl_s = 600,
                                         .drain_ms = 600000};
     quoral_worker_options_t options = {.size = sizeof options,

@@ -58,9 +58,9 @@ def echoes(jobs):
 
 
 def two_zones(service, **options):
-    """Returns a caller, a worker in its zone and one in another zone. It is connected to both."""
+    """Returns a caller, a worker in its zone and a heavier one in another zone. It is connected to both."""
     caller = service.caller(zone="near")
-    far = caller.reach(service.worker(zone="far", **options))
+    far = caller.reach(service.worker(zone="far", weight=10, **options))
     return caller, caller.reach(service.worker(zone="near", **options)), far
 
 
@@ -209,6 +209,21 @@ def test_a_job_that_kills_three_workers_spares_the_jobs_behind_it(service):
     for _ in range(3):
         assert service.worker().program.wait() == 1
     service.worker()
+    poison, *others = caller.receive(1 + len(JOBS))
+    assert poison.startswith(LOST) and others == echoes(JOBS)
+
+
+@scenario(workers=SOCKET)
+def test_jobs_behind_a_fatal_one_survive_even_if_no_worker_hands_them_back(service):
+    caller = service.caller()
+    caller.send("crash", *JOBS, idempotent=True)
+    caller.wait_for("requests", 1 + len(JOBS))
+    for _ in range(3):
+        with service.plain_worker(zmq.REP) as dying:
+            assert dying.recv() == b"crash"
+    survivor = service.plain_worker(zmq.REP)
+    for _ in JOBS:
+        survivor.send(survivor.recv())
     poison, *others = caller.receive(1 + len(JOBS))
     assert poison.startswith(LOST) and others == echoes(JOBS)
 
