@@ -315,7 +315,9 @@ int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk
     if (request->purge_before > self->purge_before) {
         self->purge_before = request->purge_before;
     }
-    if (rc == 0 && may_purge(self, request->keep_index)) {
+    /* One more than was added, so that kept segments give way to the store even if the writer is never idle. */
+    int purges = request->segment_header ? 2 : 1;
+    while (rc == 0 && purges-- > 0 && may_purge(self, request->keep_index)) {
         rc = purge_one(self, error);
     }
     if (rc == 0) {

@@ -635,6 +635,22 @@ TEST(kept_segments_do_not_fill_the_disk)
     wal_rig_deinit(&rig);
 }
 
+TEST(kept_segments_shrink_while_every_write_begins_a_segment)
+{
+    wal_rig_t rig;
+    start_keeping(&rig);
+    wal_disk_set_space(rig.files, five_spare_segments);
+    for (int i = 0; i < 30; i++) {
+        msg_t *request;
+        wal_rig_flushed(&rig, wal_rig_last(&rig));
+        wal_rig_append(&rig, wal_rig_last(&rig) + 1, 1, 2000, 0);
+        assert_true(wal_rig_flush(&rig, &request));
+        assert_int_equal(wal_rig_execute(&rig, &request), 0);
+    }
+    assert_null(wal_rig_segment(&rig, 7));
+    wal_rig_deinit(&rig);
+}
+
 TEST(a_damaged_segment_is_not_sent_and_does_not_stop_the_leader)
 {
     wal_rig_t rig;
