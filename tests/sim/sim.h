@@ -174,7 +174,7 @@ typedef struct {
     sim_actor_t actors[ACTOR_COUNT];
     metrics_t metrics[ACTOR_COUNT];
     peer_metrics_t peer_metrics;
-    memory_budget_t log_memory; /* the replicator's budget */
+    memory_budget_t log_memory, watch_memory; /* of the replicator and the watch actor */
     api_t *apis[GATEWAY_COUNT];
     sim_parts_t *parts; /* responses that are partly sent */
     reaction_t *reactions;
@@ -485,7 +485,7 @@ void accident_expect_none(const member_t *member, const msg_t *msg);
     X(DISK_STALLS) X(DISK_FAILURES) X(DISK_FULL) X(FLUSHES_PUT_OFF) X(CLOCK_DRIFTS) X(TRANSFERS) \
     X(UPGRADES) X(SET_BACK) X(LEVELS_RISEN) \
     X(MEMBER_CHANGES) X(SNAPSHOTS) X(COMPACTIONS) X(AUTO_COMPACTIONS) X(EVENTS_WANTED) X(LEASES_EXPIRED) \
-    X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) X(RESPONSES_IN_PARTS) \
+    X(DAMAGES) X(REPAIRS) X(RESTORED) X(WITHOUT_ROOM) X(RESPONSES_IN_PARTS) X(WATCHERS_STARVED) \
     X(SEGMENTS_LOST) X(OLD_COPIES_NOTICED) X(REPLAYED_PIECES) X(READS_FOR_FOLLOWERS) X(ACTOR_STALLS) \
     X(PROMISES) X(INSTANCES_PAUSED) X(INSTANCES_CRASHED) X(CHECKPOINTS) X(CHECKPOINTS_CLEARED) \
     /* The rest occur only with --join. */ \

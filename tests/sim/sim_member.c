@@ -9,6 +9,7 @@
 
 #include "actors/replicator/replicator_state.h"
 #include "actors/runtime/wiring.h"
+#include "actors/watch/watch_private.h"
 #include "base/xalloc.h"
 #include "messages/operations.h"
 #include "messages/remedies.h"
@@ -360,8 +361,8 @@ static shared_t *open_store(member_t *self)
 }
 
 /* Simulated entries are so small that only a budget far below the product's minimum has an effect, so the replicator
- * gets one of its own. It differs between members and between their processes. */
-static void choose_budget(member_t *self, replicator_t *replicator)
+ * and the watch actor get their own. The replicator's differs between members and between their processes. */
+static void choose_budgets(member_t *self, replicator_t *replicator, watch_t *watch)
 {
     static const size_t limits[] = {8 << 10, 64 << 10, 1 << 20, 1 << 30};
     uint64_t seed = self->sim->seed;
@@ -369,6 +370,19 @@ static void choose_budget(member_t *self, replicator_t *replicator)
     if (seed % 3 == 0 && self->sim->options.catchup_entries <= 1000) { /* snapshots are allowed */
         replicator->cfg.memory = &self->log_memory;
     }
+    self->watch_memory = (memory_budget_t){.limit = 128 << 10};
+    watch->cfg.memory = seed % 3 == 0 ? &self->watch_memory : NULL;
+}
+
+/* Memory is short for a third of the time. For watchers, it then fills up until even light streams get nothing. */
+static void use_memory(member_t *self)
+{
+    uint64_t now_us = self->sim->now_us;
+    bool is_short = (now_us / ELECTION_US + self->slot) % 3 == 0;
+    size_t half = self->watch_memory.limit / 2;
+    self->log_memory.allocated = is_short ? (int64_t)self->log_memory.limit : 0;
+    self->watch_memory.allocated = is_short ? (int64_t)(half + half * (now_us % ELECTION_US) / ELECTION_US) : 0;
+    self->watch_memory.reserved = 0; /* the gateways, which would release it, have no budget */
 }
 
 /* What its store has applied. */
@@ -405,7 +419,7 @@ static uint64_t make_cores(member_t *self)
         sim_fail(sim, "m%u does not start: %s", self->slot, error);
     }
     shared_unref(&store);
-    choose_budget(self, cores.actors[ACTOR_REPLICATOR].core);
+    choose_budgets(self, cores.actors[ACTOR_REPLICATOR].core, cores.actors[ACTOR_WATCH].core);
     native_t *native = new_native(self, &cfg.answers, &cores.native_api);
     cores.actors[ACTOR_ZMQ_GATEWAY] = (core_t){&native_ops, native};
     self->apis[0] = cores.actors[ACTOR_GRPC_GATEWAY].core;
@@ -726,8 +740,10 @@ static void schedule_burst(member_t *self, actor_id_t id)
 void member_step(member_t *self, actor_id_t id, msg_t *msg)
 {
     sim_actor_t *actor = &self->actors[id];
-    bool is_memory_low = (self->sim->now_us / ELECTION_US + self->slot) % 3 == 0;
-    self->log_memory.allocated = is_memory_low ? (int64_t)self->log_memory.limit : 0;
+    use_memory(self);
+    if (id == ACTOR_WATCH) {
+        self->sim->counts[COUNT_WATCHERS_STARVED] += ((const watch_t *)actor->core)->set.waiting.count > 0;
+    }
     if (!actor->stalled_until_us) { /* only a stall makes a turn take time */
         actor->turn.start_us = member_local_us(self);
     }
