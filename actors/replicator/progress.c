@@ -111,6 +111,9 @@ bool progress_refused(progress_t *self, uint64_t prev_index, uint64_t agree_inde
 
 void progress_snapshot(progress_t *self, uint64_t snapshot_id, uint64_t keep_from)
 {
+    if (self->keep_from) {
+        catch_up_start_over(&self->catch_up);
+    }
     self->state = PROGRESS_SNAPSHOT;
     self->snapshot_id = snapshot_id;
     self->keep_from = keep_from;

@@ -62,6 +62,7 @@ typedef struct {
     peer_budgets_t budgets;
     bool needs_read;      /* its next append must come from the WAL */
     uint64_t progress_us; /* when it last was not stuck */
+    uint64_t behind_us;   /* when it last was catching up */
     catch_up_t catch_up;
     member_standing_t standing;
     log_mark_t evidence; /* a committed entry that contradicts the follower's; index 0 = none */

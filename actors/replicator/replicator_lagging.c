@@ -5,6 +5,7 @@
  * before its own (section 5.3). */
 #include <assert.h>
 
+#include "actors/replicator/join_policy.h"
 #include "actors/replicator/replicator_state.h"
 
 /* The WAL writer cannot write while it reads, so one read must take only a few milliseconds. */
@@ -112,23 +113,39 @@ static void update_kept(const replicator_t *self, progress_t *follower)
     }
 }
 
+/* A follower that has been sent everything goes at the speed of the writes, which says nothing about its own. The limit
+ * then ends, except that a learner must first empty its window and keep up for long enough to be promoted. */
+static void update_limit(const replicator_t *self, progress_t *follower)
+{
+    enum { DRAIN_US = 2 * LIMIT_PEER_INFLIGHT_BYTES / CATCH_UP_MIN_BYTES_PER_S * 1000000 };
+    uint64_t promotion_us = DRAIN_US + self->cfg.election_timeout_us * 2 * POLICY_STABLE_TIMEOUTS;
+    catch_up_t *catch_up = &follower->catch_up;
+    catch_up_sample_t sample = {self->now_us, self->lagging.appended_bytes, follower->acked_bytes};
+    bool is_tracked = (follower->keep_from || catch_up->bytes_per_s) && catch_up->start.now_us &&
+                      !replicator_stays_replica(self, follower->member);
+    bool is_behind =
+        follower->state != PROGRESS_REPLICATE || follower->next <= self->lagging.tick_applied;
+    if (is_tracked && is_behind) {
+        follower->behind_us = self->now_us;
+        catch_up_observe(catch_up, sample, replicator_is_alive(self, follower),
+                         follower->state == PROGRESS_SNAPSHOT);
+    } else if (is_tracked && !follower->is_voter &&
+               self->now_us < follower->behind_us + promotion_us) {
+        catch_up->start = sample;
+    } else {
+        catch_up_reset(catch_up, sample);
+    }
+}
+
 void replicator_observe_lagging(replicator_t *self, outbox_t *out)
 {
     uint64_t lowest = 0;
     for (size_t i = 0; i < self->follower_count; i++) {
         progress_t *follower = &self->followers[i];
-        catch_up_t *catch_up = &follower->catch_up;
-        catch_up_sample_t sample = {self->now_us, self->lagging.appended_bytes,
-                                    follower->acked_bytes};
-        update_kept(self, follower);
-        if (follower->keep_from == 0 || catch_up->start.now_us == 0) {
-            catch_up_reset(catch_up, sample);
-            continue;
-        }
+        const catch_up_t *catch_up = &follower->catch_up;
         bool was_limiting = catch_up->bytes_per_s != 0;
-        catch_up_observe(catch_up, sample,
-                         follower->state != PROGRESS_SNAPSHOT &&
-                             replicator_is_alive(self, follower));
+        update_kept(self, follower);
+        update_limit(self, follower);
         if (catch_up->bytes_per_s && !was_limiting) {
             outbox_log(out, LEVEL_WARN, "slowing writes until a member has caught up",
                        LOG_FIELDS(log_hex("member", follower->member),

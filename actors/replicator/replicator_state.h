@@ -451,6 +451,8 @@ bool replicator_is_managed(const replicator_t *self);
 bool replicator_is_surplus(const replicator_t *self, uint64_t member);
 /* Whether the member runs with --replica. */
 bool replicator_never_votes(const replicator_t *self, uint64_t member);
+/* Whether the member is a replica that has no free seat to take. */
+bool replicator_stays_replica(const replicator_t *self, uint64_t member);
 /* Whether a voter is missing, and this member cannot take its seat. */
 bool replicator_leaves_seat_free(const replicator_t *self, uint64_t member);
 /* Takes the application if this member leads. */

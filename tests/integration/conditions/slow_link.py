@@ -18,7 +18,7 @@ def tc(words):
 class SlowLink:
     """All clients share one link with RATE_MBIT in each direction. Traffic on other ports is not limited."""
 
-    def __init__(self):
+    def __init__(self, rate_mbit=RATE_MBIT):
         support.need_programs("tc")
         Node.run_here("ip", "link", "set", "lo", "mtu", "1500")
         try:
@@ -26,7 +26,7 @@ class SlowLink:
             for number, _ in DIRECTIONS.values():
                 tc("class add dev lo parent 1: classid 1:%d htb rate 10gbit quantum 60000" % number)
                 tc("qdisc add dev lo parent 1:%d handle %d: tbf rate %dmbit burst 32k latency 100ms" % (
-                    number, number, RATE_MBIT))
+                    number, number, rate_mbit))
         except RuntimeError as error:
             support.skip("the kernel cannot limit bandwidth: %s" % error)
 

@@ -1,14 +1,16 @@
 /* The members' budgets, the log's shares of them, and followers that are served from the WAL. */
 #include "actors/replicator/catch_up.h"
+#include "actors/replicator/join_policy.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "tests/support/managed_sample.h"
 #include "tests/support/replicator_rig.h"
 #include "tests/support/test.h"
 
-#define IDS(...) ((const uint64_t[]){__VA_ARGS__, 0})
-#define MIB(n)   ((uint64_t)(n) << 20)
+#define VOTERS "1u 2u 3u"
+#define MIB(n) ((uint64_t)(n) << 20)
 
-/* Member 1 of voters 1 to 3. The test plays its WAL writer, and member 2 as a follower that lags. */
+/* Member 1. The test plays its WAL writer, and member 2 as a follower that lags. */
 typedef struct {
     repl_t *repl;
     memory_budget_t memory;
@@ -16,17 +18,18 @@ typedef struct {
     uint64_t last, applied;        /* at the leader */
     uint64_t keep_index, wal_base; /* its WAL */
     uint64_t received, acked;      /* by member 2 */
+    uint64_t in_flight;            /* entries that it leaves unacknowledged */
     uint64_t snapshots, snapshot_id;
     uint64_t proposed; /* the index of the last proposal */
 } world_t;
 
-static void start(world_t *self, size_t budget, const uint64_t *learners)
+static void start(world_t *self, size_t budget, const char *members)
 {
     *self = (world_t){.memory.limit = budget, .applied = 5000, .proposed = 5001};
     uint8_t *data = NULL;
     self->large = bytes_alloc(MIB(1), &data);
     memset(data, 0, MIB(1));
-    bytes_t *configuration = repl_configuration(IDS(1, 2, 3), learners);
+    bytes_t *configuration = managed_sample_configuration(members);
     self->repl = repl_new_with(&(replicator_cfg_t){.term = 2,
                                                    .commit = 5000,
                                                    .applied = 5000,
@@ -91,9 +94,9 @@ static void commit_all(world_t *self)
     }
 }
 
-static void start_leader(world_t *self, size_t budget, const uint64_t *learners)
+static void start_leader(world_t *self, size_t budget, const char *members)
 {
-    start(self, budget, learners);
+    start(self, budget, members);
     repl_lead(self->repl, 3);
     commit_all(self);
 }
@@ -128,7 +131,7 @@ static void hear_budgets(world_t *self, uint64_t member, peer_kind_t kind, uint6
 TEST(the_leader_announces_the_smallest_budget_and_counts_learners)
 {
     world_t world;
-    start_leader(&world, MIB(4096), IDS(4));
+    start_leader(&world, MIB(4096), VOTERS " 4ru");
     hear_budgets(&world, 2, PEER_HB_ACK, MIB(512), 0);
     assert_int_equal(memory_cluster_limit(&world.memory), MIB(512));
     hear_budgets(&world, 4, PEER_HB_ACK, MIB(256), 0);
@@ -145,7 +148,7 @@ TEST(the_leader_announces_the_smallest_budget_and_counts_learners)
 TEST(a_new_leader_learns_the_budget_of_a_voter_that_is_down)
 {
     world_t world;
-    start_leader(&world, MIB(4096), NULL);
+    start_leader(&world, MIB(4096), VOTERS);
     hear_budgets(&world, 3, PEER_HB_ACK, MIB(4096), MIB(256));
     assert_int_equal(memory_cluster_limit(&world.memory), MIB(256));
     hear_budgets(&world, 2, PEER_HB_ACK, MIB(1024), 0);
@@ -156,7 +159,7 @@ TEST(a_new_leader_learns_the_budget_of_a_voter_that_is_down)
 TEST(a_follower_remembers_and_reports_the_smallest_budget)
 {
     world_t world;
-    start(&world, MIB(1024), NULL);
+    start(&world, MIB(1024), VOTERS);
     repl_open(world.repl, 3);
     hear_budgets(&world, 2, PEER_HEARTBEAT, 0, MIB(256));
     repl_clear(world.repl);
@@ -174,7 +177,7 @@ TEST(a_follower_remembers_and_reports_the_smallest_budget)
 TEST(a_small_voter_limits_large_writes_but_not_small_ones)
 {
     world_t world;
-    start_leader(&world, MIB(4096), NULL);
+    start_leader(&world, MIB(4096), VOTERS);
     repl_hear_ack(world.repl, 2, 3, 5001, 0);
     hear_budgets(&world, 2, PEER_HB_ACK, MIB(256), 0);
     for (int i = 0; i < 20; i++) {
@@ -194,7 +197,7 @@ TEST(a_small_voter_limits_large_writes_but_not_small_ones)
 TEST(the_cache_shrinks_while_memory_is_low)
 {
     world_t world;
-    start_leader(&world, MIB(256), NULL);
+    start_leader(&world, MIB(256), VOTERS);
     write_large(&world, 20);
     assert_in_range(metrics_get(&world.repl->metrics, METRIC_MEMORY_LOG), MIB(7), MIB(8));
     world.memory.allocated = MIB(128);
@@ -213,7 +216,7 @@ static uint64_t run_second(world_t *self, size_t offered, size_t taken)
         repl_advance(self->repl, 10000);
         write_large(self, step * offered % 100 < offered);
         if (step * taken % 100 < taken) {
-            self->acked += self->acked < self->received;
+            self->acked += self->acked + self->in_flight < self->received;
             repl_hear_ack(self->repl, 2, 3, self->acked, 0);
         }
         repl_hear_heartbeat_ack(self->repl, 2, 3, 0);
@@ -223,24 +226,29 @@ static uint64_t run_second(world_t *self, size_t offered, size_t taken)
     return self->last - before;
 }
 
-static void start_after_snapshot(world_t *self)
+static void finish_snapshot(world_t *self)
 {
-    start_leader(self, MIB(256), NULL);
+    self->acked = self->keep_index;
+    msg_t *msg = msg_new(MSG_SNAP_DONE);
+    msg->u.snap = (msg_snap_t){.id = self->snapshot_id, .member = 2, .index = self->acked};
+    repl_send(self->repl, ACTOR_KEEPER, &msg);
+}
+
+static void start_after_snapshot(world_t *self, const char *members)
+{
+    start_leader(self, MIB(256), members);
     repl_hear_refusal(self->repl, 2, 3, 5000, 7, 1);
     for (int i = 0; i < 3; i++) {
         assert_int_equal(run_second(self, 100, 0), 100);
     }
     assert_int_equal(self->keep_index, 5001);
-    msg_t *msg = msg_new(MSG_SNAP_DONE);
-    msg->u.snap = (msg_snap_t){.id = self->snapshot_id, .member = 2, .index = 5001};
-    repl_send(self->repl, ACTOR_KEEPER, &msg);
-    self->acked = 5001;
+    finish_snapshot(self);
 }
 
 TEST(a_member_that_gains_catches_up_from_the_wal_without_slowing_writes)
 {
     world_t world;
-    start_after_snapshot(&world);
+    start_after_snapshot(&world, VOTERS);
     for (int i = 0; i < 8; i++) {
         assert_int_equal(run_second(&world, 50, 100), 50);
     }
@@ -252,7 +260,7 @@ TEST(a_member_that_gains_catches_up_from_the_wal_without_slowing_writes)
 TEST(writes_are_slowed_until_a_slower_member_has_caught_up)
 {
     world_t world;
-    start_after_snapshot(&world);
+    start_after_snapshot(&world, VOTERS);
     for (int seconds = 0; world.acked + 50 < world.last; seconds++) {
         assert_in_range(seconds, 0, 20);
         assert_in_range(run_second(&world, 100, 50), 20, 100);
@@ -263,10 +271,85 @@ TEST(writes_are_slowed_until_a_slower_member_has_caught_up)
     stop(&world);
 }
 
+TEST(a_replica_slows_writes_only_if_it_is_to_take_a_free_seat)
+{
+    const struct {
+        const char *members;
+        bool slows;
+    } cases[] = {{"1f 2r 3f /2", false}, {"1f 2rn 3f /3", false}, {"1f 2r 3f /3", true}, {"1f 2ru 3f /2", true}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        world_t world;
+        start_after_snapshot(&world, cases[i].members);
+        for (int seconds = 0; seconds < 3; seconds++) {
+            run_second(&world, 100, 50);
+        }
+        assert_int_equal(run_second(&world, 100, 50) < 100, cases[i].slows);
+        stop(&world);
+    }
+}
+
+TEST(writes_stay_slowed_for_long_enough_to_promote_a_learner)
+{
+    world_t world;
+    start_after_snapshot(&world, "1u 2ru 3u");
+    for (int seconds = 0; world.acked + 2 < world.last; seconds++) {
+        assert_in_range(seconds, 0, 25);
+        run_second(&world, 100, 50);
+    }
+    for (int i = 0; i < 2 * POLICY_STABLE_TIMEOUTS; i++) {
+        assert_in_range(run_second(&world, 100, 50), 20, 30);
+    }
+    for (int seconds = 0; run_second(&world, 100, 100) < 100; seconds++) {
+        assert_in_range(seconds, 0, 10);
+    }
+    stop(&world);
+}
+
+TEST(the_limit_ends_for_a_voter_whose_round_trip_exceeds_a_heartbeat)
+{
+    world_t world;
+    start_after_snapshot(&world, VOTERS);
+    while (world.acked + 50 < world.last) {
+        run_second(&world, 100, 50);
+    }
+    world.in_flight = 2;
+    run_second(&world, 0, 100);
+    propose_large(&world);
+    propose_large(&world);
+    collect(&world);
+    assert_int_equal(world.last, world.proposed);
+    stop(&world);
+}
+
+TEST(writes_are_slowed_until_the_wal_can_keep_those_of_a_snapshot)
+{
+    enum { WAL_ENTRIES = 120 };
+    world_t world;
+    start_leader(&world, MIB(256), VOTERS);
+    repl_hear_refusal(world.repl, 2, 3, 5000, 7, 1);
+    collect(&world);
+    for (uint64_t finished = 0; finished < world.snapshots; finished++) {
+        assert_in_range(finished, 0, 2);
+        for (int i = 0; i < 3; i++) {
+            assert_in_range(run_second(&world, 100, 0), 20, 100);
+        }
+        world.wal_base = world.last - WAL_ENTRIES;
+        finish_snapshot(&world);
+        collect(&world);
+    }
+    for (int i = 0; i < 4; i++) {
+        run_second(&world, 50, 100);
+    }
+    assert_int_equal(world.snapshots, 3);
+    assert_int_equal(world.acked, world.last);
+    assert_int_equal(run_second(&world, 100, 100), 100);
+    stop(&world);
+}
+
 TEST(a_stuck_member_neither_slows_writes_nor_keeps_the_wal)
 {
     world_t world;
-    start_after_snapshot(&world);
+    start_after_snapshot(&world, VOTERS);
     for (int i = 0; i < 8; i++) {
         assert_in_range(run_second(&world, 100, i < 4 ? 50 : 0), 10, 101);
     }
@@ -282,7 +365,7 @@ TEST(a_stuck_member_neither_slows_writes_nor_keeps_the_wal)
 TEST(a_very_slow_member_does_not_slow_writes)
 {
     world_t world;
-    start_after_snapshot(&world);
+    start_after_snapshot(&world, VOTERS);
     for (int i = 0; i < 8; i++) {
         assert_int_equal(run_second(&world, 100, CATCH_UP_MIN_BYTES_PER_S / MIB(2)), 100);
     }
@@ -293,7 +376,7 @@ TEST(a_short_lag_needs_a_snapshot_only_if_the_wal_is_gone)
 {
     for (uint64_t is_gone = 0; is_gone < 2; is_gone++) {
         world_t world;
-        start_leader(&world, MIB(256), NULL);
+        start_leader(&world, MIB(256), VOTERS);
         world.acked = 5001;
         world.wal_base = is_gone ? 5020 : 0;
         repl_hear_ack(world.repl, 2, 3, 5001, 0);
