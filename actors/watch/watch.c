@@ -33,10 +33,10 @@ watch_t *watch_new(const watch_cfg_t *cfg, metrics_t *metrics)
 {
     watch_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
-    /* A larger response and its copy might never fit beside the caches. */
-    self->cfg.response_bytes_max = memory_fraction(
-        cfg->memory, 8,
-        cfg->response_bytes_max ? cfg->response_bytes_max : LIMIT_RESPONSE_BYTES_MAX);
+    /* A larger response could never be within watch_stream_allowance. */
+    size_t possible = memory_fraction(cfg->memory, 10, SIZE_MAX / 3) * 3;
+    size_t allowed = cfg->response_bytes_max ? cfg->response_bytes_max : LIMIT_RESPONSE_BYTES_MAX;
+    self->cfg.response_bytes_max = allowed < possible ? allowed : possible;
     self->metrics = metrics;
     self->future_min = INT64_MAX;
     for (unsigned i = 0; i < GATEWAYS_MAX; i++) {
@@ -173,7 +173,6 @@ watch_item_t *watch_deliver(watch_t *self, watcher_t *watcher, const bytes_t *ev
     }
     watcher_set_give(&self->set, watcher->stream, bytes_len(events), count);
     watch_memory_reserve(self->cfg.memory, bytes_len(events));
-    watcher->wanted = 0;
     metrics_add(self->metrics, METRIC_EVENTS, count);
     watcher->sent_since_tick = true;
     return item;

@@ -12,6 +12,8 @@
 
 enum { STOP = 1 };                  /* a callback's result: leave this event for later */
 enum { EVENT_FRAMING_BYTES = 512 }; /* upper bound for field headers and event details */
+/* A watcher waits for memory longer than a stalled stream can hold it, and is then canceled. */
+enum { MEMORY_WAIT_US = 90 * 1000 * 1000 };
 
 static size_t smaller(size_t a, size_t b)
 {
@@ -30,17 +32,25 @@ typedef struct {
     size_t count;
 } history_batch_t;
 
+static void end_wait(watcher_t *watcher)
+{
+    watcher->wanted = 0;
+    watcher->gives_up_us = 0;
+}
+
 static watch_item_t *deliver(watch_t *self, history_batch_t *response, int64_t revision)
 {
     bytes_t *events = response->events.len ? buf_take_bytes(&response->events) : NULL;
     watch_item_t *item = watch_deliver(self, response->watcher, events, response->count, revision);
     bytes_unref(&events);
+    end_wait(response->watcher);
     return item;
 }
 
 static void advance(watch_t *self, watcher_t *watcher, int64_t next)
 {
     watcher->next = next > watcher->next ? next : watcher->next;
+    end_wait(watcher);
     bool caught_up = watcher->next > self->position;
     watcher_set_move(&self->set, watcher, caught_up ? WATCHER_SYNCED : WATCHER_READY);
 }
@@ -49,6 +59,12 @@ static void cancel(watch_t *self, watcher_t *watcher, watch_item_type_t reason, 
 {
     watch_queue_item(self, watcher, reason, revision);
     watcher_set_remove(&self->set, watcher);
+}
+
+static void cancel_too_large(watch_t *self, watcher_t *watcher)
+{
+    self->too_large = watcher->next;
+    cancel(self, watcher, WATCH_ITEM_TOO_LARGE, watcher->next);
 }
 
 static bool has_memory(const watch_t *self, const watcher_t *watcher)
@@ -67,12 +83,23 @@ static bool can_serve(watch_t *self, watcher_t *watcher, int64_t compacted)
         watcher_set_move(&self->set, watcher, WATCHER_BLOCKED);
         return false;
     }
-    if (!has_memory(self, watcher)) { /* a stream with unsent events resumes on CONSUMED */
-        watcher_set_move(&self->set, watcher,
-                         watcher->stream->outstanding ? WATCHER_BLOCKED : WATCHER_WAITING);
+    if (has_memory(self, watcher)) {
+        return true;
+    }
+    if (watcher->stream->outstanding) { /* it resumes on CONSUMED */
+        watcher_set_move(&self->set, watcher, WATCHER_BLOCKED);
         return false;
     }
-    return true;
+    if (!watcher->gives_up_us) {
+        watcher->gives_up_us = self->now_us + MEMORY_WAIT_US;
+    }
+    if (self->now_us < watcher->gives_up_us) {
+        watcher_set_move(&self->set, watcher, WATCHER_WAITING);
+    } else {
+        metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
+        cancel_too_large(self, watcher);
+    }
+    return false;
 }
 
 /* ---- one slice for many watchers ---- */
@@ -315,8 +342,7 @@ static int serve_large(watch_t *self, watcher_t *watcher, const kv_reader_t *rea
     int rc = mvcc_events_from(reader, head, &place, watcher->next, &keys,
                               watcher->flags & WATCH_PREV_KV, SIZE_MAX, on_large_event, &work);
     if (rc == STOP && !in_fragments) {
-        self->too_large = watcher->next;
-        cancel(self, watcher, WATCH_ITEM_TOO_LARGE, watcher->next);
+        cancel_too_large(self, watcher);
     } else if (work.bytes > allowance) {
         watcher->wanted = work.bytes; /* can_serve makes it wait */
     } else if (rc == STOP) {
@@ -338,7 +364,8 @@ void watch_history_retry(watch_t *self)
     self->retry_us = self->now_us + MEMORY_RETRY_US;
     for (size_t i = smaller(self->set.waiting.count, LIMIT_CATCHUP_WATCHERS); i > 0; i--) {
         watcher_t *watcher = self->set.waiting.first;
-        bool resumes = watcher->next < self->compacted || has_memory(self, watcher);
+        bool resumes = watcher->next < self->compacted || has_memory(self, watcher) ||
+                       self->now_us >= watcher->gives_up_us;
         watcher_set_move(&self->set, watcher, resumes ? WATCHER_LARGE : WATCHER_WAITING);
     }
 }
@@ -367,7 +394,8 @@ void watch_history_step(watch_t *self, unsigned gateway, outbox_t *out)
     if (self->too_large > self->too_large_logged) { /* most clients only report a compaction */
         self->too_large_logged = self->too_large;
         outbox_log(out, LEVEL_WARN,
-                   "watchers were canceled because a revision is larger than --max-response-bytes",
+                   "watchers were canceled because a revision is larger than --max-response-bytes "
+                   "or the free memory",
                    LOG_FIELDS(log_i64("revision", self->too_large)));
     }
     if (rc < 0) {

@@ -524,8 +524,8 @@ static void on_too_large(api_t *self, call_t *call, const watch_item_t *item)
     }
     char *reason =
         xasprintf("quoral: the events of revision %" PRId64
-                  " are larger than --max-response-bytes: watch with the fragment option, "
-                  "or read the keys again and watch from there",
+                  " are larger than --max-response-bytes or the free memory: watch with the "
+                  "fragment option, or read the keys again and watch from there",
                   item->revision);
     say(self, call,
         &(watch_response_t){.watch_id = item->watch_id,

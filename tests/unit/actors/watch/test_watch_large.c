@@ -365,6 +365,23 @@ TEST(without_memory_large_events_wait_while_light_and_own_streams_continue)
     assert_int_equal(memory_used(&rig->memory), 0);
 }
 
+TEST(a_watcher_that_never_gets_memory_is_canceled)
+{
+    rig_t *rig = *state;
+    client_t *waiting = watch(rig, 0, 0, "k", "l", 0);
+    for (int seconds = 89; seconds <= 90; seconds++) { /* each wait counts on its own */
+        rig->memory.overhead = memory_room(&rig->memory);
+        add_large_put(rig, 0);
+        run(rig);
+        assert_int_equal(waiting->too_large, 0);
+        rig->watch.now_us += (uint64_t)seconds * 1000000;
+        run(rig);
+        rig->memory.overhead = 0;
+        run(rig);
+    }
+    assert_true(waiting->events == 1 && waiting->too_large == DELETED_AT + 1);
+}
+
 TEST(a_watcher_that_waits_for_memory_learns_of_a_compaction)
 {
     rig_t *rig = *state;
