@@ -2,8 +2,6 @@
 
 #include "base/xalloc.h"
 
-enum { SMALL_BYTES = 8 << 10 }; /* of input, which never waits for memory */
-
 /* ---- lists ---- */
 
 static void link_init(zmtp_link_t *link)
@@ -49,17 +47,12 @@ static void forget_frame(zmtp_server_t *self, zmtp_client_t *client)
     client->expected = 0;
 }
 
-/* All unprocessed input counts as one client, which may take half of the free memory. An admitted frame is allocated at
- * once, so that it can always be completed. A light one does not wait behind others. */
+/* An admitted frame is allocated at once, so that it can always be completed. */
 static bool try_admit(zmtp_server_t *self, zmtp_client_t *client, bool is_first)
 {
-    const memory_budget_t *memory = self->cfg.memory;
-    size_t held = self->admitted_bytes + (self->cfg.queued_bytes ? *self->cfg.queued_bytes : 0);
-    bool is_light =
-        client->expected <= MEMORY_LIGHT_BYTES + SMALL_BYTES &&
-        (memory_room(memory) > 0 || self->admitted_bytes < memory_fraction(memory, 32, SIZE_MAX));
-    if (is_light ? memory_is_exhausted(memory)
-                 : !is_first || !memory_admits(memory, held / 2, 2 * client->expected)) {
+    size_t queued = self->cfg.queued_bytes ? *self->cfg.queued_bytes : 0;
+    if (!frame_memory_admits(self->cfg.memory, self->admitted_bytes, queued, client->expected,
+                             is_first)) {
         return false;
     }
     if (client->input.capacity < client->expected) {
@@ -77,7 +70,8 @@ static void expect_frame(zmtp_server_t *self, zmtp_client_t *client, size_t offs
     client->expected = offset + size;
     if (!try_admit(self, client, is_first)) {
         self->advanced_us = is_first ? client->received_us : self->advanced_us;
-        link_append(&self->waiters, &client->waiter);
+        bool is_light = client->expected <= FRAME_LIGHT_BYTES;
+        link_append(is_light ? self->waiters.next : &self->waiters, &client->waiter);
     }
 }
 
@@ -107,7 +101,7 @@ size_t zmtp_server_read_limit(const zmtp_server_t *self, const zmtp_client_t *cl
     if (!link_is_unlinked(&client->waiter)) {
         return 0;
     }
-    return client->expected ? client->expected - client->input.len : SMALL_BYTES;
+    return client->expected ? client->expected - client->input.len : FRAME_SMALL_BYTES;
 }
 
 /* ---- lifecycle ---- */
@@ -331,7 +325,7 @@ zmtp_state_t zmtp_server_input(zmtp_server_t *self, zmtp_client_t *client, slice
     slice_t partial = has_frame ? rest.parts[rest.count - 1] : slice(NULL, 0);
     size_t size = zmtp_long_frame_size(partial);
     keep(kept, &rest);
-    if (size > SMALL_BYTES) {
+    if (size > FRAME_SMALL_BYTES) {
         expect_frame(self, client, kept->len - partial.len, size);
     }
     return state;

@@ -15,11 +15,8 @@
  *     zmtp_server_deadline        zmtp_server_expire and zmtp_server_admit until they return NULL */
 #pragma once
 
-#include "base/memory_budget.h"
+#include "messages/frame_memory.h"
 #include "net/zmtp/zmtp.h"
-
-/* A request or response that gets no memory for this long fails, because its own client may be holding that memory. */
-enum { ZMTP_MEMORY_WAIT_US = 30 * 1000 * 1000 };
 
 /* A node of a circular doubly linked list. An unlinked node points to itself. */
 typedef struct zmtp_link zmtp_link_t;

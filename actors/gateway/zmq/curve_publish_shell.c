@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "actors/runtime/libc/curve_flow_shell.h"
 #include "actors/runtime/libc/poll_shell.h"
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
@@ -82,7 +83,7 @@ void curve_publish_send(curve_publish_t *self, const slice_t *frames, size_t cou
     size_t room = memory_room(cfg->memory);
     if (room < memory_fraction(cfg->memory, 8, SIZE_MAX) &&
         clock_monotonic_us() >= self->next_sweep_us) {
-        curve_socket_close_stalled(&self->socket, self->fd_max);
+        metrics_add(cfg->metrics, METRIC_MEMORY_REFUSALS, curve_flow_close_stalled_subscribers());
         self->next_sweep_us = clock_monotonic_us() + SWEEP_US;
     }
     size_t bytes = 0;
@@ -97,14 +98,6 @@ void curve_publish_send(curve_publish_t *self, const slice_t *frames, size_t cou
 }
 
 /* ---- connections ---- */
-
-/* Returns the descriptor that a frame came from, or -1. */
-static int note_source(curve_publish_t *self, const zmq_msg_t *frame)
-{
-    int fd = zmq_msg_get(frame, ZMQ_SRCFD);
-    self->fd_max = fd > self->fd_max ? fd : self->fd_max;
-    return fd;
-}
 
 typedef struct {
     curve_publish_t *self;
@@ -191,7 +184,7 @@ static const char *take_frame(publish_turn_t *turn, zmq_msg_t *frame)
     curve_publish_t *self = turn->self;
     slice_t message = curve_frame_slice(frame);
     const char *user = zmq_msg_gets(frame, "Name");
-    int fd = note_source(self, frame);
+    int fd = zmq_msg_get(frame, ZMQ_SRCFD);
     if (message.len == 0 || message.data[0] > 1) {
         self->is_misaligned = true;
         return NULL;
@@ -283,7 +276,6 @@ void curve_publish_receive(curve_publish_t *self, zmq_gateway_t *core)
             break;
         }
         if (count == 1) { /* a SUB socket never sends several frames */
-            (void)note_source(self, &frame);
             publisher_subscription(zmq_gateway_publisher(core), curve_frame_slice(&frame),
                                    clock_monotonic_us());
         }

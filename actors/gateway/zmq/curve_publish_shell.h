@@ -16,7 +16,6 @@
 typedef struct {
     curve_socket_t socket;
     bool is_manual;
-    int fd_max;             /* the highest descriptor that a subscription came from */
     uint64_t next_sweep_us; /* the earliest time to look for stalled subscribers again */
     /* Manual mode. A batch lasts until libzmq's queue of received messages is empty. */
     uint64_t batch;

@@ -4,17 +4,18 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "actors/runtime/libc/curve_flow_shell.h"
 #include "base/clock_shell.h"
 #include "messages/limits.h"
 
 enum {
     PARTS_MAX = 1 + NATIVE_FRAMES_MAX, /* the routing id comes first */
+    SLACK = 1 << 20,       /* so that a slightly oversized body gets an error response */
     COPIED_BYTES_MAX = 512 /* smaller bodies are copied, because a reference costs as much */
 };
 
 static zsock_t *new_router(const curve_sockets_cfg_t *cfg)
 {
-    enum { SLACK = 1 << 20 }; /* so that a slightly oversized body gets an error response */
     zsock_t *socket =
         curve_socket_create(ZMQ_ROUTER, cfg->message_bytes_max + SLACK, LIMIT_NATIVE_SEND_QUEUE);
     if (socket) {
@@ -25,6 +26,7 @@ static zsock_t *new_router(const curve_sockets_cfg_t *cfg)
 
 void curve_requests_init(curve_requests_t *self, const curve_sockets_cfg_t *cfg)
 {
+    curve_flow_begin(cfg->memory, cfg->message_bytes_max + SLACK);
     curve_socket_init(&self->socket, cfg, new_router);
     request_queue_init(&self->queue, LIMIT_NATIVE_RECEIVE_QUEUE, cfg->memory);
 }
@@ -62,6 +64,11 @@ static bool is_open(uint64_t connection)
 {
     return connection != CONNECTION_CLOSED &&
            connection_at((int)(uint32_t)connection) == connection;
+}
+
+bool curve_requests_awaits_memory(uint64_t connection)
+{
+    return curve_flow_awaits_memory((int)(uint32_t)connection) && is_open(connection);
 }
 
 /* ---- receiving ---- */

@@ -22,6 +22,8 @@ bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, size_t
 bool curve_requests_drain(curve_requests_t *self, size_t bytes_max);
 /* Call at the end of a turn. Returns true if there is input that no descriptor may signal. */
 bool curve_requests_pending(curve_requests_t *self);
+/* Returns true if the next frame of a session's connection waits for memory. */
+bool curve_requests_awaits_memory(uint64_t connection);
 /* Returns the address of the client whose request is being processed, or NULL if it is unknown. */
 const char *curve_requests_sender(const curve_requests_t *self);
 /* Returns the user name of the CURVE key of the client whose request is being processed, or NULL. */

@@ -3,10 +3,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <netinet/in.h>
-#include <poll.h>
 #include <stdlib.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/clock_shell.h"
@@ -136,58 +133,6 @@ void curve_socket_reopen(curve_socket_t *self)
                        "cannot listen again after keys or permissions changed: too many open files",
                        NULL);
         abort(); /* running out of descriptors is treated like running out of memory */
-    }
-}
-
-/* ---- stalled connections ---- */
-
-typedef union {
-    struct sockaddr_storage storage;
-    struct sockaddr any;
-    struct sockaddr_in v4;
-    struct sockaddr_in6 v6;
-} curve_address_t;
-
-static bool was_accepted_by(int fd, const curve_listener_t *listener)
-{
-    curve_address_t own = {0}, bound = {0}, peer;
-    if (getsockname(fd, &own.any, &(socklen_t){sizeof own}) != 0 ||
-        getpeername(fd, &peer.any, &(socklen_t){sizeof peer}) != 0 ||
-        getsockname(listener->fd, &bound.any, &(socklen_t){sizeof bound}) != 0) {
-        return false;
-    }
-    if (bound.any.sa_family == AF_INET && bound.v4.sin_addr.s_addr == INADDR_ANY) {
-        bound.v4.sin_addr = own.v4.sin_addr;
-    } else if (bound.any.sa_family == AF_INET6 && IN6_IS_ADDR_UNSPECIFIED(&bound.v6.sin6_addr)) {
-        bound.v6.sin6_addr = own.v6.sin6_addr;
-        bound.v6.sin6_scope_id = own.v6.sin6_scope_id;
-    }
-    return memcmp(&own, &bound, sizeof own) == 0;
-}
-
-static bool is_stalled(const curve_socket_t *self, int fd)
-{
-    bool is_full = poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, 0) == 0;
-    for (size_t i = 0; is_full && i < self->count; i++) {
-        if (was_accepted_by(fd, &self->listeners[i])) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* libzmq's thread may close a descriptor at any time, so only a duplicate that has been checked again is shut down. */
-void curve_socket_close_stalled(const curve_socket_t *self, int fd_max)
-{
-    for (int fd = 0; fd <= fd_max; fd++) {
-        int copy = is_stalled(self, fd) ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
-        if (copy < 0) {
-            continue;
-        }
-        if (is_stalled(self, copy) && shutdown(copy, SHUT_RDWR) == 0) {
-            metrics_add(self->cfg->metrics, METRIC_MEMORY_REFUSALS, 1);
-        }
-        close(copy);
     }
 }
 

@@ -55,9 +55,6 @@ char *curve_socket_listen(curve_socket_t *self, int fd, bool is_unix)
     __attribute__((warn_unused_result));
 /* Closes all connections by replacing the libzmq socket. New clients wait in the kernel's backlog meanwhile. */
 void curve_socket_reopen(curve_socket_t *self);
-/* Shuts down this socket's connections, among the descriptors up to `fd_max`, whose kernel buffer is full. libzmq then
- * frees their queues. It has no call for this, and does not say how much it holds for a connection. */
-void curve_socket_close_stalled(const curve_socket_t *self, int fd_max);
 
 /* Receives one message and returns its number of frames, or 0 if there is none. The first `capacity` frames are stored
  * in `frames`, and the caller closes them. Further frames are only counted. */

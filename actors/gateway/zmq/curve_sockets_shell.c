@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "actors/runtime/libc/curve_flow_shell.h"
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -32,6 +33,11 @@ static void process(curve_sockets_t *self, zmq_gateway_t *core, size_t bytes_max
     }
 }
 
+static size_t queued_bytes(const curve_sockets_t *self, zmq_gateway_t *core)
+{
+    return self->requests.queue.bytes + *sessions_waiting_bytes(zmq_gateway_sessions(core));
+}
+
 /* A flood of large requests lengthens the turn instead of filling the queue. An overflow there would end the client's
  * session, while the sessions refuse only the requests that do not fit. */
 void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core)
@@ -42,12 +48,14 @@ void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core)
          !curve_requests_drain(&self->requests, i < ROUNDS_MAX ? QUEUED_BYTES : SIZE_MAX); i++) {
         process(self, core, QUEUED_BYTES);
     }
+    curve_flow_set_queued(queued_bytes(self, core), true);
     curve_socket_take_handshakes(&self->requests.socket);
     curve_publish_receive(&self->publish, core);
 }
 
-bool curve_sockets_pending(curve_sockets_t *self)
+bool curve_sockets_pending(curve_sockets_t *self, zmq_gateway_t *core)
 {
+    curve_flow_set_queued(queued_bytes(self, core), false);
     bool has_requests = curve_requests_pending(&self->requests);
     return curve_socket_pending(&self->publish.socket) || has_requests;
 }

@@ -20,4 +20,4 @@ void curve_sockets_destroy(curve_sockets_t **self_p);
 /* Passes a burst of requests and subscriptions to the core. */
 void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core);
 /* Call at the end of a turn. Returns true if there is input that no descriptor may signal. */
-bool curve_sockets_pending(curve_sockets_t *self);
+bool curve_sockets_pending(curve_sockets_t *self, zmq_gateway_t *core);

@@ -329,6 +329,8 @@ static void take_request(sessions_t *self, session_t *session, session_request_t
 {
     /* A call that has to wait once stays ordinary, which keeps its own messages in order. */
     session_call_t *call = session_call_find(self, request->call);
+    session->has_leases |=
+        call->method == METHOD_LEASE_GRANT || call->method == METHOD_LEASE_KEEP_ALIVE;
     call->is_urgent =
         call->is_urgent && self->is_ready && session->replies.urgent.count < LIMIT_NATIVE_CALLS;
     if (call->is_urgent || may_overtake(self, session, call) ||

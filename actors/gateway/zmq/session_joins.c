@@ -8,6 +8,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/tally.h"
 #include "base/xalloc.h"
 
 enum {
@@ -26,7 +27,8 @@ struct session_join {
     uint64_t waits_since_us;
     bytes_t *message; /* NULL while it waits for memory */
     uint8_t *data;
-    fifo_t early; /* bytes_t *: the parts that have arrived meanwhile */
+    tally_t copies; /* reserves the memory that libzmq needs to encrypt it */
+    fifo_t early;   /* bytes_t *: the parts that have arrived meanwhile */
 };
 
 /* ---- the memory of large responses ---- */
@@ -111,6 +113,7 @@ static void destroy(session_join_t **join_p)
             bytes_unref(part);
         }
         fifo_deinit(&join->early);
+        tally_set(&join->copies, 0, 1);
         bytes_unref(&join->message);
         free(join);
     }
@@ -170,8 +173,14 @@ typedef struct {
     bool is_exhausted; /* it waits for stalled sessions */
 } join_round_t;
 
+/* With CURVE, libzmq needs two more copies to encrypt a response. */
+static size_t cost_of(const sessions_t *self, size_t len)
+{
+    return self->transport.unsent ? len : 3 * len;
+}
+
 /* Large responses count as one client of the budget. Caches do not shrink for a waiter, so a response that runs alone
- * may extend into the zone for light clients. With CURVE, libzmq needs two more copies to encrypt it. */
+ * may extend into the zone for light clients. */
 static bool reserve(sessions_t *self, join_round_t *round, const session_t *session, size_t len)
 {
     if (!round->is_measured) {
@@ -183,20 +192,24 @@ static bool reserve(sessions_t *self, join_round_t *round, const session_t *sess
         return false;
     }
     size_t held = usage->active + usage->stalled;
-    size_t wanted = self->transport.unsent ? len : 3 * len;
-    round->is_blocked = !memory_admits(self->cfg.memory, usage->active + usage->stalled / 4,
-                                       held ? wanted : wanted / 3 * 2);
+    size_t wanted = cost_of(self, len);
+    wanted -= held ? 0 : memory_fraction(self->cfg.memory, 12, wanted / 3);
+    round->is_blocked =
+        !memory_admits(self->cfg.memory, usage->active + usage->stalled / 4, wanted);
     round->is_exhausted = round->is_blocked && usage->stalled && !usage->active;
     usage->active += round->is_blocked ? 0 : len;
     return !round->is_blocked;
 }
 
-/* Returns false if the response has waited too long for memory. */
+/* Returns false if the response can never fit, or has waited too long for memory. */
 static bool try_allocate(sessions_t *self, join_round_t *round, session_call_t *call)
 {
     session_t *session = call->session;
     session_join_t *join = call->join;
     bool is_large = join->len > LARGE_BYTES;
+    if (cost_of(self, join->len) / 2 > memory_fraction(self->cfg.memory, 3, SIZE_MAX)) {
+        return false;
+    }
     if (!session_has_window(self, session) ||
         (is_large ? round->is_blocked : session->joining_bytes >= session_window(self))) {
         join->waits_since_us = self->now_us;
@@ -215,6 +228,8 @@ static bool try_allocate(sessions_t *self, join_round_t *round, session_call_t *
     self->joins_advanced_us = self->now_us;
     if (is_large) {
         session->large = (session_large_t){.bytes = join->len, .message = join->message};
+        join->copies.total = self->cfg.memory ? &self->cfg.memory->reserved : NULL;
+        tally_set(&join->copies, cost_of(self, join->len) - join->len, 1);
     } else {
         call->joining_bytes = join->len;
         session->joining_bytes += join->len;

@@ -73,7 +73,7 @@ static bool may_pause(const sessions_t *self, const session_t *session)
 }
 
 /* All waiting requests count as one client of the budget, which leaves the request core the memory to execute them.
- * Flooding clients are paused first. */
+ * Flooding clients are paused first. A modest client with leases is not, because its renewals would wait too. */
 static bool should_pause(const sessions_t *self, const session_t *session)
 {
     const session_request_t *oldest = fifo_front(&session->waiting);
@@ -81,11 +81,12 @@ static bool should_pause(const sessions_t *self, const session_t *session)
         return false;
     }
     bool is_modest = !oldest || session->waiting_bytes - bytes_len(oldest->body) < MODEST_BYTES;
-    bool is_small = session->waiting_bytes + session->upload.bytes < MEMORY_LIGHT_BYTES / 8;
+    bool is_exempt = session->waiting_bytes + session->upload.bytes < MEMORY_LIGHT_BYTES / 8 ||
+                     (is_modest && session->has_leases);
     size_t held = (self->waiting_total + self->upload_total) * (is_modest ? 1 : 4);
     return (session->waiting_bytes >= LIMIT_NATIVE_WAITING_BYTES ||
             session->waiting.count >= LIMIT_NATIVE_WAITING / 2 ||
-            (!is_small && !memory_admits(self->cfg.memory, held, 0))) &&
+            (!is_exempt && !memory_admits(self->cfg.memory, held, 0))) &&
            may_pause(self, session);
 }
 
@@ -95,11 +96,12 @@ static bool lacks_memory(const sessions_t *self, const session_t *session, size_
     if (session->waiting_bytes + bytes < MEMORY_LIGHT_BYTES / 8) {
         return false;
     }
-    if (may_pause(self, session) || session->waiting_bytes + bytes <= MEMORY_LIGHT_BYTES) {
+    bool is_modest = session->waiting_bytes < MODEST_BYTES && session_has_window(self, session);
+    if (may_pause(self, session) || is_modest ||
+        session->waiting_bytes + bytes <= MEMORY_LIGHT_BYTES) {
         return memory_is_exhausted(self->cfg.memory);
     }
-    bool is_modest = session->waiting_bytes < MODEST_BYTES && session_has_window(self, session);
-    return !memory_admits(self->cfg.memory, self->waiting_total / (is_modest ? 4 : 1), bytes);
+    return !memory_admits(self->cfg.memory, self->waiting_total, bytes);
 }
 
 static bool delays_pongs(const session_t *session)

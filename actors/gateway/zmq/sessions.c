@@ -511,7 +511,8 @@ static bool look_at(sessions_t *self, session_t *session)
 {
     const sessions_transport_t *transport = &self->transport;
     if (self->now_us >= session->heard_us + session->heartbeat_us && transport->awaits_memory &&
-        transport->awaits_memory(transport->context, bytes_slice(session->route))) {
+        transport->awaits_memory(transport->context, bytes_slice(session->route),
+                                 session->connection)) {
         session->heard_us = self->now_us - session->heartbeat_us; /* it still gets PINGs */
     }
     uint64_t silent_us = metrics_elapsed_us(session->heard_us, self->now_us);

@@ -25,7 +25,7 @@ typedef struct {
     uint32_t publish_port; /* 0 = no events here, or only below publish_urls */
     uint64_t publisher_id; /* as in publisher_cfg_t */
     bool lists_endpoints;  /* WELCOME invites clients to call Native/Endpoints */
-    const memory_budget_t *memory;
+    memory_budget_t *memory;
 } sessions_cfg_t;
 
 sessions_t *sessions_new(const sessions_cfg_t *cfg, metrics_t *metrics);
@@ -48,13 +48,14 @@ typedef struct {
     void *context;
 } sessions_log_t;
 void sessions_set_log(sessions_t *self, const sessions_log_t *log);
-/* Controls the connection of a route. libzmq offers none of this, so with CURVE all functions are NULL. They must not
+/* Controls the connection of a route. With CURVE, all functions except `awaits_memory` are NULL. They must not
  * call back into the sessions, and must accept a route whose connection has closed. */
 typedef struct {
     size_t (*unsent)(void *context,
                      slice_t route); /* bytes that have not been written to the socket */
     void (*pause)(void *context, slice_t route, bool is_paused); /* stops or resumes reading */
-    bool (*awaits_memory)(void *context, slice_t route); /* its next frame is not being read */
+    /* Returns true if its next frame is not being read. */
+    bool (*awaits_memory)(void *context, slice_t route, uint64_t connection);
     void (*close)(void *context, slice_t route);
     void *context;
 } sessions_transport_t;

@@ -108,6 +108,7 @@ struct session {
     native_pace_t pace; /* used only with accepts_parts */
     session_upload_t upload;
     bool is_in_uploads;
+    bool has_leases; /* it has granted or renewed one */
     uint64_t sent, acknowledged;
     uint64_t probed;      /* `sent` at the last PING that asked for an acknowledgement */
     fifo_t on_the_way;    /* session_sent_t */

@@ -117,9 +117,7 @@ zmq_gateway_t *zmq_gateway_new(const zmq_gateway_cfg_t *cfg, const publisher_sin
     self->api = api_new(&cfg->api, &answers, metrics);
     sessions_cfg_t sessions = cfg->sessions;
     sessions.memory = cfg->api.memory;
-    /* libzmq copies a message to encrypt it. */
-    sessions.whole_bytes_max =
-        memory_fraction(cfg->api.memory, sink->has_curve ? 8 : 4, LIMIT_ANSWER_BYTES);
+    sessions.whole_bytes_max = api_whole_bytes_max(&cfg->api);
     self->sessions = sessions_new(&sessions, metrics);
     sessions_attach(self->sessions, self->api);
     publisher_cfg_t publisher = cfg->publisher; /* registrations outlive their subscribers */

@@ -113,9 +113,12 @@ static void pause_route(void *context, slice_t route, bool is_paused)
     }
 }
 
-static bool awaits_memory(void *context, slice_t route)
+static bool awaits_memory(void *context, slice_t route, uint64_t connection)
 {
     const zmq_gateway_shell_t *self = context;
+    if (self->curve) {
+        return curve_requests_awaits_memory(connection);
+    }
     const zmtp_client_t *client = router_client(self->router, route);
     return client && zmtp_server_read_limit(router_server(self->router), client) == 0;
 }
@@ -139,14 +142,12 @@ void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
                                 .connection = self->curve ? connection_of_sender : NULL,
                                 .context = self};
     sessions_set_log(zmq_gateway_sessions(core), &log);
-    if (!self->curve) {
-        const sessions_transport_t transport = {.unsent = unsent_to,
-                                                .pause = pause_route,
-                                                .awaits_memory = awaits_memory,
-                                                .close = close_route,
-                                                .context = self};
-        sessions_set_transport(zmq_gateway_sessions(core), &transport);
-    }
+    const sessions_transport_t transport = {.unsent = self->curve ? NULL : unsent_to,
+                                            .pause = self->curve ? NULL : pause_route,
+                                            .awaits_memory = awaits_memory,
+                                            .close = self->curve ? NULL : close_route,
+                                            .context = self};
+    sessions_set_transport(zmq_gateway_sessions(core), &transport);
 }
 
 static void on_mismatch(void *context, const char *address, uint64_t now_us)
@@ -404,7 +405,7 @@ void zmq_gateway_shell_loop(runtime_t *runtime, void *shell)
         runtime_turn(runtime, polled_us);
         has_more = send_outputs(self, runtime_ended(runtime) ? SIZE_MAX : TURN_OUTPUT_BYTES);
         has_more |= zmtp_sockets_send(self->sockets);
-        has_more |= self->curve && curve_sockets_pending(self->curve);
+        has_more |= self->curve && curve_sockets_pending(self->curve, self->core);
     }
     for (int i = 0; i < RUNTIME_FDS; i++) {
         zmtp_sockets_forget(self->sockets, fds[i]);

@@ -243,6 +243,16 @@ void admission_listen(int fd, connection_kind_t kind)
     pthread_mutex_unlock(&admission.lock);
 }
 
+connection_kind_t admission_kind(int fd)
+{
+    ino_t inode = inode_of(fd);
+    pthread_mutex_lock(&admission.lock);
+    bool is_known = inode && (size_t)fd < admission.end && admission.connections[fd].inode == inode;
+    connection_kind_t kind = is_known ? admission.connections[fd].kind : CONNECTION_KINDS;
+    pthread_mutex_unlock(&admission.lock);
+    return kind;
+}
+
 /* Members can join without an operator, who would otherwise learn of the shortage only at the next start. */
 static void warn_of_low_limit(void)
 {

@@ -3,6 +3,7 @@
  *
  *     accept, accept4                admission_shell.h    required: reserves descriptors for the WAL and the store
  *     malloc, mmap, pthread_create   exhaustion_shell.h   required: a failure ends the process with one log line
+ *     recv, epoll_ctl, epoll_wait    curve_flow_shell.h   bounds libzmq's memory for CURVE clients
  *     poll, holding commands         poll_shell.h         required by the CURVE publisher
  *     poll, cache                    poll_shell.h         speed-up
  *     getpid                         process_id_shell.h   speed-up

@@ -1,5 +1,8 @@
 """ZeroMQ clients that want more than a member's memory budget, with and without CURVE."""
 
+import socket
+import struct
+
 import pytest
 import zmq
 
@@ -69,8 +72,49 @@ def test_a_stalled_subscriber_costs_a_reading_one_no_event(member):
     assert not member.has_curve or member.server.metric("quoral_memory_refusals_total") > 0
 
 
+@both_transports
+def test_a_frame_is_not_allocated_until_it_has_memory(member):
+    """The connections stall after the size of a frame, as on a slow link."""
+    client = member.session()
+    host, port = member.server.native.removeprefix("tcp://").split(":")
+    greeting = (b"\xff" + bytes(8) + b"\x7f\x03\x00" + (b"CURVE" if member.has_curve else b"NULL")).ljust(64, b"\0")
+    connections = [socket.create_connection((host, int(port)), PATIENCE_S) for _ in range(100)]
+    for connection in connections:
+        connection.sendall(greeting + struct.pack(">BQ", 6, 2 * MB))
+    for _ in range(5):
+        put(client, b"light", bytes(20000))
+    assert member.server.metric("quoral_memory_used_bytes") < BUDGET * 5 / 8
+    call = client.begin(KV + "Put", rpc.PutRequest(key=b"k", value=bytes(MB)).SerializeToString())
+    for connection in connections:
+        connection.close()
+    client.finish(call)
+
+
+@pytest.mark.parametrize("has_curve, budget_mib, flags, size_mb", [
+    (False, 128, ["--max-response-bytes=%d" % (20 * MB)], 18),
+    pytest.param(False, 512, ["--max-response-bytes=%d" % (100 * MB)], 90, marks=pytest.mark.hunt),
+    pytest.param(False, 512, [], 230, marks=pytest.mark.hunt),
+    pytest.param(True, 512, [], 80, marks=pytest.mark.hunt)])
+def test_whole_responses_may_use_the_free_memory(build, new_member, has_curve, budget_mib, flags, size_mb):
+    if build.sanitizers:
+        pytest.skip("the sizes are for the C library's allocator")
+    server = new_member("--memory-budget-bytes=%d" % (budget_mib << 20), "--election-timeout=10000", *flags,
+                        zeromq=True, start=False)
+    client = Member(build, server, has_curve).session()
+    keys = {"key": b"k", "range_end": b"l"}
+    for i in range(size_mb):
+        put(client, b"k%d" % i, bytes(MB))
+    assert len(client.call(KV + "Range", rpc.RangeRequest(**keys))) > size_mb * MB
+    if flags:
+        header = client.call(KV + "DeleteRange", rpc.DeleteRangeRequest(**keys), rpc.DeleteRangeResponse).header
+        create = rpc.WatchRequest(create_request={**keys, "prev_kv": True, "start_revision": header.revision})
+        call = client.begin("etcdserverpb.Watch/Watch", create.SerializeToString(), end=False)
+        client.next_message(call)
+        assert len(rpc.WatchResponse.FromString(client.next_message(call).body).events) == size_mb
+
+
 @pytest.mark.hunt
-@pytest.mark.parametrize("has_curve", [False])
+@both_transports
 def test_large_requests_of_many_connections_wait_and_all_succeed(member):
     request = rpc.PutRequest(key=b"k", value=bytes(MB)).SerializeToString()
     clients = [member.session() for _ in range(150)]

@@ -41,8 +41,8 @@ static void on_close(void *context, slice_t route)
 
 static void leave_room(rig_t *rig, size_t bytes)
 {
-    rig->memory.reserved = 0;
-    rig->memory.reserved = memory_room(&rig->memory) - bytes;
+    rig->memory.overhead = 0;
+    rig->memory.overhead = memory_room(&rig->memory) - bytes;
 }
 
 static rig_t *start(void **state, bool has_transport)
@@ -367,4 +367,30 @@ TEST(an_upload_gets_no_pongs_until_it_has_memory)
     leave_room(rig, MIB);
     pass_ms(rig, 100);
     hear(rig, "a", NATIVE_PONG);
+}
+
+TEST(a_modest_client_with_a_lease_is_not_paused_for_memory)
+{
+    rig_t *rig = start_full_size(state);
+    call_with(rig, "a", 1, "etcdserverpb.Lease/LeaseKeepAlive", "x", 0);
+    leave_room(rig, 0);
+    sessions_set_ready(rig->sessions, false, rig->now_us); /* all requests are held */
+    put_mib(rig, "a", 2);
+    put_mib(rig, "b", 2);
+    assert_true(!connections[0].is_paused && connections[1].is_paused);
+    put_mib(rig, "a", 3);
+    assert_true(connections[0].is_paused);
+}
+
+TEST(the_copies_for_encryption_are_reserved_and_must_fit_the_budget)
+{
+    rig_t *rig = start(state, false);
+    rig->memory.limit = 4 * WHOLE_MAX;
+    list(rig, "b", WHOLE_MAX);
+    producer_t a = list(rig, "a", LARGE);
+    sessions_tick(rig->sessions, rig->now_us);
+    assert_int_equal(hear(rig, "b", NATIVE_DONE)->header.argument, GRPC_RESOURCE_EXHAUSTED);
+    assert_int_equal(rig->memory.reserved, 2 * LARGE);
+    complete(rig, &a, "a");
+    assert_int_equal(rig->memory.reserved, 0);
 }

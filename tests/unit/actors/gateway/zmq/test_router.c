@@ -257,6 +257,18 @@ TEST(large_frames_wait_for_memory_in_turn_and_light_ones_pass)
     assert_int_equal(rig->server->admitted_bytes, 0);
 }
 
+TEST(a_light_frame_that_had_to_wait_goes_before_large_ones)
+{
+    rig_t *rig = *state;
+    rig->memory.reserved = rig->memory.limit;
+    zmtp_peer_t *large = begin_frame(rig, "large", FRAME_MAX);
+    zmtp_peer_t *light = begin_frame(rig, "light", 20000);
+    rig->memory.reserved = rig->memory.limit / 2;
+    assert_ptr_equal(zmtp_server_admit(rig->server, rig->now_us), light->client);
+    zmtp_peer_hang_up(rig->server, &large);
+    zmtp_peer_hang_up(rig->server, &light);
+}
+
 TEST(neither_a_stalled_frame_nor_a_waiting_one_stays_forever)
 {
     rig_t *rig = *state;
