@@ -350,7 +350,6 @@ static peer_cfg_t peer_cfg(const cores_cfg_t *cfg, const bytes_t *urls, const by
                         .joins_by_one_name = cfg->options->join.expected != 0,
                         .are_urls_given = cfg->options->advertise_peer_is_given,
                         .name = cfg->options->name,
-                        .memory = cfg->memory,
                         .named_urls = named_urls,
                         .conflict = cfg->conflict,
                         .has_run = cfg->log->term > 1,

@@ -22,7 +22,6 @@
 #include "actors/peer/peer_metrics.h"
 #include "actors/runtime/metrics.h"
 #include "actors/runtime/step.h"
-#include "base/memory_budget.h"
 
 typedef struct peer peer_t;
 
@@ -46,7 +45,6 @@ typedef struct {
     conflict_t conflict;       /* as recorded in the data directory */
     bool has_run;              /* an earlier process of this member has seen an election */
     uint64_t heartbeat_us, election_timeout_us;
-    memory_budget_t *memory;
 } peer_cfg_t;
 
 peer_t *peer_new(const peer_cfg_t *cfg, metrics_t *metrics, peer_metrics_t *by_member);

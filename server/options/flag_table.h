@@ -39,7 +39,7 @@
     X(BATCH_LIMIT, "backend-batch-limit", INT, "0", INERT, MEMBER, true, "the store is LevelDB, not bbolt", "Maximum number of operations before bbolt commits.") \
     X(MAX_TXN_OPS, "max-txn-ops", UINT, "128", ON, MEMBER, true, "", "Maximum number of operations permitted in a transaction.") \
     X(MAX_REQUEST_BYTES, "max-request-bytes", UINT, "1572864", ON, MEMBER, true, "", "Maximum client request size in bytes the server will accept.") \
-    X(MEMORY_BUDGET, "memory-budget-bytes", UINT, "0", ON, MEMBER, true, "", "Memory that the member may use; 0 takes the limit of its cgroup, or else half of the machine's memory.") \
+    X(MEMORY_BUDGET, "memory-budget-bytes", UINT, "0", ON, MEMBER, true, "", "Memory that the member may use, at least 128 MiB; 0 takes the limit of its cgroup or ulimit -d, or else half of the machine's memory.") \
     X(MAX_RESPONSE_BYTES, "max-response-bytes", UINT, "0", ON, MEMBER, true, "", "Maximum size in bytes of the response to a write, and of one revision's events for a watcher without fragments; 0 derives it from the memory limit, and does not limit streamed responses.") \
     X(GATEWAYS, "gateways", UINT, "0", ON, MEMBER, true, "", "Number of threads that serve gRPC and HTTP clients, at most 16; 0 uses one for every two available CPU cores, and at most 8.") \
     X(MAX_STREAMS, "max-concurrent-streams", UINT32, "4294967295", ON, MEMBER, true, "", "Maximum concurrent streams that each client can open at a time.") \

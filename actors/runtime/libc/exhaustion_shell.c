@@ -14,6 +14,7 @@ static memory_budget_t budget;
 static _Atomic(void (*)(void)) growth_hook;
 static _Atomic size_t grown_bytes; /* since the hook was last called */
 static _Thread_local int64_t unreported_bytes;
+static _Thread_local int64_t step_bytes = 64 << 10;
 
 memory_budget_t *exhaustion_budget(void)
 {
@@ -42,9 +43,8 @@ static void report(void)
 /* Each thread reports in steps, so that few allocations write to shared memory. */
 static void count_bytes(int64_t change)
 {
-    enum { STEP_BYTES = 64 << 10 };
     unreported_bytes += change;
-    if (unreported_bytes >= STEP_BYTES || unreported_bytes <= -STEP_BYTES) {
+    if (unreported_bytes >= step_bytes || unreported_bytes <= -step_bytes) {
         report();
     }
 }
@@ -169,7 +169,7 @@ void *calloc(size_t count, size_t size)
 void *realloc(void *old, size_t size)
 {
     exhaustion_init();
-    count_bytes(-block_bytes(old));
+    unreported_bytes -= block_bytes(old); /* reported together with the new size */
     return checked(next.realloc(old, size), size);
 }
 
@@ -228,6 +228,7 @@ static void *enter_thread(void *argument)
     free(argument);
     affinity_shell_init_thread();
     void *result = entry.run(entry.context);
+    step_bytes = 0; /* destructors of thread-local data may still free memory */
     report();
     return result;
 }

@@ -46,7 +46,8 @@ def repeating(action, clients, pause_s):
                 action(client)
                 outcomes["ok"] += 1
             except grpc.RpcError as error:
-                outcomes[error.code().name] += 1
+                is_refusal = re.search("too many requests|memory", error.details())
+                outcomes["refused" if is_refusal else error.code().name] += 1
 
     thread = threading.Thread(target=run)
     thread.start()
@@ -165,7 +166,7 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
         support.wait_until("all members serve", lambda: all(map(is_voter, admins)))
         assert admins[0].get("/app/leased"), "the lease has expired"
 
-    assert puts["ok"] and not puts["RESOURCE_EXHAUSTED"] and not keepalives["RESOURCE_EXHAUSTED"]
+    assert puts["ok"] and not puts["refused"] and not keepalives["refused"]
     deployment.assert_members_agree()
     crowd.assert_members_live()
     for member in members:
