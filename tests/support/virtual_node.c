@@ -313,6 +313,7 @@ static void make_cores(virtual_node_t *self)
     self->starts++;
     cores_cfg_t cfg = {
         .options = &self->options,
+        .memory = self->hooks.memory,
         .log = &self->recovered,
         .store = store,
         .generations = self->generations,

@@ -19,6 +19,7 @@ typedef struct {
     void (*end)(void *context, uint64_t call, grpc_code_t code, const char *text);
     /* What the native gateway publishes; or NULL. */
     void (*publication)(void *context, const slice_t *frames, size_t count);
+    memory_budget_t *memory; /* NULL = unlimited */
 } virtual_node_hooks_t;
 
 /* A new member with an empty disk, not running. */

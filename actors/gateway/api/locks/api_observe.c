@@ -49,9 +49,10 @@ static void send_leader(election_observer_t *self, const Mvccpb__KeyValue *leade
 /* A slow client skips values, so that they do not pile up in memory. */
 static bool must_wait(const election_observer_t *self)
 {
+    enum { RECENT_BYTES = 1024 }; /* even a fast client has not read the value that was just sent */
     size_t bytes = self->composite.call->unsent_bytes;
     return bytes > LIMIT_STREAM_BYTES ||
-           (bytes > 0 &&
+           (bytes > RECENT_BYTES &&
             !memory_admits(self->composite.api->cfg.memory, bytes, MEMORY_LIGHT_BYTES));
 }
 

@@ -190,7 +190,12 @@ static void on_watch(claim_t *self)
         }
         etcdserverpb__watch_response__free_unpacked(response, NULL);
     }
-    if (refusal) {
+    if (refusal && strcmp(refusal, api_error_text(API_TOO_MANY_REQUESTS)) == 0) {
+        /* Other clients have taken the memory for watchers, which must not cost this one its position. */
+        composite_cancel_step(step);
+        self->must_retry = true;
+        composite_pause(step);
+    } else if (refusal) {
         fail(self, refusal);
     } else if (must_check) {
         composite_cancel_step(step);

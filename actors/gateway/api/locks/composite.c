@@ -103,8 +103,9 @@ void *composite_new(api_t *api, call_t *call, size_t size)
     locks_service_t *service = call->service;
     /* A composite that cleans up after its call belongs to no client. Those that must retry are paused. */
     enum { BUDGET_PER_PAUSED_BYTES = 16 << 10 };
-    if (service->paused.count >=
-        memory_fraction(api->cfg.memory, BUDGET_PER_PAUSED_BYTES, SIZE_MAX)) {
+    if (call->ops->is_endless &&
+        service->paused.count >=
+            memory_fraction(api->cfg.memory, BUDGET_PER_PAUSED_BYTES, SIZE_MAX)) {
         api_fail(api, call, API_TOO_MANY_REQUESTS);
         return NULL;
     }

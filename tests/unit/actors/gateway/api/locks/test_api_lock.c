@@ -21,6 +21,7 @@ typedef struct {
 
 typedef struct {
     virtual_node_t *node;
+    memory_budget_t memory;
     seen_t calls[CALLS_MAX];
 } world_t;
 
@@ -52,8 +53,9 @@ static void on_end(void *context, uint64_t call, grpc_code_t code, const char *t
 static int set_up(void **state)
 {
     world_t *world = xcalloc(1, sizeof *world);
+    world->memory.limit = 256 << 20;
     virtual_node_hooks_t hooks = {
-        .context = world, .trace = on_trace, .answer = on_answer, .end = on_end};
+        .context = world, .trace = on_trace, .answer = on_answer, .end = on_end, .memory = &world->memory};
     world->node = virtual_node_new(&hooks, 1);
     virtual_node_start(world->node);
     *state = world;
@@ -548,4 +550,41 @@ TEST(a_leader_that_campaigns_again_proclaims)
     assert_string_equal(queue_text(world, "e"), "e/1@2/2");
     campaign(world, 1, "more");
     assert_string_equal(queue_text(world, "e"), "e/1@2/3");
+}
+
+/* ---- memory ---- */
+
+/* The observer reads nothing. */
+TEST(while_memory_is_short_an_observer_skips_values_only_once_they_pile_up)
+{
+    world_t *world = *state;
+    grant(world, 1, 100);
+    uint64_t observer = observe(world);
+    world->memory.overhead = world->memory.limit / 8 * 5;
+    campaign(world, 1, "one");
+    for (int i = 0; i < 100; i++) {
+        proclaim(world, "e/1", 2, "again");
+    }
+    assert_in_range(world->calls[observer].answers, 10, 50);
+    virtual_node_cancel(world->node, observer);
+}
+
+TEST(exhausted_memory_refuses_new_waiters_but_keeps_the_queue)
+{
+    world_t *world = *state;
+    for (int64_t id = 1; id <= 4; id++) {
+        grant(world, id, 100);
+    }
+    lock(world, 1);
+    uint64_t second = lock(world, 2);
+    uint64_t third = lock(world, 3);
+    world->memory.overhead = world->memory.limit;
+    expect_error(world, lock(world, 4), "etcdserver: too many requests");
+    virtual_node_cancel(world->node, second); /* the third must watch another key */
+    virtual_node_advance(world->node, S);
+    assert_true(waits(world, third));
+    world->memory.limit = 16 << 10; /* a single paused waiter reaches their limit */
+    unlock(world, "l/1");
+    virtual_node_advance(world->node, S);
+    assert_true(world->calls[third].ended && world->calls[third].code == GRPC_OK);
 }
