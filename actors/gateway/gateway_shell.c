@@ -37,10 +37,14 @@ gateway_t *gateway_new(const gateway_cfg_t *cfg)
     self->runtime_source = SOURCE_RUNTIME;
     self->handshaker_source = SOURCE_HANDSHAKER;
     self->dns_source = SOURCE_DNS;
-    self->services = directory_feed_new(&cfg->services);
+    self->cfg.services.memory = cfg->env.memory;
+    self->services = directory_feed_new(&self->cfg.services);
     self->cfg.env.services = self->services;
-    self->local_services = directory_feed_new(&(directory_feed_cfg_t){
-        .api = cfg->services.api, .siblings = cfg->services.siblings, .is_local = true});
+    self->local_services =
+        directory_feed_new(&(directory_feed_cfg_t){.api = cfg->services.api,
+                                                   .memory = cfg->env.memory,
+                                                   .siblings = cfg->services.siblings,
+                                                   .is_local = true});
     self->cfg.env.local_services = self->local_services;
     self->next_scan_us = DEADLINE_NONE;
     self->epoll = epoll_create1(EPOLL_CLOEXEC);

@@ -113,6 +113,11 @@ size_t directory_bytes(const directory_t *self)
     return self->bytes;
 }
 
+size_t directory_bytes_max(const directory_t *self)
+{
+    return self->bytes_max;
+}
+
 uint64_t directory_left_out(const directory_t *self)
 {
     return self->left_out;
@@ -286,6 +291,12 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
     shared_t *before = ref_named(folder, names.instance);
     if (!before && self->bytes + DIRECTORY_INSTANCE_BYTES + kv->value.len > self->bytes_max) {
         self->left_out++;
+        return;
+    }
+    if (before && self->bytes > self->bytes_max + instance_bytes(shared_object(before))) {
+        self->left_out++; /* earlier updates have outgrown the limit */
+        shared_unref(&before);
+        directory_delete(self, mapping, kv, (removal_t){.cause = REMOVAL_DELETED}, time_ms);
         return;
     }
     directory_service_t *service = find_or_add(self, names.service);

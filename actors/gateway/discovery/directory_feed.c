@@ -13,6 +13,8 @@
 
 enum { IDLE_US = 180000000 /* Prometheus polls once a minute */, POLL_US = 1000000 };
 enum { SERVICES, SETTING, FIRST_MAPPED }; /* indexes of the sources */
+/* Parts of the memory budget. A reload needs as much again. */
+enum { DIRECTORY_DIVISOR = 4, COPIES_DIVISOR = 8 };
 
 struct directory_feed {
     directory_feed_cfg_t cfg;
@@ -119,7 +121,8 @@ static uint64_t wanted_until_us(const directory_feed_t *self)
 static bool is_wanted(const directory_feed_t *self)
 {
     bool is_in_use = self->shared.now_us < wanted_until_us(self);
-    bool has_memory = self->sources_n > 0 || tally_others(&self->bytes) < LIMIT_DIRECTORY_BYTES;
+    bool has_memory = tally_others(&self->bytes) <
+                      memory_fraction(self->cfg.memory, COPIES_DIVISOR, LIMIT_DIRECTORY_BYTES);
     return !self->is_stopped && has_memory && (self->cfg.is_permanent || is_in_use);
 }
 
@@ -127,7 +130,8 @@ static bool is_wanted(const directory_feed_t *self)
 
 static void open_sources(directory_feed_t *self)
 {
-    self->shared.directory = directory_new(LIMIT_DIRECTORY_BYTES);
+    self->shared.directory =
+        directory_new(memory_fraction(self->cfg.memory, DIRECTORY_DIVISOR, LIMIT_DIRECTORY_BYTES));
     self->sources[SERVICES] = directory_source_new(&self->shared, SOURCE_SERVICES, NULL);
     self->sources[SETTING] = directory_source_new(&self->shared, SOURCE_SETTING, NULL);
     self->sources_n = FIRST_MAPPED;
@@ -217,6 +221,15 @@ static void turn_sources(directory_feed_t *self)
 
 /* ---- turns ---- */
 
+static size_t held_bytes(const directory_feed_t *self)
+{
+    size_t bytes = directory_bytes(self->shared.directory);
+    for (size_t i = 0; self->cfg.siblings && i < self->sources_n; i++) {
+        bytes += self->sources[i]->part ? directory_bytes(self->sources[i]->part) : 0;
+    }
+    return bytes;
+}
+
 void directory_feed_turn(directory_feed_t *self, uint64_t now_us)
 {
     self->shared.now_us = now_us;
@@ -232,7 +245,7 @@ void directory_feed_turn(directory_feed_t *self, uint64_t now_us)
     if (self->shared.needs_turn || now_us >= self->due_us) {
         turn_sources(self);
     }
-    tally_set(&self->bytes, directory_bytes(self->shared.directory), 1);
+    tally_set(&self->bytes, held_bytes(self), 1);
     uint64_t now_ms = directory_shared_time_ms(&self->shared);
     if (now_ms >= directory_deadline_ms(self->shared.directory)) {
         directory_update(self->shared.directory, now_ms);

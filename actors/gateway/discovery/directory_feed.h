@@ -13,8 +13,9 @@ typedef struct directory_feed directory_feed_t;
 typedef struct {
     api_t *api;         /* borrowed */
     metrics_t *metrics; /* may be NULL */
+    const memory_budget_t *memory;
     /* Set in the gateways other than the first, which need a directory only for clients that speak nothing but HTTP/2.
-     * Such a feed does not load while the others' copies use LIMIT_DIRECTORY_BYTES. */
+     * Such a feed has no copy while those of the others use their part of the memory budget. */
     siblings_t *siblings;
     bool is_permanent; /* never stop, because DNS queries cannot wait for a load */
     bool

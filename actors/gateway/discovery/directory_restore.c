@@ -7,7 +7,6 @@
 #include "base/budget.h"
 #include "base/xalloc.h"
 #include "messages/instance_replay.h"
-#include "messages/limits.h"
 #include "messages/removed_instances.h"
 
 typedef struct {
@@ -163,7 +162,7 @@ bool directory_restore_add(directory_restore_t *self, const removed_instance_t *
     layout_names_t names;
     size_t bytes = 2 * removed->name.len + removed->kv.value.len;
     if (directory_read_key(self->mapping, removed->name, &names) &&
-        open_bytes(self) + bytes <= LIMIT_DIRECTORY_BYTES) {
+        open_bytes(self) + bytes <= directory_bytes_max(self->part)) {
         removed_instance_t item = *removed;
         item.kv.key = self->mapping ? removed->name : slice(NULL, 0); /* only layouts keep it */
         item.name = slice_str(names.instance);

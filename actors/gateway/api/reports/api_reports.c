@@ -210,12 +210,12 @@ static int find_time(api_t *self, applied_job_t *job)
 }
 
 /* Starts or restarts the scan in the job's view. */
-static int begin_scan(applied_job_t *job, const call_t *call)
+static int begin_scan(const api_t *self, applied_job_t *job, const call_t *call)
 {
     mvcc_range_t range;
     range_to_mvcc(&range, &call->range);
     clear_scan(job);
-    job->suspects = suspects_new(job->now_ms, job->scans_all);
+    job->suspects = suspects_new(job->now_ms, job->scans_all, self->cfg.memory);
     return mvcc_cursor_new(&job->cursor, job->view->reader, &job->view->head, &range);
 }
 
@@ -228,7 +228,7 @@ void api_applied_read(api_t *self, call_t *call)
     job->index = job->view->head.applied_index;
     job->header_revision = job->view->head.revision;
     int rc = job->revision > job->header_revision ? (int)API_FUTURE_REVISION : find_time(self, job);
-    rc = rc ? rc : begin_scan(job, call);
+    rc = rc ? rc : begin_scan(self, job, call);
     if (rc < 0) {
         api_broken(self, rc);
     } else if (rc > 0) {
@@ -311,7 +311,7 @@ static void end_scan(api_t *self, call_t *call)
     applied_job_t *job = call->state;
     if (suspects_need_full_scan(job->suspects)) {
         job->scans_all = true;
-        int rc = begin_scan(job, call);
+        int rc = begin_scan(self, job, call);
         if (rc) {
             api_broken(self, rc);
         }

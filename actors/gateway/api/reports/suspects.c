@@ -11,6 +11,7 @@
 enum { NEAR_MS = 600000 };
 
 struct suspects {
+    const memory_budget_t *memory;
     uint64_t now_ms;
     bool scans_all;
     bool has_live;        /* at least one instance is live */
@@ -28,9 +29,10 @@ struct suspects {
     size_t count, capacity;
 };
 
-suspects_t *suspects_new(uint64_t now_ms, bool scans_all)
+suspects_t *suspects_new(uint64_t now_ms, bool scans_all, const memory_budget_t *memory)
 {
     suspects_t *self = xcalloc(1, sizeof *self);
+    self->memory = memory;
     self->now_ms = now_ms;
     self->scans_all = scans_all;
     self->instances = instance_set_new_conservative();
@@ -84,7 +86,7 @@ static int on_removal(void *context, const mvcc_event_t *event)
         .revision = event->revision,
         .removal = event->removal,
         .time_ms = event->time_ms};
-    if (self->removed.texts.len + before.key.len + before.value.len > LIMIT_DIRECTORY_BYTES) {
+    if (!memory_admits(self->memory, self->removed.texts.len, before.key.len + before.value.len)) {
         return SUSPECTS_TOO_MANY;
     }
     removed_instances_add(&self->removed, &past);

@@ -10,13 +10,14 @@
 #pragma once
 
 #include "actors/gateway/api/core/view.h"
+#include "base/memory_budget.h"
 #include "messages/native_event.h"
 
 typedef struct suspects suspects_t;
 
 /* `now_ms` is the cluster time since 1970. The scan covers the last ten minutes or, with `scans_all`, the longest time
  * that an instance can be a suspect. The short scan is much cheaper for services with a high turnover. */
-suspects_t *suspects_new(uint64_t now_ms, bool scans_all);
+suspects_t *suspects_new(uint64_t now_ms, bool scans_all, const memory_budget_t *memory);
 void suspects_destroy(suspects_t **self_p);
 
 enum { SUSPECTS_MORE = 1, SUSPECTS_TOO_MANY = 2 };

@@ -100,6 +100,21 @@ TEST(the_memory_limit_drops_new_instances_but_allows_updates)
     directory_destroy(&directory);
 }
 
+TEST(updates_cannot_grow_far_beyond_the_memory_limit)
+{
+    enum { COUNT = 20, BYTES_MAX = COUNT * (DIRECTORY_INSTANCE_BYTES + 100) };
+    directory_t *directory = directory_new(BYTES_MAX);
+    char key[32], large[1024];
+    snprintf(large, sizeof large, "{\"address\":\"%01000d\"}", 0);
+    for (int i = 0; i < 2 * COUNT; i++) {
+        snprintf(key, sizeof key, "/services/web/%d", i % COUNT);
+        put(directory, key, i < COUNT ? HERE : large);
+    }
+    assert_in_range(directory_bytes(directory), BYTES_MAX, BYTES_MAX + 2 * DIRECTORY_INSTANCE_BYTES);
+    assert_int_equal(directory_instance_count(directory_at(directory, 0)) + directory_left_out(directory), COUNT);
+    directory_destroy(&directory);
+}
+
 static void assert_address(const char *text, instance_address_kind_t kind, const char *host, uint16_t port)
 {
     address_t address = address_read(text);

@@ -441,3 +441,17 @@ TEST(the_feed_can_stop_in_the_middle_of_the_removals)
     }
     assert_null(directory_feed_get(rig->feed, rig->now_us));
 }
+
+TEST(the_memory_budget_limits_a_directory_and_its_copies)
+{
+    rig_t *rig = *state;
+    static siblings_t siblings;
+    static memory_budget_t memory = {.limit = 6 * DIRECTORY_INSTANCE_BYTES};
+    directory_feed_destroy(&rig->feed);
+    rig->feed = directory_feed_new(&(directory_feed_cfg_t){.api = &rig->api, .memory = &memory, .siblings = &siblings});
+    fill(rig);
+    assert_int_equal(services(rig), 1);
+    siblings.spare_directory_bytes += DIRECTORY_INSTANCE_BYTES;
+    turn(rig);
+    assert_int_equal(siblings.spare_directory_bytes, DIRECTORY_INSTANCE_BYTES);
+}

@@ -424,3 +424,12 @@ TEST(an_instance_reports_what_the_store_has_reached)
     msg_free(&msg);
     assert_true(api_rig_call(rig, early)->finished);
 }
+
+TEST(the_search_for_suspects_needs_memory)
+{
+    api_rig_t *rig = *state;
+    begin_with(rig, 3);
+    expire(rig, LEASE);
+    rig->memory.overhead = rig->memory.limit = 128 << 20;
+    api_rig_expect_error(rig, ask(rig, 4, (char *)(uintptr_t) "/config/x", 1000), API_BUSY);
+}
