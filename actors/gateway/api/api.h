@@ -90,7 +90,9 @@ typedef struct {
 /* Returns the most memory that one sort, or one response that is built whole, may take. */
 static inline size_t api_whole_bytes_max(const api_cfg_t *cfg)
 {
-    size_t bytes = memory_fraction(cfg->memory, 4, LIMIT_ANSWER_BYTES);
+    enum { OTHER_WORK_BYTES = 192 << 20 };
+    size_t budget = memory_fraction(cfg->memory, 1, OTHER_WORK_BYTES + LIMIT_ANSWER_BYTES);
+    size_t bytes = budget > OTHER_WORK_BYTES + budget / 4 ? budget - OTHER_WORK_BYTES : budget / 4;
     return bytes > cfg->max_response_bytes ? bytes : cfg->max_response_bytes;
 }
 

@@ -29,6 +29,7 @@ enum {
 
     TURN_BYTES = 512 << 10, /* copied by all reads together in one turn */
     SLICE_OVERHEAD_KEYS = 16,
+    SPARE_STEPS = 8,          /* gateways may all take one at the same time */
     DEFERRED_BYTES = 4 << 10, /* a call with the description of its response, and its snapshot */
 
     CHECK_US = 100 * 1000,
@@ -193,10 +194,13 @@ static void account(api_t *self, call_t *call)
     bool is_bulk = held > 2 * (response->keep_bytes + memory->part_bytes);
     size_t expected = response->stage == STAGE_PREPARING ? response->keep_bytes : 0;
     read_memory_hold(memory, call, is_bulk ? 0 : held > expected ? held : expected);
+    size_t before = call->shares[API_SHARE_BULK];
     bool may_continue = read_memory_hold_bulk(memory, call, is_bulk ? held : 0,
                                               response->out.len > memory->part_bytes ? 0 : whole);
-    /* A sort, or a cursor on long keys, has already taken its memory. It must not wait with that of light clients. */
-    if (!may_continue && !whole && clients_last_room(self->cfg.memory) == 0) {
+    /* A sort, or a cursor on long keys, has already taken its memory. It may wait with it only if other calls can take
+     * as large a step without reaching the memory of light clients. */
+    if (!may_continue && !whole &&
+        clients_last_room(self->cfg.memory) < SPARE_STEPS * (held - before)) {
         end_for_memory(self, call);
     }
 }
@@ -262,7 +266,12 @@ static bool begin_emitting(api_t *self, call_t *call)
 static int emit_whole(api_t *self, call_t *call, mvcc_budget_t *budget)
 {
     api_response_t *response = call->response;
-    buf_reserve(&response->out, response->left_bytes - response->out.len);
+    /* buf_reserve() would round up to a power of two, all of which counts against the budget. */
+    enum { SLACK_BYTES = 64 }; /* encoders reserve space for the longest varints */
+    if (response->out.capacity < response->left_bytes) {
+        response->out.capacity = response->left_bytes + SLACK_BYTES;
+        response->out.data = xrealloc(response->out.data, response->out.capacity);
+    }
     int rc = mvcc_response_emit(response->fields, budget, &response->out);
     if (rc == 0) {
         assert(response->out.len == response->left_bytes);

@@ -464,6 +464,28 @@ TEST(sorts_and_long_keys_do_not_keep_the_memory_of_light_clients)
     }
 }
 
+TEST(stalled_lists_of_long_keys_leave_room_for_other_work)
+{
+    api_rig_t *rig = *state;
+    static char key[6000];
+    api_rig_put(rig, memset(key, 'm', sizeof key - 1), "v");
+    fill(rig, 'n', 200, 100);
+    for (rig->connection = 1; rig->connection <= 100; rig->connection++) {
+        list(rig, "m", "o");
+        api_rig_serve(rig);
+    }
+    assert_true(memory_room(&rig->memory) > MEMORY_LIGHT_BYTES);
+}
+
+TEST(one_sort_may_take_the_memory_that_other_work_does_not_need)
+{
+    const size_t mibs[][2] = {{128, 32}, {256, 64}, {320, 128}, {512, 256}, {2048, 256}};
+    for (size_t i = 0; i < sizeof mibs / sizeof *mibs; i++) {
+        const api_cfg_t cfg = {.memory = &(memory_budget_t){.limit = mibs[i][0] << 20}};
+        assert_int_equal(api_whole_bytes_max(&cfg), mibs[i][1] << 20);
+    }
+}
+
 TEST(a_client_sorts_one_range_at_a_time_while_memory_is_low)
 {
     api_rig_t *rig = *state;

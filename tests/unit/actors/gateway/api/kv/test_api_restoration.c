@@ -64,3 +64,15 @@ TEST(a_field_that_some_do_not_know_is_not_proposed_to_them)
     buf_deinit(&request);
     api_rig_free(&rig);
 }
+
+TEST(a_restore_must_fit_the_memory_of_the_smallest_voter)
+{
+    api_rig_t *rig = api_rig_new_ready();
+    api_rig_level(rig, LEVEL_RESTORE);
+    rig->memory.smallest_limit = 128 << 20;
+    api_rig_expect_error(rig, ask(rig, 8 << 20), API_REQUEST_EXCEEDS_MEMORY);
+    ask(rig, 7 << 20);
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    msg_free(&msg);
+    api_rig_free(&rig);
+}

@@ -122,3 +122,15 @@ TEST(a_cancelled_snapshot_frees_its_slot_immediately)
     api_rig_expect_open(rig, begin(rig));
     assert_true(expect_request(rig, false) > ids[LIMIT_EXPORTS - 1]);
 }
+
+TEST(a_snapshot_needs_memory_for_its_buffers)
+{
+    api_rig_t *rig = *state;
+    rig->memory.limit = 128 << 20;
+    rig->memory.overhead = (88 << 20) - MEMORY_LIGHT_BYTES;
+    api_rig_expect_error(rig, begin(rig), API_TOO_MANY_REQUESTS);
+    rig->memory.overhead = 64 << 20;
+    uint64_t call = begin(rig);
+    expect_request(rig, false);
+    api_rig_expect_open(rig, call);
+}
