@@ -24,6 +24,8 @@ static void log_close_reason(gateway_t *self, client_t *client)
 void gateway_forget_client(gateway_t *self, client_t *client)
 {
     gateway_bulk_forget(self, client);
+    self->provisional_count -= client->provisional_until_us != 0;
+    self->large_socket_count -= client->has_large_socket;
     self->clients[client->index] = self->clients[--self->client_count];
     self->clients[client->index]->index = client->index;
     bytes_unref(&client->common_name);
@@ -104,29 +106,21 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
         protocol = PROTOCOL_HTTP1; /* the HTTP/1 parser then responds with 505 */
     }
     bytes = slice(bytes.data + taken, bytes.len - taken);
-    /* This is checked again after a handover, because a burst of connections allocates its memory only then. */
-    bool is_full = protocol != PROTOCOL_UNDECIDED && gateway_is_full(self);
-    if (is_full && gateway_calls_api(client, protocol, bytes)) {
-        metrics_add(self->cfg.env.metrics, METRIC_CONNECTIONS_REFUSED, 1);
-        metrics_add(self->cfg.env.metrics, METRIC_MEMORY_REFUSALS, 1);
-        gateway_log_close(self, &client->stream, LEVEL_WARN, GATEWAY_REASON_MEMORY);
-        return false;
-    }
-    if (protocol != PROTOCOL_UNDECIDED && gateway_handover_begin(self, client, protocol, bytes)) {
+    if (protocol == PROTOCOL_UNDECIDED || gateway_handover_begin(self, client, protocol, bytes)) {
         return true;
     }
-    switch (protocol) {
-    case PROTOCOL_UNDECIDED: return true;
-    case PROTOCOL_HTTP2:
+    bool is_full = gateway_is_full(self);
+    if (is_full && gateway_calls_api(client, protocol, bytes) &&
+        !gateway_admit_provisionally(self, client)) {
+        return false;
+    }
+    if (protocol == PROTOCOL_HTTP2) {
         client->conn = h2_conn_new(&self->cfg.env, client->config->site, self->now_us);
         gateway_budget_begin(client, self->now_us);
-        break;
-    case PROTOCOL_HTTP1:
-        if (!client->config->site) {
-            return false;
-        }
+    } else if (client->config->site) {
         client->conn = http1_conn_new(&self->cfg.env, client->config->site, self->now_us);
-        break;
+    } else {
+        return false;
     }
     client->conn->owner = client;
     client->conn->is_secure = client->stream.tls != NULL;
@@ -141,7 +135,8 @@ static bool begin_connection(gateway_t *self, client_t *client, slice_t bytes)
         is_ok = client->conn->ops->input(client->conn, bytes, self->now_us) == 0;
     }
     client->read_ended = !is_ok;
-    if (is_full) { /* a health check gets its response, but does not keep the connection */
+    /* A health check gets its response, but does not keep the connection. */
+    if (is_full && !client->provisional_until_us) {
         client->conn->ops->drain(client->conn);
     }
     return true;
@@ -340,6 +335,7 @@ static void flush_client(gateway_t *self, client_t *client)
         calls_mark_dirty(self->cfg.env.calls, client->conn);
     }
     self->needs_sweep = true;
+    gateway_size_socket(self, client);
     if (conn_memory_is_tight(self->cfg.env.memory)) {
         (void)client->conn->ops->trim(client->conn);
     }

@@ -52,6 +52,11 @@ void gateway_group_release(gateway_group_t *self, unsigned index)
     self->assigned[index]--;
 }
 
+unsigned gateway_group_size(const gateway_group_t *self)
+{
+    return self ? self->count : 1;
+}
+
 size_t gateway_group_handed_over(const gateway_group_t *self)
 {
     size_t sum = 0;

@@ -18,6 +18,8 @@ void gateway_group_destroy(gateway_group_t **self_p);
  * connections take turns. Only the first gateway may call this; any gateway may call the functions below. */
 unsigned gateway_group_assign(gateway_group_t *self);
 void gateway_group_release(gateway_group_t *self, unsigned index);
+/* Returns the number of gateways, which is 1 for NULL. */
+unsigned gateway_group_size(const gateway_group_t *self);
 /* Returns the number of connections that are assigned to gateways other than the first. */
 size_t gateway_group_handed_over(const gateway_group_t *self);
 

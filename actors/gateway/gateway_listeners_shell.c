@@ -56,51 +56,19 @@ void gateway_count_connections(gateway_t *self)
     metrics_set(self->cfg.env.metrics, METRIC_CONNECTIONS, connections(self));
 }
 
-static size_t handed_over(const gateway_t *self)
-{
-    return self->cfg.group ? gateway_group_handed_over(self->cfg.group) : 0;
-}
-
-/* Returns true if the member has more than one connection for every `bytes` of its budget. */
-static bool has_more_than_one_per(const gateway_t *self, size_t bytes)
-{
-    size_t at_first = self->cfg.index == 0 ? connections(self) : 0; /* unknown to the others */
-    return at_first + handed_over(self) > memory_fraction(self->cfg.env.memory, bytes, SIZE_MAX);
-}
-
-/* An idle connection needs up to 64 KiB. Connections may take a quarter of the budget while memory is tight, and a
- * sixteenth while it is exhausted, so that other floods do not lock new clients out. */
-bool gateway_is_full(const gateway_t *self)
-{
-    const memory_budget_t *memory = self->cfg.env.memory;
-    size_t divisor = memory_is_exhausted(memory) ? 16 : 4;
-    return conn_memory_is_tight(memory) &&
-           has_more_than_one_per(self, divisor * MEMORY_LIGHT_BYTES);
-}
-
-/* A cgroup v2 is charged for socket buffers, which the kernel lets grow to megabytes each. A fixed size turns that off,
- * at the cost of throughput on long links, so only members with many connections for their memory do it. */
-static void limit_socket_buffers(const gateway_t *self, int fd)
-{
-    enum { GROWN_BYTES = 8 << 20 };
-    const int bytes = 64 << 10; /* the kernel doubles SO_RCVBUF, which gives its initial size */
-    if (has_more_than_one_per(self, GROWN_BYTES)) {
-        (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof bytes);
-        (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
-    }
-}
-
 /* With the kernel's default keepalive times, the watches of a client that has lost power would last two hours. */
 static void set_socket_options(int fd)
 {
     enum { IDLE_S = 30, INTERVAL_S = 10, PROBES = 3 };
+    enum {
+        UNSENT_BYTES = 128 << 10
+    }; /* the kernel would keep megabytes for a client that does not read */
     static const struct {
         int level, option, value;
-    } options[] = {{IPPROTO_TCP, TCP_NODELAY, 1},
-                   {IPPROTO_TCP, TCP_KEEPIDLE, IDLE_S},
-                   {IPPROTO_TCP, TCP_KEEPINTVL, INTERVAL_S},
-                   {IPPROTO_TCP, TCP_KEEPCNT, PROBES},
-                   {SOL_SOCKET, SO_KEEPALIVE, 1}};
+    } options[] = {
+        {IPPROTO_TCP, TCP_NODELAY, 1},       {IPPROTO_TCP, TCP_NOTSENT_LOWAT, UNSENT_BYTES},
+        {IPPROTO_TCP, TCP_KEEPIDLE, IDLE_S}, {IPPROTO_TCP, TCP_KEEPINTVL, INTERVAL_S},
+        {IPPROTO_TCP, TCP_KEEPCNT, PROBES},  {SOL_SOCKET, SO_KEEPALIVE, 1}};
     for (size_t i = 0; i < sizeof options / sizeof *options;
          i++) { /* these fail harmlessly on Unix sockets */
         (void)setsockopt(fd, options[i].level, options[i].option, &options[i].value, sizeof(int));
@@ -110,7 +78,6 @@ static void set_socket_options(int fd)
 static void start_connection(gateway_t *self, int fd, const listener_config_t *config)
 {
     set_socket_options(fd);
-    limit_socket_buffers(self, fd);
     if (config->tls_mode == LISTENER_TLS_OFF) {
         (void)gateway_adopt(self, (stream_t){.fd = fd}, config);
     } else {
@@ -123,7 +90,7 @@ static void start_connection(gateway_t *self, int fd, const listener_config_t *c
  * without a certificate cannot lock others out. Eviction is asynchronous, so the limit may be exceeded by one burst. */
 static bool reserve_slot(gateway_t *self, bool uses_tls)
 {
-    size_t elsewhere = handed_over(self);
+    size_t elsewhere = self->cfg.group ? gateway_group_handed_over(self->cfg.group) : 0;
     size_t count = connections(self) + elsewhere;
     size_t max = self->cfg.connections_max;
     /* A handshake allocates its memory long after it was accepted. A few are always allowed, for health checks. */

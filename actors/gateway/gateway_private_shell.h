@@ -7,7 +7,7 @@
  *     gateway_clients_shell.c    reads from and writes to connections
  *     gateway_bulk_shell.c       lets large transfers take turns
  *     gateway_budget_shell.c     limits a connection's unsent bytes
- *     gateway_memory_shell.c     frees idle buffers, and closes connections when memory is exhausted
+ *     gateway_memory_shell.c     keeps connections and their buffers within the memory budget
  *     gateway_log_shell.c        logs why a connection was closed */
 #pragma once
 
@@ -71,7 +71,9 @@ struct client {
     uint64_t blocked_us;             /* when the socket became full; 0 = it is not full */
     /* Deadline for flushing the remaining TLS output of a finished connection; 0 = not finished. */
     uint64_t linger_due_us;
-    size_t held_bytes; /* of unread responses and waiting requests, at the last sweep */
+    size_t held_bytes;             /* of unread responses and waiting requests, at the last sweep */
+    uint64_t provisional_until_us; /* 0 = it may stay */
+    bool is_socket_sized, has_large_socket;
     bool is_close_logged;
     bulk_link_t bulk[BULK_COUNT];
     bool is_assigned; /* the group counts it for `gateway` */
@@ -104,6 +106,7 @@ struct gateway {
     bulk_queue_t bulk[BULK_COUNT];
     uint64_t now_us;
     uint64_t next_scan_us; /* when to check the connections' deadlines next */
+    size_t provisional_count, large_socket_count; /* of clients */
     uint64_t swept_us;
     bool needs_sweep; /* a connection may have buffers */
     bool stopping;
@@ -129,8 +132,6 @@ void gateway_accept(gateway_t *self, const listener_t *listener);
 /* Collects the connections whose TLS handshake has succeeded or failed. */
 void gateway_collect_handshakes(gateway_t *self);
 void gateway_count_connections(gateway_t *self);
-/* Returns true if there is no memory for another lasting connection. */
-bool gateway_is_full(const gateway_t *self);
 
 /* ---- handover ---- */
 
@@ -148,8 +149,12 @@ bool gateway_adopt_arrivals(gateway_t *self);
 
 /* ---- memory ---- */
 
-#define GATEWAY_REASON_MEMORY "the member is low on memory"
-
+/* Returns true if there is no memory for another lasting connection. */
+bool gateway_is_full(const gateway_t *self);
+/* Admits a new client of a full gateway for a short time. Returns false if it must be closed at once. */
+bool gateway_admit_provisionally(gateway_t *self, client_t *client);
+/* Decides, at the client's first large read, whether the kernel may enlarge its socket's receive buffer. */
+void gateway_size_socket(gateway_t *self, client_t *client);
 /* Visits all connections if gateway_sweep_deadline() has passed, and may close some. */
 void gateway_sweep(gateway_t *self);
 uint64_t gateway_sweep_deadline(const gateway_t *self);

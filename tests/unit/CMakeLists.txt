@@ -5,7 +5,7 @@ compile_quickly()
 # test_<module> is a symbolic link to it. These modules have a program of their own, because they define main() or
 # replace functions of the product (tests/support/fake_api.h).
 set(separate_modules
-    console curve_shell directory_feed exchange gateway h2_conn h2_limits h2_sharing http1 intake keeper
+    console curve_shell directory_feed exchange gateway gateway_memory h2_conn h2_limits h2_sharing http1 intake keeper
     kv_leveldb_tables log_file native_parts native_pressure native_sessions pages_events pages_json pages_targets
     peer_join peer_outbound peer_shell runtime)
 set(libraries

@@ -919,7 +919,7 @@ static size_t bytes_before_close(int fd)
     return bytes;
 }
 
-TEST(a_full_member_refuses_new_clients_but_answers_probes)
+TEST(a_full_member_serves_new_clients_and_probes_only_briefly)
 {
     fixture_t *f = *state;
     memory.allocated = (int64_t)memory.limit;
@@ -927,7 +927,7 @@ TEST(a_full_member_refuses_new_clients_but_answers_probes)
     assert_echo(f);
     int second = send_request(f, "GET /livez HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_int_equal(poll(&(struct pollfd){.fd = second, .events = POLLIN}, 1, PATIENCE_MS), 1);
-    assert_int_equal(bytes_before_close(send_request(f, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")), 0);
+    assert_true(bytes_before_close(send_request(f, "POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n\r\n")) > 0);
     assert_true(bytes_before_close(send_request(f, "GET /livez HTTP/1.1\r\nHost: h\r\n\r\n")) > 0);
     close(second);
 }
