@@ -108,8 +108,7 @@ void store_manifest_replace(const char *path, const char *name, slice_t content)
     io_file_t *file = NULL;
     char *temporary = xasprintf("%s/000000.dbtmp", path);
     char *manifest = xasprintf("%s/%s", path, name);
-    int rc = io_remove(io, temporary);
-    rc = rc ? rc : io_open(io, temporary, IO_WRITE | IO_CREATE, &file);
+    int rc = io_open(io, temporary, IO_WRITE | IO_CREATE | IO_EMPTY, &file);
     rc = rc ? rc : io_write(io, file, content, 0);
     rc = rc ? rc : io_sync(io, file);
     int closed = io_close(io, &file);

@@ -19,6 +19,8 @@ ci_test(faults.store store_faults --every ${every})
 ci_test(faults.current store_faults --part start --call access)
 # If a flush fails to write its MANIFEST record during a merge, LevelDB appends more records after the incomplete one.
 ci_test(faults.manifest store_faults --part merge --call write --file MANIFEST --slow)
+# A start replaces a large MANIFEST through this file.
+ci_test(faults.condense store_faults --part condense --file 000000.dbtmp)
 if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()

@@ -294,6 +294,22 @@ static void run_start(member_t *self)
     write_and_flush(self, 1);
 }
 
+/* A table with one long key makes the MANIFEST large enough to be rewritten at the next start. */
+static void run_condense(member_t *self)
+{
+    static const uint8_t key[600000] = {'a'};
+    must_start(self);
+    kv_batch_t *batch = kv_batch_new(shared_object(self->store));
+    kv_batch_put(batch, slice(key, sizeof key), slice_str("value"));
+    write_batch(self, &batch);
+    flush(self);
+    write_and_flush(self, 2);
+    end(self);
+    enable_faults(self);
+    must_start(self);
+    write_and_flush(self, 1);
+}
+
 static uint64_t receive(member_t *self, shared_t **store_p)
 {
     uint64_t generation = 0;
@@ -364,6 +380,7 @@ static const part_t parts[] = {
     {"flush", run_flush, "Level-0 table"},
     {"merge", run_merge, "Delete type=2"},
     {"start", run_start, "Level-0 table"},
+    {"condense", run_condense, "Level-0 table"},
     {"snapshot", run_snapshot, "Level-0 table"},
 };
 enum { PARTS = sizeof parts / sizeof *parts };
