@@ -130,9 +130,11 @@ typedef enum {
     X(NEVER_VOTES,          GRPC_FAILED_PRECONDITION, \
       "quoral: this member runs with --replica and cannot be promoted: restart it without that flag") \
     X(KEYS_EXCEED_MEMORY,   GRPC_RESOURCE_EXHAUSTED, \
-      "quoral: keys above 8 KiB exceed the memory budget of the smallest voter: delete and compact some, or add memory") \
+      "quoral: keys above 8 KiB exceed the memory budget that the smallest voter has for them: " \
+      "delete some and compact at a later revision, or add memory") \
     X(REQUEST_EXCEEDS_MEMORY, GRPC_RESOURCE_EXHAUSTED, \
-      "quoral: the request is too large for the memory budget of the smallest voter: split it, or add memory") \
+      "quoral: the request is too large for the memory budget of the smallest voter (1/32 of it, or 1/16 for a " \
+      "restore or undo): split it, use a narrower prefix, or add memory") \
     X(LEASES_EXCEED_MEMORY, GRPC_RESOURCE_EXHAUSTED, \
       "quoral: too many leases for the memory budget of the smallest voter: revoke unused leases, or add memory")
 /* clang-format on */

@@ -12,6 +12,8 @@ from harness.cluster import CALM
 from harness.support import wait_until
 from storage.common import LimitedServer, expect_fatal_exit
 
+from etcd import auth_pb2 as auth  # harness.client has generated it
+
 FULL = "keys above 8 KiB exceed the memory budget"
 TOO_LARGE = "the request is too large for the memory budget"
 BUSY = "too many requests"
@@ -74,6 +76,35 @@ def test_long_keys_from_concurrent_writers_are_refused_until_some_are_compacted(
     wait_until("a transaction is refused",
                lambda: FULL in error_of(cluster, leader, "KV/Txn", rpc.TxnRequest(success=[nested])))
     clean_up(cluster, leader)
+
+
+def test_concurrent_comparisons_of_long_keys_all_succeed(new_cluster, directory):
+    cluster = new_cluster(directory=directory, size=1, timing=CALM, make=LimitedServer)
+    member = cluster.leader()
+    for _ in range(4):
+        assert not put(cluster, member, long_key())
+    assert "etcdserver: request is too large" in put(cluster, member, b"k" * 1600000)
+    calls = support.Calls(member.target)
+    resources.defer(calls.close)
+    request = rpc.TxnRequest(compare=[{"target": "VERSION", "version": 1, **ALL}]).SerializeToString()
+    txn = calls.unary("etcdserverpb.KV/Txn")
+    for future in [txn.future(request, timeout=10 * support.PATIENCE_S) for _ in range(300)]:
+        assert rpc.TxnResponse.FromString(future.result()).succeeded
+
+
+def test_long_role_names_are_refused_until_one_is_deleted(new_cluster, directory):
+    cluster = new_cluster(directory=directory, size=1, timing=CALM, make=LimitedServer)
+    member = cluster.leader()
+
+    def change(method, name):
+        return error_of(cluster, member, "Auth/" + method, auth.AuthRequest(name=name))
+
+    first, second = "a" * 1000000, "b" * 1000000
+    assert not change("RoleAdd", first)
+    assert "names and permissions above 8 KiB" in change("RoleAdd", second)
+    assert not change("RoleAdd", "short")
+    assert not change("RoleDelete", first)
+    assert not change("RoleAdd", second)
 
 
 def test_the_largest_requests_are_applied_and_larger_ones_are_refused(new_cluster, directory):

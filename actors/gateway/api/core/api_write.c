@@ -157,6 +157,11 @@ void api_write_resume(api_t *self, call_t *call)
     bytes_unref(&request);
 }
 
+bool api_is_in_flight(const api_t *self, uint64_t flight)
+{
+    return flight >= self->core->writes.window.oldest;
+}
+
 /* ---- metrics ---- */
 
 static void append_alarms(const alarms_t *alarms, buf_t *out)

@@ -125,6 +125,8 @@ void api_propose_change(api_t *self, call_t *call, bytes_t **change_p);
 void api_propose_own(api_t *self, call_t *owner, uint32_t op, slice_t request);
 /* Like api_propose_own, but the entry is only appended if this member still leads the current term. */
 void api_propose_leading(api_t *self, call_t *owner, uint32_t op, slice_t request);
+/* Returns true while a result is expected for this value of call->flight, even if the call has ended. */
+bool api_is_in_flight(const api_t *self, uint64_t flight);
 
 /* ---- requests to other actors ---- */
 

@@ -39,6 +39,7 @@ void compare_cost_deinit(compare_cost_t *self)
 {
     mvcc_comparison_deinit(&self->comparison);
     free(self->txns);
+    *self = (compare_cost_t){0};
 }
 
 bool compare_cost_is_small(const compare_cost_t *self, uint64_t store_keys)

@@ -17,6 +17,17 @@ api_call_hook_t api_range_stream_destroy, api_txn_destroy, api_native_events_des
 
 /* ---- within the service ---- */
 
+typedef struct key_reservation key_reservation_t;
+typedef struct {
+    key_reservation_t *reservations; /* in order of arrival (api_kv_write.c) */
+    size_t reservation_count, reservation_capacity;
+    bool has_waiting_write;
+    uint64_t comparing_id; /* the call whose comparisons continue while memory is low, or 0 */
+    call_list_t postponed; /* transactions that wait to become that call */
+} api_kv_state_t;
+
+api_hook_t api_txn_resume;
+
 /* These return API_NONE, or the error with which etcd rejects the request. */
 api_error_t api_check_range(const range_request_t *range);
 api_error_t api_check_put(const put_request_t *put);
@@ -31,5 +42,5 @@ typedef struct {
     size_t long_keys; /* see kv_key_cost */
 } write_cost_t;
 void api_kv_add_put(write_cost_t *cost, slice_t key, size_t value_len, int64_t lease);
-/* Like api_write, but also refuses a write that exceeds the memory of the smallest voter. */
+/* Like api_write, but also delays or refuses a write that exceeds the memory of the smallest voter. */
 void api_kv_write(api_t *self, call_t *call, uint32_t op, slice_t request, write_cost_t cost);

@@ -18,6 +18,13 @@ typedef struct {
     compare_cost_t cost;
 } txn_job_t;
 
+static void drop_progress(txn_job_t *job)
+{
+    mvcc_comparison_deinit(&job->comparison);
+    compare_cost_deinit(&job->cost);
+    view_unref(&job->view);
+}
+
 static void job_destroy(txn_job_t **job_p)
 {
     txn_job_t *job = *job_p;
@@ -25,10 +32,8 @@ static void job_destroy(txn_job_t **job_p)
     if (!job) {
         return;
     }
-    mvcc_comparison_deinit(&job->comparison);
-    compare_cost_deinit(&job->cost);
+    drop_progress(job);
     bytes_unref(&job->write);
-    view_unref(&job->view);
     txn_destroy(&job->txn);
     free(job);
 }
@@ -104,6 +109,38 @@ static txn_job_t *start_job(api_t *self, call_t *call, txn_t **txn_p, bool seria
     return job;
 }
 
+/* ---- memory ----
+ *
+ * Between slices, a comparison keeps its view's memtables and several copies of its current key. While memory is low,
+ * only one per gateway may do so. The others start again later, one at a time. */
+
+static void pause_comparing(api_t *self, call_t *call)
+{
+    api_kv_state_t *all = call->service;
+    if (all->comparing_id == 0) {
+        all->comparing_id = call->id;
+    } else if (all->comparing_id != call->id && memory_is_low(self->cfg.memory)) {
+        drop_progress(call->state);
+        call_list_leave(call);
+        call_list_add(&all->postponed, call);
+    }
+}
+
+void api_txn_resume(api_t *self, void *state)
+{
+    api_kv_state_t *all = state;
+    const call_t *current = all->comparing_id ? api_find_call(self, all->comparing_id) : NULL;
+    const txn_job_t *job = current ? current->state : NULL;
+    if (job && job->txn) {
+        return;
+    }
+    call_t *next = call_list_take(&all->postponed);
+    all->comparing_id = next ? next->id : 0;
+    if (next) {
+        api_read_soon(self, next, true); /* a newer view also satisfies its read index */
+    }
+}
+
 /* ---- writing ---- */
 
 static uint64_t store_keys(const api_t *self)
@@ -118,19 +155,28 @@ static void write_or_measure(api_t *self, call_t *call, txn_t **txn_p)
     compare_cost_t cost = {0};
     compare_cost_add(&cost, txn_request(*txn_p));
     if (cost.ranges == 0 || compare_cost_is_small(&cost, store_keys(self))) {
-        compare_cost_deinit(&cost);
         api_kv_write(self, call, OP_TXN, plain, cost_of(txn_request(*txn_p)));
-        txn_destroy(txn_p);
-        return;
+    } else {
+        start_job(self, call, txn_p, true)->write = bytes_new(plain.data, plain.len);
     }
-    txn_job_t *job = start_job(self, call, txn_p, true);
-    job->cost = cost;
-    job->write = bytes_new(plain.data, plain.len);
+    compare_cost_deinit(&cost);
+}
+
+/* The write window charges a transaction by its client's earlier results. Without this estimate, it would admit a
+ * client's first expensive transactions all at once. */
+static void expect_work(api_client_t *client, uint64_t rows)
+{
+    enum { ROWS_PER_US = 20, LEAST_US = 1000, MOST_US = 1000000 };
+    uint64_t work_us = earlier(rows / ROWS_PER_US, MOST_US);
+    if (work_us >= LEAST_US && work_us > client->work_us) {
+        client->work_us = work_us;
+    }
 }
 
 static void write_measured(api_t *self, call_t *call)
 {
     txn_job_t *job = call->state;
+    expect_work(call->client, job->cost.comparison.rows);
     call->state = NULL; /* the call may end below */
     call_list_leave(call);
     api_set_timeout(self, call, self->now_us);
@@ -156,6 +202,8 @@ static void measure_slice(api_t *self, call_t *call, size_t *rows_left)
                        "another key): compare fewer or smaller ranges",
                        LIMIT_COMPARE_ROWS, MVCC_COMPARE_ROW_BYTES);
         api_finish(self, call, GRPC_INVALID_ARGUMENT, text);
+    } else {
+        pause_comparing(self, call);
     }
 }
 
@@ -222,12 +270,14 @@ void api_txn_read(api_t *self, call_t *call)
 {
     txn_job_t *job = call->state;
     job->view = view_ref(self->view);
-    if (!job->write) {
+    if (job->write) {
+        compare_cost_add(&job->cost, txn_request(job->txn));
+    } else if (!job->comparison.txn) { /* not again after it was postponed */
         metrics_add(self->metrics, METRIC_TXNS, 1);
         api_measure(self, call, HISTOGRAM_REQUEST_READONLY_TXN);
-        job->comparison =
-            (mvcc_comparison_t){.reader = job->view->reader, .txn = txn_request(job->txn)};
     }
+    job->comparison =
+        (mvcc_comparison_t){.reader = job->view->reader, .txn = txn_request(job->txn)};
     api_read_activate(self, call);
 }
 
@@ -266,7 +316,9 @@ static void compare_slice(api_t *self, call_t *call, size_t *rows_left)
         api_broken(self, rc);
     } else if (rc == 0) {
         respond(self, call, chosen_branch(job));
-    } else if (rc != MVCC_MORE_WORK) {
+    } else if (rc == MVCC_MORE_WORK) {
+        pause_comparing(self, call);
+    } else {
         api_fail(self, call, (api_error_t)rc);
     }
 }

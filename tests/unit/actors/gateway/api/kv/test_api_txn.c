@@ -5,7 +5,9 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
+#include "base/xalloc.h"
 #include "messages/limits.h"
+#include "store/kv/kv_budget.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -672,4 +674,81 @@ TEST(a_transaction_that_is_canceled_while_it_is_measured_is_not_proposed)
     api_rig_turn(rig);
     assert_true(api_ops.deadline(rig->api) > rig->core.now_us);
     core_test_expect_nothing(&rig->core);
+}
+
+static void expect_one_proposal(api_rig_t *rig)
+{
+    assert_int_equal(core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE)->u.propose.count, 1);
+    core_test_expect_nothing(&rig->core);
+}
+
+TEST(expensive_comparisons_are_proposed_one_at_a_time)
+{
+    api_rig_t *rig = *state;
+    put_large_values(rig);
+    run(rig, comparing(1, "a", "l"));
+    api_rig_expect_open(rig, run_until_idle(rig, comparing(1, "a", "l")));
+    expect_one_proposal(rig);
+}
+
+TEST(a_postponed_comparison_continues_when_the_one_before_it_is_canceled)
+{
+    api_rig_t *rig = *state;
+    put_large_values(rig);
+    rig->memory.limit = 256 << 20;
+    rig->memory.allocated = 128 << 20;
+    uint64_t first = run(rig, comparing(COMPARES_MAX, "a", "m"));
+    run(rig, comparing(1, "a", "l"));
+    for (int i = 0; i < 4 * LARGE_VALUES; i++) {
+        api_rig_turn(rig);
+    }
+    core_test_expect_nothing(&rig->core);
+    api_call_cancel(rig->api, first);
+    do {
+        api_rig_turn(rig);
+    } while (api_ops.deadline(rig->api) <= rig->core.now_us);
+    expect_one_proposal(rig);
+}
+
+/* ---- long keys ---- */
+
+/* The budget has room for the reservation of one such key. */
+static uint64_t put_long_key(api_rig_t *rig)
+{
+    static char key[1200000];
+    memset(key, 'k', sizeof key - 1);
+    rig->memory.limit = 128 << 20;
+    return run(rig, txn(LIST(put(key)), NOTHING));
+}
+
+TEST(a_long_key_waits_until_a_canceled_write_has_been_applied)
+{
+    api_rig_t *rig = *state;
+    api_call_cancel(rig->api, put_long_key(rig));
+    msg_t *result = msg_new(MSG_RESULT);
+    result->u.result.count = 1;
+    result->u.result.items = xcalloc(1, sizeof(result_t));
+    result->u.result.items[0].req_id =
+        core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE)->u.propose.items[0].req_id;
+    api_rig_turn(rig);
+    assert_int_equal(kv_long_keys_reserve(rig->kv, &rig->memory, 1, kv_long_keys_limit(&rig->memory)), KV_KEYS_BUSY);
+    api_rig_expect_open(rig, put_long_key(rig));
+    core_test_expect_nothing(&rig->core);
+    core_test_send(&rig->core, ACTOR_APPLIER, &result);
+    api_rig_turn(rig);
+    assert_true(api_ops.deadline(rig->api) <= rig->core.now_us + MEMORY_RETRY_US);
+    api_rig_turn(rig);
+    expect_one_proposal(rig);
+}
+
+TEST(a_long_key_that_waits_in_vain_is_refused_before_it_times_out)
+{
+    api_rig_t *rig = *state;
+    put_long_key(rig);
+    uint64_t second = put_long_key(rig);
+    api_rig_expect_open(rig, second);
+    rig->core.now_us += 4 * 1000 * 1000;
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, second, API_TOO_MANY_REQUESTS);
+    expect_one_proposal(rig);
 }
