@@ -128,8 +128,9 @@ def check_added(page):
 
 
 def check_alerts(page):
-    query = "promtool query instant http://localhost:9090 'sum(up{job=\"quoral-etcd\"})' | grep '=> 3 '"
-    page.first.wait_until("Prometheus sees three members", query)
+    query = "promtool query instant http://localhost:9090 'sum(up{job=\"%s\"})' | grep '=> 3 '"
+    for job in ("quoral-etcd", "quoral-services"):
+        page.first.wait_until("Prometheus sees three members in " + job, query % job)
 
 
 def check_lost(page):
