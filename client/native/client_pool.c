@@ -441,8 +441,9 @@ static void time_out(client_pool_t *self, client_pool_attempt_t *attempt, uint64
     uint64_t us = since_moved(request, request->deadline_us);
     record_reply_time(self, us);
     /* Unless a later request has overtaken this one, it probably waited at a worker that took more than it can do. */
-    if (attempt->position > 1 && worker->answered_sent_us <= request->moved_us) {
-        worker->limit = (uint32_t)earlier(worker->limit, attempt->position / 2);
+    uint32_t half = (uint32_t)earlier(worker->limit, attempt->position) / 2;
+    if (half > 0 && worker->answered_sent_us <= request->moved_us) {
+        worker->limit = half;
     }
     /* The worker is not to blame if the request spent most of its time in the queue or at another worker. */
     if (us >= (uint64_t)request->timeout_ms * US_PER_MS / 2) {

@@ -18,51 +18,31 @@ enum {
     BLOCKED_MAX = 4096,   /* further callers get no invitation, and try again on their own timer */
 };
 
-/* A pool, which the routing frames before its header identify. */
+/* A pool, which its routing ID identifies. */
 struct client_serve_caller {
     uint64_t hash;
     int held; /* its jobs that have not been answered */
     bool is_blocked;
     client_serve_caller_t *next; /* among the blocked ones */
     client_serve_caller_t *previous;
-    size_t route_n;
-    slice_t route[]; /* followed by their bytes */
+    slice_t route; /* its bytes follow this struct */
 };
 
 /* ---- callers ---- */
 
-static bool has_route(const client_serve_caller_t *caller, const slice_t *route, size_t route_n)
+static client_serve_caller_t *find_or_add(client_serve_t *self, slice_t route)
 {
-    bool is_equal = caller->route_n == route_n;
-    for (size_t i = 0; i < route_n && is_equal; i++) {
-        is_equal = slice_equal(caller->route[i], route[i]);
-    }
-    return is_equal;
-}
-
-static client_serve_caller_t *find_or_add(client_serve_t *self, const slice_t *route,
-                                          size_t route_n)
-{
-    uint64_t hash = 0;
-    size_t bytes = 0;
-    for (size_t i = 0; i < route_n; i++) {
-        hash = hash_u64(hash) ^ hash_slice(route[i]);
-        bytes += sizeof *route + route[i].len;
-    }
+    uint64_t hash = hash_slice(route);
     size_t cursor = 0;
     client_serve_caller_t *caller = NULL;
     while ((caller = table_next(&self->callers, hash, &cursor))) {
-        if (has_route(caller, route, route_n)) {
+        if (slice_equal(caller->route, route)) {
             return caller;
         }
     }
-    caller = xmalloc(sizeof *caller + bytes);
-    *caller = (client_serve_caller_t){.hash = hash, .route_n = route_n};
-    uint8_t *data = (uint8_t *)(caller->route + route_n);
-    for (size_t i = 0; i < route_n; i++) {
-        caller->route[i] = slice(memcpy(data, route[i].data, route[i].len), route[i].len);
-        data += route[i].len;
-    }
+    caller = xmalloc(sizeof *caller + route.len);
+    route.data = memcpy(caller + 1, route.data, route.len);
+    *caller = (client_serve_caller_t){.hash = hash, .route = route};
     table_add(&self->callers, hash, caller);
     return caller;
 }
@@ -108,9 +88,8 @@ static void send_envelope(const client_serve_t *self, const client_serve_caller_
                           client_pool_header_t header)
 {
     uint8_t bytes[CLIENT_POOL_HEADER_BYTES_MAX];
-    slice_t frames[] = {client_pool_header_write(&header, bytes), slice_str("")};
-    send_frames(self, caller->route, caller->route_n);
-    send_frames(self, frames, 2);
+    slice_t frames[] = {caller->route, client_pool_header_write(&header, bytes), slice_str("")};
+    send_frames(self, frames, sizeof frames / sizeof *frames);
 }
 
 /* ---- capacity ---- */
@@ -238,7 +217,8 @@ static void admit(client_serve_t *self, client_serve_job_t *job, const client_po
         job->deadline_us = job->moved_us + remaining_us;
     }
     client_stats_add(self->cfg.stats, QUORAL_STAT_RETRIES, job->is_retry);
-    if (!slice_equal(header->service, slice_str(self->cfg.service))) {
+    if (!slice_equal(header->service, slice_str(self->cfg.service)) &&
+        !self->cfg.is_alias(self->cfg.arg, header->service)) {
         char *why = xasprintf("it serves %s", self->cfg.service);
         refuse(self, job, CLIENT_POOL_REJECTED, why);
         free(why);
@@ -274,8 +254,9 @@ void client_serve_receive(client_serve_t *self, client_serve_job_t **job_p, uint
     job->moved_us = arrived_us;
     job->deadline_us = DEADLINE_NONE;
     client_pool_header_t header;
-    if (end > 1 && client_pool_header_read_request(job->frames[end - 1], &header)) {
-        job->caller = find_or_add(self, job->frames, end - 1);
+    /* More routing frames mean a proxy. The pool would take this worker's name, window and drain for the proxy's. */
+    if (end == 2 && client_pool_header_read_request(job->frames[1], &header)) {
+        job->caller = find_or_add(self, job->frames[0]);
         admit(self, job, &header, now_us);
     } else {
         enqueue(self, job);

@@ -29,9 +29,10 @@ typedef struct {
     const char *service; /* borrowed */
     int concurrency;
     quoral_stats_t *stats; /* may be NULL */
-    /* Neither function may call the core. */
+    /* None of these functions may call the core. */
     void (*send)(void *arg, slice_t frame, bool has_more);
     void (*free_job)(client_serve_job_t *job);
+    bool (*is_alias)(void *arg, slice_t service); /* whether the worker serves that one too */
     void *arg;
 } client_serve_cfg_t;
 

@@ -170,9 +170,8 @@ void client_serve_socket_free_job(client_serve_job_t *job)
 }
 
 /* A ROUTER socket never blocks: it drops a reply whose caller is gone. */
-void client_serve_socket_send(void *arg, slice_t frame, bool has_more)
+void client_serve_socket_send(client_serve_socket_t *self, slice_t frame, bool has_more)
 {
-    client_serve_socket_t *self = arg;
     int flags = has_more ? ZMQ_SNDMORE : 0;
     while (is_interrupted(self, zmq_send(self->router, frame.data, frame.len, flags))) {
     }

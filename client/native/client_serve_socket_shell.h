@@ -34,8 +34,7 @@ void client_serve_socket_close(client_serve_socket_t *self);
 
 /* Returns the next message, or NULL if there is none. */
 client_serve_job_t *client_serve_socket_receive(client_serve_socket_t *self);
-/* The functions of client_serve_cfg_t. `arg` is the socket. */
-void client_serve_socket_send(void *arg, slice_t frame, bool has_more);
+void client_serve_socket_send(client_serve_socket_t *self, slice_t frame, bool has_more);
 void client_serve_socket_free_job(client_serve_job_t *job);
 /* Sends the body of a reply. */
 void client_serve_socket_send_answer(client_serve_socket_t *self, quoral_answer_t *answer);

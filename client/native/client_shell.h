@@ -127,6 +127,8 @@ const service_instance_t *client_listed_instance(const quoral_instances_t *list,
 void client_discovery_withdraw(quoral_discovery_t *self);
 /* Deregisters the instance without waiting, and cuts short a drain. */
 void client_service_leave(quoral_service_t *self);
+/* Returns whether the client has registered this instance's address for the service `name`. */
+bool client_service_has_name(const quoral_service_t *self, slice_t name);
 
 /* What shards have to know of their service. */
 typedef struct {

@@ -73,6 +73,18 @@ static void on_state(void *arg, quoral_service_t *service, quoral_service_state_
 
 /* ---- one turn, under the lock ---- */
 
+static void send_frame(void *arg, slice_t frame, bool has_more)
+{
+    serving_t *self = arg;
+    client_serve_socket_send(&self->socket, frame, has_more);
+}
+
+static bool is_alias(void *arg, slice_t service)
+{
+    const serving_t *self = arg;
+    return client_service_has_name(quoral_worker_service(self->worker), service);
+}
+
 static void stop(serving_t *self)
 {
     self->is_stopping = true;
@@ -265,9 +277,10 @@ static bool start(serving_t *self, quoral_worker_options_t options)
         &(client_serve_cfg_t){.service = self->service.name,
                               .concurrency = options.concurrency ? (int)options.concurrency : 1,
                               .stats = options.stats,
-                              .send = client_serve_socket_send,
+                              .send = send_frame,
                               .free_job = client_serve_socket_free_job,
-                              .arg = &self->socket});
+                              .is_alias = is_alias,
+                              .arg = self});
     self->state_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     self->leader_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     self->timer_fd = client_timer_new();

@@ -253,6 +253,20 @@ void client_service_leave(quoral_service_t *self)
     pthread_mutex_unlock(&client->lock);
 }
 
+bool client_service_has_name(const quoral_service_t *self, slice_t name)
+{
+    quoral_client_t *client = self->object.client;
+    bool is_found = false;
+    pthread_mutex_lock(&client->lock);
+    for (size_t i = 0; i < client->services.n && !is_found; i++) {
+        const quoral_service_t *other = client->services.items[i];
+        is_found = slice_equal(slice_str(other->name), name) &&
+                   strcmp(other->value.address, self->value.address) == 0;
+    }
+    pthread_mutex_unlock(&client->lock);
+    return is_found;
+}
+
 void quoral_service_applied(quoral_service_t *self, int64_t revision)
 {
     if (self) {

@@ -128,6 +128,24 @@ class Sockets(NoMemberTest):
 
         self.assertEqual(asyncio.run(main()), b"message")
 
+    def test_server_can_queue_a_reply_and_an_invitation_for_each_request_of_a_pool(self):
+        server = _serve.Server("resize", bytes, "", None)
+        self.addCleanup(server.flush)
+        self.addCleanup(server.socket.close, 0)
+        server.socket.router_mandatory = True  # raises instead of dropping
+        server.socket.bind("inproc://server")
+        with server.socket.context.socket(zmq.DEALER) as caller:
+            caller.linger, caller.rcvhwm = 0, 1
+            caller.connect("inproc://server")
+            caller.send(b"")
+            message = server.socket.recv_multipart()
+            for count in (499, 800, 800, 800):  # libzmq reports reads to the sender only in batches
+                server.socket.getsockopt(zmq.EVENTS)
+                for _ in range(count):
+                    server.socket.send_multipart(message, zmq.DONTWAIT)
+                for _ in range(count):
+                    caller.recv()
+
     def test_busy_server_keeps_reading_so_that_libzmq_can_answer_heartbeats(self):
         server = _serve.Server("resize", bytes, "", None)
         self.addCleanup(server.flush)

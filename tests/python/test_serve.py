@@ -22,6 +22,15 @@ class Load(unittest.TestCase):
                 self.assertGreater(sum(model.useful_seconds(100 * job, 250 * job).values()), 0.9 * 2 * 150 * job)
                 self.assertLess(model.refusals, len(model.started) / 3)
 
+    def test_plain_workers_recover_from_a_backlog_of_expired_requests(self):
+        model = Model(2, 4, is_plain=True)
+        for _ in range(40):
+            model.submit(0.1, 1)
+        for i in range(1200):
+            model.submit(0.1, 1, after=i * 0.1 / 2 / 3, pool=i % 4)
+        model.run()
+        self.assertGreater(sum(model.useful_seconds(10, 20).values()), 0.5 * 2 * 10)
+
     def test_distant_caller_gets_its_turns(self):
         model = Model(1, 4)
         model.pools[0].delay = 0.01

@@ -58,7 +58,7 @@ int main(int argc, char **argv)
                                         .ttl_s = 600,
                                         .drain_ms = 600000};
     quoral_worker_options_t options = {.size = sizeof options,
-                                       .bind = "tcp://127.0.0.1:*",
+                                       .bind = option(argv, "bind=", "tcp://127.0.0.1:*"),
                                        .zone = option(argv, "zone=", NULL),
                                        .secret_key = option(argv, "secret_key=", NULL)};
 #ifndef RELEASED
@@ -67,10 +67,14 @@ int main(int argc, char **argv)
 #endif
     quoral_client_t *client =
         quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1]}, NULL);
+    quoral_service_options_t second = {.name = option(argv, "alias=", NULL),
+                                       .address = option(argv, "alias_address=", NULL)};
+    quoral_service_t *alias = second.name ? quoral_service_new(client, &second) : NULL;
     if (!quoral_serve(client, &service, &options, handle)) {
         puts(quoral_error());
         return 2;
     }
+    quoral_service_destroy(&alias);
     quoral_client_destroy(&client);
 #ifndef RELEASED
     quoral_stats_destroy(&options.stats);

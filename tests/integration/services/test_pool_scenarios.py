@@ -5,6 +5,7 @@ job runs until the test releases it. programs/pool_server.c lists the other jobs
 """
 
 import itertools
+import secrets
 import struct
 import time
 
@@ -321,6 +322,31 @@ def test_a_plain_caller_is_never_refused_and_gets_no_error_as_a_result(service):
     worker.release()
     assert req.recv_multipart() == [b"hold", b"", b"more"]
     assert [dealer.recv_multipart() for _ in requests] == requests
+
+
+@scenario(callers=["c"])
+def test_a_worker_serves_a_second_name_only_if_its_client_registers_the_same_address(service):
+    address, caller = "ipc://@" + secrets.token_hex(8), service.caller()
+    other = service.worker(service.name + "-other", alias=service.name, alias_address=address)
+    service.register(other.address())
+    caller.send(*JOBS)
+    caller.wait_for("refusals", 1)
+    service.worker(service.name + "-first", bind=address, alias=service.name, alias_address=address)
+    assert caller.receive(len(JOBS)) == echoes(JOBS)
+    assert other.started() == []
+
+
+@scenario(callers=["c"])
+def test_a_proxy_in_front_of_another_service_is_a_plain_worker(service):
+    front, caller = service.plain_worker(zmq.ROUTER), service.caller()
+    back = plain_caller(zmq.DEALER, service.worker(service.name + "-back"))
+    caller.send(*JOBS)
+    for _ in JOBS:
+        request = front.recv_multipart()
+        back.send_multipart(request)
+        assert back.recv_multipart() == request
+        front.send_multipart(request)
+    assert caller.receive(len(JOBS)) == echoes(JOBS)
 
 
 def check_restart_with_backlog(service):

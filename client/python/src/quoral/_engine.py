@@ -365,8 +365,7 @@ class Engine:
     # ---- called on the client's thread ----
 
     def admit(self, part: Part, now: float) -> None:
-        self.parts.append(part)
-        self.parts.sort(key=lambda other: other.rank)
+        self.parts = sorted([*self.parts, part], key=lambda other: other.rank)  # other threads read the old list
         part._begin(now)
 
     def _take_result(self, call: Call) -> None:

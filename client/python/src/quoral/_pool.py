@@ -251,7 +251,7 @@ class PoolCore:
         self._measure(seconds)
         # Unless a later request has overtaken this one, it probably waited at a worker that took more than it can do.
         if request.position > 1 and worker.answered_sent_at <= request.moved_at:
-            worker.limit = min(worker.limit, request.position // 2)
+            worker.limit = max(min(worker.limit, request.position) // 2, 1)
         if seconds >= request.timeout / 2:  # otherwise the queue is to blame
             worker.avoid(now)
 

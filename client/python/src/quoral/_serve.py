@@ -22,10 +22,14 @@ from ._serve_core import Job, ServeCore
 from ._stats import Stats
 from ._worker import Worker, signals
 from .errors import Code, HandlerError
+from .pools import IN_FLIGHT_MAX
 from .services import check_name
 
 TICK = 0.05  # how often an idle worker checks whether it should stop
 BURST = 1024  # messages to receive between two jobs, so that a flood cannot keep the handler from running
+# A ROUTER drops messages beyond this limit. Each request can cause a reply and an invitation, and libzmq counts up to
+# half of the limit as queued after it has been sent.
+SEND_QUEUE = 5 * IN_FLIGHT_MAX
 DRAINING, GONE = ServiceState.DRAINING, ServiceState.GONE
 Outcome = Tuple[int, List[bytes]]  # 0 and the reply, or an error code and its message
 current_deadline = contextvars.ContextVar("quoral_deadline", default=math.inf)
@@ -93,6 +97,7 @@ class Server:
         # Pools and REQ sockets bound their own requests. With a full queue, libzmq would not answer their heartbeats,
         # and would abort if it found one in its buffer after the caller had disconnected.
         self.socket.setsockopt(zmq.RCVHWM, 0)
+        self.socket.setsockopt(zmq.SNDHWM, SEND_QUEUE)
         if allowed is not None:
             self.socket.setsockopt(zmq.ZAP_DOMAIN, b"quoral")
             zap = self._context.socket(zmq.REP)
@@ -107,7 +112,7 @@ class Server:
     @contextlib.contextmanager
     def serving(self, worker: Worker) -> Iterator[None]:
         """Surrounds a loop. `worker` is the socket's registration."""
-        self._worker = worker
+        self._worker, self.core.is_alias = worker, worker._has_name
         with signals.watched() if worker._stop is None else contextlib.nullcontext():
             yield
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import OrderedDict, deque
-from typing import Deque, Dict, List, Optional, Tuple
+from typing import Callable, Deque, Dict, List, Optional, Tuple
 
 from ._pool_wire import BUSY, FAILED, INVITED, OK, READY, REJECTED, RETRY, WINDOW_MAX, parse_request, reply_header
 from ._stats import Stats
@@ -18,11 +18,11 @@ SHORTEST_JOB = 1e-5  # shorter jobs count as this long, which bounds the queue
 STALL_MIN = 0.002  # a job that is shorter than this never counts as slow
 INVITE_GAP = 0.002  # how long invited callers have before the next ones are invited too
 BLOCKED_MAX = 4096  # further callers get no invitation, and try again on their own timer
-Caller = Tuple[bytes, ...]  # the routing frames before the header
+Caller = Tuple[bytes, ...]  # a pool's routing ID, or a plain caller's envelope
 
 
 class Job:
-    """A request. That of a plain caller has no ID, and its `caller` is the whole envelope."""
+    """A request. That of a plain caller has no ID."""
 
     __slots__ = ("caller", "body", "id", "is_retry", "arrived_at", "deadline", "started_at")
 
@@ -39,6 +39,7 @@ class ServeCore:
 
     def __init__(self, service: str, concurrency: int, stats: Stats):
         self.service, self.concurrency, self.stats = service.encode(), concurrency, stats
+        self.is_alias: Callable[[bytes], bool] = lambda name: False  # whether the worker serves that service too
         self.output: List[List[bytes]] = []
         self.queue: Deque[Job] = deque()
         self.waiting = 0  # the queued jobs of pools; counting those of plain callers would let them lock pools out
@@ -61,15 +62,16 @@ class ServeCore:
         except ValueError:  # a REP socket would discard it too
             return
         self.stats.requests += 1
-        header = parse_request(frames[end - 1]) if end > 1 else None
-        job = Job(tuple(frames[:end - 1 if header else end]), frames[end + 1:], arrived_at)
+        # More routing frames mean a proxy. The pool would take this worker's name, window and drain for the proxy's.
+        header = parse_request(frames[1]) if end == 2 else None
+        job = Job(tuple(frames[:1 if header else end]), frames[end + 1:], arrived_at)
         if header is None:
             self.queue.append(job)
             return
         flags, window, job.id, remaining, service = header
         job.is_retry, job.deadline = bool(flags & RETRY), arrived_at + remaining
         self.stats.retries += job.is_retry
-        if service != self.service:
+        if service != self.service and not self.is_alias(service):
             self._refuse(job, REJECTED, b"it serves " + self.service)
         elif self.is_draining or self._places(now, bool(flags & INVITED) and remaining > 2 * self.typical) <= 0:
             self._hand_back(job)

@@ -18,8 +18,6 @@ from ._serve import Outcome, Server
 from ._serve_core import STALL_MIN, Job
 from .errors import Error
 
-IDLE_CHECKS = 10  # checks without a new job, after which the standby thread sleeps until the next one
-
 
 class Poller:
     """Waits for a server's input, or for `wakeup`."""
@@ -95,22 +93,19 @@ class InlineLoop:
                 return job
 
     def _stand_by(self, poller: Poller) -> None:
-        seen = idle = 0
+        """Looks for a long job at intervals, and sleeps until the next job if an interval had none."""
         while not self._is_over:
+            seen = self._started
             time.sleep(STALL_MIN)
             if seen != self._started:
-                seen, idle = self._started, 0
-            elif self._job:
-                with contextlib.suppress(Error):  # the client has failed, which the calling thread raises too
-                    self._take_over(poller, seen)
-                seen = self._started
-            elif (idle := idle + 1) >= IDLE_CHECKS:
-                with self._lock:
-                    self._resume.clear()
-                    self._needs_wakeup = True
-                if seen == self._started and not self._is_over:
-                    self._resume.wait()
-                seen, idle = self._started, 0
+                continue
+            with contextlib.suppress(Error):  # the client has failed, which the calling thread raises too
+                self._take_over(poller, seen)
+            with self._lock:
+                self._resume.clear()
+                self._needs_wakeup = True
+            if seen == self._started and not self._is_over:
+                self._resume.wait()
 
     def _take_over(self, poller: Poller, number: int) -> None:
         has_waited = False

@@ -157,6 +157,11 @@ class Worker:
         if os.getpid() == self.service._engine.pid and self.service.state < ServiceState.DRAINING:
             self.service.drain(self._window)
 
+    def _has_name(self, name: bytes) -> bool:
+        """Whether the client has registered this worker's address for that service."""
+        return any(isinstance(part, Service) and part.name.encode() == name and part._value.address == self.address
+                   for part in self.service._engine.parts)
+
     def _is_registered(self) -> bool:
         return self._state() != ServiceState.GONE
 

@@ -45,10 +45,16 @@ async def handle_async(job, *rest):
     return await asyncio.to_thread(handle, job, *rest) if job == b"hold" else handle(job, *rest)
 
 
+def register_alias(client, options):
+    if "alias" in options:
+        client.service(options.pop("alias"), options.pop("alias_address"))
+
+
 async def serve_async(endpoints, service, options):
     from quoral import aio
 
     async with aio.Client(endpoints) as client:
+        register_alias(client, options)
         await client.serve(service, handle_async, **{"concurrency": 1, **options})
 
 
@@ -62,6 +68,7 @@ def main(endpoints, service, *words):
         asyncio.run(serve_async(endpoints, service, options))
     else:
         with quoral.Client(endpoints) as client:
+            register_alias(client, options)
             client.serve(service, handle, **options)
 
 

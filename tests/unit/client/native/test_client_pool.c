@@ -644,6 +644,18 @@ TEST(an_overloaded_plain_worker_gets_fewer_requests_until_it_is_quick_again)
     assert_int_equal(rig->peers[0].held_n, 16);
 }
 
+TEST(each_timeout_behind_a_long_backlog_halves_the_limit_again)
+{
+    rig_t *rig = *state;
+    rig->pool.workers.cfg.in_flight = 16;
+    add_equal(rig, 1);
+    for (int i = 0; i < 16; i++) {
+        ask(rig, i < 14 ? HOUR_MS : 100, false);
+    }
+    pass(rig, 100);
+    assert_int_equal(rig->pool.workers.linked[0]->limit, 15 / 2 / 2);
+}
+
 /* ---- draining ---- */
 
 TEST(a_drain_is_announced_once_its_requests_have_results)

@@ -60,11 +60,18 @@ static void on_free(client_serve_job_t *job)
     ((served_t *)job)->frees++;
 }
 
+static bool is_alias(void *arg, slice_t service)
+{
+    (void)arg;
+    return slice_equal(service, slice_str("scale"));
+}
+
 static rig_t *new_rig(int concurrency)
 {
     rig_t *rig = xcalloc(1, sizeof *rig);
     rig->stats = quoral_stats_new();
-    client_serve_init(&rig->core, &(client_serve_cfg_t){"resize", concurrency, rig->stats, on_send, on_free, rig});
+    client_serve_init(&rig->core,
+                      &(client_serve_cfg_t){"resize", concurrency, rig->stats, on_send, on_free, is_alias, rig});
     return rig;
 }
 
@@ -170,6 +177,7 @@ TEST(a_request_for_another_service_is_rejected)
     rig_t *rig = *state;
     ask_for(rig, 'a', "resizer", 0, HOUR_MS);
     assert_sent(rig, "a rejected 0 0;");
+    assert_int_equal(ask_for(rig, 'a', "scale", 0, HOUR_MS)->starts, 1);
 }
 
 TEST(ten_milliseconds_of_jobs_may_wait_and_an_invited_one)
