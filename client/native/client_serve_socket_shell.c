@@ -82,6 +82,13 @@ void client_answer_compute(quoral_answer_t *answer, const client_serve_job_t *jo
     *answer = (quoral_answer_t){.deadline_us = job->deadline_us};
     handler(arg, frames, frames_n, answer);
     free(frames);
+    /* A pool closes the connection on an oversized frame, which would fail its other requests and repeat this one. */
+    for (size_t i = 0; job->caller && i < answer->frames.n; i++) {
+        if (zmq_msg_size(&answer->frames.items[i]) > LIMIT_POOL_BYTES) {
+            quoral_answer_fail(answer, QUORAL_RESOURCE_EXHAUSTED,
+                               "quoral: a frame of the handler's reply is larger than 64 MiB");
+        }
+    }
     if (answer->frames.n == 0) {
         append(&answer->frames, 0);
     }

@@ -4,6 +4,7 @@
  *
  *   hold       first waits for one byte on standard input
  *   crash      exits with 1
+ *   huge       replies with more than 64 MiB
  *   fail       fails with NOT_FOUND
  *   remaining  returns the milliseconds until the deadline
  *   stats      returns the counters
@@ -30,6 +31,10 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
     }
     if (is(job, "crash")) {
         _exit(1);
+    }
+    if (is(job, "huge")) {
+        static char zeros[(64 << 20) + 1];
+        job = (quoral_bytes_t){(const void *)zeros, sizeof zeros};
     }
 #ifndef RELEASED
     if (is(job, "fail")) {

@@ -147,10 +147,18 @@ def test_a_failed_handler_is_reported_at_once_and_does_not_count_against_its_wor
     assert (near.started(), far.started()) == (["fail"] * 32 + ["next"], [])
 
 
+@scenario(callers=["c"])
+def test_an_oversized_reply_is_a_handler_error(service):
+    worker, caller = service.worker(), service.caller()
+    assert caller.request("huge", idempotent=True).startswith("failed 8 1 quoral: a frame of the handler's reply")
+    assert worker.started() == ["huge"]
+
+
 @scenario(workers=PYTHON)
 def test_the_text_of_an_unexpected_exception_stays_in_the_workers_log(service):
     worker, caller = service.worker(), service.caller()
-    assert caller.request("raise") == "failed 2 1 quoral: the handler failed; see the worker's log"
+    for job in ("raise", "cancel"):
+        assert caller.request(job) == "failed 2 1 quoral: the handler failed; see the worker's log"
     worker.program.expect("ValueError: a private detail")
     assert caller.request("next") == "ok next"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import contextvars
 import inspect
@@ -17,6 +18,7 @@ from ._binding import Key, check_key
 from ._checks import refuse
 from ._engine import clock, logger
 from ._frames import DONTWAIT, has_input, receive, send, to_frame
+from ._pool import BYTES_MAX
 from ._registration import ServiceState
 from ._serve_core import Job, ServeCore
 from ._stats import Stats
@@ -45,11 +47,21 @@ def remaining_time() -> float:
 
 def reply_frames(result: object) -> List[bytes]:
     """Converts a handler's result. The frames are checked first, because a partly sent message cannot be withdrawn."""
+    if result is None:
+        raise TypeError('the handler returned None; return b"" for an empty reply')
     if not isinstance(result, (list, tuple)):
         return [to_frame(result)]
     if not result:
         raise TypeError('a reply needs at least one frame; return b"" for an empty reply')
     return [to_frame(part) for part in result]
+
+
+def outcome_of(job: Job, result: object) -> Outcome:
+    """A pool closes the connection on an oversized frame, which would fail its other requests and repeat this one."""
+    frames = reply_frames(result)
+    if job.id is not None and max(map(len, frames)) > BYTES_MAX:
+        return Code.RESOURCE_EXHAUSTED, [b"quoral: a frame of the handler's reply is larger than 64 MiB"]
+    return 0, frames
 
 
 def authenticate(zap: zmq.Socket[bytes], allowed: FrozenSet[bytes], name: str) -> None:
@@ -187,8 +199,8 @@ class Server:
     def call(self, job: Job) -> Outcome:
         token = current_deadline.set(job.deadline)
         try:
-            return 0, reply_frames(self._handler(*job.body))
-        except Exception as error:
+            return outcome_of(job, self._handler(*job.body))
+        except (Exception, asyncio.CancelledError) as error:  # the handler may run an event loop of its own
             return self.failure(job, error)
         finally:
             current_deadline.reset(token)
@@ -197,7 +209,7 @@ class Server:
         current_deadline.set(job.deadline)
         try:
             result = self._handler(*job.body)
-            return 0, reply_frames(await result if inspect.isawaitable(result) else result)
+            return outcome_of(job, await result if inspect.isawaitable(result) else result)
         except Exception as error:
             return self.failure(job, error)
 

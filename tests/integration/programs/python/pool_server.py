@@ -1,7 +1,8 @@
-"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has two more jobs:
+"""pool_server.c with the Python client. With the option asyncio=1, it uses quoral.aio. It has three more jobs:
 
     gil     like `hold`, but without releasing the GIL
     raise   raises an unexpected exception
+    cancel  raises asyncio.CancelledError
 """
 
 import asyncio
@@ -29,6 +30,10 @@ def handle(job, *rest):
         wait_for_input(ctypes.PyDLL(None))
     elif job == b"crash":
         os._exit(1)
+    elif job == b"huge":
+        return bytes((64 << 20) + 1)
+    elif job == b"cancel":
+        raise asyncio.CancelledError()
     elif job == b"fail":
         raise quoral.HandlerError(quoral.Code.NOT_FOUND, "no such café")
     elif job == b"raise":
