@@ -5,6 +5,7 @@ job runs until the test releases it. programs/pool_server.c lists the other jobs
 """
 
 import itertools
+import re
 import secrets
 import struct
 import time
@@ -169,7 +170,8 @@ def test_another_service_on_the_port_of_a_dead_worker_runs_nothing(service):
     service.register(other.address())
     caller.send(*JOBS)
     caller.wait_for("refusals", 1)
-    wait_until("a timeout names the other service", lambda: service.name + "-other" in caller.request("x", 20))
+    wait_until("a timeout names the other service",
+               lambda: re.search("takes requests .*%s-other" % service.name, caller.request("x", 20)))
     service.worker()
     assert caller.receive(len(JOBS)) == echoes(JOBS)
     assert other.started() == []

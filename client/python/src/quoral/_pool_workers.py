@@ -210,7 +210,8 @@ class Workers:
         workers = list(self.by_name.values())
         failed = next((worker for worker in workers if worker.rank is not None and worker.problem), None)
         if failed:
-            return "no worker can be reached (%r: %s)" % (failed.address, failed.problem)
+            what = "takes requests" if failed.state == CONNECTED else "can be reached"
+            return "no worker %s (%r: %s)" % (what, failed.address, failed.problem)
         if self.wanted:
             return "no connection to a worker is established yet (%r)" % next(iter(self.wanted)).address
         if not workers:
