@@ -2,7 +2,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <sys/stat.h>
 
 #include "actors/runtime/libc/curve_flow_shell.h"
 #include "base/clock_shell.h"
@@ -49,26 +48,10 @@ void curve_requests_reset(curve_requests_t *self, sessions_t *sessions)
 /* Clients may choose their routing id, so one may take over the id of a connection that has closed, and libzmq does not
  * say which connection a route leads to. A connection is therefore identified by its descriptor and its socket's inode:
  * libzmq closes the descriptor before it releases the routing id. */
-#define CONNECTION_CLOSED UINT64_MAX
-
-static uint64_t connection_at(int fd)
-{
-    struct stat status;
-    if (fd < 0 || fstat(fd, &status) != 0) {
-        return CONNECTION_CLOSED;
-    }
-    return (uint64_t)status.st_ino << 32 | (uint32_t)fd;
-}
-
 static bool is_open(uint64_t connection)
 {
-    return connection != CONNECTION_CLOSED &&
-           connection_at((int)(uint32_t)connection) == connection;
-}
-
-bool curve_requests_awaits_memory(uint64_t connection)
-{
-    return curve_flow_awaits_memory((int)(uint32_t)connection) && is_open(connection);
+    return connection != CURVE_FLOW_CLOSED &&
+           curve_flow_id((int)(uint32_t)connection) == connection;
 }
 
 /* ---- receiving ---- */
@@ -114,7 +97,7 @@ static bool receive(curve_requests_t *self, received_t *out)
     if (is_hello(request)) { /* a session reads these only when it begins */
         request->user = property(last, "Name");
         request->address = property(last, "Peer-Address");
-        request->connection = connection_at(zmq_msg_get(last, ZMQ_SRCFD));
+        request->connection = curve_flow_id(zmq_msg_get(last, ZMQ_SRCFD));
     }
     return true;
 }
@@ -161,18 +144,14 @@ bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, size_t
     return true;
 }
 
-/* Copying a message is much faster than decrypting it, so the loop's bound only guarantees that the turn ends. */
-bool curve_requests_drain(curve_requests_t *self, size_t bytes_max)
+/* The loop's bound only guarantees that the turn ends while messages keep arriving. */
+void curve_requests_drain(curve_requests_t *self)
 {
     received_t received;
     for (int i = 0; i < 4 * LIMIT_NATIVE_RECEIVE_QUEUE && receive(self, &received); i++) {
         request_queue_push(&self->queue, &received.request);
         release(&received);
-        if (self->queue.bytes > bytes_max) {
-            return false;
-        }
     }
-    return true;
 }
 
 bool curve_requests_pending(curve_requests_t *self)
@@ -233,7 +212,7 @@ static void note_closed(curve_requests_t *self, sessions_t *sessions, slice_t ro
     const queued_request_t marker = {
         .route = route, .key = "", .user = "", .address = "", .is_closed = true};
     sessions_disconnecting(sessions);
-    (void)curve_requests_drain(self, SIZE_MAX);
+    curve_requests_drain(self);
     request_queue_push(&self->queue, &marker);
 }
 

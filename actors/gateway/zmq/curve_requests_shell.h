@@ -17,13 +17,10 @@ void curve_requests_deinit(curve_requests_t *self);
 
 /* Passes one request to `sessions` and adds its size to *bytes. Returns false if there is none. */
 bool curve_requests_receive(curve_requests_t *self, sessions_t *sessions, size_t *bytes);
-/* Call after each burst: empties libzmq's unbounded receive queue into the bounded one. Returns false if it has stopped
- * early, because that one holds more than `bytes_max`. */
-bool curve_requests_drain(curve_requests_t *self, size_t bytes_max);
+/* Call after each burst: empties libzmq's unbounded receive queue into the bounded one. */
+void curve_requests_drain(curve_requests_t *self);
 /* Call at the end of a turn. Returns true if there is input that no descriptor may signal. */
 bool curve_requests_pending(curve_requests_t *self);
-/* Returns true if the next frame of a session's connection waits for memory. */
-bool curve_requests_awaits_memory(uint64_t connection);
 /* Returns the address of the client whose request is being processed, or NULL if it is unknown. */
 const char *curve_requests_sender(const curve_requests_t *self);
 /* Returns the user name of the CURVE key of the client whose request is being processed, or NULL. */

@@ -7,11 +7,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
-enum {
-    TURN_INPUT_BYTES = 2 << 20, /* of requests, which takes about a millisecond to copy */
-    QUEUED_BYTES = 8 << 20,     /* that are left for later turns */
-    ROUNDS_MAX = 64
-};
+enum { TURN_INPUT_BYTES = 2 << 20 }; /* of requests, which takes about a millisecond to copy */
 
 /* After a key was revoked, every client must pass ZAP again before another message is processed. */
 static void check_revocations(curve_sockets_t *self, zmq_gateway_t *core)
@@ -22,10 +18,10 @@ static void check_revocations(curve_sockets_t *self, zmq_gateway_t *core)
     }
 }
 
-static void process(curve_sockets_t *self, zmq_gateway_t *core, size_t bytes_max)
+static void process(curve_sockets_t *self, zmq_gateway_t *core)
 {
     size_t bytes = 0;
-    for (int i = 0; i < LIMIT_NATIVE_BURST && bytes < bytes_max; i++) {
+    for (int i = 0; i < LIMIT_NATIVE_BURST && bytes < TURN_INPUT_BYTES; i++) {
         if (!curve_requests_receive(&self->requests, zmq_gateway_sessions(core), &bytes)) {
             break;
         }
@@ -38,24 +34,19 @@ static size_t queued_bytes(const curve_sockets_t *self, zmq_gateway_t *core)
     return self->requests.queue.bytes + *sessions_waiting_bytes(zmq_gateway_sessions(core));
 }
 
-/* A flood of large requests lengthens the turn instead of filling the queue. An overflow there would end the client's
- * session, while the sessions refuse only the requests that do not fit. */
 void curve_sockets_receive(curve_sockets_t *self, zmq_gateway_t *core)
 {
     check_revocations(self, core);
-    process(self, core, TURN_INPUT_BYTES);
-    for (int i = 1;
-         !curve_requests_drain(&self->requests, i < ROUNDS_MAX ? QUEUED_BYTES : SIZE_MAX); i++) {
-        process(self, core, QUEUED_BYTES);
-    }
-    curve_flow_set_queued(queued_bytes(self, core), true);
+    process(self, core);
+    curve_requests_drain(&self->requests);
+    curve_flow_drained(queued_bytes(self, core));
     curve_socket_take_handshakes(&self->requests.socket);
     curve_publish_receive(&self->publish, core);
 }
 
 bool curve_sockets_pending(curve_sockets_t *self, zmq_gateway_t *core)
 {
-    curve_flow_set_queued(queued_bytes(self, core), false);
+    curve_flow_end_turn(queued_bytes(self, core), self->requests.queue.bytes < TURN_INPUT_BYTES);
     bool has_requests = curve_requests_pending(&self->requests);
     return curve_socket_pending(&self->publish.socket) || has_requests;
 }

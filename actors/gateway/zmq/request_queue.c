@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/xalloc.h"
+#include "messages/native_pace.h"
 
 /* A route that has entries in the queue. */
 typedef struct {
@@ -102,8 +103,8 @@ void request_queue_push(request_queue_t *self, const queued_request_t *request)
     if (sender->has_overflowed) {
         return;
     }
-    /* This is the last resort, because the sessions refuse single requests much earlier. */
-    bool lacks_memory = sender->bytes > MEMORY_LIGHT_BYTES && memory_is_exhausted(self->memory);
+    /* This is the last resort, because flooding connections are paused much earlier. */
+    bool lacks_memory = sender->bytes > NATIVE_PACE_BYTES_MAX && memory_is_exhausted(self->memory);
     sender->has_overflowed = lacks_memory || sender->entries.count >= self->messages_max;
     append(self, sender, sender->has_overflowed ? &marker : request);
 }

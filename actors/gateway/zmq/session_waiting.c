@@ -26,7 +26,8 @@ static bool upload_waits(const session_t *session)
     return session->upload.id && !session->upload.is_admitted;
 }
 
-/* The size of an upload is unknown, so each counts as the largest request. */
+/* The size of an upload is unknown, so each counts as the largest request. The first one may go beyond what a flood of
+ * whole requests keeps waiting. */
 void session_uploads_advance(sessions_t *self)
 {
     size_t largest = self->cfg.message_bytes_max;
@@ -34,7 +35,8 @@ void session_uploads_advance(sessions_t *self)
          fifo_pop(&self->uploads)) {
         session_t *session = id_map_get(&self->by_number, *number);
         if (session && upload_waits(session)) {
-            size_t held = self->admitted_uploads * largest + self->waiting_total / 2;
+            size_t held = self->admitted_uploads * largest +
+                          self->waiting_total / (self->admitted_uploads ? 2 : 4);
             if (memory_admits(self->cfg.memory, held, largest)) {
                 self->uploads_advanced_us = self->now_us;
             } else if (self->now_us < self->uploads_advanced_us + ZMTP_MEMORY_WAIT_US) {
@@ -93,15 +95,16 @@ static bool should_pause(const sessions_t *self, const session_t *session)
 /* Requests that back pressure cannot stop are refused, first those of clients that flood or do not read. */
 static bool lacks_memory(const sessions_t *self, const session_t *session, size_t bytes)
 {
-    if (session->waiting_bytes + bytes < MEMORY_LIGHT_BYTES / 8) {
+    const session_request_t *oldest = fifo_front(&session->waiting);
+    size_t behind = oldest ? session->waiting_bytes - bytes_len(oldest->body) : 0;
+    if (behind + bytes < MEMORY_LIGHT_BYTES / 8) {
         return false;
     }
-    bool is_modest = session->waiting_bytes < MODEST_BYTES && session_has_window(self, session);
-    if (may_pause(self, session) || is_modest ||
-        session->waiting_bytes + bytes <= MEMORY_LIGHT_BYTES) {
+    if (may_pause(self, session) || session->waiting_bytes + bytes <= MEMORY_LIGHT_BYTES) {
         return memory_is_exhausted(self->cfg.memory);
     }
-    return !memory_admits(self->cfg.memory, self->waiting_total, bytes);
+    bool is_modest = session->waiting_bytes < MODEST_BYTES && session_has_window(self, session);
+    return !memory_admits(self->cfg.memory, self->waiting_total / (is_modest ? 4 : 1), bytes);
 }
 
 static bool delays_pongs(const session_t *session)
@@ -118,7 +121,8 @@ void session_update_pressure(sessions_t *self, session_t *session)
     if (session->is_paused != should_pause(self, session)) {
         session->is_paused = !session->is_paused;
         session->heard_us = self->now_us;
-        transport->pause(transport->context, bytes_slice(session->route), session->is_paused);
+        transport->pause(transport->context, bytes_slice(session->route), session->connection,
+                         session->is_paused);
     }
 }
 

@@ -48,12 +48,13 @@ typedef struct {
     void *context;
 } sessions_log_t;
 void sessions_set_log(sessions_t *self, const sessions_log_t *log);
-/* Controls the connection of a route. With CURVE, all functions except `awaits_memory` are NULL. They must not
+/* Controls the connection of a route. With CURVE, `unsent` and `close` are NULL. They must not
  * call back into the sessions, and must accept a route whose connection has closed. */
 typedef struct {
     size_t (*unsent)(void *context,
                      slice_t route); /* bytes that have not been written to the socket */
-    void (*pause)(void *context, slice_t route, bool is_paused); /* stops or resumes reading */
+    /* Stops or resumes reading. */
+    void (*pause)(void *context, slice_t route, uint64_t connection, bool is_paused);
     /* Returns true if its next frame is not being read. */
     bool (*awaits_memory)(void *context, slice_t route, uint64_t connection);
     void (*close)(void *context, slice_t route);

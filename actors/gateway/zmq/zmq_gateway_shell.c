@@ -7,6 +7,7 @@
 #include "actors/gateway/zmq/curve_sockets_shell.h"
 #include "actors/gateway/zmq/router.h"
 #include "actors/gateway/zmq/subscribers.h"
+#include "actors/runtime/libc/curve_flow_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
 #include "base/clock_shell.h"
 #include "base/deadline.h"
@@ -104,9 +105,13 @@ static size_t unsent_to(void *context, slice_t route)
     return router_unsent(self->router, route);
 }
 
-static void pause_route(void *context, slice_t route, bool is_paused)
+static void pause_route(void *context, slice_t route, uint64_t connection, bool is_paused)
 {
     const zmq_gateway_shell_t *self = context;
+    if (self->curve) {
+        curve_flow_pause(connection, is_paused);
+        return;
+    }
     zmtp_client_t *client = router_client(self->router, route);
     if (client) {
         zmtp_sockets_pause(self->sockets, client, is_paused);
@@ -117,7 +122,7 @@ static bool awaits_memory(void *context, slice_t route, uint64_t connection)
 {
     const zmq_gateway_shell_t *self = context;
     if (self->curve) {
-        return curve_requests_awaits_memory(connection);
+        return curve_flow_awaits_memory(connection);
     }
     const zmtp_client_t *client = router_client(self->router, route);
     return client && zmtp_server_read_limit(router_server(self->router), client) == 0;
@@ -143,7 +148,7 @@ void zmq_gateway_shell_attach(zmq_gateway_shell_t *self, zmq_gateway_t *core)
                                 .context = self};
     sessions_set_log(zmq_gateway_sessions(core), &log);
     const sessions_transport_t transport = {.unsent = self->curve ? NULL : unsent_to,
-                                            .pause = self->curve ? NULL : pause_route,
+                                            .pause = pause_route,
                                             .awaits_memory = awaits_memory,
                                             .close = self->curve ? NULL : close_route,
                                             .context = self};

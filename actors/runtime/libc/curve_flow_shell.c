@@ -9,6 +9,7 @@
 #include <sys/epoll.h>
 #include <sys/queue.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 
 #include "actors/runtime/frame_scanner.h"
 #include "actors/runtime/libc/admission_shell.h"
@@ -16,16 +17,26 @@
 #include "base/xalloc.h"
 #include "messages/frame_memory.h"
 
-enum { SWEEP_US = 5 * 1000 * 1000 }; /* how long an admitted frame may stall while others wait */
+enum {
+    SWEEP_US = 5 * 1000 * 1000, /* how long an admitted frame may stall while others wait */
+    /* How far libzmq may read ahead of the gateway: in total, and then for each connection. */
+    AHEAD_BYTES = 4 << 20,
+    AHEAD_CONNECTION_BYTES = 32 << 10,
+    BATCH_BYTES = 2 * AHEAD_BYTES, /* to read and decrypt between two calls of epoll_wait() */
+    ROUND_US = 1000 * 1000         /* ends a round whose input has not woken the gateway */
+};
 
 typedef struct curve_connection {
     int fd, epoll;
-    bool is_subscriber;
+    uint64_t id;
+    bool is_subscriber, is_paused;
     struct epoll_event event; /* as libzmq has set it */
     frame_scanner_t scanner;
-    _Atomic size_t wanted; /* the size of the frame that waits, or 0 */
-    bool is_resumed;       /* its next frame has waited, and has been admitted */
-    bool has_received;     /* since the last sweep */
+    _Atomic size_t wanted;       /* the size of the frame that waits, or 0 */
+    bool is_resumed;             /* its next frame has waited, and has been admitted */
+    bool has_received;           /* since the last sweep */
+    _Atomic bool is_ahead;       /* it is not read until the next round */
+    uint64_t round, round_bytes; /* when it was last read, and how much in that round */
     TAILQ_ENTRY(curve_connection) link;
 } curve_connection_t;
 
@@ -33,13 +44,17 @@ static struct {
     const memory_budget_t *_Atomic memory; /* NULL = the member has no CURVE clients */
     _Atomic size_t frame_max, queued;
     _Atomic size_t undrained; /* bytes of complete large frames in libzmq's receive queue */
-    /* Only the I/O thread changes `connections`, so it reads them without the lock. */
+    _Atomic bool wants_more;  /* the gateway has caught up, which ends the round */
+    /* Guards the table, and each `event` and `is_paused`. The I/O thread owns the table, so it reads it unlocked. */
     pthread_mutex_t lock;
     curve_connection_t **connections; /* indexed by descriptor */
     size_t capacity, end;
     /* The rest belongs to the I/O thread. */
     TAILQ_HEAD(, curve_connection) waiters;
     size_t admitted; /* bytes of incomplete frames */
+    uint64_t round, round_bytes;
+    uint64_t round_ends_us; /* 0 while no connection is ahead */
+    size_t batch_bytes;
     uint64_t advanced_us, next_sweep_us;
 } flow = {.lock = PTHREAD_MUTEX_INITIALIZER, .waiters = TAILQ_HEAD_INITIALIZER(flow.waiters)};
 
@@ -60,6 +75,21 @@ static curve_connection_t *find(int fd)
     return (size_t)fd < flow.end ? flow.connections[fd] : NULL;
 }
 
+static curve_connection_t *find_by_id(uint64_t id)
+{
+    curve_connection_t *connection = find((int)(uint32_t)id);
+    return connection && connection->id == id ? connection : NULL;
+}
+
+uint64_t curve_flow_id(int fd)
+{
+    struct stat status;
+    if (fd < 0 || fstat(fd, &status) != 0) {
+        return CURVE_FLOW_CLOSED;
+    }
+    return (uint64_t)status.st_ino << 32 | (uint32_t)fd;
+}
+
 static void store(size_t fd, curve_connection_t *connection)
 {
     pthread_mutex_lock(&flow.lock);
@@ -78,6 +108,7 @@ static void add_if_client(int epoll, int fd, const struct epoll_event *event)
     if (kind == CONNECTION_NATIVE || kind == CONNECTION_SUBSCRIBER) {
         curve_connection_t *connection = xcalloc(1, sizeof *connection);
         connection->fd = fd;
+        connection->id = curve_flow_id(fd);
         connection->epoll = epoll;
         connection->is_subscriber = kind == CONNECTION_SUBSCRIBER;
         connection->event = *event;
@@ -97,21 +128,30 @@ static void forget(curve_connection_t *connection)
     free(connection);
 }
 
-static int update_events(const curve_connection_t *connection)
+/* Requires the lock. */
+static int apply_events(const curve_connection_t *connection)
 {
     struct epoll_event event = connection->event;
-    if (connection->wanted) {
+    if (connection->wanted || connection->is_paused || connection->is_ahead) {
         event.events &= ~(uint32_t)EPOLLIN;
     }
     return next_epoll_ctl(connection->epoll, EPOLL_CTL_MOD, connection->fd, &event);
+}
+
+static int update_events(curve_connection_t *connection, struct epoll_event event)
+{
+    pthread_mutex_lock(&flow.lock);
+    connection->event = event;
+    int rc = apply_events(connection);
+    pthread_mutex_unlock(&flow.lock);
+    return rc;
 }
 
 int epoll_ctl(int epoll, int operation, int fd, struct epoll_event *event)
 {
     curve_connection_t *connection = is_io_thread ? find(fd) : NULL;
     if (connection && operation == EPOLL_CTL_MOD) {
-        connection->event = *event;
-        return update_events(connection);
+        return update_events(connection, *event);
     }
     if (connection && operation == EPOLL_CTL_DEL) {
         forget(connection);
@@ -140,7 +180,7 @@ static void begin_waiting(curve_connection_t *connection, size_t size)
         TAILQ_INSERT_TAIL(&flow.waiters, connection, link);
     }
     connection->wanted = size;
-    (void)update_events(connection);
+    (void)update_events(connection, connection->event);
 }
 
 /* Returns how many bytes libzmq may read, or else the result for its recv(). Outside a frame's body, libzmq reads only
@@ -150,6 +190,12 @@ static ssize_t read_limit(curve_connection_t *connection, void *buffer, size_t l
     bool is_first = TAILQ_EMPTY(&flow.waiters);
     if (connection->wanted) {
         return 0; /* epoll reports a waiter only if its connection has ended */
+    }
+    /* Many large frames can end at once, and other clients' heartbeats must not wait until all are decrypted. */
+    if (flow.batch_bytes > BATCH_BYTES &&
+        frame_scanner_pending(&connection->scanner) > FRAME_LIGHT_BYTES) {
+        errno = EAGAIN;
+        return -1;
     }
     if (len <= connection->scanner.skip || connection->is_resumed ||
         admits(flow.frame_max, is_first)) {
@@ -171,6 +217,23 @@ static ssize_t read_limit(curve_connection_t *connection, void *buffer, size_t l
     return -1;
 }
 
+/* The gateway can pause a client only after it has seen its requests, so libzmq must not be far ahead. */
+static void limit_read_ahead(curve_connection_t *connection, size_t bytes)
+{
+    connection->round_bytes =
+        bytes + (connection->round == flow.round ? connection->round_bytes : 0);
+    connection->round = flow.round;
+    flow.round_bytes += bytes;
+    if (connection->round_bytes >=
+            AHEAD_CONNECTION_BYTES + frame_scanner_pending(&connection->scanner) &&
+        (flow.round_bytes > AHEAD_BYTES || !admits(flow.frame_max, true))) {
+        flow.round_ends_us =
+            flow.round_ends_us ? flow.round_ends_us : clock_monotonic_us() + ROUND_US;
+        connection->is_ahead = true;
+        (void)update_events(connection, connection->event);
+    }
+}
+
 /* This defines the symbol recv. It has another name in C because _FORTIFY_SOURCE defines recv() inline. */
 ssize_t recv_replacement(int fd, void *buffer, size_t len, int flags) __asm__("recv");
 
@@ -187,13 +250,16 @@ ssize_t recv_replacement(int fd, void *buffer, size_t len, int flags)
         size_t pending = frame_scanner_pending(&connection->scanner);
         if (pending && rest.len >= connection->scanner.skip) {
             flow.undrained += pending;
+            flow.batch_bytes += pending;
         }
+        flow.batch_bytes += rest.len;
         flow.admitted -= pending;
         while (frame_scanner_next(&connection->scanner, &rest)) {
         }
         flow.admitted += frame_scanner_pending(&connection->scanner);
         connection->is_resumed = false;
         connection->has_received = true;
+        limit_read_ahead(connection, (size_t)got);
     }
     return got;
 }
@@ -229,7 +295,7 @@ static void retry_first_waiter(void)
         first->wanted = 0;
         first->is_resumed = true;
         flow.advanced_us = now_us;
-        (void)update_events(first);
+        (void)update_events(first, first->event);
     } else if (now_us >= flow.advanced_us + ZMTP_MEMORY_WAIT_US) {
         (void)shutdown(first->fd, SHUT_RDWR);
     } else if (now_us >= flow.next_sweep_us) {
@@ -238,11 +304,34 @@ static void retry_first_waiter(void)
     }
 }
 
+static void begin_round(void)
+{
+    flow.wants_more = false;
+    for (size_t fd = 0; flow.round_ends_us && fd < flow.end; fd++) {
+        curve_connection_t *connection = flow.connections[fd];
+        if (connection && connection->is_ahead) {
+            connection->is_ahead = false;
+            (void)update_events(connection, connection->event);
+        }
+    }
+    flow.round++;
+    flow.round_bytes = 0;
+    flow.round_ends_us = 0;
+}
+
 int epoll_wait(int epoll, struct epoll_event *events, int capacity, int timeout_ms)
 {
-    if (is_io_thread && !TAILQ_EMPTY(&flow.waiters)) {
-        retry_first_waiter();
-        timeout_ms = MEMORY_RETRY_US / 1000;
+    if (is_io_thread) {
+        flow.batch_bytes = 0;
+        if (flow.wants_more || (flow.round_ends_us && clock_monotonic_us() >= flow.round_ends_us)) {
+            begin_round();
+        }
+        if (!TAILQ_EMPTY(&flow.waiters)) {
+            retry_first_waiter();
+        }
+        if (flow.round_ends_us || !TAILQ_EMPTY(&flow.waiters)) {
+            timeout_ms = MEMORY_RETRY_US / 1000;
+        }
     }
     return epoll_pwait(epoll, events, capacity, timeout_ms, NULL);
 }
@@ -255,20 +344,33 @@ void curve_flow_begin(const memory_budget_t *memory, size_t frame_max)
     flow.memory = memory;
 }
 
-void curve_flow_set_queued(size_t bytes, bool has_drained)
+void curve_flow_drained(size_t queued_bytes)
 {
-    if (flow.queued != bytes) {
-        flow.queued = bytes;
-    }
-    if (has_drained && flow.undrained) {
-        flow.undrained = 0;
-    }
+    atomic_store_explicit(&flow.queued, queued_bytes, memory_order_relaxed);
+    atomic_store_explicit(&flow.undrained, 0, memory_order_release);
 }
 
-bool curve_flow_awaits_memory(int fd)
+void curve_flow_end_turn(size_t queued_bytes, bool wants_more)
+{
+    atomic_store_explicit(&flow.queued, queued_bytes, memory_order_relaxed);
+    atomic_store_explicit(&flow.wants_more, wants_more, memory_order_release);
+}
+
+void curve_flow_pause(uint64_t id, bool is_paused)
 {
     pthread_mutex_lock(&flow.lock);
-    const curve_connection_t *connection = find(fd);
+    curve_connection_t *connection = find_by_id(id);
+    if (connection) {
+        connection->is_paused = is_paused;
+        (void)apply_events(connection);
+    }
+    pthread_mutex_unlock(&flow.lock);
+}
+
+bool curve_flow_awaits_memory(uint64_t id)
+{
+    pthread_mutex_lock(&flow.lock);
+    const curve_connection_t *connection = find_by_id(id);
     bool is_waiting = connection && connection->wanted;
     pthread_mutex_unlock(&flow.lock);
     return is_waiting;

@@ -115,6 +115,15 @@ def test_whole_responses_may_use_the_free_memory(build, new_member, has_curve, b
 
 @pytest.mark.hunt
 @both_transports
+def test_a_connection_that_sends_more_than_the_budget_is_paused(member):
+    request = rpc.PutRequest(key=b"k", value=bytes(60000)).SerializeToString()
+    client = member.session(sndhwm=0)
+    for call in [client.begin(KV + "Put", request) for _ in range(2500)]:
+        client.finish(call)
+
+
+@pytest.mark.hunt
+@both_transports
 def test_large_requests_of_many_connections_wait_and_all_succeed(member):
     request = rpc.PutRequest(key=b"k", value=bytes(MB)).SerializeToString()
     clients = [member.session() for _ in range(150)]

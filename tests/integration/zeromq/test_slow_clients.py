@@ -121,7 +121,6 @@ def test_long_transfers_do_not_starve_heartbeats_or_leases(network, member, lang
 
 
 def test_a_plain_dealer_that_floods_is_slowed_and_gets_every_response(member):
-    """With CURVE the member cannot stop reading, so the flood stays within a tenth of its memory."""
     client = member.session()
     keys = [b"flood/%d" % (i % 3) for i in range(60)]
     puts = [client.begin("etcdserverpb.KV/Put", rpc.PutRequest(key=key, value=bytes(MB)).SerializeToString())

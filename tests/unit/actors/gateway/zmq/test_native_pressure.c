@@ -27,8 +27,9 @@ static size_t on_unsent(void *context, slice_t route)
     return connection_of(route)->unsent;
 }
 
-static void on_pause(void *context, slice_t route, bool is_paused)
+static void on_pause(void *context, slice_t route, uint64_t connection, bool is_paused)
 {
+    (void)connection;
     (void)context;
     connection_of(route)->is_paused = is_paused;
 }
@@ -380,6 +381,16 @@ TEST(a_modest_client_with_a_lease_is_not_paused_for_memory)
     assert_true(!connections[0].is_paused && connections[1].is_paused);
     put_mib(rig, "a", 3);
     assert_true(connections[0].is_paused);
+}
+
+TEST(a_small_request_behind_one_large_one_is_never_refused)
+{
+    rig_t *rig = start_full_size(state);
+    sessions_set_ready(rig->sessions, false, rig->now_us);
+    put_mib(rig, "a", 1);
+    rig->memory.overhead = rig->memory.limit;
+    put(rig, "a", 2, "x");
+    hear_nothing(rig);
 }
 
 TEST(the_copies_for_encryption_are_reserved_and_must_fit_the_budget)

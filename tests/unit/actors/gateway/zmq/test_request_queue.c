@@ -1,5 +1,6 @@
 /* request_queue: keeps the order and content of requests, and a client that exceeds a limit harms only itself. */
 #include "actors/gateway/zmq/request_queue.h"
+#include "messages/native_pace.h"
 #include "tests/support/test.h"
 
 static void push(request_queue_t *queue, const char *route, slice_t body)
@@ -50,9 +51,9 @@ TEST(nothing_follows_a_dropped_message_until_the_marker_is_taken)
     request_queue_clear(&queue);
 }
 
-TEST(without_memory_only_light_clients_are_queued)
+TEST(without_memory_a_client_may_queue_only_what_a_paced_one_sends)
 {
-    static const uint8_t large[30000];
+    static const uint8_t large[NATIVE_PACE_BYTES_MAX / 3 + 1];
     const memory_budget_t exhausted = {.limit = 1 << 20, .allocated = 1 << 20};
     request_queue_t queue;
     request_queue_init(&queue, SIZE_MAX, &exhausted);

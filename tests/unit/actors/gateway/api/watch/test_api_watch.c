@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/watch_memory.h"
 #include "tests/support/api_rig.h"
 #include "tests/support/test.h"
 
@@ -77,6 +78,7 @@ static void item(api_rig_t *rig, watch_item_type_t type, uint64_t call, int64_t 
                        .watch_id = id,
                        .revision = revision,
                        .events = events.len ? bytes_new(events.data, events.len) : NULL};
+    watch_memory_reserve(&rig->memory, events.len);
     core_test_send(&rig->core, ACTOR_WATCH, &msg);
 }
 
