@@ -21,6 +21,7 @@ ci_test(faults.current store_faults --part start --call access)
 ci_test(faults.manifest store_faults --part merge --call write --file MANIFEST --slow)
 # A start replaces a large MANIFEST through this file.
 ci_test(faults.condense store_faults --part condense --file 000000.dbtmp)
+ci_test(faults.condensed store_faults --part condense --call write --file MANIFEST) # the replacement must be synced
 if(QUORAL_PLANTED_BUGS)
     add_subdirectory(bugs)
 endif()
