@@ -38,6 +38,7 @@
 #include "server/node_tls_shell.h"
 #include "server/log/notify_shell.h"
 #include "server/process_shell.h"
+#include "server/smallest_budget_shell.h"
 #include "server/start_timeout_shell.h"
 #include "store/data_dir/data_dir_join.h"
 
@@ -71,6 +72,8 @@ struct node {
     request_log_t native_requests;
     zmq_gateway_shell_t *native_shell;
     node_native_t native;
+    smallest_budget_t smallest_budget;
+    periodic_task_t *budget_saver;
 };
 
 /* Lines from an outbox have no source location, so the actor's name is logged as the caller. */
@@ -446,6 +449,9 @@ static char *assemble(node_t *self)
         error = error ? error : node_data_open(&self->data, &join, self->metrics);
     }
     if (!error) {
+        self->smallest_budget =
+            (smallest_budget_t){.dir = self->dir, .memory = exhaustion_budget(), .log = self->log};
+        self->budget_saver = smallest_budget_start(&self->smallest_budget);
         error = make_member(self);
     }
     if (!error && self->options->join.founders.count > 0 && self->data.conflict == CONFLICT_NONE) {
@@ -541,6 +547,7 @@ void node_stop(node_t **node_p)
     certificate_watch_destroy(&self->certificates);
     stop_by_stage(self);
     periodic_task_destroy(&self->start_timeout); /* after the gateway, which may also destroy it */
+    periodic_task_destroy(&self->budget_saver);
     record_end_of_log(self);
     node_gateways_close(&self->gateways);
     tls_files_destroy(&self->tls);

@@ -17,6 +17,7 @@ replicator_t *replicator_new(const replicator_cfg_t *cfg, metrics_t *metrics)
     assert(cfg->heartbeat_us > 0 && cfg->election_timeout_us > cfg->heartbeat_us);
     replicator_t *self = xcalloc(1, sizeof *self);
     self->cfg = *cfg;
+    self->smallest_budget = cfg->memory ? atomic_load(&cfg->memory->smallest_limit) : 0;
     self->metrics = metrics;
     self->is_in_conflict = cfg->is_in_conflict;
     self->join = replicator_join_new();

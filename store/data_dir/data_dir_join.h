@@ -22,6 +22,7 @@ typedef enum {
     NOTE_EARLIER_CLUSTER, /* a cluster that this empty member has heard from */
     NOTE_CONFLICT,        /* why this member has stopped serving: a conflict_name */
     NOTE_FORCED,          /* it last ran with --force-new-cluster */
+    NOTE_SMALLEST_BUDGET, /* server/smallest_budget_shell.h */
     NOTE_COUNT
 } data_dir_note_t;
 
