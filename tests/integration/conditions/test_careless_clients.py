@@ -10,6 +10,7 @@ import os
 import pathlib
 import random
 import re
+import select
 import subprocess
 import sys
 import threading
@@ -72,7 +73,7 @@ class Crowd:
     def __init__(self, deployment, seed, lifetimes_s):
         self.deployment, self.lifetimes_s = deployment, lifetimes_s
         self.chance, self.seeds = random.Random(seed), itertools.count(seed * 3000)
-        self.running = {}  # process -> when it is ended
+        self.running = {}  # process -> when it is ended, and its lifetime until it has begun to send
         self.reports = collections.Counter()
         self.began, self.peak_bytes = time.monotonic(), 0
 
@@ -88,7 +89,7 @@ class Crowd:
         process = support.spawn([sys.executable, "-m", "conditions.careless", str(seed), member.target, member.native,
                                  member.publish, self.deployment.credentials()],
                                 cwd=pathlib.Path(__file__).parents[1], stdout=subprocess.PIPE, text=True)
-        self.running[process] = time.monotonic() + self.chance.choice(self.lifetimes_s)
+        self.running[process] = time.monotonic() + support.PATIENCE_S / 2, self.chance.choice(self.lifetimes_s)
 
     def end_client(self, process):
         assert process.poll() is None, "a careless client has failed"
@@ -105,8 +106,10 @@ class Crowd:
         end = time.monotonic() + seconds
         while time.monotonic() < end or not until():
             assert time.monotonic() < end + 5 * support.PATIENCE_S, "the cluster makes no progress"
-            for process, ends_at in list(self.running.items()):
-                if time.monotonic() > ends_at or allocated_bytes(process) > CLIENT_BYTES:
+            for process, (ends_at, lifetime_s) in list(self.running.items()):
+                if lifetime_s and select.select([process.stdout], [], [], 0)[0]:
+                    self.running[process] = time.monotonic() + lifetime_s, None
+                elif time.monotonic() > ends_at or allocated_bytes(process) > CLIENT_BYTES:
                     self.end_client(process)
             if len(self.running) < CLIENTS:
                 self.start_client()
