@@ -32,7 +32,8 @@ static void report(void)
     int64_t change = unreported_bytes;
     unreported_bytes = 0;
     atomic_fetch_add_explicit(&budget.allocated, change, memory_order_relaxed);
-    if (change > 0 && growth_hook && (grown_bytes += (size_t)change) > budget.limit / 32) {
+    if (change > 0 && growth_hook &&
+        atomic_fetch_add(&grown_bytes, (size_t)change) + (size_t)change > budget.limit / 32) {
         int saved_errno = errno;
         grown_bytes = 0;
         growth_hook();
