@@ -247,12 +247,22 @@ static void send_output(tls_handshaker_t *self, handshake_t *handshake)
     }
 }
 
+/* The peer gets the full timeout for each of its few replies. An overloaded worker would otherwise close connections
+ * right after it has computed their signatures, and complete none. */
+static void await_reply(tls_handshaker_t *self, handshake_t *handshake)
+{
+    self->now_us = clock_monotonic_us();
+    remove_from_list(self, handshake);
+    add_to_list(self, handshake, LIMIT_TLS_HANDSHAKE_US);
+}
+
 static void continue_handshake(tls_handshaker_t *self, handshake_t *handshake, slice_t bytes)
 {
     tls_session_t *tls = handshake->stream.tls;
     uint8_t buffer[RECORD_BYTES];
     buf_t text = {0};
     size_t len = 0;
+    size_t unsent = tls_session_output(tls).len;
     tls_session_receive(tls, bytes);
     while ((len = tls_session_read(tls, buffer, sizeof buffer)) > 0) {
         buf_append(&text, buffer, len);
@@ -262,7 +272,12 @@ static void continue_handshake(tls_handshaker_t *self, handshake_t *handshake, s
         state = TLS_OPEN; /* the client can still read responses */
     }
     switch (state) {
-    case TLS_HANDSHAKING: send_output(self, handshake); break;
+    case TLS_HANDSHAKING:
+        if (tls_session_output(tls).len > unsent) {
+            await_reply(self, handshake);
+        }
+        send_output(self, handshake);
+        break;
     case TLS_OPEN:
         (void)stream_flush(
             &handshake->stream); /* The owner sends the rest, and detects any error. */
@@ -383,6 +398,13 @@ static void handle_first_bytes(tls_handshaker_t *self, handshake_t *handshake)
     }
 }
 
+/* Returns false if it is the worker's turn. */
+static bool waits_for_peer(const handshake_t *handshake)
+{
+    char byte = 0;
+    return recv(handshake->stream.fd, &byte, 1, MSG_PEEK) < 0 && errno == EAGAIN;
+}
+
 /* Performs the requested evictions. Rejected connections go first, since they have had some time to read the alert. */
 static void evict(tls_handshaker_t *self)
 {
@@ -394,8 +416,7 @@ static void evict(tls_handshaker_t *self)
     }
     for (int checked = 0; evictions > 0 && handshake && checked < CHECKED_MAX; checked++) {
         handshake_t *next = handshake->next;
-        char byte = 0;
-        if (recv(handshake->stream.fd, &byte, 1, MSG_PEEK) < 0 && errno == EAGAIN) {
+        if (waits_for_peer(handshake)) {
             abandon(self, handshake,
                     "tls: handshake aborted because too many handshakes are in progress");
             evictions--;
@@ -422,7 +443,8 @@ static void expire(tls_handshaker_t *self)
     while (self->refused.first && self->refused.first->due_us <= self->now_us) {
         close_handshake(self, self->refused.first);
     }
-    while (self->running.first && self->running.first->due_us <= self->now_us) {
+    while (self->running.first && self->running.first->due_us <= self->now_us &&
+           waits_for_peer(self->running.first)) {
         handshake_t *handshake = self->running.first;
         abandon(self, handshake, handshake->stream.tls ? "tls: handshake timed out" : NULL);
     }

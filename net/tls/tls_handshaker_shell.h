@@ -56,8 +56,8 @@ tls_handshaker_t *tls_handshaker_new_urgent(void);
 void tls_handshaker_destroy(tls_handshaker_t **self_p);
 
 /* Takes ownership of a connected, non-blocking socket. `host` is NULL for an accepted connection. For an outgoing one,
- * it is the name or address that the server's certificate must match. Each handshake is limited to
- * LIMIT_TLS_HANDSHAKE_US, but their number is not, so the owner must check tls_handshaker_count first. */
+ * it is the name or address that the server's certificate must match. The peer has LIMIT_TLS_HANDSHAKE_US for each
+ * reply. The number of handshakes is not limited, so the owner must check tls_handshaker_count first. */
 void tls_handshaker_submit(tls_handshaker_t *self, int fd, const tls_handshake_cfg_t *cfg,
                            const char *host, const void *tag);
 /* Cancels the handshake that was submitted with this tag, if it is still running. It is reported as if the peer had

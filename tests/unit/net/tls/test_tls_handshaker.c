@@ -3,13 +3,16 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/clock_shell.h"
 #include "base/xalloc.h"
+#include "messages/limits.h"
 #include "net/tls/tls_handshaker_shell.h"
 #include "tests/support/certificates.h"
 #include "tests/support/test.h"
+#include "tests/unit/virtual_clock.h"
 
 enum { PATIENCE_MS = 60000 };
 
@@ -63,6 +66,7 @@ static int tear_down(void **state)
 {
     fixture_t *f = *state;
     tls_handshaker_destroy(&f->handshaker);
+    virtual_clock_stop();
     tls_context_unref(&f->at_server);
     tls_context_unref(&f->at_client);
     identity_deinit(&f->ca);
@@ -71,10 +75,11 @@ static int tear_down(void **state)
     return 0;
 }
 
+/* Unlike poll(), ppoll() really waits while the virtual clock runs. */
 static void wait_for(int fd)
 {
     struct pollfd wanted = {.fd = fd, .events = POLLIN};
-    assert_int_equal(poll(&wanted, 1, PATIENCE_MS), 1);
+    assert_int_equal(ppoll(&wanted, 1, &(struct timespec){.tv_sec = PATIENCE_MS / 1000}, NULL), 1);
 }
 
 /* Reads what the other end has sent, until it closes its side. */
@@ -181,6 +186,39 @@ static tls_handshake_result_t ask_at_once(fixture_t *f, bool says_goodbye)
     assert_int_equal(write(f->ends[1], out.data, out.len), out.len);
     tls_session_destroy(&client);
     return next_guest(f);
+}
+
+static tls_context_t *give_context_late(void *arg, uint64_t now_us)
+{
+    nanosleep(&(struct timespec){.tv_sec = LIMIT_TLS_HANDSHAKE_US / 1000000 + 1}, NULL);
+    return give_context(arg, now_us);
+}
+
+/* Only the worker uses the virtual clock once it has started. */
+static void starve_worker(fixture_t *f)
+{
+    tls_handshaker_destroy(&f->handshaker);
+    virtual_clock_start(NULL);
+    f->handshaker = tls_handshaker_new();
+    f->server_terms.context = give_context_late;
+}
+
+TEST(the_delay_of_a_starved_worker_does_not_count_against_its_peers)
+{
+    starve_worker(*state);
+    assert_open(*state);
+}
+
+TEST(an_incomplete_message_does_not_extend_the_timeout)
+{
+    fixture_t *f = *state;
+    starve_worker(f);
+    assert_int_equal(write(f->ends[1], "\x16", 1), 1);
+    tls_handshaker_submit(f->handshaker, f->ends[0], &f->server_terms, NULL, f);
+    tls_handshake_result_t result = next_guest(f);
+    assert_string_equal(result.error, "tls: handshake timed out");
+    tls_handshake_result_deinit(&result);
+    close(f->ends[1]);
 }
 
 TEST(what_comes_with_the_end_of_a_handshake_is_not_lost)
