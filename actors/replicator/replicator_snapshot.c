@@ -119,6 +119,7 @@ void replicator_on_snap_done(replicator_t *self, const msg_snap_t *snap)
         return;
     }
     if (snap->failed) {
+        follower->catch_up = (catch_up_t){0}; /* every further attempt may fail too */
         progress_snapshot_ended(follower, 0, self->now_us + self->cfg.election_timeout_us);
     } else {
         assert(snap->index <= raft_log_last_index(&self->log));

@@ -346,6 +346,29 @@ TEST(writes_are_slowed_until_the_wal_can_keep_those_of_a_snapshot)
     stop(&world);
 }
 
+TEST(a_member_whose_snapshots_fail_does_not_slow_writes)
+{
+    world_t world;
+    start_leader(&world, MIB(256), VOTERS);
+    repl_hear_refusal(world.repl, 2, 3, 5000, 7, 1);
+    for (int i = 0; i < 3; i++) {
+        run_second(&world, 100, 0);
+    }
+    world.wal_base = world.last - 120;
+    finish_snapshot(&world);
+    run_second(&world, 100, 0);
+    assert_in_range(run_second(&world, 100, 0), 20, 60);
+    msg_t *msg = msg_new(MSG_SNAP_DONE);
+    msg->u.snap = (msg_snap_t){.id = world.snapshot_id, .member = 2, .failed = true};
+    repl_send(world.repl, ACTOR_KEEPER, &msg);
+    for (int i = 0; i < 3; i++) {
+        run_second(&world, 100, 0);
+    }
+    assert_int_equal(world.snapshots, 3);
+    assert_int_equal(run_second(&world, 100, 0), 100);
+    stop(&world);
+}
+
 TEST(a_stuck_member_neither_slows_writes_nor_keeps_the_wal)
 {
     world_t world;
