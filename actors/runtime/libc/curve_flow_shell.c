@@ -29,7 +29,8 @@ enum {
 typedef struct curve_connection {
     int fd, epoll;
     uint64_t id;
-    bool is_subscriber, is_paused;
+    bool is_subscriber;
+    _Atomic bool is_paused;
     struct epoll_event event; /* as libzmq has set it */
     frame_scanner_t scanner;
     _Atomic size_t wanted;       /* the size of the frame that waits, or 0 */
@@ -45,7 +46,7 @@ static struct {
     _Atomic size_t frame_max, queued;
     _Atomic size_t undrained; /* bytes of complete large frames in libzmq's receive queue */
     _Atomic bool wants_more;  /* the gateway has caught up, which ends the round */
-    /* Guards the table, and each `event` and `is_paused`. The I/O thread owns the table, so it reads it unlocked. */
+    /* Guards the table, and each `event`. The I/O thread owns the table, so it reads it unlocked. */
     pthread_mutex_t lock;
     curve_connection_t **connections; /* indexed by descriptor */
     size_t capacity, end;
@@ -285,7 +286,8 @@ static void close_stalled_senders(void)
     }
 }
 
-/* Resumes one waiter at a time, so that libzmq has allocated its frame before the next one asks. */
+/* Resumes one waiter at a time, so that libzmq has allocated its frame before the next one asks. A paused one
+ * allocates nothing yet, so it asks again when its pause ends. */
 static void retry_first_waiter(void)
 {
     curve_connection_t *first = TAILQ_FIRST(&flow.waiters);
@@ -293,7 +295,7 @@ static void retry_first_waiter(void)
     if (admits(first->wanted, true)) {
         TAILQ_REMOVE(&flow.waiters, first, link);
         first->wanted = 0;
-        first->is_resumed = true;
+        first->is_resumed = !first->is_paused;
         flow.advanced_us = now_us;
         (void)update_events(first, first->event);
     } else if (now_us >= flow.advanced_us + ZMTP_MEMORY_WAIT_US) {
