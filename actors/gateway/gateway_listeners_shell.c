@@ -60,9 +60,8 @@ void gateway_count_connections(gateway_t *self)
 static void set_socket_options(int fd)
 {
     enum { IDLE_S = 30, INTERVAL_S = 10, PROBES = 3 };
-    enum {
-        UNSENT_BYTES = 128 << 10
-    }; /* the kernel would keep megabytes for a client that does not read */
+    /* The kernel would keep megabytes for a client that does not read. */
+    enum { UNSENT_BYTES = 128 << 10 };
     static const struct {
         int level, option, value;
     } options[] = {

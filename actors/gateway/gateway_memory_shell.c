@@ -9,8 +9,8 @@ enum {
     EXHAUSTED_SWEEP_US = 10000,
     /* A gateway's connections may always hold this part of the budget, because closing them would gain little. */
     KEPT_DIVISOR = 64,
-    LEASE_DISCOUNT =
-        16, /* a connection with leases must hold this many times as much to be closed */
+    /* A connection with leases must hold this many times as much to be closed. */
+    LEASE_DISCOUNT = 16,
     PROVISIONAL_US = 2000000, /* enough to log in and send a keepalive */
     BUDGET_PER_PROVISIONAL_BYTES = 2 << 20,
     BUDGET_PER_LARGE_SOCKET_BYTES = 8 << 20

@@ -36,8 +36,8 @@ struct watcher {
     int64_t next;     /* first revision not delivered; unused while synced (position + 1) */
     int64_t next_sub; /* between fragments: the first change of that revision not delivered */
     size_t wanted;    /* bytes of its next response, if memory did not allow it; otherwise 0 */
-    uint64_t
-        gives_up_us; /* when it stops waiting for memory; 0 = it has not waited for that response */
+    /* When it stops waiting for memory; 0 = it has not waited for that response. */
+    uint64_t gives_up_us;
     sm_t phase;
     watch_group_t *group; /* while synced */
     size_t group_slot;

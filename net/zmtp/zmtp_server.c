@@ -95,7 +95,7 @@ zmtp_client_t *zmtp_server_admit(zmtp_server_t *self, uint64_t now_us)
 /* Reading past a large frame would double its buffer. While frames wait, short reads keep further waiters small. */
 size_t zmtp_server_read_limit(const zmtp_server_t *self, const zmtp_client_t *client)
 {
-    if (link_is_unlinked(&self->waiters) && client->expected <= 2 * MEMORY_LIGHT_BYTES) {
+    if (link_is_unlinked(&self->waiters) && client->expected <= (size_t)2 * MEMORY_LIGHT_BYTES) {
         return SIZE_MAX;
     }
     if (!link_is_unlinked(&client->waiter)) {

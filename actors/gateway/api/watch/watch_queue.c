@@ -17,7 +17,7 @@ bool watch_queue_admits(const watch_queue_t *self, size_t *backlog, size_t calls
     enum { CLIENT_REQUESTS = LIMIT_WATCH_WAITING / 16 };
     *backlog = self->count ? *backlog + 1 : 1;
     return self->count < LIMIT_WATCH_WAITING ||
-           (self->count < 2 * LIMIT_WATCH_WAITING && *backlog * calls <= CLIENT_REQUESTS);
+           (self->count < (size_t)2 * LIMIT_WATCH_WAITING && *backlog * calls <= CLIENT_REQUESTS);
 }
 
 void watch_queue_flush(watch_queue_t *self, outbox_t *out, int64_t revision)
