@@ -17,6 +17,7 @@
 #include "base/thread_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/tls/wake_queue_shell.h"
 
 /* On a contended CPU the worker gets about a third of the time. With much less, clients time out. */
 enum { NICENESS = 3 };
@@ -26,55 +27,6 @@ enum {
     RECORD_BYTES = 16384,    /* the maximum plaintext of a record */
     EVENTS = 64,
 };
-
-/* ---- lock-free queues ---- */
-
-typedef struct link {
-    struct link *next;
-} queue_link_t;
-
-typedef struct {
-    _Atomic(queue_link_t *) newest;
-    int fd; /* an eventfd */
-} wake_queue_t;
-
-static wake_queue_t wake_queue(void)
-{
-    wake_queue_t self = {.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
-    if (self.fd < 0) {
-        abort(); /* out of descriptors at startup, which is as fatal as out of memory */
-    }
-    return self;
-}
-
-static void push(wake_queue_t *self, queue_link_t *link)
-{
-    queue_link_t *newest = atomic_load_explicit(&self->newest, memory_order_relaxed);
-    do {
-        link->next = newest;
-    } while (!atomic_compare_exchange_weak_explicit(&self->newest, &newest, link,
-                                                    memory_order_release, memory_order_relaxed));
-    if (!newest) { /* otherwise the reader already has a wake-up pending */
-        eventfd_write(self->fd, 1);
-    }
-}
-
-/* Removes all items, and returns them as a list with the oldest first. */
-static queue_link_t *pop_all(wake_queue_t *self)
-{
-    eventfd_t count = 0;
-    queue_link_t *oldest = NULL;
-    /* Clear the eventfd first, or the wake-up for a later item would be lost. */
-    (void)eventfd_read(self->fd, &count);
-    queue_link_t *link = atomic_exchange_explicit(&self->newest, NULL, memory_order_acquire);
-    while (link) {
-        queue_link_t *next = link->next;
-        link->next = oldest;
-        oldest = link;
-        link = next;
-    }
-    return oldest;
-}
 
 /* ---- state ---- */
 
@@ -195,7 +147,7 @@ static void report_success(tls_handshaker_t *self, handshake_t *handshake, buf_t
     remove_from_list(self, handshake);
     handshake->stream = (stream_t){.fd = -1};
     free_handshake(handshake);
-    push(&self->results, &item->link);
+    wake_queue_push(&self->results, &item->link);
 }
 
 static void report_failure(tls_handshaker_t *self, const handshake_t *handshake, const char *error)
@@ -207,7 +159,7 @@ static void report_failure(tls_handshaker_t *self, const handshake_t *handshake,
     }
     item->result.error = error ? xstrdup(error) : NULL;
     item->result.server_name = xstrdup(tls ? tls_session_server_name(tls) : "");
-    push(&self->results, &item->link);
+    wake_queue_push(&self->results, &item->link);
 }
 
 /* Closes a connection that the peer has closed, or that has timed out or been evicted. `error` may be NULL. */
@@ -363,7 +315,7 @@ static void cancel(const tls_handshaker_t *self, const void *tag)
 
 static void receive_arrivals(tls_handshaker_t *self)
 {
-    for (queue_link_t *link = pop_all(&self->arrivals); link;) {
+    for (queue_link_t *link = wake_queue_pop_all(&self->arrivals); link;) {
         handshake_t *handshake = (handshake_t *)link;
         const tls_handshake_cfg_t *cfg = handshake->cfg;
         link = link->next;
@@ -519,7 +471,7 @@ void tls_handshaker_submit(tls_handshaker_t *self, int fd, const tls_handshake_c
     handshake->tag = tag;
     handshake->stream.fd = fd;
     atomic_fetch_add(&self->count, 1);
-    push(&self->arrivals, &handshake->link);
+    wake_queue_push(&self->arrivals, &handshake->link);
 }
 
 void tls_handshaker_cancel(tls_handshaker_t *self, const void *tag)
@@ -527,7 +479,7 @@ void tls_handshaker_cancel(tls_handshaker_t *self, const void *tag)
     handshake_t *request = xcalloc(1, sizeof *request);
     request->tag = tag;
     request->stream.fd = -1;
-    push(&self->arrivals, &request->link);
+    wake_queue_push(&self->arrivals, &request->link);
 }
 
 size_t tls_handshaker_count(const tls_handshaker_t *self)
@@ -543,7 +495,7 @@ int tls_handshaker_fd(const tls_handshaker_t *self)
 bool tls_handshaker_take(tls_handshaker_t *self, tls_handshake_result_t *result)
 {
     if (!self->ready) {
-        self->ready = pop_all(&self->results);
+        self->ready = wake_queue_pop_all(&self->results);
     }
     result_item_t *item = (result_item_t *)self->ready;
     if (!item) {
@@ -588,7 +540,7 @@ void tls_handshaker_destroy(tls_handshaker_t **self_p)
     atomic_store(&self->is_stopping, true);
     eventfd_write(self->arrivals.fd, 1);
     pthread_join(self->thread, NULL);
-    for (queue_link_t *link = pop_all(&self->arrivals); link;) {
+    for (queue_link_t *link = wake_queue_pop_all(&self->arrivals); link;) {
         handshake_t *handshake = (handshake_t *)link;
         link = link->next;
         free_handshake(handshake);
