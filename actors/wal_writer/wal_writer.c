@@ -464,8 +464,10 @@ static void on_disk_done(wal_writer_t *self, msg_disk_done_t *done, outbox_t *ou
         msg->u.log_durable.lsn = self->lsn;
         outbox_put(out, ACTOR_REPLICATOR, &msg);
     }
+    /* Deleting a segment delays the next write, so it gets a request of its own only around a follower's catch-up. */
+    self->is_purging =
+        done->is_purging && (self->keep_index != 0 || self->is_keeping || self->is_purging);
     self->is_keeping = done->is_keeping;
-    self->is_purging = done->is_purging;
     if (done->read_error) {
         outbox_log(out, LEVEL_WARN, "cannot read the write-ahead log for a follower",
                    LOG_FIELDS(log_text("error", done->read_error)));

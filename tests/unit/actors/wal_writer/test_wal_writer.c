@@ -664,3 +664,17 @@ TEST(a_damaged_segment_is_not_sent_and_does_not_stop_the_leader)
     append_one(&rig);
     wal_rig_deinit(&rig);
 }
+
+TEST(a_flush_does_not_occupy_the_disk_with_deleting_all_its_segments)
+{
+    wal_rig_t rig;
+    start(&rig, 1, 4096);
+    while (wal_rig_last(&rig) < 41) {
+        append_one(&rig);
+    }
+    uint64_t before = files_bytes(&rig);
+    wal_rig_flushed(&rig, 41);
+    assert_int_equal(wal_rig_settle(&rig), 0);
+    assert_in_range(before - files_bytes(&rig), 1, 2 * 4096);
+    wal_rig_deinit(&rig);
+}
