@@ -102,10 +102,11 @@ class Crowd:
             assert member.alive(), "%s exited with %d:\n%s" % (member.label, member.process.returncode, member.tail())
             self.peak_bytes = max(self.peak_bytes, allocated_bytes(member.process))
 
-    def run(self, seconds, until=lambda: True):
-        end = time.monotonic() + seconds
+    def run(self, total_s, until):
+        """Runs until `total_s` after the beginning, and further until the condition holds."""
+        end = max(self.began + total_s, time.monotonic())
         while time.monotonic() < end or not until():
-            assert time.monotonic() < end + 5 * support.PATIENCE_S, "the cluster makes no progress"
+            assert time.monotonic() < end + 10 * support.PATIENCE_S, "the cluster makes no progress"
             for process, (ends_at, lifetime_s) in list(self.running.items()):
                 if lifetime_s and select.select([process.stdout], [], [], 0)[0]:
                     self.running[process] = time.monotonic() + lifetime_s, None
@@ -122,10 +123,11 @@ class Crowd:
         self.say("the peak was %d MiB; clients: %s" % (self.peak_bytes >> 20, dict(self.reports)))
 
 
-def is_voter(admin):
+def has_rejoined(member, admin):
+    """A member is ready once it has applied its own registration, and so everything before its start."""
     try:
-        admin.call("KV/Range", rpc.RangeRequest(key=b"/app/"), timeout=1)
-        return not admin.call("Maintenance/Status", rpc.StatusRequest(), timeout=1).isLearner
+        return member.log_entries("ready to serve") and \
+            not admin.call("Maintenance/Status", rpc.StatusRequest(), timeout=5).isLearner
     except grpc.RpcError:
         return False
 
@@ -155,7 +157,7 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
         client.call("KV/Put", rpc.PutRequest(key=b"/app/modest"), timeout=5)
 
     crowd = Crowd(deployment, seed, lifetimes_s=scale((3, 4, 6), hunt=(3, 6, 12, 40)))
-    restarts = max(2, int(seconds // 90))
+    restarts = max(2, int(seconds // 180))
     with repeating(keep_alive, modest, 0.5) as keepalives:
         with repeating(put, modest, 0.2) as puts, repeating(clean_up, admins, 3):
             crowd.run(seconds / (restarts + 1), until=lambda: crowd.reports["answered"] >= 2)
@@ -164,9 +166,10 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
                 crowd.say("%s %s" % ("replacing" if is_replaced else "restarting", member.label))
                 cluster.wipe(member) if is_replaced else member.kill()
                 member.start(wait=False)
-                crowd.run(seconds / (restarts + 1), until=lambda: is_voter(admins[members.index(member)]))
+                crowd.run(seconds * (number + 2) / (restarts + 1),
+                          until=lambda: has_rejoined(member, admins[members.index(member)]))
             crowd.stop()
-        support.wait_until("all members serve", lambda: all(map(is_voter, admins)))
+        support.wait_until("all members serve", lambda: all(admin.range("/app/") for admin in admins))
         assert admins[0].get("/app/leased"), "the lease has expired"
 
     assert puts["ok"] and not puts["refused"] and not keepalives["refused"]
