@@ -103,8 +103,11 @@ static void check_end(serving_t *self, uint64_t now_us)
     }
 }
 
+/* An only handler that has been waiting starts its job at once, because finding the socket empty costs system calls. */
 static void read_input(serving_t *self, uint64_t now_us)
 {
+    bool wants_one = self->core.cfg.concurrency == 1 && self->core.running == 0 &&
+                     !self->core.first && !self->socket.is_unread;
     quoral_service_state_t state = self->state;
     if (state >= QUORAL_SERVICE_DRAINING) {
         client_serve_drain(&self->core);
@@ -112,7 +115,7 @@ static void read_input(serving_t *self, uint64_t now_us)
     if (self->watchers_n > 0) { /* an older message would have woken that thread */
         self->empty_us = now_us;
     }
-    for (int i = 0; i < READ_BURST; i++) {
+    for (int i = 0; i < READ_BURST && !(wants_one && self->core.first); i++) {
         client_serve_job_t *job = client_serve_socket_receive(&self->socket);
         if (!job) {
             self->empty_us = now_us;
@@ -139,10 +142,13 @@ static uint64_t take_over_us(const serving_t *self)
     return is_unwatched ? self->started_us + CLIENT_SERVE_STALL_MIN_US : DEADLINE_NONE;
 }
 
-/* A timer that fires too early is left alone, so a stream of quick jobs rarely costs a system call. */
-static void wake_standby_by(serving_t *self, uint64_t at_us)
+/* A timer that is too early is moved only shortly before it fires, so a stream of quick jobs rarely costs a system
+ * call, and does not wake the standby thread. */
+static void wake_standby_by(serving_t *self, uint64_t at_us, uint64_t now_us)
 {
-    if (at_us < self->timer_us) {
+    uint64_t soon_us = now_us + CLIENT_SERVE_STALL_MIN_US / 2;
+    bool is_put_off = self->timer_us < soon_us && soon_us <= at_us && at_us != DEADLINE_NONE;
+    if (at_us < self->timer_us || is_put_off) {
         self->timer_us = at_us;
         client_timer_set(self->timer_fd, at_us);
     }
@@ -210,7 +216,7 @@ static void take_turn(serving_t *self)
     client_serve_job_t *job = client_serve_start(&self->core, now_us);
     self->started_us = job ? now_us : self->started_us;
     step(self, now_us);
-    wake_standby_by(self, earlier(self->due_us, take_over_us(self)));
+    wake_standby_by(self, earlier(self->due_us, take_over_us(self)), now_us);
     if (job) {
         wake_handler(self);
         run_job(self, job);
