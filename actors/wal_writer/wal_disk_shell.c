@@ -231,6 +231,17 @@ static bool is_oldest_obsolete(const wal_disk_t *self)
     return self->segments[0].sequence < self->purge_before;
 }
 
+static bool is_any_kept(const wal_disk_t *self, uint64_t keep_index)
+{
+    for (size_t i = 1; i < self->segment_count && self->segments[i].sequence <= self->purge_before;
+         i++) {
+        if (keep_index != 0 && keep_index <= self->segments[i].base_index) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* An entry that is gone does not release the later ones, because another follower may need those. */
 static bool may_purge(const wal_disk_t *self, uint64_t keep_index)
 {
@@ -330,7 +341,7 @@ int wal_disk_execute(wal_disk_t *self, const msg_disk_write_t *request, msg_disk
         .lacks_room = self->lacks_room,
         .is_purging = may_purge(self, request->keep_index),
     };
-    done->is_keeping = is_oldest_obsolete(self) && !done->is_purging;
+    done->is_keeping = rc == 0 && is_any_kept(self, request->keep_index);
     if (rc == 0 && request->read.first) {
         rc = read_entries(self, &request->read, done, error);
     }

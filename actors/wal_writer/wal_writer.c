@@ -466,7 +466,7 @@ static void on_disk_done(wal_writer_t *self, msg_disk_done_t *done, outbox_t *ou
     }
     /* Deleting a segment delays the next write, so it gets a request of its own only around a follower's catch-up. */
     self->is_purging =
-        done->is_purging && (self->keep_index != 0 || self->is_keeping || self->is_purging);
+        done->is_purging && (done->is_keeping || self->is_keeping || self->is_purging);
     self->is_keeping = done->is_keeping;
     if (done->read_error) {
         outbox_log(out, LEVEL_WARN, "cannot read the write-ahead log for a follower",

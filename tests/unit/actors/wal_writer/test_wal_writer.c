@@ -673,6 +673,7 @@ TEST(a_flush_does_not_occupy_the_disk_with_deleting_all_its_segments)
         append_one(&rig);
     }
     uint64_t before = files_bytes(&rig);
+    wal_rig_keep(&rig, 41); /* a follower that keeps up */
     wal_rig_flushed(&rig, 41);
     assert_int_equal(wal_rig_settle(&rig), 0);
     assert_in_range(before - files_bytes(&rig), 1, 2 * 4096);
