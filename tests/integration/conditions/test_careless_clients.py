@@ -132,6 +132,15 @@ def has_rejoined(member, admin):
         return False
 
 
+def have_applied_all(admins):
+    """A linearizable read times out while its member is still applying earlier writes."""
+    try:
+        return all(admin.range("/app/") for admin in admins)
+    except grpc.RpcError as error:
+        assert error.code() == grpc.StatusCode.UNAVAILABLE, error
+        return False
+
+
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("security", ["open", pytest.param(SECURED, marks=pytest.mark.hunt)])
 def test_no_member_is_killed(build, new_cluster, seed, scale, security):
@@ -169,7 +178,8 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
                 crowd.run(seconds * (number + 2) / (restarts + 1),
                           until=lambda: has_rejoined(member, admins[members.index(member)]))
             crowd.stop()
-        support.wait_until("all members serve", lambda: all(admin.range("/app/") for admin in admins))
+        support.wait_until("all members have applied the floods' writes", lambda: have_applied_all(admins),
+                           10 * support.PATIENCE_S, interval=0.2)
         assert admins[0].get("/app/leased"), "the lease has expired"
 
     assert puts["ok"] and not puts["refused"] and not keepalives["refused"]
