@@ -132,13 +132,16 @@ def has_rejoined(member, admin):
         return False
 
 
-def have_applied_all(admins):
-    """A linearizable read times out while its member is still applying earlier writes."""
-    try:
-        return all(admin.range("/app/") for admin in admins)
-    except grpc.RpcError as error:
-        assert error.code() == grpc.StatusCode.UNAVAILABLE, error
-        return False
+def await_reads(admins, key):
+    """Returns the value at each member. A read times out while its member is still applying earlier writes."""
+    def read():
+        try:
+            return [admin.get(key) for admin in admins]
+        except grpc.RpcError as error:
+            assert error.code() == grpc.StatusCode.UNAVAILABLE, error
+            return None
+
+    return support.wait_until("all members have applied the floods' writes", read, 10 * support.PATIENCE_S)
 
 
 @pytest.mark.timeout(3600)
@@ -178,11 +181,18 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
                 crowd.run(seconds * (number + 2) / (restarts + 1),
                           until=lambda: has_rejoined(member, admins[members.index(member)]))
             crowd.stop()
-        support.wait_until("all members have applied the floods' writes", lambda: have_applied_all(admins),
-                           10 * support.PATIENCE_S, interval=0.2)
-        assert admins[0].get("/app/leased"), "the lease has expired"
+        assert all(await_reads(admins, "/app/leased")), "the lease has expired"
 
     assert puts["ok"] and not puts["refused"] and not keepalives["refused"]
+    # All stores must open again in the same memory. The restart also drops the requests that are still queued.
+    crowd.assert_members_live()
+    for member in members:
+        member.kill()
+    for member in members:
+        member.start(wait=False)
+    for member in members:
+        member.wait_ready(10 * support.PATIENCE_S)
+    await_reads(admins, "/app/modest")
     deployment.assert_members_agree()
     crowd.assert_members_live()
     for member in members:
