@@ -53,7 +53,7 @@ set_tests_properties(unit.peer_shell unit.peer_join unit.peer_outbound unit.curv
 
 # Under ASan, these take more than half of the time. CI runs them only in the release build.
 if(QUORAL_SANITIZE MATCHES "address")
-    foreach(module api_access api_native api_read api_respond api_restoration api_restore api_turns applier
+    foreach(module api_access api_native api_read api_respond api_restoration api_restore api_turns api_txn applier
             applier_large apply_response data_dir_join dns election_cluster h2_limits h2_sharing instance_set
             keeper_export keeper_slow_link keeper_snapshot kv kv_leveldb kv_leveldb_merge legacy_repair mvcc_load
             mvcc_model mvcc_sweep native_gaps native_parts record_log_model restore salvage wal_dir write_window)

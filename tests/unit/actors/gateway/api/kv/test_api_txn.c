@@ -643,12 +643,22 @@ TEST(comparisons_that_read_gigabytes_are_refused_before_the_log)
     expect_too_much_work(rig, txn(NOTHING, LIST(half, half)));
 }
 
+/* Returns its request ID. */
+static uint64_t take_proposal(api_rig_t *rig)
+{
+    msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
+    assert_int_equal(msg->u.propose.count, 1);
+    uint64_t id = msg->u.propose.items[0].req_id;
+    msg_free(&msg);
+    return id;
+}
+
 /* Without a result, a proposal must time out like any other. */
 static void expect_proposed_after_measuring(api_rig_t *rig, const txn_request_t *request)
 {
     uint64_t call = run_until_idle(rig, request);
     api_rig_expect_open(rig, call);
-    assert_int_equal(core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE)->u.propose.count, 1);
+    take_proposal(rig);
     rig->core.now_us += 60 * 1000 * 1000;
     api_rig_turn(rig);
     assert_int_equal(api_rig_call(rig, call)->code, GRPC_UNAVAILABLE);
@@ -678,7 +688,7 @@ TEST(a_transaction_that_is_canceled_while_it_is_measured_is_not_proposed)
 
 static void expect_one_proposal(api_rig_t *rig)
 {
-    assert_int_equal(core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE)->u.propose.count, 1);
+    take_proposal(rig);
     core_test_expect_nothing(&rig->core);
 }
 
@@ -728,8 +738,7 @@ TEST(a_long_key_waits_until_a_canceled_write_has_been_applied)
     msg_t *result = msg_new(MSG_RESULT);
     result->u.result.count = 1;
     result->u.result.items = xcalloc(1, sizeof(result_t));
-    result->u.result.items[0].req_id =
-        core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE)->u.propose.items[0].req_id;
+    result->u.result.items[0].req_id = take_proposal(rig);
     api_rig_turn(rig);
     assert_int_equal(kv_long_keys_reserve(rig->kv, &rig->memory, 1, kv_long_keys_limit(&rig->memory)), KV_KEYS_BUSY);
     api_rig_expect_open(rig, put_long_key(rig));
